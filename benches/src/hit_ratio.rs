@@ -11,7 +11,7 @@ use std::path::Path;
 
 use flate2::read::MultiGzDecoder;
 use foldhash::quality::FixedState;
-use voussoir::cache::{Cache, EvictionPolicy, UnsyncCache};
+use voussoir::cache::{Cache, EvictionPolicy};
 
 use crate::inputs::mix;
 
@@ -135,8 +135,7 @@ impl core::fmt::Debug for Kind {
 /// Creates a function that handles requests with the `get` and `insert` of a cache.
 macro_rules! request {
     ($cache:expr) => {{
-        #[allow(unused_mut, reason = "some caches are shared by threads")]
-        let mut cache = $cache;
+        let cache = $cache;
         Box::new(move |key| {
             let hit = cache.get(&key).is_some();
             if !hit {
@@ -150,8 +149,8 @@ macro_rules! request {
 const SEED: u64 = 0x0076_6f75_7373_6f69;
 
 fn ours(policy: EvictionPolicy, capacity: u64) -> Request {
-    let builder = UnsyncCache::builder(capacity).policy(policy).seed(SEED);
-    let cache = builder.hasher(FixedState::with_seed(SEED)).build_unsync();
+    let builder = Cache::builder(capacity).policy(policy).seed(SEED);
+    let cache = builder.hasher(FixedState::with_seed(SEED)).shards(1).build();
     request!(cache.expect("a capacity of at least 1"))
 }
 

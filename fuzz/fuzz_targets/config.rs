@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use serde::{Serialize, de::DeserializeOwned};
 use voussoir::breaker::{BreakerSnapshot, CircuitBreaker, PolicyConfig, Window};
-use voussoir::cache::{Cache, CacheSnapshot, EvictionPolicy};
 use voussoir::time::{ManualClock, Nanos};
 
 fn read<T: Serialize + DeserializeOwned + PartialEq + std::fmt::Debug>(text: &str) -> Option<T> {
@@ -44,26 +43,7 @@ fn restore_breaker(snapshot: &BreakerSnapshot) {
     }
 }
 
-fn restore_cache(snapshot: &CacheSnapshot<String, u8>) {
-    for policy in EvictionPolicy::ALL {
-        let builder = Cache::<String, u8>::builder(8).policy(policy).clock(ManualClock::new());
-        let cache = builder.build().expect("valid options");
-        cache.restore(snapshot.clone());
-        for entry in &snapshot.entries {
-            cache.get(&entry.key);
-            cache.insert(format!("{} again", entry.key), 0);
-        }
-        assert!(cache.len() <= 8 && cache.snapshot().entries.len() <= 8);
-        for tag in snapshot.entries.iter().flat_map(|entry| &entry.tags) {
-            cache.invalidate_tag(tag);
-        }
-        cache.clear();
-        assert!(cache.is_empty());
-    }
-}
-
 libfuzzer_sys::fuzz_target!(|text: &str| {
     read(text).iter().for_each(call);
     read(text).iter().for_each(restore_breaker);
-    read(text).iter().for_each(restore_cache);
 });

@@ -9,7 +9,6 @@ use futures_util::future::join_all;
 use futures_util::stream::{self, FuturesUnordered};
 use tokio::time::{Instant, sleep, timeout};
 use voussoir::TokioSleep;
-use voussoir::cache::Executor;
 use voussoir::ratelimit::{Limiter, TokenBucket};
 use voussoir::time::TokioClock;
 
@@ -98,29 +97,6 @@ async fn concurrent_callers_share_one_load_and_its_retries() {
     let answers = join_all((0..100).map(|client| service.get(client, 8))).await;
     assert!(answers.into_iter().all(|answer| answer.is_err()));
     assert_eq!(service.backends.calls.load(SeqCst), 1 + 3, "three attempts for 100 callers");
-    service.assert_idle();
-}
-
-/// With `get_or_load_async`, no load would ever end: it is dropped with the caller that began it.
-#[tokio::test(start_paused = true)]
-async fn impatient_callers_do_not_repeat_a_detached_load() {
-    let service = Service::new();
-    let load = {
-        let service = service.clone();
-        || async move { service.call_with_policy(7).await }
-    };
-    let executor = Executor::tokio();
-    let mut callers = 0;
-    progresses(async {
-        while timeout(3 * MS, service.cache.get_or_load_detached(&7, &executor, load.clone()))
-            .await
-            .is_err()
-        {
-            callers += 1;
-        }
-    })
-    .await;
-    assert_eq!((callers, service.backends.calls.load(SeqCst)), (3, 1));
     service.assert_idle();
 }
 

@@ -7,8 +7,7 @@ use std::sync::atomic::Ordering::SeqCst;
 use tokio::time::{sleep, timeout};
 use voussoir::TokioSleep;
 use voussoir::breaker::CallError;
-use voussoir::cache::Cache;
-use voussoir::cache::store::{AsyncStore, BatchError, Write, WriteBehind, WriteBehindCache};
+use voussoir::cache::store::{AsyncStore, BatchError, Write, WriteBehind};
 use voussoir::time::TokioClock;
 
 use crate::service::{Failure, MS, Service, progresses, random, rounds};
@@ -46,9 +45,7 @@ async fn no_write_is_lost_in_an_outage() {
     for _ in 0..rounds(30, 3_000) {
         let service = Service::new();
         let table = Table { service: service.clone(), rows: Mutex::default() };
-        let cache = Cache::builder(5).clock(TokioClock).build().expect("valid");
-        let queue = WriteBehind::builder(table).clock(TokioClock).build().expect("valid");
-        let users = WriteBehindCache::new(cache, queue);
+        let users = WriteBehind::builder(table).clock(TokioClock).build().expect("valid");
         let mut expected = HashMap::new();
         for step in 0..200 {
             service.backends.are_down.store((50..100).contains(&step), SeqCst);
@@ -70,15 +67,15 @@ async fn no_write_is_lost_in_an_outage() {
                 // Writes what is due, and is dropped at a random time.
                 _ => {
                     let patience = MS * random.below(30);
-                    _ = timeout(patience, users.queue().run_pending_async()).await;
+                    _ = timeout(patience, users.run_pending_async()).await;
                 }
             }
             sleep(MS * random.below(20)).await;
         }
         service.recover().await;
-        let report = progresses(users.queue().flush_async(TokioSleep)).await;
+        let report = progresses(users.flush_async(TokioSleep)).await;
         assert!(report.is_clean(), "{report:?}");
-        assert_eq!(*users.queue().store().rows.lock().expect("no panic"), expected);
+        assert_eq!(*users.store().rows.lock().expect("no panic"), expected);
         service.assert_idle();
     }
 }

@@ -1,5 +1,4 @@
-//! Caches of 100,000 entries, compared with `quick_cache`, `moka`, `TinyUFO`, `foyer-memory`, and
-//! `schnellru`.
+//! Caches of 100,000 entries, compared with `quick_cache`, `moka`, `TinyUFO`, and `foyer-memory`.
 //!
 //! Keys and values are 64-bit numbers. The popularity of the keys follows Zipf's law with exponent 0.99.
 //! Both sides use `foldhash`, except in the rows for defaults and for peers that choose their hasher.
@@ -9,10 +8,10 @@ use core::cell::Cell;
 use core::hash::BuildHasher;
 use core::sync::atomic::{AtomicU64, Ordering};
 use std::path::Path;
-use std::sync::{LazyLock, Mutex};
+use std::sync::LazyLock;
 
 use foldhash::fast::RandomState as Fast;
-use voussoir::cache::{Cache, EvictionPolicy, UnsyncCache};
+use voussoir::cache::{Cache, EvictionPolicy};
 
 use super::Area;
 use crate::harness::case::{Case, Computed, Contestant, Figure, Timed};
@@ -57,20 +56,6 @@ fn cases(inputs: &Inputs) -> Vec<Case> {
             feed.shared("moka", work, moka::sync::Cache::<u64, u64>::new(capacity as u64)),
         ];
         cases.push(Timed::new(format!("{name}, defaults"), defaults, peers).into());
-
-        for policy in [EvictionPolicy::S3Fifo, EvictionPolicy::Lru] {
-            let builder = UnsyncCache::builder(capacity as u64).hasher(Fast::default());
-            let ours = builder.policy(policy).build_unsync().expect("valid options");
-            let length = schnellru::ByLength::new(capacity as u32);
-            let schnellru = schnellru::LruMap::with_hasher(length, Fast::default());
-            let peers = vec![
-                feed.unsync("quick_cache", work, quick_unsync(capacity)),
-                feed.unsync("schnellru", work, schnellru),
-            ];
-            let name = format!("{name}, one thread's own, {policy}");
-            cases
-                .push(Timed::new(name, feed.unsync("voussoir", work, ours), peers).single().into());
-        }
     }
     cases.extend(
         [EvictionPolicy::S3Fifo, EvictionPolicy::Adaptive]
@@ -125,12 +110,6 @@ trait Shared: Send + Sync + 'static {
     fn put(&self, key: u64);
 }
 
-/// A cache for one thread.
-trait Unsync: Send + 'static {
-    fn contains(&mut self, key: u64) -> bool;
-    fn put(&mut self, key: u64);
-}
-
 /// The requested keys. The order must be long, and bursts must continue in it: a cache soon holds all
 /// keys of a short order, and then nothing is ever missing.
 #[derive(Clone)]
@@ -180,38 +159,6 @@ impl Feed {
             }),
         }
     }
-
-    fn unsync<T: Unsync>(&self, name: &str, work: Work, mut cache: T) -> Contestant {
-        let feed = self.clone();
-        let through = |cache: &mut T, key| {
-            if !cache.contains(key) {
-                cache.put(key);
-            }
-            true
-        };
-        for key in self.first_keys(work) {
-            through(&mut cache, key);
-        }
-        let cache = Mutex::new(cache);
-        // The lock is taken once for thousands of operations.
-        Contestant::looping(name, move |span| {
-            let Ok(mut cache) = cache.lock() else { return 0 };
-            let count = |yes: bool| u64::from(core::hint::black_box(yes));
-            match work {
-                Work::Hit => {
-                    span.indices().map(|at| count(cache.contains(feed.hits[at % LENGTH]))).sum()
-                }
-                Work::ReadThrough => span
-                    .indices()
-                    .map(|at| count(through(&mut cache, feed.through[at % LENGTH])))
-                    .sum(),
-                Work::Churn => {
-                    span.indices().for_each(|_| cache.put(new_key()));
-                    span.count as u64
-                }
-            }
-        })
-    }
 }
 
 /// Returns a key that no thread has used before.
@@ -224,16 +171,16 @@ fn new_key() -> u64 {
     mix(NEXT.get())
 }
 
-/// Implements `Shared` or `Unsync` with the `get` and `insert` of a cache.
+/// Implements `Shared` with the `get` and `insert` of a cache.
 macro_rules! cache {
-    ($($trait:ident ($($mut:tt)?) for $cache:ty;)+) => {$(
-        impl<S: BuildHasher + Clone + Send + Sync + 'static> $trait for $cache {
+    ($($cache:ty;)+) => {$(
+        impl<S: BuildHasher + Clone + Send + Sync + 'static> Shared for $cache {
             #[inline]
-            fn contains(&$($mut)? self, key: u64) -> bool {
+            fn contains(&self, key: u64) -> bool {
                 self.get(&key).is_some()
             }
             #[inline]
-            fn put(&$($mut)? self, key: u64) {
+            fn put(&self, key: u64) {
                 self.insert(key, key);
             }
         }
@@ -241,12 +188,9 @@ macro_rules! cache {
 }
 
 cache! {
-    Shared () for Cache<u64, u64, S>;
-    Shared () for Quick<S>;
-    Shared () for moka::sync::Cache<u64, u64, S>;
-    Unsync (mut) for UnsyncCache<u64, u64, S>;
-    Unsync (mut) for QuickUnsync<S>;
-    Unsync (mut) for schnellru::LruMap<u64, u64, schnellru::ByLength, S>;
+    Cache<u64, u64, S>;
+    Quick<S>;
+    moka::sync::Cache<u64, u64, S>;
 }
 
 impl Shared for tinyufo::TinyUfo<u64, u64> {
@@ -278,14 +222,6 @@ fn quick(capacity: usize) -> Quick<Fast> {
     let (weighter, hasher) = (quick_cache::UnitWeighter, Fast::default());
     let lifecycle = quick_cache::sync::DefaultLifecycle::default();
     Quick::with(capacity, capacity as u64, weighter, hasher, lifecycle)
-}
-
-type QuickUnsync<S> = quick_cache::unsync::Cache<u64, u64, quick_cache::UnitWeighter, S>;
-
-fn quick_unsync(capacity: usize) -> QuickUnsync<Fast> {
-    let (weighter, hasher) = (quick_cache::UnitWeighter, Fast::default());
-    let lifecycle = quick_cache::unsync::DefaultLifecycle::default();
-    QuickUnsync::with(capacity, capacity as u64, weighter, hasher, lifecycle)
 }
 
 /// The memory of a full cache.

@@ -9,7 +9,7 @@ use voussoir_core::{ConfigError, Random, SystemClock, duration};
 
 use crate::refresh::RefreshRules;
 use crate::settings::{Observer, OptionsOf, Settings, Weigher};
-use crate::{Cache, CacheConfig, CacheEvent, EntryOptions, EvictionPolicy, UnsyncCache};
+use crate::{Cache, CacheConfig, CacheEvent, EntryOptions, EvictionPolicy};
 
 /// The least capacity of a shard. Smaller shards lower the hit ratio.
 const MIN_PER_SHARD: u64 = 512;
@@ -21,7 +21,7 @@ const MAX_SHARDS: usize = 1 << 12;
 /// not depend on the number of processors.
 const MAX_WEIGHTED_SHARDS: usize = 16;
 
-/// Configures a [`Cache`] or an [`UnsyncCache`]. The crate page lists the defaults.
+/// Configures a [`Cache`]. The crate page lists the defaults.
 #[must_use = "a builder does nothing until you call `build`"]
 pub struct CacheBuilder<K, V, S = RandomState, C = SystemClock> {
     config: CacheConfig,
@@ -224,7 +224,7 @@ impl<K, V, S, C> CacheBuilder<K, V, S, C> {
         CacheBuilder { config, share_errors, seed, weigher, options_of, observer, hasher, clock }
     }
 
-    /// Builds a cache for several threads.
+    /// Builds the cache.
     ///
     /// # Errors
     ///
@@ -233,21 +233,6 @@ impl<K, V, S, C> CacheBuilder<K, V, S, C> {
     /// `negative_ttl` without `share_errors`.
     pub fn build(self) -> Result<Cache<K, V, S, C>, ConfigError> {
         self.plan().map(Cache::from_plan)
-    }
-
-    /// Builds a cache for a single thread.
-    ///
-    /// # Errors
-    ///
-    /// Returns the errors of [`build`](Self::build). Also returns an error for options of loads, because
-    /// this cache does not load values.
-    pub fn build_unsync(self) -> Result<UnsyncCache<K, V, S, C>, ConfigError> {
-        let plan = self.plan()?;
-        if plan.settings.refreshes || !plan.settings.negative_ttl.is_zero() {
-            let expected = "no options of loads for an unsynchronized cache";
-            return Err(ConfigError::new("refresh", "options", expected));
-        }
-        Ok(UnsyncCache::from_plan(plan))
     }
 
     fn plan(self) -> Result<Plan<K, V, S, C>, ConfigError> {

@@ -20,7 +20,6 @@ use hashbrown::HashTable;
 use hashbrown::hash_table::Entry;
 use voussoir_core::Nanos;
 
-pub(crate) use manage::SavedState;
 pub(crate) use removed::{Removed, RemovedEntry};
 use slab::{MAX_ENTRIES, Node, Slab};
 use tags::Tags;
@@ -53,7 +52,7 @@ pub(crate) struct Engine<K, V> {
     policy: AnyPolicy,
     capacity: u64,
     weight: u64,
-    /// The slot of the last insertion.
+    /// The slot of the last new entry.
     newest: u32,
     tags: Option<Box<Tags>>,
     /// How long each load took, in microseconds, if early refreshes need it.
@@ -151,11 +150,6 @@ impl<K, V> Engine<K, V> {
     #[inline]
     pub(crate) const fn weight(&self) -> u64 {
         self.weight
-    }
-
-    #[inline]
-    pub(crate) const fn capacity(&self) -> u64 {
-        self.capacity
     }
 
     pub(crate) const fn policy(&self) -> &AnyPolicy {
@@ -337,7 +331,6 @@ impl<K, V> Engine<K, V> {
         if self.timers.is_some() || self.needs_meta(meta) {
             self.set_meta(slot, meta, now);
         }
-        self.newest = slot;
         self.counts.replaced += 1;
         self.counts.inserted += 1;
         removed.push(old_key, old_value, RemovalCause::Replaced);

@@ -19,9 +19,7 @@
 //! | You want | Use | Guarantee | Memory per entry |
 //! |---|---|---|---|
 //! | a cache for threads and tasks | [`Cache`] | never more entries than its capacity | key and value, plus 30 to 46 bytes |
-//! | a cache for a single thread, which returns references | [`UnsyncCache`] | the same | the same |
-//! | a cache in front of a database | [`store::ThroughCache`] | a write is in the store before it is in the cache | the same |
-//! | writes that reach the database later, in batches | [`store::WriteBehindCache`] | no change is lost silently | the same, plus about 200 bytes per pending change |
+//! | writes that reach the database later, in batches | [`store::WriteBehind`] | no change is lost silently | about 200 bytes per pending change |
 //!
 //! The default eviction policy suits most workloads. Mean hit ratios on 13 recorded traces:
 //!
@@ -45,14 +43,12 @@
 //! |---|---|
 //! | load a missing value once for all callers | [`Cache::get_or_load`], [`Cache::get_or_load_async`] |
 //! | load several values with one query | [`Cache::get_many_or_load`] |
-//! | let loads continue when callers time out | [`Cache::get_or_load_detached`] |
 //! | keep callers from waiting for reloads | [`CacheBuilder::stale_while_revalidate`] |
 //! | survive an outage of the database | [`CacheBuilder::stale_if_error`] |
 //! | remember that a key has no value | [`CacheBuilder::negative_ttl`] |
 //! | invalidate related entries | [`EntryOptions::tag`], [`Cache::invalidate_tag`] |
 //! | limit bytes instead of entries | [`CacheBuilder::weigher`] |
 //! | learn why entries leave | [`CacheBuilder::observer`] |
-//! | keep the entries over a restart | [`Cache::snapshot`], [`Cache::restore`] |
 //!
 //! The picture shows concurrent loads of a value that lives for a second and takes 200 ms to load:
 //!
@@ -117,8 +113,6 @@ mod settings;
 #[cfg(feature = "std")]
 mod shard;
 #[cfg(feature = "std")]
-mod snapshot;
-#[cfg(feature = "std")]
 mod stats;
 #[cfg(feature = "std")]
 pub mod store;
@@ -126,8 +120,6 @@ pub mod store;
 mod sync;
 #[cfg(feature = "std")]
 mod time;
-#[cfg(feature = "std")]
-mod unsync;
 
 pub use voussoir_core::{Clock, ConfigError, Nanos, SystemClock};
 #[cfg(feature = "std")]
@@ -138,11 +130,9 @@ pub use {
     config::CacheConfig,
     entry::{Compute, EntryOptions, Inserted},
     event::{CacheEvent, RemovalCause},
-    load::{Executor, LoadError},
+    load::LoadError,
     policy::EvictionPolicy,
-    snapshot::{CacheSnapshot, SavedEntry},
     stats::CacheStats,
-    unsync::UnsyncCache,
 };
 
 #[cfg(doctest)]

@@ -14,7 +14,6 @@
 
 mod cycles;
 mod error;
-mod executor;
 mod outcome;
 mod table;
 mod waiters;
@@ -23,7 +22,6 @@ mod waiters;
 pub(crate) use cycles::prepare;
 pub(crate) use cycles::{Blocked, block_on, block_on_for};
 pub use error::LoadError;
-pub use executor::Executor;
-pub(crate) use outcome::{Failure, FailureKind, Load, Outcome};
+pub(crate) use outcome::{Failure, Load, Outcome};
 pub(crate) use table::LoadTable;
 pub(crate) use waiters::{KeyChange, Ticket, Turn, Waiter, Waiters};

@@ -10,7 +10,6 @@ use std::panic::catch_unwind;
 use voussoir_core::Random;
 
 use crate::engine::{EntryMeta, Removed, RemovedEntry};
-use crate::load::FailureKind;
 use crate::refresh::RefreshRules;
 use crate::{CacheEvent, EntryOptions, RemovalCause};
 
@@ -49,9 +48,8 @@ impl<K, V> Settings<K, V> {
     }
 
     /// Returns how long a value is served without another attempt after a reload failed.
-    pub(crate) fn retry_pause(&self, kind: FailureKind) -> Duration {
-        let is_remembered = kind == FailureKind::Lasting && !self.negative_ttl.is_zero();
-        if is_remembered { self.negative_ttl } else { RETRY_PAUSE }
+    pub(crate) fn retry_pause(&self) -> Duration {
+        if self.negative_ttl.is_zero() { RETRY_PAUSE } else { self.negative_ttl }
     }
 
     /// Returns whether the time that loads take is needed.
@@ -105,22 +103,6 @@ impl<K, V> Settings<K, V> {
             quiet: ttl.filter(|_| is_short).unwrap_or_default() / 2,
             cost,
             options,
-        }
-    }
-
-    /// Returns the meta data of an entry of a snapshot, which has its own times.
-    pub(crate) fn restored_meta<'a>(
-        &self,
-        key: &K,
-        value: &V,
-        options: &'a EntryOptions,
-    ) -> EntryMeta<'a> {
-        EntryMeta {
-            weight: self.weigh(key, value),
-            ttl: options.ttl,
-            idle: options.idle.unwrap_or_default(),
-            options: Some(options),
-            ..EntryMeta::PLAIN
         }
     }
 

@@ -1,13 +1,7 @@
-//! Caches in front of a store, such as a database, a file, or another service.
+//! Writes that return at once, and reach a store later in batches.
 //!
-//! | You want | Use |
-//! |---|---|
-//! | missing values to be read from the store, and writes to reach it at once | [`ThroughCache`] |
-//! | writes to return at once, and to reach the store later in batches | [`WriteBehindCache`] |
-//! | the same without a cache | [`WriteBehind`] |
-//!
-//! Implement [`Store`] or [`AsyncStore`] for your store. All three types then work with threads (`put`) or
-//! with tasks (`put_async`).
+//! Implement [`Store`] or [`AsyncStore`] for your database, file, or service, and pass it to a
+//! [`WriteBehind`].
 //!
 //! # What write-behind guarantees
 //!
@@ -23,21 +17,17 @@
 
 mod batch;
 mod behind;
-mod behind_cache;
 mod builder;
 mod change;
 mod queue;
-mod through;
 
 use core::future::Future;
 
 pub use batch::{BatchError, Write};
 pub use behind::WriteBehind;
-pub use behind_cache::WriteBehindCache;
 pub use builder::{WriteBehindBuilder, WriteBehindConfig};
 pub use change::{Change, QueueFull};
 pub use queue::{FlushReport, WriteStats};
-pub use through::ThroughCache;
 
 /// A store that blocks the thread.
 pub trait Store<K, V> {

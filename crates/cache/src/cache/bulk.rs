@@ -17,7 +17,7 @@ use super::lead::{Lead, run};
 use super::load::{Found, Look};
 use super::wait::{Wait, Waited};
 use super::{Cache, Shared};
-use crate::load::{Failure, FailureKind, LoadError, Outcome, Waiter, block_on};
+use crate::load::{Failure, LoadError, Outcome, Waiter, block_on};
 
 /// The error that waiters receive for a key that a bulk load did not find. Other bulk loads accept it
 /// as the answer. Loads of a single key try their own loader.
@@ -261,7 +261,7 @@ impl<K: Hash + Eq + Clone, V: Clone, S: BuildHasher, C: Clock> Shared<K, V, S, C
             Ok(found) => found,
             // Nobody knows which key the error belongs to, so waiters try each key themselves.
             Err(error) => {
-                let old = leads.iter().map(|lead| self.keep_old(lead, FailureKind::Lasting));
+                let old = leads.iter().map(|lead| self.keep_old(lead));
                 let old: Option<Vec<V>> = old.collect();
                 let old = old.ok_or_else(|| LoadError::Load(Arc::new(error)))?;
                 for (at, value) in places.into_iter().zip(old) {

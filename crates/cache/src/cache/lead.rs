@@ -45,8 +45,7 @@ impl<K, V> Lead<K, V> {
         self.load.waiters.is_led_by(self.number)
     }
 
-    /// Marks the leader as suspended, before the load moves to an executor.
-    pub(super) fn suspend(&self) {
+    fn suspend(&self) {
         self.load.waiters.suspend(self.number).into_iter().for_each(Waker::wake);
     }
 

@@ -19,10 +19,7 @@ use super::lead::{Lead, run};
 use super::wait::{Wait, Waited};
 use super::{Cache, Place, Shared};
 use crate::engine::{Engine, Removed};
-use crate::load::{
-    Blocked, Executor, Failure, FailureKind, KeyChange, Load, LoadError, Outcome, Waiter,
-    block_on_for,
-};
+use crate::load::{Blocked, Failure, KeyChange, Load, LoadError, Outcome, Waiter, block_on_for};
 use crate::refresh::Freshness;
 use crate::{CacheEvent, RemovalCause};
 
@@ -103,7 +100,7 @@ impl<K: Hash + Eq, V: Clone, S: BuildHasher, C: Clock> Cache<K, V, S, C> {
     {
         match self.hit(key) {
             Some(value) => Ok(value),
-            None => self.load_blocking(key, None, loader, |_| FailureKind::Lasting),
+            None => self.load_blocking(key, None, loader),
         }
     }
 
@@ -130,15 +127,14 @@ impl<K: Hash + Eq, V: Clone, S: BuildHasher, C: Clock> Cache<K, V, S, C> {
     {
         match self.hit(key) {
             Some(value) => Ok(value),
-            None => self.load_blocking(key, Some(at_most), loader, |_| FailureKind::Lasting),
+            None => self.load_blocking(key, Some(at_most), loader),
         }
     }
 
     /// Like [`get_or_load`](Self::get_or_load), for tasks. Works on any runtime.
     ///
     /// The load is part of the returned future. If you drop the future, for example because of a
-    /// timeout, a waiting caller starts its own load. To let the load continue, use
-    /// [`get_or_load_detached`](Self::get_or_load_detached).
+    /// timeout, a waiting caller starts its own load.
     ///
     /// A future that is held but not polled delays callers of the same key by about 50 ms, and
     /// then one of them runs its own loader. This happens, for example, if the body of a loop over
@@ -162,122 +158,41 @@ impl<K: Hash + Eq, V: Clone, S: BuildHasher, C: Clock> Cache<K, V, S, C> {
     {
         match self.hit(key) {
             Some(value) => Ok(value),
-            None => self.shared.load(key, Waiter::Task, loader, |_| FailureKind::Lasting).await,
-        }
-    }
-
-    /// Like [`get_or_load_async`](Self::get_or_load_async), but runs the load on `executor`, where it
-    /// continues if all callers leave.
-    ///
-    /// An aging value that may be served is returned at once, while the executor reloads it.
-    ///
-    /// # Errors
-    ///
-    /// Returns [`LoadError::Abandoned`] if the executor drops the load or the load panics, and otherwise
-    /// the errors of [`get_or_load`](Self::get_or_load).
-    pub async fn get_or_load_detached<Q, E, F>(
-        &self,
-        key: &Q,
-        executor: &Executor,
-        loader: impl FnOnce() -> F + Send + 'static,
-    ) -> Result<V, LoadError<E>>
-    where
-        Q: Hash + Equivalent<K> + ToOwned<Owned = K> + ?Sized,
-        K: Clone + Send + Sync + 'static,
-        V: Send + Sync + 'static,
-        S: Send + Sync + 'static,
-        C: Send + Sync + 'static,
-        E: Send + Sync + 'static,
-        F: Future<Output = Result<V, E>> + Send,
-    {
-        if let Some(value) = self.hit(key) {
-            return Ok(value);
-        }
-        let place = self.shared.place(key);
-        let (mut loader, mut wait) = (Some(loader), None);
-        loop {
-            let waiter = if loader.is_some() { Waiter::Task } else { Waiter::Detached };
-            let (lead, old) = match self.shared.enter(&place, key, waiter, wait.take()).await {
-                Entered::Done(result) => return result,
-                Entered::Lead(lead, old) => (lead, old),
-            };
-            // The executor has given up the load that this call began.
-            let Some(loader) = loader.take() else { return Err(LoadError::Abandoned) };
-            lead.suspend();
-            let (served, fallback) = match old {
-                Some((old, true)) => (Some(old), None),
-                Some((old, false)) => (None, Some(old)),
-                None => (None, None),
-            };
-            if served.is_none() {
-                wait = Some(Wait::new(&self.shared.shards, &lead.load, Waiter::Detached));
-            }
-            let cache = self.clone();
-            executor.spawn(async move {
-                let (shared, key) = (&*cache.shared, lead.load.key.clone());
-                let started = shared.start_of_load();
-                let result = run(slice::from_ref(&lead), async { loader().await }).await;
-                // The callers learn the result as waiters.
-                drop(
-                    shared.conclude(lead, key, fallback, result, started, |_| FailureKind::Lasting),
-                );
-            });
-            if let Some(old) = served {
-                return Ok(old);
-            }
+            None => self.shared.load(key, Waiter::Task, loader).await,
         }
     }
 
     /// Returns the value of a plain hit. Records nothing if the cache refreshes values.
     #[inline]
-    pub(crate) fn hit<Q>(&self, key: &Q) -> Option<V>
+    fn hit<Q>(&self, key: &Q) -> Option<V>
     where
         Q: Hash + Equivalent<K> + ?Sized,
     {
         if self.shared.settings.refreshes { None } else { self.get(key) }
     }
 
-    /// Loads a value on this thread. `kind` says what an error of the loader means.
+    /// Loads a value on this thread.
     #[inline(never)]
-    pub(crate) fn load_blocking<Q, E>(
+    fn load_blocking<Q, E>(
         &self,
         key: &Q,
         at_most: Option<Duration>,
         loader: impl FnOnce() -> Result<V, E>,
-        kind: impl FnOnce(&E) -> FailureKind,
     ) -> Result<V, LoadError<E>>
     where
         Q: Hash + Equivalent<K> + ToOwned<Owned = K> + ?Sized,
         E: Send + Sync + 'static,
     {
-        let load = self.shared.load(key, Waiter::Thread, || ready(loader()), kind);
+        let load = self.shared.load(key, Waiter::Thread, || ready(loader()));
         block_on_for(load, at_most).unwrap_or(Err(LoadError::TimedOut))
     }
-
-    /// Like `load_blocking`, for tasks.
-    pub(crate) async fn load_async<Q, E, F>(
-        &self,
-        key: &Q,
-        loader: impl FnOnce() -> F,
-        kind: impl FnOnce(&E) -> FailureKind,
-    ) -> Result<V, LoadError<E>>
-    where
-        Q: Hash + Equivalent<K> + ToOwned<Owned = K> + ?Sized,
-        E: Send + Sync + 'static,
-        F: Future<Output = Result<V, E>>,
-    {
-        self.shared.load(key, Waiter::Task, loader, kind).await
-    }
 }
-
-/// An old value, and whether callers may receive it without waiting for the reload that they start.
-type OldValue<V> = Option<(V, bool)>;
 
 /// The next step of a caller.
 enum Entered<K, V, E> {
     Done(Result<V, LoadError<E>>),
-    /// It loads the value.
-    Lead(Lead<K, V>, OldValue<V>),
+    /// It loads the value, and serves the old one if that fails.
+    Lead(Lead<K, V>, Option<V>),
 }
 
 /// The result of a look-up under the lock of the shard.
@@ -286,7 +201,7 @@ pub(super) enum Found<K, V> {
     /// An earlier load failed with this error.
     Failed(Failure),
     Wait(Wait<K, V>),
-    Lead(Lead<K, V>, OldValue<V>),
+    Lead(Lead<K, V>, Option<V>),
     /// Nothing: the caller must try again with a new load.
     Missing,
 }
@@ -310,7 +225,6 @@ impl<K: Hash + Eq, V: Clone, S: BuildHasher, C: Clock> Shared<K, V, S, C> {
         key: &Q,
         waiter: Waiter,
         loader: impl FnOnce() -> F,
-        kind: impl FnOnce(&E) -> FailureKind,
     ) -> Result<V, LoadError<E>>
     where
         Q: Hash + Equivalent<K> + ToOwned<Owned = K> + ?Sized,
@@ -318,7 +232,7 @@ impl<K: Hash + Eq, V: Clone, S: BuildHasher, C: Clock> Shared<K, V, S, C> {
         F: Future<Output = Result<V, E>>,
     {
         let place = self.place(key);
-        let (lead, old) = match self.enter(&place, key, waiter, None).await {
+        let (lead, old) = match self.enter(&place, key, waiter).await {
             Entered::Done(result) => return result,
             Entered::Lead(lead, old) => (lead, old),
         };
@@ -328,22 +242,22 @@ impl<K: Hash + Eq, V: Clone, S: BuildHasher, C: Clock> Shared<K, V, S, C> {
         } else {
             run(slice::from_ref(&lead), async { loader().await }).await
         };
-        self.conclude(lead, key.to_owned(), old.map(|(old, _)| old), result, started, kind)
+        self.conclude(lead, key.to_owned(), old, result, started)
     }
 
-    /// Waits until there is a value, an error, or the right to load. Continues `wait` if there is one.
+    /// Waits until there is a value, an error, or the right to load.
     async fn enter<Q, E>(
         &self,
         place: &Place<'_, K, V>,
         key: &Q,
         waiter: Waiter,
-        mut wait: Option<Wait<K, V>>,
     ) -> Entered<K, V, E>
     where
         Q: Equivalent<K> + ToOwned<Owned = K> + ?Sized,
         E: Send + Sync + 'static,
     {
-        let records = self.settings.refreshes && wait.is_none();
+        let records = self.settings.refreshes;
+        let mut wait: Option<Wait<K, V>> = None;
         let mut look = Look { waiter, records, refreshes: true, draw: self.settings.draw() };
         loop {
             if let Some(wait) = wait.take() {
@@ -426,11 +340,11 @@ impl<K: Hash + Eq, V: Clone, S: BuildHasher, C: Clock> Shared<K, V, S, C> {
         let mut shard = place.shard.lock();
         let old = match self.judge(&mut shard.engine, place.fold, key, now, look) {
             Some((value, Freshness::Fresh)) => return Found::Value(value),
-            Some((value, freshness)) => Some((value, freshness == Freshness::Refresh)),
+            Some((value, _)) => Some(value),
             None => None,
         };
         if let Some(load) = shard.loads.find(place.hash, key) {
-            if let Some((old, _)) = old {
+            if let Some(old) = old {
                 return Found::Value(old);
             }
             match load.outcome.get() {
@@ -530,7 +444,6 @@ impl<K: Hash + Eq, V: Clone, S: BuildHasher, C: Clock> Shared<K, V, S, C> {
         old: Option<V>,
         result: Result<V, E>,
         started: Option<Nanos>,
-        kind: impl FnOnce(&E) -> FailureKind,
     ) -> Result<V, LoadError<E>>
     where
         E: Send + Sync + 'static,
@@ -540,9 +453,8 @@ impl<K: Hash + Eq, V: Clone, S: BuildHasher, C: Clock> Shared<K, V, S, C> {
             Ok(value) => Ok(self.store(lead, key, value, took)),
             Err(error) => {
                 self.settings.notify(&CacheEvent::LoadFailed { key: &key, took });
-                let (kind, error) = (kind(&error), Arc::new(error));
-                let old = old.filter(|_| kind != FailureKind::Absent);
-                let stale = self.fail(lead, &Failure::new(Arc::clone(&error)), kind);
+                let error = Arc::new(error);
+                let stale = self.fail(lead, &Failure::new(Arc::clone(&error)));
                 stale.or(old).ok_or(LoadError::Load(error))
             }
         }
@@ -583,14 +495,8 @@ impl<K: Hash + Eq, V: Clone, S: BuildHasher, C: Clock> Shared<K, V, S, C> {
     }
 
     /// Ends a load that failed. Returns the old value if it may be served.
-    fn fail(&self, lead: Lead<K, V>, failure: &Failure, kind: FailureKind) -> Option<V> {
-        let old = if kind == FailureKind::Absent {
-            self.remove_old(&lead);
-            None
-        } else {
-            self.keep_old(&lead, kind)
-        };
-        let is_remembered = kind != FailureKind::Passing && old.is_none();
+    fn fail(&self, lead: Lead<K, V>, failure: &Failure) -> Option<V> {
+        let old = self.keep_old(&lead);
         let (now, place) = (self.now(), self.place_of(lead.load.hash));
         let ttl = self.settings.negative_ttl;
         let failed = Arc::clone(&lead.load);
@@ -598,7 +504,7 @@ impl<K: Hash + Eq, V: Clone, S: BuildHasher, C: Clock> Shared<K, V, S, C> {
         if !lead.is_current() {
             // A waiter has taken over, and may succeed.
             drop(shard);
-        } else if is_remembered && !ttl.is_zero() && shard.loads.contains(&failed) {
+        } else if old.is_none() && !ttl.is_zero() && shard.loads.contains(&failed) {
             let outcome = Outcome::Failed(failure.clone(), now.saturating_add(ttl));
             let unused = failed.outcome.set(outcome);
             let max = (MAX_FAILURES / self.shards.len()).clamp(16, 1024);
@@ -618,7 +524,7 @@ impl<K: Hash + Eq, V: Clone, S: BuildHasher, C: Clock> Shared<K, V, S, C> {
     }
 
     /// Returns an old value that may be served because its reload failed. Nobody reloads it for a while.
-    pub(super) fn keep_old(&self, lead: &Lead<K, V>, kind: FailureKind) -> Option<V> {
+    pub(super) fn keep_old(&self, lead: &Lead<K, V>) -> Option<V> {
         if !self.settings.refreshes {
             return None;
         }
@@ -626,7 +532,7 @@ impl<K: Hash + Eq, V: Clone, S: BuildHasher, C: Clock> Shared<K, V, S, C> {
         let mut shard = place.shard.lock();
         let entry = shard.engine.peek_aging(place.fold, &lead.load.key, now)?;
         let (slot, value) = (entry.slot, entry.value.clone());
-        shard.engine.set_quiet(slot, now.saturating_add(self.settings.retry_pause(kind)));
+        shard.engine.set_quiet(slot, now.saturating_add(self.settings.retry_pause()));
         Some(value)
     }
 

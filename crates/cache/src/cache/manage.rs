@@ -3,16 +3,15 @@
 use alloc::vec::Vec;
 use core::cmp::Reverse;
 use core::hash::{BuildHasher, Hash};
-use core::mem;
 use core::sync::atomic::Ordering;
 
 use equivalent::Equivalent;
 use voussoir_core::{Clock, Nanos};
 
 use super::{Cache, share};
+use crate::RemovalCause;
 use crate::engine::{Removed, fold};
 use crate::shard::Shard;
-use crate::{CacheSnapshot, RemovalCause, SavedEntry};
 
 impl<K: Hash + Eq, V, S: BuildHasher, C: Clock> Cache<K, V, S, C> {
     /// Changes one shard after the other, and reports the removed entries in between.
@@ -197,53 +196,5 @@ impl<K: Hash + Eq, V, S: BuildHasher, C: Clock> Cache<K, V, S, C> {
         }
         ranked.sort_by_key(|&(rank, heat, _)| (rank, Reverse(heat)));
         ranked.into_iter().take(n).map(|(_, _, pair)| pair).collect()
-    }
-
-    /// Saves the entries in the order of the policy. Copies one shard at a time. Complexity: O(entries).
-    pub fn snapshot(&self) -> CacheSnapshot<K, V>
-    where
-        K: Clone,
-        V: Clone,
-    {
-        let now = self.shared.now();
-        let mut ranked = Vec::new();
-        for shard in &*self.shared.shards {
-            let engine = &shard.lock().engine;
-            let save = |slot| SavedEntry::new(engine.pair(slot), engine.save(slot, now));
-            ranked.extend(engine.hottest(now).into_iter().map(save).enumerate());
-        }
-        ranked.sort_by_key(|&(rank, _)| rank);
-        CacheSnapshot {
-            policy: self.policy(),
-            window: self.shared.shards[0].lock().engine.policy().window(),
-            entries: ranked.into_iter().map(|(_, entry)| entry).collect(),
-        }
-    }
-
-    /// Inserts the entries of a snapshot, and evicts what does not fit. Complexity: O(entries).
-    pub fn restore(&self, snapshot: CacheSnapshot<K, V>) {
-        let this = &*self.shared;
-        if snapshot.window > 0 {
-            self.change_shards(|_, shard, _| shard.engine.set_window(snapshot.window));
-        }
-        let is_same = snapshot.policy == self.policy();
-        for entry in snapshot.entries.into_iter().rev() {
-            if entry.ttl.is_some() || !entry.tti.is_zero() {
-                this.is_timed.store(true, Ordering::Relaxed);
-            }
-            let now = this.now();
-            let (pair, state, mut options) = entry.into_parts();
-            let pinned = mem::replace(&mut options.pinned, true);
-            let meta = this.settings.restored_meta(&pair.0, &pair.1, &options);
-            let place = this.place(&pair.0);
-            let mut removed = Removed::new();
-            let mut shard = place.shard.lock();
-            let overtaken = shard.replace_load(place.hash, &pair.0);
-            let state = (is_same.then_some(state), pinned);
-            shard.engine.restore(place.hash, pair, state, &meta, now, &mut removed);
-            drop(shard);
-            drop(overtaken);
-            this.settings.settle(removed, RemovalCause::Rejected);
-        }
     }
 }

@@ -13,13 +13,12 @@ use std::panic::{catch_unwind, resume_unwind};
 
 use shuttle::future::block_on;
 use shuttle::rand::{Rng, thread_rng};
-use shuttle::sync::Arc;
 use shuttle::sync::atomic::{AtomicU32, Ordering::SeqCst};
 use shuttle::thread;
 use voussoir_core::ManualClock;
 
 use super::Cache;
-use crate::load::{Executor, LoadError, prepare};
+use crate::load::{LoadError, prepare};
 use crate::{Compute, RandomState};
 
 /// How many schedules are random, and how many have few preemptions, which reveal most races.
@@ -193,38 +192,6 @@ fn callers_that_give_up_leave_nobody_behind() {
     });
 }
 
-#[test]
-fn an_executor_that_drops_loads_leaves_nobody_behind() {
-    check(|| {
-        let (cache, drops) = (cache(), Arc::new(AtomicU32::new(0)));
-        let call = || {
-            let drops = Arc::clone(&drops);
-            let executor = Executor::new(move |task| {
-                if one_of(&[true, false]) {
-                    drops.fetch_add(1, SeqCst);
-                } else {
-                    drop(thread::spawn(|| block_on(task)));
-                }
-            });
-            let load = || async {
-                pending(1).await;
-                Ok::<_, Infallible>(7)
-            };
-            match block_on(cache.get_or_load_detached(&1, &executor, load)) {
-                Ok(7) => 0,
-                Err(LoadError::Abandoned) => 1,
-                other => panic!("{other:?}"),
-            }
-        };
-        let errors: u32 = thread::scope(|scope| {
-            let callers = [(); 3].map(|()| scope.spawn(call));
-            callers.into_iter().map(|caller| caller.join().unwrap()).sum()
-        });
-        assert!(errors <= drops.load(SeqCst));
-        assert!(has_no_loads(&cache));
-    });
-}
-
 /// Loads each key on a thread whose loader requests the next key. Returns the number of errors.
 fn circle(keys: u32) -> u32 {
     let (cache, errors) = (cache(), AtomicU32::new(0));
@@ -295,7 +262,7 @@ fn bulk_loads_that_overlap_load_each_key_once() {
 
 type Change = fn(&Cache<u32, u32>);
 
-const INSERTIONS: [Change; 4] = [
+const INSERTIONS: [Change; 3] = [
     |cache| {
         cache.insert(1, 2);
     },
@@ -306,11 +273,6 @@ const INSERTIONS: [Change; 4] = [
         while cache.insert_if_absent(1, 2).is_err() {
             cache.remove(&1);
         }
-    },
-    |cache| {
-        let other = self::cache();
-        other.insert(1, 2);
-        cache.restore(other.snapshot());
     },
 ];
 

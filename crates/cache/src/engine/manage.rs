@@ -1,27 +1,13 @@
 //! Operations on many entries, or on the shard itself.
 
-use alloc::boxed::Box;
 use alloc::vec::Vec;
-use core::time::Duration;
 
 use equivalent::Equivalent;
 use voussoir_core::Nanos;
 
-use super::{CHORES, Engine, EntryMeta, Removed, fold};
+use super::{CHORES, Engine, Removed};
 use crate::RemovalCause;
-use crate::policy::index_hash;
 use crate::policy::list::{Links, Region};
-
-/// The state of an entry in a snapshot.
-#[derive(Debug)]
-pub(crate) struct SavedState {
-    pub(crate) region: u8,
-    pub(crate) heat: u8,
-    pub(crate) ttl: Option<Duration>,
-    pub(crate) idle: Duration,
-    pub(crate) tags: Vec<Box<str>>,
-    pub(crate) pinned: bool,
-}
 
 impl<K, V> Engine<K, V> {
     /// Removes a few expired and invalidated entries, and returns the time to continue with.
@@ -163,64 +149,6 @@ impl<K, V> Engine<K, V> {
     /// Returns how hot an entry is, to compare it with entries of other shards.
     pub(crate) fn heat(&self, slot: u32) -> u8 {
         self.policy.heat(&self.slab, slot).1
-    }
-
-    /// Returns the state of an entry for a snapshot.
-    pub(crate) fn save(&self, slot: u32, now: Nanos) -> SavedState {
-        let now = self.forward(now);
-        let timers = self.timers.as_ref();
-        let ttl = timers.and_then(|timers| match timers.end(slot, self.grace) {
-            Nanos::MAX => None,
-            end => Some(end.saturating_duration_since(now)),
-        });
-        let pinned = self.slab.mark(slot).region == Region::Pinned;
-        SavedState {
-            region: if pinned { 0 } else { self.policy.region(&self.slab, slot) },
-            heat: self.policy.heat(&self.slab, slot).0,
-            ttl,
-            idle: timers.map_or(Duration::ZERO, |timers| timers.lifetime(slot).idle),
-            tags: self.tags.as_ref().map_or_else(Vec::new, |tags| tags.of(slot)),
-            pinned,
-        }
-    }
-
-    /// Sets the window of a snapshot.
-    pub(crate) fn set_window(&mut self, percent: u32) {
-        self.policy.set_window(percent);
-    }
-
-    /// Inserts an entry of a snapshot, which must be given coldest first. `state` is the entry's list
-    /// and heat if the snapshot is of the same policy. `meta` must say that the entry is pinned: a new
-    /// entry of the policy would move others.
-    pub(crate) fn restore(
-        &mut self,
-        hash: u64,
-        (key, value): (K, V),
-        (state, mut pinned): (Option<(u8, u8)>, bool),
-        meta: &EntryMeta<'_>,
-        now: Nanos,
-        removed: &mut Removed<K, V>,
-    ) where
-        K: Eq,
-    {
-        let hash = fold(hash);
-        let found = self.index.find(index_hash(hash), |&slot| self.slab.node(slot).key == key);
-        pinned |= found.is_some_and(|&slot| self.slab.mark(slot).region == Region::Pinned);
-        if let Err((key, value)) = self.insert(hash, key, value, meta, now, removed) {
-            removed.push(key, value, RemovalCause::Rejected);
-            return;
-        }
-        let Some(slot) = self.newest().filter(|_| !pinned) else { return };
-        self.slab.mark_mut(slot).region = Region::First;
-        match state {
-            Some((region, heat)) => self.policy.recall(&mut self.slab, slot, region, heat),
-            None => self.policy.admit(&mut self.slab, slot),
-        }
-    }
-
-    /// Returns the slot of the last insertion, if the entry is still there.
-    pub(crate) fn newest(&self) -> Option<u32> {
-        self.slab.get(self.newest).map(|_| self.newest)
     }
 
     /// Returns the bytes on the heap.

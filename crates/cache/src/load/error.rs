@@ -25,9 +25,6 @@ pub enum LoadError<E> {
     /// The load of another caller took too long.
     #[error("the load of another caller did not end in time")]
     TimedOut,
-    /// The executor dropped the load, or the load panicked there.
-    #[error("the executor abandoned the load")]
-    Abandoned,
 }
 
 impl<E> LoadError<E> {
@@ -47,7 +44,6 @@ impl<E> Clone for LoadError<E> {
             Self::Load(error) => Self::Load(Arc::clone(error)),
             Self::Recursive => Self::Recursive,
             Self::TimedOut => Self::TimedOut,
-            Self::Abandoned => Self::Abandoned,
         }
     }
 }

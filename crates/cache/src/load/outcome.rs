@@ -26,17 +26,6 @@ pub(crate) enum Outcome<V> {
     LookAgain,
 }
 
-/// The meaning of a loader's error for the cache.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum FailureKind {
-    /// The load failed. This is remembered, and an old value is served.
-    Lasting,
-    /// The load failed, but the next one may succeed.
-    Passing,
-    /// There is no value. This is remembered, and an old value is removed.
-    Absent,
-}
-
 /// An error of any type, shared by all that waited for it.
 #[derive(Clone)]
 pub(crate) struct Failure(Arc<dyn Any + Send + Sync>);

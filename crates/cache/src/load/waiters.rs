@@ -27,8 +27,6 @@ pub(crate) enum KeyChange {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Waiter {
     Task,
-    /// A task whose own loader is on an executor. It takes over only if that load is abandoned.
-    Detached,
     /// A blocked thread. It never waits for a suspended future, which may need the thread.
     Thread,
 }
@@ -98,8 +96,7 @@ impl State {
     /// Returns the wakers of waiters that check whether the leader is polled. Two, because the future
     /// of one may not be polled either.
     fn take_checkers(&mut self) -> Vec<Waker> {
-        let able = self.waiting.values_mut().filter(|waiting| waiting.waiter != Waiter::Detached);
-        let mut wakers = able.filter_map(|waiting| waiting.waker.take());
+        let mut wakers = self.waiting.values_mut().filter_map(|waiting| waiting.waker.take());
         let last = wakers.next_back();
         last.into_iter().chain(wakers.next()).collect()
     }
@@ -294,9 +291,7 @@ impl State {
             None => Turn::Lead(0),
             Some(leader) if leader.thread == thread => Turn::Recursive,
             Some(leader) if leader.thread == 0 && waiter == Waiter::Thread => Turn::Lead(0),
-            Some(Leader { thread: 0, stall: Some((last, checks)), .. })
-                if waiter == Waiter::Task =>
-            {
+            Some(Leader { thread: 0, stall: Some((last, checks)), .. }) => {
                 if last.elapsed() > STALL_CHECK_INTERVAL {
                     (*last, *checks) = (Instant::now(), *checks + 1);
                 }

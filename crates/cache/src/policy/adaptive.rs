@@ -217,29 +217,6 @@ impl Evict for Adaptive {
         }
     }
 
-    fn window(&self) -> u32 {
-        match &self.guide {
-            Guide::Follow { tuner, .. } => tuner.percent(),
-            Guide::Climb(climber) => climber.percent(),
-        }
-    }
-
-    fn set_window(&mut self, wanted: u32) {
-        let capacity = self.regions.capacity();
-        let window = match &mut self.guide {
-            Guide::Follow { tuner, percent, .. } => {
-                tuner.set_percent(wanted);
-                *percent = tuner.percent();
-                Self::window_of(capacity, *percent)
-            }
-            Guide::Climb(climber) => {
-                climber.start_from(wanted);
-                climber.window(capacity)
-            }
-        };
-        self.regions.retarget(capacity, window);
-    }
-
     fn shrink(&mut self, entries: u64) {
         let wanted = (entries * 2 + 1).max(512);
         if self.sketch.as_ref().is_some_and(|sketch| sketch.entries() / 4 > wanted) {

@@ -144,14 +144,6 @@ impl AnyPolicy {
         each!(self, policy => policy.recall(links, slot, region, heat));
     }
 
-    pub(crate) fn window(&self) -> u32 {
-        each!(self, policy => policy.window())
-    }
-
-    pub(crate) fn set_window(&mut self, percent: u32) {
-        each!(self, policy => policy.set_window(percent));
-    }
-
     pub(crate) fn shrink(&mut self, entries: u64) {
         each!(self, policy => policy.shrink(entries));
     }

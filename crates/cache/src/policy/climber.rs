@@ -34,18 +34,6 @@ impl Climber {
         (capacity as f64 * self.share) as u64
     }
 
-    /// Returns the window in percent, at least 1.
-    #[expect(clippy::cast_sign_loss, reason = "the share is between 0 and 1")]
-    pub(super) fn percent(&self) -> u32 {
-        // The small addend keeps 0.29 from becoming 28.
-        ((self.share * 100.0 + 1e-9) as u32).max(1)
-    }
-
-    /// Continues from this window.
-    pub(super) fn start_from(&mut self, percent: u32) {
-        self.share = (f64::from(percent) / 100.0).min(0.99);
-    }
-
     /// Counts a request and returns whether the window changed.
     #[inline]
     pub(super) fn note(&mut self, hit: bool) -> bool {

@@ -73,12 +73,6 @@ pub(crate) trait Evict: fmt::Debug + Sized {
     }
     /// Adds an entry with a known state. Must be called for the coldest entry first.
     fn recall<L: Links>(&mut self, links: &mut L, slot: u32, region: u8, heat: u8);
-    /// Returns the window of `Adaptive` in percent of the capacity, or 0.
-    fn window(&self) -> u32 {
-        0
-    }
-    /// Sets the window of `Adaptive`.
-    fn set_window(&mut self, _percent: u32) {}
     /// Releases memory that `entries` entries do not need.
     fn shrink(&mut self, _entries: u64) {}
     /// Returns the bytes on the heap.

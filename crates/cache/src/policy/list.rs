@@ -19,7 +19,7 @@ pub(crate) enum Region {
 }
 
 impl Region {
-    /// Encodes the region for a snapshot.
+    /// Encodes the region for `recall`.
     pub(crate) const fn code(self) -> u8 {
         self as u8
     }

@@ -129,12 +129,6 @@ impl Tuner {
         self.percent.load(Ordering::Relaxed)
     }
 
-    /// Sets the window and restarts the comparison.
-    pub(crate) fn set_percent(&self, percent: u32) {
-        *self.state.lock() = None;
-        self.percent.store(percent.clamp(1, 100), Ordering::Relaxed);
-    }
-
     /// Returns the mask that [`is_sampled`](Self::is_sampled) expects. Each shard keeps a copy.
     pub(crate) fn mask(&self) -> u64 {
         self.mask.load(Ordering::Relaxed)
@@ -190,7 +184,7 @@ mod tests {
             let (old, new) = (Tuner::new(from, 1), Tuner::new(to, 1));
             // A hash of 0 is sampled at any rate.
             old.sample(0);
-            old.set_percent(35);
+            old.percent.store(35, Ordering::Relaxed);
             old.resize(to);
             assert_eq!(old.mask.load(Ordering::Relaxed), new.mask.load(Ordering::Relaxed));
             assert_eq!((old.entries(), old.percent()), (new.entries(), 35));

@@ -135,12 +135,12 @@ impl<K: Eq + Hash + Clone, V: Clone, St, C: Clock> WriteBehind<K, V, St, C> {
         self.change(key, Change::Delete)
     }
 
-    pub(super) fn change(&self, key: K, change: Change<V>) -> Result<(), QueueFull<K, V>> {
+    fn change(&self, key: K, change: Change<V>) -> Result<(), QueueFull<K, V>> {
         self.queue.lock().push(self.clock.now(), key, change)
     }
 
     /// Returns the pending change of `key`.
-    pub(super) fn pending(&self, key: &K) -> Option<Change<V>> {
+    fn pending(&self, key: &K) -> Option<Change<V>> {
         self.queue.lock().get(key).cloned()
     }
 

@@ -118,7 +118,7 @@ impl Timers {
         Self::put(&mut self.quiet, 0, at, false, Nanos::ZERO);
     }
 
-    /// Returns the lifetime of an entry, to move it to another slot or to a snapshot.
+    /// Returns the lifetime of an entry, to move it to another slot.
     pub(crate) fn lifetime(&self, slot: u32) -> Lifetime {
         let at = slot as usize;
         let idle = self.idle.get(at).copied().unwrap_or_default();

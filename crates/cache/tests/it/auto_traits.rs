@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use voussoir_cache::store::{
-    BatchError, Change, FlushReport, QueueFull, ThroughCache, Write, WriteBehind,
-    WriteBehindBuilder, WriteBehindCache, WriteBehindConfig, WriteStats,
+    BatchError, Change, FlushReport, QueueFull, Write, WriteBehind, WriteBehindBuilder,
+    WriteBehindConfig, WriteStats,
 };
 use voussoir_cache::{
-    Cache, CacheBuilder, CacheConfig, CacheSnapshot, CacheStats, Compute, EntryOptions,
-    EvictionPolicy, Executor, Inserted, LoadError, RemovalCause, SavedEntry, UnsyncCache,
+    Cache, CacheBuilder, CacheConfig, CacheStats, Compute, EntryOptions, EvictionPolicy, Inserted,
+    LoadError, RemovalCause,
 };
 
 const fn shared<T: Send + Sync + Unpin + 'static>() {}
@@ -18,13 +18,9 @@ const fn error<T: std::error::Error + Send + Sync + 'static>() {}
 
 const _: () = {
     clone::<Cache<String, Arc<str>>>();
-    shared::<UnsyncCache<String, Arc<str>>>();
     shared::<CacheBuilder<String, u8>>();
     clone::<CacheConfig>();
-    clone::<CacheSnapshot<String, u8>>();
-    clone::<SavedEntry<String, u8>>();
     clone::<EntryOptions>();
-    clone::<Executor>();
     copy::<CacheStats>();
     copy::<EvictionPolicy>();
     copy::<RemovalCause>();
@@ -32,9 +28,7 @@ const _: () = {
     copy::<Inserted<u8>>();
     clone::<LoadError<std::io::Error>>();
     error::<LoadError<std::io::Error>>();
-    shared::<ThroughCache<String, u8, ()>>();
     shared::<WriteBehind<String, u8, ()>>();
-    shared::<WriteBehindCache<String, u8, ()>>();
     shared::<WriteBehindBuilder<String, u8, ()>>();
     clone::<WriteBehindConfig>();
     clone::<Write<String, u8>>();
@@ -51,6 +45,4 @@ fn futures_of_loads_can_move_between_threads() {
     let cache = Cache::<u8, u8>::builder(10).build().unwrap();
     is_send(&cache.get_or_load_async(&1, || async { Ok::<_, String>(1) }));
     is_send(&cache.get_many_or_load_async(&[1], |_| async { Ok::<_, String>(vec![]) }));
-    let executor = Executor::new(drop);
-    is_send(&cache.get_or_load_detached(&1, &executor, || async { Ok::<_, String>(1) }));
 }

@@ -5,9 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use voussoir_cache::{
-    Cache, EntryOptions, EvictionPolicy, Inserted, LoadError, RemovalCause, UnsyncCache,
-};
+use voussoir_cache::{Cache, EntryOptions, EvictionPolicy, Inserted, LoadError, RemovalCause};
 use voussoir_core::{Clock, ManualClock, Nanos};
 
 use crate::support::removals;
@@ -112,13 +110,13 @@ impl Hasher for Same {
 #[test]
 fn keys_with_equal_hashes_are_told_apart() {
     for policy in EvictionPolicy::ALL {
-        let builder = UnsyncCache::<u32, u32>::builder(50).policy(policy).seed(1);
+        let builder = Cache::<u32, u32>::builder(50).policy(policy).seed(1);
         let hasher = BuildHasherDefault::<Same>::default();
-        let mut cache = builder.hasher(hasher).build_unsync().unwrap();
+        let cache = builder.hasher(hasher).build().unwrap();
         for key in 0..200 {
             cache.insert(key, key * 7);
             for old in 0..=key {
-                assert!(cache.get(&old).is_none_or(|value| *value == old * 7), "{policy}");
+                assert!(cache.get(&old).is_none_or(|value| value == old * 7), "{policy}");
             }
         }
         assert_eq!(cache.len(), 50);

@@ -5,12 +5,10 @@ use std::convert::Infallible;
 use std::pin::pin;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use futures_util::stream::{self, FuturesUnordered};
 use futures_util::{FutureExt, StreamExt};
 use tokio::time::{Instant, sleep, timeout};
 use voussoir_cache::Cache;
-use voussoir_cache::store::{AsyncStore, BatchError, ThroughCache, Write};
 use voussoir_core::Random;
 
 use crate::support::is_long;
@@ -80,46 +78,6 @@ fn a_thread_never_waits_for_a_task_that_may_need_it() {
         }
         assert_eq!(leader.await.unwrap(), 1);
     });
-}
-
-/// A store that takes 100 ms and any number of concurrent writes.
-struct Remote;
-
-impl AsyncStore<u32, u32> for Remote {
-    type Error = Infallible;
-
-    async fn read(&self, _: &u32) -> Result<Option<u32>, Infallible> {
-        Ok(None)
-    }
-
-    async fn write_batch(&self, _: &[Write<u32, u32>]) -> Result<(), BatchError<Infallible>> {
-        sleep(MS(100)).await;
-        Ok(())
-    }
-}
-
-/// Keys shared 64 locks: 10,000 writes took 19 s.
-#[tokio::test(start_paused = true)]
-async fn writes_of_different_keys_do_not_wait_for_each_other() {
-    let users = ThroughCache::new(Cache::builder(100_000).build().unwrap(), Remote);
-    let started = Instant::now();
-    join_all((0..10_000).map(|key| users.put_async(key, 1))).await;
-    assert_eq!(started.elapsed(), MS(100));
-}
-
-#[tokio::test(start_paused = true)]
-async fn the_body_of_a_buffered_loop_may_write() {
-    let users = ThroughCache::new(Cache::builder(1000).build().unwrap(), Remote);
-    let work = async {
-        let put = |key| users.put_async(key, 0).map(move |_| key);
-        let mut done = pin!(stream::iter(0..100).map(put).buffer_unordered(10));
-        while let Some(key) = done.next().await {
-            // The same keys and others.
-            users.put_async(key / 2, 1).await.unwrap();
-            users.put_async(1000 + key, 1).await.unwrap();
-        }
-    };
-    assert!(timeout(DAY, work).await.is_ok());
 }
 
 /// Loads, bulk loads, and writes that are dropped at random polls or rarely polled.

@@ -21,7 +21,6 @@ fn invalid_options_are_refused_by_name() {
     assert_eq!(option(&builder(100).ttl(Duration::ZERO).build().unwrap_err()), "ttl");
     let negative = builder(100).negative_ttl(SEC).share_errors(false);
     assert_eq!(option(&negative.build().unwrap_err()), "negative_ttl");
-    assert!(builder(100).stale_while_revalidate(SEC).build_unsync().is_err());
     let text = "mru".parse::<EvictionPolicy>().unwrap_err().to_string();
     assert!(text.contains("mru") && text.contains("s3_fifo"), "{text}");
     for policy in EvictionPolicy::ALL {

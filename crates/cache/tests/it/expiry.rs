@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use voussoir_cache::{Cache, EntryOptions, EvictionPolicy, Inserted, UnsyncCache};
+use voussoir_cache::{Cache, EntryOptions, EvictionPolicy, Inserted};
 use voussoir_core::{Clock, ManualClock, Nanos, Random};
 
 use crate::support::is_long;
@@ -17,16 +17,14 @@ const SEC: Duration = Duration::from_secs(1);
 fn an_entry_expires_at_its_nanosecond() {
     for policy in EvictionPolicy::ALL {
         let clock = ManualClock::new();
-        let builder = || Cache::<u8, u8>::builder(10).policy(policy).clock(clock.clone());
-        let cache = builder().ttl(nanos(100)).build().unwrap();
-        let mut unsync = builder().ttl(nanos(100)).build_unsync().unwrap();
+        let builder = Cache::<u8, u8>::builder(10).policy(policy).clock(clock.clone());
+        let cache = builder.ttl(nanos(100)).build().unwrap();
         cache.insert(1, 1);
-        unsync.insert(1, 1);
         clock.advance(nanos(99));
-        assert!(cache.contains_key(&1) && cache.get(&1).is_some() && unsync.get(&1).is_some());
+        assert!(cache.contains_key(&1) && cache.get(&1).is_some());
         clock.advance(nanos(1));
-        assert!(!cache.contains_key(&1) && cache.get(&1).is_none() && unsync.get(&1).is_none());
-        assert_eq!((cache.peek(&1), cache.iter().count(), unsync.iter().count()), (None, 0, 0));
+        assert!(!cache.contains_key(&1) && cache.get(&1).is_none());
+        assert_eq!((cache.peek(&1), cache.iter().count()), (None, 0));
         cache.run_pending();
         assert_eq!((cache.len(), cache.stats().expired), (0, 1));
     }
@@ -167,14 +165,14 @@ fn entries_can_have_their_own_ttl() {
 #[test]
 fn a_value_lives_from_the_moment_it_is_made() {
     let clock = ManualClock::new();
-    let builder = UnsyncCache::<u32, u32>::builder(10).ttl(5 * SEC);
-    let mut cache = builder.clock(clock.clone()).build_unsync().unwrap();
+    let builder = Cache::<u32, u32>::builder(10).ttl(5 * SEC);
+    let cache = builder.clock(clock.clone()).build().unwrap();
     let slow = || {
         clock.advance(60 * SEC);
         7
     };
-    assert_eq!(cache.get_or_insert_with(1, slow), Some(&7));
-    assert_eq!(cache.get(&1), Some(&7));
+    assert_eq!(cache.get_or_insert_with(&1, slow), 7);
+    assert_eq!(cache.get(&1), Some(7));
     clock.advance(5 * SEC);
     assert_eq!(cache.get(&1), None);
 }

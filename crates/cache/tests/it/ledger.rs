@@ -39,7 +39,6 @@ enum Op {
     Advance(u64),
     GoBack(u64),
     RunPending,
-    Restore,
 }
 
 /// The options of an insertion.
@@ -105,7 +104,6 @@ fn op() -> impl Strategy<Value = Op> {
             1 => Just(Op::Clear),
             1 => Just(Op::InvalidateOddKeys),
             1 => Just(Op::InvalidateAll),
-            1 => Just(Op::Restore),
         ],
     ]
 }
@@ -130,8 +128,6 @@ const fn weight(value: u32) -> u64 {
 struct Ledger {
     clock: ManualClock,
     log: Log,
-    hasher: RandomState,
-    policy: EvictionPolicy,
     shards: usize,
     weighted: bool,
     cache: Shared,
@@ -144,10 +140,10 @@ struct Ledger {
 impl Ledger {
     fn new(policy: EvictionPolicy, capacity: u64, shards: usize, weighted: bool) -> Self {
         let clock = ManualClock::at(Nanos::from_nanos(1_000));
-        let (log, hasher) = (Log::default(), RandomState::new());
-        let cache = Self::build(policy, capacity, shards, weighted, &clock, &log, &hasher);
+        let log = Log::default();
+        let cache = Self::build(policy, capacity, shards, weighted, &clock, &log);
         let held = BTreeMap::new();
-        Self { clock, log, hasher, policy, shards, weighted, cache, held, seen: None, next: 0 }
+        Self { clock, log, shards, weighted, cache, held, seen: None, next: 0 }
     }
 
     fn build(
@@ -157,7 +153,6 @@ impl Ledger {
         weighted: bool,
         clock: &ManualClock,
         log: &Log,
-        hasher: &RandomState,
     ) -> Shared {
         let told = Arc::clone(log);
         let mut builder: CacheBuilder<u8, u32> = Cache::builder(capacity).policy(policy);
@@ -167,7 +162,6 @@ impl Ledger {
         builder
             .shards(shards)
             .clock(clock.clone())
-            .hasher(hasher.clone())
             .observer(removals(move |&key, &value, cause| {
                 told.lock().unwrap().push((key, value, cause));
             }))
@@ -318,34 +312,6 @@ impl Ledger {
         }
     }
 
-    /// Continues with a new cache that restores a snapshot of this one.
-    fn restore(&mut self) {
-        self.check_counts();
-        let capacity = self.cache.capacity();
-        let (policy, shards, weighted) = (self.policy, self.shards, self.weighted);
-        let again =
-            Self::build(policy, capacity, shards, weighted, &self.clock, &self.log, &self.hasher);
-        again.restore(self.cache.snapshot());
-        let then = self.now();
-        self.held = core::mem::take(&mut self.held)
-            .into_iter()
-            .filter(|(_, held)| !held.outdated)
-            .filter(|(_, held)| held.ends.min(held.used.saturating_add(held.idle)) > then)
-            .collect();
-        self.seen = None;
-        let now = self.now();
-        for held in self.held.values_mut() {
-            if held.ends < u64::MAX {
-                held.ends = now + (held.ends - then);
-            }
-            held.used = now;
-            if held.ends.min(held.idle) < u64::MAX {
-                self.seen = Some(now);
-            }
-        }
-        self.cache = again;
-    }
-
     /// Checks that each inserted value is counted once: as present or as removed.
     fn check_counts(&self) {
         let CacheStats { inserted, replaced, evicted, expired, removed, invalidated, .. } =
@@ -472,7 +438,6 @@ impl Ledger {
                 self.went(op, &[], None);
                 assert!(self.held.values().all(|held| !self.is_over(held)), "{op:?}");
             }
-            Op::Restore => self.restore(),
         }
         self.went(op, &[], None);
     }

@@ -4,12 +4,12 @@ use std::convert::Infallible;
 use std::future::poll_fn;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
-use std::sync::{Arc, Barrier, Mutex, mpsc};
+use std::sync::{Arc, Barrier, Mutex};
 use std::task::Poll;
 use std::thread;
 use std::time::Duration;
 
-use voussoir_cache::{Cache, Compute, EntryOptions, Executor, Inserted, LoadError, RandomState};
+use voussoir_cache::{Cache, Compute, EntryOptions, Inserted, LoadError, RandomState};
 use voussoir_core::ManualClock;
 
 use crate::support::{Polled, YieldTimes, is_long, run, run_all};
@@ -318,7 +318,7 @@ fn errors_are_remembered_for_the_negative_ttl() {
 #[test]
 fn any_insertion_or_removal_forgets_an_error() {
     type Change = fn(&Timed);
-    let ways: [Change; 6] = [
+    let ways: [Change; 5] = [
         |cache| {
             let options = EntryOptions::new().ttl(SEC);
             assert_eq!(cache.insert_with(1, 5, &options), Inserted::New);
@@ -327,11 +327,6 @@ fn any_insertion_or_removal_forgets_an_error() {
         |cache| assert_eq!(cache.compute(1, |_| Compute::Put(5)), None),
         |cache| assert_eq!(cache.compute(1, |_| Compute::Remove), None),
         |cache| assert_eq!(cache.remove(&1), None),
-        |cache| {
-            let other = Cache::builder(100).build().unwrap();
-            other.insert(1, 5);
-            cache.restore(other.snapshot());
-        },
     ];
     for (way, change) in ways.into_iter().enumerate() {
         let clock = ManualClock::new();
@@ -477,44 +472,6 @@ fn bulk_loads_that_overlap_or_are_dropped_at_any_await_end() {
         assert_eq!(found[0], [Some(30), Some(40), Some(10)], "after {polls} polls");
         assert_eq!(found[1], [Some(40), Some(20)], "after {polls} polls");
     }
-}
-
-/// With callers less patient than the load, moka's cache was never filled (moka#240).
-#[test]
-fn a_detached_load_continues_when_its_callers_leave() {
-    let cache = cache();
-    let (queue, tasks) = mpsc::channel();
-    let executor = Executor::new(move |task| drop(queue.send(task)));
-    let call = || {
-        let load = || async {
-            YieldTimes(1).await;
-            Ok::<_, Infallible>(4)
-        };
-        Polled::new(cache.get_or_load_detached(&1, &executor, load))
-    };
-    let (mut first, mut second) = (call(), call());
-    assert!(first.poll().is_pending() && second.poll().is_pending());
-    drop((first, second));
-    let mut task = Polled::new(tasks.try_recv().unwrap());
-    assert!(tasks.try_recv().is_err(), "one load");
-    assert!(task.poll().is_pending() && task.poll().is_ready());
-    assert_eq!(cache.get(&1), Some(4));
-}
-
-/// Callers of a runtime that dropped its tasks waited for themselves (foyer#1345).
-#[test]
-fn a_detached_load_that_is_abandoned_is_reported_to_each_caller() {
-    let cache = cache();
-    let dropped = Arc::new(AtomicU32::new(0));
-    let count = Arc::clone(&dropped);
-    let executor = Executor::new(move |task| {
-        drop(task);
-        count.fetch_add(1, Ordering::Relaxed);
-    });
-    let load = || async { Ok::<_, Infallible>(4) };
-    let calls = (0..3).map(|_| Polled::new(cache.get_or_load_detached(&1, &executor, load)));
-    assert_eq!(run_all(calls.collect()), vec![Err(LoadError::Abandoned); 3]);
-    assert_eq!(dropped.load(Ordering::Relaxed), 3);
 }
 
 /// Callers that ask after an invalidation receive nothing that was loaded before it.
@@ -708,26 +665,4 @@ fn a_bulk_load_learns_once_that_there_is_no_value() {
     assert!(second.poll().is_pending());
     assert_eq!(run_all(vec![second]), [Ok(vec![None, None])]);
     assert_eq!(calls.into_inner(), 3);
-}
-
-/// On a busy runtime, callers were told that the executor had dropped the load.
-#[test]
-fn a_detached_load_that_is_late_is_not_reported_as_abandoned() {
-    let cache = cache();
-    let (queue, tasks) = mpsc::channel();
-    let executor = Executor::new(move |task| drop(queue.send(task)));
-    let load = || async {
-        YieldTimes(1).await;
-        Ok::<_, Infallible>(4)
-    };
-    let mut call = Polled::new(cache.get_or_load_detached(&1, &executor, load));
-    assert!(call.poll().is_pending());
-    let mut task = Polled::new(tasks.recv().unwrap());
-    assert!(task.poll().is_pending() && task.is_woken());
-    for _ in 0..100 {
-        thread::sleep(Duration::from_micros(100));
-        assert!(call.poll().is_pending());
-    }
-    assert!(task.poll().is_ready());
-    assert_eq!(call.poll(), Poll::Ready(Ok(4)));
 }

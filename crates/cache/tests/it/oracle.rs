@@ -55,7 +55,6 @@ enum Op {
     Resize(u8),
     Advance(u64),
     RunPending,
-    Restore,
 }
 
 fn op() -> impl Strategy<Value = Op> {
@@ -80,7 +79,6 @@ fn op() -> impl Strategy<Value = Op> {
         1 => (1..12_u8).prop_map(Op::Resize),
         4 => (0..6_u64).prop_map(Op::Advance),
         2 => Just(Op::RunPending),
-        1 => Just(Op::Restore),
     ]
 }
 
@@ -276,14 +274,13 @@ impl Model {
 fn run(policy: EvictionPolicy, ops: &[Op]) {
     let clock = ManualClock::at(Nanos::from_nanos(1_000));
     let log = Arc::new(Mutex::new(Log::new()));
-    let build = || {
+    let cache = {
         let log = Arc::clone(&log);
         let observer =
             removals(move |&key, &value, cause| log.lock().unwrap().push((key, value, cause)));
         let builder = Cache::<u8, u32>::builder(6).policy(policy).shards(1).observer(observer);
         builder.hasher(FixedState::default()).clock(clock.clone()).build().unwrap()
     };
-    let mut cache = build();
     let mut model = Model {
         policy,
         capacity: 6,
@@ -418,16 +415,6 @@ fn run(policy: EvictionPolicy, ops: &[Op]) {
                 model.reclaim();
                 cache.run_pending();
                 assert_eq!(cache.len(), model.items.len());
-            }
-            Op::Restore => {
-                model.reclaim();
-                cache.run_pending();
-                if cache.capacity() == 6 {
-                    model.ghost.clear();
-                    let restored = build();
-                    restored.restore(cache.snapshot());
-                    cache = restored;
-                }
             }
         }
         let reported = core::mem::take(&mut *log.lock().unwrap());

@@ -22,10 +22,8 @@ fn do_everything(cache: &Cache<u32, Arc<u32>>, key: u32) {
     cache.get_or_insert_with(&(key + 5), value);
     cache.pin(&key);
     cache.resize(7);
-    let snapshot = cache.snapshot();
     cache.invalidate_tag("a");
     cache.invalidate_if(|key, _| key % 2 == 0);
-    cache.restore(snapshot);
     cache.invalidate_all();
     cache.run_pending();
     cache.remove(&key);
@@ -119,7 +117,6 @@ fn a_value_may_call_its_cache_when_it_is_dropped() {
         drop(cache.insert_with(2, value(), &EntryOptions::new().tag("a")));
         cache.invalidate_tag("a");
         drop(cache.insert(3, value()));
-        cache.restore(cache.snapshot());
         cache.compute(3, |_| Compute::Put(value()));
         cache.invalidate_all();
         cache.run_pending();
@@ -173,7 +170,7 @@ fn a_clone_that_calls_the_cache_panics_instead_of_deadlocking() {
     let cache = Cache::<u8, CallsOnClone>::builder(10).build().unwrap();
     cache.insert(1, CallsOnClone(cache.clone()));
     assert!(catch_unwind(AssertUnwindSafe(|| cache.get(&1))).is_err());
-    assert!(catch_unwind(AssertUnwindSafe(|| cache.snapshot())).is_err());
+    assert!(catch_unwind(AssertUnwindSafe(|| cache.hottest(1))).is_err());
     assert_eq!(cache.len(), 1, "the cache is intact");
     cache.clear();
 }

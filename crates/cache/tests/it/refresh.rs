@@ -3,13 +3,13 @@
 use std::cell::RefCell;
 use std::convert::Infallible;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::sync::Barrier;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Barrier, mpsc};
 use std::task::Poll;
 use std::thread;
 use std::time::Duration;
 
-use voussoir_cache::{Cache, EntryOptions, Executor, RandomState};
+use voussoir_cache::{Cache, EntryOptions, RandomState};
 use voussoir_core::ManualClock;
 
 use crate::support::{Polled, YieldTimes, is_long};
@@ -226,18 +226,6 @@ fn only_the_loader_counts_as_the_duration_of_a_load() {
         began.wait();
         assert_eq!(cache.get_or_load(&1, || Ok::<_, Infallible>(2)), Ok(2));
     });
-    assert_load_was_instant(&cache, &clock);
-    // Not the time in the queue of an executor.
-    let clock = ManualClock::new();
-    let cache = early(&clock);
-    let (queue, tasks) = mpsc::channel();
-    let executor = Executor::new(move |task| drop(queue.send(task)));
-    let load = async || Ok::<_, Infallible>(2);
-    let mut call = Polled::new(cache.get_or_load_detached(&1, &executor, load));
-    assert!(call.poll().is_pending());
-    clock.advance(500 * SEC);
-    assert!(Polled::new(tasks.recv().unwrap()).poll().is_ready());
-    assert_eq!(call.poll(), Poll::Ready(Ok(2)));
     assert_load_was_instant(&cache, &clock);
 }
 

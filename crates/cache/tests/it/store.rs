@@ -8,10 +8,8 @@ use std::task::Poll;
 use std::thread;
 use std::time::Duration;
 
-use voussoir_cache::store::{
-    AsyncStore, BatchError, Change, Store, Write, WriteBehindCache, WriteBehindConfig,
-};
-use voussoir_cache::{Cache, CacheEvent};
+use voussoir_cache::CacheEvent;
+use voussoir_cache::store::{AsyncStore, BatchError, Change, Store, Write, WriteBehindConfig};
 use voussoir_core::{ManualClock, Nanos};
 
 use crate::support::{Polled, YieldTimes, is_long, run};
@@ -258,55 +256,28 @@ fn a_dropped_flush_leaves_nothing_behind() {
 }
 
 #[test]
-fn a_cache_with_write_behind_shows_changes_at_once() {
+fn readers_see_accepted_changes_at_once() {
     let config = WriteBehindConfig { batch_size: 2, capacity: 2, ..config() };
     let queue = config.builder(Table::default()).build().unwrap();
-    let counts = WriteBehindCache::new(Cache::builder(100).build().unwrap(), queue);
-    counts.put(1, 1).unwrap();
-    counts.put(2, 2).unwrap();
-    counts.put(1, 3).unwrap();
-    let full = counts.put(4, 4).unwrap_err();
-    assert_eq!((full.key, full.change.clone(), counts.cache().get(&4)), (4, Change::Put(4), None));
+    queue.put(1, 1).unwrap();
+    queue.put(2, 2).unwrap();
+    queue.put(1, 3).unwrap();
+    let full = queue.put(4, 4).unwrap_err();
+    assert_eq!((full.key, full.change.clone(), queue.get(&4)), (4, Change::Put(4), Ok(None)));
     assert!(full.to_string().starts_with("write queue full: 2 changes pending"), "{full}");
     assert_eq!(
         full.retry_after(),
         None,
         "the batch is due, and a wait of zero would be a busy loop"
     );
-    counts.cache().clear();
-    assert_eq!(counts.get(&1), Ok(Some(3)), "from the pending changes");
-    assert_eq!(counts.queue().store().read(&1), Ok(None));
-    assert!(counts.queue().flush(|_| ()).is_clean());
-    assert_eq!(counts.queue().store().read(&1), Ok(Some(3)));
-    counts.delete(1).unwrap();
-    assert_eq!((counts.get(&1), counts.queue().store().read(&1)), (Ok(None), Ok(Some(3))));
+    assert_eq!(queue.get(&1), Ok(Some(3)), "from the pending changes");
+    assert_eq!(queue.store().read(&1), Ok(None));
+    assert!(queue.flush(|_| ()).is_clean());
+    assert_eq!(queue.store().read(&1), Ok(Some(3)));
+    queue.delete(1).unwrap();
+    assert_eq!((queue.get(&1), queue.store().read(&1)), (Ok(None), Ok(Some(3))));
 
     let queue = WriteBehindConfig::default().builder(Remote::default()).build().unwrap();
-    let counts = WriteBehindCache::new(Cache::builder(100).build().unwrap(), queue);
-    counts.put(1, 1).unwrap();
-    counts.cache().clear();
-    assert_eq!(run(counts.get_async(&1)), Ok(Some(1)));
-}
-
-#[test]
-fn writers_of_a_key_leave_the_same_value_in_cache_and_store() {
-    let rounds = if is_long() { 20_000 } else { 1_000 };
-    let config = WriteBehindConfig { interval: Duration::ZERO, ..eager() };
-    let queue = config.builder(Table::default()).build().unwrap();
-    let counts = WriteBehindCache::new(Cache::builder(100).build().unwrap(), queue);
-    thread::scope(|scope| {
-        for writer in 0..3 {
-            let counts = &counts;
-            scope.spawn(move || {
-                for round in 0..rounds {
-                    counts.put(1, round * 3 + writer).unwrap();
-                    counts.queue().run_pending();
-                    counts.get(&1).unwrap();
-                }
-            });
-        }
-    });
-    assert!(counts.queue().flush(thread::sleep).is_clean());
-    let cached = counts.cache().get(&1);
-    assert!(cached.is_none() || Ok(cached) == counts.queue().store().read(&1));
+    queue.put(1, 1).unwrap();
+    assert_eq!(run(queue.get_async(&1)), Ok(Some(1)));
 }

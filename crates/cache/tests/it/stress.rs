@@ -101,7 +101,7 @@ fn work(cache: &Cache<u32, Counted>, alive: &Arc<AtomicI64>, seed: u64, rounds: 
         let key = random.below(3000);
         let weight = random.below_u64(4);
         let value = || Counted::new(alive, weight);
-        match random.below(24) {
+        match random.below(23) {
             0..10 => drop(cache.get_with(&key, |value| value.1)),
             10..16 => drop(cache.insert(key, value())),
             16 => {
@@ -237,7 +237,7 @@ fn act(cache: &Panicky, random: &mut Random, moods: &Arc<AtomicU64>, alive: &Arc
         may(moods, CALLBACK);
         key.0 % 2 == 1
     };
-    match random.below(24) {
+    match random.below(23) {
         0 => drop(cache.get(&key)),
         1 => drop(cache.get_many([&key, &key])),
         2 => drop(cache.get_with(&key, |_| may(moods, CALLBACK))),
@@ -266,10 +266,9 @@ fn act(cache: &Panicky, random: &mut Random, moods: &Arc<AtomicU64>, alive: &Arc
         13 => drop(cache.invalidate_tag("tag")),
         14 => cache.resize([10, 20][number as usize % 2]),
         15 => drop((cache.pin(&key), cache.unpin(&key))),
-        16 => cache.restore(cache.snapshot()),
-        17 => drop(cache.hottest(5)),
-        18 if number == 0 => cache.clear(),
-        18 if number == 1 => cache.invalidate_all(),
+        16 => drop(cache.hottest(5)),
+        17 if number == 0 => cache.clear(),
+        17 if number == 1 => cache.invalidate_all(),
         _ => drop(cache.insert(key, value)),
     }
 }

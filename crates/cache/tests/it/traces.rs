@@ -6,8 +6,8 @@ use std::hash::{BuildHasherDefault, DefaultHasher};
 use std::path::Path;
 use std::process::Command;
 
-use voussoir_cache::{Cache, EvictionPolicy, UnsyncCache};
-use voussoir_core::{Random, SystemClock};
+use voussoir_cache::{Cache, EvictionPolicy};
+use voussoir_core::Random;
 
 use crate::support::is_long;
 
@@ -129,26 +129,9 @@ fn optimum(keys: &[u64], capacity: u64) -> u64 {
 /// A hasher without a random seed.
 type Hashed = BuildHasherDefault<DefaultHasher>;
 
-fn unsync(policy: EvictionPolicy, keys: &[u64], capacity: u64) -> u64 {
-    let builder = UnsyncCache::<u64, ()>::builder(capacity).policy(policy).seed(1);
-    let mut cache: UnsyncCache<u64, (), Hashed, SystemClock> =
-        builder.hasher(Hashed::default()).build_unsync().unwrap();
-    let mut hits = 0;
-    for &key in keys {
-        if cache.get(&key).is_some() {
-            hits += 1;
-        } else {
-            cache.insert(key, ());
-        }
-    }
-    assert!(cache.len() as u64 <= capacity);
-    hits
-}
-
-fn shared(policy: EvictionPolicy, keys: &[u64], capacity: u64, shards: usize) -> u64 {
+fn count_hits(policy: EvictionPolicy, keys: &[u64], capacity: u64, shards: usize) -> u64 {
     let builder = Cache::<u64, ()>::builder(capacity).policy(policy).seed(1).shards(shards);
-    let cache: Cache<u64, (), Hashed, SystemClock> =
-        builder.hasher(Hashed::default()).build().unwrap();
+    let cache = builder.hasher(Hashed::default()).build().unwrap();
     let mut hits = 0;
     for &key in keys {
         if cache.get(&key).is_some() {
@@ -184,10 +167,8 @@ fn lru_and_fifo_hit_as_often_as_the_models() {
                 (EvictionPolicy::Fifo, naive_fifo),
             ] {
                 let expected = naive(&trace.keys, capacity);
-                let found = unsync(policy, &trace.keys, capacity);
+                let found = count_hits(policy, &trace.keys, capacity, 1);
                 assert_eq!(found, expected, "{policy} of {capacity}: {}", trace.name);
-                let found = shared(policy, &trace.keys, capacity, 1);
-                assert_eq!(found, expected, "{policy} of {capacity}, shared: {}", trace.name);
             }
         }
     }
@@ -199,7 +180,7 @@ fn no_policy_beats_the_optimum() {
         for capacity in sizes(&trace) {
             let most = optimum(&trace.keys, capacity);
             for policy in EvictionPolicy::ALL {
-                let found = unsync(policy, &trace.keys, capacity);
+                let found = count_hits(policy, &trace.keys, capacity, 1);
                 assert!(found <= most, "{policy} of {capacity}, {found} > {most}: {}", trace.name);
             }
         }
@@ -211,7 +192,7 @@ fn no_policy_beats_the_optimum() {
 fn lru_of_the_oltp_trace_is_as_published() {
     let Some(oltp) = recorded().into_iter().find(|trace| trace.name == "oltp") else { return };
     for (capacity, published) in [(1000, 32.83), (5000, 53.65)] {
-        let hits = unsync(EvictionPolicy::Lru, &oltp.keys, capacity);
+        let hits = count_hits(EvictionPolicy::Lru, &oltp.keys, capacity, 1);
         let percent = hits as f64 * 100.0 / oltp.keys.len() as f64;
         assert!((percent - published).abs() < 0.005, "{percent} of {published}");
     }
@@ -226,7 +207,7 @@ fn policies_keep_their_hit_ratios_on_recorded_traces() {
     for trace in &recorded {
         let points = |hits: u64| hits as f64 * 100.0 / trace.keys.len() as f64;
         for capacity in sizes(trace) {
-            let one = |policy| points(unsync(policy, &trace.keys, capacity));
+            let one = |policy| points(count_hits(policy, &trace.keys, capacity, 1));
             let ours = EvictionPolicy::ALL.map(|policy| (policy.name(), one(policy)));
             for (name, found) in ours {
                 *sums.entry(name).or_default() += found;
@@ -238,7 +219,7 @@ fn policies_keep_their_hit_ratios_on_recorded_traces() {
             if capacity >= 1000 {
                 for policy in EvictionPolicy::ALL {
                     let whole = one(policy);
-                    let parts = points(shared(policy, &trace.keys, capacity, 8));
+                    let parts = points(count_hits(policy, &trace.keys, capacity, 8));
                     let is_near = (whole - parts).abs() <= 1.0;
                     assert!(is_near, "{policy} {capacity}: {whole}, {parts}: {}", trace.name);
                 }

@@ -10,11 +10,12 @@ use http::header::{
 };
 use http::{HeaderMap, Method, Request, Response, StatusCode};
 use http_body::Body;
+use tokio::runtime::Handle;
 use tokio::time::timeout;
 use tower::Service;
 use tower::util::Oneshot;
 use voussoir_breaker::Deadline;
-use voussoir_cache::{Compute, Executor};
+use voussoir_cache::Compute;
 use voussoir_core::{Clock, TokioClock};
 
 use super::body::CachedBody;
@@ -76,10 +77,12 @@ where
                 Freshness::Fresh => return Ok(stored.cached(&load.headers, now)),
                 Freshness::Refresh => {
                     let response = stored.cached(&load.headers, now);
-                    if let Some(refresh) = stored.begin_refresh() {
+                    if let Ok(runtime) = Handle::try_current()
+                        && let Some(refresh) = stored.begin_refresh()
+                    {
                         load.old = Some(stored);
                         let time = load.deadline().remaining().min(REFRESH_TIME);
-                        Executor::tokio().spawn(async move {
+                        runtime.spawn(async move {
                             let _ = timeout(time, load.share()).await;
                             drop(refresh);
                         });
