@@ -33,7 +33,7 @@
 //! | create unique ids and short links | [`idgen`] |
 //! | suggest strings while users type | [`trie`] |
 //! | replicate data without losing writes | [`quorum`] |
-//! | share limits, locks, caches, and ids between processes | [`redis`] |
+//! | share limits, locks, and ids between processes | [`redis`] |
 //!
 //! # Common properties
 //!

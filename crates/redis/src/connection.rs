@@ -23,8 +23,6 @@ use crate::script::Script;
 #[derive(Clone)]
 pub struct Redis {
     connection: Arc<dyn Connection>,
-    /// Opens further connections, to receive messages. `None` if the user has made the connection.
-    pub(crate) client: Option<Arc<Client>>,
     breaker: Arc<CircuitBreaker>,
     timeout: Duration,
     observer: Option<Arc<Observer>>,
@@ -81,7 +79,7 @@ impl Redis {
                 "redis://host:port, or rediss:// with a TLS feature of the `redis` crate";
             RedisError::Failed(format!("{error}: expected {expected}").into())
         })?;
-        let connection = Reconnecting::connect(client.clone(), config).await.map_err(failed)?;
+        let connection = Reconnecting::connect(client, config).await.map_err(failed)?;
         let redis = Self::with_connection(Arc::new(connection));
         // Shows now that a password is missing, and not with the first request.
         let patient = redis.clone().with_timeout(CONNECT_TIMEOUT);
@@ -91,7 +89,7 @@ impl Redis {
             let error = "this server is a node of a cluster: expected `Redis::new` with a connection of `redis::cluster`";
             return Err(RedisError::Failed(error.into()));
         }
-        Ok(Self { client: Some(Arc::new(client)), ..redis })
+        Ok(redis)
     }
 
     /// Uses a connection of the `redis` crate, for example one to a cluster.
@@ -109,7 +107,7 @@ impl Redis {
             .build();
         let Ok(breaker) = breaker else { unreachable!("these options are valid") };
         let (breaker, timeout) = (Arc::new(breaker), DEFAULT_TIMEOUT);
-        Self { connection, client: None, breaker, timeout, observer: None }
+        Self { connection, breaker, timeout, observer: None }
     }
 
     /// Returns whether the server says that it is a node of a cluster.
@@ -127,7 +125,7 @@ impl Redis {
 
     /// Calls `observer` with the error of each call that fails, for example to log it.
     ///
-    /// Limits and caches continue without Redis, so this is the only way to learn why they do. `observer` is
+    /// Limits continue without Redis, so this is the only way to learn why they do. `observer` is
     /// not called for calls that were not sent because Redis is down.
     pub fn with_observer(self, observer: impl Fn(&RedisError) + Send + Sync + 'static) -> Self {
         Self { observer: Some(Arc::new(observer)), ..self }

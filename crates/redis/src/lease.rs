@@ -1,4 +1,4 @@
-//! Entries in Redis that belong to one process for a limited time: locks, and values that are being loaded.
+//! Entries in Redis that belong to one process for a limited time, for locks.
 
 use std::time::Duration;
 
@@ -42,23 +42,14 @@ impl Lease {
         Self { redis: redis.clone(), key, token, ttl, until, is_released: false }
     }
 
-    /// Returns whether a lease has written this content.
-    pub(crate) fn is_token(content: &[u8]) -> bool {
-        content.starts_with(b"held by ")
-    }
-
     /// Ends the lease without removing the entry, which belongs to another process.
     pub(crate) fn forget(mut self) {
         self.is_released = true;
     }
 
-    /// Removes the entry, or replaces it by a value with a time to live. Returns whether the lease was
-    /// still valid.
-    pub(crate) async fn release(
-        mut self,
-        value: Option<(&[u8], Duration)>,
-    ) -> Result<bool, RedisError> {
-        let was_valid = replace(&self.redis, &self.key, self.token.as_bytes(), value).await;
+    /// Removes the entry. Returns whether the lease was still valid.
+    pub(crate) async fn release(mut self) -> Result<bool, RedisError> {
+        let was_valid = replace(&self.redis, &self.key, self.token.as_bytes(), None).await;
         self.is_released = was_valid.is_ok();
         was_valid
     }
@@ -98,7 +89,7 @@ impl Drop for Lease {
 }
 
 /// Replaces or removes the entry of `key` if its content is `old`. Returns whether it was.
-pub(crate) async fn replace(
+async fn replace(
     redis: &Redis,
     key: &str,
     old: &[u8],

@@ -1,4 +1,4 @@
-//! Rate limits, locks, caches, and unique ids that many processes share through Redis.
+//! Rate limits, locks, and unique ids that many processes share through Redis.
 //!
 //! ```no_run
 //! # mod voussoir { pub use voussoir_ratelimit as ratelimit; pub use voussoir_redis as redis; }
@@ -26,7 +26,6 @@
 //! |---|---|
 //! | one limit for all servers | [`SharedLimiter`], or [`SharedRules`] for rules by path, method, and key |
 //! | work that only one process does at a time | [`SharedLock`] |
-//! | a cache that loads each value once for all servers | [`TieredCache`] |
 //! | Snowflake ids without configured worker numbers | [`LeasedSnowflake`] |
 //! | consecutive numbers | [`Redis::range_allocator`] |
 //!
@@ -78,14 +77,12 @@ mod ranges;
 mod reconnect;
 mod script;
 mod snowflake;
-mod tiered;
 mod workers;
 
 pub use connection::Redis;
 pub use error::RedisError;
 pub use lock::SharedLock;
 pub use snowflake::{LeasedSnowflake, WorkerError};
-pub use tiered::TieredCache;
 #[doc(no_inline)]
 pub use voussoir_ratelimit::shared::{
     SharedLimiter, SharedLimiterBuilder, SharedRules, SharedRulesBuilder, WhenDown,

@@ -48,8 +48,6 @@ return fence";
 /// [ttl](Self::with_ttl) and then goes on. If that does harm, store the fence with the data that the work
 /// changes, and refuse changes with a lower fence. Each holder of a lock has a higher fence than the
 /// holders before, unless Redis loses its data and its clock is set back at the same time.
-///
-/// If you load a value to share it, use a [`TieredCache`](crate::TieredCache).
 #[derive(Clone, Debug)]
 pub struct SharedLock {
     redis: Redis,
@@ -136,7 +134,7 @@ async fn hold<F: Future>(lease: Lease, work: F) -> Result<F::Output, RedisError>
         Either::Left(_) => return Err(RedisError::LockLost),
         Either::Right((result, _)) => result,
     };
-    match lease.release(None).await {
+    match lease.release().await {
         Ok(false) => Err(RedisError::LockLost),
         // If Redis does not answer, the lock expires. The work was done in time.
         _ => Ok(result),

@@ -8,7 +8,6 @@ mod newcomer;
 mod ranges;
 mod server;
 mod snowflake;
-mod tiered;
 
 use std::future::{Future, poll_fn};
 use std::pin::pin;

@@ -1,6 +1,5 @@
 //! Things that a new user may try.
 
-use std::convert::Infallible;
 use std::sync::mpsc;
 use std::time::Duration;
 
@@ -8,9 +7,7 @@ use voussoir_idgen::SnowflakeConfig;
 use voussoir_ratelimit::client_key::ClientKey;
 use voussoir_ratelimit::rules::{RequestInfo, Rule, RuleKey, RuleOrder, RuleSet};
 use voussoir_ratelimit::{Limit, Origin};
-use voussoir_redis::{
-    LeasedSnowflake, Redis, SharedLimiter, SharedLock, SharedRules, TieredCache, WhenDown,
-};
+use voussoir_redis::{LeasedSnowflake, Redis, SharedLimiter, SharedLock, SharedRules, WhenDown};
 
 use crate::connect;
 use crate::server::Server;
@@ -121,7 +118,6 @@ async fn all_features_can_use_one_connection_and_one_name() {
     let redis = connect(&server).await;
     let limiter = SharedLimiter::builder(redis.clone(), "1000000/h".parse::<Limit>().unwrap());
     let limiter = limiter.prefix("ids").when_down(WhenDown::Deny).build().unwrap();
-    let cache = TieredCache::<u64>::new(redis.clone(), "ids", Duration::from_mins(1));
     let lock = SharedLock::new(redis.clone());
     let numbers = redis.range_allocator("ids").build().unwrap();
     assert_eq!(numbers.next_async().await.unwrap(), 1);
@@ -129,11 +125,8 @@ async fn all_features_can_use_one_connection_and_one_name() {
     let ids = LeasedSnowflake::start(&redis, "ids", SnowflakeConfig::default(), ttl).await.unwrap();
     for request in 0..50 {
         let key = request.to_string();
-        let (decision, value, locked) = tokio::join!(
-            limiter.check(&key),
-            cache.get_or_load(&key, async || Ok::<_, Infallible>(request)),
-            lock.run("ids", async |_| ids.next().await),
-        );
-        assert!(decision.is_allowed() && value == Ok(request) && locked.unwrap().is_ok());
+        let (decision, locked) =
+            tokio::join!(limiter.check(&key), lock.run("ids", async |_| ids.next().await),);
+        assert!(decision.is_allowed() && locked.unwrap().is_ok());
     }
 }
