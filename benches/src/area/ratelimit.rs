@@ -199,7 +199,6 @@ fn algorithms() -> Vec<Case> {
         ("leaky bucket", evenly("voussoir", LeakyBucket::new(LIMIT, PERIOD))),
         ("fixed window", evenly("voussoir", FixedWindow::new(LIMIT, PERIOD))),
         ("sliding counter", evenly("voussoir", counter)),
-        ("strict sliding counter", evenly("voussoir", counter.strict(10))),
         ("sliding log", evenly("voussoir", SlidingWindowLog::new(LIMIT, PERIOD))),
         ("parsed from text", evenly("voussoir", limit)),
     ]

@@ -35,26 +35,8 @@ use crate::window_estimate::WindowEstimate;
 #[must_use = "a limiter has no effect if you ignore its decision"]
 pub struct Decision {
     status: Status,
-    origin: Origin,
     limit_index: u16,
     details: Details,
-}
-
-/// Where a [`Decision`] comes from.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Origin {
-    /// The state of the limit, in this process or in the store of a `SharedLimiter`.
-    #[default]
-    Limit,
-    /// This process remembered that the store had denied the key, and did not ask again.
-    Remembered,
-    /// This process had taken tokens for the request from the store in advance.
-    Prepaid,
-    /// The store did not answer, so this process decided with what it knew.
-    LocalFallback,
-    /// The store did not answer, so the request was allowed or denied without looking at any limit.
-    Unchecked,
 }
 
 /// The data from which a decision computes its figures.
@@ -92,7 +74,7 @@ impl Figures {
 impl Decision {
     #[inline]
     pub(crate) fn new(raw: RawDecision, details: Details) -> Self {
-        Self { status: raw.status, origin: Origin::Limit, limit_index: raw.limit_index, details }
+        Self { status: raw.status, limit_index: raw.limit_index, details }
     }
 
     /// Returns the decision of [`Limit::Unlimited`](crate::Limit::Unlimited).
@@ -134,12 +116,6 @@ impl Decision {
     /// [`AllOf`](crate::AllOf), or the tier of [`Tiers`](crate::Tiers).
     pub fn limit_index(&self) -> usize {
         usize::from(self.limit_index)
-    }
-
-    /// Returns where the decision comes from. Only limits that several processes share have other
-    /// origins than [`Origin::Limit`].
-    pub fn origin(&self) -> Origin {
-        self.origin
     }
 
     /// Returns how many tokens the limit grants at once: the burst, or the requests of one window.
@@ -222,11 +198,6 @@ impl Decision {
     #[cfg(feature = "std")]
     pub(crate) fn with_limit_index(self, index: u16) -> Self {
         Self { limit_index: index, ..self }
-    }
-
-    #[cfg(feature = "std")]
-    pub(crate) fn with_origin(self, origin: Origin) -> Self {
-        Self { origin, ..self }
     }
 
     /// Returns the stricter of two decisions, or the first if they are equally strict.

@@ -30,23 +30,25 @@ use crate::waiting::WaitLines;
 ///
 /// The limiter holds at most `max_keys` keys. Each new key evicts a few idle ones, so there is no
 /// background task. **A key that is being limited is never evicted**: a flood of new keys cannot
-/// reset an attacker's limit. If there is no room for a new key, [`Overflow`] says what happens.
-/// After a flood, the limiter releases its memory.
+/// reset an attacker's limit. New keys without room share one limit: they slow each other down, but
+/// not the keys that have room. After a flood, the limiter releases its memory.
 ///
 /// A key needs `size_of::<(K, State)>() + 1` bytes, times 8/7 to 16/7 because the tables are never
 /// full. [`memory_bytes`](Self::memory_bytes) returns the total.
 ///
 /// ```
 /// # mod voussoir { pub use voussoir_ratelimit as ratelimit; }
-/// use voussoir::ratelimit::{KeyedLimiter, Limit, Overflow};
+/// use voussoir::ratelimit::{KeyedLimiter, Limit};
 ///
 /// let limit: Limit = "2/min".parse()?;
-/// let limiter = KeyedLimiter::<u64>::builder(limit).max_keys(1).overflow(Overflow::Deny).build()?;
+/// let limiter = KeyedLimiter::<u64>::builder(limit).max_keys(1).build()?;
 ///
 /// assert!(limiter.check(&7).is_allowed());
 /// assert!(limiter.check(&7).is_allowed());
 /// assert!(!limiter.check(&7).is_allowed());
-/// assert!(!limiter.check(&8).is_allowed()); // no room, and 7 cannot be evicted
+/// // 7 cannot be evicted, so 8 and 9 share a limit.
+/// assert!(limiter.check_n(&8, 2).is_allowed());
+/// assert!(!limiter.check(&9).is_allowed());
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 ///
@@ -59,27 +61,11 @@ pub struct KeyedLimiter<K, A: LimitAlgorithm = TokenBucket, S = RandomState, C =
     max_keys: usize,
     /// The largest number of keys since the tables last shrank.
     peak_keys: AtomicUsize,
-    overflow: Overflow,
     /// The state that all keys without room share.
     overflow_state: A::Shared,
     clock: C,
     observer: Observer,
     waiting: WaitLines,
-}
-
-/// What happens to a new key if the limiter is full and no key can be evicted.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
-#[non_exhaustive]
-pub enum Overflow {
-    /// All such keys share one limit. They slow each other down, but not the keys that have room.
-    #[default]
-    Share,
-    /// The request is denied.
-    Deny,
-    /// The request is allowed.
-    Allow,
 }
 
 /// The state in which a request was counted.
@@ -89,8 +75,6 @@ pub(crate) enum CountedIn {
     Key,
     /// The state of all keys without room.
     Overflow,
-    /// No state.
-    Nothing,
 }
 
 /// Where an operation takes the time from.
@@ -225,15 +209,7 @@ impl<K: Eq + Hash, A: LimitAlgorithm, S: BuildHasher, C: Clock> KeyedLimiter<K, 
             return (answer, CountedIn::Key);
         }
         let now = self.now(time);
-        match self.overflow {
-            Overflow::Share => {
-                (self.overflow_state.update(|state| change(now, state)), CountedIn::Overflow)
-            }
-            Overflow::Deny => {
-                (change(now, &mut self.algorithm.exhausted_at(now)), CountedIn::Nothing)
-            }
-            Overflow::Allow => (change(now, &mut A::State::default()), CountedIn::Nothing),
-        }
+        (self.overflow_state.update(|state| change(now, state)), CountedIn::Overflow)
     }
 
     /// Inserts a state for `key` and calls `change` with it. Returns `None` if there is no room.
@@ -327,11 +303,7 @@ impl<K: Eq + Hash, A: LimitAlgorithm, S: BuildHasher, C: Clock> KeyedLimiter<K, 
         }
         let has_room =
             self.len() < self.max_keys || self.evict_idle_at(now, EVICTIONS_WHEN_FULL) > 0;
-        match self.overflow {
-            Overflow::Share if !has_room => self.overflow_state.read(peek),
-            Overflow::Deny if !has_room => peek(&self.algorithm.exhausted_at(now)),
-            _ => peek(&A::State::default()),
-        }
+        if has_room { peek(&A::State::default()) } else { self.overflow_state.read(peek) }
     }
 
     /// Like [`peek_n`](Self::peek_n), but a key that the limiter does not hold counts as new.
@@ -375,7 +347,7 @@ impl<K: Eq + Hash, A: LimitAlgorithm, S: BuildHasher, C: Clock> KeyedLimiter<K, 
     /// Returns `n` tokens to `key` for a request that was counted but not served.
     ///
     /// It never returns more than were taken. A key without room gets nothing back, because nobody
-    /// knows how much of the [shared](Overflow::Share) limit it used.
+    /// knows how much of the shared limit it used.
     pub fn refund<Q>(&self, key: &Q, n: u32)
     where
         Q: Hash + Equivalent<K> + ?Sized,
@@ -393,7 +365,6 @@ impl<K: Eq + Hash, A: LimitAlgorithm, S: BuildHasher, C: Clock> KeyedLimiter<K, 
         match counted_in {
             CountedIn::Key => drop(self.states.update(key, refund)),
             CountedIn::Overflow => self.overflow_state.update(refund),
-            CountedIn::Nothing => {}
         }
     }
 

@@ -29,7 +29,6 @@
 //! | evenly spaced calls to a fragile service | [`LeakyBucket`], `"leaky 5/s queue 50"` | calls at least 1/rate apart; the decision says how long to delay each call | 8 bytes |
 //! | a quota that resets at a fixed time | [`FixedWindow`], `"fixed 1000/day"` | at most n requests per window, but up to 2n around a reset | 8 bytes |
 //! | about n requests in any minute | [`SlidingWindowCounter`], `"sliding 100/min"` | always fewer than 2n, at most 1.2n with random traffic | 8 bytes |
-//! | never more than n requests in any minute | [`StrictWindowCounter`], `"sliding 100/min strict 10"` | at most n, but denies some requests too early | 32 bytes + 4 per part |
 //! | exactly n requests in any minute | [`SlidingWindowLog`], `"log 100/min"` | at most n, and no request is denied too early | 48 bytes + 8 per request |
 //!
 //! This is what limits of 10 per second do with the same requests:
@@ -79,7 +78,6 @@
 //! |---|---|---|
 //! | `burst` | the tokens of one period | `"100/min"` allows 100 requests at once, as most people expect |
 //! | `max_keys` | 1,000,000 | bounds memory at 20 to 40 MB for small keys |
-//! | `overflow` | [`Overflow::Share`] | when the limiter is full, new keys slow each other down, but not existing keys |
 //! | `hasher` | the standard library's | clients choose the keys, so they must not be able to cause collisions |
 //! | `clock` | [`SystemClock`] | it never goes backward |
 
@@ -115,7 +113,6 @@ mod shared_state;
 mod sliding_window_counter;
 mod sliding_window_log;
 mod snapshot;
-mod strict_window_counter;
 mod text;
 mod tiers;
 mod token_bucket;
@@ -124,7 +121,7 @@ mod window_estimate;
 mod windows;
 
 pub use algorithm::LimitAlgorithm;
-pub use decision::{Decision, Denied, Origin};
+pub use decision::{Decision, Denied};
 pub use fixed_window::FixedWindow;
 pub use leaky_bucket::LeakyBucket;
 pub use limit::{Limit, LimitError};
@@ -136,10 +133,9 @@ pub use token_bucket::TokenBucket;
 #[cfg(feature = "std")]
 pub use {
     all_of::AllOf,
+    keyed_limiter::KeyedLimiter,
     keyed_limiter::builder::{KeyedLimiterBuilder, KeyedLimiterConfig},
-    keyed_limiter::{KeyedLimiter, Overflow},
     sliding_window_log::SlidingWindowLog,
-    strict_window_counter::StrictWindowCounter,
     tiers::{TierError, Tiers},
 };
 

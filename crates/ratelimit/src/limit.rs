@@ -14,8 +14,6 @@ use crate::leaky_bucket::LeakyBucket;
 use crate::sliding_window_counter::SlidingWindowCounter;
 #[cfg(feature = "std")]
 use crate::sliding_window_log::SlidingWindowLog;
-#[cfg(feature = "std")]
-use crate::strict_window_counter::StrictWindowCounter;
 use crate::token_bucket::TokenBucket;
 
 /// A limit with an algorithm chosen at run time, usually read from a configuration.
@@ -34,13 +32,12 @@ use crate::token_bucket::TokenBucket;
 /// | `fixed 100/min burst 300` | 100 more in each minute, up to 300 saved up |
 /// | `fixed 1000/day start 23h` | 1000 in each day that begins at 23:00 of the clock |
 /// | `sliding 100/min` | a [`SlidingWindowCounter`]: about 100 in any minute |
-/// | `sliding 100/min strict 10` | never more than 100 in any minute, counted in 10 parts |
 /// | `log 100/h` | exactly 100 in any hour, see `SlidingWindowLog` |
 /// | `unlimited` | allows everything |
 /// | `blocked` | denies everything |
 ///
-/// A period is `s`, `min`, `h`, `day`, or a duration such as `500ms` or `1h30m`. `strict` and `log`
-/// need the feature `std`. With the feature `serde`, a limit is read and written as this text.
+/// A period is `s`, `min`, `h`, `day`, or a duration such as `500ms` or `1h30m`. `log`
+/// needs the feature `std`. With the feature `serde`, a limit is read and written as this text.
 ///
 /// ```
 /// # mod voussoir { pub use voussoir_ratelimit as ratelimit; }
@@ -68,9 +65,6 @@ pub enum Limit {
     FixedWindow(FixedWindow),
     /// Allows about a number of requests in any window.
     SlidingWindowCounter(SlidingWindowCounter),
-    /// Never allows more than a number of requests in any window.
-    #[cfg(feature = "std")]
-    StrictWindowCounter(StrictWindowCounter),
     /// Allows exactly a number of requests in any window.
     #[cfg(feature = "std")]
     SlidingWindowLog(SlidingWindowLog),
@@ -113,8 +107,6 @@ from! {
     FixedWindow,
     SlidingWindowCounter,
     #[cfg(feature = "std")]
-    StrictWindowCounter,
-    #[cfg(feature = "std")]
     SlidingWindowLog,
 }
 
@@ -125,8 +117,6 @@ impl fmt::Display for Limit {
             Self::LeakyBucket(bucket) => bucket.fmt(f),
             Self::FixedWindow(window) => window.fmt(f),
             Self::SlidingWindowCounter(counter) => counter.fmt(f),
-            #[cfg(feature = "std")]
-            Self::StrictWindowCounter(counter) => counter.fmt(f),
             #[cfg(feature = "std")]
             Self::SlidingWindowLog(log) => log.fmt(f),
             Self::Unlimited => f.write_str("unlimited"),

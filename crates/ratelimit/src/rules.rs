@@ -3,7 +3,7 @@
 //! ```
 //! # mod voussoir { pub use voussoir_ratelimit as ratelimit; }
 //! use voussoir::ratelimit::client_key::ClientKey;
-//! use voussoir::ratelimit::rules::{RequestInfo, Rule, RuleKey, RuleLimiter, RuleOrder, RuleSet};
+//! use voussoir::ratelimit::rules::{Rule, RuleKey, RuleLimiter, RuleOrder, RuleRequest, RuleSet};
 //!
 //! let login = Rule::new("login", "5/min".parse()?, RuleKey::client())
 //!     .method("POST")
@@ -11,8 +11,15 @@
 //! let api = Rule::new("api", "100/s".parse()?, RuleKey::header("x-api-key")).path("/api/*".parse()?);
 //! let limiter = RuleLimiter::builder(RuleSet::new(RuleOrder::FirstMatch, [login, api])?).build()?;
 //!
-//! let client = Some(ClientKey::new("203.0.113.7".parse()?));
-//! let request = RequestInfo { method: "POST", path: "/login", client, ..RequestInfo::default() };
+//! // `RateLimitLayer` of `voussoir-tower` does this for HTTP requests.
+//! struct Login(ClientKey);
+//! impl RuleRequest for Login {
+//!     fn method(&self) -> &str { "POST" }
+//!     fn path(&self) -> &str { "/login" }
+//!     fn client(&self) -> Option<ClientKey> { Some(self.0) }
+//! }
+//!
+//! let request = Login(ClientKey::new("203.0.113.7".parse()?));
 //! let decision = limiter.check(&request);
 //! assert!(decision.is_allowed());
 //! assert_eq!(limiter.rule(&decision).map(Rule::name), Some("login"));
@@ -73,8 +80,6 @@
 #![cfg(feature = "std")]
 
 mod decision;
-#[cfg(feature = "http")]
-mod http;
 mod key;
 mod limiter;
 mod path;
@@ -82,13 +87,12 @@ mod request;
 mod rule;
 mod set;
 
-#[cfg(feature = "http")]
-pub use self::http::HttpRequest;
 pub use decision::RuleDecision;
 pub use key::RuleKey;
 pub use limiter::RuleLimiter;
 pub use limiter::builder::RuleLimiterBuilder;
 pub use path::{PathError, PathPattern};
-pub use request::{RequestInfo, RuleRequest};
+pub use request::RuleRequest;
 pub use rule::{MissingKey, Rule};
-pub use set::{RuleMatch, RuleOrder, RuleSet, RuleSetError};
+pub(crate) use set::RuleMatch;
+pub use set::{RuleOrder, RuleSet, RuleSetError};

@@ -1,16 +1,14 @@
 //! Limits that several processes share through a store, such as Redis.
 //!
 //! [`SharedLimiter`] and [`SharedRules`] decide like their local counterparts, but keep the states in a
-//! [`LimitStore`]. `voussoir-redis` has one for Redis; [`MemoryStore`] is one for tests.
+//! [`LimitStore`]. `voussoir-redis` has one for Redis.
 //!
 //! ```
 //! # mod voussoir { pub use voussoir_ratelimit as ratelimit; }
-//! # #[tokio::main(flavor = "current_thread")]
-//! # async fn main() -> Result<(), voussoir_ratelimit::ConfigError> {
+//! # async fn example(store: impl voussoir_ratelimit::shared::LimitStore + Clone) -> Result<(), voussoir_ratelimit::ConfigError> {
 //! use voussoir::ratelimit::TokenBucket;
-//! use voussoir::ratelimit::shared::{MemoryStore, SharedLimiter};
+//! use voussoir::ratelimit::shared::SharedLimiter;
 //!
-//! let store = MemoryStore::default();
 //! // Two processes with the same prefix and limit count together.
 //! let one = SharedLimiter::builder(store.clone(), TokenBucket::per_hour(3)).prefix("api").build()?;
 //! let other = SharedLimiter::builder(store, TokenBucket::per_hour(3)).prefix("api").build()?;
@@ -25,8 +23,7 @@
 //!
 //! # If the store fails
 //!
-//! Checks never return an error. [`WhenDown`] says what they do instead, and
-//! [`Decision::origin`](crate::Decision::origin) shows it in each answer.
+//! Checks never return an error. [`WhenDown`] says what they do instead.
 //!
 //! # Denials in memory
 //!
@@ -39,7 +36,6 @@
 mod engine;
 mod limiter;
 mod local;
-mod memory;
 mod prepaid;
 
 mod rules;
@@ -49,10 +45,7 @@ mod stored_limit;
 
 pub use limiter::{SharedLimiter, SharedLimiterBuilder};
 pub use local::WhenDown;
-pub use memory::MemoryStore;
 pub use rules::{SharedRules, SharedRulesBuilder};
-#[cfg(feature = "http")]
-pub use service::SharedCheck;
 pub use store::{LimitStore, StoreEntry, StoreReply};
 #[doc(hidden)]
 pub use stored_limit::{RequestsInLog, ScriptConstants};

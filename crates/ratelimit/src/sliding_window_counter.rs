@@ -9,8 +9,6 @@ use crate::rate;
 use crate::raw_decision::RawDecision;
 use crate::shared_state::AtomicState;
 use crate::snapshot::LimiterSnapshot;
-#[cfg(feature = "std")]
-use crate::strict_window_counter::StrictWindowCounter;
 use crate::window_estimate::{WindowCounts, WindowEstimate};
 use crate::windows::Windows;
 
@@ -36,7 +34,7 @@ use crate::windows::Windows;
 ///
 /// Fewer than `2 × limit` requests are allowed in any period. The worst case is a burst at the end
 /// of a window, followed by a steady stream. If you need a strict bound, use
-/// [`strict`](Self::strict).
+/// [`SlidingWindowLog`](crate::SlidingWindowLog).
 ///
 /// In a simulation with random arrivals, a limit of 100 per minute was exceeded by up to 12%:
 ///
@@ -59,13 +57,6 @@ impl SlidingWindowCounter {
         let bits = u32::BITS - limit.leading_zeros();
         let windows = Windows::new(period, Nanos::ZERO);
         Self { limit, period, windows, count_bits: if bits == 0 { 1 } else { bits } }
-    }
-
-    /// Never allows more than `limit` requests in any period. It divides the period into `parts`
-    /// and counts the oldest part in full. With more parts, it denies fewer requests too early.
-    #[cfg(feature = "std")]
-    pub const fn strict(self, parts: u32) -> StrictWindowCounter {
-        StrictWindowCounter::new(self.limit, self.period, parts)
     }
 
     /// Returns the number of requests per period.

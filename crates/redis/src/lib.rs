@@ -45,7 +45,7 @@
 //!
 //! | Failure | Limits |
 //! |---|---|
-//! | Redis does not answer | Requests wait for at most 50 ms, see [`Redis::with_timeout`]. After 5 of them, none waits, except one every 500 ms. [`WhenDown`] decides, and [`Decision::origin`](voussoir_ratelimit::Decision::origin) shows it. |
+//! | Redis does not answer | Requests wait for at most 50 ms, see [`Redis::with_timeout`]. After 5 of them, none waits, except one every 500 ms. [`WhenDown`] decides. |
 //! | It refuses the call (out of memory, read-only, no permission, a key of another type) | [`WhenDown`] decides, without waiting. |
 //! | It restarts without its data | All clients start with a new limit. A process that did not notice the restart denies the clients that it had denied until their `retry_after` has passed. |
 //! | It fails over to a replica | What the replica had not received yet is not counted. |

@@ -4,7 +4,7 @@ use core::net::Ipv4Addr;
 
 use voussoir::ratelimit::client_key::ClientKey;
 use voussoir::ratelimit::rules::{
-    RequestInfo, Rule as LimitRule, RuleKey, RuleLimiter, RuleOrder, RuleSet,
+    Rule as LimitRule, RuleKey, RuleLimiter, RuleOrder, RuleRequest, RuleSet,
 };
 use voussoir::ratelimit::{AllOf, KeyedLimiter, Limit, Limiter, TokenBucket};
 
@@ -71,18 +71,32 @@ fn client(index: usize) -> ClientKey {
     ClientKey::new(Ipv4Addr::from_bits(0x0a00_0000 + (index % CLIENTS) as u32).into())
 }
 
+struct Request(ClientKey);
+
+impl RuleRequest for Request {
+    fn method(&self) -> &'static str {
+        "GET"
+    }
+
+    fn path(&self) -> &'static str {
+        core::hint::black_box("/api/v1/orders/7")
+    }
+
+    fn client(&self) -> Option<ClientKey> {
+        Some(self.0)
+    }
+
+    fn attribute(&self, name: &str) -> Option<&str> {
+        (name == "tenant").then_some("acme")
+    }
+}
+
 fn checking(order: RuleOrder, rules: Vec<LimitRule>) -> Contestant {
     let set = RuleSet::new(order, rules).expect("the rules are valid");
     let limiter = RuleLimiter::builder(set).build().expect("the limits are valid");
     let time = stopped();
     known_clients("voussoir", move |index| {
-        let request = RequestInfo {
-            method: "GET",
-            path: "/api/v1/orders/7",
-            client: Some(client(index)),
-            headers: &[],
-            attributes: &[("tenant", "acme")],
-        };
+        let request = Request(client(index));
         limiter.check_at(read(&time), &request).is_allowed()
     })
 }

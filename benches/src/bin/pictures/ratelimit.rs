@@ -69,7 +69,6 @@ fn five() -> String {
         ("leaky 10/s queue 10", "leaky queue"),
         ("fixed 10/s", "fixed window"),
         ("sliding 10/s", "sliding counter"),
-        ("sliding 10/s strict 10", "strict counter"),
         ("log 10/s", "sliding log"),
     ] {
         let answers = check(limit, &requests);
@@ -127,7 +126,6 @@ fn error() -> String {
     for (limit, name, dashes) in [
         ("fixed 100/min", "fixed window", "2 3"),
         ("sliding 100/min", "sliding counter", ""),
-        ("sliding 100/min strict 10", "strict counter", "7 3"),
         ("log 100/min", "sliding log", "1 4"),
     ] {
         let mut points = Vec::new();

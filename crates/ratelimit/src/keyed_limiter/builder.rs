@@ -6,7 +6,7 @@ use std::hash::RandomState;
 use voussoir_core::internal::ShardedMap;
 use voussoir_core::{ConfigError, SystemClock};
 
-use super::{KeyedLimiter, Overflow};
+use super::KeyedLimiter;
 use crate::algorithm::LimitAlgorithm;
 use crate::limit::Limit;
 use crate::observe::{LimiterEvent, Observer};
@@ -20,7 +20,6 @@ const DEFAULT_MAX_KEYS: usize = 1_000_000;
 pub struct KeyedLimiterBuilder<K, A, S = RandomState, C = SystemClock> {
     algorithm: A,
     max_keys: usize,
-    overflow: Overflow,
     hasher: S,
     clock: C,
     observer: Observer,
@@ -34,7 +33,6 @@ impl<K> KeyedLimiter<K> {
         KeyedLimiterBuilder {
             algorithm,
             max_keys: DEFAULT_MAX_KEYS,
-            overflow: Overflow::default(),
             hasher: RandomState::new(),
             clock: SystemClock,
             observer: Observer::NONE,
@@ -49,22 +47,17 @@ impl<K, A: LimitAlgorithm, S, C> KeyedLimiterBuilder<K, A, S, C> {
         Self { max_keys, ..self }
     }
 
-    /// Sets what happens to new keys if the limiter is full, [`Overflow::Share`] by default.
-    pub fn overflow(self, overflow: Overflow) -> Self {
-        Self { overflow, ..self }
-    }
-
     /// Sets the hasher. A fast one, such as that of `ahash`, saves about 10 ns per check. Use it
     /// only for keys that an attacker cannot choose.
     pub fn hasher<H>(self, hasher: H) -> KeyedLimiterBuilder<K, A, H, C> {
-        let Self { algorithm, max_keys, overflow, clock, observer, key, .. } = self;
-        KeyedLimiterBuilder { algorithm, max_keys, overflow, hasher, clock, observer, key }
+        let Self { algorithm, max_keys, clock, observer, key, .. } = self;
+        KeyedLimiterBuilder { algorithm, max_keys, hasher, clock, observer, key }
     }
 
     /// Sets the clock, [`SystemClock`] by default.
     pub fn clock<D>(self, clock: D) -> KeyedLimiterBuilder<K, A, S, D> {
-        let Self { algorithm, max_keys, overflow, hasher, observer, key, .. } = self;
-        KeyedLimiterBuilder { algorithm, max_keys, overflow, hasher, clock, observer, key }
+        let Self { algorithm, max_keys, hasher, observer, key, .. } = self;
+        KeyedLimiterBuilder { algorithm, max_keys, hasher, clock, observer, key }
     }
 
     /// Calls `observer` after each decision. See [`observe`](crate::observe).
@@ -89,7 +82,6 @@ impl<K, A: LimitAlgorithm, S, C> KeyedLimiterBuilder<K, A, S, C> {
             states: ShardedMap::with_hasher(self.hasher),
             max_keys: self.max_keys,
             peak_keys: AtomicUsize::new(0),
-            overflow: self.overflow,
             overflow_state: self.algorithm.new_shared(),
             algorithm: self.algorithm,
             clock: self.clock,
@@ -103,14 +95,13 @@ impl<K, A: LimitAlgorithm, S, C> KeyedLimiterBuilder<K, A, S, C> {
 ///
 /// ```
 /// # mod voussoir { pub use voussoir_ratelimit as ratelimit; }
-/// use voussoir::ratelimit::{KeyedLimiterConfig, Overflow};
+/// use voussoir::ratelimit::KeyedLimiterConfig;
 ///
 /// # #[cfg(feature = "serde")] {
 /// let config: KeyedLimiterConfig = toml::from_str(r#"
 ///     limit = "100/min burst 20"
 ///     max_keys = 50000
 /// "#)?;
-/// assert_eq!(config.overflow, Overflow::Share);
 /// let limiter = config.builder::<String>().build()?;
 /// assert_eq!(limiter.check("ada").remaining(), 19);
 /// # }
@@ -125,9 +116,6 @@ pub struct KeyedLimiterConfig {
     /// The largest number of keys, 1,000,000 by default.
     #[cfg_attr(feature = "serde", serde(default = "default_max_keys"))]
     pub max_keys: usize,
-    /// What happens to new keys if the limiter is full.
-    #[cfg_attr(feature = "serde", serde(default))]
-    pub overflow: Overflow,
 }
 
 #[cfg(feature = "serde")]
@@ -138,6 +126,6 @@ fn default_max_keys() -> usize {
 impl KeyedLimiterConfig {
     /// Returns a builder with these options.
     pub fn builder<K>(&self) -> KeyedLimiterBuilder<K, Limit> {
-        KeyedLimiter::builder(self.limit).max_keys(self.max_keys).overflow(self.overflow)
+        KeyedLimiter::builder(self.limit).max_keys(self.max_keys)
     }
 }

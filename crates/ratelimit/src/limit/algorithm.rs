@@ -19,8 +19,6 @@ macro_rules! dispatch {
             Limit::FixedWindow($algorithm) => $call,
             Limit::SlidingWindowCounter($algorithm) => $call,
             #[cfg(feature = "std")]
-            Limit::StrictWindowCounter($algorithm) => $call,
-            #[cfg(feature = "std")]
             Limit::SlidingWindowLog($algorithm) => $call,
             Limit::Unlimited | Limit::Blocked => $stateless,
         }
@@ -47,7 +45,7 @@ impl LimitAlgorithm for Limit {
     fn new_shared(&self) -> SharedLimitState {
         match self {
             #[cfg(feature = "std")]
-            Self::StrictWindowCounter(_) | Self::SlidingWindowLog(_) => {
+            Self::SlidingWindowLog(_) => {
                 SharedLimitState::More(crate::shared_state::LockedState::default())
             }
             _ => SharedLimitState::default(),

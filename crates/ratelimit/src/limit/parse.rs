@@ -140,11 +140,6 @@ impl<'a> Parser<'a> {
     fn sliding_window(&mut self) -> Result<Limit, LimitError> {
         let (limit, period) = self.rate()?;
         let counter = SlidingWindowCounter::new(limit, period);
-        #[cfg(feature = "std")]
-        if self.option(&["strict"])?.is_some() {
-            let strict = counter.strict(self.count()?);
-            return self.end(strict.into());
-        }
         self.end(counter.into())
     }
 

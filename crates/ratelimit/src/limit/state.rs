@@ -6,15 +6,11 @@ use crate::request_log::RequestLog;
 #[cfg(feature = "std")]
 use crate::shared_state::LockedState;
 use crate::shared_state::{AtomicState, SharedState};
-#[cfg(feature = "std")]
-use crate::strict_window_counter::PartCounts;
 
 /// The state of a [`Limit`](super::Limit): one word, or a box if the algorithm needs more.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LimitState {
     Word(u64),
-    #[cfg(feature = "std")]
-    Parts(Box<PartCounts>),
     #[cfg(feature = "std")]
     Log(Box<RequestLog>),
 }
@@ -87,8 +83,6 @@ macro_rules! variant {
 }
 
 variant!(u64, Word, core::convert::identity);
-#[cfg(feature = "std")]
-variant!(PartCounts, Parts, Box::new);
 #[cfg(feature = "std")]
 variant!(RequestLog, Log, Box::new);
 

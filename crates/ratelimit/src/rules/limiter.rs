@@ -152,17 +152,23 @@ impl<C: Clock + Clone> RuleLimiter<C> {
     /// ```
     /// # mod voussoir { pub use voussoir_ratelimit as ratelimit; }
     /// use voussoir::ratelimit::ReconfigureMode;
-    /// use voussoir::ratelimit::rules::{RequestInfo, Rule, RuleKey, RuleLimiter, RuleOrder, RuleSet};
+    /// use voussoir::ratelimit::rules::{Rule, RuleKey, RuleLimiter, RuleOrder, RuleSet};
+    /// # struct Request;
+    /// # impl voussoir::ratelimit::rules::RuleRequest for Request {
+    /// #     fn method(&self) -> &str { "GET" }
+    /// #     fn path(&self) -> &str { "/" }
+    /// # }
+    /// # let request = Request;
     ///
     /// let rules = |limit: &str| {
     ///     let rule = Rule::new("all", limit.parse().unwrap(), RuleKey::all());
     ///     RuleSet::new(RuleOrder::FirstMatch, [rule])
     /// };
     /// let mut limiter = RuleLimiter::builder(rules("100/h")?).build()?;
-    /// assert!(limiter.check_n(&RequestInfo::default(), 60).is_allowed());
+    /// assert!(limiter.check_n(&request, 60).is_allowed());
     ///
     /// limiter.reconfigure(rules("200/h")?, ReconfigureMode::KeepUsed)?;
-    /// let decision = limiter.check(&RequestInfo::default()).decision().expect("one rule");
+    /// let decision = limiter.check(&request).decision().expect("one rule");
     /// assert_eq!((decision.limit(), decision.remaining()), (200, 139));
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```

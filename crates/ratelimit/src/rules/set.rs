@@ -38,11 +38,11 @@ pub enum RuleOrder {
 
 /// A rule that applies to a request, and the request's key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct RuleMatch {
+pub(crate) struct RuleMatch {
     /// The index of the rule in [`RuleSet::rules`].
-    pub rule: usize,
+    pub(crate) rule: usize,
     /// The hash of the request's key. `None` if the request lacks the key and must be denied.
-    pub key: Option<u64>,
+    pub(crate) key: Option<u64>,
 }
 
 impl RuleSet {
@@ -88,11 +88,9 @@ impl RuleSet {
 
     /// Returns the rules that apply to a request, in order, including shadow rules.
     ///
-    /// [`RuleLimiter`](super::RuleLimiter) uses this function. Call it yourself if you keep the
-    /// states elsewhere, for example in a shared store. All processes must then use the same
-    /// `hasher`. It must have a secret, or clients can choose keys that share a hash with those of
-    /// others.
-    pub fn matches<'a, R: RuleRequest + ?Sized>(
+    /// Processes that share a store must use the same `hasher`. It must have a secret, or clients can
+    /// choose keys that share a hash with those of others.
+    pub(crate) fn matches<'a, R: RuleRequest + ?Sized>(
         &'a self,
         request: &'a R,
         hasher: &'a impl BuildHasher,

@@ -8,7 +8,7 @@ use super::local::{AnyClock, LocalLimit, StoreClock, WhenDown};
 use super::prepaid::{Lease, Prepaid};
 use super::store::{LimitStore, StoreEntry};
 use super::stored_limit::StoredLimit;
-use crate::decision::{Decision, Origin};
+use crate::decision::Decision;
 
 /// What [`SharedLimiter`](super::SharedLimiter) and [`SharedRules`](super::SharedRules) have in common:
 /// the store, and what this process remembers of it.
@@ -78,7 +78,7 @@ impl<S: LimitStore> Engine<S> {
             if decision.exceeds_capacity() || !needs_store {
                 return Some(decision);
             }
-            is_denied.then(|| decision.with_origin(Origin::Remembered))
+            is_denied.then_some(decision)
         });
         each.reduce(Decision::stricter)
     }
@@ -90,35 +90,41 @@ impl<S: LimitStore> Engine<S> {
         entries: &[StoreEntry],
         n: u32,
     ) -> Decision {
+        let alone = || self.decide_alone(targets, n);
         let lease = match (&self.prepaid, targets) {
             (Some(prepaid), [target]) => prepaid.begin(target.hash, n, self.clock.now()),
             _ => None,
         };
-        let Some(lease) = lease else { return self.ask(targets, entries, n, None).await };
-        let decision = self.ask(targets, entries, lease.tokens(), Some(&lease)).await;
-        if decision.is_allowed() || decision.origin() != Origin::Limit {
+        let Some(lease) = lease else {
+            return self.ask(targets, entries, n, None).await.unwrap_or_else(alone);
+        };
+        let Some(decision) = self.ask(targets, entries, lease.tokens(), Some(&lease)).await else {
+            return alone();
+        };
+        if decision.is_allowed() {
             return decision;
         }
         // There are fewer tokens than a lease needs, but perhaps enough for this request.
         drop(lease);
         match self.decide_at_once(targets, n) {
             Some(denied) => denied,
-            None => self.ask(targets, entries, n, None).await,
+            None => self.ask(targets, entries, n, None).await.unwrap_or_else(alone),
         }
     }
 
+    /// Returns `None` if the store does not answer.
     async fn ask(
         &self,
         targets: &[Target],
         entries: &[StoreEntry],
         n: u32,
         lease: Option<&Lease<'_>>,
-    ) -> Decision {
+    ) -> Option<Decision> {
         let sent = self.clock.local_now();
         let resets = self.resets.load(Ordering::Relaxed);
         let Ok(mut reply) = self.store.check(entries, n).await else {
             self.is_down.store(true, Ordering::Relaxed);
-            return self.decide_alone(targets, lease.map_or(n, Lease::cost));
+            return None;
         };
         self.clock.learn(sent, reply.now);
         if self.is_down.swap(false, Ordering::Relaxed) {
@@ -134,7 +140,7 @@ impl<S: LimitStore> Engine<S> {
         if let (Some(lease), true) = (lease, decision.is_allowed()) {
             lease.keep(reply.now, decision.reset_after());
         }
-        decision
+        Some(decision)
     }
 
     fn decide_alone(&self, targets: &[Target], n: u32) -> Decision {

@@ -9,7 +9,7 @@ use voussoir_core::{Clock, ConfigError, Nanos, WallClock};
 
 use super::stored_limit::{StoredLimit, StoredState};
 use crate::algorithm::LimitAlgorithm;
-use crate::decision::{Decision, Origin};
+use crate::decision::Decision;
 use crate::keyed_limiter::KeyedLimiter;
 use crate::limit::{Limit, LimitState};
 
@@ -120,7 +120,7 @@ impl LocalLimit {
 
     /// Returns the decision on a request that was paid in advance.
     pub(super) fn prepaid_decision(&self, key: u64) -> Decision {
-        self.states.peek_known(&key, 0).with_origin(Origin::Prepaid)
+        self.states.peek_known(&key, 0)
     }
 
     /// Remembers a state that the store sent, if `is_valid` returns true while the key is locked.
@@ -152,17 +152,14 @@ impl LocalLimit {
         let (limit, now) = (self.limit.limit(), self.states.clock().now());
         let new = LimitState::default();
         match self.when_down {
-            WhenDown::Allow => limit.peek_at(now, &new, n).with_origin(Origin::Unchecked),
-            WhenDown::Deny => {
-                limit.peek_at(now, &limit.exhausted_at(now), n).with_origin(Origin::Unchecked)
-            }
+            WhenDown::Allow => limit.peek_at(now, &new, n),
+            WhenDown::Deny => limit.peek_at(now, &limit.exhausted_at(now), n),
             WhenDown::Local { nodes } => {
                 // Each process charges for all of them, so that together they stay within the limit.
                 let capacity = limit.peek_at(now, &new, 0).limit();
                 let share = n.saturating_mul(nodes).min(capacity);
                 let decide = if count { KeyedLimiter::check_n } else { KeyedLimiter::peek_n };
                 decide(self.fallback.as_ref().unwrap_or(&self.states), &key, share)
-                    .with_origin(Origin::LocalFallback)
             }
         }
     }

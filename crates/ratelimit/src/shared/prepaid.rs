@@ -111,11 +111,6 @@ impl Lease<'_> {
         self.prepaid.tokens
     }
 
-    /// Returns the cost of the request itself.
-    pub(super) fn cost(&self) -> u32 {
-        self.cost
-    }
-
     /// Keeps the tokens that the store granted, except for the cost of this request. `reset_after` is
     /// the rest of the window.
     pub(super) fn keep(&self, now: Nanos, reset_after: Duration) {

@@ -26,17 +26,15 @@ use crate::rules::{Rule, RuleDecision, RuleOrder, RuleRequest, RuleSet};
 ///
 /// ```
 /// # mod voussoir { pub use voussoir_ratelimit as ratelimit; }
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// use voussoir::ratelimit::client_key::ClientKey;
-/// use voussoir::ratelimit::rules::{RequestInfo, Rule, RuleKey, RuleOrder, RuleSet};
-/// use voussoir::ratelimit::shared::{MemoryStore, SharedRules};
+/// # use voussoir::ratelimit::{rules::RuleRequest, shared::LimitStore};
+/// # async fn example(store: impl LimitStore, request: impl RuleRequest) -> Result<(), Box<dyn std::error::Error>> {
+/// use voussoir::ratelimit::rules::{Rule, RuleKey, RuleOrder, RuleSet};
+/// use voussoir::ratelimit::shared::SharedRules;
 ///
 /// let rule = Rule::new("per client", "2/min".parse()?, RuleKey::client());
 /// let rules = RuleSet::new(RuleOrder::FirstMatch, [rule])?;
-/// let limiter = SharedRules::builder(MemoryStore::default(), rules).secret("s3cret").build()?;
+/// let limiter = SharedRules::builder(store, rules).secret("s3cret").build()?;
 ///
-/// let request = RequestInfo { client: Some(ClientKey::new([203, 0, 113, 7].into())), ..RequestInfo::default() };
 /// assert!(limiter.check(&request).await.is_allowed());
 /// # Ok(())
 /// # }

@@ -12,7 +12,6 @@ use crate::decision::Decision;
 ///
 /// To keep them in a database with transactions, read and lock the states of all keys, call
 /// [`StoreReply::decide`] with the time of the database, and write the states back if it changed them.
-/// [`MemoryStore`](super::MemoryStore) works like this.
 pub trait LimitStore: Send + Sync + 'static {
     /// Why the store could not decide.
     type Error: Error + Send + Sync + 'static;

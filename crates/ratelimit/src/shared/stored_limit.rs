@@ -9,8 +9,7 @@ use crate::limit::{Limit, LimitState};
 /// A limit whose states can be kept in a store.
 ///
 /// A store counts time in microseconds, so periods must be whole microseconds, and at least one
-/// millisecond. Anchored windows and [`StrictWindowCounter`](crate::StrictWindowCounter) are not
-/// supported.
+/// millisecond. Anchored windows are not supported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StoredLimit {
     limit: Limit,
@@ -91,7 +90,7 @@ impl StoredLimit {
                 return Err(ConfigError::new("limit", log.limit(), "a smaller limit or period"));
             }
             Limit::Unlimited | Limit::Blocked => MIN_PERIOD,
-            Limit::FixedWindow(_) | Limit::StrictWindowCounter(_) => {
+            Limit::FixedWindow(_) => {
                 let allowed = "another algorithm, because stores do not support this one";
                 return Err(ConfigError::new("limit", limit, allowed));
             }
@@ -177,7 +176,7 @@ impl StoredState {
     pub fn to_word(&self) -> Option<u64> {
         match self.0 {
             LimitState::Word(word) => Some(word),
-            _ => None,
+            LimitState::Log(_) => None,
         }
     }
 }

@@ -6,14 +6,13 @@ use voussoir_ratelimit::client_key::{
 };
 use voussoir_ratelimit::observe::LimiterEvent;
 use voussoir_ratelimit::rules::{
-    MissingKey, PathError, PathPattern, RequestInfo, Rule, RuleDecision, RuleKey, RuleLimiter,
-    RuleLimiterBuilder, RuleMatch, RuleOrder, RuleRequest, RuleSet, RuleSetError,
+    MissingKey, PathError, PathPattern, Rule, RuleDecision, RuleKey, RuleLimiter,
+    RuleLimiterBuilder, RuleOrder, RuleRequest, RuleSet, RuleSetError,
 };
 use voussoir_ratelimit::{
     AllOf, Decision, Denied, FixedWindow, KeyedLimiter, KeyedLimiterBuilder, KeyedLimiterConfig,
-    LeakyBucket, Limit, LimitError, Limiter, LimiterBuilder, LimiterSnapshot, Overflow,
-    ReconfigureMode, SlidingWindowCounter, SlidingWindowLog, StrictWindowCounter, TierError, Tiers,
-    TokenBucket,
+    LeakyBucket, Limit, LimitError, Limiter, LimiterBuilder, LimiterSnapshot, ReconfigureMode,
+    SlidingWindowCounter, SlidingWindowLog, TierError, Tiers, TokenBucket,
 };
 
 const fn owned<T: Send + Sync + Unpin + 'static>() {}
@@ -56,16 +55,12 @@ const _: () = {
     copy::<LimiterEvent<'_>>();
     copy::<MissingKey>();
     copy::<Network>();
-    copy::<Overflow>();
     copy::<PathError>();
     copy::<ReconfigureMode>();
-    copy::<RequestInfo<'_>>();
     copy::<RuleDecision>();
-    copy::<RuleMatch>();
     copy::<RuleOrder>();
     copy::<SlidingWindowCounter>();
     copy::<SlidingWindowLog>();
-    copy::<StrictWindowCounter>();
     copy::<TierError>();
     copy::<Tiers<TokenBucket, 2>>();
     copy::<TokenBucket>();
@@ -81,7 +76,6 @@ const _: () = {
     owned::<QuotaPolicy>();
     copy::<HeaderStyle>();
     copy::<ResetFormat>();
-    copy::<voussoir_ratelimit::rules::HttpRequest<'_>>();
 };
 
 /// Waiting futures can move to another thread.

@@ -7,7 +7,7 @@ use proptest::prelude::*;
 use voussoir_core::Nanos;
 use voussoir_ratelimit::{
     Decision, FixedWindow, LeakyBucket, Limit, LimitAlgorithm, SlidingWindowCounter,
-    SlidingWindowLog, StrictWindowCounter, TokenBucket,
+    SlidingWindowLog, TokenBucket,
 };
 
 const NANO: Duration = Duration::from_nanos(1);
@@ -237,7 +237,6 @@ claims! {
     fixed_window_anchored: |limit, period| FixedWindow::new(limit, period).anchored();
     fixed_window_with_burst: |limit: u32, period| FixedWindow::new(limit / 3 + 1, period).burst(limit);
     sliding_window_counter: SlidingWindowCounter::new;
-    strict_window_counter: |limit, period| -> StrictWindowCounter { SlidingWindowCounter::new(limit, period).strict(7) };
     sliding_window_log: SlidingWindowLog::new;
     limit_of_one_word: |limit, period| Limit::from(TokenBucket::new(limit, period).debt(3));
     limit_of_more: |limit, period| Limit::from(SlidingWindowLog::new(limit, period));

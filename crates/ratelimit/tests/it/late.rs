@@ -151,12 +151,11 @@ proptest! {
     }
 
     #[test]
-    fn sliding_counters_keep_their_bounds((limit, requests) in traffic(), parts in 1..20_u32) {
+    fn sliding_counters_keep_their_bounds((limit, requests) in traffic()) {
         let sliding = SlidingWindowCounter::new(limit, Duration::from_nanos(PERIOD));
         let counted = passed(sliding, &requests)?;
         most_in_a_window(&counted, limit, |at| at / PERIOD)?;
         most_in_a_period(&counted, 2 * u64::from(limit) - 1)?;
-        most_in_a_period(&passed(sliding.strict(parts), &requests)?, u64::from(limit))?;
     }
 
     #[test]
@@ -209,8 +208,7 @@ impl Clock for HeldUp {
 /// reading, the key was not idle, so its tokens would be granted twice.
 #[test]
 fn a_key_that_was_evicted_in_the_meantime_gets_nothing_twice() {
-    for limit in ["fixed 1/s", "1/s", "sliding 1/s", "log 1/s", "leaky 1/s", "sliding 1/s strict 2"]
-    {
+    for limit in ["fixed 1/s", "1/s", "sliding 1/s", "log 1/s", "leaky 1/s"] {
         let clock = HeldUp::default();
         let limit: Limit = limit.parse().expect(limit);
         let limiter = KeyedLimiter::<u64>::builder(limit).clock(clock.clone()).build();
@@ -237,7 +235,6 @@ fn threads_with_the_real_clock_never_exceed_the_limit() {
     let period = 2_000_000;
     for (text, most) in [
         ("log 20/2ms", 20),
-        ("sliding 20/2ms strict 4", 20),
         ("sliding 20/2ms", 39),
         ("fixed 20/2ms", 40),
         ("fixed 20/2ms anchored", 40),

@@ -5,7 +5,7 @@ use std::thread;
 use std::time::Duration;
 
 use voussoir_core::{ManualClock, Nanos};
-use voussoir_ratelimit::{KeyedLimiter, Limit, Limiter, Overflow, TokenBucket};
+use voussoir_ratelimit::{KeyedLimiter, Limit, Limiter, TokenBucket};
 
 /// Calls `check` `attempts` times on each thread and returns how many calls were allowed.
 fn passing(threads: usize, attempts: usize, check: impl Fn() -> bool + Sync) -> usize {
@@ -22,7 +22,7 @@ fn passing(threads: usize, attempts: usize, check: impl Fn() -> bool + Sync) -> 
 }
 
 /// Every algorithm, with a limit of 1,000.
-const THOUSAND: [&str; 11] = [
+const THOUSAND: [&str; 10] = [
     "1000/s",
     "5/s burst 1000",
     "leaky 10/s burst 1000",
@@ -32,7 +32,6 @@ const THOUSAND: [&str; 11] = [
     "fixed 1000/h anchored",
     "sliding 1000/s",
     "sliding 1000/1ms",
-    "sliding 1000/s strict 10",
     "log 1000/h",
 ];
 
@@ -189,43 +188,24 @@ fn a_throttled_key_survives_a_flood_and_the_memory_stays_bounded() {
 }
 
 #[test]
-fn overflow_does_what_was_configured() {
-    let limiter = |overflow| {
-        KeyedLimiter::<u8>::builder(TokenBucket::per_second(2))
-            .max_keys(1)
-            .overflow(overflow)
-            .clock(ManualClock::new())
-            .build()
-            .expect("valid")
-    };
-    let answers = |overflow| {
-        let limiter = limiter(overflow);
-        assert!(limiter.check(&0).is_allowed());
-        [1, 2, 3].map(|key| limiter.check(&key).is_allowed())
-    };
-    assert_eq!(answers(Overflow::Share), [true, true, false]);
-    assert_eq!(answers(Overflow::Deny), [false, false, false]);
-    assert_eq!(answers(Overflow::Allow), [true, true, true]);
-
-    let refused = limiter(Overflow::Deny);
-    assert!(refused.check(&0).is_allowed());
-    assert_eq!(refused.check(&1).retry_after(), Some(Duration::from_millis(500)));
+fn keys_without_room_share_a_limit() {
+    let builder = KeyedLimiter::<u8>::builder(TokenBucket::per_second(2)).max_keys(1);
+    let limiter = builder.clock(ManualClock::new()).build().expect("valid");
+    assert!(limiter.check(&0).is_allowed());
+    assert_eq!([1, 2, 3].map(|key| limiter.check(&key).is_allowed()), [true, true, false]);
 }
 
 #[test]
 fn peeking_at_a_new_key_predicts_the_overflow() {
-    for overflow in [Overflow::Share, Overflow::Deny, Overflow::Allow] {
-        let limiter = KeyedLimiter::<u8>::builder(TokenBucket::per_second(1))
-            .max_keys(1)
-            .overflow(overflow)
-            .clock(ManualClock::new())
-            .build()
-            .expect("valid");
-        assert!(limiter.check(&0).is_allowed());
-        for key in [1, 2] {
-            let foreseen = limiter.peek(&key).is_allowed();
-            assert_eq!(limiter.check(&key).is_allowed(), foreseen, "{overflow:?} {key}");
-        }
+    let limiter = KeyedLimiter::<u8>::builder(TokenBucket::per_second(1))
+        .max_keys(1)
+        .clock(ManualClock::new())
+        .build()
+        .expect("valid");
+    assert!(limiter.check(&0).is_allowed());
+    for key in [1, 2] {
+        let foreseen = limiter.peek(&key).is_allowed();
+        assert_eq!(limiter.check(&key).is_allowed(), foreseen, "{key}");
     }
 }
 
@@ -255,7 +235,6 @@ fn a_limit_can_be_read_from_its_text() {
         "fixed 100/min burst 300",
         "fixed 1000/day burst 3000 start 23h",
         "sliding 100/min",
-        "sliding 100/min strict 10",
         "log 100/h",
         "unlimited",
         "blocked",
@@ -311,7 +290,6 @@ fn errors_name_the_column_and_what_is_expected() {
         ("fixed 0/s", 7, "invalid limit 0 at column 7"),
         ("fixed 4/1ns", 7, "invalid limit 4 at column 7: expected up to 3 in 1ns"),
         ("sliding 50000000/s", 9, "invalid limit 50000000 at column 9: expected up to 32767 in 1s"),
-        ("sliding 5/s strict 0", 20, "invalid strict 0 at column 20: expected 1 to 10000"),
         ("sliding 5/0s", 11, "invalid period 0s at column 11"),
         ("log 5/s burst 5", 9, "invalid option `burst` at column 9: expected no more options"),
         ("blocked 5", 9, "invalid option `5` at column 9: expected no more options"),
@@ -343,7 +321,7 @@ proptest::proptest! {
     #[test]
     fn no_text_panics_and_every_limit_is_read_back(
         text in "\\PC{0,40}|((leaky|fixed|sliding|log) ?)?[0-9]{1,11} ?/ ?[0-9]{0,3}(s|min|h|d|ms)?\
-            ( (burst|debt|queue|strict) [0-9]{0,11}| anchored| start [0-9]{1,3}(s|h)){0,2}",
+            ( (burst|debt|queue) [0-9]{0,11}| anchored| start [0-9]{1,3}(s|h)){0,2}",
     ) {
         if let Ok(limit) = text.parse::<Limit>() {
             proptest::prop_assert_eq!(limit.to_string().parse::<Limit>(), Ok(limit));

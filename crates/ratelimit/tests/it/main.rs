@@ -20,6 +20,7 @@ mod rules;
 mod rules_serde;
 mod shared;
 mod shared_faults;
+mod support;
 mod tiers;
 #[cfg(feature = "tokio")]
 mod waiting;

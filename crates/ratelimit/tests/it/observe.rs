@@ -57,9 +57,9 @@ mod metrics {
         Counter, Gauge, Histogram, Key, KeyName, Metadata, Recorder, SharedString, Unit,
     };
     use voussoir_ratelimit::observe;
-    use voussoir_ratelimit::rules::{
-        MissingKey, RequestInfo, Rule, RuleKey, RuleLimiter, RuleOrder, RuleSet,
-    };
+    use voussoir_ratelimit::rules::{MissingKey, Rule, RuleKey, RuleLimiter, RuleOrder, RuleSet};
+
+    use crate::support::RequestInfo;
 
     /// Keeps counters by their name and labels.
     #[derive(Default)]

@@ -12,7 +12,7 @@ use voussoir_ratelimit::{
 };
 
 /// Limits for every algorithm that about ten requests use up.
-const LIMITS: [&str; 13] = [
+const LIMITS: [&str; 12] = [
     "7/s burst 11",
     "10/s",
     "5/s burst 12",
@@ -24,7 +24,6 @@ const LIMITS: [&str; 13] = [
     "fixed 5/s burst 20",
     "sliding 15/s",
     "sliding 1000/1ms",
-    "sliding 15/s strict 7",
     "log 12/s",
 ];
 
@@ -97,7 +96,6 @@ proptest! {
         }
         limit.force_consume_at(Nanos::from_nanos(now), &mut state, debt);
         let restored_at = match limit {
-            Limit::StrictWindowCounter(_) => now % 1_000_000_000_u64.div_ceil(7),
             Limit::SlidingWindowCounter(_) => now % 1_000_000_000,
             _ if is_fixed => now % 1_000_000_000,
             _ => restored_at,
@@ -221,7 +219,7 @@ fn each_mode_carries_over_its_tokens() {
         (ReconfigureMode::KeepUsed, [0, 140]),
     ];
     let kinds = ["#/h", "leaky #/h burst #", "fixed #/h", "fixed #/h anchored"];
-    for kind in kinds.into_iter().chain(["sliding #/h", "sliding #/h strict 7", "log #/h"]) {
+    for kind in kinds.into_iter().chain(["sliding #/h", "log #/h"]) {
         let limit = |n: u32| kind.replace('#', &n.to_string()).parse::<Limit>().expect(kind);
         for (carry, left) in cases {
             for (new, left) in [50, 200].into_iter().zip(left) {

@@ -9,9 +9,11 @@ use voussoir_ratelimit::ReconfigureMode;
 use voussoir_ratelimit::client_key::ClientKey;
 use voussoir_ratelimit::observe::LimiterEvent;
 use voussoir_ratelimit::rules::{
-    MissingKey, PathPattern, RequestInfo, Rule, RuleDecision, RuleKey, RuleLimiter, RuleOrder,
-    RuleRequest, RuleSet,
+    MissingKey, PathPattern, Rule, RuleDecision, RuleKey, RuleLimiter, RuleOrder, RuleRequest,
+    RuleSet,
 };
+
+use crate::support::RequestInfo;
 
 fn rule(name: &str, limit: &str, key: &str) -> Rule {
     Rule::new(name, limit.parse().expect(limit), key.parse().expect(key))
@@ -410,7 +412,7 @@ fn rules_with_shared_keys_count_exactly_the_allowed_requests() {
         let rules = [
             rule("by client", "40/h", "client"),
             rule("of all", "90/h", "all"),
-            rule("by tenant", "sliding 55/h strict 3", "attribute:tenant"),
+            rule("by tenant", "sliding 55/h", "attribute:tenant"),
             rule("by both", "log 30/h", "client+attribute:tenant"),
         ];
         let set = RuleSet::new(RuleOrder::AllMatch, rules).expect("valid");
@@ -673,15 +675,12 @@ fn a_key_can_be_read_from_its_text() {
 #[test]
 fn http_requests_are_limited_and_get_headers() {
     use voussoir_ratelimit::http::HeaderStyle;
-    use voussoir_ratelimit::rules::HttpRequest;
 
     let limiter = limiter(
         RuleOrder::FirstMatch,
         [rule("login", "1/h", "client+header:x-key").method("POST").path(path("/login"))],
     );
-    let request = http::Request::post("https://example.org/login?next=/").header("X-Key", "a");
-    let (parts, ()) = request.body(()).expect("a request").into_parts();
-    let request = HttpRequest::from_parts(&parts, Some(client("203.0.113.7"))).with_attributes(&[]);
+    let request = RequestInfo { method: "POST", headers: &[("X-Key", "a")], ..to("/login?next=/") };
     let mut headers = http::HeaderMap::new();
     assert!(limiter.check(&request).is_allowed());
     limiter.write_headers(&limiter.check(&request), HeaderStyle::Draft11, &mut headers);
@@ -689,9 +688,8 @@ fn http_requests_are_limited_and_get_headers() {
     assert_eq!(headers["ratelimit"], "\"login\";r=0;t=3600");
     assert_eq!(headers["retry-after"], "3600");
 
-    let free = http::Request::get("/other").body(()).expect("a request");
     let mut headers = http::HeaderMap::new();
-    let decision = limiter.check(&HttpRequest::new(&free, None));
+    let decision = limiter.check(&to("/other"));
     limiter.write_headers(&decision, HeaderStyle::Draft11, &mut headers);
     assert!(headers.is_empty());
 }
@@ -756,21 +754,4 @@ fn a_rule_for_get_includes_head() {
     assert!(limiter.check(&to("/")).is_allowed());
     assert!(!limiter.check(&RequestInfo { method: "HEAD", ..to("/") }).is_allowed());
     assert!(limiter.check(&RequestInfo { method: "POST", ..to("/") }).is_allowed());
-}
-
-/// A shared store needs the rules and keys of a request without their states.
-#[test]
-fn a_set_matches_requests_without_state() {
-    let rules = [
-        rule("by client", "1/h", "client").shadow(true),
-        rule("other", "1/h", "client").path(path("/other")),
-        rule("by tenant", "1/h", "attribute:tenant").missing(MissingKey::Refuse),
-    ];
-    let set = RuleSet::new(RuleOrder::AllMatch, rules).expect("valid");
-    let hasher = std::hash::RandomState::new();
-    let matches = |request| set.matches(&request, &hasher).collect::<Vec<_>>();
-    let found = matches(to("/"));
-    assert_eq!(found.iter().map(|found| found.rule).collect::<Vec<_>>(), [0, 2]);
-    assert_eq!((found[0].key.is_some(), found[1].key), (true, None));
-    assert_eq!(matches(to("/x"))[0], found[0], "the same client has the same key");
 }

@@ -8,16 +8,18 @@ use std::time::Duration;
 
 use voussoir_core::{ManualClock, Nanos};
 use voussoir_ratelimit::client_key::ClientKey;
-use voussoir_ratelimit::rules::{RequestInfo, Rule, RuleKey, RuleOrder, RuleSet};
+use voussoir_ratelimit::rules::{Rule, RuleKey, RuleOrder, RuleSet};
 use voussoir_ratelimit::shared::{
-    LimitStore, MemoryStore, SharedLimiter, SharedRules, StoreEntry, StoreReply, WhenDown,
+    LimitStore, SharedLimiter, SharedRules, StoreEntry, StoreReply, WhenDown,
 };
-use voussoir_ratelimit::{Limit, Origin, TokenBucket};
+use voussoir_ratelimit::{Limit, TokenBucket};
+
+use crate::support::{MemoryStore, RequestInfo};
 
 /// A store that counts how often it is asked, and can be down.
 #[derive(Clone)]
 struct Store {
-    memory: MemoryStore<ManualClock>,
+    memory: MemoryStore,
     checks: Arc<AtomicU32>,
     is_down: Arc<AtomicBool>,
 }
@@ -103,9 +105,9 @@ async fn a_denied_client_costs_one_question_per_retry_time() {
     }
     assert_eq!(allowed, 5 + 9);
     assert_eq!(store.checks(), 5 + 9);
-    assert_eq!(limiter.check("eve").await.origin(), Origin::Limit);
+    assert!(limiter.check("eve").await.is_allowed());
     let denied = limiter.check("eve").await;
-    assert_eq!((denied.origin(), denied.is_allowed()), (Origin::Remembered, false));
+    assert_eq!((store.checks(), denied.is_allowed()), (5 + 10, false));
     assert_eq!(denied.retry_after(), Some(Duration::from_secs(1)));
 }
 
@@ -136,26 +138,25 @@ async fn each_policy_decides_while_the_store_is_down() {
     let (allow, deny) = (with(WhenDown::Allow).unwrap(), with(WhenDown::Deny).unwrap());
     let local = with(WhenDown::Local { nodes: 2 }).unwrap();
     for _ in 0..4 {
-        assert_eq!(local.check("ada").await.origin(), Origin::Limit);
+        assert!(local.check("ada").await.is_allowed());
     }
     store.set_down(true);
     let decision = allow.check_n("ada", 8).await;
-    assert_eq!((decision.is_allowed(), decision.origin()), (true, Origin::Unchecked));
+    assert!(decision.is_allowed());
     let decision = deny.check("ada").await;
-    assert_eq!((decision.is_allowed(), decision.origin()), (false, Origin::Unchecked));
+    assert!(!decision.is_allowed());
     assert!(decision.retry_after().is_some());
     // 4 of 8 are left, and this process may use half of them.
     let mut allowed = 0;
     for _ in 0..10 {
         let decision = local.check("ada").await;
-        assert_eq!(decision.origin(), Origin::LocalFallback);
         allowed += u32::from(decision.is_allowed());
     }
     assert_eq!(allowed, 2);
     // Afterwards, the state of the store counts again.
     store.set_down(false);
     let decision = local.check("ada").await;
-    assert_eq!((decision.origin(), decision.remaining()), (Origin::Limit, 3));
+    assert_eq!(decision.remaining(), 3);
 }
 
 #[tokio::test]

@@ -9,17 +9,18 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use voussoir_core::{ManualClock, Nanos};
-use voussoir_ratelimit::rules::{RequestInfo, Rule, RuleKey, RuleOrder, RuleSet};
+use voussoir_ratelimit::Limit;
+use voussoir_ratelimit::rules::{Rule, RuleKey, RuleOrder, RuleSet};
 use voussoir_ratelimit::shared::{
-    LimitStore, MemoryStore, SharedLimiter, SharedLimiterBuilder, SharedRules, StoreEntry,
-    StoreReply, WhenDown,
+    LimitStore, SharedLimiter, SharedLimiterBuilder, SharedRules, StoreEntry, StoreReply, WhenDown,
 };
-use voussoir_ratelimit::{Limit, Origin};
+
+use crate::support::{MemoryStore, RequestInfo};
 
 /// A store whose answers the test can withhold.
 #[derive(Clone)]
 struct Store {
-    memory: MemoryStore<ManualClock>,
+    memory: MemoryStore,
     checks: Arc<AtomicU32>,
     /// Checks wait after they were counted.
     holds_replies: Arc<AtomicBool>,
@@ -267,15 +268,14 @@ async fn random_checks_are_allowed_within_the_limit_and_denied_only_by_the_store
             let process = random.one_of(&[0, 1, 2]);
             let cost = random.one_of(&[0, 1, 1, 1, 3, 6, 7, 20, 61, u32::MAX]);
             let _ = processes[process].check(random.one_of(&["x", "y", "z"])).now_or_never();
+            let checks = store.checks.load(Ordering::Relaxed);
             let mut check = Box::pin(processes[process].check_n("ada", cost));
             match (&mut check).now_or_never() {
                 Some(decision) if decision.is_allowed() => allowed += u64::from(cost),
-                Some(decision) if decision.origin() == Origin::Remembered => {
-                    remembered_denials += 1;
+                Some(decision) if !decision.exceeds_capacity() => {
+                    remembered_denials += u32::from(store.checks.load(Ordering::Relaxed) == checks);
                     let context = format!("{limit}, seed {seed}, step {step}: {decision:?}");
-                    if !decision.exceeds_capacity() {
-                        assert!(!store.would_allow(cost).await, "{context}");
-                    }
+                    assert!(!store.would_allow(cost).await, "{context}");
                 }
                 Some(_) => {}
                 None => waiting.push((check, cost)),

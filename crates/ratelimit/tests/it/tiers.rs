@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use voussoir_core::ManualClock;
 use voussoir_ratelimit::{
-    AllOf, KeyedLimiter, Limit, Overflow, ReconfigureMode, TierError, Tiers, TokenBucket,
+    AllOf, KeyedLimiter, Limit, ReconfigureMode, TierError, Tiers, TokenBucket,
 };
 
 type Plans = KeyedLimiter<u64, Tiers<TokenBucket, 3>, std::hash::RandomState, ManualClock>;
@@ -12,7 +12,7 @@ type Plans = KeyedLimiter<u64, Tiers<TokenBucket, 3>, std::hash::RandomState, Ma
 fn plans(max_keys: usize) -> Plans {
     let tiers = [10, 100, 1_000].map(TokenBucket::per_hour);
     let builder = KeyedLimiter::<u64>::builder(Tiers::new(tiers)).max_keys(max_keys);
-    builder.overflow(Overflow::Deny).clock(ManualClock::new()).build().expect("valid")
+    builder.clock(ManualClock::new()).build().expect("valid")
 }
 
 #[test]
@@ -41,7 +41,7 @@ fn a_key_outside_tier_0_is_not_evicted() {
     let clock = ManualClock::new();
     let tiers = [10, 100, 1_000].map(TokenBucket::per_hour);
     let limiter = KeyedLimiter::<u64>::builder(Tiers::new(tiers)).max_keys(3).clock(clock.clone());
-    let limiter = limiter.overflow(Overflow::Deny).build().expect("valid");
+    let limiter = limiter.build().expect("valid");
     limiter.set_tier(&7, 2, ReconfigureMode::Reset).expect("the tier exists");
     clock.advance(Duration::from_hours(100));
     for key in 100..1_000 {

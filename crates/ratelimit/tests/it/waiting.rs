@@ -9,9 +9,7 @@ use std::time::Duration;
 
 use tokio::time::{self, Instant};
 use voussoir_core::{Clock, Nanos, TokioClock, TokioSleep};
-use voussoir_ratelimit::{
-    KeyedLimiter, Limit, Limiter, Overflow, ReconfigureMode, Tiers, TokenBucket,
-};
+use voussoir_ratelimit::{KeyedLimiter, Limit, Limiter, ReconfigureMode, Tiers, TokenBucket};
 
 type Direct = Arc<Limiter<Limit, TokioClock>>;
 type Keyed = Arc<KeyedLimiter<String, Limit, std::hash::RandomState, TokioClock>>;
@@ -237,7 +235,7 @@ async fn the_limit_of_the_callers_tier_counts() {
 #[tokio::test(start_paused = true)]
 async fn callers_without_room_share_a_limit() {
     let limiter = KeyedLimiter::<u8>::builder(TokenBucket::per_second(1)).max_keys(1);
-    let limiter = limiter.overflow(Overflow::Share).clock(TokioClock).build().expect("valid");
+    let limiter = limiter.clock(TokioClock).build().expect("valid");
     assert!(limiter.check(&0).is_allowed());
     let start = Instant::now();
     for key in 1..=3 {

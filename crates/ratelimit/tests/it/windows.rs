@@ -170,23 +170,6 @@ proptest! {
     }
 
     #[test]
-    fn a_strict_counter_counts_the_oldest_part_in_full(traffic in traffic(true), parts in 1..20_u32) {
-        let strict = SlidingWindowCounter::new(traffic.limit, Duration::from_nanos(traffic.period)).strict(parts);
-        let part = traffic.period.div_ceil(u64::from(parts));
-        let (mut counted, mut latest): (Vec<(u64, u32)>, u64) = (Vec::new(), 0);
-        run(strict, &traffic, |_, now, n| {
-            let index = (now / part).max(latest);
-            let live = sum(counted.iter().filter(|(at, _)| at + u64::from(parts) >= index));
-            let allowed = live + u64::from(n) <= u64::from(traffic.limit);
-            if allowed {
-                counted.push((index, n));
-                latest = index;
-            }
-            allowed
-        })?;
-    }
-
-    #[test]
     fn a_log_equals_one_that_remembers_everything(traffic in traffic(true)) {
         let log = SlidingWindowLog::new(traffic.limit, Duration::from_nanos(traffic.period));
         let (mut counted, mut latest): (Vec<(u64, u32)>, u64) = (Vec::new(), 0);
@@ -203,22 +186,14 @@ proptest! {
     }
 
     #[test]
-    fn a_log_and_a_strict_counter_never_exceed_the_limit_in_any_period(
-        traffic in traffic(false),
-        parts in 1..20_u32,
-    ) {
+    fn a_log_never_exceeds_the_limit_in_any_period(traffic in traffic(false)) {
         let period = Duration::from_nanos(traffic.period);
         let log = SlidingWindowLog::new(traffic.limit, period);
-        let strict = SlidingWindowCounter::new(traffic.limit, period).strict(parts);
-        let (mut events, mut counts) = Default::default();
+        let mut events = <SlidingWindowLog as LimitAlgorithm>::State::default();
         let of_log = traffic.requests.iter().copied().filter(|(now, n)| {
             log.check_at(Nanos::from_nanos(*now), &mut events, *n).is_allowed()
         });
         prop_assert!(most_in_any(traffic.period, &of_log.collect()) <= u64::from(traffic.limit));
-        let of_strict = traffic.requests.iter().copied().filter(|(now, n)| {
-            strict.check_at(Nanos::from_nanos(*now), &mut counts, *n).is_allowed()
-        });
-        prop_assert!(most_in_any(traffic.period, &of_strict.collect()) <= u64::from(traffic.limit));
     }
 
     #[test]

@@ -4,7 +4,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use redis::cluster::ClusterClient;
-use voussoir_ratelimit::{Limit, Origin};
+use voussoir_ratelimit::Limit;
 use voussoir_redis::{Redis, SharedLimiter, WhenDown};
 
 use crate::server::Server;
@@ -40,13 +40,11 @@ async fn exactly_the_limit_passes_while_a_slot_moves() {
 
     let load = tokio::spawn(async move {
         let mut allowed = 0;
-        let mut origins = Vec::new();
         for _ in 0..4_000 {
             let decision = limiter.check("ada").await;
             allowed += u32::from(decision.is_allowed());
-            origins.push(decision.origin());
         }
-        (allowed, origins)
+        allowed
     });
     let migration = tokio::task::spawn_blocking(move || {
         let slot: u32 = {
@@ -85,8 +83,7 @@ async fn exactly_the_limit_passes_while_a_slot_moves() {
         (moved, servers)
     });
     let (moved, _servers) = migration.await.unwrap();
-    let (allowed, origins) = load.await.unwrap();
-    let refused = origins.iter().filter(|origin| **origin == Origin::Unchecked).count();
+    let allowed = load.await.unwrap();
     assert!(moved > 0);
-    assert_eq!(allowed, 3_000, "{refused} answers without the store");
+    assert_eq!(allowed, 3_000);
 }

@@ -1,12 +1,13 @@
 //! The answers that callers get while the server fails.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
-use voussoir_ratelimit::{Limit, Origin};
+use voussoir_ratelimit::Limit;
 use voussoir_redis::{Redis, SharedLimiter, WhenDown};
 
 use crate::server::Server;
@@ -15,6 +16,7 @@ const TIMEOUT: Duration = Duration::from_millis(50);
 /// How much longer than its timeout a call may take on a busy machine.
 const SLACK: Duration = Duration::from_millis(250);
 
+/// Returns a limiter that allows a request exactly if Redis has decided on it.
 fn limiter(redis: &Redis) -> SharedLimiter<Redis> {
     let limit: Limit = "1000000/s".parse().unwrap();
     SharedLimiter::builder(redis.clone(), limit).when_down(WhenDown::Deny).build().unwrap()
@@ -38,13 +40,11 @@ async fn watch(limiter: &SharedLimiter<Redis>, time: Duration) -> Seen {
         let decision = limiter.check("ada").await;
         seen.longest = seen.longest.max(begin.elapsed());
         seen.waited += u32::from(begin.elapsed() > TIMEOUT / 5);
-        match decision.origin() {
-            Origin::Limit => seen.shared += 1,
-            Origin::Unchecked => {
-                seen.alone += 1;
-                seen.last_alone = Some(start.elapsed());
-            }
-            other => panic!("{other:?}"),
+        if decision.is_allowed() {
+            seen.shared += 1;
+        } else {
+            seen.alone += 1;
+            seen.last_alone = Some(start.elapsed());
         }
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
@@ -88,32 +88,32 @@ async fn errors_of_the_server_are_answered_by_the_policy() {
     let redis = Redis::connect(&url).await.unwrap().with_timeout(Duration::from_secs(10));
     let mut control = redis::Client::open(url).unwrap().get_connection().unwrap();
     let limiter = limiter(&redis);
-    assert_eq!(limiter.check("ada").await.origin(), Origin::Limit);
+    assert!(limiter.check("ada").await.is_allowed());
     let mut set = |option: &str, value: &str| {
         redis::cmd("CONFIG").arg("SET").arg(option).arg(value).exec(&mut control).unwrap();
     };
 
     set("maxmemory", "1"); // and nothing may be evicted
-    assert_eq!(limiter.check("ada").await.origin(), Origin::Unchecked);
+    assert!(!limiter.check("ada").await.is_allowed());
     set("maxmemory", "0");
-    assert_eq!(limiter.check("ada").await.origin(), Origin::Limit);
+    assert!(limiter.check("ada").await.is_allowed());
 
     set("min-replicas-to-write", "1");
-    assert_eq!(limiter.check("ada").await.origin(), Origin::Unchecked);
+    assert!(!limiter.check("ada").await.is_allowed());
     set("min-replicas-to-write", "0");
-    assert_eq!(limiter.check("ada").await.origin(), Origin::Limit);
+    assert!(limiter.check("ada").await.is_allowed());
 
     let mut control = redis::Client::open(server.url().replace("://", "://:secret@")).unwrap();
     let keys: Vec<String> = redis::cmd("KEYS").arg("*").query(&mut control).unwrap();
     assert_eq!(keys.len(), 1);
     redis::cmd("DEL").arg(&keys).exec(&mut control).unwrap();
     redis::cmd("SADD").arg(&keys[0]).arg("of another type").exec(&mut control).unwrap();
-    assert_eq!(limiter.check("ada").await.origin(), Origin::Unchecked);
+    assert!(!limiter.check("ada").await.is_allowed());
     // A wrong key is not an outage: other keys do not notice it.
     for _ in 0..20 {
-        assert_eq!(limiter.check("ada").await.origin(), Origin::Unchecked);
+        assert!(!limiter.check("ada").await.is_allowed());
     }
-    assert_eq!(limiter.check("bob").await.origin(), Origin::Limit);
+    assert!(limiter.check("bob").await.is_allowed());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -146,21 +146,23 @@ async fn a_late_answer_never_reaches_another_caller() {
         }
     });
     let redis = Redis::connect(&url).await.unwrap();
+    let late = Arc::new(AtomicBool::new(false));
+    let observed = Arc::clone(&late);
+    let redis = redis.with_observer(move |_| observed.store(true, Ordering::Relaxed));
     let build = |limit: &str, prefix: &str| {
         let limit: Limit = limit.parse().unwrap();
         SharedLimiter::builder(redis.clone(), limit).prefix(prefix).build().unwrap()
     };
     // The answers differ, so a mixed-up one would show.
     let (small, large) = (build("100/s", "small"), build("100000/s", "large"));
-    let (mut late, start) = (0, Instant::now());
+    let start = Instant::now();
     while start.elapsed() < Duration::from_secs(3) {
         let (one, other) = tokio::join!(small.check("ada"), large.check("ada"));
         assert_eq!((one.limit(), other.limit()), (100, 100_000));
         assert!(other.remaining() > 1_000 && one.remaining() <= 100, "{one:?} {other:?}");
-        late += u32::from(one.origin() != Origin::Limit);
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
-    assert!(late > 0);
+    assert!(late.load(Ordering::Relaxed));
 }
 
 #[tokio::test]
@@ -179,7 +181,7 @@ async fn a_dropped_call_leaves_the_connection_usable() {
         }
     }
     for _ in 0..100 {
-        assert_eq!(limiter.check("ada").await.origin(), Origin::Limit);
+        assert!(limiter.check("ada").await.is_allowed());
     }
 }
 
@@ -223,8 +225,8 @@ impl Proxy {
 
 async fn wait_until_shared(limiter: &SharedLimiter<Redis>) {
     let start = Instant::now();
-    while limiter.check("ada").await.origin() == Origin::Limit {}
-    while limiter.check("ada").await.origin() != Origin::Limit {
+    while limiter.check("ada").await.is_allowed() {}
+    while !limiter.check("ada").await.is_allowed() {
         assert!(start.elapsed() < Duration::from_secs(20), "the old connection is still in use");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
@@ -236,7 +238,7 @@ async fn a_dead_connection_is_replaced() {
     let Some(server) = Server::start(&[]) else { return };
     let proxy = Proxy::start(&server).await;
     let limiter = limiter(&Redis::connect(&proxy.url).await.unwrap());
-    assert_eq!(limiter.check("ada").await.origin(), Origin::Limit);
+    assert!(limiter.check("ada").await.is_allowed());
     proxy.stop.send(()).unwrap();
     wait_until_shared(&limiter).await;
 }
@@ -246,7 +248,7 @@ async fn a_server_that_has_become_a_replica_is_left() {
     let (Some(old), Some(new)) = (Server::start(&[]), Server::start(&[])) else { return };
     let proxy = Proxy::start(&old).await;
     let limiter = limiter(&Redis::connect(&proxy.url).await.unwrap());
-    assert_eq!(limiter.check("ada").await.origin(), Origin::Limit);
+    assert!(limiter.check("ada").await.is_allowed());
     // As after a failover: the name leads to the new primary, and the old one keeps its connections.
     let port = new.url().rsplit(':').next().unwrap().to_owned();
     let mut replica_of = redis::cmd("REPLICAOF");
@@ -261,9 +263,9 @@ async fn an_outage_under_load_causes_few_new_connections() {
     let limiter = limiter(&Redis::connect(&server.url()).await.unwrap());
     server.signal("-STOP");
     // All of them wait at the same time, so all of them notice the outage.
-    let checks = (0..500).map(async |key: u32| limiter.check(&key).await.origin());
-    let origins = futures_util::future::join_all(checks).await;
-    assert!(origins.iter().all(|origin| *origin == Origin::Unchecked));
+    let checks = (0..500).map(async |key: u32| limiter.check(&key).await.is_allowed());
+    let allowed = futures_util::future::join_all(checks).await;
+    assert!(!allowed.contains(&true));
     server.signal("-CONT");
     wait_until_shared(&limiter).await;
     let stats = redis::cmd("INFO").arg("stats").query(&mut server.connection());

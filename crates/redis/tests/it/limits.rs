@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use voussoir_ratelimit::{Limit, Origin};
+use voussoir_ratelimit::Limit;
 use voussoir_redis::{Redis, SharedLimiter, WhenDown};
 
 use crate::poll_times;
@@ -93,7 +93,7 @@ async fn a_denied_request_writes_nothing() {
         let before = changes();
         for _ in 0..3 {
             let denied = new_process().await.check("ada").await;
-            assert_eq!((denied.is_allowed(), denied.origin()), (false, Origin::Limit), "{text}");
+            assert!(!denied.is_allowed(), "{text}");
         }
         assert_eq!(changes(), before, "{text}");
     }
@@ -125,7 +125,7 @@ async fn a_forgotten_script_costs_no_answer() {
             redis::cmd("SCRIPT").arg("FLUSH").exec(&mut control).unwrap();
         }
         let decision = limiter.check("ada").await;
-        assert_eq!((decision.is_allowed(), decision.origin()), (true, Origin::Limit));
+        assert!(decision.is_allowed());
     }
     assert_eq!(limiter.check("ada").await.remaining(), 1_000_000 - 2_001);
 }

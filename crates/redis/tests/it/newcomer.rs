@@ -4,13 +4,29 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use voussoir_idgen::SnowflakeConfig;
+use voussoir_ratelimit::Limit;
 use voussoir_ratelimit::client_key::ClientKey;
-use voussoir_ratelimit::rules::{RequestInfo, Rule, RuleKey, RuleOrder, RuleSet};
-use voussoir_ratelimit::{Limit, Origin};
+use voussoir_ratelimit::rules::{Rule, RuleKey, RuleOrder, RuleRequest, RuleSet};
 use voussoir_redis::{LeasedSnowflake, Redis, SharedLimiter, SharedLock, SharedRules, WhenDown};
 
 use crate::connect;
 use crate::server::Server;
+
+struct Request(ClientKey);
+
+impl RuleRequest for Request {
+    fn method(&self) -> &'static str {
+        "GET"
+    }
+
+    fn path(&self) -> &'static str {
+        "/"
+    }
+
+    fn client(&self) -> Option<ClientKey> {
+        Some(self.0)
+    }
+}
 
 #[tokio::test]
 async fn errors_say_why_a_connection_cannot_be_used() {
@@ -48,8 +64,7 @@ async fn limits_without_a_state_can_be_combined_with_others() {
     let rules = RuleSet::new(RuleOrder::AllMatch, rules).unwrap();
     let rules = SharedRules::builder(redis, rules).secret("x").when_down("client", WhenDown::Deny);
     let rules = rules.build().unwrap();
-    let client = Some(ClientKey::new([192, 0, 2, 1].into()));
-    let request = RequestInfo { client, ..RequestInfo::default() };
+    let request = Request(ClientKey::new([192, 0, 2, 1].into()));
     for is_allowed in [true, true, false] {
         assert_eq!(rules.check(&request).await.is_allowed(), is_allowed);
     }
@@ -65,12 +80,13 @@ async fn the_observer_learns_why_limits_do_not_work() {
     let url = server.url().replace("://", "://app:pass@") + "/?protocol=resp3";
     let redis = Redis::connect(&url).await.unwrap().with_timeout(Duration::from_secs(10));
     let redis = redis.with_observer(move |error| errors.send(error.to_string()).unwrap());
-    let limiter = SharedLimiter::builder(redis, "1/h".parse::<Limit>().unwrap()).build().unwrap();
-    assert_eq!(limiter.check("ada").await.origin(), Origin::Unchecked);
+    let limiter = SharedLimiter::builder(redis, "1/h".parse::<Limit>().unwrap());
+    let limiter = limiter.when_down(WhenDown::Deny).build().unwrap();
+    assert!(!limiter.check("ada").await.is_allowed());
     let error = observed.try_recv().unwrap();
     assert!(error.contains("no permissions to run the 'evalsha' command"), "{error}");
     redis::cmd("ACL").arg(&["SETUSER", "app", "+@all"]).exec(control).unwrap();
-    assert_eq!(limiter.check("ada").await.origin(), Origin::Limit);
+    assert!(limiter.check("ada").await.is_allowed());
     assert!(observed.try_recv().is_err());
 }
 
@@ -85,7 +101,7 @@ async fn keys_may_contain_any_characters() {
     ];
     for key in keys {
         let decision = limiter.check(key).await;
-        assert_eq!((decision.is_allowed(), decision.origin()), (true, Origin::Limit), "{key:?}");
+        assert!(decision.is_allowed(), "{key:?}");
     }
     let long = "x".repeat(1_000_000);
     assert!(limiter.check(&long).await.is_allowed());

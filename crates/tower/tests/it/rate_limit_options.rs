@@ -1,17 +1,21 @@
 //! The options of `RateLimitLayer`.
 
+use std::collections::HashMap;
+use std::convert::Infallible;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use http::{HeaderMap, StatusCode};
 use tokio::time::{Instant, sleep};
-use voussoir_core::{ManualClock, TokioClock};
+use voussoir_core::{ManualClock, Nanos, TokioClock};
 use voussoir_ratelimit::http::{HeaderStyle, QuotaPolicy, RateLimit, ResetFormat};
 use voussoir_ratelimit::rules::{Rule, RuleDecision, RuleKey, RuleLimiter, RuleOrder, RuleSet};
-use voussoir_ratelimit::shared::{MemoryStore, SharedLimiter, SharedRules};
+use voussoir_ratelimit::shared::{
+    LimitStore, SharedLimiter, SharedRules, StoreEntry, StoreReply, StoredState,
+};
 use voussoir_ratelimit::{KeyedLimiter, LeakyBucket, Limiter, ReconfigureMode, Tiers, TokenBucket};
 use voussoir_tower::RateLimitLayer;
 
@@ -208,9 +212,31 @@ async fn the_headers_describe_the_limit_that_refused() {
     }
 }
 
+/// A store in memory, at a fixed time.
+#[derive(Clone, Default)]
+struct Store(Arc<Mutex<HashMap<String, StoredState>>>);
+
+impl LimitStore for Store {
+    type Error = Infallible;
+
+    async fn check(&self, entries: &[StoreEntry], cost: u32) -> Result<StoreReply, Infallible> {
+        let mut states = self.0.lock().unwrap();
+        let before = entries.iter().map(|entry| states.remove(&entry.key).unwrap_or_default());
+        let reply = StoreReply { now: Nanos::ZERO, states: before.collect() };
+        let mut after = reply.clone();
+        let _ = after.decide(entries, cost);
+        states.extend(entries.iter().map(|entry| entry.key.clone()).zip(after.states));
+        Ok(reply)
+    }
+
+    async fn reset(&self, _: &[StoreEntry]) -> Result<(), Infallible> {
+        unreachable!("the layer resets no limits")
+    }
+}
+
 #[tokio::test]
 async fn limiters_with_a_store_work_like_local_ones() {
-    let store = MemoryStore::with_clock(ManualClock::new());
+    let store = Store::default();
     let process = || {
         let limiter = SharedLimiter::builder(store.clone(), TokenBucket::per_second(3)).build();
         RateLimitLayer::by_key(limiter.unwrap(), |request| {
