@@ -41,7 +41,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     run(&balancer);
 
     println!("\nA broken server joins. It is ejected after 20 failed calls:");
-    balancer.add(Backend::new("broken", Server { is_broken: true, ..fast }))?;
+    balancer.replace(Backend::new("broken", Server { is_broken: true, ..fast }));
     run(&balancer);
 
     println!("\nThe slow server gets no new calls, so it can be stopped when it is idle:");

@@ -9,7 +9,7 @@ use arc_swap::Guard;
 use voussoir_core::{Nanos, Outcome};
 
 use crate::backend::{Backend, BackendStatus};
-use crate::error::{DuplicateBackend, NoBackend, UnknownBackend};
+use crate::error::{NoBackend, UnknownBackend};
 use crate::handle::BackendHandle;
 use crate::health::Health;
 use crate::pick::Pick;
@@ -257,23 +257,10 @@ impl<T> Balancer<T> {
         self.shared.change(id, |state| state.weight = weight)
     }
 
-    /// Adds a backend, which is healthy at first. O(n log n), like all changes.
-    ///
-    /// # Errors
-    ///
-    /// Returns [`DuplicateBackend`] with the given backend if its id is already in use.
-    pub fn add(&self, backend: Backend<T>) -> Result<(), DuplicateBackend<T>> {
-        let mut states = self.shared.lock();
-        if find(&mut states, backend.id()).is_ok() {
-            return Err(DuplicateBackend { backend });
-        }
-        states.push(BackendState::new(backend, false));
-        self.shared.commit(states, self.shared.clock.now(), Vec::new());
-        Ok(())
-    }
-
     /// Adds a backend and removes the one with the same id, if there is one. Its calls in flight
     /// continue.
+    ///
+    /// The new backend is healthy at first. O(n log n), like all changes.
     pub fn replace(&self, backend: Backend<T>) {
         let mut states = self.shared.lock();
         let index = states.iter().position(|state| state.id() == backend.id());

@@ -1,5 +1,6 @@
 use core::time::Duration;
 
+#[cfg(feature = "std")]
 use voussoir_core::{Nanos, Outcome};
 
 /// When failing calls take a backend out of service for a while (outlier ejection).
@@ -56,8 +57,10 @@ impl EjectionPolicy {
     }
 }
 
+#[cfg(feature = "std")]
 const BUCKETS: usize = 10;
 
+#[cfg(feature = "std")]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Bucket {
     calls: u32,
@@ -65,25 +68,9 @@ struct Bucket {
 }
 
 /// The recent calls of one backend, and its ejection.
-///
-/// [`Balancer`](crate::Balancer) contains one for each backend. Use it directly to judge something
-/// else by its failures, also without `std`.
-///
-/// ```
-/// use std::time::Duration;
-/// use voussoir_balance::{EjectionPolicy, EjectionState, Nanos, Outcome};
-///
-/// let policy = EjectionPolicy { min_calls: 3, ..EjectionPolicy::default() };
-/// let mut state = EjectionState::default();
-/// let at = Nanos::from_secs;
-/// assert!(!state.observe_at(at(0), Outcome::Failure, &policy));
-/// assert!(!state.observe_at(at(1), Outcome::Success, &policy));
-/// assert!(state.observe_at(at(2), Outcome::Failure, &policy)); // 2 of 3 failed
-/// assert_eq!(state.eject_at(at(2), &policy), Duration::from_secs(30));
-/// assert!(state.is_ejected_at(at(31)) && !state.is_ejected_at(at(32)));
-/// ```
+#[cfg(feature = "std")]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct EjectionState {
+pub(crate) struct EjectionState {
     buckets: [Bucket; BUCKETS],
     /// The current tenth of a window, counted from the origin of the clock.
     tenth: u64,
@@ -93,12 +80,18 @@ pub struct EjectionState {
     ejections: u32,
 }
 
+#[cfg(feature = "std")]
 impl EjectionState {
     /// Counts a call that ended at `now`, and returns whether the backend should be ejected.
     ///
     /// Calls that end during an ejection do not count, because they began before it.
     #[must_use = "the caller decides whether to eject the backend"]
-    pub fn observe_at(&mut self, now: Nanos, outcome: Outcome, policy: &EjectionPolicy) -> bool {
+    pub(crate) fn observe_at(
+        &mut self,
+        now: Nanos,
+        outcome: Outcome,
+        policy: &EjectionPolicy,
+    ) -> bool {
         let failed = matches!(outcome, Outcome::Failure | Outcome::TimedOut);
         if self.is_ejected_at(now) || !(failed || outcome == Outcome::Success) {
             return false;
@@ -114,7 +107,7 @@ impl EjectionState {
     }
 
     /// Ejects the backend at `now`, forgets its calls, and returns the duration of the ejection.
-    pub fn eject_at(&mut self, now: Nanos, policy: &EjectionPolicy) -> Duration {
+    pub(crate) fn eject_at(&mut self, now: Nanos, policy: &EjectionPolicy) -> Duration {
         let quiet = now.saturating_duration_since(self.ejected_until).as_nanos();
         let forgiven = u32::try_from(quiet / policy.window.as_nanos().max(1)).unwrap_or(u32::MAX);
         self.ejections = self.ejections.saturating_sub(forgiven).saturating_add(1);
@@ -125,7 +118,7 @@ impl EjectionState {
     }
 
     /// Returns whether the backend is ejected at `now`.
-    pub fn is_ejected_at(&self, now: Nanos) -> bool {
+    fn is_ejected_at(&self, now: Nanos) -> bool {
         now < self.ejected_until
     }
 

@@ -1,11 +1,8 @@
 use alloc::string::String;
-use core::fmt;
 use core::time::Duration;
 
 use thiserror::Error;
 use voussoir_core::internal::RetryHint;
-
-use crate::backend::Backend;
 
 /// The error of a pick if no backend can take the call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
@@ -42,18 +39,4 @@ impl NoBackend {
 pub struct UnknownBackend {
     /// The id that was not found.
     pub id: String,
-}
-
-/// The error of adding a backend whose id is already in use.
-#[derive(Clone, Error)]
-#[error("duplicate backend `{}`", backend.id())]
-pub struct DuplicateBackend<T> {
-    /// The backend that was not added.
-    pub backend: Backend<T>,
-}
-
-impl<T> fmt::Debug for DuplicateBackend<T> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("DuplicateBackend").field("backend", &self.backend).finish()
-    }
 }

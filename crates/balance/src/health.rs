@@ -1,5 +1,6 @@
 use core::fmt;
 
+#[cfg(feature = "std")]
 use voussoir_core::Outcome;
 
 /// Whether a backend can serve calls.
@@ -43,22 +44,9 @@ impl Default for HealthPolicy {
 }
 
 /// The health of one backend, derived from consecutive health checks.
-///
-/// [`Balancer`](crate::Balancer) contains one for each backend. Use it directly to follow the health
-/// of something else, also without `std`.
-///
-/// ```
-/// use voussoir_balance::{Health, HealthPolicy, HealthState, Outcome};
-///
-/// let policy = HealthPolicy::default();
-/// let mut state = HealthState::default();
-/// for _ in 0..3 {
-///     state = state.observe(Outcome::Failure, &policy);
-/// }
-/// assert_eq!(state.health(), Health::Unhealthy);
-/// ```
+#[cfg(feature = "std")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct HealthState {
+pub(crate) struct HealthState {
     health: Health,
     /// The number of consecutive checks that contradict `health`.
     streak: u32,
@@ -66,6 +54,7 @@ pub struct HealthState {
     checked: bool,
 }
 
+#[cfg(feature = "std")]
 impl Default for HealthState {
     /// Returns a healthy state: a backend gets calls until checks fail.
     fn default() -> Self {
@@ -73,9 +62,10 @@ impl Default for HealthState {
     }
 }
 
+#[cfg(feature = "std")]
 impl HealthState {
     /// Returns the current health.
-    pub const fn health(self) -> Health {
+    pub(crate) const fn health(self) -> Health {
         self.health
     }
 
@@ -83,7 +73,7 @@ impl HealthState {
     ///
     /// Failures and timeouts count as failed checks. Refused and ignored checks change nothing.
     #[must_use = "`observe` returns the new state and does not change `self`"]
-    pub const fn observe(self, outcome: Outcome, policy: &HealthPolicy) -> Self {
+    pub(crate) const fn observe(self, outcome: Outcome, policy: &HealthPolicy) -> Self {
         let found = match outcome {
             Outcome::Success => Health::Healthy,
             Outcome::Failure | Outcome::TimedOut => Health::Unhealthy,

@@ -81,8 +81,8 @@
 //!
 //! # Features
 //!
-//! `std` (default), `serde`, `tracing`, and `metrics`. Without `std`, there are only [`HealthState`] and
-//! [`EjectionState`], the rules by which a balancer judges a backend.
+//! `std` (default), `serde`, `tracing`, and `metrics`. Without `std`, there is no balancer, only [`Health`],
+//! [`HealthPolicy`], and [`EjectionPolicy`].
 
 #![forbid(unsafe_code)]
 #![warn(clippy::alloc_instead_of_core, clippy::std_instead_of_alloc, clippy::std_instead_of_core)]
@@ -134,13 +134,13 @@ pub use self::{
     balancer::Balancer,
     builder::BalancerBuilder,
     config::BalancerConfig,
-    error::{DuplicateBackend, NoBackend, UnknownBackend},
+    error::{NoBackend, UnknownBackend},
     event::BalancerEvent,
     pick::Pick,
     slow_start::SlowStart,
 };
-pub use ejection::{EjectionPolicy, EjectionState};
-pub use health::{Health, HealthPolicy, HealthState};
+pub use ejection::EjectionPolicy;
+pub use health::{Health, HealthPolicy};
 pub use voussoir_core::{Clock, ConfigError, Nanos, Outcome};
 
 #[cfg(doctest)]

@@ -2,8 +2,7 @@
 
 use voussoir_balance::{
     Algorithm, Backend, BackendStatus, Balancer, BalancerBuilder, BalancerConfig, BalancerEvent,
-    DuplicateBackend, EjectionPolicy, EjectionState, Health, HealthPolicy, HealthState, NoBackend,
-    Pick, SlowStart, UnknownBackend,
+    EjectionPolicy, Health, HealthPolicy, NoBackend, Pick, SlowStart, UnknownBackend,
 };
 
 const fn shared<T: Send + Sync + Unpin + 'static>() {}
@@ -17,11 +16,9 @@ const _: () = {
     shared::<BalancerBuilder<String>>();
     shared::<BalancerConfig>();
     shared::<BalancerEvent>();
-    shared::<EjectionState>();
     shared::<Pick<String>>();
     shared::<Backend<String>>();
     shared::<BackendStatus>();
-    shared::<DuplicateBackend<String>>();
     shared::<UnknownBackend>();
 
     clone::<Balancer<NotClone>>();
@@ -30,7 +27,6 @@ const _: () = {
     copy::<EjectionPolicy>();
     copy::<Health>();
     copy::<HealthPolicy>();
-    copy::<HealthState>();
     copy::<NoBackend>();
     copy::<SlowStart>();
 };

@@ -105,7 +105,7 @@ fn calls_to_a_removed_backend_do_not_eject_its_successor() {
     let balancer = builder.ejection(POLICY).build().expect("valid");
     let late: Vec<_> = (0..9).map(|_| balancer.pick_ordered(["0"]).expect("available")).collect();
     balancer.remove("0").expect("known id");
-    balancer.add(Backend::new("0", 0)).expect("the id is free again");
+    balancer.replace(Backend::new("0", 0));
     late.into_iter().for_each(Pick::failure);
     assert_eq!((available(&balancer).as_str(), events.take().len()), ("10", 0));
 }
@@ -121,7 +121,7 @@ fn a_clock_that_goes_backward_is_harmless() {
     clock.set(Nanos::ZERO);
     late.success();
     assert_eq!(available(&balancer), "02");
-    balancer.add(Backend::new("3", 3)).expect("new id");
+    balancer.replace(Backend::new("3", 3));
     assert!(balancer.pick().is_ok());
     clock.set(Nanos::MAX);
     assert_eq!(available(&balancer), "0123");

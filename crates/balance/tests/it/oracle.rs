@@ -1,15 +1,17 @@
 //! The algorithms and state machines against simple models.
 
 use std::net::IpAddr;
+use std::sync::mpsc;
 use std::time::Duration;
 
 use proptest::prelude::*;
 use voussoir_balance::{
-    Algorithm, Backend, Balancer, EjectionPolicy, EjectionState, Health, HealthPolicy, HealthState,
-    Nanos, Outcome, Pick,
+    Algorithm, Backend, Balancer, BalancerEvent, EjectionPolicy, Health, HealthPolicy, Nanos,
+    Outcome, Pick,
 };
+use voussoir_core::ManualClock;
 
-use crate::common::{scaled, weighted};
+use crate::common::{builder, scaled, weighted};
 
 fn cases() -> ProptestConfig {
     ProptestConfig::with_cases(scaled(256) as u32)
@@ -112,9 +114,7 @@ proptest! {
                     balancer.force(&peers[index].id, None).expect("known id");
                 }
                 Step::Add(weight) => {
-                    balancer
-                        .add(Backend::new(number.to_string(), number).with_weight(weight))
-                        .expect("new id");
+                    balancer.replace(Backend::new(number.to_string(), number).with_weight(weight));
                     peers.push(peer(number.to_string(), weight));
                 }
                 Step::Down(which) if can_lose_one => {
@@ -233,17 +233,17 @@ proptest! {
         checks in prop::collection::vec(any::<bool>(), 0..60),
     ) {
         let policy = HealthPolicy { unhealthy_after, healthy_after, first_decides };
-        let mut state = HealthState::default();
+        let balancer = builder(Algorithm::RoundRobin, 1).health(policy).build().expect("valid");
         let (mut healthy, mut contradictions) = (true, 0);
         for (index, success) in checks.into_iter().enumerate() {
-            state = state.observe(outcome(success), &policy);
+            balancer.report("0", outcome(success)).expect("known id");
             contradictions = if success == healthy { 0 } else { contradictions + 1 };
             let needed = if healthy { unhealthy_after } else { healthy_after };
             if contradictions >= needed || (first_decides && index == 0 && !success) {
                 healthy = !healthy;
                 contradictions = 0;
             }
-            prop_assert_eq!(state.health() == Health::Healthy, healthy);
+            prop_assert_eq!(balancer.backends()[0].health == Health::Healthy, healthy);
         }
     }
 
@@ -262,14 +262,24 @@ proptest! {
             max_duration: Duration::from_secs(1),
             ..Default::default()
         };
-        let mut state = EjectionState::default();
+        let (clock, (sender, durations)) = (ManualClock::new(), mpsc::channel());
+        let builder = builder(Algorithm::RoundRobin, 1).observer(move |event| {
+            if let BalancerEvent::Ejected { duration, .. } = event {
+                sender.send(*duration).expect("the test is running");
+            }
+        });
+        let balancer = builder.ejection(policy).clock(clock.clone()).build().expect("valid");
+        // All calls begin now, so that some of them end during an ejection.
+        let picks: Vec<_> = calls.iter().map(|_| balancer.pick().expect("available")).collect();
+        let mut is_ejected = false;
         let (mut millis, mut latest) = (0_u64, 0);
         let mut remembered: Vec<(u64, bool)> = Vec::new();
         let (mut until, mut ejections) = (0_u64, 0_u64);
-        for (step, success) in calls {
+        for ((step, success), pick) in calls.into_iter().zip(picks) {
             millis = millis.saturating_add_signed(step);
-            let now = Nanos::from_millis(millis);
-            let should_eject = state.observe_at(now, outcome(success), &policy);
+            clock.set(Nanos::from_millis(millis));
+            pick.finish(outcome(success));
+            let ejected_for = durations.try_recv().ok();
             let expected = millis >= until && {
                 latest = latest.max(millis / 10);
                 remembered.push((latest, success));
@@ -278,15 +288,16 @@ proptest! {
                 remembered.len() >= min_calls as usize
                     && failures > failure_rate * remembered.len() as f64
             };
-            prop_assert_eq!(should_eject, expected);
-            if should_eject {
+            prop_assert_eq!(ejected_for.is_some(), expected);
+            if expected {
                 ejections = ejections.saturating_sub((millis - until) / 100) + 1;
                 let duration = (300 * ejections).min(1_000);
                 until = millis + duration;
                 remembered.clear();
-                prop_assert_eq!(state.eject_at(now, &policy), Duration::from_millis(duration));
+                prop_assert_eq!(ejected_for, Some(Duration::from_millis(duration)));
             }
-            prop_assert_eq!(state.is_ejected_at(now), millis < until);
+            is_ejected = (is_ejected || expected) && millis < until;
+            prop_assert_eq!(balancer.backends()[0].ejected, is_ejected);
         }
     }
 

@@ -18,7 +18,7 @@ fn round_robin_keeps_its_order_when_backends_change() {
     assert_eq!(picked(&balancer, 6), "abcdab");
     balancer.remove("a").expect("known id");
     assert_eq!(picked(&balancer, 4), "cdbc");
-    balancer.add(Backend::new("e", ())).expect("new id");
+    balancer.replace(Backend::new("e", ()));
     assert_eq!(picked(&balancer, 5), "debcd");
     check(&balancer, "e", "FFF");
     assert_eq!(picked(&balancer, 4), "bcdb");
@@ -96,14 +96,11 @@ fn the_error_says_when_an_ejected_backend_returns() {
 }
 
 #[test]
-fn unknown_and_duplicate_ids_are_errors() {
+fn unknown_ids_are_errors() {
     let balancer = letters(Algorithm::RoundRobin, &["a"]);
     let unknown = balancer.report("x", Outcome::Success).expect_err("unknown id");
     assert_eq!(unknown.to_string(), "unknown backend `x`");
     assert!(balancer.drain("x").is_err() && balancer.remove("x").is_err());
-    let duplicate = balancer.add(Backend::new("a", ())).expect_err("duplicate id");
-    assert_eq!(duplicate.to_string(), "duplicate backend `a`");
-    assert_eq!(duplicate.backend.id(), "a");
 }
 
 #[test]
@@ -111,7 +108,7 @@ fn a_pick_outlives_the_removal_of_its_backend() {
     let balancer = letters(Algorithm::RoundRobin, &["a"]);
     let pick = balancer.pick().expect("a is available");
     balancer.remove("a").expect("known id");
-    balancer.add(Backend::new("a", ())).expect("the id is free again");
+    balancer.replace(Backend::new("a", ()));
     assert_eq!((pick.id(), balancer.backends()[0].in_flight), ("a", 0));
     pick.failure();
 }

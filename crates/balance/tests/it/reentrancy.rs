@@ -113,7 +113,7 @@ fn the_destructor_of_a_value_may_use_the_balancer() {
     assert_eq!((Arc::strong_count(&used), balancer.backends()[0].weight), (1, 2));
 
     *used.lock().expect("not poisoned") = Some(balancer.clone());
-    balancer.add(Backend::new("goes", Value(Arc::clone(&used)))).expect("new id");
+    balancer.replace(Backend::new("goes", Value(Arc::clone(&used))));
     balancer.remove("goes").expect("known id");
     assert_eq!(Arc::strong_count(&used), 1, "no call is in flight");
 }
@@ -135,5 +135,5 @@ fn a_panic_in_the_destructor_of_a_value_harms_nothing() {
         .expect("valid");
     assert!(catch_unwind(AssertUnwindSafe(|| balancer.remove("a"))).is_err());
     assert_eq!(picked(&balancer, 2), "bb");
-    balancer.add(Backend::new("a", None)).expect("the id is free again");
+    balancer.replace(Backend::new("a", None));
 }

@@ -156,7 +156,7 @@ fn a_single_call_tests_a_new_backend() {
     let call = balancer.pick().expect("old");
     clock.advance(Duration::from_millis(5));
     call.success();
-    balancer.add(Backend::new("new", ())).expect("new id");
+    balancer.replace(Backend::new("new", ()));
     let first = balancer.pick().expect("new");
     assert_eq!(first.id(), "new");
     let held: Vec<Pick<()>> = (0..20).map(|_| balancer.pick().expect("old")).collect();
@@ -177,7 +177,7 @@ fn slow_start_raises_the_share_of_a_new_backend() {
         let share = new as f64 / (420 - new) as f64;
         assert!((share - expected).abs() < 0.005, "{share}, expected {expected}");
     };
-    balancer.add(Backend::new("new", 1)).expect("new id");
+    balancer.replace(Backend::new("new", 1));
     assert_share(0.1);
     clock.advance(Duration::from_secs(5));
     assert_share(0.5);

@@ -62,7 +62,7 @@ fn every_call_is_counted_once_while_everything_changes() {
             || {
                 for round in 0..scaled(300) as u32 {
                     clock.advance(Duration::from_millis(700));
-                    balancer.add(Backend::new("new", AtomicU64::new(0))).expect("removed before");
+                    balancer.replace(Backend::new("new", AtomicU64::new(0)));
                     balancer.set_weight("3", round % 5).expect("known id");
                     let forced = round.is_multiple_of(2).then_some(Health::Unhealthy);
                     balancer.force("4", forced).expect("known id");
@@ -111,7 +111,7 @@ fn replacing_all_backends_fails_no_pick() {
             },
             || {
                 for round in 0..scaled(500) {
-                    balancer.add(Backend::new((round + 1).to_string(), 0)).expect("new id");
+                    balancer.replace(Backend::new((round + 1).to_string(), 0));
                     balancer.remove(&round.to_string()).expect("known id");
                 }
             },
