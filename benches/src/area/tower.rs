@@ -21,13 +21,12 @@ use tower_governor::GovernorLayer;
 use tower_governor::governor::GovernorConfigBuilder;
 use tower_governor::key_extractor::SmartIpKeyExtractor;
 use tower_resilience::bulkhead::BulkheadLayer as ResilienceBulkhead;
-use tower_resilience::circuitbreaker::CircuitBreakerLayer as ResilienceBreaker;
-use voussoir::breaker::{Bulkhead, CircuitBreaker};
+use voussoir::breaker::Bulkhead;
 use voussoir::ratelimit::client_key::ClientKey;
 use voussoir::ratelimit::http::{HeaderStyle, QuotaPolicy};
 use voussoir::ratelimit::{KeyedLimiter, Limiter, TokenBucket};
 use voussoir::time::QuantaClock;
-use voussoir::tower::{BulkheadLayer, CircuitBreakerLayer, RateLimitLayer};
+use voussoir::tower::{BulkheadLayer, RateLimitLayer};
 
 use super::Area;
 use crate::harness::case::{Case, Contestant, Timed};
@@ -42,7 +41,6 @@ fn cases(_: &Inputs) -> Vec<Case> {
         rate_limit().allocations().into(),
         rate_limit_headers().into(),
         headers().into(),
-        breaker().allocations().into(),
         bulkhead().allocations().into(),
     ]
 }
@@ -126,15 +124,6 @@ fn headers() -> Timed {
     });
     Timed::new("write the headers of a limit", ours, Vec::new())
         .floor(Floor::Custom(check))
-        .single()
-}
-
-fn breaker() -> Timed {
-    let ours = CircuitBreaker::builder().build().expect("the options are valid");
-    let resilience = ResilienceBreaker::builder().build().expect("the options are valid");
-    let peers = vec![layered("tower-resilience", &resilience)];
-    Timed::new("circuit breaker", layered("voussoir", &CircuitBreakerLayer::new(ours)), peers)
-        .floor(Floor::Custom(without_layer))
         .single()
 }
 

@@ -204,7 +204,7 @@ where
                 Ok(response.map(|body| {
                     TrackedBody::new(body, |end| match end {
                         BodyEnd::Broken => pick.failure(),
-                        _ => drop(pick),
+                        BodyEnd::Complete => drop(pick),
                     })
                 }))
             }

@@ -70,8 +70,6 @@ where
     B: Default,
 {
     type Permit = OwnedPermit<Bulkhead<C>>;
-    type Response = Response<B>;
-    type Error = E;
 
     fn admit(&self, request: &Parts) -> Admission<Self::Permit, Result<Response<B>, E>> {
         let criticality = self.criticality_of(request);
@@ -103,10 +101,6 @@ where
             Err(_) => Outcome::Failure,
         });
         result
-    }
-
-    fn error(error: E) -> E {
-        error
     }
 }
 

@@ -45,11 +45,6 @@ pub trait Classify: Send + Sync + 'static {
 
     /// Returns the class of an error.
     fn error(&self, error: &(dyn Error + 'static)) -> ErrorClass;
-
-    /// Returns the class of a failure that a gRPC service reports after the body of its response.
-    fn trailers(&self, trailers: &HeaderMap) -> Option<ErrorClass> {
-        DefaultClassifier.trailers(trailers)
-    }
 }
 
 /// The usual meaning of HTTP and gRPC responses.
@@ -67,7 +62,7 @@ pub struct DefaultClassifier;
 impl Classify for DefaultClassifier {
     fn response(&self, status: StatusCode, headers: &HeaderMap) -> Option<ErrorClass> {
         match status {
-            StatusCode::OK => self.trailers(headers),
+            StatusCode::OK => grpc_class(headers),
             StatusCode::TOO_MANY_REQUESTS => {
                 Some(ErrorClass::Refused { retry_after: retry_after(headers) })
             }
@@ -90,21 +85,18 @@ impl Classify for DefaultClassifier {
         }
         ErrorClass::Transient
     }
+}
 
-    fn trailers(&self, trailers: &HeaderMap) -> Option<ErrorClass> {
-        Some(match grpc::status(trailers)? {
-            code::RESOURCE_EXHAUSTED => {
-                ErrorClass::Refused { retry_after: grpc::retry_delay(trailers) }
-            }
-            code::DEADLINE_EXCEEDED => ErrorClass::TimedOut,
-            code::UNAVAILABLE
-            | code::INTERNAL
-            | code::UNKNOWN
-            | code::DATA_LOSS
-            | code::ABORTED => ErrorClass::Transient,
-            _ => return None,
-        })
-    }
+/// Returns the class of the gRPC status in the head of a response.
+fn grpc_class(headers: &HeaderMap) -> Option<ErrorClass> {
+    Some(match grpc::status(headers)? {
+        code::RESOURCE_EXHAUSTED => ErrorClass::Refused { retry_after: grpc::retry_delay(headers) },
+        code::DEADLINE_EXCEEDED => ErrorClass::TimedOut,
+        code::UNAVAILABLE | code::INTERNAL | code::UNKNOWN | code::DATA_LOSS | code::ABORTED => {
+            ErrorClass::Transient
+        }
+        _ => return None,
+    })
 }
 
 /// Returns the class of an error of this crate, of tower, of reqwest, or of the operating system.

@@ -1,4 +1,4 @@
-//! The service and the future that rate limits, bulkheads, and circuit breakers share.
+//! The service and the future that rate limits and bulkheads share.
 
 use std::fmt;
 use std::future::Future;
@@ -16,22 +16,12 @@ use tower::util::Oneshot;
 pub trait Gate<R, E>: Clone {
     /// Kept while the service handles the request.
     type Permit;
-    /// The response, which may differ from that of the service.
-    type Response;
-    /// The error, which may differ from that of the service.
-    type Error;
 
     /// Decides on a request.
-    fn admit(
-        &self,
-        request: &Parts,
-    ) -> Admission<Self::Permit, Result<Self::Response, Self::Error>>;
+    fn admit(&self, request: &Parts) -> Admission<Self::Permit, Result<R, E>>;
 
     /// Ends the permit, and completes the result of the service.
-    fn finish(permit: Self::Permit, result: Result<R, E>) -> Result<Self::Response, Self::Error>;
-
-    /// Converts an error of the service.
-    fn error(error: E) -> Self::Error;
+    fn finish(permit: Self::Permit, result: Result<R, E>) -> Result<R, E>;
 }
 
 /// The answer of a [`Gate`].
@@ -47,7 +37,7 @@ pub enum Admission<P, O> {
 
 pub(crate) type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
-/// A service behind a rate limit, a bulkhead, or a circuit breaker.
+/// A service behind a rate limit or a bulkhead.
 ///
 /// All clones share the state of the layer.
 #[derive(Clone, Debug)]
@@ -69,15 +59,15 @@ where
     A: Send + 'static,
     G: Gate<S::Response, S::Error>,
     G::Permit: Send + 'static,
-    G::Response: 'static,
-    G::Error: 'static,
+    S::Response: 'static,
+    S::Error: 'static,
 {
-    type Response = G::Response;
-    type Error = G::Error;
+    type Response = S::Response;
+    type Error = S::Error;
     type Future = GatedFuture<G, S::Future, S::Response, S::Error>;
 
     fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
-        self.inner.poll_ready(context).map_err(G::error)
+        self.inner.poll_ready(context)
     }
 
     // Decide here and not in `poll_ready`: callers may never use a service that is ready.
@@ -128,9 +118,9 @@ pin_project! {
             permit: Option<G::Permit>,
         },
         #[doc(hidden)]
-        Refused { result: Option<Result<G::Response, G::Error>> },
+        Refused { result: Option<Result<R, E>> },
         #[doc(hidden)]
-        Waiting { future: BoxFuture<Result<G::Response, G::Error>> },
+        Waiting { future: BoxFuture<Result<R, E>> },
     }
 }
 
@@ -139,7 +129,7 @@ where
     G: Gate<R, E>,
     F: Future<Output = Result<R, E>>,
 {
-    type Output = Result<G::Response, G::Error>;
+    type Output = Result<R, E>;
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         match self.project() {

@@ -38,11 +38,6 @@ pub(crate) fn status(headers: &HeaderMap) -> Option<u32> {
     headers.get(STATUS)?.to_str().ok()?.parse().ok()
 }
 
-/// Returns whether the status follows the body of a response.
-pub(crate) fn has_trailers(headers: &HeaderMap) -> bool {
-    is_grpc(headers) && !headers.contains_key(STATUS)
-}
-
 /// Writes the headers of a response that consists only of a status.
 pub(crate) fn write_status(
     headers: &mut HeaderMap,

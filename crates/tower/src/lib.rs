@@ -40,8 +40,7 @@
 //! |---|---|
 //! | fails at times | [`RetryLayer`] |
 //! | is slow at times | [`HedgeLayer`] |
-//! | can be down for long | [`CircuitBreakerLayer`] |
-//! | has any of these problems | [`PolicyLayer`], which combines timeouts, retries, hedging, a circuit breaker, and a bulkhead |
+//! | can be down for long, or has several of these problems | [`PolicyLayer`], which combines timeouts, retries, hedging, a circuit breaker, and a bulkhead |
 //! | runs on several servers | [`Balanced`] |
 //!
 //! # Refused requests
@@ -60,7 +59,7 @@
 //!
 //! * on a server: tracing → CORS → rate limit → bulkhead → timeout → handler
 //! * on a server with a cache: tracing → CORS → rate limit → timeout → cache → bulkhead → handler
-//! * in a client: [`PolicyLayer`] → [`Balanced`] → a [`CircuitBreakerLayer`] for each server → client
+//! * in a client: [`PolicyLayer`] → [`Balanced`] → client
 //!
 //! Browsers send no API keys when they ask for permission (`OPTIONS`), and cannot read refusals without CORS
 //! headers. So the CORS layer comes before the rate limit. The cache comes before the bulkhead, so that stored
@@ -92,7 +91,6 @@ mod balanced;
 mod bulkhead;
 #[cfg(feature = "cache")]
 mod cache;
-mod circuit_breaker;
 mod classify;
 mod error;
 mod gate;
@@ -114,7 +112,6 @@ pub use self::balanced::{Balanced, BalancedFuture};
 pub use self::bulkhead::BulkheadLayer;
 #[cfg(feature = "cache")]
 pub use self::cache::{CacheLayer, CacheService, CachedBody};
-pub use self::circuit_breaker::CircuitBreakerLayer;
 pub use self::classify::{Classify, DefaultClassifier};
 pub use self::error::{FailureCause, RequestError};
 pub use self::gate::{Gated, GatedFuture};

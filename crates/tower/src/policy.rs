@@ -4,6 +4,7 @@ use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use dashmap::DashMap;
+use http::header::HOST;
 use http::request::Parts;
 use http::{HeaderName, Method, Request, Response};
 use http_body::Body;
@@ -11,7 +12,6 @@ use tower::{BoxError, Layer, Service};
 use voussoir_breaker::{Policy, PolicyConfig};
 use voussoir_core::{Clock, ConfigError, SystemClock};
 
-use crate::circuit_breaker::host;
 use crate::classify::{Classify, DefaultClassifier};
 use crate::error::RequestError;
 use crate::policy_call::{Options, PolicyCall};
@@ -310,5 +310,13 @@ impl<S: Clone, C> Clone for PolicyService<S, C> {
 impl<C> fmt::Debug for PolicyLayer<C> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("PolicyLayer").finish_non_exhaustive()
+    }
+}
+
+/// Returns the host that a request goes to.
+fn host(request: &Parts) -> Option<&str> {
+    match request.uri.authority() {
+        Some(authority) => Some(authority.as_str()),
+        None => request.headers.get(HOST)?.to_str().ok(),
     }
 }

@@ -312,8 +312,6 @@ type Permit = Option<(RateLimitLayer, RuleDecision)>;
 
 impl<B: Default, E> Gate<Response<B>, E> for RateLimitLayer {
     type Permit = Permit;
-    type Response = Response<B>;
-    type Error = E;
 
     fn admit(&self, request: &Parts) -> Admission<Permit, Result<Response<B>, E>> {
         let options = &*self.options;
@@ -347,10 +345,6 @@ impl<B: Default, E> Gate<Response<B>, E> for RateLimitLayer {
             layer.write_headers(&decision, response);
         }
         result
-    }
-
-    fn error(error: E) -> E {
-        error
     }
 }
 

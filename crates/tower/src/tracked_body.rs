@@ -2,15 +2,13 @@ use std::fmt;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
-use http::HeaderMap;
 use http_body::{Body, Frame, SizeHint};
 use pin_project_lite::pin_project;
 
 pin_project! {
-    /// A response body that tells a circuit breaker or a load balancer when it ends.
+    /// A response body that tells a load balancer when it ends.
     ///
-    /// A load balancer counts a request as running until its body has ended, and gRPC servers may
-    /// report failures in the trailers.
+    /// A load balancer counts a request as running until its body has ended.
     pub struct TrackedBody<B> {
         #[pin]
         body: B,
@@ -19,26 +17,19 @@ pin_project! {
 }
 
 /// Called once with the end of a body. Not called if the body is dropped before.
-type OnEnd = Box<dyn FnOnce(BodyEnd<'_>) + Send + Sync>;
+type OnEnd = Box<dyn FnOnce(BodyEnd) + Send + Sync>;
 
 /// How a body ended.
-pub(crate) enum BodyEnd<'a> {
-    /// There is nothing after the data.
+pub(crate) enum BodyEnd {
+    /// All data and trailers arrived.
     Complete,
-    /// Trailers followed the data.
-    Trailers(&'a HeaderMap),
     /// The connection broke.
     Broken,
 }
 
 impl<B> TrackedBody<B> {
-    /// Wraps a body whose end does not matter.
-    pub(crate) fn untracked(body: B) -> Self {
-        Self { body, on_end: None }
-    }
-
     /// Calls `on_end` when the body ends.
-    pub(crate) fn new(body: B, on_end: impl FnOnce(BodyEnd<'_>) + Send + Sync + 'static) -> Self {
+    pub(crate) fn new(body: B, on_end: impl FnOnce(BodyEnd) + Send + Sync + 'static) -> Self {
         Self { body, on_end: Some(Box::new(on_end)) }
     }
 
@@ -66,11 +57,10 @@ impl<B: Body> Body for TrackedBody<B> {
         let end = match &frame {
             None => Some(BodyEnd::Complete),
             Some(Err(_)) => Some(BodyEnd::Broken),
-            Some(Ok(frame)) => match frame.trailers_ref() {
-                Some(trailers) => Some(BodyEnd::Trailers(trailers)),
-                // Servers and clients may stop reading here.
-                None => this.body.is_end_stream().then_some(BodyEnd::Complete),
-            },
+            // Servers and clients may stop reading here.
+            Some(Ok(frame)) => {
+                (frame.is_trailers() || this.body.is_end_stream()).then_some(BodyEnd::Complete)
+            }
         };
         if let Some(end) = end
             && let Some(on_end) = this.on_end.take()
@@ -91,7 +81,7 @@ impl<B: Body> Body for TrackedBody<B> {
 
 impl<B: Default> Default for TrackedBody<B> {
     fn default() -> Self {
-        Self::untracked(B::default())
+        Self { body: B::default(), on_end: None }
     }
 }
 

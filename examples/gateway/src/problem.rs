@@ -7,7 +7,7 @@ use http::header::WWW_AUTHENTICATE;
 use http::{HeaderMap, HeaderValue, Response, StatusCode};
 use thiserror::Error;
 use voussoir::breaker::ErrorClass;
-use voussoir::tower::{Classify, DefaultClassifier, FailureCause, RequestError};
+use voussoir::tower::{Classify, FailureCause, RequestError};
 
 /// The reason why the gateway answers a request itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
@@ -139,9 +139,5 @@ impl Classify for Classifier {
             // The client is at fault, or there is no upstream.
             _ => ErrorClass::Permanent,
         }
-    }
-
-    fn trailers(&self, trailers: &HeaderMap) -> Option<ErrorClass> {
-        DefaultClassifier.trailers(trailers)
     }
 }

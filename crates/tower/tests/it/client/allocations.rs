@@ -8,8 +8,8 @@ use futures_util::FutureExt;
 use http::{Request, Response};
 use tower::util::ServiceFn;
 use tower::{Layer, Service, service_fn};
-use voussoir_breaker::{Bulkhead, CircuitBreaker};
-use voussoir_tower::{BulkheadLayer, CircuitBreakerLayer};
+use voussoir_breaker::Bulkhead;
+use voussoir_tower::BulkheadLayer;
 
 type Empty = fn(Request<()>) -> Ready<Result<Response<()>, Infallible>>;
 
@@ -26,14 +26,6 @@ fn allocations(mut service: impl Service<Request<()>>) -> u64 {
     };
     send();
     measure(|| (0..100).for_each(|_| send())).count_total
-}
-
-#[test]
-fn a_circuit_breaker_does_not_allocate() {
-    let layer = CircuitBreakerLayer::new(CircuitBreaker::builder().build().unwrap());
-    assert_eq!(allocations(layer.layer(service())), 0);
-    let layer = CircuitBreakerLayer::by_host(CircuitBreaker::builder(), 10).unwrap();
-    assert_eq!(allocations(layer.layer(service())), 0);
 }
 
 #[test]

@@ -11,9 +11,9 @@ use http_body::Frame;
 use http_body_util::{BodyExt, StreamBody};
 use tokio::task::yield_now;
 use tower::{BoxError, Layer, Service, ServiceExt, service_fn};
-use voussoir_breaker::{BreakerState, CircuitBreaker};
+use voussoir_breaker::{BreakerState, CircuitBreaker, Policy};
 use voussoir_core::ManualClock;
-use voussoir_tower::{CircuitBreakerLayer, FailureCause, PolicyLayer};
+use voussoir_tower::{FailureCause, PolicyLayer, ReplayBody};
 
 use super::clients::{get, hyper, poll_and_drop};
 use super::server::{Reply, TestServer};
@@ -24,23 +24,13 @@ fn breaker() -> Arc<CircuitBreaker> {
 
 /// Sends a request through a breaker and returns the state of the breaker.
 async fn state_after(reply: Reply) -> BreakerState {
-    let server = TestServer::start([reply.clone(), reply]).await;
-    let (own, of_policy) = (breaker(), breaker());
-    let policy = voussoir_breaker::Policy::builder().breaker(Arc::clone(&of_policy));
+    let server = TestServer::start([reply]).await;
+    let breaker = breaker();
+    let policy = Policy::builder().breaker(Arc::clone(&breaker));
     let client = PolicyLayer::new(policy.build().unwrap()).layer(hyper());
     let _ = client.oneshot(get(&server.url())).await;
-
-    let client = hyper();
-    let client = CircuitBreakerLayer::new(Arc::clone(&own)).layer(service_fn(move |request| {
-        // The same request, as a policy sends it.
-        let client = client.clone();
-        let layer = voussoir_tower::RetryLayer::new(super::clients::retry(1).build().unwrap());
-        async move { layer.layer(client).oneshot(request).await }
-    }));
-    let _ = client.oneshot(get(&server.url())).await;
-    assert_eq!(server.count(), 2);
-    assert_eq!(own.state(), of_policy.state());
-    own.state()
+    assert_eq!(server.count(), 1);
+    breaker.state()
 }
 
 #[tokio::test]
@@ -65,8 +55,9 @@ async fn a_refused_request_does_not_reach_the_server() {
     let server = TestServer::start([]).await;
     let breaker = breaker();
     breaker.trip();
-    let client = CircuitBreakerLayer::new(breaker).layer(service_fn(|_: Request<_>| async {
-        Err::<Response<()>, _>(BoxError::from("reached"))
+    let policy = Policy::builder().breaker(breaker).build().unwrap();
+    let client = PolicyLayer::new(policy).layer(service_fn(|_: Request<_>| async {
+        Err::<Response<Body>, _>(BoxError::from("reached"))
     }));
     let error = client.oneshot(get(&server.url())).await.unwrap_err();
     assert!(matches!(error.cause, FailureCause::Open(_)), "{error}");
@@ -74,7 +65,7 @@ async fn a_refused_request_does_not_reach_the_server() {
 }
 
 /// A gRPC server that needs several polls for the head, the message, and the trailers.
-async fn answer(_: Request<()>) -> Result<Response<Body>, BoxError> {
+async fn answer(_: Request<ReplayBody<Body>>) -> Result<Response<Body>, BoxError> {
     yield_now().await;
     yield_now().await;
     let trailers = HeaderMap::from_iter([("grpc-status".parse()?, "0".parse()?)]);
@@ -94,15 +85,17 @@ async fn a_half_open_breaker_settles_if_its_probe_is_dropped() {
         let clock = ManualClock::new();
         let breaker = CircuitBreaker::builder().clock(clock.clone()).half_open_calls(1);
         let breaker = Arc::new(breaker.open_for(Duration::from_secs(1)).build().unwrap());
-        let mut client = CircuitBreakerLayer::new(Arc::clone(&breaker)).layer(service_fn(answer));
+        let policy = Policy::builder().clock(clock.clone()).breaker(Arc::clone(&breaker));
+        let mut client = PolicyLayer::new(policy.build().unwrap()).layer(service_fn(answer));
         breaker.trip();
         clock.advance(Duration::from_secs(2));
         let probe = async {
-            let response = client.ready().await?.call(Request::new(())).await?;
+            let response = client.ready().await?.call(Request::new(Body::empty())).await?;
             Ok::<_, BoxError>(response.into_body().collect().await?)
         };
         completed += u32::from(poll_and_drop(probe, polls).await);
-        let response = client.ready().await.unwrap().call(Request::new(())).await.unwrap();
+        let response =
+            client.ready().await.unwrap().call(Request::new(Body::empty())).await.unwrap();
         response.into_body().collect().await.unwrap();
         assert_eq!(breaker.state(), BreakerState::Closed, "dropped after {polls} polls");
     }

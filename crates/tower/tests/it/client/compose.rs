@@ -20,9 +20,7 @@ use tower::util::BoxCloneSyncService;
 use tower::{BoxError, Layer, Service, ServiceBuilder, ServiceExt};
 use voussoir_balance::{Algorithm, Backend, Balancer};
 use voussoir_breaker::{Bulkhead, CircuitBreaker, Hedge, Policy};
-use voussoir_tower::{
-    Balanced, BulkheadLayer, CircuitBreakerLayer, PolicyLayer, ReqwestService, RetryLayer,
-};
+use voussoir_tower::{Balanced, BulkheadLayer, PolicyLayer, ReqwestService, RetryLayer};
 
 use super::clients::{get, poll_and_drop, retry};
 use super::server::TestServer;
@@ -138,7 +136,6 @@ fn clients(limits: &Limits) -> Vec<(&'static str, [Client; 3])> {
         }};
     }
     let breaker = || CircuitBreaker::builder().open_for(Duration::from_nanos(1)).build().unwrap();
-    add!("breaker", CircuitBreakerLayer::new(breaker()));
     add!("bulkhead", BulkheadLayer::new(Arc::clone(&limits.bulkhead)));
     add!("retry", RetryLayer::new(retry(3).build().unwrap()));
     let hedge = || Hedge::builder().delay(Duration::from_nanos(1)).max_ratio(9.0).build().unwrap();
@@ -195,12 +192,11 @@ async fn a_dropped_request_leaves_no_permit_behind() {
 async fn a_refused_client_holds_no_permit() {
     let limits = Limits::new();
     let limit = GlobalConcurrencyLimitLayer::with_semaphore(Arc::clone(&limits.semaphore));
-    let breaker = CircuitBreaker::builder().build().unwrap();
-    breaker.trip();
-    let mut client = CircuitBreakerLayer::new(breaker).layer(limit.layer(Strict::default()));
+    let full = Bulkhead::builder(0).build().unwrap();
+    let mut client = BulkheadLayer::new(full).layer(limit.layer(Strict::default()));
     let ready = ServiceExt::<Request<Body>>::ready(&mut client).await.unwrap();
-    ready.call(Request::new(Body::default())).await.unwrap_err();
-    limits.assert_free("breaker");
+    assert_eq!(ready.call(Request::new(Body::default())).await.unwrap().status(), 503);
+    limits.assert_free("bulkhead");
 }
 
 /// Fails to compile if the future of a layer or client is a plain `Pin<Box<dyn Future>>`.
@@ -212,7 +208,6 @@ async fn buffered_clients_can_be_used_in_tasks() {
     let client = ServiceBuilder::new()
         .buffer(2)
         .layer(RetryLayer::new(retry(3).build().unwrap()))
-        .layer(CircuitBreakerLayer::new(CircuitBreaker::builder().build().unwrap()))
         .buffer(2)
         .service(ReqwestService::new(client));
     let task = tokio::spawn(async move { client.oneshot(get(&url)).await.unwrap().status() });

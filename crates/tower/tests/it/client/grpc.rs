@@ -15,9 +15,7 @@ use tonic_types::{ErrorDetails, StatusExt};
 use tower::{Layer, ServiceBuilder, ServiceExt, service_fn};
 use voussoir_balance::{Algorithm, Backend, Balancer};
 use voussoir_breaker::{BreakerState, CircuitBreaker, Hedge, Policy, StopReason};
-use voussoir_tower::{
-    Balanced, CircuitBreakerLayer, FailureCause, PolicyLayer, ReplayBody, RequestError, RetryLayer,
-};
+use voussoir_tower::{Balanced, FailureCause, PolicyLayer, ReplayBody, RequestError, RetryLayer};
 
 use super::clients::retry;
 use super::server::{Reply, TestServer};
@@ -91,12 +89,13 @@ macro_rules! repeating {
 }
 
 #[tokio::test]
-async fn a_failure_in_the_trailers_opens_the_breaker() {
-    let failure = Reply::Grpc { code: Code::Internal as u32, in_trailers: true };
+async fn a_failure_of_the_server_opens_the_breaker() {
+    let failure = Reply::Grpc { code: Code::Internal as u32, in_trailers: false };
     let server = TestServer::start([failure.clone(), failure]).await;
     let breaker = CircuitBreaker::builder().consecutive_failures(2).build().unwrap();
     let breaker = Arc::new(breaker);
-    let client = CircuitBreakerLayer::new(Arc::clone(&breaker)).layer(channel(&server));
+    let policy = Policy::builder().breaker(Arc::clone(&breaker)).build().unwrap();
+    let client = repeating!(PolicyLayer::new(policy), &server);
     for _ in 0..2 {
         assert_eq!(breaker.state(), BreakerState::Closed);
         assert_eq!(call(client.clone(), None).await.unwrap_err().code(), Code::Internal);
@@ -117,7 +116,8 @@ async fn a_fault_of_the_caller_does_not_open_the_breaker() {
             let server = TestServer::start([Reply::Grpc { code: code as u32, in_trailers }]).await;
             let breaker = CircuitBreaker::builder().consecutive_failures(1).build().unwrap();
             let breaker = Arc::new(breaker);
-            let client = CircuitBreakerLayer::new(Arc::clone(&breaker)).layer(channel(&server));
+            let policy = Policy::builder().breaker(Arc::clone(&breaker)).build().unwrap();
+            let client = repeating!(PolicyLayer::new(policy), &server);
             let _ = call(client, None).await;
             assert_eq!(breaker.state(), BreakerState::Closed, "{code:?}, {in_trailers}");
             assert_eq!(server.count(), 1);
@@ -231,10 +231,10 @@ async fn the_delay_of_a_refused_call_is_obeyed() {
 #[tokio::test]
 async fn errors_of_tonic_keep_their_code() {
     let server = TestServer::start([]).await;
+    let client = repeating!(PolicyLayer::new(Policy::builder().build().unwrap()), &server);
     let channel = channel(&server);
     drop(server);
-    let expected = call(channel.clone(), None).await.unwrap_err().code();
+    let expected = call(channel, None).await.unwrap_err().code();
     assert_eq!(expected, Code::Unavailable);
-    let layer = CircuitBreakerLayer::new(CircuitBreaker::builder().build().unwrap());
-    assert_eq!(call(layer.layer(channel), None).await.unwrap_err().code(), expected);
+    assert_eq!(call(client, None).await.unwrap_err().code(), expected);
 }
