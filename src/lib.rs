@@ -42,7 +42,7 @@
 //! * **You control the time in tests.** Pass a [`ManualClock`](time::ManualClock) to `clock(…)`, or call
 //!   the methods that end in `_at` with the time as their first argument.
 //! * **Refusals say when to retry**, with `retry_after()`.
-//! * **Calls end with an [`Outcome`].** Breakers, bulkheads, and load balancers learn from it.
+//! * **Calls end with an [`Outcome`].** Breakers and load balancers learn from it.
 //! * **Memory is bounded.** Each page says how much an entry takes.
 //!
 //! The [design page](_documentation::design) answers questions about the reasons, the

@@ -6,8 +6,8 @@
 use std::time::Duration;
 
 use serde::{Serialize, de::DeserializeOwned};
-use voussoir::breaker::{BreakerSnapshot, CircuitBreaker, PolicyConfig, Window};
-use voussoir::time::{ManualClock, Nanos};
+use voussoir::breaker::PolicyConfig;
+use voussoir::time::ManualClock;
 
 fn read<T: Serialize + DeserializeOwned + PartialEq + std::fmt::Debug>(text: &str) -> Option<T> {
     let value: T = serde_json::from_str(text).ok()?;
@@ -31,19 +31,4 @@ fn call(config: &PolicyConfig) {
     }
 }
 
-fn restore_breaker(snapshot: &BreakerSnapshot) {
-    for window in [Window::Calls(60), Window::Calls(100), Window::Time(Duration::from_secs(9))] {
-        let builder = CircuitBreaker::builder().window(window).seed(1);
-        let breaker = builder.clock(ManualClock::new()).build().expect("valid options");
-        breaker.restore_at(Nanos::from_secs(5), snapshot);
-        let _ = breaker.try_acquire_at(Nanos::from_secs(6)).map(|permit| permit.failure());
-        let stats = breaker.stats_at(Nanos::from_secs(7));
-        assert!(stats.failures <= stats.calls && stats.slow <= stats.calls, "{stats:?}");
-        let _ = breaker.snapshot_at(Nanos::from_secs(8));
-    }
-}
-
-libfuzzer_sys::fuzz_target!(|text: &str| {
-    read(text).iter().for_each(call);
-    read(text).iter().for_each(restore_breaker);
-});
+libfuzzer_sys::fuzz_target!(|text: &str| read(text).iter().for_each(call));

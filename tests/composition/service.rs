@@ -147,8 +147,7 @@ impl Service {
 
     /// Fails if a permit or a count was lost, or if a caller is left in a queue.
     pub(crate) fn assert_idle(&self) {
-        let bulkhead = self.bulkhead.stats();
-        assert_eq!((bulkhead.in_use, bulkhead.waiting), (0, 0), "bulkhead");
+        assert_eq!((self.bulkhead.available(), self.bulkhead.waiting()), (LIMIT, 0), "bulkhead");
         let in_flight: Vec<_> = self.balancer.backends().iter().map(|one| one.in_flight).collect();
         assert_eq!(in_flight, [0, 0, 0], "balancer");
         assert_eq!(self.backends.running.load(SeqCst), 0, "backends");

@@ -10,8 +10,7 @@ use backon::{BackoffBuilder as _, BlockingRetryable as _};
 use tower::retry::budget::{Budget as _, TpsBudget};
 use voussoir::Random;
 use voussoir::breaker::{
-    AdaptiveThrottle, Backoff, Bulkhead, CircuitBreaker, ErrorClass, Permit, Policy, Retry,
-    RetryBudget,
+    Backoff, Bulkhead, CircuitBreaker, ErrorClass, Policy, Retry, RetryBudget,
 };
 use voussoir::time::{Clock, SystemClock};
 
@@ -29,7 +28,6 @@ fn cases(_: &Inputs) -> Vec<Case> {
         budget().floor(Floor::Instant).allocations().into(),
         attempts("first attempt succeeds", 1).allocations().into(),
         attempts("second attempt succeeds", 2).allocations().into(),
-        throttle().floor(Floor::Instant).allocations().into(),
         policy().floor(Floor::Instant).allocations().into(),
     ]
 }
@@ -99,13 +97,6 @@ fn attempts(name: &str, succeeds_at: u32) -> Timed {
         call.retry(backon).sleep(|_| {}).call().is_ok()
     });
     Timed::new(name, ours, vec![backon])
-}
-
-fn throttle() -> Timed {
-    let throttle = AdaptiveThrottle::builder().build().expect("the options are valid");
-    let ours =
-        Contestant::each("voussoir", move |_| throttle.try_acquire().map(Permit::success).is_ok());
-    Timed::new("throttle, healthy", ours, Vec::new())
 }
 
 /// Calls a function that succeeds through a deadline, a retry, a breaker, and a bulkhead.

@@ -12,7 +12,6 @@ pub(crate) mod registry;
 #[cfg(all(test, voussoir_shuttle))]
 mod schedules;
 mod settings;
-pub(crate) mod snapshot;
 pub(crate) mod state;
 pub(crate) mod stats;
 pub(crate) mod window;
@@ -155,7 +154,7 @@ impl<C> CircuitBreaker<C> {
             {
                 true
             }
-            BreakerState::Open | BreakerState::HalfOpen => self.timing_at(self.now()).0 == 0,
+            BreakerState::Open | BreakerState::HalfOpen => self.is_due_at(self.now()),
             _ => true,
         }
     }
@@ -249,13 +248,9 @@ impl<C> CircuitBreaker<C> {
         }
     }
 
-    /// Returns the time left in the current state, its whole length, and the number of reopenings.
-    fn timing_at(&self, now: Nanos) -> (u64, u64, u32) {
-        (
-            self.deadline.load(Ordering::Acquire).saturating_sub(now.as_nanos()),
-            self.period.load(Ordering::Acquire),
-            self.reopenings.load(Ordering::Acquire),
-        )
+    /// Returns whether the time of the current state is over at `now`.
+    fn is_due_at(&self, now: Nanos) -> bool {
+        self.deadline.load(Ordering::Acquire) <= now.as_nanos()
     }
 
     /// Returns whether the breaker is closed or admits calls again at `now`, so that removing it
@@ -265,7 +260,7 @@ impl<C> CircuitBreaker<C> {
         match self.state() {
             BreakerState::Closed => true,
             BreakerState::Isolated | BreakerState::Disabled | BreakerState::MetricsOnly => false,
-            _ => self.timing_at(now).0 == 0,
+            _ => self.is_due_at(now),
         }
     }
 

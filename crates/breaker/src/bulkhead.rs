@@ -1,11 +1,8 @@
-pub(crate) mod adaptive;
 pub(crate) mod builder;
-pub(crate) mod criticality;
 pub(crate) mod error;
 #[cfg(all(test, voussoir_loom))]
 mod models;
 mod queue;
-pub(crate) mod request;
 #[cfg(all(test, voussoir_shuttle))]
 mod schedules;
 mod wait;
@@ -14,9 +11,8 @@ use core::time::Duration;
 
 use voussoir_core::{Clock, Nanos, Outcome, SystemClock};
 
-use self::adaptive::AdaptiveLimit;
 use self::queue::{Position, Queue};
-use crate::event::{BreakerEvent, Observer};
+use crate::event::Observer;
 use crate::permit::{Permit, PermitIssuer};
 use crate::sync::{AtomicU32, AtomicU64, Mutex, Ordering};
 
@@ -39,8 +35,8 @@ use crate::sync::{AtomicU32, AtomicU64, Mutex, Ordering};
 ///
 /// # Order
 ///
-/// More critical calls are served first, and calls of the same [`Criticality`](crate::Criticality)
-/// in the order in which they arrived.
+/// Calls are served in the order in which they arrived, unless you set
+/// [`newest_first`](crate::BulkheadBuilder::newest_first).
 ///
 /// A free permit is reserved for the first waiting call for 10 ms. After that, any call may take
 /// it, so that a future that you keep without polling it does not block others.
@@ -63,7 +59,6 @@ pub struct Bulkhead<C = SystemClock> {
     word: AtomicU64,
     limit: AtomicU32,
     queue: Mutex<Queue>,
-    adaptive: Option<Mutex<AdaptiveLimit>>,
     max_waiting: u32,
     max_wait: Duration,
     newest_first: bool,
@@ -74,44 +69,25 @@ pub struct Bulkhead<C = SystemClock> {
 /// Makes the word larger than any limit.
 const WAITING: u64 = 1 << 63;
 
-/// The permits and the load of a [`Bulkhead`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize))]
-#[non_exhaustive]
-pub struct BulkheadStats {
-    /// The number of permits.
-    pub limit: u32,
-    /// The number of permits in use. It may exceed a limit that was lowered.
-    pub in_use: u32,
-    /// The number of waiting calls.
-    pub waiting: u32,
-}
-
-/// The state of one permit.
-#[derive(Clone, Copy, Debug)]
-pub struct Usage {
-    weight: u32,
-    start: Nanos,
-}
-
 impl<C: Clock> Bulkhead<C> {
     /// Returns the number of free permits.
     pub fn available(&self) -> u32 {
         self.limit().saturating_sub(self.in_use())
     }
 
-    /// Returns the limit, the permits in use, and the number of waiting calls.
-    pub fn stats(&self) -> BulkheadStats {
-        let waiting = u32::try_from(self.queue.lock().len()).unwrap_or(u32::MAX);
-        BulkheadStats { limit: self.limit(), in_use: self.in_use(), waiting }
+    /// Returns the number of waiting calls.
+    pub fn waiting(&self) -> usize {
+        self.queue.lock().len()
     }
 
     /// Changes the number of permits. Running calls continue.
-    ///
-    /// If the limit is adaptive, the next outcome of a call replaces it.
     pub fn set_limit(&self, limit: u32) {
         self.limit.store(limit, Ordering::Release);
-        self.with_queue(|queue| queue.wake_heavier_than(limit));
+        self.with_queue(|queue| {
+            if limit == 0 {
+                queue.wake_all();
+            }
+        });
     }
 
     fn limit(&self) -> u32 {
@@ -122,13 +98,13 @@ impl<C: Clock> Bulkhead<C> {
         self.word.load(Ordering::Acquire) as u32
     }
 
-    /// Takes permits if they are free and nobody waits.
+    /// Takes a permit if one is free and nobody waits.
     #[inline]
-    fn take_fast(&self, weight: u32) -> bool {
+    fn take_fast(&self) -> bool {
         let limit = u64::from(self.limit.load(Ordering::Relaxed));
         let mut word = self.word.load(Ordering::Relaxed);
-        while word + u64::from(weight) <= limit {
-            let next = word + u64::from(weight);
+        while word < limit {
+            let next = word + 1;
             match self.word.compare_exchange_weak(word, next, Ordering::AcqRel, Ordering::Relaxed) {
                 Ok(_) => return true,
                 Err(other) => word = other,
@@ -137,17 +113,16 @@ impl<C: Clock> Bulkhead<C> {
         false
     }
 
-    /// Takes permits for the call at `position`, unless they belong to a call before it.
+    /// Takes a permit for the call at `position`, unless all free ones belong to calls before it.
     ///
     /// Call this only inside [`with_queue`](Self::with_queue).
-    fn take_in_order(&self, queue: &Queue, position: Position, weight: u32) -> bool {
+    fn take_in_order(&self, queue: &Queue, position: Position) -> bool {
         let free = self.available();
-        if weight > free || weight > queue.free_for(position, free, self.limit(), self.clock.now())
-        {
+        if free == 0 || !queue.has_permit_for(position, free, self.clock.now()) {
             return false;
         }
         // Only other threads that end permits change the word now.
-        self.word.fetch_add(u64::from(weight), Ordering::AcqRel);
+        self.word.fetch_add(1, Ordering::AcqRel);
         true
     }
 
@@ -161,7 +136,7 @@ impl<C: Clock> Bulkhead<C> {
         if queue.is_empty() {
             self.word.fetch_and(!WAITING, Ordering::AcqRel);
         } else if self.available() > 0 {
-            queue.wake_next(self.available(), self.limit(), self.clock.now());
+            queue.wake_next(self.available(), self.clock.now());
         }
         let woken = queue.take_woken();
         drop(queue);
@@ -170,48 +145,30 @@ impl<C: Clock> Bulkhead<C> {
         result
     }
 
-    fn permit(&self, weight: u32) -> Permit<'_, Self> {
-        let start = if self.adaptive.is_some() { self.clock.now() } else { Nanos::ZERO };
-        Permit::new(self, Usage { weight, start })
+    fn permit(&self) -> Permit<'_, Self> {
+        Permit::new(self, ())
     }
 
     #[inline]
-    fn release(&self, weight: u32) {
-        let word = self.word.fetch_sub(u64::from(weight), Ordering::AcqRel);
+    fn release(&self) {
+        let word = self.word.fetch_sub(1, Ordering::AcqRel);
         if word & WAITING != 0 {
             self.with_queue(|_| {});
-        }
-    }
-
-    /// Adapts the limit to a call that took this long.
-    #[cold]
-    fn learn(&self, adaptive: &Mutex<AdaptiveLimit>, took: Duration, outcome: Outcome) {
-        // Skip the outcome if another thread holds the lock: it is only a statistic.
-        let Some(mut adaptive) = adaptive.try_lock() else { return };
-        let limit = adaptive.record(took, self.in_use(), outcome);
-        drop(adaptive);
-        if limit != self.limit() {
-            self.set_limit(limit);
-            self.observer.notify(|| BreakerEvent::LimitChanged { limit });
         }
     }
 }
 
 impl<C: Clock> PermitIssuer for Bulkhead<C> {
-    type Ticket = Usage;
+    type Ticket = ();
 
     #[inline]
-    fn finish(&self, usage: Usage, outcome: Outcome, now: impl Fn() -> Nanos) {
-        if let Some(adaptive) = &self.adaptive {
-            // The call still counts as running.
-            self.learn(adaptive, now().saturating_duration_since(usage.start), outcome);
-        }
-        self.release(usage.weight);
+    fn finish(&self, (): (), _: Outcome, _: impl Fn() -> Nanos) {
+        self.release();
     }
 
     #[inline]
-    fn abandon(&self, usage: Usage) {
-        self.release(usage.weight);
+    fn abandon(&self, (): ()) {
+        self.release();
     }
 
     fn now(&self) -> Nanos {

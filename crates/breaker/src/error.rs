@@ -8,7 +8,6 @@ use crate::breaker::error::CircuitOpen;
 #[cfg(feature = "std")]
 use crate::bulkhead::error::BulkheadError;
 use crate::deadline::DeadlineExceeded;
-use crate::throttle::error::Throttled;
 
 /// The class of an error, which decides whether to try again.
 ///
@@ -89,7 +88,7 @@ pub enum StopReason {
     /// The call [cannot be repeated](ErrorClass::Unrepeatable).
     #[error("not repeatable")]
     Unrepeatable,
-    /// A breaker, bulkhead, or throttle refused the attempt and would refuse the next one, too.
+    /// A breaker or a bulkhead refused the attempt and would refuse the next one, too.
     #[error("refused without a call")]
     Refused,
     /// The callee may have done the work, and the call is not idempotent.
@@ -144,9 +143,6 @@ pub enum AttemptError<E> {
     #[cfg(feature = "std")]
     #[error(transparent)]
     Full(#[from] BulkheadError),
-    /// The throttle refused the attempt.
-    #[error(transparent)]
-    Throttled(#[from] Throttled),
     /// The attempt was made and returned this error.
     #[error("{0}")]
     Inner(#[source] E),

@@ -8,9 +8,8 @@ use crate::breaker::stats::BreakerStats;
 #[cfg(feature = "std")]
 use crate::bulkhead::error::BulkheadError;
 use crate::error::{ErrorClass, StopReason};
-use crate::throttle::error::Throttled;
 
-/// An event that a breaker, bulkhead, throttle, retry, or hedge reports to its observer.
+/// An event that a breaker, bulkhead, retry, or hedge reports to its observer.
 ///
 /// Pass a closure to the `observer` method of a builder, or use an adapter from `observe`. The
 /// thread that caused the event calls the closure, after the change and without holding a lock.
@@ -55,13 +54,6 @@ pub enum BreakerEvent {
     /// A bulkhead refused a call.
     #[cfg(feature = "std")]
     BulkheadRefused(BulkheadError),
-    /// A bulkhead changed its adaptive limit.
-    LimitChanged {
-        /// The new limit.
-        limit: u32,
-    },
-    /// A throttle refused a call.
-    Throttled(Throttled),
     /// An attempt failed, and another one follows.
     Retrying {
         /// The number of the failed attempt, from 1.

@@ -1,5 +1,4 @@
 use core::future::ready;
-use core::ops::RangeInclusive;
 use core::time::Duration;
 
 use voussoir_core::{ConfigError, Sleep, duration};
@@ -13,12 +12,14 @@ use crate::random::SharedRandom;
 /// callee.
 ///
 /// ```
-/// use voussoir_breaker::Faults;
+/// use voussoir_breaker::{Faults, FaultsConfig};
 ///
-/// let faults = Faults::builder().error_rate(0.25).seed(7).build()?;
+/// let mut config = FaultsConfig::default();
+/// config.error_rate = 0.25;
+/// let faults = Faults::new(config)?;
 /// let call = || faults.call(std::thread::sleep, || "injected", || Ok(()));
 /// let failed = (0..10_000).filter(|_| call().is_err()).count();
-/// assert!((2_300..2_700).contains(&failed));
+/// assert!((2_200..2_800).contains(&failed));
 /// # Ok::<(), voussoir_breaker::ConfigError>(())
 /// ```
 #[derive(Debug)]
@@ -33,9 +34,9 @@ pub struct Faults {
 #[cfg_attr(feature = "serde", serde(default, deny_unknown_fields))]
 #[non_exhaustive]
 pub struct FaultsConfig {
-    /// See [`FaultsBuilder::error_rate`].
+    /// The share of calls that fail.
     pub error_rate: f64,
-    /// See [`FaultsBuilder::delay`].
+    /// The share of calls that are delayed by a random time from `min_delay` to `max_delay`.
     pub delay_rate: f64,
     /// The shortest delay.
     #[cfg_attr(feature = "serde", serde(with = "voussoir_core::duration"))]
@@ -45,18 +46,25 @@ pub struct FaultsConfig {
     pub max_delay: Duration,
 }
 
-/// A builder for [`Faults`].
-#[derive(Clone, Copy, Debug)]
-#[must_use = "a builder does nothing until you call `build`"]
-pub struct FaultsBuilder {
-    config: FaultsConfig,
-    seed: Option<u64>,
-}
-
 impl Faults {
-    /// Creates a builder without faults.
-    pub fn builder() -> FaultsBuilder {
-        FaultsConfig::default().builder()
+    /// Creates the faults.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if a share is not between 0 and 1, or the range of delays is empty.
+    pub fn new(config: FaultsConfig) -> Result<Self, ConfigError> {
+        for (option, share) in
+            [("error_rate", config.error_rate), ("delay_rate", config.delay_rate)]
+        {
+            if !(0.0..=1.0).contains(&share) {
+                return Err(ConfigError::new(option, share, "0 to 1"));
+            }
+        }
+        if config.min_delay > config.max_delay {
+            let min_delay = duration::text(config.min_delay);
+            return Err(ConfigError::new("min_delay", min_delay, "at most `max_delay`"));
+        }
+        Ok(Self { config, random: SharedRandom::new(None) })
     }
 
     /// Calls `work`, or returns `error` instead. Delays the call with `sleep`.
@@ -102,55 +110,5 @@ impl Faults {
         let delay = (random.fraction() < delay_rate)
             .then(|| min_delay.saturating_add(random.up_to(max_delay.saturating_sub(min_delay))));
         (delay, fails)
-    }
-}
-
-impl FaultsConfig {
-    /// Creates a builder with these options.
-    pub const fn builder(&self) -> FaultsBuilder {
-        FaultsBuilder { config: *self, seed: None }
-    }
-}
-
-impl FaultsBuilder {
-    /// Sets the share of calls that fail.
-    pub const fn error_rate(mut self, share: f64) -> Self {
-        self.config.error_rate = share;
-        self
-    }
-
-    /// Delays this share of the calls by a random time from this range.
-    pub const fn delay(mut self, share: f64, range: RangeInclusive<Duration>) -> Self {
-        self.config.delay_rate = share;
-        self.config.min_delay = *range.start();
-        self.config.max_delay = *range.end();
-        self
-    }
-
-    /// Seeds the random numbers, so that a test repeats the same faults.
-    pub const fn seed(mut self, seed: u64) -> Self {
-        self.seed = Some(seed);
-        self
-    }
-
-    /// Creates the faults.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if a share is not between 0 and 1, or the range of delays is empty.
-    pub fn build(self) -> Result<Faults, ConfigError> {
-        let Self { config, seed } = self;
-        for (option, share) in
-            [("error_rate", config.error_rate), ("delay_rate", config.delay_rate)]
-        {
-            if !(0.0..=1.0).contains(&share) {
-                return Err(ConfigError::new(option, share, "0 to 1"));
-            }
-        }
-        if config.min_delay > config.max_delay {
-            let min_delay = duration::text(config.min_delay);
-            return Err(ConfigError::new("min_delay", min_delay, "at most `max_delay`"));
-        }
-        Ok(Faults { config, random: SharedRandom::new(seed) })
     }
 }

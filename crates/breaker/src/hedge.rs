@@ -1,4 +1,4 @@
-pub(crate) mod attempts;
+mod attempts;
 pub(crate) mod builder;
 mod call;
 mod latencies;
@@ -33,8 +33,6 @@ use crate::retry_budget::RetryBudget;
 /// # }
 /// # }
 /// ```
-///
-/// For an implementation without futures, use [`HedgedCall`](crate::HedgedCall).
 #[derive(Debug)]
 pub struct Hedge<C = SystemClock> {
     delay: Delay,

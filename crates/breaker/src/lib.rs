@@ -41,7 +41,6 @@ mod bulkhead;
 mod deadline;
 mod error;
 mod event;
-mod fallback;
 mod faults;
 mod hedge;
 pub mod observe;
@@ -55,11 +54,9 @@ mod retry;
 mod retry_budget;
 mod slots;
 mod sync;
-mod throttle;
 mod timeout;
 
 pub use self::backoff::Backoff;
-pub use self::backoff::delays::Delays;
 pub use self::backoff::text::BackoffError;
 pub use self::breaker::CircuitBreaker;
 pub use self::breaker::builder::CircuitBreakerBuilder;
@@ -67,29 +64,20 @@ pub use self::breaker::config::BreakerConfig;
 pub use self::breaker::error::{BreakerError, CircuitOpen};
 #[cfg(feature = "std")]
 pub use self::breaker::registry::{BreakerRegistry, RegistryFull};
-pub use self::breaker::snapshot::BreakerSnapshot;
 pub use self::breaker::state::BreakerState;
 pub use self::breaker::stats::BreakerStats;
 pub use self::breaker::window::Window;
 #[cfg(feature = "std")]
-pub use self::bulkhead::adaptive::{AdaptiveAlgorithm, AdaptiveLimit};
+pub use self::bulkhead::Bulkhead;
 #[cfg(feature = "std")]
 pub use self::bulkhead::builder::{BulkheadBuilder, BulkheadConfig};
 #[cfg(feature = "std")]
-pub use self::bulkhead::criticality::Criticality;
-#[cfg(feature = "std")]
 pub use self::bulkhead::error::BulkheadError;
-#[cfg(feature = "std")]
-pub use self::bulkhead::request::PermitRequest;
-#[cfg(feature = "std")]
-pub use self::bulkhead::{Bulkhead, BulkheadStats};
 pub use self::deadline::{Deadline, DeadlineExceeded};
 pub use self::error::{AttemptError, CallError, ErrorClass, StopReason};
 pub use self::event::BreakerEvent;
-pub use self::fallback::Fallback;
-pub use self::faults::{Faults, FaultsBuilder, FaultsConfig};
+pub use self::faults::{Faults, FaultsConfig};
 pub use self::hedge::Hedge;
-pub use self::hedge::attempts::HedgedCall;
 pub use self::hedge::builder::{HedgeBuilder, HedgeConfig};
 pub use self::permit::{OwnedPermit, Permit};
 #[cfg(feature = "std")]
@@ -97,14 +85,11 @@ pub use self::policy::Policy;
 #[cfg(feature = "std")]
 pub use self::policy::builder::{PolicyBuilder, PolicyConfig};
 pub use self::retry::Retry;
-pub use self::retry::attempts::{Attempt, Attempts};
+pub use self::retry::attempts::Attempt;
 pub use self::retry::builder::RetryBuilder;
 pub use self::retry::config::RetryConfig;
 pub use self::retry_budget::RetryBudget;
 pub use self::retry_budget::builder::{RetryBudgetBuilder, RetryBudgetConfig};
-pub use self::throttle::AdaptiveThrottle;
-pub use self::throttle::builder::{AdaptiveThrottleBuilder, ThrottleConfig};
-pub use self::throttle::error::Throttled;
 pub use self::timeout::{Timeout, TimeoutError};
 #[cfg(feature = "tokio")]
 pub use voussoir_core::TokioSleep;

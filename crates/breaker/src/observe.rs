@@ -7,7 +7,7 @@
 //! | function | feature | result |
 //! |---|---|---|
 //! | `tracing` | `tracing` | events with the target `voussoir::breaker` |
-//! | `metrics` | `metrics` | counters, and a gauge for adaptive limits |
+//! | `metrics` | `metrics` | counters |
 
 #[cfg(feature = "metrics")]
 mod metrics;

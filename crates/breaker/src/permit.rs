@@ -4,7 +4,7 @@ use core::mem;
 
 use voussoir_core::{Nanos, Outcome};
 
-/// A type that issues permits: a circuit breaker, a bulkhead, or a throttle.
+/// A type that issues permits: a circuit breaker or a bulkhead.
 pub trait PermitIssuer {
     /// The data that the issuer needs when the permit ends.
     type Ticket: Copy + fmt::Debug;
@@ -19,18 +19,10 @@ pub trait PermitIssuer {
     fn now(&self) -> Nanos;
 }
 
-/// A permit for one call through a [`CircuitBreaker`](crate::CircuitBreaker), a `Bulkhead`, or an
-/// [`AdaptiveThrottle`](crate::AdaptiveThrottle).
+/// A permit for one call through a [`CircuitBreaker`](crate::CircuitBreaker) or a `Bulkhead`.
 ///
-/// End the permit with the outcome of the call. Each issuer decides which outcomes count:
-///
-/// | outcome | circuit breaker | adaptive bulkhead | throttle |
-/// |---|---|---|---|
-/// | `Success` | success | success | accepted |
-/// | `Failure` | **failure** | ignored | accepted |
-/// | `TimedOut` | **failure** | **overload** | **not accepted** |
-/// | `Refused` | ignored | **overload** | **not accepted** |
-/// | `Ignored` | ignored | ignored | ignored |
+/// End the permit with the outcome of the call. A circuit breaker counts `Failure` and `TimedOut` as
+/// failures, and ignores `Refused` and `Ignored`. A bulkhead ignores all outcomes.
 ///
 /// Dropping a permit means `Ignored`. If a panic drops it, a circuit breaker counts a failure (with
 /// the feature `std`).

@@ -12,7 +12,6 @@ use crate::bulkhead::Bulkhead;
 use crate::deadline::Deadline;
 use crate::hedge::Hedge;
 use crate::retry::Retry;
-use crate::throttle::AdaptiveThrottle;
 
 /// Calls a callee with a deadline, retries, a circuit breaker, and other parts, in the right order.
 ///
@@ -39,7 +38,7 @@ use crate::throttle::AdaptiveThrottle;
 /// The order of the parts is always the same:
 ///
 /// ```text
-/// timeout → retry → hedge → throttle → circuit breaker → bulkhead → attempt timeout → call
+/// timeout → retry → hedge → circuit breaker → bulkhead → attempt timeout → call
 /// ```
 ///
 /// * The timeout includes all attempts, the delays between them, and the wait for the bulkhead.
@@ -47,11 +46,10 @@ use crate::throttle::AdaptiveThrottle;
 ///   cut short by the deadline of the caller. An attempt that waited for the bulkhead asks the
 ///   breaker again.
 /// * No permit of the bulkhead is held between attempts.
-/// * An attempt that the throttle or the breaker refused is not retried. An attempt that the
+/// * An attempt that the breaker refused is not retried. An attempt that the
 ///   bulkhead refused is.
 ///
-/// For a default answer after all attempts failed, use [`Fallback`](crate::Fallback) or
-/// [`Result::or_else`].
+/// For a default answer after all attempts failed, use [`Result::unwrap_or`].
 ///
 /// A clone shares all parts.
 #[derive(Debug)]
@@ -66,7 +64,6 @@ struct Parts<C> {
     timeout: Option<Duration>,
     retry: Option<Arc<Retry<C>>>,
     hedge: Option<Arc<Hedge<C>>>,
-    throttle: Option<Arc<AdaptiveThrottle<C>>>,
     breaker: Option<Arc<CircuitBreaker<C>>>,
     bulkhead: Option<Arc<Bulkhead<C>>>,
     attempt_timeout: Option<Duration>,
@@ -80,7 +77,6 @@ impl<C> Parts<C> {
             timeout: None,
             retry: None,
             hedge: None,
-            throttle: None,
             breaker: None,
             bulkhead: None,
             attempt_timeout: None,

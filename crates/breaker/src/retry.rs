@@ -30,9 +30,7 @@ use crate::retry_budget::RetryBudget;
 /// # Ok::<(), voussoir_breaker::ConfigError>(())
 /// ```
 ///
-/// To combine retries with a deadline or a circuit breaker, use a `Policy`. For a loop of your own,
-/// use
-/// [`Attempts`](crate::Attempts).
+/// To combine retries with a deadline or a circuit breaker, use a `Policy`.
 #[derive(Debug)]
 pub struct Retry<C = SystemClock> {
     pub(crate) config: RetryConfig,

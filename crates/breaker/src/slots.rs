@@ -156,31 +156,12 @@ impl Slots {
         }
     }
 
-    /// Subtracts from a slot. Does nothing if the slot has expired.
-    pub(crate) fn remove(&self, slot: u32, count: u32) {
-        let word = self.word(slot);
-        let mut current = word.load(Ordering::Relaxed);
-        while age(slot, current) == 0 {
-            let to = pack(slot, (current as u32).saturating_sub(count));
-            match word.compare_exchange_weak(current, to, Ordering::AcqRel, Ordering::Relaxed) {
-                Ok(_) => return,
-                Err(other) => current = other,
-            }
-        }
-    }
-
     /// Sums up the sixteen slots that end with `last`.
     #[inline]
     pub(crate) fn sum(&self, last: u32) -> u64 {
         let words = self.words.iter().map(|word| word.load(Ordering::Acquire));
         let live = words.filter(|&word| (0..SLOTS.cast_signed()).contains(&age(last, word)));
         live.map(|word| u64::from(word as u32)).sum()
-    }
-
-    /// Returns the count of one slot, or 0 if it has expired.
-    pub(crate) fn get(&self, slot: u32) -> u32 {
-        let word = self.word(slot).load(Ordering::Acquire);
-        if age(slot, word) == 0 { word as u32 } else { 0 }
     }
 
     #[inline]

@@ -44,8 +44,4 @@ impl<T> Mutex<T> {
     pub(crate) fn lock(&self) -> model::MutexGuard<'_, T> {
         self.0.lock().expect("no model panics while it holds the lock")
     }
-
-    pub(crate) fn try_lock(&self) -> Option<model::MutexGuard<'_, T>> {
-        self.0.try_lock().ok()
-    }
 }

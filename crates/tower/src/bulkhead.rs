@@ -4,14 +4,12 @@ use std::sync::Arc;
 use http::Response;
 use http::request::Parts;
 use tower::Layer;
-use voussoir_breaker::{Bulkhead, Criticality, OwnedPermit, TokioSleep};
-use voussoir_core::{Clock, Outcome, SystemClock};
+use voussoir_breaker::{Bulkhead, OwnedPermit, TokioSleep};
+use voussoir_core::{Clock, SystemClock};
 
-use crate::classify::{Classify, DefaultClassifier};
 use crate::gate::{Admission, Gate, Gated};
 use crate::grpc;
 use crate::refusal::{Refusal, RefusalReason};
-use crate::request_fn::RequestFn;
 
 /// Limits how many requests a service handles at the same time. Answers the others with status 503.
 ///
@@ -31,36 +29,14 @@ use crate::request_fn::RequestFn;
 /// ```
 ///
 /// A request ends when the head of its response is ready, not its body.
-///
-/// An adaptive bulkhead learns from the response times, and from timeouts of a
-/// [`TimeoutLayer`](crate::TimeoutLayer) inside it. It ignores responses by which the service
-/// refuses a request, such as 429 and 503. Clients can cause timeouts with a short `grpc-timeout`, so
-/// set a minimum with [`limits`](voussoir_breaker::BulkheadBuilder::limits) if you do not trust them.
 pub struct BulkheadLayer<C = SystemClock> {
     bulkhead: Arc<Bulkhead<C>>,
-    criticality: Option<RequestFn<Criticality>>,
 }
 
 impl<C> BulkheadLayer<C> {
     /// Protects a service with this bulkhead. Layers with the same bulkhead share its permits.
     pub fn new(bulkhead: impl Into<Arc<Bulkhead<C>>>) -> Self {
-        Self { bulkhead: bulkhead.into(), criticality: None }
-    }
-
-    /// Serves more critical requests first. By default, all requests are equally critical, except
-    /// those with a [`Criticality`] in their extensions.
-    pub fn criticality(
-        self,
-        criticality: impl Fn(&Parts) -> Criticality + Send + Sync + 'static,
-    ) -> Self {
-        Self { criticality: Some(Arc::new(criticality)), ..self }
-    }
-
-    fn criticality_of(&self, request: &Parts) -> Criticality {
-        match &self.criticality {
-            Some(criticality) => criticality(request),
-            None => request.extensions.get().copied().unwrap_or_default(),
-        }
+        Self { bulkhead: bulkhead.into() }
     }
 }
 
@@ -72,34 +48,23 @@ where
     type Permit = OwnedPermit<Bulkhead<C>>;
 
     fn admit(&self, request: &Parts) -> Admission<Self::Permit, Result<Response<B>, E>> {
-        let criticality = self.criticality_of(request);
         let is_grpc = grpc::is_grpc(&request.headers);
         let refuse =
             move |_| Ok(Refusal::for_a_moment(RefusalReason::Overloaded).response(is_grpc));
-        match self.bulkhead.request().criticality(criticality).take_or_wait() {
+        match self.bulkhead.take_or_wait() {
             Ok(Some(permit)) => return Admission::Admitted(permit.into_owned(&self.bulkhead)),
             Ok(None) => {}
             Err(error) => return Admission::Refused(refuse(error)),
         }
         let bulkhead = Arc::clone(&self.bulkhead);
         Admission::Waiting(Box::pin(async move {
-            let request = bulkhead.request().criticality(criticality);
-            let permit = request.acquire_async(TokioSleep).await.map_err(refuse)?;
+            let permit = bulkhead.acquire_async(TokioSleep).await.map_err(refuse)?;
             Ok(permit.into_owned(&bulkhead))
         }))
     }
 
     fn finish(permit: Self::Permit, result: Result<Response<B>, E>) -> Result<Response<B>, E> {
-        permit.finish(match &result {
-            Ok(response) => {
-                match DefaultClassifier.response(response.status(), response.headers()) {
-                    None => Outcome::Success,
-                    Some(class) if class.outcome() == Outcome::Refused => Outcome::Ignored,
-                    Some(class) => class.outcome(),
-                }
-            }
-            Err(_) => Outcome::Failure,
-        });
+        drop(permit);
         result
     }
 }
@@ -114,12 +79,12 @@ impl<S, C> Layer<S> for BulkheadLayer<C> {
 
 impl<C> Clone for BulkheadLayer<C> {
     fn clone(&self) -> Self {
-        Self { bulkhead: Arc::clone(&self.bulkhead), criticality: self.criticality.clone() }
+        Self { bulkhead: Arc::clone(&self.bulkhead) }
     }
 }
 
 impl<C: fmt::Debug> fmt::Debug for BulkheadLayer<C> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("BulkheadLayer").field("bulkhead", &self.bulkhead).finish_non_exhaustive()
+        f.debug_struct("BulkheadLayer").field("bulkhead", &self.bulkhead).finish()
     }
 }

@@ -5,9 +5,7 @@ use std::time::Duration;
 use thiserror::Error;
 use tower::BoxError;
 use voussoir_balance::NoBackend;
-use voussoir_breaker::{
-    AttemptError, BulkheadError, CircuitOpen, DeadlineExceeded, StopReason, Throttled,
-};
+use voussoir_breaker::{AttemptError, BulkheadError, CircuitOpen, DeadlineExceeded, StopReason};
 
 /// The error of a request through the client layers of this crate.
 ///
@@ -37,9 +35,6 @@ pub enum FailureCause {
     /// The bulkhead refused the request.
     #[error(transparent)]
     Full(#[from] BulkheadError),
-    /// The throttle refused the request.
-    #[error(transparent)]
-    Throttled(#[from] Throttled),
     /// The load balancer has no backend for the request.
     #[error(transparent)]
     NoBackend(#[from] NoBackend),
@@ -87,7 +82,6 @@ impl FailureCause {
             AttemptError::TimedOut(exceeded) => (*exceeded).into(),
             AttemptError::Open(open) => (*open).into(),
             AttemptError::Full(full) => (*full).into(),
-            AttemptError::Throttled(throttled) => (*throttled).into(),
             _ => Self::Inner("request failed".into()),
         }
     }

@@ -15,7 +15,9 @@ use tokio::sync::Semaphore;
 use tower::{Service, ServiceBuilder, ServiceExt};
 use voussoir::ConfigError;
 use voussoir::balance::{Algorithm, Backend, Balancer};
-use voussoir::breaker::{BreakerConfig, BreakerEvent, CircuitBreaker, Policy, PolicyConfig};
+use voussoir::breaker::{
+    BreakerConfig, BreakerEvent, CircuitBreaker, Faults, Policy, PolicyConfig,
+};
 use voussoir::tower::{
     Balanced, BalancedFuture, PolicyLayer, RateLimitLayer, ReplayBody, RequestError, TrackedBody,
 };
@@ -90,7 +92,7 @@ impl Route {
         for name in route.to.keys() {
             clusters.push(Arc::clone(plan.cluster(&format!("{path}.to"), name)?));
         }
-        let faults = route.faults.map(|faults| faults.builder().build()).transpose();
+        let faults = route.faults.map(Faults::new).transpose();
         let faults = faults.map_err(|error| Invalid::option(&format!("{path}.faults"), &error))?;
         let breakers = breakers(breaker, &clusters, old)
             .map_err(|error| Invalid::option(&format!("{section}.breaker"), &error))?;

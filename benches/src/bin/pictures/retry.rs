@@ -1,12 +1,15 @@
 //! Shows how jitter and a retry budget protect a server.
 
+use std::cell::Cell;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
+use std::future::{poll_fn, ready};
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use voussoir::Random;
-use voussoir::breaker::{Attempts, Backoff, ErrorClass, Retry, RetryBudget};
-use voussoir::time::Nanos;
+use voussoir::breaker::{Backoff, Retry, RetryBudget, RetryBuilder};
+use voussoir::time::{Clock, ManualClock, Nanos};
 use voussoir_benches::svg::{Picture, WIDTH};
 
 use super::File;
@@ -71,26 +74,32 @@ fn herd() -> String {
 const SECONDS: u64 = 60;
 
 /// Returns the attempts per second at a server with 100 calls per second that fails from 15 s to 40 s.
-fn simulate(retry: &Retry) -> Vec<u32> {
+fn simulate(retry: RetryBuilder) -> Vec<u32> {
+    let clock = &ManualClock::new();
+    let retry = retry.clock(clock.clone()).build().expect("valid options");
+    let wake_at = Cell::new(Nanos::ZERO);
+    let sleep = |delay| {
+        let due = clock.now().saturating_add(delay);
+        wake_at.set(due);
+        poll_fn(move |_| if clock.now() < due { Poll::Pending } else { Poll::Ready(()) })
+    };
+    let outage = Nanos::from_secs(15)..Nanos::from_secs(40);
+    let work = |_| ready(if outage.contains(&clock.now()) { Err(()) } else { Ok(()) });
     let mut seconds = vec![0_u32; SECONDS as usize];
     let mut calls = Vec::new();
     let starts = (0..SECONDS * 100).map(|call| Reverse((call * 10_000_000, call as usize)));
     let mut events: BinaryHeap<_> = starts.collect();
     while let Some(Reverse((at, call))) = events.pop() {
-        let now = Nanos::from_nanos(at);
+        clock.set(Nanos::from_nanos(at));
         let second = at / 1_000_000_000;
         if let Some(count) = seconds.get_mut(second as usize) {
             *count += 1;
         }
         if call == calls.len() {
-            calls.push(Some(Attempts::start_at(now, retry)));
+            calls.push(Box::pin(retry.call_async(sleep, work)));
         }
-        let Some(mut attempts) = calls[call].take() else { continue };
-        if !(15..40).contains(&second) {
-            attempts.success_at(now);
-        } else if let Ok(delay) = attempts.failure_at(now, ErrorClass::Transient) {
-            events.push(Reverse((now.saturating_add(delay).as_nanos(), call)));
-            calls[call] = Some(attempts);
+        if calls[call].as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending() {
+            events.push(Reverse((wake_at.get().as_nanos(), call)));
         }
     }
     seconds
@@ -108,8 +117,8 @@ fn outage() -> String {
         Retry::builder(backoff).idempotent().max_attempts(4).seed(7)
     };
     let budget = RetryBudget::ratio(0.2).per_second(0.0).build().expect("valid options");
-    let without = simulate(&builder().build().expect("valid options"));
-    let with = simulate(&builder().budget(budget).build().expect("valid options"));
+    let without = simulate(builder());
+    let with = simulate(builder().budget(budget));
 
     let mut picture = Picture::new(
         BOTTOM + 36.0,

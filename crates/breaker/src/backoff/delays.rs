@@ -7,8 +7,8 @@ use super::{Backoff, Curve, DOUBLING, Jitter, MILLION, THOUSAND};
 /// The endless delays of a [`Backoff`].
 ///
 /// Each delay takes constant time, and does not allocate.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Delays {
+#[derive(Debug)]
+pub(crate) struct Delays {
     backoff: Backoff,
     /// The next delay of the curve, or the last one that a decorrelated curve drew.
     current: u64,
@@ -20,12 +20,17 @@ pub struct Delays {
 impl Backoff {
     /// Returns an endless iterator of delays, which draws jitter from `random`.
     #[inline]
-    pub fn delays(&self, random: Random) -> Delays {
-        Delays { backoff: self.clone(), current: self.base, previous: 0, random }
+    pub fn delays(&self, random: Random) -> impl Iterator<Item = Duration> + use<> {
+        Delays::new(self, random)
     }
 }
 
 impl Delays {
+    #[inline]
+    pub(crate) fn new(backoff: &Backoff, random: Random) -> Self {
+        Self { backoff: backoff.clone(), current: backoff.base, previous: 0, random }
+    }
+
     /// Returns the next delay of the curve, without jitter and cap.
     #[inline]
     fn advance(&mut self) -> u64 {

@@ -3,7 +3,6 @@ use core::time::Duration;
 use voussoir_core::{ConfigError, SystemClock};
 
 use super::Bulkhead;
-use super::adaptive::{AdaptiveAlgorithm, AdaptiveLimit};
 use super::queue::Queue;
 use crate::event::{BreakerEvent, Observer};
 use crate::sync::{AtomicU32, AtomicU64, Mutex};
@@ -32,7 +31,7 @@ use crate::sync::{AtomicU32, AtomicU64, Mutex};
 #[cfg_attr(feature = "serde", serde(deny_unknown_fields))]
 #[non_exhaustive]
 pub struct BulkheadConfig {
-    /// The number of permits. An adaptive limit starts with it.
+    /// The number of permits.
     pub limit: u32,
     /// See [`BulkheadBuilder::queue`]. The default is 0.
     #[cfg_attr(feature = "serde", serde(default))]
@@ -43,23 +42,6 @@ pub struct BulkheadConfig {
     /// See [`BulkheadBuilder::newest_first`]. The default is `false`.
     #[cfg_attr(feature = "serde", serde(default))]
     pub newest_first: bool,
-    /// See [`BulkheadBuilder::adaptive`]. By default, the limit is fixed.
-    #[cfg_attr(feature = "serde", serde(default))]
-    pub adaptive: Option<AdaptiveAlgorithm>,
-    /// See [`BulkheadBuilder::limits`]. The default is 1.
-    #[cfg_attr(feature = "serde", serde(default = "min_limit"))]
-    pub min_limit: u32,
-    /// See [`BulkheadBuilder::limits`]. The default is 1,000.
-    #[cfg_attr(feature = "serde", serde(default = "max_limit"))]
-    pub max_limit: u32,
-}
-
-const fn min_limit() -> u32 {
-    1
-}
-
-const fn max_limit() -> u32 {
-    1_000
 }
 
 /// A builder for a [`Bulkhead`].
@@ -79,7 +61,6 @@ impl Bulkhead {
     /// | `queue` | 0 | a call that waits should be a decision |
     /// | `max_wait` | no limit | the deadline of the call limits the wait |
     /// | order | first come, first served | it is fair |
-    /// | `adaptive` | off | watch a limit that changes |
     pub fn builder(limit: u32) -> BulkheadBuilder {
         BulkheadConfig::new(limit).builder()
     }
@@ -88,15 +69,7 @@ impl Bulkhead {
 impl BulkheadConfig {
     /// Creates a configuration with this number of permits and the defaults.
     pub const fn new(limit: u32) -> Self {
-        Self {
-            limit,
-            queue: 0,
-            max_wait: None,
-            newest_first: false,
-            adaptive: None,
-            min_limit: min_limit(),
-            max_limit: max_limit(),
-        }
+        Self { limit, queue: 0, max_wait: None, newest_first: false }
     }
 
     /// Creates a builder with these options.
@@ -127,19 +100,7 @@ impl<C> BulkheadBuilder<C> {
         self
     }
 
-    /// Adapts the limit to the callee. End each permit with the outcome of its call.
-    pub fn adaptive(mut self, algorithm: AdaptiveAlgorithm) -> Self {
-        self.config.adaptive = Some(algorithm);
-        self
-    }
-
-    /// Sets the smallest and the largest adaptive limit.
-    pub fn limits(mut self, min: u32, max: u32) -> Self {
-        (self.config.min_limit, self.config.max_limit) = (min, max);
-        self
-    }
-
-    /// Calls `observe` when the bulkhead refuses a call, and when an adaptive limit changes.
+    /// Calls `observe` when the bulkhead refuses a call.
     pub fn observer(mut self, observe: impl Fn(&BreakerEvent) + Send + Sync + 'static) -> Self {
         self.observer = Observer::new(observe);
         self
@@ -155,16 +116,13 @@ impl<C> BulkheadBuilder<C> {
     ///
     /// # Errors
     ///
-    /// Returns an error if the range of the adaptive limit is invalid.
+    /// Returns no error at present: all values of the options are valid.
     pub fn build(self) -> Result<Bulkhead<C>, ConfigError> {
         let Self { config, observer, clock } = self;
-        let limits = config.min_limit..=config.max_limit;
-        let adaptive = config.adaptive.map(|by| AdaptiveLimit::new(by, config.limit, limits));
         Ok(Bulkhead {
             word: AtomicU64::new(0),
             limit: AtomicU32::new(config.limit),
             queue: Mutex::new(Queue::default()),
-            adaptive: adaptive.transpose()?.map(Mutex::new),
             max_waiting: config.queue,
             max_wait: config.max_wait.unwrap_or(Duration::MAX),
             newest_first: config.newest_first,

@@ -12,17 +12,9 @@ pub enum BulkheadError {
     /// No permit became free in time.
     #[error("bulkhead full: no permit in time")]
     TimedOut,
-    /// A more critical call took the place in the queue.
-    #[error("bulkhead full: displaced by a more critical call")]
-    Displaced,
-    /// The call needs more permits than there are.
-    #[error("bulkhead too small: {weight} permits requested, limit {limit}")]
-    TooHeavy {
-        /// The requested number of permits.
-        weight: u32,
-        /// The number of permits of the bulkhead.
-        limit: u32,
-    },
+    /// The limit is 0, so no permit can become free.
+    #[error("bulkhead has no permits: limit 0")]
+    ZeroLimit,
 }
 
 impl BulkheadError {
@@ -31,8 +23,7 @@ impl BulkheadError {
         match self {
             Self::Full => "full",
             Self::TimedOut => "timed_out",
-            Self::Displaced => "displaced",
-            Self::TooHeavy { .. } => "too_heavy",
+            Self::ZeroLimit => "zero_limit",
         }
     }
 

@@ -45,7 +45,7 @@ fn a_call_that_enters_the_queue_sees_a_permit_that_ends_meanwhile() {
         core::mem::forget(pool.try_acquire().unwrap());
         let other = {
             let pool = Arc::clone(&pool);
-            thread::spawn(move || pool.release(1))
+            thread::spawn(move || pool.release())
         };
         {
             let mut waiting = pin!(pool.acquire_async(never));
@@ -66,7 +66,7 @@ fn a_call_that_gives_up_loses_no_permit() {
         core::mem::forget(pool.try_acquire().unwrap());
         let other = {
             let pool = Arc::clone(&pool);
-            thread::spawn(move || pool.release(1))
+            thread::spawn(move || pool.release())
         };
         {
             let mut waiting = pin!(pool.acquire_async(never));

@@ -1,13 +1,10 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::{self, Vec};
-use core::cmp::Reverse;
 use core::mem;
 use core::task::Waker;
 use core::time::Duration;
 
 use voussoir_core::Nanos;
-
-use super::criticality::Criticality;
 
 /// The calls that wait for permits, in the order in which they are served.
 ///
@@ -23,14 +20,10 @@ pub(super) struct Queue {
 
 /// The position in the queue. Smaller positions are served first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Position {
-    criticality: Reverse<Criticality>,
-    arrival: u64,
-}
+pub(super) struct Position(u64);
 
 #[derive(Debug)]
 struct Waiting {
-    weight: u32,
     waker: Option<Waker>,
     /// When the call was woken to take free permits, if it has not been polled since.
     woken_at: Option<Nanos>,
@@ -49,39 +42,18 @@ impl Queue {
     }
 
     /// Returns the position of the next call.
-    pub(super) fn next_position(
-        &mut self,
-        criticality: Criticality,
-        newest_first: bool,
-    ) -> Position {
+    pub(super) fn next_position(&mut self, newest_first: bool) -> Position {
         self.arrivals += 1;
-        let arrival = if newest_first { !self.arrivals } else { self.arrivals };
-        Position { criticality: Reverse(criticality), arrival }
+        Position(if newest_first { !self.arrivals } else { self.arrivals })
     }
 
-    pub(super) fn insert(&mut self, position: Position, weight: u32) {
-        self.waiting.insert(position, Waiting { weight, waker: None, woken_at: None });
+    pub(super) fn insert(&mut self, position: Position) {
+        self.waiting.insert(position, Waiting { waker: None, woken_at: None });
     }
 
     /// Removes a call and returns its waker, to be dropped after the lock is released.
     pub(super) fn remove(&mut self, position: Position) -> Option<Waker> {
         self.waiting.remove(&position)?.waker
-    }
-
-    pub(super) fn contains(&self, position: Position) -> bool {
-        self.waiting.contains_key(&position)
-    }
-
-    /// Removes the last call if it is less critical than the one at `position`. Returns whether it
-    /// did.
-    pub(super) fn displace_last(&mut self, position: Position) -> bool {
-        let last = self.waiting.last_key_value().map(|(last, _)| *last);
-        let Some(last) = last.filter(|last| last.criticality > position.criticality) else {
-            return false;
-        };
-        let waker = self.remove(last);
-        self.woken.extend(waker);
-        true
     }
 
     /// Stores the waker of a call that was polled. Returns the old one, to be dropped after the
@@ -92,47 +64,31 @@ impl Queue {
         call.waker.replace(waker)
     }
 
-    /// Returns how many of the free permits the call at `position` may take.
+    /// Returns whether the call at `position` may take one of the free permits.
     ///
-    /// All of them if it was woken. Otherwise, the calls before it come first, except those that
-    /// were woken and did not react in time, and those that want more permits than there are at all.
-    pub(super) fn free_for(
-        &self,
-        position: Position,
-        mut free: u32,
-        limit: u32,
-        now: Nanos,
-    ) -> u32 {
+    /// A call that was woken may. Otherwise, the calls before it come first, except calls that were
+    /// woken and did not react in time.
+    pub(super) fn has_permit_for(&self, position: Position, free: u32, now: Nanos) -> bool {
         if self.waiting.get(&position).is_some_and(|call| call.woken_at.is_some()) {
-            return free;
+            return true;
         }
-        for (_, call) in self.waiting.range(..position) {
-            if free == 0 {
-                break;
-            }
-            if !call.is_skipped(free, limit, now) {
-                free = free.saturating_sub(call.weight);
-            }
-        }
-        free
+        let before = self.waiting.range(..position).filter(|(_, call)| !call.is_skipped(now));
+        before.take(free as usize).count() < free as usize
     }
 
     /// Wakes the first calls that can take free permits.
     ///
     /// For each call that just did not react, wakes another one: the next ones may not be polled
     /// either, and waking one after the other would take long.
-    pub(super) fn wake_next(&mut self, mut free: u32, limit: u32, now: Nanos) {
+    pub(super) fn wake_next(&mut self, mut free: u32, now: Nanos) {
         let mut skipped = 0;
         for call in self.waiting.values_mut() {
             if free == 0 {
                 break;
             }
-            if call.is_skipped(free, limit, now) {
+            if call.is_skipped(now) {
                 skipped += u32::from(call.was_woken_within(RESERVED_FOR * 10, now));
                 continue;
-            }
-            if call.weight > free {
-                break;
             }
             if call.woken_at.is_none() {
                 call.woken_at = Some(now);
@@ -141,21 +97,19 @@ impl Queue {
             if skipped > 0 {
                 skipped -= 1;
             } else {
-                free -= call.weight;
+                free -= 1;
             }
         }
     }
 
     /// Returns whether free permits are reserved for a call that was woken.
-    pub(super) fn is_reserved(&self, free: u32, limit: u32, now: Nanos) -> bool {
-        let next = self.waiting.values().find(|call| !call.is_skipped(free, limit, now));
+    pub(super) fn is_reserved(&self, free: u32, now: Nanos) -> bool {
+        let next = self.waiting.values().find(|call| !call.is_skipped(now));
         free > 0 && next.is_some_and(|call| call.woken_at.is_some())
     }
 
-    /// Wakes the calls that can never be served with this limit.
-    pub(super) fn wake_heavier_than(&mut self, limit: u32) {
-        let heavy = self.waiting.values_mut().filter(|call| call.weight > limit);
-        self.woken.extend(heavy.filter_map(|call| call.waker.take()));
+    pub(super) fn wake_all(&mut self) {
+        self.woken.extend(self.waiting.values_mut().filter_map(|call| call.waker.take()));
     }
 
     pub(super) fn take_woken(&mut self) -> vec::IntoIter<Waker> {
@@ -164,9 +118,8 @@ impl Queue {
 }
 
 impl Waiting {
-    fn is_skipped(&self, free: u32, limit: u32, now: Nanos) -> bool {
-        let no_reaction = self.woken_at.is_some() && !self.was_woken_within(RESERVED_FOR, now);
-        self.weight > limit || no_reaction && self.weight <= free
+    fn is_skipped(&self, now: Nanos) -> bool {
+        self.woken_at.is_some() && !self.was_woken_within(RESERVED_FOR, now)
     }
 
     /// Returns whether the call was woken at most this long ago and has not been polled since.

@@ -21,26 +21,25 @@ fn never(_: Duration) -> core::future::Pending<()> {
     pending()
 }
 
-/// Takes one or two permits in every way, and gives up in every way.
+/// Takes a permit in every way, and gives up in every way.
 fn work(pool: &Bulkhead<ManualClock>, running: &AtomicU32) {
+    let limit = pool.limit();
     for _ in 0..2 {
-        let weight = shuttle::rand::thread_rng().gen_range(1..=2);
-        let request = pool.request().weight(weight);
         match shuttle::rand::thread_rng().gen_range(0..3) {
             0 => {
-                let mut waiting = pin!(request.acquire_async(never));
+                let mut waiting = pin!(pool.acquire_async(never));
                 let mut context = Context::from_waker(Waker::noop());
                 if waiting.as_mut().poll(&mut context).is_pending() {
                     thread::yield_now();
                     let _ = waiting.as_mut().poll(&mut context);
                 }
             }
-            1 => drop(request.try_acquire()),
+            1 => drop(pool.try_acquire()),
             _ => {
-                let permit = request.acquire().unwrap();
-                let before = running.fetch_add(weight, Ordering::SeqCst);
-                assert!(before + weight <= 2, "{before} and {weight} at once");
-                running.fetch_sub(weight, Ordering::SeqCst);
+                let permit = pool.acquire().unwrap();
+                let before = running.fetch_add(1, Ordering::SeqCst);
+                assert!(before < limit, "{before} other calls run with a limit of {limit}");
+                running.fetch_sub(1, Ordering::SeqCst);
                 drop(permit);
             }
         }
@@ -50,8 +49,9 @@ fn work(pool: &Bulkhead<ManualClock>, running: &AtomicU32) {
 fn check(build: fn(BulkheadBuilder) -> BulkheadBuilder) {
     shuttle::check_random(
         move || {
+            let limit = shuttle::rand::thread_rng().gen_range(1..=2);
             let pool = Arc::new(
-                build(Bulkhead::builder(2).queue(8)).clock(ManualClock::new()).build().unwrap(),
+                build(Bulkhead::builder(limit).queue(8)).clock(ManualClock::new()).build().unwrap(),
             );
             let running = Arc::new(AtomicU32::new(0));
             let threads = [(); 3].map(|()| {
@@ -60,7 +60,7 @@ fn check(build: fn(BulkheadBuilder) -> BulkheadBuilder) {
             });
             threads.into_iter().for_each(|thread| thread.join().unwrap());
             assert_eq!(pool.word.load(Ordering::SeqCst), 0);
-            assert_eq!(pool.stats().waiting, 0);
+            assert_eq!(pool.waiting(), 0);
         },
         SCHEDULES,
     );

@@ -9,39 +9,76 @@ use voussoir_core::{Clock, Sleep};
 
 use super::error::BulkheadError;
 use super::queue::{Position, RESERVED_FOR};
-use super::request::PermitRequest;
 use super::{Bulkhead, WAITING};
 use crate::event::BreakerEvent;
 use crate::permit::Permit;
 use crate::sync::{Ordering, thread};
 
-impl<'a, C: Clock> PermitRequest<'a, C> {
-    /// Takes the permits if they are free.
+impl<C: Clock> Bulkhead<C> {
+    /// Takes a permit if one is free.
     ///
     /// # Errors
     ///
-    /// Returns [`BulkheadError::Full`] if they are in use or reserved for waiting calls.
-    pub fn try_acquire(self) -> Result<Permit<'a, Bulkhead<C>>, BulkheadError> {
+    /// Returns [`BulkheadError::Full`] if all permits are in use or reserved for waiting calls.
+    #[inline]
+    pub fn try_acquire(&self) -> Result<Permit<'_, Self>, BulkheadError> {
+        if self.take_fast() {
+            return Ok(self.permit());
+        }
         self.take().ok_or_else(|| self.refuse(BulkheadError::Full))
     }
 
-    /// Takes the permits. Blocks the thread while they are not free.
+    /// Takes a permit. Blocks the thread while none is free.
     ///
     /// # Errors
     ///
-    /// Returns an error if the queue is full, the wait takes too long, or the request can never be
-    /// served.
-    pub fn acquire(self) -> Result<Permit<'a, Bulkhead<C>>, BulkheadError> {
+    /// Returns an error if the queue is full, the wait takes too long, or the limit is 0.
+    pub fn acquire(&self) -> Result<Permit<'_, Self>, BulkheadError> {
+        self.acquire_within(Duration::MAX)
+    }
+
+    /// Takes a permit. Waits while none is free.
+    ///
+    /// ```
+    /// # #[cfg(feature = "tokio")] {
+    /// use std::time::Duration;
+    /// use voussoir_breaker::{Bulkhead, TokioSleep};
+    ///
+    /// # #[tokio::main(flavor = "current_thread", start_paused = true)]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// let pool = Bulkhead::builder(1).queue(8).max_wait(Duration::from_secs(1)).build()?;
+    /// let running = pool.acquire_async(TokioSleep).await?;
+    /// assert!(pool.acquire_async(TokioSleep).await.is_err());
+    /// drop(running);
+    /// assert!(pool.acquire_async(TokioSleep).await.is_ok());
+    /// # Ok(())
+    /// # }
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the queue is full, the wait takes too long, or the limit is 0.
+    pub async fn acquire_async(
+        &self,
+        sleep: impl Sleep,
+    ) -> Result<Permit<'_, Self>, BulkheadError> {
+        self.acquire_async_within(Duration::MAX, sleep).await
+    }
+
+    /// Like [`acquire`](Self::acquire), but waits at most for `time`.
+    pub(crate) fn acquire_within(&self, time: Duration) -> Result<Permit<'_, Self>, BulkheadError> {
         if let Some(permit) = self.take() {
             return Ok(permit);
         }
-        let waiter = self.enqueue()?;
+        let max_wait = self.max_wait.min(time);
+        let waiter = self.enqueue(max_wait)?;
         let (start, waker) = (Instant::now(), thread_waker());
         loop {
             if let Poll::Ready(result) = waiter.poll(&waker) {
                 return result.map_err(|error| self.refuse(error));
             }
-            let left = self.max_wait.saturating_sub(start.elapsed());
+            let left = max_wait.saturating_sub(start.elapsed());
             if left.is_zero() {
                 return Err(self.refuse(BulkheadError::TimedOut));
             }
@@ -49,21 +86,18 @@ impl<'a, C: Clock> PermitRequest<'a, C> {
         }
     }
 
-    /// Takes the permits. Waits while they are not free.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if the queue is full, the wait takes too long, or the request can never be
-    /// served.
-    pub async fn acquire_async(
-        self,
+    /// Like [`acquire_async`](Self::acquire_async), but waits at most for `time`.
+    pub(crate) async fn acquire_async_within(
+        &self,
+        time: Duration,
         sleep: impl Sleep,
-    ) -> Result<Permit<'a, Bulkhead<C>>, BulkheadError> {
+    ) -> Result<Permit<'_, Self>, BulkheadError> {
         if let Some(permit) = self.take() {
             return Ok(permit);
         }
-        let waiter = self.enqueue()?;
-        let limit = (self.max_wait < Duration::MAX).then(|| sleep.sleep(self.max_wait));
+        let max_wait = self.max_wait.min(time);
+        let waiter = self.enqueue(max_wait)?;
+        let limit = (max_wait < Duration::MAX).then(|| sleep.sleep(max_wait));
         let (mut limit, mut recheck) = (pin!(limit), pin!(sleep.sleep(self.recheck_after())));
         let result = poll_fn(|context| {
             if let Poll::Ready(result) = waiter.poll(context.waker()) {
@@ -75,7 +109,7 @@ impl<'a, C: Clock> PermitRequest<'a, C> {
                 return Poll::Ready(Err(BulkheadError::TimedOut));
             }
             if recheck.as_mut().poll(context).is_ready() {
-                // A call before this one may not have taken its permits.
+                // A call before this one may not have taken its permit.
                 recheck.set(sleep.sleep(self.recheck_after()));
                 context.waker().wake_by_ref();
             }
@@ -84,46 +118,43 @@ impl<'a, C: Clock> PermitRequest<'a, C> {
         result.await.map_err(|error| self.refuse(error))
     }
 
-    /// Takes the permits if they are free. Returns `None` if the call can wait for them.
+    /// Takes a permit if one is free. Returns `None` if the call can wait for one.
     ///
     /// For layers, which box a future only for calls that wait.
     #[doc(hidden)]
-    pub fn take_or_wait(&self) -> Result<Option<Permit<'a, Bulkhead<C>>>, BulkheadError> {
+    pub fn take_or_wait(&self) -> Result<Option<Permit<'_, Self>>, BulkheadError> {
         match self.take() {
-            None if self.bulkhead.max_waiting == 0 => Err(self.refuse(BulkheadError::Full)),
+            None if self.max_waiting == 0 => Err(self.refuse(BulkheadError::Full)),
             permit => Ok(permit),
         }
     }
 
-    /// Takes the permits if they are free. Unlike `try_acquire`, it does not notify the observer.
-    pub(crate) fn take(&self) -> Option<Permit<'a, Bulkhead<C>>> {
-        let Self { bulkhead, weight, .. } = *self;
-        let taken = bulkhead.take_fast(weight)
-            || bulkhead.word.load(Ordering::Acquire) & WAITING != 0
-                && bulkhead.with_queue(|queue| {
-                    let position = queue.next_position(self.criticality, bulkhead.newest_first);
-                    bulkhead.take_in_order(queue, position, weight)
+    /// Takes a permit if one is free. Unlike `try_acquire`, it does not notify the observer.
+    pub(crate) fn take(&self) -> Option<Permit<'_, Self>> {
+        let taken = self.take_fast()
+            || self.word.load(Ordering::Acquire) & WAITING != 0
+                && self.with_queue(|queue| {
+                    let position = queue.next_position(self.newest_first);
+                    self.take_in_order(queue, position)
                 });
-        taken.then(|| bulkhead.permit(weight))
+        taken.then(|| self.permit())
     }
 
-    fn enqueue(&self) -> Result<Waiter<'a, C>, BulkheadError> {
-        let Self { bulkhead, weight, .. } = *self;
-        let limit = bulkhead.limit();
-        if weight > limit {
-            return Err(self.refuse(BulkheadError::TooHeavy { weight, limit }));
+    fn enqueue(&self, max_wait: Duration) -> Result<Waiter<'_, C>, BulkheadError> {
+        if self.limit() == 0 {
+            return Err(self.refuse(BulkheadError::ZeroLimit));
         }
-        let position = bulkhead.with_queue(|queue| {
-            let position = queue.next_position(self.criticality, bulkhead.newest_first);
-            let has_room = queue.len() < bulkhead.max_waiting as usize;
-            let enters = !self.max_wait.is_zero() && (has_room || queue.displace_last(position));
+        let position = self.with_queue(|queue| {
+            let position = queue.next_position(self.newest_first);
+            let has_room = queue.len() < self.max_waiting as usize;
+            let enters = !max_wait.is_zero() && has_room;
             enters.then(|| {
-                queue.insert(position, weight);
+                queue.insert(position);
                 position
             })
         });
         let position = position.ok_or_else(|| self.refuse(BulkheadError::Full))?;
-        Ok(Waiter { bulkhead, position, weight })
+        Ok(Waiter { bulkhead: self, position })
     }
 
     /// Returns how soon a waiting call looks for permits that another one was woken for and left.
@@ -132,16 +163,14 @@ impl<'a, C: Clock> PermitRequest<'a, C> {
     /// wait. Above 100 waiting calls, each looks once a second. Those that find a reserved permit
     /// look again when it is no longer reserved.
     fn recheck_after(&self) -> Duration {
-        let Bulkhead { queue, clock, .. } = self.bulkhead;
-        let queue = queue.lock();
-        let (free, limit) = (self.bulkhead.available(), self.bulkhead.limit());
-        let is_reserved = queue.is_reserved(free, limit, clock.now());
+        let queue = self.queue.lock();
+        let is_reserved = queue.is_reserved(self.available(), self.clock.now());
         let looks = if is_reserved { 1 } else { queue.len().clamp(1, 100) };
         RESERVED_FOR * looks as u32
     }
 
     fn refuse(&self, error: BulkheadError) -> BulkheadError {
-        self.bulkhead.observer.notify(|| BreakerEvent::BulkheadRefused(error));
+        self.observer.notify(|| BreakerEvent::BulkheadRefused(error));
         error
     }
 }
@@ -150,29 +179,24 @@ impl<'a, C: Clock> PermitRequest<'a, C> {
 struct Waiter<'a, C: Clock> {
     bulkhead: &'a Bulkhead<C>,
     position: Position,
-    weight: u32,
 }
 
 impl<'a, C: Clock> Waiter<'a, C> {
     fn poll(&self, waker: &Waker) -> Poll<Result<Permit<'a, Bulkhead<C>>, BulkheadError>> {
-        let Self { bulkhead, position, weight } = *self;
+        let Self { bulkhead, position } = *self;
         // Clone the waker before and drop the old one after the lock is held: both may run code of
         // the runtime.
         let waker = waker.clone();
         let (result, _old) = bulkhead.with_queue(|queue| {
-            let limit = bulkhead.limit();
-            if !queue.contains(position) {
-                return (Poll::Ready(Err(BulkheadError::Displaced)), None);
+            if bulkhead.limit() == 0 {
+                return (Poll::Ready(Err(BulkheadError::ZeroLimit)), None);
             }
-            if weight > limit {
-                return (Poll::Ready(Err(BulkheadError::TooHeavy { weight, limit })), None);
-            }
-            if bulkhead.take_in_order(queue, position, weight) {
+            if bulkhead.take_in_order(queue, position) {
                 return (Poll::Ready(Ok(())), queue.remove(position));
             }
             (Poll::Pending, queue.register(position, waker))
         });
-        result.map_ok(|()| bulkhead.permit(weight))
+        result.map_ok(|()| bulkhead.permit())
     }
 }
 

@@ -75,7 +75,7 @@ impl<C: Clock> Hedge<C> {
 
 /// The running attempts.
 struct Attempts<'a, F, C> {
-    call: HedgedCall<&'a Hedge<C>>,
+    call: HedgedCall<'a, C>,
     /// On the stack, because most calls need no other attempt.
     first: Option<Pin<&'a mut F>>,
     others: Vec<(u32, Pin<Box<F>>)>,

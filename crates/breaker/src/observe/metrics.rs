@@ -1,6 +1,6 @@
 use alloc::sync::Arc;
 
-use ::metrics::{SharedString, counter, describe_counter, describe_gauge, gauge};
+use ::metrics::{SharedString, counter, describe_counter};
 
 use crate::event::BreakerEvent;
 
@@ -12,8 +12,6 @@ use crate::event::BreakerEvent;
 /// | `breaker_refusals_total` | `breaker` |
 /// | `breaker_would_open_total` | `breaker` |
 /// | `bulkhead_refusals_total` | `bulkhead`, `reason` |
-/// | `bulkhead_limit` (gauge) | `bulkhead` |
-/// | `throttle_refusals_total` | `throttle` |
 /// | `retry_retries_total` | `retry`, `class` |
 /// | `retry_calls_total` | `retry`, `outcome`: `success` or the name of a [`StopReason`](crate::StopReason) |
 /// | `hedge_attempts_total`, `hedge_wins_total` | `hedge` |
@@ -29,8 +27,6 @@ pub fn metrics(name: impl Into<Arc<str>>) -> impl Fn(&BreakerEvent) + Send + Syn
     describe_counter!("breaker_refusals_total", "Calls refused by circuit breakers.");
     describe_counter!("breaker_would_open_total", "Openings of breakers in metrics-only mode.");
     describe_counter!("bulkhead_refusals_total", "Calls refused by bulkheads.");
-    describe_gauge!("bulkhead_limit", "Limits of adaptive bulkheads.");
-    describe_counter!("throttle_refusals_total", "Calls refused by throttles.");
     describe_counter!("retry_retries_total", "Failed attempts that were retried.");
     describe_counter!("retry_calls_total", "Calls with retries, by outcome.");
     describe_counter!("hedge_attempts_total", "Additional attempts of slow calls.");
@@ -49,10 +45,6 @@ pub fn metrics(name: impl Into<Arc<str>>) -> impl Fn(&BreakerEvent) + Send + Syn
                 "bulkhead_refusals_total",
                 "bulkhead" => name, "reason" => error.name(),
             ),
-            BreakerEvent::LimitChanged { limit } => {
-                return gauge!("bulkhead_limit", "bulkhead" => name).set(f64::from(limit));
-            }
-            BreakerEvent::Throttled(_) => counter!("throttle_refusals_total", "throttle" => name),
             BreakerEvent::Retrying { class, .. } => {
                 counter!("retry_retries_total", "retry" => name, "class" => class.name())
             }

@@ -14,7 +14,7 @@ const TARGET: &str = "voussoir::breaker";
 /// |---|---|
 /// | a breaker opens, or would open in metrics-only mode | `WARN` |
 /// | another state change of a breaker | `INFO` |
-/// | a refusal, a retry, the end of all retries, a new adaptive limit, an attempt of a hedge | `DEBUG` |
+/// | a refusal, a retry, the end of all retries, an attempt of a hedge | `DEBUG` |
 /// | a success after retries, a hedge that answered first | `TRACE` |
 ///
 /// ```
@@ -51,13 +51,6 @@ fn log(name: &str, event: &BreakerEvent) {
         #[cfg(feature = "std")]
         BreakerEvent::BulkheadRefused(error) => {
             event!(target: TARGET, Level::DEBUG, bulkhead = name, refused = error.name());
-        }
-        BreakerEvent::LimitChanged { limit } => {
-            event!(target: TARGET, Level::DEBUG, bulkhead = name, limit);
-        }
-        BreakerEvent::Throttled(throttled) => {
-            let probability = throttled.probability();
-            event!(target: TARGET, Level::DEBUG, throttle = name, refused = "throttled", probability);
         }
         BreakerEvent::Retrying { attempt, class, delay } => {
             let (retry, class, delay_ms) = (name, class.name(), millis(delay));

@@ -36,22 +36,19 @@ impl<C: Clock, S: Sleep, W, J> Attempting<'_, C, S, W, J> {
     {
         let Self { parts, deadline, .. } = *self;
         let left = deadline.check_at(now)?;
-        let throttle = parts.throttle.as_ref().map(|throttle| throttle.try_acquire_at(now));
-        let throttle = throttle.transpose()?;
         let mut breaker = parts.admit_at(now)?;
         let (mut permit, mut start) = (None, now);
         if let Some(bulkhead) = &parts.bulkhead {
-            let request = bulkhead.request();
-            permit = request.take();
+            permit = bulkhead.take();
             if permit.is_none() {
                 // Ask the breaker again after the wait: it may open, and the wait is not part of the
                 // call.
                 drop(breaker);
-                let request = if deadline.is_set() { request.within(left) } else { request };
+                let left = if deadline.is_set() { left } else { Duration::MAX };
                 permit = Some(if self.blocks {
-                    request.acquire()?
+                    bulkhead.acquire_within(left)?
                 } else {
-                    request.acquire_async(|delay| self.sleep.sleep(delay)).await?
+                    bulkhead.acquire_async_within(left, |delay| self.sleep.sleep(delay)).await?
                 });
                 start = parts.clock.now();
                 breaker = parts.admit_at(start)?;
@@ -78,14 +75,9 @@ impl<C: Clock, S: Sleep, W, J> Attempting<'_, C, S, W, J> {
             // The caller had little time. That says nothing about the callee.
             Err(_) => Outcome::Ignored,
         };
-        if let Some(permit) = permit {
-            permit.finish_at(now, outcome);
-        }
+        drop(permit);
         if let Some(breaker) = breaker {
             breaker.finish_at(now, outcome);
-        }
-        if let Some(throttle) = throttle {
-            throttle.finish_at(now, outcome);
         }
         result
     }

@@ -13,8 +13,6 @@ use crate::hedge::Hedge;
 use crate::hedge::builder::HedgeConfig;
 use crate::retry::Retry;
 use crate::retry::config::RetryConfig;
-use crate::throttle::AdaptiveThrottle;
-use crate::throttle::builder::ThrottleConfig;
 use crate::timeout::check_timeout;
 
 /// The configuration of a [`Policy`]. Parts that you leave out do not exist.
@@ -56,8 +54,6 @@ pub struct PolicyConfig {
     pub retry: Option<RetryConfig>,
     /// See [`PolicyBuilder::hedge`].
     pub hedge: Option<HedgeConfig>,
-    /// See [`PolicyBuilder::throttle`].
-    pub throttle: Option<ThrottleConfig>,
     /// See [`PolicyBuilder::breaker`].
     pub breaker: Option<BreakerConfig>,
     /// See [`PolicyBuilder::bulkhead`].
@@ -89,7 +85,6 @@ pub struct PolicyBuilder<C = SystemClock> {
     config: PolicyConfig,
     retry: Option<Arc<Retry<C>>>,
     hedge: Option<Arc<Hedge<C>>>,
-    throttle: Option<Arc<AdaptiveThrottle<C>>>,
     breaker: Option<Arc<CircuitBreaker<C>>>,
     bulkhead: Option<Arc<Bulkhead<C>>>,
     observer: Observer,
@@ -115,7 +110,6 @@ impl PolicyConfig {
             config: self.clone(),
             retry: None,
             hedge: None,
-            throttle: None,
             breaker: None,
             bulkhead: None,
             observer: Observer::NONE,
@@ -144,7 +138,7 @@ impl<C> PolicyBuilder<C> {
         self
     }
 
-    /// Also retries attempts that the throttle or the circuit breaker refused.
+    /// Also retries attempts that the circuit breaker refused.
     pub fn retry_refused(mut self) -> Self {
         self.config.retry_refused = true;
         self
@@ -159,14 +153,6 @@ impl<C> PolicyBuilder<C> {
     /// Starts slow attempts of idempotent calls again.
     pub fn hedge(mut self, hedge: impl Into<Arc<Hedge<C>>>) -> Self {
         self.hedge = Some(hedge.into());
-        self
-    }
-
-    /// Refuses attempts while the callee refuses many of them.
-    ///
-    /// The throttle needs to know which errors are refusals: use [`Policy::call_with`].
-    pub fn throttle(mut self, throttle: impl Into<Arc<AdaptiveThrottle<C>>>) -> Self {
-        self.throttle = Some(throttle.into());
         self
     }
 
@@ -193,14 +179,12 @@ impl<C> PolicyBuilder<C> {
     pub fn clock<D>(self, clock: D) -> PolicyBuilder<D> {
         let has_parts = self.retry.is_some()
             || self.hedge.is_some()
-            || self.throttle.is_some()
             || self.breaker.is_some()
             || self.bulkhead.is_some();
         PolicyBuilder {
             config: self.config,
             retry: None,
             hedge: None,
-            throttle: None,
             breaker: None,
             bulkhead: None,
             observer: self.observer,
@@ -245,7 +229,6 @@ impl<C: Clock + Clone> PolicyBuilder<C> {
         let parts = Parts {
             timeout: config.timeout,
             hedge: part!(hedge),
-            throttle: part!(throttle),
             breaker: part!(breaker),
             bulkhead: part!(bulkhead),
             attempt_timeout: attempt_timeout.into_iter().flatten().min(),

@@ -30,14 +30,14 @@ impl<C: Clock> Policy<C> {
 
     /// Like [`call`](Self::call), but `classify` decides what an error means.
     ///
-    /// | class | retried | circuit breaker | throttle |
-    /// |---|---|---|---|
-    /// | `Transient` | if idempotent | failure | accepted |
-    /// | `TimedOut` | if idempotent | failure | not accepted |
-    /// | `Refused` | yes | ignored | not accepted |
-    /// | `Unsent` | yes | failure | accepted |
-    /// | `Permanent` | no | ignored | ignored |
-    /// | `Unrepeatable` | no | as its outcome | as its outcome |
+    /// | class | retried | circuit breaker |
+    /// |---|---|---|
+    /// | `Transient` | if idempotent | failure |
+    /// | `TimedOut` | if idempotent | failure |
+    /// | `Refused` | yes | ignored |
+    /// | `Unsent` | yes | failure |
+    /// | `Permanent` | no | ignored |
+    /// | `Unrepeatable` | no | as its outcome |
     ///
     /// # Errors
     ///
@@ -156,9 +156,8 @@ impl<C: Clock> Policy<C> {
         match cause {
             AttemptError::Inner(error) => Some(classify(error)),
             AttemptError::TimedOut(_) => Some(ErrorClass::TimedOut),
-            AttemptError::Full(BulkheadError::TooHeavy { .. }) => None,
+            AttemptError::Full(BulkheadError::ZeroLimit) => None,
             AttemptError::Full(_) => Some(ErrorClass::Unsent),
-            AttemptError::Throttled(_) => retry_refused.then_some(ErrorClass::Unsent),
             AttemptError::Open(open) => {
                 let retry_after = open.retry_after().filter(|_| retry_refused)?;
                 Some(ErrorClass::Refused { retry_after: Some(retry_after) })

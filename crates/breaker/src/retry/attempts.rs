@@ -1,6 +1,4 @@
-use core::fmt;
 use core::mem;
-use core::ops::Deref;
 use core::time::Duration;
 
 use voussoir_core::{Nanos, Sleep};
@@ -30,26 +28,9 @@ impl Attempt {
 
 /// The attempts of one call: decides after each failure whether and when to retry.
 ///
-/// Use it for a retry loop of your own, such as in a `tower` service. It does not sleep or read a
-/// clock. `R` is a reference to a [`Retry`], or an `Arc` of one if the loop must own it.
-///
-/// ```
-/// use std::time::Duration;
-/// use voussoir_breaker::{Attempts, Backoff, ErrorClass, Nanos, Retry, StopReason};
-///
-/// let backoff = Backoff::exponential(Duration::from_secs(1));
-/// let retry = Retry::builder(backoff).idempotent().max_attempts(3).build()?;
-///
-/// let mut attempts = Attempts::start_at(Nanos::ZERO, &retry);
-/// let mut fail_at = |second| attempts.failure_at(Nanos::from_secs(second), ErrorClass::Transient);
-/// assert_eq!(fail_at(0), Ok(Duration::from_secs(1)));
-/// assert_eq!(fail_at(1), Ok(Duration::from_secs(2)));
-/// assert_eq!(fail_at(3), Err(StopReason::MaxAttempts));
-/// # Ok::<(), voussoir_breaker::ConfigError>(())
-/// ```
-#[must_use = "call `failure_at` or `success_at` after each attempt"]
-pub struct Attempts<R> {
-    retry: R,
+/// It does not read a clock.
+pub(crate) struct Attempts<'a, C> {
+    retry: &'a Retry<C>,
     idempotent: bool,
     deadline: Deadline,
     start: Nanos,
@@ -60,13 +41,10 @@ pub struct Attempts<R> {
     paid: Option<ErrorClass>,
 }
 
-impl<R, C> Attempts<R>
-where
-    R: Deref<Target = Retry<C>>,
-{
+impl<'a, C> Attempts<'a, C> {
     /// Starts a call at `now` with its first attempt.
     #[inline]
-    pub fn start_at(now: Nanos, retry: R) -> Self {
+    pub(crate) fn start_at(now: Nanos, retry: &'a Retry<C>) -> Self {
         if let Some(budget) = &retry.budget {
             budget.call_at(now);
         }
@@ -75,35 +53,31 @@ where
     }
 
     /// Sets whether the work may be done twice, instead of the option of the retry.
-    pub fn idempotent(self, idempotent: bool) -> Self {
+    #[cfg(feature = "std")]
+    pub(crate) fn idempotent(self, idempotent: bool) -> Self {
         Self { idempotent, ..self }
     }
 
     /// Starts no attempt at or after `deadline`.
-    pub fn until(self, deadline: Deadline) -> Self {
+    #[cfg(feature = "std")]
+    pub(crate) fn until(self, deadline: Deadline) -> Self {
         Self { deadline, ..self }
     }
 
     /// Returns the number of the current attempt, from 1.
-    pub const fn number(&self) -> u32 {
+    pub(crate) const fn number(&self) -> u32 {
         self.number
     }
 
     /// Returns the current attempt, which starts at `now`.
     #[inline]
-    pub fn attempt_at(&self, now: Nanos) -> Attempt {
+    pub(crate) fn attempt_at(&self, now: Nanos) -> Attempt {
         let limit = self.retry.config.attempt_timeout;
         let own = limit.map_or(Deadline::NEVER, |limit| Deadline::within_at(now, limit));
         Attempt::new(self.number, own.earlier(self.deadline))
     }
 
-    /// Ends the call at `now`: the current attempt succeeded.
-    #[inline]
-    pub fn success_at(self, now: Nanos) {
-        self.succeed(|| now);
-    }
-
-    /// Like [`success_at`](Self::success_at), but reads the time only for a budget.
+    /// Ends the call: the current attempt succeeded. Reads the time only for a budget.
     #[inline]
     pub(crate) fn succeed(self, now: impl FnOnce() -> Nanos) {
         if let Some(budget) = &self.retry.budget {
@@ -119,7 +93,11 @@ where
     /// # Errors
     ///
     /// Returns the reason if there is no next attempt.
-    pub fn failure_at(&mut self, now: Nanos, class: ErrorClass) -> Result<Duration, StopReason> {
+    pub(crate) fn failure_at(
+        &mut self,
+        now: Nanos,
+        class: ErrorClass,
+    ) -> Result<Duration, StopReason> {
         match self.decide(now, class) {
             Ok(delay) => {
                 let attempt = self.number;
@@ -148,7 +126,7 @@ where
     }
 
     fn decide(&mut self, now: Nanos, class: ErrorClass) -> Result<Duration, StopReason> {
-        let Retry { config, budget, random, .. } = &*self.retry;
+        let Retry { config, budget, random, .. } = self.retry;
         match class {
             ErrorClass::Permanent => return Err(StopReason::Permanent),
             ErrorClass::Unrepeatable(_) => return Err(StopReason::Unrepeatable),
@@ -174,7 +152,8 @@ where
         if asked > config.max_retry_after {
             return Err(StopReason::RetryAfter);
         }
-        let delays = self.delays.get_or_insert_with(|| config.backoff.delays(random.random()));
+        let delays =
+            self.delays.get_or_insert_with(|| Delays::new(&config.backoff, random.random()));
         let drawn = delays.next().unwrap_or_default();
         // Add the drawn delay to the one that the callee asked for. Otherwise, all clients that got
         // the same answer would come back at the same time.
@@ -203,11 +182,5 @@ impl Drop for Refund<'_> {
         if let Some((budget, class)) = self.budget {
             budget.refund_at(self.now, class);
         }
-    }
-}
-
-impl<R> fmt::Debug for Attempts<R> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Attempts").field("number", &self.number).finish_non_exhaustive()
     }
 }

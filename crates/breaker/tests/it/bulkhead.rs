@@ -10,7 +10,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use voussoir_breaker::{
-    BreakerEvent, Bulkhead, BulkheadBuilder, BulkheadError, Criticality, ManualClock, Random,
+    BreakerEvent, Bulkhead, BulkheadBuilder, BulkheadError, ManualClock, Policy, Random,
 };
 
 use crate::common::{Events, Sim, poll, sized};
@@ -56,7 +56,7 @@ fn calls_beyond_the_limit_are_refused() {
 fn a_limit_of_zero_refuses_all_calls() {
     let pool = queue(0, 10);
     assert_eq!(pool.try_acquire().unwrap_err(), BulkheadError::Full);
-    assert_eq!(pool.acquire().unwrap_err(), BulkheadError::TooHeavy { weight: 1, limit: 0 });
+    assert_eq!(pool.acquire().unwrap_err(), BulkheadError::ZeroLimit);
 }
 
 /// [31]
@@ -67,7 +67,7 @@ fn a_thread_waits_no_longer_than_it_may() {
     let start = Instant::now();
     assert_eq!(pool.acquire().unwrap_err(), BulkheadError::TimedOut);
     assert!(start.elapsed() >= 15 * MS);
-    assert_eq!(pool.stats().waiting, 0);
+    assert_eq!(pool.waiting(), 0);
     drop(running);
 }
 
@@ -79,7 +79,7 @@ fn a_future_waits_no_longer_than_it_may() {
     let running = pool.try_acquire().expect("free");
     let refused = sim.block_on(pool.acquire_async(sim.clone()));
     assert_eq!(refused.unwrap_err(), BulkheadError::TimedOut);
-    assert_eq!((sim.elapsed(), sim.timers(), pool.stats().waiting), (35 * MS, 0, 0));
+    assert_eq!((sim.elapsed(), sim.timers(), pool.waiting()), (35 * MS, 0, 0));
     drop(running);
 }
 
@@ -91,7 +91,7 @@ fn a_lower_limit_ends_no_running_call() {
     pool.set_limit(2);
     let second = pool.try_acquire().expect("one more");
     pool.set_limit(1);
-    assert_eq!((pool.stats().in_use, pool.available()), (2, 0));
+    assert_eq!(pool.available(), 0);
     drop(first);
     assert!(pool.try_acquire().is_err());
     drop(second);
@@ -105,13 +105,13 @@ fn a_waiting_thread_gets_the_next_free_permit() {
     let permits = [pool.try_acquire().expect("free"), pool.try_acquire().expect("free")];
     thread::scope(|scope| {
         let waiting = scope.spawn(|| pool.acquire().is_ok());
-        while pool.stats().waiting == 0 {
+        while pool.waiting() == 0 {
             thread::yield_now();
         }
         drop(permits);
         assert!(waiting.join().expect("no panic"));
     });
-    assert!(pool.request().max_wait(Duration::from_nanos(1)).acquire().is_ok());
+    assert!(pool.try_acquire().is_ok());
 }
 
 /// [33]
@@ -144,7 +144,7 @@ fn a_future_that_is_dropped_leaves_the_queue() {
         drop(running);
     }
     assert!(is_served(&poll(behind.as_mut())));
-    assert_eq!((pool.available(), pool.stats().waiting), (1, 0));
+    assert_eq!((pool.available(), pool.waiting()), (1, 0));
 }
 
 /// A permit was handed to the first waiting future, whether it was polled or not.
@@ -180,52 +180,15 @@ fn the_newest_call_can_be_first() {
 }
 
 #[test]
-fn a_heavy_call_is_not_passed_by_lighter_ones() {
-    let pool = queue(4, 4);
-    let light = pool.try_acquire().expect("free");
-    let mut heavy = Box::pin(pool.request().weight(4).acquire_async(never));
-    assert!(poll(heavy.as_mut()).is_pending());
-    let mut behind = Box::pin(pool.acquire_async(never));
-    assert!(poll(behind.as_mut()).is_pending());
-    let too_heavy = BulkheadError::TooHeavy { weight: 5, limit: 4 };
-    assert_eq!(pool.request().weight(5).acquire().unwrap_err(), too_heavy);
-    drop(heavy);
-    assert!(is_served(&poll(behind.as_mut())));
-    drop(light);
-    assert_eq!(pool.available(), 4);
-}
-
-#[test]
-fn a_call_that_is_too_heavy_for_a_lower_limit_is_refused() {
-    let pool = queue(4, 4);
+fn a_waiting_call_is_refused_if_the_limit_falls_to_zero() {
+    let pool = queue(1, 4);
     let running = pool.try_acquire().expect("free");
-    let mut heavy = pin!(pool.request().weight(4).acquire_async(never));
-    assert!(poll(heavy.as_mut()).is_pending());
-    pool.set_limit(3);
-    let refused = poll(heavy.as_mut()).map(|result| result.map(drop));
-    assert_eq!(refused, Poll::Ready(Err(BulkheadError::TooHeavy { weight: 4, limit: 3 })));
+    let mut waiting = pin!(pool.acquire_async(never));
+    assert!(poll(waiting.as_mut()).is_pending());
+    pool.set_limit(0);
+    let refused = poll(waiting.as_mut()).map(|result| result.map(drop));
+    assert_eq!(refused, Poll::Ready(Err(BulkheadError::ZeroLimit)));
     drop(running);
-}
-
-#[test]
-fn critical_calls_are_first_and_displace_others() {
-    let pool = queue(1, 2);
-    let running = pool.try_acquire().expect("free");
-    let call = |criticality| Box::pin(pool.request().criticality(criticality).acquire_async(never));
-    let mut report = call(Criticality::Sheddable);
-    let mut user = call(Criticality::Critical);
-    assert!(poll(report.as_mut()).is_pending() && poll(user.as_mut()).is_pending());
-    let refused = pool.request().criticality(Criticality::Sheddable).acquire();
-    assert_eq!(refused.unwrap_err(), BulkheadError::Full);
-
-    let mut login = call(Criticality::CriticalPlus);
-    assert!(poll(login.as_mut()).is_pending());
-    let displaced = poll(report.as_mut()).map(|result| result.map(drop));
-    assert_eq!(displaced, Poll::Ready(Err(BulkheadError::Displaced)));
-    drop(running);
-    assert!(poll(user.as_mut()).is_pending());
-    assert!(is_served(&poll(login.as_mut())));
-    assert!(is_served(&poll(user.as_mut())));
 }
 
 #[test]
@@ -240,31 +203,35 @@ fn a_panic_ends_the_permit() {
 }
 
 /// Acquires a permit in a random way, and often gives up.
-fn work(pool: &Pool, running: &AtomicU32, most: &AtomicU32, random: &mut Random) {
-    let run = |weight| {
-        let now = running.fetch_add(weight, Ordering::SeqCst) + weight;
+fn work(pool: &Arc<Pool>, running: &AtomicU32, most: &AtomicU32, random: &mut Random) {
+    let run = || {
+        let now = running.fetch_add(1, Ordering::SeqCst) + 1;
         most.fetch_max(now, Ordering::SeqCst);
         if now.is_multiple_of(2) {
             thread::yield_now();
         }
-        running.fetch_sub(weight, Ordering::SeqCst);
+        running.fetch_sub(1, Ordering::SeqCst);
     };
-    let weight = 1 + random.below(pool.stats().limit.min(3));
-    let request = pool.request().weight(weight);
     match random.below(6) {
         0 | 1 => {
-            if let Ok(_permit) = request.try_acquire() {
-                run(weight);
+            if let Ok(_permit) = pool.try_acquire() {
+                run();
             }
         }
         2 | 3 => {
-            let wait = Duration::from_micros(u64::from(random.below(50)));
-            if let Ok(_permit) = request.max_wait(wait).acquire() {
-                run(weight);
-            }
+            let wait = Duration::from_micros(u64::from(1 + random.below(50)));
+            let policy = Policy::builder().clock(ManualClock::new()).bulkhead(Arc::clone(pool));
+            let policy = policy.timeout(wait).build().expect("valid");
+            let _ = policy.call(
+                |_| {},
+                |_| {
+                    run();
+                    Ok::<_, ()>(())
+                },
+            );
         }
         4 => {
-            let mut waiting = pin!(request.acquire_async(never));
+            let mut waiting = pin!(pool.acquire_async(never));
             for _ in 0..random.below(3) {
                 if poll(waiting.as_mut()).is_ready() {
                     break;
@@ -274,7 +241,7 @@ fn work(pool: &Pool, running: &AtomicU32, most: &AtomicU32, random: &mut Random)
         }
         _ => {
             let panics = || {
-                let _permit = request.acquire().map(|permit| (permit, run(weight)));
+                let _permit = pool.acquire().map(|permit| (permit, run()));
                 std::panic::resume_unwind(Box::new(()));
             };
             assert!(catch_unwind(AssertUnwindSafe(panics)).is_err());
@@ -285,7 +252,7 @@ fn work(pool: &Pool, running: &AtomicU32, most: &AtomicU32, random: &mut Random)
 #[test]
 fn threads_never_exceed_the_limit_and_lose_no_permit() {
     for (threads, limit) in [(2, 1), (8, 3), (32, 16)] {
-        let pool = queue(limit, 64);
+        let pool = Arc::new(queue(limit, 64));
         let (running, most) = (AtomicU32::new(0), AtomicU32::new(0));
         thread::scope(|scope| {
             for seed in 0..threads {
@@ -298,7 +265,7 @@ fn threads_never_exceed_the_limit_and_lose_no_permit() {
         });
         let most = most.into_inner();
         assert!(most <= limit, "{most} at once with a limit of {limit}");
-        assert_eq!((pool.available(), pool.stats().waiting), (limit, 0), "{threads} threads");
+        assert_eq!((pool.available(), pool.waiting()), (limit, 0), "{threads} threads");
     }
 }
 
@@ -348,5 +315,5 @@ fn wakers_may_own_their_futures() {
     // Now only the waker in the queue owns the task.
     drop((waker, task));
     drop(running);
-    assert_eq!(pool.stats().waiting, 0);
+    assert_eq!(pool.waiting(), 0);
 }

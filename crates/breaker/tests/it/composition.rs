@@ -182,7 +182,7 @@ async fn joined_calls_and_rarely_polled_calls_all_end() {
         }
     })
     .await;
-    assert_eq!((pool.available(), pool.stats().waiting), (2, 0));
+    assert_eq!((pool.available(), pool.waiting()), (2, 0));
 }
 
 /// Futures that are dropped at a random time lose no permit and leave no call behind.
@@ -220,7 +220,7 @@ async fn policies_can_be_dropped_at_any_time() {
     for call in calls.collect::<Vec<_>>() {
         progresses(call).await.expect("no panic");
     }
-    assert_eq!((pool.available(), pool.stats().waiting), (3, 0));
+    assert_eq!((pool.available(), pool.waiting()), (3, 0));
     assert_eq!(running.load(Ordering::SeqCst), 0);
 }
 
@@ -263,5 +263,5 @@ fn threads_and_tasks_share_a_bulkhead() {
             runtime.block_on(task).expect("no panic");
         }
     });
-    assert_eq!((pool.available(), pool.stats().waiting), (2, 0));
+    assert_eq!((pool.available(), pool.waiting()), (2, 0));
 }

@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 use voussoir_breaker::{
     AttemptError, Backoff, BreakerConfig, BreakerState, BulkheadConfig, Clock, ConfigError,
     FaultsConfig, HedgeConfig, ManualClock, Nanos, PolicyConfig, RetryBudgetConfig, RetryConfig,
-    StopReason, ThrottleConfig,
+    StopReason,
 };
 
 fn toml<T: DeserializeOwned>(text: &str) -> T {
@@ -35,7 +35,6 @@ fn configurations_survive_json_and_toml() {
     assert_round_trip(&FaultsConfig::default());
     assert_round_trip(&HedgeConfig::default());
     assert_round_trip(&PolicyConfig::default());
-    assert_round_trip(&ThrottleConfig::default());
     let policy: PolicyConfig = toml(
         r#"
         timeout = "5s"
@@ -43,9 +42,8 @@ fn configurations_survive_json_and_toml() {
         idempotent = true
         retry = { backoff = "steps 1s 5s 30s 5m", max_attempts = "unlimited", budget = { ratio = 0.2 } }
         hedge = { quantile = 0.9, max_hedges = 2 }
-        throttle = { k = 1.5 }
         breaker = { failure_count = 3, window = "10s", slow_after = "2s", ramp_up = "1m" }
-        bulkhead = { limit = 20, queue = 100, max_wait = "250ms", adaptive = "gradient" }
+        bulkhead = { limit = 20, queue = 100, max_wait = "250ms" }
         "#,
     );
     assert_eq!(policy.retry.as_ref().expect("given").max_attempts, None);
@@ -114,9 +112,7 @@ fn unknown_options_and_wrong_types_are_refused() {
         (r#"{"breaker":{"open_for":30}}"#, "invalid type: integer `30`"),
         (r#"{"bulkhead":{}}"#, "missing field `limit`"),
         (r#"{"bulkhead":{"limit":1,"que":2}}"#, "unknown field `que`, expected one of"),
-        (r#"{"bulkhead":{"limit":1,"adaptive":"tcp"}}"#, "unknown variant `tcp`"),
         (r#"{"hedge":{"delays":"1s"}}"#, "unknown field `delays`"),
-        (r#"{"throttle":{"K":2}}"#, "unknown field `K`, expected one of `k`"),
         (r#"{"retry":{"backoff":"sometimes"}}"#, "invalid backoff at word 1: expected fixed"),
         (
             r#"{"retry":{"backoff":"fixed 1s","max_attempts":"many"}}"#,
@@ -137,8 +133,6 @@ fn options_out_of_range_are_refused_by_the_builder() {
         (r#"{"breaker":{"failure_rate":2}}"#, "failure_rate"),
         (r#"{"breaker":{"failure_rate":0.5,"consecutive_failures":5}}"#, "consecutive_failures"),
         (r#"{"hedge":{"delay":"1s","quantile":0.9}}"#, "delay"),
-        (r#"{"throttle":{"k":0.5}}"#, "k"),
-        (r#"{"bulkhead":{"limit":0,"adaptive":"gradient"}}"#, "limit"),
         (r#"{"retry":{"backoff":"fixed 1s","max_attempts":0}}"#, "max_attempts"),
     ] {
         let config: PolicyConfig = serde_json::from_str(text).expect("valid");

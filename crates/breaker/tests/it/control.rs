@@ -1,4 +1,4 @@
-//! Changing the state of circuit breakers by hand, and saving and restoring it.
+//! Changing the state of circuit breakers by hand.
 
 use std::time::Duration;
 
@@ -165,83 +165,4 @@ fn an_owned_permit_counts_in_another_thread() {
 fn a_permit_does_not_change_its_issuer() {
     let [one, other] = [(); 2].map(|()| std::sync::Arc::new(builder().build().expect("valid")));
     drop(one.try_acquire().expect("closed").into_owned(&other));
-}
-
-#[test]
-fn a_snapshot_restores_the_window() {
-    for window in [Window::Calls(20), Window::Calls(100), Window::Time(16 * SEC)] {
-        let make = || build(builder().window(window).failure_rate(0.65));
-        let (before, clock) = make();
-        calls(&before, "SFSF");
-        clock.advance(2 * SEC);
-        let (after, other) = make();
-        other.advance(Duration::from_hours(5));
-        after.restore(&before.snapshot());
-        let (stats, expected) = (after.stats(), before.stats());
-        assert_eq!((stats.calls, stats.failures), (expected.calls, expected.failures));
-        calls(&after, "FF");
-        assert_eq!(after.state(), BreakerState::Open, "four of six failed, {window:?}");
-    }
-}
-
-#[test]
-fn a_snapshot_restores_the_remaining_open_time() {
-    let (before, clock) = build(builder());
-    calls(&before, "FFFFF");
-    clock.advance(OPEN_FOR);
-    calls(&before, "FF");
-    clock.advance(3 * SEC);
-    let (after, other) = build(builder());
-    after.restore(&before.snapshot());
-    assert_eq!(retry_after(&after), Some(7 * SEC));
-    other.advance(7 * SEC);
-    calls(&after, "FF");
-    assert_eq!(retry_after(&after), Some(4 * OPEN_FOR), "the third time in a row");
-}
-
-#[test]
-fn a_restored_half_open_breaker_starts_its_calls_again() {
-    let (before, clock) = build(builder());
-    calls(&before, "FFFFF");
-    clock.advance(OPEN_FOR);
-    let _running: Vec<_> = (0..4).map(|_| before.try_acquire().expect("admitted")).collect();
-    let (after, _) = build(builder());
-    after.restore(&before.snapshot());
-    let calls: Vec<_> = std::iter::from_fn(|| after.try_acquire().ok()).collect();
-    assert_eq!((after.state(), calls.len()), (BreakerState::HalfOpen, 4));
-}
-
-#[test]
-fn a_forged_snapshot_does_no_harm() {
-    let (before, _) = build(builder());
-    calls(&before, "FFFFF");
-    let mut snapshot = before.snapshot();
-    snapshot.remaining = Duration::MAX;
-    snapshot.reopenings = u32::MAX;
-    let (after, clock) = build(builder());
-    after.restore(&snapshot);
-    clock.advance(OPEN_FOR);
-    assert!(after.try_acquire().is_ok(), "no longer than the period");
-    snapshot.state = BreakerState::Closed;
-    snapshot.window = vec![[0, 9, 9]; 1_000];
-    after.restore(&snapshot);
-    assert_eq!(after.stats().calls, 60);
-
-    let (after, _) = build(builder().window(16 * SEC));
-    snapshot.window = vec![[2, 4, u32::MAX]; 9];
-    after.restore(&snapshot);
-    let stats = after.stats();
-    assert_eq!((stats.calls, stats.failures, stats.slow), (18, 18, 18));
-}
-
-#[cfg(feature = "serde")]
-#[test]
-fn a_snapshot_survives_json() {
-    let (breaker, _) = build(builder());
-    calls(&breaker, "SFFFF");
-    let snapshot = breaker.snapshot();
-    let text = serde_json::to_string(&snapshot).expect("serializable");
-    assert!(text.contains(r#""state":"open""#), "{text}");
-    let read: voussoir_breaker::BreakerSnapshot = serde_json::from_str(&text).expect("valid");
-    assert_eq!(read, snapshot);
 }

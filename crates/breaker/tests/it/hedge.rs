@@ -1,13 +1,9 @@
 //! Hedges: when they start another attempt, and which answer counts.
 
 use std::pin::Pin;
-use std::sync::Arc;
 use std::time::Duration;
 
-use voussoir_breaker::{
-    Attempt, BreakerEvent, Hedge, HedgeBuilder, HedgedCall, ManualClock, Nanos, Outcome, Random,
-    Sleep,
-};
+use voussoir_breaker::{Attempt, BreakerEvent, Hedge, HedgeBuilder, ManualClock, Random, Sleep};
 
 use crate::common::{Events, Sim, sized};
 
@@ -155,20 +151,13 @@ fn a_hedge_at_the_95th_percentile_cuts_the_tail() {
     assert!(tail <= ms(60), "the 99th percentile was 1 s, now it is {tail:?}");
 }
 
-/// An `Arc` makes the call independent of borrowed data, as a `tower` service needs it.
 #[test]
-fn a_hedged_call_needs_no_future() {
-    let hedge = Hedge::builder().delay(ms(10)).max_ratio(1.0).max_hedges(2).build();
-    let hedge = Arc::new(hedge.expect("valid"));
-    let at = Nanos::from_millis;
-    let mut call: HedgedCall<Arc<Hedge>> = HedgedCall::start_at(at(0), hedge);
-    assert_eq!(call.delay_at(at(3)), Some(ms(7)));
-    assert_eq!(call.start_next_at(at(10)), Some(2));
-    assert_eq!(call.delay_at(at(10)), Some(ms(10)));
-    assert_eq!(call.start_next_at(at(20)), None, "the budget is used up");
-    assert_eq!(call.delay_at(at(20)), None);
-    assert!(!call.finish_at(at(21), 1, Outcome::Failure), "another attempt is running");
-    assert!(call.finish_at(at(22), 2, Outcome::Failure));
+fn a_call_without_budget_waits_for_its_running_attempts() {
+    let (sim, events) = (Sim::new(), Events::default());
+    let hedge = after(&sim, &events, ms(10)).max_ratio(1.0).max_hedges(2).build().expect("valid");
+    let result =
+        sim.block_on(hedge.call_async(sim.clone(), work(&sim, &[(21, false), (12, false)])));
+    assert_eq!((result, sim.elapsed(), counts(&events)), (Err(2), ms(22), (1, 0)));
 }
 
 #[test]

@@ -1,8 +1,6 @@
 //! The integration tests of `voussoir-breaker`, in one binary. Each module tests one part. Numbers
 //! in brackets refer to our collection of the cases that other libraries test.
 
-#[cfg(feature = "std")]
-mod adaptive;
 mod backoff;
 mod breaker;
 #[cfg(feature = "std")]
@@ -24,7 +22,6 @@ mod registry;
 mod retry;
 mod retry_budget;
 mod stress;
-mod throttle;
 mod timeout;
 mod traits;
 mod windows;

@@ -5,8 +5,8 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use voussoir_breaker::{
-    AdaptiveAlgorithm, Backoff, BreakerEvent, BreakerState, Bulkhead, CircuitBreaker, ManualClock,
-    Outcome, Retry, StopReason, Window,
+    Backoff, BreakerEvent, BreakerState, Bulkhead, CircuitBreaker, ManualClock, Retry, StopReason,
+    Window,
 };
 
 fn panics(_: &BreakerEvent) {
@@ -23,10 +23,11 @@ fn a_panic_in_an_observer_does_not_affect_the_call() {
     assert_eq!(breaker.state(), BreakerState::Open);
     assert!(breaker.try_acquire().is_err());
 
-    let pool = Bulkhead::builder(2).adaptive(AdaptiveAlgorithm::Aimd).observer(panics);
-    let pool = pool.build().expect("valid");
-    pool.try_acquire().expect("free").finish(Outcome::TimedOut);
-    assert_eq!((pool.stats().limit, pool.stats().in_use), (1, 0));
+    let pool = Bulkhead::builder(1).observer(panics).build().expect("valid");
+    let running = pool.try_acquire().expect("free");
+    assert!(pool.try_acquire().is_err());
+    drop(running);
+    assert_eq!(pool.available(), 1);
 
     let retry = Retry::builder(Backoff::fixed(Duration::ZERO)).idempotent().observer(panics);
     let retry = retry.build().expect("valid");
@@ -62,7 +63,7 @@ fn an_observer_may_change_the_state() {
 /// Causes most kinds of events.
 #[cfg(any(feature = "tracing", feature = "metrics"))]
 fn cause_events<O: Fn(&BreakerEvent) + Send + Sync + 'static>(observer: impl Fn() -> O) {
-    use voussoir_breaker::{AdaptiveThrottle, ErrorClass, Hedge, HedgedCall, Nanos};
+    use voussoir_breaker::{ErrorClass, Hedge};
 
     let clock = ManualClock::new();
     let builder = CircuitBreaker::builder().window(1).half_open_calls(1).observer(observer());
@@ -77,16 +78,8 @@ fn cause_events<O: Fn(&BreakerEvent) + Send + Sync + 'static>(observer: impl Fn(
     breaker.metrics_only();
     breaker.try_acquire().expect("admitted").failure();
 
-    let pool = Bulkhead::builder(4).adaptive(AdaptiveAlgorithm::Aimd).observer(observer());
-    let pool = pool.build().expect("valid");
-    assert!(pool.request().weight(5).acquire().is_err());
-    pool.try_acquire().expect("free").finish(Outcome::Refused);
-
-    let throttle = AdaptiveThrottle::builder().seed(7).observer(observer()).build();
-    let throttle = throttle.expect("valid");
-    while let Ok(permit) = throttle.try_acquire_at(Nanos::ZERO) {
-        permit.finish(Outcome::Refused);
-    }
+    let pool = Bulkhead::builder(0).observer(observer()).build().expect("valid");
+    assert!(pool.acquire().is_err());
 
     let retry = Retry::builder(Backoff::fixed(Duration::from_millis(50))).idempotent();
     let retry = retry.observer(observer()).build().expect("valid");
@@ -98,9 +91,11 @@ fn cause_events<O: Fn(&BreakerEvent) + Send + Sync + 'static>(observer: impl Fn(
 
     let hedge = Hedge::builder().delay(Duration::ZERO).max_ratio(1.0).observer(observer());
     let hedge = hedge.build().expect("valid");
-    let mut call = HedgedCall::start_at(Nanos::ZERO, &hedge);
-    assert_eq!(call.start_next_at(Nanos::ZERO), Some(2));
-    assert!(call.finish_at(Nanos::ZERO, 2, Outcome::Success));
+    let sim = crate::common::Sim::new();
+    let call = hedge.call_async(sim.clone(), |attempt| async move {
+        if attempt.number == 1 { std::future::pending().await } else { Ok::<_, ()>(()) }
+    });
+    assert!(sim.block_on(call).is_ok());
 }
 
 #[cfg(feature = "metrics")]
@@ -115,7 +110,7 @@ mod with_metrics {
 
     use super::*;
 
-    /// Stores counters and gauges by name and labels.
+    /// Stores counters by name and labels.
     #[derive(Default)]
     struct Memory(Mutex<BTreeMap<String, Arc<AtomicU64>>>);
 
@@ -135,8 +130,8 @@ mod with_metrics {
             Counter::from_arc(self.value(key))
         }
 
-        fn register_gauge(&self, key: &Key, _: &Metadata<'_>) -> Gauge {
-            Gauge::from_arc(self.value(key))
+        fn register_gauge(&self, _: &Key, _: &Metadata<'_>) -> Gauge {
+            Gauge::noop()
         }
 
         fn register_histogram(&self, _: &Key, _: &Metadata<'_>) -> Histogram {
@@ -153,11 +148,6 @@ mod with_metrics {
         let values = memory.0.into_inner().expect("no panic");
         let text = |(key, value): (&String, &Arc<AtomicU64>)| {
             let value = value.load(Ordering::Relaxed);
-            // A gauge stores the bits of a floating-point number.
-            let value = match f64::from_bits(value) {
-                limit if key.contains("limit") => limit.to_string(),
-                _ => value.to_string(),
-            };
             format!("{} {value}", key.trim_start_matches("Key(").trim_end_matches(')'))
         };
         assert_eq!(
@@ -170,14 +160,12 @@ mod with_metrics {
                 "breaker_transitions_total, [breaker = shop, from = isolated, to = metrics_only] 1",
                 "breaker_transitions_total, [breaker = shop, from = open, to = half_open] 1",
                 "breaker_would_open_total, [breaker = shop] 1",
-                "bulkhead_limit, [bulkhead = shop] 3",
-                "bulkhead_refusals_total, [bulkhead = shop, reason = too_heavy] 1",
+                "bulkhead_refusals_total, [bulkhead = shop, reason = zero_limit] 1",
                 "hedge_attempts_total, [hedge = shop] 1",
                 "hedge_wins_total, [hedge = shop] 1",
                 "retry_calls_total, [retry = shop, outcome = permanent] 1",
                 "retry_calls_total, [retry = shop, outcome = success] 2",
                 "retry_retries_total, [retry = shop, class = transient] 1",
-                "throttle_refusals_total, [throttle = shop] 1",
             ]
         );
     }
@@ -247,9 +235,7 @@ mod with_tracing {
                 r#"DEBUG breaker="shop" refused="open""#,
                 r#"INFO breaker="shop" from="isolated" to="metrics_only" generation=5"#,
                 r#"WARN breaker="shop" would_open=true calls=1 failures=1 slow=0"#,
-                r#"DEBUG bulkhead="shop" refused="too_heavy""#,
-                r#"DEBUG bulkhead="shop" limit=3"#,
-                r#"DEBUG throttle="shop" refused="throttled" probability=0.5"#,
+                r#"DEBUG bulkhead="shop" refused="zero_limit""#,
                 r#"DEBUG retry="shop" attempt=1 class="transient" delay_ms=50"#,
                 r#"TRACE retry="shop" attempts=2"#,
                 r#"DEBUG retry="shop" attempts=1 reason="permanent""#,

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use voussoir_breaker::{
-    AdaptiveThrottle, AttemptError, Backoff, BreakerState, Bulkhead, BulkheadError, CircuitBreaker,
-    Deadline, DeadlineExceeded, ErrorClass, Fallback, Hedge, ManualClock, Policy, PolicyBuilder,
-    Retry, RetryBudget, RetryBuilder, Sleep, StopReason,
+    AttemptError, Backoff, BreakerState, Bulkhead, BulkheadError, CircuitBreaker, Deadline,
+    DeadlineExceeded, ErrorClass, Hedge, ManualClock, Policy, PolicyBuilder, Retry, RetryBudget,
+    RetryBuilder, Sleep, StopReason,
 };
 
 use crate::common::Sim;
@@ -126,24 +126,21 @@ fn no_permit_is_held_between_attempts() {
 }
 
 #[test]
-fn each_part_sees_the_class_of_an_error() {
-    for (class, failures, counts) in [
-        (ErrorClass::Transient, 1, (1, 1)),
-        (ErrorClass::TimedOut, 1, (1, 0)),
-        (ErrorClass::Refused { retry_after: None }, 0, (1, 0)),
-        (ErrorClass::Unsent, 1, (1, 1)),
-        (ErrorClass::Permanent, 0, (0, 0)),
+fn the_breaker_sees_the_class_of_an_error() {
+    for (class, failures) in [
+        (ErrorClass::Transient, 1),
+        (ErrorClass::TimedOut, 1),
+        (ErrorClass::Refused { retry_after: None }, 0),
+        (ErrorClass::Unsent, 1),
+        (ErrorClass::Permanent, 0),
     ] {
         let sim = Sim::new();
         let breaker = breaker(&sim, 9);
-        let throttle = AdaptiveThrottle::builder().clock(sim.clock.clone()).build();
-        let throttle = Arc::new(throttle.expect("valid"));
-        let builder = policy(&sim).breaker(Arc::clone(&breaker)).throttle(Arc::clone(&throttle));
+        let builder = policy(&sim).breaker(Arc::clone(&breaker));
         let policy = builder.build().expect("valid");
         let result = policy.call_with(sim.blocking(), |_| Err::<(), _>(()), |()| class);
         assert!(result.is_err());
         assert_eq!(breaker.stats().failures, failures, "{class:?}");
-        assert_eq!(throttle.counts_at(sim.now()), counts, "{class:?}");
     }
 }
 
@@ -202,7 +199,7 @@ fn the_wait_for_the_bulkhead_ends_at_the_deadline() {
     let held = bulkhead.try_acquire().expect("free");
     let result = sim.block_on(policy.call_async(sim.clone(), async |_| Ok::<_, ()>(())));
     assert_eq!(result.expect_err("full").cause, AttemptError::Full(BulkheadError::TimedOut));
-    assert_eq!((sim.elapsed(), bulkhead.stats().waiting), (5 * SEC, 0));
+    assert_eq!((sim.elapsed(), bulkhead.waiting()), (5 * SEC, 0));
     assert_eq!(breaker.state(), BreakerState::Closed);
     drop(held);
 }
@@ -265,30 +262,6 @@ fn only_idempotent_calls_are_hedged() {
 }
 
 #[test]
-fn an_attempt_that_the_throttle_refuses_is_not_retried() {
-    let sim = Sim::new();
-    let throttle = AdaptiveThrottle::builder().seed(7).clock(sim.clock.clone());
-    let retry = retry(&sim).unlimited_attempts().build().expect("valid");
-    let builder = policy(&sim).throttle(throttle.build().expect("valid")).retry(retry);
-    let policy = builder.build().expect("valid");
-    let refused = |(): &()| ErrorClass::Refused { retry_after: None };
-    let error = policy.call_with(|_| {}, |_| Err::<(), _>(()), refused).expect_err("it fails");
-    assert!(matches!(error.cause, AttemptError::Throttled(_)));
-    assert_eq!(error.stop, StopReason::Refused);
-}
-
-#[test]
-fn a_fallback_answers_after_all_attempts() {
-    let sim = Sim::new();
-    let policy = policy(&sim).retry(retry(&sim).build().expect("valid")).build().expect("valid");
-    let fallback = Fallback::when(|error: &voussoir_breaker::CallError<&str>| {
-        (error.attempts == 3).then_some("an older answer")
-    });
-    let result = policy.call(sim.blocking(), |_| Err("unavailable"));
-    assert_eq!(fallback.apply(result), Ok("an older answer"));
-}
-
-#[test]
 fn a_panic_is_a_failure_and_ends_the_permit() {
     let sim = Sim::new();
     let (breaker, bulkhead) = (breaker(&sim, 1), bulkhead(&sim, 1, 0));
@@ -322,7 +295,7 @@ fn a_call_can_be_dropped_at_every_await() {
                 }
             }),
         );
-        assert_eq!((bulkhead.available(), bulkhead.stats().waiting, sim.timers()), (2, 0, 0));
+        assert_eq!((bulkhead.available(), bulkhead.waiting(), sim.timers()), (2, 0, 0));
         let stats = breaker.stats();
         assert_eq!(stats.failures, stats.calls, "dropped attempts do not count");
         ended += u32::from(done.is_some());

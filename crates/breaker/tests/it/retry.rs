@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use proptest::prelude::*;
 use voussoir_breaker::{
-    Attempt, AttemptError, Attempts, Backoff, BreakerEvent, CallError, Deadline, ErrorClass,
-    ManualClock, Nanos, Retry, RetryBudget, RetryBuilder, Sleep, StopReason,
+    Attempt, AttemptError, Backoff, BreakerEvent, CallError, ErrorClass, ManualClock, Nanos, Retry,
+    RetryBudget, RetryBuilder, Sleep, StopReason,
 };
 
 use crate::common::{Events, Sim};
@@ -22,6 +22,13 @@ fn builder(sim: &Sim) -> RetryBuilder<ManualClock> {
 
 fn retry(sim: &Sim) -> Retry<ManualClock> {
     builder(sim).build().expect("valid")
+}
+
+/// Fails all attempts of a call. Returns the delays between them, and the reason for the end.
+fn fail(retry: &Retry<ManualClock>, class: ErrorClass) -> (Vec<Duration>, StopReason) {
+    let mut delays = Vec::new();
+    let result = retry.call_with(|delay| delays.push(delay), |_| Err::<(), _>(()), |()| class);
+    (delays, result.expect_err("all attempts fail").stop)
 }
 
 #[test]
@@ -108,28 +115,29 @@ fn a_permanent_error_stops_at_once() {
 fn no_retry_is_earlier_than_the_callee_asked_for() {
     let asked = |seconds| ErrorClass::Refused { retry_after: Some(seconds * SEC) };
     let backoff = Backoff::exponential(SEC).full_jitter();
-    let retry = Retry::builder(backoff).build().expect("valid");
-    let delay = Attempts::start_at(Nanos::ZERO, &retry).failure_at(Nanos::ZERO, asked(7));
-    assert!((7 * SEC..=8 * SEC).contains(&delay.expect("a retry")), "{delay:?}");
-    let delay = Attempts::start_at(Nanos::ZERO, &retry).failure_at(Nanos::ZERO, asked(21));
-    assert_eq!(delay, Err(StopReason::RetryAfter));
-    let retry = Retry::builder(Backoff::fixed(SEC)).max_elapsed(5 * SEC).build().expect("valid");
-    let delay = Attempts::start_at(Nanos::ZERO, &retry).failure_at(Nanos::ZERO, asked(6));
-    assert_eq!(delay, Err(StopReason::MaxElapsed));
+    let retry = Retry::builder(backoff).clock(ManualClock::new()).build().expect("valid");
+    let (delays, _) = fail(&retry, asked(7));
+    assert!((7 * SEC..=8 * SEC).contains(&delays[0]), "{delays:?}");
+    assert_eq!(fail(&retry, asked(21)), (vec![], StopReason::RetryAfter));
+    let retry = builder(&Sim::new()).max_elapsed(5 * SEC).build().expect("valid");
+    assert_eq!(fail(&retry, asked(6)), (vec![], StopReason::MaxElapsed));
 }
 
+#[cfg(feature = "std")]
 #[test]
 fn no_attempt_starts_after_the_deadline() {
-    let retry = Retry::builder(Backoff::exponential(SEC)).unlimited_attempts().build();
-    let (retry, now) = (Arc::new(retry.expect("valid")), Nanos::from_secs);
-    // An `Arc` makes the attempts independent of borrowed data.
-    let attempts: Attempts<Arc<Retry>> = Attempts::start_at(now(0), retry);
-    let deadline = Deadline::at(now(3));
-    let mut attempts = attempts.idempotent(true).until(deadline);
-    assert_eq!(attempts.attempt_at(now(0)).deadline, deadline);
-    assert_eq!(attempts.failure_at(now(0), ErrorClass::Transient), Ok(SEC));
-    let stopped = attempts.failure_at(now(1), ErrorClass::Transient);
-    assert_eq!(stopped, Err(StopReason::Deadline), "the next attempt would start at 3 s");
+    use voussoir_breaker::{Deadline, Policy};
+
+    let sim = Sim::new();
+    let policy = Policy::from(builder(&sim).unlimited_attempts().build().expect("valid"));
+    let deadline = Deadline::at(Nanos::from_secs(3));
+    let result = policy.until(deadline).call(sim.blocking(), |attempt| {
+        assert_eq!(attempt.deadline, deadline);
+        Err::<(), _>(())
+    });
+    let error = result.expect_err("all attempts fail");
+    assert_eq!((error.attempts, sim.elapsed()), (2, SEC));
+    assert_eq!(error.stop, StopReason::Deadline, "the next attempt would start at 3 s");
 }
 
 #[test]
@@ -270,11 +278,13 @@ fn invalid_options_are_refused() {
 #[test]
 fn two_calls_draw_different_jitter() {
     let backoff = Backoff::exponential(SEC).full_jitter();
-    let retry = Retry::builder(backoff).idempotent().seed(7).build().expect("valid");
-    let delays = || {
-        let mut attempts = Attempts::start_at(Nanos::ZERO, &retry);
-        [(); 2].map(|()| attempts.failure_at(Nanos::ZERO, ErrorClass::Transient).expect("a retry"))
-    };
+    let retry = Retry::builder(backoff)
+        .idempotent()
+        .seed(7)
+        .clock(ManualClock::new())
+        .build()
+        .expect("valid");
+    let delays = || fail(&retry, ErrorClass::Transient).0;
     let (one, two) = (delays(), delays());
     assert!(one[0] != two[0] && one[1] != two[0] && one[1] != two[1]);
 }
@@ -286,14 +296,16 @@ proptest! {
         max in 1_u32..6,
         elapsed in proptest::option::of(0_u64..60),
         idempotent: bool,
-        steps in proptest::collection::vec((0..5, 0_u64..30, 0_u64..200), 1..10),
+        steps in proptest::collection::vec((0..5, 0_u64..30, 0_u64..200), 5),
     ) {
         let mut builder = Retry::builder(Backoff::exponential(SEC)).max_attempts(max);
         if let Some(secs) = elapsed {
             builder = builder.max_elapsed(Duration::from_secs(secs));
         }
-        let retry = builder.build().expect("valid");
-        let mut attempts = Attempts::start_at(Nanos::from_secs(100), &retry).idempotent(idempotent);
+        if idempotent {
+            builder = builder.idempotent();
+        }
+        let (mut failures, mut decisions) = (Vec::new(), Vec::new());
         for (number, (class, asked, at)) in (1..).zip(steps) {
             let class = match class {
                 0 => ErrorClass::Transient,
@@ -319,12 +331,26 @@ proptest! {
                 let delay = asked + (1 << (number - 1));
                 Ok(Duration::from_secs(left.map_or(delay, |left| delay.min(left))))
             };
-            let decided = attempts.failure_at(Nanos::from_secs(at), class);
-            prop_assert_eq!(decided, expected);
-            if decided.is_err() {
+            failures.push((Nanos::from_secs(at), class));
+            decisions.push(expected);
+            if expected.is_err() {
                 break;
             }
-            prop_assert_eq!(attempts.number(), number + 1);
         }
+
+        let clock = ManualClock::new();
+        clock.set(Nanos::from_secs(100));
+        let retry = builder.clock(clock.clone()).build().expect("valid");
+        let work = |attempt: Attempt| {
+            let (at, class) = failures[attempt.number as usize - 1];
+            clock.set(at);
+            Err::<(), _>(class)
+        };
+        let mut decided = Vec::new();
+        let result = retry.call_with(|delay| decided.push(Ok(delay)), work, |class| *class);
+        let error = result.expect_err("all attempts fail");
+        decided.push(Err(error.stop));
+        prop_assert_eq!(decided, decisions);
+        prop_assert_eq!(error.attempts as usize, failures.len());
     }
 }

@@ -1,12 +1,14 @@
-//! Timeouts, deadlines, fallbacks, and injected faults.
+//! Timeouts, deadlines, and injected faults.
 
 use std::cell::Cell;
 use std::future::pending;
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use proptest::prelude::*;
 use voussoir_breaker::{
-    Deadline, DeadlineExceeded, Fallback, Faults, ManualClock, Nanos, Sleep, Timeout, TimeoutError,
+    ConfigError, Deadline, DeadlineExceeded, Faults, FaultsConfig, ManualClock, Nanos, Sleep,
+    Timeout, TimeoutError,
 };
 
 use crate::common::Sim;
@@ -72,19 +74,21 @@ fn deadlines_at_the_ends_of_the_clock_are_harmless() {
     assert!(Timeout::new(Duration::MAX).is_ok());
 }
 
-#[test]
-fn a_fallback_answers_some_errors() {
-    let fallback = Fallback::when(|error: &u16| (*error >= 500).then_some("an older page"));
-    assert_eq!(fallback.apply(Ok("the page")), Ok("the page"));
-    assert_eq!(fallback.clone().apply(Err(503)), Ok("an older page"));
-    assert_eq!(fallback.apply(Err(404)), Err(404));
-    assert_eq!(Fallback::value(0).apply(Err::<i32, _>("any")), Ok(0));
+fn inject(
+    error_rate: f64,
+    delay_rate: f64,
+    delays: RangeInclusive<Duration>,
+) -> Result<Faults, ConfigError> {
+    let mut config = FaultsConfig::default();
+    (config.error_rate, config.delay_rate) = (error_rate, delay_rate);
+    (config.min_delay, config.max_delay) = delays.into_inner();
+    Faults::new(config)
 }
 
 #[test]
 fn faults_have_the_configured_shares() {
     let (short, long) = (Duration::from_millis(50), Duration::from_millis(100));
-    let faults = Faults::builder().error_rate(0.1).delay(0.3, short..=long).seed(7).build();
+    let faults = inject(0.1, 0.3, short..=long);
     let faults = faults.expect("valid");
     let (mut delays, mut errors, mut both) = (Vec::new(), 0, 0);
     for _ in 0..10_000 {
@@ -104,15 +108,15 @@ fn faults_have_the_configured_shares() {
 #[test]
 fn a_failed_call_is_delayed_and_not_made() {
     let sim = Sim::new();
-    let faults = Faults::builder().error_rate(1.0).delay(1.0, SEC..=SEC).build().expect("valid");
+    let faults = inject(1.0, 1.0, SEC..=SEC).expect("valid");
     let work = || async { unreachable!("the call fails") };
     let result = sim.block_on(faults.call_async(sim.clone(), || "injected", work));
     assert_eq!((result, sim.elapsed()), (Err::<(), _>("injected"), SEC));
-    let none = Faults::builder().build().expect("valid");
+    let none = Faults::new(FaultsConfig::default()).expect("valid");
     assert_eq!(none.call(|_| unreachable!(), || "injected", || Ok(1)), Ok(1));
-    assert!(Faults::builder().error_rate(1.1).build().is_err());
-    assert!(Faults::builder().delay(f64::NAN, SEC..=SEC).build().is_err());
-    assert!(Faults::builder().delay(0.1, SEC..=Duration::ZERO).build().is_err());
+    assert!(inject(1.1, 0.0, SEC..=SEC).is_err());
+    assert!(inject(0.0, f64::NAN, SEC..=SEC).is_err());
+    assert!(inject(0.0, 0.1, SEC..=Duration::ZERO).is_err());
 }
 
 proptest! {

@@ -6,16 +6,10 @@ const fn shared<T: Send + Sync + Unpin>() {}
 const fn copy<T: Copy>() {}
 
 const _: () = {
-    shared::<AdaptiveThrottle>();
-    shared::<Attempts<&'static Retry>>();
-    shared::<BreakerSnapshot>();
     shared::<CircuitBreaker<ManualClock>>();
     shared::<CircuitBreakerBuilder>();
-    shared::<Delays>();
-    shared::<Fallback<u8, u8>>();
     shared::<Faults>();
     shared::<Hedge>();
-    shared::<HedgedCall<&'static Hedge>>();
     shared::<OwnedPermit<CircuitBreaker>>();
     shared::<Permit<'static, CircuitBreaker>>();
     shared::<RetryBudget>();
@@ -44,9 +38,7 @@ fn sizes_are_as_documented() {
     assert_eq!(size_of::<Permit<'_, CircuitBreaker>>(), 24);
     assert!(size_of::<Retry>() <= 250, "{}", size_of::<Retry>());
     assert!(size_of::<RetryBudget>() <= 224, "{}", size_of::<RetryBudget>());
-    assert!(size_of::<AdaptiveThrottle>() <= 350, "{}", size_of::<AdaptiveThrottle>());
     assert_eq!(size_of::<Timeout>(), 16);
-    assert!(size_of::<Attempts<&Retry>>() <= 192, "{}", size_of::<Attempts<&Retry>>());
 }
 
 #[cfg(feature = "std")]

@@ -64,14 +64,6 @@ impl Outcomes {
         let slowness = ((self.0 & REGISTER) >> HALF_SHIFT << 1 | slow as u64) & ((1 << size) - 1);
         Self(self.0 & !REGISTER | slowness << HALF_SHIFT | push(self.0 & HALF, failed, size))
     }
-
-    /// Returns the outcomes from the oldest to the latest: whether the call failed and was slow.
-    pub(in super::super) fn iter(self, with_slow: bool) -> impl Iterator<Item = (bool, bool)> {
-        (0..self.counts(with_slow).calls).rev().map(move |at| {
-            let slow = with_slow && self.0 >> HALF_SHIFT >> at & 1 == 1;
-            (self.0 >> at & 1 == 1, slow)
-        })
-    }
 }
 
 const fn push(register: u64, failed: bool, size: u32) -> u64 {

@@ -1,6 +1,5 @@
 use alloc::boxed::Box;
 use alloc::vec;
-use alloc::vec::Vec;
 
 use voussoir_core::internal::Lock;
 
@@ -78,17 +77,6 @@ impl Ring {
     pub(in super::super) fn counts(&self, generation: u32) -> Counts {
         let slots = self.slots.lock();
         if slots.generation == generation { slots.counts } else { Counts::default() }
-    }
-
-    /// Returns the outcomes of `generation` from the oldest to the latest.
-    pub(in super::super) fn outcomes(&self, generation: u32) -> Vec<(bool, bool)> {
-        let slots = self.slots.lock();
-        if slots.generation != generation {
-            return Vec::new();
-        }
-        let oldest = slots.next + slots.size - slots.counts.calls;
-        let range = (oldest..oldest + slots.counts.calls).map(|at| at % slots.size);
-        range.map(|at| (slots.failed.get(at), slots.slow.get(at))).collect()
     }
 }
 

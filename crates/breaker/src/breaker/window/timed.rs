@@ -1,4 +1,3 @@
-use alloc::vec::Vec;
 use core::time::Duration;
 
 use voussoir_core::Nanos;
@@ -57,28 +56,6 @@ impl TimeWindow {
 
     pub(in super::super) fn clear(&self) {
         self.timeline.skip_all();
-    }
-
-    /// Returns the counts of the sixteen slots, from the oldest to the latest.
-    pub(in super::super) fn slots(&self, now: Nanos) -> Vec<Counts> {
-        let last = self.timeline.slot(now);
-        let slots = (0..SLOTS).rev().map(|age| last.wrapping_sub(age));
-        slots
-            .map(|slot| Counts {
-                calls: self.calls.get(slot),
-                failures: self.failures.get(slot),
-                slow: self.slow.get(slot),
-            })
-            .collect()
-    }
-
-    /// Restores what [`slots`](Self::slots) returned.
-    pub(in super::super) fn restore(&self, now: Nanos, slots: &[Counts]) {
-        let last = self.timeline.slot(now);
-        let kept = &slots[slots.len().saturating_sub(SLOTS as usize)..];
-        for (counts, age) in kept.iter().zip((0..kept.len() as u32).rev()) {
-            self.add(last.wrapping_sub(age), *counts);
-        }
     }
 
     fn add(&self, slot: u32, counts: Counts) {
