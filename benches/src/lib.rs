@@ -19,4 +19,5 @@ pub mod completion;
 pub mod harness;
 pub mod hit_ratio;
 pub mod inputs;
+pub mod ring_load;
 pub mod svg;

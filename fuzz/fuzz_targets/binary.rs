@@ -2,7 +2,6 @@
 
 //! Decoding never panics, and a decoded value is encoded to the same bytes.
 
-use voussoir::hashring::RingSnapshot;
 use voussoir::quorum::{DvvSet, VectorClock};
 
 fn check(bytes: &[u8]) {
@@ -40,11 +39,4 @@ libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
     check(bytes);
     check(&seal(0x11, bytes));
     check(&seal(0x21, bytes));
-    if let Ok(snapshot) = RingSnapshot::from_bytes(bytes) {
-        assert_eq!(snapshot.to_bytes(), bytes);
-        // A few bytes can describe a ring of 2^24 points.
-        if let Ok(ring) = snapshot.restore_within(1 << 16) {
-            assert_eq!(ring.snapshot(), snapshot);
-        }
-    }
 });

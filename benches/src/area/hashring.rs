@@ -1,5 +1,4 @@
-//! Placing keys on nodes, compared with `pingora-ketama`, `hashring`, `maglev`, `jumphash`, `hrw-hash`, and
-//! `mpchash`.
+//! Placing keys on nodes, compared with `pingora-ketama`, `hashring`, `maglev`, `jumphash`, and `hrw-hash`.
 //!
 //! Keys have 16 bytes, and hashing them is included. Rings have 160 virtual nodes per node, as in pingora
 //! and nginx. Peers use `foldhash` if they accept a hasher, unless the row says otherwise.
@@ -14,14 +13,13 @@ use hrw_hash::HrwNodes;
 use jumphash::JumpHasher;
 use maglev::ConsistentHasher;
 use pingora_ketama::{Bucket, Continuum};
-use voussoir::hashring::{
-    BoundedLoads, Jump, Maglev, MultiProbe, Node, Placement, Rendezvous, Ring,
-};
+use voussoir::hashring::{Jump, Maglev, Node, Rendezvous, Ring};
 
 use super::Area;
 use crate::harness::case::{Case, Computed, Contestant, Figure, Timed};
 use crate::harness::row::Unit;
 use crate::inputs::{Inputs, Requests, numbers};
+use crate::ring_load;
 
 /// The area.
 pub const AREA: Area = Area { name: "hashring", about: "placement of keys on nodes", cases };
@@ -42,7 +40,6 @@ fn cases(inputs: &Inputs) -> Vec<Case> {
     cases.push(maglev_with_foldhash(keys, 100).into());
     cases.push(jump(keys, 100).into());
     cases.push(rendezvous(keys, 100).into());
-    cases.push(multi_probe(keys, 100).into());
     cases.push(build_ring(1000).into());
     cases.push(build_maglev(1000).into());
     cases.push(memory(1000).into());
@@ -91,8 +88,12 @@ fn hash_ring(nodes: u32) -> HashRing<(u32, u32), FixedState> {
     ring
 }
 
-fn ours<P: Placement + Send + Sync + 'static>(keys: &Requests<Key>, placement: P) -> Contestant {
-    keys.contestant("voussoir", move |key| black_box(placement.get(key)).is_some())
+fn ours<P: Send + Sync + 'static>(
+    keys: &Requests<Key>,
+    placement: P,
+    get: impl for<'a> Fn(&'a P, &[u8]) -> Option<&'a Node> + Send + Sync + 'static,
+) -> Contestant {
+    keys.contestant("voussoir", move |key| black_box(get(&placement, key)).is_some())
 }
 
 fn look_up(keys: &Requests<Key>, nodes: u32) -> Timed {
@@ -101,7 +102,8 @@ fn look_up(keys: &Requests<Key>, nodes: u32) -> Timed {
         keys.contestant("pingora-ketama", move |key| black_box(continuum.node(key)).is_some()),
         keys.contestant("hashring", move |key| black_box(hash_ring.get(key)).is_some()),
     ];
-    Timed::new(format!("look-up, {nodes} nodes"), ours(keys, ring(nodes)), peers).single()
+    Timed::new(format!("look-up, {nodes} nodes"), ours(keys, ring(nodes), Ring::get), peers)
+        .single()
 }
 
 fn replicas(keys: &Requests<Key>, nodes: u32) -> Timed {
@@ -127,7 +129,7 @@ fn replicas(keys: &Requests<Key>, nodes: u32) -> Timed {
 fn maglev(keys: &Requests<Key>, nodes: u32) -> Timed {
     let peer = maglev::Maglev::new(0..nodes);
     let peer = keys.contestant("maglev, SipHash", move |key| black_box(peer.get(key)).is_some());
-    let ours = ours(keys, table(named(nodes)));
+    let ours = ours(keys, table(named(nodes)), Maglev::get);
     Timed::new(format!("Maglev look-up, {nodes} nodes"), ours, vec![peer]).single()
 }
 
@@ -146,7 +148,8 @@ fn jump(keys: &Requests<Key>, nodes: u32) -> Timed {
     let peer = JumpHasher::new_with_keys(1, 2);
     let peer =
         keys.contestant("jumphash, SipHash", move |key| black_box(peer.slot(key, nodes)) < nodes);
-    Timed::new(format!("jump look-up, {nodes} nodes"), ours(keys, jump), vec![peer]).single()
+    Timed::new(format!("jump look-up, {nodes} nodes"), ours(keys, jump, Jump::get), vec![peer])
+        .single()
 }
 
 fn rendezvous(keys: &Requests<Key>, nodes: u32) -> Timed {
@@ -154,16 +157,7 @@ fn rendezvous(keys: &Requests<Key>, nodes: u32) -> Timed {
     let peer = HrwNodes::new(0..nodes);
     let peer = keys.contestant("hrw-hash", move |key| black_box(peer.sorted(key).next()).is_some());
     let name = format!("rendezvous look-up, {nodes} nodes");
-    Timed::new(name, ours(keys, rendezvous), vec![peer]).single()
-}
-
-fn multi_probe(keys: &Requests<Key>, nodes: u32) -> Timed {
-    let probes = MultiProbe::builder().nodes(named(nodes)).build().expect("valid options");
-    let peer = mpchash::HashRing::new();
-    (0..nodes).for_each(|node| peer.add(node));
-    let peer = keys.contestant("mpchash", move |key| black_box(peer.node(key)).is_some());
-    let name = format!("multi-probe look-up, {nodes} nodes");
-    Timed::new(name, ours(keys, probes), vec![peer]).single()
+    Timed::new(name, ours(keys, rendezvous, Rendezvous::get), vec![peer]).single()
 }
 
 fn building<T>(name: &str, build: impl Fn() -> T + Send + Sync + 'static) -> Contestant {
@@ -203,20 +197,18 @@ fn memory(nodes: u32) -> Computed {
 
 /// Computes the load of the busiest of 1,000 nodes. Ours is exact. Peers distribute four million keys,
 /// which adds about 3% to their peaks.
-fn imbalance() -> [Computed; 4] {
+fn imbalance() -> [Computed; 3] {
     let computed = |name: &str, ours: Figure, peers: Vec<Figure>| Computed {
         name: format!("imbalance, 1000 nodes, {name}"),
         unit: Unit::PeakToAverage,
         ours,
         peers,
     };
-    let exact = |placement: fn() -> Box<dyn Placement>| {
-        Figure::new("voussoir", move || placement().balance_report().max_load())
-    };
+    let exact = |ring: fn() -> Ring| Figure::new("voussoir", move || ring_load::peak(&ring()));
     [
         computed(
             "160 virtual nodes",
-            exact(|| Box::new(ring(1000))),
+            exact(|| ring(1000)),
             vec![Figure::new("pingora-ketama", || {
                 let ring = continuum(1000);
                 busiest(|key| ring.node(key))
@@ -224,20 +216,17 @@ fn imbalance() -> [Computed; 4] {
         ),
         computed(
             "defaults",
-            exact(|| Box::new(Ring::builder().nodes(named(1000)).build().expect("valid options"))),
+            exact(|| Ring::builder().nodes(named(1000)).build().expect("valid options")),
             Vec::new(),
         ),
         computed(
             "Maglev",
-            exact(|| {
-                Box::new(Maglev::builder().nodes(named(1000)).build().expect("valid options"))
-            }),
+            Figure::new("voussoir", maglev_peak),
             vec![Figure::new("maglev", || {
                 let table = maglev::Maglev::new(0..1000_u32);
                 busiest(|key| table.get(key).copied())
             })],
         ),
-        computed("bounded to 1.25", Figure::new("voussoir", bounded), Vec::new()),
     ]
 }
 
@@ -249,11 +238,11 @@ fn busiest<N: Eq + Hash>(owner: impl Fn(&Key) -> N) -> f64 {
     f64::from(counts.into_values().max().unwrap_or(0)) / 4000.0
 }
 
-/// Assigns 1,000 keys per node, so that the bound is a whole number.
-fn bounded() -> f64 {
-    let mut bounded = BoundedLoads::new(ring(1000), 125).expect("valid options");
-    for number in numbers(1_000_000).iter() {
-        bounded.assign(&number.to_le_bytes());
+fn maglev_peak() -> f64 {
+    let maglev = Maglev::builder().nodes(named(1000)).build().expect("valid options");
+    let mut slots = std::collections::HashMap::new();
+    for node in maglev.table() {
+        *slots.entry(node.id()).or_insert(0_u32) += 1;
     }
-    bounded.loads().map(|(_, load)| load).max().unwrap_or(0) as f64 / 1000.0
+    f64::from(slots.into_values().max().unwrap_or(0)) * 1000.0 / maglev.table().len() as f64
 }

@@ -14,7 +14,7 @@ pub struct PlacementBuilder<P> {
     pub(crate) nodes: Vec<Node>,
     pub(crate) hash: Option<HashFunction>,
     pub(crate) layout: RingLayout,
-    /// The number of virtual nodes, slots, or probes.
+    /// The number of virtual nodes or slots.
     pub(crate) size: Option<u32>,
     pub(crate) placement: PhantomData<fn() -> P>,
 }

@@ -8,7 +8,6 @@ use crate::candidates::Order;
 use crate::hash::{HashFunction, jump_bucket};
 use crate::node_table::NodeTable;
 use crate::placement::placement_methods;
-use crate::report::BalanceReport;
 
 /// Jump consistent hashing, for numbered shards.
 ///
@@ -46,11 +45,6 @@ impl Jump {
     #[inline]
     pub fn bucket(hash: u64, buckets: u32) -> Option<u32> {
         jump_bucket(hash, buckets)
-    }
-
-    /// Measures how evenly the keys are distributed, using a sample of hashes.
-    pub fn balance_report(&self) -> BalanceReport {
-        BalanceReport::sampled(&self.nodes, |hash| self.owner(hash))
     }
 
     #[inline]

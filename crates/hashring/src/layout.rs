@@ -60,7 +60,7 @@ impl RingLayout {
     }
 
     /// Returns an upper limit for the number of points.
-    pub(crate) fn max_points(self, weights: impl Iterator<Item = u32>, vnodes: u32) -> u64 {
+    fn max_points(self, weights: impl Iterator<Item = u32>, vnodes: u32) -> u64 {
         // Ketama distributes a fixed number of points among the nodes.
         let units = weights.map(|weight| if self == Self::Ketama { weight.min(1) } else { weight });
         units.map(u64::from).sum::<u64>().saturating_mul(u64::from(vnodes))

@@ -28,11 +28,9 @@
 //! | spread requests or connections over servers | [`Maglev`] | up to 1% more than necessary | 400 bytes or more |
 //! | use numbered shards | [`Jump`] | the fewest possible, but only the last shard can change | none |
 //! | choose among a few tens of nodes | [`Rendezvous`] | the fewest possible | 16 bytes |
-//! | use a ring with little memory | [`MultiProbe`] | the fewest possible | 20 bytes |
 //!
 //! [`Maglev`] has the fastest lookups, and [`Ring`] and [`Jump`] are almost as fast. [`Rendezvous`]
-//! calculates a score for each node, and [`MultiProbe`] 21 hashes. All have the same methods, and the
-//! trait [`Placement`] is for code that works with any of them.
+//! calculates a score for each node. All have the same methods for lookups.
 //!
 #![doc = include_str!("../docs/movement.svg")]
 //!
@@ -43,12 +41,9 @@
 //! | store each key on several nodes in different zones | [`Node::with_zone`], [`Ring::replicas`] |
 //! | skip nodes that are down | [`Ring::candidates`] |
 //! | find out what to copy after a change | [`Ring::diff_replicas`], [`MigrationPlan::transfers_to`] |
-//! | replace a ring while other threads read it | [`SharedRing`] |
-//! | limit the load of each node | [`BoundedLoads`] |
+//! | replace a ring while other threads read it | the crate `arc-swap` |
 //! | agree with memcached clients or nginx | [`RingLayout`] |
 //! | check that two processes use the same ring | [`Ring::fingerprint`] |
-//! | save a ring or send it to another process | [`Ring::snapshot`] |
-//! | see how evenly the keys are distributed | [`Ring::balance_report`] |
 //!
 //! # What it does not do
 //!
@@ -56,7 +51,7 @@
 //! * **Check the health of nodes.** Skip the nodes that are down, or use `voussoir::balance`.
 //! * **Discover nodes.** All processes need the same list of nodes. To gossip it, use the crate `foca`.
 //! * **Protect against chosen keys.** The seeds of the hash functions are not secret, so clients that
-//!   choose their keys can overload a node. [`BoundedLoads`] limits the damage.
+//!   choose their keys can overload a node.
 //!
 //! # Limits
 //!
@@ -75,7 +70,6 @@
 //! | `layout` | [`RingLayout::Absolute`] | changing one node moves no keys between other nodes |
 //! | `vnodes` | 400 | with 1,000 nodes, the busiest owns 17% more keys than it should; with 160 points, as in ketama and nginx, 28% |
 //! | `slots` | 65,537 for up to 655 nodes, then 655,373 or 6,553,621 | at least 100 slots per node, so that loads differ by at most 1% |
-//! | `probes` | 21 | from the paper; with 100 nodes, the busiest owns 12% more keys than it should |
 //!
 #![doc = include_str!("../docs/balance.svg")]
 //!
@@ -86,10 +80,7 @@
 #![no_std]
 
 extern crate alloc;
-#[cfg(feature = "std")]
-extern crate std;
 
-mod bounded;
 mod builder;
 mod candidates;
 #[cfg(feature = "serde")]
@@ -98,7 +89,6 @@ mod hash;
 mod jump;
 mod layout;
 mod maglev;
-mod multi_probe;
 mod node;
 mod node_list;
 mod node_table;
@@ -107,13 +97,8 @@ mod plan;
 mod points;
 mod range;
 mod rendezvous;
-mod report;
 mod ring;
-#[cfg(feature = "std")]
-mod shared;
-mod snapshot;
 
-pub use bounded::{BoundedLoads, first_with_room};
 pub use builder::PlacementBuilder;
 pub use candidates::Candidates;
 #[cfg(feature = "serde")]
@@ -122,18 +107,12 @@ pub use hash::HashFunction;
 pub use jump::Jump;
 pub use layout::RingLayout;
 pub use maglev::Maglev;
-pub use multi_probe::MultiProbe;
 pub use node::Node;
 pub use node_list::NodeList;
-pub use placement::Placement;
 pub use plan::{MigrationPlan, Move, Transfer};
 pub use range::HashRange;
 pub use rendezvous::Rendezvous;
-pub use report::BalanceReport;
 pub use ring::Ring;
-#[cfg(feature = "std")]
-pub use shared::SharedRing;
-pub use snapshot::{RingSnapshot, SnapshotError};
 pub use voussoir_core::ConfigError;
 
 #[cfg(doctest)]

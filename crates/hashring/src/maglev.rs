@@ -3,7 +3,6 @@ mod fill;
 use alloc::boxed::Box;
 use alloc::format;
 use alloc::sync::Arc;
-use alloc::vec;
 use core::fmt;
 
 use voussoir_core::ConfigError;
@@ -14,7 +13,6 @@ use crate::hash::HashFunction;
 use crate::node::Node;
 use crate::node_table::NodeTable;
 use crate::placement::placement_methods;
-use crate::report::BalanceReport;
 
 /// Maglev hashing, for spreading requests or connections over servers.
 ///
@@ -31,7 +29,6 @@ use crate::report::BalanceReport;
 ///
 /// let servers = Maglev::builder().nodes(["a", "b", "c"]).build()?;
 /// assert!(servers.get(b"198.51.100.7:443").is_some());
-/// assert!(servers.balance_report().max_load() < 1.0001);
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[derive(Clone)]
@@ -79,17 +76,6 @@ impl Maglev {
     /// Returns the heap memory of the table and its nodes in bytes, without the nodes' texts.
     pub fn memory_bytes(&self) -> usize {
         size_of_val(&*self.table) + size_of_val(self.nodes())
-    }
-
-    /// Measures how evenly the keys are distributed, by counting slots.
-    pub fn balance_report(&self) -> BalanceReport {
-        let mut counts = vec![0_u32; self.nodes.len()];
-        for &owner in &self.table {
-            counts[owner as usize] += 1;
-        }
-        let slots = self.table.len().max(1) as f64;
-        let shares = counts.into_iter().map(|count| f64::from(count) / slots);
-        BalanceReport::new(&self.nodes, shares.collect())
     }
 
     #[inline]

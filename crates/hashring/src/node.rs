@@ -76,14 +76,6 @@ impl Node {
     pub fn label(&self) -> &str {
         self.label.as_ref().unwrap_or(&self.id)
     }
-
-    pub(crate) fn explicit_label(&self) -> Option<&str> {
-        self.label.as_deref()
-    }
-
-    pub(crate) fn shared_id(&self) -> Arc<str> {
-        Arc::clone(&self.id)
-    }
 }
 
 impl From<&str> for Node {

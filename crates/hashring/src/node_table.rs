@@ -23,8 +23,7 @@ pub(crate) struct NodeTable {
 /// Node indexes take at most 22 bits, which leaves 42 bits for the hash in a packed point.
 const MAX_NODES: usize = 1 << 22;
 
-/// The longest id, label, or zone in bytes. Host names have at most 253, and snapshots store lengths
-/// in two bytes.
+/// The longest id, label, or zone in bytes. Host names have at most 253.
 const MAX_TEXT: usize = 1024;
 
 impl NodeTable {

@@ -34,8 +34,7 @@ pub(crate) struct Points {
 /// in 180 and 1 in 4,000 buckets are larger.
 const PADDING: usize = 4;
 
-/// Enough for 40,000 nodes with 400 points each. This also limits how much memory a snapshot of a few
-/// bytes can make its reader allocate.
+/// Enough for 40,000 nodes with 400 points each.
 pub(crate) const MAX_POINTS: u64 = 1 << 24;
 
 impl Points {

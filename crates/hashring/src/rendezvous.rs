@@ -14,7 +14,6 @@ use crate::candidates::Order;
 use crate::hash::{HashFunction, mix};
 use crate::node_table::NodeTable;
 use crate::placement::placement_methods;
-use crate::report::BalanceReport;
 
 /// Rendezvous hashing (highest random weight), for up to a few tens of nodes.
 ///
@@ -32,8 +31,8 @@ use crate::report::BalanceReport;
 ///
 /// let nodes = [Node::new("a"), Node::new("b").with_weight(3)];
 /// let placement = Rendezvous::builder().nodes(nodes).build()?;
-/// let share = placement.balance_report().shares()[1];
-/// assert!((0.74..0.76).contains(&share));
+/// let owners = (0..10_000_u32).filter_map(|key| placement.get(&key.to_le_bytes()));
+/// assert!((7_300..7_700).contains(&owners.filter(|node| node.id() == "b").count()));
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[derive(Clone)]
@@ -71,11 +70,6 @@ impl Rendezvous {
     /// Creates a builder.
     pub fn builder() -> PlacementBuilder<Self> {
         PlacementBuilder::new()
-    }
-
-    /// Measures how evenly the keys are distributed, using a sample of hashes.
-    pub fn balance_report(&self) -> BalanceReport {
-        BalanceReport::sampled(&self.nodes, |hash| self.owner(hash))
     }
 
     #[inline]

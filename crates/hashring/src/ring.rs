@@ -3,10 +3,10 @@ mod diff;
 
 use alloc::format;
 use alloc::sync::Arc;
-use alloc::vec;
 use alloc::vec::Vec;
 
 use voussoir_core::ConfigError;
+use xxhash_rust::xxh3::Xxh3Default;
 
 use crate::builder::PlacementBuilder;
 use crate::candidates::Order;
@@ -17,7 +17,6 @@ use crate::node_table::NodeTable;
 use crate::placement::placement_methods;
 use crate::points::Points;
 use crate::range::HashRange;
-use crate::report::BalanceReport;
 
 /// A consistent hash ring, for storing data on nodes that come and go.
 ///
@@ -88,26 +87,6 @@ impl Ring {
 
     /// Returns the ranges of hashes with their owners, sorted by the ends of the ranges.
     pub fn ranges(&self) -> impl Iterator<Item = (HashRange, &Node)> {
-        self.owned_ranges().map(|(range, owner)| (range, self.nodes.node(owner)))
-    }
-
-    /// Returns the heap memory of the ring in bytes, without the nodes' texts.
-    pub fn memory_bytes(&self) -> usize {
-        self.points.memory_bytes() + size_of_val(self.nodes())
-    }
-
-    /// Measures how evenly the keys are distributed, using the exact lengths of all ranges.
-    pub fn balance_report(&self) -> BalanceReport {
-        let mut counts = vec![0_u128; self.nodes.len()];
-        for (range, owner) in self.owned_ranges() {
-            counts[owner as usize] += range.count();
-        }
-        let all = (1_u128 << 64) as f64;
-        let shares = counts.into_iter().map(|count| count as f64 / all);
-        BalanceReport::new(&self.nodes, shares.collect())
-    }
-
-    fn owned_ranges(&self) -> impl Iterator<Item = (HashRange, u32)> {
         let mut previous = self.points.iter().last().map_or(0, |(hash, _)| hash);
         self.points.iter().enumerate().filter_map(move |(index, (hash, owner))| {
             let range = HashRange::new(previous, hash);
@@ -115,8 +94,29 @@ impl Ring {
             // first point owns everything.
             let owns_keys = index == 0 || previous != hash;
             previous = hash;
-            owns_keys.then_some((range, owner))
+            owns_keys.then(|| (range, self.nodes.node(owner)))
         })
+    }
+
+    /// Returns the heap memory of the ring in bytes, without the nodes' texts.
+    pub fn memory_bytes(&self) -> usize {
+        self.points.memory_bytes() + size_of_val(self.nodes())
+    }
+
+    /// Returns a hash of all points and their owners, which takes O(points).
+    ///
+    /// Compare the fingerprints of two processes to check that they place all keys on the same nodes.
+    pub fn fingerprint(&self) -> u64 {
+        let mut hasher = Xxh3Default::new();
+        for node in self.nodes() {
+            hasher.update(&(node.id().len() as u64).to_le_bytes());
+            hasher.update(node.id().as_bytes());
+        }
+        for (hash, owner) in self.points.iter() {
+            hasher.update(&hash.to_le_bytes());
+            hasher.update(&owner.to_le_bytes());
+        }
+        hasher.digest()
     }
 
     #[inline]
@@ -127,18 +127,6 @@ impl Ring {
     #[inline]
     fn order(&self, hash: u64) -> Order<'_> {
         Order::Points(&self.points, self.points.index_of(hash))
-    }
-
-    pub(crate) fn layout(&self) -> RingLayout {
-        self.layout
-    }
-
-    pub(crate) fn vnodes(&self) -> u32 {
-        self.vnodes
-    }
-
-    pub(crate) fn raw_points(&self) -> &Points {
-        &self.points
     }
 }
 

@@ -3,10 +3,8 @@
 use std::fmt::Write as _;
 
 use voussoir::Random;
-use voussoir::hashring::{
-    BoundedLoads, HashFunction, Jump, Maglev, MultiProbe, Node, Placement, Rendezvous, Ring,
-    RingLayout,
-};
+use voussoir::hashring::{HashFunction, Jump, Maglev, Node, Rendezvous, Ring, RingLayout};
+use voussoir_benches::ring_load;
 use voussoir_benches::svg::{Picture, WIDTH};
 
 use super::File;
@@ -29,7 +27,7 @@ const VNODES: [u32; 9] = [10, 25, 50, 100, 160, 250, 400, 640, 1000];
 fn max_load(nodes: u32, vnodes: u32) -> (f64, f64) {
     let load = |seed| {
         let builder = Ring::builder().hash(HashFunction::Xxh3 { seed }).vnodes(vnodes);
-        builder.nodes(servers(nodes)).build().expect("valid options").balance_report().max_load()
+        ring_load::peak(&builder.nodes(servers(nodes)).build().expect("valid options"))
     };
     let mut loads: Vec<f64> = (0..RINGS).map(load).collect();
     loads.sort_by(f64::total_cmp);
@@ -99,8 +97,8 @@ const KEYS: u32 = 1_000_000;
 
 /// Returns the share of keys that move to the eleventh node, and the share that moves between the others.
 fn shares<'a>(
-    mut before: impl FnMut(u64) -> Option<&'a str>,
-    mut after: impl FnMut(u64) -> Option<&'a str>,
+    before: impl Fn(u64) -> Option<&'a str>,
+    after: impl Fn(u64) -> Option<&'a str>,
 ) -> (f64, f64) {
     let mut random = Random::seeded(1);
     let (mut to_new, mut between) = (0, 0);
@@ -114,29 +112,6 @@ fn shares<'a>(
     (f64::from(to_new) / f64::from(KEYS), f64::from(between) / f64::from(KEYS))
 }
 
-fn moved<P: Placement>(build: impl Fn(u32) -> P) -> (f64, f64) {
-    let (before, after) = (build(10), build(11));
-    shares(
-        |hash| before.get_hashed(hash).map(Node::id),
-        |hash| after.get_hashed(hash).map(Node::id),
-    )
-}
-
-/// Assigns the same keys in the same order, with loads of at most 110% of the average.
-fn moved_with_bounded_loads() -> (f64, f64) {
-    let owners = |nodes| {
-        let ring = Ring::builder().nodes(servers(nodes)).build().expect("valid options");
-        let mut bounded = BoundedLoads::new(ring, 110).expect("valid options");
-        let mut random = Random::seeded(1);
-        (0..KEYS)
-            .map(|_| bounded.assign_hashed(random.next_u64()).map(|node| node.id().to_owned()))
-            .collect::<Vec<_>>()
-    };
-    let (before, after) = (owners(10), owners(11));
-    let (mut old, mut new) = (before.iter(), after.iter());
-    shares(|_| old.next()?.as_deref(), |_| new.next()?.as_deref())
-}
-
 /// Draws a bar for each algorithm: filled for keys that move to the new node, and outlined for keys that
 /// move between the others.
 fn movement() -> String {
@@ -144,9 +119,14 @@ fn movement() -> String {
     const FILLED: &str = "fill-opacity=\"0.6\"";
     const OUTLINED: &str = "fill=\"none\" stroke=\"currentColor\"";
     macro_rules! moved {
-        ($builder:expr) => {
-            moved(|nodes| $builder.nodes(servers(nodes)).build().expect("valid options"))
-        };
+        ($builder:expr) => {{
+            let build = |nodes| $builder.nodes(servers(nodes)).build().expect("valid options");
+            let (before, after) = (build(10), build(11));
+            shares(
+                |hash| before.get_hashed(hash).map(Node::id),
+                |hash| after.get_hashed(hash).map(Node::id),
+            )
+        }};
     }
     let names: Vec<String> = servers(11).collect();
     let modulo = |nodes: u64| {
@@ -160,8 +140,6 @@ fn movement() -> String {
         ("Maglev", moved!(Maglev::builder())),
         ("Jump", moved!(Jump::builder())),
         ("Rendezvous", moved!(Rendezvous::builder())),
-        ("MultiProbe", moved!(MultiProbe::builder())),
-        ("Ring, loads up to 110%", moved_with_bounded_loads()),
         ("hash modulo nodes", shares(modulo(10), modulo(11))),
     ];
     let x = |share: f64| 165.0 + share * 400.0;

@@ -1,10 +1,10 @@
-//! Maglev, rendezvous, and multi-probe hashing against simple implementations of their definitions.
+//! Maglev and rendezvous hashing against simple implementations of their definitions.
 
 use proptest::prelude::*;
 use voussoir_core::Random;
-use voussoir_hashring::{HashFunction, Maglev, MultiProbe, Node, Rendezvous};
+use voussoir_hashring::{HashFunction, Maglev, Node, Rendezvous};
 
-use crate::common::{NaiveRing, nodes, probes, size};
+use crate::common::{nodes, probes, size};
 
 /// The table of the paper, with an explicit list of all slots for each node. In each round, nodes earn
 /// their weight, and a turn costs the highest weight.
@@ -90,30 +90,6 @@ proptest! {
                 let (better, worse) = (rendezvous_cost(pair[0], hash), rendezvous_cost(pair[1], hash));
                 prop_assert!(better <= worse * 1.001, "{better} {worse}");
             }
-        }
-    }
-
-    #[test]
-    fn multi_probe_chooses_the_closest_point_to_any_probe(
-        nodes in nodes(12),
-        probes in 1..30_u32,
-        hashes in any::<[u64; 20]>(),
-    ) {
-        let placement = MultiProbe::builder().nodes(nodes.clone()).probes(probes).build();
-        let placement = placement.expect("valid");
-        let ring = NaiveRing::new(&nodes, HashFunction::XXH3, 1);
-        for hash in hashes {
-            let mut random = Random::seeded(hash);
-            let closest = (0..probes)
-                .map(|number| {
-                    let derived = random.next_u64();
-                    if number == 0 { hash } else { derived }
-                })
-                .flat_map(|probe| {
-                    ring.points().map(move |(point, node)| (point.wrapping_sub(probe), node.id()))
-                })
-                .min();
-            prop_assert_eq!(placement.get_hashed(hash).map(Node::id), closest.map(|found| found.1));
         }
     }
 }

@@ -2,10 +2,9 @@
 
 use std::fmt::Write as _;
 
-use voussoir_hashring::{
-    HashFunction, Jump, Maglev, MultiProbe, Node, Placement, Rendezvous, Ring, RingLayout,
-    RingSnapshot,
-};
+use voussoir_hashring::{HashFunction, Jump, Maglev, Node, Rendezvous, Ring, RingLayout};
+
+use crate::common::Placement;
 
 /// Checks a file in which each list of nodes is followed by keys with their owners. Returns the number
 /// of keys.
@@ -79,8 +78,6 @@ fn placements() -> Vec<(String, Box<dyn Placement>)> {
         all.push((format!("rendezvous {hash}"), Box::new(rendezvous.expect("valid"))));
         let equals = Rendezvous::builder().hash(hash).nodes(unweighted()).build();
         all.push((format!("rendezvous of equals {hash}"), Box::new(equals.expect("valid"))));
-        let probes = MultiProbe::builder().hash(hash).nodes(nodes()).build();
-        all.push((format!("multi-probe {hash}"), Box::new(probes.expect("valid"))));
     }
     all
 }
@@ -117,12 +114,10 @@ fn placements_are_the_same_as_in_the_first_version() {
 }
 
 #[test]
-fn snapshots_are_the_same_as_in_the_first_version() {
+fn fingerprints_are_the_same_as_in_the_first_version() {
     let hash = HashFunction::Xxh3 { seed: 42 };
     let ring = Ring::builder().hash(hash).vnodes(40).nodes(nodes()).build().expect("valid");
-    assert_unchanged("ring-v1.snapshot", &ring.snapshot().to_bytes());
-    let snapshot = RingSnapshot::from_bytes(include_bytes!("golden/ring-v1.snapshot"));
-    assert_eq!(snapshot.expect("valid").restore().expect("valid"), ring);
+    assert_eq!(ring.fingerprint(), 0x7102_FDF7_CE7A_2A2D);
 }
 
 /// Vectors from the tests of other implementations, and two from the program in the paper.

@@ -1,7 +1,7 @@
 //! Builders name the option that is invalid.
 
 use voussoir_hashring::{
-    ConfigError, HashFunction, Jump, Maglev, MultiProbe, Node, Rendezvous, Ring, RingLayout,
+    ConfigError, HashFunction, Jump, Maglev, Node, Rendezvous, Ring, RingLayout,
 };
 
 use crate::common::named;
@@ -53,9 +53,6 @@ fn other_invalid_placements_are_refused() {
     }
     assert!(Maglev::builder().nodes(named(4)).slots(3).build().is_err());
     assert!(Maglev::builder().nodes(named(3)).slots(3).build().is_ok());
-    for probes in [0, 1025] {
-        assert!(MultiProbe::builder().node("a").probes(probes).build().is_err());
-    }
     let weighted = Jump::builder().node(Node::new("a").with_weight(2)).build();
     assert_eq!(weighted.unwrap_err().option(), "weight");
     let hash = HashFunction::Md5Ketama;

@@ -2,7 +2,6 @@
 
 mod auto_traits;
 mod balance;
-mod bounded;
 mod common;
 mod definitions;
 mod golden;
@@ -11,6 +10,5 @@ mod movement;
 mod oracle;
 mod placements;
 mod plan;
-mod snapshot;
-#[cfg(feature = "std")]
-mod stress;
+#[cfg(feature = "serde")]
+mod serde;

@@ -2,9 +2,9 @@
 
 use proptest::prelude::*;
 use voussoir_core::Random;
-use voussoir_hashring::{Jump, Maglev, MultiProbe, Node, Placement, Rendezvous, Ring};
+use voussoir_hashring::{Jump, Maglev, Node, Rendezvous, Ring};
 
-use crate::common::{named, nodes, ring, size};
+use crate::common::{Placement, named, nodes, ring, size};
 
 const KEYS: u32 = 20_000;
 
@@ -17,13 +17,12 @@ fn owner(placement: &dyn Placement, hash: u64) -> Option<&str> {
     placement.get_hashed(hash).map(Node::id)
 }
 
-/// Ring, rendezvous, and multi-probe hashing with the same nodes.
-fn weighted(nodes: &[Node]) -> [(&'static str, Box<dyn Placement>); 3] {
+/// Ring and rendezvous hashing with the same nodes.
+fn weighted(nodes: &[Node]) -> [(&'static str, Box<dyn Placement>); 2] {
     let given = || nodes.iter().cloned();
     [
         ("ring", Box::new(Ring::builder().nodes(given()).build().expect("valid"))),
         ("rendezvous", Box::new(Rendezvous::builder().nodes(given()).build().expect("valid"))),
-        ("multi-probe", Box::new(MultiProbe::builder().nodes(given()).build().expect("valid"))),
     ]
 }
 
@@ -41,7 +40,7 @@ fn a_new_node_takes_its_share_and_no_other_keys_move() {
         for ((name, before), (_, after)) in before.zip(after) {
             let mut moved = 0;
             for hash in hashes() {
-                let (old, new) = (owner(&before, hash), owner(&after, hash));
+                let (old, new) = (owner(&*before, hash), owner(&*after, hash));
                 if old != new {
                     assert_eq!(new, Some("new"), "{name}: {hash} moved from {old:?}");
                     moved += 1;
@@ -50,11 +49,7 @@ fn a_new_node_takes_its_share_and_no_other_keys_move() {
             // Three standard deviations of the sample and of the node's share.
             let share = 1.0 / f64::from(count + 1);
             let sample_deviation = (share * (1.0 - share) / f64::from(KEYS)).sqrt();
-            let load_deviation = match name {
-                "ring" => 0.05,
-                "multi-probe" => 0.3,
-                _ => 0.0,
-            };
+            let load_deviation = if name == "ring" { 0.05 } else { 0.0 };
             let limit = share + 3.0 * (sample_deviation + share * load_deviation);
             assert!(f64::from(moved) / f64::from(KEYS) <= limit, "{name}: {moved} of {count}");
         }
@@ -107,7 +102,7 @@ proptest! {
         let (old, new) = (with_weight(weights.0), with_weight(weights.1));
         for ((name, before), (_, after)) in weighted(&old).into_iter().zip(weighted(&new)) {
             for hash in hashes().take(1000) {
-                let (old, new) = (owner(&before, hash), owner(&after, hash));
+                let (old, new) = (owner(&*before, hash), owner(&*after, hash));
                 if old != new {
                     let changed = if weights.1 > weights.0 { new } else { old };
                     prop_assert_eq!(changed, Some("changed"), "{}", name);

@@ -4,7 +4,7 @@ use proptest::prelude::*;
 use voussoir_core::Random;
 use voussoir_hashring::{HashFunction, Node, Ring};
 
-use crate::common::{NaiveRing, ids, named, nodes, probes, ring, shuffled, size};
+use crate::common::{NaiveRing, Placement, ids, named, nodes, probes, ring, shuffled, size};
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(size(400, 4000)))]
@@ -52,7 +52,6 @@ proptest! {
         let expected = ring(&shuffled(&nodes, seed), vnodes);
         prop_assert_eq!(&after, &expected);
         prop_assert_eq!(after.fingerprint(), expected.fingerprint());
-        prop_assert_eq!(after.snapshot().to_bytes(), expected.snapshot().to_bytes());
 
         prop_assert_eq!(&after.remove("new").expect("known"), &before);
         let heavier = after.reweight("new", 7).expect("known");
@@ -72,7 +71,7 @@ proptest! {
         }
         let has_owners = ring.points().next().is_some();
         prop_assert_eq!(covered, if has_owners { 1 << 64 } else { 0 });
-        let sum: f64 = ring.balance_report().shares().iter().sum();
+        let sum: f64 = ring.shares().iter().sum();
         prop_assert!((sum - f64::from(u8::from(has_owners))).abs() < 1e-9);
     }
 }

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use proptest::prelude::*;
-use voussoir_hashring::{Jump, Maglev, MultiProbe, Node, Placement, Rendezvous, Ring, RingLayout};
+use voussoir_hashring::{Jump, Maglev, Node, Rendezvous, Ring, RingLayout};
 
-use crate::common::{ids, named, nodes, placements, shuffled};
+use crate::common::{Placement, ids, named, nodes, placements, shuffled};
 
 /// The number of zones, where each node without a zone counts as one.
 fn zone_count(nodes: &[&Node]) -> usize {
@@ -54,7 +54,6 @@ proptest! {
     }
 }
 
-/// All placements have the same methods, without an import of the trait `Placement`.
 #[test]
 fn keys_and_their_hashes_have_the_same_owners() {
     macro_rules! check {
@@ -70,7 +69,7 @@ fn keys_and_their_hashes_have_the_same_owners() {
             }
         })*};
     }
-    check!(Ring, Maglev, Jump, Rendezvous, MultiProbe);
+    check!(Ring, Maglev, Jump, Rendezvous);
 }
 
 #[test]
@@ -78,9 +77,6 @@ fn without_nodes_nothing_has_an_owner() {
     for (name, placement) in placements(&[]) {
         assert_eq!(placement.get(b"key"), None, "{name}");
         assert_eq!(placement.candidates(b"key").count(), 0, "{name}");
-        let report = placement.balance_report();
-        assert!(report.max_load() == 0.0 && report.load_deviation() == 0.0, "{name}");
-        assert!(report.to_string().starts_with("0 nodes"), "{name}");
     }
     let idle = [Node::new("a").with_weight(0), Node::new("b").with_weight(0)];
     for (name, placement) in placements(&idle).into_iter().filter(|(name, _)| *name != "jump") {
@@ -94,7 +90,7 @@ fn a_single_node_owns_everything() {
         for key in 0..100_u32 {
             assert_eq!(placement.get(&key.to_le_bytes()).map(Node::id), Some("only"), "{name}");
         }
-        assert!((placement.balance_report().shares()[0] - 1.0).abs() < 1e-9, "{name}");
+        assert!((placement.shares()[0] - 1.0).abs() < 1e-9, "{name}");
     }
 }
 
@@ -121,7 +117,7 @@ fn the_lightest_node_owns_keys_next_to_the_heaviest() {
 
     let nodes = [Node::new("light"), Node::new("heavy").with_weight(u32::MAX)];
     let maglev = Maglev::builder().nodes(nodes.clone()).slots(1009).build().expect("valid");
-    assert!(maglev.balance_report().shares()[0] > 0.0009);
+    assert!(maglev.shares()[0] > 0.0009);
     let rendezvous = Rendezvous::builder().nodes(nodes).build().expect("valid");
     assert_eq!(rendezvous.candidates(b"key").count(), 2);
 }
@@ -129,13 +125,12 @@ fn the_lightest_node_owns_keys_next_to_the_heaviest() {
 #[test]
 fn every_algorithm_supports_ten_thousand_nodes() {
     let given = || named(10_000);
-    let all: [(&str, Box<dyn Placement>); 4] = [
+    let all: [(&str, Box<dyn Placement>); 3] = [
         (
             "maglev",
             Box::new(Maglev::builder().nodes(given()).slots(100_003).build().expect("valid")),
         ),
         ("rendezvous", Box::new(Rendezvous::builder().nodes(given()).build().expect("valid"))),
-        ("multi-probe", Box::new(MultiProbe::builder().nodes(given()).build().expect("valid"))),
         ("jump", Box::new(Jump::builder().nodes(given()).build().expect("valid"))),
     ];
     for (name, placement) in all {

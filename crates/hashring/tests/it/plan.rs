@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 use voussoir_hashring::{HashFunction, HashRange, MigrationPlan, Move, Node, Ring, RingLayout};
 
-use crate::common::{ids, named, nodes, probes, ring, size};
+use crate::common::{Placement, ids, named, nodes, probes, ring, size};
 
 /// Compares the plan with the replicas in both rings for the hashes at and next to every point.
 fn check(
@@ -133,7 +133,7 @@ fn the_fraction_is_the_share_of_the_new_node() {
     let after = before.add("new").expect("new");
     let plan = before.diff(&after).expect("the same hash function");
     let index = after.nodes().iter().position(|node| node.id() == "new").expect("added");
-    let share = after.balance_report().shares()[index];
+    let share = after.shares()[index];
     assert!((plan.fraction() - share).abs() < 1e-12);
     let replicas = before.diff_replicas(&after, 3).expect("the same hash function");
     assert!((replicas.fraction() - share).abs() < 0.02, "{}", replicas.fraction());

@@ -1,10 +1,11 @@
 //! Simple models of the algorithms, and random inputs.
 
+mod placement;
+
+pub(crate) use placement::Placement;
 use proptest::prelude::*;
 use voussoir_core::Random;
-use voussoir_hashring::{
-    HashFunction, Jump, Maglev, MultiProbe, Node, Placement, Rendezvous, Ring,
-};
+use voussoir_hashring::{HashFunction, Jump, Maglev, Node, Rendezvous, Ring};
 
 /// A ring that searches its sorted points from the start.
 #[derive(Debug)]
@@ -115,7 +116,6 @@ pub(crate) fn placements(nodes: &[Node]) -> Vec<(&'static str, Box<dyn Placement
         ("ring", Box::new(ring(nodes, 8))),
         ("maglev", Box::new(Maglev::builder().nodes(given()).slots(251).build().expect("valid"))),
         ("rendezvous", Box::new(Rendezvous::builder().nodes(given()).build().expect("valid"))),
-        ("multi-probe", Box::new(MultiProbe::builder().nodes(given()).build().expect("valid"))),
         ("jump", Box::new(Jump::builder().nodes(unweighted).build().expect("valid"))),
     ]
 }
