@@ -23,10 +23,6 @@ fn main() -> Result<(), Box<dyn Error>> {
     println!("\nWhat an id reveals:");
     println!("  made {} ms after 1970 by worker {}", time.as_duration().as_millis(), parts.worker);
 
-    println!("\n1,000 ids at once:");
-    let batch: Vec<_> = ids.next_batch(1_000)?.collect();
-    println!("  {} to {}", batch[0], batch[999]);
-
     // Keep the key: with another one, existing links lead to other pages.
     let codes = ShortCode::new(7, 0x5EED)?;
     println!("\nShort links for the rows 1 to 3 of a table:");

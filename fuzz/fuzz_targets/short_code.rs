@@ -2,15 +2,12 @@
 
 //! Decoding never panics, whatever the key, and a decoded number is encoded to the same code.
 
-use voussoir::idgen::{CodeAlphabet, ShortCode};
+use voussoir::idgen::ShortCode;
 
 libfuzzer_sys::fuzz_target!(|input: (u32, u128, &[u8])| {
     let (length, key, text) = input;
     let Ok(codes) = ShortCode::new(length, key) else { return };
-    for alphabet in [CodeAlphabet::Base62, CodeAlphabet::NoVowels] {
-        let codes = codes.with_alphabet(alphabet);
-        if let Ok(number) = codes.decode(text) {
-            assert_eq!(codes.encode(number).expect("the number has a code").as_bytes(), text);
-        }
+    if let Ok(number) = codes.decode(text) {
+        assert_eq!(codes.encode(number).expect("the number has a code").as_bytes(), text);
     }
 });

@@ -22,7 +22,7 @@ use crate::inputs::{Inputs, SplitMix};
 pub const AREA: Area = Area { name: "idgen", about: "ids, and short text for them", cases };
 
 fn cases(_: &Inputs) -> Vec<Case> {
-    let mut cases = vec![default_layout(), wide_layout(), std_clock(), batches()];
+    let mut cases = vec![default_layout(), wide_layout(), std_clock()];
     cases.extend(base62());
     cases.extend(short_codes());
     cases.into_iter().map(Case::from).collect()
@@ -149,23 +149,6 @@ fn std_clock() -> Timed {
     let ids = ids.expect("valid options");
     let case = Timed::new("20-bit sequence, std clock", ours(ids), wide_peers(|| System));
     case.floor(Floor::SystemTime)
-}
-
-/// Takes 1,024 ids at once and looks at each. No peer can do this.
-fn batches() -> Timed {
-    let ids = Snowflake::builder(wide()).worker(1).when_exhausted(BORROW).build();
-    let ids = ids.expect("valid options");
-    let ours = Contestant::looping("voussoir", move |span| {
-        let (mut yes, mut left) = (0, span.count as u64);
-        while left > 0 {
-            let n = left.min(1_024);
-            let Ok(batch) = ids.next_batch(n as u32) else { break };
-            yes += batch.map(|id| u64::from(black_box(id).to_u64() != 0)).sum::<u64>();
-            left -= n;
-        }
-        yes
-    });
-    Timed::new("batches of 1024", ours, Vec::new()).single()
 }
 
 /// Returns random ids, most of which have 11 digits.

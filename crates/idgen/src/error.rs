@@ -41,14 +41,6 @@ pub enum NextError {
         /// The first time that the lease does not cover.
         until: Nanos,
     },
-    /// The batch is larger than the ids of one step and all steps that may be borrowed.
-    #[error("invalid batch of {asked} ids: expected at most {max}")]
-    BatchTooLarge {
-        /// The requested number of ids.
-        asked: u32,
-        /// The largest possible batch.
-        max: u64,
-    },
 }
 
 impl NextError {

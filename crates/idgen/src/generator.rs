@@ -1,6 +1,5 @@
 //! The id generator. Needs 64-bit atomics.
 
-mod batch;
 mod builder;
 mod clock_policy;
 mod rules;
@@ -8,7 +7,6 @@ mod snowflake;
 mod sync;
 mod waiting;
 
-pub use batch::IdBatch;
 pub use builder::{SnowflakeBuilder, SnowflakeConfig};
 pub use clock_policy::ClockPolicy;
 pub use snowflake::Snowflake;

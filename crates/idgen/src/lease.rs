@@ -1,14 +1,8 @@
-#[cfg(feature = "std")]
-mod local;
-
 use core::time::Duration;
 
 use thiserror::Error;
 use voussoir_core::Nanos;
 use voussoir_core::internal::RetryHint;
-
-#[cfg(feature = "std")]
-pub use local::LocalLeases;
 
 /// The right to make ids as one worker for a limited time.
 ///
@@ -16,7 +10,7 @@ pub use local::LocalLeases;
 /// generator with a lease makes only ids that the lease covers. So ids stay unique even if a
 /// process does not notice that its lease has expired, or if its clock is wrong.
 ///
-/// [`LocalLeases`] leases workers within one process. To lease workers to many processes, keep
+/// `voussoir::redis` leases workers through Redis. Without Redis, keep
 /// `fence` and `until` per worker in your own database. In one transaction:
 ///
 /// * To lease, choose a worker with `until <= now`. Add 1 to its `fence` and set `until = now +
@@ -28,18 +22,20 @@ pub use local::LocalLeases;
 /// Renew a lease long before it ends:
 ///
 /// ```
-/// use std::time::Duration;
-/// use voussoir_idgen::{Clock, Layout, LocalLeases, Snowflake, WallClock};
+/// # use std::time::Duration;
+/// use voussoir_idgen::{Clock, Layout, Snowflake, WallClock, WorkerLease};
 ///
 /// # #[tokio::main(flavor = "current_thread", start_paused = true)] async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// let leases = LocalLeases::new(1_024, Duration::from_secs(60))?;
-/// let mut lease = leases.lease_at(WallClock.now())?;
+/// # let (worker, fence, from) = (7, 1, WallClock.now());
+/// # let until = from.saturating_add(Duration::from_secs(60));
+/// # let renew_in_database = async |lease: &WorkerLease| Ok::<_, ()>(*lease);
+/// let mut lease = WorkerLease::new(worker, fence, from, until); // from your database
 /// let ids = Snowflake::builder(Layout::TWITTER).lease(&lease).build()?;
 ///
 /// # for _ in 0..2 {
 /// // Repeat this in a background task. After a failure, it retries sooner.
 /// tokio::time::sleep(lease.renewal_delay_at(WallClock.now())).await;
-/// if let Ok(renewed) = leases.renew_at(WallClock.now(), &lease) {
+/// if let Ok(renewed) = renew_in_database(&lease).await {
 ///     ids.extend_lease(&renewed)?;
 ///     lease = renewed;
 /// }
@@ -103,7 +99,7 @@ impl WorkerLease {
     }
 }
 
-/// The error for a lease that cannot be given, renewed, or used.
+/// The error for a lease that cannot be given or used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum LeaseError {
@@ -112,14 +108,6 @@ pub enum LeaseError {
     NoneFree {
         /// The time until the first lease ends, if it is not renewed.
         retry_after: Duration,
-    },
-    /// The lease has ended or was released, so the worker may have another holder.
-    #[error("lease of worker {worker} with fence {fence} has ended: request a new one")]
-    Ended {
-        /// The worker of the lease.
-        worker: u64,
-        /// The fence of the lease.
-        fence: u64,
     },
     /// The generator was built with another lease.
     #[error("lease of worker {worker} with fence {fence} belongs to another generator")]
@@ -136,7 +124,7 @@ impl LeaseError {
     pub const fn retry_after(&self) -> Option<Duration> {
         match self {
             Self::NoneFree { retry_after } => Some(*retry_after),
-            Self::Ended { .. } | Self::Mismatch { .. } => None,
+            Self::Mismatch { .. } => None,
         }
     }
 }

@@ -24,7 +24,7 @@
 //! | You want | Use | Guarantee | Memory |
 //! |---|---|---|---|
 //! | ids for rows, messages, or events | [`Snowflake`] | unique and increasing per worker, under any clock | 384 bytes per generator |
-//! | short codes for a URL shortener | [`ShortCode`] | no collisions and no lookups | 96 bytes |
+//! | short codes for a URL shortener | [`ShortCode`] | no collisions and no lookups | 88 bytes |
 //! | a counter that many processes share | [`RangeAllocator`] | no number twice; gaps after a crash | two blocks as ranges |
 //! | any number as short text | [`Base62`] | one text per number | 16 bytes per text |
 //!
@@ -35,7 +35,6 @@
 //!
 //! | You want to | Use |
 //! |---|---|
-//! | get ids for 1,000 rows at once | [`Snowflake::next_batch`] |
 //! | get an id in async code | [`Snowflake::next_async`] |
 //! | get the worker id from the name of a Kubernetes pod | [`worker_of_host`] |
 //! | assign worker ids to processes that come and go | [`WorkerLease`] |
@@ -116,17 +115,15 @@ pub use code_error::CodeError;
 pub use encoded::Encoded;
 pub use error::{IdRangeError, NextError};
 #[cfg(target_has_atomic = "64")]
-pub use generator::{ClockPolicy, IdBatch, Snowflake, SnowflakeBuilder, SnowflakeConfig};
+pub use generator::{ClockPolicy, Snowflake, SnowflakeBuilder, SnowflakeConfig};
 pub use id::SnowflakeId;
 #[cfg(feature = "serde")]
 pub use id::{as_base62, as_number};
 pub use layout::{IdParts, Layout, LayoutError};
-#[cfg(feature = "std")]
-pub use lease::LocalLeases;
 pub use lease::{LeaseError, WorkerLease};
 #[cfg(feature = "std")]
 pub use range::{RangeAllocator, RangeAllocatorBuilder, RangeBlock, RangeError};
-pub use short_code::{CodeAlphabet, ShortCode};
+pub use short_code::ShortCode;
 #[cfg(feature = "tokio")]
 pub use voussoir_core::TokioSleep;
 pub use voussoir_core::{Clock, ConfigError, Nanos, Sleep, SystemClock, WallClock};

@@ -1,11 +1,8 @@
-mod alphabet;
 mod feistel;
 
 use voussoir_core::ConfigError;
 
-use crate::{CodeError, Encoded, IdRangeError};
-pub use alphabet::CodeAlphabet;
-use alphabet::Digits;
+use crate::{Base62, CodeError, Encoded, IdRangeError};
 use feistel::Feistel;
 
 /// A codec that turns the numbers of a counter into short codes in random order.
@@ -14,7 +11,7 @@ use feistel::Feistel;
 /// codes never collide and need no lookup. The codes are **not secret**: the mixing is not
 /// encryption, and anybody can find valid codes by trying.
 ///
-/// Codes depend only on length, key, and alphabet. They never change between versions of this
+/// Codes depend only on length and key. They never change between versions of this
 /// crate.
 ///
 /// ```
@@ -30,7 +27,7 @@ use feistel::Feistel;
 /// ```
 #[derive(Clone, Copy, Debug)]
 pub struct ShortCode {
-    digits: Digits,
+    length: usize,
     feistel: Feistel,
 }
 
@@ -44,19 +41,13 @@ impl ShortCode {
         if !(1..=10).contains(&length) {
             return Err(ConfigError::new("length", length, "1 to 10 characters"));
         }
-        let digits = Digits::new(CodeAlphabet::Base62, length);
-        Ok(Self { digits, feistel: Feistel::new(digits.capacity(), key) })
-    }
-
-    /// Uses another alphabet for the codes. This changes the capacity.
-    pub fn with_alphabet(self, alphabet: CodeAlphabet) -> Self {
-        let digits = self.digits.with_alphabet(alphabet);
-        Self { digits, feistel: self.feistel.with_capacity(digits.capacity()) }
+        // The capacity is at most 62^10, which is less than 2^60.
+        Ok(Self { length: length as usize, feistel: Feistel::new(62_u64.pow(length), key) })
     }
 
     /// Returns how many codes there are.
     pub const fn capacity(&self) -> u64 {
-        self.digits.capacity()
+        self.feistel.capacity()
     }
 
     /// Returns the code of a number.
@@ -69,7 +60,7 @@ impl ShortCode {
         if number >= self.capacity() {
             return Err(IdRangeError::new("number", number.into(), self.capacity() - 1));
         }
-        Ok(self.digits.write(self.feistel.mix(number)))
+        Ok(Base62::SORTABLE.encode_digits(self.feistel.mix(number), self.length))
     }
 
     /// Returns the number of a code.
@@ -79,6 +70,8 @@ impl ShortCode {
     /// Returns an error if the text has another length or alphabet.
     #[inline]
     pub fn decode(&self, code: impl AsRef<[u8]>) -> Result<u64, CodeError> {
-        self.digits.read(code.as_ref()).map(|mixed| self.feistel.unmix(mixed))
+        let code = code.as_ref();
+        CodeError::check_length(code.len(), self.length, self.length)?;
+        Base62::SORTABLE.decode_digits(code).map(|mixed| self.feistel.unmix(mixed))
     }
 }

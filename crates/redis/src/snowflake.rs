@@ -135,7 +135,7 @@ impl LeasedSnowflake {
         self.generator().next_async(sleep).await
     }
 
-    /// Returns the generator, for example to make a batch of ids or to make ids outside async code.
+    /// Returns the generator, for example to make ids outside async code.
     ///
     /// Do not keep it: if the lease ends, another generator takes its place.
     pub fn generator(&self) -> Arc<Snowflake> {

@@ -9,8 +9,8 @@
 //! └───┴──────────────────────────────┴─────────────────┘
 //! ```
 //!
-//! The state only grows, and a thread that moves it from `a` to `b` owns the ids from `a` to below
-//! `b`. So ids are unique and increasing whatever the clock does. The clock can only push the state
+//! The state only grows, and a thread that moves it forward to `a + 1` owns the id
+//! `a`. So ids are unique and increasing whatever the clock does. The clock can only push the state
 //! forward, and the policies only limit how far the state may be ahead of the clock. A sequence
 //! that overflows carries into the timestamp, which borrows from the next step. At most 63 bits are
 //! used, so the state after the last id is a number too, and nothing wraps.
@@ -98,9 +98,9 @@ impl Rules {
         now.as_nanos().wrapping_sub(start) < self.step
     }
 
-    /// Returns the first of `n` ids at `now`, or the reason why there are none. `free` is the
-    /// state, and `end` the first state out of bounds. `n` is at least 1.
-    pub(crate) fn claim(&self, free: u64, end: u64, now: Nanos, n: u32) -> Result<u64, NextError> {
+    /// Returns the next id at `now`, or the reason why there is none. `free` is the
+    /// state, and `end` the first state out of bounds.
+    pub(crate) fn claim(&self, free: u64, end: u64, now: Nanos) -> Result<u64, NextError> {
         let Some(timestamp) = self.layout.timestamp(now) else {
             let by = self.layout.epoch().saturating_duration_since(now);
             return Err(NextError::BeforeEpoch { by });
@@ -108,20 +108,15 @@ impl Rules {
         if timestamp >= 1 << self.layout.timestamp_bits() {
             return Err(NextError::EndOfTime { end: self.layout.end() });
         }
-        let max = self.layout.ids_per_step().saturating_mul(self.max_lead.saturating_add(1));
-        if u64::from(n) > max {
-            return Err(NextError::BatchTooLarge { asked: n, max });
-        }
-        let first = free.max(self.first_of(timestamp));
-        let last = first + u64::from(n - 1);
-        if last >= end {
+        let next = free.max(self.first_of(timestamp));
+        if next >= end {
             return Err(self.out_of_bounds(end));
         }
-        let last = last >> self.layout.sequence_bits();
+        let last = next >> self.layout.sequence_bits();
         let is_behind = self.is_behind(free, timestamp);
         let max_lead = if is_behind { self.max_lead_behind } else { self.max_lead };
         if last <= timestamp.saturating_add(max_lead) {
-            return Ok(first);
+            return Ok(next);
         }
         Err(self.too_early(free, last, now, is_behind))
     }
@@ -153,7 +148,7 @@ impl Rules {
         self.last_timestamp(free) > timestamp.saturating_add(self.max_lead)
     }
 
-    /// Returns the error for ids up to the timestamp `last`, which is too far ahead of the clock.
+    /// Returns the error for an id with the timestamp `last`, which is too far ahead of the clock.
     #[cold]
     fn too_early(&self, free: u64, last: u64, now: Nanos, is_behind: bool) -> NextError {
         let tolerated = last.saturating_sub(self.max_lead_behind);

@@ -7,7 +7,7 @@ use super::rules::Rules;
 use super::sync::{AtomicU64, Ordering};
 use super::waiting::Waiting;
 use crate::lease::LeaseId;
-use crate::{IdBatch, Layout, LeaseError, NextError, SnowflakeId, WorkerLease};
+use crate::{Layout, LeaseError, NextError, SnowflakeId, WorkerLease};
 
 /// A lock-free generator of unique, increasing ids.
 ///
@@ -68,17 +68,7 @@ impl<C> Snowflake<C> {
     /// See [`NextError`].
     #[inline]
     pub fn next_at(&self, now: Nanos) -> Result<SnowflakeId, NextError> {
-        self.claim(1, || now).map(|state| self.rules.shape.id(state))
-    }
-
-    /// Reserves the next `n` ids at `now`, which is the time since 1970. Never waits.
-    ///
-    /// # Errors
-    ///
-    /// See [`NextError`]. Reserves all `n` ids or none.
-    #[inline]
-    pub fn next_batch_at(&self, now: Nanos, n: u32) -> Result<IdBatch, NextError> {
-        self.claim(n, || now).map(|first| IdBatch::new(self.rules.shape, first, n))
+        self.claim(|| now).map(|state| self.rules.shape.id(state))
     }
 
     /// Returns the first time that no id made so far carries.
@@ -91,8 +81,7 @@ impl<C> Snowflake<C> {
     }
 
     /// Ends the generator and returns its [`high_water`](Self::high_water), even if other threads
-    /// make ids at this moment. Pass it to
-    /// [`LocalLeases::release`](crate::LocalLeases::release).
+    /// make ids at this moment. Another holder can use the worker from that time on.
     ///
     /// Later calls fail as if the lease, or else the layout, had ended.
     pub fn close(&self) -> Nanos {
@@ -119,9 +108,9 @@ impl<C> Snowflake<C> {
         Ok(())
     }
 
-    /// Reserves `n` ids and returns the state of the first.
+    /// Reserves an id and returns its state.
     #[inline]
-    fn claim(&self, n: u32, now: impl Fn() -> Nanos) -> Result<u64, NextError> {
+    fn claim(&self, now: impl Fn() -> Nanos) -> Result<u64, NextError> {
         let time = now();
         // The fast path, for all but the first id of a step. It only compares, because the
         // processor finishes all calculations before an atomic operation: 4 ns per id instead of 6.
@@ -130,42 +119,34 @@ impl<C> Snowflake<C> {
         let limit = self.step_limit.load(Ordering::Acquire);
         let start = self.step_start.load(Ordering::Acquire);
         let free = self.free.load(Ordering::Acquire);
-        if n == 1 && free < limit && self.rules.is_in_step(time, start) {
+        if free < limit && self.rules.is_in_step(time, start) {
             if limit - free > MARGIN {
                 // Unlike `exchange`, this does not fail if another thread takes an id meanwhile.
-                let first = self.free.fetch_add(1, Ordering::AcqRel);
-                if first < limit {
-                    return Ok(first);
+                let state = self.free.fetch_add(1, Ordering::AcqRel);
+                if state < limit {
+                    return Ok(state);
                 }
                 // This id is beyond the limit and is lost: a gap, but never a duplicate.
             } else if self.exchange(free, free + 1).is_ok() {
                 return Ok(free);
             }
         }
-        self.claim_slow(n, time, now)
+        self.claim_slow(time, now)
     }
 
     #[inline(never)]
-    fn claim_slow(
-        &self,
-        n: u32,
-        mut time: Nanos,
-        now: impl Fn() -> Nanos,
-    ) -> Result<u64, NextError> {
+    fn claim_slow(&self, mut time: Nanos, now: impl Fn() -> Nanos) -> Result<u64, NextError> {
         let mut free = self.free.load(Ordering::Acquire);
-        if n == 0 {
-            return Ok(free);
-        }
         // Trust a refusal only if the clock was read after the state. Otherwise, a thread that was
         // preempted in between sees later ids and reports a clock that was set back.
         let mut time_is_later = false;
         loop {
             let end = self.end.load(Ordering::Acquire);
-            match self.rules.claim(free, end, time, n) {
-                Ok(first) => match self.exchange(free, first + u64::from(n)) {
+            match self.rules.claim(free, end, time) {
+                Ok(state) => match self.exchange(free, state + 1) {
                     Ok(_) => {
                         self.enter_step(time, end);
-                        return Ok(first);
+                        return Ok(state);
                     }
                     Err(changed) => (free, time_is_later) = (changed, false),
                 },
@@ -201,30 +182,8 @@ impl<C: Clock> Snowflake<C> {
     /// See [`NextError`].
     #[inline]
     pub fn next(&self) -> Result<SnowflakeId, NextError> {
-        self.claim_or_block(1).map(|state| self.rules.shape.id(state))
-    }
-
-    /// Reserves the next `n` ids with one reading of the clock and one atomic operation. May block
-    /// the thread like [`next`](Self::next).
-    ///
-    /// `n` can be at most [`Layout::ids_per_step`], which is 4,096 for [`Layout::TWITTER`].
-    ///
-    /// # Errors
-    ///
-    /// See [`NextError`]. Reserves all `n` ids or none.
-    ///
-    /// ```
-    /// use voussoir_idgen::{Layout, Snowflake};
-    ///
-    /// let ids = Snowflake::builder(Layout::TWITTER).worker(7).build()?;
-    /// let rows: Vec<_> = ids.next_batch(1_000)?.zip(1..).collect();
-    /// assert_eq!(rows.len(), 1_000);
-    /// assert!(ids.next()? > rows[999].0);
-    /// # Ok::<(), Box<dyn std::error::Error>>(())
-    /// ```
-    #[inline]
-    pub fn next_batch(&self, n: u32) -> Result<IdBatch, NextError> {
-        self.claim_or_block(n).map(|first| IdBatch::new(self.rules.shape, first, n))
+        let state = self.claim(|| self.clock.now()).or_else(|refused| self.block(refused));
+        state.map(|state| self.rules.shape.id(state))
     }
 
     /// Like [`next`](Self::next), but sleeps instead of blocking the thread. Dropping the future
@@ -245,17 +204,13 @@ impl<C: Clock> Snowflake<C> {
     ///
     /// See [`NextError`].
     pub async fn next_async(&self, sleep: impl Sleep) -> Result<SnowflakeId, NextError> {
-        self.claim_or_sleep(1, sleep).await.map(|state| self.rules.shape.id(state))
-    }
-
-    /// Like [`next_batch`](Self::next_batch), but sleeps instead of blocking the thread.
-    ///
-    /// # Errors
-    ///
-    /// See [`NextError`]. Reserves all `n` ids or none.
-    pub async fn next_batch_async(&self, n: u32, sleep: impl Sleep) -> Result<IdBatch, NextError> {
-        let first = self.claim_or_sleep(n, sleep).await?;
-        Ok(IdBatch::new(self.rules.shape, first, n))
+        let mut waiting = Waiting::new(&self.rules);
+        loop {
+            match self.claim(|| self.clock.now()) {
+                Ok(state) => return Ok(self.rules.shape.id(state)),
+                Err(refused) => sleep.sleep(waiting.pause(refused)?).await,
+            }
+        }
     }
 
     /// Returns the first time that no id carries that is made within the next `span`.
@@ -286,19 +241,14 @@ impl<C: Clock> Snowflake<C> {
         self.high_water().max(self.rules.high_water_at(end))
     }
 
-    #[inline]
-    fn claim_or_block(&self, n: u32) -> Result<u64, NextError> {
-        self.claim(n, || self.clock.now()).or_else(|refused| self.block(n, refused))
-    }
-
     #[cfg(feature = "std")]
     #[cold]
-    fn block(&self, n: u32, mut refused: NextError) -> Result<u64, NextError> {
+    fn block(&self, mut refused: NextError) -> Result<u64, NextError> {
         let mut waiting = Waiting::new(&self.rules);
         loop {
             std::thread::sleep(waiting.pause(refused)?);
-            match self.claim(n, || self.clock.now()) {
-                Ok(first) => return Ok(first),
+            match self.claim(|| self.clock.now()) {
+                Ok(state) => return Ok(state),
                 Err(again) => refused = again,
             }
         }
@@ -306,18 +256,8 @@ impl<C: Clock> Snowflake<C> {
 
     /// Returns the error: without `std` there is no way to block a thread.
     #[cfg(not(feature = "std"))]
-    fn block(&self, _: u32, refused: NextError) -> Result<u64, NextError> {
+    fn block(&self, refused: NextError) -> Result<u64, NextError> {
         Err(refused)
-    }
-
-    async fn claim_or_sleep(&self, n: u32, sleep: impl Sleep) -> Result<u64, NextError> {
-        let mut waiting = Waiting::new(&self.rules);
-        loop {
-            match self.claim(n, || self.clock.now()) {
-                Ok(first) => return Ok(first),
-                Err(refused) => sleep.sleep(waiting.pause(refused)?).await,
-            }
-        }
     }
 }
 
@@ -390,8 +330,7 @@ mod models {
                 thread::spawn(move || [0; 2].map(|_| ids.next_at(NOW).unwrap()))
             };
             let later = NOW.saturating_add(Duration::from_millis(1));
-            let mut ours: Vec<_> = ids.next_batch_at(NOW, 2).unwrap().collect();
-            ours.push(ids.next_at(later).unwrap());
+            let ours = [NOW, NOW, later].map(|now| ids.next_at(now).unwrap());
             check(&ours, &other.join().unwrap());
             assert!(first < ours[0]);
         });

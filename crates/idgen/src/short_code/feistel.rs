@@ -28,12 +28,12 @@ impl Feistel {
     pub(super) fn new(capacity: u64, key: u128) -> Self {
         let mut keys = round_keys(key);
         let keys = array::from_fn(|_| keys.next().unwrap_or_default());
-        Self { keys, capacity, half: 0 }.with_capacity(capacity)
+        let bits = u64::BITS - (capacity - 1).leading_zeros();
+        Self { keys, capacity, half: bits.div_ceil(2) }
     }
 
-    pub(super) fn with_capacity(self, capacity: u64) -> Self {
-        let bits = u64::BITS - (capacity - 1).leading_zeros();
-        Self { capacity, half: bits.div_ceil(2), ..self }
+    pub(super) const fn capacity(&self) -> u64 {
+        self.capacity
     }
 
     #[inline]

@@ -3,10 +3,9 @@
 use std::convert::Infallible;
 
 use voussoir_idgen::{
-    Base62, ClockPolicy, CodeAlphabet, CodeError, Encoded, IdBatch, IdParts, IdRangeError, Layout,
-    LayoutError, LeaseError, LocalLeases, NextError, RangeAllocator, RangeAllocatorBuilder,
-    RangeBlock, RangeError, ShortCode, Snowflake, SnowflakeBuilder, SnowflakeConfig, SnowflakeId,
-    WorkerLease,
+    Base62, ClockPolicy, CodeError, Encoded, IdParts, IdRangeError, Layout, LayoutError,
+    LeaseError, NextError, RangeAllocator, RangeAllocatorBuilder, RangeBlock, RangeError,
+    ShortCode, Snowflake, SnowflakeBuilder, SnowflakeConfig, SnowflakeId, WorkerLease,
 };
 
 const fn shared<T: Send + Sync + Unpin + 'static>() {}
@@ -15,10 +14,8 @@ const fn error<T: std::error::Error>() {}
 
 const _: () = {
     shared::<Snowflake>();
-    shared::<IdBatch>();
     shared::<RangeAllocator<Infallible>>();
     shared::<RangeAllocatorBuilder<Infallible>>();
-    shared::<LocalLeases>();
     shared::<RangeBlock>();
     shared::<RangeError<Infallible>>();
 
@@ -32,7 +29,6 @@ const _: () = {
     copy::<Base62>();
     copy::<Encoded>();
     copy::<ShortCode>();
-    copy::<CodeAlphabet>();
 
     copy::<NextError>();
     error::<NextError>();
@@ -60,6 +56,6 @@ fn futures_can_be_spawned() {
 fn sizes_match_the_crate_page() {
     assert!(size_of::<Snowflake>() <= 384, "{}", size_of::<Snowflake>());
     assert!(size_of::<Encoded>() <= 16, "{}", size_of::<Encoded>());
-    assert_eq!(size_of::<ShortCode>(), 96);
+    assert_eq!(size_of::<ShortCode>(), 88);
     assert_eq!(size_of::<SnowflakeId>(), 8);
 }

@@ -322,7 +322,6 @@ async fn next_async_sleeps_exactly_until_the_next_step() {
     }
     assert!(made.is_sorted_by(|a, b| a < b));
     assert_eq!(tiny().time(made[39]), start.saturating_add(Duration::from_millis(9)));
-    assert_eq!(ids.next_batch_async(3, sleep_on(&clock)).await.unwrap().len(), 3);
 }
 
 #[tokio::test]
@@ -330,7 +329,7 @@ async fn next_async_gives_up_if_the_clock_stands_still() {
     let wait = ClockPolicy::Wait { at_most: Duration::from_millis(5) };
     let builder = Snowflake::builder(tiny()).when_exhausted(wait);
     let ids = builder.clock(ManualClock::at(Nanos::from_secs(1))).build().unwrap();
-    let _ = ids.next_batch(4).unwrap();
+    assert!((0..4).all(|_| ids.next().is_ok()));
     let sleeps = AtomicUsize::new(0);
     let sleep = |_| {
         sleeps.fetch_add(1, SeqCst);
@@ -349,14 +348,14 @@ fn time_without_a_poll_does_not_count_as_waiting() {
     let wait = ClockPolicy::Wait { at_most: Duration::from_millis(5) };
     let builder = Snowflake::builder(tiny()).when_exhausted(wait).when_clock_behind(wait);
     let ids = builder.clock(clock.clone()).build().unwrap();
-    let _ = ids.next_batch(4).unwrap();
+    assert!((0..4).all(|_| ids.next().is_ok()));
     let is_first = AtomicBool::new(true);
     // The first sleep takes longer than the limit, and others use up the ids in the meantime.
     let sleep = |duration| {
         if is_first.swap(false, SeqCst) {
             thread::sleep(Duration::from_millis(10));
             clock.advance(Duration::from_millis(10));
-            let _ = ids.next_batch(4).unwrap();
+            assert!((0..4).all(|_| ids.next().is_ok()));
         } else {
             clock.advance(duration);
         }

@@ -4,15 +4,17 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use proptest::prelude::*;
-use voussoir_idgen::{
-    ClockPolicy, Layout, LeaseError, LocalLeases, Nanos, NextError, Snowflake, WorkerLease,
-};
+use voussoir_idgen::{ClockPolicy, Layout, LeaseError, Nanos, NextError, Snowflake, WorkerLease};
 
 const TTL: Duration = Duration::from_secs(10);
 const START: Nanos = Nanos::from_secs(1_700_000_000);
 
 fn at(millis: u64) -> Nanos {
     START.saturating_add(Duration::from_millis(millis))
+}
+
+fn lease_at(worker: u64, fence: u64, now: Nanos) -> WorkerLease {
+    WorkerLease::new(worker, fence, now, now.saturating_add(TTL))
 }
 
 fn generator(lease: &WorkerLease) -> Snowflake {
@@ -23,8 +25,7 @@ fn generator(lease: &WorkerLease) -> Snowflake {
 
 #[test]
 fn generator_stops_when_its_lease_ends() {
-    let leases = LocalLeases::new(1, TTL).unwrap();
-    let lease = leases.lease_at(START).unwrap();
+    let lease = lease_at(0, 1, START);
     let ids = generator(&lease);
     assert!(ids.next_at(at(9_999)).is_ok());
     let expired = NextError::LeaseExpired { until: lease.until() };
@@ -32,67 +33,46 @@ fn generator_stops_when_its_lease_ends() {
     assert_eq!(ids.next_at(at(60_000)), Err(expired));
     // It does not borrow ids from beyond the end either.
     let ids = generator(&lease);
-    assert!(ids.next_batch_at(at(9_999), 4_096).is_ok());
+    assert!((0..4_096).all(|_| ids.next_at(at(9_999)).is_ok()));
     assert_eq!(ids.next_at(at(9_999)), Err(expired));
 }
 
 #[test]
 fn generator_accepts_only_its_own_lease_after_a_renewal() {
-    let leases = LocalLeases::new(2, TTL).unwrap();
-    let lease = leases.lease_at(START).unwrap();
-    let other = leases.lease_at(START).unwrap();
-    assert_ne!(lease.worker(), other.worker());
+    let lease = lease_at(0, 1, START);
+    let other = lease_at(1, 1, START);
     let ids = generator(&lease);
     let (worker, fence) = (other.worker(), other.fence());
     assert_eq!(ids.extend_lease(&other), Err(LeaseError::Mismatch { worker, fence }));
-    let renewed = leases.renew_at(at(5_000), &lease).unwrap();
-    assert_eq!((renewed.fence(), renewed.until()), (lease.fence(), at(15_000)));
+    let renewed = WorkerLease::new(0, 1, START, at(15_000));
     ids.extend_lease(&renewed).unwrap();
     assert!(ids.next_at(at(14_999)).is_ok());
     // An older copy does not shorten the lease.
     ids.extend_lease(&lease).unwrap();
     assert!(ids.next_at(at(14_999)).is_ok());
-
-    let (worker, fence) = (lease.worker(), lease.fence());
-    let ended = Err(LeaseError::Ended { worker, fence });
-    assert_eq!(leases.renew_at(at(15_000), &lease), ended);
 }
 
 #[test]
-fn each_worker_has_one_holder_at_a_time_and_growing_fences() {
-    let leases = LocalLeases::new(3, TTL).unwrap();
-    let mut workers: Vec<_> = (0..3).map(|_| leases.lease_at(START).unwrap().worker()).collect();
-    workers.sort_unstable();
-    assert_eq!(workers, [0, 1, 2]);
-    let error = leases.lease_at(at(4_000)).unwrap_err();
+fn error_without_free_workers_says_when_to_retry() {
+    let error = LeaseError::NoneFree { retry_after: Duration::from_secs(6) };
     assert_eq!(error.retry_after(), Some(Duration::from_secs(6)));
     assert_eq!(error.to_string(), "all workers are leased; retry after 6s");
-    let again = leases.lease_at(at(10_000)).unwrap();
-    assert_eq!((again.fence(), again.from()), (2, at(10_000)));
 }
 
 #[test]
-fn released_worker_is_free_after_its_last_id() {
-    let leases = LocalLeases::new(1, TTL).unwrap();
-    let lease = leases.lease_at(START).unwrap();
-    let ids = generator(&lease);
-    // Borrows ids of 2 seconds.
-    let _ = ids.next_batch_at(START, 4_096 * 2_000).unwrap();
-    leases.release(&lease, ids.close()).unwrap();
-    assert!(ids.next_at(at(1_999)).is_err());
-    assert!(leases.lease_at(at(1_999)).is_err());
-    let next = leases.lease_at(at(2_000)).unwrap();
-    assert!(next.fence() > lease.fence());
-    assert!(leases.release(&lease, START).is_err(), "the worker has another holder");
-    assert!(leases.renew_at(at(2_001), &lease).is_err());
+fn closed_generator_frees_its_worker_after_its_last_id() {
+    let ids = generator(&lease_at(0, 1, START));
+    // Borrows ids of 20 ms.
+    assert!((0..4_096 * 20).all(|_| ids.next_at(START).is_ok()));
+    assert_eq!(ids.close(), at(20));
+    assert!(ids.next_at(at(19)).is_err());
 }
 
 /// The first holder does not know that its lease has ended, and both clocks are wrong.
 #[test]
 fn former_holder_and_its_successor_make_different_ids() {
-    let leases = LocalLeases::new(1, TTL).unwrap();
-    let old = generator(&leases.lease_at(START).unwrap());
-    let new = generator(&leases.lease_at(at(10_000)).unwrap());
+    let old = generator(&lease_at(0, 1, START));
+    let new = generator(&lease_at(0, 2, at(10_000)));
     let mut seen = HashSet::new();
     for millis in (0..30_000).step_by(7).chain((0..30_000).rev().step_by(11)) {
         for ids in [&old, &new] {
@@ -128,8 +108,6 @@ fn lease_must_match_the_layout_and_the_worker() {
     let message = "invalid worker 8: expected 7, as in the lease";
     assert_eq!(build(8, 7).unwrap_err().to_string(), message);
     assert!(build(7, 7).is_ok());
-    assert!(LocalLeases::new(0, TTL).is_err());
-    assert!(LocalLeases::new(1, Duration::ZERO).is_err());
 }
 
 proptest! {
@@ -138,7 +116,8 @@ proptest! {
     fn no_history_of_holders_repeats_an_id(
         ops in prop::collection::vec((0..5_u8, 0..4_usize, -2_000..2_000_i64), 0..300),
     ) {
-        let leases = LocalLeases::new(2, TTL).unwrap();
+        // The fence and the end of each worker's lease, as the page of `WorkerLease` describes them.
+        let mut workers = [(0, Nanos::ZERO); 2];
         let mut holders: Vec<(WorkerLease, Snowflake)> = Vec::new();
         let mut seen = HashSet::new();
         let mut now = 100_000;
@@ -148,23 +127,29 @@ proptest! {
             let exact = at(now.unsigned_abs());
             let which = which % holders.len().max(1);
             match op {
-                0 => if let Ok(lease) = leases.lease_at(exact) {
+                0 => if let Some(free) = workers.iter().position(|&(_, until)| until <= exact) {
+                    let lease = lease_at(free as u64, workers[free].0 + 1, exact);
+                    workers[free] = (lease.fence(), lease.until());
                     holders.push((lease, generator(&lease)));
                 },
                 1 if !holders.is_empty() => {
                     let (lease, ids) = &mut holders[which];
-                    if let Ok(renewed) = leases.renew_at(exact, lease) {
-                        ids.extend_lease(&renewed).unwrap();
-                        *lease = renewed;
+                    let (fence, until) = &mut workers[lease.worker() as usize];
+                    if *fence == lease.fence() && *until > exact {
+                        *until = exact.saturating_add(TTL);
+                        *lease = WorkerLease::new(lease.worker(), *fence, lease.from(), *until);
+                        ids.extend_lease(lease).unwrap();
                     }
                 }
                 2 if !holders.is_empty() && skew > 1_500 => {
                     let (lease, ids) = holders.swap_remove(which);
-                    // Fails if the lease has ended and the worker has another holder.
-                    let _ = leases.release(&lease, ids.high_water());
+                    let (fence, until) = &mut workers[lease.worker() as usize];
+                    if *fence == lease.fence() {
+                        (*fence, *until) = (*fence + 1, ids.close());
+                    }
                 }
                 _ => for (_, ids) in &holders {
-                    for id in ids.next_batch_at(skewed, 3).into_iter().flatten() {
+                    for id in (0..3).filter_map(|_| ids.next_at(skewed).ok()) {
                         prop_assert!(seen.insert(id), "duplicate {id}");
                     }
                 },

@@ -36,8 +36,8 @@ impl Steps {
 
 #[derive(Clone, Debug)]
 enum Op {
-    Next,
-    Batch(u32),
+    /// Asks for this many ids, one after the other.
+    Next(u32),
     /// Sets the clock in tenths of a step: before the epoch, in range, or after the end.
     Set(u64),
     Advance(u64),
@@ -45,8 +45,8 @@ enum Op {
 
 fn op() -> impl Strategy<Value = Op> {
     prop_oneof![
-        12 => Just(Op::Next),
-        3 => (0..40_u32).prop_map(Op::Batch),
+        12 => Just(Op::Next(1)),
+        3 => (0..40_u32).prop_map(Op::Next),
         1 => (9_950..10_700_u64).prop_map(Op::Set),
         4 => (0..25_u64).prop_map(Op::Advance),
     ]
@@ -64,27 +64,23 @@ struct Oracle {
 }
 
 impl Oracle {
-    /// Returns the first of `n` ids at `now`, or `None` if the generator must refuse.
-    fn take(&mut self, now: Nanos, n: u64) -> Option<(u64, u64)> {
+    /// Returns the next id at `now`, or `None` if the generator must refuse.
+    fn take(&mut self, now: Nanos) -> Option<(u64, u64)> {
         let elapsed = now.as_nanos().checked_sub(EPOCH.as_nanos())?;
         let step = elapsed / 1_000_000;
         let Steps { exhausted, behind } = self.steps;
         let is_behind = self.last.is_some_and(|(last, _)| last > step + exhausted);
         let lead = if is_behind { exhausted.max(behind) } else { exhausted };
-        let first = match self.last {
+        let next = match self.last {
             Some((last, 7)) if last >= step => (last + 1, 0),
             Some((last, number)) if last >= step => (last, number + 1),
             _ => (step, 0),
         };
-        let mut end = first;
-        for _ in 1..n {
-            end = if end.1 == 7 { (end.0 + 1, 0) } else { (end.0, end.1 + 1) };
-        }
-        if end.0 > 63 || step > 63 || end.0 > step + lead || n > 8 * (exhausted + 1) {
+        if next.0 > 63 || step > 63 || next.0 > step + lead {
             return None;
         }
-        self.last = Some(end);
-        Some(first)
+        self.last = Some(next);
+        self.last
     }
 }
 
@@ -105,9 +101,8 @@ proptest! {
         let mut now = EPOCH;
         let mut last = None;
         for op in ops {
-            let made = match op {
-                Op::Next => ids.next_at(now).map(|id| vec![id]),
-                Op::Batch(n) => ids.next_batch_at(now, n).map(Iterator::collect),
+            let count = match op {
+                Op::Next(count) => count,
                 Op::Set(tenths) => {
                     now = Nanos::from_nanos(tenths * 100_000);
                     continue;
@@ -117,31 +112,24 @@ proptest! {
                     continue;
                 }
             };
-            let n = match op {
-                Op::Batch(0) => {
-                    prop_assert_eq!(made, Ok(Vec::new()));
-                    continue;
-                }
-                Op::Batch(n) => n,
-                _ => 1,
-            };
-            let expected = oracle.take(now, n.into());
-            match made {
-                Ok(made) => {
-                    let first = tiny().parts(made[0]);
-                    prop_assert_eq!(Some((first.timestamp, first.sequence)), expected);
-                    prop_assert_eq!(made.len(), n as usize);
-                    prop_assert!(last < Some(made[0]) && made.is_sorted_by(|a, b| a < b));
-                    prop_assert!(made.iter().all(|id| tiny().parts(*id).worker == 2));
-                    last = made.last().copied();
-                    let time = tiny().time(made[made.len() - 1]);
-                    let lead = STEP * steps.exhausted.max(steps.behind) as u32;
-                    prop_assert!(time <= now.saturating_add(lead));
-                    prop_assert!(ids.high_water() > time);
-                }
-                Err(error) => {
-                    prop_assert_eq!(expected, None, "{}", error);
-                    retry_after_is_exact(&oracle, now, n.into(), error)?;
+            for _ in 0..count {
+                let expected = oracle.take(now);
+                match ids.next_at(now) {
+                    Ok(id) => {
+                        let parts = tiny().parts(id);
+                        prop_assert_eq!(Some((parts.timestamp, parts.sequence)), expected);
+                        prop_assert_eq!(parts.worker, 2);
+                        prop_assert!(last < Some(id));
+                        last = Some(id);
+                        let time = tiny().time(id);
+                        let lead = STEP * steps.exhausted.max(steps.behind) as u32;
+                        prop_assert!(time <= now.saturating_add(lead));
+                        prop_assert!(ids.high_water() > time);
+                    }
+                    Err(error) => {
+                        prop_assert_eq!(expected, None, "{}", error);
+                        retry_after_is_exact(&oracle, now, error)?;
+                    }
                 }
             }
         }
@@ -152,10 +140,9 @@ proptest! {
 fn retry_after_is_exact(
     oracle: &Oracle,
     now: Nanos,
-    n: u64,
     error: NextError,
 ) -> Result<(), TestCaseError> {
-    let succeeds = |now| oracle.clone().take(now, n).is_some();
+    let succeeds = |now| oracle.clone().take(now).is_some();
     let Some(wait) = error.retry_after() else {
         let ever = (0..70).any(|step| succeeds(now.saturating_add(STEP * step)));
         prop_assert!(!ever, "{error}");
@@ -167,7 +154,7 @@ fn retry_after_is_exact(
         return Ok(());
     }
     // The layout may end in the meantime.
-    let ends = oracle.last.is_some_and(|(step, number)| step * 8 + number + n >= 64 * 8);
+    let ends = oracle.last.is_some_and(|(step, number)| step * 8 + number + 1 >= 64 * 8);
     prop_assert!(succeeds(then) || ends, "{error}");
     let earlier = then.saturating_sub(Duration::from_nanos(1));
     prop_assert!(earlier < now || !succeeds(earlier), "{error}");
@@ -227,26 +214,13 @@ fn clock_before_the_epoch_is_an_error() {
 }
 
 #[test]
-fn impossible_batch_is_rejected_with_the_largest_size() {
-    let builder = Snowflake::builder(Layout::TWITTER).worker(0);
-    let now = Nanos::from_millis(1_700_000_000_000);
-    let ids = builder.build().unwrap();
-    let error = NextError::BatchTooLarge { asked: 4_097, max: 4_096 };
-    assert_eq!(ids.next_batch_at(now, 4_097).unwrap_err(), error);
-    assert_eq!(ids.next_batch_at(now, 4_096).unwrap().len(), 4_096);
-    let borrow = ClockPolicy::Borrow { at_most: Duration::from_secs(1) };
-    let ids = builder.when_exhausted(borrow).build().unwrap();
-    assert_eq!(ids.next_batch_at(now, 1_001 * 4_096).unwrap().len(), 4_100_096);
-}
-
-#[test]
 fn wait_ends_if_the_clock_stands_still() {
     let wait = ClockPolicy::Wait { at_most: Duration::from_millis(5) };
     // 1 ns before the next step, so that each pause is as short as possible.
     let now = EPOCH.saturating_add(Duration::from_nanos(999_999));
     let builder = Snowflake::builder(tiny()).worker(0).when_exhausted(wait);
     let ids = builder.clock(ManualClock::at(now)).build().unwrap();
-    let _ = ids.next_batch(8).unwrap();
+    assert!((0..8).all(|_| ids.next().is_ok()));
     let retry_after = Duration::from_nanos(1);
     assert_eq!(ids.next(), Err(NextError::Exhausted { retry_after }));
 }
@@ -265,7 +239,7 @@ fn resumed_generator_repeats_no_id() {
     for millis in 0..60 {
         let now = EPOCH.saturating_add(STEP * millis).saturating_add(Duration::from_micros(300));
         let first = Snowflake::builder(tiny()).worker(1).build().unwrap();
-        let last = first.next_batch_at(now, 5).unwrap().last().unwrap();
+        let last = [now; 5].map(|now| first.next_at(now).unwrap())[4];
         let mark = first.high_water();
         let resumed = Snowflake::builder(tiny()).worker(1).resume_from(mark).build().unwrap();
         assert!(resumed.next_at(now).is_err(), "the first generator may use this step further");

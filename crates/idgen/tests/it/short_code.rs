@@ -3,28 +3,19 @@
 use std::collections::HashSet;
 
 use proptest::prelude::*;
-use voussoir_idgen::{CodeAlphabet, CodeError, ShortCode};
-
-const ALPHABETS: [(CodeAlphabet, u64); 2] =
-    [(CodeAlphabet::Base62, 62), (CodeAlphabet::NoVowels, 46)];
-
-fn codes(length: u32, key: u128, alphabet: CodeAlphabet) -> ShortCode {
-    ShortCode::new(length, key).unwrap().with_alphabet(alphabet)
-}
+use voussoir_idgen::{CodeError, ShortCode};
 
 #[test]
 fn every_number_has_its_own_code() {
-    for (alphabet, radix) in ALPHABETS {
-        for length in 1..=3 {
-            let codes = codes(length, 0xC0FF_EE00 + u128::from(length), alphabet);
-            assert_eq!(codes.capacity(), radix.pow(length));
-            let mut seen = HashSet::new();
-            for number in 0..codes.capacity() {
-                let code = codes.encode(number).unwrap();
-                assert_eq!(code.len(), length as usize);
-                assert_eq!(codes.decode(code), Ok(number));
-                assert!(seen.insert(code), "duplicate {code}");
-            }
+    for length in 1..=3 {
+        let codes = ShortCode::new(length, 0xC0FF_EE00 + u128::from(length)).unwrap();
+        assert_eq!(codes.capacity(), 62_u64.pow(length));
+        let mut seen = HashSet::new();
+        for number in 0..codes.capacity() {
+            let code = codes.encode(number).unwrap();
+            assert_eq!(code.len(), length as usize);
+            assert_eq!(codes.decode(code), Ok(number));
+            assert!(seen.insert(code), "duplicate {code}");
         }
     }
 }
@@ -34,7 +25,7 @@ fn every_number_has_its_own_code() {
 #[test]
 fn cycles_of_seven_characters_close_at_their_first_number() {
     let steps = if std::env::var_os("VOUSSOIR_LONG").is_some() { 10_000_000 } else { 100_000 };
-    let codes = codes(7, 0xC0FF_EE07, CodeAlphabet::Base62);
+    let codes = ShortCode::new(7, 0xC0FF_EE07).unwrap();
     let mut digits = [0_u64; 128];
     for (digit, letter) in ('0'..='9').chain('A'..='Z').chain('a'..='z').enumerate() {
         digits[letter as usize] = digit as u64;
@@ -58,25 +49,17 @@ fn cycles_of_seven_characters_close_at_their_first_number() {
 fn codes_are_those_of_the_first_version() {
     let key = 0x0123_4567_89AB_CDEF_FEDC_BA98_7654_3210;
     let golden = [
-        (CodeAlphabet::Base62, 1, 0, "k"),
-        (CodeAlphabet::Base62, 1, 45, "r"),
-        (CodeAlphabet::Base62, 3, 1, "I35"),
-        (CodeAlphabet::Base62, 7, 0, "4rBFYwO"),
-        (CodeAlphabet::Base62, 7, 1, "t74cvEg"),
-        (CodeAlphabet::Base62, 7, 1_000_000, "45GJO9w"),
-        (CodeAlphabet::Base62, 10, 0, "CwnRk6llH9"),
-        (CodeAlphabet::Base62, 10, 123_456_789_012, "JR2GNeiQpf"),
-        (CodeAlphabet::NoVowels, 1, 0, "N"),
-        (CodeAlphabet::NoVowels, 1, 45, "x"),
-        (CodeAlphabet::NoVowels, 3, 1, "jnM"),
-        (CodeAlphabet::NoVowels, 7, 0, "rMwhZgh"),
-        (CodeAlphabet::NoVowels, 7, 1, "jdxn9BT"),
-        (CodeAlphabet::NoVowels, 7, 1_000_000, "2qcJTrq"),
-        (CodeAlphabet::NoVowels, 10, 0, "zp669HGBhL"),
-        (CodeAlphabet::NoVowels, 10, 123_456_789_012, "96jP27KMsv"),
+        (1, 0, "k"),
+        (1, 45, "r"),
+        (3, 1, "I35"),
+        (7, 0, "4rBFYwO"),
+        (7, 1, "t74cvEg"),
+        (7, 1_000_000, "45GJO9w"),
+        (10, 0, "CwnRk6llH9"),
+        (10, 123_456_789_012, "JR2GNeiQpf"),
     ];
-    for (alphabet, length, number, code) in golden {
-        let codes = codes(length, key, alphabet);
+    for (length, number, code) in golden {
+        let codes = ShortCode::new(length, key).unwrap();
         assert_eq!(codes.encode(number).unwrap(), code);
         assert_eq!(codes.decode(code), Ok(number));
     }
@@ -100,13 +83,11 @@ fn invalid_lengths_are_rejected() {
 
 #[test]
 fn invalid_codes_are_rejected_with_their_column() {
-    for (alphabet, wrong) in [(CodeAlphabet::Base62, "bb-b"), (CodeAlphabet::NoVowels, "bbab")] {
-        let codes = codes(4, 1, alphabet);
-        assert_eq!(codes.decode(wrong).unwrap_err().column(), 3);
-        for text in ["bbb", "bbbbb"] {
-            let error = CodeError::Length { given: text.len(), min: 4, max: 4 };
-            assert_eq!(codes.decode(text), Err(error));
-        }
+    let codes = ShortCode::new(4, 1).unwrap();
+    assert_eq!(codes.decode("bb-b").unwrap_err().column(), 3);
+    for text in ["bbb", "bbbbb"] {
+        let error = CodeError::Length { given: text.len(), min: 4, max: 4 };
+        assert_eq!(codes.decode(text), Err(error));
     }
 }
 
@@ -135,13 +116,11 @@ fn each_bit_of_the_key_changes_the_codes() {
 proptest! {
     #[test]
     fn codes_of_any_length_round_trip(length in 1..=10_u32, key: u128, number: u64) {
-        for (alphabet, _) in ALPHABETS {
-            let codes = codes(length, key, alphabet);
-            let number = number % codes.capacity();
-            let code = codes.encode(number).unwrap();
-            prop_assert_eq!(code.len(), length as usize);
-            prop_assert_eq!(codes.decode(code), Ok(number));
-        }
+        let codes = ShortCode::new(length, key).unwrap();
+        let number = number % codes.capacity();
+        let code = codes.encode(number).unwrap();
+        prop_assert_eq!(code.len(), length as usize);
+        prop_assert_eq!(codes.decode(code), Ok(number));
     }
 
     #[test]

@@ -74,37 +74,6 @@ fn ids_are_unique_and_increasing_under_each_policy() {
 }
 
 #[test]
-fn ids_of_a_batch_are_consecutive() {
-    let borrow = ClockPolicy::Borrow { at_most: Duration::from_hours(2) };
-    let layout = Layout::TWITTER;
-    for policy in [borrow, ClockPolicy::Refuse] {
-        let builder = Snowflake::builder(layout).worker(1).when_exhausted(policy);
-        let ids = builder.when_clock_behind(policy).build().unwrap();
-        let count = ids_per_thread();
-        let made = on_all_threads(|thread| {
-            let mut made = Vec::with_capacity(count);
-            while made.len() < count {
-                let left = (count - made.len()) as u32;
-                if thread % 2 == 0 {
-                    made.push(retry(|| ids.next()));
-                    continue;
-                }
-                let n = (1 + made.len() as u32 % 700).min(left);
-                let start = made.len();
-                made.extend(retry(|| ids.next_batch(n)));
-                let [first, last] = [made[start], made[made.len() - 1]].map(|id| layout.parts(id));
-                let distance = (last.timestamp - first.timestamp) * layout.ids_per_step()
-                    + last.sequence
-                    - first.sequence;
-                assert_eq!(distance + 1, u64::from(n), "an id of another thread within a batch");
-            }
-            made
-        });
-        assert_increasing_and_unique(&made);
-    }
-}
-
-#[test]
 fn threads_make_exactly_the_ids_of_a_step() {
     let clock = ManualClock::at(Nanos::from_secs(1_700_000_000));
     let builder = Snowflake::builder(Layout::TWITTER).worker(1).when_exhausted(ClockPolicy::Refuse);
@@ -132,7 +101,7 @@ fn threads_borrow_exactly_up_to_the_limit() {
     }
 }
 
-/// The clock goes back and jumps ahead while eight threads take single ids and batches.
+/// The clock goes back and jumps ahead while eight threads take ids.
 #[test]
 fn no_clock_causes_duplicates_between_threads() {
     let start = Nanos::from_secs(1_700_000_000);
@@ -150,7 +119,7 @@ fn no_clock_causes_duplicates_between_threads() {
                 match random.below(64) {
                     0 => clock.rewind(Duration::from_micros(random.below_u64(9_000))),
                     1..3 => clock.advance(Duration::from_micros(random.below_u64(6_000))),
-                    3 => made.extend(ids.next_batch(random.below(300)).into_iter().flatten()),
+                    3 => made.extend((0..random.below(300)).map_while(|_| ids.next().ok())),
                     _ => made.extend(ids.next()),
                 }
             }

@@ -94,10 +94,10 @@ fn process_without_renewals_makes_no_id_of_its_successor() {
     let make_ids = |ids: &LeasedSnowflake| {
         let mut made = Vec::new();
         while Instant::now() < end || made.len() < 600_000 {
-            match ids.generator().next_batch(1_000) {
-                Ok(batch) => made.extend(batch),
-                Err(_) if Instant::now() >= end => break,
-                Err(_) => {}
+            let before = made.len();
+            made.extend((0..1_000).map_while(|_| ids.generator().next().ok()));
+            if made.len() == before && Instant::now() >= end {
+                break;
             }
             thread::sleep(Duration::from_millis(1));
         }
