@@ -13,7 +13,7 @@ use std::time::Instant;
 use fst::Automaton;
 use levenshtein_automata::LevenshteinAutomatonBuilder;
 use pruning_radix_trie::PruningRadixTrie;
-use voussoir::trie::{Fuzzy, Hit, Index, Overlay, Suggester};
+use voussoir::trie::{Fuzzy, Hit, Index, Suggester};
 use weighted_trie::{WeightedString, WeightedTrie};
 
 use super::Area;
@@ -41,7 +41,7 @@ fn cases(inputs: &Inputs) -> Vec<Case> {
         cases.push(nanos(name, ours.mean(), Vec::new()));
     }
     cases.extend(index(&strings));
-    cases.extend(changes(&strings));
+    cases.push(changes(&strings));
     cases.extend([1, 2].into_iter().flat_map(|errors| typing_errors(&strings, errors)));
     cases.extend([2, 3].map(|count| words(&strings, count)));
     cases
@@ -220,14 +220,6 @@ fn weighted_of(strings: &[Weighted]) -> WeightedTrie {
     WeightedTrie::build(strings.iter().map(weighted).collect())
 }
 
-fn overlay_of(strings: &[Weighted]) -> Overlay {
-    let mut overlay = Overlay::default();
-    for (text, weight) in strings {
-        overlay.upsert(text, *weight).expect("short strings");
-    }
-    overlay
-}
-
 /// Returns one of `share` strings, in random order.
 fn shuffled(strings: &[Weighted], share: usize) -> Vec<Weighted> {
     let mut shuffled: Vec<_> = strings.iter().collect();
@@ -288,20 +280,10 @@ fn index(strings: &Arc<Strings>) -> [Case; 3] {
     [memory.into(), build, open]
 }
 
-/// Strings that change: in an overlay, and in a suggester.
-fn changes(strings: &Arc<Strings>) -> [Case; 3] {
-    let figure = |compute: fn(&Strings) -> f64| {
-        let strings = Arc::clone(strings);
-        Figure::new("voussoir", move || compute(&strings))
-    };
-    let all = Arc::clone(strings);
-    let memory =
-        Figure::memory("voussoir", strings.list.len(), move || overlay_of(&shuffled(&all.list, 1)));
-    let overlay = figure(|strings| {
-        let strings = shuffled(&strings.list, 1);
-        shortest(|| overlay_of(&strings)) / strings.len() as f64
-    });
-    let suggester = figure(|strings| {
+/// Strings that change in a suggester.
+fn changes(strings: &Arc<Strings>) -> Case {
+    let strings = Arc::clone(strings);
+    let suggester = Figure::new("voussoir", move || {
         let some = shuffled(&strings.list, 20);
         let suggester = Suggester::new(strings.index().clone());
         let start = Instant::now();
@@ -310,17 +292,7 @@ fn changes(strings: &Arc<Strings>) -> [Case; 3] {
         }
         start.elapsed().as_nanos() as f64 / some.len() as f64
     });
-    [
-        Computed {
-            name: "memory, overlay".to_owned(),
-            unit: Unit::BytesPerEntry,
-            ours: memory,
-            peers: Vec::new(),
-        }
-        .into(),
-        nanos("overlay, upsert".to_owned(), overlay, Vec::new()),
-        nanos("suggester, upsert".to_owned(), suggester, Vec::new()),
-    ]
+    nanos("suggester, upsert".to_owned(), suggester, Vec::new())
 }
 
 /// Prefixes of which half contain typing errors, and the share of real misspellings that are not found.

@@ -26,7 +26,6 @@
 //! |---|---|---|---|
 //! | strings that never change | [`Index`] | can be written to a file and opened without reading it | about 8 bytes |
 //! | many strings, some of which change | [`Suggester`] | readers see every change at once and never wait | the same, and about 50 bytes per changed string |
-//! | few strings that change all the time | [`Overlay`] | clones are cheap and independent | about 50 bytes |
 //!
 //! # Common tasks
 //!
@@ -82,7 +81,7 @@
 //! | [`terms`](IndexBuilder::terms) | about 10 per string and 3 per word |
 //! | a displayed form that differs from its key | its length and 1 |
 //! | a payload | as many bits as the greatest one needs |
-//! | a string in an [`Overlay`], or changed in a [`Suggester`] | its length and about 40 |
+//! | a string that was changed in a [`Suggester`] | its length and about 40 |
 //! | building an index | twice the length of the strings, 50 per string, and twice the index; with `terms` up to 100 more per word |
 //!
 //! # Defaults
@@ -140,7 +139,6 @@ pub use fuzzy::Fuzzy;
 pub use hit::Hit;
 pub use hits::{Blocklist, Boosts, Hits};
 pub use index::Index;
-pub use overlay::Overlay;
 #[cfg(all(feature = "std", target_has_atomic = "64"))]
 pub use suggester::{Suggester, SuggesterReader};
 pub use voussoir_core::{ConfigError, Nanos};

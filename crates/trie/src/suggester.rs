@@ -21,7 +21,7 @@ use state::{Base, State};
 /// An index that stays available while its strings change and while it is replaced. Share it by
 /// reference between any number of threads.
 ///
-/// Changes go to an [`Overlay`](crate::Overlay), which is merged into every answer. Readers take a
+/// Changes go to an overlay, which is merged into every answer. Readers take a
 /// [`reader`](Self::reader) and never wait; writers wait for each other. When the overlay has grown
 /// to a few percent of the index, [`compact`](Self::compact) builds one index from both, and
 /// [`swap`](Self::swap) puts it in place. Changes made in the meantime are kept.

@@ -45,7 +45,7 @@ pub(crate) struct Place {
 }
 
 /// The sections of an index that its trie consists of.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug)]
 pub(crate) struct Tree<'a> {
     pub(crate) strings: Strings<'a>,
     pub(crate) nodes: &'a [u8],

@@ -56,7 +56,7 @@ impl<N: Clone> Inner<N> {
         at.checked_sub(1).map_or(0, |before| self.children[before].end.into())
     }
 
-    pub(crate) fn border(&self, at: usize) -> &[u8] {
+    fn border(&self, at: usize) -> &[u8] {
         &self.bytes[self.start(at)..self.children[at].end.into()]
     }
 
@@ -89,21 +89,6 @@ impl<N: Clone> Inner<N> {
         }
     }
 
-    /// Removes a child. Its keys now belong to the child before it, or to the next one if it was
-    /// the first.
-    pub(crate) fn remove(&mut self, at: usize) {
-        // The first child has no border. If it goes, the next one needs none.
-        let border = at.max(1);
-        if border < self.children.len() {
-            let (start, end) = (self.start(border), usize::from(self.children[border].end));
-            self.bytes.drain(start..end);
-            for child in &mut self.children[border..] {
-                child.end -= (end - start) as u16;
-            }
-        }
-        self.children.remove(at);
-    }
-
     /// Splits off the children from `middle`, and returns them with the border before them.
     pub(crate) fn split(&mut self, middle: usize) -> (Border, Self) {
         let border = Border::from_slice(self.border(middle));
@@ -118,22 +103,6 @@ impl<N: Clone> Inner<N> {
         self.bytes.truncate(start);
         self.bytes.shrink_to_fit();
         (border, upper)
-    }
-
-    pub(crate) fn has_room_for(&self, other: &Self) -> bool {
-        self.children.len() + other.children.len() <= FAN / 2
-    }
-
-    /// Appends the children of the next node, which follows after `border`.
-    pub(crate) fn append(&mut self, border: &[u8], other: &Self) {
-        let first = self.children.len();
-        self.bytes.extend_from_slice(border);
-        let start = self.bytes.len() as u16;
-        self.bytes.extend_from_slice(&other.bytes);
-        self.children.extend(other.children.iter().cloned());
-        for child in &mut self.children[first..] {
-            child.end += start;
-        }
     }
 
     /// Returns the size of the node's allocations.

@@ -110,16 +110,6 @@ impl Leaf {
         }
     }
 
-    pub(crate) fn remove(&mut self, at: usize) {
-        let (start, end, len) = (self.start(at), self.ends[at].into(), self.len());
-        self.bytes.drain(start..end);
-        self.entries.remove(at);
-        self.ends.copy_within(at + 1..len, at);
-        for end_of in &mut self.ends[at..len - 1] {
-            *end_of -= (end - start) as u16;
-        }
-    }
-
     /// Splits off the entries from `middle`.
     pub(crate) fn split(&mut self, middle: usize) -> Self {
         let start = self.start(middle);
@@ -136,23 +126,6 @@ impl Leaf {
         self.entries.shrink_to_fit();
         self.bytes.shrink_to_fit();
         upper
-    }
-
-    /// Returns whether the entries of another leaf fit in with room to spare.
-    pub(crate) fn has_room_for(&self, other: &Self) -> bool {
-        self.len() + other.len() <= LEAF / 2 && self.bytes.len() + other.bytes.len() <= FULL / 2
-    }
-
-    /// Appends the entries of the next leaf.
-    pub(crate) fn append(&mut self, other: &Self) {
-        let (len, start) = (self.len(), self.bytes.len() as u16);
-        self.entries.reserve_exact(other.len());
-        self.bytes.reserve_exact(other.bytes.len());
-        self.entries.extend_from_slice(&other.entries);
-        self.bytes.extend_from_slice(&other.bytes);
-        for (to, from) in self.ends[len..].iter_mut().zip(&other.ends[..other.len()]) {
-            *to = start + from;
-        }
     }
 
     /// Returns the size of the leaf's allocations.

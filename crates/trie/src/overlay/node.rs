@@ -142,65 +142,6 @@ impl Node {
         }
     }
 
-    /// Removes `was`, the entry at the end of a path.
-    pub(crate) fn remove(&mut self, path: &Path, was: &Entry) {
-        self.remove_below(path, 0, was);
-        while let Self::Inner(inner) = self
-            && let [only] = inner.children()
-        {
-            *self = only.node.clone();
-        }
-    }
-
-    fn remove_below(&mut self, path: &Path, depth: usize, was: &Entry) {
-        match self {
-            Self::Leaf(leaf) => {
-                if let Ok(at) = path.at {
-                    Arc::make_mut(leaf).remove(at);
-                }
-            }
-            Self::Inner(inner) => {
-                let inner = Arc::make_mut(inner);
-                let at = usize::from(path.steps[depth]);
-                let child = inner.child_mut(at);
-                child.node.remove_below(path, depth + 1, was);
-                child.count -= 1;
-                if child.count == 0 && inner.children().len() > 1 {
-                    inner.remove(at);
-                    return;
-                }
-                let child = inner.child_mut(at);
-                if was.live_weight() == child.best() {
-                    child.set_best(child.node.best());
-                }
-                join(inner, at);
-                if let Some(before) = at.checked_sub(1) {
-                    join(inner, before);
-                }
-            }
-        }
-    }
-
-    /// Returns whether the content of another node of the same level fits in with room to spare.
-    pub(crate) fn has_room_for(&self, other: &Self) -> bool {
-        match (self, other) {
-            (Self::Leaf(leaf), Self::Leaf(other)) => leaf.has_room_for(other),
-            (Self::Inner(inner), Self::Inner(other)) => inner.has_room_for(other),
-            _ => false,
-        }
-    }
-
-    /// Appends the content of the next node, which follows after `border`.
-    pub(crate) fn append(&mut self, border: &[u8], other: &Self) {
-        match (self, other) {
-            (Self::Leaf(leaf), Self::Leaf(other)) => Arc::make_mut(leaf).append(other),
-            (Self::Inner(inner), Self::Inner(other)) => {
-                Arc::make_mut(inner).append(border, other);
-            }
-            _ => {}
-        }
-    }
-
     /// Returns the ranks of the keys that begin with `prefix`.
     pub(crate) fn ranks(&self, prefix: &[u8]) -> Ranks {
         // Some processors are slow to compare empty slices, which may point nowhere.
@@ -328,21 +269,6 @@ impl Child<Node> {
         self.count = self.node.count();
         self.set_best(self.node.best());
     }
-}
-
-/// Merges a child with the next one if both are small.
-fn join(inner: &mut Inner<Node>, at: usize) {
-    let Some([lower, upper]) = inner.children().get(at..).and_then(<[_]>::first_chunk) else {
-        return;
-    };
-    if !lower.node.has_room_for(&upper.node) {
-        return;
-    }
-    let (border, upper) = (Border::from_slice(inner.border(at + 1)), upper.node.clone());
-    inner.remove(at + 1);
-    let child = inner.child_mut(at);
-    child.node.append(&border, &upper);
-    child.refresh();
 }
 
 /// Splits a leaf and inserts a key into one of the halves. Keys that are added in order fill their

@@ -7,30 +7,22 @@ use crate::tree::Tree;
 #[derive(Clone, Copy)]
 pub(crate) struct Over<'a> {
     pub(crate) root: &'a Node,
-    /// The hidden ranks, and the epoch of the entries. `None` if there is no index below.
+    /// The hidden ranks, and the epoch of the entries.
     #[cfg(target_has_atomic = "64")]
-    pub(crate) shadow: Option<(&'a Shadow, u64)>,
+    pub(crate) shadow: (&'a Shadow, u64),
 }
 
-impl<'a> Over<'a> {
-    /// Creates a view of entries without an index below.
-    pub(crate) fn nothing(root: &'a Node) -> Self {
-        Self {
-            root,
-            #[cfg(target_has_atomic = "64")]
-            shadow: None,
-        }
-    }
-
+impl Over<'_> {
     /// Returns whether a string of the index below was changed or deleted.
     #[cfg(target_has_atomic = "64")]
     #[inline]
     pub(crate) fn hides(&self, tree: Tree<'_>, rank: u32) -> bool {
         let is_changed = || self.root.get(&tree.strings.get(rank)).is_some();
-        self.shadow.is_some_and(|(shadow, epoch)| shadow.hides(rank, epoch, is_changed))
+        let (shadow, epoch) = self.shadow;
+        shadow.hides(rank, epoch, is_changed)
     }
 
-    /// Returns `false`: without 64-bit atomics there is no suggester, and so no index below.
+    /// Returns `false`: without 64-bit atomics there is no suggester.
     #[cfg(not(target_has_atomic = "64"))]
     pub(crate) fn hides(&self, _: Tree<'_>, _: u32) -> bool {
         false

@@ -112,7 +112,7 @@ impl<B: AsRef<[u8]>> SuggesterReader<B> {
 
     fn view(&self) -> View<'_> {
         let State { base, overlay, epoch, .. } = &*self.state;
-        let shadow = Some((&base.shadow, *epoch));
+        let shadow = (&base.shadow, *epoch);
         let over = Some(Over { root: &overlay.root, shadow });
         View { tree: base.index.tree(), fold: base.index.fold(), over }
     }

@@ -2,7 +2,7 @@
 
 use voussoir_trie::{
     Blocklist, Boosts, BuildError, Completions, Decay, Duplicates, Fold, Fuzzy, Hit, Index,
-    IndexBuilder, OpenError, Overlay, Suggester, SuggesterReader, SwapError,
+    IndexBuilder, OpenError, Suggester, SuggesterReader, SwapError,
 };
 
 fn is_shared<T: Send + Sync + std::panic::UnwindSafe>() {}
@@ -14,7 +14,6 @@ fn everything_can_be_shared_between_threads() {
     is_shared::<Index>();
     is_shared::<Index<&'static [u8]>>();
     is_shared::<IndexBuilder>();
-    is_shared::<Overlay>();
     is_shared::<Suggester>();
     is_shared::<SuggesterReader>();
     is_shared::<Completions<'static>>();
@@ -37,7 +36,6 @@ fn options_and_hits_are_copied() {
 }
 
 #[test]
-fn readers_and_overlays_are_small() {
+fn readers_are_small() {
     assert!(size_of::<SuggesterReader>() <= 16, "{}", size_of::<SuggesterReader>());
-    assert!(size_of::<Overlay>() <= 40, "{}", size_of::<Overlay>());
 }

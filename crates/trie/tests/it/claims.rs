@@ -3,9 +3,7 @@
 
 use std::time::Duration;
 
-use voussoir_trie::{
-    BuildError, Decay, Duplicates, Fold, Fuzzy, Index, MAX_LEN, Nanos, Overlay, Suggester,
-};
+use voussoir_trie::{BuildError, Decay, Duplicates, Fold, Fuzzy, Index, MAX_LEN, Nanos, Suggester};
 
 fn keys<'a>(hits: impl Iterator<Item = voussoir_trie::Hit<'a>>) -> Vec<String> {
     hits.map(|hit| hit.display()).collect()
@@ -120,7 +118,7 @@ fn duplicates_follow_the_option() {
 fn decayed_weights_sort_like_scores_at_any_time() {
     let decay = Decay::half_life(Duration::from_mins(10)).unwrap();
     let mut events: Vec<Vec<(f64, Nanos)>> = vec![Vec::new(); 300];
-    let mut overlay = Overlay::default();
+    let suggest = Suggester::new(Index::builder().build().unwrap());
     let mut numbers = numbers();
     let mut next = |below: u64| numbers.next().unwrap() % below;
     for _ in 0..if std::env::var_os("VOUSSOIR_LONG").is_some() { 100_000 } else { 5_000 } {
@@ -129,8 +127,9 @@ fn decayed_weights_sort_like_scores_at_any_time() {
         let at = Nanos::from_secs(1_000_000 + next(60_000));
         events[string].push((weight, at));
         let text = format!("{string:03}");
-        overlay.update(&text, |old| Some(decay.add_at(at, old, weight))).unwrap();
+        suggest.update(&text, |old| Some(decay.add_at(at, old, weight))).unwrap();
     }
+    let reader = suggest.reader();
     for now in [1_060_000, 1_100_000, 1_400_000] {
         let score = |string: usize| -> f64 {
             let of = |&(weight, at): &(f64, Nanos)| {
@@ -140,12 +139,12 @@ fn decayed_weights_sort_like_scores_at_any_time() {
             events[string].iter().map(of).sum()
         };
         let shown: Vec<f64> =
-            overlay.complete("").map(|hit| score(hit.key().parse().unwrap())).collect();
+            reader.complete("").map(|hit| score(hit.key().parse().unwrap())).collect();
         assert!(shown.len() > 250);
         for pair in shown.windows(2) {
             assert!(pair[0] >= pair[1] * (1.0 - 1e-9), "{pair:?}");
         }
-        for hit in overlay.iter().take(50) {
+        for hit in reader.complete("") {
             let (found, expected) = (
                 decay.score_at(Nanos::from_secs(now), hit.weight()),
                 score(hit.key().parse().unwrap()),

@@ -1,7 +1,7 @@
-//! Memory: what `memory_bytes` reports, what building an index needs, and what deletions release.
+//! Memory: what `memory_bytes` reports, and what building an index needs.
 
 use allocation_counter::measure;
-use voussoir_trie::{Index, Overlay, Suggester};
+use voussoir_trie::{Index, Suggester};
 
 use crate::claims::many;
 
@@ -20,21 +20,20 @@ fn an_index_reports_its_memory() {
 }
 
 #[test]
-fn an_overlay_reports_its_memory() {
+fn a_suggester_reports_the_memory_of_its_changes() {
     for count in [10, 1_000, 30_000] {
         let strings = many(count);
-        let mut overlay = None;
+        let suggest = Suggester::new(Index::builder().build().unwrap());
+        let empty = suggest.reader().memory_bytes();
         let counted = measure(|| {
-            let mut filled = Overlay::default();
             for (text, weight) in &strings {
-                filled.upsert(text, *weight).unwrap();
+                suggest.upsert(text, *weight).unwrap();
             }
             for (text, _) in strings.iter().step_by(7) {
-                filled.remove(text).unwrap();
+                suggest.remove(text).unwrap();
             }
-            overlay = Some(filled);
         });
-        assert_near(overlay.unwrap().memory_bytes(), counted.bytes_current);
+        assert_near(suggest.reader().memory_bytes() - empty, counted.bytes_current);
     }
 }
 
@@ -73,22 +72,4 @@ fn building_an_index_needs_at_most_the_documented_memory() {
             assert!(needed <= documented, "{needed} of {documented}, {count}, terms: {terms}");
         }
     }
-}
-
-#[test]
-fn deletions_release_memory() {
-    let mut overlay = Overlay::default();
-    for number in 0..100_000 {
-        overlay.upsert(&format!("{number:06}"), number).unwrap();
-    }
-    let full = overlay.memory_bytes();
-    for number in (0..100_000).filter(|number| number % 50 > 0) {
-        overlay.remove(&format!("{number:06}")).unwrap();
-    }
-    assert_eq!(overlay.len(), 2000);
-    assert!(overlay.memory_bytes() < full / 15, "{} of {full}", overlay.memory_bytes());
-    for number in (0..100_000).step_by(50) {
-        overlay.remove(&format!("{number:06}")).unwrap();
-    }
-    assert!(overlay.is_empty() && overlay.memory_bytes() < 4000, "{}", overlay.memory_bytes());
 }

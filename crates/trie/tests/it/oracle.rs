@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::brute::{Brute, cases, fold, said, strings, text, weight};
 use proptest::prelude::*;
 use voussoir_trie::{
-    Blocklist, Boosts, Decay, Duplicates, Fold, Fuzzy, Hits, Index, Nanos, Overlay, Suggester,
+    Blocklist, Boosts, Decay, Duplicates, Fold, Fuzzy, Hits, Index, Nanos, Suggester,
 };
 
 type Strings = [(String, u64, u64)];
@@ -271,7 +271,8 @@ proptest! {
     ) {
         let mut brute = brute_of(fold, &strings);
         let suggest = Suggester::new(index_of(fold, &strings));
-        let mut alone = Overlay::new(fold);
+        // Has all strings as changes of an empty index.
+        let alone = Suggester::new(index_of(fold, &[]));
         for (text, &(weight, payload)) in &brute.strings {
             alone.upsert_with_payload(text, weight, payload).unwrap();
         }
@@ -317,6 +318,7 @@ proptest! {
         }
         let reader = suggest.reader();
         prop_assert_eq!(reader.len(), brute.strings.len());
+        let alone = alone.reader();
         prop_assert_eq!(alone.len(), brute.strings.len());
         for (text, &(weight, payload)) in &brute.strings {
             let hit = reader.get(text).expect("what was added");

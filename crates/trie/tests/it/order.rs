@@ -1,6 +1,6 @@
 //! Hits with equal weights come in the documented order.
 
-use voussoir_trie::{Fold, Index, Overlay, Suggester};
+use voussoir_trie::{Fold, Index, Suggester};
 
 /// The key itself, its other forms in byte order, then the next key.
 const IN_ORDER: [&str; 5] = ["paris", "PARIS", "Paris", "pariS", "parka"];
@@ -8,10 +8,10 @@ const IN_ORDER: [&str; 5] = ["paris", "PARIS", "Paris", "pariS", "parka"];
 #[test]
 fn forms_of_one_key_start_with_the_key_itself() {
     let mut builder = Index::builder().fold(Fold::CASE).terms(true);
-    let mut overlay = Overlay::new(Fold::CASE);
+    let added = Suggester::new(Index::builder().fold(Fold::CASE).build().unwrap());
     for text in ["pariS", "parka", "Paris", "paris", "PARIS"] {
         builder.add(text, 7).unwrap();
-        overlay.upsert(text, 7).unwrap();
+        added.upsert(text, 7).unwrap();
     }
     let index = builder.build().unwrap();
     let texts = |hits: &mut dyn Iterator<Item = voussoir_trie::Hit<'_>>| -> Vec<String> {
@@ -19,7 +19,7 @@ fn forms_of_one_key_start_with_the_key_itself() {
     };
     assert_eq!(texts(&mut index.complete("PAR")), IN_ORDER);
     assert_eq!(texts(&mut index.search("PAR")), IN_ORDER);
-    assert_eq!(texts(&mut overlay.complete("PAR")), IN_ORDER);
+    assert_eq!(texts(&mut added.reader().complete("PAR")), IN_ORDER);
     // The same order if some of them were changed.
     let suggest = Suggester::new(index);
     for text in ["paris", "Paris"] {

@@ -1,21 +1,21 @@
-//! An overlay and its clones equal ordered maps, through splits and merges of tree nodes.
+//! The readers of a suggester equal ordered maps, through splits of the overlay's tree nodes.
 
 use std::collections::BTreeMap;
 
 use crate::brute::cases;
 use proptest::prelude::*;
-use voussoir_trie::{MAX_LEN, Overlay};
+use voussoir_trie::{Index, MAX_LEN, Suggester, SuggesterReader};
 
 type Map = BTreeMap<String, u64>;
 
-/// Compares everything that an overlay returns.
-fn check(overlay: &Overlay, map: &Map) {
-    assert_eq!(overlay.len(), map.len());
-    let found: Vec<_> = overlay.iter().map(|hit| (hit.key(), hit.weight())).collect();
-    let expected: Vec<_> = map.iter().map(|(text, weight)| (text.clone(), *weight)).collect();
-    assert_eq!(found, expected);
+/// Compares everything that a reader returns.
+fn check(reader: &SuggesterReader, map: &Map) {
+    assert_eq!(reader.len(), map.len());
+    for (text, weight) in map {
+        assert_eq!(reader.get(text).map(|hit| hit.weight()), Some(*weight));
+    }
     for query in ["", "a", "b", "ab", "ba7"] {
-        let found: Vec<_> = overlay.complete(query).map(|hit| (hit.key(), hit.weight())).collect();
+        let found: Vec<_> = reader.complete(query).map(|hit| (hit.key(), hit.weight())).collect();
         let mut expected: Vec<_> = map
             .iter()
             .filter(|(text, _)| text.starts_with(query))
@@ -38,8 +38,8 @@ enum Run {
     Put(u32, u32, u32),
     /// Removes them.
     Remove(u32, u32, u32),
-    /// Keeps a clone, which must not change.
-    Clone,
+    /// Keeps a reader, which must not change.
+    Read,
 }
 
 fn runs() -> impl Strategy<Value = Vec<Run>> {
@@ -47,7 +47,7 @@ fn runs() -> impl Strategy<Value = Vec<Run>> {
     let run = prop_oneof![
         3 => numbers().prop_map(|(first, count, step)| Run::Put(first, count, step)),
         3 => numbers().prop_map(|(first, count, step)| Run::Remove(first, count, step)),
-        1 => Just(Run::Clone),
+        1 => Just(Run::Read),
     ];
     prop::collection::vec(run, 1..20)
 }
@@ -56,30 +56,34 @@ proptest! {
     #![proptest_config(cases(60, 3_000))]
 
     #[test]
-    fn an_overlay_and_its_clones_equal_maps(runs in runs(), long in any::<bool>()) {
-        let (mut overlay, mut map) = (Overlay::default(), Map::new());
-        let mut clones = Vec::new();
+    fn old_and_new_readers_equal_maps(runs in runs(), long in any::<bool>()) {
+        let suggest = Suggester::new(Index::builder().build().unwrap());
+        let mut map = Map::new();
+        let mut readers = Vec::new();
         for run in runs {
             match run {
                 Run::Put(first, count, step) => {
                     for number in (first..).step_by(step as usize).take(count as usize) {
                         let weight = u64::from(number * 7 % 13);
-                        overlay.upsert(&key(number, long), weight).unwrap();
+                        suggest.upsert(&key(number, long), weight).unwrap();
                         map.insert(key(number, long), weight);
                     }
                 }
                 Run::Remove(first, count, step) => {
                     for number in (first..).step_by(step as usize).take(count as usize) {
                         let was = map.remove(&key(number, long));
-                        prop_assert_eq!(overlay.remove(&key(number, long)).unwrap(), was.is_some());
+                        prop_assert_eq!(suggest.remove(&key(number, long)).unwrap(), was.is_some());
                     }
                 }
-                Run::Clone => clones.push((overlay.clone(), map.clone())),
+                Run::Read => readers.push((suggest.reader(), map.clone())),
             }
         }
-        check(&overlay, &map);
-        for (clone, map) in &clones {
-            check(clone, map);
+        check(&suggest.reader(), &map);
+        let built = Index::build(map).unwrap();
+        let (compacted, _) = suggest.compact().unwrap();
+        prop_assert_eq!(compacted.as_bytes(), built.as_bytes());
+        for (reader, map) in &readers {
+            check(reader, map);
         }
     }
 }
