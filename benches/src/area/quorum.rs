@@ -6,9 +6,7 @@ use core::time::Duration;
 
 use crdts::{CmRDT, CvRDT};
 use voussoir::Random;
-use voussoir::quorum::{
-    Dot, Hlc, MerkleTree, PhiAccrual, PhiModel, Quorum, ReplicaSet, VectorClock, WriteOp, WriteStep,
-};
+use voussoir::quorum::{Dot, Hlc, MerkleTree, Quorum, ReplicaSet, VectorClock, WriteOp, WriteStep};
 use voussoir::time::{Clock, Nanos, WallClock};
 
 use super::Area;
@@ -16,8 +14,7 @@ use crate::harness::case::{Case, Contestant, Span, Timed};
 use crate::inputs::Inputs;
 
 /// The area.
-pub const AREA: Area =
-    Area { name: "quorum", about: "causality, coordinators, failure detection", cases };
+pub const AREA: Area = Area { name: "quorum", about: "causality and coordinators", cases };
 
 /// The number of clock pairs, more than a branch predictor can remember.
 const PAIRS: usize = 64;
@@ -29,7 +26,7 @@ fn cases(_: &Inputs) -> Vec<Case> {
         cases.extend([increment(actors), merge(actors), clone_and_merge(actors)]);
     }
     cases.extend([tick_stopped(), tick_real(), write_op()]);
-    cases.extend([phi("exponential", PhiModel::Exponential), merkle(), codec()]);
+    cases.extend([merkle(), codec()]);
     cases.into_iter().map(Case::from).collect()
 }
 
@@ -269,23 +266,6 @@ fn write_op() -> Timed {
         matches!(sent, WriteStep::Send(_)) && matches!(done, WriteStep::Done(_))
     });
     Timed::new("write coordinator, N = 3", ours, Vec::new()).single().allocations()
-}
-
-fn phi(name: &str, model: PhiModel) -> Timed {
-    let mut phi = PhiAccrual::new(model, 100, Duration::from_secs(1)).expect("valid options");
-    let mut random = Random::seeded(1);
-    let mut now = Nanos::ZERO;
-    for _ in 0..100 {
-        now = now.saturating_add(Duration::from_millis(900 + random.next_u64() % 200));
-        phi.heartbeat_at(now);
-    }
-    // Up to ten seconds after the last heartbeat.
-    let times: Vec<Nanos> =
-        (0..1024).map(|i| now.saturating_add(Duration::from_millis(10 * i))).collect();
-    let ours = Contestant::each("voussoir", move |index| {
-        black_box(phi.phi_at(times[index.wrapping_mul(17) % times.len()])) >= 0.0
-    });
-    Timed::new(format!("phi, {name}"), ours, Vec::new()).single()
 }
 
 /// Replaces the version of a 16-byte key: two hashes and the update of the tree.

@@ -24,7 +24,7 @@
 //! | You want | Use | Guarantee | Memory |
 //! |---|---|---|---|
 //! | to keep every acknowledged write, even concurrent ones | [`DvvSet`] | conflicting values become siblings, which the next reader merges | 96 bytes + 16 per sibling |
-//! | only the last write | [`LwwRegister`] with a [`Stamp`] | the latest timestamp wins, and **other writes are lost** | 16 bytes |
+//! | only the last write | [`DvvSet::keep_latest_by_key`] with a [`Stamp`] | the latest timestamp wins, and **other writes are lost** | a [`DvvSet`] + 16 bytes |
 //! | a value that behaves as if there were one copy | [`QueryOp`], then [`WriteOp`]; [`ReadMode::Linearizable`] | linearizable reads and writes | 256 bytes per operation |
 //! | reads that never go back in time | [`ReadMode::Monotonic`] | no read returns an older version than the one before | 256 bytes per operation |
 //! | to write while most replicas are down | [`Hints::Count`] | the write is kept, but reads can miss it for a while | the hints |
@@ -40,17 +40,13 @@
 //! | keep writes for a replica that is down | [`HintStore`] |
 //! | find the keys in which two replicas differ | [`MerkleTree`] |
 //! | remove the marks of deleted keys | [`TombstoneGc`] |
-//! | detect silent nodes | [`PhiAccrual`] |
-//! | know how stale reads are with small quorums | [`Pbs`] |
 //!
 #![doc = include_str!("../docs/siblings.md")]
 //!
 //! # What does R + W > N guarantee?
 //!
 //! N is the number of replicas. R of them must answer a read, and W must acknowledge a write. If R + W > N, a
-//! read sees every write that was acknowledged before the read began. Otherwise, it can miss recent writes:
-//!
-#![doc = include_str!("../docs/staleness.svg")]
+//! read sees every write that was acknowledged before the read began. Otherwise, it can miss recent writes.
 //!
 //! Even with R + W > N, two reads during a write can return the new value and then the old one. A write that
 //! timed out is [indeterminate](WriteOutcome::Indeterminate): it can still show up later. [`ReadMode`] lists
@@ -61,7 +57,7 @@
 //!
 //! * **Send, store, or time anything.** You report events, and the state machines return the next step.
 //! * **Consensus.** Reading a value and writing it back is not atomic at any level. Use `openraft`.
-//! * **Membership and gossip.** Use `foca`, and keep the result in a [`View`].
+//! * **Membership, gossip, and failure detection.** Use `foca`, and keep the result in a [`View`].
 //! * **Counters, sets, and maps that merge automatically.** Use `crdts`.
 //!
 //! # Limits
@@ -74,7 +70,6 @@
 //! | Option | Default | Why |
 //! |---|---|---|
 //! | [`Quorum::builder`] | more than half | the smallest quorums in which reads and writes see all writes |
-//! | [`Fanout`] | all replicas | one slow replica does not delay the read |
 //! | [`Hints`] | off | reads see everything that was acknowledged |
 //! | [`HlcBuilder::max_drift`] | 500 ms | ten times the usual error of NTP; a clock further ahead is broken |
 //! | [`HintStoreConfig::window`], [`TombstoneGc`] | 3 h, 10 days | as in Cassandra; hints must expire before tombstones |
@@ -97,11 +92,8 @@ mod hints;
 mod hlc;
 mod hlc_time;
 mod level;
-mod lww;
 mod merkle;
 mod op;
-mod pbs;
-mod phi;
 mod plan;
 mod quorum;
 mod replica_set;
@@ -123,15 +115,12 @@ pub use hints::{HintStore, HintStoreConfig, HintStoreFull};
 pub use hlc::{Hlc, HlcBuilder, HlcError};
 pub use hlc_time::{HlcTime, Stamp};
 pub use level::{ConsistencyLevel, Topology};
-pub use lww::{LwwRegister, StampReused};
 pub use merkle::exchange::MerkleExchange;
 pub use merkle::{MerkleNode, MerkleTree};
 pub use op::{
-    Fanout, Hints, QueryOp, QueryStep, ReadMode, ReadOp, ReadOutcome, ReadReply, ReadRequest,
-    ReadStep, WriteOp, WriteOutcome, WriteReply, WriteStep,
+    Hints, QueryOp, QueryStep, ReadMode, ReadOp, ReadOutcome, ReadReply, ReadRequest, ReadStep,
+    WriteOp, WriteOutcome, WriteReply, WriteStep,
 };
-pub use pbs::{DelayDistribution, Latencies, Pbs, Prediction};
-pub use phi::{PhiAccrual, PhiModel};
 pub use plan::{ReplicaPlan, ReplicaPlanError};
 pub use quorum::{Quorum, QuorumBuilder};
 pub use replica_set::ReplicaSet;

@@ -10,7 +10,7 @@ mod write_step;
 
 pub use query::{QueryOp, QueryStep};
 pub use read::ReadOp;
-pub use read_step::{Fanout, ReadMode, ReadOutcome, ReadStep};
+pub use read_step::{ReadMode, ReadOutcome, ReadStep};
 pub use run::{ReadReply, ReadRequest, WriteReply};
 pub use write::WriteOp;
 pub use write_step::{Hints, WriteOutcome, WriteStep};

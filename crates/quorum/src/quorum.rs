@@ -121,7 +121,7 @@ impl QuorumBuilder {
         Self { write, ..self }
     }
 
-    /// Allows reads that miss acknowledged writes. [`Pbs`](crate::Pbs) predicts how often that happens.
+    /// Allows reads that miss acknowledged writes.
     pub fn reads_may_miss_writes(self) -> Self {
         Self { reads_may_miss_writes: true, ..self }
     }

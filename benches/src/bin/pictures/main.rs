@@ -13,7 +13,6 @@ mod breaker;
 mod cache;
 mod hashring;
 mod idgen;
-mod quorum;
 mod ratelimit;
 mod retry;
 mod trie;
@@ -33,7 +32,6 @@ const DRAWERS: &[Drawer] = &[
     ("cache", cache::draw),
     ("hashring", hashring::draw),
     ("idgen", idgen::draw),
-    ("quorum", quorum::draw),
     ("ratelimit", ratelimit::draw),
 ];
 

@@ -1,4 +1,4 @@
-use super::read_step::{Fanout, ReadMode, ReadOutcome, ReadStep};
+use super::read_step::{ReadMode, ReadOutcome, ReadStep};
 use crate::{Causality, ConfigError, Quorum, QuorumRule, ReplicaSet, Version};
 
 /// Coordinates one read: decides which replicas to ask, when the result is certain, and which replicas to
@@ -37,8 +37,6 @@ pub struct ReadOp<S> {
     replicas: u8,
     joining: ReplicaSet,
     newest: Option<S>,
-    /// Replicas that are up and have not been asked yet.
-    left: ReplicaSet,
     sent: ReplicaSet,
     answered: ReplicaSet,
     failed: ReplicaSet,
@@ -51,7 +49,6 @@ pub struct ReadOp<S> {
     /// writing back.
     again: ReplicaSet,
     mode: ReadMode,
-    fanout: Fanout,
     digests: bool,
     phase: Phase,
 }
@@ -85,7 +82,6 @@ impl<S: Version> ReadOp<S> {
             replicas: quorum.replicas(),
             joining: empty,
             newest: None,
-            left: empty,
             sent: empty,
             answered: empty,
             failed: empty,
@@ -94,7 +90,6 @@ impl<S: Version> ReadOp<S> {
             absent: empty,
             again: empty,
             mode,
-            fanout: Fanout::All,
             digests: false,
             phase: Phase::New,
         })
@@ -115,11 +110,6 @@ impl<S: Version> ReadOp<S> {
         self
     }
 
-    /// Sets how many replicas are asked at once. The default is all.
-    pub fn fanout(self, fanout: Fanout) -> Self {
-        Self { fanout, ..self }
-    }
-
     /// Sets whether only one replica is asked for the value and the others for their versions. The default
     /// is `false`.
     ///
@@ -138,15 +128,16 @@ impl<S: Version> ReadOp<S> {
             return ReadStep::Wait;
         }
         self.phase = Phase::Asking;
-        self.left = self.rule.replicas() & up;
-        if !self.rule.is_met(self.left) {
+        let to = self.rule.replicas() & up;
+        if !self.rule.is_met(to) {
             return self.too_few();
         }
-        let first = match self.fanout {
-            Fanout::All => self.left,
-            Fanout::Fewest => self.fewest_besides(ReplicaSet::EMPTY),
+        self.sent = to;
+        let data = match to.lowest() {
+            Some(replica) if self.digests => ReplicaSet::one(replica),
+            _ => to,
         };
-        self.send(first)
+        ReadStep::Send { data, digests: to - data }
     }
 
     /// Reports that a replica has sent its value with this version, or `None` if it does not have the key.
@@ -177,22 +168,9 @@ impl<S: Version> ReadOp<S> {
         }
         match self.phase {
             Phase::Asking if self.rule.is_met(self.sent - self.failed) => ReadStep::Wait,
-            Phase::Asking => self.ask_others(),
+            Phase::Asking => self.too_few(),
             Phase::Fetching => self.fetch_elsewhere(replica),
             _ => self.check_write_back(),
-        }
-    }
-
-    /// Asks one more replica, because an answer takes long. Returns [`ReadStep::Wait`] if all were asked.
-    ///
-    /// Hedge after the 99th percentile of the read latency or after a fixed time, whichever is shorter. A
-    /// single slow replica raises the percentile and would otherwise turn hedging off
-    /// ([CASSANDRA-14293](https://issues.apache.org/jira/browse/CASSANDRA-14293)). Limit the share of hedged
-    /// reads to a few percent, so that a slow cluster does not get more load.
-    pub fn on_hedge(&mut self) -> ReadStep {
-        match (self.phase, self.left.lowest()) {
-            (Phase::Asking, Some(replica)) => self.send(ReplicaSet::one(replica)),
-            _ => ReadStep::Wait,
         }
     }
 
@@ -331,7 +309,7 @@ impl<S: Version> ReadOp<S> {
             ReadMode::Monotonic | ReadMode::Linearizable => {
                 self.phase = Phase::WritingBack;
                 self.failed = ReplicaSet::EMPTY;
-                self.again = (self.left | self.sent) - self.holders;
+                self.again = self.sent - self.holders;
                 if !self.is_safe(self.holders | self.again) {
                     return self.finish(ReadOutcome::NotWrittenBack { holders: self.holders });
                 }
@@ -415,45 +393,6 @@ impl<S: Version> ReadOp<S> {
     /// Returns whether a replica has an older version than it reported before.
     fn has_lost_data(&self, replica: u8, version: Option<&S>) -> bool {
         version.is_none() || (self.holders.contains(replica) && !self.is_up_to_date(version))
-    }
-
-    fn ask_others(&mut self) -> ReadStep {
-        let expected = self.sent - self.failed;
-        if !self.rule.is_met(expected | self.left) {
-            return self.too_few();
-        }
-        let others = self.fewest_besides(expected);
-        self.send(others)
-    }
-
-    fn send(&mut self, to: ReplicaSet) -> ReadStep {
-        let first = self.sent.is_empty();
-        self.sent = self.sent | to;
-        self.left = self.left - to;
-        let data = match to.lowest() {
-            Some(replica) if self.digests && first => ReplicaSet::one(replica),
-            _ if self.digests => ReplicaSet::EMPTY,
-            _ => to,
-        };
-        ReadStep::Send { data, digests: to - data }
-    }
-
-    /// Returns the most preferred replicas that are enough together with `expected`, without superfluous
-    /// ones.
-    fn fewest_besides(&self, expected: ReplicaSet) -> ReplicaSet {
-        let mut chosen = ReplicaSet::EMPTY;
-        for replica in self.left {
-            chosen.insert(replica);
-            if self.rule.is_met(expected | chosen) {
-                break;
-            }
-        }
-        for replica in chosen {
-            if self.rule.is_met(expected | (chosen - ReplicaSet::one(replica))) {
-                chosen.remove(replica);
-            }
-        }
-        chosen
     }
 
     #[inline]

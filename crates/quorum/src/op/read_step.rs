@@ -28,19 +28,6 @@ pub enum ReadMode {
     Linearizable,
 }
 
-/// How many replicas a read asks at once.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-#[cfg_attr(feature = "serde", derive(::serde::Serialize, ::serde::Deserialize))]
-#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
-pub enum Fanout {
-    /// All that are up. The fastest replies decide.
-    #[default]
-    All,
-    /// Only as many as needed. Others are asked if a replica fails or if the caller
-    /// [hedges](crate::ReadOp::on_hedge).
-    Fewest,
-}
-
 /// The next step of a [`ReadOp`](crate::ReadOp).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[must_use = "a read makes no progress unless its steps are carried out"]

@@ -2,10 +2,10 @@
 
 use voussoir_core::ManualClock;
 use voussoir_quorum::{
-    ActorId, DecodeError, DvvSet, HintStore, HintStoreFull, Hlc, HlcError, HlcTime, LwwRegister,
-    MerkleExchange, MerkleTree, PhiAccrual, Prediction, PutError, QueryOp, Quorum, QuorumBuilder,
-    ReadOp, ReadStep, ReplicaPlan, ReplicaPlanError, ReplicaSet, Stamp, StampReused, TombstoneGc,
-    TombstoneKept, Topology, VectorClock, View, WriteOp, WriteStep,
+    ActorId, DecodeError, DvvSet, HintStore, HintStoreFull, Hlc, HlcError, HlcTime, MerkleExchange,
+    MerkleTree, PutError, QueryOp, Quorum, QuorumBuilder, ReadOp, ReadStep, ReplicaPlan,
+    ReplicaPlanError, ReplicaSet, Stamp, TombstoneGc, TombstoneKept, Topology, VectorClock, View,
+    WriteOp, WriteStep,
 };
 
 const fn shared<T: Send + Sync + Unpin + 'static>() {}
@@ -16,19 +16,16 @@ const _: () = {
     shared::<VectorClock>();
     shared::<VectorClock<String>>();
     shared::<DvvSet<Vec<u8>>>();
-    shared::<LwwRegister<String>>();
     shared::<Hlc<ManualClock>>();
     shared::<Quorum>();
     shared::<QuorumBuilder>();
     shared::<Topology>();
-    shared::<Prediction>();
     shared::<WriteOp>();
     shared::<ReadOp<Stamp>>();
     shared::<QueryOp<Stamp>>();
     shared::<HintStore<String, Vec<u8>>>();
     shared::<MerkleTree>();
     shared::<MerkleExchange>();
-    shared::<PhiAccrual>();
     shared::<View<String>>();
     shared::<ReplicaPlan<String>>();
 
@@ -41,7 +38,6 @@ const _: () = {
 
     error::<DecodeError>();
     error::<PutError<String>>();
-    error::<StampReused>();
     error::<HlcError>();
     error::<HintStoreFull<String>>();
     error::<TombstoneKept>();

@@ -2,8 +2,8 @@
 
 use proptest::prelude::*;
 use voussoir_quorum::{
-    Dot, Fanout, Hints, QueryOp, QueryStep, Quorum, QuorumRule, ReadMode, ReadOp, ReadOutcome,
-    ReadStep, ReplicaSet, VectorClock, WriteOp, WriteOutcome, WriteStep,
+    Dot, Hints, QueryOp, QueryStep, Quorum, QuorumRule, ReadMode, ReadOp, ReadOutcome, ReadStep,
+    ReplicaSet, VectorClock, WriteOp, WriteOutcome, WriteStep,
 };
 
 use crate::quorums::{grid, weighted};
@@ -153,7 +153,6 @@ enum Event {
     Absent(u8),
     Digest(u8, u8),
     Fail(u8),
-    Hedge,
     Back(u8),
     Deadline,
     Start(u8),
@@ -166,7 +165,6 @@ fn event() -> impl Strategy<Value = Event> {
         1 => replica().prop_map(Event::Absent),
         2 => (replica(), 0..4_u8).prop_map(|(replica, version)| Event::Digest(replica, version)),
         2 => replica().prop_map(Event::Fail),
-        1 => Just(Event::Hedge),
         3 => replica().prop_map(Event::Back),
         1 => Just(Event::Deadline),
         1 => any::<u8>().prop_map(Event::Start),
@@ -196,13 +194,11 @@ proptest! {
     fn a_read_has_one_correct_outcome_whatever_happens(
         quorum in quorums(),
         mode in prop_oneof![Just(ReadMode::Fast), Just(ReadMode::RepairAsync), Just(ReadMode::Monotonic), Just(ReadMode::Linearizable)],
-        fewest in any::<bool>(),
         digests in any::<bool>(),
         joining in 0..2_u8,
         events in prop::collection::vec(event(), 0..40),
     ) {
-        let fanout = if fewest { Fanout::Fewest } else { Fanout::All };
-        let mut read = ReadOp::new(&quorum, mode).unwrap().fanout(fanout).digests(digests).joining(joining);
+        let mut read = ReadOp::new(&quorum, mode).unwrap().digests(digests).joining(joining);
         let (mut asked, mut heard, mut backed) = (ReplicaSet::EMPTY, ReplicaSet::EMPTY, ReplicaSet::EMPTY);
         let mut told: std::collections::BTreeMap<u8, Option<VectorClock<u64>>> =
             std::collections::BTreeMap::default();
@@ -231,7 +227,6 @@ proptest! {
                     read.on_reply(replica, version.as_ref())
                 }
                 Event::Fail(replica) => read.on_fail(replica),
-                Event::Hedge => read.on_hedge(),
                 Event::Back(replica) => {
                     backed.insert(replica);
                     read.on_written_back(replica)
@@ -379,10 +374,9 @@ fn a_late_reply_does_not_undo_a_failed_write_back() {
 #[test]
 fn a_newer_digest_makes_the_read_fetch_its_value() {
     let quorum = Quorum::nrw(3, 2, 2).unwrap();
-    let read =
-        || ReadOp::new(&quorum, ReadMode::Fast).unwrap().digests(true).fanout(Fanout::Fewest);
+    let read = || ReadOp::new(&quorum, ReadMode::Fast).unwrap().digests(true);
     let mut same = read();
-    let sent = ReadStep::Send { data: ReplicaSet::one(0), digests: ReplicaSet::one(1) };
+    let sent = ReadStep::Send { data: ReplicaSet::one(0), digests: [1, 2].into() };
     assert_eq!(same.start(ReplicaSet::first(3)), sent);
     let _ = same.on_reply(0, Some(&7_u64));
     assert!(matches!(same.on_digest(1, Some(&7)), ReadStep::Done(_)));
@@ -397,17 +391,15 @@ fn a_newer_digest_makes_the_read_fetch_its_value() {
 }
 
 #[test]
-fn a_hedge_or_a_failure_asks_another_replica() {
+fn a_read_asks_all_that_are_up_and_fails_when_too_few_are_left() {
     let quorum = Quorum::nrw(5, 3, 3).unwrap();
-    let mut read = ReadOp::<u64>::new(&quorum, ReadMode::Fast).unwrap().fanout(Fanout::Fewest);
+    let mut read = ReadOp::<u64>::new(&quorum, ReadMode::Fast).unwrap();
     let to = |replicas: &[u8]| ReadStep::Send {
         data: replicas.iter().copied().collect(),
         digests: ReplicaSet::EMPTY,
     };
-    assert_eq!(read.start([0, 2, 3, 4].into()), to(&[0, 2, 3]), "1 is down");
-    assert_eq!(read.on_hedge(), to(&[4]));
-    assert_eq!(read.on_hedge(), ReadStep::Wait, "all have been asked");
-    assert_eq!(read.on_fail(0), ReadStep::Wait, "the hedge replaces it");
+    assert_eq!(read.start([0, 2, 3, 4].into()), to(&[0, 2, 3, 4]), "1 is down");
+    assert_eq!(read.on_fail(0), ReadStep::Wait, "three are left");
     assert!(matches!(read.on_fail(2), ReadStep::Done(ReadOutcome::TooFew { .. })));
 }
 
@@ -477,17 +469,6 @@ fn options_can_be_set_in_any_order_until_the_start() {
     }
 }
 
-/// A read of this grid needs a row. If one replica of the first row fails, the read asks the second row.
-#[test]
-fn a_read_asks_as_many_others_as_it_needs_after_a_failure() {
-    let quorum = grid(2, 2);
-    let mut read = ReadOp::<u64>::new(&quorum, ReadMode::Fast).unwrap().fanout(Fanout::Fewest);
-    let to =
-        |replicas: [u8; 2]| ReadStep::Send { data: replicas.into(), digests: ReplicaSet::EMPTY };
-    assert_eq!(read.start(ReplicaSet::first(4)), to([0, 1]));
-    assert_eq!(read.on_fail(0), to([2, 3]));
-}
-
 #[test]
 fn a_read_does_not_fetch_the_same_value_twice() {
     let mut read =
@@ -540,14 +521,13 @@ proptest! {
     fn a_read_ends_without_a_deadline_if_all_replicas_answer_or_fail(
         quorum in quorums(),
         mode in prop_oneof![Just(ReadMode::Fast), Just(ReadMode::Monotonic), Just(ReadMode::Linearizable)],
-        (fewest, digests) in any::<(bool, bool)>(),
+        digests in any::<bool>(),
         up in any::<u8>(),
         joining in 0..2_u8,
         fates in fates(),
     ) {
         let up = ReplicaSet::from_bits(u64::from(up));
-        let fanout = if fewest { Fanout::Fewest } else { Fanout::All };
-        let mut read = ReadOp::new(&quorum, mode).unwrap().fanout(fanout).digests(digests).joining(joining);
+        let mut read = ReadOp::new(&quorum, mode).unwrap().digests(digests).joining(joining);
         let mut values = ReplicaSet::EMPTY;
         // Replica numbers, and 0 for the value, 1 for the version, or 2 for a write-back.
         let mut asked: Vec<(u8, u8)> = Vec::new();

@@ -7,11 +7,9 @@ mod coordinators;
 mod hlc;
 mod membership;
 mod models;
-mod phi;
 mod quorums;
 mod repair;
 #[cfg(feature = "serde")]
 mod serde;
 mod siblings;
 mod simulation;
-mod staleness;

@@ -5,8 +5,8 @@ use std::fmt::Debug;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use voussoir_quorum::{
-    ActorId, ConsistencyLevel, Dot, DvvSet, HintStoreConfig, HlcTime, LwwRegister, MemberState,
-    PhiModel, Quorum, QuorumRule, ReadMode, Stamp, VectorClock, View,
+    ActorId, ConsistencyLevel, Dot, DvvSet, HintStoreConfig, HlcTime, MemberState, Quorum,
+    QuorumRule, ReadMode, Stamp, VectorClock, View,
 };
 
 use crate::quorums::{grid, weighted};
@@ -20,8 +20,6 @@ fn same<T: Serialize + DeserializeOwned + PartialEq + Debug>(value: &T) -> Strin
 #[test]
 fn configuration_is_read_back_with_durations_as_text() {
     assert!(same(&HintStoreConfig::default()).contains("\"3h\""));
-    assert_eq!(same(&PhiModel::Exponential), "\"exponential\"");
-    assert!(same(&PhiModel::AKKA).contains("\"min_deviation\":\"100ms\""));
     assert_eq!(same(&ConsistencyLevel::LocalQuorum), "\"LOCAL_QUORUM\"");
     assert_eq!(same(&ReadMode::RepairAsync), "\"repair_async\"");
     for quorum in [Quorum::majority(3), Ok(grid(2, 3)), weighted(&[2, 1, 1], 2, 3)] {
@@ -40,7 +38,7 @@ fn stored_data_is_read_back() {
     same(set.context());
     same(&(0..100).map(|actor| Dot::new(actor, 1)).collect::<VectorClock<u64>>());
     let stamp = Stamp::new(HlcTime::from_bits(7), actor);
-    assert!(same(&LwwRegister::new(stamp, 1)).contains("\"0.7\""));
+    assert!(same(&stamp).contains("\"0.7\""));
     let mut view = View::new();
     view.set("a".to_owned(), 1, MemberState::Joining);
     same(&view);

@@ -3,9 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::prelude::*;
-use voussoir_quorum::{
-    ActorId, Dot, DvvSet, LwwRegister, PutErrorReason, StampReused, VectorClock, Version,
-};
+use voussoir_quorum::{ActorId, Dot, DvvSet, PutErrorReason, VectorClock, Version};
 
 type Clock = VectorClock<u64>;
 
@@ -204,17 +202,6 @@ fn count_from_protects_new_values_from_old_contexts() {
     key.put(&Clock::new(), &1, 1).unwrap();
     key.count_from(&Dot::new(1, 1_000));
     assert_eq!(key.context().get(&1), 1, "the actor has already written the key");
-}
-
-#[test]
-fn two_values_with_the_same_stamp_are_an_error() {
-    let mut here = LwwRegister::new(7_u64, "a");
-    assert_eq!(here.merge(&LwwRegister::new(7, "b")), Err(StampReused));
-    assert_eq!(here.merge(&LwwRegister::new(7, "a")), Ok(false));
-    assert_eq!(here.merge(&LwwRegister::new(6, "c")), Ok(false));
-    assert_eq!(here.merge(&LwwRegister::new(8, "d")), Ok(true));
-    assert!(!here.set(8, "e"));
-    assert_eq!(here.into_value(), "d");
 }
 
 /// Frictions 5: a known state could only be reached by replaying its writes.
