@@ -32,7 +32,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         RateLimitLayer::by_key(limiter, |request| request.headers.get("x-api-key")?.to_str().ok());
     let backoff = Backoff::exponential(Duration::from_millis(50)).full_jitter();
     let app = App {
-        users: Cache::builder(10_000).ttl(Duration::from_mins(1)).build()?,
+        users: Cache::builder(10_000).ttl(Duration::from_secs(60)).build()?,
         database: Policy::builder()
             .timeout(Duration::from_secs(2))
             .retry(Retry::builder(backoff).max_attempts(3).idempotent().build()?)

@@ -35,7 +35,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let database = Database::default();
     let users = Cache::<u32, String>::builder(10_000)
         .ttl(200 * MS)
-        .stale_if_error(Duration::from_hours(1))
+        .stale_if_error(Duration::from_secs(3600))
         .build()?;
     let get = |user| users.get_or_load(&user, || database.name_of(user));
 

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use voussoir::Random;
 use voussoir::balance::{Algorithm, Backend, Balancer, Pick};
-use voussoir::time::{Clock, ManualClock, Nanos};
+use voussoir::time::{ManualClock, Nanos};
 
 const SERVERS: usize = 10;
 /// The number of calls that a server handles at the same time. Other calls wait in its queue.

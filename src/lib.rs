@@ -38,11 +38,13 @@
 //! # Common properties
 //!
 //! * **No I/O.** Except for [`tower`] and [`redis`], the modules start no threads, set no timers, and open no connections. Functions that
-//!   wait take a [`Sleep`], so they work with every runtime.
+//!   wait take a [`Sleep`], such as a [`Clock`](time::Clock), so they work with every runtime.
 //! * **You control the time in tests.** Pass a [`ManualClock`](time::ManualClock) to `clock(…)`, or call
 //!   the methods that end in `_at` with the time as their first argument.
 //! * **Refusals say when to retry**, with `retry_after()`.
 //! * **Calls end with an [`Outcome`].** Breakers and load balancers learn from it.
+//! * **Observers add up.** Call `observer(…)` once for metrics and once for logs. If one of them panics, the
+//!   others and the caller continue.
 //! * **Memory is bounded.** Each page says how much an entry takes.
 //!
 //! The [design page](_documentation::design) answers questions about the reasons, the
@@ -95,13 +97,13 @@ pub use voussoir_core::{ConfigError, Outcome, Random, Sleep};
 
 /// Times and clocks.
 pub mod time {
-    #[cfg(target_has_atomic = "64")]
-    pub use voussoir_core::ManualClock;
     #[cfg(feature = "quanta")]
     pub use voussoir_core::QuantaClock;
     #[cfg(feature = "tokio")]
     pub use voussoir_core::TokioClock;
-    pub use voussoir_core::{Clock, Nanos, SystemClock, WallClock};
+    #[cfg(feature = "std")]
+    pub use voussoir_core::{Clock, ManualClock};
+    pub use voussoir_core::{Nanos, SystemClock, WallClock};
 }
 
 #[cfg(all(doc, feature = "full", feature = "axum"))]

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use voussoir::time::{Clock, ManualClock, Nanos};
+use voussoir::time::{ManualClock, Nanos};
 
 #[cfg(feature = "ratelimit")]
 #[test]

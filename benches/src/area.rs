@@ -1,15 +1,17 @@
-//! The cases to measure, with one file for each crate.
+//! The cases to measure, with one file for each crate, and two for several crates.
 
 pub mod balance;
 pub mod breaker;
 pub mod cache;
 pub mod core;
+pub mod growth;
 pub mod hashring;
 pub mod idgen;
 pub mod quorum;
 pub mod ratelimit;
 pub mod redis;
 pub mod retry;
+pub mod tasks;
 pub mod tower;
 pub mod trie;
 
@@ -30,6 +32,8 @@ pub struct Area {
 /// All areas, in the order of the table.
 #[rustfmt::skip]
 pub const AREAS: &[Area] = &[
+    tasks::AREA,
+    growth::AREA,
     core::AREA,
     ratelimit::AREA,
     breaker::AREA,

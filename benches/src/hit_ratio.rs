@@ -74,6 +74,19 @@ impl Trace {
         Ok(Self { name, keys, unique: numbers.len() as u64 })
     }
 
+    /// Reads the files in `directory` whose names end in `.u64.gz`, and skips those that cannot be read.
+    pub fn read_all(directory: &Path) -> Vec<Self> {
+        let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
+        let paths = entries.map(|entry| entry.path());
+        let paths = paths.filter(|path| path.to_string_lossy().ends_with(".u64.gz"));
+        paths.filter_map(|path| Self::read(&path).ok()).collect()
+    }
+
+    /// Returns the capacities for 1%, 5%, and 10% of the keys.
+    pub fn capacities(&self) -> [u64; 3] {
+        [100, 20, 10].map(|share| (self.unique / share).max(1))
+    }
+
     /// Replays the trace against an empty cache and returns the share of hits in percent.
     pub fn hit_ratio(&self, kind: &Kind, capacity: u64) -> f64 {
         let mut request = (kind.build)(capacity);
@@ -123,7 +136,7 @@ pub struct Kind {
     /// The name on the command line and in the table.
     pub name: &'static str,
     /// Creates an empty cache with this capacity.
-    build: fn(u64) -> Request,
+    pub build: fn(u64) -> Request,
 }
 
 impl core::fmt::Debug for Kind {

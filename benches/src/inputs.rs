@@ -19,6 +19,8 @@ pub struct Inputs {
     pub large: usize,
     /// The number of entries in small maps.
     pub small: usize,
+    /// Whether to leave out the cases that take minutes.
+    pub quick: bool,
     /// The directory with recorded cache traces.
     pub traces: Option<PathBuf>,
     /// The directory with recorded queries.
@@ -27,10 +29,12 @@ pub struct Inputs {
 
 impl Inputs {
     /// 100,000 and 10,000 entries.
-    pub const FULL: Self = Self { large: 100_000, small: 10_000, traces: None, queries: None };
+    pub const FULL: Self =
+        Self { large: 100_000, small: 10_000, quick: false, traces: None, queries: None };
 
     /// Few entries, for tests of the harness.
-    pub const TINY: Self = Self { large: 100, small: 10, traces: None, queries: None };
+    pub const TINY: Self =
+        Self { large: 100, small: 10, quick: false, traces: None, queries: None };
 }
 
 /// Keys and a list of requests for them.
@@ -105,7 +109,7 @@ pub fn strings(count: usize) -> Arc<[String]> {
 
 /// The generator of Steele, Lea, and Flood, "Fast splittable pseudorandom number generators" (2014). It
 /// returns every number once before it repeats.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct SplitMix(u64);
 
 impl SplitMix {

@@ -1,6 +1,6 @@
 #![no_main]
 
-//! Configurations and snapshots from untrusted JSON never cause a panic, and are written so that they can be
+//! Configurations from untrusted JSON never cause a panic, and are written so that they can be
 //! read again.
 
 use std::time::Duration;

@@ -5,7 +5,9 @@
 //! loads do not multiply. Random tests print their seed. `VOUSSOIR_SEED=7` repeats a run, and
 //! `VOUSSOIR_LONG=1` makes the tests longer.
 
+mod clocks;
 mod loads;
+mod observers;
 mod outages;
 mod service;
 mod writes;

@@ -181,7 +181,7 @@ pub(crate) async fn drop_after<F: Future>(polls: u32, future: F) -> Option<F::Ou
 
 /// Fails if the future needs more than an hour of tokio's paused time.
 pub(crate) async fn progresses<F: Future>(future: F) -> F::Output {
-    timeout(Duration::from_hours(1), future).await.expect("no deadlock")
+    timeout(Duration::from_secs(3600), future).await.expect("no deadlock")
 }
 
 pub(crate) fn random() -> Random {

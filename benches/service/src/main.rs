@@ -11,7 +11,6 @@
 //! many requests they answer per second of processor time. Only their own time counts, not that of the program
 //! or of the partner, which is part of the program.
 
-mod load;
 #[cfg(feature = "peers")]
 mod with_peers;
 #[cfg(feature = "voussoir")]
@@ -24,8 +23,7 @@ use axum::Router;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use tokio::net::TcpListener;
-
-type Error = Box<dyn std::error::Error + Send + Sync>;
+use voussoir_benches_service::{Error, compare_services};
 
 /// The API key with the larger limit.
 const PRO_KEY: &str = "key-0";
@@ -53,7 +51,8 @@ impl IntoResponse for Failure {
 #[tokio::main]
 async fn main() -> Result<(), Error> {
     let mut arguments = std::env::args().skip(1);
-    let Some(name) = arguments.next() else { return load::compare().await };
+    let Some(name) = arguments.next() else { return compare().await };
+    let address = arguments.next().ok_or("the address to listen on is missing")?;
     let partner = arguments.next().ok_or("the address of the partner is missing")?;
     let service: Router = match name.as_str() {
         #[cfg(feature = "voussoir")]
@@ -62,7 +61,18 @@ async fn main() -> Result<(), Error> {
         "peers" => with_peers::router(partner)?,
         _ => return Err(format!("unknown service: {name}").into()),
     };
-    let listener = TcpListener::bind("127.0.0.1:0").await?;
-    println!("{}", listener.local_addr()?);
-    Ok(axum::serve(listener, service).await?)
+    Ok(axum::serve(TcpListener::bind(address).await?, service).await?)
+}
+
+/// Measures both services and prints the results.
+async fn compare() -> Result<(), Error> {
+    for path in ["/users/", "/price"] {
+        let [ours, theirs] = compare_services(&std::env::current_exe()?, path).await?;
+        println!(
+            "{path}: {ours:.0} requests per second of processor time with voussoir, \
+             {theirs:.0} with the peers; median ratio {:.2}",
+            ours / theirs
+        );
+    }
+    Ok(())
 }

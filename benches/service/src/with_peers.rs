@@ -42,7 +42,7 @@ impl KeyExtractor for ApiKey {
 
 pub(crate) fn router(partner: String) -> Result<Router, Error> {
     let app = App {
-        users: Cache::builder().max_capacity(10_000).time_to_live(Duration::from_mins(1)).build(),
+        users: Cache::builder().max_capacity(10_000).time_to_live(Duration::from_secs(60)).build(),
         client: Client::builder().retry(reqwest::retry::never()).build()?,
         breaker: Recloser::default().into(),
         partner,
@@ -62,7 +62,7 @@ pub(crate) fn router(partner: String) -> Result<Router, Error> {
         let limiter = config.limiter().clone();
         thread::spawn(move || {
             loop {
-                thread::sleep(Duration::from_mins(1));
+                thread::sleep(Duration::from_secs(60));
                 limiter.retain_recent();
             }
         });

@@ -30,7 +30,7 @@ pub(crate) fn router(partner: String) -> Result<Router, Error> {
 
     let backoff = Backoff::exponential(Duration::from_millis(50)).full_jitter();
     let app = App {
-        users: Cache::builder(10_000).ttl(Duration::from_mins(1)).build()?,
+        users: Cache::builder(10_000).ttl(Duration::from_secs(60)).build()?,
         client: Client::builder().retry(reqwest::retry::never()).build()?,
         policy: Policy::builder()
             .timeout(Duration::from_secs(2))

@@ -12,7 +12,8 @@ use failsafe::failure_policy::consecutive_failures;
 use failsafe::{CircuitBreaker as _, backoff};
 use tokio::sync::Semaphore;
 use voussoir::breaker::{BreakerError, Bulkhead, CircuitBreaker, CircuitBreakerBuilder, Window};
-use voussoir::time::{Clock, QuantaClock};
+use voussoir::time::QuantaClock;
+use voussoir_core::internal::ReadClock;
 
 use super::Area;
 use crate::harness::case::{Case, Contestant, Timed};
@@ -85,7 +86,7 @@ enum Calls {
     Refused,
 }
 
-const HOUR: Duration = Duration::from_hours(1);
+const HOUR: Duration = Duration::from_secs(3600);
 
 /// The protected function. `fmt::Error` is the smallest error of the standard library.
 #[inline]
@@ -118,7 +119,7 @@ fn builder() -> CircuitBreakerBuilder {
     CircuitBreaker::builder().failure_rate(0.5).window(Window::Calls(60)).open_for(HOUR)
 }
 
-fn ours<C: Clock + Send + Sync + 'static>(
+fn ours<C: ReadClock + Send + Sync + 'static>(
     calls: Calls,
     builder: CircuitBreakerBuilder<C>,
 ) -> Contestant {

@@ -68,19 +68,14 @@ fn cases(inputs: &Inputs) -> Vec<Case> {
 /// The share of misses on recorded traces, over caches for 1%, 5%, and 10% of the keys.
 fn misses(directory: &Path) -> Case {
     let directory = directory.to_owned();
-    let traces: Arc<LazyLock<Vec<Trace>, _>> = Arc::new(LazyLock::new(move || {
-        let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
-        let paths = entries.map(|entry| entry.path());
-        let paths = paths.filter(|path| path.to_string_lossy().ends_with(".u64.gz"));
-        paths.filter_map(|path| Trace::read(&path).ok()).collect()
-    }));
+    let traces = Arc::new(LazyLock::new(move || Trace::read_all(&directory)));
     let figures = ["adaptive", "quick_cache", "moka", "TinyUFO", "foyer"].into_iter().map(|name| {
         let traces = Arc::clone(&traces);
         Figure::new(name, move || {
             let kind = KINDS.iter().find(|kind| kind.name == name).expect("the cache exists");
             let mut ratios = Vec::new();
             for trace in traces.iter() {
-                let sizes = [100, 20, 10].map(|share| (trace.unique / share).max(1));
+                let sizes = trace.capacities();
                 ratios.extend(sizes.map(|capacity| 100.0 - trace.hit_ratio(kind, capacity)));
             }
             ratios.iter().sum::<f64>() / ratios.len() as f64

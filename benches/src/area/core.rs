@@ -9,7 +9,8 @@ use std::time::Instant;
 
 use dashmap::DashMap;
 use parking_lot::Mutex;
-use voussoir::time::{Clock, QuantaClock, SystemClock};
+use voussoir::time::{Clock, QuantaClock};
+use voussoir_core::internal::ReadClock;
 use voussoir_core::internal::ShardedMap;
 
 use super::Area;
@@ -111,9 +112,10 @@ fn memory<K: Key>(name: &str, keys: &Arc<[K]>) -> Case {
 }
 
 fn clocks() -> [Case; 2] {
+    let clock = Clock::system();
     let system = Timed::new(
-        "SystemClock now",
-        reading("voussoir", || SystemClock.now()),
+        "Clock now",
+        reading("voussoir", move || clock.now()),
         vec![reading("Instant::now", Instant::now)],
     );
     let (ours, theirs) = (QuantaClock::new(), quanta::Clock::new());

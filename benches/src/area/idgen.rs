@@ -11,7 +11,8 @@ use ferroid::generator::{AtomicSnowflakeGenerator, LockSnowflakeGenerator};
 use ferroid::id::SnowflakeTwitterId;
 use ferroid::time::{TWITTER_EPOCH, TimeSource};
 use voussoir::idgen::{Base62, ClockPolicy, Layout, ShortCode, Snowflake, SnowflakeId};
-use voussoir::time::{Clock, Nanos, WallClock};
+use voussoir::time::{Nanos, WallClock};
+use voussoir_core::internal::ReadClock;
 
 use super::Area;
 use crate::harness::case::{Case, Contestant, Timed};
@@ -49,7 +50,7 @@ const BORROW: ClockPolicy = ClockPolicy::Borrow { at_most: Duration::from_secs(1
 #[derive(Debug, Default)]
 struct Steady(AtomicU64);
 
-impl Clock for Steady {
+impl ReadClock for Steady {
     #[inline]
     fn now(&self) -> Nanos {
         let nanos = self.0.load(Ordering::Relaxed) + 500;
@@ -81,7 +82,7 @@ static MILLIS: LazyLock<AtomicU64> = LazyLock::new(|| {
     AtomicU64::new(System.current_millis())
 });
 
-impl Clock for Cached {
+impl ReadClock for Cached {
     #[inline]
     fn now(&self) -> Nanos {
         Nanos::from_duration(TWITTER_EPOCH + Duration::from_millis(self.current_millis()))
@@ -105,7 +106,7 @@ impl TimeSource<u64> for System {
     }
 }
 
-fn ours<C: Clock + Send + Sync + 'static>(ids: Snowflake<C>) -> Contestant {
+fn ours<C: ReadClock + Send + Sync + 'static>(ids: Snowflake<C>) -> Contestant {
     Contestant::each("voussoir", move |_| ids.next().is_ok_and(|id| id.to_u64() != 0))
 }
 

@@ -7,7 +7,8 @@ use core::time::Duration;
 use crdts::{CmRDT, CvRDT};
 use voussoir::Random;
 use voussoir::quorum::{Dot, Hlc, MerkleTree, Quorum, ReplicaSet, VectorClock, WriteOp, WriteStep};
-use voussoir::time::{Clock, Nanos, WallClock};
+use voussoir::time::{Nanos, WallClock};
+use voussoir_core::internal::ReadClock;
 
 use super::Area;
 use crate::harness::case::{Case, Contestant, Span, Timed};
@@ -224,14 +225,14 @@ fn clone_and_merge(actors: usize) -> Timed {
 #[derive(Clone, Copy, Debug)]
 struct Zero;
 
-impl Clock for Zero {
+impl ReadClock for Zero {
     #[inline]
     fn now(&self) -> Nanos {
         Nanos::ZERO
     }
 }
 
-fn tick<C: Clock + Send + Sync + 'static>(clock: C) -> Contestant {
+fn tick<C: ReadClock + Send + Sync + 'static>(clock: C) -> Contestant {
     let clock = Hlc::builder().clock(clock).build().expect("valid options");
     Contestant::each("voussoir", move |_| clock.tick().is_ok())
 }

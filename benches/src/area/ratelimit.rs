@@ -16,7 +16,8 @@ use voussoir::ratelimit::{
     FixedWindow, KeyedLimiter, LeakyBucket, Limit, LimitAlgorithm, Limiter, SlidingWindowCounter,
     SlidingWindowLog, TokenBucket,
 };
-use voussoir::time::{Clock, Nanos, QuantaClock, SystemClock};
+use voussoir::time::{Nanos, QuantaClock, SystemClock};
+use voussoir_core::internal::ReadClock;
 
 use super::Area;
 use super::core::{Hasher, Key};
@@ -62,7 +63,7 @@ impl Rule {
     }
 
     fn period(self) -> Duration {
-        if self == Self::Plenty { Duration::from_secs(1) } else { Duration::from_hours(1) }
+        if self == Self::Plenty { Duration::from_secs(1) } else { Duration::from_secs(3600) }
     }
 
     fn burst(self) -> NonZeroU32 {
@@ -142,7 +143,7 @@ fn read(time: &AtomicU64) -> Nanos {
     Nanos::from_nanos(time.load(Ordering::Relaxed))
 }
 
-fn ours<C: Clock + Send + Sync + 'static>(rule: Rule, clock: C) -> Contestant {
+fn ours<C: ReadClock + Send + Sync + 'static>(rule: Rule, clock: C) -> Contestant {
     let limiter = Limiter::builder(rule.ours()).clock(clock).build().expect("the limit is valid");
     rule.contestant("voussoir", move || limiter.check().is_allowed())
 }
@@ -235,7 +236,7 @@ fn keyed<K: Key>(kind: &str, requests: &Requests<K>, rule: Rule) -> Vec<Case> {
     cases
 }
 
-fn ours_keyed<K: Key, S: Hasher, C: Clock + Send + Sync + 'static>(
+fn ours_keyed<K: Key, S: Hasher, C: ReadClock + Send + Sync + 'static>(
     requests: &Requests<K>,
     rule: Rule,
     hasher: &S,

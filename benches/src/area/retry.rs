@@ -12,7 +12,8 @@ use voussoir::Random;
 use voussoir::breaker::{
     Backoff, Bulkhead, CircuitBreaker, ErrorClass, Policy, Retry, RetryBudget,
 };
-use voussoir::time::{Clock, SystemClock};
+use voussoir::time::SystemClock;
+use voussoir_core::internal::ReadClock;
 
 use super::Area;
 use crate::harness::case::{Case, Contestant, Timed};

@@ -12,10 +12,11 @@ use core::task::{Context, Poll, Waker};
 use std::hash::RandomState;
 
 use axum::body::Body;
+use axum::extract::ConnectInfo;
 use http::{HeaderMap, Request, Response};
 use parking_lot::Mutex;
 use tower::limit::ConcurrencyLimitLayer;
-use tower::util::ServiceFn;
+use tower::util::{MapRequestLayer, ServiceFn};
 use tower::{Layer, Service, service_fn};
 use tower_governor::GovernorLayer;
 use tower_governor::governor::GovernorConfigBuilder;
@@ -31,7 +32,7 @@ use voussoir::tower::{BulkheadLayer, RateLimitLayer};
 use super::Area;
 use crate::harness::case::{Case, Contestant, Timed};
 use crate::harness::floor::Floor;
-use crate::inputs::Inputs;
+use crate::inputs::{Inputs, SplitMix, mix};
 
 /// The area.
 pub const AREA: Area = Area { name: "tower", about: "a request through a layer", cases };
@@ -83,6 +84,27 @@ fn rate_limit_headers() -> Timed {
     Timed::new("rate limit with headers", ours, vec![governor])
         .floor(Floor::Custom(checked_by_hand))
         .single()
+}
+
+/// Requests of many clients, with the defaults of both layers and with headers.
+pub(super) fn limited_request(inputs: &Inputs) -> Case {
+    let clients = inputs.small as u64;
+    let next_client = move || {
+        let mut random = SplitMix::new(0);
+        MapRequestLayer::new(move |mut request: Request<Body>| {
+            let address = request.extensions_mut().get_mut::<ConnectInfo<SocketAddr>>();
+            let client = Ipv4Addr::from(mix(random.below(clients)) as u32);
+            address.expect("each request has one").0.set_ip(client.into());
+            request
+        })
+    };
+    let governor =
+        GovernorConfigBuilder::default().per_second(1).burst_size(u32::MAX).use_headers().finish();
+    let governor = GovernorLayer::new(governor.expect("the limit is valid"));
+    let limiter = KeyedLimiter::<ClientKey>::builder(PLENTY).build().expect("the limit is valid");
+    let ours = layered("voussoir", &(next_client(), RateLimitLayer::new(limiter)));
+    let peers = vec![layered("tower_governor", &(next_client(), governor))];
+    Timed::new("limited request by address, with headers", ours, peers).single().into()
 }
 
 /// Checks the limit without a service.
@@ -147,7 +169,7 @@ thread_local! {
 
 fn request() -> Request<Body> {
     let mut request = Request::new(Body::empty());
-    request.extensions_mut().insert(SocketAddr::from((CLIENT, 443)));
+    request.extensions_mut().insert(ConnectInfo(SocketAddr::from((CLIENT, 443))));
     request
 }
 

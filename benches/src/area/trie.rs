@@ -177,10 +177,29 @@ fn texts<'a>(hits: impl Iterator<Item = Hit<'a>>) -> Vec<String> {
     hits.take(10).map(|hit| hit.key()).collect()
 }
 
+/// The mean time for each of the first letters that somebody types.
+pub(super) fn ten_completions(inputs: &Inputs) -> Case {
+    let strings = Strings::of(inputs);
+    let mean = |(index, contestant): (usize, Measured)| {
+        let strings = Arc::clone(&strings);
+        let time = move |length| (completions(&strings, length)[index].measure)().mean;
+        Figure::new(contestant.name, move || (1..=LONGEST).map(&time).sum::<f64>() / LONGEST as f64)
+    };
+    let mut figures: Vec<_> = completions(&strings, 1).into_iter().enumerate().map(mean).collect();
+    nanos("ten completions with texts".to_owned(), figures.remove(0), figures)
+}
+
 fn prefixes(strings: &Arc<Strings>, length: usize) -> [Case; 2] {
+    let all = completions(strings, length);
+    mean_and_p99(&format!("prefix of {length}"), &all[0], &all[1..])
+}
+
+/// Returns our latency for prefixes of this length, followed by those of the peers.
+fn completions(strings: &Arc<Strings>, length: usize) -> Vec<Measured> {
     let ours = strings
         .latency("voussoir", length, |strings, prefix| texts(strings.index().complete(prefix)));
-    let mut peers = vec![
+    let mut all = vec![
+        ours,
         strings.latency("fst", length, |strings, prefix| {
             peers::fst_top(strings.fst(), fst::automaton::Str::new(prefix).starts_with())
         }),
@@ -193,11 +212,11 @@ fn prefixes(strings: &Arc<Strings>, length: usize) -> [Case; 2] {
     ];
     // It returns nothing for an empty prefix.
     if length > 0 {
-        peers.push(strings.latency("weighted_trie", length, |strings, prefix| {
+        all.push(strings.latency("weighted_trie", length, |strings, prefix| {
             strings.weighted.get_or_init(|| weighted_of(&strings.list)).search(prefix)
         }));
     }
-    mean_and_p99(&format!("prefix of {length}"), &ours, &peers)
+    all
 }
 
 fn index_of(strings: &[Weighted]) -> Index {

@@ -19,7 +19,7 @@ struct Options {
     /// Run only the cases whose name contains this
     #[arg(long, value_name = "TEXT", default_value = "")]
     case: String,
-    /// Run a few short rounds, to check that everything works
+    /// Run a few short rounds, without servers and the largest tables, to check that everything works
     #[arg(long)]
     quick: bool,
     /// Also write the rows to this file
@@ -39,7 +39,12 @@ fn main() -> ExitCode {
         options.area.extend(AREAS);
     }
     let plan = if options.quick { Plan::QUICK } else { Plan::FULL };
-    let inputs = Inputs { traces: options.traces, queries: options.queries, ..Inputs::FULL };
+    let inputs = Inputs {
+        quick: options.quick,
+        traces: options.traces,
+        queries: options.queries,
+        ..Inputs::FULL
+    };
     println!(
         "{}; medians of {} builds with {} rounds of {:?}",
         row::machine(),

@@ -4,6 +4,8 @@
 //! dynamic call for thousands of operations. The scoreboard and the criterion benches run the same
 //! cases.
 
+use alloc::rc::Rc;
+use core::cell::LazyCell;
 use core::fmt;
 use core::hint::black_box;
 use core::ops::Range;
@@ -91,7 +93,7 @@ pub struct Timed {
     pub answer: bool,
     /// The least that any implementation needs.
     pub floor: Option<Floor>,
-    /// Whether one row shows the allocations of an operation, of which none is allowed.
+    /// Whether one row shows the allocations of an operation.
     pub allocations: bool,
     /// The minimum length of a round.
     pub min_length: Duration,
@@ -159,6 +161,24 @@ pub struct Computed {
     pub ours: Figure,
     /// The figures of the others.
     pub peers: Vec<Figure>,
+}
+
+impl Computed {
+    /// Creates a case with one peer. `measure` runs once, and returns our figure and that of the peer, so
+    /// that it can measure both in turns.
+    pub fn pair(
+        name: impl Into<String>,
+        unit: Unit,
+        peer: &str,
+        measure: impl FnOnce() -> [f64; 2] + 'static,
+    ) -> Self {
+        let figures = Rc::new(LazyCell::new(measure));
+        let figure = |name, index: usize| {
+            let figures = Rc::clone(&figures);
+            Figure::new(name, move || figures[index])
+        };
+        Self { name: name.into(), unit, ours: figure("voussoir", 0), peers: vec![figure(peer, 1)] }
+    }
 }
 
 /// A named computation of one figure.

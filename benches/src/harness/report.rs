@@ -2,7 +2,7 @@
 
 use core::fmt::{self, Display, Formatter};
 
-use super::row::{Row, Unit};
+use super::row::Row;
 
 /// The width of the column of cases.
 const CASE: usize = 48;
@@ -55,7 +55,7 @@ fn line(f: &mut Formatter<'_>, row: &Row) -> fmt::Result {
     }
     let mut others: Vec<_> = row.all.iter().filter(|(name, _)| **name != row.peer).collect();
     others.sort_by(|a, b| a.1.total_cmp(b.1));
-    if row.unit == Unit::MegaOperationsPerSecond {
+    if row.unit.is_rate() {
         others.reverse();
     }
     if others.is_empty() {

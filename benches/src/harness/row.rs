@@ -17,6 +17,15 @@ pub enum Unit {
     /// Million operations per second, of all threads together. More is better.
     #[serde(rename = "Mop/s")]
     MegaOperationsPerSecond,
+    /// Million lookups per second in a large table, of all threads together. More is better.
+    #[serde(rename = "Mget/s")]
+    MegaLookupsPerSecond,
+    /// Requests per second of a server's processor time. More is better.
+    #[serde(rename = "req/CPU s")]
+    RequestsPerCpuSecond,
+    /// Milliseconds.
+    #[serde(rename = "ms")]
+    Millis,
     /// Allocated bytes per entry.
     #[serde(rename = "B/entry")]
     BytesPerEntry,
@@ -37,6 +46,9 @@ impl Unit {
         match self {
             Self::NanosPerOperation => "ns/op",
             Self::MegaOperationsPerSecond => "Mop/s",
+            Self::MegaLookupsPerSecond => "Mget/s",
+            Self::RequestsPerCpuSecond => "req/CPU s",
+            Self::Millis => "ms",
             Self::BytesPerEntry => "B/entry",
             Self::AllocationsPerOperation => "allocs/op",
             Self::PeakToAverage => "peak/avg",
@@ -44,9 +56,17 @@ impl Unit {
         }
     }
 
+    /// Returns whether more is better.
+    pub fn is_rate(self) -> bool {
+        matches!(
+            self,
+            Self::MegaOperationsPerSecond | Self::MegaLookupsPerSecond | Self::RequestsPerCpuSecond
+        )
+    }
+
     /// Returns whether `a` is better than `b`.
     pub fn is_better(self, a: f64, b: f64) -> bool {
-        if self == Self::MegaOperationsPerSecond { a > b } else { a < b }
+        if self.is_rate() { a > b } else { a < b }
     }
 }
 
@@ -164,6 +184,9 @@ mod tests {
         for unit in [
             Unit::NanosPerOperation,
             Unit::MegaOperationsPerSecond,
+            Unit::MegaLookupsPerSecond,
+            Unit::RequestsPerCpuSecond,
+            Unit::Millis,
             Unit::BytesPerEntry,
             Unit::AllocationsPerOperation,
             Unit::PeakToAverage,

@@ -6,7 +6,8 @@ use alloc::vec::Vec;
 use core::fmt;
 use core::time::Duration;
 
-use voussoir_core::{Clock, ConfigError, SystemClock};
+use voussoir_core::internal::ReadClock;
+use voussoir_core::{ConfigError, SystemClock};
 
 use crate::algorithm::Algorithm;
 use crate::backend::Backend;
@@ -25,8 +26,8 @@ use crate::state::BackendState;
 pub struct BalancerBuilder<T> {
     config: BalancerConfig,
     backends: Vec<Backend<T>>,
-    clock: Box<dyn Clock + Send + Sync>,
-    observer: Option<Observer>,
+    clock: Box<dyn ReadClock + Send + Sync>,
+    observer: Observer,
     seed: Option<u64>,
 }
 
@@ -44,7 +45,7 @@ impl BalancerConfig {
             config: self.clone(),
             backends: Vec::new(),
             clock: Box::new(SystemClock),
-            observer: None,
+            observer: Observer::new(),
             seed: None,
         }
     }
@@ -165,12 +166,12 @@ impl<T> BalancerBuilder<T> {
     /// # Ok::<(), voussoir_balance::ConfigError>(())
     /// ```
     pub fn observer(mut self, observer: impl Fn(&BalancerEvent) + Send + Sync + 'static) -> Self {
-        self.observer = Some(Arc::new(observer));
+        self.observer.add(Arc::new(observer));
         self
     }
 
     /// Sets the clock, which ejection, slow start, and the measurement of response times use.
-    pub fn clock(mut self, clock: impl Clock + Send + Sync + 'static) -> Self {
+    pub fn clock(mut self, clock: impl ReadClock + Send + Sync + 'static) -> Self {
         self.clock = Box::new(clock);
         self
     }

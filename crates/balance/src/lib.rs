@@ -141,7 +141,9 @@ pub use self::{
 };
 pub use ejection::EjectionPolicy;
 pub use health::{Health, HealthPolicy};
-pub use voussoir_core::{Clock, ConfigError, Nanos, Outcome};
+#[cfg(feature = "std")]
+pub use voussoir_core::Clock;
+pub use voussoir_core::{ConfigError, Nanos, Outcome};
 
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]

@@ -2,12 +2,11 @@ use alloc::borrow::ToOwned;
 use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use core::panic::AssertUnwindSafe;
-use std::panic::catch_unwind;
 
 use arc_swap::ArcSwap;
 use parking_lot::{Mutex, MutexGuard};
-use voussoir_core::{Clock, Nanos, Outcome};
+use voussoir_core::internal::ReadClock;
+use voussoir_core::{Nanos, Outcome};
 
 use crate::algorithm::Algorithm;
 use crate::config::BalancerConfig;
@@ -18,14 +17,14 @@ use crate::plan::Plan;
 use crate::random_source::RandomSource;
 use crate::state::BackendState;
 
-pub(crate) type Observer = Arc<dyn Fn(&BalancerEvent) + Send + Sync>;
+pub(crate) type Observer = voussoir_core::internal::Observer<dyn Fn(&BalancerEvent) + Send + Sync>;
 
 /// The state that the clones and the picks of a balancer share.
 pub(crate) struct Shared<T> {
     pub(crate) config: BalancerConfig,
-    pub(crate) clock: Box<dyn Clock + Send + Sync>,
+    pub(crate) clock: Box<dyn ReadClock + Send + Sync>,
     pub(crate) random: RandomSource,
-    observer: Option<Observer>,
+    observer: Observer,
     pub(crate) plan: ArcSwap<Plan<T>>,
     /// In the order in which the backends were added. This lock is held while the plan changes.
     states: Mutex<Vec<BackendState<T>>>,
@@ -36,9 +35,9 @@ type States<'a, T> = MutexGuard<'a, Vec<BackendState<T>>>;
 impl<T> Shared<T> {
     pub(crate) fn new(
         config: BalancerConfig,
-        clock: Box<dyn Clock + Send + Sync>,
+        clock: Box<dyn ReadClock + Send + Sync>,
         random: RandomSource,
-        observer: Option<Observer>,
+        observer: Observer,
         mut states: Vec<BackendState<T>>,
     ) -> Self {
         let plan = Plan::new(&mut states, &config, &random, None, clock.now());
@@ -185,10 +184,7 @@ impl<T> Shared<T> {
     }
 
     fn notify(&self, event: &BalancerEvent) {
-        if let Some(observer) = &self.observer {
-            // The panic hook has reported the panic. The caller has nothing to do with the observer.
-            let _ = catch_unwind(AssertUnwindSafe(|| observer(event)));
-        }
+        self.observer.notify(|observe| observe(event));
     }
 }
 

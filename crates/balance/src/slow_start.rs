@@ -54,7 +54,7 @@ mod tests {
             slow_start.share_at(Nanos::from_secs(100 + secs), Nanos::from_secs(100))
         };
         let linear = SlowStart::default();
-        let fast = SlowStart { window: Duration::from_mins(1), aggression: 2.0, ..linear };
+        let fast = SlowStart { window: Duration::from_secs(60), aggression: 2.0, ..linear };
         for (slow_start, secs, expected) in [
             (linear, 0, 0.1),
             (linear, 15, 0.5),

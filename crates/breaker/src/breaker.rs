@@ -280,7 +280,7 @@ impl<C> CircuitBreaker<C> {
     }
 
     fn notify(&self, event: BreakerEvent) {
-        self.observer.notify(|| event);
+        self.observer.notify(|observe| observe(&event));
     }
 
     fn notify_change(&self, from: Word, to: Word) {

@@ -9,7 +9,8 @@ mod wait;
 
 use core::time::Duration;
 
-use voussoir_core::{Clock, Nanos, Outcome, SystemClock};
+use voussoir_core::internal::ReadClock;
+use voussoir_core::{Nanos, Outcome, SystemClock};
 
 use self::queue::{Position, Queue};
 use crate::event::Observer;
@@ -69,7 +70,7 @@ pub struct Bulkhead<C = SystemClock> {
 /// Makes the word larger than any limit.
 const WAITING: u64 = 1 << 63;
 
-impl<C: Clock> Bulkhead<C> {
+impl<C: ReadClock> Bulkhead<C> {
     /// Returns the number of free permits.
     pub fn available(&self) -> u32 {
         self.limit().saturating_sub(self.in_use())
@@ -158,7 +159,7 @@ impl<C: Clock> Bulkhead<C> {
     }
 }
 
-impl<C: Clock> PermitIssuer for Bulkhead<C> {
+impl<C: ReadClock> PermitIssuer for Bulkhead<C> {
     type Ticket = ();
 
     #[inline]

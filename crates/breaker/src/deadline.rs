@@ -6,7 +6,8 @@ use core::time::Duration;
 use thiserror::Error;
 #[cfg(feature = "std")]
 use voussoir_core::SystemClock;
-use voussoir_core::{Clock, Nanos, Sleep};
+use voussoir_core::internal::ReadClock;
+use voussoir_core::{Nanos, Sleep};
 
 /// The time after which nobody waits for an answer.
 ///
@@ -90,7 +91,7 @@ impl Deadline {
     pub(crate) async fn limit_at<F: Future>(
         self,
         now: Nanos,
-        clock: &impl Clock,
+        clock: &impl ReadClock,
         sleep: &impl Sleep,
         mut future: Pin<&mut F>,
     ) -> Result<F::Output, DeadlineExceeded> {

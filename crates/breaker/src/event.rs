@@ -1,6 +1,6 @@
-use alloc::sync::Arc;
-use core::fmt;
 use core::time::Duration;
+
+use voussoir_core::internal;
 
 use crate::breaker::error::CircuitOpen;
 use crate::breaker::state::BreakerState;
@@ -87,41 +87,4 @@ pub enum BreakerEvent {
     },
 }
 
-type Observe = dyn Fn(&BreakerEvent) + Send + Sync;
-
-/// The closure that receives events, if there is one.
-#[derive(Clone, Default)]
-pub(crate) struct Observer(Option<Arc<Observe>>);
-
-impl Observer {
-    pub(crate) const NONE: Self = Self(None);
-
-    pub(crate) fn new(observe: impl Fn(&BreakerEvent) + Send + Sync + 'static) -> Self {
-        Self(Some(Arc::new(observe)))
-    }
-
-    #[inline]
-    pub(crate) fn notify(&self, event: impl FnOnce() -> BreakerEvent) {
-        if let Some(observe) = &self.0 {
-            notify(&**observe, &event());
-        }
-    }
-}
-
-#[cold]
-fn notify(observe: &Observe, event: &BreakerEvent) {
-    #[cfg(feature = "std")]
-    {
-        use core::panic::AssertUnwindSafe;
-        // The panic hook has already reported the panic.
-        let _ = std::panic::catch_unwind(AssertUnwindSafe(|| observe(event)));
-    }
-    #[cfg(not(feature = "std"))]
-    observe(event);
-}
-
-impl fmt::Debug for Observer {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(if self.0.is_some() { "Some(_)" } else { "None" })
-    }
-}
+pub(crate) type Observer = internal::Observer<dyn Fn(&BreakerEvent) + Send + Sync>;

@@ -93,9 +93,9 @@ pub use self::retry_budget::builder::{RetryBudgetBuilder, RetryBudgetConfig};
 pub use self::timeout::{Timeout, TimeoutError};
 #[cfg(feature = "tokio")]
 pub use voussoir_core::TokioSleep;
-pub use voussoir_core::{
-    Clock, ConfigError, ManualClock, Nanos, Outcome, Random, Sleep, SystemClock,
-};
+#[cfg(feature = "std")]
+pub use voussoir_core::{Clock, ManualClock};
+pub use voussoir_core::{ConfigError, Nanos, Outcome, Random, Sleep, SystemClock};
 
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]

@@ -17,7 +17,7 @@ const LATE: i32 = -65_536;
 /// A time that is at most this far behind was read by a thread that was suspended. An earlier time
 /// means that the clock was set back. If late threads were taken for that, the same time would
 /// count twice.
-pub(crate) const MAX_SUSPENSION: Duration = Duration::from_mins(1);
+pub(crate) const MAX_SUSPENSION: Duration = Duration::from_secs(60);
 
 /// Converts times to slot numbers that never go back.
 ///

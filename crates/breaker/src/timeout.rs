@@ -2,7 +2,8 @@ use core::pin::pin;
 use core::time::Duration;
 
 use thiserror::Error;
-use voussoir_core::{Clock, ConfigError, Sleep, SystemClock, duration};
+use voussoir_core::internal::ReadClock;
+use voussoir_core::{ConfigError, Sleep, SystemClock, duration};
 
 use crate::deadline::{Deadline, DeadlineExceeded};
 
@@ -60,7 +61,7 @@ impl<C> Timeout<C> {
     }
 }
 
-impl<C: Clock> Timeout<C> {
+impl<C: ReadClock> Timeout<C> {
     /// Awaits the future of `work`, and drops it when the time is up.
     ///
     /// # Errors

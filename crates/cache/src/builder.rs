@@ -29,7 +29,7 @@ pub struct CacheBuilder<K, V, S = RandomState, C = SystemClock> {
     seed: Option<u64>,
     weigher: Option<Weigher<K, V>>,
     options_of: Option<OptionsOf<K, V>>,
-    observer: Option<Observer<K, V>>,
+    observer: Observer<K, V>,
     hasher: S,
     clock: C,
 }
@@ -57,7 +57,7 @@ impl<K, V> CacheBuilder<K, V> {
             seed: None,
             weigher: None,
             options_of: None,
-            observer: None,
+            observer: Observer::new(),
             hasher: RandomState::new(),
             clock: SystemClock,
         }
@@ -151,7 +151,7 @@ impl<K, V, S, C> CacheBuilder<K, V, S, C> {
         mut self,
         observer: impl Fn(&CacheEvent<'_, K, V>) + Send + Sync + 'static,
     ) -> Self {
-        self.observer = Some(Arc::new(observer));
+        self.observer.add(Arc::new(observer));
         self
     }
 

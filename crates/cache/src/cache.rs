@@ -18,7 +18,8 @@ use core::time::Duration;
 use ahash::RandomState;
 use crossbeam_utils::CachePadded;
 use equivalent::Equivalent;
-use voussoir_core::{Clock, Nanos, SystemClock};
+use voussoir_core::internal::ReadClock;
+use voussoir_core::{Nanos, SystemClock};
 
 use crate::builder::{CacheBuilder, Plan};
 use crate::engine::{Engine, EntryMeta, Removed, fold};
@@ -175,7 +176,7 @@ struct Place<'a, K, V> {
     fold: u32,
 }
 
-impl<K, V, S, C: Clock> Shared<K, V, S, C> {
+impl<K, V, S, C: ReadClock> Shared<K, V, S, C> {
     /// Returns the time, or zero if no entry can expire.
     #[inline]
     fn now(&self) -> Nanos {
@@ -193,7 +194,7 @@ impl<K, V, S, C: Clock> Shared<K, V, S, C> {
     }
 }
 
-impl<K: Hash + Eq, V, S: BuildHasher, C: Clock> Shared<K, V, S, C> {
+impl<K: Hash + Eq, V, S: BuildHasher, C: ReadClock> Shared<K, V, S, C> {
     #[inline]
     fn place<Q: Hash + ?Sized>(&self, key: &Q) -> Place<'_, K, V> {
         self.place_of(self.hasher.hash_one(key))
@@ -233,7 +234,7 @@ impl<K: Hash + Eq, V, S: BuildHasher, C: Clock> Shared<K, V, S, C> {
     }
 }
 
-impl<K: Hash + Eq, V, S: BuildHasher, C: Clock> Cache<K, V, S, C> {
+impl<K: Hash + Eq, V, S: BuildHasher, C: ReadClock> Cache<K, V, S, C> {
     /// Returns the value of `key`, and records the use.
     ///
     /// Clones the value under the lock of a shard. If cloning does more than copy a few bytes, store an

@@ -121,7 +121,9 @@ mod sync;
 #[cfg(feature = "std")]
 mod time;
 
-pub use voussoir_core::{Clock, ConfigError, Nanos, SystemClock};
+#[cfg(feature = "std")]
+pub use voussoir_core::Clock;
+pub use voussoir_core::{ConfigError, Nanos, SystemClock};
 #[cfg(feature = "std")]
 pub use {
     ahash::RandomState,

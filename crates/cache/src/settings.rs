@@ -2,10 +2,8 @@
 
 use alloc::sync::Arc;
 use core::fmt;
-use core::panic::AssertUnwindSafe;
 use core::sync::atomic::{AtomicU64, Ordering};
 use core::time::Duration;
-use std::panic::catch_unwind;
 
 use voussoir_core::Random;
 
@@ -15,7 +13,8 @@ use crate::{CacheEvent, EntryOptions, RemovalCause};
 
 pub(crate) type Weigher<K, V> = Arc<dyn Fn(&K, &V) -> u64 + Send + Sync>;
 pub(crate) type OptionsOf<K, V> = Arc<dyn Fn(&K, &V) -> EntryOptions + Send + Sync>;
-pub(crate) type Observer<K, V> = Arc<dyn Fn(&CacheEvent<'_, K, V>) + Send + Sync>;
+pub(crate) type Observer<K, V> =
+    voussoir_core::internal::Observer<dyn Fn(&CacheEvent<'_, K, V>) + Send + Sync>;
 
 pub(crate) struct Settings<K, V> {
     pub(crate) ttl: Option<Duration>,
@@ -23,7 +22,7 @@ pub(crate) struct Settings<K, V> {
     pub(crate) jitter: f64,
     pub(crate) weigher: Option<Weigher<K, V>>,
     pub(crate) options_of: Option<OptionsOf<K, V>>,
-    pub(crate) observer: Option<Observer<K, V>>,
+    pub(crate) observer: Observer<K, V>,
     pub(crate) refresh: RefreshRules,
     /// Whether any of the refresh rules is on.
     pub(crate) refreshes: bool,
@@ -54,7 +53,7 @@ impl<K, V> Settings<K, V> {
 
     /// Returns whether the time that loads take is needed.
     pub(crate) fn measures_loads(&self) -> bool {
-        self.refresh.early.is_some() || self.observer.is_some()
+        self.refresh.early.is_some() || !self.observer.is_empty()
     }
 
     /// Returns the seed of an independent random number.
@@ -124,7 +123,7 @@ impl<K, V> Settings<K, V> {
     /// Reports removed entries and drops them, except for the first one with the cause `wanted`.
     #[inline]
     pub(crate) fn settle(&self, removed: Removed<K, V>, wanted: RemovalCause) -> Option<(K, V)> {
-        if self.observer.is_some() {
+        if !self.observer.is_empty() {
             return self.settle_all(removed, wanted);
         }
         match removed.only() {
@@ -137,7 +136,7 @@ impl<K, V> Settings<K, V> {
 
     #[inline(never)]
     fn settle_all(&self, removed: Removed<K, V>, wanted: RemovalCause) -> Option<(K, V)> {
-        if self.observer.is_some() {
+        if !self.observer.is_empty() {
             // Reports all entries before it drops any, because a drop may panic.
             for RemovedEntry { key, value, cause } in removed.iter() {
                 self.notify(&CacheEvent::Removed { key, value, cause: *cause });
@@ -154,10 +153,9 @@ impl<K, V> Settings<K, V> {
 
     /// Calls the observer. Its panics are counted and harm no caller.
     pub(crate) fn notify(&self, event: &CacheEvent<'_, K, V>) {
-        if let Some(observer) = &self.observer
-            && catch_unwind(AssertUnwindSafe(|| observer(event))).is_err()
-        {
-            self.observer_panics.fetch_add(1, Ordering::Relaxed);
+        let panics = self.observer.notify(|observe| observe(event));
+        if panics > 0 {
+            self.observer_panics.fetch_add(panics as u64, Ordering::Relaxed);
         }
     }
 }

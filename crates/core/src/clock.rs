@@ -1,70 +1,173 @@
-//! Clocks. State machines take `now` as an argument; only the types around them read a clock. So tests
-//! control the time, and a service can use one reading for a limiter, a breaker, and a cache.
+//! One handle that tells the time and waits. Code that read one clock and waited with another one
+//! would spin as soon as a test controls only one of them.
 
-#[cfg(target_has_atomic = "64")]
-mod manual;
-#[cfg(feature = "quanta")]
-mod quanta;
-mod system;
-#[cfg(feature = "tokio")]
-mod tokio;
-mod wall;
+pub(crate) mod manual;
+pub(crate) mod system;
 
 use alloc::boxed::Box;
-#[cfg(target_has_atomic = "ptr")]
 use alloc::sync::Arc;
+use core::fmt;
+use core::pin::Pin;
+use core::time::Duration;
 
 use crate::Nanos;
-#[cfg(target_has_atomic = "64")]
-pub use manual::ManualClock;
-#[cfg(feature = "quanta")]
-pub use quanta::QuantaClock;
-pub use system::SystemClock;
-#[cfg(feature = "tokio")]
-pub use tokio::TokioClock;
-pub use wall::WallClock;
+use manual::ManualClock;
 
-/// A source of the current time.
-///
-/// The time should not go backward, but all voussoir crates tolerate it.
+/// A source of time, together with the timer that waits for it.
 ///
 /// ```
-/// use voussoir_core::{Clock, Nanos};
+/// use std::time::Duration;
+/// use voussoir_core::Clock;
 ///
-/// /// A counter on a board without an operating system.
-/// struct Ticks;
-///
-/// impl Clock for Ticks {
-///     fn now(&self) -> Nanos {
-///         Nanos::from_secs(7)
-///     }
-/// }
-///
-/// assert_eq!(Ticks.now(), Nanos::from_secs(7));
+/// # #[tokio::main(flavor = "current_thread")] async fn main() {
+/// let clock = Clock::system();
+/// let start = clock.now();
+/// clock.sleep(Duration::from_millis(10)).await;
+/// assert!(clock.now().saturating_duration_since(start) >= Duration::from_millis(10));
+/// # }
 /// ```
-pub trait Clock {
+///
+/// # Which clock?
+///
+/// | You want | Use |
+/// |---|---|
+/// | to measure time in a service, or in a test with tokio's paused time | [`Clock::system`] |
+/// | times that other processes or the next start understand | [`Clock::wall`] |
+/// | to move the time by hand in a test | [`ManualClock`] |
+/// | the time and the timer of another runtime | [`Clock::new`] |
+///
+/// # Limits
+///
+/// On Linux and macOS, [`Clock::system`] stands still while the machine is suspended. If something must
+/// expire on a laptop that sleeps, use [`Clock::wall`].
+///
+/// In browsers (`wasm32-unknown-unknown`), the standard library panics when it reads the time. Pass the
+/// browser's time and timer to [`Clock::new`].
+#[derive(Clone, Default)]
+pub struct Clock(Source);
+
+#[derive(Clone, Default)]
+enum Source {
+    #[default]
+    System,
+    Wall,
+    Manual(ManualClock),
+    Custom(Arc<Custom>),
+}
+
+struct Custom {
+    now: Box<dyn Fn() -> Nanos + Send + Sync>,
+    sleep: Box<dyn Fn(Duration) -> BoxedSleep + Send + Sync>,
+}
+
+pub(crate) type BoxedSleep = Pin<Box<dyn Future<Output = ()> + Send>>;
+
+impl Clock {
+    /// Returns the monotonic clock of the operating system. This is the default.
+    ///
+    /// Its times mean nothing outside this process. With the feature `tokio`, it is the clock of the
+    /// current runtime, so it follows the paused time of tests.
+    ///
+    /// Without this feature, and outside a tokio runtime, it waits with `futures-timer`. That crate
+    /// works with every runtime, and starts one thread at the first wait of the process.
+    pub const fn system() -> Self {
+        Self(Source::System)
+    }
+
+    /// Returns the clock that shows the time of day, counted from 1970-01-01 00:00 UTC.
+    ///
+    /// This clock jumps when somebody sets the time of the machine. A jump does not change the length of
+    /// a sleep. Tests cannot pause the time of day, so the clock always waits with `futures-timer`.
+    pub const fn wall() -> Self {
+        Self(Source::Wall)
+    }
+
+    /// Creates a clock from two functions of a runtime or a simulator.
+    ///
+    /// Both must use the same time: when the future of `sleep(time)` completes, `now` must have advanced
+    /// by at least `time`.
+    ///
+    /// ```
+    /// use voussoir_core::{Clock, Nanos};
+    ///
+    /// // A clock that runs 60 times as fast.
+    /// let start = tokio::time::Instant::now();
+    /// let clock = Clock::new(
+    ///     move || Nanos::from_duration(start.elapsed() * 60),
+    ///     |time| tokio::time::sleep(time / 60),
+    /// );
+    /// ```
+    pub fn new<F>(
+        now: impl Fn() -> Nanos + Send + Sync + 'static,
+        sleep: impl Fn(Duration) -> F + Send + Sync + 'static,
+    ) -> Self
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        let sleep = move |time| -> BoxedSleep { Box::pin(sleep(time)) };
+        Self(Source::Custom(Arc::new(Custom { now: Box::new(now), sleep: Box::new(sleep) })))
+    }
+
     /// Returns the current time.
-    fn now(&self) -> Nanos;
-}
-
-impl<C: Clock + ?Sized> Clock for &C {
     #[inline]
-    fn now(&self) -> Nanos {
-        (**self).now()
+    pub fn now(&self) -> Nanos {
+        match &self.0 {
+            Source::System => system::now(),
+            Source::Wall => system::time_of_day(),
+            Source::Manual(clock) => clock.now(),
+            Source::Custom(clock) => (clock.now)(),
+        }
+    }
+
+    /// Waits until `time` has passed, counted from the first poll. Dropping the future cancels the timer.
+    ///
+    /// # Panics
+    ///
+    /// With the feature `tokio`, [`Clock::system`] panics inside a runtime that was built without
+    /// `enable_time`, as all timers of tokio do. `#[tokio::main]` and `#[tokio::test]` enable it.
+    pub async fn sleep(&self, time: Duration) {
+        match &self.0 {
+            Source::System => system::sleep(time).await,
+            Source::Wall => system::sleep_without_runtime(time).await,
+            Source::Manual(clock) => clock.sleep(time).await,
+            Source::Custom(clock) => (clock.sleep)(time).await,
+        }
+    }
+
+    /// Blocks the thread for `time`. A manual clock advances instead, so that a test needs no second
+    /// thread. Not part of the public API.
+    #[doc(hidden)]
+    pub fn sleep_blocking(&self, time: Duration) {
+        match &self.0 {
+            Source::Manual(clock) => clock.advance(time),
+            _ => std::thread::sleep(time),
+        }
+    }
+
+    /// Returns the time since a midnight UTC, for windows that begin at midnight. A manual clock is its
+    /// own time of day. Not part of the public API.
+    #[doc(hidden)]
+    pub fn time_of_day(&self) -> Nanos {
+        match &self.0 {
+            Source::Manual(clock) => clock.now(),
+            _ => system::time_of_day(),
+        }
     }
 }
 
-impl<C: Clock + ?Sized> Clock for Box<C> {
-    #[inline]
-    fn now(&self) -> Nanos {
-        (**self).now()
+impl From<&ManualClock> for Clock {
+    fn from(clock: &ManualClock) -> Self {
+        Self(Source::Manual(clock.clone()))
     }
 }
 
-#[cfg(target_has_atomic = "ptr")]
-impl<C: Clock + ?Sized> Clock for Arc<C> {
-    #[inline]
-    fn now(&self) -> Nanos {
-        (**self).now()
+impl fmt::Debug for Clock {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.0 {
+            Source::System => f.write_str("Clock::system()"),
+            Source::Wall => f.write_str("Clock::wall()"),
+            Source::Manual(clock) => clock.fmt(f),
+            Source::Custom(_) => f.write_str("Clock::new(..)"),
+        }
     }
 }

@@ -6,7 +6,7 @@
 //!
 //! ```
 //! use std::time::Duration;
-//! use voussoir_core::{Clock, ManualClock, duration};
+//! use voussoir_core::{ManualClock, duration};
 //!
 //! // Tests move the time by hand.
 //! let clock = ManualClock::new();
@@ -16,20 +16,13 @@
 //! # Ok::<(), duration::DurationError>(())
 //! ```
 //!
-//! # Which clock?
-//!
-//! | You want | Use | Cost of a reading |
-//! |---|---|---|
-//! | to measure time in a service | [`SystemClock`], the default of all crates | about 25 ns on Linux |
-//! | times that other processes or the next start understand | [`WallClock`] | about 25 ns on Linux |
-//! | tests that control the time | [`ManualClock`] | |
-//! | tests with tokio's paused time | `TokioClock` (feature `tokio`) | |
-//! | the fastest clock, on machines that you know | `QuantaClock` (feature `quanta`) | about 10 ns |
-//!
-//! # Other types
+//! # Which type?
 //!
 //! | Type | Purpose |
 //! |---|---|
+//! | [`Clock`] | tells the time and waits, on any runtime |
+//! | [`ManualClock`] | a clock that tests move by hand |
+//! | [`SystemClock`], [`WallClock`], `TokioClock`, `QuantaClock` | clocks as type parameters; every `clock` option also takes a [`Clock`] |
 //! | [`Nanos`] | a point in time in one `u64` |
 //! | [`duration`] | reads and writes durations such as `"1m30s"`, also for serde |
 //! | [`Outcome`] | tells a breaker, bulkhead, or load balancer how a call ended |
@@ -39,8 +32,8 @@
 //!
 //! # What it does not do
 //!
-//! This crate does no I/O, starts no threads, and sets no timers. Without the feature `std` it needs
-//! only `alloc`, but has no system clocks.
+//! This crate does no I/O and starts no threads of its own. Without the feature `std` it needs
+//! only `alloc`, but has no clocks.
 
 #![deny(unsafe_code)]
 #![cfg_attr(docsrs, feature(doc_cfg))]
@@ -51,14 +44,18 @@ extern crate alloc;
 #[cfg(feature = "std")]
 extern crate std;
 
+#[cfg(feature = "std")]
 mod clock;
 mod config_error;
 pub mod duration;
+mod failure_window;
 #[cfg(feature = "std")]
 mod lock;
 #[cfg(feature = "std")]
 mod map;
 mod nanos;
+#[cfg(target_has_atomic = "ptr")]
+mod observer;
 mod outcome;
 mod prefetch;
 mod random;
@@ -66,16 +63,12 @@ mod retry_hint;
 mod sleep;
 #[cfg(feature = "std")]
 mod sync;
+mod typed_clock;
 #[cfg(feature = "std")]
 mod wait_queue;
 
-#[cfg(target_has_atomic = "64")]
-pub use clock::ManualClock;
-#[cfg(feature = "quanta")]
-pub use clock::QuantaClock;
-#[cfg(feature = "tokio")]
-pub use clock::TokioClock;
-pub use clock::{Clock, SystemClock, WallClock};
+#[cfg(feature = "std")]
+pub use clock::{Clock, manual::ManualClock};
 pub use config_error::ConfigError;
 pub use nanos::Nanos;
 pub use outcome::Outcome;
@@ -83,18 +76,30 @@ pub use random::Random;
 pub use sleep::Sleep;
 #[cfg(feature = "tokio")]
 pub use sleep::TokioSleep;
+#[cfg(feature = "tokio")]
+pub use typed_clock::TokioClock;
+#[cfg(feature = "quanta")]
+pub use typed_clock::quanta::QuantaClock;
+pub use typed_clock::{SystemClock, WallClock};
 
 /// Building blocks that several voussoir crates share. They are not part of the public API and may
 /// change in any release.
 #[doc(hidden)]
 pub mod internal {
+    #[cfg(target_has_atomic = "ptr")]
+    pub use crate::observer::Observer;
+    pub use crate::{
+        failure_window::{CallCounts, FailureWindow},
+        prefetch::prefetch,
+        retry_hint::RetryHint,
+        typed_clock::ReadClock,
+    };
     #[cfg(feature = "std")]
     pub use crate::{
         lock::{Lock, RawLock},
         map::{Full, ShardedMap, SweepStats},
         wait_queue::{QueueOrder, Visit, WaitQueue, Waiter, Waiters, thread_waker},
     };
-    pub use crate::{prefetch::prefetch, retry_hint::RetryHint};
 }
 
 #[cfg(doctest)]

@@ -1,8 +1,7 @@
 /// How a call ended.
 ///
-/// Permits of breakers, bulkheads, throttles, and load balancers take it in their `finish` method.
-/// Each of them decides which outcomes count: a circuit breaker counts failures and timeouts, an
-/// adaptive bulkhead counts timeouts and refusals.
+/// Permits of breakers, bulkheads, and load balancers take it in their `finish` method. Each of them
+/// decides which outcomes count: a circuit breaker counts failures and timeouts, but no refusals.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Outcome {
     /// The call succeeded.

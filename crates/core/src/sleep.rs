@@ -1,10 +1,13 @@
 use core::time::Duration;
 
+#[cfg(feature = "std")]
+use crate::clock::{BoxedSleep, Clock};
+
 /// A timer for asynchronous code.
 ///
 /// The crates own no timers and know no runtime, so functions that wait take one of these. Every
-/// function from a [`Duration`] to a future is a `Sleep`, for example `tokio::time::sleep`. With the
-/// feature `tokio`, you can also pass `TokioSleep`.
+/// function from a [`Duration`] to a future is a `Sleep`, for example `tokio::time::sleep`. You can also pass
+/// a [`Clock`], or `TokioSleep` with the feature `tokio`.
 ///
 /// ```
 /// use std::time::Duration;
@@ -38,7 +41,19 @@ where
     }
 }
 
+#[cfg(feature = "std")]
+impl Sleep for Clock {
+    type Future = BoxedSleep;
+
+    fn sleep(&self, duration: Duration) -> BoxedSleep {
+        let clock = self.clone();
+        alloc::boxed::Box::pin(async move { clock.sleep(duration).await })
+    }
+}
+
 /// The timer of the tokio runtime. It follows the runtime's paused time in tests.
+///
+/// In such tests, also pass [`Clock::system`] to the builder: the default `SystemClock` is never paused.
 #[cfg(feature = "tokio")]
 #[derive(Clone, Copy, Debug, Default)]
 pub struct TokioSleep;

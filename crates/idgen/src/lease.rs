@@ -23,10 +23,10 @@ use voussoir_core::internal::RetryHint;
 ///
 /// ```
 /// # use std::time::Duration;
-/// use voussoir_idgen::{Clock, Layout, Snowflake, WallClock, WorkerLease};
+/// use voussoir_idgen::{Clock, Layout, Snowflake, WorkerLease};
 ///
 /// # #[tokio::main(flavor = "current_thread", start_paused = true)] async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let (worker, fence, from) = (7, 1, WallClock.now());
+/// # let (worker, fence, from) = (7, 1, Clock::wall().now());
 /// # let until = from.saturating_add(Duration::from_secs(60));
 /// # let renew_in_database = async |lease: &WorkerLease| Ok::<_, ()>(*lease);
 /// let mut lease = WorkerLease::new(worker, fence, from, until); // from your database
@@ -34,7 +34,7 @@ use voussoir_core::internal::RetryHint;
 ///
 /// # for _ in 0..2 {
 /// // Repeat this in a background task. After a failure, it retries sooner.
-/// tokio::time::sleep(lease.renewal_delay_at(WallClock.now())).await;
+/// tokio::time::sleep(lease.renewal_delay_at(Clock::wall().now())).await;
 /// if let Ok(renewed) = renew_in_database(&lease).await {
 ///     ids.extend_lease(&renewed)?;
 ///     lease = renewed;

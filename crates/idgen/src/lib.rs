@@ -124,9 +124,11 @@ pub use lease::{LeaseError, WorkerLease};
 #[cfg(feature = "std")]
 pub use range::{RangeAllocator, RangeAllocatorBuilder, RangeBlock, RangeError};
 pub use short_code::ShortCode;
+#[cfg(feature = "std")]
+pub use voussoir_core::Clock;
 #[cfg(feature = "tokio")]
 pub use voussoir_core::TokioSleep;
-pub use voussoir_core::{Clock, ConfigError, Nanos, Sleep, SystemClock, WallClock};
+pub use voussoir_core::{ConfigError, Nanos, Sleep, SystemClock, WallClock};
 pub use worker::worker_of_host;
 
 #[cfg(doctest)]

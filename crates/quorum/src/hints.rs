@@ -85,7 +85,7 @@ impl Default for HintStoreConfig {
         Self {
             max_bytes: 1 << 30,
             max_bytes_per_target: 128 << 20,
-            window: Duration::from_hours(3),
+            window: Duration::from_secs(3 * 3600),
         }
     }
 }
@@ -186,7 +186,9 @@ impl<N: Ord + Clone, T> HintStore<N, T> {
     fn remove_while(&mut self, name: &N, remove: impl Fn(&Hint<T>) -> bool) -> usize {
         let Some(target) = self.targets.get_mut(name) else { return 0 };
         let mut removed = 0;
-        while let Some(hint) = target.hints.pop_front_if(|hint| remove(hint)) {
+        while target.hints.front().is_some_and(&remove)
+            && let Some(hint) = target.hints.pop_front()
+        {
             target.bytes -= hint.bytes;
             self.bytes -= hint.bytes;
             removed += 1;

@@ -1,7 +1,8 @@
 use core::time::Duration;
 
 use thiserror::Error;
-use voussoir_core::{Clock, Nanos, WallClock, duration};
+use voussoir_core::internal::ReadClock;
+use voussoir_core::{Nanos, WallClock, duration};
 
 use crate::{ConfigError, HlcTime};
 
@@ -104,7 +105,7 @@ impl<C> HlcBuilder<C> {
     ///
     /// Returns an error if `max_drift` is more than one day.
     pub fn build(self) -> Result<Hlc<C>, ConfigError> {
-        if self.max_drift > Duration::from_hours(24) {
+        if self.max_drift > Duration::from_secs(24 * 3600) {
             let given = duration::text(self.max_drift);
             return Err(ConfigError::new("max_drift", given, "at most 1 day"));
         }
@@ -182,7 +183,7 @@ impl<C> Hlc<C> {
     }
 }
 
-impl<C: Clock> Hlc<C> {
+impl<C: ReadClock> Hlc<C> {
     /// Returns a reading for a local event or a message to be sent.
     ///
     /// # Errors

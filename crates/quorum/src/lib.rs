@@ -129,7 +129,9 @@ pub use tombstone::{TombstoneGc, TombstoneKept};
 pub use vector_clock::VectorClock;
 pub use version::Version;
 pub use view::{Member, MemberState, View};
-pub use voussoir_core::{Clock, ConfigError, Nanos, WallClock};
+#[cfg(feature = "std")]
+pub use voussoir_core::Clock;
+pub use voussoir_core::{ConfigError, Nanos, WallClock};
 pub use wire::DecodeError;
 
 #[cfg(doctest)]

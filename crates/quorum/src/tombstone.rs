@@ -105,7 +105,7 @@ impl TombstoneGc {
 impl Default for TombstoneGc {
     /// Uses the defaults of Cassandra: a grace period of 10 days and a window of 3 h for hints.
     fn default() -> Self {
-        Self { grace: Duration::from_hours(240), hint_window: Duration::from_hours(3) }
+        Self { grace: Duration::from_secs(240 * 3600), hint_window: Duration::from_secs(3 * 3600) }
     }
 }
 

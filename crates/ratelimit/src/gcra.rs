@@ -102,7 +102,9 @@ impl Gcra {
     /// Returns the time in which an empty bucket fills up.
     pub(crate) fn refill_time(&self) -> Duration {
         let nanos = self.period.as_nanos() * u128::from(self.burst);
-        Duration::from_nanos_u128(nanos.div_ceil(u128::from(self.tokens.max(1))))
+        let nanos = nanos.div_ceil(u128::from(self.tokens.max(1)));
+        let seconds = u64::try_from(nanos / 1_000_000_000).unwrap_or(u64::MAX);
+        Duration::new(seconds, (nanos % 1_000_000_000) as u32)
     }
 
     /// Returns the state of a bucket that is full `after` a time, but in no deeper debt than

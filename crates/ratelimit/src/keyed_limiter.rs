@@ -9,12 +9,13 @@ use core::sync::atomic::AtomicUsize;
 use std::hash::RandomState;
 
 use equivalent::Equivalent;
+use voussoir_core::internal::ReadClock;
 use voussoir_core::internal::ShardedMap;
-use voussoir_core::{Clock, Nanos, Sleep, SystemClock};
+use voussoir_core::{Nanos, Sleep, SystemClock};
 
 use crate::algorithm::LimitAlgorithm;
 use crate::decision::{Decision, Denied};
-use crate::observe::Observer;
+use crate::observe::{Observer, notify_decision};
 use crate::raw_decision::RawDecision;
 use crate::shared_state::SharedState;
 use crate::token_bucket::TokenBucket;
@@ -86,7 +87,7 @@ pub(crate) enum Time {
     Clock,
 }
 
-impl<K: Eq + Hash, A: LimitAlgorithm, S: BuildHasher, C: Clock> KeyedLimiter<K, A, S, C> {
+impl<K: Eq + Hash, A: LimitAlgorithm, S: BuildHasher, C: ReadClock> KeyedLimiter<K, A, S, C> {
     /// Decides on a request of cost 1 for `key`, and counts it if it is allowed.
     #[inline]
     pub fn check<Q>(&self, key: &Q) -> Decision
@@ -105,7 +106,7 @@ impl<K: Eq + Hash, A: LimitAlgorithm, S: BuildHasher, C: Clock> KeyedLimiter<K, 
     where
         Q: Hash + Equivalent<K> + ToOwned<Owned = K> + ?Sized,
     {
-        if self.observer.is_some() {
+        if !self.observer.is_empty() {
             return self.check_observed(Time::Clock, key, n);
         }
         self.decide(Time::Clock, key, n, &mut CountedIn::Key)
@@ -129,7 +130,7 @@ impl<K: Eq + Hash, A: LimitAlgorithm, S: BuildHasher, C: Clock> KeyedLimiter<K, 
     where
         Q: Hash + Equivalent<K> + ToOwned<Owned = K> + ?Sized,
     {
-        if self.observer.is_some() {
+        if !self.observer.is_empty() {
             return self.check_observed(Time::Given(now), key, n);
         }
         self.decide(Time::Given(now), key, n, &mut CountedIn::Key)
@@ -141,7 +142,7 @@ impl<K: Eq + Hash, A: LimitAlgorithm, S: BuildHasher, C: Clock> KeyedLimiter<K, 
         Q: Hash + Equivalent<K> + ToOwned<Owned = K> + ?Sized,
     {
         let decision = self.decide(time, key, n, &mut CountedIn::Key);
-        self.observer.notify_decision(decision);
+        notify_decision(&self.observer, decision);
         decision
     }
 
@@ -270,7 +271,7 @@ const MIN_KEYS_TO_EVICT: usize = 128;
 /// The number of slots to search if there is no room for a new key.
 const EVICTIONS_WHEN_FULL: usize = 128;
 
-impl<K: Eq + Hash, A: LimitAlgorithm, S: BuildHasher, C: Clock> KeyedLimiter<K, A, S, C> {
+impl<K: Eq + Hash, A: LimitAlgorithm, S: BuildHasher, C: ReadClock> KeyedLimiter<K, A, S, C> {
     /// Returns the decision on a request of cost 1 for `key` without counting it.
     pub fn peek<Q>(&self, key: &Q) -> Decision
     where
@@ -328,7 +329,7 @@ impl<K: Eq + Hash, A: LimitAlgorithm, S: BuildHasher, C: Clock> KeyedLimiter<K, 
         let consume =
             |now: Nanos, state: &mut A::State| self.algorithm.consume_up_to_at(now, state, n);
         let decision = self.update_recovered(key, consume);
-        self.observer.notify_decision(decision);
+        notify_decision(&self.observer, decision);
         decision.into_result().map(|decision| decision.cost())
     }
 
@@ -424,7 +425,7 @@ impl<K: Eq + Hash, A: LimitAlgorithm, S: BuildHasher, C: Clock> KeyedLimiter<K, 
         let (now, peek) = (|| self.clock.now(), || self.peek_n(key, n));
         let line = self.waiting.hash(key);
         let decision = self.waiting.wait(line, now, take, peek, sleep).await;
-        self.observer.notify_decision(decision);
+        notify_decision(&self.observer, decision);
         decision.into_result().map(|_| ())
     }
 

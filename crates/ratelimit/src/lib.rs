@@ -139,7 +139,9 @@ pub use {
     tiers::{TierError, Tiers},
 };
 
-pub use voussoir_core::{Clock, ConfigError, ManualClock, Nanos, Sleep, SystemClock, WallClock};
+#[cfg(feature = "std")]
+pub use voussoir_core::{Clock, ManualClock};
+pub use voussoir_core::{ConfigError, Nanos, Sleep, SystemClock, WallClock};
 #[cfg(feature = "tokio")]
 pub use voussoir_core::{TokioClock, TokioSleep};
 

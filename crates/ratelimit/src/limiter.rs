@@ -1,10 +1,13 @@
+use alloc::sync::Arc;
+
 #[cfg(feature = "std")]
 use voussoir_core::Sleep;
-use voussoir_core::{Clock, ConfigError, Nanos, SystemClock};
+use voussoir_core::internal::ReadClock;
+use voussoir_core::{ConfigError, Nanos, SystemClock};
 
 use crate::algorithm::LimitAlgorithm;
 use crate::decision::{Decision, Denied};
-use crate::observe::{LimiterEvent, Observer};
+use crate::observe::{LimiterEvent, Observer, notify_decision};
 use crate::reconfigure::ReconfigureMode;
 use crate::shared_state::SharedState;
 use crate::snapshot::LimiterSnapshot;
@@ -56,7 +59,7 @@ impl Limiter {
     /// Returns a builder for a limiter with this algorithm, or with a [`Limit`](crate::Limit) from
     /// a configuration.
     pub const fn builder<A: LimitAlgorithm>(algorithm: A) -> LimiterBuilder<A> {
-        LimiterBuilder { algorithm, clock: SystemClock, observer: Observer::NONE }
+        LimiterBuilder { algorithm, clock: SystemClock, observer: Observer::new() }
     }
 }
 
@@ -67,8 +70,12 @@ impl<A: LimitAlgorithm, C> LimiterBuilder<A, C> {
     }
 
     /// Calls `observer` after each decision. See [`observe`](crate::observe).
-    pub fn observer(self, observer: impl Fn(&LimiterEvent<'_>) + Send + Sync + 'static) -> Self {
-        Self { observer: Observer::new(observer), ..self }
+    pub fn observer(
+        mut self,
+        observer: impl Fn(&LimiterEvent<'_>) + Send + Sync + 'static,
+    ) -> Self {
+        self.observer.add(Arc::new(observer));
+        self
     }
 
     /// Builds the limiter.
@@ -101,7 +108,7 @@ impl<A: LimitAlgorithm, C> Limiter<A, C> {
     /// Decides on a request of cost `n`, and counts it if it is allowed.
     #[inline]
     pub fn check_n_at(&self, now: Nanos, n: u32) -> Decision {
-        if self.observer.is_some() {
+        if !self.observer.is_empty() {
             return self.check_observed_at(now, n);
         }
         self.decide(now, n)
@@ -120,7 +127,7 @@ impl<A: LimitAlgorithm, C> Limiter<A, C> {
     #[cold]
     fn check_observed_at(&self, now: Nanos, n: u32) -> Decision {
         let decision = self.decide(now, n);
-        self.observer.notify_decision(decision);
+        notify_decision(&self.observer, decision);
         decision
     }
 
@@ -131,7 +138,7 @@ impl<A: LimitAlgorithm, C> Limiter<A, C> {
     }
 }
 
-impl<A: LimitAlgorithm, C: Clock> Limiter<A, C> {
+impl<A: LimitAlgorithm, C: ReadClock> Limiter<A, C> {
     /// Decides on a request of cost 1, and counts it if it is allowed.
     #[inline]
     pub fn check(&self) -> Decision {
@@ -144,7 +151,7 @@ impl<A: LimitAlgorithm, C: Clock> Limiter<A, C> {
     /// always is.
     #[inline]
     pub fn check_n(&self, n: u32) -> Decision {
-        if self.observer.is_some() {
+        if !self.observer.is_empty() {
             return self.check_observed(n);
         }
         self.decide_now(|now| self.decide(now, n))
@@ -153,7 +160,7 @@ impl<A: LimitAlgorithm, C: Clock> Limiter<A, C> {
     #[cold]
     fn check_observed(&self, n: u32) -> Decision {
         let decision = self.decide_now(|now| self.decide(now, n));
-        self.observer.notify_decision(decision);
+        notify_decision(&self.observer, decision);
         decision
     }
 
@@ -188,7 +195,7 @@ impl<A: LimitAlgorithm, C: Clock> Limiter<A, C> {
         let consume =
             |now| self.state.update(|state| self.algorithm.consume_up_to_at(now, state, n));
         let decision = self.decide_now(consume);
-        self.observer.notify_decision(decision);
+        notify_decision(&self.observer, decision);
         decision.into_result().map(|decision| decision.cost())
     }
 
@@ -269,7 +276,7 @@ impl<A: LimitAlgorithm, C: Clock> Limiter<A, C> {
         };
         let (now, peek) = (|| self.clock.now(), || self.peek_n(n));
         let decision = self.waiting.wait(0, now, take, peek, sleep).await;
-        self.observer.notify_decision(decision);
+        notify_decision(&self.observer, decision);
         decision.into_result().map(|_| ())
     }
 

@@ -1,6 +1,6 @@
 //! Events of limiters, and ready-made observers for `tracing` and `metrics`.
 //!
-//! Every limiter accepts an observer: a closure that it calls after each decision.
+//! Every limiter accepts an observer: a closure that it calls after each decision. You can add several.
 //!
 //! ```
 //! # mod voussoir { pub use voussoir_ratelimit as ratelimit; }
@@ -41,7 +41,7 @@ mod metrics;
 mod tracing;
 
 pub use event::LimiterEvent;
-pub(crate) use event::Observer;
+pub(crate) use event::{Observer, notify_decision};
 #[cfg(feature = "metrics")]
 pub use metrics::metrics;
 #[cfg(feature = "tracing")]

@@ -5,14 +5,14 @@ use core::time::Duration;
 
 use voussoir_core::{ConfigError, duration};
 
-const MAX_PERIOD: Duration = Duration::from_hours(24 * 10_000);
+const MAX_PERIOD: Duration = Duration::from_secs(24 * 10_000 * 3600);
 
 /// Periods that have a name in the text form.
 pub(crate) const NAMED_PERIODS: [(&str, Duration); 4] = [
     ("s", Duration::from_secs(1)),
-    ("min", Duration::from_mins(1)),
-    ("h", Duration::from_hours(1)),
-    ("day", Duration::from_hours(24)),
+    ("min", Duration::from_secs(60)),
+    ("h", Duration::from_secs(3600)),
+    ("day", Duration::from_secs(24 * 3600)),
 ];
 
 pub(crate) const fn allows_period(period: Duration) -> bool {
@@ -50,17 +50,17 @@ macro_rules! constructors {
 
             #[doc = concat!("Allows ", $what, " per minute.")]
             pub const fn per_minute($count: u32) -> Self {
-                Self::new($count, Duration::from_mins(1))
+                Self::new($count, Duration::from_secs(60))
             }
 
             #[doc = concat!("Allows ", $what, " per hour.")]
             pub const fn per_hour($count: u32) -> Self {
-                Self::new($count, Duration::from_hours(1))
+                Self::new($count, Duration::from_secs(3600))
             }
 
             #[doc = concat!("Allows ", $what, " per 24 hours.")]
             pub const fn per_day($count: u32) -> Self {
-                Self::new($count, Duration::from_hours(24))
+                Self::new($count, Duration::from_secs(24 * 3600))
             }
         }
     };

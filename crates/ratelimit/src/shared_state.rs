@@ -11,6 +11,7 @@ use loom::hint::spin_loop;
 use loom::sync::atomic::{AtomicU64, Ordering};
 
 /// A state that threads share.
+#[allow(unreachable_pub, reason = "Rust 1.88 overlooks the bound in a public trait")]
 pub trait SharedState<S>: Default {
     /// Changes the state.
     ///

@@ -28,7 +28,7 @@ use crate::snapshot::{LimiterSnapshot, Usage};
 /// assert!(limiter.check_at(Nanos::from_secs(0)).is_allowed());
 /// assert!(limiter.check_at(Nanos::from_secs(600)).is_allowed());
 /// let denied = limiter.check_at(Nanos::from_secs(900));
-/// assert_eq!(denied.retry_after(), Some(Duration::from_mins(45)));
+/// assert_eq!(denied.retry_after(), Some(Duration::from_secs(45 * 60)));
 /// # Ok::<(), voussoir_ratelimit::ConfigError>(())
 /// ```
 ///

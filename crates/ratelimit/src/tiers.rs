@@ -8,7 +8,8 @@ use core::time::Duration;
 
 use equivalent::Equivalent;
 use thiserror::Error;
-use voussoir_core::{Clock, ConfigError, Nanos};
+use voussoir_core::internal::ReadClock;
+use voussoir_core::{ConfigError, Nanos};
 
 use crate::algorithm::{LimitAlgorithm, sealed};
 use crate::decision::Decision;
@@ -93,7 +94,7 @@ where
     K: Eq + Hash,
     A: LimitAlgorithm + sealed::Single,
     S: BuildHasher,
-    C: Clock,
+    C: ReadClock,
 {
     /// Moves `key` to a tier. `mode` says what happens to its available tokens.
     ///

@@ -25,10 +25,10 @@ pub struct Redis {
     connection: Arc<dyn Connection>,
     breaker: Arc<CircuitBreaker>,
     timeout: Duration,
-    observer: Option<Arc<Observer>>,
+    observer: Observer,
 }
 
-type Observer = dyn Fn(&RedisError) + Send + Sync;
+type Observer = voussoir_core::internal::Observer<dyn Fn(&RedisError) + Send + Sync>;
 
 pub(crate) type Reply<'a> =
     Pin<Box<dyn Future<Output = Result<Value, redis::RedisError>> + Send + 'a>>;
@@ -107,7 +107,7 @@ impl Redis {
             .build();
         let Ok(breaker) = breaker else { unreachable!("these options are valid") };
         let (breaker, timeout) = (Arc::new(breaker), DEFAULT_TIMEOUT);
-        Self { connection, breaker, timeout, observer: None }
+        Self { connection, breaker, timeout, observer: Observer::new() }
     }
 
     /// Returns whether the server says that it is a node of a cluster.
@@ -127,8 +127,9 @@ impl Redis {
     ///
     /// Limits continue without Redis, so this is the only way to learn why they do. `observer` is
     /// not called for calls that were not sent because Redis is down.
-    pub fn with_observer(self, observer: impl Fn(&RedisError) + Send + Sync + 'static) -> Self {
-        Self { observer: Some(Arc::new(observer)), ..self }
+    pub fn with_observer(mut self, observer: impl Fn(&RedisError) + Send + Sync + 'static) -> Self {
+        self.observer.add(Arc::new(observer));
+        self
     }
 
     /// Runs a script. `arguments` adds the number of keys, the keys, and the other arguments.
@@ -175,8 +176,8 @@ impl Redis {
                 self.connection.replace();
             }
         }
-        if let (Err(error), Some(observer)) = (&reply, &self.observer) {
-            observer(error);
+        if let Err(error) = &reply {
+            self.observer.notify(|observe| observe(error));
         }
         reply
     }

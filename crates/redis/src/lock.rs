@@ -67,7 +67,7 @@ impl SharedLock {
     /// The lock is renewed after each third of this time. Choose several times the timeout of the
     /// connection.
     pub fn with_ttl(self, ttl: Duration) -> Self {
-        Self { ttl: ttl.min(Duration::from_hours(24)), ..self }
+        Self { ttl: ttl.min(Duration::from_secs(24 * 3600)), ..self }
     }
 
     /// Waits until the lock of `key` is free, and runs `work` with its fence.

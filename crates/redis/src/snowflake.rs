@@ -98,7 +98,7 @@ impl LeasedSnowflake {
         config: SnowflakeConfig,
         ttl: Duration,
     ) -> Result<Self, WorkerError> {
-        if !(Duration::from_millis(100)..=Duration::from_hours(24)).contains(&ttl) {
+        if !(Duration::from_millis(100)..=Duration::from_secs(24 * 3600)).contains(&ttl) {
             return Err(ConfigError::new("ttl", format!("{ttl:?}"), "100ms to 1 day").into());
         }
         let config = SnowflakeConfig { worker: None, ..config };

@@ -5,7 +5,8 @@ use http::Response;
 use http::request::Parts;
 use tower::Layer;
 use voussoir_breaker::{Bulkhead, OwnedPermit, TokioSleep};
-use voussoir_core::{Clock, SystemClock};
+use voussoir_core::SystemClock;
+use voussoir_core::internal::ReadClock;
 
 use crate::gate::{Admission, Gate, Gated};
 use crate::grpc;
@@ -42,7 +43,7 @@ impl<C> BulkheadLayer<C> {
 
 impl<C, B, E> Gate<Response<B>, E> for BulkheadLayer<C>
 where
-    C: Clock + Send + Sync + 'static,
+    C: ReadClock + Send + Sync + 'static,
     B: Default,
 {
     type Permit = OwnedPermit<Bulkhead<C>>;

@@ -10,7 +10,8 @@ use http::{HeaderName, Method, Request, Response};
 use http_body::Body;
 use tower::{BoxError, Layer, Service};
 use voussoir_breaker::{Policy, PolicyConfig};
-use voussoir_core::{Clock, ConfigError, SystemClock};
+use voussoir_core::internal::ReadClock;
+use voussoir_core::{ConfigError, SystemClock};
 
 use crate::classify::{Classify, DefaultClassifier};
 use crate::error::RequestError;
@@ -270,7 +271,7 @@ where
     S::Future: Send,
     A: Body<Data = Bytes, Error: Into<BoxError>> + Send + 'static,
     B: Send + 'static,
-    C: Clock + Send + Sync + 'static,
+    C: ReadClock + Send + Sync + 'static,
 {
     type Response = Response<B>;
     type Error = RequestError;

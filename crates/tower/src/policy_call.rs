@@ -11,7 +11,7 @@ use tower::{BoxError, Service};
 use voussoir_breaker::{
     Attempt, AttemptError, CallError, Deadline, DeadlineExceeded, ErrorClass, Policy, TokioSleep,
 };
-use voussoir_core::Clock;
+use voussoir_core::internal::ReadClock;
 
 use crate::balanced::TriedBackends;
 use crate::classify::Classify;
@@ -67,7 +67,7 @@ where
     }
 
     /// Sends the request, several times if the policy says so.
-    pub(crate) fn run<C: Clock>(
+    pub(crate) fn run<C: ReadClock>(
         self,
         policy: &Policy<C>,
     ) -> impl Future<Output = Result<Response<B>, RequestError>> + use<S, A, B, C> {

@@ -26,7 +26,7 @@ use crate::node::Node;
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long a node may take to copy data.
-const COPY_TIMEOUT: Duration = Duration::from_hours(1);
+const COPY_TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// The maximum length of a frame. A record can hold up to 100 siblings.
 const MAX_FRAME: usize = 128 << 20;

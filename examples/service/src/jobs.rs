@@ -77,20 +77,20 @@ const PAUSES: [Duration; 4] = [
     Duration::from_secs(1),
     Duration::from_secs(5),
     Duration::from_secs(30),
-    Duration::from_mins(5),
+    Duration::from_secs(5 * 60),
 ];
 
 /// The number of attempts before a job is dead.
 const ATTEMPTS: i64 = 5;
 
 /// The time for which a worker has a job. An attempt may take half of it.
-const LEASE: Duration = Duration::from_mins(1);
+const LEASE: Duration = Duration::from_secs(60);
 
 /// The number of jobs that a process runs at once, for each queue.
 const WORKERS: usize = 8;
 
 /// The time for which [`first_time`] remembers a key.
-const MEMORY: Duration = Duration::from_hours(7 * 24);
+const MEMORY: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// The jobs of a database. Cloning is cheap.
 #[derive(Clone, Debug)]

@@ -17,10 +17,10 @@ const CACHED: u64 = 256 << 20;
 
 /// The time for which a link stays in memory. Without Redis, a node learns of changes that another node
 /// made after at most this time.
-const CACHED_FOR: Duration = Duration::from_mins(1);
+const CACHED_FOR: Duration = Duration::from_secs(60);
 
 /// The time for which a link in memory is used after that, if the database does not answer.
-const STALE_FOR: Duration = Duration::from_hours(24);
+const STALE_FOR: Duration = Duration::from_secs(24 * 3600);
 
 /// The time for which an unknown code stays in memory, because another node may create it.
 const UNKNOWN_FOR: Duration = Duration::from_secs(1);

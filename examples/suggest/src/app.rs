@@ -17,7 +17,7 @@ use crate::store::{PICKED, TYPED, Tables};
 use crate::suggestions::{FOLD, Suggestions, build};
 
 /// The time after which a node builds its index again.
-const REBUILD: Duration = Duration::from_mins(15);
+const REBUILD: Duration = Duration::from_secs(15 * 60);
 
 /// The number of new or changed phrases after which a node does not wait, because they slow down answers.
 const MAX_CHANGES: usize = 10_000;

@@ -21,7 +21,7 @@ const SUGGESTIONS: usize = 8;
 const FEW: usize = 3;
 
 /// The time after which a search counts half.
-const HALF_LIFE: Duration = Duration::from_hours(24);
+const HALF_LIFE: Duration = Duration::from_secs(24 * 3600);
 
 /// How much more popular the phrases are that this person has searched for, in percent.
 const RECENT: u32 = 500;

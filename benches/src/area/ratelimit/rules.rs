@@ -40,7 +40,7 @@ pub(super) fn cases() -> Vec<Case> {
     ]
 }
 
-const HOUR: core::time::Duration = core::time::Duration::from_hours(1);
+const HOUR: core::time::Duration = core::time::Duration::from_secs(3600);
 
 fn limit() -> Limit {
     Rule::Plenty.ours().into()

@@ -131,7 +131,7 @@ fn error() -> String {
         let mut points = Vec::new();
         let _ = write!(label, " {name}:");
         for load in LOADS {
-            let most = busiest(&check(limit, &poisson(load)).allowed, Duration::from_mins(1));
+            let most = busiest(&check(limit, &poisson(load)).allowed, Duration::from_secs(60));
             if [0.5, 1.0, 3.0].contains(&load) {
                 let _ = write!(label, " {most} at a load of {load},");
             }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use voussoir::Random;
 use voussoir::breaker::{Backoff, Retry, RetryBudget, RetryBuilder};
-use voussoir::time::{Clock, ManualClock, Nanos};
+use voussoir::time::{ManualClock, Nanos};
 use voussoir_benches::svg::{Picture, WIDTH};
 
 use super::File;

@@ -14,7 +14,7 @@ const POLICY: EjectionPolicy = EjectionPolicy {
     min_calls: 4,
     window: Duration::from_secs(10),
     base_duration: Duration::from_secs(30),
-    max_duration: Duration::from_mins(5),
+    max_duration: Duration::from_secs(5 * 60),
     max_share: 0.1,
 };
 

@@ -1,6 +1,7 @@
 use core::num::NonZero;
 
-use voussoir_core::{Clock, Nanos};
+use voussoir_core::Nanos;
+use voussoir_core::internal::ReadClock;
 
 use super::error::CircuitOpen;
 use super::state::{BreakerState, Word};
@@ -117,7 +118,7 @@ impl<C> CircuitBreaker<C> {
     }
 }
 
-impl<C: Clock> CircuitBreaker<C> {
+impl<C: ReadClock> CircuitBreaker<C> {
     /// Admits a call. Reads the clock only if the breaker is not closed or if calls are timed.
     ///
     /// # Errors

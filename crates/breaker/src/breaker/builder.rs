@@ -1,6 +1,8 @@
+use alloc::sync::Arc;
 use core::time::Duration;
 
-use voussoir_core::{Clock, ConfigError, Nanos, SystemClock};
+use voussoir_core::internal::ReadClock;
+use voussoir_core::{ConfigError, Nanos, SystemClock};
 
 use super::CircuitBreaker;
 use super::config::BreakerConfig;
@@ -17,12 +19,12 @@ pub struct CircuitBreakerBuilder<C = SystemClock> {
     seed: Option<u64>,
     observer: Observer,
     clock: C,
-    /// Reads the clock where `C: Clock` is not known, such as in `drop`.
+    /// Reads the clock where `C: ReadClock` is not known, such as in `drop`.
     now: fn(&C) -> Nanos,
 }
 
 #[cfg(feature = "std")]
-const SYSTEM_NOW: fn(&SystemClock) -> Nanos = <SystemClock as Clock>::now;
+const SYSTEM_NOW: fn(&SystemClock) -> Nanos = <SystemClock as ReadClock>::now;
 /// Without `std` there is no system clock. An open breaker then sets its deadline at the next call.
 #[cfg(not(feature = "std"))]
 const SYSTEM_NOW: fn(&SystemClock) -> Nanos = |_| Nanos::MAX;
@@ -40,7 +42,7 @@ impl BreakerConfig {
         CircuitBreakerBuilder {
             config: *self,
             seed: None,
-            observer: Observer::NONE,
+            observer: Observer::new(),
             clock: SystemClock,
             now: SYSTEM_NOW,
         }
@@ -147,12 +149,12 @@ impl<C> CircuitBreakerBuilder<C> {
 
     /// Calls `observe` when the state changes and when the breaker refuses a call.
     pub fn observer(mut self, observe: impl Fn(&BreakerEvent) + Send + Sync + 'static) -> Self {
-        self.observer = Observer::new(observe);
+        self.observer.add(Arc::new(observe));
         self
     }
 
     /// Sets the clock.
-    pub fn clock<D: Clock>(self, clock: D) -> CircuitBreakerBuilder<D> {
+    pub fn clock<D: ReadClock>(self, clock: D) -> CircuitBreakerBuilder<D> {
         let Self { config, seed, observer, .. } = self;
         CircuitBreakerBuilder { config, seed, observer, clock, now: D::now }
     }

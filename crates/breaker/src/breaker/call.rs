@@ -1,10 +1,11 @@
-use voussoir_core::{Clock, Outcome};
+use voussoir_core::Outcome;
+use voussoir_core::internal::ReadClock;
 
 use super::CircuitBreaker;
 use super::error::BreakerError;
 
 /// Methods that make a call and end its permit.
-impl<C: Clock> CircuitBreaker<C> {
+impl<C: ReadClock> CircuitBreaker<C> {
     /// Calls `work` if the breaker admits it. Counts `Ok` as a success and `Err` as a failure.
     ///
     /// # Errors

@@ -79,7 +79,7 @@ impl Default for BreakerConfig {
             slow_after: None,
             open_for: Duration::from_secs(30),
             open_growth: 2.0,
-            max_open_for: Duration::from_mins(5),
+            max_open_for: Duration::from_secs(5 * 60),
             open_jitter: 0.0,
             half_open_calls: 5,
             half_open_successes: None,

@@ -1,6 +1,7 @@
 use core::time::Duration;
 
-use voussoir_core::{Clock, Nanos};
+use voussoir_core::Nanos;
+use voussoir_core::internal::ReadClock;
 
 use super::CircuitBreaker;
 use super::state::BreakerState;
@@ -53,7 +54,7 @@ impl<C> CircuitBreaker<C> {
     }
 }
 
-impl<C: Clock> CircuitBreaker<C> {
+impl<C: ReadClock> CircuitBreaker<C> {
     /// Opens the breaker as if too many calls had failed.
     pub fn trip(&self) {
         self.trip_until_done(self.clock.now(), None);

@@ -6,8 +6,9 @@ use core::time::Duration;
 
 use equivalent::Equivalent;
 use thiserror::Error;
+use voussoir_core::internal::ReadClock;
 use voussoir_core::internal::ShardedMap;
-use voussoir_core::{Clock, ConfigError, Nanos, SystemClock};
+use voussoir_core::{ConfigError, Nanos, SystemClock};
 
 use super::CircuitBreaker;
 use super::builder::CircuitBreakerBuilder;
@@ -59,7 +60,7 @@ impl RegistryFull {
     }
 }
 
-const IDLE_AFTER: Duration = Duration::from_mins(10);
+const IDLE_AFTER: Duration = Duration::from_secs(10 * 60);
 /// The number of map slots examined for each new key. Idle breakers disappear faster than new ones
 /// arrive.
 const SWEEP: usize = 8;
@@ -69,7 +70,7 @@ const FULL_SWEEP: usize = 128;
 impl<K, C> BreakerRegistry<K, C>
 where
     K: Eq + Hash,
-    C: Clock + Clone,
+    C: ReadClock + Clone,
 {
     /// Creates a registry of at most `max_keys` breakers, each built by `builder`.
     ///

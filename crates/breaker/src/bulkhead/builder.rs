@@ -1,3 +1,4 @@
+use alloc::sync::Arc;
 use core::time::Duration;
 
 use voussoir_core::{ConfigError, SystemClock};
@@ -74,7 +75,7 @@ impl BulkheadConfig {
 
     /// Creates a builder with these options.
     pub const fn builder(&self) -> BulkheadBuilder {
-        BulkheadBuilder { config: *self, observer: Observer::NONE, clock: SystemClock }
+        BulkheadBuilder { config: *self, observer: Observer::new(), clock: SystemClock }
     }
 }
 
@@ -102,7 +103,7 @@ impl<C> BulkheadBuilder<C> {
 
     /// Calls `observe` when the bulkhead refuses a call.
     pub fn observer(mut self, observe: impl Fn(&BreakerEvent) + Send + Sync + 'static) -> Self {
-        self.observer = Observer::new(observe);
+        self.observer.add(Arc::new(observe));
         self
     }
 

@@ -4,8 +4,9 @@ use core::task::{Poll, Waker};
 use core::time::Duration;
 use std::time::Instant;
 
+use voussoir_core::Sleep;
+use voussoir_core::internal::ReadClock;
 use voussoir_core::internal::thread_waker;
-use voussoir_core::{Clock, Sleep};
 
 use super::error::BulkheadError;
 use super::queue::{Position, RESERVED_FOR};
@@ -14,7 +15,7 @@ use crate::event::BreakerEvent;
 use crate::permit::Permit;
 use crate::sync::{Ordering, thread};
 
-impl<C: Clock> Bulkhead<C> {
+impl<C: ReadClock> Bulkhead<C> {
     /// Takes a permit if one is free.
     ///
     /// # Errors
@@ -170,18 +171,18 @@ impl<C: Clock> Bulkhead<C> {
     }
 
     fn refuse(&self, error: BulkheadError) -> BulkheadError {
-        self.observer.notify(|| BreakerEvent::BulkheadRefused(error));
+        self.observer.notify(|observe| observe(&BreakerEvent::BulkheadRefused(error)));
         error
     }
 }
 
 /// A call in the queue. Leaves the queue when it is dropped.
-struct Waiter<'a, C: Clock> {
+struct Waiter<'a, C: ReadClock> {
     bulkhead: &'a Bulkhead<C>,
     position: Position,
 }
 
-impl<'a, C: Clock> Waiter<'a, C> {
+impl<'a, C: ReadClock> Waiter<'a, C> {
     fn poll(&self, waker: &Waker) -> Poll<Result<Permit<'a, Bulkhead<C>>, BulkheadError>> {
         let Self { bulkhead, position } = *self;
         // Clone the waker before and drop the old one after the lock is held: both may run code of
@@ -200,7 +201,7 @@ impl<'a, C: Clock> Waiter<'a, C> {
     }
 }
 
-impl<C: Clock> Drop for Waiter<'_, C> {
+impl<C: ReadClock> Drop for Waiter<'_, C> {
     fn drop(&mut self) {
         let _waker = self.bulkhead.with_queue(|queue| queue.remove(self.position));
     }

@@ -46,7 +46,7 @@ impl<'a, C> HedgedCall<'a, C> {
         self.started += 1;
         self.running += 1;
         let attempt = self.started;
-        self.hedge.observer.notify(|| BreakerEvent::HedgeStarted { attempt });
+        self.hedge.observer.notify(|observe| observe(&BreakerEvent::HedgeStarted { attempt }));
         Some(attempt)
     }
 
@@ -59,7 +59,7 @@ impl<'a, C> HedgedCall<'a, C> {
             return self.running == 0;
         }
         if attempt > 1 {
-            self.hedge.observer.notify(|| BreakerEvent::HedgeWon { attempt });
+            self.hedge.observer.notify(|observe| observe(&BreakerEvent::HedgeWon { attempt }));
         }
         if let Delay::Quantile(latencies) = &self.hedge.delay {
             // If another attempt was faster, the first one took at least this long.

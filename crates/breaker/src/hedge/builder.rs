@@ -1,3 +1,4 @@
+use alloc::sync::Arc;
 use core::time::Duration;
 
 use voussoir_core::{ConfigError, SystemClock, duration};
@@ -58,7 +59,7 @@ impl Hedge {
 impl HedgeConfig {
     /// Creates a builder with these options.
     pub const fn builder(&self) -> HedgeBuilder {
-        HedgeBuilder { config: *self, observer: Observer::NONE, clock: SystemClock }
+        HedgeBuilder { config: *self, observer: Observer::new(), clock: SystemClock }
     }
 }
 
@@ -97,7 +98,7 @@ impl<C> HedgeBuilder<C> {
 
     /// Calls `observe` when another attempt starts, and when it answers first.
     pub fn observer(mut self, observe: impl Fn(&BreakerEvent) + Send + Sync + 'static) -> Self {
-        self.observer = Observer::new(observe);
+        self.observer.add(Arc::new(observe));
         self
     }
 

@@ -4,14 +4,15 @@ use core::future::poll_fn;
 use core::pin::{Pin, pin};
 use core::task::{Context, Poll};
 
-use voussoir_core::{Clock, Outcome, Sleep};
+use voussoir_core::internal::ReadClock;
+use voussoir_core::{Outcome, Sleep};
 
 use super::Hedge;
 use super::attempts::HedgedCall;
 use crate::deadline::Deadline;
 use crate::retry::attempts::Attempt;
 
-impl<C: Clock> Hedge<C> {
+impl<C: ReadClock> Hedge<C> {
     /// Awaits the first success of `work`, which runs again if it takes too long.
     ///
     /// A failure counts only if no other attempt is running. If you drop the future, all attempts
@@ -81,7 +82,7 @@ struct Attempts<'a, F, C> {
     others: Vec<(u32, Pin<Box<F>>)>,
 }
 
-impl<F, T, E, C: Clock> Attempts<'_, F, C>
+impl<F, T, E, C: ReadClock> Attempts<'_, F, C>
 where
     F: Future<Output = Result<T, E>>,
 {

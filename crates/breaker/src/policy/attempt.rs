@@ -1,7 +1,8 @@
 use core::pin::pin;
 use core::time::Duration;
 
-use voussoir_core::{Clock, Nanos, Outcome, Sleep};
+use voussoir_core::internal::ReadClock;
+use voussoir_core::{Nanos, Outcome, Sleep};
 
 use super::Parts;
 use crate::breaker::CircuitBreaker;
@@ -23,7 +24,7 @@ pub(super) struct Attempting<'a, C, S, W, J> {
     pub(super) classify: &'a J,
 }
 
-impl<C: Clock, S: Sleep, W, J> Attempting<'_, C, S, W, J> {
+impl<C: ReadClock, S: Sleep, W, J> Attempting<'_, C, S, W, J> {
     /// Makes one attempt, which starts at `now`.
     ///
     /// Permits that are dropped on the way, because a later part refuses the attempt, count as

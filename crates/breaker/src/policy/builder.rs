@@ -1,7 +1,8 @@
 use alloc::sync::Arc;
 use core::time::Duration;
 
-use voussoir_core::{Clock, ConfigError, SystemClock};
+use voussoir_core::internal::ReadClock;
+use voussoir_core::{ConfigError, SystemClock};
 
 use super::{Parts, Policy};
 use crate::breaker::CircuitBreaker;
@@ -112,7 +113,7 @@ impl PolicyConfig {
             hedge: None,
             breaker: None,
             bulkhead: None,
-            observer: Observer::NONE,
+            observer: Observer::new(),
             clock: SystemClock,
             lost_parts: false,
         }
@@ -171,7 +172,7 @@ impl<C> PolicyBuilder<C> {
     /// Calls `observe` with the events of the parts that the configuration describes. Parts that
     /// you pass in have observers of their own.
     pub fn observer(mut self, observe: impl Fn(&BreakerEvent) + Send + Sync + 'static) -> Self {
-        self.observer = Observer::new(observe);
+        self.observer.add(Arc::new(observe));
         self
     }
 
@@ -194,7 +195,7 @@ impl<C> PolicyBuilder<C> {
     }
 }
 
-impl<C: Clock + Clone> PolicyBuilder<C> {
+impl<C: ReadClock + Clone> PolicyBuilder<C> {
     /// Creates the policy.
     ///
     /// # Errors

@@ -2,7 +2,8 @@ use alloc::boxed::Box;
 use core::cell::RefCell;
 use core::time::Duration;
 
-use voussoir_core::{Clock, Sleep};
+use voussoir_core::Sleep;
+use voussoir_core::internal::ReadClock;
 
 use super::Policy;
 use super::attempt::Attempting;
@@ -12,7 +13,7 @@ use crate::deadline::Deadline;
 use crate::error::{AttemptError, CallError, ErrorClass, StopReason};
 use crate::retry::attempts::{Attempt, Attempts};
 
-impl<C: Clock> Policy<C> {
+impl<C: ReadClock> Policy<C> {
     /// Calls `work` with this policy. Waits with `sleep` between attempts.
     ///
     /// Work on a thread cannot be interrupted: it should check the deadline of its [`Attempt`].

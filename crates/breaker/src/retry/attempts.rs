@@ -83,7 +83,9 @@ impl<'a, C> Attempts<'a, C> {
         if let Some(budget) = &self.retry.budget {
             budget.success_at(now(), self.paid);
         }
-        self.retry.observer.notify(|| BreakerEvent::Succeeded { attempts: self.number });
+        self.retry
+            .observer
+            .notify(|observe| observe(&BreakerEvent::Succeeded { attempts: self.number }));
     }
 
     /// Returns the delay before the next attempt, after the current one failed at `now`.
@@ -103,7 +105,7 @@ impl<'a, C> Attempts<'a, C> {
                 let attempt = self.number;
                 self.number = self.number.saturating_add(1);
                 let event = BreakerEvent::Retrying { attempt, class, delay };
-                self.retry.observer.notify(|| event);
+                self.retry.observer.notify(|observe| observe(&event));
                 Ok(delay)
             }
             Err(reason) => Err(self.stop(reason)),
@@ -121,7 +123,9 @@ impl<'a, C> Attempts<'a, C> {
 
     /// Ends the call for this reason and returns it.
     pub(crate) fn stop(&self, reason: StopReason) -> StopReason {
-        self.retry.observer.notify(|| BreakerEvent::GaveUp { attempts: self.number, reason });
+        self.retry
+            .observer
+            .notify(|observe| observe(&BreakerEvent::GaveUp { attempts: self.number, reason }));
         reason
     }
 

@@ -45,7 +45,7 @@ impl RetryConfig {
             config: self.clone(),
             budget: None,
             seed: None,
-            observer: Observer::NONE,
+            observer: Observer::new(),
             clock: SystemClock,
         }
     }
@@ -106,7 +106,7 @@ impl<C> RetryBuilder<C> {
 
     /// Calls `observe` after each failed attempt and at the end of each call.
     pub fn observer(mut self, observe: impl Fn(&BreakerEvent) + Send + Sync + 'static) -> Self {
-        self.observer = Observer::new(observe);
+        self.observer.add(Arc::new(observe));
         self
     }
 

@@ -2,7 +2,8 @@ use core::cell::RefCell;
 use core::pin::pin;
 use core::time::Duration;
 
-use voussoir_core::{Clock, Nanos, Sleep};
+use voussoir_core::internal::ReadClock;
+use voussoir_core::{Nanos, Sleep};
 
 use super::Retry;
 use super::attempts::{Attempt, Attempts};
@@ -10,7 +11,7 @@ use super::config::RetryConfig;
 use crate::blocking::{BlockingSleep, finish_at_once};
 use crate::error::{AttemptError, CallError, ErrorClass};
 
-impl<C: Clock> Retry<C> {
+impl<C: ReadClock> Retry<C> {
     /// Calls `work` until it succeeds or must not be retried. Waits with `sleep` in between.
     ///
     /// # Errors

@@ -141,7 +141,7 @@ fn window(ratio: f64, config: &RetryBudgetConfig) -> Result<Window, ConfigError>
     let per_second = config.per_second.unwrap_or(10.0);
     thousandths("per_second", per_second)?;
     let ttl = config.ttl.unwrap_or(Duration::from_secs(10));
-    if !(Duration::from_millis(100)..=Duration::from_hours(1)).contains(&ttl) {
+    if !(Duration::from_millis(100)..=Duration::from_secs(3600)).contains(&ttl) {
         return Err(ConfigError::new("ttl", duration::text(ttl), "100ms to 1h"));
     }
     Ok(Window::new(deposit, per_second, ttl))

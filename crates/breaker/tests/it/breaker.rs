@@ -22,7 +22,8 @@ const WINDOWS: [Window; 3] =
     [Window::Calls(20), Window::Calls(100), Window::Time(Duration::from_secs(20))];
 
 fn build(builder: CircuitBreakerBuilder) -> (Breaker, ManualClock) {
-    let clock = ManualClock::at(Nanos::from_secs(1_000));
+    let clock = ManualClock::new();
+    clock.set(Nanos::from_secs(1_000));
     (builder.clock(clock.clone()).build().expect("valid"), clock)
 }
 
@@ -238,7 +239,7 @@ fn the_longest_open_times_do_not_overflow() {
     let builder = in_a_row().open_for(most).open_growth(1_000.0).max_open_for(most);
     let (breaker, clock) = build(builder.open_jitter(1.0).half_open_for(SEC));
     calls(&breaker, "FFF");
-    assert!(retry_after(&breaker) > Duration::from_hours(24 * 365 * 500));
+    assert!(retry_after(&breaker) > Duration::from_secs(24 * 365 * 500 * 3600));
     breaker.trip_for(Duration::ZERO);
     clock.advance(Duration::from_nanos(1));
     assert!(breaker.try_acquire().is_ok());
@@ -331,7 +332,7 @@ fn a_panic_counts_as_a_failure() {
 fn a_clock_that_jumps_neither_opens_nor_locks_a_breaker() {
     let (breaker, clock) = build(by_rate());
     calls(&breaker, "FFFFF");
-    clock.rewind(Duration::from_mins(15));
+    clock.set(clock.now().saturating_sub(Duration::from_secs(15 * 60)));
     assert_eq!(retry_after(&breaker), OPEN_FOR, "the open time starts again");
     clock.set(Nanos::MAX);
     calls(&breaker, "FF");

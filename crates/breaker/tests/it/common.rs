@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use voussoir_breaker::{BreakerEvent, Clock, ManualClock, Nanos, Sleep};
+use voussoir_breaker::{BreakerEvent, ManualClock, Nanos, Sleep};
 
 /// Manual time and the timers that wait for it.
 #[derive(Clone, Debug, Default)]

@@ -36,7 +36,7 @@ async fn work(pool: &Pool) {
 
 /// Fails if the future needs more than an hour of tokio's paused time.
 async fn progresses<F: Future>(future: F) -> F::Output {
-    timeout(Duration::from_hours(1), future).await.expect("no deadlock")
+    timeout(Duration::from_secs(3600), future).await.expect("no deadlock")
 }
 
 /// A crawler that fetches ten pages at a time and, for each page, another one. While it awaits the

@@ -6,9 +6,8 @@ use std::time::Duration;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use voussoir_breaker::{
-    AttemptError, Backoff, BreakerConfig, BreakerState, BulkheadConfig, Clock, ConfigError,
-    FaultsConfig, HedgeConfig, ManualClock, Nanos, PolicyConfig, RetryBudgetConfig, RetryConfig,
-    StopReason,
+    AttemptError, Backoff, BreakerConfig, BreakerState, BulkheadConfig, ConfigError, FaultsConfig,
+    HedgeConfig, ManualClock, Nanos, PolicyConfig, RetryBudgetConfig, RetryConfig, StopReason,
 };
 
 fn toml<T: DeserializeOwned>(text: &str) -> T {

@@ -18,7 +18,8 @@ fn builder() -> CircuitBreakerBuilder {
 }
 
 fn build(builder: CircuitBreakerBuilder) -> (Breaker, ManualClock) {
-    let clock = ManualClock::at(Nanos::from_secs(1_000));
+    let clock = ManualClock::new();
+    clock.set(Nanos::from_secs(1_000));
     (builder.clock(clock.clone()).build().expect("valid"), clock)
 }
 
@@ -56,10 +57,10 @@ fn retry_after(breaker: &Breaker) -> Option<Duration> {
 #[test]
 fn the_callee_can_set_the_open_time() {
     let (breaker, clock) = build(builder());
-    breaker.trip_for(Duration::from_hours(1));
-    clock.advance(Duration::from_mins(59));
-    assert_eq!(retry_after(&breaker), Some(Duration::from_mins(1)));
-    clock.advance(Duration::from_mins(1));
+    breaker.trip_for(Duration::from_secs(3600));
+    clock.advance(Duration::from_secs(59 * 60));
+    assert_eq!(retry_after(&breaker), Some(Duration::from_secs(60)));
+    clock.advance(Duration::from_secs(60));
     assert!(breaker.try_acquire().is_ok());
     breaker.trip();
     assert_eq!(retry_after(&breaker), Some(2 * OPEN_FOR));
@@ -85,7 +86,7 @@ fn time_does_not_end_an_isolation() {
     let (breaker, clock) = build(builder());
     calls(&breaker, "FFFFF");
     breaker.isolate();
-    clock.advance(Duration::from_hours(24));
+    clock.advance(Duration::from_secs(24 * 3600));
     assert_eq!((retry_after(&breaker), breaker.state()), (None, BreakerState::Isolated));
     breaker.reset();
     assert!(breaker.try_acquire().is_ok());

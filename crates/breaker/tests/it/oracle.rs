@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use proptest::prelude::*;
-use voussoir_breaker::{BreakerState, CircuitBreaker, Clock, ManualClock, Outcome, Permit, Window};
+use voussoir_breaker::{BreakerState, CircuitBreaker, ManualClock, Outcome, Permit, Window};
 
 type Breaker = CircuitBreaker<ManualClock>;
 

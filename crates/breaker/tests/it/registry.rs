@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use voussoir_breaker::{BreakerRegistry, BreakerState, CircuitBreaker, ManualClock};
 
-const IDLE: Duration = Duration::from_mins(10);
+const IDLE: Duration = Duration::from_secs(10 * 60);
 
 fn registry(max_keys: usize) -> (BreakerRegistry<String, ManualClock>, ManualClock) {
     let clock = ManualClock::new();
@@ -82,10 +82,10 @@ fn a_new_key_examines_few_entries_of_a_full_registry() {
 fn open_and_isolated_breakers_are_not_idle() {
     let (hosts, clock) = registry(2);
     hosts.get("isolated").expect("room").isolate();
-    hosts.get("open").expect("room").trip_for(Duration::from_hours(1));
-    clock.advance(Duration::from_mins(59));
+    hosts.get("open").expect("room").trip_for(Duration::from_secs(3600));
+    clock.advance(Duration::from_secs(59 * 60));
     assert!(hosts.get("new").is_err());
-    clock.advance(Duration::from_mins(1));
+    clock.advance(Duration::from_secs(60));
     assert!(hosts.get("new").is_ok());
     assert_eq!(hosts.get("isolated").expect("kept").state(), BreakerState::Isolated);
 }
@@ -104,9 +104,9 @@ fn idle_breakers_disappear_as_new_keys_arrive() {
 #[test]
 fn a_clock_that_is_set_back_makes_no_breaker_immortal() {
     let (hosts, clock) = registry(1);
-    clock.advance(Duration::from_hours(10));
+    clock.advance(Duration::from_secs(10 * 3600));
     hosts.get("old").expect("room");
-    clock.rewind(Duration::from_hours(9));
+    clock.set(clock.now().saturating_sub(Duration::from_secs(9 * 3600)));
     assert!(hosts.get("new").is_err());
     clock.advance(IDLE);
     assert!(hosts.get("new").is_ok());

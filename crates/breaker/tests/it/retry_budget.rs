@@ -168,7 +168,7 @@ fn frequent_withdrawals_do_not_slow_down_the_refill() {
 
 #[test]
 fn a_clock_that_is_set_back_grants_no_token_twice_and_locks_no_budget() {
-    let ahead = T0.saturating_add(Duration::from_hours(365 * 24));
+    let ahead = T0.saturating_add(Duration::from_secs(365 * 24 * 3600));
     let budget = ratio(1.0, 10, 1);
     (0..10).for_each(|_| assert!(withdraw(&budget, ahead)));
     for now in [ahead, T0, Nanos::ZERO] {

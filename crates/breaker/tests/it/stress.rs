@@ -19,7 +19,8 @@ fn builder() -> CircuitBreakerBuilder {
 }
 
 fn build(builder: CircuitBreakerBuilder) -> (CircuitBreaker<ManualClock>, ManualClock) {
-    let clock = ManualClock::at(Nanos::from_secs(1));
+    let clock = ManualClock::new();
+    clock.set(Nanos::from_secs(1));
     (builder.clock(clock.clone()).build().expect("valid"), clock)
 }
 
@@ -115,7 +116,7 @@ fn canceled_half_open_calls_do_not_decide() {
 /// over.
 #[test]
 fn state_changes_form_a_path() {
-    for window in [Window::Calls(10), Window::Calls(100), Window::Time(Duration::from_mins(1))] {
+    for window in [Window::Calls(10), Window::Calls(100), Window::Time(Duration::from_secs(60))] {
         let events = Events::default();
         let builder = builder().window(window).min_calls(5).half_open_calls(3).seed(1);
         let builder = builder.open_for(Duration::from_millis(1)).ramp_up(Duration::from_millis(1));
@@ -169,7 +170,7 @@ fn state_changes_form_a_path() {
 /// The loom models in `src/breaker/models.rs` try every order.
 #[test]
 fn a_requested_open_time_is_kept() {
-    let hour = Duration::from_hours(1);
+    let hour = Duration::from_secs(3600);
     for _ in 0..sized(2_000, 200_000) {
         let (breaker, _) = build(builder().window(4).min_calls(4));
         let last = breaker.try_acquire().expect("closed");

@@ -12,7 +12,8 @@ const SEC: Duration = Duration::from_secs(1);
 const MS: Duration = Duration::from_millis(1);
 
 fn build(builder: CircuitBreakerBuilder) -> (Breaker, ManualClock) {
-    let clock = ManualClock::at(Nanos::from_secs(1_000));
+    let clock = ManualClock::new();
+    clock.set(Nanos::from_secs(1_000));
     (builder.clock(clock.clone()).build().expect("valid"), clock)
 }
 
@@ -192,7 +193,7 @@ fn a_closed_breaker_starts_with_an_empty_window() {
 fn a_clock_that_is_set_back_neither_empties_nor_freezes_a_window() {
     let (breaker, clock) = build(builder().failure_rate(1.0).window(Window::Time(16 * SEC)));
     calls(&breaker, "FS");
-    clock.rewind(Duration::from_mins(10));
+    clock.set(clock.now().saturating_sub(Duration::from_secs(10 * 60)));
     calls(&breaker, "F");
     assert_eq!(counts(&breaker), (3, 2, 0));
     clock.advance(16 * SEC);

@@ -11,7 +11,7 @@ use std::collections::HashMap;
 
 use equivalent::Equivalent;
 use hashbrown::HashTable;
-use voussoir_core::Clock;
+use voussoir_core::internal::ReadClock;
 
 use super::lead::{Lead, run};
 use super::load::{Found, Look};
@@ -62,7 +62,7 @@ impl<Q: Equivalent<K>, K, V> Bulk<'_, Q, K, V> {
     }
 }
 
-impl<K: Hash + Eq + Clone, V: Clone, S: BuildHasher, C: Clock> Cache<K, V, S, C> {
+impl<K: Hash + Eq + Clone, V: Clone, S: BuildHasher, C: ReadClock> Cache<K, V, S, C> {
     /// Returns the values of several keys, in the order of the keys. Loads the missing ones with one call
     /// of `loader`.
     ///
@@ -131,7 +131,7 @@ impl<K: Hash + Eq + Clone, V: Clone, S: BuildHasher, C: Clock> Cache<K, V, S, C>
     }
 }
 
-impl<K: Hash + Eq + Clone, V: Clone, S: BuildHasher, C: Clock> Shared<K, V, S, C> {
+impl<K: Hash + Eq + Clone, V: Clone, S: BuildHasher, C: ReadClock> Shared<K, V, S, C> {
     async fn load_many<Q, E, F>(
         &self,
         keys: &[Q],

@@ -13,7 +13,8 @@ use core::slice;
 use core::time::Duration;
 
 use equivalent::Equivalent;
-use voussoir_core::{Clock, Nanos, Random};
+use voussoir_core::internal::ReadClock;
+use voussoir_core::{Nanos, Random};
 
 use super::lead::{Lead, run};
 use super::wait::{Wait, Waited};
@@ -23,7 +24,7 @@ use crate::load::{Blocked, Failure, KeyChange, Load, LoadError, Outcome, Waiter,
 use crate::refresh::Freshness;
 use crate::{CacheEvent, RemovalCause};
 
-impl<K: Hash + Eq, V: Clone, S: BuildHasher, C: Clock> Cache<K, V, S, C> {
+impl<K: Hash + Eq, V: Clone, S: BuildHasher, C: ReadClock> Cache<K, V, S, C> {
     /// Returns the value of `key`, or stores and returns the result of `make`.
     ///
     /// `make` runs once, no matter how many threads request the key at the same time. It may call the
@@ -218,7 +219,7 @@ pub(super) struct Look {
     pub(super) draw: u64,
 }
 
-impl<K: Hash + Eq, V: Clone, S: BuildHasher, C: Clock> Shared<K, V, S, C> {
+impl<K: Hash + Eq, V: Clone, S: BuildHasher, C: ReadClock> Shared<K, V, S, C> {
     /// Returns the value of `key`, or loads it. To be called after [`Cache::hit`].
     async fn load<Q, E, F>(
         &self,

@@ -6,14 +6,15 @@ use core::hash::{BuildHasher, Hash};
 use core::sync::atomic::Ordering;
 
 use equivalent::Equivalent;
-use voussoir_core::{Clock, Nanos};
+use voussoir_core::Nanos;
+use voussoir_core::internal::ReadClock;
 
 use super::{Cache, share};
 use crate::RemovalCause;
 use crate::engine::{Removed, fold};
 use crate::shard::Shard;
 
-impl<K: Hash + Eq, V, S: BuildHasher, C: Clock> Cache<K, V, S, C> {
+impl<K: Hash + Eq, V, S: BuildHasher, C: ReadClock> Cache<K, V, S, C> {
     /// Changes one shard after the other, and reports the removed entries in between.
     fn change_shards<R>(
         &self,

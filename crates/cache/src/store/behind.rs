@@ -1,18 +1,16 @@
-use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::fmt;
 use core::future::{Future, poll_fn, ready};
 use core::hash::Hash;
 use core::mem;
-use core::panic::AssertUnwindSafe;
 use core::task::{Poll, Waker};
 use core::time::Duration;
 use std::collections::HashMap;
-use std::panic::catch_unwind;
 use std::thread;
 
 use parking_lot::Mutex;
-use voussoir_core::{Clock, Nanos, Sleep, SystemClock};
+use voussoir_core::internal::ReadClock;
+use voussoir_core::{Nanos, Sleep, SystemClock};
 
 use super::queue::{Next, WriteOutcome, WriteQueue};
 use super::{
@@ -22,7 +20,8 @@ use super::{
 use crate::CacheEvent;
 use crate::load::block_on;
 
-pub(super) type Observer<K, V> = Box<dyn Fn(&CacheEvent<'_, K, V>) + Send + Sync>;
+pub(super) type Observer<K, V> =
+    voussoir_core::internal::Observer<dyn Fn(&CacheEvent<'_, K, V>) + Send + Sync>;
 
 /// A store whose changes are written later, in batches.
 ///
@@ -67,7 +66,7 @@ pub struct WriteBehind<K, V, St, C = SystemClock> {
     queue: Mutex<WriteQueue<K, V>>,
     /// Flushes that wait for the batch of another caller, by their number.
     waiting: Mutex<HashMap<u64, Waker>>,
-    observer: Option<Observer<K, V>>,
+    observer: Observer<K, V>,
 }
 
 impl<K, V, St> WriteBehind<K, V, St> {
@@ -82,7 +81,7 @@ impl<K, V, St, C> WriteBehind<K, V, St, C> {
         queue: WriteQueue<K, V>,
         store: St,
         clock: C,
-        observer: Option<Observer<K, V>>,
+        observer: Observer<K, V>,
     ) -> Self {
         Self { store, clock, queue: Mutex::new(queue), waiting: Mutex::default(), observer }
     }
@@ -108,13 +107,11 @@ impl<K, V, St, C> WriteBehind<K, V, St, C> {
     }
 
     fn notify(&self, event: &CacheEvent<'_, K, V>) {
-        if let Some(observer) = &self.observer {
-            drop(catch_unwind(AssertUnwindSafe(|| observer(event))));
-        }
+        self.observer.notify(|observe| observe(event));
     }
 }
 
-impl<K: Eq + Hash + Clone, V: Clone, St, C: Clock> WriteBehind<K, V, St, C> {
+impl<K: Eq + Hash + Clone, V: Clone, St, C: ReadClock> WriteBehind<K, V, St, C> {
     /// Sets the value of `key`: at once for readers of this queue, and later in the store. Complexity:
     /// O(log n) for n pending changes.
     ///
@@ -312,7 +309,7 @@ struct Flush<'a, K, V, St, C> {
     number: u64,
 }
 
-impl<K: Eq + Hash + Clone, V: Clone, St, C: Clock> Flush<'_, K, V, St, C> {
+impl<K: Eq + Hash + Clone, V: Clone, St, C: ReadClock> Flush<'_, K, V, St, C> {
     /// Waits until more than `completed` batches are complete.
     async fn next_batch(&self, completed: u64) {
         let mut is_waiting = false;
@@ -341,12 +338,12 @@ impl<K, V, St, C> Drop for Flush<'_, K, V, St, C> {
 }
 
 /// A batch under way. If it is dropped without a result, its changes are written again.
-struct Batch<'a, K: Eq + Hash + Clone, V: Clone, St, C: Clock> {
+struct Batch<'a, K: Eq + Hash + Clone, V: Clone, St, C: ReadClock> {
     behind: &'a WriteBehind<K, V, St, C>,
     writes: Vec<Write<K, V>>,
 }
 
-impl<K: Eq + Hash + Clone, V: Clone, St, C: Clock> Batch<'_, K, V, St, C> {
+impl<K: Eq + Hash + Clone, V: Clone, St, C: ReadClock> Batch<'_, K, V, St, C> {
     fn complete<E: fmt::Debug>(mut self, result: &Result<(), BatchError<E>>) {
         let error = |index| result.as_ref().err().and_then(|error| error.get(index));
         let outcome = |index| match error(index) {
@@ -358,7 +355,7 @@ impl<K: Eq + Hash + Clone, V: Clone, St, C: Clock> Batch<'_, K, V, St, C> {
     }
 }
 
-impl<K: Eq + Hash + Clone, V: Clone, St, C: Clock> Drop for Batch<'_, K, V, St, C> {
+impl<K: Eq + Hash + Clone, V: Clone, St, C: ReadClock> Drop for Batch<'_, K, V, St, C> {
     fn drop(&mut self) {
         if !self.writes.is_empty() {
             // A store that panics counts as a failure, a dropped future does not.

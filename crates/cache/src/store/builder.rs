@@ -1,4 +1,4 @@
-use alloc::boxed::Box;
+use alloc::sync::Arc;
 use core::fmt;
 use core::hash::Hash;
 use core::time::Duration;
@@ -56,7 +56,13 @@ impl Default for WriteBehindConfig {
 impl WriteBehindConfig {
     /// Returns a builder with these options.
     pub fn builder<K, V, St>(self, store: St) -> WriteBehindBuilder<K, V, St> {
-        WriteBehindBuilder { config: self, store, clock: SystemClock, observer: None, seed: None }
+        WriteBehindBuilder {
+            config: self,
+            store,
+            clock: SystemClock,
+            observer: Observer::new(),
+            seed: None,
+        }
     }
 }
 
@@ -66,7 +72,7 @@ pub struct WriteBehindBuilder<K, V, St, C = SystemClock> {
     config: WriteBehindConfig,
     store: St,
     clock: C,
-    observer: Option<Observer<K, V>>,
+    observer: Observer<K, V>,
     seed: Option<u64>,
 }
 
@@ -89,7 +95,7 @@ impl<K, V, St, C> WriteBehindBuilder<K, V, St, C> {
         mut self,
         observer: impl Fn(&CacheEvent<'_, K, V>) + Send + Sync + 'static,
     ) -> Self {
-        self.observer = Some(Box::new(observer));
+        self.observer.add(Arc::new(observer));
         self
     }
 

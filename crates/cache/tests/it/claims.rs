@@ -6,7 +6,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use voussoir_cache::{Cache, EntryOptions, EvictionPolicy, Inserted, LoadError, RemovalCause};
-use voussoir_core::{Clock, ManualClock, Nanos};
+use voussoir_core::internal::ReadClock;
+use voussoir_core::{ManualClock, Nanos};
 
 use crate::support::removals;
 
@@ -205,7 +206,7 @@ fn lookups_accept_types_that_are_equivalent_to_the_key() {
 fn a_cache_without_expiry_never_reads_the_clock() {
     #[derive(Clone, Default)]
     struct Counting(Arc<AtomicU64>);
-    impl Clock for Counting {
+    impl ReadClock for Counting {
         fn now(&self) -> Nanos {
             self.0.fetch_add(1, Ordering::Relaxed);
             Nanos::ZERO

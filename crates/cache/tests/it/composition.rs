@@ -15,7 +15,7 @@ use crate::support::is_long;
 
 const MS: fn(u64) -> Duration = Duration::from_millis;
 /// Only a deadlock takes that long, in the paused time of the tests.
-const DAY: Duration = Duration::from_hours(24);
+const DAY: Duration = Duration::from_secs(24 * 3600);
 
 async fn load(cache: &Cache<u32, u32>, key: u32) -> u32 {
     let slow = || async {

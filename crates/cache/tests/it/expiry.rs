@@ -3,7 +3,7 @@
 use core::time::Duration;
 
 use voussoir_cache::{Cache, EntryOptions, EvictionPolicy, Inserted};
-use voussoir_core::{Clock, ManualClock, Nanos, Random};
+use voussoir_core::{ManualClock, Nanos, Random};
 
 use crate::support::is_long;
 
@@ -48,12 +48,13 @@ fn a_read_keeps_an_idle_entry_and_a_peek_does_not() {
 
 #[test]
 fn a_small_step_of_the_clock_backward_revives_nothing() {
-    let clock = ManualClock::at(Nanos::from_secs(1));
+    let clock = ManualClock::new();
+    clock.set(Nanos::from_secs(1));
     let cache = Cache::<u8, u8>::builder(10).ttl(nanos(100)).clock(clock.clone()).build().unwrap();
     cache.insert(1, 1);
     clock.advance(nanos(100));
     assert_eq!(cache.get(&1), None);
-    clock.rewind(nanos(100));
+    clock.set(clock.now().saturating_sub(nanos(100)));
     assert_eq!(cache.get(&1), None);
     cache.insert(2, 2);
     assert_eq!(cache.get(&2), Some(2));
@@ -64,7 +65,8 @@ fn a_small_step_of_the_clock_backward_revives_nothing() {
 fn a_clock_that_was_wrong_for_a_moment_does_not_extend_lives() {
     let (day, hour) = (86_400 * SEC, 3_600 * SEC);
     for wrong_insertion in [false, true] {
-        let clock = ManualClock::at(Nanos::from_secs(3_600));
+        let clock = ManualClock::new();
+        clock.set(Nanos::from_secs(3_600));
         let cache =
             Cache::<u8, u8>::builder(100).ttl(60 * SEC).clock(clock.clone()).build().unwrap();
         cache.insert(1, 1);
@@ -73,7 +75,7 @@ fn a_clock_that_was_wrong_for_a_moment_does_not_extend_lives() {
         if wrong_insertion {
             cache.insert(2, 2);
         }
-        clock.rewind(day);
+        clock.set(clock.now().saturating_sub(day));
         cache.insert(3, 3);
         assert_eq!(cache.get(&3), Some(3));
         clock.advance(60 * SEC);
@@ -86,7 +88,8 @@ fn a_clock_that_was_wrong_for_a_moment_does_not_extend_lives() {
 
 #[test]
 fn a_ttl_of_zero_rejects_and_the_longest_does_not_overflow() {
-    let clock = ManualClock::at(Nanos::from_nanos(u64::MAX - 5));
+    let clock = ManualClock::new();
+    clock.set(Nanos::from_nanos(u64::MAX - 5));
     let cache = Cache::<u8, u8>::builder(10).clock(clock.clone()).build().unwrap();
     cache.insert(1, 1);
     let zero = EntryOptions::new().ttl(Duration::ZERO);

@@ -139,7 +139,8 @@ struct Ledger {
 
 impl Ledger {
     fn new(policy: EvictionPolicy, capacity: u64, shards: usize, weighted: bool) -> Self {
-        let clock = ManualClock::at(Nanos::from_nanos(1_000));
+        let clock = ManualClock::new();
+        clock.set(Nanos::from_nanos(1_000));
         let log = Log::default();
         let cache = Self::build(policy, capacity, shards, weighted, &clock, &log);
         let held = BTreeMap::new();
@@ -170,7 +171,7 @@ impl Ledger {
     }
 
     fn now(&self) -> u64 {
-        let now = voussoir_core::Clock::now(&self.clock).as_nanos();
+        let now = self.clock.now().as_nanos();
         self.seen.map_or(now, |seen| seen.max(now))
     }
 
@@ -430,7 +431,7 @@ impl Ledger {
             // With several shards, the model does not know which time each of them has seen.
             Op::GoBack(by) => {
                 if self.shards == 1 {
-                    self.clock.rewind(Duration::from_nanos(by));
+                    self.clock.set(self.clock.now().saturating_sub(Duration::from_nanos(by)));
                 }
             }
             Op::RunPending => {

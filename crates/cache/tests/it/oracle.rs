@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 
 use proptest::prelude::*;
 use voussoir_cache::{Cache, Compute, EntryOptions, EvictionPolicy, Inserted, RemovalCause};
-use voussoir_core::{Clock, ManualClock, Nanos};
+use voussoir_core::{ManualClock, Nanos};
 
 use crate::support::{is_long, removals};
 
@@ -272,7 +272,8 @@ impl Model {
 
 #[expect(clippy::too_many_lines, reason = "one arm per operation")]
 fn run(policy: EvictionPolicy, ops: &[Op]) {
-    let clock = ManualClock::at(Nanos::from_nanos(1_000));
+    let clock = ManualClock::new();
+    clock.set(Nanos::from_nanos(1_000));
     let log = Arc::new(Mutex::new(Log::new()));
     let cache = {
         let log = Arc::clone(&log);

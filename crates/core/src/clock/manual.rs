@@ -1,31 +1,51 @@
-use alloc::sync::Arc;
-use core::sync::atomic::{AtomicU64, Ordering};
-use core::time::Duration;
+//! The clock that tests move by hand, and the futures that wait for it.
 
-use super::Clock;
+use alloc::collections::BTreeMap;
+use alloc::sync::Arc;
+use core::future::poll_fn;
+use core::task::{Poll, Waker};
+use core::time::Duration;
+use core::{fmt, mem};
+
+use parking_lot::Mutex;
+
 use crate::Nanos;
 
-/// A clock that you move by hand, forward and backward, for tests and simulations.
+/// A clock that you move by hand, for tests and simulations.
 ///
-/// All clones show the same time.
+/// All clones show the same time, and so does each [`Clock`](crate::Clock) that was created from one of
+/// them. The clock starts at 0, which counts as midnight UTC.
 ///
 /// ```
 /// use std::time::Duration;
 /// use voussoir_core::{Clock, ManualClock, Nanos};
 ///
-/// let clock = ManualClock::new();
-/// let same = clock.clone();
+/// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), tokio::task::JoinError> {
+/// let manual = ManualClock::new();
+/// let clock = Clock::from(&manual);
+/// let task = tokio::spawn(async move {
+///     clock.sleep(Duration::from_secs(60)).await;
+///     clock.now()
+/// });
+/// tokio::task::yield_now().await; // in a `#[tokio::test]`, the task now begins to sleep
 ///
-/// clock.advance(Duration::from_secs(2));
-/// assert_eq!(same.now(), Nanos::from_secs(2));
-///
-/// same.rewind(Duration::from_secs(1));
-/// assert_eq!(clock.now(), Nanos::from_secs(1));
+/// manual.advance(Duration::from_secs(60));
+/// assert_eq!(task.await?, Nanos::from_secs(60));
+/// # Ok(()) }
 /// ```
-#[derive(Clone, Debug, Default)]
-pub struct ManualClock {
-    nanos: Arc<AtomicU64>,
+#[derive(Clone, Default)]
+pub struct ManualClock(Arc<Mutex<State>>);
+
+#[derive(Default)]
+struct State {
+    now: Nanos,
+    /// The sleeps that have not ended yet.
+    sleeps: BTreeMap<SleepKey, Waker>,
+    next_id: u64,
 }
+
+/// The end of a sleep, and a number that distinguishes sleeps with the same end.
+type SleepKey = (Nanos, u64);
 
 impl ManualClock {
     /// Creates a clock that shows [`Nanos::ZERO`].
@@ -33,37 +53,79 @@ impl ManualClock {
         Self::default()
     }
 
-    /// Creates a clock that shows `now`.
-    pub fn at(now: Nanos) -> Self {
-        let clock = Self::new();
-        clock.set(now);
-        clock
+    /// Returns the current time.
+    pub fn now(&self) -> Nanos {
+        self.0.lock().now
     }
 
-    /// Sets the time.
-    pub fn set(&self, now: Nanos) {
-        self.nanos.store(now.as_nanos(), Ordering::SeqCst);
-    }
-
-    /// Moves the time forward, at most to [`Nanos::MAX`].
+    /// Moves the time forward, at most to [`Nanos::MAX`], and wakes the tasks whose sleep has ended.
     pub fn advance(&self, by: Duration) {
-        self.step(|now| now.saturating_add(by));
+        self.change(|now| now.saturating_add(by));
     }
 
-    /// Moves the time backward, at most to [`Nanos::ZERO`], as a faulty clock may do.
-    pub fn rewind(&self, by: Duration) {
-        self.step(|now| now.saturating_sub(by));
+    /// Sets the time, and wakes the tasks whose sleep has ended.
+    ///
+    /// The time can go backward, as that of a faulty clock does. Each sleep keeps its end.
+    pub fn set(&self, now: Nanos) {
+        self.change(|_| now);
     }
 
-    fn step(&self, to: impl Fn(Nanos) -> Nanos) {
-        let step = |nanos| Some(to(Nanos::from_nanos(nanos)).as_nanos());
-        let _ = self.nanos.fetch_update(Ordering::SeqCst, Ordering::SeqCst, step);
+    fn change(&self, to: impl FnOnce(Nanos) -> Nanos) {
+        let mut state = self.0.lock();
+        let now = to(state.now);
+        state.now = now;
+        let later = state.sleeps.split_off(&(now, u64::MAX));
+        let ended = mem::replace(&mut state.sleeps, later);
+        // Wakers and their destructors may use this clock, so they never run under the lock.
+        drop(state);
+        ended.into_values().for_each(Waker::wake);
+    }
+
+    pub(super) async fn sleep(&self, time: Duration) {
+        if let Some(sleep) = RunningSleep::begin(&self.0, time) {
+            poll_fn(|context| sleep.poll(context.waker())).await;
+        }
     }
 }
 
-impl Clock for ManualClock {
-    #[inline]
-    fn now(&self) -> Nanos {
-        Nanos::from_nanos(self.nanos.load(Ordering::SeqCst))
+impl fmt::Debug for ManualClock {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "ManualClock({})", self.now())
+    }
+}
+
+/// An entry of [`State::sleeps`], which is removed when its future is dropped.
+struct RunningSleep<'a> {
+    state: &'a Mutex<State>,
+    key: SleepKey,
+}
+
+impl<'a> RunningSleep<'a> {
+    /// Returns `None` if there is nothing to wait for.
+    fn begin(state: &'a Mutex<State>, time: Duration) -> Option<Self> {
+        let mut locked = state.lock();
+        let end = locked.now.saturating_add(time);
+        if end == locked.now {
+            return None;
+        }
+        let key = (end, locked.next_id);
+        locked.next_id += 1;
+        locked.sleeps.insert(key, Waker::noop().clone());
+        Some(Self { state, key })
+    }
+
+    fn poll(&self, waker: &Waker) -> Poll<()> {
+        let mut waker = waker.clone();
+        let mut state = self.state.lock();
+        let Some(stored) = state.sleeps.get_mut(&self.key) else { return Poll::Ready(()) };
+        mem::swap(stored, &mut waker);
+        Poll::Pending
+    }
+}
+
+impl Drop for RunningSleep<'_> {
+    fn drop(&mut self) {
+        // The variable outlives the lock.
+        let _waker = self.state.lock().sleeps.remove(&self.key);
     }
 }

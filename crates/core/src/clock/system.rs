@@ -1,57 +1,68 @@
-#[cfg(any(feature = "tokio", all(feature = "std", not(target_os = "linux"))))]
-use std::time::Instant;
+//! The time of the operating system, and the timers that wait for it.
 
-#[cfg(feature = "std")]
-use super::Clock;
-#[cfg(feature = "std")]
+use core::time::Duration;
+use std::sync::LazyLock;
+use std::time::{Instant, SystemTime, UNIX_EPOCH};
+
 use crate::Nanos;
 
-/// The monotonic clock of the operating system, and the default of all voussoir types.
-///
-/// It measures time since some moment in the past, on Linux since the machine started. For the time of
-/// day, use `WallClock`. A reading takes about 25 ns on Linux.
-///
-/// Without the feature `std`, this type exists but does not implement [`Clock`](crate::Clock): give your
-/// types another clock, or pass the time to their `_at` methods.
-///
-/// ```
-/// use voussoir_core::{Clock, SystemClock};
-///
-/// let earlier = SystemClock.now();
-/// assert!(SystemClock.now() >= earlier);
-/// ```
-#[derive(Clone, Copy, Debug, Default)]
-pub struct SystemClock;
+const YEAR: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
-#[cfg(all(feature = "std", target_os = "linux"))]
-impl Clock for SystemClock {
-    // Reads the kernel's clock directly: subtracting two `Instant`s takes 6 ns more.
-    #[inline]
-    fn now(&self) -> Nanos {
-        let time = rustix::time::clock_gettime(rustix::time::ClockId::Monotonic);
-        // Cannot overflow: the kernel counts nanoseconds since boot in 63 bits.
-        let nanos = time.tv_sec.cast_unsigned().wrapping_mul(1_000_000_000);
-        Nanos::from_nanos(nanos.wrapping_add(time.tv_nsec.cast_unsigned()))
+/// Timers panic if their end does not fit into an `Instant`. tokio also uses 30 years for "never".
+const LONGEST_SLEEP: Duration = YEAR.saturating_mul(30);
+
+#[inline]
+pub(crate) fn now() -> Nanos {
+    #[cfg(feature = "tokio")]
+    let now = tokio::time::Instant::now().into_std();
+    #[cfg(not(feature = "tokio"))]
+    let now = Instant::now();
+    since_origin(now)
+}
+
+/// Converts an `Instant` to the time since the origin, which lies a year before the first reading.
+///
+/// A test can pause tokio's time before the first reading of the process. With a later origin, its clock
+/// would show 0 until it has caught up.
+#[inline]
+pub(crate) fn since_origin(instant: Instant) -> Nanos {
+    static FIRST_READING: LazyLock<Instant> = LazyLock::new(Instant::now);
+    // Some platforms have no `Instant` before the start of the machine, so the origin is not stored.
+    let first = Nanos::from_duration(YEAR);
+    match instant.checked_duration_since(*FIRST_READING) {
+        Some(later) => first.saturating_add(later),
+        None => first.saturating_sub(FIRST_READING.saturating_duration_since(instant)),
     }
 }
 
-#[cfg(all(feature = "std", not(target_os = "linux")))]
-impl Clock for SystemClock {
-    #[inline]
-    fn now(&self) -> Nanos {
-        static ORIGIN: std::sync::OnceLock<Instant> = std::sync::OnceLock::new();
-        let origin = *ORIGIN.get_or_init(Instant::now);
-        Nanos::from_duration(Instant::now().saturating_duration_since(origin))
-    }
+/// Returns the time since 1970, or 0 if the machine's clock shows an earlier time.
+#[inline]
+pub(crate) fn time_of_day() -> Nanos {
+    Nanos::from_duration(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default())
 }
 
-/// Converts an `Instant` to the time since the shared origin of all monotonic clocks.
-#[cfg(feature = "tokio")]
-pub(super) fn nanos_of(instant: Instant) -> Nanos {
-    static KNOWN: std::sync::OnceLock<(Instant, Nanos)> = std::sync::OnceLock::new();
-    let (known, nanos) = *KNOWN.get_or_init(|| (Instant::now(), SystemClock.now()));
-    match instant.checked_duration_since(known) {
-        Some(later) => nanos.saturating_add(later),
-        None => nanos.saturating_sub(known.saturating_duration_since(instant)),
+pub(crate) async fn sleep(time: Duration) {
+    // Any crate in a build can turn the feature on, and tokio's timer panics outside a runtime.
+    #[cfg(feature = "tokio")]
+    if tokio::runtime::Handle::try_current().is_ok() {
+        return tokio::time::sleep(time.min(LONGEST_SLEEP)).await;
+    }
+    sleep_without_runtime(time).await;
+}
+
+pub(crate) async fn sleep_without_runtime(time: Duration) {
+    futures_timer::Delay::new(time.min(LONGEST_SLEEP)).await;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    #[cfg(unix)]
+    fn time_also_passes_before_the_first_reading() {
+        let (now, day) = (Instant::now(), YEAR / 365);
+        let yesterday = since_origin(now.checked_sub(day).unwrap());
+        assert_eq!(since_origin(now).saturating_duration_since(yesterday), day);
     }
 }

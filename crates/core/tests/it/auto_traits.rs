@@ -12,6 +12,7 @@ const fn debug<T: std::fmt::Debug>() {}
 
 const _: () = {
     shared::<Nanos>();
+    shared::<Clock>();
     shared::<ManualClock>();
     shared::<SystemClock>();
     shared::<WallClock>();
@@ -44,9 +45,3 @@ const _: () = {
 const _: () = shared::<voussoir_core::QuantaClock>();
 #[cfg(feature = "tokio")]
 const _: () = shared::<voussoir_core::TokioClock>();
-
-#[test]
-fn a_clock_is_object_safe() {
-    let clock: &dyn Clock = &ManualClock::new();
-    assert_eq!(clock.now(), Nanos::ZERO);
-}

@@ -1,9 +1,19 @@
 //! Clocks, and arithmetic on times.
 
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::task::{Context, Wake, Waker};
 use std::time::Duration;
 
+use futures_executor::block_on;
 use proptest::prelude::*;
+use voussoir_core::internal::ReadClock;
 use voussoir_core::{Clock, ManualClock, Nanos, SystemClock, WallClock};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+static SYSTEM: Clock = Clock::system();
 
 proptest! {
     #[test]
@@ -33,14 +43,13 @@ fn times_stay_within_their_range() {
 
 #[test]
 fn clones_of_a_manual_clock_show_the_same_time() {
-    let clock = ManualClock::at(Nanos::from_secs(5));
+    let clock = ManualClock::new();
+    clock.set(Nanos::from_secs(5));
     let same = clock.clone();
     clock.advance(Duration::from_secs(2));
     assert_eq!(same.now(), Nanos::from_secs(7));
-    same.rewind(Duration::from_secs(3));
+    same.set(Nanos::from_secs(4));
     assert_eq!(clock.now(), Nanos::from_secs(4));
-    clock.rewind(Duration::from_mins(1));
-    assert_eq!(clock.now(), Nanos::ZERO);
     clock.set(Nanos::MAX);
     clock.advance(Duration::from_secs(1));
     assert_eq!(clock.now(), Nanos::MAX);
@@ -48,9 +57,9 @@ fn clones_of_a_manual_clock_show_the_same_time() {
 
 #[test]
 fn the_system_clock_never_goes_backward() {
-    let mut last = SystemClock.now();
+    let mut last = SYSTEM.now();
     for _ in 0..10_000 {
-        let now = SystemClock.now();
+        let now = SYSTEM.now();
         assert!(now >= last);
         last = now;
     }
@@ -58,19 +67,16 @@ fn the_system_clock_never_goes_backward() {
 
 #[test]
 fn the_wall_clock_counts_from_1970() {
-    let days = WallClock.now().as_duration().as_secs() / 86_400;
+    let days = Clock::wall().now().as_duration().as_secs() / 86_400;
     let (from_2026, to_2126) = (20_454, 56_978);
     assert!((from_2026..to_2126).contains(&days), "{days} days since 1970");
 }
 
+/// Deadlines travel between parts that have different clocks.
 #[test]
-fn a_borrowed_or_boxed_clock_is_a_clock() {
-    fn reading(clock: impl Clock) -> Nanos {
-        clock.now()
-    }
-    let clock = ManualClock::at(Nanos::from_secs(1));
-    let boxed: Box<dyn Clock> = Box::new(clock.clone());
-    assert_eq!(reading(&clock), reading(boxed));
+fn clocks_as_type_parameters_have_the_origin_of_their_handle() {
+    assert!([SystemClock.now(), SYSTEM.now(), SystemClock.now()].is_sorted());
+    assert!([WallClock.now(), Clock::wall().now(), WallClock.now()].is_sorted());
 }
 
 #[cfg(feature = "quanta")]
@@ -84,20 +90,129 @@ fn the_quanta_clock_agrees_with_the_system_clock() {
     assert!(before <= now && now <= after, "{before} <= {now} <= {after}");
 }
 
-#[cfg(feature = "tokio")]
-#[test]
-fn paused_time_moves_the_tokio_clock() {
-    use voussoir_core::TokioClock;
+/// Sleeps for a tenth of `total` until the clock shows that `total` has passed, and counts the sleeps.
+async fn sleeps_within(clock: &Clock, total: Duration) -> u32 {
+    let end = clock.now().saturating_add(total);
+    let mut sleeps = 0;
+    while clock.now() < end {
+        clock.sleep(total / 10).await;
+        sleeps += 1;
+    }
+    sleeps
+}
 
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_time()
-        .start_paused(true)
-        .build()
-        .expect("a runtime without I/O");
-    runtime.block_on(async {
-        let start = TokioClock.now();
-        assert_eq!(TokioClock.now(), start);
-        tokio::time::advance(Duration::from_mins(1)).await;
-        assert_eq!(TokioClock.now().saturating_duration_since(start), Duration::from_mins(1));
-    });
+#[cfg(feature = "tokio")]
+#[tokio::test(start_paused = true)]
+async fn reading_and_waiting_agree_in_paused_time() {
+    let start = tokio::time::Instant::now();
+    assert_eq!(sleeps_within(&SYSTEM, SECOND).await, 10);
+    assert_eq!(start.elapsed(), SECOND);
+    assert_eq!(voussoir_core::TokioClock.now(), SYSTEM.now());
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_wall_clock_does_not_spin_in_paused_time() {
+    assert!(sleeps_within(&Clock::wall(), SECOND / 10).await <= 10);
+}
+
+#[test]
+fn the_system_clock_waits_without_tokio() {
+    assert!(block_on(sleeps_within(&SYSTEM, SECOND / 10)) <= 10);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_custom_clock_uses_both_functions() {
+    let start = tokio::time::Instant::now();
+    let clock = Clock::new(
+        move || Nanos::from_duration(start.elapsed() * 60),
+        |time| tokio::time::sleep(time / 60),
+    );
+    assert_eq!(sleeps_within(&clock, 60 * SECOND).await, 10);
+    assert_eq!(start.elapsed(), SECOND);
+}
+
+#[test]
+fn the_longest_sleep_neither_panics_nor_ends() {
+    let check = || {
+        for clock in [Clock::system(), Clock::wall(), Clock::from(&ManualClock::new())] {
+            let mut context = Context::from_waker(Waker::noop());
+            assert!(pin!(clock.sleep(Duration::MAX)).poll(&mut context).is_pending(), "{clock:?}");
+        }
+    };
+    check();
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
+    runtime.block_on(async { check() });
+}
+
+/// A task that counts how often it is woken.
+#[derive(Default)]
+struct Task {
+    clock: ManualClock,
+    wakes: AtomicU32,
+}
+
+impl Task {
+    fn completes(self: &Arc<Self>, future: impl Future) -> bool {
+        pin!(future).poll(&mut Context::from_waker(&Arc::clone(self).into())).is_ready()
+    }
+
+    fn wakes(&self) -> u32 {
+        self.wakes.load(Ordering::Relaxed)
+    }
+}
+
+impl Wake for Task {
+    fn wake(self: Arc<Self>) {
+        self.clock.now(); // hangs if the clock wakes tasks under its lock
+        self.wakes.fetch_add(1, Ordering::Relaxed);
+    }
+}
+
+#[test]
+fn a_manual_clock_wakes_each_sleep_once_at_its_end() {
+    let task = Arc::new(Task::default());
+    let clock = Clock::from(&task.clock);
+    assert!(task.completes(clock.sleep(Duration::ZERO)));
+    let mut sleeps = [2, 2, 3].map(|seconds| Box::pin(clock.sleep(seconds * SECOND)));
+    let mut poll_all = || sleeps.each_mut().map(|sleep| task.completes(sleep));
+    assert_eq!(poll_all(), [false; 3]);
+    task.clock.set(Nanos::from_nanos(1_999_999_999));
+    assert_eq!((task.wakes(), poll_all()), (0, [false; 3]));
+    task.clock.advance(Duration::from_nanos(1));
+    assert_eq!((task.wakes(), poll_all()), (2, [true, true, false]));
+}
+
+#[test]
+fn a_sleep_stays_ended_if_the_clock_is_set_back() {
+    let task = Arc::new(Task::default());
+    let clock = Clock::from(&task.clock);
+    let mut sleep = pin!(clock.sleep(SECOND));
+    assert!(!task.completes(&mut sleep));
+    task.clock.advance(SECOND);
+    task.clock.set(Nanos::ZERO);
+    assert!(task.completes(&mut sleep));
+}
+
+#[test]
+fn a_manual_clock_keeps_only_the_last_waker_of_a_running_sleep() {
+    let tasks = [Arc::new(Task::default()), Arc::default()];
+    let clock = Clock::from(&ManualClock::new());
+    let mut sleep = Box::pin(clock.sleep(SECOND));
+    assert!(!tasks.iter().any(|task| task.completes(&mut sleep)));
+    assert_eq!(tasks.each_ref().map(Arc::strong_count), [1, 2]);
+    drop(sleep);
+    assert_eq!(tasks.each_ref().map(Arc::strong_count), [1, 1]);
+}
+
+#[test]
+fn a_manual_clock_advances_instead_of_blocking() {
+    let manual = ManualClock::new();
+    Clock::from(&manual).sleep_blocking(SECOND);
+    assert_eq!(manual.now(), Nanos::from_secs(1));
+}
+
+#[test]
+fn only_a_manual_clock_is_its_own_time_of_day() {
+    assert_eq!(Clock::from(&ManualClock::new()).time_of_day(), Nanos::ZERO);
+    assert!([Clock::wall().now(), SYSTEM.time_of_day(), Clock::wall().now()].is_sorted());
 }

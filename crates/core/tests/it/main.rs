@@ -3,6 +3,8 @@
 mod auto_traits;
 mod clocks;
 mod duration;
+mod failure_window;
+mod observer;
 mod oracle;
 mod stress;
 mod wait_queue;

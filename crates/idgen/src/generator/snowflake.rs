@@ -1,7 +1,8 @@
 use core::time::Duration;
 
 use crossbeam_utils::CachePadded;
-use voussoir_core::{Clock, Nanos, Sleep, WallClock};
+use voussoir_core::internal::ReadClock;
+use voussoir_core::{Nanos, Sleep, WallClock};
 
 use super::rules::Rules;
 use super::sync::{AtomicU64, Ordering};
@@ -173,7 +174,7 @@ impl<C> Snowflake<C> {
     }
 }
 
-impl<C: Clock> Snowflake<C> {
+impl<C: ReadClock> Snowflake<C> {
     /// Returns the next id. With [`ClockPolicy::Wait`](crate::ClockPolicy::Wait), which is the
     /// default, it may block the thread.
     ///

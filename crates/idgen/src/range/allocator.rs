@@ -11,8 +11,9 @@ use core::task::{Context, Poll, Waker};
 use std::thread;
 
 use parking_lot::Mutex;
+use voussoir_core::SystemClock;
+use voussoir_core::internal::ReadClock;
 use voussoir_core::internal::{QueueOrder, Visit, WaitQueue, Waiter, thread_waker};
-use voussoir_core::{Clock, SystemClock};
 
 use super::blocks::{Blocks, Step};
 use super::{RangeBlock, RangeError};
@@ -145,7 +146,7 @@ impl<E, C> RangeAllocator<E, C> {
     }
 }
 
-impl<E, C: Clock> RangeAllocator<E, C> {
+impl<E, C: ReadClock> RangeAllocator<E, C> {
     /// Returns the next number. Blocks the thread while no numbers are left.
     ///
     /// The thread may also run the source. If the source needs a runtime such as tokio, call `next`
@@ -203,7 +204,7 @@ struct Caller<'a, E, C> {
     request: Option<u64>,
 }
 
-impl<E, C: Clock> Caller<'_, E, C> {
+impl<E, C: ReadClock> Caller<'_, E, C> {
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<Result<u64, RangeError<E>>> {
         let RangeAllocator { source, clock, state, signal } = self.allocator;
         // Register before looking at the state, so that no wake-up in between is lost.

@@ -27,7 +27,7 @@ pub(super) struct Blocks {
 }
 
 /// How long a block should last, as in Leaf: long enough to restart the source unnoticed.
-const TARGET: Duration = Duration::from_mins(15);
+const TARGET: Duration = Duration::from_secs(15 * 60);
 
 /// The next action of a caller that needs a number.
 #[derive(Debug, PartialEq)]

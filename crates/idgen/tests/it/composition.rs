@@ -314,7 +314,8 @@ fn sleep_on(clock: &ManualClock) -> impl Fn(Duration) -> std::future::Ready<()> 
 #[tokio::test]
 async fn next_async_sleeps_exactly_until_the_next_step() {
     let start = Nanos::from_secs(1);
-    let clock = ManualClock::at(start);
+    let clock = ManualClock::new();
+    clock.set(start);
     let ids = Snowflake::builder(tiny()).clock(clock.clone()).build().unwrap();
     let mut made = Vec::new();
     for _ in 0..40 {
@@ -328,7 +329,9 @@ async fn next_async_sleeps_exactly_until_the_next_step() {
 async fn next_async_gives_up_if_the_clock_stands_still() {
     let wait = ClockPolicy::Wait { at_most: Duration::from_millis(5) };
     let builder = Snowflake::builder(tiny()).when_exhausted(wait);
-    let ids = builder.clock(ManualClock::at(Nanos::from_secs(1))).build().unwrap();
+    let clock = ManualClock::new();
+    clock.set(Nanos::from_secs(1));
+    let ids = builder.clock(clock).build().unwrap();
     assert!((0..4).all(|_| ids.next().is_ok()));
     let sleeps = AtomicUsize::new(0);
     let sleep = |_| {
@@ -344,7 +347,8 @@ async fn next_async_gives_up_if_the_clock_stands_still() {
 /// without free ids made it fail, although it had hardly waited.
 #[test]
 fn time_without_a_poll_does_not_count_as_waiting() {
-    let clock = ManualClock::at(Nanos::from_secs(1));
+    let clock = ManualClock::new();
+    clock.set(Nanos::from_secs(1));
     let wait = ClockPolicy::Wait { at_most: Duration::from_millis(5) };
     let builder = Snowflake::builder(tiny()).when_exhausted(wait).when_clock_behind(wait);
     let ids = builder.clock(clock.clone()).build().unwrap();

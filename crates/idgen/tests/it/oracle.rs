@@ -29,7 +29,9 @@ impl Steps {
             0 => ClockPolicy::Refuse,
             steps => ClockPolicy::Borrow { at_most: STEP * steps as u32 },
         });
-        let builder = Snowflake::builder(tiny()).worker(2).clock(ManualClock::at(EPOCH));
+        let clock = ManualClock::new();
+        clock.set(EPOCH);
+        let builder = Snowflake::builder(tiny()).worker(2).clock(clock);
         builder.when_exhausted(exhausted).when_clock_behind(behind).build().unwrap()
     }
 }
@@ -219,7 +221,9 @@ fn wait_ends_if_the_clock_stands_still() {
     // 1 ns before the next step, so that each pause is as short as possible.
     let now = EPOCH.saturating_add(Duration::from_nanos(999_999));
     let builder = Snowflake::builder(tiny()).worker(0).when_exhausted(wait);
-    let ids = builder.clock(ManualClock::at(now)).build().unwrap();
+    let clock = ManualClock::new();
+    clock.set(now);
+    let ids = builder.clock(clock).build().unwrap();
     assert!((0..8).all(|_| ids.next().is_ok()));
     let retry_after = Duration::from_nanos(1);
     assert_eq!(ids.next(), Err(NextError::Exhausted { retry_after }));
@@ -230,7 +234,9 @@ fn wait_beyond_the_limit_fails_at_once() {
     let wait = ClockPolicy::Wait { at_most: STEP };
     let builder = Snowflake::builder(tiny()).worker(0).when_clock_behind(wait);
     let builder = builder.resume_from(EPOCH.saturating_add(STEP * 50));
-    let ids = builder.clock(ManualClock::at(EPOCH)).build().unwrap();
+    let clock = ManualClock::new();
+    clock.set(EPOCH);
+    let ids = builder.clock(clock).build().unwrap();
     assert!(matches!(ids.next(), Err(NextError::ClockBehind { .. })));
 }
 

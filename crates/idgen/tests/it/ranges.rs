@@ -96,7 +96,7 @@ fn blocks_grow_if_they_last_less_than_15_minutes_and_shrink_after_30() {
     let keys = builder.build().unwrap();
     for lasting in [0, 1, 14, 1, 20, 31, 31, 31] {
         let requests = counter.requests();
-        clock.advance(Duration::from_mins(lasting));
+        clock.advance(Duration::from_secs(lasting * 60));
         while counter.requests() == requests {
             keys.next().unwrap();
         }

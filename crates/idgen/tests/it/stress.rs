@@ -5,10 +5,9 @@ use std::sync::{Barrier, Mutex};
 use std::thread;
 use std::time::Duration;
 
+use voussoir_core::internal::ReadClock;
 use voussoir_core::{ManualClock, Random};
-use voussoir_idgen::{
-    Clock, ClockPolicy, Layout, Nanos, NextError, Snowflake, SnowflakeId, SystemClock,
-};
+use voussoir_idgen::{ClockPolicy, Layout, Nanos, NextError, Snowflake, SnowflakeId, SystemClock};
 
 const THREADS: usize = 8;
 
@@ -59,7 +58,7 @@ fn ids_are_unique_and_increasing_under_each_policy() {
     let policies = [
         ClockPolicy::Refuse,
         ClockPolicy::Wait { at_most: Duration::from_secs(5) },
-        ClockPolicy::Borrow { at_most: Duration::from_hours(2) },
+        ClockPolicy::Borrow { at_most: Duration::from_secs(2 * 3600) },
     ];
     let wide = Layout::new(39, 2, 20).unwrap().with_epoch(Nanos::from_secs(1_700_000_000));
     for layout in [Layout::TWITTER, wide] {
@@ -75,7 +74,8 @@ fn ids_are_unique_and_increasing_under_each_policy() {
 
 #[test]
 fn threads_make_exactly_the_ids_of_a_step() {
-    let clock = ManualClock::at(Nanos::from_secs(1_700_000_000));
+    let clock = ManualClock::new();
+    clock.set(Nanos::from_secs(1_700_000_000));
     let builder = Snowflake::builder(Layout::TWITTER).worker(1).when_exhausted(ClockPolicy::Refuse);
     let ids = builder.clock(clock.clone()).build().unwrap();
     for _ in 0..20 {
@@ -88,7 +88,8 @@ fn threads_make_exactly_the_ids_of_a_step() {
 
 #[test]
 fn threads_borrow_exactly_up_to_the_limit() {
-    let clock = ManualClock::at(Nanos::from_secs(1_700_000_000));
+    let clock = ManualClock::new();
+    clock.set(Nanos::from_secs(1_700_000_000));
     let borrow = ClockPolicy::Borrow { at_most: Duration::from_millis(30) };
     let builder = Snowflake::builder(Layout::TWITTER).worker(1).when_exhausted(borrow);
     let ids = builder.clock(clock.clone()).build().unwrap();
@@ -108,7 +109,8 @@ fn no_clock_causes_duplicates_between_threads() {
     for (lead, sequence) in [(0, 12), (30, 12), (200, 12), (5, 16)] {
         let layout = Layout::new(41, 1, sequence).unwrap();
         let borrow = ClockPolicy::Borrow { at_most: Duration::from_millis(lead) };
-        let clock = ManualClock::at(start);
+        let clock = ManualClock::new();
+        clock.set(start);
         let builder = Snowflake::builder(layout).when_exhausted(borrow).worker(1);
         let ids = builder.when_clock_behind(borrow).clock(clock.clone()).build().unwrap();
         let count = ids_per_thread() / 8;
@@ -117,7 +119,9 @@ fn no_clock_causes_duplicates_between_threads() {
             let mut made = Vec::new();
             for _ in 0..count {
                 match random.below(64) {
-                    0 => clock.rewind(Duration::from_micros(random.below_u64(9_000))),
+                    0 => clock.set(
+                        clock.now().saturating_sub(Duration::from_micros(random.below_u64(9_000))),
+                    ),
                     1..3 => clock.advance(Duration::from_micros(random.below_u64(6_000))),
                     3 => made.extend((0..random.below(300)).map_while(|_| ids.next().ok())),
                     _ => made.extend(ids.next()),

@@ -54,7 +54,8 @@ fn the_counter_of_a_busy_millisecond_carries_and_never_wraps() {
 
 #[test]
 fn a_reading_from_the_future_is_rejected_and_leaves_the_clock_unchanged() {
-    let wall = ManualClock::at(Nanos::from_secs(1_000));
+    let wall = ManualClock::new();
+    wall.set(Nanos::from_secs(1_000));
     let clock = Hlc::builder().clock(wall).build().unwrap();
     let future = HlcTime::from_wall(Nanos::from_secs(1_001));
     assert!(matches!(clock.observe(future), Err(HlcError::DriftExceeded { .. })));

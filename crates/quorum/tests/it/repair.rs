@@ -107,7 +107,9 @@ fn hints_expire_before_tombstones() {
     assert_eq!(hints.expire_at(hour(4)), 1);
     assert_eq!(hints.forget(&"a"), 1);
     assert!(hints.is_empty() && hints.memory_bytes() == 0);
-    assert!(TombstoneGc::new(Duration::from_hours(3), Duration::from_hours(3)).is_err());
+    assert!(
+        TombstoneGc::new(Duration::from_secs(3 * 3600), Duration::from_secs(3 * 3600)).is_err()
+    );
 }
 
 /// Newcomer I: messages showed nanoseconds, so that every log line was different.

@@ -123,7 +123,7 @@ impl Cluster {
         let mut random = Random::seeded(seed);
         let node = |node: usize| Node {
             actor: ActorId::new(node as u64 + 1, 0).expect("small"),
-            clock: Hlc::builder().max_drift(Duration::from_hours(1)).build().expect("valid"),
+            clock: Hlc::builder().max_drift(Duration::from_secs(3600)).build().expect("valid"),
             skew: i64::from(random.below(600_000)) - 300_000,
             siblings: Siblings::new(),
             register: None,

@@ -5,7 +5,7 @@ use core::future::{Ready, ready};
 use core::hash::{BuildHasher, Hash};
 
 use equivalent::Equivalent;
-use voussoir_core::Clock;
+use voussoir_core::internal::ReadClock;
 
 use super::policy::QuotaPolicy;
 use crate::algorithm::LimitAlgorithm;
@@ -53,7 +53,7 @@ where
     K: Eq + Hash + Send + Sync + 'static,
     A: LimitAlgorithm<State: Send + Sync, Shared: Send + Sync> + Send + Sync + 'static,
     S: BuildHasher + Send + Sync + 'static,
-    C: Clock + Send + Sync + 'static,
+    C: ReadClock + Send + Sync + 'static,
 {
     type Future = Ready<RuleDecision>;
 
@@ -70,7 +70,7 @@ impl<Q, A, C> RateLimit<Q> for Limiter<A, C>
 where
     Q: ?Sized,
     A: LimitAlgorithm<Shared: Send + Sync> + Send + Sync + 'static,
-    C: Clock + Send + Sync + 'static,
+    C: ReadClock + Send + Sync + 'static,
 {
     type Future = Ready<RuleDecision>;
 
@@ -86,7 +86,7 @@ where
 impl<Q, C> RateLimit<Q> for RuleLimiter<C>
 where
     Q: RuleRequest + ?Sized,
-    C: Clock + Send + Sync + 'static,
+    C: ReadClock + Send + Sync + 'static,
 {
     type Future = Ready<RuleDecision>;
 

@@ -6,7 +6,8 @@ use core::time::Duration;
 use ::http::header::RETRY_AFTER;
 use ::http::{HeaderMap, HeaderName, HeaderValue};
 use itoa::Buffer as Digits;
-use voussoir_core::{Clock, ConfigError, Nanos, WallClock};
+use voussoir_core::internal::ReadClock;
+use voussoir_core::{ConfigError, Nanos, WallClock};
 
 use super::policy::{QuotaPolicy, whole_seconds};
 use crate::decision::Decision;

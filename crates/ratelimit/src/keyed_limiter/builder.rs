@@ -1,3 +1,4 @@
+use alloc::sync::Arc;
 use core::hash::Hash;
 use core::marker::PhantomData;
 use core::sync::atomic::AtomicUsize;
@@ -35,7 +36,7 @@ impl<K> KeyedLimiter<K> {
             max_keys: DEFAULT_MAX_KEYS,
             hasher: RandomState::new(),
             clock: SystemClock,
-            observer: Observer::NONE,
+            observer: Observer::new(),
             key: PhantomData,
         }
     }
@@ -61,8 +62,12 @@ impl<K, A: LimitAlgorithm, S, C> KeyedLimiterBuilder<K, A, S, C> {
     }
 
     /// Calls `observer` after each decision. See [`observe`](crate::observe).
-    pub fn observer(self, observer: impl Fn(&LimiterEvent<'_>) + Send + Sync + 'static) -> Self {
-        Self { observer: Observer::new(observer), ..self }
+    pub fn observer(
+        mut self,
+        observer: impl Fn(&LimiterEvent<'_>) + Send + Sync + 'static,
+    ) -> Self {
+        self.observer.add(Arc::new(observer));
+        self
     }
 
     /// Builds the limiter.

@@ -4,7 +4,8 @@ use core::hash::{BuildHasher, Hash};
 use core::sync::atomic::Ordering;
 
 use equivalent::Equivalent;
-use voussoir_core::{Clock, ConfigError, Nanos};
+use voussoir_core::internal::ReadClock;
+use voussoir_core::{ConfigError, Nanos};
 
 use super::{KeyedLimiter, Time};
 use crate::algorithm::LimitAlgorithm;
@@ -58,7 +59,7 @@ impl<K, A: LimitAlgorithm, S, C> KeyedLimiter<K, A, S, C> {
     }
 }
 
-impl<K: Eq + Hash, A: LimitAlgorithm, S: BuildHasher, C: Clock> KeyedLimiter<K, A, S, C> {
+impl<K: Eq + Hash, A: LimitAlgorithm, S: BuildHasher, C: ReadClock> KeyedLimiter<K, A, S, C> {
     /// Deletes the state of `key`, so that it starts with its whole limit. Returns whether there
     /// was a state.
     pub fn remove<Q>(&self, key: &Q) -> bool

@@ -1,5 +1,4 @@
-use alloc::sync::Arc;
-use core::fmt;
+use voussoir_core::internal;
 
 use crate::decision::Decision;
 
@@ -43,45 +42,10 @@ impl LimiterEvent<'_> {
     }
 }
 
-type Callback = dyn Fn(&LimiterEvent<'_>) + Send + Sync;
+pub(crate) type Observer = internal::Observer<dyn Fn(&LimiterEvent<'_>) + Send + Sync>;
 
-/// The observer of a limiter, if there is one.
-#[derive(Clone, Default)]
-pub(crate) struct Observer(Option<Arc<Callback>>);
-
-impl Observer {
-    pub(crate) const NONE: Self = Self(None);
-
-    pub(crate) fn new(observer: impl Fn(&LimiterEvent<'_>) + Send + Sync + 'static) -> Self {
-        Self(Some(Arc::new(observer)))
-    }
-
-    /// Returns whether there is an observer.
-    ///
-    /// Checks ask this first and have a separate function for observed limiters, so that other checks
-    /// do not keep the whole decision for a possible observer.
-    #[inline]
-    pub(crate) fn is_some(&self) -> bool {
-        self.0.is_some()
-    }
-
-    /// Reports a decision of a limiter without rules.
-    pub(crate) fn notify_decision(&self, decision: Decision) {
-        self.notify(&LimiterEvent::Decided { decision, rule: None, shadow: false });
-    }
-
-    /// Calls the observer. If it panics, the panic ends here.
-    pub(crate) fn notify(&self, event: &LimiterEvent<'_>) {
-        let Some(observer) = &self.0 else { return };
-        #[cfg(feature = "std")]
-        let _ = std::panic::catch_unwind(core::panic::AssertUnwindSafe(|| observer(event)));
-        #[cfg(not(feature = "std"))]
-        observer(event);
-    }
-}
-
-impl fmt::Debug for Observer {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(if self.0.is_some() { "Some(observer)" } else { "None" })
-    }
+/// Reports a decision of a limiter without rules.
+pub(crate) fn notify_decision(observer: &Observer, decision: Decision) {
+    observer
+        .notify(|observe| observe(&LimiterEvent::Decided { decision, rule: None, shadow: false }));
 }

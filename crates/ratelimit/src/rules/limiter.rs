@@ -9,7 +9,8 @@ use core::fmt;
 use core::mem;
 use std::hash::RandomState;
 
-use voussoir_core::{Clock, ConfigError, Nanos, SystemClock};
+use voussoir_core::internal::ReadClock;
+use voussoir_core::{ConfigError, Nanos, SystemClock};
 
 use super::decision::RuleDecision;
 use super::request::RuleRequest;
@@ -44,7 +45,7 @@ pub struct RuleLimiter<C = SystemClock> {
     clock: C,
 }
 
-impl<C: Clock> RuleLimiter<C> {
+impl<C: ReadClock> RuleLimiter<C> {
     /// Decides on a request of cost 1, and counts it if it is allowed.
     pub fn check<R: RuleRequest + ?Sized>(&self, request: &R) -> RuleDecision {
         self.check_n(request, 1)
@@ -83,12 +84,13 @@ impl<C: Clock> RuleLimiter<C> {
     }
 
     fn notify(&self, decision: &RuleDecision) {
-        let (true, Some(rule)) = (self.observer.is_some(), self.rule(decision)) else { return };
+        let (false, Some(rule)) = (self.observer.is_empty(), self.rule(decision)) else { return };
         let (name, shadow) = (rule.name(), rule.is_shadow());
-        self.observer.notify(&match decision.decision {
+        let event = match decision.decision {
             Some(decision) => LimiterEvent::Decided { decision, rule: Some(name), shadow },
             None => LimiterEvent::KeyMissing { rule: name, shadow },
-        });
+        };
+        self.observer.notify(|observe| observe(&event));
     }
 }
 
@@ -135,7 +137,7 @@ impl<C> RuleLimiter<C> {
     }
 }
 
-impl<C: Clock + Clone> RuleLimiter<C> {
+impl<C: ReadClock + Clone> RuleLimiter<C> {
     /// Replaces the rules. `mode` says what happens to the available tokens.
     ///
     /// A rule keeps the states of its keys if a rule with the same name and key existed before. All

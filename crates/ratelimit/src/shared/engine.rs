@@ -2,7 +2,8 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
-use voussoir_core::{Clock, ConfigError};
+use voussoir_core::ConfigError;
+use voussoir_core::internal::ReadClock;
 
 use super::local::{AnyClock, LocalLimit, StoreClock, WhenDown};
 use super::prepaid::{Lease, Prepaid};

@@ -5,7 +5,8 @@ use core::sync::atomic::{AtomicU64, Ordering};
 use core::time::Duration;
 use std::hash::RandomState;
 
-use voussoir_core::{Clock, ConfigError, Nanos, WallClock};
+use voussoir_core::internal::ReadClock;
+use voussoir_core::{ConfigError, Nanos, WallClock};
 
 use super::stored_limit::{StoredLimit, StoredState};
 use crate::algorithm::LimitAlgorithm;
@@ -32,7 +33,7 @@ pub enum WhenDown {
 }
 
 /// A clock of any type.
-pub(super) type AnyClock = Arc<dyn Clock + Send + Sync>;
+pub(super) type AnyClock = Arc<dyn ReadClock + Send + Sync>;
 
 /// The time of the store, estimated between its answers. The estimate is never behind.
 #[derive(Clone)]
@@ -59,7 +60,7 @@ impl StoreClock {
     }
 }
 
-impl Clock for StoreClock {
+impl ReadClock for StoreClock {
     fn now(&self) -> Nanos {
         let ahead = self.ahead.load(Ordering::Relaxed);
         Nanos::from_nanos(self.local.now().as_nanos().wrapping_add(ahead))

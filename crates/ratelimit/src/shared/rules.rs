@@ -8,7 +8,8 @@ use core::hash::{BuildHasher, BuildHasherDefault, Hasher};
 
 use siphasher::sip::SipHasher24;
 use smallvec::SmallVec;
-use voussoir_core::{Clock, ConfigError, SystemClock};
+use voussoir_core::internal::ReadClock;
+use voussoir_core::{ConfigError, SystemClock};
 
 use super::engine::{Engine, Target};
 use super::limiter::check_prefix;
@@ -209,7 +210,7 @@ impl<S: LimitStore> SharedRulesBuilder<S> {
     }
 
     /// Sets the clock with which this process measures how long ago the store answered.
-    pub fn clock(self, clock: impl Clock + Send + Sync + 'static) -> Self {
+    pub fn clock(self, clock: impl ReadClock + Send + Sync + 'static) -> Self {
         Self { clock: Arc::new(clock), ..self }
     }
 

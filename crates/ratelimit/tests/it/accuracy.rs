@@ -7,7 +7,7 @@ use voussoir_core::{Nanos, Random};
 use voussoir_ratelimit::{LimitAlgorithm, SlidingWindowCounter};
 
 const LIMIT: u32 = 100;
-const PERIOD: Duration = Duration::from_mins(1);
+const PERIOD: Duration = Duration::from_secs(60);
 
 /// Returns the mean relative error of the estimate, and how often the estimate and the true count
 /// are on different sides of the limit. There are 100,000 requests, at `load` times the limit.

@@ -16,7 +16,7 @@ use tokio::time::{self, Instant};
 use voussoir_core::{Random, TokioClock, TokioSleep};
 use voussoir_ratelimit::{KeyedLimiter, Limit, Limiter, TokenBucket};
 
-const DAY: Duration = Duration::from_hours(24);
+const DAY: Duration = Duration::from_secs(24 * 3600);
 
 fn limiter(limit: &str) -> Arc<Limiter<Limit, TokioClock>> {
     let limit: Limit = limit.parse().expect(limit);
@@ -119,7 +119,7 @@ async fn a_busy_consumer_does_not_block_another() {
     for _ in 0..8 {
         tokio::select! {
             Some(_) = pages.next() => {}
-            _ = report.tick() => time::sleep(Duration::from_mins(1)).await,
+            _ = report.tick() => time::sleep(Duration::from_secs(60)).await,
         }
     }
     let elapsed = other.await.expect("no panic");

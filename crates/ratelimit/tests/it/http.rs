@@ -187,7 +187,7 @@ fn headers_of_an_upstream_are_replaced() {
 #[test]
 fn a_policy_rounds_its_window_up_to_seconds() {
     let text = |quota, window| QuotaPolicy::new("p", quota, window).expect("valid").to_string();
-    assert_eq!(text(50, Duration::from_mins(1)), r#""p";q=50;w=60"#);
+    assert_eq!(text(50, Duration::from_secs(60)), r#""p";q=50;w=60"#);
     assert_eq!(text(50, Duration::from_millis(250)), r#""p";q=50;w=1"#);
     assert_eq!(text(50, Duration::ZERO), r#""p";q=50"#);
     assert_eq!(text(1, Duration::MAX), r#""p";q=1;w=999999999999999"#);

@@ -9,7 +9,8 @@ use std::thread;
 use std::time::Duration;
 
 use proptest::prelude::*;
-use voussoir_core::{Clock, ManualClock, Nanos, SystemClock};
+use voussoir_core::internal::ReadClock;
+use voussoir_core::{ManualClock, Nanos, SystemClock};
 use voussoir_ratelimit::{
     FixedWindow, KeyedLimiter, LeakyBucket, Limit, LimitAlgorithm, SlidingWindowCounter,
     SlidingWindowLog, TokenBucket,
@@ -194,7 +195,7 @@ struct HeldUp {
     meanwhile: Rc<Cell<Option<Meanwhile>>>,
 }
 
-impl Clock for HeldUp {
+impl ReadClock for HeldUp {
     fn now(&self) -> Nanos {
         let now = self.clock.now();
         if let Some(meanwhile) = self.meanwhile.take() {

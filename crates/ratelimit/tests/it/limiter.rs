@@ -43,7 +43,8 @@ fn threads_under_a_frozen_clock_get_exactly_the_limit() {
         for threads in [2, 4, 8, 16] {
             for round in 0..rounds {
                 let attempts = if round % 100 == 0 { long_attempts } else { 2_000 };
-                let clock = ManualClock::at(Nanos::from_secs(round));
+                let clock = ManualClock::new();
+                clock.set(Nanos::from_secs(round));
                 let direct = Limiter::builder(limit).clock(clock.clone()).build().expect("valid");
                 let keyed =
                     KeyedLimiter::<u64>::builder(limit).clock(clock).build().expect("valid");
@@ -59,7 +60,8 @@ fn threads_under_a_frozen_clock_get_exactly_the_limit() {
 #[test]
 fn threads_that_refund_their_tokens_leave_the_whole_limit() {
     for limit in THOUSAND.map(|text| text.parse::<Limit>().expect(text)) {
-        let clock = ManualClock::at(Nanos::from_secs(1));
+        let clock = ManualClock::new();
+        clock.set(Nanos::from_secs(1));
         let direct = Limiter::builder(limit).clock(clock.clone()).build().expect("valid");
         let keyed = KeyedLimiter::<u64>::builder(limit).clock(clock).build().expect("valid");
         thread::scope(|scope| {
@@ -98,28 +100,30 @@ fn unlimited_allows_everything_and_blocked_denies_it() {
 #[test]
 fn no_algorithm_denies_requests_until_a_clock_has_caught_up() {
     for limit in THOUSAND.map(|text| text.parse::<Limit>().expect(text)) {
-        let clock = ManualClock::at(Nanos::from_secs(1_000_000));
+        let clock = ManualClock::new();
+        clock.set(Nanos::from_secs(1_000_000));
         let direct = Limiter::builder(limit).clock(clock.clone()).build().expect("valid");
         let keyed = KeyedLimiter::<u8>::builder(limit).clock(clock.clone()).build().expect("valid");
         assert!(direct.check_n(1_000).is_allowed() && keyed.check_n(&1, 1_000).is_allowed());
         let reset = direct.peek_n(0).reset_after();
-        clock.rewind(Duration::from_hours(240));
+        clock.set(clock.now().saturating_sub(Duration::from_secs(240 * 3600)));
         for decision in [direct.peek(), direct.check(), keyed.peek(&1), keyed.check(&1)] {
             assert!(!decision.is_allowed(), "{limit}");
-            assert!(decision.retry_after() <= Some(reset + Duration::from_hours(1)), "{limit}");
+            assert!(decision.retry_after() <= Some(reset + Duration::from_secs(3600)), "{limit}");
         }
     }
 }
 
 #[test]
 fn after_a_clock_was_set_back_the_bucket_refills_normally() {
-    let clock = ManualClock::at(Nanos::from_secs(100_000));
+    let clock = ManualClock::new();
+    clock.set(Nanos::from_secs(100_000));
     let bucket = TokenBucket::per_second(2).burst(4);
     let direct = Limiter::builder(bucket).clock(clock.clone()).build().expect("valid");
     let keyed = KeyedLimiter::<u8>::builder(bucket).clock(clock.clone()).build().expect("valid");
     assert!(direct.check_n(3).is_allowed() && keyed.check_n(&1, 3).is_allowed());
 
-    clock.rewind(Duration::from_hours(24));
+    clock.set(clock.now().saturating_sub(Duration::from_secs(24 * 3600)));
     let (direct_wait, keyed_wait) = (direct.check().retry_after(), keyed.check(&1).retry_after());
     assert_eq!((direct_wait, keyed_wait), (Some(Duration::from_millis(500)), direct_wait));
 
@@ -161,7 +165,8 @@ fn peeking_takes_nothing_and_predicts_the_check() {
 #[test]
 fn a_throttled_key_survives_a_flood_and_the_memory_stays_bounded() {
     let (flood, max_keys) = crate::size((200_000, 2_000), (10_000_000, 100_000));
-    let clock = ManualClock::at(Nanos::from_secs(1));
+    let clock = ManualClock::new();
+    clock.set(Nanos::from_secs(1));
     let limiter = KeyedLimiter::<u64>::builder(TokenBucket::per_minute(2))
         .max_keys(max_keys)
         .clock(clock.clone())
@@ -180,7 +185,7 @@ fn a_throttled_key_survives_a_flood_and_the_memory_stays_bounded() {
     assert!(limiter.memory_bytes() < 64 * max_keys + 200_000, "{:?}", limiter.memory_bytes());
 
     // When all keys are idle, new ones find room without a background task.
-    clock.advance(Duration::from_mins(2));
+    clock.advance(Duration::from_secs(2 * 60));
     for key in flood..flood + max_keys as u64 {
         let _ = limiter.check(&key);
     }

@@ -15,7 +15,7 @@ fn flooded(
     for key in 0..FLOOD {
         assert!(limiter.check(&key).is_allowed());
     }
-    clock.advance(Duration::from_mins(1));
+    clock.advance(Duration::from_secs(60));
     limiter
 }
 

@@ -146,7 +146,8 @@ fn threads_get_exactly_the_smaller_of_two_limits() {
         let attempts = if round % 100 == 0 { long_attempts } else { 1_000 };
         let both = AllOf::new(pairs[round % pairs.len()].map(limit_of));
         for threads in [2, 4, 8, 16] {
-            let clock = ManualClock::at(Nanos::from_secs(9));
+            let clock = ManualClock::new();
+            clock.set(Nanos::from_secs(9));
             let direct = Limiter::builder(both).clock(clock.clone()).build().expect("valid");
             let keyed = KeyedLimiter::<u8>::builder(both).clock(clock).build().expect("valid");
             let (of_direct, of_keyed) = (AtomicUsize::new(0), AtomicUsize::new(0));
@@ -190,7 +191,8 @@ fn no_limits_at_all_are_refused() {
 #[test]
 fn a_debt_is_limited_and_must_be_paid_first() {
     let bucket = TokenBucket::per_second(10).burst(5).debt(20);
-    let clock = ManualClock::at(Nanos::from_secs(5));
+    let clock = ManualClock::new();
+    clock.set(Nanos::from_secs(5));
     let limiter = Limiter::builder(bucket).clock(clock.clone()).build().expect("valid");
     assert!(limiter.check().is_allowed());
     limiter.force_consume(14);
@@ -200,7 +202,7 @@ fn a_debt_is_limited_and_must_be_paid_first() {
     assert_eq!(limiter.peek().remaining(), 0);
     limiter.refund(20);
     assert_eq!(limiter.peek().retry_after(), Some(Duration::from_millis(100)));
-    clock.rewind(Duration::from_secs(3));
+    clock.set(clock.now().saturating_sub(Duration::from_secs(3)));
     // The limiter notices that the clock was set back, because the debt cannot be this deep.
     assert!(limiter.peek().retry_after() <= Some(Duration::from_millis(100)));
 
@@ -223,7 +225,8 @@ fn each_mode_carries_over_its_tokens() {
         let limit = |n: u32| kind.replace('#', &n.to_string()).parse::<Limit>().expect(kind);
         for (carry, left) in cases {
             for (new, left) in [50, 200].into_iter().zip(left) {
-                let clock = ManualClock::at(Nanos::from_secs(3));
+                let clock = ManualClock::new();
+                clock.set(Nanos::from_secs(3));
                 let direct = Limiter::builder(limit(100)).clock(clock.clone()).build();
                 let keyed = KeyedLimiter::<u8>::builder(limit(100)).clock(clock).build();
                 let (mut direct, mut keyed) = (direct.expect("valid"), keyed.expect("valid"));
@@ -254,7 +257,8 @@ fn limit_of(text: &str) -> Limit {
 
 #[test]
 fn keys_are_restored_with_their_used_tokens() {
-    let clock = ManualClock::at(Nanos::from_secs(1_000));
+    let clock = ManualClock::new();
+    clock.set(Nanos::from_secs(1_000));
     let limiter = KeyedLimiter::<String>::builder(limit_of("10/h")).clock(clock).build().unwrap();
     assert!(limiter.check_n("ada", 7).is_allowed());
     assert!(limiter.check_n("grace", 0).is_allowed());
@@ -272,7 +276,7 @@ fn keys_are_restored_with_their_used_tokens() {
     assert!(small.check("grace").is_allowed());
     assert_eq!(small.restore(keys.clone()), 1, "no room");
     // An idle key makes room, as for a new key.
-    clock.advance(Duration::from_hours(24));
+    clock.advance(Duration::from_secs(24 * 3600));
     assert_eq!(small.restore(keys), 0);
     assert_eq!((small.len(), small.peek_n("ada", 0).remaining()), (1, 3));
 }

@@ -250,7 +250,8 @@ fn admitted(bucket: TokenBucket, step: Duration, during: Duration) -> u64 {
 fn polling_often_loses_no_tokens() {
     let once_a_minute = TokenBucket::per_minute(1);
     for micros in [60, 100, 119, 1000, 7777] {
-        let count = admitted(once_a_minute, Duration::from_micros(micros), Duration::from_hours(1));
+        let count =
+            admitted(once_a_minute, Duration::from_micros(micros), Duration::from_secs(3600));
         assert!((60..=61).contains(&count), "{count} admitted, polled every {micros} µs");
     }
 }
@@ -272,7 +273,7 @@ fn the_long_run_rate_is_never_above_and_below_by_less_than_a_billionth() {
         let half = (rate / 2).max(1);
         let bucket = TokenBucket::per_second(rate).burst(2 * half);
         let start = Nanos::from_secs(1_000_000);
-        let end = start.saturating_add(Duration::from_hours(24));
+        let end = start.saturating_add(Duration::from_secs(24 * 3600));
         let (mut state, mut now, mut taken) = (0, start, 0_u128);
         assert!(bucket.check_at(now, &mut state, 2 * half).is_allowed());
         while now < end {
@@ -314,7 +315,7 @@ fn the_largest_burst_of_the_slowest_rate_is_all_there() {
     assert!(bucket.check_at(now, &mut state, 1).is_allowed());
     let refused = bucket.check_at(now, &mut state, 1);
     let wait = refused.retry_after().expect("it fits, later");
-    let day = Duration::from_hours(24);
+    let day = Duration::from_secs(24 * 3600);
     assert!(wait <= day && wait + Duration::from_millis(1) > day, "{wait:?}");
 }
 

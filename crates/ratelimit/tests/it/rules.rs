@@ -324,12 +324,13 @@ fn asked(order: RuleOrder) -> usize {
 #[test]
 fn a_clock_set_back_locks_nobody_out() {
     for order in [RuleOrder::FirstMatch, RuleOrder::AllMatch] {
-        let clock = ManualClock::at(Nanos::from_secs(100_000));
+        let clock = ManualClock::new();
+        clock.set(Nanos::from_secs(100_000));
         let rules = ["2/s", "3/s"].map(|limit| rule(limit, limit, "client"));
         let set = RuleSet::new(order, rules.into_iter().take(asked(order))).expect("valid");
         let limiter = RuleLimiter::builder(set).clock(clock.clone()).build().expect("valid");
         assert!(limiter.check_n(&to("/"), 2).is_allowed());
-        clock.rewind(Duration::from_hours(24));
+        clock.set(clock.now().saturating_sub(Duration::from_secs(24 * 3600)));
         // Each denial repairs the state of one rule.
         assert!(!limiter.check(&to("/")).is_allowed());
         assert!(!limiter.check(&to("/")).is_allowed());
@@ -546,7 +547,7 @@ fn observers_run_without_locks() {
 fn a_decision_of_several_rules_reads_the_clock_once() {
     #[derive(Clone, Debug, Default)]
     struct Hasty(Arc<std::sync::atomic::AtomicU64>);
-    impl voussoir_core::Clock for Hasty {
+    impl voussoir_core::internal::ReadClock for Hasty {
         fn now(&self) -> Nanos {
             Nanos::from_millis(self.0.fetch_add(500, std::sync::atomic::Ordering::Relaxed))
         }

@@ -71,7 +71,9 @@ fn limit(text: &str) -> Limit {
 }
 
 fn clock() -> ManualClock {
-    ManualClock::at(Nanos::from_secs(1_797_000_000))
+    let clock = ManualClock::new();
+    clock.set(Nanos::from_secs(1_797_000_000));
+    clock
 }
 
 #[tokio::test]
@@ -86,7 +88,7 @@ async fn processes_share_a_limit() {
             allowed += u32::from(processes[request % 4].check("ada").await.is_allowed());
         }
         assert_eq!(allowed, 10);
-        clock.advance(Duration::from_mins(1));
+        clock.advance(Duration::from_secs(60));
     }
 }
 
@@ -168,7 +170,7 @@ async fn a_small_limit_still_allows_something_alone() {
     store.set_down(true);
     assert!(limiter.check("ada").await.is_allowed());
     assert!(!limiter.check("ada").await.is_allowed());
-    clock.advance(Duration::from_mins(1));
+    clock.advance(Duration::from_secs(60));
     assert!(limiter.check("ada").await.is_allowed());
 }
 
@@ -220,7 +222,8 @@ async fn prepaid_tokens_save_questions_below_the_rate() {
 
 #[tokio::test]
 async fn prepaid_tokens_of_a_window_end_with_it() {
-    let clock = ManualClock::at(Nanos::from_secs(1_797_000_000));
+    let clock = ManualClock::new();
+    clock.set(Nanos::from_secs(1_797_000_000));
     let store = Store::new(&clock);
     let process = || {
         let limiter = SharedLimiter::builder(store.clone(), limit("fixed 20/min")).prepaid(2, 10);
@@ -228,7 +231,7 @@ async fn prepaid_tokens_of_a_window_end_with_it() {
     };
     let (one, other) = (process(), process());
     assert!(one.check("ada").await.is_allowed()); // holds 9 more
-    clock.advance(Duration::from_mins(1));
+    clock.advance(Duration::from_secs(60));
     let mut allowed = 0;
     for _ in 0..30 {
         allowed += u32::from(other.check("ada").await.is_allowed());

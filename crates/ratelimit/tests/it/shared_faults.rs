@@ -81,7 +81,8 @@ impl LimitStore for Store {
 }
 
 fn start() -> (ManualClock, Store) {
-    let clock = ManualClock::at(Nanos::from_secs(1_797_000_000));
+    let clock = ManualClock::new();
+    clock.set(Nanos::from_secs(1_797_000_000));
     let store = Store::new(&clock);
     (clock, store)
 }
@@ -251,7 +252,8 @@ async fn random_checks_are_allowed_within_the_limit_and_denied_only_by_the_store
         let limit = random.one_of(&limits);
         let (clock, store) = start();
         // The clock of the processes is another one.
-        let local = ManualClock::at(Nanos::from_secs(random.one_of(&[0, 12_345, 1_797_000_001])));
+        let local = ManualClock::new();
+        local.set(Nanos::from_secs(random.one_of(&[0, 12_345, 1_797_000_001])));
         let is_prepaid = random.one_of(&[true, false]);
         let is_prepaid = is_prepaid && (limit.contains("burst") || limit.contains("fixed"));
         let remembered = random.one_of(&[1, 2, 1000]);

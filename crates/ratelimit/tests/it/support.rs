@@ -5,7 +5,7 @@ use std::convert::Infallible;
 use std::future::ready;
 use std::sync::{Arc, Mutex};
 
-use voussoir_core::{Clock, ManualClock, Nanos};
+use voussoir_core::{ManualClock, Nanos};
 use voussoir_ratelimit::client_key::ClientKey;
 use voussoir_ratelimit::rules::RuleRequest;
 use voussoir_ratelimit::shared::{LimitStore, StoreEntry, StoreReply, StoredState};

@@ -43,13 +43,13 @@ fn a_key_outside_tier_0_is_not_evicted() {
     let limiter = KeyedLimiter::<u64>::builder(Tiers::new(tiers)).max_keys(3).clock(clock.clone());
     let limiter = limiter.build().expect("valid");
     limiter.set_tier(&7, 2, ReconfigureMode::Reset).expect("the tier exists");
-    clock.advance(Duration::from_hours(100));
+    clock.advance(Duration::from_secs(100 * 3600));
     for key in 100..1_000 {
         let _ = limiter.check(&key);
     }
     assert_eq!(limiter.peek_n(&7, 0).limit(), 1_000);
     limiter.set_tier(&7, 0, ReconfigureMode::Reset).expect("the tier exists");
-    clock.advance(Duration::from_hours(2));
+    clock.advance(Duration::from_secs(2 * 3600));
     limiter.evict_idle(1_000);
     assert!(limiter.is_empty());
 }

@@ -8,7 +8,8 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use tokio::time::{self, Instant};
-use voussoir_core::{Clock, Nanos, TokioClock, TokioSleep};
+use voussoir_core::internal::ReadClock;
+use voussoir_core::{Nanos, TokioClock, TokioSleep};
 use voussoir_ratelimit::{KeyedLimiter, Limit, Limiter, ReconfigureMode, Tiers, TokenBucket};
 
 type Direct = Arc<Limiter<Limit, TokioClock>>;
@@ -164,7 +165,7 @@ fn a_refund_right_after_a_denial_is_not_lost() {
     static LIMITER: OnceLock<Limiter<TokenBucket, RefundingClock>> = OnceLock::new();
     static READINGS: AtomicU32 = AtomicU32::new(0);
 
-    impl Clock for RefundingClock {
+    impl ReadClock for RefundingClock {
         fn now(&self) -> Nanos {
             if READINGS.fetch_add(1, Ordering::Relaxed) == 3 {
                 LIMITER.get().expect("built").refund(1);

@@ -327,12 +327,12 @@ fn windows_follow_the_calendar_of_a_clock_that_counts_from_1970() {
     let daily = FixedWindow::per_day(1);
     let mut state = 0;
     assert!(daily.check_at(noon, &mut state, 1).is_allowed());
-    assert_eq!(daily.peek_at(noon, &state, 1).retry_after(), Some(Duration::from_hours(12)));
+    assert_eq!(daily.peek_at(noon, &state, 1).retry_after(), Some(Duration::from_secs(12 * 3600)));
 
     let berlin = daily.starting_at(Nanos::from_secs(23 * 3_600));
     let mut state = 0;
     assert!(berlin.check_at(noon, &mut state, 1).is_allowed());
-    assert_eq!(berlin.peek_at(noon, &state, 1).retry_after(), Some(Duration::from_hours(11)));
+    assert_eq!(berlin.peek_at(noon, &state, 1).retry_after(), Some(Duration::from_secs(11 * 3600)));
 
     let counter = SlidingWindowCounter::per_second(32_767);
     assert!(

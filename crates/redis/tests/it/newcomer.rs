@@ -79,6 +79,7 @@ async fn the_observer_learns_why_limits_do_not_work() {
     let (errors, observed) = mpsc::channel();
     let url = server.url().replace("://", "://app:pass@") + "/?protocol=resp3";
     let redis = Redis::connect(&url).await.unwrap().with_timeout(Duration::from_secs(10));
+    let redis = redis.with_observer(|_| panic!("harms neither the check nor the next observer"));
     let redis = redis.with_observer(move |error| errors.send(error.to_string()).unwrap());
     let limiter = SharedLimiter::builder(redis, "1/h".parse::<Limit>().unwrap());
     let limiter = limiter.when_down(WhenDown::Deny).build().unwrap();

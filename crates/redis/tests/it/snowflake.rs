@@ -93,7 +93,7 @@ fn process_without_renewals_makes_no_id_of_its_successor() {
     let end = Instant::now() + SECOND * 2;
     let make_ids = |ids: &LeasedSnowflake| {
         let mut made = Vec::new();
-        while Instant::now() < end || made.len() < 600_000 {
+        while Instant::now() < end || made.len() < 1_000_000 {
             let before = made.len();
             made.extend((0..1_000).map_while(|_| ids.generator().next().ok()));
             if made.len() == before && Instant::now() >= end {

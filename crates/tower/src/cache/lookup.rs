@@ -16,7 +16,8 @@ use tower::Service;
 use tower::util::Oneshot;
 use voussoir_breaker::Deadline;
 use voussoir_cache::Compute;
-use voussoir_core::{Clock, TokioClock};
+use voussoir_core::TokioClock;
+use voussoir_core::internal::ReadClock;
 
 use super::body::CachedBody;
 use super::key::ResponseKey;
@@ -30,7 +31,7 @@ type Answer<B, E> = Result<Response<CachedBody<B>>, E>;
 const BODY_TIME: Duration = Duration::from_secs(1);
 
 /// The longest time of a refresh. No client waits for it, so no client can end it.
-const REFRESH_TIME: Duration = Duration::from_mins(1);
+const REFRESH_TIME: Duration = Duration::from_secs(60);
 
 /// Returns the response to a request, from the cache if possible.
 pub(super) async fn respond<S, A, B>(

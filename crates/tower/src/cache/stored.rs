@@ -10,7 +10,8 @@ use http::header::{
 };
 use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode, response};
 use http_body::Body;
-use voussoir_core::{Clock, Nanos, TokioClock};
+use voussoir_core::internal::ReadClock;
+use voussoir_core::{Nanos, TokioClock};
 
 use super::CacheLayer;
 use super::body::CachedBody;
@@ -57,7 +58,7 @@ const CONNECTION_HEADERS: [HeaderName; 6] =
     [CONNECTION, HeaderName::from_static("keep-alive"), TE, TRAILER, TRANSFER_ENCODING, UPGRADE];
 
 /// The longest time to live. Services may send any number of seconds.
-const MAX_TIME: Duration = Duration::from_hours(365 * 24);
+const MAX_TIME: Duration = Duration::from_secs(365 * 24 * 3600);
 
 /// The age of a response that other clients may get, and the rest of its time.
 #[derive(Clone, Copy)]

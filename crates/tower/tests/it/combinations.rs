@@ -83,7 +83,7 @@ impl Part {
     /// Puts the layer around `inner`. Few permits make a lost one noticeable.
     fn around(self, inner: Boxed) -> Boxed {
         let inner = Strict { inner, is_ready: false };
-        let minute = Duration::from_mins(1);
+        let minute = Duration::from_secs(60);
         match self {
             Self::RateLimit => {
                 // Delays most requests, but refuses none.

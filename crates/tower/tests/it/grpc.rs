@@ -175,9 +175,9 @@ async fn a_timeout_answers_deadline_exceeded() {
 
 #[tokio::test]
 async fn the_deadline_of_a_client_reaches_the_handler() {
-    let channel = connect(TimeoutLayer::new(Duration::from_hours(2))).await;
+    let channel = connect(TimeoutLayer::new(Duration::from_secs(2 * 3600))).await;
     let mut request = message("");
-    request.set_timeout(Duration::from_hours(1));
+    request.set_timeout(Duration::from_secs(3600));
     for (request, hours) in [(message(""), 2), (request, 1)] {
         let seconds = call(&channel, request).await.unwrap();
         let seconds: u64 = std::str::from_utf8(&seconds).unwrap().parse().unwrap();

@@ -72,7 +72,7 @@ fn a_bulkhead_does_not_allocate() {
 
 #[tokio::test]
 async fn a_timeout_allocates_only_to_store_the_deadline() {
-    let layer = TimeoutLayer::new(Duration::from_mins(1));
+    let layer = TimeoutLayer::new(Duration::from_secs(60));
     let deadline = measure(|| {
         Request::new(()).extensions_mut().insert(Deadline::NEVER);
     });

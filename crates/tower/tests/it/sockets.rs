@@ -64,7 +64,7 @@ impl Service {
             .route("/echo", any(echo))
             .layer(BulkheadLayer::new(Arc::clone(&bulkhead)))
             .layer(CacheLayer::new(1 << 20).unwrap())
-            .layer(TimeoutLayer::new(Duration::from_mins(1)))
+            .layer(TimeoutLayer::new(Duration::from_secs(60)))
             .layer(RateLimitLayer::new(Arc::clone(&limiter)))
             .layer(RequestBodyLimitLayer::new(1 << 20))
             .layer(CompressionLayer::new())

@@ -71,7 +71,7 @@ async fn clients_can_shorten_the_time_but_not_extend_it() {
 async fn handlers_see_the_earliest_deadline() {
     /// Returns the minutes that a handler behind two timeouts has left, rounded up.
     async fn minutes(outer: u64, inner: u64, asked: &str) -> u64 {
-        let layer = |minutes| TimeoutLayer::new(Duration::from_mins(minutes)).header(EXPECTED);
+        let layer = |minutes| TimeoutLayer::new(Duration::from_secs(minutes * 60)).header(EXPECTED);
         let handler = service_fn(|request: Request<Body>| async move {
             let deadline = request.extensions().get::<Deadline>().unwrap();
             Ok::<_, Infallible>(Response::new(deadline.remaining().as_secs().to_string()))
@@ -89,7 +89,7 @@ async fn handlers_see_the_earliest_deadline() {
 
 #[tokio::test]
 async fn an_answer_in_time_is_not_changed() {
-    let response = send(&TimeoutLayer::new(Duration::from_mins(1)), get("/")).await;
+    let response = send(&TimeoutLayer::new(Duration::from_secs(60)), get("/")).await;
     assert_eq!(response.status(), StatusCode::OK);
     assert!(response.headers().is_empty());
 }

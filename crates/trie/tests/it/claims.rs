@@ -116,7 +116,7 @@ fn duplicates_follow_the_option() {
 
 #[test]
 fn decayed_weights_sort_like_scores_at_any_time() {
-    let decay = Decay::half_life(Duration::from_mins(10)).unwrap();
+    let decay = Decay::half_life(Duration::from_secs(10 * 60)).unwrap();
     let mut events: Vec<Vec<(f64, Nanos)>> = vec![Vec::new(); 300];
     let suggest = Suggester::new(Index::builder().build().unwrap());
     let mut numbers = numbers();
@@ -163,7 +163,7 @@ fn decay_keeps_its_order_with_extreme_arguments() {
     let nanos = [Nanos::ZERO, Nanos::from_secs(1), Nanos::MAX];
     let weights = [f64::MIN_POSITIVE * f64::EPSILON, 1e-300, 1.0, f64::MAX, f64::INFINITY];
     let plain = [0, 1, 5, 1 << 40, u64::MAX - 1, u64::MAX];
-    for half_life in [Duration::from_nanos(1), Duration::from_hours(1), Duration::MAX] {
+    for half_life in [Duration::from_nanos(1), Duration::from_secs(3600), Duration::MAX] {
         let decay = Decay::half_life(half_life).unwrap();
         let mut seen = Vec::from(plain);
         for at in nanos {

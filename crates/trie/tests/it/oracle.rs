@@ -174,7 +174,7 @@ proptest! {
         boosts in prop::collection::vec((any::<usize>(), 0..500_u32), 0..6), modulus in 1..4_u64,
         dedup in any::<bool>(),
     ) {
-        let decay = Decay::half_life(Duration::from_mins(10)).unwrap();
+        let decay = Decay::half_life(Duration::from_secs(10 * 60)).unwrap();
         let at = |weight: u64| decay.weight_at(Nanos::from_secs(weight % 3600), weight as f64);
         let mut brute = Brute::new(fold);
         let strings: Vec<_> =

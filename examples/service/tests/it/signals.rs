@@ -79,6 +79,6 @@ async fn a_request_that_does_not_end_is_refused() {
     client.write_all(b"POST / HTTP/1.1\r\nhost: a\r\ncontent-length: 9\r\n\r\na").await.unwrap();
     let mut answer = String::new();
     let read = client.read_to_string(&mut answer);
-    tokio::time::timeout(Duration::from_mins(1), read).await.unwrap().unwrap();
+    tokio::time::timeout(Duration::from_secs(60), read).await.unwrap().unwrap();
     assert!(answer.starts_with("HTTP/1.1 503"), "{answer}");
 }

@@ -7,7 +7,7 @@ use crate::{code, example, start};
 /// Ten redirects for each new link, as the requirements say. Prints the numbers of the README:
 ///
 /// ```sh
-/// VOUSSOIR_LONG=1 cargo test --release -p shortener --test it scale -- --nocapture
+/// VOUSSOIR_LONG=1 cargo test --release -p shortener --test shortener scale -- --nocapture
 /// ```
 #[tokio::test(flavor = "multi_thread")]
 async fn redirects_take_less_than_100_ms_while_links_are_created() {

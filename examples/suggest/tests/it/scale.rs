@@ -39,7 +39,7 @@ fn typed(text: &str) -> impl Fn(usize) -> String + use<> {
 /// Prints the numbers of the README. `WORDS` may name another file with phrases:
 ///
 /// ```sh
-/// VOUSSOIR_LONG=1 cargo test --release -p suggest --test it scale -- --nocapture
+/// VOUSSOIR_LONG=1 cargo test --release -p suggest --test suggest scale -- --nocapture
 /// ```
 #[tokio::test(flavor = "multi_thread")]
 async fn completions_do_not_wait_for_new_indexes() {

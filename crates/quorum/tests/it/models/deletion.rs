@@ -110,7 +110,8 @@ impl Model for World {
 }
 
 fn world(collect: Collect) -> World {
-    let gc = TombstoneGc::new(Duration::from_hours(1), Duration::from_mins(30)).expect("valid");
+    let gc =
+        TombstoneGc::new(Duration::from_secs(3600), Duration::from_secs(30 * 60)).expect("valid");
     World { collect, gc }
 }
 

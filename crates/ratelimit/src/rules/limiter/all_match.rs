@@ -1,5 +1,6 @@
 use smallvec::SmallVec;
-use voussoir_core::{Clock, Nanos};
+use voussoir_core::Nanos;
+use voussoir_core::internal::ReadClock;
 
 use super::RuleLimiter;
 use super::locks::KeyLocks;
@@ -11,7 +12,7 @@ use crate::rules::set::RuleMatch;
 type Decisions = SmallVec<[RuleDecision; 8]>;
 
 /// Decisions with [`RuleOrder::AllMatch`](crate::rules::RuleOrder::AllMatch).
-impl<C: Clock> RuleLimiter<C> {
+impl<C: ReadClock> RuleLimiter<C> {
     pub(super) fn check_all<R: RuleRequest + ?Sized>(
         &self,
         locks: &KeyLocks,

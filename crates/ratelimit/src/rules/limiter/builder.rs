@@ -1,6 +1,8 @@
+use alloc::sync::Arc;
 use std::hash::RandomState;
 
-use voussoir_core::{Clock, ConfigError, SystemClock};
+use voussoir_core::internal::ReadClock;
+use voussoir_core::{ConfigError, SystemClock};
 
 use super::RuleLimiter;
 use super::locks::KeyLocks;
@@ -20,15 +22,19 @@ pub struct RuleLimiterBuilder<C = SystemClock> {
 impl RuleLimiter {
     /// Returns a builder for a limiter with these rules.
     pub fn builder(rules: RuleSet) -> RuleLimiterBuilder {
-        RuleLimiterBuilder { rules, observer: Observer::NONE, clock: SystemClock }
+        RuleLimiterBuilder { rules, observer: Observer::new(), clock: SystemClock }
     }
 }
 
 impl<C> RuleLimiterBuilder<C> {
     /// Calls `observer` after each decision of a rule, including shadow rules. See
     /// [`observe`](crate::observe).
-    pub fn observer(self, observer: impl Fn(&LimiterEvent<'_>) + Send + Sync + 'static) -> Self {
-        Self { observer: Observer::new(observer), ..self }
+    pub fn observer(
+        mut self,
+        observer: impl Fn(&LimiterEvent<'_>) + Send + Sync + 'static,
+    ) -> Self {
+        self.observer.add(Arc::new(observer));
+        self
     }
 
     /// Sets the clock, [`SystemClock`] by default.
@@ -44,7 +50,7 @@ impl<C> RuleLimiterBuilder<C> {
     /// all limits.
     pub fn build(self) -> Result<RuleLimiter<C>, ConfigError>
     where
-        C: Clock + Clone,
+        C: ReadClock + Clone,
     {
         let states = self.rules.rules().iter().map(|rule| RuleState::new(rule, self.clock.clone()));
         Ok(RuleLimiter {

@@ -1,6 +1,7 @@
 use core::hash::{BuildHasherDefault, Hasher};
 
-use voussoir_core::{Clock, ConfigError};
+use voussoir_core::ConfigError;
+use voussoir_core::internal::ReadClock;
 
 #[cfg(feature = "http")]
 use crate::http::QuotaPolicy;
@@ -15,7 +16,7 @@ pub(super) struct RuleState<C> {
     pub(super) policy: QuotaPolicy,
 }
 
-impl<C: Clock> RuleState<C> {
+impl<C: ReadClock> RuleState<C> {
     pub(super) fn new(rule: &Rule, clock: C) -> Result<Self, ConfigError> {
         let limiter = KeyedLimiter::builder(rule.limit())
             .max_keys(rule.key_capacity())

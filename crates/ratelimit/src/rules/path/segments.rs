@@ -48,7 +48,9 @@ pub(in crate::rules) fn decoded(segment: &str) -> impl Iterator<Item = u8> {
     let mut rest = segment.as_bytes();
     core::iter::from_fn(move || {
         let (byte, after) = match rest {
-            [b'%', high, low, after @ ..] if let Some(byte) = escaped(*high, *low) => (byte, after),
+            [b'%', high, low, after @ ..] => {
+                escaped(*high, *low).map_or((b'%', &rest[1..]), |byte| (byte, after))
+            }
             [byte, after @ ..] => (*byte, after),
             [] => return None,
         };

@@ -105,7 +105,7 @@ async fn a_policy_inside_repeats_requests_before_the_cache_gives_up() {
         .build()
         .unwrap();
     let client = ServiceBuilder::new()
-        .layer(CacheLayer::new(1 << 20).unwrap().stale_if_error(Duration::from_mins(1)))
+        .layer(CacheLayer::new(1 << 20).unwrap().stale_if_error(Duration::from_secs(60)))
         .layer(PolicyLayer::new(policy))
         .service(client);
     let get = || client.clone().oneshot(Request::new(Body::empty()));

@@ -108,7 +108,7 @@ async fn private_headers_of_a_confirmation_are_not_shared() {
             })
         });
         origin.get("").await;
-        advance(Duration::from_mins(1)).await;
+        advance(Duration::from_secs(60)).await;
         let mut answers = join_all((0..10).map(|_| origin.get(""))).await;
         answers.push(origin.get("").await);
         assert!(answers.iter().all(|answer| answer.status == 200 && answer.body == "text"));

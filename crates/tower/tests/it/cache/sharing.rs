@@ -153,7 +153,7 @@ async fn stored_responses_do_not_wait_for_a_busy_service() {
 
     let service = service_fn(|request: http::Request<axum::body::Body>| async move {
         if request.uri().path() == "/slow" {
-            sleep(Duration::from_mins(1)).await;
+            sleep(Duration::from_secs(60)).await;
         }
         Reply::Ok(reply(200, "cache-control: max-age=600", ""))
     });

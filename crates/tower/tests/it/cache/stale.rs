@@ -33,7 +33,7 @@ async fn one_refresh_runs_while_clients_get_the_old_response() {
         slow(layer(), "cache-control: max-age=60, stale-while-revalidate=30"),
     ] {
         origin.get("").await;
-        advance(Duration::from_mins(1)).await;
+        advance(Duration::from_secs(60)).await;
         let began = Instant::now();
         let answers = join_all((0..200).map(|_| origin.get(""))).await;
         assert!(answers.iter().all(|answer| answer.body == "1" && answer.header("age") == "60"));
@@ -51,7 +51,7 @@ async fn one_refresh_runs_while_clients_get_the_old_response() {
 #[tokio::test(start_paused = true)]
 async fn a_refresh_that_hangs_or_panics_blocks_nobody() {
     for panics in [false, true] {
-        let layer = layer().stale_while_revalidate(Duration::from_mins(5));
+        let layer = layer().stale_while_revalidate(Duration::from_secs(5 * 60));
         let origin = Origin::with_layer(layer, move |_, number| async move {
             if number == 2 {
                 assert!(!panics, "intended");
@@ -60,9 +60,9 @@ async fn a_refresh_that_hangs_or_panics_blocks_nobody() {
             Ok(reply(200, "cache-control: max-age=60", number.to_string()))
         });
         origin.get("").await;
-        sleep(Duration::from_mins(1)).await;
+        sleep(Duration::from_secs(60)).await;
         assert_eq!(origin.get("").await.body, "1");
-        sleep(Duration::from_mins(2)).await;
+        sleep(Duration::from_secs(2 * 60)).await;
         assert_eq!(origin.get("").await.body, "1");
         sleep(Duration::from_secs(1)).await;
         assert_eq!(origin.get("").await.body, "3");
@@ -80,7 +80,7 @@ async fn a_failed_refresh_is_repeated() {
         }
     });
     origin.get("").await;
-    advance(Duration::from_mins(1)).await;
+    advance(Duration::from_secs(60)).await;
     for expected in ["1", "1", "3"] {
         assert_eq!(origin.get("").await.body, expected);
         sleep(Duration::from_millis(1)).await;
@@ -92,7 +92,7 @@ async fn clients_that_demand_a_new_response_get_no_old_one() {
     let layer = layer().stale_while_revalidate(Duration::from_secs(1000));
     let origin = slow(layer, "cache-control: max-age=60");
     origin.get("").await;
-    advance(Duration::from_mins(1)).await;
+    advance(Duration::from_secs(60)).await;
     assert_eq!(origin.get("cache-control: no-cache").await.body, "2");
     assert_eq!(origin.get("cache-control: max-age=0").await.body, "3");
 }
@@ -108,7 +108,7 @@ async fn some_responses_are_never_used_after_their_time() {
             if number == 1 { Ok(reply(200, &headers, "")) } else { Ok(reply(500, "", "")) }
         });
         origin.get("").await;
-        advance(Duration::from_mins(1)).await;
+        advance(Duration::from_secs(60)).await;
         assert_eq!(origin.get("").await.status, 500, "{directive}");
     }
 }
@@ -126,13 +126,13 @@ async fn old_responses_replace_failures() {
         },
     ];
     for failure in failures {
-        let layer = layer().stale_if_error(Duration::from_mins(10));
+        let layer = layer().stale_if_error(Duration::from_secs(10 * 60));
         let origin = Origin::with_layer(layer, move |_, number| async move {
             sleep(Duration::from_secs(1)).await;
             if number == 1 { Ok(reply(200, "cache-control: max-age=60", "old")) } else { failure() }
         });
         origin.get("").await;
-        advance(Duration::from_mins(1)).await;
+        advance(Duration::from_secs(60)).await;
         for wave in 2..4 {
             let answers = join_all((0..50).map(|_| origin.get(""))).await;
             assert!(answers.iter().all(|answer| answer.body == "old"));
@@ -140,7 +140,7 @@ async fn old_responses_replace_failures() {
         }
         // Also for clients that would prefer a new response.
         assert_eq!(origin.get("cache-control: no-cache").await.body, "old");
-        advance(Duration::from_mins(10)).await;
+        advance(Duration::from_secs(10 * 60)).await;
         let last = origin.send(Method::GET, "http://api.example/", "").await;
         assert!(!last.is_ok_and(|response| response.headers().contains_key("age")));
     }
@@ -148,12 +148,12 @@ async fn old_responses_replace_failures() {
 
 #[tokio::test(start_paused = true)]
 async fn client_errors_are_not_replaced() {
-    let layer = layer().stale_if_error(Duration::from_mins(10));
+    let layer = layer().stale_if_error(Duration::from_secs(10 * 60));
     let origin = Origin::with_layer(layer, |_, number| async move {
         Ok(reply(if number == 1 { 200 } else { 404 }, "cache-control: max-age=60", ""))
     });
     origin.get("").await;
-    advance(Duration::from_mins(1)).await;
+    advance(Duration::from_secs(60)).await;
     assert_eq!(origin.get("").await.status, 404);
 }
 
@@ -168,11 +168,11 @@ async fn old_responses_replace_timeouts() {
         }
     });
     let service = TimeoutLayer::new(Duration::from_secs(5)).layer(service);
-    let layer = layer().stale_if_error(Duration::from_mins(10));
+    let layer = layer().stale_if_error(Duration::from_secs(10 * 60));
     let service = layer.layer(service);
     let get = || service.clone().oneshot(http::Request::new(axum::body::Body::empty()));
     get().await.unwrap();
-    advance(Duration::from_mins(1)).await;
+    advance(Duration::from_secs(60)).await;
     let began = Instant::now();
     let response = get().await.unwrap();
     assert_eq!((response.status(), began.elapsed()), (StatusCode::OK, Duration::from_secs(5)));

@@ -94,7 +94,7 @@ async fn a_changed_response_replaces_the_old_one() {
         Ok(reply(200, &headers, number.to_string()))
     });
     assert_eq!(origin.get("").await.body, "1");
-    advance(Duration::from_mins(1)).await;
+    advance(Duration::from_secs(60)).await;
     assert_eq!(origin.get("").await.body, "2");
     assert_eq!(origin.last_request()["if-none-match"], "\"1\"");
     assert_eq!(origin.get("").await.body, "2");
@@ -110,7 +110,7 @@ async fn the_conditions_of_clients_are_not_mixed_with_those_of_the_cache() {
         Ok(reply(status, &format!("cache-control: max-age=60 | etag: {tag}"), tag))
     });
     origin.get("").await;
-    advance(Duration::from_mins(1)).await;
+    advance(Duration::from_secs(60)).await;
     assert_eq!(origin.get("if-none-match: \"new\"").await.status, 304);
     assert_eq!(origin.get("").await.body, "\"new\"");
     assert_eq!(origin.calls(), 2);

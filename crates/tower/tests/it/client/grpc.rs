@@ -167,7 +167,7 @@ async fn a_hanging_call_is_hedged() {
 #[tokio::test]
 async fn a_call_with_a_timeout_gets_no_more_time() {
     let server = TestServer::start([]).await;
-    let policy = Policy::builder().timeout(Duration::from_mins(1)).build().unwrap();
+    let policy = Policy::builder().timeout(Duration::from_secs(60)).build().unwrap();
     let client = repeating!(PolicyLayer::new(policy), &server);
     let _ = call(client, Some(Duration::from_secs(5))).await;
     let received = server.take();

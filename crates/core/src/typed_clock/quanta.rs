@@ -1,6 +1,6 @@
 use std::sync::OnceLock;
 
-use super::{Clock, SystemClock};
+use super::{ReadClock, SystemClock};
 use crate::Nanos;
 
 /// A clock that reads the processor's time-stamp counter through the `quanta` crate.
@@ -18,14 +18,6 @@ use crate::Nanos;
 /// ([governor#299](https://github.com/boinkor-net/governor/issues/299)). No voussoir type panics or
 /// allows too much in this case, but use [`SystemClock`] unless you know your machines and have measured
 /// that the 15 ns matter.
-///
-/// ```
-/// use voussoir_core::{Clock, QuantaClock};
-///
-/// let clock = QuantaClock::new();
-/// let earlier = clock.now();
-/// assert!(clock.now() >= earlier);
-/// ```
 #[derive(Clone, Debug)]
 pub struct QuantaClock {
     counter: quanta::Clock,
@@ -55,7 +47,7 @@ impl Default for QuantaClock {
     }
 }
 
-impl Clock for QuantaClock {
+impl ReadClock for QuantaClock {
     #[inline]
     fn now(&self) -> Nanos {
         let elapsed = self.counter.delta_as_nanos(self.start, self.counter.raw());

@@ -1,0 +1,27 @@
+//! Whole tasks of a service, each compared with the best combination of other crates. All crates use their
+//! default clocks and hashers.
+
+mod calls;
+mod lookup;
+mod servers;
+
+use super::{Area, tower, trie};
+use crate::harness::case::Case;
+use crate::inputs::Inputs;
+
+/// The area.
+pub const AREA: Area = Area { name: "tasks", about: "whole tasks, and whole services", cases };
+
+fn cases(inputs: &Inputs) -> Vec<Case> {
+    let mut cases = vec![
+        lookup::case(inputs),
+        tower::limited_request(inputs),
+        calls::succeeding(),
+        calls::failing(),
+        trie::ten_completions(inputs),
+    ];
+    if !inputs.quick {
+        cases.extend(servers::cases());
+    }
+    cases
+}

@@ -1,0 +1,84 @@
+//! Calls with a timeout, retries, and a circuit breaker, on tokio.
+//!
+//! The figures are processor time. The server answers at the second poll, so that each call that reaches it
+//! has to set its timer.
+
+use core::time::Duration;
+use std::io::{self, ErrorKind};
+
+use backon::{ExponentialBuilder, Retryable as _};
+use failsafe::futures::CircuitBreaker as _;
+use recloser::{AsyncRecloser, Recloser};
+use tokio::time::timeout;
+use voussoir::TokioSleep;
+use voussoir::breaker::{Backoff, CircuitBreaker, Policy, Retry};
+
+use crate::harness::case::{Case, Contestant, Span, Timed};
+
+const TIMEOUT: Duration = Duration::from_secs(2);
+const FIRST_DELAY: Duration = Duration::from_millis(1);
+
+pub(super) fn succeeding() -> Case {
+    protected("protected call that succeeds", Ok(())).into()
+}
+
+/// Measures an outage that has lasted long enough to open the breakers.
+pub(super) fn failing() -> Case {
+    let case = protected("call to a server that fails", Err(ErrorKind::ConnectionRefused));
+    for contestant in case.contestants() {
+        contestant.run(Span { first: 0, count: 200 });
+    }
+    case.denied().into()
+}
+
+fn protected(name: &str, answer: Result<(), ErrorKind>) -> Timed {
+    let server = move || async move {
+        tokio::task::yield_now().await;
+        answer.map_err(io::Error::from)
+    };
+
+    let policy = policy().expect("the options are valid");
+    let ours = calling("voussoir", async move || {
+        policy.call_async(TokioSleep, |_| server()).await.is_ok()
+    });
+
+    let backoff =
+        ExponentialBuilder::new().with_min_delay(FIRST_DELAY).with_max_times(2).with_jitter();
+    let breaker = AsyncRecloser::from(Recloser::default());
+    let recloser = calling("backon + recloser", async move || {
+        let call = (|| breaker.call(server())).retry(backoff);
+        let call = call.when(|error| matches!(error, recloser::Error::Inner(_)));
+        matches!(timeout(TIMEOUT, call).await, Ok(Ok(())))
+    });
+    let breaker = failsafe::Config::new().build();
+    let failsafe = calling("backon + failsafe", async move || {
+        let call = (|| breaker.call(server())).retry(backoff);
+        let call = call.when(|error| matches!(error, failsafe::Error::Inner(_)));
+        matches!(timeout(TIMEOUT, call).await, Ok(Ok(())))
+    });
+    Timed::new(name, ours, vec![recloser, failsafe]).single()
+}
+
+fn policy() -> Result<Policy, voussoir::ConfigError> {
+    let backoff = Backoff::exponential(FIRST_DELAY).full_jitter();
+    Policy::builder()
+        .timeout(TIMEOUT)
+        .retry(Retry::builder(backoff).max_attempts(3).idempotent().build()?)
+        .breaker(CircuitBreaker::builder().build()?)
+        .build()
+}
+
+/// Makes one call after the other.
+fn calling(name: &str, call: impl AsyncFn() -> bool + Send + Sync + 'static) -> Contestant {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
+    let runtime = runtime.expect("a runtime without I/O");
+    Contestant::looping(name, move |span| {
+        runtime.block_on(async {
+            let mut successes = 0;
+            for _ in span.indices() {
+                successes += u64::from(call().await);
+            }
+            successes
+        })
+    })
+}

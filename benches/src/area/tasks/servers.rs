@@ -1,0 +1,111 @@
+//! Whole programs under load: the service of `benches/service`, and the gateway next to other proxies.
+//!
+//! Cargo builds each program when its row is measured. Each proxy has one worker, gets requests over 64
+//! connections, and may keep more than that open to its upstream. With fewer, it would open new ones all the
+//! time.
+
+use std::fs;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use voussoir_benches_service::{
+    Error, Server, compare, compare_services, free_address, start_partner,
+};
+
+use crate::harness::case::{Case, Computed};
+use crate::harness::row::Unit;
+
+pub(super) fn cases() -> [Case; 4] {
+    let service = async |path| compare_services(&build("benches/service")?, path).await;
+    [
+        case(
+            "whole service, lookups",
+            "tower_governor + moka",
+            async move { service("/users/").await },
+        ),
+        case("whole service, outgoing calls", "backon + recloser", async move {
+            service("/price").await
+        }),
+        case("gateway and nginx", "nginx", compare_gateway(nginx)),
+        case("gateway and Pingora", "Pingora", compare_gateway(pingora)),
+    ]
+}
+
+fn case(
+    name: &'static str,
+    peer: &str,
+    measure: impl Future<Output = Result<[f64; 2], Error>> + 'static,
+) -> Case {
+    let run = || tokio::runtime::Runtime::new()?.block_on(measure);
+    let skip = move |error| {
+        println!("{name}: skipped: {error}");
+        [f64::NAN; 2]
+    };
+    Computed::pair(name, Unit::RequestsPerCpuSecond, peer, move || run().unwrap_or_else(skip))
+        .into()
+}
+
+/// Builds the package in a folder of the repository, and returns its program.
+fn build(package: &str) -> Result<PathBuf, Error> {
+    let output = Command::new(env!("CARGO"))
+        .args(["build", "--release", "--locked", "--message-format=json-render-diagnostics"])
+        .current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(package))
+        .stderr(Stdio::inherit())
+        .output()?;
+    serde_json::Deserializer::from_slice(&output.stdout)
+        .into_iter::<serde_json::Value>()
+        .find_map(|message| Some(message.ok()?["executable"].as_str()?.into()))
+        .ok_or_else(|| format!("cannot build {package}").into())
+}
+
+/// Writes the configuration of a proxy into a folder, and returns the command that starts it.
+type Proxy = fn(folder: &Path, listen: SocketAddr, upstream: SocketAddr) -> Result<Command, Error>;
+
+async fn compare_gateway(peer: Proxy) -> Result<[f64; 2], Error> {
+    let (folder, upstream) = (tempfile::tempdir()?, start_partner().await?);
+    let start = async |proxy: Proxy| {
+        let listen = free_address()?;
+        Server::start(&mut proxy(folder.path(), listen, upstream)?, listen).await
+    };
+    compare([start(gateway).await?, start(peer).await?], "/hello", 64).await
+}
+
+fn gateway(folder: &Path, listen: SocketAddr, upstream: SocketAddr) -> Result<Command, Error> {
+    let config = format!(
+        "listen = '{listen}'
+         console.listen = '127.0.0.1:0'
+         limit.enabled = false
+         upstream = [{{ id = 'only', url = 'http://{upstream}' }}]"
+    );
+    fs::write(folder.join("gateway.toml"), config)?;
+    let mut command = Command::new(build("examples/gateway")?);
+    command.current_dir(folder).args(["--workers", "1", "--config", "gateway.toml"]);
+    Ok(command)
+}
+
+fn nginx(folder: &Path, listen: SocketAddr, upstream: SocketAddr) -> Result<Command, Error> {
+    let config = format!(
+        "daemon off; master_process off; pid nginx.pid;
+         events {{ worker_connections 1024; }}
+         http {{
+             access_log off;
+             keepalive_requests 100000000;
+             upstream only {{ server {upstream}; keepalive 256; keepalive_requests 100000000; }}
+             server {{
+                 listen {listen};
+                 location / {{ proxy_pass http://only; proxy_http_version 1.1; proxy_set_header Connection ''; }}
+             }}
+         }}"
+    );
+    fs::write(folder.join("nginx.conf"), config)?;
+    let mut command = Command::new("nginx");
+    command.arg("-p").arg(folder).args(["-c", "nginx.conf", "-e", "stderr"]);
+    Ok(command)
+}
+
+fn pingora(_: &Path, listen: SocketAddr, upstream: SocketAddr) -> Result<Command, Error> {
+    let mut command = Command::new(build("benches/pingora")?);
+    command.args([listen.to_string(), upstream.to_string()]);
+    Ok(command)
+}

@@ -1,0 +1,65 @@
+//! Passes events to the closures that users have registered, and keeps their panics from the caller.
+
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::fmt;
+
+/// The closures that listen to the events of one object.
+///
+/// `F` is a type such as `dyn Fn(&Event<'_>) + Send + Sync`. It names the closure instead of the event,
+/// so that events can borrow.
+pub struct Observer<F: ?Sized>(Vec<Arc<F>>);
+
+impl<F: ?Sized> Observer<F> {
+    /// Creates an observer without listeners.
+    pub const fn new() -> Self {
+        Self(Vec::new())
+    }
+
+    /// Adds a listener after the others.
+    pub fn add(&mut self, listener: Arc<F>) {
+        self.0.push(listener);
+    }
+
+    /// Returns whether nobody listens.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Runs `call` with each listener, and returns how many of them panicked. The panic hook reports
+    /// these panics. Without the feature `std`, they cannot be caught.
+    ///
+    /// The caller must not hold a lock, because a listener may use the object that it observes.
+    pub fn notify(&self, call: impl Fn(&F)) -> usize {
+        self.0.iter().filter(|listener| panics(|| call(listener))).count()
+    }
+}
+
+#[cfg(feature = "std")]
+fn panics(call: impl FnOnce()) -> bool {
+    std::panic::catch_unwind(core::panic::AssertUnwindSafe(call)).is_err()
+}
+
+#[cfg(not(feature = "std"))]
+fn panics(call: impl FnOnce()) -> bool {
+    call();
+    false
+}
+
+impl<F: ?Sized> Default for Observer<F> {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
+impl<F: ?Sized> Clone for Observer<F> {
+    fn clone(&self) -> Self {
+        Self(self.0.clone())
+    }
+}
+
+impl<F: ?Sized> fmt::Debug for Observer<F> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Observer").field("listeners", &self.0.len()).finish()
+    }
+}

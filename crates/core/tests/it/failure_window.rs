@@ -1,0 +1,59 @@
+//! The window of recent calls, compared with a list of all calls.
+
+use std::time::Duration;
+
+use proptest::collection::vec;
+use proptest::prelude::*;
+use voussoir_core::Nanos;
+use voussoir_core::internal::{CallCounts, FailureWindow};
+
+const PERIOD: Duration = Duration::from_secs(10);
+
+proptest! {
+    #[test]
+    fn the_window_counts_the_calls_of_its_ten_buckets(
+        steps in vec((prop_oneof![9 => 0..1500_u64, 1 => 0..12_000_u64], any::<Option<bool>>()), 0..200),
+    ) {
+        let mut window = FailureWindow::new(PERIOD);
+        let (mut millis, mut calls) = (0, Vec::new());
+        for (pause, call) in steps {
+            millis += pause;
+            let (now, second) = (Nanos::from_millis(millis), millis / 1000);
+            if let Some(failed) = call {
+                window.record(now, failed);
+                calls.push((second, failed));
+            }
+            calls.retain(|(ended, _)| second - ended < 10);
+            let failures = calls.iter().filter(|(_, failed)| *failed).count() as u64;
+            prop_assert_eq!(window.counts(now), CallCounts { calls: calls.len() as u64, failures });
+        }
+    }
+}
+
+#[test]
+fn a_call_that_is_reported_late_counts_and_removes_no_other() {
+    let mut window = FailureWindow::new(PERIOD);
+    window.record(Nanos::from_secs(100), true);
+    window.record(Nanos::from_secs(91), false);
+    assert_eq!(window.counts(Nanos::from_secs(109)), CallCounts { calls: 2, failures: 1 });
+}
+
+#[test]
+fn failures_still_expire_after_the_clock_is_set_back() {
+    let mut window = FailureWindow::new(PERIOD);
+    window.record(Nanos::from_secs(3600), true);
+    window.record(Nanos::ZERO, true);
+    assert_eq!(window.counts(Nanos::from_secs(9)).failures, 1);
+    assert_eq!(window.counts(Nanos::from_secs(10)).failures, 0);
+}
+
+#[test]
+fn extreme_periods_and_times_are_valid() {
+    for period in [Duration::ZERO, Duration::MAX] {
+        let mut window = FailureWindow::new(period);
+        for now in [Nanos::ZERO, Nanos::MAX, Nanos::ZERO] {
+            window.record(now, true);
+            assert_eq!(window.counts(now), CallCounts { calls: 1, failures: 1 });
+        }
+    }
+}

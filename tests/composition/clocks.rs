@@ -1,0 +1,30 @@
+//! Parts that read and wait with the same `Clock` follow tokio's paused time.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+use voussoir::breaker::{Backoff, Retry};
+use voussoir::ratelimit::{Limiter, TokenBucket};
+use voussoir::time::Clock;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+#[tokio::test(start_paused = true)]
+async fn a_retry_for_a_second_with_pauses_of_100_ms_makes_10_attempts() {
+    let retry =
+        Retry::builder(Backoff::fixed(SECOND / 10)).unlimited_attempts().max_elapsed(SECOND);
+    let retry = retry.idempotent().clock(Clock::system()).build().unwrap();
+    let result = retry.call_async(Clock::system(), |_| async { Err::<(), _>("down") }).await;
+    assert_eq!(result.unwrap_err().attempts, 10);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_limiter_waits_exactly_until_its_next_token() {
+    let limiter =
+        Limiter::builder(TokenBucket::per_second(1)).clock(Clock::system()).build().unwrap();
+    let start = Instant::now();
+    for _ in 0..100 {
+        limiter.until_ready(Clock::system()).await.unwrap();
+    }
+    assert_eq!(start.elapsed(), 99 * SECOND);
+}
