@@ -61,12 +61,20 @@ fn cases(inputs: &Inputs) -> Vec<Case> {
         [EvictionPolicy::S3Fifo, EvictionPolicy::Adaptive]
             .map(|policy| memory(policy, inputs.large * 10)),
     );
-    cases.extend(inputs.traces.as_deref().map(misses));
+    if let Some(directory) = &inputs.traces {
+        cases.push(misses("misses on recorded traces", directory, |_| true));
+        cases.push(misses("misses on traces of services", directory, |trace| {
+            SERVICES.contains(&&*trace.name)
+        }));
+    }
     cases
 }
 
+/// The traces that were recorded in running services.
+const SERVICES: [&str; 5] = ["oltp", "orm-busy", "scarab-recs", "w106", "web07"];
+
 /// The share of misses on recorded traces, over caches for 1%, 5%, and 10% of the keys.
-fn misses(directory: &Path) -> Case {
+fn misses(name: &str, directory: &Path, counts: fn(&Trace) -> bool) -> Case {
     let directory = directory.to_owned();
     let traces = Arc::new(LazyLock::new(move || Trace::read_all(&directory)));
     let figures = ["adaptive", "quick_cache", "moka", "TinyUFO", "foyer"].into_iter().map(|name| {
@@ -74,7 +82,7 @@ fn misses(directory: &Path) -> Case {
         Figure::new(name, move || {
             let kind = KINDS.iter().find(|kind| kind.name == name).expect("the cache exists");
             let mut ratios = Vec::new();
-            for trace in traces.iter() {
+            for trace in traces.iter().filter(|trace| counts(trace)) {
                 let sizes = trace.capacities();
                 ratios.extend(sizes.map(|capacity| 100.0 - trace.hit_ratio(kind, capacity)));
             }
@@ -84,8 +92,7 @@ fn misses(directory: &Path) -> Case {
     let mut figures: Vec<Figure> = figures.collect();
     let peers = figures.split_off(1);
     let ours = figures.remove(0);
-    Computed { name: "misses on recorded traces".to_owned(), unit: Unit::Percent, ours, peers }
-        .into()
+    Computed { name: name.to_owned(), unit: Unit::Percent, ours, peers }.into()
 }
 
 /// The operation of a case.

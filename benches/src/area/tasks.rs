@@ -17,6 +17,7 @@ fn cases(inputs: &Inputs) -> Vec<Case> {
         lookup::case(inputs),
         tower::limited_request(inputs),
         calls::succeeding(),
+        calls::retried(),
         calls::failing(),
         trie::ten_completions(inputs),
     ];

@@ -3,6 +3,7 @@
 //! The figures are processor time. The server answers at the second poll, so that each call that reaches it
 //! has to set its timer.
 
+use core::cell::Cell;
 use core::time::Duration;
 use std::io::{self, ErrorKind};
 
@@ -19,22 +20,29 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 const FIRST_DELAY: Duration = Duration::from_millis(1);
 
 pub(super) fn succeeding() -> Case {
-    protected("protected call that succeeds", Ok(())).into()
+    protected("protected call that succeeds", |_| true).into()
+}
+
+/// The breakers stay closed, and a retry repairs each failure.
+pub(super) fn retried() -> Case {
+    protected("call to a server that fails 1 of 10 attempts", |attempt| attempt % 10 != 9).into()
 }
 
 /// Measures an outage that has lasted long enough to open the breakers.
 pub(super) fn failing() -> Case {
-    let case = protected("call to a server that fails", Err(ErrorKind::ConnectionRefused));
+    let case = protected("call to a server that fails, breaker open", |_| false);
     for contestant in case.contestants() {
         contestant.run(Span { first: 0, count: 200 });
     }
     case.denied().into()
 }
 
-fn protected(name: &str, answer: Result<(), ErrorKind>) -> Timed {
+fn protected(name: &str, succeeds: fn(u64) -> bool) -> Timed {
+    thread_local!(static ATTEMPTS: Cell<u64> = const { Cell::new(0) });
     let server = move || async move {
         tokio::task::yield_now().await;
-        answer.map_err(io::Error::from)
+        let attempt = ATTEMPTS.replace(ATTEMPTS.get() + 1);
+        if succeeds(attempt) { Ok(()) } else { Err(io::Error::from(ErrorKind::ConnectionReset)) }
     };
 
     let policy = policy().expect("the options are valid");

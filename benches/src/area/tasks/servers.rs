@@ -38,11 +38,11 @@ fn case(
     measure: impl Future<Output = Result<[f64; 2], Error>> + 'static,
 ) -> Case {
     let run = || tokio::runtime::Runtime::new()?.block_on(measure);
-    let skip = move |error| {
-        println!("{name}: skipped: {error}");
+    let report = move |error| {
+        println!("{name}: cannot measure: {error}");
         [f64::NAN; 2]
     };
-    Computed::pair(name, Unit::RequestsPerCpuSecond, peer, move || run().unwrap_or_else(skip))
+    Computed::pair(name, Unit::RequestsPerCpuSecond, peer, move || run().unwrap_or_else(report))
         .into()
 }
 
