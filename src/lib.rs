@@ -40,7 +40,8 @@
 //! * **No I/O.** Except for [`tower`] and [`redis`], the modules start no threads, set no timers, and open no connections. Functions that
 //!   wait take a [`Sleep`], such as a [`Clock`](time::Clock), so they work with every runtime.
 //! * **You control the time in tests.** Pass a [`ManualClock`](time::ManualClock) to `clock(…)`, or call
-//!   the methods that end in `_at` with the time as their first argument.
+//!   the methods that end in `_at` with the time as their first argument. With the feature `tokio`, the
+//!   monotonic default clock follows tokio's paused time.
 //! * **Refusals say when to retry**, with `retry_after()`.
 //! * **Calls end with an [`Outcome`].** Breakers and load balancers learn from it.
 //! * **Observers add up.** Call `observer(…)` once for metrics and once for logs. If one of them panics, the
@@ -99,8 +100,6 @@ pub use voussoir_core::{ConfigError, Outcome, Random, Sleep};
 pub mod time {
     #[cfg(feature = "quanta")]
     pub use voussoir_core::QuantaClock;
-    #[cfg(feature = "tokio")]
-    pub use voussoir_core::TokioClock;
     #[cfg(feature = "std")]
     pub use voussoir_core::{Clock, ManualClock};
     pub use voussoir_core::{Nanos, SystemClock, WallClock};

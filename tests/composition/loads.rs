@@ -10,7 +10,6 @@ use futures_util::stream::{self, FuturesUnordered};
 use tokio::time::{Instant, sleep, timeout};
 use voussoir::TokioSleep;
 use voussoir::ratelimit::{Limiter, TokenBucket};
-use voussoir::time::TokioClock;
 
 use crate::service::{MS, SECOND, Service, drop_after, progresses, random, rounds};
 
@@ -104,7 +103,7 @@ async fn concurrent_callers_share_one_load_and_its_retries() {
 #[tokio::test(start_paused = true)]
 async fn loaders_can_wait_for_a_limit() {
     let service = Service::new();
-    let limiter = Limiter::builder(TokenBucket::per_second(10).burst(1)).clock(TokioClock).build();
+    let limiter = Limiter::builder(TokenBucket::per_second(10).burst(1)).build();
     let limiter = limiter.expect("valid");
     let get = async |key| {
         let load = || async {

@@ -16,7 +16,6 @@ use voussoir::breaker::{
 };
 use voussoir::cache::{Cache, CacheBuilder, LoadError};
 use voussoir::ratelimit::{KeyedLimiter, TokenBucket};
-use voussoir::time::TokioClock;
 use voussoir::{Outcome, Random, TokioSleep};
 
 pub(crate) const MS: Duration = Duration::from_millis(1);
@@ -53,11 +52,11 @@ pub(crate) struct Backends {
 
 #[derive(Clone)]
 pub(crate) struct Service {
-    pub(crate) limiter: Arc<KeyedLimiter<u32, TokenBucket, std::hash::RandomState, TokioClock>>,
-    pub(crate) cache: Cache<u32, u32, voussoir::cache::RandomState, TokioClock>,
-    pub(crate) policy: Policy<TokioClock>,
-    pub(crate) breaker: Arc<CircuitBreaker<TokioClock>>,
-    pub(crate) bulkhead: Arc<Bulkhead<TokioClock>>,
+    pub(crate) limiter: Arc<KeyedLimiter<u32, TokenBucket>>,
+    pub(crate) cache: Cache<u32, u32>,
+    pub(crate) policy: Policy,
+    pub(crate) breaker: Arc<CircuitBreaker>,
+    pub(crate) bulkhead: Arc<Bulkhead>,
     pub(crate) balancer: Balancer<()>,
     pub(crate) backends: Arc<Backends>,
 }
@@ -70,25 +69,23 @@ impl Service {
     pub(crate) fn with_cache(
         configure: impl FnOnce(CacheBuilder<u32, u32>) -> CacheBuilder<u32, u32>,
     ) -> Self {
-        let limiter = KeyedLimiter::builder(TokenBucket::per_second(100)).clock(TokioClock);
-        let cache = configure(Cache::builder(1_000)).clock(TokioClock);
-        let breaker = CircuitBreaker::builder().open_for(SECOND).clock(TokioClock);
+        let limiter = KeyedLimiter::builder(TokenBucket::per_second(100));
+        let cache = configure(Cache::builder(1_000));
+        let breaker = CircuitBreaker::builder().open_for(SECOND);
         let breaker = Arc::new(breaker.build().expect("valid"));
-        let bulkhead = Bulkhead::builder(LIMIT).queue(10_000).clock(TokioClock);
+        let bulkhead = Bulkhead::builder(LIMIT).queue(10_000);
         let bulkhead = Arc::new(bulkhead.build().expect("valid"));
         let retry = Retry::builder(Backoff::exponential(5 * MS).full_jitter()).idempotent();
         let policy = Policy::builder()
-            .clock(TokioClock)
             .timeout(10 * SECOND)
-            .retry(retry.clock(TokioClock).build().expect("valid"))
+            .retry(retry.build().expect("valid"))
             .breaker(Arc::clone(&breaker))
             .bulkhead(Arc::clone(&bulkhead))
             .attempt_timeout(100 * MS);
         let ejection = EjectionPolicy { base_duration: SECOND, ..EjectionPolicy::default() };
         let balancer = Balancer::builder(Algorithm::LeastConnections)
             .backends(["a", "b", "c"].map(|id| Backend::new(id, ())))
-            .ejection(ejection)
-            .clock(TokioClock);
+            .ejection(ejection);
         Self {
             limiter: Arc::new(limiter.build().expect("valid")),
             cache: cache.build().expect("valid"),

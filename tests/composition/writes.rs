@@ -8,7 +8,6 @@ use tokio::time::{sleep, timeout};
 use voussoir::TokioSleep;
 use voussoir::breaker::CallError;
 use voussoir::cache::store::{AsyncStore, BatchError, Write, WriteBehind};
-use voussoir::time::TokioClock;
 
 use crate::service::{Failure, MS, Service, progresses, random, rounds};
 
@@ -45,7 +44,7 @@ async fn no_write_is_lost_in_an_outage() {
     for _ in 0..rounds(30, 3_000) {
         let service = Service::new();
         let table = Table { service: service.clone(), rows: Mutex::default() };
-        let users = WriteBehind::builder(table).clock(TokioClock).build().expect("valid");
+        let users = WriteBehind::builder(table).build().expect("valid");
         let mut expected = HashMap::new();
         for step in 0..200 {
             service.backends.are_down.store((50..100).contains(&step), SeqCst);

@@ -142,7 +142,7 @@ pub use self::{
 pub use ejection::EjectionPolicy;
 pub use health::{Health, HealthPolicy};
 #[cfg(feature = "std")]
-pub use voussoir_core::Clock;
+pub use voussoir_core::{Clock, ManualClock};
 pub use voussoir_core::{ConfigError, Nanos, Outcome};
 
 #[cfg(doctest)]

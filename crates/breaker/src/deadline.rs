@@ -17,7 +17,7 @@ use voussoir_core::{Nanos, Sleep};
 /// compared.
 ///
 /// Methods without a time read [`SystemClock`](voussoir_core::SystemClock), whose time
-/// `QuantaClock` and `TokioClock` share.
+/// `Clock::system` and `QuantaClock` share. With other clocks, use the methods that end in `_at`.
 ///
 /// ```
 /// use std::time::Duration;

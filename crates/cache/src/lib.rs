@@ -122,7 +122,7 @@ mod sync;
 mod time;
 
 #[cfg(feature = "std")]
-pub use voussoir_core::Clock;
+pub use voussoir_core::{Clock, ManualClock};
 pub use voussoir_core::{ConfigError, Nanos, SystemClock};
 #[cfg(feature = "std")]
 pub use {

@@ -121,6 +121,8 @@ impl Clock {
 
     /// Waits until `time` has passed, counted from the first poll. Dropping the future cancels the timer.
     ///
+    /// Inside a tokio runtime, the timer of [`Clock::system`] only runs while that runtime does.
+    ///
     /// # Panics
     ///
     /// With the feature `tokio`, [`Clock::system`] panics inside a runtime that was built without
@@ -131,26 +133,6 @@ impl Clock {
             Source::Wall => system::sleep_without_runtime(time).await,
             Source::Manual(clock) => clock.sleep(time).await,
             Source::Custom(clock) => (clock.sleep)(time).await,
-        }
-    }
-
-    /// Blocks the thread for `time`. A manual clock advances instead, so that a test needs no second
-    /// thread. Not part of the public API.
-    #[doc(hidden)]
-    pub fn sleep_blocking(&self, time: Duration) {
-        match &self.0 {
-            Source::Manual(clock) => clock.advance(time),
-            _ => std::thread::sleep(time),
-        }
-    }
-
-    /// Returns the time since a midnight UTC, for windows that begin at midnight. A manual clock is its
-    /// own time of day. Not part of the public API.
-    #[doc(hidden)]
-    pub fn time_of_day(&self) -> Nanos {
-        match &self.0 {
-            Source::Manual(clock) => clock.now(),
-            _ => system::time_of_day(),
         }
     }
 }

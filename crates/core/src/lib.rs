@@ -22,7 +22,7 @@
 //! |---|---|
 //! | [`Clock`] | tells the time and waits, on any runtime |
 //! | [`ManualClock`] | a clock that tests move by hand |
-//! | [`SystemClock`], [`WallClock`], `TokioClock`, `QuantaClock` | clocks as type parameters; every `clock` option also takes a [`Clock`] |
+//! | [`SystemClock`], [`WallClock`], `QuantaClock` | clocks as type parameters; every `clock` option also takes a [`Clock`] |
 //! | [`Nanos`] | a point in time in one `u64` |
 //! | [`duration`] | reads and writes durations such as `"1m30s"`, also for serde |
 //! | [`Outcome`] | tells a breaker, bulkhead, or load balancer how a call ended |
@@ -32,7 +32,8 @@
 //!
 //! # What it does not do
 //!
-//! This crate does no I/O and starts no threads of its own. Without the feature `std` it needs
+//! This crate does no I/O and starts no threads, except that of the timer of a [`Clock`] that waits
+//! without tokio. Without the feature `std` it needs
 //! only `alloc`, but has no clocks.
 
 #![deny(unsafe_code)]
@@ -76,8 +77,6 @@ pub use random::Random;
 pub use sleep::Sleep;
 #[cfg(feature = "tokio")]
 pub use sleep::TokioSleep;
-#[cfg(feature = "tokio")]
-pub use typed_clock::TokioClock;
 #[cfg(feature = "quanta")]
 pub use typed_clock::quanta::QuantaClock;
 pub use typed_clock::{SystemClock, WallClock};

@@ -5,7 +5,7 @@ use crate::clock::{BoxedSleep, Clock};
 
 /// A timer for asynchronous code.
 ///
-/// The crates own no timers and know no runtime, so functions that wait take one of these. Every
+/// Functions that wait take one of these, so that they work with every runtime. Every
 /// function from a [`Duration`] to a future is a `Sleep`, for example `tokio::time::sleep`. You can also pass
 /// a [`Clock`], or `TokioSleep` with the feature `tokio`.
 ///
@@ -52,8 +52,6 @@ impl Sleep for Clock {
 }
 
 /// The timer of the tokio runtime. It follows the runtime's paused time in tests.
-///
-/// In such tests, also pass [`Clock::system`] to the builder: the default `SystemClock` is never paused.
 #[cfg(feature = "tokio")]
 #[derive(Clone, Copy, Debug, Default)]
 pub struct TokioSleep;

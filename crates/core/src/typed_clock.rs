@@ -18,10 +18,9 @@ pub trait ReadClock {
     fn now(&self) -> Nanos;
 }
 
-/// The monotonic clock of the operating system, as a type parameter. It is the default of most types.
+/// The time of [`Clock::system`], as a type parameter. It is the default of most types.
 ///
-/// It shows the time of [`Clock::system`], but does not follow tokio's paused time. Without the feature
-/// `std`, it cannot be read: pass the time to the methods that end in `_at`.
+/// Without the feature `std`, it cannot be read: pass the time to the methods that end in `_at`.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SystemClock;
 
@@ -29,16 +28,11 @@ pub struct SystemClock;
 #[derive(Clone, Copy, Debug, Default)]
 pub struct WallClock;
 
-/// The time of [`Clock::system`], as a type parameter.
-#[cfg(feature = "tokio")]
-#[derive(Clone, Copy, Debug, Default)]
-pub struct TokioClock;
-
 #[cfg(feature = "std")]
 impl ReadClock for SystemClock {
     #[inline]
     fn now(&self) -> Nanos {
-        system::since_origin(std::time::Instant::now())
+        system::now()
     }
 }
 
@@ -47,14 +41,6 @@ impl ReadClock for WallClock {
     #[inline]
     fn now(&self) -> Nanos {
         system::time_of_day()
-    }
-}
-
-#[cfg(feature = "tokio")]
-impl ReadClock for TokioClock {
-    #[inline]
-    fn now(&self) -> Nanos {
-        system::now()
     }
 }
 

@@ -124,10 +124,10 @@ pub use lease::{LeaseError, WorkerLease};
 #[cfg(feature = "std")]
 pub use range::{RangeAllocator, RangeAllocatorBuilder, RangeBlock, RangeError};
 pub use short_code::ShortCode;
-#[cfg(feature = "std")]
-pub use voussoir_core::Clock;
 #[cfg(feature = "tokio")]
 pub use voussoir_core::TokioSleep;
+#[cfg(feature = "std")]
+pub use voussoir_core::{Clock, ManualClock};
 pub use voussoir_core::{ConfigError, Nanos, Sleep, SystemClock, WallClock};
 pub use worker::worker_of_host;
 

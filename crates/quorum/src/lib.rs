@@ -130,7 +130,7 @@ pub use vector_clock::VectorClock;
 pub use version::Version;
 pub use view::{Member, MemberState, View};
 #[cfg(feature = "std")]
-pub use voussoir_core::Clock;
+pub use voussoir_core::{Clock, ManualClock};
 pub use voussoir_core::{ConfigError, Nanos, WallClock};
 pub use wire::DecodeError;
 

@@ -384,10 +384,10 @@ impl<K: Eq + Hash, A: LimitAlgorithm, S: BuildHasher, C: ReadClock> KeyedLimiter
     /// # #[cfg(feature = "tokio")]
     /// # #[tokio::main(flavor = "current_thread", start_paused = true)]
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// use voussoir::ratelimit::{KeyedLimiter, TokenBucket, TokioClock, TokioSleep};
+    /// use voussoir::ratelimit::{KeyedLimiter, TokenBucket, TokioSleep};
     ///
     /// let bucket = TokenBucket::per_second(10).burst(1);
-    /// let limiter = KeyedLimiter::<String>::builder(bucket).clock(TokioClock).build()?;
+    /// let limiter = KeyedLimiter::<String>::builder(bucket).build()?;
     /// let start = tokio::time::Instant::now();
     /// for host in ["a.example", "b.example", "a.example", "b.example"] {
     ///     limiter.until_ready(host, TokioSleep).await?;

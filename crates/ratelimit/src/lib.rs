@@ -139,11 +139,11 @@ pub use {
     tiers::{TierError, Tiers},
 };
 
+#[cfg(feature = "tokio")]
+pub use voussoir_core::TokioSleep;
 #[cfg(feature = "std")]
 pub use voussoir_core::{Clock, ManualClock};
 pub use voussoir_core::{ConfigError, Nanos, Sleep, SystemClock, WallClock};
-#[cfg(feature = "tokio")]
-pub use voussoir_core::{TokioClock, TokioSleep};
 
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]

@@ -235,10 +235,10 @@ impl<A: LimitAlgorithm, C: ReadClock> Limiter<A, C> {
     /// # #[tokio::main(flavor = "current_thread", start_paused = true)]
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// use futures_util::{StreamExt, stream};
-    /// use voussoir::ratelimit::{Limiter, TokenBucket, TokioClock, TokioSleep};
+    /// use voussoir::ratelimit::{Limiter, TokenBucket, TokioSleep};
     ///
     /// let bucket = TokenBucket::per_second(10).burst(1);
-    /// let limiter = Limiter::builder(bucket).clock(TokioClock).build()?;
+    /// let limiter = Limiter::builder(bucket).build()?;
     /// let start = tokio::time::Instant::now();
     ///
     /// // Pace a stream: fetch ten pages per second.

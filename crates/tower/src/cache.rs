@@ -14,8 +14,8 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderName, Request, Response};
 use http_body::Body;
 use tower::{Layer, Service};
-use voussoir_cache::{Cache, EntryOptions, RandomState};
-use voussoir_core::{ConfigError, TokioClock};
+use voussoir_cache::{Cache, EntryOptions};
+use voussoir_core::ConfigError;
 
 pub use self::body::CachedBody;
 use self::key::ResponseKey;
@@ -68,7 +68,7 @@ use crate::response_future::ResponseFuture;
 /// the feature `axum` is enabled. If another layer rewrites paths, each service needs its own cache.
 #[derive(Clone)]
 pub struct CacheLayer {
-    entries: Cache<ResponseKey, Entry, RandomState, TokioClock>,
+    entries: Cache<ResponseKey, Entry>,
     /// The numbers of invalidations. Each URL has one of the counters, and shares it with others.
     invalidations: Arc<[AtomicU64; 256]>,
     stale_while_revalidate: Duration,
@@ -102,7 +102,6 @@ impl CacheLayer {
         let entries = Cache::builder(capacity)
             .weigher(|key: &ResponseKey, entry: &Entry| key.size() + entry.size())
             .entry_options(|key, entry| entry.options(key))
-            .clock(TokioClock)
             .build()?;
         let invalidations = Arc::new([const { AtomicU64::new(0) }; 256]);
         let stale = Duration::ZERO;

@@ -77,6 +77,8 @@
 //!   implements [`RateLimit`](voussoir_ratelimit::http::RateLimit).
 //! * **Delay outgoing requests to stay below a limit.** Wait for
 //!   [`until_ready`](voussoir_ratelimit::Limiter::until_ready) before you send them.
+//! * **Judge gRPC trailers.** Policies and balancers see a `grpc-status` only in the head of a response. An
+//!   error that follows a message counts as a success.
 //! * **Tracing, compression, CORS, and body limits.** `tower-http` has layers for these.
 //!
 //! # Features

@@ -12,20 +12,19 @@ use tokio::time::{Instant, sleep, timeout};
 use voussoir_breaker::{
     Backoff, Bulkhead, CircuitBreaker, Hedge, OwnedPermit, Policy, Random, Retry, TokioSleep,
 };
-use voussoir_core::TokioClock;
 
 use crate::common::sized;
 
 const MS: Duration = Duration::from_millis(1);
 
-type Pool = Arc<Bulkhead<TokioClock>>;
+type Pool = Arc<Bulkhead>;
 
 fn pool(limit: u32) -> Pool {
-    let builder = Bulkhead::builder(limit).queue(1_000).clock(TokioClock);
+    let builder = Bulkhead::builder(limit).queue(1_000);
     Arc::new(builder.build().expect("valid"))
 }
 
-async fn acquire(pool: &Pool) -> OwnedPermit<Bulkhead<TokioClock>> {
+async fn acquire(pool: &Pool) -> OwnedPermit<Bulkhead> {
     pool.acquire_async(TokioSleep).await.expect("the queue has room").into_owned(pool)
 }
 
@@ -133,8 +132,8 @@ async fn held_futures_cause_little_work() {
 /// Calls that waited for the bulkhead still reached the callee after its breaker had opened.
 #[tokio::test(start_paused = true)]
 async fn waiting_calls_notice_that_the_breaker_opened() {
-    let breaker = CircuitBreaker::builder().consecutive_failures(1).clock(TokioClock).build();
-    let policy = Policy::builder().clock(TokioClock).breaker(breaker.expect("valid"));
+    let breaker = CircuitBreaker::builder().consecutive_failures(1).build();
+    let policy = Policy::builder().breaker(breaker.expect("valid"));
     let policy = policy.bulkhead(pool(1)).build().expect("valid");
     let made = AtomicU32::new(0);
     let call = || {
@@ -151,8 +150,8 @@ async fn waiting_calls_notice_that_the_breaker_opened() {
 #[tokio::test(start_paused = true)]
 async fn the_wait_for_the_bulkhead_does_not_make_a_call_slow() {
     let breaker = CircuitBreaker::builder().slow_calls(0.5, 10 * MS).min_calls(1);
-    let breaker = Arc::new(breaker.clock(TokioClock).build().expect("valid"));
-    let policy = Policy::builder().clock(TokioClock).breaker(Arc::clone(&breaker));
+    let breaker = Arc::new(breaker.build().expect("valid"));
+    let policy = Policy::builder().breaker(Arc::clone(&breaker));
     let policy = policy.bulkhead(pool(1)).build().expect("valid");
     let call = || {
         policy.call_async(TokioSleep, |_| async {
@@ -189,11 +188,10 @@ async fn joined_calls_and_rarely_polled_calls_all_end() {
 #[tokio::test(start_paused = true)]
 async fn policies_can_be_dropped_at_any_time() {
     let pool = pool(3);
-    let breaker = CircuitBreaker::builder().failure_rate(1.0).clock(TokioClock).build();
-    let retry = Retry::builder(Backoff::fixed(MS)).idempotent().clock(TokioClock).build();
-    let hedge = Hedge::builder().delay(3 * MS).clock(TokioClock).build();
+    let breaker = CircuitBreaker::builder().failure_rate(1.0).build();
+    let retry = Retry::builder(Backoff::fixed(MS)).idempotent().build();
+    let hedge = Hedge::builder().delay(3 * MS).build();
     let policy = Policy::builder()
-        .clock(TokioClock)
         .breaker(breaker.expect("valid"))
         .retry(retry.expect("valid"))
         .hedge(hedge.expect("valid"))

@@ -134,7 +134,6 @@ proptest! {
 #[cfg(feature = "tokio")]
 mod with_tokio {
     use voussoir_breaker::{Backoff, Hedge, Retry, TokioSleep};
-    use voussoir_core::TokioClock;
 
     use super::*;
 
@@ -145,7 +144,7 @@ mod with_tokio {
     #[tokio::test(start_paused = true)]
     async fn timeouts_retries_and_hedges_follow_paused_time() {
         let start = tokio::time::Instant::now();
-        let timeout = Timeout::new(SEC).expect("valid").clock(TokioClock);
+        let timeout = Timeout::new(SEC).expect("valid");
         let hangs = |_| pending::<Result<(), ()>>();
         assert!(assert_send(timeout.call_async(TokioSleep, hangs)).await.is_err());
         // Every function from a duration to a future is a `Sleep`.
@@ -153,12 +152,12 @@ mod with_tokio {
         assert_eq!(start.elapsed().as_secs(), 2);
 
         let retry = Retry::builder(Backoff::exponential(SEC)).idempotent().attempt_timeout(SEC);
-        let retry = retry.clock(TokioClock).build().expect("valid");
+        let retry = retry.build().expect("valid");
         let call = retry.call_async(TokioSleep, |_| pending::<Result<(), ()>>());
         assert_eq!(assert_send(call).await.expect_err("all attempts hang").attempts, 3);
         assert_eq!(start.elapsed().as_secs(), 2 + 1 + 1 + 1 + 2 + 1);
 
-        let hedge = Hedge::builder().delay(SEC).max_ratio(1.0).clock(TokioClock).build();
+        let hedge = Hedge::builder().delay(SEC).max_ratio(1.0).build();
         let hedge = hedge.expect("valid");
         let call = hedge.call_async(TokioSleep, |attempt| async move {
             tokio::time::sleep(10 * SEC / attempt.number.pow(3)).await;

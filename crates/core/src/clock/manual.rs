@@ -16,6 +16,8 @@ use crate::Nanos;
 /// All clones show the same time, and so does each [`Clock`](crate::Clock) that was created from one of
 /// them. The clock starts at 0, which counts as midnight UTC.
 ///
+/// Create `Clock::from(&manual)`, and pass clones of it to builders and to functions that wait.
+///
 /// ```
 /// use std::time::Duration;
 /// use voussoir_core::{Clock, ManualClock, Nanos};

@@ -25,7 +25,7 @@ pub(crate) fn now() -> Nanos {
 /// A test can pause tokio's time before the first reading of the process. With a later origin, its clock
 /// would show 0 until it has caught up.
 #[inline]
-pub(crate) fn since_origin(instant: Instant) -> Nanos {
+fn since_origin(instant: Instant) -> Nanos {
     static FIRST_READING: LazyLock<Instant> = LazyLock::new(Instant::now);
     // Some platforms have no `Instant` before the start of the machine, so the origin is not stored.
     let first = Nanos::from_duration(YEAR);

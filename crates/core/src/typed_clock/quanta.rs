@@ -5,7 +5,7 @@ use crate::Nanos;
 
 /// A clock that reads the processor's time-stamp counter through the `quanta` crate.
 ///
-/// A reading takes about 10 ns, compared with about 25 ns for [`SystemClock`]. Both share one origin.
+/// A reading takes about 10 ns, compared with about 30 ns for [`SystemClock`]. Both share one origin.
 /// They can drift apart by up to 0.1 ms per second, because the counter is calibrated only once
 /// ([quanta#99](https://github.com/metrics-rs/quanta/issues/99)).
 ///
@@ -17,7 +17,7 @@ use crate::Nanos;
 /// requests that it should allow
 /// ([governor#299](https://github.com/boinkor-net/governor/issues/299)). No voussoir type panics or
 /// allows too much in this case, but use [`SystemClock`] unless you know your machines and have measured
-/// that the 15 ns matter.
+/// that the 20 ns matter.
 #[derive(Clone, Debug)]
 pub struct QuantaClock {
     counter: quanta::Clock,

@@ -43,5 +43,3 @@ const _: () = {
 
 #[cfg(feature = "quanta")]
 const _: () = shared::<voussoir_core::QuantaClock>();
-#[cfg(feature = "tokio")]
-const _: () = shared::<voussoir_core::TokioClock>();

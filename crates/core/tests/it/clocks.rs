@@ -107,7 +107,7 @@ async fn reading_and_waiting_agree_in_paused_time() {
     let start = tokio::time::Instant::now();
     assert_eq!(sleeps_within(&SYSTEM, SECOND).await, 10);
     assert_eq!(start.elapsed(), SECOND);
-    assert_eq!(voussoir_core::TokioClock.now(), SYSTEM.now());
+    assert_eq!(SystemClock.now(), SYSTEM.now());
 }
 
 #[tokio::test(start_paused = true)]
@@ -202,17 +202,4 @@ fn a_manual_clock_keeps_only_the_last_waker_of_a_running_sleep() {
     assert_eq!(tasks.each_ref().map(Arc::strong_count), [1, 2]);
     drop(sleep);
     assert_eq!(tasks.each_ref().map(Arc::strong_count), [1, 1]);
-}
-
-#[test]
-fn a_manual_clock_advances_instead_of_blocking() {
-    let manual = ManualClock::new();
-    Clock::from(&manual).sleep_blocking(SECOND);
-    assert_eq!(manual.now(), Nanos::from_secs(1));
-}
-
-#[test]
-fn only_a_manual_clock_is_its_own_time_of_day() {
-    assert_eq!(Clock::from(&ManualClock::new()).time_of_day(), Nanos::ZERO);
-    assert!([Clock::wall().now(), SYSTEM.time_of_day(), Clock::wall().now()].is_sorted());
 }

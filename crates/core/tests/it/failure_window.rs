@@ -34,7 +34,7 @@ proptest! {
 fn a_call_that_is_reported_late_counts_and_removes_no_other() {
     let mut window = FailureWindow::new(PERIOD);
     window.record(Nanos::from_secs(100), true);
-    window.record(Nanos::from_secs(91), false);
+    window.record(Nanos::from_secs(40), false);
     assert_eq!(window.counts(Nanos::from_secs(109)), CallCounts { calls: 2, failures: 1 });
 }
 

@@ -13,14 +13,14 @@ use std::time::Duration;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{StreamExt, stream};
 use tokio::time::{self, Instant};
-use voussoir_core::{Random, TokioClock, TokioSleep};
+use voussoir_core::{Random, TokioSleep};
 use voussoir_ratelimit::{KeyedLimiter, Limit, Limiter, TokenBucket};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
-fn limiter(limit: &str) -> Arc<Limiter<Limit, TokioClock>> {
+fn limiter(limit: &str) -> Arc<Limiter<Limit>> {
     let limit: Limit = limit.parse().expect(limit);
-    Arc::new(Limiter::builder(limit).clock(TokioClock).build().expect("valid"))
+    Arc::new(Limiter::builder(limit).build().expect("valid"))
 }
 
 /// A crawler fetches ten pages at a time, and one image for each page that has arrived.
@@ -161,7 +161,7 @@ async fn futures_dropped_at_random_lose_no_tokens() {
     for seed in 0..crate::size(20, 2_000) {
         let mut random = Random::seeded(seed);
         let bucket = TokenBucket::per_second(10).burst(1);
-        let limiter = KeyedLimiter::<u64>::builder(bucket).clock(TokioClock).build();
+        let limiter = KeyedLimiter::<u64>::builder(bucket).build();
         let limiter = Arc::new(limiter.expect("valid"));
         let patience = |random: &mut Random| random.up_to(Duration::from_secs(3));
         let tasks: Vec<_> = (0..60)

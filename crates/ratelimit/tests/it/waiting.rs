@@ -9,11 +9,11 @@ use std::time::Duration;
 
 use tokio::time::{self, Instant};
 use voussoir_core::internal::ReadClock;
-use voussoir_core::{Nanos, TokioClock, TokioSleep};
+use voussoir_core::{Nanos, TokioSleep};
 use voussoir_ratelimit::{KeyedLimiter, Limit, Limiter, ReconfigureMode, Tiers, TokenBucket};
 
-type Direct = Arc<Limiter<Limit, TokioClock>>;
-type Keyed = Arc<KeyedLimiter<String, Limit, std::hash::RandomState, TokioClock>>;
+type Direct = Arc<Limiter<Limit>>;
+type Keyed = Arc<KeyedLimiter<String, Limit>>;
 
 const LIMITS: [&str; 6] = [
     "5/s burst 1",
@@ -26,12 +26,12 @@ const LIMITS: [&str; 6] = [
 
 fn direct(limit: &str) -> Direct {
     let limit: Limit = limit.parse().expect(limit);
-    Arc::new(Limiter::builder(limit).clock(TokioClock).build().expect("valid"))
+    Arc::new(Limiter::builder(limit).build().expect("valid"))
 }
 
 fn keyed(limit: &str) -> Keyed {
     let limit: Limit = limit.parse().expect(limit);
-    Arc::new(KeyedLimiter::<String>::builder(limit).clock(TokioClock).build().expect("valid"))
+    Arc::new(KeyedLimiter::<String>::builder(limit).build().expect("valid"))
 }
 
 #[tokio::test(start_paused = true)]
@@ -186,7 +186,7 @@ fn a_refund_right_after_a_denial_is_not_lost() {
 #[tokio::test(start_paused = true)]
 async fn a_better_tier_wakes_the_first_caller() {
     let tiers = Tiers::new([TokenBucket::per_hour(1), TokenBucket::per_second(1)]);
-    let limiter = KeyedLimiter::<u8>::builder(tiers).clock(TokioClock).build().expect("valid");
+    let limiter = KeyedLimiter::<u8>::builder(tiers).build().expect("valid");
     assert!(limiter.check(&7).is_allowed());
     let start = Instant::now();
     let upgrade = async {
@@ -224,7 +224,7 @@ async fn impossible_requests_do_not_wait_for_others() {
 #[tokio::test(start_paused = true)]
 async fn the_limit_of_the_callers_tier_counts() {
     let tiers = Tiers::new([TokenBucket::per_second(1), TokenBucket::per_second(10).burst(1)]);
-    let limiter = KeyedLimiter::<u8>::builder(tiers).clock(TokioClock).build().expect("valid");
+    let limiter = KeyedLimiter::<u8>::builder(tiers).build().expect("valid");
     limiter.set_tier(&7, 1, ReconfigureMode::Reset).expect("the tier exists");
     let start = Instant::now();
     for _ in 0..11 {
@@ -236,7 +236,7 @@ async fn the_limit_of_the_callers_tier_counts() {
 #[tokio::test(start_paused = true)]
 async fn callers_without_room_share_a_limit() {
     let limiter = KeyedLimiter::<u8>::builder(TokenBucket::per_second(1)).max_keys(1);
-    let limiter = limiter.clock(TokioClock).build().expect("valid");
+    let limiter = limiter.build().expect("valid");
     assert!(limiter.check(&0).is_allowed());
     let start = Instant::now();
     for key in 1..=3 {

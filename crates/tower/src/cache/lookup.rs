@@ -16,8 +16,7 @@ use tower::Service;
 use tower::util::Oneshot;
 use voussoir_breaker::Deadline;
 use voussoir_cache::Compute;
-use voussoir_core::TokioClock;
-use voussoir_core::internal::ReadClock;
+use voussoir_core::Clock;
 
 use super::body::CachedBody;
 use super::key::ResponseKey;
@@ -57,7 +56,7 @@ where
         return Ok(response.map(CachedBody::streaming));
     }
     // The common case, before anything is copied.
-    let now = TokioClock.now();
+    let now = Clock::system().now();
     if let (_, Some(Entry::Stored(stored))) = layer.find(&url, request.headers())
         && stored.freshness(request.headers(), now) == Freshness::Fresh
     {
@@ -68,7 +67,7 @@ where
     let mut load = Load { layer, url: url.clone(), key: url.clone(), headers, old: None, call };
     // One round for the URL, one for the variant, and another if the variants change meanwhile.
     for _ in 0..3 {
-        let now = TokioClock.now();
+        let now = Clock::system().now();
         let entry;
         (load.key, entry) = load.layer.find(&url, &load.headers);
         load.old = match entry {
@@ -94,7 +93,7 @@ where
             },
         };
         let (own, shared) = load.share().await;
-        let now = TokioClock.now();
+        let now = Clock::system().now();
         if shared.is_err()
             && let Some(old) = load.old.take_if(|old| old.replaces_failure(now))
         {

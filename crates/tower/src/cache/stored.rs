@@ -10,8 +10,7 @@ use http::header::{
 };
 use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode, response};
 use http_body::Body;
-use voussoir_core::internal::ReadClock;
-use voussoir_core::{Nanos, TokioClock};
+use voussoir_core::{Clock, Nanos};
 
 use super::CacheLayer;
 use super::body::CachedBody;
@@ -110,7 +109,7 @@ impl StoredResponse {
         body: Bytes,
         lifetime: Lifetime,
     ) -> Self {
-        let now = TokioClock.now();
+        let now = Clock::system().now();
         let mut headers = HeaderMap::with_capacity(head.headers.len());
         for (name, value) in &head.headers {
             let is_listed = |listed: &str| listed.eq_ignore_ascii_case(name.as_str());
@@ -175,7 +174,7 @@ impl StoredResponse {
     }
 
     pub(super) fn is_fresh(&self) -> bool {
-        TokioClock.now() < self.expires
+        Clock::system().now() < self.expires
     }
 
     fn age(&self, now: Nanos) -> Duration {

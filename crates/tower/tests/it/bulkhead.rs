@@ -13,21 +13,20 @@ use proptest::prelude::*;
 use tokio::time::{Instant, sleep};
 use tower::{Layer, ServiceExt, service_fn};
 use voussoir_breaker::Bulkhead;
-use voussoir_core::TokioClock;
 use voussoir_tower::BulkheadLayer;
 
 use crate::support::{drop_after, get, header, run, send};
 
-type Shared = Arc<Bulkhead<TokioClock>>;
+type Shared = Arc<Bulkhead>;
 
 fn bulkhead(limit: u32, queue: u32) -> Shared {
     let max_wait = Duration::from_secs(1);
-    let bulkhead = Bulkhead::builder(limit).queue(queue).max_wait(max_wait).clock(TokioClock);
+    let bulkhead = Bulkhead::builder(limit).queue(queue).max_wait(max_wait);
     Arc::new(bulkhead.build().unwrap())
 }
 
 /// Sends a request to a service that takes 100 ms.
-async fn send_slow(layer: &BulkheadLayer<TokioClock>, request: Request<Body>) -> StatusCode {
+async fn send_slow(layer: &BulkheadLayer, request: Request<Body>) -> StatusCode {
     let slow = service_fn(|_: Request<Body>| async {
         sleep(Duration::from_millis(100)).await;
         Ok::<_, Infallible>(Response::new(Body::empty()))

@@ -18,7 +18,6 @@ use tower::{BoxError, Layer, Service, ServiceExt, service_fn};
 use tower_http::catch_panic::CatchPanicLayer;
 use tower_http::trace::TraceLayer;
 use voussoir_breaker::Bulkhead;
-use voussoir_core::TokioClock;
 use voussoir_ratelimit::{LeakyBucket, Limiter};
 use voussoir_tower::{BulkheadLayer, RateLimitLayer, TimeoutLayer};
 
@@ -88,11 +87,11 @@ impl Part {
             Self::RateLimit => {
                 // Delays most requests, but refuses none.
                 let bucket = LeakyBucket::per_second(500).queue(1_000);
-                let limiter = Limiter::builder(bucket).clock(TokioClock).build().unwrap();
+                let limiter = Limiter::builder(bucket).build().unwrap();
                 BoxCloneService::new(RateLimitLayer::new(limiter).layer(inner))
             }
             Self::Bulkhead => {
-                let bulkhead = Bulkhead::builder(2).queue(1_000).clock(TokioClock).build().unwrap();
+                let bulkhead = Bulkhead::builder(2).queue(1_000).build().unwrap();
                 BoxCloneService::new(BulkheadLayer::new(bulkhead).layer(inner))
             }
             Self::Timeout => BoxCloneService::new(TimeoutLayer::new(minute).layer(inner)),
@@ -184,7 +183,7 @@ proptest! {
 #[test]
 fn layers_share_one_bulkhead() {
     run(async {
-        let bulkhead = Arc::new(Bulkhead::builder(1).clock(TokioClock).build().unwrap());
+        let bulkhead = Arc::new(Bulkhead::builder(1).build().unwrap());
         let layer = BulkheadLayer::new(Arc::clone(&bulkhead));
         let handler = || {
             service_fn(|_: Request<Body>| async {

@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use http::{HeaderMap, StatusCode};
 use tokio::time::{Instant, sleep};
-use voussoir_core::{ManualClock, Nanos, TokioClock};
+use voussoir_core::{ManualClock, Nanos};
 use voussoir_ratelimit::http::{HeaderStyle, QuotaPolicy, RateLimit, ResetFormat};
 use voussoir_ratelimit::rules::{Rule, RuleDecision, RuleKey, RuleLimiter, RuleOrder, RuleSet};
 use voussoir_ratelimit::shared::{
@@ -134,7 +134,7 @@ async fn a_request_can_cost_more() {
 #[tokio::test(start_paused = true)]
 async fn a_leaky_bucket_spaces_requests() {
     let bucket = LeakyBucket::per_second(5).queue(3);
-    let limiter = Limiter::builder(bucket).clock(TokioClock).build().unwrap();
+    let limiter = Limiter::builder(bucket).build().unwrap();
     let layer = RateLimitLayer::new(limiter);
     let start = Instant::now();
     let requests = (0..6).map(|_| async {
@@ -149,13 +149,11 @@ async fn a_leaky_bucket_spaces_requests() {
 async fn a_shadow_limit_neither_refuses_nor_delays() {
     let denied = Arc::new(AtomicUsize::new(0));
     let seen = Arc::clone(&denied);
-    let limiter = Limiter::builder(LeakyBucket::per_second(5).queue(3)).clock(TokioClock).observer(
-        move |event| {
-            if let voussoir_ratelimit::observe::LimiterEvent::Decided { decision, .. } = event {
-                seen.fetch_add(usize::from(!decision.is_allowed()), Ordering::Relaxed);
-            }
-        },
-    );
+    let limiter = Limiter::builder(LeakyBucket::per_second(5).queue(3)).observer(move |event| {
+        if let voussoir_ratelimit::observe::LimiterEvent::Decided { decision, .. } = event {
+            seen.fetch_add(usize::from(!decision.is_allowed()), Ordering::Relaxed);
+        }
+    });
     let layer = RateLimitLayer::new(limiter.build().unwrap()).shadow();
     let start = Instant::now();
     assert_eq!(admitted(&layer, 10).await, 10);
