@@ -48,7 +48,7 @@ fn case(
 
 /// Builds the package in a folder of the repository, and returns its program.
 fn build(package: &str) -> Result<PathBuf, Error> {
-    let output = Command::new(env!("CARGO"))
+    let output = Command::new("cargo")
         .args(["build", "--release", "--locked", "--message-format=json-render-diagnostics"])
         .current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(package))
         .stderr(Stdio::inherit())
