@@ -38,7 +38,7 @@ use manual::ManualClock;
 ///
 /// # Limits
 ///
-/// On Linux and macOS, [`Clock::system`] stands still while the machine is suspended. If something must
+/// On Linux, [`Clock::system`] stands still while the machine is suspended. If something must
 /// expire on a laptop that sleeps, use [`Clock::wall`].
 ///
 /// In browsers (`wasm32-unknown-unknown`), the standard library panics when it reads the time. Pass the
@@ -68,7 +68,7 @@ impl Clock {
     /// Its times mean nothing outside this process. With the feature `tokio`, it is the clock of the
     /// current runtime, so it follows the paused time of tests.
     ///
-    /// Without this feature, and outside a tokio runtime, it waits with `futures-timer`. That crate
+    /// Without this feature, or outside a tokio runtime, it waits with `futures-timer`. That crate
     /// works with every runtime, and starts one thread at the first wait of the process.
     pub const fn system() -> Self {
         Self(Source::System)

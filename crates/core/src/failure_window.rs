@@ -15,7 +15,7 @@ const MAX_DELAY: Duration = Duration::from_secs(60);
 ///
 /// Threads can report their times out of order, so a call with an earlier time counts in the newest bucket.
 /// If the time lies more than a minute before that bucket, the clock was set back. The window then starts
-/// again, so that old failures do not count until the clock has caught up.
+/// again. Otherwise, old failures would count until the clock has caught up.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FailureWindow {
     /// The newest bucket is the first one.

@@ -32,9 +32,8 @@
 //!
 //! # What it does not do
 //!
-//! This crate does no I/O and starts no threads, except that of the timer of a [`Clock`] that waits
-//! without tokio. Without the feature `std` it needs
-//! only `alloc`, but has no clocks.
+//! This crate does no I/O. A [`Clock`] that waits without tokio starts one timer thread for the process.
+//! Without the feature `std`, the crate needs only `alloc`, but has no clocks.
 
 #![deny(unsafe_code)]
 #![cfg_attr(docsrs, feature(doc_cfg))]

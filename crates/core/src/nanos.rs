@@ -8,7 +8,7 @@ use crate::duration;
 /// It fits into one atomic `u64` and covers 584 years. All operations saturate, so a clock that goes
 /// backward never causes a panic or an overflow.
 ///
-/// Only compare times of clocks with the same origin. All system clocks of a process share one.
+/// Only compare times of clocks with the same origin. `Clock::system` and `Clock::wall` have different ones.
 ///
 /// ```
 /// use std::time::Duration;

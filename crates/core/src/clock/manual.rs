@@ -127,7 +127,7 @@ impl<'a> RunningSleep<'a> {
 
 impl Drop for RunningSleep<'_> {
     fn drop(&mut self) {
-        // The variable outlives the lock.
+        // The variable keeps the waker until the lock is released.
         let _waker = self.state.lock().sleeps.remove(&self.key);
     }
 }
