@@ -135,6 +135,22 @@ impl Clock {
             Source::Custom(clock) => (clock.sleep)(time).await,
         }
     }
+
+    pub(crate) fn is_manual(&self) -> bool {
+        matches!(self.0, Source::Manual(_))
+    }
+}
+
+/// Clocks are equal if they have the same source, so that builders can be compared.
+impl PartialEq for Clock {
+    fn eq(&self, other: &Self) -> bool {
+        match (&self.0, &other.0) {
+            (Source::System, Source::System) | (Source::Wall, Source::Wall) => true,
+            (Source::Manual(one), Source::Manual(other)) => one.is_clone_of(other),
+            (Source::Custom(one), Source::Custom(other)) => Arc::ptr_eq(one, other),
+            _ => false,
+        }
+    }
 }
 
 impl From<&ManualClock> for Clock {

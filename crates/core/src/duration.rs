@@ -29,7 +29,7 @@ use core::time::Duration;
 
 pub use error::{DurationError, DurationErrorKind};
 #[cfg(feature = "serde")]
-pub use serde::{deserialize, positive, serialize};
+pub use serde::{deserialize, optional, positive, serialize};
 use unit::Unit;
 
 /// Parses a duration: one or more numbers, each with its unit, larger units first.

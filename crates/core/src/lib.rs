@@ -96,6 +96,7 @@ pub mod internal {
     pub use crate::{
         lock::{Lock, RawLock},
         map::{Full, ShardedMap, SweepStats},
+        outcome::timeout::timeout,
         wait_queue::{QueueOrder, Visit, WaitQueue, Waiter, Waiters, thread_waker},
     };
 }

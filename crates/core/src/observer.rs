@@ -21,6 +21,11 @@ impl<F: ?Sized> Observer<F> {
         self.0.push(listener);
     }
 
+    /// Adds the listeners of `other` after the others.
+    pub fn extend(&mut self, other: &Self) {
+        self.0.extend_from_slice(&other.0);
+    }
+
     /// Returns whether nobody listens.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
@@ -55,6 +60,13 @@ impl<F: ?Sized> Default for Observer<F> {
 impl<F: ?Sized> Clone for Observer<F> {
     fn clone(&self) -> Self {
         Self(self.0.clone())
+    }
+}
+
+/// Observers are equal if they share their listeners, so that builders can be compared.
+impl<F: ?Sized> PartialEq for Observer<F> {
+    fn eq(&self, other: &Self) -> bool {
+        self.0.len() == other.0.len() && self.0.iter().zip(&other.0).all(|(a, b)| Arc::ptr_eq(a, b))
     }
 }
 

@@ -1,3 +1,6 @@
+#[cfg(feature = "std")]
+pub(crate) mod timeout;
+
 /// How a call ended.
 ///
 /// Permits of breakers, bulkheads, and load balancers take it in their `finish` method. Each of them

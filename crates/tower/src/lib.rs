@@ -107,6 +107,7 @@ mod request_fn;
 #[cfg(feature = "reqwest")]
 mod reqwest_service;
 mod response_future;
+mod service;
 mod timeout;
 mod tracked_body;
 
@@ -124,6 +125,7 @@ pub use self::replay_body::ReplayBody;
 #[cfg(feature = "reqwest")]
 pub use self::reqwest_service::ReqwestService;
 pub use self::response_future::ResponseFuture;
+pub use self::service::Layered;
 pub use self::timeout::{TimeoutFuture, TimeoutLayer, TimeoutService};
 pub use self::tracked_body::TrackedBody;
 

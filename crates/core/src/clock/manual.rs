@@ -72,6 +72,10 @@ impl ManualClock {
         self.change(|_| now);
     }
 
+    pub(super) fn is_clone_of(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+
     fn change(&self, to: impl FnOnce(Nanos) -> Nanos) {
         let mut state = self.0.lock();
         let now = to(state.now);

@@ -56,3 +56,45 @@ pub mod positive {
         }
     }
 }
+
+/// Like [`duration`](super), for an `Option`: `#[serde(default, with = "voussoir::duration::optional")]`.
+pub mod optional {
+    use alloc::string::ToString;
+    use core::time::Duration;
+
+    use serde_core::de::{Deserialize, Deserializer};
+    use serde_core::ser::{Serialize, Serializer};
+
+    use crate::duration::text;
+
+    /// Serializes a duration as text, if there is one.
+    ///
+    /// # Errors
+    ///
+    /// Returns the errors of the serializer.
+    pub fn serialize<S: Serializer>(
+        duration: &Option<Duration>,
+        serializer: S,
+    ) -> Result<S::Ok, S::Error> {
+        duration.map(|duration| text(duration).to_string()).serialize(serializer)
+    }
+
+    /// Deserializes a duration from text, if there is one.
+    ///
+    /// # Errors
+    ///
+    /// Returns the errors of [`parse`](crate::duration::parse).
+    pub fn deserialize<'de, D: Deserializer<'de>>(
+        deserializer: D,
+    ) -> Result<Option<Duration>, D::Error> {
+        struct Text(Duration);
+
+        impl<'de> Deserialize<'de> for Text {
+            fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+                super::deserialize(deserializer).map(Self)
+            }
+        }
+
+        Ok(Option::<Text>::deserialize(deserializer)?.map(|text| text.0))
+    }
+}

@@ -1,0 +1,66 @@
+//! A timeout that does not blame the server if this process is busy.
+
+use core::future::poll_fn;
+use core::pin::{Pin, pin};
+use core::task::Poll;
+use core::time::Duration;
+
+use crate::{Clock, Outcome};
+
+/// The precision of tokio's timers.
+const TICK: Duration = Duration::from_millis(1);
+
+/// The timers of an idle process are never this late. Those of Windows have a precision of 16 ms.
+const CLEARLY_LATE: Duration = Duration::from_millis(20);
+
+/// The task of a connection needs one turn to write the request and one to read the response. In the third turn, the
+/// caller sees the response.
+const EXTRA_TURNS: u32 = 3;
+
+/// Waits at most `time` for `call`. If the timer fires late, other tasks get a few turns to deliver the result.
+///
+/// # Errors
+///
+/// Returns [`Outcome::TimedOut`] if the time is over. Returns [`Outcome::Ignored`] if the timer was late by more
+/// than a quarter of `time`, and by more than 20 ms.
+pub async fn timeout<F: Future>(
+    clock: &Clock,
+    time: Duration,
+    mut call: Pin<&mut F>,
+) -> Result<F::Output, Outcome> {
+    let mut late = match race(clock, time, call.as_mut()).await {
+        Ok(result) => return Ok(result),
+        Err(late) => late,
+    };
+    let was_busy = late > CLEARLY_LATE.max(time / 4);
+    for _ in 0..EXTRA_TURNS {
+        if late <= 2 * TICK {
+            break;
+        }
+        // Unlike a yield, a sleep also lets the runtime look at its sockets.
+        late = match race(clock, TICK, call.as_mut()).await {
+            Ok(result) => return Ok(result),
+            Err(late) => late,
+        };
+    }
+    Err(if was_busy { Outcome::Ignored } else { Outcome::TimedOut })
+}
+
+/// Returns the result of `call`, or how late the timer fired. A call that is ready at once needs no timer.
+async fn race<F: Future>(
+    clock: &Clock,
+    time: Duration,
+    mut call: Pin<&mut F>,
+) -> Result<F::Output, Duration> {
+    let mut timer = pin!(async {
+        let end = clock.now().saturating_add(time);
+        clock.sleep(time).await;
+        // Tests move a manual clock in large steps.
+        if clock.is_manual() { Duration::ZERO } else { clock.now().saturating_duration_since(end) }
+    });
+    poll_fn(|context| match call.as_mut().poll(context) {
+        Poll::Ready(result) => Poll::Ready(Ok(result)),
+        Poll::Pending => timer.as_mut().poll(context).map(Err),
+    })
+    .await
+}

@@ -1,0 +1,20 @@
+//! The service that all layers share. Each layer implements `Service` for it in its own file.
+
+use std::mem;
+
+/// The service `S` behind the layer `L`.
+///
+/// All clones share the state of the layer.
+#[derive(Clone, Debug)]
+pub struct Layered<L, S> {
+    pub(crate) layer: L,
+    pub(crate) inner: S,
+}
+
+impl<L, S: Clone> Layered<L, S> {
+    /// Takes the instance that `poll_ready` has prepared, and leaves a clone.
+    pub(crate) fn take_ready(&mut self) -> S {
+        let clone = self.inner.clone();
+        mem::replace(&mut self.inner, clone)
+    }
+}
