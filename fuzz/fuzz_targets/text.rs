@@ -47,11 +47,8 @@ libfuzzer_sys::fuzz_target!(|text: &str| {
     unique(text, text.parse::<HlcTime>(), |time| time.to_string());
     unique(text, text.parse::<VectorClock<u64>>(), |clock| clock.to_string());
     unique(text, text.parse::<SnowflakeId>(), |id| id.to_string());
-    unique(text, SnowflakeId::from_base62(text), |id| id.to_base62().to_string());
-    unique(text, Base62::SORTABLE.decode(text), |number| Base62::SORTABLE.encode_string(number));
-    if let Ok(id) = SnowflakeId::from_crockford(text) {
-        assert_eq!(SnowflakeId::from_crockford(id.to_crockford()), Ok(id));
-    }
+    unique(text, SnowflakeId::from_base62(text), SnowflakeId::to_base62);
+    unique(text, Base62::decode(text), Base62::encode);
     if let Ok(worker) = worker_of_host(text) {
         let host = text.split('.').next().unwrap_or_default();
         assert!(host.ends_with(&worker.to_string()));

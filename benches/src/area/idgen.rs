@@ -1,4 +1,4 @@
-//! Ids, compared with `ferroid`, and their text, compared with `base62`, `sqids`, and `ferroid`.
+//! Ids, compared with `ferroid`, and their text, compared with `base62` and `sqids`.
 
 use core::hint::black_box;
 use core::sync::atomic::{AtomicU64, Ordering};
@@ -6,13 +6,11 @@ use core::time::Duration;
 use std::sync::LazyLock;
 use std::thread;
 
-use ferroid::base32::Base32SnowExt;
 use ferroid::generator::{AtomicSnowflakeGenerator, LockSnowflakeGenerator};
 use ferroid::id::SnowflakeTwitterId;
 use ferroid::time::{TWITTER_EPOCH, TimeSource};
-use voussoir::idgen::{Base62, ClockPolicy, Layout, ShortCode, Snowflake, SnowflakeId};
-use voussoir::time::{Nanos, WallClock};
-use voussoir_core::internal::ReadClock;
+use voussoir::idgen::{Base62, ClockPolicy, Layout, ShortCode, Snowflake};
+use voussoir::time::{Clock, Nanos};
 
 use super::Area;
 use crate::harness::case::{Case, Contestant, Timed};
@@ -50,15 +48,6 @@ const BORROW: ClockPolicy = ClockPolicy::Borrow { at_most: Duration::from_secs(1
 #[derive(Debug, Default)]
 struct Steady(AtomicU64);
 
-impl ReadClock for Steady {
-    #[inline]
-    fn now(&self) -> Nanos {
-        let nanos = self.0.load(Ordering::Relaxed) + 500;
-        self.0.store(nanos, Ordering::Relaxed);
-        Nanos::from_duration(TWITTER_EPOCH).saturating_add(Duration::from_nanos(nanos))
-    }
-}
-
 impl TimeSource<u64> for Steady {
     #[inline]
     fn current_millis(&self) -> u64 {
@@ -82,13 +71,6 @@ static MILLIS: LazyLock<AtomicU64> = LazyLock::new(|| {
     AtomicU64::new(System.current_millis())
 });
 
-impl ReadClock for Cached {
-    #[inline]
-    fn now(&self) -> Nanos {
-        Nanos::from_duration(TWITTER_EPOCH + Duration::from_millis(self.current_millis()))
-    }
-}
-
 impl TimeSource<u64> for Cached {
     #[inline]
     fn current_millis(&self) -> u64 {
@@ -102,11 +84,17 @@ struct System;
 
 impl TimeSource<u64> for System {
     fn current_millis(&self) -> u64 {
-        WallClock.now().saturating_sub(TWITTER_EPOCH).as_nanos() / 1_000_000
+        Clock::wall().now().saturating_sub(TWITTER_EPOCH).as_nanos() / 1_000_000
     }
 }
 
-fn ours<C: ReadClock + Send + Sync + 'static>(ids: Snowflake<C>) -> Contestant {
+/// Returns a clock that reads the same source as the peer. No case waits for it.
+fn clock(time: impl TimeSource<u64> + Send + Sync + 'static) -> Clock {
+    let epoch = TWITTER_EPOCH.as_millis() as u64;
+    Clock::new(move || Nanos::from_millis(epoch + time.current_millis()), |_| async {})
+}
+
+fn ours(ids: Snowflake) -> Contestant {
     Contestant::each("voussoir", move |_| ids.next().is_ok_and(|id| id.to_u64() != 0))
 }
 
@@ -132,7 +120,7 @@ fn wide_peers<T: TimeSource<u64> + Send + Sync + 'static>(time: fn() -> T) -> Ve
 
 /// Times the default layout and policy without waiting for the clock.
 fn default_layout() -> Timed {
-    let builder = Snowflake::builder(Layout::TWITTER).worker(1).clock(Steady::default());
+    let builder = Snowflake::builder(Layout::TWITTER).worker(1).clock(clock(Steady::default()));
     let ids = builder.build().expect("valid options");
     let peers = vec![twitter(Steady::default())];
     Timed::new("Twitter layout, steady clock", ours(ids), peers).single().floor(Floor::FetchAdd)
@@ -140,7 +128,7 @@ fn default_layout() -> Timed {
 
 fn wide_layout() -> Timed {
     let builder = Snowflake::builder(wide()).worker(1).when_exhausted(BORROW);
-    let ids = builder.clock(Cached).build().expect("valid options");
+    let ids = builder.clock(clock(Cached)).build().expect("valid options");
     let case = Timed::new("20-bit sequence, cached clock", ours(ids), wide_peers(|| Cached));
     case.floor(Floor::FetchAdd).allocations()
 }
@@ -167,38 +155,19 @@ fn over<T: Send + Sync + 'static>(
     Contestant::each(name, move |index| operation(&inputs[index % inputs.len()]))
 }
 
-fn base62() -> [Timed; 4] {
-    let buffer = Timed::new(
-        "base62 encode to buffer",
-        over("voussoir", numbers(), |&number| {
-            !black_box(Base62::SORTABLE.encode(number)).as_bytes().is_empty()
-        }),
-        vec![over("base62", numbers(), |&number| {
-            let mut buffer = [0; 11];
-            black_box(base62::encode_bytes(number, black_box(&mut buffer))).is_ok()
-        })],
-    );
+fn base62() -> [Timed; 2] {
     let string = Timed::new(
         "base62 encode to String",
-        over("voussoir", numbers(), |&number| {
-            !black_box(Base62::SORTABLE.encode_string(number)).is_empty()
-        }),
+        over("voussoir", numbers(), |&number| !black_box(Base62::encode(number)).is_empty()),
         vec![over("base62", numbers(), |&number| !black_box(base62::encode(number)).is_empty())],
     );
     let texts: Vec<String> = numbers().into_iter().map(base62::encode).collect();
     let decode = Timed::new(
         "base62 decode",
-        over("voussoir", texts.clone(), |text| Base62::SORTABLE.decode(text).is_ok()),
+        over("voussoir", texts.clone(), |text| Base62::decode(text).is_ok()),
         vec![over("base62", texts, |text| base62::decode(text).is_ok())],
     );
-    let ids: Vec<_> = numbers().into_iter().filter_map(|id| SnowflakeId::new(id).ok()).collect();
-    let wide_ids: Vec<_> = numbers().into_iter().map(WideId::from_raw).collect();
-    let crockford = Timed::new(
-        "Crockford encode",
-        over("voussoir", ids, |id| !black_box(id.to_crockford()).as_bytes().is_empty()),
-        vec![over("ferroid", wide_ids, |id| !black_box(id.encode()).as_bytes().is_empty())],
-    );
-    [buffer.allocations(), string, decode.allocations(), crockford].map(Timed::single)
+    [string, decode.allocations()].map(Timed::single)
 }
 
 fn short_codes() -> [Timed; 2] {

@@ -1,12 +1,4 @@
-mod decode;
-mod encode;
-mod tables;
-
-use alloc::string::String;
-use core::fmt;
-
-use crate::{CodeError, Encoded};
-use tables::{LOWER_FIRST, SORTABLE, Tables};
+use crate::CodeError;
 
 /// A codec for numbers as digits and letters. A `u64` needs at most 11 characters.
 ///
@@ -15,59 +7,44 @@ use tables::{LOWER_FIRST, SORTABLE, Tables};
 /// | [`encode`](Self::encode), [`decode`](Self::decode) | `g`, `0` | as short as possible |
 /// | [`encode_fixed`](Self::encode_fixed), [`decode_fixed`](Self::decode_fixed) | `0000000000g`, `00000000000` | always 11 |
 ///
-/// Decoding accepts only the text that encoding returns, so a number has one text in each form. All
-/// functions take constant time, and only [`encode_string`](Self::encode_string) allocates.
+/// The alphabet is `0-9A-Za-z`, the order of ASCII, so texts of fixed length sort like their numbers.
+/// Decoding accepts only the text that encoding returns, so a number has one text in each form.
 ///
 /// ```
-/// use voussoir_idgen::{Base62, CodeError};
+/// # mod voussoir { pub use voussoir_idgen as idgen; }
+/// use voussoir::idgen::{Base62, CodeError};
 ///
-/// assert_eq!(Base62::SORTABLE.encode(u64::MAX), "LygHa16AHYF");
-/// assert_eq!(Base62::SORTABLE.decode("LygHa16AHYF"), Ok(u64::MAX));
-/// assert_eq!(Base62::SORTABLE.decode("007"), Err(CodeError::LeadingZero));
+/// assert_eq!(Base62::encode(u64::MAX), "LygHa16AHYF");
+/// assert_eq!(Base62::decode("LygHa16AHYF"), Ok(u64::MAX));
+/// assert_eq!(Base62::decode("007"), Err(CodeError::LeadingZero));
 /// ```
-#[derive(Clone, Copy)]
-pub struct Base62 {
-    tables: &'static Tables,
-}
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Base62;
 
+const ALPHABET: &[u8; 62] = b"0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
 /// The digits of the largest `u64`.
 const WIDTH: usize = 11;
 
+/// The position of each byte in the alphabet.
+static DIGITS: [Option<u8>; 256] = {
+    let (mut digits, mut digit) = ([None; 256], 0);
+    while digit < ALPHABET.len() {
+        digits[ALPHABET[digit] as usize] = Some(digit as u8);
+        digit += 1;
+    }
+    digits
+};
+
 impl Base62 {
-    /// `0-9A-Za-z`, the order of ASCII. Texts of fixed length sort like their numbers.
-    pub const SORTABLE: Self = Self { tables: &SORTABLE };
-
-    /// `0-9a-zA-Z`, the alphabet of many URL shorteners. Texts do not sort like their numbers.
-    pub const LOWER_FIRST: Self = Self { tables: &LOWER_FIRST };
-
     /// Encodes a number without leading zeros.
-    #[inline]
-    pub fn encode(self, number: u64) -> Encoded {
-        Encoded::from_end(|bytes| {
-            self.write(number, bytes);
-            encode::len(number)
-        })
+    pub fn encode(number: u64) -> String {
+        Self::write(number, 1)
     }
 
     /// Encodes a number as 11 characters.
-    #[inline]
-    pub fn encode_fixed(self, number: u64) -> Encoded {
-        self.encode_digits(number, WIDTH)
-    }
-
-    /// Encodes a number without leading zeros as a `String`. Faster than converting the result of
-    /// [`encode`](Self::encode).
-    pub fn encode_string(self, number: u64) -> String {
-        let (first, last) = self.tables.digits(number);
-        let digits = u128::from(first) | u128::from(last) << 32;
-        // There are 12 digits; shift out the leading zeros. Copying and checking 16 bytes is faster
-        // than 11, because they are whole words.
-        let len = encode::len(number);
-        let bytes = (digits >> (8 * (WIDTH + 1 - len))).to_le_bytes();
-        // Never the default, because all bytes are ASCII.
-        let mut text = String::from_utf8(bytes.to_vec()).unwrap_or_default();
-        text.truncate(len);
-        text
+    pub fn encode_fixed(number: u64) -> String {
+        Self::write(number, WIDTH)
     }
 
     /// Decodes a number without leading zeros.
@@ -75,9 +52,10 @@ impl Base62 {
     /// # Errors
     ///
     /// Returns an error that says what is wrong with the text.
-    #[inline]
-    pub fn decode(self, text: impl AsRef<[u8]>) -> Result<u64, CodeError> {
-        self.tables.read(text.as_ref(), false)
+    pub fn decode(text: impl AsRef<[u8]>) -> Result<u64, CodeError> {
+        let text = text.as_ref();
+        let number = Self::read(text, 1, WIDTH)?;
+        if let [b'0', _, ..] = text { Err(CodeError::LeadingZero) } else { Ok(number) }
     }
 
     /// Decodes a number of 11 characters.
@@ -85,48 +63,31 @@ impl Base62 {
     /// # Errors
     ///
     /// Returns an error that says what is wrong with the text.
-    #[inline]
-    pub fn decode_fixed(self, text: impl AsRef<[u8]>) -> Result<u64, CodeError> {
-        self.tables.read(text.as_ref(), true)
+    pub fn decode_fixed(text: impl AsRef<[u8]>) -> Result<u64, CodeError> {
+        Self::read(text.as_ref(), WIDTH, WIDTH)
     }
 
-    /// Encodes the last `len` digits of a number. `len` is at most 11.
-    #[inline]
-    pub(crate) fn encode_digits(self, number: u64, len: usize) -> Encoded {
-        Encoded::from_end(|bytes| {
-            self.write(number, bytes);
-            len
-        })
-    }
-
-    /// Decodes at most 10 digits, which may begin with zeros.
-    #[inline]
-    pub(crate) fn decode_digits(self, text: &[u8]) -> Result<u64, CodeError> {
-        self.tables.read_digits(text)
-    }
-
-    /// Returns the error for a text of valid digits whose number is 2^`bits` or more.
-    pub(crate) fn overflow(self, text: &[u8], bits: u32) -> CodeError {
-        self.tables.overflow(text, bits)
-    }
-
-    #[inline]
-    fn write(self, number: u64, bytes: &mut [u8; Encoded::CAPACITY]) {
-        if let Some(digits) = bytes.last_chunk_mut() {
-            self.tables.write(number, digits);
+    /// Writes at least `min` digits. `min` is at most 11.
+    pub(crate) fn write(mut number: u64, min: usize) -> String {
+        let (mut text, mut start) = ([b'0'; WIDTH], WIDTH);
+        while number > 0 {
+            start -= 1;
+            text[start] = ALPHABET[(number % 62) as usize];
+            number /= 62;
         }
+        text[start.min(WIDTH - min)..].iter().copied().map(char::from).collect()
     }
-}
 
-/// Returns [`Base62::SORTABLE`].
-impl Default for Base62 {
-    fn default() -> Self {
-        Self::SORTABLE
-    }
-}
-
-impl fmt::Debug for Base62 {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Base62({})", self.tables.name)
+    /// Reads `min` to `max` digits, which may begin with zeros. `max` is at most 11.
+    pub(crate) fn read(text: &[u8], min: usize, max: usize) -> Result<u64, CodeError> {
+        CodeError::check_length(text.len(), min, max)?;
+        let mut number = 0;
+        for (column, &found) in (1..).zip(text) {
+            let Some(digit) = DIGITS[usize::from(found)] else {
+                return Err(CodeError::Character { column, found, expected: "0-9, A-Z, a-z" });
+            };
+            number = number * 62 + i128::from(digit);
+        }
+        CodeError::check_range(number, u64::MAX)
     }
 }

@@ -1,14 +1,14 @@
-use core::fmt;
+use std::fmt;
 
 use thiserror::Error;
 
-/// The error for a text that is not a valid id, number, or code.
+/// The error for a text or a number that is not a valid id or code.
 ///
 /// ```
-/// use voussoir_idgen::{Base62, SnowflakeId};
+/// # mod voussoir { pub use voussoir_idgen as idgen; }
+/// use voussoir::idgen::{Base62, SnowflakeId};
 ///
-/// let error = Base62::SORTABLE.decode("8M0-X").unwrap_err();
-/// assert_eq!(error.column(), 4);
+/// let error = Base62::decode("8M0-X").unwrap_err();
 /// assert_eq!(error.to_string(), "invalid character `-` at column 4: expected 0-9, A-Z, a-z");
 ///
 /// let error = SnowflakeId::from_base62("1ptWyK4WgZ").unwrap_err();
@@ -20,7 +20,7 @@ pub enum CodeError {
     /// The text is too short or too long.
     #[error("invalid length {given}: expected {}", Length(*min, *max))]
     Length {
-        /// The length of the text, without ignored characters.
+        /// The length of the text in bytes.
         given: usize,
         /// The length of the shortest valid text.
         min: usize,
@@ -40,36 +40,24 @@ pub enum CodeError {
     /// The number is written with leading zeros.
     #[error("invalid leading zero: expected the shortest form of the number")]
     LeadingZero,
-    /// The number is too large.
-    #[error("number too large at column {column}: expected less than 2^{bits}")]
-    Overflow {
-        /// The position of the digit that makes the number too large, from 1.
-        column: usize,
-        /// The binary logarithm of the first number that is too large.
-        bits: u32,
-    },
-    /// The check character does not match the others, so the text contains a typing error.
-    #[error("wrong check character at column {column}: expected a text without typing errors")]
-    Check {
-        /// The position of the check character, from 1.
-        column: usize,
+    /// The number is negative or too large.
+    #[error("number {given} out of range: expected 0 to {max}")]
+    OutOfRange {
+        /// The number.
+        given: i128,
+        /// The largest valid number.
+        max: u64,
     },
 }
 
 impl CodeError {
-    /// Returns the position of the error in bytes, from 1. If the text is too short, this is the
-    /// position after its end.
-    pub const fn column(&self) -> usize {
-        match *self {
-            Self::Length { given, max, .. } => 1 + if given < max { given } else { max },
-            Self::Character { column, .. }
-            | Self::Overflow { column, .. }
-            | Self::Check { column } => column,
-            Self::LeadingZero => 1,
-        }
+    pub(crate) fn check_range(given: i128, max: u64) -> Result<u64, Self> {
+        u64::try_from(given)
+            .ok()
+            .filter(|&number| number <= max)
+            .ok_or(Self::OutOfRange { given, max })
     }
 
-    #[inline]
     pub(crate) const fn check_length(given: usize, min: usize, max: usize) -> Result<(), Self> {
         if given < min || given > max {
             return Err(Self::Length { given, min, max });

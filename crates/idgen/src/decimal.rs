@@ -1,6 +1,6 @@
 use crate::CodeError;
 
-/// Reads a number below 2^63. Unlike `str::parse`, rejects `+7` and `007`, so that an id has one
+/// Reads a number of up to 19 digits. Unlike `str::parse`, rejects `+7` and `007`, so that an id has one
 /// text.
 pub(crate) fn decode(text: &[u8]) -> Result<u64, CodeError> {
     CodeError::check_length(text.len(), 1, 19)?;
@@ -14,10 +14,6 @@ pub(crate) fn decode(text: &[u8]) -> Result<u64, CodeError> {
     }
     if text[0] == b'0' && text.len() > 1 {
         return Err(CodeError::LeadingZero);
-    }
-    if number > i64::MAX as u64 {
-        // 18 digits are less than 2^63, so the last of 19 is too much.
-        return Err(CodeError::Overflow { column: text.len(), bits: 63 });
     }
     Ok(number)
 }

@@ -1,12 +1,10 @@
 #[cfg(feature = "serde")]
 mod serde;
 
-use core::fmt;
-use core::str::FromStr;
+use std::fmt;
+use std::str::FromStr;
 
-use crate::{Base62, CodeError, Encoded, IdRangeError, crockford, decimal};
-#[cfg(feature = "serde")]
-pub use serde::{as_base62, as_number};
+use crate::{Base62, CodeError, decimal};
 
 /// A 63-bit id that sorts by time. It is a positive number in every language and database.
 ///
@@ -14,12 +12,11 @@ pub use serde::{as_base62, as_number};
 /// |---|---|---|
 /// | [`Display`](fmt::Display), [`FromStr`] | `42` | logs and JSON; browsers read numbers only up to 2^53 |
 /// | [`to_base62`](Self::to_base62) | `0000000000g` | URLs and keys; sorts like the id |
-/// | [`to_crockford`](Self::to_crockford) | `000000000001A` | texts that people type or read aloud; sorts like the id |
-/// | [`to_crockford_checked`](Self::to_crockford_checked) | `000000000001A5` | the same, with typing errors detected |
 /// | [`to_u64`](Self::to_u64), [`to_i64`](Self::to_i64) | 42 | storage |
 ///
 /// ```
-/// use voussoir_idgen::SnowflakeId;
+/// # mod voussoir { pub use voussoir_idgen as idgen; }
+/// use voussoir::idgen::SnowflakeId;
 ///
 /// let id = SnowflakeId::new(1_541_815_603_606_036_480)?;
 /// assert_eq!(id.to_base62(), "1ptWyK4WgZU");
@@ -38,34 +35,28 @@ impl SnowflakeId {
     /// # Errors
     ///
     /// Returns an error if the number is 2^63 or more.
-    pub const fn new(number: u64) -> Result<Self, IdRangeError> {
-        if number > MAX {
-            return Err(IdRangeError::new("id", number as i128, MAX));
-        }
-        Ok(Self(number))
+    pub fn new(number: u64) -> Result<Self, CodeError> {
+        CodeError::check_range(number.into(), MAX).map(Self)
     }
 
     /// Creates an id from a number that a layout has put together, and that is below 2^63.
-    #[inline]
     pub(crate) const fn from_bits(bits: u64) -> Self {
         Self(bits)
     }
 
     /// Returns the id as a number below 2^63.
-    #[inline]
     pub const fn to_u64(self) -> u64 {
         self.0
     }
 
     /// Returns the id as a number that is not negative.
-    #[inline]
     pub const fn to_i64(self) -> i64 {
         self.0.cast_signed()
     }
 
-    /// Returns the id as 11 characters of [`Base62::SORTABLE`].
-    pub fn to_base62(self) -> Encoded {
-        Base62::SORTABLE.encode_fixed(self.0)
+    /// Returns the id as 11 characters of [`Base62`].
+    pub fn to_base62(self) -> String {
+        Base62::encode_fixed(self.0)
     }
 
     /// Reads the text that [`to_base62`](Self::to_base62) returns, and no other.
@@ -74,49 +65,7 @@ impl SnowflakeId {
     ///
     /// Returns an error that says what is wrong with the text.
     pub fn from_base62(text: impl AsRef<[u8]>) -> Result<Self, CodeError> {
-        let text = text.as_ref();
-        Self::new(Base62::SORTABLE.decode_fixed(text)?)
-            .map_err(|_| Base62::SORTABLE.overflow(text, 63))
-    }
-
-    /// Returns the id as 13 characters of Crockford's base 32, which has no `I`, `L`, `O`, and `U`.
-    pub fn to_crockford(self) -> Encoded {
-        crockford::encode(self.0)
-    }
-
-    /// Reads an id in Crockford's base 32 as people type it: accepts lower case, `O` for 0, `I` and
-    /// `L` for 1, and hyphens anywhere. So several texts stand for the same id.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error that says what is wrong with the text.
-    ///
-    /// ```
-    /// use voussoir_idgen::SnowflakeId;
-    ///
-    /// let id = SnowflakeId::new(1_541_815_603_606_036_480)?;
-    /// assert_eq!(id.to_crockford(), "1ASD13XH1F800");
-    /// assert_eq!(SnowflakeId::from_crockford("iasd-i3xh-if8oo")?, id);
-    /// # Ok::<(), Box<dyn std::error::Error>>(())
-    /// ```
-    pub fn from_crockford(text: impl AsRef<[u8]>) -> Result<Self, CodeError> {
-        crockford::decode(text.as_ref(), false).map(Self)
-    }
-
-    /// Returns the id in Crockford's base 32, followed by Crockford's check character: a digit, a
-    /// letter, or one of `*~$=`.
-    pub fn to_crockford_checked(self) -> Encoded {
-        crockford::encode_checked(self.0)
-    }
-
-    /// Reads an id with a check character, which detects every wrong character and every exchange
-    /// of two neighbors. Accepts the same variants as [`from_crockford`](Self::from_crockford).
-    ///
-    /// # Errors
-    ///
-    /// Returns an error that says what is wrong with the text.
-    pub fn from_crockford_checked(text: impl AsRef<[u8]>) -> Result<Self, CodeError> {
-        crockford::decode(text.as_ref(), true).map(Self)
+        Base62::decode_fixed(text).and_then(Self::new)
     }
 }
 
@@ -132,7 +81,7 @@ impl FromStr for SnowflakeId {
     type Err = CodeError;
 
     fn from_str(text: &str) -> Result<Self, CodeError> {
-        decimal::decode(text.as_bytes()).map(Self)
+        decimal::decode(text.as_bytes()).and_then(Self::new)
     }
 }
 
@@ -149,17 +98,17 @@ impl From<SnowflakeId> for i64 {
 }
 
 impl TryFrom<u64> for SnowflakeId {
-    type Error = IdRangeError;
+    type Error = CodeError;
 
-    fn try_from(number: u64) -> Result<Self, IdRangeError> {
+    fn try_from(number: u64) -> Result<Self, CodeError> {
         Self::new(number)
     }
 }
 
 impl TryFrom<i64> for SnowflakeId {
-    type Error = IdRangeError;
+    type Error = CodeError;
 
-    fn try_from(number: i64) -> Result<Self, IdRangeError> {
-        u64::try_from(number).map(Self).map_err(|_| IdRangeError::new("id", number.into(), MAX))
+    fn try_from(number: i64) -> Result<Self, CodeError> {
+        CodeError::check_range(number.into(), MAX).map(Self)
     }
 }

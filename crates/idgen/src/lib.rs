@@ -21,12 +21,12 @@
 //!
 //! # Which one?
 //!
-//! | You want | Use | Guarantee | Memory |
-//! |---|---|---|---|
-//! | ids for rows, messages, or events | [`Snowflake`] | unique and increasing per worker, under any clock | 384 bytes per generator |
-//! | short codes for a URL shortener | [`ShortCode`] | no collisions and no lookups | 88 bytes |
-//! | a counter that many processes share | [`RangeAllocator`] | no number twice; gaps after a crash | two blocks as ranges |
-//! | any number as short text | [`Base62`] | one text per number | 16 bytes per text |
+//! | You want | Use | Guarantee |
+//! |---|---|---|
+//! | ids for rows, messages, or events | [`Snowflake`] | unique and increasing per worker, under any clock |
+//! | short codes for a URL shortener | [`ShortCode`] | no collisions and no lookups |
+//! | a counter that many processes share | [`RangeAllocator`] | no number twice; gaps after a crash |
+//! | any number as short text | [`Base62`] | one text per number |
 //!
 //! For 128-bit ids, use the crate `uuid`: version 7 needs no worker ids, and version 4 reveals
 //! neither the time nor the order. For 128-bit ids of 26 characters, use the crate `ulid`.
@@ -38,10 +38,9 @@
 //! | get an id in async code | [`Snowflake::next_async`] |
 //! | get the worker id from the name of a Kubernetes pod | [`worker_of_host`] |
 //! | assign worker ids to processes that come and go | [`WorkerLease`] |
-//! | stay unique if the clock is set back during a restart | [`Snowflake::high_water_in`] |
+//! | stay unique if the clock is set back during a restart | [`WorkerLease`], or [`Snowflake::high_water`] |
 //! | find rows by time, using only their ids | [`Layout::min_id_at`] |
-//! | read ids that people type | [`SnowflakeId::from_crockford`] |
-//! | read the generator's settings from a file | [`SnowflakeConfig`] |
+//! | read the generator's settings from a file | [`SnowflakeBuilder`], with the feature `serde` |
 //!
 //! # Layouts
 //!
@@ -52,7 +51,7 @@
 //! # Clocks that misbehave
 //!
 //! Ids never repeat, whatever the clock does. A [`ClockPolicy`] decides what happens if the ids of
-//! the current step are used up, and another one what happens if the clock was set back:
+//! the current millisecond are used up, and another one what happens if the clock was set back:
 //!
 //! | Policy | Effect |
 //! |---|---|
@@ -81,54 +80,37 @@
 //! | Option | Default | Why |
 //! |---|---|---|
 //! | `worker` | none; you must set it | all processes would share any default |
-//! | `when_exhausted` | wait up to 100 ms | ten steps of the coarsest preset; only a clock that stands still takes longer |
+//! | `when_exhausted` | wait up to 100 ms | the next ids are 1 ms away; only a clock that stands still takes longer |
 //! | `when_clock_behind` | wait up to 100 ms | NTP daemons step the clock by more than that (ntpd: 128 ms), which should be reported |
-//! | `clock` | [`WallClock`] | ids must be comparable between machines and after restarts |
+//! | `clock` | [`Clock::wall`] | ids must be comparable between machines and after restarts |
 
 #![forbid(unsafe_code)]
-#![warn(clippy::alloc_instead_of_core, clippy::std_instead_of_alloc, clippy::std_instead_of_core)]
 #![cfg_attr(docsrs, feature(doc_cfg))]
-#![no_std]
-
-extern crate alloc;
-#[cfg(feature = "std")]
-extern crate std;
 
 mod base62;
+mod clock_policy;
 mod code_error;
-mod crockford;
 mod decimal;
-mod encoded;
-mod error;
-#[cfg(target_has_atomic = "64")]
-mod generator;
 mod id;
 mod layout;
 mod lease;
-#[cfg(feature = "std")]
+mod next_error;
 mod range;
 mod short_code;
+mod snowflake;
 mod worker;
 
 pub use base62::Base62;
+pub use clock_policy::ClockPolicy;
 pub use code_error::CodeError;
-pub use encoded::Encoded;
-pub use error::{IdRangeError, NextError};
-#[cfg(target_has_atomic = "64")]
-pub use generator::{ClockPolicy, Snowflake, SnowflakeBuilder, SnowflakeConfig};
 pub use id::SnowflakeId;
-#[cfg(feature = "serde")]
-pub use id::{as_base62, as_number};
-pub use layout::{IdParts, Layout, LayoutError};
-pub use lease::{LeaseError, WorkerLease};
-#[cfg(feature = "std")]
-pub use range::{RangeAllocator, RangeAllocatorBuilder, RangeBlock, RangeError};
+pub use layout::{IdParts, Layout};
+pub use lease::WorkerLease;
+pub use next_error::NextError;
+pub use range::{RangeAllocator, RangeAllocatorBuilder, RangeError};
 pub use short_code::ShortCode;
-#[cfg(feature = "tokio")]
-pub use voussoir_core::TokioSleep;
-#[cfg(feature = "std")]
-pub use voussoir_core::{Clock, ManualClock};
-pub use voussoir_core::{ConfigError, Nanos, Sleep, SystemClock, WallClock};
+pub use snowflake::{Snowflake, SnowflakeBuilder};
+pub use voussoir_core::{Clock, ConfigError, ManualClock, Nanos};
 pub use worker::worker_of_host;
 
 #[cfg(doctest)]

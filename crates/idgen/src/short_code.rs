@@ -2,7 +2,7 @@ mod feistel;
 
 use voussoir_core::ConfigError;
 
-use crate::{Base62, CodeError, Encoded, IdRangeError};
+use crate::{Base62, CodeError};
 use feistel::Feistel;
 
 /// A codec that turns the numbers of a counter into short codes in random order.
@@ -15,7 +15,8 @@ use feistel::Feistel;
 /// crate.
 ///
 /// ```
-/// use voussoir_idgen::ShortCode;
+/// # mod voussoir { pub use voussoir_idgen as idgen; }
+/// use voussoir::idgen::ShortCode;
 ///
 /// let codes = ShortCode::new(7, 0x5EED_0F_A_5409_7E4E4)?;
 /// assert_eq!(codes.capacity(), 3_521_614_606_208);
@@ -55,12 +56,9 @@ impl ShortCode {
     /// # Errors
     ///
     /// Returns an error if the number is not below the [`capacity`](Self::capacity).
-    #[inline]
-    pub fn encode(&self, number: u64) -> Result<Encoded, IdRangeError> {
-        if number >= self.capacity() {
-            return Err(IdRangeError::new("number", number.into(), self.capacity() - 1));
-        }
-        Ok(Base62::SORTABLE.encode_digits(self.feistel.mix(number), self.length))
+    pub fn encode(&self, number: u64) -> Result<String, CodeError> {
+        CodeError::check_range(number.into(), self.capacity() - 1)?;
+        Ok(Base62::write(self.feistel.mix(number), self.length))
     }
 
     /// Returns the number of a code.
@@ -68,10 +66,7 @@ impl ShortCode {
     /// # Errors
     ///
     /// Returns an error if the text has another length or alphabet.
-    #[inline]
     pub fn decode(&self, code: impl AsRef<[u8]>) -> Result<u64, CodeError> {
-        let code = code.as_ref();
-        CodeError::check_length(code.len(), self.length, self.length)?;
-        Base62::SORTABLE.decode_digits(code).map(|mixed| self.feistel.unmix(mixed))
+        Base62::read(code.as_ref(), self.length, self.length).map(|mixed| self.feistel.unmix(mixed))
     }
 }

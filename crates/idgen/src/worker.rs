@@ -8,12 +8,13 @@ use voussoir_core::ConfigError;
 /// Returns an error if the name does not end with a number, or if the number has leading zeros.
 ///
 /// ```
-/// use voussoir_idgen::worker_of_host;
+/// # mod voussoir { pub use voussoir_idgen as idgen; }
+/// use voussoir::idgen::worker_of_host;
 ///
 /// assert_eq!(worker_of_host("shortener-12")?, 12);
 /// assert_eq!(worker_of_host("shortener-12.shortener.default.svc.cluster.local")?, 12);
 /// assert!(worker_of_host("shortener-5f7d9c-x2x4j").is_err());
-/// # Ok::<(), voussoir_idgen::ConfigError>(())
+/// # Ok::<(), voussoir::idgen::ConfigError>(())
 /// ```
 pub fn worker_of_host(name: &str) -> Result<u64, ConfigError> {
     let label = name.split('.').next().unwrap_or_default();

@@ -1,5 +1,5 @@
 use redis::Cmd;
-use voussoir_idgen::{RangeAllocator, RangeAllocatorBuilder, RangeBlock};
+use voussoir_idgen::{RangeAllocator, RangeAllocatorBuilder};
 
 use crate::connection::Redis;
 use crate::error::RedisError;
@@ -20,7 +20,7 @@ impl Redis {
     /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// let redis = Redis::connect("redis://127.0.0.1").await?;
     /// let orders = redis.range_allocator("orders").block(100).build()?;
-    /// let order = orders.next_async().await?;
+    /// let order = orders.next().await?;
     /// # Ok(())
     /// # }
     /// ```
@@ -43,14 +43,14 @@ impl Redis {
         })
     }
 
-    async fn reserve(&self, key: &str, n: u64) -> Result<RangeBlock, RedisError> {
+    async fn reserve(&self, key: &str, n: u64) -> Result<std::ops::Range<u64>, RedisError> {
         let arguments = |command: &mut Cmd| {
             command.arg(1).arg(key).arg(n);
         };
         let reply = self.run(&SCRIPT, arguments).await?;
-        let (last, fence): (u64, u64) =
+        let (last, _): (u64, u64) =
             redis::from_redis_value(reply).map_err(|_| RedisError::InvalidReply)?;
         let end = last.saturating_add(1);
-        Ok(RangeBlock::new(end.saturating_sub(n)..end, fence))
+        Ok(end.saturating_sub(n)..end)
     }
 }

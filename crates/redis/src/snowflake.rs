@@ -7,7 +7,8 @@ use thiserror::Error;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};
 use voussoir_core::ConfigError;
-use voussoir_idgen::{LeaseError, NextError, Snowflake, SnowflakeConfig, SnowflakeId, WorkerLease};
+use voussoir_core::internal::RetryHint;
+use voussoir_idgen::{NextError, Snowflake, SnowflakeBuilder, SnowflakeId, WorkerLease};
 
 use crate::connection::Redis;
 use crate::error::RedisError;
@@ -18,13 +19,13 @@ use crate::workers::Workers;
 ///
 /// ```no_run
 /// use std::time::Duration;
-/// use voussoir_idgen::SnowflakeConfig;
+/// use voussoir_idgen::SnowflakeBuilder;
 /// use voussoir_redis::{LeasedSnowflake, Redis};
 ///
 /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// let redis = Redis::connect("redis://127.0.0.1").await?;
 /// let ttl = Duration::from_secs(30);
-/// let ids = LeasedSnowflake::start(&redis, "workers", SnowflakeConfig::default(), ttl).await?;
+/// let ids = LeasedSnowflake::start(&redis, "workers", SnowflakeBuilder::default(), ttl).await?;
 /// let id = ids.next().await?;
 /// // When the process shuts down:
 /// ids.release().await?;
@@ -54,7 +55,7 @@ pub struct LeasedSnowflake {
 
 struct Shared {
     workers: Workers,
-    config: SnowflakeConfig,
+    config: SnowflakeBuilder,
     generator: ArcSwap<Snowflake>,
     /// `None` after the release.
     held: Mutex<Option<Held>>,
@@ -95,14 +96,14 @@ impl LeasedSnowflake {
     pub async fn start(
         redis: &Redis,
         key: &str,
-        config: SnowflakeConfig,
+        config: SnowflakeBuilder,
         ttl: Duration,
     ) -> Result<Self, WorkerError> {
         if !(Duration::from_millis(100)..=Duration::from_secs(24 * 3600)).contains(&ttl) {
             return Err(ConfigError::new("ttl", format!("{ttl:?}"), "100ms to 1 day").into());
         }
-        let config = SnowflakeConfig { worker: None, ..config };
-        let count = config.layout.max_worker().saturating_add(1).min(MAX_WORKERS);
+        let layout = config.clone().worker(0).build()?.layout();
+        let count = layout.max_worker().saturating_add(1).min(MAX_WORKERS);
         let workers = Workers { redis: redis.clone(), key: format!("workers:{key}"), ttl, count };
         let held = loop {
             let since = Instant::now();
@@ -111,7 +112,7 @@ impl LeasedSnowflake {
                 Err(wait) => sleep(wait).await,
             }
         };
-        let generator = ArcSwap::from_pointee(config.builder().lease(&held.lease).build()?);
+        let generator = ArcSwap::from_pointee(config.clone().lease(&held.lease).build()?);
         let shared = Shared { workers, config, generator, held: Mutex::new(Some(held)) };
         let shared = Arc::new(shared);
         let weak = Arc::downgrade(&shared);
@@ -132,7 +133,7 @@ impl LeasedSnowflake {
     ///
     /// See [`NextError`]. While there is no valid lease, it is [`NextError::LeaseExpired`].
     pub async fn next(&self) -> Result<SnowflakeId, NextError> {
-        self.generator().next_async(sleep).await
+        self.generator().next_async().await
     }
 
     /// Returns the generator, for example to make ids outside async code.
@@ -173,7 +174,7 @@ impl Shared {
         } else {
             let Ok(lease) = self.workers.lease().await? else { return Ok(()) };
             let high_water = self.generator.load().close();
-            let builder = self.config.builder().lease(&lease).resume_from(high_water);
+            let builder = self.config.clone().lease(&lease).resume_from(high_water);
             self.generator.store(Arc::new(builder.build()?));
             lease
         };
@@ -194,8 +195,11 @@ impl fmt::Debug for LeasedSnowflake {
 #[non_exhaustive]
 pub enum WorkerError {
     /// All workers are leased.
-    #[error(transparent)]
-    Lease(#[from] LeaseError),
+    #[error("all workers are leased{}", RetryHint(Some(*retry_after)))]
+    NoneFree {
+        /// The time until the first lease ends, if it is not renewed.
+        retry_after: Duration,
+    },
     /// Redis did not answer.
     #[error(transparent)]
     Call(#[from] RedisError),

@@ -2,7 +2,7 @@ use std::time::Duration;
 
 use redis::Cmd;
 use voussoir_core::Nanos;
-use voussoir_idgen::{LeaseError, WorkerLease};
+use voussoir_idgen::WorkerLease;
 
 use crate::connection::Redis;
 use crate::error::RedisError;
@@ -28,7 +28,7 @@ impl Workers {
             [after] => Ok(Err(Duration::from_micros(after))),
             [_, after] => {
                 let retry_after = Duration::from_micros(after);
-                Err(LeaseError::NoneFree { retry_after }.into())
+                Err(WorkerError::NoneFree { retry_after })
             }
             ref reply => Ok(Ok(read_lease(reply).ok_or(RedisError::InvalidReply)?)),
         }

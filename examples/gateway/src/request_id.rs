@@ -56,7 +56,7 @@ impl RequestNumber {
         {
             return id.clone();
         }
-        let text = |number| Base62::SORTABLE.encode_fixed(number);
+        let text = Base62::encode_fixed;
         let id = [text(self.id).as_bytes(), b"-", text(self.gateway).as_bytes()].concat();
         let id = HeaderValue::from_maybe_shared(Bytes::from(id)).expect("letters and digits");
         headers.insert(REQUEST_ID, id.clone());

@@ -57,8 +57,7 @@ impl Gateway {
 
     async fn start_with(mut config: Config, demo: Option<Demo>) -> Result<Self, Error> {
         if config.console.token.is_none() {
-            let token = Base62::SORTABLE.encode_fixed(rand::random());
-            config.console.token = Some(token.to_string());
+            config.console.token = Some(Base62::encode_fixed(rand::random()));
         }
         let mut copies = Vec::new();
         let (listener, address) = listen(config.listen, "listen", &mut copies).await?;

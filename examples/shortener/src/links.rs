@@ -8,7 +8,7 @@ use service::channel::{Channel, Message};
 use service::jobs::{Jobs, now};
 use service::store::StoreError;
 use voussoir::cache::{Cache, EntryOptions, LoadError};
-use voussoir::idgen::{RangeAllocator, RangeBlock, ShortCode};
+use voussoir::idgen::{RangeAllocator, ShortCode};
 
 use crate::tables::{CHANGES, Row, Tables};
 
@@ -42,7 +42,7 @@ impl Links {
         let source = tables.clone();
         let numbers = RangeAllocator::builder(move |n| {
             let source = source.clone();
-            async move { source.reserve("urls", n).await.map(|range| RangeBlock::new(range, 0)) }
+            async move { source.reserve("urls", n).await }
         });
         let size = |link: &Option<Arc<Row>>| link.as_ref().map_or(0, |link| link.url.len());
         let cache = Cache::builder(CACHED)
@@ -88,7 +88,7 @@ impl Links {
             return Ok(is_new.then_some(row));
         }
         loop {
-            row.code = self.codes.encode(self.numbers.next_async().await?)?.to_string();
+            row.code = self.codes.encode(self.numbers.next().await?)?;
             // Somebody may have chosen this code as an alias.
             if self.tables.insert(row.clone(), false).await? {
                 return Ok(Some(row));

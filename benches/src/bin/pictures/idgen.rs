@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use voussoir::idgen::{ClockPolicy, Layout, Snowflake};
-use voussoir::time::Nanos;
+use voussoir::time::{ManualClock, Nanos};
 use voussoir_benches::svg::{Picture, WIDTH};
 
 use super::File;
@@ -18,33 +18,29 @@ fn layouts() -> String {
         ("Twitter", Layout::TWITTER),
         ("Discord", Layout::DISCORD),
         ("Instagram", Layout::INSTAGRAM),
-        ("Sonyflake", Layout::SONYFLAKE),
     ]
     .map(|(name, layout)| {
-        let mut fields = [
+        let fields = [
             ("time", layout.timestamp_bits()),
             ("worker", layout.worker_bits()),
             ("sequence", layout.sequence_bits()),
         ];
-        if layout.is_worker_last() {
-            fields.swap(1, 2);
-        }
-        (name, layout, fields)
+        (name, fields)
     });
     let mut label =
-        String::from("The 63 bits of an id in four layouts, from the highest to the lowest.");
-    for (name, _, [(one, a), (two, b), (three, c)]) in layouts {
+        String::from("The 63 bits of an id in three layouts, from the highest to the lowest.");
+    for (name, [(one, a), (two, b), (three, c)]) in layouts {
         let _ = write!(
             label,
             " {name}: {a} bits for the {one}, {b} for the {two}, {c} for the {three}."
         );
     }
-    let mut picture = Picture::new(190.0, &label);
+    let mut picture = Picture::new(150.0, &label);
     let left = 90.0;
     let bit = (WIDTH - left - 2.0) / 63.0;
     picture.text(left, 18.0, "start", "bit 62");
     picture.text(WIDTH - 2.0, 18.0, "end", "bit 0");
-    for (line, (name, layout, fields)) in layouts.into_iter().enumerate() {
+    for (line, (name, fields)) in layouts.into_iter().enumerate() {
         let top = 28.0 + 40.0 * line as f64;
         picture.text(0.0, top + 18.0, "start", name);
         let mut x = left;
@@ -52,7 +48,7 @@ fn layouts() -> String {
             let width = bit * f64::from(bits);
             picture.rectangle((x + 1.0, top), (width - 2.0, 26.0), opacity);
             let text = match name {
-                "time" => format!("time: {bits} bits, {} ms each", layout.step().as_millis()),
+                "time" => format!("time: {bits} bits, 1 ms each"),
                 // There is no room for the whole word.
                 "sequence" if bits < 12 => format!("seq. {bits}"),
                 _ => format!("{name} {bits}"),
@@ -66,8 +62,6 @@ fn layouts() -> String {
 
 /// The length of the simulation in milliseconds.
 const LENGTH: u64 = 48;
-/// The layout has 3 bits for the sequence, so 8 ids for each step of the clock.
-const STEP: Duration = Duration::from_millis(2);
 /// The time in which callers want more ids than there are.
 const BURST: (u64, u64) = (8, 16);
 /// When the clock is set back, and by how many milliseconds.
@@ -89,19 +83,24 @@ struct Run {
 }
 
 fn simulate(policy: ClockPolicy) -> Run {
-    let layout = Layout::new(41, 1, 3).and_then(|layout| layout.with_step(STEP));
-    let builder = Snowflake::builder(layout.expect("63 bits")).worker(1);
-    let ids = builder.when_exhausted(policy).when_clock_behind(policy).build();
+    // 4 ids per millisecond.
+    let layout = Layout::new(41, 1, 2).expect("at most 63 bits");
+    let manual = ManualClock::new();
+    let builder = Snowflake::builder(layout).worker(1).clock(&manual);
+    // The loop below waits in simulated time.
+    let at_once = if let ClockPolicy::Wait { .. } = policy { ClockPolicy::Refuse } else { policy };
+    let ids = builder.when_exhausted(at_once).when_clock_behind(at_once).build();
     let ids = ids.expect("valid options");
     let millis = |nanos: u64| nanos as f64 / 1e6;
     let mut run = Run::default();
     let mut at = 0;
     while at < LENGTH * 1_000_000 {
-        match ids.next_at(Nanos::from_nanos(clock(at))) {
+        manual.set(Nanos::from_nanos(clock(at)));
+        match ids.next() {
             Ok(id) => {
-                let time = layout.expect("63 bits").time(id).as_nanos() - ORIGIN * 1_000_000;
-                let sequence = layout.expect("63 bits").parts(id).sequence as f64;
-                run.made.push((millis(at), millis(time) + 2.0 * sequence / 8.0));
+                let time = layout.time(id).as_nanos() - ORIGIN * 1_000_000;
+                let sequence = layout.parts(id).sequence as f64;
+                run.made.push((millis(at), millis(time) + sequence / 4.0));
             }
             Err(error) => match (policy, error.retry_after()) {
                 // `next` waits in the same way.

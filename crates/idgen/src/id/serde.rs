@@ -1,7 +1,7 @@
-use core::fmt;
+use std::fmt;
 
-use serde_core::de::{Deserialize, Deserializer, Error, Visitor};
-use serde_core::ser::{Serialize, Serializer};
+use serde::de::{Deserialize, Deserializer, Error, Visitor};
+use serde::ser::{Serialize, Serializer};
 
 use super::SnowflakeId;
 
@@ -47,71 +47,5 @@ impl Visitor<'_> for Decimal {
 
     fn visit_i64<E: Error>(self, number: i64) -> Result<SnowflakeId, E> {
         SnowflakeId::try_from(number).map_err(E::custom)
-    }
-}
-
-/// Serializes an id as a number in all formats: `#[serde(with = "voussoir_idgen::as_number")]`.
-pub mod as_number {
-    use super::{Decimal, Deserializer, Serializer, SnowflakeId};
-
-    /// Writes the number.
-    ///
-    /// # Errors
-    ///
-    /// Returns the error of the serializer.
-    pub fn serialize<S: Serializer>(id: &SnowflakeId, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_u64(id.to_u64())
-    }
-
-    /// Reads the number.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if the value is not a number below 2^63.
-    pub fn deserialize<'de, D: Deserializer<'de>>(
-        deserializer: D,
-    ) -> Result<SnowflakeId, D::Error> {
-        deserializer.deserialize_u64(Decimal)
-    }
-}
-
-/// Serializes an id as 11 characters: `#[serde(with = "voussoir_idgen::as_base62")]`.
-pub mod as_base62 {
-    use core::fmt;
-
-    use super::{Deserializer, Error, Serializer, SnowflakeId, Visitor};
-
-    /// Writes the text that [`SnowflakeId::to_base62`] returns.
-    ///
-    /// # Errors
-    ///
-    /// Returns the error of the serializer.
-    pub fn serialize<S: Serializer>(id: &SnowflakeId, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_str(id.to_base62().as_str())
-    }
-
-    /// Reads the text with [`SnowflakeId::from_base62`].
-    ///
-    /// # Errors
-    ///
-    /// Returns an error that says what is wrong with the text.
-    pub fn deserialize<'de, D: Deserializer<'de>>(
-        deserializer: D,
-    ) -> Result<SnowflakeId, D::Error> {
-        struct Text;
-
-        impl Visitor<'_> for Text {
-            type Value = SnowflakeId;
-
-            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("an id as 11 characters of Base62")
-            }
-
-            fn visit_str<E: Error>(self, text: &str) -> Result<SnowflakeId, E> {
-                SnowflakeId::from_base62(text).map_err(E::custom)
-            }
-        }
-
-        deserializer.deserialize_str(Text)
     }
 }

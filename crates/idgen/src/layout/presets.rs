@@ -1,6 +1,6 @@
 use voussoir_core::Nanos;
 
-use super::{Layout, MILLISECOND};
+use super::Layout;
 
 /// Layouts of other systems.
 impl Layout {
@@ -27,20 +27,8 @@ impl Layout {
     /// another epoch. Instagram gives the timestamp 41 bits, the highest of which is first set on
     /// 2046-06-27 and makes a `bigint` negative. This layout leaves that bit 0.
     pub const INSTAGRAM: Self = preset(40, 13, 10, Nanos::from_millis(1_314_220_021_721));
-
-    /// Sonyflake: 39 bits of 10 ms since 2014-09-01 UTC, 8 bits of sequence, and 16 bits of machine
-    /// in the lowest bits. Makes 25,600 ids per second and ends in 2188.
-    ///
-    /// Source: `sonyflake.go` of sony/sonyflake, version 1, default start time.
-    pub const SONYFLAKE: Self = Self {
-        step: 10 * MILLISECOND,
-        ..preset(39, 16, 8, Nanos::from_millis(1_409_529_600_000)).with_worker_last()
-    };
 }
 
-const fn preset(timestamp: u32, worker: u32, sequence: u32, epoch: Nanos) -> Layout {
-    match Layout::new(timestamp, worker, sequence) {
-        Ok(layout) => layout.with_epoch(epoch),
-        Err(_) => panic!("the compiler evaluates the presets"),
-    }
+const fn preset(timestamp_bits: u32, worker_bits: u32, sequence_bits: u32, epoch: Nanos) -> Layout {
+    Layout { timestamp_bits, worker_bits, sequence_bits, epoch }
 }

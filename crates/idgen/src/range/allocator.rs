@@ -1,62 +1,64 @@
-use alloc::boxed::Box;
-use alloc::sync::Arc;
-use alloc::task::Wake;
-use core::convert::Infallible;
-use core::fmt;
-use core::future::poll_fn;
-use core::mem;
-use core::pin::{Pin, pin};
-use core::sync::atomic::{AtomicBool, Ordering};
-use core::task::{Context, Poll, Waker};
-use std::thread;
+use std::convert::Infallible;
+use std::fmt;
+use std::future::poll_fn;
+use std::mem;
+use std::ops::Range;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::Wake;
+use std::task::{Context, Poll, Waker};
 
 use parking_lot::Mutex;
-use voussoir_core::SystemClock;
-use voussoir_core::internal::ReadClock;
-use voussoir_core::internal::{QueueOrder, Visit, WaitQueue, Waiter, thread_waker};
+use voussoir_core::Clock;
+use voussoir_core::internal::{QueueOrder, Visit, WaitQueue, Waiter};
 
+use super::RangeError;
 use super::blocks::{Blocks, Step};
-use super::{RangeBlock, RangeError};
 
 /// An allocator of unique numbers from a shared counter, which it asks for blocks instead of single
 /// numbers.
 ///
-/// A number costs a lock and an addition, about 10 ns. When a tenth of a block is used, one caller
+/// A number costs a lock and an addition. When a tenth of a block is used, one caller
 /// requests the next block, and the others continue. They wait only if no numbers are left.
 ///
 /// Each thread sees its numbers increase. Numbers are never repeated, even if the source fails or
 /// returns a wrong block. They may have gaps: a process that ends loses up to two blocks.
 ///
-/// Tasks and threads can share an allocator. `E` is the error of the source.
+/// Clones share their numbers. `E` is the error of the source.
 ///
 /// ```
+/// # mod voussoir { pub use voussoir_idgen as idgen; }
 /// use std::convert::Infallible;
 /// use std::sync::Arc;
 /// use std::sync::atomic::{AtomicU64, Ordering};
-/// use voussoir_idgen::{RangeAllocator, RangeBlock};
+/// use voussoir::idgen::RangeAllocator;
 ///
+/// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// // In a service: UPDATE counters SET next = next + $n RETURNING next
 /// let counter = Arc::new(AtomicU64::new(1));
 /// let reserve = move |n| {
 ///     let counter = Arc::clone(&counter);
 ///     async move {
 ///         let start = counter.fetch_add(n, Ordering::SeqCst);
-///         Ok::<_, Infallible>(RangeBlock::new(start..start + n, 0))
+///         Ok::<_, Infallible>(start..start + n)
 ///     }
 /// };
 /// let keys = RangeAllocator::builder(reserve).block(100).build()?;
-/// assert_eq!((keys.next()?, keys.next()?), (1, 2));
-/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// assert_eq!((keys.next().await?, keys.next().await?), (1, 2));
+/// # Ok(()) }
 /// ```
-pub struct RangeAllocator<E, C = SystemClock> {
+pub struct RangeAllocator<E>(Arc<Shared<E>>);
+
+struct Shared<E> {
     source: Source<E>,
-    clock: C,
+    clock: Clock,
     state: Mutex<State<E>>,
     signal: Arc<Signal>,
 }
 
-pub(super) type Source<E> = Box<dyn Fn(u64) -> Request<E> + Send + Sync>;
-pub(super) type Request<E> = Pin<Box<dyn Future<Output = Result<RangeBlock, E>> + Send>>;
+pub(super) type Source<E> = Arc<dyn Fn(u64) -> Request<E> + Send + Sync>;
+pub(super) type Request<E> = Pin<Box<dyn Future<Output = Result<Range<u64>, E>> + Send>>;
 
 struct State<E> {
     blocks: Blocks,
@@ -97,13 +99,37 @@ impl Wake for Signal {
     }
 }
 
-impl<E, C> RangeAllocator<E, C> {
-    pub(super) fn new(source: Source<E>, blocks: Blocks, clock: C) -> Self {
+impl<E> RangeAllocator<E> {
+    pub(super) fn new(source: Source<E>, blocks: Blocks, clock: Clock) -> Self {
         let state = State { blocks, request: None, ended: 0, error: None, waiting: 0 };
         let signal = Signal { callers: WaitQueue::new(), is_ready: AtomicBool::new(false) };
-        Self { source, clock, state: Mutex::new(state), signal: Arc::new(signal) }
+        let shared = Shared { source, clock, state: Mutex::new(state), signal: Arc::new(signal) };
+        Self(Arc::new(shared))
     }
 
+    /// Returns the next number. Works on any runtime.
+    ///
+    /// Dropping the future uses no number. A future that is not polled delays no other caller.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if no numbers are left and the source failed. While there are numbers,
+    /// failures are not reported, and the source is asked again later.
+    ///
+    /// # Panics
+    ///
+    /// Panics if the source panics. Other callers then ask it again.
+    pub async fn next(&self) -> Result<u64, RangeError<E>> {
+        if let Some(number) = self.0.take() {
+            return Ok(number);
+        }
+        self.0.state.lock().waiting += 1;
+        let mut caller = Caller { allocator: &self.0, waiter: self.0.signal.join(), request: None };
+        poll_fn(|context| caller.poll(context)).await
+    }
+}
+
+impl<E> Shared<E> {
     /// Takes a number if that is all there is to do.
     fn take(&self) -> Option<u64> {
         let mut state = self.state.lock();
@@ -126,7 +152,7 @@ impl<E, C> RangeAllocator<E, C> {
         };
         drop(request);
         self.end_request(|blocks| match answer {
-            Ok(block) => blocks.add(&block).err(),
+            Ok(block) => blocks.add(block).err(),
             Err(error) => {
                 blocks.fail();
                 Some(RangeError::Source(Arc::new(error)))
@@ -146,67 +172,17 @@ impl<E, C> RangeAllocator<E, C> {
     }
 }
 
-impl<E, C: ReadClock> RangeAllocator<E, C> {
-    /// Returns the next number. Blocks the thread while no numbers are left.
-    ///
-    /// The thread may also run the source. If the source needs a runtime such as tokio, call `next`
-    /// only from threads that have entered it, or use [`next_async`](Self::next_async).
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if no numbers are left and the source failed. While there are numbers,
-    /// failures are not reported, and the source is asked again later.
-    ///
-    /// # Panics
-    ///
-    /// Panics if the source panics. Other callers then ask it again.
-    pub fn next(&self) -> Result<u64, RangeError<E>> {
-        if let Some(number) = self.take() {
-            return Ok(number);
-        }
-        let waker = thread_waker();
-        let mut next = pin!(self.next_async());
-        loop {
-            if let Poll::Ready(next) = next.as_mut().poll(&mut Context::from_waker(&waker)) {
-                return next;
-            }
-            thread::park();
-        }
-    }
-
-    /// Returns the next number. Works on any runtime.
-    ///
-    /// Dropping the future uses no number. A future that is not polled delays no other caller.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if no numbers are left and the source failed. While there are numbers,
-    /// failures are not reported, and the source is asked again later.
-    ///
-    /// # Panics
-    ///
-    /// Panics if the source panics. Other callers then ask it again.
-    pub async fn next_async(&self) -> Result<u64, RangeError<E>> {
-        if let Some(number) = self.take() {
-            return Ok(number);
-        }
-        self.state.lock().waiting += 1;
-        let mut caller = Caller { allocator: self, waiter: self.signal.join(), request: None };
-        poll_fn(|context| caller.poll(context)).await
-    }
-}
-
 /// A caller that requests a block or waits for one.
-struct Caller<'a, E, C> {
-    allocator: &'a RangeAllocator<E, C>,
+struct Caller<'a, E> {
+    allocator: &'a Shared<E>,
     waiter: Waiter<'a, (), ()>,
     /// The number of the request that this caller waits for.
     request: Option<u64>,
 }
 
-impl<E, C: ReadClock> Caller<'_, E, C> {
+impl<E> Caller<'_, E> {
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<Result<u64, RangeError<E>>> {
-        let RangeAllocator { source, clock, state, signal } = self.allocator;
+        let Shared { source, clock, state, signal } = self.allocator;
         // Register before looking at the state, so that no wake-up in between is lost.
         while Pin::new(&mut self.waiter).poll(context).is_ready() {
             self.waiter = signal.join();
@@ -243,7 +219,7 @@ impl<E, C: ReadClock> Caller<'_, E, C> {
 }
 
 /// Cancels the request if nobody waits for it any more, so that it does not keep a connection.
-impl<E, C> Drop for Caller<'_, E, C> {
+impl<E> Drop for Caller<'_, E> {
     fn drop(&mut self) {
         let mut state = self.allocator.state.lock();
         state.waiting -= 1;
@@ -259,11 +235,11 @@ impl<E, C> Drop for Caller<'_, E, C> {
 }
 
 /// Ends the request when its future panics, so that the other callers ask the source again.
-struct EndOnPanic<'a, E, C> {
-    allocator: &'a RangeAllocator<E, C>,
+struct EndOnPanic<'a, E> {
+    allocator: &'a Shared<E>,
 }
 
-impl<E, C> Drop for EndOnPanic<'_, E, C> {
+impl<E> Drop for EndOnPanic<'_, E> {
     fn drop(&mut self) {
         self.allocator.end_request(|blocks| {
             blocks.fail();
@@ -272,9 +248,15 @@ impl<E, C> Drop for EndOnPanic<'_, E, C> {
     }
 }
 
-impl<E, C> fmt::Debug for RangeAllocator<E, C> {
+impl<E> Clone for RangeAllocator<E> {
+    fn clone(&self) -> Self {
+        Self(Arc::clone(&self.0))
+    }
+}
+
+impl<E> fmt::Debug for RangeAllocator<E> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let state = self.state.lock();
+        let state = self.0.state.lock();
         f.debug_struct("RangeAllocator").field("blocks", &state.blocks).finish_non_exhaustive()
     }
 }

@@ -1,10 +1,10 @@
-use core::mem;
-use core::ops::Range;
-use core::time::Duration;
+use std::mem;
+use std::ops::Range;
+use std::time::Duration;
 
 use voussoir_core::Nanos;
 
-use super::{RangeBlock, RangeError};
+use super::RangeError;
 
 /// The pure core of the allocator: the current block, the next one, and when to request more.
 #[derive(Debug)]
@@ -22,8 +22,6 @@ pub(super) struct Blocks {
     has_failed: bool,
     /// The end of the last block.
     end: u64,
-    /// The fence of the last block.
-    fence: u64,
 }
 
 /// How long a block should last, as in Leaf: long enough to restart the source unnoticed.
@@ -52,7 +50,6 @@ impl Blocks {
             is_requesting: false,
             has_failed: false,
             end: 0,
-            fence: 0,
         }
     }
 
@@ -84,20 +81,17 @@ impl Blocks {
     }
 
     /// Ends a request with a block.
-    pub(super) fn add<E>(&mut self, block: &RangeBlock) -> Result<(), RangeError<E>> {
+    pub(super) fn add<E>(&mut self, block: Range<u64>) -> Result<(), RangeError<E>> {
         self.fail();
-        let RangeBlock { range: Range { start, end }, fence } = *block;
+        let Range { start, end } = block;
         if start >= end {
             return Err(RangeError::Empty { start, end });
-        }
-        if fence < self.fence {
-            return Err(RangeError::Fenced { fence, min: self.fence });
         }
         if start < self.end {
             return Err(RangeError::Overlap { start, min: self.end });
         }
         self.has_failed = false;
-        (self.end, self.fence, self.next) = (end, fence, start..end);
+        (self.end, self.next) = (end, start..end);
         if self.current.is_empty() {
             self.switch();
         }

@@ -1,12 +1,12 @@
-use alloc::boxed::Box;
-use alloc::sync::Arc;
-use core::fmt;
+use std::fmt;
+use std::ops::Range;
+use std::sync::Arc;
 
-use voussoir_core::{ConfigError, SystemClock};
+use voussoir_core::{Clock, ConfigError};
 
+use super::RangeAllocator;
 use super::allocator::{Request, Source};
 use super::blocks::Blocks;
-use super::{RangeAllocator, RangeBlock};
 
 /// A builder for a [`RangeAllocator`].
 ///
@@ -15,9 +15,9 @@ use super::{RangeAllocator, RangeBlock};
 /// | `block` | 1,000 | 1 to `max_block` | a crash loses at most two blocks |
 /// | `max_block` | 1,000,000 | `block` to 2^63 | the largest block of Meituan's Leaf |
 #[must_use = "a builder does nothing until `build` is called"]
-pub struct RangeAllocatorBuilder<E, C = SystemClock> {
+pub struct RangeAllocatorBuilder<E> {
     source: Source<E>,
-    clock: C,
+    clock: Clock,
     block: u64,
     max_block: u64,
 }
@@ -30,23 +30,23 @@ impl<E: 'static> RangeAllocator<E> {
     /// earlier ones. If it is unknown whether the numbers were reserved, return an error: then they
     /// are lost, but never used twice.
     ///
-    /// A source that blocks the thread can return [`ready`](core::future::ready) with the result.
+    /// Give the source a timeout: callers share one request for as long as any of them waits.
     pub fn builder<F, Fut>(source: F) -> RangeAllocatorBuilder<E>
     where
         F: Fn(u64) -> Fut + Send + Sync + 'static,
-        Fut: Future<Output = Result<RangeBlock, E>> + Send + 'static,
+        Fut: Future<Output = Result<Range<u64>, E>> + Send + 'static,
     {
         let source = Arc::new(source);
-        let source: Source<E> = Box::new(move |n| {
+        let source: Source<E> = Arc::new(move |n| {
             let source = Arc::clone(&source);
             // Runs `source` when the request is polled, not under the allocator's lock.
             Box::pin(async move { source(n).await }) as Request<E>
         });
-        RangeAllocatorBuilder { source, clock: SystemClock, block: 1_000, max_block: 1_000_000 }
+        RangeAllocatorBuilder { source, clock: Clock::system(), block: 1_000, max_block: 1_000_000 }
     }
 }
 
-impl<E, C> RangeAllocatorBuilder<E, C> {
+impl<E> RangeAllocatorBuilder<E> {
     /// Sets the size of the first block, which is also the smallest one.
     ///
     /// A block that is used up in less than 15 minutes is followed by one of twice the size.
@@ -62,9 +62,9 @@ impl<E, C> RangeAllocatorBuilder<E, C> {
     }
 
     /// Sets the clock that measures how long blocks last.
-    pub fn clock<D>(self, clock: D) -> RangeAllocatorBuilder<E, D> {
-        let Self { source, block, max_block, .. } = self;
-        RangeAllocatorBuilder { source, clock, block, max_block }
+    pub fn clock(mut self, clock: impl Into<Clock>) -> Self {
+        self.clock = clock.into();
+        self
     }
 
     /// Creates the allocator. It does not call the source yet.
@@ -72,7 +72,7 @@ impl<E, C> RangeAllocatorBuilder<E, C> {
     /// # Errors
     ///
     /// Returns an error for the first option that is out of range.
-    pub fn build(self) -> Result<RangeAllocator<E, C>, ConfigError> {
+    pub fn build(self) -> Result<RangeAllocator<E>, ConfigError> {
         if self.max_block > 1 << 63 {
             return Err(ConfigError::new("max_block", self.max_block, "`block` to 2^63"));
         }
@@ -84,7 +84,13 @@ impl<E, C> RangeAllocatorBuilder<E, C> {
     }
 }
 
-impl<E, C> fmt::Debug for RangeAllocatorBuilder<E, C> {
+impl<E> Clone for RangeAllocatorBuilder<E> {
+    fn clone(&self) -> Self {
+        Self { source: Arc::clone(&self.source), clock: self.clock.clone(), ..*self }
+    }
+}
+
+impl<E> fmt::Debug for RangeAllocatorBuilder<E> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { block, max_block, .. } = self;
         let mut debug = f.debug_struct("RangeAllocatorBuilder");

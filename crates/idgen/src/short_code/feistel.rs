@@ -1,4 +1,4 @@
-use core::array;
+use std::array;
 
 const ROUNDS: usize = 8;
 
@@ -36,7 +36,6 @@ impl Feistel {
         self.capacity
     }
 
-    #[inline]
     pub(super) fn mix(&self, number: u64) -> u64 {
         self.walk(number, |number| {
             let halves = self.halves(number);
@@ -48,7 +47,6 @@ impl Feistel {
         })
     }
 
-    #[inline]
     pub(super) fn unmix(&self, number: u64) -> u64 {
         self.walk(number, |number| {
             let halves = self.halves(number);
@@ -61,7 +59,6 @@ impl Feistel {
 
     /// Permutes a number until the result is below the capacity. This ends, because the cycle of a
     /// permutation leads back to the first number.
-    #[inline]
     fn walk(&self, number: u64, permute: impl Fn(u64) -> u64) -> u64 {
         let mut next = permute(number);
         while next >= self.capacity {
@@ -70,14 +67,12 @@ impl Feistel {
         next
     }
 
-    #[inline]
     fn halves(&self, number: u64) -> (u64, u64) {
         (number >> self.half, number & ((1 << self.half) - 1))
     }
 
     /// Multiplies by two odd constants of `SplitMix64`. The highest bits of a product depend on all
     /// bits of its factors.
-    #[inline]
     fn round(&self, half: u64, key: u64) -> u64 {
         let mixed = (half ^ key).wrapping_mul(0xBF58_476D_1CE4_E5B9);
         let mixed = (mixed ^ mixed >> 32).wrapping_mul(0x94D0_49BB_1331_11EB);
@@ -90,7 +85,7 @@ impl Feistel {
 fn round_keys(key: u128) -> impl Iterator<Item = u64> {
     const GOLDEN_RATIO: u64 = 0x9E37_79B9_7F4A_7C15;
     let (mut low, high) = (key as u64, finalize((key >> 64) as u64 ^ GOLDEN_RATIO));
-    core::iter::repeat_with(move || {
+    std::iter::repeat_with(move || {
         low = low.wrapping_add(GOLDEN_RATIO);
         finalize(finalize(low) ^ high)
     })

@@ -1,14 +1,13 @@
-//! Which types cross threads, which are copied, and how large they are.
+//! Which types cross threads, and which are copied.
 
 use std::convert::Infallible;
 
 use voussoir_idgen::{
-    Base62, ClockPolicy, CodeError, Encoded, IdParts, IdRangeError, Layout, LayoutError,
-    LeaseError, NextError, RangeAllocator, RangeAllocatorBuilder, RangeBlock, RangeError,
-    ShortCode, Snowflake, SnowflakeBuilder, SnowflakeConfig, SnowflakeId, WorkerLease,
+    ClockPolicy, CodeError, IdParts, Layout, NextError, RangeAllocator, RangeAllocatorBuilder,
+    RangeError, ShortCode, Snowflake, SnowflakeBuilder, SnowflakeId, WorkerLease,
 };
 
-const fn shared<T: Send + Sync + Unpin + 'static>() {}
+const fn shared<T: Clone + Send + Sync + Unpin + 'static>() {}
 const fn copy<T: Copy + Send + Sync + Unpin + 'static>() {}
 const fn error<T: std::error::Error>() {}
 
@@ -16,30 +15,20 @@ const _: () = {
     shared::<Snowflake>();
     shared::<RangeAllocator<Infallible>>();
     shared::<RangeAllocatorBuilder<Infallible>>();
-    shared::<RangeBlock>();
     shared::<RangeError<Infallible>>();
 
-    copy::<SnowflakeBuilder>();
-    copy::<SnowflakeConfig>();
+    shared::<SnowflakeBuilder>();
     copy::<SnowflakeId>();
     copy::<Layout>();
     copy::<IdParts>();
     copy::<ClockPolicy>();
     copy::<WorkerLease>();
-    copy::<Base62>();
-    copy::<Encoded>();
     copy::<ShortCode>();
 
     copy::<NextError>();
     error::<NextError>();
     copy::<CodeError>();
     error::<CodeError>();
-    copy::<LayoutError>();
-    error::<LayoutError>();
-    copy::<IdRangeError>();
-    error::<IdRangeError>();
-    copy::<LeaseError>();
-    error::<LeaseError>();
     error::<RangeError<Infallible>>();
 };
 
@@ -47,15 +36,7 @@ const _: () = {
 fn futures_can_be_spawned() {
     const fn spawnable<T: Send>(_: &T) {}
     let ids = Snowflake::builder(Layout::TWITTER).worker(1).build().unwrap();
-    spawnable(&ids.next_async(tokio::time::sleep));
-    let reserve = async |n: u64| Ok::<_, Infallible>(RangeBlock::new(0..n, 0));
-    spawnable(&RangeAllocator::builder(reserve).build().unwrap().next_async());
-}
-
-#[test]
-fn sizes_match_the_crate_page() {
-    assert!(size_of::<Snowflake>() <= 384, "{}", size_of::<Snowflake>());
-    assert!(size_of::<Encoded>() <= 16, "{}", size_of::<Encoded>());
-    assert_eq!(size_of::<ShortCode>(), 88);
-    assert_eq!(size_of::<SnowflakeId>(), 8);
+    spawnable(&ids.next_async());
+    let reserve = async |n: u64| Ok::<_, Infallible>(0..n);
+    spawnable(&RangeAllocator::builder(reserve).build().unwrap().next());
 }

@@ -4,29 +4,31 @@
 use std::collections::HashSet;
 use std::convert::Infallible;
 use std::future::{Future, pending, poll_fn, ready};
-use std::pin::{Pin, pin};
+use std::ops::Range;
+use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Wake, Waker};
 use std::thread;
 use std::time::Duration;
 
+use futures_executor::block_on;
+use futures_util::future::BoxFuture;
 use futures_util::stream::{self, FuturesUnordered, StreamExt};
 use voussoir_core::{ManualClock, Random};
 use voussoir_idgen::{
-    ClockPolicy, Layout, Nanos, NextError, RangeAllocator, RangeBlock, RangeError, Snowflake,
+    Clock, ClockPolicy, Layout, Nanos, NextError, RangeAllocator, RangeError, Snowflake,
 };
 
 /// A source that takes 50 ms of tokio's time for each block.
-fn slow_counter()
--> impl Fn(u64) -> Pin<Box<dyn Future<Output = Result<RangeBlock, Infallible>> + Send>> {
+fn slow_counter() -> impl Fn(u64) -> BoxFuture<'static, Result<Range<u64>, Infallible>> {
     let next = Arc::new(AtomicU64::new(0));
     move |n| {
         let next = Arc::clone(&next);
         Box::pin(async move {
             tokio::time::sleep(Duration::from_millis(50)).await;
             let start = next.fetch_add(n, SeqCst);
-            Ok(RangeBlock::new(start..start + n, 0))
+            Ok(start..start + n)
         })
     }
 }
@@ -69,7 +71,7 @@ impl Switch {
     }
 }
 
-/// Robustness review, B9: each waiting task was compared with all others, so 80,000 took 9 seconds.
+/// Each waiting task was compared with all others, so 80,000 took 9 seconds.
 /// Each task may only be woken and polled a constant number of times, and the source only once per
 /// wake-up.
 #[test]
@@ -81,12 +83,12 @@ fn work_per_waiting_task_is_constant() {
         let request = request.wait();
         async move {
             request.await;
-            Ok::<_, Infallible>(RangeBlock::new(0..n, 0))
+            Ok::<_, Infallible>(0..n)
         }
     };
     let keys = RangeAllocator::builder(source).block(1_000_000).build().unwrap();
     let woken: Vec<_> = (0..TASKS).map(|_| Arc::new(Woken::default())).collect();
-    let mut tasks: Vec<_> = (0..TASKS).map(|_| Box::pin(keys.next_async())).collect();
+    let mut tasks: Vec<_> = (0..TASKS).map(|_| Box::pin(keys.next())).collect();
     let mut poll = |at: usize| {
         tasks[at].as_mut().poll(&mut Context::from_waker(&Waker::from(Arc::clone(&woken[at]))))
     };
@@ -108,9 +110,9 @@ fn work_per_waiting_task_is_constant() {
 #[tokio::test(start_paused = true)]
 async fn future_that_is_held_blocks_no_other_caller() {
     let keys = RangeAllocator::builder(slow_counter()).build().unwrap();
-    let mut held = pin!(keys.next_async());
+    let mut held = pin!(keys.next());
     assert!(poll_fn(|context| Poll::Ready(held.as_mut().poll(context))).await.is_pending());
-    let other = tokio::time::timeout(Duration::from_millis(60), keys.next_async());
+    let other = tokio::time::timeout(Duration::from_millis(60), keys.next());
     assert_eq!(other.await.expect("the request goes on"), Ok(0));
     assert_eq!(held.await, Ok(1));
 }
@@ -118,7 +120,7 @@ async fn future_that_is_held_blocks_no_other_caller() {
 #[tokio::test(start_paused = true)]
 async fn select_in_a_loop_makes_progress() {
     let keys = RangeAllocator::builder(slow_counter()).block(1).max_block(1).build().unwrap();
-    let mut first = pin!(keys.next_async());
+    let mut first = pin!(keys.next());
     let mut ticks = 0;
     let number = loop {
         tokio::select! {
@@ -127,7 +129,7 @@ async fn select_in_a_loop_makes_progress() {
             () = tokio::time::sleep(Duration::from_millis(10)) => {
                 ticks += 1;
                 if ticks == 2 {
-                    keys.next_async().await.unwrap();
+                    keys.next().await.unwrap();
                 }
             }
         }
@@ -141,7 +143,7 @@ async fn streams_and_joins_get_each_number_once() {
     let keys = RangeAllocator::builder(slow_counter()).block(3).max_block(3).build().unwrap();
     let mut numbers: Vec<_> = stream::iter(0..100)
         .map(|_| async {
-            let number = keys.next_async().await.unwrap();
+            let number = keys.next().await.unwrap();
             // The stream does not poll finished futures, and polls the others only between items.
             tokio::time::sleep(Duration::from_millis(number % 7)).await;
             number
@@ -149,9 +151,9 @@ async fn streams_and_joins_get_each_number_once() {
         .buffer_unordered(10)
         .collect()
         .await;
-    let (a, b, c) = tokio::join!(keys.next_async(), keys.next_async(), keys.next_async());
+    let (a, b, c) = tokio::join!(keys.next(), keys.next(), keys.next());
     numbers.extend([a.unwrap(), b.unwrap(), c.unwrap()]);
-    let mut rarely: FuturesUnordered<_> = (0..20).map(|_| keys.next_async()).collect();
+    let mut rarely: FuturesUnordered<_> = (0..20).map(|_| keys.next()).collect();
     while let Some(number) = rarely.next().await {
         numbers.push(number.unwrap());
         tokio::time::sleep(Duration::from_millis(200)).await;
@@ -170,7 +172,7 @@ async fn futures_dropped_at_random_polls_lose_no_wake_up() {
         let mut tasks: FuturesUnordered<_> = (0..8)
             .map(|_| {
                 let patience = Duration::from_millis(random.below_u64(120));
-                tokio::time::timeout(patience, keys.next_async())
+                tokio::time::timeout(patience, keys.next())
             })
             .collect();
         while let Some(task) = tasks.next().await {
@@ -179,7 +181,7 @@ async fn futures_dropped_at_random_polls_lose_no_wake_up() {
             }
         }
     }
-    let last = tokio::time::timeout(Duration::from_millis(110), keys.next_async()).await;
+    let last = tokio::time::timeout(Duration::from_millis(110), keys.next()).await;
     assert!(numbers.insert(last.expect("progress").unwrap()));
 }
 
@@ -204,22 +206,22 @@ fn request_is_canceled_with_its_last_caller() {
             if hangs {
                 pending::<()>().await;
             }
-            Ok::<_, ()>(RangeBlock::new(0..10, 0))
+            Ok::<_, ()>(0..10)
         }
     };
     let keys = RangeAllocator::builder(source).build().unwrap();
     let mut context = Context::from_waker(Waker::noop());
     {
-        let mut waits = pin!(keys.next_async());
+        let mut waits = pin!(keys.next());
         {
-            let mut begins = pin!(keys.next_async());
+            let mut begins = pin!(keys.next());
             assert!(begins.as_mut().poll(&mut context).is_pending());
             assert!(waits.as_mut().poll(&mut context).is_pending());
         }
         assert_eq!(open.load(SeqCst), 1, "the second caller still waits");
     }
     assert_eq!(open.load(SeqCst), 0);
-    assert_eq!(keys.next(), Ok(0));
+    assert_eq!(block_on(keys.next()), Ok(0));
 }
 
 #[test]
@@ -231,18 +233,18 @@ fn all_waiting_callers_share_a_failure() {
         let (request, call) = (request.wait(), count.fetch_add(1, SeqCst));
         async move {
             request.await;
-            if call == 0 { Err("down") } else { Ok(RangeBlock::new(0..10, 0)) }
+            if call == 0 { Err("down") } else { Ok(0..10) }
         }
     };
     let keys = RangeAllocator::builder(source).build().unwrap();
     let mut context = Context::from_waker(Waker::noop());
-    let mut waiting: Vec<_> = (0..5).map(|_| Box::pin(keys.next_async())).collect();
+    let mut waiting: Vec<_> = (0..5).map(|_| Box::pin(keys.next())).collect();
     assert!(waiting.iter_mut().all(|next| next.as_mut().poll(&mut context).is_pending()));
     switch.turn_on();
     let down = Poll::Ready(Err(RangeError::Source(Arc::new("down"))));
     assert!(waiting.iter_mut().all(|next| next.as_mut().poll(&mut context) == down));
     assert_eq!(calls.load(SeqCst), 1);
-    assert_eq!(keys.next(), Ok(0));
+    assert_eq!(block_on(keys.next()), Ok(0));
 }
 
 /// tokio makes a task yield after some operations. Polling again at once would never end.
@@ -253,10 +255,10 @@ async fn source_may_yield_to_the_runtime() {
             tokio::task::consume_budget().await;
         }
         tokio::task::yield_now().await;
-        Ok::<_, ()>(RangeBlock::new(0..n, 0))
+        Ok::<_, ()>(0..n)
     };
     let keys = RangeAllocator::builder(source).build().unwrap();
-    assert_eq!(tokio::join!(keys.next_async(), keys.next_async()), (Ok(0), Ok(1)));
+    assert_eq!(tokio::join!(keys.next(), keys.next()), (Ok(0), Ok(1)));
 }
 
 #[test]
@@ -266,18 +268,18 @@ fn threads_and_tasks_share_an_allocator() {
         let start = counter.fetch_add(n, SeqCst);
         async move {
             tokio::task::yield_now().await;
-            Ok::<_, ()>(RangeBlock::new(start..start + n, 0))
+            Ok::<_, ()>(start..start + n)
         }
     };
-    let keys = Arc::new(RangeAllocator::builder(source).block(3).max_block(9).build().unwrap());
+    let keys = RangeAllocator::builder(source).block(3).max_block(9).build().unwrap();
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).build().unwrap();
     let tasks: Vec<_> = (0..20)
         .map(|_| {
-            let keys = Arc::clone(&keys);
+            let keys = keys.clone();
             runtime.spawn(async move {
                 let mut numbers = Vec::new();
                 for _ in 0..200 {
-                    numbers.push(keys.next_async().await.unwrap());
+                    numbers.push(keys.next().await.unwrap());
                 }
                 numbers
             })
@@ -287,7 +289,7 @@ fn threads_and_tasks_share_an_allocator() {
         let next = || {
             // `yield_now` needs the runtime.
             let _entered = runtime.enter();
-            (0..1_000).map(|_| keys.next().unwrap()).collect::<Vec<_>>()
+            (0..1_000).map(|_| block_on(keys.next()).unwrap()).collect::<Vec<_>>()
         };
         let threads: Vec<_> = (0..4).map(|_| scope.spawn(next)).collect();
         threads.into_iter().flat_map(|thread| thread.join().unwrap()).collect()
@@ -298,17 +300,33 @@ fn threads_and_tasks_share_an_allocator() {
     assert_eq!(numbers.iter().collect::<HashSet<_>>().len(), 8_000);
 }
 
+/// A blocking `next` on each worker once left no thread to run the source.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn more_callers_than_workers_do_not_stop_the_runtime() {
+    let keys = RangeAllocator::builder(slow_counter()).build().unwrap();
+    let callers = std::iter::repeat_n(keys, 8).map(|keys| async move { keys.next().await });
+    let numbers = callers.collect::<tokio::task::JoinSet<_>>().join_all().await;
+    assert_eq!(numbers.into_iter().flatten().collect::<HashSet<_>>(), (0..8).collect());
+}
+
 /// 4 ids per millisecond.
 fn tiny() -> Layout {
     Layout::new(40, 0, 2).unwrap()
 }
 
-/// Advances the clock instead of sleeping.
-fn sleep_on(clock: &ManualClock) -> impl Fn(Duration) -> std::future::Ready<()> + '_ {
-    move |duration| {
-        clock.advance(duration);
-        ready(())
-    }
+/// Returns a clock that shows the time of `manual`, and calls `sleep` instead of sleeping.
+fn with_sleep(
+    manual: &ManualClock,
+    sleep: impl Fn(&ManualClock, Duration) + Send + Sync + 'static,
+) -> Clock {
+    let (read, moved) = (manual.clone(), manual.clone());
+    Clock::new(
+        move || read.now(),
+        move |time| {
+            sleep(&moved, time);
+            ready(())
+        },
+    )
 }
 
 #[tokio::test]
@@ -316,10 +334,11 @@ async fn next_async_sleeps_exactly_until_the_next_step() {
     let start = Nanos::from_secs(1);
     let clock = ManualClock::new();
     clock.set(start);
-    let ids = Snowflake::builder(tiny()).clock(clock.clone()).build().unwrap();
+    let ids =
+        Snowflake::builder(tiny()).clock(with_sleep(&clock, ManualClock::advance)).build().unwrap();
     let mut made = Vec::new();
     for _ in 0..40 {
-        made.push(ids.next_async(sleep_on(&clock)).await.unwrap());
+        made.push(ids.next_async().await.unwrap());
     }
     assert!(made.is_sorted_by(|a, b| a < b));
     assert_eq!(tiny().time(made[39]), start.saturating_add(Duration::from_millis(9)));
@@ -331,15 +350,15 @@ async fn next_async_gives_up_if_the_clock_stands_still() {
     let builder = Snowflake::builder(tiny()).when_exhausted(wait);
     let clock = ManualClock::new();
     clock.set(Nanos::from_secs(1));
-    let ids = builder.clock(clock).build().unwrap();
+    let sleeps = Arc::new(AtomicUsize::new(0));
+    let count = Arc::clone(&sleeps);
+    let ids = builder
+        .clock(with_sleep(&clock, move |_, _| _ = count.fetch_add(1, SeqCst)))
+        .build()
+        .unwrap();
     assert!((0..4).all(|_| ids.next().is_ok()));
-    let sleeps = AtomicUsize::new(0);
-    let sleep = |_| {
-        sleeps.fetch_add(1, SeqCst);
-        ready(())
-    };
     let error = NextError::Exhausted { retry_after: Duration::from_millis(1) };
-    assert_eq!(ids.next_async(sleep).await, Err(error));
+    assert_eq!(ids.next_async().await, Err(error));
     assert_eq!(sleeps.load(SeqCst), 5);
 }
 
@@ -351,21 +370,15 @@ fn time_without_a_poll_does_not_count_as_waiting() {
     clock.set(Nanos::from_secs(1));
     let wait = ClockPolicy::Wait { at_most: Duration::from_millis(5) };
     let builder = Snowflake::builder(tiny()).when_exhausted(wait).when_clock_behind(wait);
-    let ids = builder.clock(clock.clone()).build().unwrap();
+    let ids = builder.clock(&clock).build().unwrap();
     assert!((0..4).all(|_| ids.next().is_ok()));
-    let is_first = AtomicBool::new(true);
+    let mut next = pin!(ids.next_async());
+    let mut poll = || next.as_mut().poll(&mut Context::from_waker(Waker::noop()));
+    assert!(poll().is_pending());
     // The first sleep takes longer than the limit, and others use up the ids in the meantime.
-    let sleep = |duration| {
-        if is_first.swap(false, SeqCst) {
-            thread::sleep(Duration::from_millis(10));
-            clock.advance(Duration::from_millis(10));
-            assert!((0..4).all(|_| ids.next().is_ok()));
-        } else {
-            clock.advance(duration);
-        }
-        ready(())
-    };
-    let mut next = pin!(ids.next_async(sleep));
-    let next = next.as_mut().poll(&mut Context::from_waker(Waker::noop()));
-    assert!(matches!(next, Poll::Ready(Ok(_))), "{next:?}");
+    clock.advance(Duration::from_millis(10));
+    assert!((0..4).all(|_| ids.next().is_ok()));
+    assert!(poll().is_pending());
+    clock.advance(Duration::from_millis(1));
+    assert!(matches!(poll(), Poll::Ready(Ok(_))));
 }

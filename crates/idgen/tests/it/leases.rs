@@ -4,7 +4,9 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use proptest::prelude::*;
-use voussoir_idgen::{ClockPolicy, Layout, LeaseError, Nanos, NextError, Snowflake, WorkerLease};
+use voussoir_idgen::{ClockPolicy, Layout, Nanos, NextError, Snowflake, WorkerLease};
+
+use crate::generator::Generator;
 
 const TTL: Duration = Duration::from_secs(10);
 const START: Nanos = Nanos::from_secs(1_700_000_000);
@@ -17,10 +19,10 @@ fn lease_at(worker: u64, fence: u64, now: Nanos) -> WorkerLease {
     WorkerLease::new(worker, fence, now, now.saturating_add(TTL))
 }
 
-fn generator(lease: &WorkerLease) -> Snowflake {
+fn generator(lease: &WorkerLease) -> Generator {
     let borrow = ClockPolicy::Borrow { at_most: Duration::from_secs(3) };
     let builder = Snowflake::builder(Layout::TWITTER).lease(lease).when_exhausted(borrow);
-    builder.when_clock_behind(ClockPolicy::Refuse).build().unwrap()
+    Generator::new(builder.when_clock_behind(ClockPolicy::Refuse))
 }
 
 #[test]
@@ -42,8 +44,8 @@ fn generator_accepts_only_its_own_lease_after_a_renewal() {
     let lease = lease_at(0, 1, START);
     let other = lease_at(1, 1, START);
     let ids = generator(&lease);
-    let (worker, fence) = (other.worker(), other.fence());
-    assert_eq!(ids.extend_lease(&other), Err(LeaseError::Mismatch { worker, fence }));
+    assert_eq!(ids.extend_lease(&other).unwrap_err().option(), "lease");
+    assert!(ids.extend_lease(&lease_at(0, 2, START)).is_err());
     let renewed = WorkerLease::new(0, 1, START, at(15_000));
     ids.extend_lease(&renewed).unwrap();
     assert!(ids.next_at(at(14_999)).is_ok());
@@ -53,19 +55,15 @@ fn generator_accepts_only_its_own_lease_after_a_renewal() {
 }
 
 #[test]
-fn error_without_free_workers_says_when_to_retry() {
-    let error = LeaseError::NoneFree { retry_after: Duration::from_secs(6) };
-    assert_eq!(error.retry_after(), Some(Duration::from_secs(6)));
-    assert_eq!(error.to_string(), "all workers are leased; retry after 6s");
-}
-
-#[test]
 fn closed_generator_frees_its_worker_after_its_last_id() {
     let ids = generator(&lease_at(0, 1, START));
     // Borrows ids of 20 ms.
     assert!((0..4_096 * 20).all(|_| ids.next_at(START).is_ok()));
     assert_eq!(ids.close(), at(20));
     assert!(ids.next_at(at(19)).is_err());
+    ids.extend_lease(&lease_at(0, 1, at(5_000))).unwrap();
+    assert_eq!(ids.next_at(at(30)), Err(NextError::LeaseExpired { until: at(20) }));
+    assert_eq!((ids.close(), ids.high_water()), (at(20), at(20)));
 }
 
 /// The first holder does not know that its lease has ended, and both clocks are wrong.
@@ -85,24 +83,10 @@ fn former_holder_and_its_successor_make_different_ids() {
 }
 
 #[test]
-fn failed_renewals_are_repeated_faster_until_the_lease_ends() {
-    let lease = WorkerLease::new(0, 1, START, at(60_000));
-    assert_eq!(lease.renewal_delay_at(START), Duration::from_secs(20));
-    let (mut now, mut attempts) = (START, 0);
-    while now < lease.until() {
-        let delay = lease.renewal_delay_at(now);
-        assert!(delay >= Duration::from_millis(10) || now.saturating_add(delay) == lease.until());
-        (now, attempts) = (now.saturating_add(delay), attempts + 1);
-    }
-    assert_eq!((now, lease.renewal_delay_at(now)), (lease.until(), Duration::ZERO));
-    assert!((10..30).contains(&attempts), "{attempts}");
-}
-
-#[test]
 fn lease_must_match_the_layout_and_the_worker() {
     let build = |worker, leased| {
         let lease = WorkerLease::new(leased, 1, START, at(1));
-        Snowflake::builder(Layout::TWITTER).worker(worker).lease(&lease).build().map(|_| ())
+        Snowflake::builder(Layout::TWITTER).lease(&lease).worker(worker).build().map(|_| ())
     };
     assert!(build(1_024, 1_024).is_err());
     let message = "invalid worker 8: expected 7, as in the lease";
@@ -118,7 +102,7 @@ proptest! {
     ) {
         // The fence and the end of each worker's lease, as the page of `WorkerLease` describes them.
         let mut workers = [(0, Nanos::ZERO); 2];
-        let mut holders: Vec<(WorkerLease, Snowflake)> = Vec::new();
+        let mut holders: Vec<(WorkerLease, Generator)> = Vec::new();
         let mut seen = HashSet::new();
         let mut now = 100_000;
         for (op, which, skew) in ops {

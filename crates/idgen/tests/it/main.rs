@@ -3,6 +3,7 @@
 mod auto_traits;
 mod base62;
 mod composition;
+mod generator;
 mod layout;
 mod leases;
 mod oracle;

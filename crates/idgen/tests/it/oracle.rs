@@ -7,6 +7,8 @@ use proptest::prelude::*;
 use voussoir_core::ManualClock;
 use voussoir_idgen::{ClockPolicy, Layout, Nanos, NextError, Snowflake};
 
+use crate::generator::Generator;
+
 const EPOCH: Nanos = Nanos::from_millis(1_000);
 const STEP: Duration = Duration::from_millis(1);
 
@@ -23,16 +25,13 @@ struct Steps {
 }
 
 impl Steps {
-    /// Returns a generator whose clock stands at the epoch.
-    fn generator(self) -> Snowflake<ManualClock> {
+    fn generator(self) -> Generator {
         let [exhausted, behind] = [self.exhausted, self.behind].map(|steps| match steps {
             0 => ClockPolicy::Refuse,
             steps => ClockPolicy::Borrow { at_most: STEP * steps as u32 },
         });
-        let clock = ManualClock::new();
-        clock.set(EPOCH);
-        let builder = Snowflake::builder(tiny()).worker(2).clock(clock);
-        builder.when_exhausted(exhausted).when_clock_behind(behind).build().unwrap()
+        let builder = Snowflake::builder(tiny()).worker(2);
+        Generator::new(builder.when_exhausted(exhausted).when_clock_behind(behind))
     }
 }
 
@@ -168,7 +167,7 @@ fn retry_after_is_exact(
 fn clock_that_is_set_back_causes_no_duplicates() {
     let builder = Snowflake::builder(Layout::TWITTER).worker(1);
     let builder = builder.when_clock_behind(ClockPolicy::Refuse);
-    let ids = builder.when_exhausted(ClockPolicy::Refuse).build().unwrap();
+    let ids = Generator::new(builder.when_exhausted(ClockPolicy::Refuse));
     let at = |millis: u64| Nanos::from_millis(1_700_000_000_000 + millis);
     let first = ids.next_at(at(10)).unwrap();
     let error = ids.next_at(at(5)).unwrap_err();
@@ -181,7 +180,7 @@ fn clock_that_is_set_back_causes_no_duplicates() {
 #[test]
 fn step_has_exactly_as_many_ids_as_its_sequence() {
     let builder = Snowflake::builder(Layout::TWITTER).worker(1).when_exhausted(ClockPolicy::Refuse);
-    let ids = builder.build().unwrap();
+    let ids = Generator::new(builder);
     let now = Nanos::from_millis(1_700_000_000_000).saturating_add(Duration::from_micros(400));
     let step: Vec<_> = (0..4_096).map(|_| ids.next_at(now).unwrap()).collect();
     assert!(step.iter().all(|id| Layout::TWITTER.time(*id) <= now));
@@ -196,7 +195,7 @@ fn ids_end_with_an_error_and_do_not_wrap() {
     let borrow = ClockPolicy::Borrow { at_most: Duration::MAX };
     for policy in [ClockPolicy::Refuse, borrow] {
         let builder = Snowflake::builder(tiny()).worker(3).when_exhausted(policy);
-        let ids = builder.when_clock_behind(policy).build().unwrap();
+        let ids = Generator::new(builder.when_clock_behind(policy));
         let end = tiny().end();
         let last_step = end.saturating_sub(Duration::from_nanos(1));
         let made: Vec<_> = (0..8).map(|_| ids.next_at(last_step).unwrap()).collect();
@@ -210,7 +209,7 @@ fn ids_end_with_an_error_and_do_not_wrap() {
 
 #[test]
 fn clock_before_the_epoch_is_an_error() {
-    let ids = Snowflake::builder(tiny()).worker(0).build().unwrap();
+    let ids = Generator::new(Snowflake::builder(tiny()).worker(0));
     let by = Duration::from_secs(1);
     assert_eq!(ids.next_at(Nanos::ZERO), Err(NextError::BeforeEpoch { by }));
 }
@@ -223,7 +222,7 @@ fn wait_ends_if_the_clock_stands_still() {
     let builder = Snowflake::builder(tiny()).worker(0).when_exhausted(wait);
     let clock = ManualClock::new();
     clock.set(now);
-    let ids = builder.clock(clock).build().unwrap();
+    let ids = builder.clock(&clock).build().unwrap();
     assert!((0..8).all(|_| ids.next().is_ok()));
     let retry_after = Duration::from_nanos(1);
     assert_eq!(ids.next(), Err(NextError::Exhausted { retry_after }));
@@ -236,7 +235,7 @@ fn wait_beyond_the_limit_fails_at_once() {
     let builder = builder.resume_from(EPOCH.saturating_add(STEP * 50));
     let clock = ManualClock::new();
     clock.set(EPOCH);
-    let ids = builder.clock(clock).build().unwrap();
+    let ids = builder.clock(&clock).build().unwrap();
     assert!(matches!(ids.next(), Err(NextError::ClockBehind { .. })));
 }
 
@@ -244,40 +243,24 @@ fn wait_beyond_the_limit_fails_at_once() {
 fn resumed_generator_repeats_no_id() {
     for millis in 0..60 {
         let now = EPOCH.saturating_add(STEP * millis).saturating_add(Duration::from_micros(300));
-        let first = Snowflake::builder(tiny()).worker(1).build().unwrap();
+        let first = Generator::new(Snowflake::builder(tiny()).worker(1));
         let last = [now; 5].map(|now| first.next_at(now).unwrap())[4];
         let mark = first.high_water();
-        let resumed = Snowflake::builder(tiny()).worker(1).resume_from(mark).build().unwrap();
+        let resumed = Generator::new(
+            Snowflake::builder(tiny())
+                .worker(1)
+                .resume_from(mark)
+                .when_exhausted(ClockPolicy::Refuse),
+        );
         assert!(resumed.next_at(now).is_err(), "the first generator may use this step further");
         assert!(resumed.next_at(mark).unwrap() > last);
-    }
-}
-
-/// The first generator goes on after its mark was stored, and the clock of the second one is
-/// anywhere.
-#[test]
-fn mark_for_a_span_covers_all_ids_made_in_it() {
-    let steps =
-        [0, 1, 3].into_iter().flat_map(|a| [0, 2, 6].map(|b| Steps { exhausted: a, behind: b }));
-    for steps in steps {
-        let ids = steps.generator();
-        // A mark of the last id would be too early.
-        ids.next_at(EPOCH).unwrap();
-        let mark = ids.high_water_in(STEP * 5);
-        let resumed = Snowflake::builder(tiny()).worker(2).resume_from(mark).build().unwrap();
-        let first = resumed.next_at(mark).unwrap();
-        for millis in [0, 2, 1, 5, 3] {
-            while let Ok(id) = ids.next_at(EPOCH.saturating_add(STEP * millis)) {
-                assert!(id < first, "{steps:?}");
-            }
-        }
     }
 }
 
 #[test]
 fn worker_must_be_given_and_fit_the_layout() {
     let builder = Snowflake::builder(Layout::TWITTER);
-    let error = builder.worker(1_024).build().unwrap_err();
+    let error = builder.clone().worker(1_024).build().unwrap_err();
     assert_eq!(error.to_string(), "invalid worker 1024: expected 0 to 1023");
     let error = builder.build().unwrap_err();
     assert_eq!(error.to_string(), "invalid worker none: expected 0 to 1023");

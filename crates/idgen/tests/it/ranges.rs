@@ -2,19 +2,21 @@
 
 use std::collections::HashSet;
 use std::future::ready;
+use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::Duration;
 
+use futures_executor::block_on;
 use proptest::prelude::*;
 use voussoir_core::ManualClock;
-use voussoir_idgen::{RangeAllocator, RangeAllocatorBuilder, RangeBlock, RangeError};
+use voussoir_idgen::{RangeAllocator, RangeAllocatorBuilder, RangeError};
 
 /// A source that gives these answers in order, and then fails.
 fn script(
-    answers: impl IntoIterator<Item = Result<RangeBlock, &'static str>>,
+    answers: impl IntoIterator<Item = Result<Range<u64>, &'static str>>,
 ) -> RangeAllocatorBuilder<&'static str> {
     let mut answers: Vec<_> = answers.into_iter().collect();
     answers.reverse();
@@ -34,10 +36,10 @@ struct Counter {
 }
 
 impl Counter {
-    fn reserve(&self, n: u64) -> RangeBlock {
+    fn reserve(&self, n: u64) -> Range<u64> {
         self.requested.lock().unwrap().push(n);
         let start = self.next.fetch_add(n, SeqCst);
-        RangeBlock::new(start..start + n, 0)
+        start..start + n
     }
 
     fn builder(&self) -> RangeAllocatorBuilder<()> {
@@ -56,7 +58,7 @@ fn next_block_is_requested_when_a_tenth_is_used() {
     let keys = counter.builder().block(100).max_block(100).build().unwrap();
     let mut requests = Vec::new();
     for number in 0..301 {
-        assert_eq!(keys.next(), Ok(number));
+        assert_eq!(block_on(keys.next()), Ok(number));
         requests.push(counter.requests());
     }
     assert_eq!((requests[0], requests[9], requests[10]), (1, 1, 2));
@@ -65,25 +67,23 @@ fn next_block_is_requested_when_a_tenth_is_used() {
 
 #[test]
 fn failures_are_reported_only_when_no_numbers_are_left() {
-    let blocks = [Ok(0..10), Err("down"), Err("down"), Ok(50..52)];
-    let answers = blocks.map(|range| range.map(|range| RangeBlock::new(range, 0)));
+    let answers = [Ok(0..10), Err("down"), Err("down"), Ok(50..52)];
     let keys = script(answers).block(10).build().unwrap();
-    let numbers: Vec<_> = (0..12).map(|_| keys.next().unwrap()).collect();
+    let numbers: Vec<_> = (0..12).map(|_| block_on(keys.next()).unwrap()).collect();
     assert_eq!(numbers, [0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 50, 51]);
-    assert_eq!(keys.next(), down());
-    assert_eq!(keys.next(), down());
+    assert_eq!(block_on(keys.next()), down());
+    assert_eq!(block_on(keys.next()), down());
 }
 
 #[test]
 fn invalid_blocks_are_rejected_with_the_reason() {
     let cases = [
-        (RangeBlock::new(5..5, 1), RangeError::Empty { start: 5, end: 5 }),
-        (RangeBlock::new(0..1, 1), RangeError::Overlap { start: 0, min: 1 }),
-        (RangeBlock::new(10..20, 0), RangeError::Fenced { fence: 0, min: 1 }),
+        (5..5, RangeError::Empty { start: 5, end: 5 }),
+        (0..1, RangeError::Overlap { start: 0, min: 1 }),
     ];
     for (invalid, error) in cases {
-        let keys = script([Ok(RangeBlock::new(0..1, 1)), Ok(invalid)]).build().unwrap();
-        assert_eq!((keys.next(), keys.next()), (Ok(0), Err(error)));
+        let keys = script([Ok(0..1), Ok(invalid)]).build().unwrap();
+        assert_eq!((block_on(keys.next()), block_on(keys.next())), (Ok(0), Err(error)));
     }
 }
 
@@ -92,13 +92,13 @@ fn invalid_blocks_are_rejected_with_the_reason() {
 fn blocks_grow_if_they_last_less_than_15_minutes_and_shrink_after_30() {
     let counter = Counter::default();
     let clock = ManualClock::new();
-    let builder = counter.builder().block(10).max_block(40).clock(clock.clone());
+    let builder = counter.builder().block(10).max_block(40).clock(&clock);
     let keys = builder.build().unwrap();
     for lasting in [0, 1, 14, 1, 20, 31, 31, 31] {
         let requests = counter.requests();
         clock.advance(Duration::from_secs(lasting * 60));
         while counter.requests() == requests {
-            keys.next().unwrap();
+            block_on(keys.next()).unwrap();
         }
     }
     assert_eq!(*counter.requested.lock().unwrap(), [10, 20, 40, 40, 40, 20, 10, 10]);
@@ -113,7 +113,7 @@ fn failures_do_not_make_blocks_grow() {
         ready(Err("down"))
     };
     let keys = RangeAllocator::builder(source).block(10).build().unwrap();
-    (0..5).for_each(|_| assert_eq!(keys.next(), down()));
+    (0..5).for_each(|_| assert_eq!(block_on(keys.next()), down()));
     assert_eq!(*sizes.lock().unwrap(), [10; 5]);
 }
 
@@ -133,7 +133,7 @@ fn threads_get_each_number_once_and_see_them_increase() {
     };
     let keys = RangeAllocator::builder(source).block(7).max_block(100).build().unwrap();
     let numbers: Vec<Vec<u64>> = thread::scope(|scope| {
-        let numbers = || (0..20_000).filter_map(|_| keys.next().ok()).collect();
+        let numbers = || (0..20_000).filter_map(|_| block_on(keys.next()).ok()).collect();
         let threads: Vec<_> = (0..8).map(|_| scope.spawn(numbers)).collect();
         threads.into_iter().map(|thread| thread.join().unwrap()).collect()
     });
@@ -148,11 +148,11 @@ fn source_is_called_again_after_a_panic() {
     let calls = AtomicUsize::new(0);
     let source = move |_| match calls.fetch_add(1, SeqCst) {
         0 => panic!("a bug in the driver"),
-        _ => ready(Ok::<_, ()>(RangeBlock::new(0..10, 0))),
+        _ => ready(Ok::<_, ()>(0..10)),
     };
     let keys = RangeAllocator::builder(source).build().unwrap();
-    assert!(catch_unwind(AssertUnwindSafe(|| keys.next())).is_err());
-    assert_eq!(keys.next(), Ok(0));
+    assert!(catch_unwind(AssertUnwindSafe(|| block_on(keys.next()))).is_err());
+    assert_eq!(block_on(keys.next()), Ok(0));
 }
 
 #[test]
@@ -172,14 +172,14 @@ proptest! {
     /// The source may answer anything.
     #[test]
     fn no_answer_of_the_source_repeats_a_number(
-        answers in prop::collection::vec((0..60_u64, 0..12_u64, 0..3_u64, 0..4_u8), 0..60),
+        answers in prop::collection::vec((0..60_u64, 0..12_u64, 0..4_u8), 0..60),
     ) {
-        let answers = answers.into_iter().map(|(start, len, fence, kind)| match kind {
+        let answers = answers.into_iter().map(|(start, len, kind)| match kind {
             0 => Err("down"),
-            _ => Ok(RangeBlock::new(start..start + len, fence)),
+            _ => Ok(start..start + len),
         });
         let keys = script(answers).block(5).build().unwrap();
-        let numbers: Vec<_> = (0..400).filter_map(|_| keys.next().ok()).collect();
+        let numbers: Vec<_> = (0..400).filter_map(|_| block_on(keys.next()).ok()).collect();
         prop_assert!(numbers.is_sorted_by(|a, b| a < b), "{:?}", numbers);
     }
 }

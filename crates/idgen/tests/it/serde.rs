@@ -2,29 +2,19 @@
 
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use serde_json::{from_str, json, to_value};
-use voussoir_idgen::{ClockPolicy, Layout, Nanos, SnowflakeConfig, SnowflakeId};
+use voussoir_idgen::{ClockPolicy, Layout, Nanos, Snowflake, SnowflakeBuilder, SnowflakeId};
 
 /// 2^53 + 1, the first number that browsers do not read exactly.
 const NUMBER: u64 = 9_007_199_254_740_993;
 
-#[derive(Debug, PartialEq, Serialize, Deserialize)]
-struct Row {
-    id: SnowflakeId,
-    #[serde(with = "voussoir_idgen::as_number")]
-    number: SnowflakeId,
-    #[serde(with = "voussoir_idgen::as_base62")]
-    short: SnowflakeId,
-}
-
 #[test]
 fn ids_are_decimal_text_by_default() {
     let id = SnowflakeId::new(NUMBER).unwrap();
-    let row = Row { id, number: id, short: id };
-    let json = json!({ "id": "9007199254740993", "number": NUMBER, "short": "00fFgnDxSe9" });
-    assert_eq!(to_value(&row).unwrap(), json);
-    assert_eq!(from_str::<Row>(&json.to_string()).unwrap(), row);
+    let json = json!("9007199254740993");
+    assert_eq!(to_value(id).unwrap(), json);
+    assert_eq!(from_str::<SnowflakeId>(&json.to_string()).unwrap(), id);
 }
 
 #[test]
@@ -32,7 +22,7 @@ fn layouts_round_trip() {
     let ours = Layout::new(41, 10, 12).unwrap().with_epoch(Nanos::from_secs(1_735_689_600));
     let text = r#"{ "timestamp": 41, "worker": 10, "sequence": 12, "epoch": "1735689600s" }"#;
     assert_eq!(from_str::<Layout>(text).unwrap(), ours);
-    for layout in [ours, Layout::TWITTER, Layout::SONYFLAKE] {
+    for layout in [ours, Layout::TWITTER, Layout::INSTAGRAM] {
         let text = to_value(layout).unwrap().to_string();
         assert_eq!(from_str::<Layout>(&text).unwrap(), layout, "{text}");
     }
@@ -40,12 +30,13 @@ fn layouts_round_trip() {
 
 #[test]
 fn generator_is_built_from_a_configuration() {
-    assert_eq!(from_str::<SnowflakeConfig>("{}").unwrap(), SnowflakeConfig::default());
+    assert_eq!(from_str::<SnowflakeBuilder>("{}").unwrap(), SnowflakeBuilder::default());
     let text = r#"{ "worker": 7, "when_exhausted": { "borrow": { "at_most": "100ms" } } }"#;
-    let config = from_str::<SnowflakeConfig>(text).unwrap();
+    let config = from_str::<SnowflakeBuilder>(text).unwrap();
     let at_most = Duration::from_millis(100);
-    assert_eq!(config.when_exhausted, ClockPolicy::Borrow { at_most });
-    let id = config.builder().build().unwrap().next().unwrap();
+    let builder = Snowflake::builder(Layout::TWITTER).worker(7);
+    assert_eq!(config, builder.when_exhausted(ClockPolicy::Borrow { at_most }));
+    let id = config.build().unwrap().next().unwrap();
     assert_eq!(Layout::TWITTER.parts(id).worker, 7);
 }
 
@@ -56,7 +47,7 @@ fn invalid_settings_are_rejected_with_the_reason() {
     assert!(bits.contains("expected at most 63 in total"), "{bits}");
     let unknown = error(r#"{ "timestamp": 41, "worker": 10, "sequence": 12, "unit": "1ms" }"#);
     assert!(unknown.contains("unknown field `unit`"), "{unknown}");
-    assert!(from_str::<SnowflakeConfig>(r#"{ "wroker": 7 }"#).is_err());
+    assert!(from_str::<SnowflakeBuilder>(r#"{ "wroker": 7 }"#).is_err());
 }
 
 #[test]

@@ -14,8 +14,8 @@ fn every_number_has_its_own_code() {
         for number in 0..codes.capacity() {
             let code = codes.encode(number).unwrap();
             assert_eq!(code.len(), length as usize);
-            assert_eq!(codes.decode(code), Ok(number));
-            assert!(seen.insert(code), "duplicate {code}");
+            assert_eq!(codes.decode(&code), Ok(number));
+            assert!(seen.insert(code), "duplicate at {number}");
         }
     }
 }
@@ -34,7 +34,7 @@ fn cycles_of_seven_characters_close_at_their_first_number() {
     let mut number = 1;
     for _ in 0..steps {
         let code = codes.encode(number).unwrap();
-        assert_eq!(codes.decode(code), Ok(number));
+        assert_eq!(codes.decode(&code), Ok(number));
         number = code.bytes().fold(0, |sum, letter| sum * 62 + digits[usize::from(letter)]);
         assert!(trail.insert(number), "two numbers lead to {number}");
         if number == 1 {
@@ -84,7 +84,7 @@ fn invalid_lengths_are_rejected() {
 #[test]
 fn invalid_codes_are_rejected_with_their_column() {
     let codes = ShortCode::new(4, 1).unwrap();
-    assert_eq!(codes.decode("bb-b").unwrap_err().column(), 3);
+    assert!(matches!(codes.decode("bb-b"), Err(CodeError::Character { column: 3, .. })));
     for text in ["bbb", "bbbbb"] {
         let error = CodeError::Length { given: text.len(), min: 4, max: 4 };
         assert_eq!(codes.decode(text), Err(error));

@@ -5,9 +5,8 @@ use std::sync::{Barrier, Mutex};
 use std::thread;
 use std::time::Duration;
 
-use voussoir_core::internal::ReadClock;
 use voussoir_core::{ManualClock, Random};
-use voussoir_idgen::{ClockPolicy, Layout, Nanos, NextError, Snowflake, SnowflakeId, SystemClock};
+use voussoir_idgen::{Clock, ClockPolicy, Layout, Nanos, NextError, Snowflake, SnowflakeId};
 
 const THREADS: usize = 8;
 
@@ -77,7 +76,7 @@ fn threads_make_exactly_the_ids_of_a_step() {
     let clock = ManualClock::new();
     clock.set(Nanos::from_secs(1_700_000_000));
     let builder = Snowflake::builder(Layout::TWITTER).worker(1).when_exhausted(ClockPolicy::Refuse);
-    let ids = builder.clock(clock.clone()).build().unwrap();
+    let ids = builder.clock(&clock).build().unwrap();
     for _ in 0..20 {
         clock.advance(Duration::from_millis(1));
         let made = on_all_threads(|_| (0..4_096).filter_map(|_| ids.next().ok()).collect());
@@ -92,7 +91,7 @@ fn threads_borrow_exactly_up_to_the_limit() {
     clock.set(Nanos::from_secs(1_700_000_000));
     let borrow = ClockPolicy::Borrow { at_most: Duration::from_millis(30) };
     let builder = Snowflake::builder(Layout::TWITTER).worker(1).when_exhausted(borrow);
-    let ids = builder.clock(clock.clone()).build().unwrap();
+    let ids = builder.clock(&clock).build().unwrap();
     for _ in 0..3 {
         // Later than all that the last round borrowed.
         clock.advance(Duration::from_secs(1));
@@ -112,7 +111,7 @@ fn no_clock_causes_duplicates_between_threads() {
         let clock = ManualClock::new();
         clock.set(start);
         let builder = Snowflake::builder(layout).when_exhausted(borrow).worker(1);
-        let ids = builder.when_clock_behind(borrow).clock(clock.clone()).build().unwrap();
+        let ids = builder.when_clock_behind(borrow).clock(&clock).build().unwrap();
         let count = ids_per_thread() / 8;
         let made = on_all_threads(|thread| {
             let mut random = Random::seeded(thread as u64 + lead);
@@ -138,11 +137,13 @@ fn no_clock_causes_duplicates_between_threads() {
 /// this.
 #[test]
 fn clock_that_only_advances_is_never_reported_as_set_back() {
-    let layout = Layout::new(50, 1, 10).unwrap().with_step(Duration::from_micros(1)).unwrap();
+    // A millisecond of this clock lasts a microsecond.
+    let start = std::time::Instant::now();
+    let fast = Clock::new(move || Nanos::from_duration(start.elapsed() * 1_000), |_| async {});
+    let layout = Layout::new(50, 1, 10).unwrap();
     let builder = Snowflake::builder(layout).worker(1).when_exhausted(ClockPolicy::Refuse);
     let builder = builder.when_clock_behind(ClockPolicy::Refuse);
-    let ids = builder.clock(SystemClock).build().unwrap();
-    assert!(SystemClock.now() > Nanos::ZERO);
+    let ids = builder.clock(fast).build().unwrap();
     let count = ids_per_thread();
     on_all_threads(|_| {
         for _ in 0..count {
@@ -155,7 +156,6 @@ fn clock_that_only_advances_is_never_reported_as_set_back() {
 
 #[test]
 fn no_thread_makes_an_id_after_the_mark_of_a_closed_generator() {
-    // With 2^20 ids per step, threads take the ids that they do not compare with the limit first.
     let wide = Layout::new(41, 2, 20).unwrap();
     for layout in [Layout::TWITTER, wide] {
         for _ in 0..20 {

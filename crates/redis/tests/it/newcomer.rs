@@ -3,7 +3,7 @@
 use std::sync::mpsc;
 use std::time::Duration;
 
-use voussoir_idgen::SnowflakeConfig;
+use voussoir_idgen::SnowflakeBuilder;
 use voussoir_ratelimit::Limit;
 use voussoir_ratelimit::client_key::ClientKey;
 use voussoir_ratelimit::rules::{Rule, RuleKey, RuleOrder, RuleRequest, RuleSet};
@@ -137,9 +137,10 @@ async fn all_features_can_use_one_connection_and_one_name() {
     let limiter = limiter.prefix("ids").when_down(WhenDown::Deny).build().unwrap();
     let lock = SharedLock::new(redis.clone());
     let numbers = redis.range_allocator("ids").build().unwrap();
-    assert_eq!(numbers.next_async().await.unwrap(), 1);
+    assert_eq!(numbers.next().await.unwrap(), 1);
     let ttl = Duration::from_millis(200);
-    let ids = LeasedSnowflake::start(&redis, "ids", SnowflakeConfig::default(), ttl).await.unwrap();
+    let ids =
+        LeasedSnowflake::start(&redis, "ids", SnowflakeBuilder::default(), ttl).await.unwrap();
     for request in 0..50 {
         let key = request.to_string();
         let (decision, locked) =

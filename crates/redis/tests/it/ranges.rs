@@ -24,7 +24,7 @@ async fn eight_tasks_get_different_numbers_while_the_server_is_killed() {
         tasks.spawn(async move {
             let (mut numbers, mut left) = (Vec::new(), 2_000);
             while left > 0 {
-                match orders.next_async().await {
+                match orders.next().await {
                     Ok(number) => {
                         numbers.push(number);
                         left -= u32::from(is_back.load(Relaxed));
@@ -53,18 +53,18 @@ async fn replica_without_the_last_blocks_repeats_no_number() {
     let redis = connect(&server).await;
     let allocator = || redis.range_allocator(KEY).block(10).build().unwrap();
     let orders = allocator();
-    assert_eq!(orders.next_async().await.unwrap(), 1);
+    assert_eq!(orders.next().await.unwrap(), 1);
     let replica = Replica::of(&server);
     let mut last = 0;
     for _ in 0..100 {
-        last = allocator().next_async().await.unwrap();
+        last = allocator().next().await.unwrap();
     }
     assert_eq!(last, 1001);
     replica.take_over(&server);
-    assert!(allocator().next_async().await.unwrap() > last);
+    assert!(allocator().next().await.unwrap() > last);
     // Allocators from before the failover accept the new blocks.
     for _ in 0..30 {
-        let number = orders.next_async().await.unwrap();
+        let number = orders.next().await.unwrap();
         assert!(number <= 10 || number > last);
     }
 }
@@ -76,10 +76,10 @@ async fn dropped_future_loses_at_most_one_block() {
     let orders = redis.range_allocator(KEY).block(10).max_block(10).build().unwrap();
     let mut last = 0;
     for times in (1..4).cycle().take(300) {
-        if let Some(number) = poll_times(times, orders.next_async()).await {
+        if let Some(number) = poll_times(times, orders.next()).await {
             last = number.unwrap();
         }
-        let next = orders.next_async().await.unwrap();
+        let next = orders.next().await.unwrap();
         assert!((last + 1..=last + 11).contains(&next), "{next} after {last}");
         last = next;
     }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use tokio::task::JoinSet;
 use tokio::time::sleep;
-use voussoir_idgen::{Layout, LeaseError, NextError, SnowflakeConfig, SnowflakeId};
+use voussoir_idgen::{Layout, NextError, Snowflake, SnowflakeBuilder, SnowflakeId};
 use voussoir_redis::{LeasedSnowflake, Redis, WorkerError};
 
 use crate::server::Server;
@@ -16,9 +16,9 @@ const KEY: &str = "workers";
 const SECOND: Duration = Duration::from_secs(1);
 
 /// Settings for 2^`worker_bits` workers.
-fn config(worker_bits: u32) -> SnowflakeConfig {
+fn config(worker_bits: u32) -> SnowflakeBuilder {
     let layout = Layout::new(41, worker_bits, 12).unwrap();
-    SnowflakeConfig { layout, ..SnowflakeConfig::default() }
+    Snowflake::builder(layout)
 }
 
 async fn start(
@@ -57,7 +57,7 @@ fn assert_unique(mut ids: Vec<SnowflakeId>) {
 
 fn retry_after(refused: Result<LeasedSnowflake, WorkerError>) -> Duration {
     match refused {
-        Err(WorkerError::Lease(LeaseError::NoneFree { retry_after })) => retry_after,
+        Err(WorkerError::NoneFree { retry_after }) => retry_after,
         other => panic!("expected `NoneFree`, got {other:?}"),
     }
 }
@@ -210,9 +210,7 @@ async fn dropped_start_leaves_the_worker_free_after_one_lease() {
             ids.release().await.unwrap();
         }
     }
-    if let Err(WorkerError::Lease(LeaseError::NoneFree { retry_after })) =
-        start(&redis, 0, SECOND).await
-    {
+    if let Err(WorkerError::NoneFree { retry_after }) = start(&redis, 0, SECOND).await {
         assert!(retry_after <= SECOND);
         sleep(retry_after).await;
         start(&redis, 0, SECOND).await.unwrap();

@@ -1,4 +1,4 @@
-use core::time::Duration;
+use std::time::Duration;
 
 use super::rules::Rules;
 use crate::NextError;
@@ -14,7 +14,7 @@ pub(crate) struct Waiting<'a> {
 }
 
 /// A shorter pause counts as this much: no timer is more exact under load, and a clock that stopped
-/// shortly before the next step would otherwise cause millions of pauses.
+/// shortly before the next millisecond would otherwise cause millions of pauses.
 const MIN_PAUSE: Duration = Duration::from_millis(1);
 
 impl<'a> Waiting<'a> {

@@ -1,4 +1,4 @@
-use core::time::Duration;
+use std::time::Duration;
 
 use thiserror::Error;
 use voussoir_core::internal::RetryHint;
@@ -8,8 +8,8 @@ use voussoir_core::{Nanos, duration};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum NextError {
-    /// All ids of the current step are used, and all that may be borrowed.
-    #[error("no ids left in this step{}", RetryHint(Some(*retry_after)))]
+    /// All ids of the current millisecond are used, and all that may be borrowed.
+    #[error("no ids left in this millisecond{}", RetryHint(Some(*retry_after)))]
     Exhausted {
         /// The time after which the same call succeeds if no other call takes the ids.
         retry_after: Duration,
@@ -53,25 +53,5 @@ impl NextError {
             Self::BeforeEpoch { by } => Some(*by),
             _ => None,
         }
-    }
-}
-
-/// The error for a number that is too large for an id, for a part of an id, or for a short code.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-#[error("{name} {given} out of range: expected 0 to {max}")]
-pub struct IdRangeError {
-    name: &'static str,
-    given: i128,
-    max: u64,
-}
-
-impl IdRangeError {
-    pub(crate) const fn new(name: &'static str, given: i128, max: u64) -> Self {
-        Self { name, given, max }
-    }
-
-    /// Returns the largest valid number.
-    pub const fn max(&self) -> u64 {
-        self.max
     }
 }

@@ -1,13 +1,14 @@
-use core::time::Duration;
+use std::time::Duration;
 
 /// The reaction of a generator to a clock that has not reached the time of the next id. This
-/// happens when the ids of the current step are used up, and when the clock is set back.
+/// happens when the ids of the current millisecond are used up, and when the clock is set back.
 ///
 /// A call that fails changes nothing, under any policy.
 ///
 /// ```
+/// # mod voussoir { pub use voussoir_idgen as idgen; }
 /// use std::time::Duration;
-/// use voussoir_idgen::{ClockPolicy, Layout, Snowflake};
+/// use voussoir::idgen::{ClockPolicy, Layout, Snowflake};
 ///
 /// let ids = Snowflake::builder(Layout::TWITTER)
 ///     .worker(7)
@@ -28,9 +29,7 @@ pub enum ClockPolicy {
     Refuse,
     /// Waits for the clock if that takes at most this long. Otherwise, returns an error at once.
     ///
-    /// `next` blocks the thread and [`next_async`](crate::Snowflake::next_async) sleeps. Functions
-    /// that take the time cannot wait and return an error, and so does `next` without the feature
-    /// `std`.
+    /// `next` blocks the thread and [`next_async`](crate::Snowflake::next_async) sleeps.
     Wait {
         /// The longest wait per call.
         #[cfg_attr(feature = "serde", serde(with = "voussoir_core::duration"))]
@@ -40,7 +39,7 @@ pub enum ClockPolicy {
     /// the average rate stays the same, and ids may carry a time that is too late by up to
     /// `at_most`.
     Borrow {
-        /// How far ids may be ahead of the clock, in whole steps of the layout.
+        /// How far ids may be ahead of the clock, in whole milliseconds.
         #[cfg_attr(feature = "serde", serde(with = "voussoir_core::duration"))]
         at_most: Duration,
     },

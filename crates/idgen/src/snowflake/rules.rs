@@ -12,27 +12,25 @@
 //! The state only grows, and a thread that moves it forward to `a + 1` owns the id
 //! `a`. So ids are unique and increasing whatever the clock does. The clock can only push the state
 //! forward, and the policies only limit how far the state may be ahead of the clock. A sequence
-//! that overflows carries into the timestamp, which borrows from the next step. At most 63 bits are
+//! that overflows carries into the timestamp, which borrows from the next millisecond. At most 63 bits are
 //! used, so the state after the last id is a number too, and nothing wraps.
+
+use std::time::Duration;
 
 use voussoir_core::Nanos;
 
-use crate::layout::Shape;
-use crate::{ClockPolicy, Layout, NextError};
+use crate::{ClockPolicy, Layout, NextError, SnowflakeId};
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Rules {
     pub(crate) layout: Layout,
-    /// Converts the state to an id.
-    pub(crate) shape: Shape,
+    worker: u64,
     when_exhausted: ClockPolicy,
     when_clock_behind: ClockPolicy,
-    /// Steps that ids may be ahead of the clock.
+    /// Milliseconds that ids may be ahead of the clock.
     max_lead: u64,
     /// The same, if the last id is further ahead than `max_lead`: then the clock was set back.
     max_lead_behind: u64,
-    /// The nanoseconds of a step.
-    step: u64,
 }
 
 impl Rules {
@@ -42,15 +40,15 @@ impl Rules {
         when_exhausted: ClockPolicy,
         when_clock_behind: ClockPolicy,
     ) -> Self {
-        let max_lead = layout.steps_in(when_exhausted.max_lead());
+        let millis = |lead: Duration| u64::try_from(lead.as_millis()).unwrap_or(u64::MAX);
+        let max_lead = millis(when_exhausted.max_lead());
         Self {
             layout,
-            shape: layout.shape(worker),
+            worker,
             when_exhausted,
             when_clock_behind,
             max_lead,
-            max_lead_behind: layout.steps_in(when_clock_behind.max_lead()).max(max_lead),
-            step: layout.step().as_nanos() as u64,
+            max_lead_behind: millis(when_clock_behind.max_lead()).max(max_lead),
         }
     }
 
@@ -75,30 +73,18 @@ impl Rules {
 
     /// Returns the first time that no id below `free` carries.
     pub(crate) const fn high_water(&self, free: u64) -> Nanos {
-        self.layout.start_of(free.div_ceil(self.layout.ids_per_step()))
+        self.layout.start_of(free.div_ceil(1 << self.layout.sequence_bits()))
     }
 
-    /// Returns the first time that no id carries that may be made until `time`.
-    pub(crate) fn high_water_at(&self, time: Nanos) -> Nanos {
-        let timestamp = self.layout.timestamp(time).unwrap_or(0);
-        self.layout.start_of(timestamp.saturating_add(self.max_lead_behind).saturating_add(1))
+    /// Converts a state to an id by inserting the worker.
+    pub(crate) const fn id(&self, state: u64) -> SnowflakeId {
+        let bits = self.layout.sequence_bits();
+        let (timestamp, sequence) = (state >> bits, state & ((1 << bits) - 1));
+        let above = timestamp << self.layout.worker_bits() | self.worker;
+        SnowflakeId::from_bits(above << bits | sequence)
     }
 
-    /// Returns the step that contains `now`: the nanosecond at which it begins, and the first state
-    /// that is not allowed in it.
-    pub(crate) fn step_at(&self, now: Nanos, end: u64) -> Option<(u64, u64)> {
-        let timestamp = self.layout.timestamp(now)?;
-        let limit = self.first_of(timestamp.saturating_add(self.max_lead).saturating_add(1));
-        Some((self.layout.start_of(timestamp).as_nanos(), limit.min(end)))
-    }
-
-    /// Returns whether `now` is in the step that begins at the nanosecond `start`.
-    #[inline]
-    pub(crate) const fn is_in_step(&self, now: Nanos, start: u64) -> bool {
-        now.as_nanos().wrapping_sub(start) < self.step
-    }
-
-    /// Returns the next id at `now`, or the reason why there is none. `free` is the
+    /// Returns the state of the next id at `now`, or the reason why there is none. `free` is the
     /// state, and `end` the first state out of bounds.
     pub(crate) fn claim(&self, free: u64, end: u64, now: Nanos) -> Result<u64, NextError> {
         let Some(timestamp) = self.layout.timestamp(now) else {
@@ -122,7 +108,7 @@ impl Rules {
     }
 
     /// Returns whether and how long the policy allows a call to wait after this error.
-    pub(crate) fn max_wait(&self, refused: &NextError) -> Option<core::time::Duration> {
+    pub(crate) fn max_wait(&self, refused: &NextError) -> Option<Duration> {
         let policy = match refused {
             NextError::Exhausted { .. } => self.when_exhausted,
             NextError::ClockBehind { .. } => self.when_clock_behind,
@@ -149,7 +135,6 @@ impl Rules {
     }
 
     /// Returns the error for an id with the timestamp `last`, which is too far ahead of the clock.
-    #[cold]
     fn too_early(&self, free: u64, last: u64, now: Nanos, is_behind: bool) -> NextError {
         let tolerated = last.saturating_sub(self.max_lead_behind);
         // The larger lead ends as soon as ordinary borrowing explains the distance again.
@@ -166,7 +151,6 @@ impl Rules {
         NextError::ClockBehind { by: last_made.saturating_duration_since(now), retry_after }
     }
 
-    #[cold]
     fn out_of_bounds(&self, end: u64) -> NextError {
         if end >= self.end() {
             return NextError::EndOfTime { end: self.layout.end() };

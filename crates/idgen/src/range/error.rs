@@ -1,0 +1,39 @@
+use std::sync::Arc;
+
+use thiserror::Error;
+
+/// The error of an allocator that has no numbers left and could not get a new block.
+#[derive(Debug, PartialEq, Eq, Error)]
+#[non_exhaustive]
+pub enum RangeError<E> {
+    /// The source failed. All callers that waited for the same block share the error.
+    #[error("{0}")]
+    Source(#[source] Arc<E>),
+    /// The source returned an empty block.
+    #[error("invalid block {start}..{end}: expected 1 number or more")]
+    Empty {
+        /// The first number of the block.
+        start: u64,
+        /// The number after the last of the block.
+        end: u64,
+    },
+    /// The block begins before the end of an earlier one, so its numbers may be in use.
+    #[error("invalid block from {start}: expected {min} or more, where the last block ended")]
+    Overlap {
+        /// The first number of the block.
+        start: u64,
+        /// The end of the earlier block.
+        min: u64,
+    },
+}
+
+/// Does not need `E: Clone`.
+impl<E> Clone for RangeError<E> {
+    fn clone(&self) -> Self {
+        match *self {
+            Self::Source(ref error) => Self::Source(Arc::clone(error)),
+            Self::Empty { start, end } => Self::Empty { start, end },
+            Self::Overlap { start, min } => Self::Overlap { start, min },
+        }
+    }
+}

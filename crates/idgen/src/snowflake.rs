@@ -1,0 +1,146 @@
+mod builder;
+mod rules;
+mod waiting;
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::thread;
+
+use parking_lot::Mutex;
+use voussoir_core::{Clock, ConfigError, Nanos};
+
+use crate::{Layout, NextError, SnowflakeId, WorkerLease};
+pub use builder::SnowflakeBuilder;
+use rules::Rules;
+use waiting::Waiting;
+
+/// A generator of unique, increasing ids. Call [`next`](Self::next), or [`next_async`](Self::next_async)
+/// in async code.
+///
+/// Build **one generator per worker id**, and share clones of it for as long as the
+/// process runs. Two generators with the same worker make the same ids. So does a new generator for
+/// each call, which is a common mistake
+/// ([nodejs-snowflake#19](https://github.com/utkarsh-pro/nodejs-snowflake/issues/19)).
+///
+/// Each call takes constant time, allocates nothing, and costs one reading of the clock and one
+/// lock.
+///
+/// ```
+/// # mod voussoir { pub use voussoir_idgen as idgen; }
+/// use voussoir::idgen::{Layout, Snowflake};
+///
+/// let ids = Snowflake::builder(Layout::TWITTER).worker(7).build()?;
+/// let (first, second) = (ids.next()?, ids.next()?);
+/// assert!(first < second);
+/// assert_eq!(Layout::TWITTER.parts(first).worker, 7);
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+#[derive(Clone, Debug)]
+pub struct Snowflake(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    state: Mutex<State>,
+    rules: Rules,
+    lease: Option<WorkerLease>,
+    clock: Clock,
+}
+
+#[derive(Debug)]
+struct State {
+    /// The unused ids in the form of [`rules`], up to the end of the layout or of the lease.
+    free: Range<u64>,
+    is_closed: bool,
+}
+
+impl Snowflake {
+    fn new(rules: Rules, free: Range<u64>, lease: Option<WorkerLease>, clock: Clock) -> Self {
+        let state = Mutex::new(State { free, is_closed: false });
+        Self(Arc::new(Shared { state, rules, lease, clock }))
+    }
+
+    /// Returns the next id. With [`ClockPolicy::Wait`](crate::ClockPolicy::Wait), which is the
+    /// default, it may block the thread.
+    ///
+    /// # Errors
+    ///
+    /// See [`NextError`].
+    pub fn next(&self) -> Result<SnowflakeId, NextError> {
+        let mut waiting = Waiting::new(&self.0.rules);
+        loop {
+            match self.try_next() {
+                Ok(id) => return Ok(id),
+                Err(refused) => thread::sleep(waiting.pause(refused)?),
+            }
+        }
+    }
+
+    /// Like [`next`](Self::next), but sleeps instead of blocking the thread. Works on any runtime.
+    /// Dropping the future uses no id.
+    ///
+    /// # Errors
+    ///
+    /// See [`NextError`].
+    pub async fn next_async(&self) -> Result<SnowflakeId, NextError> {
+        let mut waiting = Waiting::new(&self.0.rules);
+        loop {
+            match self.try_next() {
+                Ok(id) => return Ok(id),
+                Err(refused) => self.0.clock.sleep(waiting.pause(refused)?).await,
+            }
+        }
+    }
+
+    /// Returns the layout of the ids.
+    pub fn layout(&self) -> Layout {
+        self.0.rules.layout
+    }
+
+    /// Returns the first time that no id made so far carries.
+    ///
+    /// Store it when the generator is no longer used, and pass it to
+    /// [`resume_from`](SnowflakeBuilder::resume_from) at the next start. Then ids stay unique even if the
+    /// clock is set back in between. A [`WorkerLease`] gives the same protection after a crash.
+    pub fn high_water(&self) -> Nanos {
+        self.0.rules.high_water(self.0.state.lock().free.start)
+    }
+
+    /// Ends the generator and returns its [`high_water`](Self::high_water), even if other threads
+    /// make ids at this moment. Another holder can use the worker from that time on.
+    ///
+    /// Later calls fail with [`NextError::LeaseExpired`].
+    pub fn close(&self) -> Nanos {
+        self.0.state.lock().is_closed = true;
+        self.high_water()
+    }
+
+    /// Makes ids until the end of a renewed lease.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error unless the generator was built with a lease of the same worker and fence. Build a
+    /// new generator for a new lease.
+    pub fn extend_lease(&self, renewed: &WorkerLease) -> Result<(), ConfigError> {
+        let (worker, fence) = (renewed.worker(), renewed.fence());
+        if !self.0.lease.is_some_and(|own| own.worker() == worker && own.fence() == fence) {
+            let given = format!("of worker {worker} with fence {fence}");
+            return Err(ConfigError::new("lease", given, "a renewal of the generator's lease"));
+        }
+        let free = &mut self.0.state.lock().free;
+        free.end = free.end.max(self.0.rules.state_until(renewed.until()));
+        Ok(())
+    }
+
+    fn try_next(&self) -> Result<SnowflakeId, NextError> {
+        let Shared { state, rules, clock, .. } = &*self.0;
+        let State { free, is_closed } = &mut *state.lock();
+        if *is_closed {
+            return Err(NextError::LeaseExpired { until: rules.high_water(free.start) });
+        }
+        // A thread that read the clock before the lock could see later ids, and report a clock that
+        // was set back.
+        let next = rules.claim(free.start, free.end, clock.now())?;
+        free.start = next + 1;
+        Ok(rules.id(next))
+    }
+}
