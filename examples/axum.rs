@@ -10,7 +10,6 @@ use std::time::Duration;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::{Router, routing::get};
-use voussoir::TokioSleep;
 use voussoir::breaker::{Backoff, CircuitBreaker, Policy, Retry};
 use voussoir::cache::Cache;
 use voussoir::ratelimit::{KeyedLimiter, ReconfigureMode, Tiers, TokenBucket};
@@ -30,13 +29,13 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     limiter.set_tier("ada", 1, ReconfigureMode::KeepUsed)?;
     let limits =
         RateLimitLayer::by_key(limiter, |request| request.headers.get("x-api-key")?.to_str().ok());
-    let backoff = Backoff::exponential(Duration::from_millis(50)).full_jitter();
+    let backoff = Backoff::exponential(Duration::from_millis(50)).jitter();
     let app = App {
         users: Cache::builder(10_000).ttl(Duration::from_secs(60)).build()?,
         database: Policy::builder()
             .timeout(Duration::from_secs(2))
-            .retry(Retry::builder(backoff).max_attempts(3).idempotent().build()?)
-            .breaker(CircuitBreaker::builder().build()?)
+            .retry(Retry::new(backoff).max_attempts(3).idempotent())
+            .breaker(CircuitBreaker::builder())
             .build()?,
     };
     let router = Router::new()
@@ -50,7 +49,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
 
 async fn user(State(app): State<App>, Path(id): Path<u32>) -> Result<String, (StatusCode, String)> {
     // However many requests need a missing user, one of them asks the database.
-    let load = || app.database.call_async(TokioSleep, |_| ask_database(id));
+    let load = || app.database.call_async(|_| ask_database(id));
     let user = app.users.get_or_load_async(&id, load).await;
     user.map_err(|error| (StatusCode::SERVICE_UNAVAILABLE, error.to_string()))
 }

@@ -9,7 +9,7 @@ use std::error::Error;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use voussoir::balance::{Algorithm, Backend, Balancer, EjectionPolicy, NoBackend};
+use voussoir::balance::{Algorithm, Backend, Balancer, NoBackend};
 
 const MS: Duration = Duration::from_millis(1);
 
@@ -31,7 +31,6 @@ fn main() -> Result<(), Box<dyn Error>> {
     let (fast, slow) =
         (Server { time: 2 * MS, is_broken: false }, Server { time: 20 * MS, is_broken: false });
     let balancer = Balancer::builder(Algorithm::LeastConnections)
-        .ejection(EjectionPolicy::default())
         .observer(|event| println!("  event: {event}"))
         .backend(Backend::new("fast", fast))
         .backend(Backend::new("slow", slow))
@@ -40,14 +39,14 @@ fn main() -> Result<(), Box<dyn Error>> {
     println!("The slow server gets fewer calls:");
     run(&balancer);
 
-    println!("\nA broken server joins. It is ejected after 20 failed calls:");
-    balancer.replace(Backend::new("broken", Server { is_broken: true, ..fast }));
+    println!("\nA broken server joins. It is ejected after 10 failed calls:");
+    balancer.insert(Backend::new("broken", Server { is_broken: true, ..fast }));
     run(&balancer);
 
     println!("\nThe slow server gets no new calls, so it can be stopped when it is idle:");
     balancer.drain("slow")?;
     run(&balancer);
-    println!("  idle: {}", balancer.is_idle("slow")?);
+    println!("  calls in flight: {}", balancer.backends()[1].in_flight);
     Ok(())
 }
 
@@ -75,7 +74,7 @@ fn call(balancer: &Balancer<Server>) -> Result<(), NoBackend> {
     }
     let failed = first.id().to_owned();
     first.failure();
-    let second = balancer.pick_excluding(&[&failed])?;
+    let second = balancer.pick_if(|backend| backend.id() != failed)?;
     let result = second.value().call();
     if result.is_ok() {
         second.success();

@@ -6,7 +6,6 @@
 //! ```
 
 use std::error::Error;
-use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -16,25 +15,22 @@ const MS: Duration = Duration::from_millis(1);
 
 fn main() -> Result<(), Box<dyn Error>> {
     // Opens after 6 failures in a row. Tries again after 500 ms, with 2 calls.
-    let breaker = CircuitBreaker::builder()
-        .consecutive_failures(6)
-        .open_for(500 * MS)
-        .half_open_calls(2)
-        .build()?;
-    let breaker = Arc::new(breaker);
-    let backoff = Backoff::exponential(10 * MS).full_jitter();
+    let breaker =
+        CircuitBreaker::builder().consecutive_failures(6).open_for(500 * MS).half_open_calls(2);
+    let backoff = Backoff::exponential(10 * MS).jitter();
     let policy = Policy::builder()
         .timeout(Duration::from_secs(1))
         // Asking twice does no harm, so every error can be retried.
-        .retry(Retry::builder(backoff).max_attempts(3).idempotent().build()?)
-        .breaker(Arc::clone(&breaker))
+        .retry(Retry::new(backoff).max_attempts(3).idempotent())
+        .breaker(breaker)
         .build()?;
+    let breaker = policy.breaker().ok_or("the policy has no breaker")?;
 
     println!("The service is down from 300 ms to 900 ms.\n");
     let start = Instant::now();
     let mut last_known = 0;
     while start.elapsed() < 2000 * MS {
-        let answer = policy.call(thread::sleep, |_attempt| items_in_stock(start.elapsed()));
+        let answer = policy.call(|_attempt| items_in_stock(start.elapsed()));
         let text = match answer {
             Ok(items) => {
                 last_known = items;
@@ -42,11 +38,7 @@ fn main() -> Result<(), Box<dyn Error>> {
             }
             Err(error) => format!("about {last_known} items ({error})"),
         };
-        println!(
-            "{:>4} ms  {:<9}  {text}",
-            start.elapsed().as_millis(),
-            breaker.state().to_string()
-        );
+        println!("{:>4} ms  {:<9}  {text}", start.elapsed().as_millis(), breaker.state());
         thread::sleep(100 * MS);
     }
     Ok(())

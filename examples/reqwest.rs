@@ -1,4 +1,4 @@
-//! An HTTP client with retries, a timeout, and a circuit breaker, which calls an unreliable server.
+//! An HTTP client with retries, hedging, timeouts, and a circuit breaker, which calls an unreliable server.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
@@ -7,16 +7,17 @@ use axum::http::{Request, StatusCode};
 use axum::{Router, routing::get};
 use reqwest::{Body, Client};
 use tower::{ServiceBuilder, ServiceExt};
-use voussoir::breaker::{Backoff, CircuitBreaker, Policy, Retry};
+use voussoir::breaker::{Backoff, CircuitBreaker, Deadline, Hedge, Policy, Retry};
 use voussoir::tower::{PolicyLayer, ReqwestService};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let backoff = Backoff::exponential(Duration::from_millis(50)).full_jitter();
+    let backoff = Backoff::exponential(Duration::from_millis(50)).jitter();
     let policy = Policy::builder()
         .timeout(Duration::from_secs(5))
-        .retry(Retry::builder(backoff).max_attempts(4).build()?)
-        .breaker(CircuitBreaker::builder().build()?)
+        .retry(Retry::new(backoff).max_attempts(4))
+        .hedge(Hedge::new(Duration::from_millis(200)))
+        .breaker(CircuitBreaker::builder())
         .attempt_timeout(Duration::from_secs(1))
         .build()?;
     let client = ServiceBuilder::new()
@@ -25,7 +26,11 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
 
     let server = start_unreliable_server().await?;
     for user in 1..=3 {
-        let request = Request::get(format!("{server}/users/{user}")).body(Body::default())?;
+        // In a server, pass on the deadline that the `TimeoutLayer` has given to the request.
+        let deadline = Deadline::within(Duration::from_secs(3));
+        let request = Request::get(format!("{server}/users/{user}"))
+            .extension(deadline)
+            .body(Body::default())?;
         let response = client.clone().oneshot(request).await?;
         println!("{}", reqwest::Response::from(response).error_for_status()?.text().await?);
     }

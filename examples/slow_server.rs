@@ -11,10 +11,9 @@ use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
 use std::error::Error;
 use std::fmt::Write;
-use std::net::IpAddr;
 use std::time::Duration;
 
-use voussoir::Random;
+use fastrand::Rng;
 use voussoir::balance::{Algorithm, Backend, Balancer, Pick};
 use voussoir::time::{ManualClock, Nanos};
 
@@ -26,16 +25,6 @@ const SLOW: Duration = Duration::from_millis(100);
 /// 60% of what the servers can do together.
 const CALLS_PER_SECOND: f64 = 0.6 * WORKERS as f64 * (9.0 / 0.01 + 1.0 / 0.1);
 const CALLS: usize = 300_000;
-
-const ALGORITHMS: [Algorithm; 7] = [
-    Algorithm::RoundRobin,
-    Algorithm::Random,
-    Algorithm::IpHash,
-    Algorithm::LeastConnections,
-    Algorithm::PowerOfTwo,
-    Algorithm::LeastResponseTime,
-    Algorithm::PeakEwma,
-];
 
 /// A call and its start.
 type Call = (Pick<usize>, Nanos);
@@ -57,7 +46,7 @@ impl Report {
 
 fn main() -> Result<(), Box<dyn Error>> {
     let mut reports = Vec::new();
-    for algorithm in ALGORITHMS {
+    for algorithm in Algorithm::ALL {
         reports.push((algorithm, simulate(algorithm)?));
     }
     if std::env::args().any(|argument| argument == "--svg") {
@@ -87,10 +76,9 @@ fn main() -> Result<(), Box<dyn Error>> {
 fn simulate(algorithm: Algorithm) -> Result<Report, Box<dyn Error>> {
     let clock = ManualClock::new();
     let backends = (0..SERVERS).map(|index| Backend::new(index.to_string(), index));
-    let balancer =
-        Balancer::builder(algorithm).seed(7).backends(backends).clock(clock.clone()).build()?;
+    let balancer = Balancer::builder(algorithm).backends(backends).clock(&clock).build()?;
 
-    let mut random = Random::seeded(1);
+    let mut random = Rng::with_seed(1);
     let mut queues: [VecDeque<Call>; SERVERS] = Default::default();
     // The end of each running call, with its index in `running`.
     let mut ends: BinaryHeap<Reverse<(Nanos, usize)>> = BinaryHeap::new();
@@ -107,8 +95,7 @@ fn simulate(algorithm: Algorithm) -> Result<Report, Box<dyn Error>> {
             let gap = exponential(&mut random, Duration::from_secs_f64(1.0 / CALLS_PER_SECOND));
             next_arrival = next_arrival.saturating_add(gap);
             arrivals += 1;
-            let client = IpAddr::from((random.next_u64() as u32).to_be_bytes());
-            let pick = balancer.pick_for_ip(client)?;
+            let pick = balancer.pick()?;
             let server = *pick.value();
             slow_calls += usize::from(server == 0);
             queues[server].push_back((pick, clock.now()));
@@ -137,8 +124,8 @@ fn simulate(algorithm: Algorithm) -> Result<Report, Box<dyn Error>> {
     Ok(Report { latencies, slow_share: slow_calls as f64 / CALLS as f64 })
 }
 
-fn exponential(random: &mut Random, mean: Duration) -> Duration {
-    mean.mul_f64(-(1.0 - random.fraction()).ln())
+fn exponential(random: &mut Rng, mean: Duration) -> Duration {
+    mean.mul_f64(-(1.0 - random.f64()).ln())
 }
 
 /// Draws a bar chart with a logarithmic scale: the time that one in 1,000 calls exceeds.

@@ -2,16 +2,16 @@
 //! services.
 //!
 //! ```
-//! use voussoir::breaker::CircuitBreaker;
+//! use voussoir::breaker::{CircuitBreaker, Policy};
 //! use voussoir::ratelimit::{KeyedLimiter, TokenBucket};
 //!
 //! // Each client may send 10 requests per second, with bursts of up to 100.
 //! let limiter = KeyedLimiter::<String>::builder(TokenBucket::per_second(10).burst(100)).build()?;
 //! // Refuses calls to a database that fails.
-//! let breaker = CircuitBreaker::builder().build()?;
+//! let database = Policy::builder().breaker(CircuitBreaker::builder()).build()?;
 //!
 //! if limiter.check("203.0.113.7").is_allowed() {
-//!     let answer = breaker.call(|| "42".parse::<u32>())?; // your call to the database
+//!     let answer = database.call(|_| "42".parse::<u32>())?; // your call to the database
 //!     assert_eq!(answer, 42);
 //! }
 //! # Ok::<(), Box<dyn std::error::Error>>(())

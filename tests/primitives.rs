@@ -24,7 +24,7 @@ fn breaker() {
     use voussoir::breaker::{BreakerState, CircuitBreaker};
 
     let breaker = CircuitBreaker::builder().consecutive_failures(1).build().expect("valid");
-    assert!(breaker.call(|| Err::<(), _>("no")).is_err());
+    breaker.try_acquire().expect("closed").failure();
     assert_eq!(breaker.state(), BreakerState::Open);
 }
 

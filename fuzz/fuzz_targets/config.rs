@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use serde::{Serialize, de::DeserializeOwned};
-use voussoir::breaker::PolicyConfig;
+use voussoir::breaker::{ErrorClass, PolicyBuilder};
 use voussoir::time::ManualClock;
 
 fn read<T: Serialize + DeserializeOwned + PartialEq + std::fmt::Debug>(text: &str) -> Option<T> {
@@ -16,17 +16,18 @@ fn read<T: Serialize + DeserializeOwned + PartialEq + std::fmt::Debug>(text: &st
     Some(value)
 }
 
-fn call(config: &PolicyConfig) {
+fn call(config: &PolicyBuilder) {
     let clock = ManualClock::new();
-    let Ok(policy) = config.builder().clock(clock.clone()).build() else { return };
+    let Ok(policy) = config.clone().clock(&clock).build() else { return };
     for _ in 0..40 {
         let mut attempts = 0;
-        let _ = policy.call(
-            |delay| clock.advance(delay.max(Duration::from_millis(1))),
+        let _ = policy.call_with(
             |_| {
                 attempts += 1;
                 if attempts < 20 { Err(()) } else { Ok(()) }
             },
+            |()| ErrorClass::Transient,
+            |_, _| clock.advance(Duration::from_secs(1)),
         );
     }
 }

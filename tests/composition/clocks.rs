@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use tokio::time::Instant;
-use voussoir::breaker::{Backoff, Deadline, Policy, Retry};
+use voussoir::breaker::{Backoff, Policy, Retry};
 use voussoir::ratelimit::{Limiter, TokenBucket};
 use voussoir::time::Clock;
 
@@ -11,9 +11,9 @@ const SECOND: Duration = Duration::from_secs(1);
 
 #[tokio::test(start_paused = true)]
 async fn a_retry_for_a_second_with_pauses_of_100_ms_makes_10_attempts() {
-    let retry = Retry::builder(Backoff::fixed(SECOND / 10)).unlimited_attempts().idempotent();
-    let policy = Policy::builder().timeout(SECOND).retry(retry.build().unwrap()).build().unwrap();
-    let result = policy.call_async(Clock::system(), |_| async { Err::<(), _>("down") }).await;
+    let retry = Retry::new(Backoff::fixed(SECOND / 10)).max_attempts(u32::MAX).idempotent();
+    let policy = Policy::builder().timeout(SECOND).retry(retry).build().unwrap();
+    let result = policy.call_async(|_| async { Err::<(), _>("down") }).await;
     assert_eq!(result.unwrap_err().attempts, 10);
 }
 
@@ -26,10 +26,4 @@ async fn a_limiter_waits_exactly_until_its_next_token() {
         limiter.until_ready(Clock::system()).await.unwrap();
     }
     assert_eq!(start.elapsed(), 99 * SECOND);
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_deadline_means_the_same_with_and_without_a_clock() {
-    tokio::time::advance(3600 * SECOND).await;
-    assert_eq!(Deadline::within(SECOND).remaining_at(Clock::system().now()), SECOND);
 }

@@ -138,7 +138,7 @@ fn threads_and_tasks_share_a_service() {
         for _ in 0..4 {
             scope.spawn(|| {
                 for key in 0..20 {
-                    let load = || service.policy.call(thread::sleep, |_| Ok::<_, ()>(key));
+                    let load = || service.policy.call(|_| Ok::<_, ()>(key));
                     assert_eq!(service.cache.get_or_load(&key, load), Ok(key));
                 }
             });

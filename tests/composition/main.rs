@@ -5,8 +5,11 @@
 //! loads do not multiply. Random tests print their seed. `VOUSSOIR_SEED=7` repeats a run, and
 //! `VOUSSOIR_LONG=1` makes the tests longer.
 
+mod bad_clients;
+mod bad_servers;
 mod clocks;
 mod loads;
+mod network;
 mod observers;
 mod outages;
 mod service;

@@ -1,13 +1,14 @@
 //! The service that the tests call, and helpers for futures that are dropped or held.
 
 use std::env;
-use std::future::{Future, poll_fn};
+use std::future::{Future, pending, poll_fn};
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::SeqCst};
 use std::task::Poll;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use futures_util::future::join_all;
 use tokio::time::{sleep, timeout};
 use voussoir::balance::{Algorithm, Backend, Balancer, EjectionPolicy};
@@ -55,8 +56,7 @@ pub(crate) struct Service {
     pub(crate) limiter: Arc<KeyedLimiter<u32, TokenBucket>>,
     pub(crate) cache: Cache<u32, u32>,
     pub(crate) policy: Policy,
-    pub(crate) breaker: Arc<CircuitBreaker>,
-    pub(crate) bulkhead: Arc<Bulkhead>,
+    pub(crate) breaker: CircuitBreaker,
     pub(crate) balancer: Balancer<()>,
     pub(crate) backends: Arc<Backends>,
 }
@@ -71,27 +71,24 @@ impl Service {
     ) -> Self {
         let limiter = KeyedLimiter::builder(TokenBucket::per_second(100));
         let cache = configure(Cache::builder(1_000));
-        let breaker = CircuitBreaker::builder().open_for(SECOND);
-        let breaker = Arc::new(breaker.build().expect("valid"));
-        let bulkhead = Bulkhead::builder(LIMIT).queue(10_000);
-        let bulkhead = Arc::new(bulkhead.build().expect("valid"));
-        let retry = Retry::builder(Backoff::exponential(5 * MS).full_jitter()).idempotent();
+        let retry = Retry::new(Backoff::exponential(5 * MS).jitter()).idempotent();
         let policy = Policy::builder()
             .timeout(10 * SECOND)
-            .retry(retry.build().expect("valid"))
-            .breaker(Arc::clone(&breaker))
-            .bulkhead(Arc::clone(&bulkhead))
-            .attempt_timeout(100 * MS);
-        let ejection = EjectionPolicy { base_duration: SECOND, ..EjectionPolicy::default() };
+            .retry(retry)
+            .breaker(CircuitBreaker::builder().open_for(SECOND))
+            .bulkhead(Bulkhead::builder(LIMIT).queue(10_000))
+            .attempt_timeout(100 * MS)
+            .build()
+            .expect("valid");
+        let ejection = EjectionPolicy::default().base_duration(SECOND);
         let balancer = Balancer::builder(Algorithm::LeastConnections)
             .backends(["a", "b", "c"].map(|id| Backend::new(id, ())))
             .ejection(ejection);
         Self {
             limiter: Arc::new(limiter.build().expect("valid")),
             cache: cache.build().expect("valid"),
-            policy: policy.build().expect("valid"),
-            breaker,
-            bulkhead,
+            breaker: policy.breaker().expect("set above").clone(),
+            policy,
             balancer: balancer.build().expect("valid"),
             backends: Arc::default(),
         }
@@ -105,7 +102,7 @@ impl Service {
 
     pub(crate) async fn call_with_policy(&self, key: u32) -> Result<u32, CallError<Failure>> {
         let attempt = |_| self.call_backend(key);
-        self.policy.call_async_with(TokioSleep, attempt, Failure::class).await
+        self.policy.call_async_with(attempt, Failure::class, |_, _| {}).await
     }
 
     async fn call_backend(&self, key: u32) -> Result<u32, Failure> {
@@ -144,7 +141,16 @@ impl Service {
 
     /// Fails if a permit or a count was lost, or if a caller is left in a queue.
     pub(crate) fn assert_idle(&self) {
-        assert_eq!((self.bulkhead.available(), self.bulkhead.waiting()), (LIMIT, 0), "bulkhead");
+        if self.breaker.state() == BreakerState::Closed {
+            let admitted = AtomicU32::new(0);
+            let hold_permit = |_| {
+                admitted.fetch_add(1, SeqCst);
+                pending::<Result<(), ()>>()
+            };
+            let _ =
+                join_all((0..=LIMIT).map(|_| self.policy.call_async(hold_permit))).now_or_never();
+            assert_eq!(admitted.into_inner(), LIMIT, "bulkhead");
+        }
         let in_flight: Vec<_> = self.balancer.backends().iter().map(|one| one.in_flight).collect();
         assert_eq!(in_flight, [0, 0, 0], "balancer");
         assert_eq!(self.backends.running.load(SeqCst), 0, "backends");

@@ -5,7 +5,6 @@ use std::time::Duration;
 use axum::extract::{Path, State};
 use axum::{Router, routing::get};
 use reqwest::Client;
-use voussoir::TokioSleep;
 use voussoir::breaker::{Backoff, CircuitBreaker, ErrorClass, Policy, Retry};
 use voussoir::cache::Cache;
 use voussoir::ratelimit::{KeyedLimiter, ReconfigureMode, Tiers, TokenBucket};
@@ -28,14 +27,14 @@ pub(crate) fn router(partner: String) -> Result<Router, Error> {
     let limits =
         RateLimitLayer::by_key(limiter, |request| request.headers.get("x-api-key")?.to_str().ok());
 
-    let backoff = Backoff::exponential(Duration::from_millis(50)).full_jitter();
+    let backoff = Backoff::exponential(Duration::from_millis(50)).jitter();
     let app = App {
         users: Cache::builder(10_000).ttl(Duration::from_secs(60)).build()?,
         client: Client::builder().retry(reqwest::retry::never()).build()?,
         policy: Policy::builder()
             .timeout(Duration::from_secs(2))
-            .retry(Retry::builder(backoff).max_attempts(3).idempotent().build()?)
-            .breaker(CircuitBreaker::builder().build()?)
+            .retry(Retry::new(backoff).max_attempts(3).idempotent())
+            .breaker(CircuitBreaker::builder())
             .build()?,
         partner,
     };
@@ -59,5 +58,5 @@ async fn price(State(app): State<App>) -> Result<String, Failure> {
         Some(status) if status.is_client_error() => ErrorClass::Permanent,
         _ => ErrorClass::Transient,
     };
-    Ok(app.policy.call_async_with(TokioSleep, ask, class).await?)
+    Ok(app.policy.call_async_with(ask, class, |_, _| {}).await?)
 }

@@ -2,7 +2,7 @@
 //! are written by hand.
 //!
 //! The lists count calls in flight, but have no weights, health, or draining. `tower`'s balancer belongs
-//! to one caller.
+//! to one caller. None of them ejects backends, so only the row with the defaults does.
 
 use core::cell::RefCell;
 use core::convert::Infallible;
@@ -20,7 +20,7 @@ use tower::balance::p2c::Balance;
 use tower::discover::ServiceList;
 use tower::load::{CompleteOnResponse, Load, PeakEwma, PendingRequests};
 use tower::util::ServiceFn;
-use voussoir::balance::{Algorithm, Backend, Balancer};
+use voussoir::balance::{Algorithm, Backend, Balancer, EjectionPolicy};
 use weighted_rs::{SmoothWeight, Weight};
 
 use super::Area;
@@ -38,7 +38,7 @@ fn cases(_: &Inputs) -> Vec<Case> {
     let turn = Arc::new(AtomicUsize::new(0));
     let next = move |list: &[Counted]| turn.fetch_add(1, Ordering::Relaxed) % list.len();
     let case = |name, algorithm, in_flight, peers| {
-        Timed::new(name, ours(balancer(algorithm, false), in_flight), peers)
+        Timed::new(name, ours(balancer(algorithm, false, no_ejection()), in_flight), peers)
     };
     let mut two_choices = by_hand(20, less_loaded_of_two);
     two_choices.push(tower("tower", |service| {
@@ -49,6 +49,12 @@ fn cases(_: &Inputs) -> Vec<Case> {
         PeakEwma::new(service, rtt, decay, CompleteOnResponse::default())
     });
     vec![
+        Timed::new(
+            "round robin, defaults",
+            ours(balancer(Algorithm::RoundRobin, false, EjectionPolicy::default()), 0),
+            by_hand(0, next.clone()),
+        )
+        .into(),
         case("round robin", Algorithm::RoundRobin, 0, by_hand(0, next))
             .floor(Floor::FetchAdd)
             .allocations()
@@ -64,16 +70,24 @@ fn cases(_: &Inputs) -> Vec<Case> {
     ]
 }
 
+fn no_ejection() -> EjectionPolicy {
+    EjectionPolicy::default().max_share(0.0)
+}
+
 fn addresses() -> impl Iterator<Item = String> {
     (1..=BACKENDS).map(|backend| format!("127.0.0.1:{backend}"))
 }
 
 /// Creates a balancer over equal backends, or over backends with the weights 1 to 10.
-fn balancer(algorithm: Algorithm, weighted: bool) -> Balancer<String> {
+fn balancer(algorithm: Algorithm, weighted: bool, ejection: EjectionPolicy) -> Balancer<String> {
     let backends = addresses().zip(1..).map(|(address, weight)| {
         Backend::new(address.clone(), address).with_weight(if weighted { weight } else { 1 })
     });
-    Balancer::builder(algorithm).backends(backends).build().expect("the options are valid")
+    Balancer::builder(algorithm)
+        .backends(backends)
+        .ejection(ejection)
+        .build()
+        .expect("the options are valid")
 }
 
 /// Picks a backend while `in_flight` other calls are in flight at each backend.
@@ -145,7 +159,7 @@ fn weighted_round_robin() -> Timed {
     addresses().zip(1..).for_each(|(address, weight)| smooth.add(address, weight));
     let smooth = Mutex::new(smooth);
     let peer = Contestant::each("weighted-rs in a Mutex", move |_| smooth.lock().next().is_some());
-    let ours = ours(balancer(Algorithm::WeightedRoundRobin, true), 0);
+    let ours = ours(balancer(Algorithm::RoundRobin, true, no_ejection()), 0);
     Timed::new("weighted round robin", ours, vec![peer])
 }
 

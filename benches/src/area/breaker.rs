@@ -1,8 +1,8 @@
 //! Circuit breakers, compared with `recloser` and `failsafe`; bulkheads, compared with the semaphore of
 //! `tokio`.
 //!
-//! Each breaker protects a function that does nothing. It counts the last 60 calls, opens if half of them
-//! fail, and then stays open for an hour.
+//! Each breaker protects a function that does nothing. It opens if many calls fail, and then stays open for an
+//! hour. Ours also times each call, to notice servers that hang.
 
 use core::fmt;
 use core::hint::black_box;
@@ -11,9 +11,7 @@ use core::time::Duration;
 use failsafe::failure_policy::consecutive_failures;
 use failsafe::{CircuitBreaker as _, backoff};
 use tokio::sync::Semaphore;
-use voussoir::breaker::{BreakerError, Bulkhead, CircuitBreaker, CircuitBreakerBuilder, Window};
-use voussoir::time::QuantaClock;
-use voussoir_core::internal::ReadClock;
+use voussoir::breaker::{Bulkhead, CircuitBreaker, Outcome};
 
 use super::Area;
 use crate::harness::case::{Case, Contestant, Timed};
@@ -25,39 +23,13 @@ pub const AREA: Area =
     Area { name: "breaker", about: "a call through a circuit breaker or a bulkhead", cases };
 
 fn cases(_: &Inputs) -> Vec<Case> {
-    let timed = |name, calls, builder, window| {
-        let peers = vec![recloser(calls, window), failsafe(calls)];
-        Timed::new(name, ours(calls, builder), peers)
+    let timed = |name, calls| {
+        Timed::new(name, ours(calls), vec![recloser(calls), failsafe(calls)]).floor(Floor::Instant)
     };
-    let count = |calls| builder().window(Window::Calls(calls));
-    let seconds = builder().window(Window::Time(Duration::from_secs(10)));
-    // Counting slow calls needs two readings of the clock.
-    let slow = builder().slow_calls(0.5, HOUR).window(Window::Calls(31));
-    let open = |name, ours| {
-        Timed::new(name, ours, vec![recloser(Calls::Refused, 60), failsafe(Calls::Refused)])
-            .denied()
-            .single()
-    };
-    let counter = builder().clock(QuantaClock::new());
     vec![
-        timed("closed, success", Calls::Succeed, count(60), 60)
-            .floor(Floor::Load)
-            .allocations()
-            .into(),
-        timed("closed, 1% failures", Calls::SomeFail, count(60), 60).floor(Floor::Load).into(),
-        timed("closed, 1% failures, window of 1000", Calls::SomeFail, count(1000), 1000)
-            .floor(Floor::Lock)
-            .into(),
-        Timed::new("closed, time window", ours(Calls::Succeed, seconds), Vec::new())
-            .floor(Floor::Instant)
-            .single()
-            .into(),
-        Timed::new("closed, slow calls", ours(Calls::Succeed, slow), Vec::new())
-            .floor(Floor::Instant)
-            .single()
-            .into(),
-        open("open, std clock", ours(Calls::Refused, builder())).floor(Floor::Instant).into(),
-        open("open, quanta clock", ours(Calls::Refused, counter)).floor(Floor::Quanta).into(),
+        timed("closed, success", Calls::Succeed).allocations().into(),
+        timed("closed, 1% failures", Calls::SomeFail).into(),
+        timed("open", Calls::Refused).denied().single().into(),
         bulkhead("bulkhead, acquire and release", 16).floor(Floor::Cas).allocations().into(),
         bulkhead("bulkhead, full", 0).denied().floor(Floor::Load).into(),
     ]
@@ -66,7 +38,7 @@ fn cases(_: &Inputs) -> Vec<Case> {
 /// Acquires and releases one of `permits`. The permit passes through `black_box`: otherwise the optimizer
 /// removes it, and only a counter is left.
 fn bulkhead(name: &str, permits: u32) -> Timed {
-    let ours = Bulkhead::builder(permits).build().expect("the options are valid");
+    let ours = Bulkhead::builder(permits).build();
     let tokio = Semaphore::new(permits as usize);
     Timed::new(
         name,
@@ -115,23 +87,19 @@ fn calling(
     }
 }
 
-fn builder() -> CircuitBreakerBuilder {
-    CircuitBreaker::builder().failure_rate(0.5).window(Window::Calls(60)).open_for(HOUR)
-}
-
-fn ours<C: ReadClock + Send + Sync + 'static>(
-    calls: Calls,
-    builder: CircuitBreakerBuilder<C>,
-) -> Contestant {
-    let breaker = builder.build().expect("the options are valid");
+fn ours(calls: Calls) -> Contestant {
+    let breaker = CircuitBreaker::builder().open_for(HOUR).build().expect("the options are valid");
     calling("voussoir", calls, move |index, may_fail| {
-        !matches!(breaker.call(|| work(index, may_fail)), Err(BreakerError::Open(_)))
+        breaker
+            .try_acquire()
+            .map(|permit| permit.finish(Outcome::of(&work(index, may_fail))))
+            .is_ok()
     })
 }
 
-fn recloser(calls: Calls, window: usize) -> Contestant {
+fn recloser(calls: Calls) -> Contestant {
     let breaker =
-        recloser::Recloser::custom().error_rate(0.5).closed_len(window).open_wait(HOUR).build();
+        recloser::Recloser::custom().error_rate(0.5).closed_len(60).open_wait(HOUR).build();
     calling("recloser", calls, move |index, may_fail| {
         !matches!(breaker.call(|| work(index, may_fail)), Err(recloser::Error::Rejected))
     })

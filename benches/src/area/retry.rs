@@ -1,19 +1,13 @@
-//! Retries, compared with `backon` and the budget of `tower`.
+//! Retries, compared with `backon`.
 //!
-//! Delays grow exponentially from 100 ms with full jitter. Nothing sleeps.
+//! Delays grow exponentially from 100 ms with jitter. Retried calls do not sleep. A policy also has timeouts.
 
 use core::fmt;
 use core::hint::black_box;
 use core::time::Duration;
 
 use backon::{BackoffBuilder as _, BlockingRetryable as _};
-use tower::retry::budget::{Budget as _, TpsBudget};
-use voussoir::Random;
-use voussoir::breaker::{
-    Backoff, Bulkhead, CircuitBreaker, ErrorClass, Policy, Retry, RetryBudget,
-};
-use voussoir::time::SystemClock;
-use voussoir_core::internal::ReadClock;
+use voussoir::breaker::{Backoff, Bulkhead, CircuitBreaker, Policy, Retry};
 
 use super::Area;
 use crate::harness::case::{Case, Contestant, Timed};
@@ -21,12 +15,11 @@ use crate::harness::floor::Floor;
 use crate::inputs::Inputs;
 
 /// The area.
-pub const AREA: Area = Area { name: "retry", about: "delays, budgets, and retried calls", cases };
+pub const AREA: Area = Area { name: "retry", about: "delays and retried calls", cases };
 
 fn cases(_: &Inputs) -> Vec<Case> {
     vec![
         delays().allocations().into(),
-        budget().floor(Floor::Instant).allocations().into(),
         attempts("first attempt succeeds", 1).allocations().into(),
         attempts("second attempt succeeds", 2).allocations().into(),
         policy().floor(Floor::Instant).allocations().into(),
@@ -37,7 +30,7 @@ const BASE: Duration = Duration::from_millis(100);
 const CAP: Duration = Duration::from_secs(20);
 
 fn backoff() -> Backoff {
-    Backoff::exponential(BASE).cap(CAP).full_jitter()
+    Backoff::exponential(BASE).cap(CAP).jitter()
 }
 
 /// Takes 16 delays at a time.
@@ -52,8 +45,10 @@ fn sequences<D: Iterator<Item = Duration>>(
 }
 
 fn delays() -> Timed {
-    let ours = backoff();
-    let ours = sequences("voussoir", move |seed| ours.delays(Random::seeded(seed)));
+    let ours = sequences("voussoir", |_| {
+        let backoff = backoff();
+        (1..).map(move |failures| backoff.delay(failures))
+    });
     let backon = backon::ExponentialBuilder::default()
         .with_min_delay(BASE)
         .with_max_delay(CAP)
@@ -63,30 +58,16 @@ fn delays() -> Timed {
     Timed::new("jittered delay", ours, vec![backon]).single()
 }
 
-fn budget() -> Timed {
-    let ours = RetryBudget::ratio(1.0).build().expect("the options are valid");
-    let ours = Contestant::each("voussoir", move |_| {
-        let now = SystemClock.now();
-        ours.call_at(now);
-        ours.try_withdraw_at(now, ErrorClass::Transient)
-    });
-    let tower = TpsBudget::new(Duration::from_secs(10), 10, 1.0);
-    let tower = Contestant::each("tower", move |_| {
-        tower.deposit();
-        tower.withdraw()
-    });
-    Timed::new("budget, a call and its retry", ours, vec![tower])
-}
-
 /// Calls a function that succeeds at the given attempt. `fmt::Error` is the smallest error of the
 /// standard library.
 fn attempts(name: &str, succeeds_at: u32) -> Timed {
     let work = move |index, attempt| {
         if attempt < succeeds_at { Err(fmt::Error) } else { Ok(black_box(index)) }
     };
-    let retry = Retry::builder(backoff()).idempotent().build().expect("the options are valid");
+    let retry = Retry::new(backoff().cap(Duration::ZERO)).idempotent();
+    let policy = Policy::builder().retry(retry).build().expect("the options are valid");
     let ours = Contestant::each("voussoir", move |index| {
-        retry.call(|_| {}, |attempt| work(index, attempt.number)).is_ok()
+        policy.call(|attempt| work(index, attempt.number)).is_ok()
     });
     let backon = backon::ExponentialBuilder::default().with_min_delay(BASE).with_jitter();
     let backon = Contestant::each("backon", move |index| {
@@ -104,13 +85,13 @@ fn attempts(name: &str, succeeds_at: u32) -> Timed {
 fn policy() -> Timed {
     let policy = Policy::builder()
         .timeout(Duration::from_secs(5))
-        .retry(Retry::builder(backoff()).idempotent().build().expect("the options are valid"))
-        .breaker(CircuitBreaker::builder().build().expect("the options are valid"))
-        .bulkhead(Bulkhead::builder(64).build().expect("the options are valid"))
+        .retry(Retry::new(backoff()).idempotent())
+        .breaker(CircuitBreaker::builder())
+        .bulkhead(Bulkhead::builder(64))
         .build()
         .expect("the options are valid");
     let ours = Contestant::each("voussoir", move |index| {
-        policy.call(|_| {}, |_| Ok::<_, fmt::Error>(black_box(index))).is_ok()
+        policy.call(|_| Ok::<_, fmt::Error>(black_box(index))).is_ok()
     });
     Timed::new("policy, healthy", ours, Vec::new())
 }

@@ -150,7 +150,7 @@ fn headers() -> Timed {
 }
 
 fn bulkhead() -> Timed {
-    let ours = Bulkhead::builder(64).build().expect("the options are valid");
+    let ours = Bulkhead::builder(64).build();
     let resilience = ResilienceBulkhead::builder().max_concurrent_calls(64).build();
     let peers = vec![
         layered("tower-resilience", &resilience.expect("the options are valid")),

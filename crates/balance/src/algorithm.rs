@@ -1,5 +1,5 @@
-use core::fmt;
-use core::str::FromStr;
+use std::fmt;
+use std::str::FromStr;
 
 use voussoir_core::ConfigError;
 
@@ -9,96 +9,53 @@ use voussoir_core::ConfigError;
 /// names are in snake case:
 ///
 /// ```
-/// use voussoir_balance::Algorithm;
+/// # mod voussoir { pub use voussoir_balance as balance; }
+/// use voussoir::balance::Algorithm;
 ///
 /// assert_eq!("peak_ewma".parse(), Ok(Algorithm::PeakEwma));
 /// assert_eq!(Algorithm::LeastConnections.to_string(), "least_connections");
 /// ```
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case", try_from = "String"))]
 #[non_exhaustive]
 pub enum Algorithm {
-    /// One backend after the other. O(1).
-    ///
-    /// If backends are added, removed, or change their health, the others keep their order.
-    #[default]
-    RoundRobin,
-    /// One backend after the other, each as often as its weight says. O(n).
+    /// One backend after the other, each as often as its weight says. O(1) with equal weights, otherwise O(n).
     ///
     /// This is the smooth order of nginx, which spreads the turns of a heavy backend: the weights
     /// `{a: 5, b: 1, c: 1}` give `aabacaa`.
-    WeightedRoundRobin,
-    /// Any backend with the same probability. O(log n).
+    #[default]
+    RoundRobin,
+    /// Any backend, with a probability in proportion to its weight. O(log n).
     Random,
-    /// Any backend with a probability in proportion to its weight. O(log n).
-    WeightedRandom,
-    /// The backend with the fewest calls in flight. Equal backends take turns. O(n).
-    LeastConnections,
     /// The backend with the fewest calls in flight in relation to its weight. Equal backends take
     /// turns by weight. O(n).
-    WeightedLeastConnections,
-    /// The backend with the lowest mean response time × (calls in flight + 1) / weight. O(n), and
-    /// reads the clock.
-    ///
-    /// The first call to a new backend is a test: until it ends, the others are preferred.
-    LeastResponseTime,
+    LeastConnections,
     /// The less loaded of two backends that are drawn at random by weight. O(log n).
     ///
     /// Source: Mitzenmacher, "The power of two choices in randomized load balancing", 2001.
     PowerOfTwo,
-    /// The faster of two backends that are drawn at random by weight. O(log n), and reads the clock.
+    /// The faster of two backends that are drawn at random by weight. O(log n).
     ///
-    /// Compares the peak EWMA of the response time × (calls in flight + 1) / weight, as Finagle does:
-    /// a slow response raises the mean at once, and the mean recovers gradually. The first call to a
-    /// new backend is a test: until it ends, the others are preferred.
+    /// Compares the peak EWMA of the response time × (calls in flight + 1), as Finagle does: a slow response
+    /// raises the mean at once, and the mean recovers with a time constant of 10 s. Calls in flight count in
+    /// relation to the weight. The first call to a new backend is a test: until it ends, the others are preferred.
     PeakEwma,
-    /// The same backend for the same client address, as `ip_hash` of nginx chooses it. O(log n).
-    ///
-    /// Use it with [`Balancer::pick_for_ip`](crate::Balancer::pick_for_ip). Other picks work as with
-    /// [`WeightedRoundRobin`](Self::WeightedRoundRobin).
-    IpHash,
 }
 
 impl Algorithm {
     /// All algorithms.
-    pub const ALL: [Self; 10] = [
-        Self::RoundRobin,
-        Self::WeightedRoundRobin,
-        Self::Random,
-        Self::WeightedRandom,
-        Self::LeastConnections,
-        Self::WeightedLeastConnections,
-        Self::LeastResponseTime,
-        Self::PowerOfTwo,
-        Self::PeakEwma,
-        Self::IpHash,
-    ];
+    pub const ALL: [Self; 5] =
+        [Self::RoundRobin, Self::Random, Self::LeastConnections, Self::PowerOfTwo, Self::PeakEwma];
 
     const fn name(self) -> &'static str {
         match self {
             Self::RoundRobin => "round_robin",
-            Self::WeightedRoundRobin => "weighted_round_robin",
             Self::Random => "random",
-            Self::WeightedRandom => "weighted_random",
             Self::LeastConnections => "least_connections",
-            Self::WeightedLeastConnections => "weighted_least_connections",
-            Self::LeastResponseTime => "least_response_time",
             Self::PowerOfTwo => "power_of_two",
             Self::PeakEwma => "peak_ewma",
-            Self::IpHash => "ip_hash",
         }
-    }
-
-    /// Returns whether the algorithm uses the weights of the backends. The others only respect a
-    /// weight of 0, which means no calls.
-    pub const fn is_weighted(self) -> bool {
-        !matches!(self, Self::RoundRobin | Self::Random | Self::LeastConnections)
-    }
-
-    /// Returns whether the algorithm measures response times.
-    pub(crate) const fn is_timed(self) -> bool {
-        matches!(self, Self::LeastResponseTime | Self::PeakEwma)
     }
 }
 
@@ -113,8 +70,28 @@ impl FromStr for Algorithm {
 
     fn from_str(name: &str) -> Result<Self, ConfigError> {
         let found = Self::ALL.into_iter().find(|algorithm| algorithm.name() == name);
-        found.ok_or_else(|| {
-            ConfigError::new("algorithm", name, Self::ALL.map(Self::name).join(", "))
-        })
+        found.ok_or_else(|| ConfigError::new("algorithm", name, expected_instead_of(name)))
+    }
+}
+
+impl TryFrom<String> for Algorithm {
+    type Error = ConfigError;
+
+    fn try_from(name: String) -> Result<Self, ConfigError> {
+        name.parse()
+    }
+}
+
+/// Leads from the names of other load balancers to ours.
+fn expected_instead_of(name: &str) -> String {
+    match name {
+        "weighted_round_robin" | "weighted_random" | "weighted_least_connections" => {
+            format!("{}, which honors weights", name.trim_start_matches("weighted_"))
+        }
+        "least_response_time" => "peak_ewma, which compares response times".to_owned(),
+        "ip_hash" | "consistent_hash" | "consistent_hashing" => {
+            "a hash ring with `pick_ordered` instead of an algorithm".to_owned()
+        }
+        _ => Algorithm::ALL.map(Algorithm::name).join(", "),
     }
 }

@@ -1,6 +1,6 @@
-use alloc::sync::Arc;
-use core::fmt;
-use core::time::Duration;
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
 
 use crate::health::Health;
 
@@ -8,7 +8,8 @@ use crate::health::Health;
 /// a client.
 ///
 /// ```
-/// use voussoir_balance::Backend;
+/// # mod voussoir { pub use voussoir_balance as balance; }
+/// use voussoir::balance::Backend;
 ///
 /// let backend = Backend::new("a", "10.0.0.1:80").with_weight(3).with_zone("eu-1");
 /// assert_eq!((backend.id(), *backend.value(), backend.weight()), ("a", "10.0.0.1:80", 3));
@@ -16,7 +17,7 @@ use crate::health::Health;
 ///
 /// With the feature `serde`, you can read it from a file. The fields are `id`, `value`, and
 /// optionally `weight`, `priority`, and `zone`.
-#[derive(Clone)]
+#[derive(Clone, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(deny_unknown_fields))]
 pub struct Backend<T> {
@@ -68,8 +69,7 @@ impl<T> Backend<T> {
         &self.value
     }
 
-    /// Returns the weight that the backend was created with. For the current weight, see
-    /// [`BackendStatus`].
+    /// Returns the weight.
     pub fn weight(&self) -> u32 {
         self.weight
     }
@@ -104,6 +104,7 @@ impl<T> fmt::Debug for Backend<T> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 #[non_exhaustive]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub struct BackendStatus {
     /// The id.
     pub id: Arc<str>,
@@ -115,8 +116,8 @@ pub struct BackendStatus {
     pub draining: bool,
     /// Whether the backend is ejected because too many of its calls failed.
     pub ejected: bool,
-    /// The health that was set by hand, which overrides health checks and ejection.
-    pub forced: Option<Health>,
+    /// Whether a call has failed or timed out since the last success.
+    pub last_call_failed: bool,
     /// Whether the backend gets calls, all things considered.
     pub available: bool,
     /// The number of calls in flight.
@@ -124,15 +125,6 @@ pub struct BackendStatus {
     /// The number of calls since the backend was added.
     pub calls: u64,
     /// The mean response time, if the algorithm measures it and a call has ended.
-    #[cfg_attr(feature = "serde", serde(serialize_with = "as_text"))]
+    #[cfg_attr(feature = "serde", serde(with = "voussoir_core::duration::optional"))]
     pub response_time: Option<Duration>,
-}
-
-#[cfg(feature = "serde")]
-#[expect(clippy::ref_option, reason = "serde requires this signature")]
-fn as_text<S: serde::Serializer>(duration: &Option<Duration>, to: S) -> Result<S::Ok, S::Error> {
-    match duration {
-        Some(duration) => to.collect_str(&voussoir_core::duration::text(*duration)),
-        None => to.serialize_none(),
-    }
 }

@@ -1,52 +1,56 @@
-use alloc::boxed::Box;
-use alloc::collections::BTreeSet;
-use alloc::string::String;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
-use core::fmt;
-use core::time::Duration;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
 
-use voussoir_core::internal::ReadClock;
-use voussoir_core::{ConfigError, SystemClock};
+use voussoir_core::{Clock, ConfigError};
 
 use crate::algorithm::Algorithm;
 use crate::backend::Backend;
 use crate::balancer::Balancer;
-use crate::config::BalancerConfig;
 use crate::ejection::EjectionPolicy;
 use crate::event::BalancerEvent;
 use crate::health::HealthPolicy;
-use crate::random_source::RandomSource;
-use crate::shared::{Observer, Shared};
-use crate::slow_start::SlowStart;
+use crate::options::Options;
+use crate::shared::Shared;
 use crate::state::BackendState;
 
 /// The options of a [`Balancer`]. The [crate page](crate#defaults) explains the defaults.
+///
+/// With the feature `serde`, you can read the options from a file, and then add the backends. The keys are the
+/// names of the methods.
+///
+/// ```
+/// # mod voussoir { pub use voussoir_balance as balance; }
+/// use voussoir::balance::{Backend, BalancerBuilder};
+///
+/// # #[cfg(feature = "serde")] {
+/// let options: BalancerBuilder<&str> = toml::from_str(
+///     r#"
+///     algorithm = "power_of_two"
+///     slow_start = "30s"
+///     ejection = { window = 50, base_duration = "10s" }
+///     "#,
+/// )?;
+/// let balancer = options.backend(Backend::new("a", "10.0.0.1:80")).build()?;
+/// # }
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+#[derive(Clone, Debug, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "serde", serde(transparent, bound = ""))]
 #[must_use = "the balancer is created by `build`"]
 pub struct BalancerBuilder<T> {
-    config: BalancerConfig,
+    options: Options,
+    #[cfg_attr(feature = "serde", serde(skip))]
     backends: Vec<Backend<T>>,
-    clock: Box<dyn ReadClock + Send + Sync>,
-    observer: Observer,
-    seed: Option<u64>,
 }
 
 impl<T> Balancer<T> {
     /// Starts to build a balancer.
     pub fn builder(algorithm: Algorithm) -> BalancerBuilder<T> {
-        BalancerConfig { algorithm, ..BalancerConfig::default() }.builder()
-    }
-}
-
-impl BalancerConfig {
-    /// Starts to build a balancer with these options.
-    pub fn builder<T>(&self) -> BalancerBuilder<T> {
         BalancerBuilder {
-            config: self.clone(),
+            options: Options { algorithm, ..Options::default() },
             backends: Vec::new(),
-            clock: Box::new(SystemClock),
-            observer: Observer::new(),
-            seed: None,
         }
     }
 }
@@ -66,89 +70,44 @@ impl<T> BalancerBuilder<T> {
 
     /// Sets how many consecutive health checks change the health of a backend.
     pub fn health(mut self, policy: HealthPolicy) -> Self {
-        self.config.health = policy;
+        self.options.health = policy;
         self
     }
 
-    /// Takes backends out of service for a while if their calls fail.
+    /// Sets when failing calls take a backend out of service.
     pub fn ejection(mut self, policy: EjectionPolicy) -> Self {
-        self.config.ejection = Some(policy);
+        self.options.ejection = policy;
         self
     }
 
-    /// Increases the calls to new and recovered backends gradually.
-    pub fn slow_start(mut self, slow_start: SlowStart) -> Self {
-        self.config.slow_start = Some(slow_start);
+    /// Raises the weight of a backend from a tenth to all of it during `time`, so that it can fill its caches.
+    ///
+    /// This applies to backends that you insert, that become healthy again, or whose ejection or drain ends.
+    pub fn slow_start(mut self, time: Duration) -> Self {
+        self.options.slow_start = time;
         self
     }
 
     /// Ignores health and ejection while less than this share of the backends is healthy (panic mode).
     ///
     /// The few healthy backends would otherwise get the calls of all and fail, too. Envoy uses 0.5. With
-    /// the default of 0, health is only ignored if no backend is healthy. Backends that are draining or
-    /// forced down get no calls in any case.
+    /// the default of 0, health is only ignored if no backend is healthy. Backends that are draining
+    /// get no calls in any case.
     pub fn panic_below(mut self, share: f64) -> Self {
-        self.config.panic_below = share;
-        self
-    }
-
-    /// Refuses calls if no backend is healthy, instead of trying the unhealthy ones.
-    pub fn fail_fast(mut self) -> Self {
-        self.config.fail_fast = true;
-        self
-    }
-
-    /// Sets the share of a priority or zone that must be available for it to take all calls.
-    ///
-    /// If less of the preferred zone is available, all zones share the calls. If less of a priority is
-    /// available, the next one takes over.
-    pub fn min_available(mut self, share: f64) -> Self {
-        self.config.min_available = share;
+        self.options.panic_below = share;
         self
     }
 
     /// Prefers backends in this zone.
     pub fn zone(mut self, zone: impl Into<String>) -> Self {
-        self.config.zone = Some(zone.into());
+        self.options.zone = Some(zone.into());
         self
     }
 
     /// Limits the calls in flight that [`pick_ordered`](Balancer::pick_ordered) gives to a backend to
     /// `factor` times its fair share. 1.25 is a common value.
     pub fn load_bound(mut self, factor: f64) -> Self {
-        self.config.load_bound = Some(factor);
-        self
-    }
-
-    /// Begins the round robin at a random backend.
-    ///
-    /// Otherwise, the first call of every process goes to the first backend, which gets a burst of calls
-    /// if you restart many processes at once.
-    pub fn random_start(mut self) -> Self {
-        self.config.random_start = true;
-        self
-    }
-
-    /// Sets how fast mean response times follow changes: after this time without calls, 1/e of the mean
-    /// is left.
-    pub fn latency_decay(mut self, decay: Duration) -> Self {
-        self.config.latency_decay = decay;
-        self
-    }
-
-    /// Sets the shortest response time that a failed or refused call counts as. Use the timeout of your
-    /// calls.
-    ///
-    /// Without a penalty, a backend that fails at once would seem to be the fastest and attract all
-    /// calls.
-    pub fn failure_penalty(mut self, penalty: Duration) -> Self {
-        self.config.failure_penalty = penalty;
-        self
-    }
-
-    /// Makes random choices repeatable, for tests.
-    pub fn seed(mut self, seed: u64) -> Self {
-        self.seed = Some(seed);
+        self.options.load_bound = Some(factor);
         self
     }
 
@@ -158,7 +117,8 @@ impl<T> BalancerBuilder<T> {
     /// the balancer ignores that.
     ///
     /// ```
-    /// use voussoir_balance::{Algorithm, Balancer};
+    /// # mod voussoir { pub use voussoir_balance as balance; }
+    /// use voussoir::balance::{Algorithm, Balancer};
     ///
     /// let balancer = Balancer::<()>::builder(Algorithm::RoundRobin)
     ///     .observer(|event| eprintln!("{event}")) // `a` is unhealthy
@@ -166,13 +126,13 @@ impl<T> BalancerBuilder<T> {
     /// # Ok::<(), voussoir_balance::ConfigError>(())
     /// ```
     pub fn observer(mut self, observer: impl Fn(&BalancerEvent) + Send + Sync + 'static) -> Self {
-        self.observer.add(Arc::new(observer));
+        self.options.observer.add(Arc::new(observer));
         self
     }
 
     /// Sets the clock, which ejection, slow start, and the measurement of response times use.
-    pub fn clock(mut self, clock: impl ReadClock + Send + Sync + 'static) -> Self {
-        self.clock = Box::new(clock);
+    pub fn clock(mut self, clock: impl Into<Clock>) -> Self {
+        self.options.clock = clock.into();
         self
     }
 
@@ -182,8 +142,8 @@ impl<T> BalancerBuilder<T> {
     ///
     /// Returns an error if an option is out of range or two backends have the same id.
     pub fn build(self) -> Result<Balancer<T>, ConfigError> {
-        let Self { config, backends, clock, observer, seed } = self;
-        config.check()?;
+        let Self { options, backends } = self;
+        options.check()?;
         let mut ids = BTreeSet::new();
         if let Some(duplicate) = backends.iter().find(|backend| !ids.insert(backend.id())) {
             return Err(ConfigError::new(
@@ -193,16 +153,6 @@ impl<T> BalancerBuilder<T> {
             ));
         }
         let states = backends.into_iter().map(|backend| BackendState::new(backend, true)).collect();
-        let random = RandomSource::new(seed);
-        Ok(Balancer::new(Shared::new(config, clock, random, observer, states)))
-    }
-}
-
-impl<T> fmt::Debug for BalancerBuilder<T> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("BalancerBuilder")
-            .field("config", &self.config)
-            .field("backends", &self.backends)
-            .finish_non_exhaustive()
+        Ok(Balancer::new(Shared::new(options, states)))
     }
 }

@@ -1,136 +1,133 @@
-use core::time::Duration;
+//! Takes a backend out of service for a while if its calls fail.
 
-#[cfg(feature = "std")]
+use std::time::Duration;
+
+use voussoir_core::internal::RecentSuccesses;
 use voussoir_core::{Nanos, Outcome};
 
-/// When failing calls take a backend out of service for a while (outlier ejection).
+/// The rules by which failing calls take a backend out of service for a while (outlier ejection).
 ///
-/// A backend is ejected if more than `failure_rate` of its calls in the last `window` failed and there
-/// were at least `min_calls`. It returns by itself. Each further ejection lasts `base_duration` longer,
-/// up to `max_duration`, so a backend that fails again and again is away most of the time. Each
-/// `window` without an ejection makes the next one shorter again.
+/// By default, a backend is ejected for 30 s as soon as 10 of its newest 20 calls have failed. [`Outcome`] lists
+/// what counts as a failure. The backend returns by itself, so it needs no circuit breaker.
 ///
-/// At most `max_share` of the backends are ejected at the same time, but always one may be. Failures
-/// and timeouts count as failed calls. Refused and ignored calls do not count.
+/// ```
+/// # mod voussoir { pub use voussoir_balance as balance; }
+/// use voussoir::balance::{Algorithm, Backend, Balancer, EjectionPolicy};
+///
+/// let balancer = Balancer::builder(Algorithm::RoundRobin)
+///     .backends(["a", "b"].map(|id| Backend::new(id, ())))
+///     .ejection(EjectionPolicy::default().window(4))
+///     .build()?;
+/// balancer.pick_ordered(["a"])?.failure();
+/// balancer.pick_ordered(["a"])?.failure();
+/// assert!(balancer.backends()[0].ejected);
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 #[derive(Clone, Copy, Debug, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(default, deny_unknown_fields))]
+#[must_use = "pass it to the builder of a balancer"]
 pub struct EjectionPolicy {
-    /// The highest share of failed calls that is tolerated. 0.5 by default.
-    pub failure_rate: f64,
-    /// The number of calls in the window from which on the share is judged. 20 by default, as in
-    /// Hystrix.
-    pub min_calls: u32,
-    /// The time for which calls are remembered, to a tenth of it. 10 s by default, as in Envoy and
-    /// Hystrix.
+    pub(crate) failure_rate: f64,
+    pub(crate) window: u32,
     #[cfg_attr(feature = "serde", serde(with = "voussoir_core::duration"))]
-    pub window: Duration,
-    /// The duration of the first ejection. 30 s by default, as in Envoy.
+    pub(crate) base_duration: Duration,
     #[cfg_attr(feature = "serde", serde(with = "voussoir_core::duration"))]
-    pub base_duration: Duration,
-    /// The longest duration of an ejection. 5 min by default, as in Envoy.
-    #[cfg_attr(feature = "serde", serde(with = "voussoir_core::duration"))]
-    pub max_duration: Duration,
-    /// The share of the backends that can be ejected at the same time. 0.1 by default, as in Envoy.
-    pub max_share: f64,
+    pub(crate) max_duration: Duration,
+    pub(crate) max_share: f64,
 }
 
 impl Default for EjectionPolicy {
     fn default() -> Self {
         Self {
             failure_rate: 0.5,
-            min_calls: 20,
-            window: Duration::from_secs(10),
+            window: 20,
             base_duration: Duration::from_secs(30),
             max_duration: Duration::from_secs(5 * 60),
-            max_share: 0.1,
+            max_share: 0.5,
         }
     }
 }
 
 impl EjectionPolicy {
-    /// Returns how many of `backends` can be ejected at the same time.
-    #[cfg(feature = "std")]
+    /// Ejects a backend if at least this share of a full window has failed. The default is 0.5.
+    pub fn failure_rate(self, failure_rate: f64) -> Self {
+        Self { failure_rate, ..self }
+    }
+
+    /// Sets how many of the newest calls count, from 1 to 128. The default is 20.
+    pub fn window(self, calls: u32) -> Self {
+        Self { window: calls, ..self }
+    }
+
+    /// Sets the duration of the first ejection. The default is 30 s.
+    ///
+    /// Each further ejection is longer by this time. Each such time in service makes the next one shorter again.
+    pub fn base_duration(self, base_duration: Duration) -> Self {
+        Self { base_duration, ..self }
+    }
+
+    /// Sets the longest duration of an ejection. The default is 5 min.
+    pub fn max_duration(self, max_duration: Duration) -> Self {
+        Self { max_duration, ..self }
+    }
+
+    /// Sets the share of the backends that can be ejected at the same time. The default is 0.5.
+    ///
+    /// 0 turns ejection off. Any other share allows at least one backend.
+    pub fn max_share(self, max_share: f64) -> Self {
+        Self { max_share, ..self }
+    }
+
     #[expect(clippy::cast_sign_loss, reason = "a share is not negative")]
     pub(crate) fn max_ejected(&self, backends: usize) -> usize {
-        ((backends as f64 * self.max_share) as usize).max(1)
+        ((backends as f64 * self.max_share) as usize).max(usize::from(self.max_share > 0.0))
     }
 }
 
-#[cfg(feature = "std")]
-const BUCKETS: usize = 10;
-
-#[cfg(feature = "std")]
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Bucket {
-    calls: u32,
-    failures: u32,
-}
-
-/// The recent calls of one backend, and its ejection.
-#[cfg(feature = "std")]
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+/// The recent calls of one backend, and its ejections.
+#[derive(Default)]
 pub(crate) struct EjectionState {
-    buckets: [Bucket; BUCKETS],
-    /// The current tenth of a window, counted from the origin of the clock.
-    tenth: u64,
+    /// One bit per call, which is set for a failure. The lowest bit is the newest call.
+    calls: u128,
+    successes: RecentSuccesses,
     /// The end of the last ejection.
     ejected_until: Nanos,
     /// The number of recent ejections, which makes the next one longer.
     ejections: u32,
 }
 
-#[cfg(feature = "std")]
 impl EjectionState {
-    /// Counts a call that ended at `now`, and returns whether the backend should be ejected.
-    ///
-    /// Calls that end during an ejection do not count, because they began before it.
-    #[must_use = "the caller decides whether to eject the backend"]
-    pub(crate) fn observe_at(
+    /// Counts a call that ended at `now` after `time`, and returns whether the backend should be ejected.
+    pub(crate) fn count(
         &mut self,
-        now: Nanos,
         outcome: Outcome,
+        time: Duration,
+        now: Nanos,
         policy: &EjectionPolicy,
     ) -> bool {
-        let failed = matches!(outcome, Outcome::Failure | Outcome::TimedOut);
-        if self.is_ejected_at(now) || !(failed || outcome == Outcome::Success) {
+        let failed = self.successes.judge(outcome, time, now).is_failure();
+        if !failed && outcome != Outcome::Success {
             return false;
         }
-        self.advance(now, policy.window);
-        let bucket = &mut self.buckets[(self.tenth % BUCKETS as u64) as usize];
-        bucket.calls = bucket.calls.saturating_add(1);
-        bucket.failures = bucket.failures.saturating_add(u32::from(failed));
-
-        let calls: u64 = self.buckets.iter().map(|bucket| u64::from(bucket.calls)).sum();
-        let failures: u64 = self.buckets.iter().map(|bucket| u64::from(bucket.failures)).sum();
-        calls >= u64::from(policy.min_calls) && failures as f64 > policy.failure_rate * calls as f64
+        // Calls that end during an ejection must not cause the next one.
+        if now < self.ejected_until {
+            return false;
+        }
+        self.calls = self.calls << 1 | u128::from(failed);
+        let failures = (self.calls << (u128::BITS - policy.window)).count_ones();
+        failed && f64::from(failures) / f64::from(policy.window) >= policy.failure_rate
     }
 
-    /// Ejects the backend at `now`, forgets its calls, and returns the duration of the ejection.
-    pub(crate) fn eject_at(&mut self, now: Nanos, policy: &EjectionPolicy) -> Duration {
-        let quiet = now.saturating_duration_since(self.ejected_until).as_nanos();
-        let forgiven = u32::try_from(quiet / policy.window.as_nanos().max(1)).unwrap_or(u32::MAX);
+    /// Ejects the backend, forgets its calls, and returns the duration of the ejection.
+    pub(crate) fn eject(&mut self, now: Nanos, policy: &EjectionPolicy) -> Duration {
+        let in_service = now.saturating_duration_since(self.ejected_until).as_nanos();
+        let forgiven =
+            u32::try_from(in_service / policy.base_duration.as_nanos()).unwrap_or(u32::MAX);
         self.ejections = self.ejections.saturating_sub(forgiven).saturating_add(1);
         let duration = policy.base_duration.saturating_mul(self.ejections).min(policy.max_duration);
         self.ejected_until = now.saturating_add(duration);
-        self.buckets = [Bucket::default(); BUCKETS];
+        self.calls = 0;
         duration
-    }
-
-    /// Returns whether the backend is ejected at `now`.
-    fn is_ejected_at(&self, now: Nanos) -> bool {
-        now < self.ejected_until
-    }
-
-    /// Clears the buckets that are older than a window. If the clock went backward, calls count in
-    /// the latest bucket.
-    fn advance(&mut self, now: Nanos, window: Duration) {
-        let length = (Nanos::from_duration(window).as_nanos() / BUCKETS as u64).max(1);
-        let tenth = now.as_nanos() / length;
-        let passed = tenth.saturating_sub(self.tenth);
-        for back in 0..passed.min(BUCKETS as u64) {
-            self.buckets[((tenth - back) % BUCKETS as u64) as usize] = Bucket::default();
-        }
-        self.tenth = self.tenth.max(tenth);
     }
 }

@@ -1,5 +1,4 @@
-use alloc::string::String;
-use core::time::Duration;
+use std::time::Duration;
 
 use thiserror::Error;
 use voussoir_core::internal::RetryHint;
@@ -15,7 +14,7 @@ use voussoir_core::internal::RetryHint;
 pub struct NoBackend {
     /// The number of all backends.
     pub backends: usize,
-    /// The number of backends that are unhealthy or forced down.
+    /// The number of backends that are unhealthy.
     pub unhealthy: usize,
     /// The number of backends that are healthy but ejected.
     pub ejected: usize,
@@ -36,6 +35,7 @@ impl NoBackend {
 /// The error of an operation on a backend that the balancer does not know.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("unknown backend `{id}`")]
+#[non_exhaustive]
 pub struct UnknownBackend {
     /// The id that was not found.
     pub id: String,

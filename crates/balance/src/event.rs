@@ -1,6 +1,6 @@
-use alloc::sync::Arc;
-use core::fmt;
-use core::time::Duration;
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
 
 use crate::health::Health;
 

@@ -1,18 +1,15 @@
 mod latency;
 
-use core::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
+use voussoir_core::Outcome;
 
 use crate::backend::Backend;
 use crate::ejection::EjectionState;
 use latency::Latency;
 
 /// A backend with the figures that its calls update. The balancer, its plans, and its picks share it.
-///
-/// The counters come first, so that they share a cache line with the reference count of the `Arc`,
-/// which every call changes, too.
-#[repr(C)]
 pub(crate) struct BackendHandle<T> {
     /// The number of calls that began.
     started: AtomicU64,
@@ -20,6 +17,7 @@ pub(crate) struct BackendHandle<T> {
     ended: AtomicU64,
     /// Whether no new call may begin.
     closed: AtomicBool,
+    last_call_failed: AtomicBool,
     /// The current weight in the smooth weighted round robin.
     pub(crate) current_weight: AtomicI64,
     pub(crate) latency: Latency,
@@ -34,6 +32,7 @@ impl<T> BackendHandle<T> {
             started: AtomicU64::new(0),
             ended: AtomicU64::new(0),
             closed: AtomicBool::new(false),
+            last_call_failed: AtomicBool::new(false),
             current_weight: AtomicI64::new(0),
             latency: Latency::new(),
             ejection: Mutex::default(),
@@ -45,7 +44,6 @@ impl<T> BackendHandle<T> {
     ///
     /// Counting before looking guarantees that nobody sees a closed backend without calls in flight
     /// and then a new call: either this sees `closed`, or the other thread sees the call.
-    #[inline]
     pub(crate) fn begin_call(&self) -> bool {
         self.started.fetch_add(1, Ordering::SeqCst);
         let is_open = !self.closed.load(Ordering::SeqCst);
@@ -55,9 +53,18 @@ impl<T> BackendHandle<T> {
         is_open
     }
 
-    #[inline]
     pub(crate) fn end_call(&self) {
         self.ended.fetch_add(1, Ordering::Release);
+    }
+
+    pub(crate) fn note(&self, outcome: Outcome) {
+        if outcome == Outcome::Success || outcome.is_failure() {
+            self.last_call_failed.store(outcome.is_failure(), Ordering::Relaxed);
+        }
+    }
+
+    pub(crate) fn last_call_failed(&self) -> bool {
+        self.last_call_failed.load(Ordering::Relaxed)
     }
 
     pub(crate) fn set_closed(&self, closed: bool) {
@@ -69,7 +76,6 @@ impl<T> BackendHandle<T> {
         self.started.load(Ordering::Relaxed)
     }
 
-    #[inline]
     pub(crate) fn in_flight(&self) -> u64 {
         // Read `ended` first: it never exceeds a later value of `started`.
         let ended = self.ended.load(Ordering::Acquire);

@@ -1,12 +1,12 @@
-use core::fmt;
+use std::fmt;
 
-#[cfg(feature = "std")]
 use voussoir_core::Outcome;
 
 /// Whether a backend can serve calls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
+#[non_exhaustive]
 pub enum Health {
     /// The backend can serve calls.
     Healthy,
@@ -27,68 +27,54 @@ impl fmt::Display for Health {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(default, deny_unknown_fields))]
+#[must_use = "pass it to the builder of a balancer"]
 pub struct HealthPolicy {
-    /// The number of consecutive failures that make a backend unhealthy. 3 by default.
-    pub unhealthy_after: u32,
-    /// The number of consecutive successes that make a backend healthy again. 2 by default.
-    pub healthy_after: u32,
-    /// Whether the first check of a backend decides alone, as in Envoy. A backend that is down when
-    /// you add it then gets no calls after its first check. Off by default.
-    pub first_decides: bool,
+    pub(crate) unhealthy_after: u32,
+    pub(crate) healthy_after: u32,
 }
 
 impl Default for HealthPolicy {
     fn default() -> Self {
-        Self { unhealthy_after: 3, healthy_after: 2, first_decides: false }
+        Self { unhealthy_after: 3, healthy_after: 2 }
+    }
+}
+
+impl HealthPolicy {
+    /// Sets the number of consecutive failures that make a backend unhealthy. The default is 3.
+    pub fn unhealthy_after(self, checks: u32) -> Self {
+        Self { unhealthy_after: checks, ..self }
+    }
+
+    /// Sets the number of consecutive successes that make a backend healthy again. The default is 2.
+    pub fn healthy_after(self, checks: u32) -> Self {
+        Self { healthy_after: checks, ..self }
     }
 }
 
 /// The health of one backend, derived from consecutive health checks.
-#[cfg(feature = "std")]
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy)]
 pub(crate) struct HealthState {
-    health: Health,
-    /// The number of consecutive checks that contradict `health`.
+    pub(crate) current: Health,
+    /// The number of consecutive checks that contradict the current health.
     streak: u32,
-    /// Whether any check was made.
-    checked: bool,
 }
 
-#[cfg(feature = "std")]
-impl Default for HealthState {
-    /// Returns a healthy state: a backend gets calls until checks fail.
-    fn default() -> Self {
-        Self { health: Health::Healthy, streak: 0, checked: false }
-    }
-}
-
-#[cfg(feature = "std")]
 impl HealthState {
-    /// Returns the current health.
-    pub(crate) const fn health(self) -> Health {
-        self.health
-    }
+    /// A backend gets calls until its checks fail.
+    pub(crate) const NEW: Self = Self { current: Health::Healthy, streak: 0 };
 
-    /// Returns the state after one more check.
-    ///
-    /// Failures and timeouts count as failed checks. Refused and ignored checks change nothing.
-    #[must_use = "`observe` returns the new state and does not change `self`"]
-    pub(crate) const fn observe(self, outcome: Outcome, policy: &HealthPolicy) -> Self {
-        let found = match outcome {
-            Outcome::Success => Health::Healthy,
-            Outcome::Failure | Outcome::TimedOut => Health::Unhealthy,
-            Outcome::Refused | Outcome::Ignored => return self,
+    /// Counts a check, and returns the new health if it has changed.
+    pub(crate) fn count(&mut self, outcome: Outcome, policy: HealthPolicy) -> Option<Health> {
+        let (found, needed) = match outcome {
+            Outcome::Success => (Health::Healthy, policy.healthy_after),
+            Outcome::Failure | Outcome::TimedOut => (Health::Unhealthy, policy.unhealthy_after),
+            _ => return None,
         };
-        let needed = match (self.health, found) {
-            (Health::Healthy, Health::Unhealthy) => policy.unhealthy_after,
-            (Health::Unhealthy, Health::Healthy) => policy.healthy_after,
-            (health, _) => return Self { health, streak: 0, checked: true },
-        };
-        let streak = self.streak.saturating_add(1);
-        if streak >= needed || (policy.first_decides && !self.checked) {
-            Self { health: found, streak: 0, checked: true }
-        } else {
-            Self { health: self.health, streak, checked: true }
+        self.streak = if found == self.current { 0 } else { self.streak + 1 };
+        if self.streak < needed {
+            return None;
         }
+        *self = Self { current: found, streak: 0 };
+        Some(found)
     }
 }

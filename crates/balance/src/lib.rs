@@ -21,36 +21,51 @@
 //!
 //! # Which algorithm?
 //!
-//! If you are not sure, use [`LeastConnections`](Algorithm::LeastConnections).
+//! If you are not sure, use [`LeastConnections`](Algorithm::LeastConnections). All algorithms honor
+//! [weights](Backend::with_weight).
 //!
 //! | Your calls | Use | Why |
 //! |---|---|---|
-//! | differ in duration, or the backends differ in speed | [`LeastConnections`](Algorithm::LeastConnections), [`WeightedLeastConnections`](Algorithm::WeightedLeastConnections) | a slow backend finishes fewer calls, so it gets fewer |
+//! | differ in duration, or the backends differ in speed | [`LeastConnections`](Algorithm::LeastConnections) | a slow backend finishes fewer calls, so it gets fewer |
 //! | go to hundreds of backends, or come from many balancers | [`PowerOfTwo`](Algorithm::PowerOfTwo) | almost as even, without looking at every backend, and independent balancers do not all choose the same one |
-//! | meet backends that are slow at times | [`PeakEwma`](Algorithm::PeakEwma), [`LeastResponseTime`](Algorithm::LeastResponseTime) | these notice a slow response before calls pile up |
-//! | all take about the same time | [`RoundRobin`](Algorithm::RoundRobin), [`WeightedRoundRobin`](Algorithm::WeightedRoundRobin) | the shares are exact |
-//! | come from many short-lived processes | [`Random`](Algorithm::Random), [`WeightedRandom`](Algorithm::WeightedRandom) | works without any shared state |
-//! | of one client or key should reach the same backend | [`IpHash`](Algorithm::IpHash), or [`Balancer::pick_ordered`] with a hash ring | caches stay warm |
+//! | meet backends that are slow at times | [`PeakEwma`](Algorithm::PeakEwma) | notices a slow response before calls pile up |
+//! | all take about the same time | [`RoundRobin`](Algorithm::RoundRobin) | the shares are exact |
+//! | come from many short-lived processes | [`Random`](Algorithm::Random) | works without any shared state |
+//! | of one client or key should reach the same backend | [`Balancer::pick_ordered`] with a hash ring | caches stay warm |
 //!
 //! The picture shows the time that 1 in 1,000 calls takes if one of ten backends is ten times as slow as
 //! the others:
 //!
 #![doc = include_str!("../docs/slow-server.svg")]
 //!
+//! If you know an algorithm from another load balancer, here is its form:
+//!
+//! | Usual name | Write |
+//! |---|---|
+//! | round robin | `Algorithm::RoundRobin` |
+//! | weighted round robin | `Algorithm::RoundRobin`, and `Backend::new(id, value).with_weight(3)` |
+//! | least connections | `Algorithm::LeastConnections` |
+//! | least response time | `Algorithm::PeakEwma` |
+//! | IP hash | `balancer.pick_ordered(ring.candidates(ip.to_string()).map(Node::id))` |
+//! | consistent hashing | `balancer.pick_ordered(ring.candidates(key).map(Node::id))` |
+//! | random | `Algorithm::Random` |
+//!
+//! `ring` is a `voussoir::hashring::Ring` whose nodes have the ids of the backends.
+//!
 //! # Common tasks
 //!
 //! | You want to | Use |
 //! |---|---|
-//! | retry a failed call at another backend | [`Balancer::pick_excluding`] |
-//! | skip backends whose circuit breaker is open | [`Balancer::pick_if`] |
+//! | retry a failed call at another backend | [`Balancer::pick_if`] |
+//! | add, change, or remove a backend | [`Balancer::insert`], [`Balancer::remove`] |
 //! | report a health check | [`Balancer::report`] |
-//! | stop using a backend whose calls fail | [`BalancerBuilder::ejection`] |
-//! | stop a backend without losing calls | [`Balancer::drain`], then wait for [`Balancer::is_idle`] |
+//! | stop using a backend that fails or hangs | nothing: [ejection](EjectionPolicy) is on by default |
+//! | stop a backend without losing calls | [`Balancer::drain`] |
 //! | prefer backends in the same zone | [`BalancerBuilder::zone`], [`Backend::with_zone`] |
 //! | have standby backends | [`Backend::with_priority`] |
 //! | warm up new backends | [`BalancerBuilder::slow_start`] |
 //! | log or count changes | [`BalancerBuilder::observer`], and the module `observe` |
-//! | read the options from a file | [`BalancerConfig`] |
+//! | read the options from a file | [`BalancerBuilder`] |
 //!
 //! # What it does not do
 //!
@@ -61,9 +76,8 @@
 //!
 //! # Limits
 //!
-//! A pick does not allocate. It takes O(1) with plain round robin, O(log n) with random choices, and O(n)
-//! with the other algorithms. Changes take O(n log n). A backend needs about 350 bytes, in addition to its
-//! value.
+//! A pick does not allocate. It takes O(1) with round robin and equal weights, O(log n) with random choices, and O(n)
+//! with the other algorithms. Changes take O(n log n).
 //!
 //! # Defaults
 //!
@@ -71,79 +85,49 @@
 //! |---|---|---|
 //! | [`unhealthy_after`](HealthPolicy::unhealthy_after) | 3 checks | one lost packet is not an outage |
 //! | [`healthy_after`](HealthPolicy::healthy_after) | 2 checks | one success can be luck |
-//! | [`fail_fast`](BalancerBuilder::fail_fast) | off | if all backends seem to be unhealthy, the checks are often wrong, and trying is better than refusing every call |
 //! | [`panic_below`](BalancerBuilder::panic_below) | 0 | with few backends, most calls would go to those that are really down; use 0.5 for large clusters |
-//! | [`ejection`](BalancerBuilder::ejection), [`slow_start`](BalancerBuilder::slow_start), [`load_bound`](BalancerBuilder::load_bound) | off | the right values depend on your traffic |
-//! | [`min_available`](BalancerBuilder::min_available) | 0 | one available backend is enough to keep a priority or zone in use |
-//! | [`latency_decay`](BalancerBuilder::latency_decay) | 10 s | as in Finagle |
-//! | [`failure_penalty`](BalancerBuilder::failure_penalty) | 1 s | a backend that fails at once must not look fast |
-//! | [`random_start`](BalancerBuilder::random_start) | off | the order is predictable, as in nginx |
+//! | [`failure_rate`](EjectionPolicy::failure_rate), [`window`](EjectionPolicy::window) | half of the newest 20 calls | a rate over 10 s would notice a broken backend only after 5 s |
+//! | [`base_duration`](EjectionPolicy::base_duration), [`max_duration`](EjectionPolicy::max_duration) | 30 s, 5 min | as in Envoy |
+//! | [`max_share`](EjectionPolicy::max_share) | 0.5 | covers two broken backends of five; if more fail, the cause is usually not in the backends |
+//! | [`slow_start`](BalancerBuilder::slow_start), [`load_bound`](BalancerBuilder::load_bound) | off | the right values depend on your traffic |
+//!
+//! If no backend is healthy, all of them get calls. The checks are then often wrong, and trying is better than
+//! refusing every call.
 //!
 //! # Features
 //!
-//! `std` (default), `serde`, `tracing`, and `metrics`. Without `std`, there is no balancer, only [`Health`],
-//! [`HealthPolicy`], and [`EjectionPolicy`].
+//! `serde` reads options from files. `tracing` and `metrics` add the observers of the module `observe`.
 
 #![forbid(unsafe_code)]
-#![warn(clippy::alloc_instead_of_core, clippy::std_instead_of_alloc, clippy::std_instead_of_core)]
 #![cfg_attr(docsrs, feature(doc_cfg))]
-#![no_std]
 
-#[cfg(feature = "std")]
-extern crate alloc;
-#[cfg(feature = "std")]
-extern crate std;
-
-#[cfg(feature = "std")]
 mod algorithm;
-#[cfg(feature = "std")]
 mod backend;
-#[cfg(feature = "std")]
 mod balancer;
-#[cfg(feature = "std")]
 mod builder;
-#[cfg(feature = "std")]
-mod config;
 mod ejection;
-#[cfg(feature = "std")]
 mod error;
-#[cfg(feature = "std")]
 mod event;
-#[cfg(feature = "std")]
 mod handle;
 mod health;
 #[cfg(any(feature = "tracing", feature = "metrics"))]
 pub mod observe;
-#[cfg(feature = "std")]
+mod options;
 mod pick;
-#[cfg(feature = "std")]
 mod plan;
-#[cfg(feature = "std")]
-mod random_source;
-#[cfg(feature = "std")]
 mod shared;
-#[cfg(feature = "std")]
-mod slow_start;
-#[cfg(feature = "std")]
 mod state;
 
-#[cfg(feature = "std")]
-pub use self::{
-    algorithm::Algorithm,
-    backend::{Backend, BackendStatus},
-    balancer::Balancer,
-    builder::BalancerBuilder,
-    config::BalancerConfig,
-    error::{NoBackend, UnknownBackend},
-    event::BalancerEvent,
-    pick::Pick,
-    slow_start::SlowStart,
-};
-pub use ejection::EjectionPolicy;
-pub use health::{Health, HealthPolicy};
-#[cfg(feature = "std")]
-pub use voussoir_core::{Clock, ManualClock};
-pub use voussoir_core::{ConfigError, Nanos, Outcome};
+pub use self::algorithm::Algorithm;
+pub use self::backend::{Backend, BackendStatus};
+pub use self::balancer::Balancer;
+pub use self::builder::BalancerBuilder;
+pub use self::ejection::EjectionPolicy;
+pub use self::error::{NoBackend, UnknownBackend};
+pub use self::event::BalancerEvent;
+pub use self::health::{Health, HealthPolicy};
+pub use self::pick::Pick;
+pub use voussoir_core::{Clock, ConfigError, ManualClock, Outcome};
 
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]

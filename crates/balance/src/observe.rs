@@ -4,8 +4,6 @@
 //! Calls are not events. For metrics of calls, read [`Balancer::backends`](crate::Balancer::backends)
 //! when the metrics are collected.
 
-use alloc::string::String;
-
 use crate::event::BalancerEvent;
 use crate::health::Health;
 
@@ -15,7 +13,8 @@ use crate::health::Health;
 /// `backend`. Unhealthy backends, ejections, and panic mode are warnings, the others are infos.
 ///
 /// ```
-/// use voussoir_balance::{Algorithm, Balancer, observe};
+/// # mod voussoir { pub use voussoir_balance as balance; }
+/// use voussoir::balance::{Algorithm, Balancer, observe};
 ///
 /// let balancer = Balancer::<()>::builder(Algorithm::PowerOfTwo)
 ///     .observer(observe::tracing("payments"))
@@ -66,7 +65,8 @@ pub fn tracing(name: impl Into<String>) -> impl Fn(&BalancerEvent) + Send + Sync
 /// The ids of backends are not labels, because a service can have any number of them over time.
 ///
 /// ```
-/// use voussoir_balance::{Algorithm, Balancer, observe};
+/// # mod voussoir { pub use voussoir_balance as balance; }
+/// use voussoir::balance::{Algorithm, Balancer, observe};
 ///
 /// let balancer = Balancer::<()>::builder(Algorithm::PowerOfTwo)
 ///     .observer(observe::metrics("payments"))

@@ -1,5 +1,6 @@
-use alloc::sync::Arc;
-use core::fmt;
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
 
 use voussoir_core::{Nanos, Outcome};
 
@@ -11,7 +12,7 @@ use crate::shared::Shared;
 ///
 /// Keep it while the call is in flight, and end it with [`success`](Self::success),
 /// [`failure`](Self::failure), [`ignore`](Self::ignore), or [`finish`](Self::finish). Dropping it counts
-/// as ignored, for example if the caller cancels the call.
+/// as [`Abandoned`](Outcome::Abandoned), so a timeout around the call still reveals a backend that hangs.
 ///
 /// A pick borrows nothing, so you can move it into a task or a response body.
 ///
@@ -20,26 +21,25 @@ use crate::shared::Shared;
 /// | Outcome | [Ejection](crate::EjectionPolicy) | Response time |
 /// |---|---|---|
 /// | `Success` | counts as a good call | counts as measured |
-/// | `Failure`, `TimedOut` | counts as a failed call | counts as at least the [failure penalty](crate::BalancerBuilder::failure_penalty) |
-/// | `Refused` | does not count | counts as at least the failure penalty |
-/// | `Ignored` | does not count | does not count |
+/// | `Failure`, `TimedOut` | counts as a failed call | counts if it raises the mean |
+/// | `Abandoned` | counts as a failed call if the backend is silent | counts if it raises the mean |
+/// | `Refused`, `Ignored` | does not count | does not count |
 #[must_use = "a pick counts as a call in flight until it is dropped"]
 pub struct Pick<T> {
     backend: Arc<BackendHandle<T>>,
     /// `None` if the balancer has no use for outcomes.
     shared: Option<Arc<Shared<T>>>,
-    /// When the call began, until its response time is known. `None` if it does not matter.
-    started: Option<Nanos>,
+    started: Nanos,
+    is_reported: bool,
 }
 
 impl<T> Pick<T> {
-    #[inline]
     pub(crate) fn new(
         backend: Arc<BackendHandle<T>>,
         shared: Option<Arc<Shared<T>>>,
-        started: Option<Nanos>,
+        started: Nanos,
     ) -> Self {
-        Self { backend, shared, started }
+        Self { backend, shared, started, is_reported: false }
     }
 
     /// Returns the backend.
@@ -57,59 +57,50 @@ impl<T> Pick<T> {
         self.backend().value()
     }
 
-    /// Reports an outcome while the call continues, for example when the head of a response has
-    /// arrived, but not its body.
-    ///
-    /// The first report ends the measurement of the response time. Each report counts as a call for
-    /// ejection.
-    ///
-    /// ```
-    /// use voussoir_balance::{Algorithm, Backend, Balancer, Outcome};
-    ///
-    /// let balancer =
-    ///     Balancer::builder(Algorithm::RoundRobin).backend(Backend::new("a", ())).build()?;
-    /// let mut pick = balancer.pick()?;
-    /// pick.report(Outcome::Success);
-    /// assert_eq!(balancer.backends()[0].in_flight, 1);
-    /// drop(pick); // the body has arrived
-    /// assert_eq!(balancer.backends()[0].in_flight, 0);
-    /// # Ok::<(), Box<dyn std::error::Error>>(())
-    /// ```
-    #[inline]
-    pub fn report(&mut self, outcome: Outcome) {
-        if let Some(shared) = &self.shared {
-            shared.call_ended(&self.backend, self.started.take(), outcome);
-        }
-    }
-
     /// Ends the call with an outcome.
-    #[inline]
     pub fn finish(mut self, outcome: Outcome) {
-        self.report(outcome);
+        self.record(outcome, None);
     }
 
     /// Ends the call as successful.
-    #[inline]
     pub fn success(self) {
         self.finish(Outcome::Success);
     }
 
     /// Ends the call as failed. Also use it if the backend did not answer in time.
-    #[inline]
     pub fn failure(self) {
         self.finish(Outcome::Failure);
     }
 
     /// Ends the call without judging the backend.
-    #[inline]
     pub fn ignore(self) {
         self.finish(Outcome::Ignored);
+    }
+
+    /// Reports an outcome while the call stays in flight, for example that of a long stream.
+    ///
+    /// `response_time` is the time that the backend took to begin its answer. Each report counts as a call.
+    /// Dropping the pick afterwards reports nothing.
+    pub fn report(&mut self, outcome: Outcome, response_time: Duration) {
+        self.record(outcome, Some(response_time));
+    }
+
+    fn record(&mut self, outcome: Outcome, response_time: Option<Duration>) {
+        self.is_reported = true;
+        self.backend.note(outcome);
+        if let Some(shared) = &self.shared {
+            let now = shared.options.clock.now();
+            let time = response_time.unwrap_or_else(|| now.saturating_duration_since(self.started));
+            shared.count_call(&self.backend, outcome, time, now);
+        }
     }
 }
 
 impl<T> Drop for Pick<T> {
-    #[inline]
     fn drop(&mut self) {
+        if !self.is_reported {
+            self.record(Outcome::Abandoned, None);
+        }
         self.backend.end_call();
     }
 }

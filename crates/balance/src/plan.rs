@@ -2,23 +2,17 @@
 //! to choose.
 
 mod group;
-mod ip_hash;
 
-use alloc::collections::BTreeMap;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
-use core::net::IpAddr;
-use core::time::Duration;
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use voussoir_core::Nanos;
 
-use crate::algorithm::Algorithm;
 use crate::backend::Backend;
-use crate::config::BalancerConfig;
 use crate::ejection::EjectionPolicy;
 use crate::error::NoBackend;
 use crate::handle::BackendHandle;
-use crate::random_source::RandomSource;
+use crate::options::Options;
 use crate::state::{BackendState, STEPS};
 use group::Group;
 
@@ -26,9 +20,7 @@ pub(crate) struct Plan<T> {
     /// The available backends. Picks try the first group first. No group is empty.
     groups: Vec<Group<T>>,
     /// The available backends, sorted by id.
-    by_id: Vec<Weighted<T>>,
-    /// For `IpHash`, all backends in order.
-    by_hash: Vec<Hashed<T>>,
+    by_id: Vec<Arc<BackendHandle<T>>>,
     /// Whether health is ignored.
     pub(crate) panicking: bool,
     /// The number of ejected backends.
@@ -40,24 +32,11 @@ pub(crate) struct Plan<T> {
     next_return: Option<Nanos>,
 }
 
-struct Weighted<T> {
-    backend: Arc<BackendHandle<T>>,
-    weight: u32,
-}
-
-struct Hashed<T> {
-    /// The sum of the weights up to and including this backend.
-    end: u64,
-    /// `None` if the backend is not available.
-    backend: Option<Arc<BackendHandle<T>>>,
-}
-
 impl<T> Plan<T> {
     /// Builds the plan for `now` and updates `available` in each state. O(n log n).
     pub(crate) fn new(
         states: &mut [BackendState<T>],
-        config: &BalancerConfig,
-        random: &RandomSource,
+        options: &Options,
         previous: Option<&Self>,
         now: Nanos,
     ) -> Self {
@@ -65,51 +44,37 @@ impl<T> Plan<T> {
         let (enabled, well) = enabled.fold((0_usize, 0_usize), |(enabled, well), state| {
             (enabled + 1, well + usize::from(state.is_well()))
         });
-        let panicking = if well == 0 {
-            enabled > 0 && !config.fail_fast
-        } else {
-            (well as f64) < config.panic_below * enabled as f64
-        };
+        let panicking =
+            (well == 0 && enabled > 0) || (well as f64) < options.panic_below * enabled as f64;
         for state in &mut *states {
             let available = state.is_enabled() && (state.is_well() || panicking);
             state.set_available(available, now);
         }
 
-        let slow_start = config.slow_start.as_ref();
+        let slow_start = options.slow_start;
         let steps: Vec<u32> = states.iter().map(|state| state.steps_at(now, slow_start)).collect();
         let next_return = states.iter().filter_map(|state| state.ejected_until).min();
-        let next_step = slow_start
-            .filter(|_| {
-                states.iter().zip(&steps).any(|(state, steps)| state.available && *steps < STEPS)
-            })
-            .map(|slow_start| {
-                now.saturating_add((slow_start.window / STEPS).max(Duration::from_nanos(1)))
-            });
+        let is_warming =
+            states.iter().zip(&steps).any(|(state, steps)| state.available && *steps < STEPS);
+        let next_step = is_warming.then(|| now.saturating_add(slow_start / STEPS));
 
         let mut groups: Vec<Group<T>> = Vec::new();
-        for members in group_members(states, config) {
+        for members in group_members(states, options) {
             let backends = members.iter().map(|&index| {
-                let weight = if config.algorithm.is_weighted() { states[index].weight } else { 1 };
+                let weight = states[index].weight();
                 (Arc::clone(&states[index].handle), u64::from(weight) * u64::from(steps[index]))
             });
             let previous = previous.and_then(|previous| previous.groups.get(groups.len()));
-            groups.push(Group::new(backends, config, random, previous));
+            groups.push(Group::new(backends, options.algorithm, previous));
         }
 
         let available = states.iter().filter(|state| state.available);
-        let mut by_id: Vec<_> = available
-            .map(|state| Weighted { backend: Arc::clone(&state.handle), weight: state.weight })
-            .collect();
-        by_id.sort_unstable_by(|one, other| one.id().cmp(other.id()));
+        let mut by_id: Vec<_> = available.map(|state| Arc::clone(&state.handle)).collect();
+        by_id.sort_unstable_by(|one, other| one.backend.id().cmp(other.backend.id()));
 
         Self {
             groups,
             by_id,
-            by_hash: if config.algorithm == Algorithm::IpHash {
-                hashed(states)
-            } else {
-                Vec::new()
-            },
             panicking,
             ejected: states.iter().filter(|state| state.ejected_until.is_some()).count(),
             refresh_at: next_return.into_iter().chain(next_step).min().unwrap_or(Nanos::MAX),
@@ -129,32 +94,12 @@ impl<T> Plan<T> {
     }
 
     /// Chooses a backend that `accepts` accepts from the first group that has one.
-    #[inline]
     pub(crate) fn choose(
         &self,
         now: Nanos,
-        random: &RandomSource,
         accepts: impl Fn(&Backend<T>) -> bool,
     ) -> Option<&Arc<BackendHandle<T>>> {
-        self.groups.iter().find_map(|group| group.choose(now, random, &accepts))
-    }
-
-    /// Chooses the backend for a client address, or any other one if the first attempts of nginx find
-    /// none.
-    pub(crate) fn choose_for_ip(
-        &self,
-        ip: IpAddr,
-        now: Nanos,
-        random: &RandomSource,
-        accepts: impl Fn(&Backend<T>) -> bool,
-    ) -> Option<&Arc<BackendHandle<T>>> {
-        let total = self.by_hash.last().map_or(0, |last| last.end);
-        let hashes = ip_hash::hashes(ip).take_while(|_| total > 0);
-        let mut attempts = hashes.filter_map(|hash| {
-            let index = self.by_hash.partition_point(|hashed| hashed.end <= hash % total);
-            self.by_hash[index].backend.as_ref()
-        });
-        attempts.find(|found| accepts(&found.backend)).or_else(|| self.choose(now, random, accepts))
+        self.groups.iter().find_map(|group| group.choose(now, &accepts))
     }
 
     /// Chooses the first candidate that is available and below the load bound, if there is one.
@@ -166,14 +111,15 @@ impl<T> Plan<T> {
         let bound = load_bound.map(|factor| LoadBound::new(factor, &self.by_id));
         let mut first = None;
         for candidate in candidates {
-            let found = self.by_id.binary_search_by(|other| other.id().cmp(candidate.as_ref()));
+            let found =
+                self.by_id.binary_search_by(|other| other.backend.id().cmp(candidate.as_ref()));
             let Ok(index) = found else { continue };
             let found = &self.by_id[index];
             if bound.is_none_or(|bound| bound.admits(found)) {
-                return Some(&found.backend);
+                return Some(found);
             }
             // All candidates can be at their bounds only if the list is incomplete.
-            first = first.or(Some(&found.backend));
+            first = first.or(Some(found));
         }
         first
     }
@@ -182,12 +128,6 @@ impl<T> Plan<T> {
     pub(crate) fn none_available_at(&self, now: Nanos) -> NoBackend {
         let retry_after = self.next_return.map(|at| at.saturating_duration_since(now));
         NoBackend { retry_after, ..self.none_available }
-    }
-}
-
-impl<T> Weighted<T> {
-    fn id(&self) -> &str {
-        self.backend.backend.id()
     }
 }
 
@@ -204,63 +144,32 @@ struct LoadBound {
 
 impl LoadBound {
     #[expect(clippy::cast_sign_loss, reason = "the factor is at least 1")]
-    fn new<T>(factor: f64, backends: &[Weighted<T>]) -> Self {
-        let in_flight = backends.iter().map(|found| u128::from(found.backend.in_flight()));
+    fn new<T>(factor: f64, backends: &[Arc<BackendHandle<T>>]) -> Self {
+        let in_flight = backends.iter().map(|found| u128::from(found.in_flight()));
         Self {
             per_mille: (factor * 1000.0).round() as u128,
             calls: in_flight.sum::<u128>() + 1,
-            weight: backends.iter().map(|found| u128::from(found.weight)).sum(),
+            weight: backends.iter().map(|found| u128::from(found.backend.weight())).sum(),
         }
     }
 
-    fn admits<T>(self, found: &Weighted<T>) -> bool {
-        let share = self.per_mille * self.calls * u128::from(found.weight);
-        u128::from(found.backend.in_flight()) < share.div_ceil(1000 * self.weight)
+    fn admits<T>(self, found: &BackendHandle<T>) -> bool {
+        let share = self.per_mille * self.calls * u128::from(found.backend.weight());
+        u128::from(found.in_flight()) < share.div_ceil(1000 * self.weight)
     }
 }
 
 /// Returns the indexes of the available backends in groups, the preferred group first.
 ///
-/// Backends of the same priority form a level, in which those in the caller's zone come first. If less
-/// than `min_available` of the zone is available, the whole level shares the calls. If less than
-/// `min_available` of the level is available, it comes after all levels that have enough.
-fn group_members<T>(states: &[BackendState<T>], config: &BalancerConfig) -> Vec<Vec<usize>> {
-    let mut levels = BTreeMap::<u8, Vec<usize>>::new();
-    for (index, state) in states.iter().enumerate().filter(|(_, state)| state.is_enabled()) {
-        levels.entry(state.handle.backend.priority()).or_default().push(index);
+/// The priority decides first. Among backends of the same priority, those in the caller's zone come first.
+fn group_members<T>(states: &[BackendState<T>], options: &Options) -> Vec<Vec<usize>> {
+    let mut groups = BTreeMap::<_, Vec<usize>>::new();
+    for (index, state) in states.iter().enumerate().filter(|(_, state)| state.available) {
+        let backend = &state.handle.backend;
+        let is_remote = options.zone.is_some() && backend.zone() != options.zone.as_deref();
+        groups.entry((backend.priority(), is_remote)).or_default().push(index);
     }
-    let has_enough = |members: &[usize]| {
-        let available = members.iter().filter(|&&index| states[index].available).count();
-        available as f64 >= config.min_available * members.len() as f64
-    };
-    let is_local = |index: &usize| {
-        config.zone.is_some() && states[*index].handle.backend.zone() == config.zone.as_deref()
-    };
-    let (mut groups, mut last_resort) = (Vec::new(), Vec::new());
-    for level in levels.into_values() {
-        let target = if has_enough(&level) { &mut groups } else { &mut last_resort };
-        let (local, remote): (Vec<_>, Vec<_>) = level.iter().copied().partition(is_local);
-        if has_enough(&local) {
-            target.extend([local, remote]);
-        } else {
-            target.push(level);
-        }
-    }
-    groups.append(&mut last_resort);
-    for group in &mut groups {
-        group.retain(|&index| states[index].available);
-    }
-    groups.retain(|group| !group.is_empty());
-    groups
-}
-
-fn hashed<T>(states: &[BackendState<T>]) -> Vec<Hashed<T>> {
-    let mut end = 0;
-    let hashed = states.iter().map(|state| {
-        end += u64::from(state.weight);
-        Hashed { end, backend: state.available.then(|| Arc::clone(&state.handle)) }
-    });
-    hashed.collect()
+    groups.into_values().collect()
 }
 
 fn none_available<T>(states: &[BackendState<T>]) -> NoBackend {
@@ -276,9 +185,9 @@ fn none_available<T>(states: &[BackendState<T>]) -> NoBackend {
         let count = if state.available {
             // The pick failed nevertheless, so the caller did not accept it.
             &mut error.excluded
-        } else if state.draining || state.weight == 0 {
+        } else if state.draining || state.weight() == 0 {
             &mut error.draining
-        } else if state.ejected_until.is_some() && state.forced.is_none() {
+        } else if state.ejected_until.is_some() {
             &mut error.ejected
         } else {
             &mut error.unhealthy

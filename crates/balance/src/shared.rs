@@ -1,30 +1,21 @@
-use alloc::borrow::ToOwned;
-use alloc::boxed::Box;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
+use std::sync::Arc;
+use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use parking_lot::{Mutex, MutexGuard};
-use voussoir_core::internal::ReadClock;
 use voussoir_core::{Nanos, Outcome};
 
 use crate::algorithm::Algorithm;
-use crate::config::BalancerConfig;
 use crate::error::UnknownBackend;
 use crate::event::BalancerEvent;
 use crate::handle::BackendHandle;
+use crate::options::Options;
 use crate::plan::Plan;
-use crate::random_source::RandomSource;
 use crate::state::BackendState;
-
-pub(crate) type Observer = voussoir_core::internal::Observer<dyn Fn(&BalancerEvent) + Send + Sync>;
 
 /// The state that the clones and the picks of a balancer share.
 pub(crate) struct Shared<T> {
-    pub(crate) config: BalancerConfig,
-    pub(crate) clock: Box<dyn ReadClock + Send + Sync>,
-    pub(crate) random: RandomSource,
-    observer: Observer,
+    pub(crate) options: Options,
     pub(crate) plan: ArcSwap<Plan<T>>,
     /// In the order in which the backends were added. This lock is held while the plan changes.
     states: Mutex<Vec<BackendState<T>>>,
@@ -33,16 +24,10 @@ pub(crate) struct Shared<T> {
 type States<'a, T> = MutexGuard<'a, Vec<BackendState<T>>>;
 
 impl<T> Shared<T> {
-    pub(crate) fn new(
-        config: BalancerConfig,
-        clock: Box<dyn ReadClock + Send + Sync>,
-        random: RandomSource,
-        observer: Observer,
-        mut states: Vec<BackendState<T>>,
-    ) -> Self {
-        let plan = Plan::new(&mut states, &config, &random, None, clock.now());
+    pub(crate) fn new(options: Options, mut states: Vec<BackendState<T>>) -> Self {
+        let plan = Plan::new(&mut states, &options, None, options.clock.now());
         let (plan, states) = (ArcSwap::from_pointee(plan), Mutex::new(states));
-        Self { config, clock, random, observer, plan, states }
+        Self { options, plan, states }
     }
 
     /// Replaces the plan because time has changed it. While another thread does so, the old plan is good
@@ -69,7 +54,7 @@ impl<T> Shared<T> {
     ) -> Result<(), UnknownBackend> {
         let mut states = self.lock();
         change(find(&mut states, id)?);
-        self.commit(states, self.clock.now(), Vec::new());
+        self.commit(states, self.options.clock.now(), Vec::new());
         Ok(())
     }
 
@@ -77,44 +62,27 @@ impl<T> Shared<T> {
     pub(crate) fn report(&self, id: &str, outcome: Outcome) -> Result<(), UnknownBackend> {
         let mut states = self.lock();
         let state = find(&mut states, id)?;
-        let before = state.health.health();
-        state.health = state.health.observe(outcome, &self.config.health);
-        let health = state.health.health();
-        if health != before {
+        if let Some(health) = state.health.count(outcome, self.options.health) {
             let id = state.handle.backend.shared_id();
             let event = BalancerEvent::HealthChanged { id, health };
-            self.commit(states, self.clock.now(), [event].into());
+            self.commit(states, self.options.clock.now(), [event].into());
         }
         Ok(())
     }
 
-    /// Returns whether the outcomes and durations of calls matter.
-    pub(crate) fn observes_calls(&self) -> bool {
-        self.config.algorithm.is_timed() || self.config.ejection.is_some()
-    }
-
-    /// Applies the outcome of a call, which took from `started` until now.
-    pub(crate) fn call_ended(
+    /// Counts a call that ended at `now`, and whose response took `time`.
+    pub(crate) fn count_call(
         &self,
         backend: &Arc<BackendHandle<T>>,
-        started: Option<Nanos>,
         outcome: Outcome,
+        time: Duration,
+        now: Nanos,
     ) {
-        if outcome == Outcome::Ignored {
-            return;
-        }
-        let (config, now) = (&self.config, self.clock.now());
         let mut ejection = backend.ejection.lock();
-        if let Some(started) = started {
-            let mut duration = now.saturating_duration_since(started);
-            if outcome != Outcome::Success {
-                duration = duration.max(config.failure_penalty);
-            }
-            let peak = config.algorithm == Algorithm::PeakEwma;
-            backend.latency.record_at(now, duration, peak, config.latency_decay);
+        if self.options.algorithm == Algorithm::PeakEwma {
+            backend.latency.record(outcome, time, now);
         }
-        let Some(policy) = &config.ejection else { return };
-        let should_eject = ejection.observe_at(now, outcome, policy);
+        let should_eject = ejection.count(outcome, time, now, &self.options.ejection);
         drop(ejection);
         if should_eject {
             self.eject(backend, now);
@@ -124,7 +92,7 @@ impl<T> Shared<T> {
     /// Ejects a backend, unless too many are ejected already.
     #[cold]
     fn eject(&self, backend: &Arc<BackendHandle<T>>, now: Nanos) {
-        let Some(policy) = &self.config.ejection else { return };
+        let policy = &self.options.ejection;
         // Check without the lock first: a bad backend that must stay gets here with each of its calls.
         let plan = self.plan.load();
         if now < plan.refresh_at && !plan.has_room_to_eject(policy) {
@@ -140,7 +108,7 @@ impl<T> Shared<T> {
             && has_room
             && state.ejected_until.is_none()
         {
-            let duration = backend.ejection.lock().eject_at(now, policy);
+            let duration = backend.ejection.lock().eject(now, policy);
             state.ejected_until = Some(now.saturating_add(duration));
             let id = backend.backend.shared_id();
             events.push(BalancerEvent::Ejected { id, duration });
@@ -159,7 +127,7 @@ impl<T> Shared<T> {
     ) {
         events.extend(end_ejections(&mut states, now));
         let previous = self.plan.load_full();
-        let plan = Plan::new(&mut states, &self.config, &self.random, Some(&previous), now);
+        let plan = Plan::new(&mut states, &self.options, Some(&previous), now);
         if plan.panicking != previous.panicking {
             events.push(BalancerEvent::PanicChanged { panicking: plan.panicking });
         }
@@ -178,13 +146,9 @@ impl<T> Shared<T> {
         // Without the lock, because observers and the destructors of removed values may use the
         // balancer.
         for event in &events {
-            self.notify(event);
+            self.options.observer.notify(|observe| observe(event));
         }
         drop(previous);
-    }
-
-    fn notify(&self, event: &BalancerEvent) {
-        self.observer.notify(|observe| observe(event));
     }
 }
 

@@ -1,20 +1,17 @@
-use alloc::sync::Arc;
-use core::time::Duration;
+use std::sync::Arc;
+use std::time::Duration;
 
 use voussoir_core::Nanos;
 
 use crate::backend::{Backend, BackendStatus};
 use crate::handle::BackendHandle;
 use crate::health::{Health, HealthState};
-use crate::slow_start::SlowStart;
 
 /// The facts that decide whether a backend gets calls. The balancer keeps them behind a lock and builds
 /// its plans from them.
 pub(crate) struct BackendState<T> {
     pub(crate) handle: Arc<BackendHandle<T>>,
-    pub(crate) weight: u32,
     pub(crate) health: HealthState,
-    pub(crate) forced: Option<Health>,
     pub(crate) draining: bool,
     pub(crate) ejected_until: Option<Nanos>,
     /// Whether the backend gets calls by the latest plan.
@@ -31,10 +28,8 @@ impl<T> BackendState<T> {
     /// from the start.
     pub(crate) fn new(backend: Backend<T>, available: bool) -> Self {
         Self {
-            weight: backend.weight(),
             handle: Arc::new(BackendHandle::new(backend)),
-            health: HealthState::default(),
-            forced: None,
+            health: HealthState::NEW,
             draining: false,
             ejected_until: None,
             available,
@@ -46,15 +41,18 @@ impl<T> BackendState<T> {
         self.handle.backend.id()
     }
 
+    pub(crate) fn weight(&self) -> u32 {
+        self.handle.backend.weight()
+    }
+
     /// Returns whether the operator lets the backend have calls.
     pub(crate) fn is_enabled(&self) -> bool {
-        !self.draining && self.weight > 0 && self.forced != Some(Health::Unhealthy)
+        !self.draining && self.weight() > 0
     }
 
     /// Returns whether neither health checks nor calls speak against the backend.
     pub(crate) fn is_well(&self) -> bool {
-        let is_healthy = self.health.health() == Health::Healthy && self.ejected_until.is_none();
-        is_healthy || self.forced == Some(Health::Healthy)
+        self.health.current == Health::Healthy && self.ejected_until.is_none()
     }
 
     pub(crate) fn set_available(&mut self, available: bool, now: Nanos) {
@@ -64,27 +62,29 @@ impl<T> BackendState<T> {
         self.available = available;
     }
 
-    /// Returns how many of the [`STEPS`] slow start has made at `now`.
-    #[expect(clippy::cast_sign_loss, reason = "a share is not negative")]
-    pub(crate) fn steps_at(&self, now: Nanos, slow_start: Option<&SlowStart>) -> u32 {
-        let (Some(slow_start), Some(since)) = (slow_start, self.available_since) else {
-            return STEPS;
-        };
-        ((slow_start.share_at(now, since) * f64::from(STEPS)).round() as u32).max(1)
+    /// Returns how many of the [`STEPS`] slow start has made at `now`. It begins at a tenth, as in Envoy.
+    pub(crate) fn steps_at(&self, now: Nanos, slow_start: Duration) -> u32 {
+        match self.available_since.map(|since| now.saturating_duration_since(since)) {
+            Some(passed) if passed < slow_start => {
+                let steps = passed.as_nanos() * u128::from(STEPS) / slow_start.as_nanos();
+                (steps as u32).max(STEPS / 10)
+            }
+            _ => STEPS,
+        }
     }
 
-    pub(crate) fn status(&self, response_time: Option<Duration>) -> BackendStatus {
+    pub(crate) fn status(&self, now: Nanos) -> BackendStatus {
         BackendStatus {
             id: self.handle.backend.shared_id(),
-            weight: self.weight,
-            health: self.health.health(),
+            weight: self.weight(),
+            health: self.health.current,
             draining: self.draining,
             ejected: self.ejected_until.is_some(),
-            forced: self.forced,
+            last_call_failed: self.handle.last_call_failed(),
             available: self.available,
             in_flight: self.handle.in_flight(),
             calls: self.handle.calls(),
-            response_time,
+            response_time: self.handle.latency.get(now),
         }
     }
 }

@@ -1,179 +1,125 @@
-pub(crate) mod delays;
-pub(crate) mod text;
+//! The delays between attempts, and between the tests of an open circuit breaker.
 
-use alloc::sync::Arc;
-use core::time::Duration;
+mod text;
 
-use voussoir_core::{ConfigError, Nanos};
+use std::sync::Arc;
+use std::time::Duration;
+
+use voussoir_core::{ConfigError, Random};
 
 /// The delays between the attempts of a call.
 ///
-/// Add jitter if many clients may fail at the same time. Without it, they all come back at the same
-/// time as well, again and again.
+/// ```
+/// # mod voussoir { pub use voussoir_breaker as breaker; }
+/// use std::time::Duration;
+/// use voussoir::breaker::Backoff;
 ///
-/// | jitter | turns a delay `d` into | use it |
-/// |---|---|---|
-/// | none | `d` | if no other client waits for the same callee |
-/// | [`full_jitter`](Self::full_jitter) | `0 ..= d` | by default: it needs the fewest calls and ends first |
-/// | [`equal_jitter`](Self::equal_jitter) | `d/2 ..= d` | if an early attempt would certainly fail |
-/// | [`jitter`](Self::jitter) | `d ± share` | if the length of the pause matters |
-/// | [`decorrelated`](Self::decorrelated) | `base ..= 3 × last delay` | for the widest spread of the first attempts |
+/// let backoff = Backoff::exponential(Duration::from_secs(1)).cap(Duration::from_secs(5));
+/// assert_eq!([1, 2, 3, 4, 5].map(|failures| backoff.delay(failures).as_secs()), [1, 2, 4, 5, 5]);
+/// assert_eq!("exponential 1s cap 5s".parse(), Ok(backoff));
+/// ```
+///
+/// Add [`jitter`](Self::jitter) if many clients may fail at the same time. Without it, they all come back at the
+/// same time as well, again and again.
 ///
 #[doc = include_str!("../docs/herd.svg")]
 ///
-/// The names and formulas are those of M. Brooker, "Exponential backoff and jitter" (AWS
-/// Architecture Blog, 2015). No delay is longer than the cap, even with jitter.
+/// # Text
 ///
-/// A backoff can be read from text. After the curve, the options `factor`, `cap`, and one jitter
-/// may follow in any order:
+/// `cap` and `jitter` may follow the delays. A duration alone is a fixed delay.
 ///
 /// ```text
-/// exponential 100ms factor 1.5 cap 20s full jitter
-/// steps 1s 5s 30s 5m jitter 10%
-/// ```
-///
-/// ```
-/// use std::time::Duration;
-/// use voussoir_breaker::{Backoff, Random};
-///
-/// let backoff = Backoff::exponential(Duration::from_secs(1)).cap(Duration::from_secs(5));
-/// assert_eq!("exponential 1s cap 5s".parse(), Ok(backoff.clone()));
-///
-/// let delays: Vec<_> = backoff.delays(Random::seeded(7)).map(|d| d.as_secs()).take(5).collect();
-/// assert_eq!(delays, [1, 2, 4, 5, 5]);
+/// 250ms
+/// fixed 250ms jitter
+/// exponential 100ms cap 20s jitter
+/// steps 1s 5s 30s 5m
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Backoff {
     curve: Curve,
-    /// The first delay of the curve, in nanoseconds.
-    base: u64,
-    /// The longest delay, in nanoseconds.
-    cap: u64,
-    jitter: Jitter,
+    cap: Option<Duration>,
+    jitter: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Curve {
-    Fixed,
-    Linear,
-    /// With the factor in millionths.
-    Exponential(u32),
-    Fibonacci,
-    Decorrelated,
-    /// All delays in nanoseconds. There is at least one.
-    Steps(Arc<[u64]>),
+    Fixed(Duration),
+    Exponential(Duration),
+    /// There is at least one step.
+    Steps(Arc<[Duration]>),
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-enum Jitter {
-    None,
-    Full,
-    Equal,
-    /// With the share in thousandths.
-    Around(u16),
-}
-
-const MILLION: u32 = 1_000_000;
-const THOUSAND: u16 = 1_000;
-const DOUBLING: u32 = 2 * MILLION;
-const MAX_FACTOR: f64 = 1_000.0;
+const DEFAULT_CAP: Duration = Duration::from_secs(60);
 
 impl Backoff {
     /// Creates a backoff with the same delay each time.
     pub const fn fixed(delay: Duration) -> Self {
-        Self::new(Curve::Fixed, delay)
+        Self::new(Curve::Fixed(delay))
     }
 
-    /// Creates a backoff with the delays `base`, `2 × base`, `3 × base`, and so on.
-    pub const fn linear(base: Duration) -> Self {
-        Self::new(Curve::Linear, base)
-    }
-
-    /// Creates a backoff with the delays `base`, `2 × base`, `4 × base`, and so on.
-    pub const fn exponential(base: Duration) -> Self {
-        Self::new(Curve::Exponential(DOUBLING), base)
-    }
-
-    /// Creates a backoff with the delays `base`, `base`, `2 × base`, `3 × base`, `5 × base`, and so
-    /// on.
-    pub const fn fibonacci(base: Duration) -> Self {
-        Self::new(Curve::Fibonacci, base)
-    }
-
-    /// Creates a backoff that draws each delay between `base` and three times the last one.
-    pub const fn decorrelated(base: Duration) -> Self {
-        Self::new(Curve::Decorrelated, base)
+    /// Creates a backoff with the delays `first`, `2 × first`, `4 × first`, and so on, up to the
+    /// [`cap`](Self::cap).
+    pub const fn exponential(first: Duration) -> Self {
+        Self::new(Curve::Exponential(first))
     }
 
     /// Creates a backoff with these delays. After the last one, it repeats that delay.
-    ///
-    /// To stop after the last delay, set [`max_attempts`](crate::RetryBuilder::max_attempts) to the
-    /// number of delays plus 1.
     ///
     /// # Errors
     ///
     /// Returns an error if there are no delays.
     pub fn steps(delays: impl IntoIterator<Item = Duration>) -> Result<Self, ConfigError> {
-        let nanos = |delay| Nanos::from_duration(delay).as_nanos();
-        let steps: Arc<[u64]> = delays.into_iter().map(nanos).collect();
-        let Some(&first) = steps.first() else {
+        let steps: Arc<[Duration]> = delays.into_iter().collect();
+        if steps.is_empty() {
             return Err(ConfigError::new("steps", 0, "1 delay or more"));
-        };
-        Ok(Self::new(Curve::Steps(steps), Duration::from_nanos(first)))
+        }
+        Ok(Self::new(Curve::Steps(steps)))
     }
 
-    const fn new(curve: Curve, base: Duration) -> Self {
-        let base = Nanos::from_duration(base).as_nanos();
-        Self { curve, base, cap: u64::MAX, jitter: Jitter::None }
+    const fn new(curve: Curve) -> Self {
+        Self { curve, cap: None, jitter: false }
     }
 
     /// Sets the longest delay.
+    ///
+    /// By default, exponential delays stop growing at 60 s. This default never shortens a delay that you have named.
     #[must_use]
     pub fn cap(self, cap: Duration) -> Self {
-        Self { cap: Nanos::from_duration(cap).as_nanos(), ..self }
+        Self { cap: Some(cap), ..self }
     }
 
-    /// Draws each delay between zero and the delay of the curve.
+    /// Draws each delay at random between half of it and all of it.
+    ///
+    /// So delays vary at the cap, too, and never exceed it. This is the "equal jitter" of M. Brooker,
+    /// "Exponential backoff and jitter" (AWS Architecture Blog, 2015).
     #[must_use]
-    pub fn full_jitter(self) -> Self {
-        Self { jitter: Jitter::Full, ..self }
+    pub fn jitter(self) -> Self {
+        Self { jitter: true, ..self }
     }
 
-    /// Draws each delay between half of the delay of the curve and all of it.
-    #[must_use]
-    pub fn equal_jitter(self) -> Self {
-        Self { jitter: Jitter::Equal, ..self }
+    /// Returns the delay after this number of failures in a row. 0 counts as 1.
+    pub fn delay(&self, failures: u32) -> Duration {
+        let index = failures.saturating_sub(1);
+        let delay = match &self.curve {
+            Curve::Fixed(delay) => *delay,
+            Curve::Exponential(first) => {
+                // 94 doublings turn a nanosecond into the longest duration.
+                let grown = (0..index.min(94)).fold(*first, |delay, _| delay.saturating_mul(2));
+                grown.min(self.cap.unwrap_or(DEFAULT_CAP.max(*first)))
+            }
+            Curve::Steps(steps) => steps[(index as usize).min(steps.len() - 1)],
+        };
+        let delay = delay.min(self.cap.unwrap_or(Duration::MAX));
+        if self.jitter {
+            delay.saturating_sub(Random::from_entropy().up_to(delay / 2))
+        } else {
+            delay
+        }
     }
+}
 
-    /// Lengthens or shortens each delay at random by up to this share.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if `share` is not between 0 and 1. It is rounded to a thousandth.
-    pub fn jitter(self, share: f64) -> Result<Self, ConfigError> {
-        if !(0.0..=1.0).contains(&share) {
-            return Err(ConfigError::new("jitter", share, "0 to 1"));
-        }
-        #[expect(clippy::cast_sign_loss, reason = "checked above")]
-        let thousandths = (share * f64::from(THOUSAND) + 0.5) as u16;
-        Ok(Self { jitter: Jitter::Around(thousandths), ..self })
-    }
-
-    /// Sets the factor by which exponential delays grow, instead of 2.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if `factor` is not between 1 and 1,000, or if the delays are not
-    /// exponential. The factor is rounded to a millionth.
-    pub fn factor(self, factor: f64) -> Result<Self, ConfigError> {
-        if !(1.0..=MAX_FACTOR).contains(&factor) {
-            return Err(ConfigError::new("factor", factor, "1 to 1000"));
-        }
-        if !matches!(self.curve, Curve::Exponential(_)) {
-            return Err(ConfigError::new("factor", factor, "only with an exponential backoff"));
-        }
-        #[expect(clippy::cast_sign_loss, reason = "checked above")]
-        let millionths = (factor * f64::from(MILLION) + 0.5) as u32;
-        Ok(Self { curve: Curve::Exponential(millionths), ..self })
+impl From<Duration> for Backoff {
+    fn from(delay: Duration) -> Self {
+        Self::fixed(delay)
     }
 }

@@ -1,178 +1,202 @@
+//! The handle of a bulkhead: a lock around its permits and its queue, and the ways to wait.
+
 pub(crate) mod builder;
-pub(crate) mod error;
-#[cfg(all(test, voussoir_loom))]
-mod models;
-mod queue;
-#[cfg(all(test, voussoir_shuttle))]
-mod schedules;
-mod wait;
+mod state;
 
-use core::time::Duration;
+use std::future::poll_fn;
+use std::pin::pin;
+use std::sync::Arc;
+use std::task::{Poll, Waker};
+use std::time::Duration;
 
-use voussoir_core::internal::ReadClock;
-use voussoir_core::{Nanos, Outcome, SystemClock};
+use futures_util::future::{Either, select};
+use parking_lot::Mutex;
+use voussoir_core::Clock;
+use voussoir_core::internal::block_on;
 
-use self::queue::{Position, Queue};
-use crate::event::Observer;
-use crate::permit::{Permit, PermitIssuer};
-use crate::sync::{AtomicU32, AtomicU64, Mutex, Ordering};
+use self::builder::BulkheadBuilder;
+use self::state::State;
+use crate::error::BulkheadError;
+use crate::event::BreakerEvent;
+use crate::permit::{Admission, Issuer, Permit};
 
-/// Limits how many calls run at the same time. Other calls wait in a queue or are refused.
+/// The timers of tokio stand still while a thread blocks their runtime. This clock has a timer of its own.
+pub(crate) static BLOCKING_TIMER: Clock = Clock::wall();
+
+/// A limit for the number of calls that run at the same time. Other calls wait in a queue or are refused.
 ///
-/// Share it in an `Arc`. Taking and ending a permit takes one atomic operation each while nobody
-/// waits.
+/// Pass its builder to [`PolicyBuilder::bulkhead`](crate::PolicyBuilder::bulkhead), or ask for permits yourself.
+/// Clones share their permits.
 ///
 /// ```
-/// use voussoir_breaker::{Bulkhead, BulkheadError};
+/// # mod voussoir { pub use voussoir_breaker as breaker; }
+/// use voussoir::breaker::{Bulkhead, BulkheadError};
 ///
-/// let pool = Bulkhead::builder(2).build()?;
+/// let pool = Bulkhead::builder(2).build();
 /// let (first, second) = (pool.try_acquire()?, pool.try_acquire()?);
 /// assert_eq!(pool.try_acquire().unwrap_err(), BulkheadError::Full);
 /// drop(first);
 /// assert!(pool.try_acquire().is_ok());
-/// # drop(second);
-/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// # Ok::<(), BulkheadError>(())
 /// ```
 ///
 /// # Order
 ///
-/// Calls are served in the order in which they arrived, unless you set
-/// [`newest_first`](crate::BulkheadBuilder::newest_first).
-///
-/// A free permit is reserved for the first waiting call for 10 ms. After that, any call may take
-/// it, so that a future that you keep without polling it does not block others.
-///
-/// # Memory
-///
-/// About 250 bytes, and 100 bytes for each waiting call.
+/// Calls are served in the order in which they arrived. A free permit is reserved for the first waiting call for
+/// 10 ms. After that, the next call may take it. So a future that you keep without polling it, as
+/// `buffer_unordered` does, cannot block others.
+#[derive(Clone, Debug)]
+pub struct Bulkhead(Arc<Shared>);
+
 #[derive(Debug)]
-pub struct Bulkhead<C = SystemClock> {
-    /// The permits in use, and [`WAITING`] if calls are waiting:
-    ///
-    /// ```text
-    ///  63       62       32 31            0
-    /// ┌─────────┬──────────┬───────────────┐
-    /// │ waiting │ 0        │ permits in use│
-    /// └─────────┴──────────┴───────────────┘
-    /// ```
-    ///
-    /// While `WAITING` is set, permits are taken only under the lock of the queue.
-    word: AtomicU64,
-    limit: AtomicU32,
-    queue: Mutex<Queue>,
-    max_waiting: u32,
-    max_wait: Duration,
-    newest_first: bool,
-    observer: Observer,
-    clock: C,
+struct Shared {
+    options: BulkheadBuilder,
+    state: Mutex<State>,
 }
 
-/// Makes the word larger than any limit.
-const WAITING: u64 = 1 << 63;
+impl Bulkhead {
+    /// Creates a builder for a bulkhead with `limit` permits. A limit of 0 refuses all calls.
+    pub fn builder(limit: u32) -> BulkheadBuilder {
+        BulkheadBuilder::new(limit)
+    }
 
-impl<C: ReadClock> Bulkhead<C> {
-    /// Returns the number of free permits.
+    /// Takes a permit if one is free.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`BulkheadError::Full`] if all permits are in use or reserved for waiting calls.
+    pub fn try_acquire(&self) -> Result<Permit, BulkheadError> {
+        self.take().ok_or_else(|| self.refuse(BulkheadError::Full))
+    }
+
+    /// Takes a permit. Blocks the thread while none is free. `max_wait` is real time, whatever the clock.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the queue is full, the wait takes too long, or the limit is 0.
+    pub fn acquire(&self) -> Result<Permit, BulkheadError> {
+        block_on(self.acquire_within(Duration::MAX, &BLOCKING_TIMER))
+    }
+
+    /// Takes a permit. Waits while none is free. Dropping the future leaves the queue.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the queue is full, the wait takes too long, or the limit is 0.
+    pub async fn acquire_async(&self) -> Result<Permit, BulkheadError> {
+        self.acquire_within(Duration::MAX, &self.0.options.clock).await
+    }
+
+    /// Returns the number of permits that are not in use.
     pub fn available(&self) -> u32 {
-        self.limit().saturating_sub(self.in_use())
+        self.0.state.lock().available()
     }
 
     /// Returns the number of waiting calls.
     pub fn waiting(&self) -> usize {
-        self.queue.lock().len()
+        self.0.state.lock().waiting()
     }
 
     /// Changes the number of permits. Running calls continue.
     pub fn set_limit(&self, limit: u32) {
-        self.limit.store(limit, Ordering::Release);
-        self.with_queue(|queue| {
-            if limit == 0 {
-                queue.wake_all();
-            }
-        });
+        self.0.change(|state| state.limit = limit);
     }
 
-    fn limit(&self) -> u32 {
-        self.limit.load(Ordering::Acquire)
+    /// Like `try_acquire`, but does not tell the observer.
+    pub(crate) fn take(&self) -> Option<Permit> {
+        self.0.change(State::take_for_new_call).then(|| self.permit())
     }
 
-    fn in_use(&self) -> u32 {
-        self.word.load(Ordering::Acquire) as u32
-    }
-
-    /// Takes a permit if one is free and nobody waits.
-    #[inline]
-    fn take_fast(&self) -> bool {
-        let limit = u64::from(self.limit.load(Ordering::Relaxed));
-        let mut word = self.word.load(Ordering::Relaxed);
-        while word < limit {
-            let next = word + 1;
-            match self.word.compare_exchange_weak(word, next, Ordering::AcqRel, Ordering::Relaxed) {
-                Ok(_) => return true,
-                Err(other) => word = other,
-            }
+    pub(crate) async fn acquire_within(
+        &self,
+        time: Duration,
+        timer: &Clock,
+    ) -> Result<Permit, BulkheadError> {
+        match self.take() {
+            Some(permit) => Ok(permit),
+            // Boxed, so that calls that do not wait reserve no space for timers.
+            None => Box::pin(self.wait(time, timer)).await.map_err(|error| self.refuse(error)),
         }
-        false
     }
 
-    /// Takes a permit for the call at `position`, unless all free ones belong to calls before it.
-    ///
-    /// Call this only inside [`with_queue`](Self::with_queue).
-    fn take_in_order(&self, queue: &Queue, position: Position) -> bool {
-        let free = self.available();
-        if free == 0 || !queue.has_permit_for(position, free, self.clock.now()) {
-            return false;
+    async fn wait(&self, time: Duration, timer: &Clock) -> Result<Permit, BulkheadError> {
+        let BulkheadBuilder { queue, max_wait, .. } = self.0.options;
+        let position = self.0.change(|state| state.join(queue))?;
+        let waiter = Waiter { shared: &self.0, position };
+        let too_late = timer.sleep(time.min(max_wait.unwrap_or(Duration::MAX)));
+        match select(pin!(waiter.take_permit(timer)), pin!(too_late)).await {
+            Either::Left((taken, _)) => taken.map(|()| self.permit()),
+            Either::Right(_) => Err(BulkheadError::TimedOut),
         }
-        // Only other threads that end permits change the word now.
-        self.word.fetch_add(1, Ordering::AcqRel);
-        true
     }
 
-    /// Runs `f` under the lock of the queue, and then wakes the first calls that can take free
-    /// permits.
-    fn with_queue<R>(&self, f: impl FnOnce(&mut Queue) -> R) -> R {
-        let mut queue = self.queue.lock();
-        // From now on, threads that end a permit look at the queue.
-        self.word.fetch_or(WAITING, Ordering::AcqRel);
-        let result = f(&mut queue);
-        if queue.is_empty() {
-            self.word.fetch_and(!WAITING, Ordering::AcqRel);
-        } else if self.available() > 0 {
-            queue.wake_next(self.available(), self.clock.now());
-        }
-        let woken = queue.take_woken();
-        drop(queue);
-        // A waker may run code of the runtime, so wake without holding the lock.
-        woken.for_each(core::task::Waker::wake);
-        result
+    fn permit(&self) -> Permit {
+        Permit::new(Arc::clone(&self.0), Admission::default())
     }
 
-    fn permit(&self) -> Permit<'_, Self> {
-        Permit::new(self, ())
-    }
-
-    #[inline]
-    fn release(&self) {
-        let word = self.word.fetch_sub(1, Ordering::AcqRel);
-        if word & WAITING != 0 {
-            self.with_queue(|_| {});
-        }
+    fn refuse(&self, error: BulkheadError) -> BulkheadError {
+        BreakerEvent::BulkheadRefused(error).send_to(&self.0.options.observer);
+        error
     }
 }
 
-impl<C: ReadClock> PermitIssuer for Bulkhead<C> {
-    type Ticket = ();
+impl BulkheadBuilder {
+    /// Creates the bulkhead. All values of the options are valid.
+    pub fn build(self) -> Bulkhead {
+        let state = Mutex::new(State::new(self.limit, self.clock.clone()));
+        Bulkhead(Arc::new(Shared { options: self, state }))
+    }
+}
 
-    #[inline]
-    fn finish(&self, (): (), _: Outcome, _: impl Fn() -> Nanos) {
-        self.release();
+impl Shared {
+    /// Changes the state under the lock, and then wakes the calls that can go on.
+    fn change<R>(&self, change: impl FnOnce(&mut State) -> R) -> R {
+        let mut state = self.state.lock();
+        let result = change(&mut state);
+        if state.waiting() > 0 {
+            let wakers = state.reserve_free_permits();
+            drop(state);
+            wakers.into_iter().for_each(Waker::wake);
+        }
+        result
+    }
+}
+
+impl Issuer for Shared {
+    fn release(&self) {
+        self.change(State::release);
+    }
+}
+
+/// A call in the queue. A waker can own a future that uses the bulkhead, so none is dropped under the lock.
+struct Waiter<'a> {
+    shared: &'a Shared,
+    position: u64,
+}
+
+impl Waiter<'_> {
+    async fn take_permit(&self, timer: &Clock) -> Result<(), BulkheadError> {
+        loop {
+            let taken = poll_fn(|context| self.poll(context.waker()));
+            // Nobody wakes this call if an earlier one does not take its permit.
+            let recheck = async {
+                let time = self.shared.state.lock().recheck_after();
+                timer.sleep(time).await;
+            };
+            if let Either::Left((taken, _)) = select(taken, pin!(recheck)).await {
+                return taken;
+            }
+        }
     }
 
-    #[inline]
-    fn abandon(&self, (): ()) {
-        self.release();
+    fn poll(&self, waker: &Waker) -> Poll<Result<(), BulkheadError>> {
+        let mut waker = Some(waker.clone());
+        self.shared.change(|state| state.poll(self.position, &mut waker))
     }
+}
 
-    fn now(&self) -> Nanos {
-        self.clock.now()
+impl Drop for Waiter<'_> {
+    fn drop(&mut self) {
+        let _waker = self.shared.change(|state| state.leave(self.position));
     }
 }

@@ -1,46 +1,43 @@
-use core::fmt;
-use core::time::Duration;
+//! Why calls fail, and what an error means for the next attempt.
+
+use std::fmt;
+use std::time::Duration;
 
 use thiserror::Error;
 use voussoir_core::Outcome;
+use voussoir_core::internal::RetryHint;
 
-use crate::breaker::error::CircuitOpen;
-#[cfg(feature = "std")]
-use crate::bulkhead::error::BulkheadError;
 use crate::deadline::DeadlineExceeded;
 
 /// The class of an error, which decides whether to try again.
 ///
-/// Pass a function that returns the class of your errors to `call_with` of a
-/// [`Retry`](crate::Retry) or `Policy`. Without it, every error is `Transient`.
+/// Pass a function that returns the class of your errors to
+/// [`Policy::call_async_with`](crate::Policy::call_async_with). Without it, every error is `Transient`.
 ///
-/// | HTTP and gRPC | class |
-/// |---|---|
-/// | connection refused, name not found | `Unsent` |
-/// | 500, 502, connection reset, `UNAVAILABLE` | `Transient` |
-/// | 408, 504, `DEADLINE_EXCEEDED` | `TimedOut` |
-/// | 429, 503, `RESOURCE_EXHAUSTED` | `Refused` |
-/// | other 4xx, 501, `INVALID_ARGUMENT` | `Permanent` |
+/// | Class | Examples | Retried | Counts for the breaker |
+/// |---|---|---|---|
+/// | `Unsent` | connection refused, name not found | yes | yes |
+/// | `Transient` | 500, 502, connection reset, `UNAVAILABLE` | if idempotent | yes |
+/// | `TimedOut` | 504, `DEADLINE_EXCEEDED` | if idempotent | yes |
+/// | `Refused` | 429, `RESOURCE_EXHAUSTED` | yes | no |
+/// | `Permanent` | 400, 404, `INVALID_ARGUMENT` | no | no |
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum ErrorClass {
-    /// The next attempt may succeed. Retried only if the call is idempotent, because the callee may
+    /// The next attempt may succeed. Retried only if the call is idempotent, because the server may
     /// have done the work.
     Transient,
-    /// The callee did not answer in time. Retried only if the call is idempotent.
+    /// The server did not answer in time. Retried only if the call is idempotent.
     TimedOut,
-    /// The callee refused the call and did not do the work. Always retried.
+    /// The server refused the call and did not do the work. Always retried.
     Refused {
-        /// How long to wait, if the callee said so.
+        /// How long to wait, if the server said so.
         retry_after: Option<Duration>,
     },
-    /// The call never reached the callee. Always retried.
+    /// The call never reached the server. Always retried.
     Unsent,
     /// No attempt will succeed. Never retried.
     Permanent,
-    /// The call failed with this outcome and cannot be repeated, for example because it read a
-    /// stream. Never retried.
-    Unrepeatable(Outcome),
 }
 
 impl ErrorClass {
@@ -52,26 +49,19 @@ impl ErrorClass {
             Self::Refused { .. } => "refused",
             Self::Unsent => "unsent",
             Self::Permanent => "permanent",
-            Self::Unrepeatable(_) => "unrepeatable",
         }
     }
 
     /// Returns the outcome with which to end the permits of the call.
     ///
-    /// A permanent error is `Ignored`: the callee works, but the request was wrong.
+    /// A permanent error is `Ignored`: the server works, but the request was wrong.
     pub const fn outcome(self) -> Outcome {
         match self {
             Self::Transient | Self::Unsent => Outcome::Failure,
             Self::TimedOut => Outcome::TimedOut,
             Self::Refused { .. } => Outcome::Refused,
             Self::Permanent => Outcome::Ignored,
-            Self::Unrepeatable(outcome) => outcome,
         }
-    }
-
-    /// Returns whether the callee certainly did not do the work.
-    pub(crate) const fn is_undone(self) -> bool {
-        matches!(self, Self::Unsent | Self::Refused { .. })
     }
 }
 
@@ -85,26 +75,20 @@ pub enum StopReason {
     /// The error is [`Permanent`](ErrorClass::Permanent).
     #[error("permanent error")]
     Permanent,
-    /// The call [cannot be repeated](ErrorClass::Unrepeatable).
+    /// The request cannot be sent again, for example because its body was a long stream.
     #[error("not repeatable")]
     Unrepeatable,
-    /// A breaker or a bulkhead refused the attempt and would refuse the next one, too.
-    #[error("refused without a call")]
-    Refused,
-    /// The callee may have done the work, and the call is not idempotent.
+    /// The circuit breaker refused the attempt, or would refuse the next one.
+    #[error("circuit breaker open")]
+    BreakerOpen,
+    /// The server may have done the work, and the call is not idempotent.
     #[error("not idempotent")]
     NotIdempotent,
     /// All attempts were made.
     #[error("out of attempts")]
     MaxAttempts,
-    /// The time for retries is over, or will be before the callee may be called again.
-    #[error("out of time for retries")]
-    MaxElapsed,
-    /// The callee asked to wait for longer than `max_retry_after`.
-    #[error("retry-after too long")]
-    RetryAfter,
-    /// The next attempt would start after the deadline.
-    #[error("too close to the deadline")]
+    /// The next attempt would start after the timeout or the deadline.
+    #[error("no time for another attempt")]
     Deadline,
     /// The retry budget is used up.
     #[error("out of retry budget")]
@@ -118,11 +102,9 @@ impl StopReason {
             Self::NoRetries => "no_retries",
             Self::Permanent => "permanent",
             Self::Unrepeatable => "unrepeatable",
-            Self::Refused => "refused",
+            Self::BreakerOpen => "breaker_open",
             Self::NotIdempotent => "not_idempotent",
             Self::MaxAttempts => "max_attempts",
-            Self::MaxElapsed => "max_elapsed",
-            Self::RetryAfter => "retry_after",
             Self::Deadline => "deadline",
             Self::Budget => "budget",
         }
@@ -140,7 +122,6 @@ pub enum AttemptError<E> {
     #[error(transparent)]
     Open(#[from] CircuitOpen),
     /// The bulkhead refused the attempt.
-    #[cfg(feature = "std")]
     #[error(transparent)]
     Full(#[from] BulkheadError),
     /// The attempt was made and returned this error.
@@ -148,11 +129,11 @@ pub enum AttemptError<E> {
     Inner(#[source] E),
 }
 
-/// The error of a call through a [`Retry`](crate::Retry) or a `Policy`.
+/// The error of a call through a [`Policy`](crate::Policy).
 #[derive(Clone, Copy, Debug, PartialEq, Error)]
 #[non_exhaustive]
 pub struct CallError<E> {
-    /// The reason why the last attempt failed.
+    /// The reason why the last attempt failed. If the policy refused a retry, it is the error before that retry.
     #[source]
     pub cause: AttemptError<E>,
     /// The number of attempts, including those that were refused without a call.
@@ -162,7 +143,7 @@ pub struct CallError<E> {
 }
 
 impl<E> CallError<E> {
-    /// Returns the error of the last attempt, if it was made and returned one.
+    /// Returns the error of your work, unless the call timed out or was refused.
     pub fn into_inner(self) -> Option<E> {
         match self.cause {
             AttemptError::Inner(error) => Some(error),
@@ -182,9 +163,47 @@ impl<E> CallError<E> {
 impl<E: fmt::Display> fmt::Display for CallError<E> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { cause, attempts, stop } = self;
-        match stop {
-            StopReason::NoRetries => cause.fmt(f),
+        match (stop, cause) {
+            (StopReason::NoRetries, _) | (_, AttemptError::Open(_)) => cause.fmt(f),
             _ => write!(f, "{cause} (attempt {attempts}, {stop})"),
+        }
+    }
+}
+
+/// The circuit breaker refused a call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+#[error("circuit breaker {}{}", if retry_after.is_some() { "open" } else { "isolated" }, RetryHint(*retry_after))]
+pub struct CircuitOpen {
+    pub(crate) retry_after: Option<Duration>,
+}
+
+impl CircuitOpen {
+    /// Returns how long to wait before the next call, or `None` if the breaker is isolated.
+    ///
+    /// An open breaker refuses all calls until then. A half-open breaker may close earlier.
+    pub const fn retry_after(&self) -> Option<Duration> {
+        self.retry_after
+    }
+}
+
+/// The bulkhead refused a call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+#[non_exhaustive]
+pub enum BulkheadError {
+    /// All permits are in use and the queue is full, or the limit is 0.
+    #[error("bulkhead full")]
+    Full,
+    /// No permit became free in time.
+    #[error("bulkhead full: no permit in time")]
+    TimedOut,
+}
+
+impl BulkheadError {
+    /// Returns the name for logs and labels, such as `timed_out`.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Full => "full",
+            Self::TimedOut => "timed_out",
         }
     }
 }

@@ -1,24 +1,24 @@
-use core::time::Duration;
+//! What observers hear.
+
+use std::time::Duration;
 
 use voussoir_core::internal;
 
-use crate::breaker::error::CircuitOpen;
-use crate::breaker::state::BreakerState;
-use crate::breaker::stats::BreakerStats;
-#[cfg(feature = "std")]
-use crate::bulkhead::error::BulkheadError;
-use crate::error::{ErrorClass, StopReason};
+use crate::error::{BulkheadError, CircuitOpen, ErrorClass, StopReason};
+use crate::stats::BreakerState;
 
-/// An event that a breaker, bulkhead, retry, or hedge reports to its observer.
+/// An event that a policy, a circuit breaker, or a bulkhead reports to its observers.
 ///
-/// Pass a closure to the `observer` method of a builder, or use an adapter from `observe`. The
-/// thread that caused the event calls the closure, after the change and without holding a lock.
-/// With the feature `std`, a panic in the closure does not affect the call.
+/// Pass a closure to the `observer` method of a builder, or use an adapter from [`observe`](crate::observe). The
+/// thread that caused the event calls the closure without holding a lock, so the events of two threads can arrive
+/// in any order. For a gauge, read [`state`](crate::CircuitBreaker::state). A panic in the closure does not affect
+/// the call.
 ///
 /// ```
 /// use std::sync::atomic::{AtomicU32, Ordering};
 /// use std::sync::Arc;
-/// use voussoir_breaker::{BreakerEvent, CircuitBreaker};
+/// # mod voussoir { pub use voussoir_breaker as breaker; }
+/// use voussoir::breaker::{BreakerEvent, CircuitBreaker};
 ///
 /// let refusals = Arc::new(AtomicU32::new(0));
 /// let counter = Arc::clone(&refusals);
@@ -43,17 +43,16 @@ pub enum BreakerEvent {
         from: BreakerState,
         /// The state after the change.
         to: BreakerState,
-        /// The number of the new state. Threads may report changes in another order.
-        generation: u32,
     },
     /// A circuit breaker refused a call.
     CircuitOpen(CircuitOpen),
-    /// A circuit breaker in the state `MetricsOnly` would have opened. Reported once until the
-    /// state changes.
-    WouldOpen(BreakerStats),
     /// A bulkhead refused a call.
-    #[cfg(feature = "std")]
     BulkheadRefused(BulkheadError),
+    /// A timeout or a deadline ended an attempt.
+    TimedOut {
+        /// The number of the attempt, from 1.
+        attempt: u32,
+    },
     /// An attempt failed, and another one follows.
     Retrying {
         /// The number of the failed attempt, from 1.
@@ -63,28 +62,29 @@ pub enum BreakerEvent {
         /// The delay before the next attempt.
         delay: Duration,
     },
-    /// A call with retries succeeded.
+    /// A call succeeded.
     Succeeded {
         /// The number of attempts.
         attempts: u32,
     },
-    /// A call with retries failed for good.
+    /// A call failed for good.
     GaveUp {
         /// The number of attempts.
         attempts: u32,
         /// The reason why no other attempt followed.
         reason: StopReason,
     },
-    /// A hedge started another attempt of a slow call.
-    HedgeStarted {
-        /// The number of the new attempt, from 2.
-        attempt: u32,
-    },
-    /// An attempt that a hedge started answered first.
-    HedgeWon {
-        /// The number of the attempt, from 2.
-        attempt: u32,
-    },
+    /// A second attempt started beside a slow one.
+    HedgeStarted,
+    /// The second attempt succeeded first.
+    HedgeWon,
+}
+
+impl BreakerEvent {
+    #[inline]
+    pub(crate) fn send_to(self, observer: &Observer) {
+        observer.notify(|observe| observe(&self));
+    }
 }
 
 pub(crate) type Observer = internal::Observer<dyn Fn(&BreakerEvent) + Send + Sync>;

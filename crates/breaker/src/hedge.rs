@@ -1,61 +1,65 @@
-mod attempts;
-pub(crate) mod builder;
-mod call;
-mod latencies;
+//! The options of hedging.
 
-use core::time::Duration;
+use std::time::Duration;
 
-use voussoir_core::SystemClock;
+use voussoir_core::ConfigError;
 
-use self::latencies::Latencies;
-use crate::event::Observer;
-use crate::retry_budget::RetryBudget;
+use crate::budget::Budget;
 
-/// Starts a slow call again while it is still running, and takes the first answer.
+/// The rules by which a [`Policy`](crate::Policy) starts a second attempt beside a slow one. The first success counts.
 ///
 /// The slowest of many calls are mostly slow by bad luck: a full queue, a pause, a busy host. Dean
 /// and Barroso ("The Tail at Scale", 2013) cut a 99.9th percentile from 1,800 ms to 74 ms with 2%
 /// more requests.
 ///
-/// Use it only for calls that may be made twice. A budget limits the extra load when all calls are
-/// slow.
+/// **Use it only for calls that may be made twice.** Calls that block a thread are never hedged.
 ///
 /// ```
-/// # #[cfg(feature = "tokio")] {
-/// use voussoir_breaker::{Hedge, TokioSleep};
+/// # mod voussoir { pub use voussoir_breaker as breaker; }
+/// use std::time::Duration;
+/// use voussoir::breaker::{Hedge, Policy};
 ///
-/// # async fn fetch() -> Result<u32, std::io::Error> { Ok(7) }
+/// # async fn read(replica: &str) -> std::io::Result<&str> { if replica == "stuck" { std::future::pending().await } else { Ok(replica) } }
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// let hedge = Hedge::builder().quantile(0.95).build()?;
-/// assert_eq!(hedge.call_async(TokioSleep, |_attempt| fetch()).await?, 7);
-/// # Ok(())
-/// # }
-/// # }
+/// let policy = Policy::builder().hedge(Hedge::new(Duration::from_millis(30))).build()?;
+/// let answer = policy.call_async(|attempt| read(if attempt.is_hedge { "spare" } else { "stuck" }));
+/// assert_eq!(answer.await?, "spare");
+/// # Ok(()) }
 /// ```
-#[derive(Debug)]
-pub struct Hedge<C = SystemClock> {
-    delay: Delay,
-    max_hedges: u32,
-    budget: RetryBudget,
-    observer: Observer,
-    pub(crate) clock: C,
+#[derive(Clone, Copy, Debug, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "serde", serde(deny_unknown_fields))]
+#[must_use = "pass it to the builder of a policy"]
+pub struct Hedge {
+    #[cfg_attr(feature = "serde", serde(with = "voussoir_core::duration"))]
+    pub(crate) delay: Duration,
+    #[cfg_attr(feature = "serde", serde(default = "default_budget"))]
+    budget: f64,
 }
 
-/// How long to wait before starting another attempt.
-#[derive(Debug)]
-enum Delay {
-    Fixed(Duration),
-    Quantile(Latencies),
+const fn default_budget() -> f64 {
+    0.1
 }
 
-impl<C> Hedge<C> {
-    /// Returns how long a call may take before another attempt starts, or `None` if there were too
-    /// few calls to tell.
-    pub fn delay(&self) -> Option<Duration> {
-        match &self.delay {
-            Delay::Fixed(delay) => Some(*delay),
-            Delay::Quantile(latencies) => latencies.quantile(),
-        }
+impl Hedge {
+    /// Starts the second attempt after `delay`. Choose a time within which 95% of the calls end.
+    pub const fn new(delay: Duration) -> Self {
+        Self { delay, budget: default_budget() }
+    }
+
+    /// Limits the second attempts to this share of the calls of the last 10 s, plus 10. The default is 0.1.
+    ///
+    /// Without a limit, the load would double just when all calls are slow.
+    pub const fn budget(self, share: f64) -> Self {
+        Self { budget: share, ..self }
+    }
+
+    pub(crate) fn check(&self) -> Result<(), ConfigError> {
+        Budget::check(self.budget)
+    }
+
+    pub(crate) fn new_budget(&self) -> Budget {
+        Budget::new(self.budget, 10.0)
     }
 }

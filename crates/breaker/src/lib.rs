@@ -1,101 +1,113 @@
-//! Circuit breakers, bulkheads, retries, timeouts, and other protection against callees that fail.
+//! Timeouts, retries, circuit breakers, and bulkheads for calls to servers that fail or hang.
 //!
 //! ```
 //! # mod voussoir { pub use voussoir_breaker as breaker; }
-//! use voussoir::breaker::{BreakerError, CircuitBreaker}; // or voussoir_breaker::{…}
+//! use std::time::Duration;
+//! use voussoir::breaker::{Backoff, CircuitBreaker, Policy, Retry}; // or voussoir_breaker::{…}
 //!
-//! // Refuses calls for 30 seconds once half of the last 60 failed.
-//! let breaker = CircuitBreaker::builder().failure_rate(0.5).window(60).build()?;
+//! # async fn ask_database(id: u32) -> std::io::Result<String> { Ok(format!("user {id}")) }
+//! # #[tokio::main(flavor = "current_thread")]
+//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! let backoff = Backoff::exponential(Duration::from_millis(50)).jitter();
+//! let database = Policy::builder()
+//!     .attempt_timeout(Duration::from_secs(1))
+//!     .retry(Retry::new(backoff).max_attempts(3).idempotent())
+//!     .breaker(CircuitBreaker::builder())
+//!     .build()?;
 //!
-//! match breaker.call(|| "42".parse::<u32>()) {
-//!     Ok(answer) => println!("answer: {answer}"),
-//!     Err(BreakerError::Open(open)) => println!("retry after {:?}", open.retry_after()),
-//!     Err(BreakerError::Inner(error)) => println!("failed: {error}"),
-//! }
-//! # Ok::<(), voussoir::breaker::ConfigError>(())
+//! let user = database.call_async(|_attempt| ask_database(7)).await?;
+//! assert_eq!(user, "user 7");
+//! # Ok(()) }
 //! ```
 //!
-//! Run `cargo add voussoir --features breaker`, or add only this crate with
-//! `cargo add voussoir-breaker`.
+//! Run `cargo add voussoir --features breaker,tokio`, or add only this crate with
+//! `cargo add voussoir-breaker --features tokio`. Without the feature `tokio`, it works on any runtime.
 //!
-#![doc = include_str!("../docs/states.svg")]
+//! # Which one?
 //!
-#![doc = include_str!("../docs/guide.md")]
+//! Create one [`Policy`] for each service that you call, and give it the parts that you need.
+//!
+//! | You want to | Use | Guarantee |
+//! |---|---|---|
+//! | limit the time of a call | [`timeout`](PolicyBuilder::timeout), [`attempt_timeout`](PolicyBuilder::attempt_timeout) | late futures are dropped |
+//! | repeat calls that fail | [`Retry`] with a [`Backoff`] | nothing is done twice unless you allow it |
+//! | stop calling a service that keeps failing | [`CircuitBreaker`] | only a few calls test whether it is back |
+//! | limit how many calls run at the same time | [`Bulkhead`] | never more than the limit |
+//! | avoid the slowest of many replicas | [`Hedge`] | about 1.1 times the calls at most, by default |
+//! | do so for each host or tenant | [`PolicyRegistry`] | no name suffers from the failures of another |
+//!
+//! # Common tasks
+//!
+//! | You want to | Use |
+//! |---|---|
+//! | say which errors are worth a retry, or log each retry | [`Policy::call_with`], [`Policy::call_async_with`] |
+//! | obey a `Retry-After` header | [`ErrorClass::Refused`] |
+//! | prevent retries from overloading a service | [`Retry::budget`] |
+//! | pass on the deadline of a request | [`Policy::until`] |
+//! | use a default if a call fails | [`Result::unwrap_or`] |
+//! | report an outcome that is known later | [`CircuitBreaker::try_acquire`] returns a [`Permit`] |
+//! | log or count what happens | [`PolicyBuilder::observer`], and the adapters in [`observe`] |
+//! | read the options from a file | the feature `serde`, and [`PolicyBuilder`] |
+//! | test without waiting | tokio's paused time, or [`PolicyBuilder::clock`] with a [`ManualClock`] |
+//!
+//! # What it does not do
+//!
+//! * **Know which client caused an error.** If errors depend on the request, one client can open a breaker that
+//!   all share. Classify such errors as [`Permanent`](ErrorClass::Permanent).
+//! * **Choose among servers.** `voussoir::balance` avoids a broken server. It needs no breaker for each server.
+//! * **Understand HTTP or gRPC.** `voussoir::tower` has a layer for that.
+//! * **Share state between processes.** Each process notices failures of its own calls sooner than others could
+//!   tell it.
+//!
+//! # Defaults
+//!
+//! | Option | Default | Why |
+//! |---|---|---|
+//! | [`attempt_timeout`](PolicyBuilder::attempt_timeout) | 10 s | without a timeout, a server that hangs is never noticed |
+//! | [`timeout`](PolicyBuilder::timeout) | 30 s | enough for three attempts |
+//! | [`max_attempts`](Retry::max_attempts) | 3 | further attempts rarely help, and multiply the load |
+//! | [`failure_rate`](CircuitBreakerBuilder::failure_rate) | 0.5 | half of the calls rarely fail by chance |
+//! | [`min_calls`](CircuitBreakerBuilder::min_calls), [`window`](CircuitBreakerBuilder::window) | 20 in 10 s | as in Hystrix: fewer calls say little |
+//! | [`consecutive_failures`](CircuitBreakerBuilder::consecutive_failures) | 20 | notices an outage at any rate of calls |
+//! | [`open_for`](CircuitBreakerBuilder::open_for) | 10 s, doubling up to 60 s | a service that stays down is called less often |
+//! | [`half_open_calls`](CircuitBreakerBuilder::half_open_calls) | 5 | a single call would be decided by luck |
+//! | [`queue`](BulkheadBuilder::queue) | 0 | waiting calls hide an overload |
+
 #![forbid(unsafe_code)]
-#![warn(clippy::alloc_instead_of_core, clippy::std_instead_of_alloc, clippy::std_instead_of_core)]
 #![cfg_attr(docsrs, feature(doc_cfg))]
-#![no_std]
-
-extern crate alloc;
-#[cfg(feature = "std")]
-extern crate std;
-
-#[cfg(not(target_has_atomic = "64"))]
-compile_error!("voussoir-breaker needs 64-bit atomics");
 
 mod backoff;
-mod blocking;
-mod breaker;
-#[cfg(feature = "std")]
+mod budget;
 mod bulkhead;
+mod circuit_breaker;
 mod deadline;
 mod error;
 mod event;
-mod faults;
 mod hedge;
 pub mod observe;
-#[cfg(feature = "serde")]
-mod optional_duration;
 mod permit;
-#[cfg(feature = "std")]
 mod policy;
-mod random;
+mod registry;
 mod retry;
-mod retry_budget;
-mod slots;
-mod sync;
-mod timeout;
+mod stats;
 
 pub use self::backoff::Backoff;
-pub use self::backoff::text::BackoffError;
-pub use self::breaker::CircuitBreaker;
-pub use self::breaker::builder::CircuitBreakerBuilder;
-pub use self::breaker::config::BreakerConfig;
-pub use self::breaker::error::{BreakerError, CircuitOpen};
-#[cfg(feature = "std")]
-pub use self::breaker::registry::{BreakerRegistry, RegistryFull};
-pub use self::breaker::state::BreakerState;
-pub use self::breaker::stats::BreakerStats;
-pub use self::breaker::window::Window;
-#[cfg(feature = "std")]
-pub use self::bulkhead::Bulkhead;
-#[cfg(feature = "std")]
-pub use self::bulkhead::builder::{BulkheadBuilder, BulkheadConfig};
-#[cfg(feature = "std")]
-pub use self::bulkhead::error::BulkheadError;
+pub use self::bulkhead::{Bulkhead, builder::BulkheadBuilder};
+pub use self::circuit_breaker::{CircuitBreaker, builder::CircuitBreakerBuilder};
 pub use self::deadline::{Deadline, DeadlineExceeded};
-pub use self::error::{AttemptError, CallError, ErrorClass, StopReason};
+pub use self::error::{
+    AttemptError, BulkheadError, CallError, CircuitOpen, ErrorClass, StopReason,
+};
 pub use self::event::BreakerEvent;
-pub use self::faults::{Faults, FaultsConfig};
 pub use self::hedge::Hedge;
-pub use self::hedge::builder::{HedgeBuilder, HedgeConfig};
-pub use self::permit::{OwnedPermit, Permit};
-#[cfg(feature = "std")]
-pub use self::policy::Policy;
-#[cfg(feature = "std")]
-pub use self::policy::builder::{PolicyBuilder, PolicyConfig};
+pub use self::permit::Permit;
+#[doc(hidden)]
+pub use self::policy::caller::Caller;
+pub use self::policy::{Policy, builder::PolicyBuilder, caller::Attempt};
+pub use self::registry::PolicyRegistry;
 pub use self::retry::Retry;
-pub use self::retry::attempts::Attempt;
-pub use self::retry::builder::RetryBuilder;
-pub use self::retry::config::RetryConfig;
-pub use self::retry_budget::RetryBudget;
-pub use self::retry_budget::builder::{RetryBudgetBuilder, RetryBudgetConfig};
-pub use self::timeout::{Timeout, TimeoutError};
-#[cfg(feature = "tokio")]
-pub use voussoir_core::TokioSleep;
-#[cfg(feature = "std")]
-pub use voussoir_core::{Clock, ManualClock};
-pub use voussoir_core::{ConfigError, Nanos, Outcome, Random, Sleep, SystemClock};
+pub use self::stats::{BreakerState, BreakerStats};
+pub use voussoir_core::{Clock, ConfigError, ManualClock, Outcome};
 
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]

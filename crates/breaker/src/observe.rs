@@ -1,7 +1,7 @@
 //! Adapters that turn [`BreakerEvent`](crate::BreakerEvent)s into logs and metrics.
 //!
 //! Pass them to the `observer` method of a builder. They take a name, such as `"payments"`, which
-//! becomes a field or a label. All breakers of a `BreakerRegistry` share the name, and keys never
+//! becomes a field or a label. All policies of a registry share this name. Their own names never
 //! become labels.
 //!
 //! | function | feature | result |

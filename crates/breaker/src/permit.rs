@@ -1,162 +1,95 @@
-use alloc::sync::Arc;
-use core::fmt;
-use core::mem;
+//! The end of a call that a circuit breaker or a bulkhead has admitted.
+
+use std::sync::Arc;
+use std::time::Duration;
+use std::{fmt, thread};
 
 use voussoir_core::{Nanos, Outcome};
 
-/// A type that issues permits: a circuit breaker or a bulkhead.
-pub trait PermitIssuer {
-    /// The data that the issuer needs when the permit ends.
-    type Ticket: Copy + fmt::Debug;
-
-    /// Ends a permit. Reads the time with `now` only if it matters.
-    fn finish(&self, ticket: Self::Ticket, outcome: Outcome, now: impl Fn() -> Nanos);
-
-    /// Ends a permit that was dropped without an outcome.
-    fn abandon(&self, ticket: Self::Ticket);
-
-    /// Reads the issuer's clock.
-    fn now(&self) -> Nanos;
-}
-
-/// A permit for one call through a [`CircuitBreaker`](crate::CircuitBreaker) or a `Bulkhead`.
+/// The permission of a circuit breaker or a bulkhead to make one call.
 ///
-/// End the permit with the outcome of the call. A circuit breaker counts `Failure` and `TimedOut` as
-/// failures, and ignores `Refused` and `Ignored`. A bulkhead ignores all outcomes.
+/// Keep it while the call runs. It borrows nothing, so you can move it into a task or a response body.
 ///
-/// Dropping a permit means `Ignored`. If a panic drops it, a circuit breaker counts a failure (with
-/// the feature `std`).
-///
-/// To move a permit to another task, use [`into_owned`](Self::into_owned).
-#[must_use = "dropping a permit ends it as ignored"]
-pub struct Permit<'a, T: PermitIssuer> {
-    issuer: &'a T,
-    ticket: T::Ticket,
+/// A circuit breaker needs the outcome. If you drop the permit without one, the call counts as
+/// [`Abandoned`](Outcome::Abandoned), and during a panic as a failure. A bulkhead needs no outcome.
+#[must_use = "dropping a permit ends the call"]
+pub struct Permit {
+    issuer: Arc<dyn Issuer>,
+    admission: Admission,
+    is_reported: bool,
 }
 
-/// A [`Permit`] that holds its issuer in an `Arc`, so that it can move to another task.
-#[must_use = "dropping a permit ends it as ignored"]
-pub struct OwnedPermit<T: PermitIssuer> {
-    issuer: Arc<T>,
-    /// `None` once the permit has ended.
-    ticket: Option<T::Ticket>,
+/// A circuit breaker or a bulkhead.
+pub(crate) trait Issuer: Send + Sync {
+    /// Counts an outcome. By default, the response time is the time since the admission.
+    fn record(&self, _: Admission, _: Outcome, _response_time: Option<Duration>) {}
+
+    /// Ends the call.
+    fn release(&self) {}
 }
 
-/// The methods that both forms have.
-macro_rules! outcomes {
-    () => {
-        /// Ends the permit: the call succeeded.
-        #[inline]
-        pub fn success(self) {
-            self.finish(Outcome::Success);
-        }
-
-        /// Ends the permit: the callee failed.
-        #[inline]
-        pub fn failure(self) {
-            self.finish(Outcome::Failure);
-        }
-
-        /// Ends the permit: the call says nothing about the callee.
-        #[inline]
-        pub fn ignore(self) {
-            self.finish(Outcome::Ignored);
-        }
-
-        /// Ends the permit with this outcome.
-        #[inline]
-        pub fn finish(self, outcome: Outcome) {
-            self.end(outcome, T::now);
-        }
-
-        /// Ends the permit with an outcome that was known at `now`.
-        #[inline]
-        pub fn finish_at(self, now: Nanos, outcome: Outcome) {
-            self.end(outcome, |_| now);
-        }
-    };
+/// When a circuit breaker admitted a call.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Admission {
+    pub(crate) time: Nanos,
+    pub(crate) generation: u64,
 }
 
-impl<'a, T: PermitIssuer> Permit<'a, T> {
-    #[inline]
-    pub(crate) fn new(issuer: &'a T, ticket: T::Ticket) -> Self {
-        Self { issuer, ticket }
+impl Permit {
+    pub(crate) fn new(issuer: Arc<impl Issuer + 'static>, admission: Admission) -> Self {
+        Self { issuer, admission, is_reported: false }
     }
 
-    outcomes!();
+    /// Ends the call as successful.
+    pub fn success(self) {
+        self.finish(Outcome::Success);
+    }
 
-    /// Converts the permit into one that can move to another task.
+    /// Ends the call as failed.
+    pub fn failure(self) {
+        self.finish(Outcome::Failure);
+    }
+
+    /// Ends the call without judging the service.
+    pub fn ignore(self) {
+        self.finish(Outcome::Ignored);
+    }
+
+    /// Ends the call with an outcome.
+    pub fn finish(mut self, outcome: Outcome) {
+        self.record(outcome, None);
+    }
+
+    /// Reports an outcome while the call continues, for example that of a long stream.
     ///
-    /// ```
-    /// use std::{sync::Arc, thread};
-    /// use voussoir_breaker::Bulkhead;
-    ///
-    /// let pool = Arc::new(Bulkhead::builder(1).build()?);
-    /// let permit = pool.try_acquire()?.into_owned(&pool);
-    /// thread::spawn(move || permit.success()).join().unwrap();
-    /// assert_eq!(pool.available(), 1);
-    /// # Ok::<(), Box<dyn std::error::Error>>(())
-    /// ```
-    ///
-    /// # Panics
-    ///
-    /// Panics if `issuer` did not issue this permit.
-    pub fn into_owned(self, issuer: &Arc<T>) -> OwnedPermit<T> {
-        assert!(core::ptr::eq(self.issuer, &raw const **issuer), "another issuer's permit");
-        let ticket = Some(self.ticket);
-        mem::forget(self);
-        OwnedPermit { issuer: Arc::clone(issuer), ticket }
+    /// `response_time` is the time that the service took to begin its answer. Each report counts as a call.
+    /// Dropping the permit afterwards reports nothing.
+    pub fn report(&mut self, outcome: Outcome, response_time: Duration) {
+        self.record(outcome, Some(response_time));
     }
 
-    #[cfg(all(test, voussoir_loom))]
-    pub(crate) fn into_ticket(self) -> T::Ticket {
-        let ticket = self.ticket;
-        mem::forget(self);
-        ticket
-    }
-
-    #[inline]
-    fn end(self, outcome: Outcome, now: impl Fn(&T) -> Nanos) {
-        let Self { issuer, ticket } = self;
-        mem::forget(self);
-        issuer.finish(ticket, outcome, || now(issuer));
+    fn record(&mut self, outcome: Outcome, response_time: Option<Duration>) {
+        self.is_reported = true;
+        self.issuer.record(self.admission, outcome, response_time);
     }
 }
 
-impl<T: PermitIssuer> OwnedPermit<T> {
-    outcomes!();
-
-    #[inline]
-    fn end(mut self, outcome: Outcome, now: impl Fn(&T) -> Nanos) {
-        if let Some(ticket) = self.ticket.take() {
-            self.issuer.finish(ticket, outcome, || now(&self.issuer));
-        }
-    }
+/// Returns the outcome of a call that is being dropped.
+pub(crate) fn outcome_of_drop() -> Outcome {
+    if thread::panicking() { Outcome::Failure } else { Outcome::Abandoned }
 }
 
-impl<T: PermitIssuer> Drop for Permit<'_, T> {
-    #[inline]
+impl Drop for Permit {
     fn drop(&mut self) {
-        self.issuer.abandon(self.ticket);
-    }
-}
-
-impl<T: PermitIssuer> Drop for OwnedPermit<T> {
-    fn drop(&mut self) {
-        if let Some(ticket) = self.ticket {
-            self.issuer.abandon(ticket);
+        if !self.is_reported {
+            self.record(outcome_of_drop(), None);
         }
+        self.issuer.release();
     }
 }
 
-impl<T: PermitIssuer> fmt::Debug for Permit<'_, T> {
+impl fmt::Debug for Permit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Permit").field(&self.ticket).finish()
-    }
-}
-
-impl<T: PermitIssuer> fmt::Debug for OwnedPermit<T> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("OwnedPermit").field(&self.ticket).finish()
+        f.debug_struct("Permit").finish_non_exhaustive()
     }
 }

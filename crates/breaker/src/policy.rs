@@ -1,123 +1,215 @@
+//! The handle of a policy. A call goes from here to `call`, which repeats it, and to `attempt`, which passes each
+//! attempt through the circuit breaker, the bulkhead, and the timeout.
+
 mod attempt;
 pub(crate) mod builder;
 mod call;
+pub(crate) mod caller;
 
-use alloc::sync::Arc;
-use core::time::Duration;
+use std::cell::RefCell;
+use std::future::ready;
+use std::sync::Arc;
+use std::time::Duration;
 
-use voussoir_core::SystemClock;
+use voussoir_core::internal::block_on;
+use voussoir_core::{ConfigError, Nanos};
 
-use crate::breaker::CircuitBreaker;
-use crate::bulkhead::Bulkhead;
+use self::attempt::{Call, Mode};
+use self::builder::{Parts, PolicyBuilder};
+use self::caller::{Attempt, Caller, Closures};
+use crate::circuit_breaker::CircuitBreaker;
 use crate::deadline::Deadline;
-use crate::hedge::Hedge;
-use crate::retry::Retry;
+use crate::error::{AttemptError, CallError, ErrorClass};
 
-/// Calls a callee with a deadline, retries, a circuit breaker, and other parts, in the right order.
+/// The rules for calls to one service: timeouts, retries, hedging, a circuit breaker, and a bulkhead.
 ///
 /// ```
+/// # mod voussoir { pub use voussoir_breaker as breaker; }
 /// use std::time::Duration;
-/// use voussoir_breaker::{Backoff, Bulkhead, CircuitBreaker, Policy, Retry};
+/// use voussoir::breaker::{Backoff, Bulkhead, CircuitBreaker, Policy, Retry};
 ///
-/// let backoff = Backoff::exponential(Duration::from_millis(50)).full_jitter();
+/// let backoff = Backoff::exponential(Duration::from_millis(50)).jitter();
 /// let policy = Policy::builder()
 ///     .timeout(Duration::from_secs(5))
-///     .retry(Retry::builder(backoff).max_attempts(3).idempotent().build()?)
-///     .breaker(CircuitBreaker::builder().build()?)
-///     .bulkhead(Bulkhead::builder(16).build()?)
 ///     .attempt_timeout(Duration::from_secs(2))
+///     .retry(Retry::new(backoff).idempotent())
+///     .breaker(CircuitBreaker::builder())
+///     .bulkhead(Bulkhead::builder(16))
 ///     .build()?;
 ///
-/// let answer = policy.call(std::thread::sleep, |_attempt| "42".parse::<u32>());
-/// assert_eq!(answer, Ok(42));
-/// # Ok::<(), voussoir_breaker::ConfigError>(())
+/// assert_eq!(policy.call(|_attempt| "42".parse::<u32>()), Ok(42));
+/// # Ok::<(), voussoir::breaker::ConfigError>(())
 /// ```
+///
+/// Clones share all parts.
 ///
 /// # Order
 ///
 /// The order of the parts is always the same:
 ///
 /// ```text
-/// timeout → retry → hedge → circuit breaker → bulkhead → attempt timeout → call
+/// timeout → retry → hedge → circuit breaker → bulkhead → attempt timeout → your work
 /// ```
 ///
 /// * The timeout includes all attempts, the delays between them, and the wait for the bulkhead.
-/// * The breaker sees each attempt. It ignores an attempt that the bulkhead refused, or that was
-///   cut short by the deadline of the caller. An attempt that waited for the bulkhead asks the
-///   breaker again.
-/// * No permit of the bulkhead is held between attempts.
-/// * An attempt that the breaker refused is not retried. An attempt that the
-///   bulkhead refused is.
-///
-/// For a default answer after all attempts failed, use [`Result::unwrap_or`].
-///
-/// A clone shares all parts.
-#[derive(Debug)]
-pub struct Policy<C = SystemClock> {
-    parts: Arc<Parts<C>>,
-    idempotent: bool,
-    deadline: Deadline,
+/// * The breaker sees each attempt that is made. [`Outcome`](crate::Outcome) lists what counts as a failure.
+/// * An attempt that waited for the bulkhead asks the breaker again. No permit is held between attempts.
+/// * An attempt that the bulkhead refused is retried. An attempt that the breaker refused is not.
+#[derive(Clone, Debug)]
+pub struct Policy {
+    parts: Arc<Parts>,
+    /// The deadline of the caller, or `Nanos::MAX`.
+    deadline: Nanos,
 }
 
-#[derive(Debug)]
-struct Parts<C> {
-    timeout: Option<Duration>,
-    retry: Option<Arc<Retry<C>>>,
-    hedge: Option<Arc<Hedge<C>>>,
-    breaker: Option<Arc<CircuitBreaker<C>>>,
-    bulkhead: Option<Arc<Bulkhead<C>>>,
-    attempt_timeout: Option<Duration>,
-    retry_refused: bool,
-    clock: C,
-}
-
-impl<C> Parts<C> {
-    fn none(clock: C) -> Self {
-        Self {
-            timeout: None,
-            retry: None,
-            hedge: None,
-            breaker: None,
-            bulkhead: None,
-            attempt_timeout: None,
-            retry_refused: false,
-            clock,
-        }
+impl Policy {
+    /// Creates a builder for a policy that has only the default timeouts.
+    pub fn builder() -> PolicyBuilder {
+        PolicyBuilder::default()
     }
-}
 
-impl<C> Policy<C> {
-    fn of(parts: Parts<C>, idempotent: bool) -> Self {
-        Self { parts: Arc::new(parts), idempotent, deadline: Deadline::NEVER }
+    /// Awaits the futures of `work` until one succeeds or the policy gives up.
+    ///
+    /// Each error counts as [`Transient`](ErrorClass::Transient). `work` is a `Fn`, because hedged attempts run
+    /// side by side. If you drop the future, all attempts are dropped.
+    ///
+    /// # Errors
+    ///
+    /// Returns the last error, the number of attempts, and the reason why no other one followed.
+    pub fn call_async<T, E, F>(
+        &self,
+        work: impl Fn(Attempt) -> F,
+    ) -> impl Future<Output = Result<T, CallError<E>>>
+    where
+        F: Future<Output = Result<T, E>>,
+    {
+        self.call_async_with(work, |_| ErrorClass::Transient, |_, _| {})
+    }
+
+    /// Like [`call_async`](Self::call_async), but blocks the thread.
+    ///
+    /// Work on a thread cannot be interrupted, so it should obey the deadline of its [`Attempt`]. With a
+    /// [`ManualClock`](crate::ManualClock), delays advance the clock instead of blocking.
+    ///
+    /// # Errors
+    ///
+    /// Returns the last error, the number of attempts, and the reason why no other one followed.
+    pub fn call<T, E>(&self, work: impl FnMut(Attempt) -> Result<T, E>) -> Result<T, CallError<E>> {
+        self.call_with(work, |_| ErrorClass::Transient, |_, _| {})
+    }
+
+    /// Like [`call_async`](Self::call_async), but `classify` decides what an error means, and `notify` gets the
+    /// error and the delay before each retry.
+    ///
+    /// ```
+    /// # mod voussoir { pub use voussoir_breaker as breaker; }
+    /// use std::io::{self, ErrorKind};
+    /// use std::time::Duration;
+    /// use voussoir::breaker::{ErrorClass, Policy, Retry};
+    ///
+    /// fn classify(error: &io::Error) -> ErrorClass {
+    ///     match error.kind() {
+    ///         ErrorKind::ConnectionRefused => ErrorClass::Unsent,
+    ///         ErrorKind::NotFound => ErrorClass::Permanent,
+    ///         _ => ErrorClass::Transient,
+    ///     }
+    /// }
+    ///
+    /// # async fn charge_card() -> io::Result<()> { Err(ErrorKind::ConnectionRefused.into()) }
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// let policy = Policy::builder().retry(Retry::new(Duration::from_millis(5))).build()?;
+    /// let mut log = Vec::new();
+    /// let call = policy.call_async_with(|_| charge_card(), classify, |error, delay| {
+    ///     log.push(format!("{error}; next attempt in {delay:?}"));
+    /// });
+    /// assert!(call.await.is_err());
+    /// assert_eq!(log, ["connection refused; next attempt in 5ms"; 2]);
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// Returns the last error, the number of attempts, and the reason why no other one followed.
+    pub async fn call_async_with<T, E, F>(
+        &self,
+        work: impl Fn(Attempt) -> F,
+        classify: impl FnMut(&E) -> ErrorClass,
+        notify: impl FnMut(&AttemptError<E>, Duration),
+    ) -> Result<T, CallError<E>>
+    where
+        F: Future<Output = Result<T, E>>,
+    {
+        let caller = Closures::new(classify, notify);
+        Call::new(&self.parts, self.deadline, Mode::Async, &caller, work).run().await
+    }
+
+    /// Like [`call_async_with`](Self::call_async_with), but blocks the thread.
+    ///
+    /// # Errors
+    ///
+    /// Returns the last error, the number of attempts, and the reason why no other one followed.
+    pub fn call_with<T, E>(
+        &self,
+        work: impl FnMut(Attempt) -> Result<T, E>,
+        classify: impl FnMut(&E) -> ErrorClass,
+        notify: impl FnMut(&AttemptError<E>, Duration),
+    ) -> Result<T, CallError<E>> {
+        let (caller, work) = (Closures::new(classify, notify), RefCell::new(work));
+        let work = |attempt| ready(work.borrow_mut()(attempt));
+        block_on(Call::new(&self.parts, self.deadline, Mode::Blocking, &caller, work).run())
+    }
+
+    /// Makes a call for the layers of `voussoir-tower`. Not part of the public API.
+    #[doc(hidden)]
+    pub async fn call_for<T, E, F>(
+        &self,
+        caller: &impl Caller<E>,
+        work: impl Fn(Attempt) -> F,
+    ) -> Result<T, CallError<E>>
+    where
+        F: Future<Output = Result<T, E>>,
+    {
+        Call::new(&self.parts, self.deadline, Mode::Async, caller, work).run().await
     }
 
     /// Returns the same policy for calls on behalf of a caller that waits until `deadline`.
     ///
-    /// ```
-    /// # use std::time::Duration;
-    /// # use voussoir_breaker::{Deadline, Policy};
-    /// # let policy = Policy::builder().build()?;
-    /// let deadline = Deadline::within(Duration::from_secs(1));
-    /// let answer = policy.until(deadline).call(std::thread::sleep, |_attempt| Ok::<_, ()>(42));
-    /// # assert_eq!(answer, Ok(42));
-    /// # Ok::<(), voussoir_breaker::ConfigError>(())
-    /// ```
+    /// A short deadline is not the fault of the service. A call that it ends counts as
+    /// [`Abandoned`](crate::Outcome::Abandoned).
     #[must_use]
     pub fn until(&self, deadline: Deadline) -> Self {
-        Self { deadline: self.deadline.earlier(deadline), ..self.clone() }
+        Self {
+            deadline: self.deadline.min(deadline.into_time_of(&self.parts.clock)),
+            ..self.clone()
+        }
     }
 
-    /// Returns the same policy for calls that may be made twice, or that may not.
-    ///
-    /// Only idempotent calls are hedged, and retried after any error.
-    #[must_use]
-    pub fn idempotent(&self, idempotent: bool) -> Self {
-        Self { idempotent, ..self.clone() }
+    /// Returns the circuit breaker, if the policy has one.
+    pub fn breaker(&self) -> Option<&CircuitBreaker> {
+        self.parts.breaker.as_ref()
+    }
+
+    /// Creates a policy from options that have been checked.
+    pub(crate) fn new(options: PolicyBuilder) -> Self {
+        Self { parts: Arc::new(options.into_parts()), deadline: Nanos::MAX }
+    }
+
+    /// Returns whether the policy has clones, or its breaker refuses calls.
+    pub(crate) fn is_needed(&self) -> bool {
+        Arc::strong_count(&self.parts) > 1
+            || self.breaker().is_some_and(|breaker| !breaker.would_admit())
     }
 }
 
-impl<C> Clone for Policy<C> {
-    fn clone(&self) -> Self {
-        Self { parts: Arc::clone(&self.parts), ..*self }
+impl PolicyBuilder {
+    /// Creates the policy with parts of its own. To share a breaker or a bulkhead, clone the policy.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error for the first option of any part that is out of range.
+    pub fn build(self) -> Result<Policy, ConfigError> {
+        self.check()?;
+        Ok(Policy::new(self))
     }
 }

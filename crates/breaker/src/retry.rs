@@ -1,41 +1,87 @@
-pub(crate) mod attempts;
-pub(crate) mod builder;
-mod call;
-pub(crate) mod config;
+//! The options of retries.
 
-use alloc::sync::Arc;
+use voussoir_core::ConfigError;
 
-use voussoir_core::SystemClock;
+use crate::backoff::Backoff;
+use crate::budget::Budget;
 
-use self::config::RetryConfig;
-use crate::event::Observer;
-use crate::random::SharedRandom;
-use crate::retry_budget::RetryBudget;
-
-/// Repeats calls that fail.
-///
-/// By default, no work is done twice: only errors are retried after which the callee certainly did
-/// nothing. If the work may be done twice, set [`idempotent`](crate::RetryBuilder::idempotent).
+/// The rules by which a [`Policy`](crate::Policy) repeats failed calls.
 ///
 /// ```
+/// # mod voussoir { pub use voussoir_breaker as breaker; }
 /// use std::time::Duration;
-/// use voussoir_breaker::{Backoff, Retry};
+/// use voussoir::breaker::{Backoff, Policy, Retry};
 ///
-/// let backoff = Backoff::exponential(Duration::from_micros(50)).full_jitter();
-/// let retry = Retry::builder(backoff).max_attempts(4).idempotent().build()?;
+/// let backoff = Backoff::exponential(Duration::from_millis(5)).jitter();
+/// let policy = Policy::builder().retry(Retry::new(backoff).max_attempts(4).idempotent()).build()?;
 ///
-/// let mut answers = [Err("no"), Err("no"), Ok(42)].into_iter();
-/// let answer = retry.call(std::thread::sleep, |_attempt| answers.next().unwrap());
+/// let answer = policy.call(|attempt| if attempt.number < 3 { Err("busy") } else { Ok(42) });
 /// assert_eq!(answer, Ok(42));
-/// # Ok::<(), voussoir_breaker::ConfigError>(())
+/// # Ok::<(), voussoir::breaker::ConfigError>(())
 /// ```
 ///
-/// To combine retries with a deadline or a circuit breaker, use a `Policy`.
-#[derive(Debug)]
-pub struct Retry<C = SystemClock> {
-    pub(crate) config: RetryConfig,
-    budget: Option<Arc<RetryBudget>>,
-    observer: Observer,
-    random: SharedRandom,
-    pub(crate) clock: C,
+/// Without [`idempotent`](Self::idempotent), a call is only repeated if its [`ErrorClass`](crate::ErrorClass) says
+/// that the server has not done the work.
+///
+/// The policy does not wait for an attempt that cannot take place. If the delay would pass its
+/// [`timeout`](crate::PolicyBuilder::timeout) (30 s by default), or the circuit breaker would refuse the attempt,
+/// the call ends at once with its last error.
+#[derive(Clone, Debug, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "serde", serde(deny_unknown_fields))]
+#[must_use = "pass it to the builder of a policy"]
+pub struct Retry {
+    pub(crate) backoff: Backoff,
+    #[cfg_attr(feature = "serde", serde(default = "default_max_attempts"))]
+    pub(crate) max_attempts: u32,
+    #[cfg_attr(feature = "serde", serde(default))]
+    pub(crate) idempotent: bool,
+    budget: Option<f64>,
+}
+
+const fn default_max_attempts() -> u32 {
+    3
+}
+
+impl Retry {
+    /// Creates rules with up to 3 attempts. `backoff` is a [`Backoff`], or a `Duration` for a fixed delay.
+    pub fn new(backoff: impl Into<Backoff>) -> Self {
+        Self {
+            backoff: backoff.into(),
+            max_attempts: default_max_attempts(),
+            idempotent: false,
+            budget: None,
+        }
+    }
+
+    /// Sets the number of attempts, including the first one. To retry until the timeout, pass `u32::MAX`.
+    pub fn max_attempts(self, max_attempts: u32) -> Self {
+        Self { max_attempts, ..self }
+    }
+
+    /// Also repeats calls whose work the server may have done already.
+    pub fn idempotent(self) -> Self {
+        Self { idempotent: true, ..self }
+    }
+
+    /// Limits the retries to this share of the calls of the last 10 s, such as 0.2. By default, there is no limit.
+    ///
+    /// Another 100 retries in 10 s are always allowed, so that a service with few calls can retry. These are the
+    /// values of Finagle.
+    ///
+    #[doc = include_str!("../docs/outage.svg")]
+    pub fn budget(self, share: f64) -> Self {
+        Self { budget: Some(share), ..self }
+    }
+
+    pub(crate) fn check(&self) -> Result<(), ConfigError> {
+        if self.max_attempts == 0 {
+            return Err(ConfigError::new("max_attempts", 0, "1 or more"));
+        }
+        self.budget.map_or(Ok(()), Budget::check)
+    }
+
+    pub(crate) fn new_budget(&self) -> Option<Budget> {
+        self.budget.map(|share| Budget::new(share, 100.0))
+    }
 }

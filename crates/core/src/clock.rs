@@ -136,8 +136,8 @@ impl Clock {
         }
     }
 
-    pub(crate) fn is_manual(&self) -> bool {
-        matches!(self.0, Source::Manual(_))
+    pub(crate) fn as_manual(&self) -> Option<&ManualClock> {
+        if let Source::Manual(clock) = &self.0 { Some(clock) } else { None }
     }
 }
 

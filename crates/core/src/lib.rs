@@ -45,6 +45,8 @@ extern crate alloc;
 extern crate std;
 
 #[cfg(feature = "std")]
+mod blocking;
+#[cfg(feature = "std")]
 mod clock;
 mod config_error;
 pub mod duration;
@@ -86,18 +88,20 @@ pub use typed_clock::{SystemClock, WallClock};
 pub mod internal {
     #[cfg(target_has_atomic = "ptr")]
     pub use crate::observer::Observer;
-    pub use crate::{
-        failure_window::{CallCounts, FailureWindow},
-        prefetch::prefetch,
-        retry_hint::RetryHint,
-        typed_clock::ReadClock,
-    };
     #[cfg(feature = "std")]
     pub use crate::{
+        blocking::{block_on, sleep_blocking},
         lock::{Lock, RawLock},
         map::{Full, ShardedMap, SweepStats},
         outcome::timeout::timeout,
         wait_queue::{QueueOrder, Visit, WaitQueue, Waiter, Waiters, thread_waker},
+    };
+    pub use crate::{
+        failure_window::{CallCounts, FailureWindow},
+        outcome::successes::RecentSuccesses,
+        prefetch::prefetch,
+        retry_hint::RetryHint,
+        typed_clock::ReadClock,
     };
 }
 

@@ -1,29 +1,58 @@
+//! What an event means. Circuit breakers, load balancers, layers, and the connection to Redis all judge a call
+//! with this module, so that no part draws a wrong conclusion from the result of another.
+
+pub(crate) mod successes;
 #[cfg(feature = "std")]
 pub(crate) mod timeout;
 
 /// How a call ended.
 ///
-/// Permits of breakers, bulkheads, and load balancers take it in their `finish` method. Each of them
-/// decides which outcomes count: a circuit breaker counts failures and timeouts, but no refusals.
+/// Pass it to the `finish` method of a circuit breaker's permit, or of a load balancer's pick. Policies and layers
+/// choose it for you:
+///
+/// | What happened to a call | Outcome | Counts against the server |
+/// |---|---|---|
+/// | the response is complete, or the client left after its head | `Success` | no |
+/// | the body still runs after 5 s | `Success`, and later `Failure` if it breaks off | only the failure |
+/// | the server reported an error, in the head or the trailers, or the body broke off | `Failure` | yes |
+/// | our `attempt_timeout` ended it, or our `timeout` after at least half of it | `TimedOut` | yes |
+/// | the client left, its own deadline passed, or a hedge won | `Abandoned` | if the server is silent |
+/// | the server refused it | `Refused` | no |
+/// | it failed while we waited for the client to send or to read | `Ignored` | no |
+/// | our timer fired late, because this process is busy | `Ignored` | no |
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
 pub enum Outcome {
     /// The call succeeded.
     Success,
-    /// The callee failed, for example with a 500 response or a reset connection.
+    /// The server failed, for example with a 500 response or a reset connection.
     Failure,
-    /// The callee did not answer in time.
+    /// The server did not answer in the time that your service allows.
     TimedOut,
-    /// The callee refused the call because it is overloaded, for example with a 429 or 503 response.
+    /// The caller gave up earlier. This is the outcome of a permit or a pick that you drop.
+    ///
+    /// The server may hang, or the caller may be impatient. The call counts as `TimedOut` if all of the
+    /// following hold, and otherwise as `Ignored`:
+    ///
+    /// * It ran longer than the slowest of the last 100 to 200 successes, or than a second if there was none.
+    /// * No call to the server has succeeded since it began.
+    /// * Such calls have been unanswered for a second. So impatient clients cannot harm a server that completes
+    ///   at least one call per second.
+    Abandoned,
+    /// The server refused the call because it is overloaded, for example with a 429 or 503 response.
     Refused,
-    /// The call says nothing about the callee, for example because the request was invalid or the
-    /// caller gave up.
+    /// The call says nothing about the server, for example because the request was invalid.
     Ignored,
 }
 
 impl Outcome {
     /// Returns `Success` for `Ok` and `Failure` for `Err`.
-    #[inline]
     pub const fn of<T, E>(result: &Result<T, E>) -> Self {
         if result.is_ok() { Self::Success } else { Self::Failure }
+    }
+
+    /// Returns whether the outcome is `Failure` or `TimedOut`.
+    pub const fn is_failure(self) -> bool {
+        matches!(self, Self::Failure | Self::TimedOut)
     }
 }

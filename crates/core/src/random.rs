@@ -27,14 +27,19 @@ impl Random {
         Self { state: seed }
     }
 
-    /// Creates a generator with a random seed, taken from the source that the standard library uses
-    /// for hash maps.
+    /// Creates a generator with a random seed. It is cheap enough to create one for each decision.
     #[cfg(feature = "std")]
+    #[inline]
     pub fn from_entropy() -> Self {
-        use core::hash::{BuildHasher, Hasher};
+        use core::cell::RefCell;
+        use core::hash::BuildHasher;
         use std::hash::RandomState;
 
-        Self::seeded(RandomState::new().build_hasher().finish())
+        std::thread_local! {
+            // It has no destructor, so the destructors of other thread-locals can use it.
+            static SEEDS: RefCell<Random> = RefCell::new(Random::seeded(RandomState::new().hash_one(())));
+        }
+        Self::seeded(SEEDS.with_borrow_mut(Self::next_u64))
     }
 
     /// Returns the next 64 random bits.

@@ -23,7 +23,7 @@ use crate::script::Script;
 #[derive(Clone)]
 pub struct Redis {
     connection: Arc<dyn Connection>,
-    breaker: Arc<CircuitBreaker>,
+    breaker: CircuitBreaker,
     timeout: Duration,
     observer: Observer,
 }
@@ -101,12 +101,10 @@ impl Redis {
         let breaker = CircuitBreaker::builder()
             .consecutive_failures(FAILURES_UNTIL_DOWN)
             .open_for(RETRY_INTERVAL)
-            .open_growth(1.0)
             .half_open_calls(1)
-            .half_open_successes(1)
             .build();
         let Ok(breaker) = breaker else { unreachable!("these options are valid") };
-        let (breaker, timeout) = (Arc::new(breaker), DEFAULT_TIMEOUT);
+        let (breaker, timeout) = (breaker, DEFAULT_TIMEOUT);
         Self { connection, breaker, timeout, observer: Observer::new() }
     }
 

@@ -1,79 +1,111 @@
+//! The service that sends each attempt to one of several backends.
+
 use std::fmt;
-use std::future::{Future, poll_fn};
-use std::pin::{Pin, pin};
+use std::future::{poll_fn, ready};
+use std::pin::pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll};
 
 use http::request::Parts;
 use http::{Request, Response};
-use parking_lot::Mutex;
-use pin_project_lite::pin_project;
 use tower::discover::{Change, Discover};
 use tower::util::Oneshot;
 use tower::{BoxError, Service};
 use voussoir_balance::{Backend, Balancer, NoBackend, Pick};
-use voussoir_core::Outcome;
+use voussoir_breaker::{ErrorClass, Outcome};
 
 use crate::classify::{Classify, DefaultClassifier};
 use crate::error::RequestError;
-use crate::tracked_body::{BodyEnd, TrackedBody};
+use crate::progress::{AttemptProgress, Backends};
+use crate::report::Report;
+use crate::response_future::ResponseFuture;
+use crate::tracked_body::TrackedBody;
 
 /// A service that distributes requests among several services.
 ///
+/// Put a [`PolicyLayer`](crate::PolicyLayer) in front of it. With this stack, a server that is dead, hangs, or breaks
+/// off its responses is [ejected](voussoir_balance::EjectionPolicy) after 10 failures:
+///
 /// ```
-/// # mod voussoir { pub mod balance { pub use voussoir_balance::*; } pub mod tower { pub use voussoir_tower::*; } }
-/// use http::{Request, Response};
-/// use tower::{ServiceExt, service_fn};
-/// use voussoir::balance::{Algorithm, Backend, Balancer, EjectionPolicy};
-/// use voussoir::tower::Balanced;
+/// # mod voussoir { pub use {voussoir_balance as balance, voussoir_breaker as breaker, voussoir_tower as tower}; }
+/// use std::time::Duration;
+/// use http::{Request, Uri, uri::{Authority, Scheme}};
+/// use tower::{ServiceBuilder, ServiceExt};
+/// use voussoir::balance::{Algorithm, Backend, Balancer};
+/// use voussoir::breaker::{Backoff, CircuitBreaker, Policy, Retry};
+/// use voussoir::tower::{Balanced, PolicyLayer, ReplayBody};
 ///
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// // Use clients for two servers instead.
-/// let client = service_fn(|_: Request<()>| async { Ok::<_, std::io::Error>(Response::new("hi")) });
-///
-/// let balancer = Balancer::builder(Algorithm::LeastConnections)
-///     .backend(Backend::new("a", client))
-///     .backend(Backend::new("b", client))
-///     .ejection(EjectionPolicy::default())
+/// # type Body = http_body_util::Full<bytes::Bytes>;
+/// # let client = tower::service_fn(|_: Request<ReplayBody<Body>>| async { Ok::<_, std::io::Error>(http::Response::new(())) });
+/// // `client` is a `ReqwestService`, or a client of hyper. Each backend puts its address into the request.
+/// let backends = ["10.0.0.1:80", "10.0.0.2:80", "10.0.0.3:80"].map(|address| {
+///     let service = client.clone().map_request(move |mut request: Request<ReplayBody<Body>>| {
+///         let mut uri = request.uri().clone().into_parts();
+///         (uri.scheme, uri.authority) = (Some(Scheme::HTTP), Some(Authority::from_static(address)));
+///         *request.uri_mut() = Uri::from_parts(uri).unwrap_or_default();
+///         request
+///     });
+///     Backend::new(address, service)
+/// });
+/// let balancer = Balancer::builder(Algorithm::LeastConnections).backends(backends).build()?;
+/// let policy = Policy::builder()
+///     .attempt_timeout(Duration::from_secs(1))
+///     .retry(Retry::new(Backoff::exponential(Duration::from_millis(50)).jitter()))
+///     .breaker(CircuitBreaker::builder())
 ///     .build()?;
-/// let service = Balanced::new(balancer);
-/// let response = service.oneshot(Request::new(())).await?;
-/// assert_eq!(response.into_body().into_inner(), "hi");
+/// let users = ServiceBuilder::new().layer(PolicyLayer::new(policy)).service(Balanced::new(balancer));
+///
+/// let response = users.clone().oneshot(Request::get("/users/7").body(Body::default())?).await?;
 /// # Ok(())
 /// # }
 /// ```
 ///
-/// A request counts as running until the body of its response has ended. Inside a
-/// [`PolicyLayer`](crate::PolicyLayer), other attempts of a request go to other backends.
+/// # Together with a policy
 ///
-/// The balancer does not check whether a service is ready. If it is not, the request waits for it.
+/// * Each attempt of a request goes to another backend, if there is one.
+/// * If a backend refuses a request, the next attempt starts at once and needs no retry budget. `Retry-After` only
+///   counts if all backends have been tried.
+/// * The circuit breaker of the policy judges the whole service. It ignores the failures of a backend while another
+///   one works.
+/// * Slow uploads and short deadlines of clients do not count against a backend. Without a policy, the balancer
+///   knows neither.
+///
+/// A request counts as running until the body of its response has ended. The balancer does not check whether a
+/// service is ready. If it is not, the request waits for it.
 pub struct Balanced<S> {
     balancer: Balancer<S>,
-    classifier: Option<Arc<dyn Classify>>,
-    pick: Option<Arc<PickFn<S>>>,
+    backends: Backends,
+    classifier: Arc<dyn Classify>,
+    pick: Arc<PickFn<S>>,
 }
 
 /// Picks a backend for a request. The texts are the ids of the backends that earlier attempts used.
 type PickFn<S> =
     dyn Fn(&Balancer<S>, &Parts, &[String]) -> Result<Pick<S>, NoBackend> + Send + Sync;
 
-impl<S> Balanced<S> {
+impl<S: Send + Sync + 'static> Balanced<S> {
     /// Distributes requests among the services of this balancer. Keep a clone of the balancer to change
     /// its backends.
     pub fn new(balancer: Balancer<S>) -> Self {
-        Self { balancer, classifier: None, pick: None }
+        Self {
+            balancer: balancer.clone(),
+            backends: Arc::new(move || balancer.backends()),
+            classifier: Arc::new(DefaultClassifier),
+            pick: Arc::new(pick_untried),
+        }
     }
 
     /// Sets which responses and errors count as failures of a backend.
     pub fn classify(self, classifier: impl Classify) -> Self {
-        Self { classifier: Some(Arc::new(classifier)), ..self }
+        Self { classifier: Arc::new(classifier), ..self }
     }
 
-    /// Sets how to pick a backend, for example by the address of the client, with a hash ring, or only
-    /// those whose circuit breaker is closed.
+    /// Sets how to pick a backend, for example by the address of the client with a hash ring.
     ///
-    /// The last argument contains the ids of the backends that earlier attempts of the request have used.
+    /// The last argument contains the ids of the backends that earlier attempts of the request have used. Avoid
+    /// them: after a refusal, the policy expects that the next attempt goes to another backend.
     pub fn pick_by(
         self,
         pick: impl Fn(&Balancer<S>, &Parts, &[String]) -> Result<Pick<S>, NoBackend>
@@ -81,7 +113,7 @@ impl<S> Balanced<S> {
         + Sync
         + 'static,
     ) -> Self {
-        Self { pick: Some(Arc::new(pick)), ..self }
+        Self { pick: Arc::new(pick), ..self }
     }
 
     /// Adds and removes backends as `changes` says, until it ends. Run the future in a task.
@@ -99,7 +131,7 @@ impl<S> Balanced<S> {
         while let Some(change) = poll_fn(|context| changes.as_mut().poll_discover(context)).await {
             match change? {
                 Change::Insert(key, service) => {
-                    self.balancer.replace(Backend::new(key.to_string(), service));
+                    self.balancer.insert(Backend::new(key.to_string(), service));
                 }
                 Change::Remove(key) => {
                     // An unknown key is gone already.
@@ -110,39 +142,36 @@ impl<S> Balanced<S> {
         Ok(())
     }
 
-    fn pick(&self, request: &Parts) -> Result<Pick<S>, RequestError> {
-        let mut tried = request.extensions.get().map(|tried: &TriedBackends| tried.ids.lock());
-        let ids = tried.as_ref().map_or(&[][..], |ids| ids.as_slice());
-        let picked = match &self.pick {
-            Some(pick) => pick(&self.balancer, request, ids),
-            None if ids.is_empty() => self.balancer.pick(),
-            None => {
-                let is_untried = |backend: &Backend<S>| !ids.iter().any(|id| id == backend.id());
-                self.balancer.pick_if(is_untried).or_else(|_| self.balancer.pick())
-            }
-        };
-        let pick = picked.map_err(RequestError::new)?;
-        if let Some(ids) = &mut tried {
-            ids.push(pick.id().to_owned());
-        }
+    fn pick(&self, request: &Parts, attempt: &AttemptProgress) -> Result<Pick<S>, NoBackend> {
+        let tried = attempt.request.tried.lock().clone();
+        let pick = (self.pick)(&self.balancer, request, &tried)?;
+        attempt.request.tried.lock().push(pick.id().to_owned());
+        attempt.backend.get_or_init(|| (pick.id().to_owned(), Arc::clone(&self.backends)));
         Ok(pick)
     }
 }
 
-/// The backends that earlier attempts of a request have tried, in the extensions of the request.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct TriedBackends {
-    ids: Arc<Mutex<Vec<String>>>,
+fn pick_untried<S>(
+    balancer: &Balancer<S>,
+    _: &Parts,
+    tried: &[String],
+) -> Result<Pick<S>, NoBackend> {
+    balancer
+        .pick_if(|backend| !tried.iter().any(|id| id == backend.id()))
+        .or_else(|_| balancer.pick())
 }
 
 impl<S, A, B> Service<Request<A>> for Balanced<S>
 where
     S: Service<Request<A>, Response = Response<B>> + Clone + Send + Sync + 'static,
     S::Error: Into<BoxError>,
+    S::Future: Send,
+    A: Send + 'static,
+    B: Send + 'static,
 {
     type Response = Response<TrackedBody<B>>;
     type Error = RequestError;
-    type Future = BalancedFuture<S, A>;
+    type Future = ResponseFuture<TrackedBody<B>, RequestError>;
 
     fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), RequestError>> {
         Poll::Ready(Ok(()))
@@ -150,68 +179,28 @@ where
 
     fn call(&mut self, request: Request<A>) -> Self::Future {
         let (parts, body) = request.into_parts();
-        match self.pick(&parts) {
-            Ok(pick) => BalancedFuture::Running {
-                response: Oneshot::new(pick.value().clone(), Request::from_parts(parts, body)),
-                pick: Some(pick),
-                classifier: self.classifier.clone(),
-            },
-            Err(error) => BalancedFuture::Refused { error: Some(error) },
-        }
-    }
-}
-
-pin_project! {
-    /// The response future of [`Balanced`].
-    #[project = Projected]
-    pub enum BalancedFuture<S, A>
-    where
-        S: Service<Request<A>>,
-    {
-        #[doc(hidden)]
-        Running {
-            #[pin]
-            response: Oneshot<S, Request<A>>,
-            pick: Option<Pick<S>>,
-            classifier: Option<Arc<dyn Classify>>,
-        },
-        #[doc(hidden)]
-        Refused { error: Option<RequestError> },
-    }
-}
-
-impl<S, A, B> Future for BalancedFuture<S, A>
-where
-    S: Service<Request<A>, Response = Response<B>> + Send + Sync + 'static,
-    S::Error: Into<BoxError>,
-{
-    type Output = Result<Response<TrackedBody<B>>, RequestError>;
-
-    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        let (response, pick, classifier) = match self.project() {
-            Projected::Running { response, pick, classifier } => (response, pick, classifier),
-            Projected::Refused { error } => {
-                return Poll::Ready(Err(error.take().expect("polled after completion")));
-            }
+        let attempt = parts.extensions.get().cloned();
+        let attempt = attempt.unwrap_or_else(|| AttemptProgress::start(Arc::default(), false));
+        let mut pick = match self.pick(&parts, &attempt) {
+            Ok(pick) => pick,
+            Err(none) => return ResponseFuture::new(ready(Err(RequestError::new(none)))),
         };
-        let result = ready!(response.poll(context));
-        let mut pick = pick.take().expect("polled after completion");
-        let classifier = classifier.as_deref().unwrap_or(&DefaultClassifier);
-        Poll::Ready(match result {
-            Ok(response) => {
-                let class = classifier.response(response.status(), response.headers());
-                pick.report(class.map_or(Outcome::Success, voussoir_breaker::ErrorClass::outcome));
-                Ok(response.map(|body| {
-                    TrackedBody::new(body, |end| match end {
-                        BodyEnd::Broken => pick.failure(),
-                        BodyEnd::Complete => drop(pick),
-                    })
-                }))
-            }
-            Err(error) => {
-                let error = error.into();
-                pick.finish(classifier.error(&*error).outcome());
-                Err(RequestError::from_inner(error))
+        let response = Oneshot::new(pick.value().clone(), Request::from_parts(parts, body));
+        let classifier = Arc::clone(&self.classifier);
+        let mut report = Report::new(attempt, Arc::clone(&classifier), move |outcome, time| {
+            pick.report(outcome, time);
+        });
+        ResponseFuture::new(async move {
+            match response.await.map_err(Into::into) {
+                Ok(response) => {
+                    let class = classifier.response(response.status(), response.headers());
+                    report.on_head(class.map_or(Outcome::Success, ErrorClass::outcome));
+                    Ok(response.map(|body| TrackedBody::new(body, Some(report))))
+                }
+                Err(error) => {
+                    report.on_head(classifier.error(&*error).outcome());
+                    Err(RequestError::from_inner(error))
+                }
             }
         })
     }
@@ -221,6 +210,7 @@ impl<S> Clone for Balanced<S> {
     fn clone(&self) -> Self {
         Self {
             balancer: self.balancer.clone(),
+            backends: self.backends.clone(),
             classifier: self.classifier.clone(),
             pick: self.pick.clone(),
         }
@@ -230,14 +220,5 @@ impl<S> Clone for Balanced<S> {
 impl<S> fmt::Debug for Balanced<S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Balanced").field("balancer", &self.balancer).finish_non_exhaustive()
-    }
-}
-
-impl<S, A> fmt::Debug for BalancedFuture<S, A>
-where
-    S: Service<Request<A>>,
-{
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("BalancedFuture").finish_non_exhaustive()
     }
 }

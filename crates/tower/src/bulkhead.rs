@@ -1,16 +1,16 @@
-use std::fmt;
-use std::sync::Arc;
+//! The layer that limits the number of running requests.
 
-use http::Response;
-use http::request::Parts;
-use tower::Layer;
-use voussoir_breaker::{Bulkhead, OwnedPermit, TokioSleep};
-use voussoir_core::SystemClock;
-use voussoir_core::internal::ReadClock;
+use std::task::{Context, Poll};
 
-use crate::gate::{Admission, Gate, Gated};
+use http::{Request, Response};
+use tower::util::Oneshot;
+use tower::{Layer, Service};
+use voussoir_breaker::Bulkhead;
+
 use crate::grpc;
 use crate::refusal::{Refusal, RefusalReason};
+use crate::response_future::ResponseFuture;
+use crate::service::Layered;
 
 /// Limits how many requests a service handles at the same time. Answers the others with status 503.
 ///
@@ -22,7 +22,7 @@ use crate::refusal::{Refusal, RefusalReason};
 /// use voussoir::tower::BulkheadLayer;
 ///
 /// // 100 requests at the same time. 50 others wait for up to a second.
-/// let bulkhead = Bulkhead::builder(100).queue(50).max_wait(Duration::from_secs(1)).build()?;
+/// let bulkhead = Bulkhead::builder(100).queue(50).max_wait(Duration::from_secs(1)).build();
 /// let app: Router = Router::new()
 ///     .route("/report", get(|| async { "expensive" }))
 ///     .layer(BulkheadLayer::new(bulkhead));
@@ -30,62 +30,53 @@ use crate::refusal::{Refusal, RefusalReason};
 /// ```
 ///
 /// A request ends when the head of its response is ready, not its body.
-pub struct BulkheadLayer<C = SystemClock> {
-    bulkhead: Arc<Bulkhead<C>>,
+///
+/// A slow upload holds its permit while the handler reads it. So put a [`TimeoutLayer`](crate::TimeoutLayer) behind
+/// this layer, and a [`RateLimitLayer`](crate::RateLimitLayer) in front of it.
+#[derive(Clone, Debug)]
+pub struct BulkheadLayer {
+    bulkhead: Bulkhead,
 }
 
-impl<C> BulkheadLayer<C> {
-    /// Protects a service with this bulkhead. Layers with the same bulkhead share its permits.
-    pub fn new(bulkhead: impl Into<Arc<Bulkhead<C>>>) -> Self {
-        Self { bulkhead: bulkhead.into() }
+impl BulkheadLayer {
+    /// Protects a service with this bulkhead. Layers with clones of a bulkhead share its permits.
+    pub fn new(bulkhead: Bulkhead) -> Self {
+        Self { bulkhead }
     }
 }
 
-impl<C, B, E> Gate<Response<B>, E> for BulkheadLayer<C>
-where
-    C: ReadClock + Send + Sync + 'static,
-    B: Default,
-{
-    type Permit = OwnedPermit<Bulkhead<C>>;
-
-    fn admit(&self, request: &Parts) -> Admission<Self::Permit, Result<Response<B>, E>> {
-        let is_grpc = grpc::is_grpc(&request.headers);
-        let refuse =
-            move |_| Ok(Refusal::for_a_moment(RefusalReason::Overloaded).response(is_grpc));
-        match self.bulkhead.take_or_wait() {
-            Ok(Some(permit)) => return Admission::Admitted(permit.into_owned(&self.bulkhead)),
-            Ok(None) => {}
-            Err(error) => return Admission::Refused(refuse(error)),
-        }
-        let bulkhead = Arc::clone(&self.bulkhead);
-        Admission::Waiting(Box::pin(async move {
-            let permit = bulkhead.acquire_async(TokioSleep).await.map_err(refuse)?;
-            Ok(permit.into_owned(&bulkhead))
-        }))
-    }
-
-    fn finish(permit: Self::Permit, result: Result<Response<B>, E>) -> Result<Response<B>, E> {
-        drop(permit);
-        result
-    }
-}
-
-impl<S, C> Layer<S> for BulkheadLayer<C> {
-    type Service = Gated<Self, S>;
+impl<S> Layer<S> for BulkheadLayer {
+    type Service = Layered<Self, S>;
 
     fn layer(&self, inner: S) -> Self::Service {
-        Gated::new(self.clone(), inner)
+        Layered { layer: self.clone(), inner }
     }
 }
 
-impl<C> Clone for BulkheadLayer<C> {
-    fn clone(&self) -> Self {
-        Self { bulkhead: Arc::clone(&self.bulkhead) }
-    }
-}
+impl<S, A, B> Service<Request<A>> for Layered<BulkheadLayer, S>
+where
+    S: Service<Request<A>, Response = Response<B>> + Clone + Send + 'static,
+    S::Future: Send,
+    A: Send + 'static,
+    B: Default,
+{
+    type Response = Response<B>;
+    type Error = S::Error;
+    type Future = ResponseFuture<B, S::Error>;
 
-impl<C: fmt::Debug> fmt::Debug for BulkheadLayer<C> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("BulkheadLayer").field("bulkhead", &self.bulkhead).finish()
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
+        self.inner.poll_ready(context)
+    }
+
+    fn call(&mut self, request: Request<A>) -> Self::Future {
+        let (bulkhead, service) = (self.layer.bulkhead.clone(), self.take_ready());
+        ResponseFuture::new(async move {
+            let Ok(_permit) = bulkhead.acquire_async().await else {
+                let is_grpc = grpc::is_grpc(request.headers());
+                return Ok(Refusal::for_a_moment(RefusalReason::Overloaded).response(is_grpc));
+            };
+            // A connection may have closed during the wait, so `Oneshot` checks again whether the service is ready.
+            Oneshot::new(service, request).await
+        })
     }
 }

@@ -41,6 +41,8 @@ use crate::grpc::{self, code};
 /// ```
 pub trait Classify: Send + Sync + 'static {
     /// Returns the class of a response that is a failure, or `None` for a success.
+    ///
+    /// If a successful response has trailers, the method also gets these, with status 200.
     fn response(&self, status: StatusCode, headers: &HeaderMap) -> Option<ErrorClass>;
 
     /// Returns the class of an error.
@@ -87,7 +89,7 @@ impl Classify for DefaultClassifier {
     }
 }
 
-/// Returns the class of the gRPC status in the head of a response.
+/// Returns the class of the gRPC status in the head or the trailers of a response.
 fn grpc_class(headers: &HeaderMap) -> Option<ErrorClass> {
     Some(match grpc::status(headers)? {
         code::RESOURCE_EXHAUSTED => ErrorClass::Refused { retry_after: grpc::retry_delay(headers) },
@@ -135,8 +137,9 @@ fn known_error(error: &(dyn Error + 'static)) -> Option<ErrorClass> {
 /// Returns the time in the header `Retry-After`, which is a number of seconds or a date.
 fn retry_after(headers: &HeaderMap) -> Option<Duration> {
     let text = headers.get(RETRY_AFTER)?.to_str().ok()?;
-    if let Ok(seconds) = text.parse() {
-        return Some(Duration::from_secs(seconds));
+    if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) {
+        // A number that is too large must not let the client come back early.
+        return Some(Duration::from_secs(text.parse().unwrap_or(u64::MAX)));
     }
     let date = httpdate::parse_http_date(text).ok()?;
     Some(date.duration_since(SystemTime::now()).unwrap_or_default())

@@ -16,7 +16,7 @@
 //! let app: Router = Router::new()
 //!     .route("/", get(|| async { "hello" }))
 //!     .layer(TimeoutLayer::new(Duration::from_secs(5)))
-//!     .layer(BulkheadLayer::new(Bulkhead::builder(256).build()?))
+//!     .layer(BulkheadLayer::new(Bulkhead::builder(256).build()))
 //!     .layer(RateLimitLayer::new(limiter)); // the last layer sees requests first
 //!
 //! // The limiter needs the addresses of clients. Without them, all clients share one limit.
@@ -38,9 +38,7 @@
 //!
 //! | To call a service that | Use |
 //! |---|---|
-//! | fails at times | [`RetryLayer`] |
-//! | is slow at times | [`HedgeLayer`] |
-//! | can be down for long, or has several of these problems | [`PolicyLayer`], which combines timeouts, retries, hedging, a circuit breaker, and a bulkhead |
+//! | can fail, hang, or be slow | [`PolicyLayer`], which combines timeouts, retries, hedging, a circuit breaker, and a bulkhead |
 //! | runs on several servers | [`Balanced`] |
 //!
 //! # Refused requests
@@ -77,8 +75,6 @@
 //!   implements [`RateLimit`](voussoir_ratelimit::http::RateLimit).
 //! * **Delay outgoing requests to stay below a limit.** Wait for
 //!   [`until_ready`](voussoir_ratelimit::Limiter::until_ready) before you send them.
-//! * **Judge gRPC trailers.** Policies and balancers see a `grpc-status` only in the head of a response. An
-//!   error that follows a message counts as a success.
 //! * **Tracing, compression, CORS, and body limits.** `tower-http` has layers for these.
 //!
 //! # Features
@@ -99,10 +95,11 @@ mod gate;
 mod grpc;
 mod peer;
 mod policy;
-mod policy_call;
+mod progress;
 mod rate_limit;
 mod refusal;
 mod replay_body;
+mod report;
 mod request_fn;
 #[cfg(feature = "reqwest")]
 mod reqwest_service;
@@ -111,14 +108,14 @@ mod service;
 mod timeout;
 mod tracked_body;
 
-pub use self::balanced::{Balanced, BalancedFuture};
+pub use self::balanced::Balanced;
 pub use self::bulkhead::BulkheadLayer;
 #[cfg(feature = "cache")]
 pub use self::cache::{CacheLayer, CacheService, CachedBody};
 pub use self::classify::{Classify, DefaultClassifier};
 pub use self::error::{FailureCause, RequestError};
 pub use self::gate::{Gated, GatedFuture};
-pub use self::policy::{HedgeLayer, PolicyLayer, PolicyService, RetryLayer};
+pub use self::policy::PolicyLayer;
 pub use self::rate_limit::RateLimitLayer;
 pub use self::refusal::{Refusal, RefusalReason};
 pub use self::replay_body::ReplayBody;
@@ -126,7 +123,7 @@ pub use self::replay_body::ReplayBody;
 pub use self::reqwest_service::ReqwestService;
 pub use self::response_future::ResponseFuture;
 pub use self::service::Layered;
-pub use self::timeout::{TimeoutFuture, TimeoutLayer, TimeoutService};
+pub use self::timeout::TimeoutLayer;
 pub use self::tracked_body::TrackedBody;
 
 #[cfg(doctest)]

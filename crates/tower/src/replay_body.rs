@@ -1,3 +1,5 @@
+//! Request bodies that are recorded while they are sent, so that another attempt can send them again.
+
 use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -7,7 +9,10 @@ use bytes::Bytes;
 use http::HeaderMap;
 use http_body::{Body, Frame, SizeHint};
 use parking_lot::Mutex;
+use tokio::time::Instant;
 use tower::BoxError;
+
+use crate::progress::RequestProgress;
 
 /// The body of a request that may be sent several times.
 ///
@@ -35,6 +40,7 @@ struct Recording<A> {
     is_paused: bool,
     /// The task of the reader, which must end if another body becomes the reader.
     waker: Option<Waker>,
+    progress: Arc<RequestProgress>,
 }
 
 #[derive(Clone)]
@@ -49,54 +55,57 @@ pub(crate) struct Recorder<A> {
     recording: Option<Arc<Mutex<Recording<A>>>>,
 }
 
-impl<A: Body<Data = Bytes>> Recorder<A> {
+impl<A> Recorder<A> {
     /// Records up to `limit` bytes of a body.
-    pub(crate) fn new(body: A, limit: usize) -> Self {
+    pub(crate) fn new(body: A, limit: usize, progress: &Arc<RequestProgress>) -> Self
+    where
+        A: Body,
+    {
         let recording = (!body.is_end_stream()).then(|| {
-            let rest = Some(Box::pin(body));
             Arc::new(Mutex::new(Recording {
-                rest,
+                rest: Some(Box::pin(body)),
                 frames: Vec::new(),
                 room: Some(limit),
                 bodies: 0,
                 reader: None,
                 is_paused: false,
                 waker: None,
+                progress: Arc::clone(progress),
             }))
         });
         Self { recording }
     }
 
-    /// Returns whether the whole body can be sent again.
-    ///
-    /// While another attempt is running, its body must have been read to the end, or not at all.
-    /// Otherwise, keeps the rest of the body for the next attempt: a client may still be sending a
-    /// request that the server has answered.
-    pub(crate) fn can_replay(&self, is_running: bool) -> bool {
+    /// Returns whether the whole body can be sent again. If so, keeps its rest for the next attempt: a client
+    /// may still be sending a request that the server has answered.
+    pub(crate) fn pause_for_retry(&self) -> bool {
         self.recording.as_ref().is_none_or(|recording| {
             let mut recording = recording.lock();
-            let can_replay = recording.can_replay(is_running);
-            recording.is_paused = can_replay && !is_running;
-            can_replay
+            recording.is_paused = recording.room.is_some();
+            recording.is_paused
         })
     }
 
-    /// Returns the body for an attempt, unless it cannot be sent again.
-    pub(crate) fn body(&self, is_running: bool) -> Option<ReplayBody<A>> {
-        let mut number = 0;
-        if let Some(recording) = &self.recording {
-            let mut recording = recording.lock();
-            if !recording.can_replay(is_running) {
-                return None;
-            }
-            recording.bodies += 1;
-            number = recording.bodies;
-            if !is_running {
-                recording.reader = (number > 1).then_some(number);
-                recording.resume();
-            }
+    /// Returns whether the running attempt has read all of the body, or none of it.
+    pub(crate) fn can_hedge(&self) -> bool {
+        self.recording.as_ref().is_none_or(|recording| {
+            let recording = recording.lock();
+            recording.room.is_some() && (recording.rest.is_none() || recording.reader.is_none())
+        })
+    }
+
+    /// Returns the body for an attempt.
+    pub(crate) fn next_body(&self, is_hedge: bool) -> ReplayBody<A> {
+        let Some(shared) = &self.recording else { return ReplayBody::default() };
+        let mut recording = shared.lock();
+        recording.bodies += 1;
+        let number = recording.bodies;
+        if !is_hedge && recording.room.is_some() {
+            recording.reader = (number > 1).then_some(number);
+            recording.progress.upload.lock().is_stalled = false;
+            recording.resume();
         }
-        Some(ReplayBody { recording: self.recording.clone(), number, sent: 0 })
+        ReplayBody { recording: Some(Arc::clone(shared)), number, sent: 0 }
     }
 }
 
@@ -110,10 +119,6 @@ impl<A> Drop for Recorder<A> {
 }
 
 impl<A> Recording<A> {
-    fn can_replay(&self, is_running: bool) -> bool {
-        self.room.is_some() && (self.rest.is_none() || self.reader.is_none() || !is_running)
-    }
-
     fn resume(&mut self) {
         self.is_paused = false;
         if let Some(waker) = self.waker.take() {
@@ -142,7 +147,14 @@ where
         if self.is_paused {
             return Poll::Pending;
         }
-        let frame = match std::task::ready!(rest.as_mut().poll_frame(context)) {
+        let polled = rest.as_mut().poll_frame(context);
+        let mut upload = self.progress.upload.lock();
+        upload.is_stalled = matches!(polled, Poll::Pending | Poll::Ready(Some(Err(_))));
+        if !upload.is_stalled {
+            upload.last_part = Some(Instant::now());
+        }
+        drop(upload);
+        let frame = match std::task::ready!(polled) {
             None => {
                 self.rest = None;
                 return Poll::Ready(None);

@@ -3,10 +3,11 @@ use std::task::{Context, Poll};
 use bytes::Bytes;
 use http::{Request, Response};
 use http_body::Body;
-use reqwest::Client;
+use reqwest::{Client, ResponseBuilderExt};
 use tower::{BoxError, Service};
 
 use crate::response_future::ResponseFuture;
+use crate::tracked_body::TrackedBody;
 
 /// A reqwest client as a service for the layers of this crate.
 ///
@@ -16,16 +17,16 @@ use crate::response_future::ResponseFuture;
 /// use http::Request;
 /// use reqwest::{Body, Client};
 /// use tower::{ServiceBuilder, ServiceExt};
-/// use voussoir::breaker::{Backoff, Retry};
-/// use voussoir::tower::{ReqwestService, RetryLayer};
+/// use voussoir::breaker::{Backoff, Policy, Retry};
+/// use voussoir::tower::{PolicyLayer, ReqwestService};
 ///
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// let backoff = Backoff::exponential(Duration::from_millis(50)).full_jitter();
+/// let backoff = Backoff::exponential(Duration::from_millis(50)).jitter();
 /// // The layer retries, so the client must not.
 /// let client = Client::builder().retry(reqwest::retry::never()).build()?;
 /// let client = ServiceBuilder::new()
-///     .layer(RetryLayer::new(Retry::builder(backoff).build()?))
+///     .layer(PolicyLayer::new(Policy::builder().retry(Retry::new(backoff)).build()?))
 ///     .service(ReqwestService::new(client));
 ///
 /// let request = Request::get("http://api.example/users/7").body(Body::default())?;
@@ -35,6 +36,8 @@ use crate::response_future::ResponseFuture;
 /// # Ok(())
 /// # }
 /// ```
+///
+/// You can also use the request builder of reqwest: `Request::try_from(client.get(url).bearer_auth(token).build()?)?`.
 #[derive(Clone, Debug)]
 pub struct ReqwestService {
     client: Client,
@@ -63,7 +66,24 @@ where
         let client = self.client.clone();
         ResponseFuture::new(async move {
             let request = reqwest::Request::try_from(request.map(reqwest::Body::wrap))?;
-            Ok(client.execute(request).await?.into())
+            let response = client.execute(request).await?;
+            // The conversion drops the URL, which the errors of reqwest show. It is kept in an extension.
+            let mut with_url = Response::builder().url(response.url().clone());
+            let mut response = Response::from(response);
+            response
+                .extensions_mut()
+                .extend(with_url.extensions_mut().map(std::mem::take).unwrap_or_default());
+            Ok(response)
         })
+    }
+}
+
+/// Lets `reqwest::Response::from` take the responses of the layers.
+impl<B> From<TrackedBody<B>> for reqwest::Body
+where
+    B: Body<Data: Into<Bytes>, Error: Into<BoxError>> + Send + Sync + 'static,
+{
+    fn from(body: TrackedBody<B>) -> Self {
+        Self::wrap(body)
     }
 }

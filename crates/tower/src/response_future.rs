@@ -7,7 +7,7 @@ use http::Response;
 
 use crate::gate::BoxFuture;
 
-/// The response future of [`PolicyService`](crate::PolicyService), `CacheService`, and `ReqwestService`.
+/// The response future of all layers and services of this crate.
 // With a plain `Pin<Box<dyn Future>>`, a `tower::buffer::Buffer` around the service could not be used
 // in tasks: the compiler fails to prove that their futures are `Send`.
 pub struct ResponseFuture<B, E> {

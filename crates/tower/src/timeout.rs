@@ -1,16 +1,16 @@
-use std::future::Future;
-use std::pin::Pin;
+//! The layer that limits the time of a request.
+
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use http::{HeaderMap, HeaderName, Request, Response};
-use pin_project_lite::pin_project;
-use tokio::time::Sleep;
 use tower::{Layer, Service};
 use voussoir_breaker::Deadline;
 
 use crate::grpc;
 use crate::refusal::{Refusal, RefusalReason};
+use crate::response_future::ResponseFuture;
+use crate::service::Layered;
 
 /// Limits how long a service may take. Answers with status 504 when the time is over.
 ///
@@ -25,7 +25,7 @@ use crate::refusal::{Refusal, RefusalReason};
 /// use voussoir::tower::TimeoutLayer;
 ///
 /// async fn handler(Extension(deadline): Extension<Deadline>) -> String {
-///     let request = http::Request::get("http://other.example/").extension(deadline);
+///     let request = http::Request::get("http://other.example/").extension(deadline.clone());
 ///     // A `PolicyLayer` gives up at the deadline, and tells the other service how long it waits.
 ///     format!("{:?} left", deadline.remaining())
 /// }
@@ -76,28 +76,22 @@ impl TimeoutLayer {
 }
 
 impl<S> Layer<S> for TimeoutLayer {
-    type Service = TimeoutService<S>;
+    type Service = Layered<Self, S>;
 
     fn layer(&self, inner: S) -> Self::Service {
-        TimeoutService { layer: self.clone(), inner }
+        Layered { layer: self.clone(), inner }
     }
 }
 
-/// The service of a [`TimeoutLayer`].
-#[derive(Clone, Debug)]
-pub struct TimeoutService<S> {
-    layer: TimeoutLayer,
-    inner: S,
-}
-
-impl<S, A, B> Service<Request<A>> for TimeoutService<S>
+impl<S, A, B> Service<Request<A>> for Layered<TimeoutLayer, S>
 where
     S: Service<Request<A>, Response = Response<B>>,
+    S::Future: Send + 'static,
     B: Default,
 {
     type Response = S::Response;
     type Error = S::Error;
-    type Future = TimeoutFuture<S::Future>;
+    type Future = ResponseFuture<B, S::Error>;
 
     fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
         self.inner.poll_ready(context)
@@ -106,41 +100,14 @@ where
     fn call(&mut self, mut request: Request<A>) -> Self::Future {
         let timeout = self.layer.timeout_for(request.headers());
         let is_grpc = grpc::is_grpc(request.headers());
-        let deadline = request.extensions_mut().get_or_insert(Deadline::NEVER);
-        *deadline = deadline.earlier(Deadline::within(timeout));
-        TimeoutFuture {
-            future: self.inner.call(request),
-            timer: tokio::time::sleep(timeout),
-            is_grpc,
+        if request.extensions().get().is_none_or(|earlier: &Deadline| earlier.remaining() > timeout)
+        {
+            request.extensions_mut().insert(Deadline::within(timeout));
         }
-    }
-}
-
-pin_project! {
-    /// The response future of a [`TimeoutService`].
-    #[derive(Debug)]
-    pub struct TimeoutFuture<F> {
-        #[pin]
-        future: F,
-        #[pin]
-        timer: Sleep,
-        is_grpc: bool,
-    }
-}
-
-impl<F, B, E> Future for TimeoutFuture<F>
-where
-    F: Future<Output = Result<Response<B>, E>>,
-    B: Default,
-{
-    type Output = F::Output;
-
-    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        let this = self.project();
-        if let Poll::Ready(result) = this.future.poll(context) {
-            return Poll::Ready(result);
-        }
-        let refusal = Refusal::for_a_moment(RefusalReason::TimedOut);
-        this.timer.poll(context).map(|()| Ok(refusal.response(*this.is_grpc)))
+        let response = tokio::time::timeout(timeout, self.inner.call(request));
+        ResponseFuture::new(async move {
+            let refusal = Refusal::for_a_moment(RefusalReason::TimedOut);
+            response.await.unwrap_or_else(|_| Ok(refusal.response(is_grpc)))
+        })
     }
 }

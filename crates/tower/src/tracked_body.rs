@@ -1,36 +1,30 @@
+//! Response bodies that are watched to their end.
+
 use std::fmt;
 use std::pin::Pin;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll};
 
 use http_body::{Body, Frame, SizeHint};
 use pin_project_lite::pin_project;
+use voussoir_core::Outcome;
+
+use crate::report::Report;
 
 pin_project! {
-    /// A response body that tells a load balancer when it ends.
+    /// A response body that tells a load balancer or a circuit breaker how it ends.
     ///
-    /// A load balancer counts a request as running until its body has ended.
+    /// A body that breaks off, or whose trailers report an error, is a failure of its server. If you drop the body,
+    /// or it still runs after 5 s, the request counts as a success.
     pub struct TrackedBody<B> {
         #[pin]
         body: B,
-        on_end: Option<OnEnd>,
+        report: Option<Box<Report>>,
     }
 }
 
-/// Called once with the end of a body. Not called if the body is dropped before.
-type OnEnd = Box<dyn FnOnce(BodyEnd) + Send + Sync>;
-
-/// How a body ended.
-pub(crate) enum BodyEnd {
-    /// All data and trailers arrived.
-    Complete,
-    /// The connection broke.
-    Broken,
-}
-
 impl<B> TrackedBody<B> {
-    /// Calls `on_end` when the body ends.
-    pub(crate) fn new(body: B, on_end: impl FnOnce(BodyEnd) + Send + Sync + 'static) -> Self {
-        Self { body, on_end: Some(Box::new(on_end)) }
+    pub(crate) fn new(body: B, report: Option<Report>) -> Self {
+        Self { body, report: report.map(Box::new) }
     }
 
     /// Returns the body of the client.
@@ -53,21 +47,24 @@ impl<B: Body> Body for TrackedBody<B> {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<B::Data>, B::Error>>> {
         let mut this = self.project();
-        let frame = ready!(this.body.as_mut().poll_frame(context));
-        let end = match &frame {
-            None => Some(BodyEnd::Complete),
-            Some(Err(_)) => Some(BodyEnd::Broken),
+        let polled = this.body.as_mut().poll_frame(context);
+        let Some(report) = this.report else { return polled };
+        match &polled {
+            Poll::Ready(Some(Err(_))) => report.on_failed_body(Outcome::Failure),
             // Servers and clients may stop reading here.
-            Some(Ok(frame)) => {
-                (frame.is_trailers() || this.body.is_end_stream()).then_some(BodyEnd::Complete)
+            Poll::Ready(Some(Ok(frame))) if frame.is_trailers() || this.body.is_end_stream() => {
+                if let Some(trailers) = frame.trailers_ref() {
+                    report.on_trailers(trailers);
+                }
             }
-        };
-        if let Some(end) = end
-            && let Some(on_end) = this.on_end.take()
-        {
-            on_end(end);
+            Poll::Ready(None) => {}
+            Poll::Pending | Poll::Ready(Some(Ok(_))) => {
+                report.on_poll(polled.is_ready(), context);
+                return polled;
+            }
         }
-        Poll::Ready(frame)
+        *this.report = None;
+        polled
     }
 
     fn is_end_stream(&self) -> bool {
@@ -81,7 +78,7 @@ impl<B: Body> Body for TrackedBody<B> {
 
 impl<B: Default> Default for TrackedBody<B> {
     fn default() -> Self {
-        Self { body: B::default(), on_end: None }
+        Self { body: B::default(), report: None }
     }
 }
 

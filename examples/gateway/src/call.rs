@@ -5,9 +5,10 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use http::request::Parts;
-use voussoir::breaker::{BreakerConfig, CircuitBreaker, Faults};
+use voussoir::breaker::{CircuitBreaker, CircuitBreakerBuilder};
 
 use crate::client::ClientKey;
+use crate::faults::Faults;
 
 /// Describes a request, in its extensions.
 #[derive(Debug)]
@@ -25,12 +26,12 @@ pub(crate) struct Call {
 #[derive(Debug)]
 pub(crate) struct Targets {
     /// The options of the breakers.
-    pub(crate) breaker: Option<BreakerConfig>,
+    pub(crate) breaker: Option<CircuitBreakerBuilder>,
     /// The breaker of each upstream for this route.
     ///
     /// It opens if the upstream does not answer. Responses with an error status do not count, because a
     /// single client can cause them at all upstreams. The balancer's ejection handles them.
-    pub(crate) breakers: BTreeMap<String, Arc<CircuitBreaker>>,
+    pub(crate) breakers: BTreeMap<String, CircuitBreaker>,
     pub(crate) faults: Option<Faults>,
 }
 

@@ -6,9 +6,8 @@ use http::HeaderMap;
 use http::header::COOKIE;
 use http::request::Parts;
 use voussoir::ConfigError;
-use voussoir::balance::{
-    Backend, Balancer, BalancerConfig, EjectionPolicy, HealthPolicy, NoBackend, Pick,
-};
+use voussoir::balance::{Backend, Balancer, EjectionPolicy, HealthPolicy, NoBackend, Pick};
+use voussoir::breaker::CircuitBreaker;
 use voussoir::hashring::{Node, Ring};
 
 use crate::call::Call;
@@ -101,7 +100,7 @@ impl Cluster {
         let is_new = |id: &str| !tried.iter().any(|tried| tried == id);
         let admits = |id: &str| {
             call.and_then(|call| call.targets.breakers.get(id))
-                .is_none_or(|breaker| breaker.would_admit())
+                .is_none_or(CircuitBreaker::would_admit)
         };
         self.choose(request, call, &|id| is_new(id) && admits(id))
             .or_else(|_| self.choose(request, call, &is_new))
@@ -129,7 +128,7 @@ impl Cluster {
             let ids = ring.candidates(key.as_bytes()).map(Node::id).filter(|id| accepts(id));
             return self.balancer.pick_ordered(ids);
         }
-        self.balancer.pick_for_ip_if(call.address, |upstream| accepts(upstream.id()))
+        self.balancer.pick_if(|upstream| accepts(upstream.id()))
     }
 
     /// Returns whether the client has a cookie for an upstream of this cluster.
@@ -154,19 +153,17 @@ fn balancer(
             None => backend,
         }
     });
-    let options = BalancerConfig {
-        algorithm: balance.algorithm,
-        health: HealthPolicy {
-            unhealthy_after: health.unhealthy_after.get(),
-            healthy_after: health.healthy_after.get(),
-            ..HealthPolicy::default()
-        },
-        ejection: Some(*ejection),
-        zone: balance.zone.clone(),
-        load_bound: balance.load_bound,
-        ..BalancerConfig::default()
-    };
-    options.builder().observer(|event| tracing::info!("{event}")).backends(backends).build()
+    let health = HealthPolicy::default()
+        .unhealthy_after(health.unhealthy_after.get())
+        .healthy_after(health.healthy_after.get());
+    let mut builder = Balancer::builder(balance.algorithm).health(health).ejection(*ejection);
+    if let Some(zone) = &balance.zone {
+        builder = builder.zone(zone);
+    }
+    if let Some(factor) = balance.load_bound {
+        builder = builder.load_bound(factor);
+    }
+    builder.observer(|event| tracing::info!("{event}")).backends(backends).build()
 }
 
 /// Returns the value of a cookie.

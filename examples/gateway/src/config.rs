@@ -2,6 +2,7 @@
 //! explains all options.
 
 pub(crate) mod defaults;
+mod policy;
 mod route;
 mod value;
 
@@ -17,13 +18,14 @@ use http::uri::Authority;
 use serde::Deserialize;
 use service::Error;
 use voussoir::balance::{Algorithm, EjectionPolicy};
-use voussoir::breaker::PolicyConfig;
 use voussoir::duration;
 use voussoir::ratelimit::TokenBucket;
 use voussoir::ratelimit::client_key::Network;
 
+pub use self::policy::Policy;
 pub use self::route::Route;
 use crate::config_error::{at_option, read};
+pub use crate::faults::Faults;
 use crate::metrics::Metrics;
 use crate::plan::Plan;
 
@@ -41,7 +43,7 @@ pub struct Config {
     /// The rate limit of each client.
     pub limit: ClientLimit,
     /// Timeouts, retries, hedging, breakers, and bulkheads.
-    pub policy: PolicyConfig,
+    pub policy: Policy,
     /// How requests are distributed.
     pub balance: Balance,
     /// When an upstream with many failed requests gets no requests.
@@ -102,6 +104,7 @@ pub struct ClientLimit {
 #[serde(deny_unknown_fields)]
 pub struct Balance {
     /// The algorithm, such as `"least_connections"`.
+    #[serde(deserialize_with = "value::algorithm")]
     pub algorithm: Algorithm,
     /// The key by which a hash ring chooses the upstream, instead of the algorithm.
     pub hash: Option<HashKey>,

@@ -36,6 +36,7 @@ mod connection;
 mod console;
 mod dashboard;
 mod demo;
+mod faults;
 mod headers;
 mod health;
 mod inbound;

@@ -16,10 +16,10 @@ use tower::{Service, ServiceBuilder, ServiceExt};
 use voussoir::ConfigError;
 use voussoir::balance::{Algorithm, Backend, Balancer};
 use voussoir::breaker::{
-    BreakerConfig, BreakerEvent, CircuitBreaker, Faults, Policy, PolicyConfig,
+    BreakerEvent, CircuitBreaker, CircuitBreakerBuilder, Policy, PolicyBuilder,
 };
 use voussoir::tower::{
-    Balanced, BalancedFuture, PolicyLayer, RateLimitLayer, ReplayBody, RequestError, TrackedBody,
+    Balanced, PolicyLayer, RateLimitLayer, ReplayBody, RequestError, ResponseFuture, TrackedBody,
 };
 
 use crate::auth::Identity;
@@ -27,6 +27,7 @@ use crate::call::{Call, Targets};
 use crate::call_metrics::CallMetrics;
 use crate::cluster::Cluster;
 use crate::config::{self, Config};
+use crate::faults::Faults;
 use crate::limits::Limits;
 use crate::metrics::Metrics;
 use crate::plan::{Invalid, Plan};
@@ -45,7 +46,7 @@ pub(crate) struct Route {
     pub(crate) limits: Arc<Limits>,
     pub(crate) targets: Arc<Targets>,
     pub(crate) metrics: Arc<CallMetrics>,
-    policy_config: PolicyConfig,
+    policy_config: PolicyBuilder,
     policy: Policy,
     stack: Stack,
 }
@@ -76,13 +77,12 @@ impl Route {
         let limits = limits.unwrap_or_else(|| Arc::clone(&plan.limits));
 
         let section = if route.policy.is_some() { &format!("{path}.policy") } else { "policy" };
-        let mut policy_config = route.policy.clone().unwrap_or_else(|| config.policy.clone());
-        // Each upstream has its own breaker.
-        let breaker = policy_config.breaker.take();
+        let options = route.policy.as_ref().unwrap_or(&config.policy);
+        let (policy_config, breaker) = (options.shared_parts(), options.breaker.clone());
         let policy = match old.filter(|old| old.policy_config == policy_config) {
             Some(old) => old.policy.clone(),
             None => policy_config
-                .builder()
+                .clone()
                 .observer(count_retries(&metrics.retries))
                 .build()
                 .map_err(|error| Invalid::option(section, &error))?,
@@ -92,9 +92,9 @@ impl Route {
         for name in route.to.keys() {
             clusters.push(Arc::clone(plan.cluster(&format!("{path}.to"), name)?));
         }
-        let faults = route.faults.map(Faults::new).transpose();
+        let faults = route.faults.map(Faults::checked).transpose();
         let faults = faults.map_err(|error| Invalid::option(&format!("{path}.faults"), &error))?;
-        let breakers = breakers(breaker, &clusters, old)
+        let breakers = breakers(breaker.as_ref(), &clusters, old)
             .map_err(|error| Invalid::option(&format!("{section}.breaker"), &error))?;
         let targets = Targets { breaker, breakers, faults };
         let mirror =
@@ -182,6 +182,10 @@ fn stack(
             }
             request
         })
+        // The policy has no breaker, so only the balancer watches the body.
+        .map_response(|response: Response<TrackedBody<TrackedBody<UpstreamBody>>>| {
+            response.map(TrackedBody::into_inner)
+        })
         .layer(policy)
         .service(split);
     // All these services are always ready.
@@ -236,7 +240,7 @@ fn split(route: &config::Route, clusters: &[Arc<Cluster>], path: &str) -> Result
         let shares = route.to.iter().enumerate();
         let shares = shares
             .map(|(index, (name, share))| Backend::new(name.as_str(), index).with_weight(*share));
-        Balancer::builder(Algorithm::WeightedRoundRobin).backends(shares).build()
+        Balancer::builder(Algorithm::RoundRobin).backends(shares).build()
     });
     let shares = shares.transpose().map_err(|error| Invalid::option(path, &error))?;
     if route.to.values().all(|share| *share == 0) {
@@ -249,7 +253,7 @@ fn split(route: &config::Route, clusters: &[Arc<Cluster>], path: &str) -> Result
 impl Service<Request<ReplayBody<RequestBody>>> for Split {
     type Response = Response<TrackedBody<UpstreamBody>>;
     type Error = RequestError;
-    type Future = BalancedFuture<Upstream, ReplayBody<RequestBody>>;
+    type Future = ResponseFuture<TrackedBody<UpstreamBody>, RequestError>;
 
     fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), RequestError>> {
         Poll::Ready(Ok(()))
@@ -269,17 +273,17 @@ impl Service<Request<ReplayBody<RequestBody>>> for Split {
 
 /// Creates a breaker for each upstream of a route, or takes over those with the same options.
 fn breakers(
-    config: Option<BreakerConfig>,
+    config: Option<&CircuitBreakerBuilder>,
     clusters: &[Arc<Cluster>],
     old: Option<&Route>,
-) -> Result<BTreeMap<String, Arc<CircuitBreaker>>, ConfigError> {
+) -> Result<BTreeMap<String, CircuitBreaker>, ConfigError> {
     let Some(config) = config else { return Ok(BTreeMap::new()) };
-    let old = old.map(|old| &old.targets).filter(|old| old.breaker == Some(config));
+    let old = old.map(|old| &old.targets).filter(|old| old.breaker.as_ref() == Some(config));
     let upstreams = clusters.iter().flat_map(|cluster| &cluster.upstreams);
     let breakers = upstreams.map(|upstream| {
         let breaker = match old.and_then(|old| old.breakers.get(upstream.id())) {
-            Some(breaker) => Arc::clone(breaker),
-            None => Arc::new(config.builder().build()?),
+            Some(breaker) => breaker.clone(),
+            None => config.clone().build()?,
         };
         Ok((upstream.id().to_owned(), breaker))
     });

@@ -8,11 +8,12 @@ use std::time::{Duration, Instant};
 use futures_util::FutureExt;
 use http::header::SET_COOKIE;
 use http::{HeaderMap, HeaderValue, Request, Response};
+use http_body::Body as _;
 use serde::Serialize;
 use serde_json::Value;
 use tower::Service;
 use voussoir::balance::{BackendStatus, Health};
-use voussoir::breaker::{BreakerState, TokioSleep};
+use voussoir::breaker::{BreakerState, CircuitBreaker, Outcome};
 use voussoir::tower::Classify;
 
 use crate::call::{Call, Targets};
@@ -98,7 +99,7 @@ impl Upstream {
         running: Option<bool>,
     ) -> UpstreamStatus {
         let breakers = routes.filter_map(|targets| targets.breakers.get(self.id()));
-        let mut breakers = breakers.map(|breaker| breaker.state());
+        let mut breakers = breakers.map(CircuitBreaker::state);
         let breaker = breakers.find(|breaker| *breaker != BreakerState::Closed);
         let state = match breaker {
             _ if backend.draining => "draining",
@@ -129,7 +130,11 @@ impl Upstream {
         // If the breaker refuses the request, those of all other upstreams did, too. Without a permit,
         // the gateway does not refuse all clients because the requests of a few of them failed.
         let breaker = call.and_then(|call| call.targets.breakers.get(self.id()));
-        let permit = breaker.and_then(|it| Some(it.try_acquire().ok()?.into_owned(it)));
+        let mut permit = breaker.and_then(|breaker| breaker.try_acquire().ok());
+        if let Some(permit) = permit.as_mut().filter(|_| !request.body().is_end_stream()) {
+            // Without a report, a client that stalls its upload and leaves would count against the upstream.
+            permit.report(Outcome::Ignored, Duration::ZERO);
+        }
         let started = Instant::now();
         let sent = Arc::clone(&self.0.pool).send(request, self.0.response_timeout);
         // With `async`, the large future would be stored twice.
@@ -177,14 +182,12 @@ impl Service<Request<Body>> for Upstream {
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
         let (upstream, call) = (self.clone(), request.extensions().get::<Arc<Call>>().cloned());
-        match call {
-            Some(call) if call.targets.faults.is_some() => Box::pin(async move {
-                let faults = call.targets.faults.as_ref().expect("checked above");
-                let (fault, send) =
-                    (|| Problem::InjectedFault, || upstream.send(request, Some(&call)));
-                faults.call_async(TokioSleep, fault, send).await
+        match call.as_ref().and_then(|call| call.targets.faults) {
+            Some(faults) => Box::pin(async move {
+                faults.inject().await?;
+                upstream.send(request, call.as_deref()).await
             }),
-            call => Box::pin(upstream.send(request, call.as_deref())),
+            None => Box::pin(upstream.send(request, call.as_deref())),
         }
     }
 }

@@ -11,7 +11,6 @@ use backon::{ExponentialBuilder, Retryable as _};
 use failsafe::futures::CircuitBreaker as _;
 use recloser::{AsyncRecloser, Recloser};
 use tokio::time::timeout;
-use voussoir::TokioSleep;
 use voussoir::breaker::{Backoff, CircuitBreaker, Policy, Retry};
 
 use crate::harness::case::{Case, Contestant, Span, Timed};
@@ -46,9 +45,7 @@ fn protected(name: &str, succeeds: fn(u64) -> bool) -> Timed {
     };
 
     let policy = policy().expect("the options are valid");
-    let ours = calling("voussoir", async move || {
-        policy.call_async(TokioSleep, |_| server()).await.is_ok()
-    });
+    let ours = calling("voussoir", async move || policy.call_async(|_| server()).await.is_ok());
 
     let backoff =
         ExponentialBuilder::new().with_min_delay(FIRST_DELAY).with_max_times(2).with_jitter();
@@ -68,11 +65,11 @@ fn protected(name: &str, succeeds: fn(u64) -> bool) -> Timed {
 }
 
 fn policy() -> Result<Policy, voussoir::ConfigError> {
-    let backoff = Backoff::exponential(FIRST_DELAY).full_jitter();
+    let backoff = Backoff::exponential(FIRST_DELAY).jitter();
     Policy::builder()
         .timeout(TIMEOUT)
-        .retry(Retry::builder(backoff).max_attempts(3).idempotent().build()?)
-        .breaker(CircuitBreaker::builder().build()?)
+        .retry(Retry::new(backoff).max_attempts(3).idempotent())
+        .breaker(CircuitBreaker::builder())
         .build()
 }
 

@@ -1,18 +1,15 @@
 //! Shows a circuit breaker during an outage.
 
-use std::time::Duration;
-
-use voussoir::Outcome;
-use voussoir::breaker::{BreakerState, CircuitBreaker, Window};
-use voussoir::time::Nanos;
+use voussoir::breaker::{BreakerState, CircuitBreaker};
+use voussoir::time::{ManualClock, Nanos};
 use voussoir_benches::svg::{Picture, WIDTH};
 
 use super::File;
 
-const SECONDS: u64 = 100;
+const SECONDS: u64 = 70;
 const CALLS_PER_SECOND: u64 = 20;
 /// The second in which the callee starts to fail, and the one in which it recovers.
-const OUTAGE: (u64, u64) = (15, 55);
+const OUTAGE: (u64, u64) = (15, 40);
 
 /// The number of calls in one second by result, and the state at its end.
 struct Second {
@@ -23,29 +20,22 @@ struct Second {
 }
 
 fn simulate() -> Vec<Second> {
-    let breaker = CircuitBreaker::builder()
-        .window(Window::Calls(60))
-        .open_for(Duration::from_secs(5))
-        .open_growth(2.0)
-        .max_open_for(Duration::from_secs(20))
-        .half_open_calls(5)
-        .ramp_up(Duration::from_secs(15))
-        .seed(7)
-        .build()
-        .expect("valid options");
+    let clock = ManualClock::new();
+    let breaker = CircuitBreaker::builder().clock(&clock).build().expect("valid options");
     let second = |second| {
         let mut seen = Second { succeeded: 0, failed: 0, refused: 0, state: breaker.state() };
         let fails = (OUTAGE.0..OUTAGE.1).contains(&second);
         for call in 0..CALLS_PER_SECOND {
             let now = Nanos::from_millis(second * 1_000 + call * 1_000 / CALLS_PER_SECOND);
-            match breaker.try_acquire_at(now) {
+            clock.set(now);
+            match breaker.try_acquire() {
                 Err(_) => seen.refused += 1,
                 Ok(permit) if fails => {
-                    permit.finish_at(now, Outcome::Failure);
+                    permit.failure();
                     seen.failed += 1;
                 }
                 Ok(permit) => {
-                    permit.finish_at(now, Outcome::Success);
+                    permit.success();
                     seen.succeeded += 1;
                 }
             }
@@ -62,7 +52,7 @@ pub(super) fn draw() -> Vec<File> {
     let (failed, refused) = (total(|second| second.failed), total(|second| second.refused));
     let label = format!(
         "A service gets {CALLS_PER_SECOND} calls per second and fails for {} seconds. The breaker opens, tries \
-         5 calls after 5, 10, and 20 seconds, closes, and lets the load grow slowly. {failed} calls fail; \
+         a few calls after 10 and 20 seconds, and closes. {failed} calls fail; \
          {refused} calls are refused.",
         OUTAGE.1 - OUTAGE.0
     );

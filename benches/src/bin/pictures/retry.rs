@@ -3,12 +3,11 @@
 use std::cell::Cell;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
-use std::future::{poll_fn, ready};
-use std::task::{Context, Poll, Waker};
+use std::future::ready;
+use std::task::{Context, Waker};
 use std::time::Duration;
 
-use voussoir::Random;
-use voussoir::breaker::{Backoff, Retry, RetryBudget, RetryBuilder};
+use voussoir::breaker::{Backoff, ErrorClass, Policy, Retry};
 use voussoir::time::{ManualClock, Nanos};
 use voussoir_benches::svg::{Picture, WIDTH};
 
@@ -29,17 +28,12 @@ fn herd() -> String {
     const BIN: u64 = 20;
     let cap = Duration::from_secs(10);
     let exponential = Backoff::exponential(BASE).cap(cap);
-    let rows = [
-        ("no jitter", exponential.clone()),
-        ("equal jitter", exponential.clone().equal_jitter()),
-        ("full jitter", exponential.full_jitter()),
-        ("decorrelated", Backoff::decorrelated(BASE).cap(cap)),
-    ];
+    let rows = [("no jitter", exponential.clone()), ("jitter", exponential.jitter())];
     let height = 34.0 + ROW * rows.len() as f64 + 30.0;
     let mut picture = Picture::new(
         height,
         "When 1,000 clients retry that failed at the same time, over four seconds. Without jitter, all \
-         retry at the same moments; with equal, full, and decorrelated jitter, they spread out.",
+         retry at the same moments; with jitter, they spread out.",
     );
     picture.text(
         LEFT,
@@ -51,9 +45,9 @@ fn herd() -> String {
     for (row, (name, backoff)) in rows.into_iter().enumerate() {
         let bottom = 34.0 + ROW * (row + 1) as f64;
         let mut bins = vec![0_u32; (MILLIS / BIN) as usize];
-        for client in 0..1_000 {
+        for _ in 0..1_000 {
             let mut at = Duration::ZERO;
-            for delay in backoff.delays(Random::seeded(client)) {
+            for delay in (1..u32::MAX).map(|failures| backoff.delay(failures)) {
                 at += delay;
                 let Some(bin) = bins.get_mut((at.as_millis() as u64 / BIN) as usize) else { break };
                 *bin += 1;
@@ -74,15 +68,10 @@ fn herd() -> String {
 const SECONDS: u64 = 60;
 
 /// Returns the attempts per second at a server with 100 calls per second that fails from 15 s to 40 s.
-fn simulate(retry: RetryBuilder) -> Vec<u32> {
+fn simulate(retry: Retry) -> Vec<u32> {
     let clock = &ManualClock::new();
-    let retry = retry.clock(clock.clone()).build().expect("valid options");
+    let policy = Policy::builder().retry(retry).clock(clock).build().expect("valid options");
     let wake_at = Cell::new(Nanos::ZERO);
-    let sleep = |delay| {
-        let due = clock.now().saturating_add(delay);
-        wake_at.set(due);
-        poll_fn(move |_| if clock.now() < due { Poll::Pending } else { Poll::Ready(()) })
-    };
     let outage = Nanos::from_secs(15)..Nanos::from_secs(40);
     let work = |_| ready(if outage.contains(&clock.now()) { Err(()) } else { Ok(()) });
     let mut seconds = vec![0_u32; SECONDS as usize];
@@ -96,7 +85,11 @@ fn simulate(retry: RetryBuilder) -> Vec<u32> {
             *count += 1;
         }
         if call == calls.len() {
-            calls.push(Box::pin(retry.call_async(sleep, work)));
+            calls.push(Box::pin(policy.call_async_with(
+                work,
+                |()| ErrorClass::Transient,
+                |_, delay| wake_at.set(clock.now().saturating_add(delay)),
+            )));
         }
         if calls[call].as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending() {
             events.push(Reverse((wake_at.get().as_nanos(), call)));
@@ -113,17 +106,16 @@ fn outage() -> String {
     const RIGHT: f64 = WIDTH - 110.0;
     const MOST: f64 = 400.0;
     let builder = || {
-        let backoff = Backoff::exponential(BASE).full_jitter();
-        Retry::builder(backoff).idempotent().max_attempts(4).seed(7)
+        let backoff = Backoff::exponential(BASE).jitter();
+        Retry::new(backoff).idempotent().max_attempts(4)
     };
-    let budget = RetryBudget::ratio(0.2).per_second(0.0).build().expect("valid options");
     let without = simulate(builder());
-    let with = simulate(builder().budget(budget));
+    let with = simulate(builder().budget(0.2));
 
     let mut picture = Picture::new(
         BOTTOM + 36.0,
         "Attempts per second at a server that gets 100 calls per second and fails from second 15 to 40. \
-         Without a budget, it gets about 400; with a budget of 20%, about 120.",
+         Without a budget, it gets about 400; with a budget of 20%, about 130 on average.",
     );
     let x = |second: f64| LEFT + (RIGHT - LEFT) * second / SECONDS as f64;
     let y = |count: f64| BOTTOM - (BOTTOM - TOP) * count / MOST;

@@ -1,7 +1,5 @@
-use alloc::sync::Arc;
-use alloc::vec::Vec;
-use core::sync::atomic::{AtomicUsize, Ordering};
-use core::time::Duration;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use crossbeam_utils::CachePadded;
 use parking_lot::Mutex;
@@ -9,14 +7,11 @@ use voussoir_core::{Nanos, Random};
 
 use crate::algorithm::Algorithm;
 use crate::backend::Backend;
-use crate::config::BalancerConfig;
 use crate::handle::BackendHandle;
-use crate::random_source::RandomSource;
 
 /// Available backends of equal preference, and the choice among them.
 pub(crate) struct Group<T> {
     algorithm: Algorithm,
-    latency_decay: Duration,
     members: Vec<Member<T>>,
     /// Whether all weights are equal.
     is_equal: bool,
@@ -30,6 +25,13 @@ struct Member<T> {
     end: u64,
     /// 1 / weight.
     share: f64,
+}
+
+impl<T> Member<T> {
+    /// Returns the calls in flight in relation to the weight.
+    fn load(&self) -> f64 {
+        self.backend.in_flight() as f64 * self.share
+    }
 }
 
 /// Whose turn it is.
@@ -46,8 +48,7 @@ impl<T> Group<T> {
     /// continues where `previous` is.
     pub(crate) fn new(
         backends: impl Iterator<Item = (Arc<BackendHandle<T>>, u64)>,
-        config: &BalancerConfig,
-        random: &RandomSource,
+        algorithm: Algorithm,
         previous: Option<&Self>,
     ) -> Self {
         let mut end = 0;
@@ -57,18 +58,13 @@ impl<T> Group<T> {
         });
         let members: Vec<_> = members.collect();
         let is_equal = members.iter().all(|member| member.weight == members[0].weight);
-        let turns = if is_equal && !config.algorithm.is_weighted() {
+        let turns = if is_equal {
             let next = previous.and_then(|previous| previous.next_of(&members)).unwrap_or(0);
             Turns::Plain(CachePadded::new(AtomicUsize::new(next)))
         } else {
             Turns::Smooth(Mutex::new(()))
         };
-        let (algorithm, latency_decay) = (config.algorithm, config.latency_decay);
-        let group = Self { algorithm, latency_decay, members, is_equal, turns };
-        if config.random_start && previous.is_none() {
-            (0..random.generator().below(1024)).for_each(|_| _ = group.take_turn());
-        }
-        group
+        Self { algorithm, members, is_equal, turns }
     }
 
     /// Returns the index in `members` of the first backend of this group, from the next turn on, that
@@ -82,44 +78,28 @@ impl<T> Group<T> {
     }
 
     /// Chooses a backend that `accepts` accepts.
-    #[inline]
     pub(crate) fn choose(
         &self,
         now: Nanos,
-        random: &RandomSource,
         accepts: impl Fn(&Backend<T>) -> bool,
     ) -> Option<&Arc<BackendHandle<T>>> {
         let accepts = |index: usize| accepts(&self.members[index].backend.backend);
         let index = match self.algorithm {
-            Algorithm::RoundRobin | Algorithm::WeightedRoundRobin | Algorithm::IpHash => {
-                self.next_in_turn(random, accepts)
-            }
-            Algorithm::Random | Algorithm::WeightedRandom => {
-                let mut random = random.generator();
+            Algorithm::RoundRobin => self.next_in_turn(accepts),
+            Algorithm::Random => {
+                let mut random = Random::from_entropy();
                 let drawn = self.draw(&mut random);
                 if accepts(drawn) { Some(drawn) } else { self.draw_among(&mut random, accepts) }
             }
-            Algorithm::LeastConnections if self.is_equal => {
-                self.least_loaded(|member| member.backend.in_flight(), accepts)
-            }
-            Algorithm::LeastConnections
-            | Algorithm::WeightedLeastConnections
-            | Algorithm::LeastResponseTime => {
-                self.least_loaded(|member| self.load(member, now), accepts)
-            }
+            Algorithm::LeastConnections => self.least_loaded(accepts),
             Algorithm::PowerOfTwo | Algorithm::PeakEwma => {
-                self.less_loaded_of_two(now, &mut random.generator(), accepts)
+                self.less_loaded_of_two(now, &mut Random::from_entropy(), accepts)
             }
         };
         index.map(|index| &self.members[index].backend)
     }
 
-    #[inline]
-    fn next_in_turn(
-        &self,
-        random: &RandomSource,
-        accepts: impl Fn(usize) -> bool,
-    ) -> Option<usize> {
+    fn next_in_turn(&self, accepts: impl Fn(usize) -> bool) -> Option<usize> {
         let turn = self.take_turn();
         if accepts(turn) {
             return Some(turn);
@@ -132,25 +112,19 @@ impl<T> Group<T> {
             }
             // Do not wait for the next turn of an accepted backend: a light one can be thousands of
             // turns away.
-            Turns::Smooth(_) => self.draw_among(&mut random.generator(), accepts),
+            Turns::Smooth(_) => self.draw_among(&mut Random::from_entropy(), accepts),
         }
     }
 
     /// Chooses the backend with the lowest load. Of equals, takes the one whose turn comes first.
-    #[inline]
-    fn least_loaded<L: PartialOrd + Default>(
-        &self,
-        load: impl Fn(&Member<T>) -> L,
-        accepts: impl Fn(usize) -> bool,
-    ) -> Option<usize> {
+    fn least_loaded(&self, accepts: impl Fn(usize) -> bool) -> Option<usize> {
         let turn = self.take_turn();
-        let mut least: Option<(L, usize)> = None;
+        let mut least: Option<(f64, usize)> = None;
         for (index, member) in self.members_from(turn) {
-            let load = load(member);
+            let load = member.load();
             if least.as_ref().is_none_or(|(least, _)| load < *least) && accepts(index) {
-                let is_idle = load == L::default();
                 least = Some((load, index));
-                if is_idle {
+                if load == 0.0 {
                     break;
                 }
             }
@@ -160,7 +134,6 @@ impl<T> Group<T> {
         Some(index)
     }
 
-    #[inline]
     fn less_loaded_of_two(
         &self,
         now: Nanos,
@@ -176,25 +149,26 @@ impl<T> Group<T> {
             let other = self.draw_among(random, |index| index != one && accepts(index));
             (one, other.unwrap_or(one))
         };
-        let load = |index: usize| self.load(&self.members[index], now);
-        Some(if load(other) < load(one) { other } else { one })
+        Some(if self.is_better(&self.members[other], &self.members[one], now) {
+            other
+        } else {
+            one
+        })
     }
 
-    /// Returns the load of a backend in relation to its weight: its calls in flight, or the expected
-    /// duration of one more call.
-    #[inline]
-    fn load(&self, member: &Member<T>, now: Nanos) -> f64 {
-        // Signed numbers convert to floating point faster than unsigned ones.
-        let in_flight = member.backend.in_flight().cast_signed() as f64;
-        if self.algorithm.is_timed() {
-            let latency = &member.backend.latency;
-            return latency.cost_at(now, self.latency_decay, in_flight) * member.share;
+    fn is_better(&self, other: &Member<T>, drawn: &Member<T>, now: Nanos) -> bool {
+        if self.algorithm != Algorithm::PeakEwma {
+            return other.load() < drawn.load();
         }
-        in_flight * member.share
+        let mean_weight = self.total_weight() as f64 / self.members.len() as f64;
+        let cost =
+            |member: &Member<T>| member.backend.latency.cost(member.load() * mean_weight, now);
+        // Response times are never equal. Without a margin, their noise would outweigh the draw by weight.
+        let margin = if self.is_equal { 1.0 } else { 1.5 };
+        cost(other) * margin < cost(drawn)
     }
 
     /// Returns the index of the backend whose turn it is.
-    #[inline]
     fn take_turn(&self) -> usize {
         match &self.turns {
             Turns::Plain(turns) => turns.fetch_add(1, Ordering::Relaxed) % self.members.len(),
@@ -224,7 +198,6 @@ impl<T> Group<T> {
     }
 
     /// Skips the turns between `turn`, which was taken, and `chosen`, which got the call instead.
-    #[inline]
     fn skip_turns(&self, turn: usize, chosen: usize) {
         if let Turns::Plain(turns) = &self.turns
             && chosen != turn
@@ -235,7 +208,6 @@ impl<T> Group<T> {
     }
 
     /// Returns all members with their indexes, beginning with the index `start`.
-    #[inline]
     fn members_from(&self, start: usize) -> impl Iterator<Item = (usize, &Member<T>)> {
         let (before, rest) = self.members.split_at(start);
         (start..).zip(rest).chain((0..).zip(before))
@@ -246,13 +218,11 @@ impl<T> Group<T> {
     }
 
     /// Draws a backend by weight.
-    #[inline]
     fn draw(&self, random: &mut Random) -> usize {
         self.at_weight(random.below_u64(self.total_weight()))
     }
 
     /// Draws a backend other than `excluded` by weight, or returns `excluded` if it is the only one.
-    #[inline]
     fn draw_other(&self, random: &mut Random, excluded: usize) -> usize {
         if self.members.len() == 1 {
             return excluded;
@@ -263,7 +233,6 @@ impl<T> Group<T> {
     }
 
     /// Returns the backend in whose part of the total weight `position` is.
-    #[inline]
     fn at_weight(&self, position: u64) -> usize {
         if self.is_equal {
             return (position / self.members[0].weight) as usize;

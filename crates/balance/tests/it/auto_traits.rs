@@ -1,8 +1,8 @@
 //! Which types can move between threads, and which are `Copy`.
 
 use voussoir_balance::{
-    Algorithm, Backend, BackendStatus, Balancer, BalancerBuilder, BalancerConfig, BalancerEvent,
-    EjectionPolicy, Health, HealthPolicy, NoBackend, Pick, SlowStart, UnknownBackend,
+    Algorithm, Backend, BackendStatus, Balancer, BalancerBuilder, BalancerEvent, EjectionPolicy,
+    Health, HealthPolicy, NoBackend, Pick, UnknownBackend,
 };
 
 const fn shared<T: Send + Sync + Unpin + 'static>() {}
@@ -14,7 +14,6 @@ struct NotClone;
 const _: () = {
     shared::<Balancer<String>>();
     shared::<BalancerBuilder<String>>();
-    shared::<BalancerConfig>();
     shared::<BalancerEvent>();
     shared::<Pick<String>>();
     shared::<Backend<String>>();
@@ -28,5 +27,4 @@ const _: () = {
     copy::<Health>();
     copy::<HealthPolicy>();
     copy::<NoBackend>();
-    copy::<SlowStart>();
 };

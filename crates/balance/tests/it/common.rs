@@ -61,5 +61,9 @@ impl Events {
 pub(crate) fn observed(count: usize) -> (BalancerBuilder<usize>, ManualClock, Events) {
     let (clock, events) = (ManualClock::new(), Events::default());
     let builder = builder(Algorithm::RoundRobin, count);
-    (builder.clock(clock.clone()).observer(events.observer()), clock, events)
+    (builder.clock(&clock).observer(events.observer()), clock, events)
+}
+
+pub(crate) fn is_idle<T>(balancer: &Balancer<T>, id: &str) -> bool {
+    balancer.backends().iter().any(|backend| &*backend.id == id && backend.in_flight == 0)
 }

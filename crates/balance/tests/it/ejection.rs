@@ -2,21 +2,14 @@
 
 use std::time::Duration;
 
-use voussoir_balance::{
-    Algorithm, Backend, Balancer, EjectionPolicy, Nanos, Outcome, Pick, SlowStart,
-};
-use voussoir_core::ManualClock;
+use voussoir_balance::{Algorithm, Backend, Balancer, EjectionPolicy, Outcome, Pick};
+use voussoir_core::{ManualClock, Nanos};
 
 use crate::common::{available, builder, observed, picked};
 
-const POLICY: EjectionPolicy = EjectionPolicy {
-    failure_rate: 0.5,
-    min_calls: 4,
-    window: Duration::from_secs(10),
-    base_duration: Duration::from_secs(30),
-    max_duration: Duration::from_secs(5 * 60),
-    max_share: 0.1,
-};
+fn policy() -> EjectionPolicy {
+    EjectionPolicy::default().window(8).max_share(0.1)
+}
 
 fn call(balancer: &Balancer<usize>, id: &str, outcomes: &[Outcome]) {
     for outcome in outcomes {
@@ -28,15 +21,14 @@ const FAILURES: &[Outcome] =
     &[Outcome::Failure, Outcome::TimedOut, Outcome::Failure, Outcome::Failure];
 
 #[test]
-fn a_backend_is_ejected_if_more_than_half_of_its_calls_fail() {
+fn a_backend_is_ejected_if_half_of_its_calls_fail() {
     use Outcome::{Failure, Ignored, Refused, Success, TimedOut};
 
     let (builder, clock, events) = observed(3);
-    let balancer = builder.ejection(POLICY).build().expect("valid");
-    call(&balancer, "1", &[Success, TimedOut, Failure, Refused, Ignored]);
-    assert_eq!(available(&balancer), "012", "three calls count, which are too few");
-    call(&balancer, "1", &[Success]);
-    assert_eq!(available(&balancer), "012", "half is not more than half");
+    let balancer = builder.ejection(policy()).build().expect("valid");
+    call(&balancer, "1", &[Success, TimedOut, Failure, Failure, Refused, Ignored]);
+    assert_eq!(available(&balancer), "012", "three of eight");
+    call(&balancer, "1", &[Success; 4]);
     call(&balancer, "1", &[Failure]);
     assert_eq!(available(&balancer), "02");
 
@@ -47,12 +39,12 @@ fn a_backend_is_ejected_if_more_than_half_of_its_calls_fail() {
     assert_eq!(events.take(), ["`1` is ejected for 30s", "`1` returned from its ejection"]);
 }
 
-/// Gateway review, "flapping": a backend that fails again and again stays away longer each time.
+/// A backend that fails again and again stays away longer each time.
 #[test]
 fn each_ejection_is_longer_until_the_backend_works_for_a_while() {
     let (builder, clock, events) = observed(2);
-    let balancer = builder.ejection(POLICY).build().expect("valid");
-    for (pause, duration) in [(0, "30s"), (0, "1m"), (9, "1m30s"), (10, "1m30s"), (1_000, "30s")] {
+    let balancer = builder.ejection(policy()).build().expect("valid");
+    for (pause, duration) in [(0, "30s"), (0, "1m"), (29, "1m30s"), (30, "1m30s"), (1_000, "30s")] {
         clock.advance(Duration::from_secs(pause));
         call(&balancer, "0", FAILURES);
         assert_eq!(events.take().pop(), Some(format!("`0` is ejected for {duration}")));
@@ -64,7 +56,7 @@ fn each_ejection_is_longer_until_the_backend_works_for_a_while() {
 #[test]
 fn at_most_the_maximal_share_is_ejected() {
     let (builder, clock, _) = observed(10);
-    let policy = EjectionPolicy { max_share: 0.25, ..POLICY };
+    let policy = policy().max_share(0.25);
     let balancer = builder.ejection(policy).build().expect("valid");
     for id in ["0", "1", "2", "3"] {
         call(&balancer, id, FAILURES);
@@ -81,7 +73,7 @@ fn at_most_the_maximal_share_is_ejected() {
 #[test]
 fn one_backend_can_always_be_ejected() {
     let (builder, ..) = observed(2);
-    let balancer = builder.ejection(POLICY).build().expect("valid");
+    let balancer = builder.ejection(policy()).build().expect("valid");
     call(&balancer, "0", FAILURES);
     call(&balancer, "1", FAILURES);
     assert_eq!(available(&balancer), "1");
@@ -90,7 +82,7 @@ fn one_backend_can_always_be_ejected() {
 #[test]
 fn calls_that_end_during_an_ejection_do_not_count() {
     let (builder, clock, events) = observed(2);
-    let balancer = builder.ejection(POLICY).build().expect("valid");
+    let balancer = builder.ejection(policy()).build().expect("valid");
     let late: Vec<_> = (0..50).map(|_| balancer.pick_ordered(["0"]).expect("available")).collect();
     call(&balancer, "0", FAILURES);
     late.into_iter().for_each(Pick::failure);
@@ -102,10 +94,10 @@ fn calls_that_end_during_an_ejection_do_not_count() {
 #[test]
 fn calls_to_a_removed_backend_do_not_eject_its_successor() {
     let (builder, _, events) = observed(2);
-    let balancer = builder.ejection(POLICY).build().expect("valid");
+    let balancer = builder.ejection(policy()).build().expect("valid");
     let late: Vec<_> = (0..9).map(|_| balancer.pick_ordered(["0"]).expect("available")).collect();
     balancer.remove("0").expect("known id");
-    balancer.replace(Backend::new("0", 0));
+    balancer.insert(Backend::new("0", 0));
     late.into_iter().for_each(Pick::failure);
     assert_eq!((available(&balancer).as_str(), events.take().len()), ("10", 0));
 }
@@ -114,16 +106,37 @@ fn calls_to_a_removed_backend_do_not_eject_its_successor() {
 fn a_clock_that_goes_backward_is_harmless() {
     let clock = ManualClock::new();
     clock.set(Nanos::from_secs(1_000));
-    let builder = builder(Algorithm::PeakEwma, 3).clock(clock.clone()).ejection(POLICY);
-    let balancer = builder.slow_start(SlowStart::default()).build().expect("valid");
+    let builder = builder(Algorithm::PeakEwma, 3).clock(&clock).ejection(policy());
+    let balancer = builder.slow_start(Duration::from_secs(30)).build().expect("valid");
     let late = balancer.pick().expect("available");
     call(&balancer, "1", FAILURES);
     clock.set(Nanos::ZERO);
     late.success();
     assert_eq!(available(&balancer), "02");
-    balancer.replace(Backend::new("3", 3));
+    balancer.insert(Backend::new("3", 3));
     assert!(balancer.pick().is_ok());
     clock.set(Nanos::MAX);
     assert_eq!(available(&balancer), "0123");
     assert!(balancer.pick().is_ok());
+}
+
+#[test]
+fn by_default_timeouts_around_the_calls_eject_up_to_half_of_the_backends() {
+    let (builder, clock, _) = observed(5);
+    let balancer = builder.build().expect("valid");
+    for _ in 0..50 {
+        let _hanging = balancer.pick().expect("available");
+        clock.advance(Duration::from_secs(1));
+    }
+    assert_eq!(available(&balancer), "234");
+}
+
+#[test]
+fn a_share_of_0_turns_ejection_off() {
+    for algorithm in Algorithm::ALL {
+        let balancer =
+            builder(algorithm, 2).ejection(policy().max_share(0.0)).build().expect("valid");
+        call(&balancer, "0", FAILURES);
+        assert_eq!(available(&balancer), "01");
+    }
 }

@@ -1,8 +1,6 @@
 //! Which backends get calls: health checks, panic mode, manual control, priorities, and zones.
 
-use voussoir_balance::{
-    Algorithm, Backend, Balancer, EjectionPolicy, Health, HealthPolicy, Outcome,
-};
+use voussoir_balance::{Algorithm, Backend, Balancer, EjectionPolicy, Outcome};
 
 use crate::common::{available, builder, check, observed, picked, weighted};
 
@@ -26,30 +24,20 @@ fn only_consecutive_checks_change_the_health() {
     assert_eq!(available(&balancer), "1", "a timeout is the third failure");
 }
 
-#[test]
-fn the_first_check_decides_if_configured() {
-    let policy = HealthPolicy { first_decides: true, ..HealthPolicy::default() };
-    let balancer = builder(Algorithm::RoundRobin, 2).health(policy).build().expect("valid");
-    for (checks, expected) in [("F", "1"), ("S", "1"), ("S", "01"), ("F", "01")] {
-        check(&balancer, "0", checks);
-        assert_eq!(available(&balancer), expected);
-    }
-}
-
-/// Gateway review, defect 1: one client whose requests fail must not turn the service off.
+/// One client whose requests fail must not turn the service off.
 #[test]
 fn unhealthy_backends_get_calls_if_no_backend_is_healthy() {
     let (builder, _, events) = observed(3);
-    let policy = EjectionPolicy { min_calls: 1, max_share: 1.0, ..EjectionPolicy::default() };
+    let policy = EjectionPolicy::default().window(1).max_share(1.0);
     let balancer = builder.ejection(policy).build().expect("valid");
     check(&balancer, "0", "FFF");
-    for _ in 0..100 {
+    for _ in 0..2 {
         balancer.pick().expect("never refuses because of failures").failure();
     }
-    assert_eq!((available(&balancer).as_str(), balancer.is_panicking()), ("012", true));
+    assert_eq!((available(&balancer).as_str(), !balancer.is_healthy()), ("012", true));
     assert!(!balancer.is_healthy());
-    balancer.force("0", Some(Health::Healthy)).expect("known id");
-    assert_eq!((available(&balancer).as_str(), balancer.is_panicking()), ("0", false));
+    check(&balancer, "0", "SS");
+    assert_eq!((available(&balancer).as_str(), !balancer.is_healthy()), ("0", false));
     assert!(balancer.is_healthy());
     for id in ["0", "1", "2"] {
         balancer.drain(id).expect("known id");
@@ -62,44 +50,18 @@ fn unhealthy_backends_get_calls_if_no_backend_is_healthy() {
 }
 
 #[test]
-fn fail_fast_refuses_calls_if_no_backend_is_healthy() {
-    let balancer = builder(Algorithm::RoundRobin, 2).fail_fast().build().expect("valid");
-    check(&balancer, "0", "FFF");
-    assert!(balancer.pick().is_ok());
-    check(&balancer, "1", "FFF");
-    assert_eq!(balancer.pick().expect_err("both are unhealthy").unhealthy, 2);
-}
-
-#[test]
 fn health_is_ignored_below_the_panic_threshold() {
     let balancer = builder(Algorithm::RoundRobin, 4).panic_below(0.5).build().expect("valid");
     check(&balancer, "0", "FFF");
     check(&balancer, "1", "FFF");
-    assert_eq!((available(&balancer).as_str(), balancer.is_panicking()), ("23", false));
+    assert_eq!((available(&balancer).as_str(), !balancer.is_healthy()), ("23", false));
     check(&balancer, "2", "FFF");
-    assert_eq!((available(&balancer).as_str(), balancer.is_panicking()), ("0123", true));
-    balancer.force("2", Some(Health::Unhealthy)).expect("known id");
+    assert_eq!((available(&balancer).as_str(), !balancer.is_healthy()), ("0123", true));
+    balancer.drain("2").expect("known id");
     balancer.drain("0").expect("known id");
-    assert_eq!(available(&balancer), "3", "forced and draining backends do not count");
+    assert_eq!(available(&balancer), "3", "draining backends do not count");
     check(&balancer, "3", "FFF");
     assert_eq!(available(&balancer), "13");
-}
-
-#[test]
-fn force_overrides_checks_and_drain_overrides_force() {
-    let balancer = builder(Algorithm::RoundRobin, 3).build().expect("valid");
-    check(&balancer, "0", "FFF");
-    balancer.force("0", Some(Health::Healthy)).expect("known id");
-    assert_eq!(available(&balancer), "012");
-    balancer.force("1", Some(Health::Unhealthy)).expect("known id");
-    check(&balancer, "1", "SSS");
-    assert_eq!(available(&balancer), "02");
-    balancer.drain("0").expect("known id");
-    assert_eq!(available(&balancer), "2");
-    balancer.undrain("0").expect("known id");
-    balancer.force("0", None).expect("known id");
-    balancer.force("1", None).expect("known id");
-    assert_eq!(available(&balancer), "12");
 }
 
 #[test]
@@ -109,9 +71,9 @@ fn a_draining_backend_gets_no_calls_and_becomes_idle() {
     balancer.drain("0").expect("known id");
     check(&balancer, "0", "FFFSS");
     assert_eq!(picked(&balancer, 3), "111");
-    assert_eq!(balancer.is_idle("0"), Ok(false));
+    assert!(!crate::common::is_idle(&balancer, "0"));
     call.success();
-    assert_eq!(balancer.is_idle("0"), Ok(true));
+    assert!(crate::common::is_idle(&balancer, "0"));
     balancer.undrain("0").expect("known id");
     assert_eq!(available(&balancer), "01");
 }
@@ -123,7 +85,7 @@ fn a_backend_that_is_drained_during_a_pick_gets_no_call() {
         let balancer = builder(algorithm, 3).build().expect("valid");
         let pick = balancer.pick_if(|backend| {
             balancer.drain(backend.id()).expect("known id");
-            assert_eq!(balancer.is_idle(backend.id()), Ok(true), "it may be stopped now");
+            assert!(crate::common::is_idle(&balancer, backend.id()), "it may be stopped now");
             true
         });
         let picked = pick.map(|pick| pick.id().to_owned());
@@ -137,44 +99,47 @@ fn a_backend_that_is_drained_during_a_pick_gets_no_call() {
 fn a_backend_with_weight_0_gets_no_calls() {
     for algorithm in Algorithm::ALL {
         let balancer = builder(algorithm, 3).build().expect("valid");
-        balancer.set_weight("1", 0).expect("known id");
+        balancer.insert(Backend::new("1", 1).with_weight(0));
         assert!(!picked(&balancer, 30).contains('1'), "{algorithm}");
-        balancer.set_weight("1", u32::MAX).expect("known id");
+        balancer.insert(Backend::new("1", 1).with_weight(u32::MAX));
         let held: Vec<_> = (0..60).map(|_| balancer.pick().expect("a backend")).collect();
         assert!(held.iter().any(|pick| pick.id() == "1"), "{algorithm}");
     }
 }
 
 #[test]
-fn the_next_priority_takes_over_if_too_few_are_available() {
+fn the_next_priority_takes_over_if_none_is_available() {
     let priorities = [0, 0, 1, 1, 2].into_iter().enumerate();
     let backends = priorities
         .map(|(index, priority)| Backend::new(index.to_string(), index).with_priority(priority));
-    let builder = Balancer::builder(Algorithm::RoundRobin).min_available(0.6).backends(backends);
+    let builder = Balancer::builder(Algorithm::RoundRobin).backends(backends);
     let balancer = builder.build().expect("valid");
     assert_eq!(picked(&balancer, 4), "0101");
-    assert_eq!(balancer.pick_excluding(&["0", "1"]).expect("priority 1").id(), "2");
+    assert_eq!(
+        balancer.pick_if(|other| !["0", "1"].contains(&other.id())).expect("priority 1").id(),
+        "2"
+    );
     check(&balancer, "0", "FFF");
-    assert!(["2323", "3232"].contains(&&*picked(&balancer, 4)), "half is less than 0.6");
-    check(&balancer, "2", "FFF");
-    assert_eq!(picked(&balancer, 2), "44");
-    check(&balancer, "4", "FFF");
-    assert_eq!(picked(&balancer, 2), "11", "no priority has enough, so the first one is used");
-    assert_eq!(balancer.pick_excluding(&["1"]).expect("priority 1").id(), "3");
+    assert_eq!(picked(&balancer, 2), "11");
+    check(&balancer, "1", "FFF");
+    assert_eq!(picked(&balancer, 4), "2323");
 }
 
 #[test]
-fn all_zones_share_the_calls_if_too_few_are_available_in_the_own_zone() {
+fn other_zones_get_calls_if_none_is_available_in_the_own_zone() {
     let zones = ["here", "there", "here", "there"].into_iter().enumerate();
     let backends =
         zones.map(|(index, zone)| Backend::new(index.to_string(), index).with_zone(zone));
-    let builder = Balancer::builder(Algorithm::RoundRobin).zone("here").min_available(0.6);
+    let builder = Balancer::builder(Algorithm::RoundRobin).zone("here");
     let balancer = builder.backends(backends).build().expect("valid");
     assert_eq!(picked(&balancer, 4), "0202");
-    assert_eq!(balancer.pick_excluding(&["0", "2"]).expect("the other zone").id(), "1");
+    assert_eq!(
+        balancer.pick_if(|other| !["0", "2"].contains(&other.id())).expect("the other zone").id(),
+        "1"
+    );
     check(&balancer, "0", "FFF");
-    let order = picked(&balancer, 6);
-    assert!(["1", "2", "3"].iter().all(|id| order.matches(id).count() == 2), "{order}");
+    check(&balancer, "2", "FFF");
+    assert_eq!(picked(&balancer, 4), "1313");
 }
 
 #[test]
@@ -189,14 +154,14 @@ fn standby_backends_serve_before_unhealthy_ones() {
 
 #[test]
 fn a_new_balancer_inherits_what_the_old_one_knows() {
-    let policy = EjectionPolicy { min_calls: 1, ..EjectionPolicy::default() };
+    let policy = EjectionPolicy::default().window(1);
     let build = |backends| {
         builder(Algorithm::RoundRobin, backends).ejection(policy).build().expect("valid")
     };
     let old = build(4);
     check(&old, "0", "FFF");
     old.drain("1").expect("known id");
-    old.pick_excluding(&["3"]).expect("healthy").failure();
+    old.pick_if(|other| other.id() != "3").expect("healthy").failure();
     assert_eq!(available(&old), "3");
 
     let new = build(5);

@@ -11,7 +11,7 @@ use crate::common::{check, observed};
 /// Ejects a backend, lets it return, makes both backends unhealthy, and one healthy again.
 fn cause_events(observer: impl Fn(&BalancerEvent) + Send + Sync + 'static) {
     let (builder, clock, _) = observed(2);
-    let policy = EjectionPolicy { min_calls: 1, ..EjectionPolicy::default() };
+    let policy = EjectionPolicy::default().window(1);
     let balancer = builder.ejection(policy).observer(observer).build().expect("valid");
     balancer.pick().expect("0 is available").failure();
     clock.advance(Duration::from_secs(30));

@@ -5,7 +5,7 @@ use std::time::Duration;
 use voussoir_balance::{Algorithm, Backend, Balancer, EjectionPolicy, Outcome, Pick};
 use voussoir_core::ManualClock;
 
-use crate::common::{builder, check, picked, weighted};
+use crate::common::{builder, check, picked};
 
 fn letters(algorithm: Algorithm, ids: &[&str]) -> Balancer<()> {
     let backends = ids.iter().map(|id| Backend::new(*id, ()));
@@ -18,7 +18,7 @@ fn round_robin_keeps_its_order_when_backends_change() {
     assert_eq!(picked(&balancer, 6), "abcdab");
     balancer.remove("a").expect("known id");
     assert_eq!(picked(&balancer, 4), "cdbc");
-    balancer.replace(Backend::new("e", ()));
+    balancer.insert(Backend::new("e", ()));
     assert_eq!(picked(&balancer, 5), "debcd");
     check(&balancer, "e", "FFF");
     assert_eq!(picked(&balancer, 4), "bcdb");
@@ -31,7 +31,10 @@ fn round_robin_keeps_its_order_when_backends_change() {
 #[test]
 fn round_robin_gives_the_turn_of_an_excluded_backend_to_the_next() {
     let balancer = letters(Algorithm::RoundRobin, &["a", "b", "c"]);
-    assert_eq!(balancer.pick_excluding(&["a", "b"]).expect("c is available").id(), "c");
+    assert_eq!(
+        balancer.pick_if(|other| !["a", "b"].contains(&other.id())).expect("c is available").id(),
+        "c"
+    );
     assert_eq!(picked(&balancer, 3), "abc");
 }
 
@@ -51,32 +54,20 @@ fn least_connections_picks_the_least_loaded_and_equal_ones_in_turn() {
 }
 
 #[test]
-fn a_random_start_begins_anywhere_and_keeps_the_order() {
-    let mut first = [0; 3];
-    for seed in 0..700 {
-        let builder =
-            Balancer::builder(Algorithm::WeightedRoundRobin).backends(weighted(&[5, 1, 1]));
-        let balancer = builder.random_start().seed(seed).build().expect("valid");
-        let order = picked(&balancer, 14);
-        assert!("001020000102000010200001020000".contains(&order), "{order}");
-        first[order[..1].parse::<usize>().expect("a digit")] += 1;
-    }
-    assert!(first[0] > 400 && first[1] > 60 && first[2] > 60, "{first:?}");
-}
-
-#[test]
 fn the_error_says_why_there_is_no_backend() {
     let balancer = letters(Algorithm::LeastConnections, &["a", "b", "c", "d"]);
     check(&balancer, "a", "FFF");
     balancer.drain("b").expect("known id");
     check(&balancer, "b", "FFF");
-    let error = balancer.pick_excluding(&["c", "d"]).expect_err("no backend is left");
+    let error = balancer
+        .pick_if(|other| !["c", "d"].contains(&other.id()))
+        .expect_err("no backend is left");
     assert_eq!((error.backends, error.unhealthy, error.draining, error.excluded), (4, 1, 1, 2));
     let message = "no backend available: 4 backends, of which 1 unhealthy, 0 ejected, 1 draining, \
                    2 excluded by the caller";
     assert_eq!(error.to_string(), message);
     assert_eq!(error.retry_after(), None);
-    assert_eq!(balancer.pick_excluding(&["c"]).expect("d is available").id(), "d");
+    assert_eq!(balancer.pick_if(|other| other.id() != "c").expect("d is available").id(), "d");
 
     let empty = Balancer::<()>::builder(Algorithm::RoundRobin).build().expect("valid");
     assert_eq!(empty.pick().expect_err("no backends").backends, 0);
@@ -85,12 +76,12 @@ fn the_error_says_why_there_is_no_backend() {
 #[test]
 fn the_error_says_when_an_ejected_backend_returns() {
     let clock = ManualClock::new();
-    let policy = EjectionPolicy { min_calls: 1, ..EjectionPolicy::default() };
-    let balancer = builder(Algorithm::RoundRobin, 2).ejection(policy).clock(clock.clone());
+    let policy = EjectionPolicy::default().window(1);
+    let balancer = builder(Algorithm::RoundRobin, 2).ejection(policy).clock(&clock);
     let balancer = balancer.build().expect("valid");
     balancer.pick_ordered(["0"]).expect("available").failure();
     clock.advance(Duration::from_secs(10));
-    let error = balancer.pick_excluding(&["1"]).expect_err("0 is ejected");
+    let error = balancer.pick_if(|other| other.id() != "1").expect_err("0 is ejected");
     assert_eq!((error.ejected, error.retry_after()), (1, Some(Duration::from_secs(20))));
     assert!(error.to_string().ends_with("; retry after 20s"), "{error}");
 }
@@ -108,7 +99,7 @@ fn a_pick_outlives_the_removal_of_its_backend() {
     let balancer = letters(Algorithm::RoundRobin, &["a"]);
     let pick = balancer.pick().expect("a is available");
     balancer.remove("a").expect("known id");
-    balancer.replace(Backend::new("a", ()));
+    balancer.insert(Backend::new("a", ()));
     assert_eq!((pick.id(), balancer.backends()[0].in_flight), ("a", 0));
     pick.failure();
 }
@@ -118,10 +109,10 @@ fn a_backend_replaces_the_one_with_its_id() {
     let backends = [Backend::new("a", 1), Backend::new("b", 2)];
     let balancer = Balancer::builder(Algorithm::RoundRobin).backends(backends).build().unwrap();
     let running = balancer.pick_if(|backend| backend.id() == "a").unwrap();
-    balancer.replace(Backend::new("a", 3));
-    balancer.replace(Backend::new("c", 4));
+    balancer.insert(Backend::new("a", 3));
+    balancer.insert(Backend::new("c", 4));
     let values: Vec<_> = (0..3).map(|_| *balancer.pick().unwrap().value()).collect();
     assert!([2, 3, 4].iter().all(|value| values.contains(value)), "{values:?}");
     assert_eq!(*running.value(), 1);
-    assert!(balancer.is_idle("a").unwrap());
+    assert!(crate::common::is_idle(&balancer, "a"));
 }

@@ -15,12 +15,12 @@ fn an_observer_may_use_the_balancer() {
     let (inside, seen) = (Arc::clone(&cell), events.clone());
     let observer = move |event: &BalancerEvent| {
         let balancer = inside.get().expect("set after the build");
-        balancer.set_weight("2", 2).expect("known id");
+        balancer.undrain("2").expect("known id");
         let picked = balancer.pick().expect("a backend").id().to_owned();
         // Last: a panic in an observer does not fail the test.
         seen.push(format!("{event}, {} available, picked {picked}", available(balancer)));
     };
-    let policy = EjectionPolicy { min_calls: 1, ..EjectionPolicy::default() };
+    let policy = EjectionPolicy::default().window(1);
     let balancer = builder.ejection(policy).observer(observer).build().expect("valid");
     assert!(cell.set(balancer.clone()).is_ok());
 
@@ -52,7 +52,7 @@ impl Drop for FailOnDrop<'_> {
 fn a_panicking_observer_harms_no_call() {
     let (builder, ..) = observed(2);
     let builder = builder.observer(|_| panic!("in the observer"));
-    let policy = EjectionPolicy { min_calls: 1, ..EjectionPolicy::default() };
+    let policy = EjectionPolicy::default().window(1);
     let balancer = builder.ejection(policy).build().expect("valid");
     check(&balancer, "0", "FFF");
     assert_eq!(available(&balancer), "1");
@@ -72,7 +72,8 @@ fn an_accepts_closure_may_use_the_balancer_and_panic() {
         let builder = Balancer::builder(algorithm).backends(weighted(&[1_000_003, 999_983, 7]));
         let balancer = builder.build().expect("valid");
         let pick = balancer.pick_if(|backend| {
-            let inner = balancer.pick_excluding(&[backend.id()]).expect("another backend");
+            let inner =
+                balancer.pick_if(|other| other.id() != backend.id()).expect("another backend");
             balancer.drain("2").expect("known id");
             assert!(inner.id() != backend.id() && balancer.backends().len() == 3);
             backend.id() == "1"
@@ -93,7 +94,7 @@ fn the_destructor_of_a_value_may_use_the_balancer() {
         fn drop(&mut self) {
             let balancer = self.0.lock().expect("not poisoned").take();
             if let Some(balancer) = balancer {
-                balancer.set_weight("stays", 2).expect("known id");
+                balancer.insert(Backend::new("stays", Self(Arc::default())).with_weight(2));
                 drop(balancer.pick());
             }
         }
@@ -113,7 +114,7 @@ fn the_destructor_of_a_value_may_use_the_balancer() {
     assert_eq!((Arc::strong_count(&used), balancer.backends()[0].weight), (1, 2));
 
     *used.lock().expect("not poisoned") = Some(balancer.clone());
-    balancer.replace(Backend::new("goes", Value(Arc::clone(&used))));
+    balancer.insert(Backend::new("goes", Value(Arc::clone(&used))));
     balancer.remove("goes").expect("known id");
     assert_eq!(Arc::strong_count(&used), 1, "no call is in flight");
 }
@@ -135,5 +136,5 @@ fn a_panic_in_the_destructor_of_a_value_harms_nothing() {
         .expect("valid");
     assert!(catch_unwind(AssertUnwindSafe(|| balancer.remove("a"))).is_err());
     assert_eq!(picked(&balancer, 2), "bb");
-    balancer.replace(Backend::new("a", None));
+    balancer.insert(Backend::new("a", None));
 }

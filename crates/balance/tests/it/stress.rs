@@ -9,7 +9,7 @@ use voussoir_balance::{
 };
 use voussoir_core::ManualClock;
 
-use crate::common::{builder, scaled};
+use crate::common::{builder, scaled, weighted};
 
 const THREADS: usize = 4;
 
@@ -38,9 +38,9 @@ fn counting(count: u32) -> impl Iterator<Item = Backend<AtomicU64>> {
 fn make_calls(balancer: &Balancer<AtomicU64>) {
     let picks = [
         balancer.pick(),
-        balancer.pick_excluding(&["1"]),
-        balancer.pick_for_ip([192, 0, 2, 1].into()),
-        balancer.pick_ordered(["1", "0"]),
+        balancer.pick_if(|other| other.id() != "1"),
+        balancer.pick(),
+        balancer.pick_ordered(["1", "0", "2", "3", "4", "new"]),
     ];
     let outcomes = [Outcome::Success, Outcome::Failure, Outcome::Ignored, Outcome::Refused];
     for (pick, outcome) in picks.into_iter().zip(outcomes) {
@@ -54,29 +54,31 @@ fn make_calls(balancer: &Balancer<AtomicU64>) {
 fn every_call_is_counted_once_while_everything_changes() {
     for algorithm in Algorithm::ALL {
         let clock = ManualClock::new();
-        let policy = EjectionPolicy { min_calls: 5, failure_rate: 0.2, ..Default::default() };
-        let builder = Balancer::builder(algorithm).ejection(policy).clock(clock.clone());
+        let policy = EjectionPolicy::default().window(5).failure_rate(0.2).max_share(0.1);
+        let builder = Balancer::builder(algorithm).ejection(policy).clock(&clock);
         let balancer = builder.backends(counting(5)).build().expect("valid");
         while_changing(
             || make_calls(&balancer),
             || {
                 for round in 0..scaled(300) as u32 {
                     clock.advance(Duration::from_millis(700));
-                    balancer.replace(Backend::new("new", AtomicU64::new(0)));
-                    balancer.set_weight("3", round % 5).expect("known id");
-                    let forced = round.is_multiple_of(2).then_some(Health::Unhealthy);
-                    balancer.force("4", forced).expect("known id");
+                    balancer.insert(Backend::new("new", AtomicU64::new(0)));
+                    if round.is_multiple_of(2) {
+                        balancer.drain("4")
+                    } else {
+                        balancer.undrain("4")
+                    }
+                    .expect("known id");
                     let check = if round % 6 < 3 { Outcome::Failure } else { Outcome::Success };
                     balancer.report("3", check).expect("known id");
                     balancer.remove("new").expect("just added");
                 }
             },
         );
+        clock.advance(Duration::from_secs(3_600));
         for backend in balancer.backends() {
             assert_eq!(backend.in_flight, 0, "{algorithm}");
-            balancer.set_weight(&backend.id, 1).expect("known id");
-            balancer.force(&backend.id, Some(Health::Healthy)).expect("known id");
-            let pick = balancer.pick_ordered([&*backend.id]).expect("forced up");
+            let pick = balancer.pick_ordered([&*backend.id]).expect("well again");
             assert_eq!(pick.value().load(Ordering::Relaxed), backend.calls, "{algorithm}");
         }
     }
@@ -84,10 +86,11 @@ fn every_call_is_counted_once_while_everything_changes() {
 
 #[test]
 fn threads_share_one_round() {
-    for (algorithm, shares) in
-        [(Algorithm::RoundRobin, [1, 1, 1, 1]), (Algorithm::WeightedRoundRobin, [1, 2, 3, 4])]
-    {
-        let balancer = Balancer::builder(algorithm).backends(counting(4)).build().expect("valid");
+    for shares in [[1, 1, 1, 1], [1, 2, 3, 4]] {
+        let balancer = Balancer::builder(Algorithm::RoundRobin)
+            .backends(weighted(&shares.map(|share| share as u32)))
+            .build()
+            .expect("valid");
         let rounds = scaled(2_500);
         let calls = rounds * shares.iter().sum::<u64>();
         thread::scope(|scope| {
@@ -96,7 +99,7 @@ fn threads_share_one_round() {
             }
         });
         let calls: Vec<_> = balancer.backends().iter().map(|backend| backend.calls).collect();
-        assert_eq!(calls, shares.map(|share| share * rounds * THREADS as u64), "{algorithm}");
+        assert_eq!(calls, shares.map(|share| share * rounds * THREADS as u64));
     }
 }
 
@@ -107,11 +110,15 @@ fn replacing_all_backends_fails_no_pick() {
         while_changing(
             || {
                 drop(balancer.pick().expect("there is always a backend"));
-                drop(balancer.pick_excluding(&["none"]).expect("there is always a backend"));
+                drop(
+                    balancer
+                        .pick_if(|other| other.id() != "none")
+                        .expect("there is always a backend"),
+                );
             },
             || {
                 for round in 0..scaled(500) {
-                    balancer.replace(Backend::new((round + 1).to_string(), 0));
+                    balancer.insert(Backend::new((round + 1).to_string(), 0));
                     balancer.remove(&round.to_string()).expect("known id");
                 }
             },
@@ -133,7 +140,7 @@ fn a_drained_idle_backend_gets_no_more_calls() {
             || {
                 for _ in 0..scaled(10) {
                     balancer.drain("1").expect("known id");
-                    while !balancer.is_idle("1").expect("known id") {
+                    while !crate::common::is_idle(&balancer, "1") {
                         thread::yield_now();
                     }
                     stopped.store(true, Ordering::SeqCst);
@@ -155,7 +162,7 @@ fn each_change_of_health_is_one_event() {
             counts[usize::from(*health == Health::Healthy)].fetch_add(1, Ordering::Relaxed);
         }
     };
-    let balancer = builder(Algorithm::RoundRobin, 1).fail_fast().observer(observer).build();
+    let balancer = builder(Algorithm::RoundRobin, 1).observer(observer).build();
     let balancer = balancer.expect("valid");
     thread::scope(|scope| {
         for thread in 0..THREADS {
@@ -169,12 +176,12 @@ fn each_change_of_health_is_one_event() {
     let [unhealthy, healthy] = counts.each_ref().map(|count| count.load(Ordering::Relaxed));
     let is_unhealthy = balancer.backends()[0].health == Health::Unhealthy;
     assert_eq!(unhealthy, healthy + u64::from(is_unhealthy));
-    assert_eq!(balancer.pick().is_err(), is_unhealthy);
+    assert_ne!(balancer.is_healthy(), is_unhealthy);
 }
 
 #[test]
 fn threads_never_eject_more_than_the_maximal_share() {
-    let policy = EjectionPolicy { min_calls: 1, max_share: 0.3, ..Default::default() };
+    let policy = EjectionPolicy::default().window(1).max_share(0.3);
     let balancer = builder(Algorithm::Random, 10).ejection(policy).build().expect("valid");
     let ejected = || balancer.backends().iter().filter(|backend| backend.ejected).count();
     thread::scope(|scope| {

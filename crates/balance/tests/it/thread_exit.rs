@@ -20,7 +20,7 @@ static BALANCERS: LazyLock<Vec<Balancer<usize>>> = LazyLock::new(|| {
 fn pick_from_all() {
     for balancer in &*BALANCERS {
         balancer.pick().expect("available").failure();
-        balancer.pick_excluding(&["1"]).expect("available").success();
+        balancer.pick_if(|other| other.id() != "1").expect("available").success();
     }
 }
 

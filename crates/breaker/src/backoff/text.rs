@@ -1,113 +1,69 @@
-use alloc::vec::Vec;
-use core::fmt;
-use core::str::FromStr;
-use core::time::Duration;
+//! Backoffs as text, for configuration files.
 
-use thiserror::Error;
-use voussoir_core::duration;
+use std::fmt;
+use std::str::FromStr;
 
-use super::{Backoff, Curve, DOUBLING, Jitter, MILLION};
+use voussoir_core::{ConfigError, duration};
 
-/// The text is not a valid [`Backoff`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-#[error("invalid backoff at word {word}: expected {expected}")]
-pub struct BackoffError {
-    word: usize,
-    expected: &'static str,
-}
+use super::{Backoff, Curve};
 
-impl BackoffError {
-    /// Returns the number of the wrong or missing word, from 1.
-    pub const fn word(&self) -> usize {
-        self.word
+impl FromStr for Backoff {
+    type Err = ConfigError;
+
+    fn from_str(text: &str) -> Result<Self, ConfigError> {
+        let words: Vec<&str> = text.split_whitespace().collect();
+        let expected = |at: usize, what: &str| {
+            ConfigError::new("backoff", format!("{text:?} at word {}", at + 1), what.to_owned())
+        };
+        let delay = |at: usize| {
+            let delay = words.get(at).and_then(|word| duration::parse(word).ok());
+            delay.ok_or_else(|| expected(at, "a duration in one word, such as 100ms"))
+        };
+        let (mut backoff, mut at) = match words.first().copied() {
+            Some("fixed") => (Self::fixed(delay(1)?), 2),
+            Some("exponential") => (Self::exponential(delay(1)?), 2),
+            Some("steps") => {
+                let mut steps = vec![delay(1)?];
+                steps.extend((2..).map_while(|at| delay(at).ok()));
+                let end = 1 + steps.len();
+                (Self::steps(steps)?, end)
+            }
+            _ => match delay(0) {
+                Ok(delay) => (Self::fixed(delay), 1),
+                Err(_) => {
+                    return Err(expected(
+                        0,
+                        "fixed, exponential, steps, or a duration such as 100ms",
+                    ));
+                }
+            },
+        };
+        while let Some(&word) = words.get(at) {
+            (backoff, at) = match word {
+                "cap" => (backoff.cap(delay(at + 1)?), at + 2),
+                "jitter" => (backoff.jitter(), at + 1),
+                _ => return Err(expected(at, "cap or jitter")),
+            };
+        }
+        Ok(backoff)
     }
 }
-
-const CURVE: &str = "fixed, linear, exponential, fibonacci, decorrelated, or steps";
-const DELAY: &str = "a duration in one word, such as 100ms";
-const FACTOR: &str = "a factor from 1 to 1000 of an exponential backoff";
-const JITTER: &str = "`full jitter`, `equal jitter`, or `jitter` with 0% to 100%";
-const OPTION: &str = "factor, cap, full jitter, equal jitter, or jitter";
 
 /// Writes the text that [`FromStr`] reads.
 impl fmt::Display for Backoff {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let text = |nanos| duration::text(Duration::from_nanos(nanos));
-        let curve = match &self.curve {
-            Curve::Fixed => "fixed",
-            Curve::Linear => "linear",
-            Curve::Exponential(_) => "exponential",
-            Curve::Fibonacci => "fibonacci",
-            Curve::Decorrelated => "decorrelated",
-            Curve::Steps(_) => "steps",
-        };
-        write!(f, "{curve} {}", text(self.base))?;
         match &self.curve {
-            Curve::Exponential(factor) if *factor != DOUBLING => {
-                write!(f, " factor {}", f64::from(*factor) / f64::from(MILLION))?;
-            }
+            Curve::Fixed(delay) => write!(f, "fixed {}", duration::text(*delay))?,
+            Curve::Exponential(first) => write!(f, "exponential {}", duration::text(*first))?,
             Curve::Steps(steps) => {
-                steps[1..].iter().try_for_each(|&step| write!(f, " {}", text(step)))?;
+                f.write_str("steps")?;
+                steps.iter().try_for_each(|step| write!(f, " {}", duration::text(*step)))?;
             }
-            _ => {}
         }
-        if self.cap != u64::MAX {
-            write!(f, " cap {}", text(self.cap))?;
+        if let Some(cap) = self.cap {
+            write!(f, " cap {}", duration::text(cap))?;
         }
-        match self.jitter {
-            Jitter::None => Ok(()),
-            Jitter::Full => f.write_str(" full jitter"),
-            Jitter::Equal => f.write_str(" equal jitter"),
-            Jitter::Around(thousandths) => write!(f, " jitter {}%", f64::from(thousandths) / 10.0),
-        }
-    }
-}
-
-impl FromStr for Backoff {
-    type Err = BackoffError;
-
-    fn from_str(text: &str) -> Result<Self, BackoffError> {
-        let words: Vec<&str> = text.split_whitespace().collect();
-        let duration = |at: usize| words.get(at).and_then(|word| duration::parse(word).ok());
-        let wrong = |at: usize, expected| BackoffError { word: at + 1, expected };
-        let base = duration(1);
-        let start = match words.first() {
-            Some(&("fixed" | "steps")) => Self::fixed,
-            Some(&"linear") => Self::linear,
-            Some(&"exponential") => Self::exponential,
-            Some(&"fibonacci") => Self::fibonacci,
-            Some(&"decorrelated") => Self::decorrelated,
-            _ => return Err(wrong(0, CURVE)),
-        };
-        let mut backoff = start(base.ok_or(wrong(1, DELAY))?);
-        let mut at = 2;
-        if words[0] == "steps" {
-            let steps: Vec<Duration> = (1..).map_while(duration).collect();
-            at = 1 + steps.len();
-            backoff = Self::steps(steps).map_err(|_| wrong(1, DELAY))?;
-        }
-        while let Some(&word) = words.get(at) {
-            let value = words.get(at + 1);
-            backoff = match word {
-                "cap" => backoff.cap(duration(at + 1).ok_or(wrong(at + 1, DELAY))?),
-                "factor" => {
-                    let factor = value.and_then(|word| word.parse().ok());
-                    let grown = factor.and_then(|factor| backoff.factor(factor).ok());
-                    grown.ok_or(wrong(at + 1, FACTOR))?
-                }
-                "full" if value == Some(&"jitter") => backoff.full_jitter(),
-                "equal" if value == Some(&"jitter") => backoff.equal_jitter(),
-                "full" | "equal" => return Err(wrong(at + 1, JITTER)),
-                "jitter" => {
-                    let percent = value.and_then(|word| word.strip_suffix('%')?.parse().ok());
-                    let around = percent.and_then(|part: f64| backoff.jitter(part / 100.0).ok());
-                    around.ok_or(wrong(at + 1, JITTER))?
-                }
-                _ => return Err(wrong(at, OPTION)),
-            };
-            at += 2;
-        }
-        Ok(backoff)
+        f.write_str(if self.jitter { " jitter" } else { "" })
     }
 }
 
@@ -121,7 +77,6 @@ impl serde::Serialize for Backoff {
 #[cfg(feature = "serde")]
 impl<'de> serde::Deserialize<'de> for Backoff {
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let text = alloc::borrow::Cow::<str>::deserialize(deserializer)?;
-        text.parse().map_err(serde::de::Error::custom)
+        String::deserialize(deserializer)?.parse().map_err(serde::de::Error::custom)
     }
 }

@@ -1,4 +1,4 @@
-use alloc::sync::Arc;
+use std::sync::Arc;
 
 use ::metrics::{SharedString, counter, describe_counter};
 
@@ -10,14 +10,14 @@ use crate::event::BreakerEvent;
 /// |---|---|
 /// | `breaker_transitions_total` | `breaker`, `from`, `to` |
 /// | `breaker_refusals_total` | `breaker` |
-/// | `breaker_would_open_total` | `breaker` |
 /// | `bulkhead_refusals_total` | `bulkhead`, `reason` |
-/// | `retry_retries_total` | `retry`, `class` |
-/// | `retry_calls_total` | `retry`, `outcome`: `success` or the name of a [`StopReason`](crate::StopReason) |
-/// | `hedge_attempts_total`, `hedge_wins_total` | `hedge` |
+/// | `policy_retries_total` | `policy`, `class` |
+/// | `policy_calls_total` | `policy`, `outcome`: `success` or the name of a [`StopReason`](crate::StopReason) |
+/// | `policy_timeouts_total`, `policy_hedges_total`, `policy_hedge_wins_total` | `policy` |
 ///
 /// ```
-/// use voussoir_breaker::{CircuitBreaker, observe};
+/// # mod voussoir { pub use voussoir_breaker as breaker; }
+/// use voussoir::breaker::{CircuitBreaker, observe};
 ///
 /// let breaker = CircuitBreaker::builder().observer(observe::metrics("payments")).build()?;
 /// # Ok::<(), voussoir_breaker::ConfigError>(())
@@ -25,37 +25,37 @@ use crate::event::BreakerEvent;
 pub fn metrics(name: impl Into<Arc<str>>) -> impl Fn(&BreakerEvent) + Send + Sync + 'static {
     describe_counter!("breaker_transitions_total", "State changes of circuit breakers.");
     describe_counter!("breaker_refusals_total", "Calls refused by circuit breakers.");
-    describe_counter!("breaker_would_open_total", "Openings of breakers in metrics-only mode.");
     describe_counter!("bulkhead_refusals_total", "Calls refused by bulkheads.");
-    describe_counter!("retry_retries_total", "Failed attempts that were retried.");
-    describe_counter!("retry_calls_total", "Calls with retries, by outcome.");
-    describe_counter!("hedge_attempts_total", "Additional attempts of slow calls.");
-    describe_counter!("hedge_wins_total", "Additional attempts that answered first.");
+    describe_counter!("policy_retries_total", "Failed attempts that were retried.");
+    describe_counter!("policy_calls_total", "Calls, by outcome.");
+    describe_counter!("policy_hedges_total", "Additional attempts of slow calls.");
+    describe_counter!("policy_hedge_wins_total", "Additional attempts that answered first.");
+    describe_counter!("policy_timeouts_total", "Attempts that ran out of time.");
     let name = SharedString::from(name.into());
     move |event| {
         let name = name.clone();
         let counter = match *event {
-            BreakerEvent::StateChanged { from, to, .. } => counter!(
+            BreakerEvent::StateChanged { from, to } => counter!(
                 "breaker_transitions_total",
                 "breaker" => name, "from" => from.name(), "to" => to.name(),
             ),
             BreakerEvent::CircuitOpen(_) => counter!("breaker_refusals_total", "breaker" => name),
-            BreakerEvent::WouldOpen(_) => counter!("breaker_would_open_total", "breaker" => name),
             BreakerEvent::BulkheadRefused(error) => counter!(
                 "bulkhead_refusals_total",
                 "bulkhead" => name, "reason" => error.name(),
             ),
+            BreakerEvent::TimedOut { .. } => counter!("policy_timeouts_total", "policy" => name),
             BreakerEvent::Retrying { class, .. } => {
-                counter!("retry_retries_total", "retry" => name, "class" => class.name())
+                counter!("policy_retries_total", "policy" => name, "class" => class.name())
             }
             BreakerEvent::Succeeded { .. } => {
-                counter!("retry_calls_total", "retry" => name, "outcome" => "success")
+                counter!("policy_calls_total", "policy" => name, "outcome" => "success")
             }
             BreakerEvent::GaveUp { reason, .. } => {
-                counter!("retry_calls_total", "retry" => name, "outcome" => reason.name())
+                counter!("policy_calls_total", "policy" => name, "outcome" => reason.name())
             }
-            BreakerEvent::HedgeStarted { .. } => counter!("hedge_attempts_total", "hedge" => name),
-            BreakerEvent::HedgeWon { .. } => counter!("hedge_wins_total", "hedge" => name),
+            BreakerEvent::HedgeStarted => counter!("policy_hedges_total", "policy" => name),
+            BreakerEvent::HedgeWon => counter!("policy_hedge_wins_total", "policy" => name),
         };
         counter.increment(1);
     }

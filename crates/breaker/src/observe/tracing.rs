@@ -1,10 +1,10 @@
-use alloc::sync::Arc;
-use core::time::Duration;
+use std::sync::Arc;
+use std::time::Duration;
 
 use ::tracing::{Level, event};
 
-use crate::breaker::state::BreakerState;
 use crate::event::BreakerEvent;
+use crate::stats::BreakerState;
 
 const TARGET: &str = "voussoir::breaker";
 
@@ -12,13 +12,14 @@ const TARGET: &str = "voussoir::breaker";
 ///
 /// | event | level |
 /// |---|---|
-/// | a breaker opens, or would open in metrics-only mode | `WARN` |
+/// | a breaker opens | `WARN` |
 /// | another state change of a breaker | `INFO` |
-/// | a refusal, a retry, the end of all retries, an attempt of a hedge | `DEBUG` |
+/// | a refusal, a timeout, a retry, the end of all retries, an attempt of a hedge | `DEBUG` |
 /// | a success after retries, a hedge that answered first | `TRACE` |
 ///
 /// ```
-/// use voussoir_breaker::{CircuitBreaker, observe};
+/// # mod voussoir { pub use voussoir_breaker as breaker; }
+/// use voussoir::breaker::{CircuitBreaker, observe};
 ///
 /// let breaker = CircuitBreaker::builder().observer(observe::tracing("payments")).build()?;
 /// # Ok::<(), voussoir_breaker::ConfigError>(())
@@ -30,44 +31,41 @@ pub fn tracing(name: impl Into<Arc<str>>) -> impl Fn(&BreakerEvent) + Send + Syn
 
 fn log(name: &str, event: &BreakerEvent) {
     match *event {
-        BreakerEvent::StateChanged { from, to, generation } => {
+        BreakerEvent::StateChanged { from, to } => {
             let (breaker, from, opens) = (name, from.name(), to == BreakerState::Open);
             let to = to.name();
             if opens {
-                event!(target: TARGET, Level::WARN, breaker, from, to, generation);
+                event!(target: TARGET, Level::WARN, breaker, from, to);
             } else {
-                event!(target: TARGET, Level::INFO, breaker, from, to, generation);
+                event!(target: TARGET, Level::INFO, breaker, from, to);
             }
         }
         BreakerEvent::CircuitOpen(open) => {
             let retry_after_ms = open.retry_after().map(millis);
             event!(target: TARGET, Level::DEBUG, breaker = name, refused = "open", retry_after_ms);
         }
-        BreakerEvent::WouldOpen(stats) => {
-            let (calls, failures, slow) = (stats.calls, stats.failures, stats.slow);
-            let (breaker, would_open) = (name, true);
-            event!(target: TARGET, Level::WARN, breaker, would_open, calls, failures, slow);
+        BreakerEvent::TimedOut { attempt } => {
+            event!(target: TARGET, Level::DEBUG, policy = name, timed_out = attempt);
         }
-        #[cfg(feature = "std")]
         BreakerEvent::BulkheadRefused(error) => {
             event!(target: TARGET, Level::DEBUG, bulkhead = name, refused = error.name());
         }
         BreakerEvent::Retrying { attempt, class, delay } => {
-            let (retry, class, delay_ms) = (name, class.name(), millis(delay));
-            event!(target: TARGET, Level::DEBUG, retry, attempt, class, delay_ms);
+            let (policy, class, delay_ms) = (name, class.name(), millis(delay));
+            event!(target: TARGET, Level::DEBUG, policy, attempt, class, delay_ms);
         }
         BreakerEvent::Succeeded { attempts: 1 } => {}
         BreakerEvent::Succeeded { attempts } => {
-            event!(target: TARGET, Level::TRACE, retry = name, attempts);
+            event!(target: TARGET, Level::TRACE, policy = name, attempts);
         }
         BreakerEvent::GaveUp { attempts, reason } => {
-            event!(target: TARGET, Level::DEBUG, retry = name, attempts, reason = reason.name());
+            event!(target: TARGET, Level::DEBUG, policy = name, attempts, reason = reason.name());
         }
-        BreakerEvent::HedgeStarted { attempt } => {
-            event!(target: TARGET, Level::DEBUG, hedge = name, started = attempt);
+        BreakerEvent::HedgeStarted => {
+            event!(target: TARGET, Level::DEBUG, policy = name, hedge = "started");
         }
-        BreakerEvent::HedgeWon { attempt } => {
-            event!(target: TARGET, Level::TRACE, hedge = name, won = attempt);
+        BreakerEvent::HedgeWon => {
+            event!(target: TARGET, Level::TRACE, policy = name, hedge = "won");
         }
     }
 }

@@ -1,98 +1,190 @@
-use core::pin::pin;
-use core::time::Duration;
+//! One attempt on its way through the circuit breaker, the bulkhead, and the timeout.
 
-use voussoir_core::internal::ReadClock;
-use voussoir_core::{Nanos, Outcome, Sleep};
+use std::marker::PhantomData;
+use std::pin::{Pin, pin};
 
-use super::Parts;
-use crate::breaker::CircuitBreaker;
-use crate::breaker::error::CircuitOpen;
-use crate::deadline::Deadline;
+use voussoir_core::internal::timeout;
+use voussoir_core::{Nanos, Outcome};
+
+use super::builder::Parts;
+use super::caller::{Attempt, Caller};
+use crate::bulkhead::BLOCKING_TIMER;
+use crate::deadline::{Deadline, DeadlineExceeded};
 use crate::error::{AttemptError, ErrorClass};
-use crate::permit::Permit;
-use crate::retry::attempts::Attempt;
+use crate::event::BreakerEvent;
+use crate::permit::{Permit, outcome_of_drop};
 
 /// The data that all attempts of a call share.
-pub(super) struct Attempting<'a, C, S, W, J> {
-    pub(super) parts: &'a Parts<C>,
-    /// Whether to block the thread while waiting for the bulkhead.
-    pub(super) blocks: bool,
-    /// The deadline of the whole call.
-    pub(super) deadline: Deadline,
-    pub(super) sleep: &'a S,
-    pub(super) work: &'a W,
-    pub(super) classify: &'a J,
+pub(super) struct Call<'a, C, W> {
+    pub(super) parts: &'a Parts,
+    pub(super) mode: Mode,
+    pub(super) caller: &'a C,
+    work: W,
+    pub(super) start: Nanos,
+    /// The end of the policy's timeout, or the deadline of the caller if that is earlier.
+    pub(super) end: Nanos,
+    callers_deadline: Nanos,
 }
 
-impl<C: ReadClock, S: Sleep, W, J> Attempting<'_, C, S, W, J> {
-    /// Makes one attempt, which starts at `now`.
-    ///
-    /// Permits that are dropped on the way, because a later part refuses the attempt, count as
-    /// ignored.
-    pub(super) async fn run<T, E, F>(&self, now: Nanos, number: u32) -> Result<T, AttemptError<E>>
-    where
-        W: Fn(Attempt) -> F,
-        J: Fn(&E) -> ErrorClass,
-        F: Future<Output = Result<T, E>>,
-    {
-        let Self { parts, deadline, .. } = *self;
-        let left = deadline.check_at(now)?;
-        let mut breaker = parts.admit_at(now)?;
-        let (mut permit, mut start) = (None, now);
-        if let Some(bulkhead) = &parts.bulkhead {
-            permit = bulkhead.take();
-            if permit.is_none() {
-                // Ask the breaker again after the wait: it may open, and the wait is not part of the
-                // call.
-                drop(breaker);
-                let left = if deadline.is_set() { left } else { Duration::MAX };
-                permit = Some(if self.blocks {
-                    bulkhead.acquire_within(left)?
-                } else {
-                    bulkhead.acquire_async_within(left, |delay| self.sleep.sleep(delay)).await?
-                });
-                start = parts.clock.now();
-                breaker = parts.admit_at(start)?;
+/// How a call waits.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Mode {
+    Async,
+    Blocking,
+}
+
+impl<'a, T, E, F, C, W> Call<'a, C, W>
+where
+    C: Caller<E>,
+    W: Fn(Attempt) -> F,
+    F: Future<Output = Result<T, E>>,
+{
+    pub(super) fn new(
+        parts: &'a Parts,
+        callers_deadline: Nanos,
+        mode: Mode,
+        caller: &'a C,
+        work: W,
+    ) -> Self {
+        let start = parts.clock.now();
+        let end = start.saturating_add(parts.timeout).min(callers_deadline);
+        Self { parts, mode, caller, work, start, end, callers_deadline }
+    }
+
+    pub(super) async fn attempt(
+        &self,
+        number: u32,
+        is_hedge: bool,
+        now: Nanos,
+    ) -> Result<T, Failure<E>> {
+        let Parts { bulkhead, clock, observer, .. } = self.parts;
+        let (mut start, mut permit) = (now, self.admit(now)?);
+        let _bulkhead_permit = match bulkhead.as_ref().map(|bulkhead| (bulkhead, bulkhead.take())) {
+            Some((bulkhead, None)) => {
+                // The breaker may open during the wait, and the wait is not the fault of the service.
+                permit.into_iter().for_each(Permit::ignore);
+                let timer = if self.mode == Mode::Blocking { &BLOCKING_TIMER } else { clock };
+                let waited =
+                    bulkhead.acquire_within(self.end.saturating_duration_since(now), timer).await;
+                let taken = waited.map_err(Failure::refusal)?;
+                start = clock.now();
+                permit = self.admit(start)?;
+                Some(taken)
+            }
+            Some((_, taken)) => taken,
+            None => None,
+        };
+
+        let deadline = Deadline { end: self.end_of_attempt(start), clock: clock.clone() };
+        let attempt = Attempt { number, is_hedge, deadline };
+        let mut running =
+            Running { caller: self.caller, attempt: Some(&attempt), permit, error: PhantomData };
+        let mut work = pin!((self.work)(attempt.clone()));
+        let (cause, class, outcome) = match self.in_time(&mut start, work.as_mut()).await {
+            Ok(Ok(value)) => {
+                running.end(Outcome::Success);
+                return Ok(value);
+            }
+            Ok(Err(error)) => {
+                let class = self.caller.classify(&error);
+                (AttemptError::Inner(error), class, class.outcome())
+            }
+            Err(outcome) => {
+                BreakerEvent::TimedOut { attempt: number }.send_to(observer);
+                (DeadlineExceeded.into(), ErrorClass::TimedOut, outcome)
+            }
+        };
+        running.end(if self.lacked_time(start, outcome) { Outcome::Abandoned } else { outcome });
+        Err(Failure { cause, class, is_real: true })
+    }
+
+    /// Checks that time is left, and asks the circuit breaker.
+    fn admit(&self, now: Nanos) -> Result<Option<Permit>, Failure<E>> {
+        if now >= self.end {
+            return Err(Failure::refusal(DeadlineExceeded));
+        }
+        self.parts
+            .breaker
+            .as_ref()
+            .map(|breaker| breaker.admit(now).map_err(Failure::refusal))
+            .transpose()
+    }
+
+    /// Awaits `work` until the attempt ends. Its time starts again with each part that the client uploads.
+    async fn in_time(
+        &self,
+        start: &mut Nanos,
+        mut work: Pin<&mut F>,
+    ) -> Result<F::Output, Outcome> {
+        let (clock, mut now) = (&self.parts.clock, *start);
+        loop {
+            let left = self.end_of_attempt(*start).saturating_duration_since(now);
+            let result = timeout(clock, left, work.as_mut()).await;
+            let (Err(_), Some(since_upload)) = (&result, self.caller.since_upload()) else {
+                return result;
+            };
+            now = clock.now();
+            *start = now.saturating_sub(since_upload).max(*start);
+            if now >= self.end_of_attempt(*start) {
+                return result;
             }
         }
-        let own = parts.attempt_timeout;
-        let own = own.map_or(Deadline::NEVER, |limit| Deadline::within_at(start, limit));
-        let attempt = Attempt::new(number, own.earlier(deadline));
-        let result = {
-            let future = pin!((self.work)(attempt));
-            attempt.deadline.limit_at(start, &parts.clock, self.sleep, future).await
-        };
-        let result = match result {
-            Ok(result) => result.map_err(AttemptError::Inner),
-            Err(exceeded) => Err(AttemptError::TimedOut(exceeded)),
-        };
-        let now = parts.clock.now();
-        let outcome = match &result {
-            Ok(_) => Outcome::Success,
-            Err(AttemptError::Inner(error)) => (self.classify)(error).outcome(),
-            Err(_) if parts.had_full_time(now.saturating_duration_since(start)) => {
-                Outcome::TimedOut
-            }
-            // The caller had little time. That says nothing about the callee.
-            Err(_) => Outcome::Ignored,
-        };
-        drop(permit);
-        if let Some(breaker) = breaker {
-            breaker.finish_at(now, outcome);
-        }
-        result
+    }
+
+    fn end_of_attempt(&self, start: Nanos) -> Nanos {
+        start.saturating_add(self.parts.attempt_timeout).min(self.end)
+    }
+
+    /// Returns whether an attempt ran out of time without a fair chance. Work that obeys its deadline then
+    /// returns an error itself.
+    fn lacked_time(&self, start: Nanos, outcome: Outcome) -> bool {
+        let Parts { timeout, attempt_timeout, clock, .. } = self.parts;
+        let end = self.end_of_attempt(start);
+        let fair_end = start.saturating_add((*timeout / 2).min(*attempt_timeout));
+        let is_callers = end == self.callers_deadline && end != Nanos::MAX;
+        (is_callers || end < fair_end)
+            && (outcome == Outcome::TimedOut || (outcome == Outcome::Failure && clock.now() >= end))
     }
 }
 
-impl<C> Parts<C> {
-    /// Asks the circuit breaker, if there is one.
-    fn admit_at(&self, now: Nanos) -> Result<Option<Permit<'_, CircuitBreaker<C>>>, CircuitOpen> {
-        self.breaker.as_ref().map(|breaker| breaker.try_acquire_at(now)).transpose()
+/// A failed attempt.
+pub(super) struct Failure<E> {
+    pub(super) cause: AttemptError<E>,
+    pub(super) class: ErrorClass,
+    /// `false` if the policy refused the attempt.
+    pub(super) is_real: bool,
+}
+
+impl<E> Failure<E> {
+    fn refusal(cause: impl Into<AttemptError<E>>) -> Self {
+        Self { cause: cause.into(), class: ErrorClass::Unsent, is_real: false }
     }
 
-    /// Returns whether an attempt that ran for this long had all the time that attempts should
-    /// have.
-    fn had_full_time(&self, ran: Duration) -> bool {
-        self.attempt_timeout.or(self.timeout).is_some_and(|limit| ran >= limit)
+    /// Replaces a refusal by an earlier failure, which says what is wrong with the service.
+    pub(super) fn or_real(self, earlier: Option<Self>) -> Self {
+        earlier.filter(|_| !self.is_real).unwrap_or(self)
+    }
+}
+
+/// Reports the outcome of an attempt once, also if its future is dropped.
+struct Running<'a, E, C: Caller<E>> {
+    caller: &'a C,
+    /// `None` after the end.
+    attempt: Option<&'a Attempt>,
+    permit: Option<Permit>,
+    error: PhantomData<fn(E)>,
+}
+
+impl<E, C: Caller<E>> Running<'_, E, C> {
+    fn end(&mut self, outcome: Outcome) {
+        if let Some(attempt) = self.attempt.take() {
+            self.caller.end_attempt(attempt, outcome, self.permit.take());
+        }
+    }
+}
+
+impl<E, C: Caller<E>> Drop for Running<'_, E, C> {
+    fn drop(&mut self) {
+        self.end(outcome_of_drop());
     }
 }

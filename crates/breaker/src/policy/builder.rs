@@ -1,242 +1,156 @@
-use alloc::sync::Arc;
-use core::time::Duration;
+//! The options of a policy, and the parts that are built from them.
 
-use voussoir_core::internal::ReadClock;
-use voussoir_core::{ConfigError, SystemClock};
+use std::sync::Arc;
+use std::time::Duration;
 
-use super::{Parts, Policy};
-use crate::breaker::CircuitBreaker;
-use crate::breaker::config::BreakerConfig;
+use voussoir_core::{Clock, ConfigError};
+
+use crate::budget::Budget;
 use crate::bulkhead::Bulkhead;
-use crate::bulkhead::builder::BulkheadConfig;
+use crate::bulkhead::builder::BulkheadBuilder;
+use crate::circuit_breaker::CircuitBreaker;
+use crate::circuit_breaker::builder::CircuitBreakerBuilder;
 use crate::event::{BreakerEvent, Observer};
 use crate::hedge::Hedge;
-use crate::hedge::builder::HedgeConfig;
 use crate::retry::Retry;
-use crate::retry::config::RetryConfig;
-use crate::timeout::check_timeout;
 
-/// The configuration of a [`Policy`]. Parts that you leave out do not exist.
+const DEFAULT_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The options of a [`Policy`](crate::Policy). Parts that you leave out do not exist.
+///
+/// With the feature `serde`, you can read them from a file. The keys are the names of the methods.
 ///
 /// ```
+/// # mod voussoir { pub use voussoir_breaker as breaker; }
 /// # #[cfg(feature = "serde")] {
-/// use voussoir_breaker::PolicyConfig;
-///
-/// let config: PolicyConfig = toml::from_str(
+/// let options: voussoir::breaker::PolicyBuilder = toml::from_str(
 ///     r#"
 ///     timeout = "5s"
 ///     attempt_timeout = "2s"
-///     retry = { backoff = "exponential 50ms cap 2s full jitter", idempotent = true }
+///     retry = { backoff = "exponential 50ms cap 2s jitter", idempotent = true, budget = 0.2 }
+///     hedge = { delay = "100ms" }
 ///     breaker = { failure_rate = 0.5, open_for = "30s" }
 ///     bulkhead = { limit = 16, queue = 32 }
 ///     "#,
 /// )?;
-/// let policy = config.builder().build()?;
-/// assert_eq!(policy.call(std::thread::sleep, |_attempt| "42".parse::<u32>()), Ok(42));
+/// let policy = options.build()?;
 /// # }
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[derive(Clone, Debug, Default, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(default, deny_unknown_fields))]
-#[non_exhaustive]
-pub struct PolicyConfig {
-    /// See [`PolicyBuilder::timeout`].
-    #[cfg_attr(feature = "serde", serde(with = "crate::optional_duration"))]
-    pub timeout: Option<Duration>,
-    /// See [`PolicyBuilder::attempt_timeout`].
-    #[cfg_attr(feature = "serde", serde(with = "crate::optional_duration"))]
-    pub attempt_timeout: Option<Duration>,
-    /// See [`PolicyBuilder::idempotent`].
-    pub idempotent: bool,
-    /// See [`PolicyBuilder::retry_refused`].
-    pub retry_refused: bool,
-    /// See [`PolicyBuilder::retry`].
-    pub retry: Option<RetryConfig>,
-    /// See [`PolicyBuilder::hedge`].
-    pub hedge: Option<HedgeConfig>,
-    /// See [`PolicyBuilder::breaker`].
-    pub breaker: Option<BreakerConfig>,
-    /// See [`PolicyBuilder::bulkhead`].
-    pub bulkhead: Option<BulkheadConfig>,
-}
-
-/// Creates a policy that only retries.
-impl<C: Clone> From<Retry<C>> for Policy<C> {
-    fn from(retry: Retry<C>) -> Self {
-        let (clock, idempotent) = (retry.clock.clone(), retry.config.idempotent);
-        let attempt_timeout = retry.config.attempt_timeout;
-        let retry = Some(Arc::new(retry));
-        Self::of(Parts { retry, attempt_timeout, ..Parts::none(clock) }, idempotent)
-    }
-}
-
-/// Creates a policy that only hedges.
-impl<C: Clone> From<Hedge<C>> for Policy<C> {
-    fn from(hedge: Hedge<C>) -> Self {
-        let clock = hedge.clock.clone();
-        Self::of(Parts { hedge: Some(Arc::new(hedge)), ..Parts::none(clock) }, true)
-    }
-}
-
-/// A builder for a [`Policy`].
-#[derive(Debug)]
 #[must_use = "a builder does nothing until you call `build`"]
-pub struct PolicyBuilder<C = SystemClock> {
-    config: PolicyConfig,
-    retry: Option<Arc<Retry<C>>>,
-    hedge: Option<Arc<Hedge<C>>>,
-    breaker: Option<Arc<CircuitBreaker<C>>>,
-    bulkhead: Option<Arc<Bulkhead<C>>>,
+pub struct PolicyBuilder {
+    #[cfg_attr(feature = "serde", serde(with = "voussoir_core::duration::optional"))]
+    timeout: Option<Duration>,
+    #[cfg_attr(feature = "serde", serde(with = "voussoir_core::duration::optional"))]
+    attempt_timeout: Option<Duration>,
+    retry: Option<Retry>,
+    hedge: Option<Hedge>,
+    breaker: Option<CircuitBreakerBuilder>,
+    bulkhead: Option<BulkheadBuilder>,
+    #[cfg_attr(feature = "serde", serde(skip))]
+    pub(crate) clock: Clock,
+    #[cfg_attr(feature = "serde", serde(skip))]
     observer: Observer,
-    clock: C,
-    /// Whether `clock` was called after parts with another clock were added.
-    lost_parts: bool,
 }
 
-impl Policy {
-    /// Creates a builder without parts.
-    pub fn builder() -> PolicyBuilder {
-        PolicyConfig::default().builder()
-    }
+/// The state that the clones of a policy share.
+#[derive(Debug)]
+pub(super) struct Parts {
+    pub(super) timeout: Duration,
+    pub(super) attempt_timeout: Duration,
+    pub(super) retry: Option<Retry>,
+    pub(super) retry_budget: Option<Budget>,
+    pub(super) hedge: Option<(Hedge, Budget)>,
+    pub(super) breaker: Option<CircuitBreaker>,
+    pub(super) bulkhead: Option<Bulkhead>,
+    pub(super) clock: Clock,
+    pub(super) observer: Observer,
 }
 
-impl PolicyConfig {
-    /// Creates a builder with these parts.
+impl PolicyBuilder {
+    /// Limits the time of a whole call, with all its attempts and delays. For no limit, pass `Duration::MAX`.
     ///
-    /// Each policy gets parts of its own. To share a circuit breaker between policies, leave it out
-    /// here and pass it to the builder.
-    pub fn builder(&self) -> PolicyBuilder {
-        PolicyBuilder {
-            config: self.clone(),
-            retry: None,
-            hedge: None,
-            breaker: None,
-            bulkhead: None,
-            observer: Observer::new(),
-            clock: SystemClock,
-            lost_parts: false,
-        }
-    }
-}
-
-impl<C> PolicyBuilder<C> {
-    /// Limits the time of a whole call, with all its attempts and delays.
-    pub fn timeout(mut self, timeout: Duration) -> Self {
-        self.config.timeout = Some(timeout);
-        self
+    /// The default is 30 s, or three times the `attempt_timeout` if that is more.
+    pub fn timeout(self, timeout: Duration) -> Self {
+        Self { timeout: Some(timeout), ..self }
     }
 
-    /// Limits the time of each attempt, without the wait for the bulkhead.
-    pub fn attempt_timeout(mut self, attempt_timeout: Duration) -> Self {
-        self.config.attempt_timeout = Some(attempt_timeout);
-        self
-    }
-
-    /// Allows making calls twice. An idempotent `retry` has the same effect.
-    pub fn idempotent(mut self) -> Self {
-        self.config.idempotent = true;
-        self
-    }
-
-    /// Also retries attempts that the circuit breaker refused.
-    pub fn retry_refused(mut self) -> Self {
-        self.config.retry_refused = true;
-        self
+    /// Limits the time of each attempt, without the wait for the bulkhead. For no limit, pass `Duration::MAX`.
+    ///
+    /// The default is 10 s. If you set a `timeout` and no `retry`, the only attempt may take all of that time.
+    pub fn attempt_timeout(self, attempt_timeout: Duration) -> Self {
+        Self { attempt_timeout: Some(attempt_timeout), ..self }
     }
 
     /// Repeats failed attempts.
-    pub fn retry(mut self, retry: impl Into<Arc<Retry<C>>>) -> Self {
-        self.retry = Some(retry.into());
-        self
+    pub fn retry(self, retry: Retry) -> Self {
+        Self { retry: Some(retry), ..self }
     }
 
-    /// Starts slow attempts of idempotent calls again.
-    pub fn hedge(mut self, hedge: impl Into<Arc<Hedge<C>>>) -> Self {
-        self.hedge = Some(hedge.into());
-        self
+    /// Starts a second attempt beside a slow one.
+    pub fn hedge(self, hedge: Hedge) -> Self {
+        Self { hedge: Some(hedge), ..self }
     }
 
-    /// Refuses attempts while the callee keeps failing.
-    pub fn breaker(mut self, breaker: impl Into<Arc<CircuitBreaker<C>>>) -> Self {
-        self.breaker = Some(breaker.into());
-        self
+    /// Refuses attempts while the service keeps failing.
+    pub fn breaker(self, breaker: CircuitBreakerBuilder) -> Self {
+        Self { breaker: Some(breaker), ..self }
     }
 
     /// Limits the number of attempts that run at the same time.
-    pub fn bulkhead(mut self, bulkhead: impl Into<Arc<Bulkhead<C>>>) -> Self {
-        self.bulkhead = Some(bulkhead.into());
-        self
+    pub fn bulkhead(self, bulkhead: BulkheadBuilder) -> Self {
+        Self { bulkhead: Some(bulkhead), ..self }
     }
 
-    /// Calls `observe` with the events of the parts that the configuration describes. Parts that
-    /// you pass in have observers of their own.
+    /// Sets the clock of the policy and all its parts.
+    pub fn clock(self, clock: impl Into<Clock>) -> Self {
+        Self { clock: clock.into(), ..self }
+    }
+
+    /// Adds a closure that hears the events of the policy and all its parts.
     pub fn observer(mut self, observe: impl Fn(&BreakerEvent) + Send + Sync + 'static) -> Self {
         self.observer.add(Arc::new(observe));
         self
     }
 
-    /// Sets the clock. Call this before you add parts, which must use the same clock.
-    pub fn clock<D>(self, clock: D) -> PolicyBuilder<D> {
-        let has_parts = self.retry.is_some()
-            || self.hedge.is_some()
-            || self.breaker.is_some()
-            || self.bulkhead.is_some();
-        PolicyBuilder {
-            config: self.config,
-            retry: None,
-            hedge: None,
-            breaker: None,
-            bulkhead: None,
-            observer: self.observer,
-            clock,
-            lost_parts: self.lost_parts || has_parts,
+    pub(crate) fn check(&self) -> Result<(), ConfigError> {
+        for (option, time) in [("timeout", self.timeout), ("attempt_timeout", self.attempt_timeout)]
+        {
+            if time == Some(Duration::ZERO) {
+                return Err(ConfigError::new(option, "0s", "more than 0s"));
+            }
         }
+        self.retry.iter().try_for_each(Retry::check)?;
+        self.hedge.iter().try_for_each(Hedge::check)?;
+        self.breaker.iter().try_for_each(CircuitBreakerBuilder::check)
     }
-}
 
-impl<C: ReadClock + Clone> PolicyBuilder<C> {
-    /// Creates the policy.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error for the first option that is out of range.
-    pub fn build(self) -> Result<Policy<C>, ConfigError> {
-        let Self { config, observer, clock, .. } = self;
-        if self.lost_parts {
-            return Err(ConfigError::new("clock", "set after a part", "before all parts"));
-        }
-        check_timeout("timeout", config.timeout)?;
-        check_timeout("attempt_timeout", config.attempt_timeout)?;
-        /// Returns the part that was passed in, or builds the configured one.
-        macro_rules! part {
-            ($part:ident) => {
-                match (self.$part, &config.$part) {
-                    (Some(part), _) => Some(part),
-                    (None, Some(config)) => {
-                        let builder = config.builder().with_observer(observer.clone());
-                        Some(Arc::new(builder.clock(clock.clone()).build()?))
-                    }
-                    (None, None) => None,
-                }
-            };
-        }
-        let retry: Option<Arc<Retry<C>>> = part!(retry);
-        let of_retry = retry.as_deref().map(|retry| &retry.config);
-        // The shorter one of two limits counts.
+    pub(super) fn into_parts(self) -> Parts {
+        let Self { timeout, attempt_timeout, retry, hedge, breaker, bulkhead, clock, observer } =
+            self;
+        let for_only_attempt = timeout.filter(|_| retry.is_none());
         let attempt_timeout =
-            [config.attempt_timeout, of_retry.and_then(|own| own.attempt_timeout)];
-        let idempotent = config.idempotent || of_retry.is_some_and(|own| own.idempotent);
-        let parts = Parts {
-            timeout: config.timeout,
-            hedge: part!(hedge),
-            breaker: part!(breaker),
-            bulkhead: part!(bulkhead),
-            attempt_timeout: attempt_timeout.into_iter().flatten().min(),
-            retry_refused: config.retry_refused,
+            attempt_timeout.or(for_only_attempt).unwrap_or(DEFAULT_ATTEMPT_TIMEOUT);
+        Parts {
+            timeout: timeout
+                .unwrap_or(attempt_timeout.max(DEFAULT_ATTEMPT_TIMEOUT).saturating_mul(3)),
+            attempt_timeout,
+            retry_budget: retry.as_ref().and_then(Retry::new_budget),
             retry,
+            hedge: hedge.map(|hedge| (hedge, hedge.new_budget())),
+            breaker: breaker.map(|mut breaker| {
+                breaker.observer.extend(&observer);
+                CircuitBreaker::new(breaker.clock(clock.clone()))
+            }),
+            bulkhead: bulkhead.map(|mut bulkhead| {
+                bulkhead.observer.extend(&observer);
+                bulkhead.clock(clock.clone()).build()
+            }),
             clock,
-        };
-        Ok(Policy::of(parts, idempotent))
+            observer,
+        }
     }
 }

@@ -1,168 +1,150 @@
-use alloc::boxed::Box;
-use core::cell::RefCell;
-use core::time::Duration;
+//! The attempts of a call: one after the other for retries, and side by side for hedges.
 
-use voussoir_core::Sleep;
-use voussoir_core::internal::ReadClock;
+use std::pin::pin;
+use std::time::Duration;
 
-use super::Policy;
-use super::attempt::Attempting;
-use crate::blocking::{BlockingSleep, finish_at_once};
-use crate::bulkhead::error::BulkheadError;
-use crate::deadline::Deadline;
+use futures_util::future::{Either, select};
+use voussoir_core::Nanos;
+use voussoir_core::internal::sleep_blocking;
+
+use super::attempt::{Call, Failure, Mode};
+use super::builder::Parts;
+use super::caller::{Attempt, Caller};
+use crate::budget::Budget;
 use crate::error::{AttemptError, CallError, ErrorClass, StopReason};
-use crate::retry::attempts::{Attempt, Attempts};
+use crate::event::BreakerEvent;
 
-impl<C: ReadClock> Policy<C> {
-    /// Calls `work` with this policy. Waits with `sleep` between attempts.
-    ///
-    /// Work on a thread cannot be interrupted: it should check the deadline of its [`Attempt`].
-    ///
-    /// # Errors
-    ///
-    /// Returns the last error, the number of attempts, and the reason why no other one followed.
-    pub fn call<T, E>(
-        &self,
-        sleep: impl FnMut(Duration),
-        work: impl FnMut(Attempt) -> Result<T, E>,
-    ) -> Result<T, CallError<E>> {
-        self.call_with(sleep, work, |_| ErrorClass::Transient)
-    }
-
-    /// Like [`call`](Self::call), but `classify` decides what an error means.
-    ///
-    /// | class | retried | circuit breaker |
-    /// |---|---|---|
-    /// | `Transient` | if idempotent | failure |
-    /// | `TimedOut` | if idempotent | failure |
-    /// | `Refused` | yes | ignored |
-    /// | `Unsent` | yes | failure |
-    /// | `Permanent` | no | ignored |
-    /// | `Unrepeatable` | no | as its outcome |
-    ///
-    /// # Errors
-    ///
-    /// See [`call`](Self::call).
-    pub fn call_with<T, E>(
-        &self,
-        sleep: impl FnMut(Duration),
-        work: impl FnMut(Attempt) -> Result<T, E>,
-        classify: impl Fn(&E) -> ErrorClass,
-    ) -> Result<T, CallError<E>> {
-        let work = &RefCell::new(work);
-        let work = |attempt| async move { (work.borrow_mut())(attempt) };
-        finish_at_once(self.run(true, &BlockingSleep::new(sleep), &work, &classify))
-    }
-
-    /// Like [`call`](Self::call), but for futures. Takes `|_| async { … }` or `async |_| { … }`.
-    ///
-    /// `work` is a `Fn`, because hedged attempts run side by side. If you drop the future, all
-    /// attempts are dropped.
-    ///
-    /// # Errors
-    ///
-    /// See [`call`](Self::call).
-    pub async fn call_async<T, E, F>(
-        &self,
-        sleep: impl Sleep,
-        work: impl Fn(Attempt) -> F,
-    ) -> Result<T, CallError<E>>
-    where
-        F: Future<Output = Result<T, E>>,
-    {
-        self.run(false, &sleep, &work, &|_| ErrorClass::Transient).await
-    }
-
-    /// Like [`call_async`](Self::call_async), but `classify` decides what an error means. See
-    /// [`call_with`](Self::call_with).
-    ///
-    /// # Errors
-    ///
-    /// See [`call`](Self::call).
-    pub async fn call_async_with<T, E, F>(
-        &self,
-        sleep: impl Sleep,
-        work: impl Fn(Attempt) -> F,
-        classify: impl Fn(&E) -> ErrorClass,
-    ) -> Result<T, CallError<E>>
-    where
-        F: Future<Output = Result<T, E>>,
-    {
-        self.run(false, &sleep, &work, &classify).await
-    }
-
-    /// Makes a call. `blocks` says whether to block the thread while waiting for the bulkhead.
-    async fn run<T, E, F>(
-        &self,
-        blocks: bool,
-        sleep: &impl Sleep,
-        work: &impl Fn(Attempt) -> F,
-        classify: &impl Fn(&E) -> ErrorClass,
-    ) -> Result<T, CallError<E>>
-    where
-        F: Future<Output = Result<T, E>>,
-    {
-        let parts = &*self.parts;
-        let mut now = parts.clock.now();
-        let own = parts.timeout.map_or(Deadline::NEVER, |limit| Deadline::within_at(now, limit));
-        let deadline = own.earlier(self.deadline);
-        let attempting = Attempting { parts, blocks, deadline, sleep, work, classify };
-        let mut attempts = parts.retry.as_deref().map(|retry| {
-            Attempts::start_at(now, retry).idempotent(self.idempotent).until(deadline)
-        });
+impl<T, E, F, C, W> Call<'_, C, W>
+where
+    C: Caller<E>,
+    W: Fn(Attempt) -> F,
+    F: Future<Output = Result<T, E>>,
+{
+    /// Makes attempts until one succeeds, or there is a reason to stop.
+    pub(super) async fn run(&self) -> Result<T, CallError<E>> {
+        let Parts { clock, observer, retry_budget, hedge, .. } = self.parts;
+        let hedge = hedge.as_ref().filter(|_| self.caller.is_idempotent() != Some(false));
+        for budget in retry_budget.iter().chain(hedge.map(|(_, budget)| budget)) {
+            budget.count_call(self.start);
+        }
+        let (mut number, mut now, mut earlier) = (1, self.start, None);
         loop {
-            let number = attempts.as_ref().map_or(1, Attempts::number);
-            let result = match &parts.hedge {
-                // All attempts that a hedge starts have the number of the first one.
-                Some(hedge) if self.idempotent => {
-                    let run = |_| attempting.run(parts.clock.now(), number);
-                    // Boxed, so that calls without a hedge do not reserve space for it.
-                    Box::pin(hedge.race(deadline, sleep, run)).await
+            let result = match hedge {
+                // Boxed, so that calls without a hedge reserve no space for two attempts.
+                Some((hedge, budget)) if self.mode == Mode::Async => {
+                    Box::pin(self.hedged(number, now, hedge.delay, budget)).await
                 }
-                _ => attempting.run(now, number).await,
+                _ => self.attempt(number, false, now).await,
             };
-            let cause = match result {
+            let failure = match result {
                 Ok(value) => {
-                    if let Some(attempts) = attempts {
-                        attempts.succeed(|| parts.clock.now());
-                    }
+                    BreakerEvent::Succeeded { attempts: number }.send_to(observer);
                     return Ok(value);
                 }
-                Err(cause) => cause,
+                Err(failure) => failure,
             };
-            let class = self.class(&cause, classify);
-            let fail = move |stop| Err(CallError { cause, attempts: number, stop });
-            let Some(attempts) = &mut attempts else { return fail(StopReason::NoRetries) };
-            let Some(class) = class else { return fail(attempts.stop(StopReason::Refused)) };
-            now = parts.clock.now();
-            match attempts.failure_at(now, class) {
-                Ok(delay) => {
-                    // Drops the cause: a failed response may occupy a connection.
-                    drop(fail);
-                    attempts.pause_at(now, delay, sleep).await;
+            let delay = match self.delay_after(number, &failure) {
+                Ok(delay) => delay,
+                Err(stop) => {
+                    BreakerEvent::GaveUp { attempts: number, reason: stop }.send_to(observer);
+                    return Err(CallError {
+                        cause: failure.or_real(earlier).cause,
+                        attempts: number,
+                        stop,
+                    });
                 }
-                Err(reason) => return fail(reason),
+            };
+            BreakerEvent::Retrying { attempt: number, class: failure.class, delay }
+                .send_to(observer);
+            self.caller.notify(&failure.cause, delay);
+            earlier = self.keep(failure.or_real(earlier));
+            match self.mode {
+                Mode::Async => clock.sleep(delay).await,
+                Mode::Blocking => sleep_blocking(clock, delay),
             }
-            now = parts.clock.now();
+            (number, now) = (number + 1, clock.now());
         }
     }
 
-    /// Returns the class of an error, or `None` if the next attempt would be refused as well.
-    fn class<E>(
-        &self,
-        cause: &AttemptError<E>,
-        classify: &impl Fn(&E) -> ErrorClass,
-    ) -> Option<ErrorClass> {
-        let retry_refused = self.parts.retry_refused;
-        match cause {
-            AttemptError::Inner(error) => Some(classify(error)),
-            AttemptError::TimedOut(_) => Some(ErrorClass::TimedOut),
-            AttemptError::Full(BulkheadError::ZeroLimit) => None,
-            AttemptError::Full(_) => Some(ErrorClass::Unsent),
-            AttemptError::Open(open) => {
-                let retry_after = open.retry_after().filter(|_| retry_refused)?;
-                Some(ErrorClass::Refused { retry_after: Some(retry_after) })
+    /// Returns the delay before the next attempt, or the reason why there is none.
+    fn delay_after(&self, number: u32, failure: &Failure<E>) -> Result<Duration, StopReason> {
+        let Parts { retry, retry_budget, breaker, clock, .. } = self.parts;
+        let retry = retry.as_ref().ok_or(StopReason::NoRetries)?;
+        if matches!(failure.cause, AttemptError::Open(_)) {
+            return Err(StopReason::BreakerOpen);
+        }
+        let is_idempotent = self.caller.is_idempotent().unwrap_or(retry.idempotent);
+        match failure.class {
+            ErrorClass::Permanent => return Err(StopReason::Permanent),
+            ErrorClass::Transient | ErrorClass::TimedOut if !is_idempotent => {
+                return Err(StopReason::NotIdempotent);
             }
+            _ if number >= retry.max_attempts => return Err(StopReason::MaxAttempts),
+            _ if !self.caller.can_retry(&failure.cause) => return Err(StopReason::Unrepeatable),
+            _ => {}
+        }
+        let backoff = retry.backoff.delay(number);
+        let (delay, budget) = match failure.class {
+            // A refusal speaks for one server only, and has caused no work.
+            ErrorClass::Refused { .. } if self.caller.has_untried_server() => {
+                (Duration::ZERO, &None)
+            }
+            // With the backoff, clients that got the same answer do not come back at the same time.
+            ErrorClass::Refused { retry_after: Some(asked) } => {
+                (asked.saturating_add(backoff), retry_budget)
+            }
+            _ => (backoff, retry_budget),
+        };
+        let now = clock.now();
+        if now.saturating_add(delay) >= self.end {
+            Err(StopReason::Deadline)
+        } else if breaker.as_ref().is_some_and(|breaker| !breaker.would_admit_after(delay)) {
+            Err(StopReason::BreakerOpen)
+        } else if budget.as_ref().is_some_and(|budget| !budget.try_spend(now)) {
+            Err(StopReason::Budget)
+        } else {
+            Ok(delay)
+        }
+    }
+
+    /// Makes an attempt, and a second one beside it if it takes longer than `delay`.
+    async fn hedged(
+        &self,
+        number: u32,
+        now: Nanos,
+        delay: Duration,
+        budget: &Budget,
+    ) -> Result<T, Failure<E>> {
+        let Parts { clock, observer, .. } = self.parts;
+        let mut first = pin!(self.attempt(number, false, now));
+        if let Either::Left((result, _)) = select(first.as_mut(), pin!(clock.sleep(delay))).await {
+            return result;
+        }
+        let now = clock.now();
+        if !(self.caller.can_hedge() && budget.try_spend(now)) {
+            return first.await;
+        }
+        BreakerEvent::HedgeStarted.send_to(observer);
+        let second = pin!(async {
+            let result = self.attempt(number, true, now).await;
+            result.inspect(|_| BreakerEvent::HedgeWon.send_to(observer))
+        });
+        let (result, other) = match select(first, second).await {
+            Either::Left((result, second)) => (result, Either::Right(second)),
+            Either::Right((result, first)) => (result, Either::Left(first)),
+        };
+        let earlier = match result {
+            Err(failure) if failure.class != ErrorClass::Permanent => self.keep(failure),
+            answer => return answer,
+        };
+        other.await.map_err(|failure| failure.or_real(earlier))
+    }
+
+    /// Keeps a failure for the case that all later attempts are refused.
+    fn keep(&self, failure: Failure<E>) -> Option<Failure<E>> {
+        match &failure.cause {
+            AttemptError::Inner(error) if self.caller.holds_connection(error) => None,
+            _ => Some(failure).filter(|failure| failure.is_real),
         }
     }
 }

@@ -7,36 +7,29 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::task::Poll;
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use voussoir_breaker::{
-    BreakerEvent, Bulkhead, BulkheadBuilder, BulkheadError, ManualClock, Policy, Random,
+    BreakerEvent, Bulkhead, BulkheadBuilder, BulkheadError, Clock, ManualClock,
 };
+use voussoir_core::internal::block_on;
+use voussoir_core::{Nanos, Random};
 
-use crate::common::{Events, Sim, poll, sized};
+use crate::common::{Events, MS, poll, sized};
 
-const MS: Duration = Duration::from_millis(1);
-
-type Pool = Bulkhead<ManualClock>;
-
-fn build(builder: BulkheadBuilder) -> Pool {
-    builder.clock(ManualClock::new()).build().expect("valid")
+/// Creates a bulkhead whose time stands still.
+fn build(builder: BulkheadBuilder) -> Bulkhead {
+    builder.clock(Clock::new(|| Nanos::ZERO, |_| pending())).build()
 }
 
-fn queue(limit: u32, waiting: u32) -> Pool {
+fn queue(limit: u32, waiting: u32) -> Bulkhead {
     build(Bulkhead::builder(limit).queue(waiting))
-}
-
-/// A timer that never ends.
-fn never(_: Duration) -> std::future::Pending<()> {
-    pending()
 }
 
 fn is_served<T>(result: &Poll<Result<T, BulkheadError>>) -> bool {
     matches!(result, Poll::Ready(Ok(_)))
 }
 
-/// [31]
 #[test]
 fn calls_beyond_the_limit_are_refused() {
     let events = Events::default();
@@ -51,15 +44,13 @@ fn calls_beyond_the_limit_are_refused() {
     assert_eq!(pool.available(), 2);
 }
 
-/// [31]
 #[test]
 fn a_limit_of_zero_refuses_all_calls() {
     let pool = queue(0, 10);
     assert_eq!(pool.try_acquire().unwrap_err(), BulkheadError::Full);
-    assert_eq!(pool.acquire().unwrap_err(), BulkheadError::ZeroLimit);
+    assert_eq!(pool.acquire().unwrap_err(), BulkheadError::Full);
 }
 
-/// [31]
 #[test]
 fn a_thread_waits_no_longer_than_it_may() {
     let pool = build(Bulkhead::builder(1).queue(1).max_wait(15 * MS));
@@ -71,19 +62,18 @@ fn a_thread_waits_no_longer_than_it_may() {
     drop(running);
 }
 
-#[test]
-fn a_future_waits_no_longer_than_it_may() {
-    let sim = Sim::new();
-    let builder = Bulkhead::builder(1).queue(1).max_wait(35 * MS).clock(sim.clock.clone());
-    let pool = builder.build().expect("valid");
-    let running = pool.try_acquire().expect("free");
-    let refused = sim.block_on(pool.acquire_async(sim.clone()));
-    assert_eq!(refused.unwrap_err(), BulkheadError::TimedOut);
-    assert_eq!((sim.elapsed(), sim.timers(), pool.waiting()), (35 * MS, 0, 0));
-    drop(running);
+#[tokio::test(start_paused = true)]
+async fn a_future_waits_no_longer_than_it_may_and_the_queue_is_bounded() {
+    let pool = Bulkhead::builder(1).queue(1).max_wait(35 * MS).build();
+    let (_running, start) = (pool.try_acquire().expect("free"), tokio::time::Instant::now());
+    let (first, second) = tokio::join!(biased; pool.acquire_async(), pool.acquire_async());
+    assert_eq!(
+        (first.unwrap_err(), second.unwrap_err()),
+        (BulkheadError::TimedOut, BulkheadError::Full)
+    );
+    assert_eq!((start.elapsed(), pool.waiting()), (35 * MS, 0));
 }
 
-/// [31]
 #[test]
 fn a_lower_limit_ends_no_running_call() {
     let pool = queue(1, 0);
@@ -98,7 +88,6 @@ fn a_lower_limit_ends_no_running_call() {
     assert!(pool.try_acquire().is_ok());
 }
 
-/// [32]
 #[test]
 fn a_waiting_thread_gets_the_next_free_permit() {
     let pool = queue(2, 2);
@@ -114,13 +103,12 @@ fn a_waiting_thread_gets_the_next_free_permit() {
     assert!(pool.try_acquire().is_ok());
 }
 
-/// [33]
 #[test]
 fn waiting_calls_are_served_in_order() {
     let pool = queue(1, 4);
     let running = pool.try_acquire().expect("free");
-    let mut first = pin!(pool.acquire_async(never));
-    let mut second = pin!(pool.acquire_async(never));
+    let mut first = pin!(pool.acquire_async());
+    let mut second = pin!(pool.acquire_async());
     assert!(poll(first.as_mut()).is_pending() && poll(second.as_mut()).is_pending());
     drop(running);
     assert_eq!(pool.try_acquire().unwrap_err(), BulkheadError::Full, "reserved for the first");
@@ -131,14 +119,13 @@ fn waiting_calls_are_served_in_order() {
     assert!(is_served(&poll(second.as_mut())));
 }
 
-/// [33]
 #[test]
 fn a_future_that_is_dropped_leaves_the_queue() {
     let pool = queue(1, 4);
     let running = pool.try_acquire().expect("free");
-    let mut behind = pin!(pool.acquire_async(never));
+    let mut behind = pin!(pool.acquire_async());
     {
-        let mut first = pin!(pool.acquire_async(never));
+        let mut first = pin!(pool.acquire_async());
         assert!(poll(first.as_mut()).is_pending());
         assert!(poll(behind.as_mut()).is_pending());
         drop(running);
@@ -151,11 +138,11 @@ fn a_future_that_is_dropped_leaves_the_queue() {
 #[test]
 fn a_future_that_is_not_polled_blocks_no_other_call() {
     let clock = ManualClock::new();
-    let pool = Bulkhead::builder(1).queue(4).clock(clock.clone()).build().expect("valid");
+    let pool = Bulkhead::builder(1).queue(4).clock(&clock).build();
     let running = pool.try_acquire().expect("free");
-    let mut unpolled = pin!(pool.acquire_async(never));
+    let mut unpolled = pin!(pool.acquire_async());
     assert!(poll(unpolled.as_mut()).is_pending());
-    let mut behind = pin!(pool.acquire_async(never));
+    let mut behind = pin!(pool.acquire_async());
     assert!(poll(behind.as_mut()).is_pending());
     drop(running);
     clock.advance(10 * MS);
@@ -166,28 +153,15 @@ fn a_future_that_is_not_polled_blocks_no_other_call() {
     assert!(is_served(&poll(unpolled.as_mut())));
 }
 
-/// [34]
-#[test]
-fn the_newest_call_can_be_first() {
-    let pool = build(Bulkhead::builder(1).queue(3).newest_first());
-    let running = pool.try_acquire().expect("free");
-    let mut calls: Vec<_> = (0..3).map(|_| Box::pin(pool.acquire_async(never))).collect();
-    assert!(calls.iter_mut().all(|call| poll(call.as_mut()).is_pending()));
-    assert_eq!(pool.acquire().unwrap_err(), BulkheadError::Full);
-    drop(running);
-    assert!(poll(calls[0].as_mut()).is_pending() && poll(calls[1].as_mut()).is_pending());
-    assert!(is_served(&poll(calls[2].as_mut())));
-}
-
 #[test]
 fn a_waiting_call_is_refused_if_the_limit_falls_to_zero() {
     let pool = queue(1, 4);
     let running = pool.try_acquire().expect("free");
-    let mut waiting = pin!(pool.acquire_async(never));
+    let mut waiting = pin!(pool.acquire_async());
     assert!(poll(waiting.as_mut()).is_pending());
     pool.set_limit(0);
     let refused = poll(waiting.as_mut()).map(|result| result.map(drop));
-    assert_eq!(refused, Poll::Ready(Err(BulkheadError::ZeroLimit)));
+    assert_eq!(refused, Poll::Ready(Err(BulkheadError::Full)));
     drop(running);
 }
 
@@ -203,7 +177,7 @@ fn a_panic_ends_the_permit() {
 }
 
 /// Acquires a permit in a random way, and often gives up.
-fn work(pool: &Arc<Pool>, running: &AtomicU32, most: &AtomicU32, random: &mut Random) {
+fn work(pool: &Bulkhead, running: &AtomicU32, most: &AtomicU32, random: &mut Random) {
     let run = || {
         let now = running.fetch_add(1, Ordering::SeqCst) + 1;
         most.fetch_max(now, Ordering::SeqCst);
@@ -219,19 +193,7 @@ fn work(pool: &Arc<Pool>, running: &AtomicU32, most: &AtomicU32, random: &mut Ra
             }
         }
         2 | 3 => {
-            let wait = Duration::from_micros(u64::from(1 + random.below(50)));
-            let policy = Policy::builder().clock(ManualClock::new()).bulkhead(Arc::clone(pool));
-            let policy = policy.timeout(wait).build().expect("valid");
-            let _ = policy.call(
-                |_| {},
-                |_| {
-                    run();
-                    Ok::<_, ()>(())
-                },
-            );
-        }
-        4 => {
-            let mut waiting = pin!(pool.acquire_async(never));
+            let mut waiting = pin!(pool.acquire_async());
             for _ in 0..random.below(3) {
                 if poll(waiting.as_mut()).is_ready() {
                     break;
@@ -252,7 +214,7 @@ fn work(pool: &Arc<Pool>, running: &AtomicU32, most: &AtomicU32, random: &mut Ra
 #[test]
 fn threads_never_exceed_the_limit_and_lose_no_permit() {
     for (threads, limit) in [(2, 1), (8, 3), (32, 16)] {
-        let pool = Arc::new(queue(limit, 64));
+        let pool = queue(limit, 64);
         let (running, most) = (AtomicU32::new(0), AtomicU32::new(0));
         thread::scope(|scope| {
             for seed in 0..threads {
@@ -278,7 +240,7 @@ fn threads_lose_no_wake_up() {
         for _ in 0..4 {
             scope.spawn(|| {
                 for _ in 0..rounds {
-                    drop(pool.acquire().expect("the queue has room"));
+                    drop(block_on(pool.acquire_async()).expect("the queue has room"));
                     served.fetch_add(1, Ordering::Relaxed);
                 }
             });
@@ -301,12 +263,12 @@ fn wakers_may_own_their_futures() {
         fn wake(self: Arc<Self>) {}
     }
 
-    let pool = Arc::new(queue(1, 4));
+    let pool = queue(1, 4);
     let running = pool.try_acquire().expect("free");
     let task = Arc::new(Task::default());
-    let own = Arc::clone(&pool);
+    let own = pool.clone();
     *task.0.lock().expect("no panic") = Some(Box::pin(async move {
-        drop(own.acquire_async(never).await);
+        drop(own.acquire_async().await);
     }));
     let waker = Waker::from(Arc::clone(&task));
     let mut future = task.0.lock().expect("no panic").take().expect("set above");

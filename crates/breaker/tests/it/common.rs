@@ -1,94 +1,14 @@
-//! A runtime with manual time, which passes only when every future waits.
+//! Helpers of several tests.
 
-use std::future::Future;
-use std::pin::{Pin, pin};
+use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use voussoir_breaker::{BreakerEvent, ManualClock, Nanos, Sleep};
+use voussoir_breaker::BreakerEvent;
 
-/// Manual time and the timers that wait for it.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Sim {
-    pub(crate) clock: ManualClock,
-    due: Arc<Mutex<Vec<Nanos>>>,
-}
-
-impl Sim {
-    pub(crate) fn new() -> Self {
-        Self::default()
-    }
-
-    pub(crate) fn now(&self) -> Nanos {
-        self.clock.now()
-    }
-
-    pub(crate) fn elapsed(&self) -> Duration {
-        self.clock.now().as_duration()
-    }
-
-    /// Returns the number of running timers.
-    pub(crate) fn timers(&self) -> usize {
-        self.due.lock().expect("no panic").len()
-    }
-
-    /// Returns a blocking sleep function that moves the time.
-    pub(crate) fn blocking(&self) -> impl FnMut(Duration) + use<> {
-        let clock = self.clock.clone();
-        move |delay| clock.advance(delay)
-    }
-
-    /// Polls `future` until it is ready.
-    pub(crate) fn block_on<F: Future>(&self, future: F) -> F::Output {
-        self.poll_times(usize::MAX, future).expect("polled until ready")
-    }
-
-    /// Polls `future` at most this many times and then drops it.
-    pub(crate) fn poll_times<F: Future>(&self, times: usize, future: F) -> Option<F::Output> {
-        let mut future = pin!(future);
-        for _ in 0..times {
-            if let Poll::Ready(output) = poll(future.as_mut()) {
-                return Some(output);
-            }
-            let next = self.due.lock().expect("no panic").iter().min().copied();
-            self.clock.set(next.expect("the future waits for a timer").max(self.now()));
-        }
-        None
-    }
-}
-
-impl Sleep for Sim {
-    type Future = Timer;
-
-    fn sleep(&self, duration: Duration) -> Timer {
-        let due = self.now().saturating_add(duration);
-        self.due.lock().expect("no panic").push(due);
-        Timer { sim: self.clone(), due }
-    }
-}
-
-#[derive(Debug)]
-pub(crate) struct Timer {
-    sim: Sim,
-    due: Nanos,
-}
-
-impl Future for Timer {
-    type Output = ();
-
-    fn poll(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<()> {
-        if self.sim.now() >= self.due { Poll::Ready(()) } else { Poll::Pending }
-    }
-}
-
-impl Drop for Timer {
-    fn drop(&mut self) {
-        let mut due = self.sim.due.lock().expect("no panic");
-        let index = due.iter().position(|&other| other == self.due).expect("registered");
-        due.swap_remove(index);
-    }
-}
+pub(crate) const MS: Duration = Duration::from_millis(1);
+pub(crate) const SECOND: Duration = Duration::from_secs(1);
 
 pub(crate) fn poll<F: Future>(future: Pin<&mut F>) -> Poll<F::Output> {
     future.poll(&mut Context::from_waker(Waker::noop()))

@@ -9,26 +9,20 @@ use std::time::Duration;
 
 use futures_util::stream::{FuturesUnordered, StreamExt, iter};
 use tokio::time::{Instant, sleep, timeout};
-use voussoir_breaker::{
-    Backoff, Bulkhead, CircuitBreaker, Hedge, OwnedPermit, Policy, Random, Retry, TokioSleep,
-};
+use voussoir_breaker::{Bulkhead, CircuitBreaker, Clock, Hedge, Permit, Policy, Retry};
+use voussoir_core::Random;
 
-use crate::common::sized;
+use crate::common::{MS, sized};
 
-const MS: Duration = Duration::from_millis(1);
-
-type Pool = Arc<Bulkhead>;
-
-fn pool(limit: u32) -> Pool {
-    let builder = Bulkhead::builder(limit).queue(1_000);
-    Arc::new(builder.build().expect("valid"))
+fn pool(limit: u32) -> Bulkhead {
+    Bulkhead::builder(limit).queue(1_000).build()
 }
 
-async fn acquire(pool: &Pool) -> OwnedPermit<Bulkhead> {
-    pool.acquire_async(TokioSleep).await.expect("the queue has room").into_owned(pool)
+async fn acquire(pool: &Bulkhead) -> Permit {
+    pool.acquire_async().await.expect("the queue has room")
 }
 
-async fn work(pool: &Pool) {
+async fn work(pool: &Bulkhead) {
     let _permit = acquire(pool).await;
     sleep(MS).await;
 }
@@ -61,17 +55,19 @@ async fn buffered_calls_do_not_block_the_body_of_the_loop() {
 /// Each waiting call started a timer every 10 ms.
 #[tokio::test(start_paused = true)]
 async fn waiting_calls_cause_little_work() {
-    let pool = pool(1);
-    let _running = acquire(&pool).await;
-    let timers = AtomicU32::new(0);
+    static TIMERS: AtomicU32 = AtomicU32::new(0);
     let counted = |time| {
-        timers.fetch_add(1, Ordering::Relaxed);
+        TIMERS.fetch_add(u32::from(time < Duration::MAX), Ordering::Relaxed);
         sleep(time)
     };
-    let mut waiting: FuturesUnordered<_> =
-        (0..1_000).map(|_| pool.acquire_async(counted)).collect();
+    let pool = Bulkhead::builder(1)
+        .queue(1_000)
+        .clock(Clock::new(|| Clock::system().now(), counted))
+        .build();
+    let _running = acquire(&pool).await;
+    let mut waiting: FuturesUnordered<_> = (0..1_000).map(|_| pool.acquire_async()).collect();
     assert!(timeout(1_000 * MS, waiting.next()).await.is_err(), "the permit is in use");
-    let timers = timers.load(Ordering::Relaxed);
+    let timers = TIMERS.load(Ordering::Relaxed);
     assert!(timers <= 3_000, "{timers} timers for 1,000 calls in a second");
 }
 
@@ -132,12 +128,12 @@ async fn held_futures_cause_little_work() {
 /// Calls that waited for the bulkhead still reached the callee after its breaker had opened.
 #[tokio::test(start_paused = true)]
 async fn waiting_calls_notice_that_the_breaker_opened() {
-    let breaker = CircuitBreaker::builder().consecutive_failures(1).build();
-    let policy = Policy::builder().breaker(breaker.expect("valid"));
-    let policy = policy.bulkhead(pool(1)).build().expect("valid");
+    let breaker = CircuitBreaker::builder().consecutive_failures(1);
+    let policy = Policy::builder().breaker(breaker);
+    let policy = policy.bulkhead(Bulkhead::builder(1).queue(9)).build().expect("valid");
     let made = AtomicU32::new(0);
     let call = || {
-        policy.call_async(TokioSleep, |_| async {
+        policy.call_async(|_| async {
             made.fetch_add(1, Ordering::Relaxed);
             sleep(MS).await;
             Err::<(), _>("down")
@@ -145,22 +141,6 @@ async fn waiting_calls_notice_that_the_breaker_opened() {
     };
     let _ = tokio::join!(call(), call(), call(), call());
     assert_eq!(made.load(Ordering::Relaxed), 1);
-}
-
-#[tokio::test(start_paused = true)]
-async fn the_wait_for_the_bulkhead_does_not_make_a_call_slow() {
-    let breaker = CircuitBreaker::builder().slow_calls(0.5, 10 * MS).min_calls(1);
-    let breaker = Arc::new(breaker.build().expect("valid"));
-    let policy = Policy::builder().breaker(Arc::clone(&breaker));
-    let policy = policy.bulkhead(pool(1)).build().expect("valid");
-    let call = || {
-        policy.call_async(TokioSleep, |_| async {
-            sleep(6 * MS).await;
-            Ok::<_, ()>(())
-        })
-    };
-    let _ = tokio::join!(call(), call(), call(), call());
-    assert_eq!((breaker.stats().calls, breaker.stats().slow), (4, 0));
 }
 
 #[tokio::test(start_paused = true)]
@@ -172,7 +152,7 @@ async fn joined_calls_and_rarely_polled_calls_all_end() {
         while rare.next().await.is_some() {
             // Other tasks work while these futures are not polled.
             let others = (0..5).map(|_| {
-                let pool = Arc::clone(&pool);
+                let pool = pool.clone();
                 tokio::spawn(async move { work(&pool).await })
             });
             for other in others.collect::<Vec<_>>() {
@@ -187,15 +167,11 @@ async fn joined_calls_and_rarely_polled_calls_all_end() {
 /// Futures that are dropped at a random time lose no permit and leave no call behind.
 #[tokio::test(start_paused = true)]
 async fn policies_can_be_dropped_at_any_time() {
-    let pool = pool(3);
-    let breaker = CircuitBreaker::builder().failure_rate(1.0).build();
-    let retry = Retry::builder(Backoff::fixed(MS)).idempotent().build();
-    let hedge = Hedge::builder().delay(3 * MS).build();
     let policy = Policy::builder()
-        .breaker(breaker.expect("valid"))
-        .retry(retry.expect("valid"))
-        .hedge(hedge.expect("valid"))
-        .bulkhead(Arc::clone(&pool))
+        .breaker(CircuitBreaker::builder().failure_rate(1.0))
+        .retry(Retry::new(MS).idempotent())
+        .hedge(Hedge::new(3 * MS))
+        .bulkhead(Bulkhead::builder(3).queue(1_000))
         .attempt_timeout(7 * MS)
         .build()
         .expect("valid");
@@ -206,7 +182,7 @@ async fn policies_can_be_dropped_at_any_time() {
             let mut random = Random::seeded(seed as u64);
             let patience = MS * random.below(40);
             let length = MS * random.below(12);
-            let call = policy.call_async(TokioSleep, |_| async {
+            let call = policy.call_async(|_| async {
                 assert!(running.fetch_add(1, Ordering::SeqCst) < 3);
                 let _end = OnDrop(|| _ = running.fetch_sub(1, Ordering::SeqCst));
                 sleep(length).await;
@@ -218,7 +194,11 @@ async fn policies_can_be_dropped_at_any_time() {
     for call in calls.collect::<Vec<_>>() {
         progresses(call).await.expect("no panic");
     }
-    assert_eq!((pool.available(), pool.waiting()), (3, 0));
+    policy.breaker().expect("set above").reset();
+    let call = || policy.call_async(|_| timeout(2 * MS, sleep(MS)));
+    let start = Instant::now();
+    tokio::try_join!(call(), call(), call()).expect("closed");
+    assert_eq!(start.elapsed(), MS, "all three permits are free");
     assert_eq!(running.load(Ordering::SeqCst), 0);
 }
 
@@ -249,7 +229,7 @@ fn threads_and_tasks_share_a_bulkhead() {
             });
         }
         let tasks = (0..3).map(|_| {
-            let pool = Arc::clone(&pool);
+            let pool = pool.clone();
             runtime.spawn(async move {
                 for _ in 0..rounds {
                     drop(acquire(&pool).await);

@@ -1,183 +1,54 @@
-//! Hedges: when they start another attempt, and which answer counts.
+//! Second attempts beside slow ones.
 
-use std::pin::Pin;
-use std::time::Duration;
+use futures_util::future::join_all;
+use tokio::time::{Instant, sleep};
+use voussoir_breaker::{Bulkhead, Hedge, Policy};
 
-use voussoir_breaker::{Attempt, BreakerEvent, Hedge, HedgeBuilder, ManualClock, Random, Sleep};
+use crate::common::MS;
 
-use crate::common::{Events, Sim, sized};
+type Answer = (u32, Result<u8, u8>);
 
-fn ms(millis: u64) -> Duration {
-    Duration::from_millis(millis)
+/// Makes a call whose two attempts give these results after these milliseconds.
+async fn race(policy: &Policy, attempts: [Answer; 2]) -> Answer {
+    let start = Instant::now();
+    let call = policy.call_async(|attempt| async move {
+        let (millis, result) = attempts[usize::from(attempt.is_hedge)];
+        sleep(millis * MS).await;
+        result
+    });
+    let result = call.await.map_err(|error| error.into_inner().unwrap());
+    (start.elapsed().as_millis() as u32, result)
 }
 
-/// Starts another attempt after this delay, with an unlimited budget.
-fn after(sim: &Sim, events: &Events, delay: Duration) -> HedgeBuilder<ManualClock> {
-    let builder = Hedge::builder().delay(delay).max_ratio(10.0).observer(events.observer());
-    builder.clock(sim.clock.clone())
-}
-
-/// Returns the number of started attempts, and of those that answered first.
-fn counts(events: &Events) -> (usize, usize) {
-    let events = events.take();
-    let started = |event: &&BreakerEvent| matches!(event, BreakerEvent::HedgeStarted { .. });
-    let started = events.iter().filter(started).count();
-    (started, events.len() - started)
-}
-
-/// Makes attempts that take these times in milliseconds and then succeed or fail with their number.
-fn work(
-    sim: &Sim,
-    plan: &[(u64, bool)],
-) -> impl FnMut(Attempt) -> Pin<Box<dyn Future<Output = Result<u32, u32>>>> + use<> {
-    let (sim, plan) = (sim.clone(), plan.to_vec());
-    move |attempt| {
-        let (millis, succeeds) = plan[attempt.number as usize - 1];
-        let timer = sim.sleep(ms(millis));
-        Box::pin(async move {
-            timer.await;
-            if succeeds { Ok(attempt.number) } else { Err(attempt.number) }
-        })
-    }
-}
-
-/// [43]
-#[test]
-fn a_call_that_is_ready_at_once_needs_no_timer() {
-    let hedge = Hedge::builder().delay(ms(1_000)).build().expect("valid");
-    let sleep = |_: Duration| -> std::future::Ready<()> { unreachable!("nothing to wait for") };
-    assert_eq!(Sim::new().block_on(hedge.call_async(sleep, async |_| Ok::<_, ()>(7))), Ok(7));
-}
-
-/// [43]
-#[test]
-fn the_first_success_counts_and_the_last_failure() {
-    for (hedges, plan, result, took, seen) in [
-        (1, &[(9, true)][..], Ok(1), 9, (0, 0)),
-        (1, &[(100, true), (5, true)], Ok(2), 15, (1, 1)),
-        (2, &[(100, true), (200, true), (300, true)], Ok(1), 100, (2, 0)),
-        (1, &[(20, false), (30, true)], Ok(2), 40, (1, 1)),
-        (1, &[(50, false), (10, false)], Err(1), 50, (1, 0)),
-        (1, &[(5, false)], Err(1), 5, (0, 0)),
+#[tokio::test(start_paused = true)]
+async fn the_first_success_counts_or_else_the_last_failure() {
+    let policy = Policy::builder().hedge(Hedge::new(30 * MS)).build().unwrap();
+    for (attempts, expected) in [
+        ([(20, Ok(1)), (0, Ok(2))], (20, Ok(1))),
+        ([(20, Err(1)), (0, Ok(2))], (20, Err(1))),
+        ([(90, Ok(1)), (10, Ok(2))], (40, Ok(2))),
+        ([(90, Ok(1)), (10, Err(2))], (90, Ok(1))),
+        ([(40, Err(1)), (50, Ok(2))], (80, Ok(2))),
+        ([(40, Err(1)), (50, Err(2))], (80, Err(2))),
     ] {
-        let (sim, events) = (Sim::new(), Events::default());
-        let hedge = after(&sim, &events, ms(10)).max_hedges(hedges).build().expect("valid");
-        assert_eq!(sim.block_on(hedge.call_async(sim.clone(), work(&sim, plan))), result);
-        assert_eq!((sim.elapsed(), sim.timers()), (ms(took), 0), "{plan:?}");
-        assert_eq!(counts(&events), seen, "{plan:?}");
+        assert_eq!(race(&policy, attempts).await, expected);
     }
 }
 
-/// A first poll that takes long delayed the second attempt as well.
-#[test]
-fn the_delay_starts_with_the_call() {
-    let (sim, events) = (Sim::new(), Events::default());
-    let hedge = after(&sim, &events, ms(100)).build().expect("valid");
-    let result = sim.block_on(hedge.call_async(sim.clone(), |attempt| {
-        let sim = &sim;
-        async move {
-            if attempt.number == 1 {
-                sim.clock.advance(ms(80));
-                std::future::pending::<()>().await;
-            }
-            Ok::<_, ()>(sim.elapsed())
-        }
-    }));
-    assert_eq!(result, Ok(ms(100)));
+#[tokio::test(start_paused = true)]
+async fn the_budget_holds_if_all_calls_are_slow() {
+    let policy = Policy::builder().hedge(Hedge::new(30 * MS)).build().unwrap();
+    let answers = join_all((0..1_000).map(|_| race(&policy, [(90, Ok(1)), (1, Ok(2))]))).await;
+    assert!(answers.iter().all(|answer| answer.1.is_ok()));
+    assert_eq!(answers.iter().filter(|answer| answer.1 == Ok(2)).count(), 100 + 10);
 }
 
-/// [42] failsafe-go#141: without a budget, the running attempts ended as well.
-#[test]
-fn a_used_up_budget_does_not_end_the_call() {
-    let (sim, events) = (Sim::new(), Events::default());
-    let hedge = after(&sim, &events, ms(20)).max_hedges(2).max_ratio(1.0).build().expect("valid");
-    let plan = [(200, true), (500, true)];
-    assert_eq!(sim.block_on(hedge.call_async(sim.clone(), work(&sim, &plan))), Ok(1));
-    assert_eq!((sim.elapsed(), counts(&events)), (ms(200), (1, 0)));
-}
-
-/// [43]
-#[test]
-fn a_quantile_needs_enough_calls() {
-    let (sim, events) = (Sim::new(), Events::default());
-    let builder = Hedge::builder().max_ratio(1.0).observer(events.observer());
-    let hedge = builder.clock(sim.clock.clone()).build().expect("valid");
-    for call in 0..20 {
-        assert_eq!(hedge.delay(), None);
-        let millis = if call == 7 { 500 } else { 10 };
-        sim.block_on(hedge.call_async(sim.clone(), work(&sim, &[(millis, true)]))).expect("ok");
-    }
-    assert_eq!(counts(&events), (0, 0));
-    let delay = hedge.delay().expect("20 calls");
-    assert!(delay >= ms(10) && delay <= ms(11), "{delay:?}");
-    let plan = [(200, true), (10, true)];
-    assert_eq!(sim.block_on(hedge.call_async(sim.clone(), work(&sim, &plan))), Ok(2));
-}
-
-#[test]
-fn the_budget_holds_if_all_calls_are_slow() {
-    let (sim, events) = (Sim::new(), Events::default());
-    let hedge = after(&sim, &events, ms(10)).max_ratio(0.1).build().expect("valid");
-    for _ in 0..1_000 {
-        let plan = [(50, true), (50, true)];
-        sim.block_on(hedge.call_async(sim.clone(), work(&sim, &plan))).expect("ok");
-    }
-    let (hedges, _) = counts(&events);
-    assert!((90..=100).contains(&hedges), "{hedges} of 1000");
-}
-
-/// The case of Dean and Barroso: a service with a rare, long tail.
-#[test]
-fn a_hedge_at_the_95th_percentile_cuts_the_tail() {
-    let (sim, events) = (Sim::new(), Events::default());
-    let builder = Hedge::builder().quantile(0.95).max_ratio(1.0).observer(events.observer());
-    let hedge = builder.clock(sim.clock.clone()).build().expect("valid");
-    let mut random = Random::seeded(7);
-    let mut latency =
-        move || if random.below(100) < 2 { 1_000 } else { 5 + u64::from(random.below(20)) };
-    let calls = sized(2_000, 100_000);
-    let mut took: Vec<_> = (0..calls)
-        .map(|_| {
-            let start = sim.elapsed();
-            let plan = [(latency(), true), (latency(), true)];
-            sim.block_on(hedge.call_async(sim.clone(), work(&sim, &plan))).expect("ok");
-            sim.elapsed().saturating_sub(start)
-        })
-        .collect();
-    took.sort_unstable();
-    let share = counts(&events).0 as f64 / calls as f64;
-    assert!(share <= 0.07, "{share}");
-    let tail = took[calls * 99 / 100];
-    assert!(tail <= ms(60), "the 99th percentile was 1 s, now it is {tail:?}");
-}
-
-#[test]
-fn a_call_without_budget_waits_for_its_running_attempts() {
-    let (sim, events) = (Sim::new(), Events::default());
-    let hedge = after(&sim, &events, ms(10)).max_ratio(1.0).max_hedges(2).build().expect("valid");
-    let result =
-        sim.block_on(hedge.call_async(sim.clone(), work(&sim, &[(21, false), (12, false)])));
-    assert_eq!((result, sim.elapsed(), counts(&events)), (Err(2), ms(22), (1, 0)));
-}
-
-#[test]
-fn a_call_can_be_dropped_at_every_await() {
-    for polls in 0..8 {
-        let (sim, events) = (Sim::new(), Events::default());
-        let hedge = after(&sim, &events, ms(10)).max_hedges(3).build().expect("valid");
-        let plan = [(25, true); 4];
-        let done = sim.poll_times(polls, hedge.call_async(sim.clone(), work(&sim, &plan)));
-        assert_eq!(sim.timers(), 0, "after {polls} polls");
-        assert_eq!(done.is_some(), polls >= 4, "10, 20, and 25 ms: {polls} polls");
-    }
-}
-
-#[test]
-fn invalid_options_are_refused() {
-    for share in [0.0, 1.0, f64::NAN, -1.0] {
-        assert_eq!(Hedge::builder().quantile(share).build().unwrap_err().option(), "quantile");
-    }
-    assert!(Hedge::builder().delay(ms(1)).quantile(0.5).build().is_err());
-    assert!(Hedge::builder().max_hedges(1_001).build().is_err());
-    assert!(Hedge::builder().max_ratio(f64::NAN).build().is_err());
+#[tokio::test(start_paused = true)]
+async fn a_hedge_obeys_the_bulkhead() {
+    let policy = Policy::builder()
+        .hedge(Hedge::new(30 * MS))
+        .bulkhead(Bulkhead::builder(1))
+        .build()
+        .unwrap();
+    assert_eq!(race(&policy, [(90, Err(1)), (1, Ok(2))]).await, (90, Err(1)));
 }

@@ -1,101 +1,77 @@
 //! Observers: panics, calls back into the breaker, and the adapters for `tracing` and `metrics`.
 
+use std::future::pending;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{Arc, OnceLock, Weak};
-use std::time::Duration;
+use std::sync::{Arc, OnceLock};
 
 use voussoir_breaker::{
-    Backoff, BreakerEvent, BreakerState, Bulkhead, CircuitBreaker, ManualClock, Retry, StopReason,
-    Window,
+    BreakerEvent, BreakerState, Bulkhead, CircuitBreaker, Hedge, Policy, Retry,
 };
 
-fn panics(_: &BreakerEvent) {
-    panic!("in the observer");
-}
+use crate::common::{Events, MS, SECOND};
 
 #[test]
 fn a_panic_in_an_observer_does_not_affect_the_call() {
-    let breaker = CircuitBreaker::builder().window(1).observer(panics).build().expect("valid");
-    // The permit is dropped by a panic, and the observer panics again: that must not abort the
-    // process.
-    let call = || breaker.call(|| -> Result<(), ()> { panic!("in the call") });
-    assert!(catch_unwind(AssertUnwindSafe(call)).is_err());
+    cause_events(|_| panic!("in the observer"));
+
+    // A panic drops the permit, and the observer panics again. That must not abort the process.
+    let breaker = CircuitBreaker::builder()
+        .consecutive_failures(1)
+        .observer(|_| panic!("in the observer"))
+        .build()
+        .unwrap();
+    assert!(
+        catch_unwind(AssertUnwindSafe(|| breaker
+            .try_acquire()
+            .map(|_permit| panic!("in the call"))))
+        .is_err()
+    );
     assert_eq!(breaker.state(), BreakerState::Open);
-    assert!(breaker.try_acquire().is_err());
-
-    let pool = Bulkhead::builder(1).observer(panics).build().expect("valid");
-    let running = pool.try_acquire().expect("free");
-    assert!(pool.try_acquire().is_err());
-    drop(running);
-    assert_eq!(pool.available(), 1);
-
-    let retry = Retry::builder(Backoff::fixed(Duration::ZERO)).idempotent().observer(panics);
-    let retry = retry.build().expect("valid");
-    let error = retry.call(|_| {}, |_| Err::<(), _>(())).expect_err("all attempts fail");
-    assert_eq!((error.stop, error.attempts), (StopReason::MaxAttempts, 3));
 }
 
 #[test]
 fn an_observer_may_change_the_state() {
-    for window in [Window::Calls(1), Window::Calls(100), Window::Time(Duration::from_secs(16))] {
-        let observed = Arc::new(OnceLock::<Weak<CircuitBreaker<ManualClock>>>::new());
-        let own = Arc::clone(&observed);
-        let builder = CircuitBreaker::builder().window(window).min_calls(1).half_open_calls(1);
-        let builder = builder.clock(ManualClock::new()).observer(move |event| {
-            let breaker = own.get().and_then(Weak::upgrade).expect("in use");
-            let BreakerEvent::StateChanged { to, .. } = *event else { return };
-            assert_eq!(breaker.state(), to);
-            if to == BreakerState::Open {
-                breaker.reset();
-                breaker.try_acquire().expect("closed again").success();
-            }
-        });
-        let breaker = Arc::new(builder.build().expect("valid"));
-        observed.set(Arc::downgrade(&breaker)).expect("set once");
-        for _ in 0..3 {
-            breaker.try_acquire().expect("closed").failure();
-        }
-        let stats = breaker.stats();
-        assert_eq!((stats.state, stats.reopenings), (BreakerState::Closed, 0), "{window:?}");
-    }
+    let observed = Arc::new(OnceLock::<CircuitBreaker>::new());
+    let own = Arc::clone(&observed);
+    let options = CircuitBreaker::builder()
+        .consecutive_failures(1)
+        .observer(move |_| own.get().unwrap().reset());
+    let breaker = observed.get_or_init(|| options.build().unwrap());
+    breaker.try_acquire().unwrap().failure();
+    assert_eq!(breaker.state(), BreakerState::Closed);
 }
 
-/// Causes most kinds of events.
-#[cfg(any(feature = "tracing", feature = "metrics"))]
-fn cause_events<O: Fn(&BreakerEvent) + Send + Sync + 'static>(observer: impl Fn() -> O) {
-    use voussoir_breaker::{ErrorClass, Hedge};
+#[test]
+fn the_observers_of_a_policy_hear_its_parts_beside_their_own() {
+    let heard: [Events; 3] = Default::default();
+    let breaker = CircuitBreaker::builder().observer(heard[0].observer());
+    let policy = Policy::builder()
+        .observer(heard[1].observer())
+        .breaker(breaker)
+        .observer(heard[2].observer());
+    policy.build().unwrap().breaker().unwrap().isolate();
+    assert_eq!(heard.map(|events| events.take().len()), [1; 3]);
+}
 
-    let clock = ManualClock::new();
-    let builder = CircuitBreaker::builder().window(1).half_open_calls(1).observer(observer());
-    let builder = builder.open_for(Duration::from_secs(5)).clock(clock.clone());
-    let breaker = builder.build().expect("valid");
-    breaker.try_acquire().expect("closed").failure();
-    assert!(breaker.try_acquire().is_err() && breaker.try_acquire().is_err());
-    clock.advance(Duration::from_secs(5));
-    breaker.try_acquire().expect("half-open").success();
-    breaker.isolate();
-    assert!(breaker.try_acquire().is_err());
-    breaker.metrics_only();
-    breaker.try_acquire().expect("admitted").failure();
-
-    let pool = Bulkhead::builder(0).observer(observer()).build().expect("valid");
-    assert!(pool.acquire().is_err());
-
-    let retry = Retry::builder(Backoff::fixed(Duration::from_millis(50))).idempotent();
-    let retry = retry.observer(observer()).build().expect("valid");
-    let second =
-        |attempt: voussoir_breaker::Attempt| if attempt.number > 1 { Ok(()) } else { Err(()) };
-    assert!(retry.call(|_| {}, second).is_ok());
-    assert!(retry.call_with(|_| {}, |_| Err::<(), _>(()), |()| ErrorClass::Permanent).is_err());
-    assert!(retry.call(|_| {}, |_| Ok::<_, ()>(())).is_ok());
-
-    let hedge = Hedge::builder().delay(Duration::ZERO).max_ratio(1.0).observer(observer());
-    let hedge = hedge.build().expect("valid");
-    let sim = crate::common::Sim::new();
-    let call = hedge.call_async(sim.clone(), |attempt| async move {
-        if attempt.number == 1 { std::future::pending().await } else { Ok::<_, ()>(()) }
+/// Causes all kinds of events with one policy.
+#[tokio::main(flavor = "current_thread", start_paused = true)]
+async fn cause_events(observer: impl Fn(&BreakerEvent) + Send + Sync + 'static) {
+    let policy = Policy::builder()
+        .retry(Retry::new(50 * MS).idempotent())
+        .hedge(Hedge::new(SECOND))
+        .breaker(CircuitBreaker::builder().consecutive_failures(3))
+        .bulkhead(Bulkhead::builder(2));
+    let policy = policy.observer(observer).build().unwrap();
+    let hedged = policy.call_async(|attempt| async move {
+        if attempt.is_hedge { Ok::<_, ()>(()) } else { pending().await }
     });
-    assert!(sim.block_on(call).is_ok());
+    assert!(hedged.await.is_ok());
+    let hang = || {
+        policy.call_async(|attempt| async move {
+            if attempt.number > 1 { Err::<(), _>(()) } else { pending().await }
+        })
+    };
+    let _ = tokio::join!(biased; hang(), hang());
 }
 
 #[cfg(feature = "metrics")]
@@ -143,7 +119,7 @@ mod with_metrics {
     fn events_are_counted() {
         let memory = Memory::default();
         metrics::with_local_recorder(&memory, || {
-            cause_events(|| voussoir_breaker::observe::metrics("shop"));
+            cause_events(voussoir_breaker::observe::metrics("shop"));
         });
         let values = memory.0.into_inner().expect("no panic");
         let text = |(key, value): (&String, &Arc<AtomicU64>)| {
@@ -153,19 +129,15 @@ mod with_metrics {
         assert_eq!(
             values.iter().map(text).collect::<Vec<_>>(),
             [
-                "breaker_refusals_total, [breaker = shop] 3",
-                "breaker_transitions_total, [breaker = shop, from = closed, to = isolated] 1",
+                "breaker_refusals_total, [breaker = shop] 1",
                 "breaker_transitions_total, [breaker = shop, from = closed, to = open] 1",
-                "breaker_transitions_total, [breaker = shop, from = half_open, to = closed] 1",
-                "breaker_transitions_total, [breaker = shop, from = isolated, to = metrics_only] 1",
-                "breaker_transitions_total, [breaker = shop, from = open, to = half_open] 1",
-                "breaker_would_open_total, [breaker = shop] 1",
-                "bulkhead_refusals_total, [bulkhead = shop, reason = zero_limit] 1",
-                "hedge_attempts_total, [hedge = shop] 1",
-                "hedge_wins_total, [hedge = shop] 1",
-                "retry_calls_total, [retry = shop, outcome = permanent] 1",
-                "retry_calls_total, [retry = shop, outcome = success] 2",
-                "retry_retries_total, [retry = shop, class = transient] 1",
+                "bulkhead_refusals_total, [bulkhead = shop, reason = full] 2",
+                "policy_calls_total, [policy = shop, outcome = breaker_open] 2",
+                "policy_calls_total, [policy = shop, outcome = success] 1",
+                "policy_hedge_wins_total, [policy = shop] 1",
+                "policy_hedges_total, [policy = shop] 3",
+                "policy_retries_total, [policy = shop, class = timed_out] 2",
+                "policy_timeouts_total, [policy = shop] 2",
             ]
         );
     }
@@ -221,26 +193,25 @@ mod with_tracing {
     fn events_are_logged() {
         let lines = Lines::default();
         tracing::subscriber::with_default(lines.clone(), || {
-            cause_events(|| voussoir_breaker::observe::tracing("shop"));
+            cause_events(voussoir_breaker::observe::tracing("shop"));
         });
         assert_eq!(
             *lines.0.lock().expect("no panic"),
             [
-                r#"WARN breaker="shop" from="closed" to="open" generation=1"#,
-                r#"DEBUG breaker="shop" refused="open" retry_after_ms=5000"#,
-                r#"DEBUG breaker="shop" refused="open" retry_after_ms=5000"#,
-                r#"INFO breaker="shop" from="open" to="half_open" generation=2"#,
-                r#"INFO breaker="shop" from="half_open" to="closed" generation=3"#,
-                r#"INFO breaker="shop" from="closed" to="isolated" generation=4"#,
-                r#"DEBUG breaker="shop" refused="open""#,
-                r#"INFO breaker="shop" from="isolated" to="metrics_only" generation=5"#,
-                r#"WARN breaker="shop" would_open=true calls=1 failures=1 slow=0"#,
-                r#"DEBUG bulkhead="shop" refused="zero_limit""#,
-                r#"DEBUG retry="shop" attempt=1 class="transient" delay_ms=50"#,
-                r#"TRACE retry="shop" attempts=2"#,
-                r#"DEBUG retry="shop" attempts=1 reason="permanent""#,
-                r#"DEBUG hedge="shop" started=2"#,
-                r#"TRACE hedge="shop" won=2"#,
+                r#"DEBUG policy="shop" hedge="started""#,
+                r#"TRACE policy="shop" hedge="won""#,
+                r#"DEBUG policy="shop" hedge="started""#,
+                r#"DEBUG bulkhead="shop" refused="full""#,
+                r#"DEBUG policy="shop" hedge="started""#,
+                r#"DEBUG bulkhead="shop" refused="full""#,
+                r#"DEBUG policy="shop" timed_out=1"#,
+                r#"DEBUG policy="shop" attempt=1 class="timed_out" delay_ms=50"#,
+                r#"DEBUG policy="shop" timed_out=1"#,
+                r#"DEBUG policy="shop" attempt=1 class="timed_out" delay_ms=50"#,
+                r#"WARN breaker="shop" from="closed" to="open""#,
+                r#"DEBUG policy="shop" attempts=2 reason="breaker_open""#,
+                r#"DEBUG breaker="shop" refused="open" retry_after_ms=10000"#,
+                r#"DEBUG policy="shop" attempts=2 reason="breaker_open""#,
             ]
         );
     }

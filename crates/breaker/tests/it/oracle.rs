@@ -1,237 +1,115 @@
-//! Compares circuit breakers with a simple model that keeps its window in a queue.
-
-#![allow(clippy::unchecked_time_subtraction, reason = "a test may panic")]
-
-use std::collections::VecDeque;
-use std::time::Duration;
+//! The circuit breaker against a model that remembers every call. Times are whole seconds.
 
 use proptest::prelude::*;
-use voussoir_breaker::{BreakerState, CircuitBreaker, ManualClock, Outcome, Permit, Window};
+use voussoir_breaker::BreakerState::{Closed, HalfOpen, Open};
+use voussoir_breaker::{Backoff, BreakerState, CircuitBreaker, ManualClock, Outcome};
 
-type Breaker = CircuitBreaker<ManualClock>;
+use crate::common::{SECOND, sized};
 
-const OPEN_FOR: Duration = Duration::from_secs(10);
-const HALF_OPEN_FOR: Duration = Duration::from_secs(3);
-const SLOW_AFTER: Duration = Duration::from_secs(5);
-
-#[derive(Clone, Debug)]
-enum Op {
-    Acquire,
-    /// Ends one of the permits.
-    End {
-        which: usize,
-        outcome: Outcome,
-    },
-    Advance(Duration),
-}
-
-/// A call in the window.
-#[derive(Clone, Copy, Debug)]
-struct Call {
-    at: Duration,
-    failed: bool,
-    slow: bool,
-}
-
-/// Which calls the window keeps.
-#[derive(Clone, Copy, Debug)]
-enum Keep {
-    Calls(usize),
-    /// Sixteen slots of this length.
-    Slots(Duration),
-}
-
+#[derive(Default)]
 struct Model {
-    keep: Keep,
-    min_calls: usize,
-    percent: usize,
-    slow_percent: Option<usize>,
-    half_open_calls: usize,
-    state: BreakerState,
-    generation: u64,
-    window: VecDeque<Call>,
-    admitted: usize,
-    probes: Vec<Call>,
-    until: Duration,
+    /// The options `consecutive_failures`, `min_calls`, and `half_open_calls`. The failure rate is 0.5.
+    options: [usize; 3],
+    now: u32,
+    /// The end of each call in this state, and whether it failed.
+    ended: Vec<(u32, bool)>,
+    /// The calls that were admitted since the last opening.
+    counting: Vec<usize>,
+    /// The times of the openings since the breaker was closed.
+    openings: Vec<u32>,
+    /// The start of the current half-open round, and its calls.
+    round: Option<(u32, Vec<usize>)>,
 }
 
 impl Model {
-    fn change_state(&mut self, state: BreakerState, until: Duration) {
-        self.state = state;
-        self.generation += 1;
-        self.window.clear();
-        self.probes.clear();
-        self.admitted = 0;
-        self.until = until;
+    fn state(&self) -> BreakerState {
+        match self.round {
+            Some(_) => HalfOpen,
+            None if self.openings.is_empty() => Closed,
+            None => Open,
+        }
     }
 
-    fn acquire(&mut self, now: Duration) -> Result<(u64, Duration), Duration> {
-        let full = self.state == BreakerState::HalfOpen && self.admitted == self.half_open_calls;
-        if self.state == BreakerState::Open || full {
-            if now < self.until {
-                return Err(self.until - now);
+    /// Admits a call, or returns the time to wait.
+    fn admit(&mut self, id: usize) -> Result<(), u32> {
+        if let Some(opened) = self.openings.last() {
+            let until = match &self.round {
+                None => opened + (1 << self.openings.len().min(3)),
+                Some((start, _)) => start + 5,
+            };
+            match &mut self.round {
+                _ if self.now >= until => self.round = Some((self.now, vec![id])),
+                Some((_, calls)) if calls.len() < self.options[2] => calls.push(id),
+                _ => return Err(until - self.now),
             }
-            self.change_state(BreakerState::HalfOpen, now + HALF_OPEN_FOR);
         }
-        if self.state == BreakerState::HalfOpen {
-            self.admitted += 1;
-            if now >= self.until {
-                self.until = now + HALF_OPEN_FOR;
-            }
-        }
-        Ok((self.generation, now))
+        self.counting.push(id);
+        Ok(())
     }
 
-    fn end(&mut self, (generation, start): (u64, Duration), outcome: Outcome, now: Duration) {
-        if generation != self.generation {
+    fn finish(&mut self, id: usize, outcome: Outcome) {
+        if !self.counting.contains(&id) {
             return;
         }
-        if outcome == Outcome::Ignored {
-            self.admitted -= usize::from(self.state == BreakerState::HalfOpen);
-            return;
+        if matches!(outcome, Outcome::Refused | Outcome::Ignored) {
+            return self.round.iter_mut().for_each(|(_, calls)| calls.retain(|call| *call != id));
         }
-        let slow = self.slow_percent.is_some() && now - start > SLOW_AFTER;
-        let call = Call { at: now, failed: outcome == Outcome::Failure, slow };
-        if self.state == BreakerState::HalfOpen {
-            self.probes.push(call);
-            let all = self.half_open_calls;
-            let open = all - self.probes.len();
-            let (failures, slow) = count(&self.probes);
-            if self.too_many(failures, slow, all) {
-                self.change_state(BreakerState::Open, now + OPEN_FOR);
-            } else if !self.too_many(failures + open, slow + open, all) {
-                self.change_state(BreakerState::Closed, Duration::ZERO);
+        self.ended.push((self.now, outcome != Outcome::Success));
+        let [consecutive, min_calls, half_open_calls] = self.options;
+        let recent =
+            self.ended.iter().filter(|(end, _)| self.round.is_some() || end + 10 > self.now);
+        let (calls, failures) = (recent.clone().count(), recent.filter(|call| call.1).count());
+        let in_a_row = self.ended.iter().rev().take_while(|call| call.1).count();
+        let opens = match self.round {
+            Some(_) => 2 * failures >= half_open_calls,
+            None => {
+                in_a_row >= consecutive
+                    || (in_a_row > 0 && calls >= min_calls && 2 * failures >= calls)
             }
-            return;
-        }
-        self.window.push_back(call);
-        self.forget(now);
-        let (failures, slow) = count(self.window.make_contiguous());
-        let calls = self.window.len();
-        if calls >= self.min_calls && self.too_many(failures, slow, calls) {
-            self.change_state(BreakerState::Open, now + OPEN_FOR);
+        };
+        if opens {
+            self.openings.push(self.now);
+            (self.round, self.ended, self.counting) = Default::default();
+        } else if self.round.is_some() && 2 * (calls - failures) > half_open_calls {
+            (self.round, self.ended, self.openings) = Default::default();
         }
     }
-
-    fn forget(&mut self, now: Duration) {
-        match self.keep {
-            Keep::Calls(size) => drop(self.window.drain(..self.window.len().saturating_sub(size))),
-            Keep::Slots(slot) => {
-                let number = |at: Duration| at.as_nanos() / slot.as_nanos();
-                self.window.retain(|call| number(now) - number(call.at) < 16);
-            }
-        }
-    }
-
-    fn too_many(&self, failures: usize, slow: usize, calls: usize) -> bool {
-        let too_slow = |percent| slow * 100 >= percent * calls;
-        failures * 100 >= self.percent * calls || self.slow_percent.is_some_and(too_slow)
-    }
-}
-
-fn count(calls: &[Call]) -> (usize, usize) {
-    let failures = calls.iter().filter(|call| call.failed).count();
-    (failures, calls.iter().filter(|call| call.slow).count())
-}
-
-fn op() -> impl Strategy<Value = Op> {
-    let outcome = prop_oneof![
-        6 => Just(Outcome::Success),
-        5 => Just(Outcome::Failure),
-        1 => Just(Outcome::Ignored),
-    ];
-    prop_oneof![
-        6 => Just(Op::Acquire),
-        6 => (any::<usize>(), outcome).prop_map(|(which, outcome)| Op::End { which, outcome }),
-        1 => (0..9_000_u64).prop_map(|millis| Op::Advance(Duration::from_millis(millis))),
-    ]
-}
-
-/// Returns a window and how the model keeps it.
-fn window() -> impl Strategy<Value = (Window, Keep, usize)> {
-    prop_oneof![
-        (1..=61_usize).prop_map(|size| (Window::Calls(size as u32), Keep::Calls(size), size)),
-        (62..=300_usize).prop_map(|size| (Window::Calls(size as u32), Keep::Calls(size), size)),
-        // Slots of a power of two nanoseconds, whose reciprocal is exact.
-        (28..36_u32).prop_map(|power| {
-            let slot = Duration::from_nanos(1 << power);
-            (Window::Time(16 * slot), Keep::Slots(slot), 300)
-        }),
-    ]
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(crate::common::sized(300, 20_000) as u32))]
+    #![proptest_config(ProptestConfig::with_cases(sized(300, 10_000) as u32))]
 
     #[test]
     fn breakers_behave_like_the_model(
-        (window, keep, most) in window(),
-        min in 1..=300_usize,
-        percent in 1..=100_usize,
-        slow_percent in prop::option::of(1..=100_usize),
-        half_open_calls in 1..8_usize,
-        ops in prop::collection::vec(op(), 0..1_500),
+        options in [1..7_usize, 1..9_usize, 1..6_usize],
+        steps in prop::collection::vec((0..8, 0..100_usize), 0..300),
     ) {
-        let min_calls = 1 + min % most;
+        use Outcome::{Failure, Ignored, Refused, Success, TimedOut};
+
         let clock = ManualClock::new();
-        let mut builder = CircuitBreaker::builder()
-            .failure_rate(percent as f64 / 100.0)
-            .window(window)
-            .min_calls(min_calls as u32)
-            .half_open_calls(half_open_calls as u32)
-            .open_for(OPEN_FOR)
-            .open_growth(1.0)
-            .half_open_for(HALF_OPEN_FOR);
-        if let Some(percent) = slow_percent {
-            builder = builder.slow_calls(percent as f64 / 100.0, SLOW_AFTER);
-        }
-        let breaker = builder.clock(clock.clone()).build().expect("valid");
-        let mut model = Model {
-            keep,
-            min_calls,
-            percent,
-            slow_percent,
-            half_open_calls,
-            state: BreakerState::Closed,
-            generation: 0,
-            window: VecDeque::new(),
-            admitted: 0,
-            probes: Vec::new(),
-            until: Duration::ZERO,
-        };
-        let mut now = Duration::ZERO;
-        let mut out = Vec::<(Permit<'_, Breaker>, (u64, Duration))>::new();
-        for op in ops {
-            match op {
-                Op::Acquire => match (breaker.try_acquire(), model.acquire(now)) {
-                    (Ok(permit), Ok(ticket)) => out.push((permit, ticket)),
-                    (Err(open), Err(wait)) => prop_assert_eq!(open.retry_after(), Some(wait)),
-                    (ours, theirs) => prop_assert!(false, "{ours:?}, model {theirs:?}"),
-                },
-                Op::End { which, outcome } if !out.is_empty() => {
-                    let (permit, ticket) = out.swap_remove(which % out.len());
-                    permit.finish(outcome);
-                    model.end(ticket, outcome, now);
-                }
-                Op::End { .. } => {}
-                Op::Advance(by) => {
-                    clock.advance(by);
-                    now += by;
-                }
-            }
-            let stats = breaker.stats();
-            prop_assert_eq!(stats.state, model.state);
-            prop_assert_eq!(u64::from(stats.generation), model.generation);
-            model.forget(now);
-            let seen = if stats.state == BreakerState::HalfOpen {
-                &model.probes
+        let breaker = CircuitBreaker::builder()
+            .consecutive_failures(options[0] as u32)
+            .min_calls(options[1] as u32)
+            .half_open_calls(options[2] as u32)
+            .open_for(Backoff::exponential(2 * SECOND).cap(8 * SECOND));
+        let breaker = breaker.clock(&clock).build().unwrap();
+        let (mut model, mut running) = (Model { options, ..Model::default() }, Vec::new());
+        for (id, (kind, number)) in steps.into_iter().enumerate() {
+            if kind == 0 {
+                model.now += number as u32 % 6;
+                clock.advance(number as u32 % 6 * SECOND);
+            } else if kind < 5 || running.is_empty() {
+                let expected = model.admit(id).map_err(|wait| Some(wait * SECOND));
+                prop_assert_eq!(breaker.would_admit(), expected.is_ok());
+                let admitted = breaker.try_acquire().map(|permit| running.push((id, permit)));
+                prop_assert_eq!(admitted.map_err(|open| open.retry_after()), expected);
             } else {
-                &*model.window.make_contiguous()
-            };
-            let counted = (stats.failures as usize, stats.slow as usize);
-            prop_assert_eq!((stats.calls as usize, counted), (seen.len(), count(seen)));
+                let (id, permit) = running.remove(number % running.len());
+                let outcome = [Success, Success, Success, Failure, TimedOut, Refused, Ignored][number % 7];
+                permit.finish(outcome);
+                model.finish(id, outcome);
+            }
+            prop_assert_eq!(breaker.state(), model.state());
         }
-        drop(out);
-        prop_assert_eq!(clock.now().as_duration(), now);
     }
 }

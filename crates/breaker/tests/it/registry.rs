@@ -1,140 +1,54 @@
-//! Circuit breakers by key: which ones are kept, and which ones make room.
+//! Policies by name.
 
-use std::sync::Arc;
 use std::thread;
-use std::time::Duration;
 
-use voussoir_breaker::{BreakerRegistry, BreakerState, CircuitBreaker, ManualClock};
+use voussoir_breaker::{CircuitBreaker, ManualClock, Policy, PolicyRegistry};
 
-const IDLE: Duration = Duration::from_secs(10 * 60);
+use crate::common::SECOND;
 
-fn registry(max_keys: usize) -> (BreakerRegistry<String, ManualClock>, ManualClock) {
+fn registry(max_names: usize) -> (PolicyRegistry, ManualClock) {
     let clock = ManualClock::new();
-    let builder = CircuitBreaker::builder().window(2).clock(clock.clone());
-    (BreakerRegistry::new(builder, max_keys).expect("valid"), clock)
+    let breaker = CircuitBreaker::builder().consecutive_failures(1).open_for(3_600 * SECOND);
+    (
+        PolicyRegistry::new(Policy::builder().breaker(breaker).clock(&clock), max_names).unwrap(),
+        clock,
+    )
 }
 
-fn trip(breaker: &CircuitBreaker<ManualClock>) {
-    while let Ok(permit) = breaker.try_acquire() {
-        permit.failure();
-    }
-}
-
-#[test]
-fn each_key_has_its_own_breaker() {
-    let (hosts, _) = registry(10);
-    trip(&hosts.get("a").expect("room"));
-    assert_eq!(hosts.get("a").expect("known").state(), BreakerState::Open);
-    assert_eq!(hosts.get("b").expect("room").state(), BreakerState::Closed);
-    assert!(Arc::ptr_eq(&hosts.get("b").expect("known"), &hosts.peek("b").expect("known")));
-    assert!(hosts.peek("c").is_none());
-    let mut seen = Vec::new();
-    hosts.for_each(|key, breaker| seen.push((key.clone(), breaker.state().name())));
-    seen.sort();
-    assert_eq!(seen, [("a".to_owned(), "open"), ("b".to_owned(), "closed")]);
+/// Makes a call that fails, and returns whether it was admitted.
+fn fail(policy: &Policy) -> bool {
+    policy.call(|_| Err::<(), _>(())).unwrap_err().into_inner().is_some()
 }
 
 #[test]
-fn only_idle_breakers_make_room() {
+fn names_beyond_the_limit_share_nothing_and_later_replace_idle_ones() {
     let (hosts, clock) = registry(2);
-    let held = hosts.get("held").expect("room");
-    hosts.get("idle").expect("room");
-    let full = hosts.get("new").unwrap_err();
-    assert_eq!(full.to_string(), "breaker registry full: 2 keys in use");
-    clock.advance(IDLE);
-    hosts.get("new").expect("replaces the idle breaker");
-    assert!(hosts.peek("idle").is_none());
-    assert!(Arc::ptr_eq(&held, &hosts.peek("held").expect("kept")));
-    assert_eq!(hosts.len(), 2);
+    drop([hosts.get("a"), hosts.get("b")]);
+    clock.advance(59 * SECOND);
+    assert_eq!(["c", "d", "c"].map(|name| fail(&hosts.get(name))), [true; 3]);
+    clock.advance(SECOND);
+    assert_eq!(["c", "d", "c"].map(|name| fail(&hosts.get(name))), [true, true, false]);
 }
 
 #[test]
-fn a_flood_of_keys_closes_no_open_breaker() {
-    let (hosts, clock) = registry(100);
-    trip(&hosts.get("bad").expect("room"));
-    for round in 0..1_000 {
-        let _ = hosts.get(format!("key-{round}").as_str());
-        clock.advance(Duration::from_millis(500));
+fn a_flood_of_names_drops_no_open_breaker_and_no_policy_in_use() {
+    let (hosts, clock) = registry(10);
+    let in_use = hosts.get("in use");
+    fail(&hosts.get("open"));
+    for name in 0..1_000 {
+        clock.advance(SECOND);
+        hosts.get(&name.to_string());
     }
-    assert_eq!(hosts.get("bad").expect("known").state(), BreakerState::Open);
-    assert!(hosts.len() <= 100);
-}
-
-/// A new key examined every entry of a full registry, which took half a second with a million keys.
-#[test]
-fn a_new_key_examines_few_entries_of_a_full_registry() {
-    const KEYS: usize = 10_000;
-    let (hosts, clock) = registry(KEYS);
-    let breakers: Vec<_> = (0..KEYS).map(|key| hosts.get(&*key.to_string())).collect();
-    // A fifth of the breakers is idle. If a key examined all entries, it would remove all of them.
-    let held: Vec<_> = breakers.into_iter().enumerate().filter(|(key, _)| key % 5 > 0).collect();
-    clock.advance(IDLE);
-    for key in 0..50 {
-        let before = hosts.len();
-        let _ = hosts.get(&*format!("new-{key}"));
-        let removed = before.saturating_sub(hosts.len());
-        assert!(removed <= 136, "{removed} of {before} entries removed at once");
-    }
-    drop(held);
+    fail(&in_use);
+    assert_eq!(["open", "in use"].map(|name| fail(&hosts.get(name))), [false; 2]);
 }
 
 #[test]
-fn open_and_isolated_breakers_are_not_idle() {
-    let (hosts, clock) = registry(2);
-    hosts.get("isolated").expect("room").isolate();
-    hosts.get("open").expect("room").trip_for(Duration::from_secs(3600));
-    clock.advance(Duration::from_secs(59 * 60));
-    assert!(hosts.get("new").is_err());
-    clock.advance(Duration::from_secs(60));
-    assert!(hosts.get("new").is_ok());
-    assert_eq!(hosts.get("isolated").expect("kept").state(), BreakerState::Isolated);
-}
-
-#[test]
-fn idle_breakers_disappear_as_new_keys_arrive() {
-    let (hosts, clock) = registry(1_000_000);
-    for round in 0..2_000 {
-        hosts.get(format!("key-{round}").as_str()).expect("room");
-        clock.advance(Duration::from_secs(1));
-    }
-    // 600 breakers are in use.
-    assert!(hosts.len() < 2_000, "{} kept", hosts.len());
-}
-
-#[test]
-fn a_clock_that_is_set_back_makes_no_breaker_immortal() {
-    let (hosts, clock) = registry(1);
-    clock.advance(Duration::from_secs(10 * 3600));
-    hosts.get("old").expect("room");
-    clock.set(clock.now().saturating_sub(Duration::from_secs(9 * 3600)));
-    assert!(hosts.get("new").is_err());
-    clock.advance(IDLE);
-    assert!(hosts.get("new").is_ok());
-}
-
-#[test]
-fn a_removed_breaker_still_works() {
-    let (hosts, _) = registry(1);
-    let held = hosts.get("a").expect("room");
-    assert!(Arc::ptr_eq(&held, &hosts.remove("a").expect("known")));
-    assert!(!Arc::ptr_eq(&held, &hosts.get("a").expect("a new one")));
-}
-
-#[test]
-fn threads_that_ask_at_once_get_the_same_breaker() {
-    for _ in 0..100 {
-        let (hosts, _) = registry(1);
-        let breakers = thread::scope(|scope| {
-            let threads = [(); 4].map(|()| scope.spawn(|| hosts.get("a").expect("room")));
-            threads.map(|thread| thread.join().expect("no panic"))
-        });
-        assert!(breakers.windows(2).all(|pair| Arc::ptr_eq(&pair[0], &pair[1])));
-    }
-}
-
-#[test]
-fn invalid_options_are_refused() {
-    assert!(BreakerRegistry::<String>::new(CircuitBreaker::builder(), 0).is_err());
-    let invalid = CircuitBreaker::builder().failure_rate(2.0);
-    assert!(BreakerRegistry::<String>::new(invalid, 1).is_err());
+fn threads_that_ask_at_once_get_the_same_policy() {
+    let (hosts, _) = registry(500);
+    let get_all = || (0..500).map(|name| hosts.get(&name.to_string())).collect::<Vec<_>>();
+    let policies = thread::scope(|scope| {
+        [(); 4].map(|()| scope.spawn(get_all)).map(|thread| thread.join().unwrap())
+    });
+    assert_eq!(policies.iter().flatten().filter(|policy| fail(policy)).count(), 500);
 }

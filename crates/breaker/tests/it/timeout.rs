@@ -1,168 +1,125 @@
-//! Timeouts, deadlines, and injected faults.
+//! Which timeouts count against a service.
 
-use std::cell::Cell;
-use std::future::pending;
-use std::ops::RangeInclusive;
+use std::future::{pending, ready};
 use std::time::Duration;
 
-use proptest::prelude::*;
+use futures_util::future::join_all;
+use tokio::time::{Instant, advance, sleep};
 use voussoir_breaker::{
-    ConfigError, Deadline, DeadlineExceeded, Faults, FaultsConfig, ManualClock, Nanos, Sleep,
-    Timeout, TimeoutError,
+    AttemptError, BreakerState, Bulkhead, CircuitBreaker, Deadline, ErrorClass, ManualClock,
+    Policy, PolicyBuilder, Retry,
 };
 
-use crate::common::Sim;
+use crate::common::{MS, SECOND};
 
-const SEC: Duration = Duration::from_secs(1);
-
-fn timeout(sim: &Sim) -> Timeout<ManualClock> {
-    Timeout::new(SEC).expect("valid").clock(sim.clock.clone())
+async fn hang(policy: &Policy) -> AttemptError<()> {
+    policy.call_async(|_| pending::<Result<(), ()>>()).await.unwrap_err().cause
 }
 
-#[test]
-fn a_late_future_is_dropped_with_its_timer() {
-    struct Dropped<'a>(&'a Cell<bool>);
-    impl Drop for Dropped<'_> {
-        fn drop(&mut self) {
-            self.0.set(true);
-        }
-    }
-
-    let sim = Sim::new();
-    let dropped = Cell::new(false);
-    let guard = Dropped(&dropped);
-    let result = sim.block_on(timeout(&sim).call_async(sim.clone(), |_| async move {
-        let _guard = guard;
-        pending::<Result<(), ()>>().await
-    }));
-    assert_eq!(result, Err(TimeoutError::TimedOut(DeadlineExceeded)));
-    assert_eq!((dropped.get(), sim.elapsed(), sim.timers()), (true, SEC, 0));
+fn with_breaker(options: PolicyBuilder) -> (Policy, CircuitBreaker) {
+    let policy =
+        options.breaker(CircuitBreaker::builder().consecutive_failures(5)).build().unwrap();
+    (policy.clone(), policy.breaker().unwrap().clone())
 }
 
-#[test]
-fn an_answer_at_the_deadline_counts() {
-    let sim = Sim::new();
-    let timer = sim.sleep(SEC);
-    let work = |_| async move {
-        timer.await;
-        Ok::<_, ()>(7)
-    };
-    assert_eq!(sim.block_on(timeout(&sim).call_async(sim.clone(), work)), Ok(7));
-}
-
-/// The timer started after the first poll, with the time that was left before it.
-#[test]
-fn a_long_first_poll_does_not_extend_the_timeout() {
-    for (first_poll, total) in [(SEC * 4 / 5, SEC), (2 * SEC, 2 * SEC)] {
-        let sim = Sim::new();
-        let result = sim.block_on(timeout(&sim).call_async(sim.clone(), |_| async {
-            sim.clock.advance(first_poll);
-            pending::<Result<(), ()>>().await
-        }));
-        assert!(result.is_err());
-        assert_eq!(sim.elapsed(), total);
+#[tokio::test(start_paused = true)]
+async fn defaults_end_a_hang_and_shorten_no_timeout_that_was_set() {
+    let endless = Retry::new(Duration::ZERO).idempotent().max_attempts(u32::MAX);
+    for (options, seconds) in [
+        (Policy::builder(), 10),
+        (Policy::builder().retry(endless.clone()), 30),
+        (Policy::builder().retry(endless).timeout(45 * SECOND), 45),
+        (Policy::builder().timeout(100 * SECOND), 100),
+        (Policy::builder().attempt_timeout(100 * SECOND), 100),
+    ] {
+        let start = Instant::now();
+        assert!(matches!(hang(&options.build().unwrap()).await, AttemptError::TimedOut(_)));
+        assert_eq!(start.elapsed(), seconds * SECOND);
     }
 }
 
-#[test]
-fn deadlines_at_the_ends_of_the_clock_are_harmless() {
-    assert!(Deadline::NEVER.check_at(Nanos::MAX).is_ok());
-    assert_eq!(Deadline::within_at(Nanos::MAX, SEC), Deadline::NEVER);
-    assert_eq!(Deadline::within_at(Nanos::ZERO, Duration::MAX), Deadline::NEVER);
-    assert_eq!(Deadline::at(Nanos::ZERO).check_at(Nanos::ZERO), Err(DeadlineExceeded));
-    assert!(Timeout::new(Duration::ZERO).is_err());
-    assert!(Timeout::new(Duration::MAX).is_ok());
-}
-
-fn inject(
-    error_rate: f64,
-    delay_rate: f64,
-    delays: RangeInclusive<Duration>,
-) -> Result<Faults, ConfigError> {
-    let mut config = FaultsConfig::default();
-    (config.error_rate, config.delay_rate) = (error_rate, delay_rate);
-    (config.min_delay, config.max_delay) = delays.into_inner();
-    Faults::new(config)
-}
-
-#[test]
-fn faults_have_the_configured_shares() {
-    let (short, long) = (Duration::from_millis(50), Duration::from_millis(100));
-    let faults = inject(0.1, 0.3, short..=long);
-    let faults = faults.expect("valid");
-    let (mut delays, mut errors, mut both) = (Vec::new(), 0, 0);
-    for _ in 0..10_000 {
-        let before = delays.len();
-        if faults.call(|delay| delays.push(delay), || (), || Ok(())).is_err() {
-            errors += 1;
-            both += delays.len() - before;
-        }
-    }
-    // Five standard deviations of a binomial distribution.
-    assert!(i32::abs(errors - 1_000) < 150, "{errors}");
-    assert!(delays.len().abs_diff(3_000) < 230, "{}", delays.len());
-    assert!(both.abs_diff(300) < 86, "{both}");
-    assert!(delays.iter().all(|delay| (short..=long).contains(delay)));
-}
-
-#[test]
-fn a_failed_call_is_delayed_and_not_made() {
-    let sim = Sim::new();
-    let faults = inject(1.0, 1.0, SEC..=SEC).expect("valid");
-    let work = || async { unreachable!("the call fails") };
-    let result = sim.block_on(faults.call_async(sim.clone(), || "injected", work));
-    assert_eq!((result, sim.elapsed()), (Err::<(), _>("injected"), SEC));
-    let none = Faults::new(FaultsConfig::default()).expect("valid");
-    assert_eq!(none.call(|_| unreachable!(), || "injected", || Ok(1)), Ok(1));
-    assert!(inject(1.1, 0.0, SEC..=SEC).is_err());
-    assert!(inject(0.0, f64::NAN, SEC..=SEC).is_err());
-    assert!(inject(0.0, 0.1, SEC..=Duration::ZERO).is_err());
-}
-
-proptest! {
-    #[test]
-    fn the_earlier_deadline_counts(a: u64, b: u64, now: u64) {
-        let (a, b, now) = (Nanos::from_nanos(a), Nanos::from_nanos(b), Nanos::from_nanos(now));
-        let deadline = Deadline::at(a).earlier(Deadline::at(b));
-        prop_assert_eq!(deadline, Deadline::at(a.min(b)));
-        prop_assert_eq!(deadline.check_at(now).is_ok(), now < a.min(b));
-        let left = deadline.remaining_at(now);
-        prop_assert!(left.is_zero() || Deadline::within_at(now, left) == deadline);
-    }
-}
-
-#[cfg(feature = "tokio")]
-mod with_tokio {
-    use voussoir_breaker::{Backoff, Hedge, Retry, TokioSleep};
-
-    use super::*;
-
-    fn assert_send<T: Send>(future: T) -> T {
-        future
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn timeouts_retries_and_hedges_follow_paused_time() {
-        let start = tokio::time::Instant::now();
-        let timeout = Timeout::new(SEC).expect("valid");
-        let hangs = |_| pending::<Result<(), ()>>();
-        assert!(assert_send(timeout.call_async(TokioSleep, hangs)).await.is_err());
-        // Every function from a duration to a future is a `Sleep`.
-        assert!(timeout.call_async(tokio::time::sleep, hangs).await.is_err());
-        assert_eq!(start.elapsed().as_secs(), 2);
-
-        let retry = Retry::builder(Backoff::exponential(SEC)).idempotent().attempt_timeout(SEC);
-        let retry = retry.build().expect("valid");
-        let call = retry.call_async(TokioSleep, |_| pending::<Result<(), ()>>());
-        assert_eq!(assert_send(call).await.expect_err("all attempts hang").attempts, 3);
-        assert_eq!(start.elapsed().as_secs(), 2 + 1 + 1 + 1 + 2 + 1);
-
-        let hedge = Hedge::builder().delay(SEC).max_ratio(1.0).build();
-        let hedge = hedge.expect("valid");
-        let call = hedge.call_async(TokioSleep, |attempt| async move {
-            tokio::time::sleep(10 * SEC / attempt.number.pow(3)).await;
-            Ok::<_, ()>(attempt.number)
+#[tokio::test(start_paused = true)]
+async fn the_timeout_counts_if_an_attempt_had_half_of_it() {
+    for (waited, failures) in [(1, 1), (400, 1), (401, 0)] {
+        let (policy, breaker) = with_breaker(
+            Policy::builder().timeout(800 * MS).bulkhead(Bulkhead::builder(1).queue(1)),
+        );
+        let blocker = policy.call_async(|_| async {
+            sleep(waited * MS).await;
+            Ok::<_, ()>(())
         });
-        assert_eq!(assert_send(call).await, Ok(2));
+        let _ = tokio::join!(biased; blocker, hang(&policy));
+        assert_eq!(breaker.stats().failures, failures, "after {waited} ms in the queue");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_queue_does_not_hide_a_hang() {
+    let (policy, _) =
+        with_breaker(Policy::builder().timeout(SECOND).bulkhead(Bulkhead::builder(5).queue(100)));
+    let call = async |number: u32| {
+        sleep(number * 10 * MS).await;
+        hang(&policy).await
+    };
+    let causes = join_all((0..800).map(call)).await;
+    let waited_in_vain =
+        causes.iter().filter(|cause| matches!(cause, AttemptError::TimedOut(_))).count();
+    assert!(waited_in_vain <= 14, "{waited_in_vain}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn deadlines_of_callers_do_not_hide_a_hang() {
+    let (policy, breaker) = with_breaker(Policy::builder().attempt_timeout(5 * SECOND));
+    for _ in 0..5 {
+        hang(&policy.until(Deadline::within(4 * SECOND))).await;
+    }
+    assert_eq!(breaker.state(), BreakerState::Open);
+}
+
+#[tokio::test(start_paused = true)]
+async fn short_deadlines_do_not_count_whoever_notices_them() {
+    let (policy, breaker) = with_breaker(Policy::builder());
+    let hurried = || policy.until(Deadline::within(50 * MS));
+    for _ in 0..50 {
+        hang(&hurried()).await;
+        let _ = hurried()
+            .call_async_with(|_| ready(Err::<(), _>(504)), |_| ErrorClass::TimedOut, |_, _| {})
+            .await;
+        let obedient = |attempt: voussoir_breaker::Attempt| async move {
+            sleep(attempt.deadline.remaining()).await;
+            attempt.deadline.check()
+        };
+        assert!(hurried().call_async(obedient).await.is_err());
+    }
+    assert_eq!(breaker.stats().calls, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_busy_process_looks_again_and_blames_nobody() {
+    let (policy, breaker) = with_breaker(Policy::builder().attempt_timeout(50 * MS));
+    // The connection needs another turn after the stall to deliver the answer.
+    let answered = policy.call_async(|_| async {
+        sleep(MS).await;
+        tokio::task::yield_now().await;
+        Ok::<_, ()>(())
+    });
+    let (answer, _, ()) = tokio::join!(biased; answered, hang(&policy), advance(75 * MS));
+    assert_eq!((answer, breaker.stats().failures), (Ok(()), 0));
+}
+
+#[tokio::test]
+async fn a_large_step_of_a_manual_clock_is_an_ordinary_timeout() {
+    let clock = ManualClock::new();
+    let (policy, breaker) = with_breaker(Policy::builder().clock(&clock));
+    assert_eq!(policy.call(|attempt| attempt.deadline.check()), Ok(10 * SECOND));
+    tokio::join!(biased; hang(&policy), async { clock.advance(3_600 * SECOND) });
+    assert_eq!(breaker.stats().failures, 1);
+}
+
+#[test]
+fn no_attempt_starts_after_the_earliest_deadline() {
+    let policy = Policy::builder().clock(&ManualClock::new()).build().unwrap();
+    let late =
+        policy.until(Deadline::within(Duration::ZERO)).until(Deadline::within(Duration::MAX));
+    assert!(matches!(late.call(|_| Ok::<_, ()>(())).unwrap_err().cause, AttemptError::TimedOut(_)));
 }

@@ -56,7 +56,11 @@ async fn race<F: Future>(
         let end = clock.now().saturating_add(time);
         clock.sleep(time).await;
         // Tests move a manual clock in large steps.
-        if clock.is_manual() { Duration::ZERO } else { clock.now().saturating_duration_since(end) }
+        if clock.as_manual().is_some() {
+            Duration::ZERO
+        } else {
+            clock.now().saturating_duration_since(end)
+        }
     });
     poll_fn(|context| match call.as_mut().poll(context) {
         Poll::Ready(result) => Poll::Ready(Ok(result)),

@@ -148,7 +148,9 @@ struct Load<S, A> {
 impl<S, A> Load<S, A> {
     fn deadline(&self) -> Deadline {
         let request = self.call.as_ref().map(|(_, request)| request);
-        request.and_then(|request| request.extensions().get().copied()).unwrap_or_default()
+        request
+            .and_then(|request| request.extensions().get().cloned())
+            .unwrap_or(Deadline::within(Duration::MAX))
     }
 }
 

@@ -2,7 +2,6 @@
 
 use std::convert::Infallible;
 use std::panic::AssertUnwindSafe;
-use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
@@ -17,12 +16,12 @@ use voussoir_tower::BulkheadLayer;
 
 use crate::support::{drop_after, get, header, run, send};
 
-type Shared = Arc<Bulkhead>;
+type Shared = Bulkhead;
 
 fn bulkhead(limit: u32, queue: u32) -> Shared {
     let max_wait = Duration::from_secs(1);
     let bulkhead = Bulkhead::builder(limit).queue(queue).max_wait(max_wait);
-    Arc::new(bulkhead.build().unwrap())
+    bulkhead.build()
 }
 
 /// Sends a request to a service that takes 100 ms.
@@ -51,7 +50,7 @@ async fn requests_above_the_limit_get_503_at_once() {
 async fn a_refusal_says_when_to_retry() {
     let bulkhead = bulkhead(1, 0);
     let _running = bulkhead.try_acquire().unwrap();
-    let refused = send(&BulkheadLayer::new(Arc::clone(&bulkhead)), get("/")).await;
+    let refused = send(&BulkheadLayer::new(bulkhead.clone()), get("/")).await;
     assert_eq!(refused.status(), StatusCode::SERVICE_UNAVAILABLE);
     assert_eq!(header(refused.headers(), "retry-after"), "1");
 }
@@ -61,7 +60,7 @@ async fn a_request_waits_at_most_max_wait() {
     let bulkhead = bulkhead(1, 5);
     let _running = bulkhead.try_acquire().unwrap();
     let start = Instant::now();
-    let status = send_slow(&BulkheadLayer::new(Arc::clone(&bulkhead)), get("/")).await;
+    let status = send_slow(&BulkheadLayer::new(bulkhead.clone()), get("/")).await;
     assert_eq!(status, StatusCode::SERVICE_UNAVAILABLE);
     assert_eq!(start.elapsed().as_millis() / 10, 100);
 }
@@ -72,7 +71,7 @@ proptest! {
     #[test]
     fn dropped_requests_leave_no_permit(polls in prop::collection::vec(0_usize..6, 20)) {
         let bulkhead = bulkhead(2, 8);
-        let layer = BulkheadLayer::new(Arc::clone(&bulkhead));
+        let layer = BulkheadLayer::new(bulkhead.clone());
         let requests = polls.iter().map(|polls| drop_after(*polls, send_slow(&layer, get("/"))));
         run(join_all(requests));
         prop_assert_eq!((bulkhead.available(), bulkhead.waiting()), (2, 0));
@@ -85,7 +84,7 @@ async fn a_panic_leaves_no_permit() {
         panic!("a bug in a handler")
     }
     let bulkhead = bulkhead(1, 0);
-    let layer = BulkheadLayer::new(Arc::clone(&bulkhead));
+    let layer = BulkheadLayer::new(bulkhead.clone());
     let broken = service_fn(|_: Request<Body>| async { Ok::<_, Infallible>(answer()) });
     for _ in 0..3 {
         let request = layer.layer(broken).oneshot(get("/"));

@@ -1,6 +1,5 @@
 //! Tests of the client layers, mostly against a server that fails on request.
 
-mod allocations;
 mod balanced;
 mod breaker;
 mod classify;

@@ -1,6 +1,5 @@
 //! The layers in every order with those of tower and tower-http.
 
-use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -91,7 +90,7 @@ impl Part {
                 BoxCloneService::new(RateLimitLayer::new(limiter).layer(inner))
             }
             Self::Bulkhead => {
-                let bulkhead = Bulkhead::builder(2).queue(1_000).build().unwrap();
+                let bulkhead = Bulkhead::builder(2).queue(1_000).build();
                 BoxCloneService::new(BulkheadLayer::new(bulkhead).layer(inner))
             }
             Self::Timeout => BoxCloneService::new(TimeoutLayer::new(minute).layer(inner)),
@@ -183,8 +182,8 @@ proptest! {
 #[test]
 fn layers_share_one_bulkhead() {
     run(async {
-        let bulkhead = Arc::new(Bulkhead::builder(1).build().unwrap());
-        let layer = BulkheadLayer::new(Arc::clone(&bulkhead));
+        let bulkhead = Bulkhead::builder(1).build();
+        let layer = BulkheadLayer::new(bulkhead.clone());
         let handler = || {
             service_fn(|_: Request<Body>| async {
                 sleep(Duration::from_millis(3)).await;

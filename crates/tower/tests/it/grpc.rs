@@ -89,8 +89,8 @@ impl Service<Request<Body>> for Remaining {
             if request.get_ref() == "wait" {
                 std::future::pending::<()>().await;
             }
-            let deadline = request.extensions().get::<Deadline>().copied().unwrap_or_default();
-            let seconds = deadline.remaining().as_secs().to_string();
+            let deadline = request.extensions().get::<Deadline>();
+            let seconds = deadline.map_or(Duration::MAX, Deadline::remaining).as_secs().to_string();
             Ok(tonic::Response::new(Bytes::from(seconds)))
         });
         Box::pin(async move { Ok(tonic::server::Grpc::new(Raw).unary(handler, request).await) })
@@ -156,8 +156,8 @@ async fn a_missing_key_answers_unauthenticated() {
 
 #[tokio::test]
 async fn a_bulkhead_answers_unavailable() {
-    let bulkhead = Arc::new(Bulkhead::builder(1).build().unwrap());
-    let channel = connect(BulkheadLayer::new(Arc::clone(&bulkhead))).await;
+    let bulkhead = Bulkhead::builder(1).build();
+    let channel = connect(BulkheadLayer::new(bulkhead.clone())).await;
     call(&channel, message("")).await.unwrap();
     let _running = bulkhead.try_acquire().unwrap();
     let refused = call(&channel, message("")).await.unwrap_err();

@@ -58,27 +58,23 @@ fn allocations_of(refused: &Response<()>) -> u64 {
 }
 
 #[test]
-fn a_bulkhead_does_not_allocate() {
-    let bulkhead = std::sync::Arc::new(Bulkhead::builder(1).build().unwrap());
-    let layer = BulkheadLayer::new(std::sync::Arc::clone(&bulkhead));
+fn a_bulkhead_allocates_only_its_futures() {
+    let bulkhead = Bulkhead::builder(1).build();
+    let layer = BulkheadLayer::new(bulkhead.clone());
     let (count, response) = allocations(&layer, Request::default());
-    assert_eq!((count, response.status()), (0, StatusCode::OK));
+    assert_eq!((count, response.status()), (1, StatusCode::OK));
 
     let _running = bulkhead.try_acquire().unwrap();
     let (count, refused) = allocations(&layer, Request::default());
     assert_eq!(refused.status(), StatusCode::SERVICE_UNAVAILABLE);
-    assert_eq!(count, allocations_of(&refused));
+    assert_eq!(count, allocations_of(&refused) + 2);
 }
 
 #[tokio::test]
-async fn a_timeout_allocates_only_to_store_the_deadline() {
+async fn a_timeout_allocates_only_its_future_and_the_deadline() {
     let layer = TimeoutLayer::new(Duration::from_secs(60));
     let deadline = measure(|| {
-        Request::new(()).extensions_mut().insert(Deadline::NEVER);
+        Request::new(()).extensions_mut().insert(Deadline::within(Duration::MAX));
     });
-    assert_eq!(allocations(&layer, Request::default()).0, deadline.count_total);
-
-    let mut request = Request::new(());
-    request.extensions_mut().insert(Deadline::NEVER);
-    assert_eq!(allocations(&layer, request).0, 0);
+    assert_eq!(allocations(&layer, Request::default()).0, deadline.count_total + 1);
 }

@@ -36,16 +36,16 @@ const LIMIT: u32 = 10_000;
 /// A service with all layers.
 struct Service {
     app: Router,
-    bulkhead: Arc<Bulkhead>,
+    bulkhead: Bulkhead,
     limiter: Arc<Limiter>,
     prices: Arc<AtomicUsize>,
 }
 
 impl Service {
     fn new() -> Self {
-        let bulkhead = Bulkhead::builder(PERMITS).queue(1_000).build().unwrap();
+        let bulkhead = Bulkhead::builder(PERMITS).queue(1_000).build();
         let limiter = Limiter::builder(TokenBucket::per_day(1).burst(LIMIT)).build().unwrap();
-        let (bulkhead, limiter) = (Arc::new(bulkhead), Arc::new(limiter));
+        let limiter = Arc::new(limiter);
         let prices = Arc::new(AtomicUsize::new(0));
         let count = Arc::clone(&prices);
         let price = move || async move {
@@ -62,7 +62,7 @@ impl Service {
             .route("/upload", post(|body: Bytes| async move { body.len().to_string() }))
             .route("/download", get(download))
             .route("/echo", any(echo))
-            .layer(BulkheadLayer::new(Arc::clone(&bulkhead)))
+            .layer(BulkheadLayer::new(bulkhead.clone()))
             .layer(CacheLayer::new(1 << 20).unwrap())
             .layer(TimeoutLayer::new(Duration::from_secs(60)))
             .layer(RateLimitLayer::new(Arc::clone(&limiter)))

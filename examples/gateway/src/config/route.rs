@@ -3,10 +3,9 @@
 use std::collections::BTreeMap;
 
 use serde::Deserialize;
-use voussoir::breaker::{FaultsConfig, PolicyConfig};
 use voussoir::ratelimit::rules::PathPattern;
 
-use super::{ClientLimit, value};
+use super::{ClientLimit, Faults, Policy, value};
 
 /// A route. It matches a request if all of its conditions hold.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
@@ -40,7 +39,7 @@ pub struct Route {
     #[serde(default)]
     pub scopes: Vec<String>,
     /// Replaces `[policy]`.
-    pub policy: Option<PolicyConfig>,
+    pub policy: Option<Policy>,
     /// Delays and errors, to test how clients deal with them.
-    pub faults: Option<FaultsConfig>,
+    pub faults: Option<Faults>,
 }

@@ -6,6 +6,7 @@ use http::uri::{Scheme, Uri};
 use serde::Deserialize;
 use serde::de::{Deserializer, Error};
 use serde_json::Value;
+use voussoir::balance::Algorithm;
 
 /// Reads the name of a cluster, or the share of each cluster.
 pub(super) fn shares<'de, D: Deserializer<'de>>(
@@ -41,4 +42,15 @@ pub(super) fn server<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Uri, 
             "invalid URL `{text}`: expected http://host:port or https://host:port, without user and path"
         ))
     })
+}
+
+/// Reads an algorithm. Other proxies count hashing among them, so the error names our option for it.
+pub(super) fn algorithm<'de, D: Deserializer<'de>>(from: D) -> Result<Algorithm, D::Error> {
+    let name = String::deserialize(from)?;
+    let key = match name.as_str() {
+        "ip_hash" => "client",
+        "consistent_hash" | "consistent_hashing" => "path",
+        _ => return name.parse().map_err(D::Error::custom),
+    };
+    Err(D::Error::custom(format!("invalid algorithm {name}: expected `hash = \"{key}\"` instead")))
 }

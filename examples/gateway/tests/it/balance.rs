@@ -30,11 +30,6 @@ async fn every_algorithm_soon_ejects_a_failing_upstream() {
         "algorithm = \"least_connections\"",
         "algorithm = \"power_of_two\"",
         "algorithm = \"peak_ewma\"",
-        "algorithm = \"least_response_time\"",
-        "algorithm = \"ip_hash\"",
-        "algorithm = \"weighted_round_robin\"",
-        "algorithm = \"weighted_random\"",
-        "algorithm = \"weighted_least_connections\"",
         "hash = \"client\"",
         "hash = \"path\"\nload_bound = 1.25",
         "cookie = \"server\"",
@@ -89,4 +84,17 @@ async fn an_upstream_can_speak_http2() {
     for answer in join_all((0..20).map(|_| get(&gateway, "/x?y"))).await {
         assert_eq!(answer.body, "HTTP/2.0 http://gateway.test/x?y");
     }
+}
+
+#[tokio::test]
+async fn round_robin_honors_weights() {
+    let (heavy, light) = (Upstream::named("heavy").await, Upstream::named("light").await);
+    let options = format!(
+        "[balance]\nalgorithm = \"round_robin\"\n\
+         [[upstream]]\nid = \"heavy\"\nweight = 3\nurl = \"http://{}\"\n",
+        heavy.address
+    );
+    let gateway = gateway(&options, &[light.address]).await;
+    join_all((0..20).map(|_| get(&gateway, "/"))).await;
+    assert_eq!((heavy.requests(), light.requests()), (15, 5));
 }

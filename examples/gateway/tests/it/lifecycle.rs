@@ -8,7 +8,6 @@ use http_body_util::BodyExt;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::net::TcpStream;
 use tokio::process::Command;
-use voussoir::balance::EjectionPolicy;
 
 use crate::support::{
     Upstream, config, console_request, full, gateway, read, request, send_from, text,
@@ -148,6 +147,9 @@ fn configuration_errors_show_the_line_and_what_is_expected() {
         ("health", "path = \"healthz\"", "/healthz"),
         ("health", "unhealthy_after = 0", "nonzero"),
         ("balance", "algorithm = \"best\"", "least_connections"),
+        ("balance", "algorithm = \"ip_hash\"", "hash = \"client\""),
+        ("balance", "algorithm = \"least_response_time\"", "peak_ewma, which"),
+        ("balance", "algorithm = \"weighted_round_robin\"", "round_robin, which"),
         ("balance", "hash = \"color\"", "path"),
         ("policy.breaker", "consecutive_failures = 0", "1"),
         ("policy.retry", "backoff = \"soon\"", "exponential"),
@@ -169,9 +171,9 @@ fn configuration_errors_show_the_line_and_what_is_expected() {
 
 #[test]
 fn a_partial_section_keeps_the_other_defaults() {
-    let text = format!("{UPSTREAM}[ejection]\nmin_calls = 50\n");
+    let text = format!("{UPSTREAM}[ejection]\nwindow = 50\n");
     let ejection = Config::parse("gateway.toml", &text).unwrap().ejection;
-    let expected = EjectionPolicy { min_calls: 50, ..Config::default().ejection };
+    let expected = Config::default().ejection.window(50);
     assert_eq!(ejection, expected);
 }
 

@@ -60,7 +60,7 @@ async fn open_breakers_of_all_upstreams_do_not_refuse_requests() {
     let (a, b) = (start().await, start().await);
     let options = format!(
         "{ONLY_CALLS}[timeouts]\nresponse = \"300ms\"\n\
-         [policy.breaker]\nconsecutive_failures = 2\nopen_for = \"1h\"\nmax_open_for = \"1h\"\n"
+         [policy.breaker]\nconsecutive_failures = 2\nopen_for = \"1h\"\n"
     );
     let gateway = gateway(&options, &[a.address, b.address]).await;
     for _ in 0..6 {
@@ -77,9 +77,8 @@ async fn open_breakers_of_all_upstreams_do_not_refuse_requests() {
 #[tokio::test]
 async fn an_open_breaker_sends_requests_to_other_upstreams() {
     let healthy = Upstream::named("healthy").await;
-    let options = format!(
-        "{ONLY_CALLS}[policy.breaker]\nconsecutive_failures = 5\nopen_for = \"1h\"\nmax_open_for = \"1h\"\n"
-    );
+    let options =
+        format!("{ONLY_CALLS}[policy.breaker]\nconsecutive_failures = 5\nopen_for = \"1h\"\n");
     let gateway = gateway(&options, &[closed_port(), healthy.address]).await;
     while upstream(&gateway, "a").await["breaker"] != "open" {
         get(&gateway, "/").await;
@@ -100,6 +99,19 @@ async fn an_upstream_with_many_errors_is_ejected() {
     for _ in 0..50 {
         assert_eq!(get(&gateway, "/").await.body, "healthy");
     }
+}
+
+#[tokio::test]
+async fn an_attempt_timeout_reveals_an_upstream_that_hangs() {
+    let silent = Upstream::start(|_| async { std::future::pending().await }).await;
+    let healthy = Upstream::named("healthy").await;
+    let options = "[health]\ninterval = \"1h\"\n[policy]\nattempt_timeout = \"300ms\"\nretry = { backoff = \"1ms\" }\n";
+    let gateway = gateway(options, &[silent.address, healthy.address]).await;
+    for _ in 0..60 {
+        assert_eq!(get(&gateway, "/").await.body, "healthy");
+    }
+    assert_eq!(upstream(&gateway, "a").await["state"], "ejected");
+    assert!(silent.requests() <= 10, "{}", silent.requests());
 }
 
 #[tokio::test]

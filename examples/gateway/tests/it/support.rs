@@ -24,8 +24,7 @@ use tokio::task::JoinSet;
 pub(crate) type Body = BoxBody<Bytes, hyper::Error>;
 
 /// Options that keep health checks and ejection out of a test.
-pub(crate) const ONLY_CALLS: &str =
-    "[health]\ninterval = \"1h\"\n[ejection]\nmin_calls = 1000000\n";
+pub(crate) const ONLY_CALLS: &str = "[health]\ninterval = \"1h\"\n[ejection]\nmax_share = 0\n";
 
 /// An upstream server. Dropping it closes its port and all connections.
 #[derive(Debug)]

@@ -100,8 +100,8 @@ async fn a_policy_inside_repeats_requests_before_the_cache_gives_up() {
     });
     let backoff = Backoff::fixed(Duration::from_millis(1));
     let policy = Policy::builder()
-        .retry(Retry::builder(backoff).max_attempts(3).build().unwrap())
-        .breaker(CircuitBreaker::builder().build().unwrap())
+        .retry(Retry::new(backoff).max_attempts(3))
+        .breaker(CircuitBreaker::builder())
         .build()
         .unwrap();
     let client = ServiceBuilder::new()
@@ -185,7 +185,7 @@ async fn clients_that_wait_for_one_response_need_one_permit() {
         sleep(Duration::from_secs(1)).await;
         ([(CACHE_CONTROL, "max-age=60")], "slow")
     };
-    let bulkhead = Bulkhead::builder(2).build().unwrap();
+    let bulkhead = Bulkhead::builder(2).build();
     let app = Router::new()
         .route("/popular", get(slow))
         .route("/other", get(slow))

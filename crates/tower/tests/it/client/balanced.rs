@@ -10,9 +10,8 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tower::discover::Change;
 use tower::{BoxError, Layer, Service, ServiceExt, service_fn};
-use voussoir_balance::{Algorithm, Backend, Balancer, EjectionPolicy};
-use voussoir_breaker::Hedge;
-use voussoir_tower::{Balanced, FailureCause, HedgeLayer, RetryLayer};
+use voussoir_balance::{Algorithm, Backend, Balancer};
+use voussoir_tower::{Balanced, FailureCause, PolicyLayer, TrackedBody};
 
 use super::clients::{HttpClient, clients, get, hyper, retry};
 use super::server::{Reply, TestServer};
@@ -37,13 +36,13 @@ fn retrying(
     balancer: &Balancer<HttpClient>,
 ) -> impl Service<
     Request<axum::body::Body>,
-    Response = Response<voussoir_tower::TrackedBody<axum::body::Body>>,
+    Response = Response<TrackedBody<TrackedBody<axum::body::Body>>>,
     Error = voussoir_tower::RequestError,
     Future: Send,
 > + Clone
 + Send
 + use<> {
-    RetryLayer::new(retry(3).build().unwrap()).layer(Balanced::new(balancer.clone()))
+    PolicyLayer::new(retry(3).build().unwrap()).layer(Balanced::new(balancer.clone()))
 }
 
 #[tokio::test]
@@ -67,8 +66,8 @@ async fn a_hedge_goes_to_another_backend() {
     let hanging = TestServer::start(vec![Reply::Hang; 10]).await;
     let healthy = TestServer::start([]).await;
     let balancer = balancer(&[&hanging, &healthy], &hyper());
-    let hedge = Hedge::builder().delay(Duration::from_millis(20)).max_ratio(1.0).build().unwrap();
-    let client = HedgeLayer::new(hedge).layer(Balanced::new(balancer));
+    let hedge = super::clients::hedge();
+    let client = PolicyLayer::new(hedge).layer(Balanced::new(balancer));
     for _ in 0..4 {
         assert_eq!(client.clone().oneshot(get("/")).await.unwrap().status(), 200);
     }
@@ -171,7 +170,7 @@ async fn the_caller_can_choose_the_backend() {
         assert!(tried.is_empty());
         balancer.pick_if(|backend| request.headers["x-backend"] == backend.id())
     });
-    let by_header = RetryLayer::new(retry(3).build().unwrap()).layer(by_header);
+    let by_header = PolicyLayer::new(retry(3).build().unwrap()).layer(by_header);
     for _ in 0..3 {
         let mut request = get("/");
         request.headers_mut().insert("x-backend", "1".parse().unwrap());
@@ -191,15 +190,7 @@ async fn without_backends_the_error_says_so() {
 async fn a_failing_backend_is_ejected() {
     let broken = TestServer::start(vec![Reply::Status(500); 1_000]).await;
     let healthy = TestServer::start([]).await;
-    let client = hyper();
-    let backends = [&broken, &healthy].into_iter().enumerate();
-    let backends =
-        backends.map(|(id, server)| Backend::new(id.to_string(), to(server, client.clone())));
-    let balancer = Balancer::builder(Algorithm::RoundRobin)
-        .backends(backends)
-        .ejection(EjectionPolicy::default())
-        .build()
-        .unwrap();
+    let balancer = balancer(&[&broken, &healthy], &hyper());
     send_many(&balancer, 400).await;
     assert!(balancer.backends()[0].ejected);
     assert!(broken.count() < 100, "{}", broken.count());

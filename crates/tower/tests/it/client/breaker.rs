@@ -1,6 +1,5 @@
 //! Circuit breakers: what counts as a failure, and probes that are dropped.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
@@ -11,23 +10,17 @@ use http_body::Frame;
 use http_body_util::{BodyExt, StreamBody};
 use tokio::task::yield_now;
 use tower::{BoxError, Layer, Service, ServiceExt, service_fn};
-use voussoir_breaker::{BreakerState, CircuitBreaker, Policy};
-use voussoir_core::ManualClock;
-use voussoir_tower::{FailureCause, PolicyLayer, ReplayBody};
+use voussoir_breaker::BreakerState;
+use voussoir_tower::{FailureCause, ReplayBody};
 
-use super::clients::{get, hyper, poll_and_drop};
+use super::clients::{get, hyper, poll_and_drop, with_breaker};
 use super::server::{Reply, TestServer};
-
-fn breaker() -> Arc<CircuitBreaker> {
-    Arc::new(CircuitBreaker::builder().consecutive_failures(1).build().unwrap())
-}
 
 /// Sends a request through a breaker and returns the state of the breaker.
 async fn state_after(reply: Reply) -> BreakerState {
     let server = TestServer::start([reply]).await;
-    let breaker = breaker();
-    let policy = Policy::builder().breaker(Arc::clone(&breaker));
-    let client = PolicyLayer::new(policy.build().unwrap()).layer(hyper());
+    let (layer, breaker) = with_breaker(1);
+    let client = layer.layer(hyper());
     let _ = client.oneshot(get(&server.url())).await;
     assert_eq!(server.count(), 1);
     breaker.state()
@@ -53,10 +46,9 @@ async fn server_errors_open_the_breaker() {
 #[tokio::test]
 async fn a_refused_request_does_not_reach_the_server() {
     let server = TestServer::start([]).await;
-    let breaker = breaker();
-    breaker.trip();
-    let policy = Policy::builder().breaker(breaker).build().unwrap();
-    let client = PolicyLayer::new(policy).layer(service_fn(|_: Request<_>| async {
+    let (layer, breaker) = with_breaker(1);
+    breaker.try_acquire().unwrap().failure();
+    let client = layer.layer(service_fn(|_: Request<_>| async {
         Err::<Response<Body>, _>(BoxError::from("reached"))
     }));
     let error = client.oneshot(get(&server.url())).await.unwrap_err();
@@ -78,17 +70,14 @@ async fn answer(_: Request<ReplayBody<Body>>) -> Result<Response<Body>, BoxError
     Ok(Response::builder().header("content-type", "application/grpc").body(body)?)
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_half_open_breaker_settles_if_its_probe_is_dropped() {
     let mut completed = 0;
     for polls in 0..20 {
-        let clock = ManualClock::new();
-        let breaker = CircuitBreaker::builder().clock(clock.clone()).half_open_calls(1);
-        let breaker = Arc::new(breaker.open_for(Duration::from_secs(1)).build().unwrap());
-        let policy = Policy::builder().clock(clock.clone()).breaker(Arc::clone(&breaker));
-        let mut client = PolicyLayer::new(policy.build().unwrap()).layer(service_fn(answer));
-        breaker.trip();
-        clock.advance(Duration::from_secs(2));
+        let (layer, breaker) = with_breaker(1);
+        let mut client = layer.layer(service_fn(answer));
+        breaker.try_acquire().unwrap().failure();
+        tokio::time::advance(Duration::from_secs(10)).await;
         let probe = async {
             let response = client.ready().await?.call(Request::new(Body::empty())).await?;
             Ok::<_, BoxError>(response.into_body().collect().await?)

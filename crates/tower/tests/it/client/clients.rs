@@ -13,8 +13,8 @@ use hyper_util::rt::TokioExecutor;
 use tokio::task::yield_now;
 use tower::util::BoxCloneSyncService;
 use tower::{BoxError, Service, ServiceExt};
-use voussoir_breaker::{Backoff, Retry, RetryBuilder};
-use voussoir_tower::{ReplayBody, ReqwestService};
+use voussoir_breaker::{CircuitBreaker, Hedge, Policy, PolicyBuilder, Retry};
+use voussoir_tower::{PolicyLayer, ReplayBody, ReqwestService};
 
 pub(crate) type HttpClient =
     BoxCloneSyncService<Request<ReplayBody<Body>>, Response<Body>, ClientError>;
@@ -50,9 +50,21 @@ where
     HttpClient::new(client.map_err(|error| ClientError(error.into())))
 }
 
-/// Returns a retry with short delays.
-pub(crate) fn retry(max_attempts: u32) -> RetryBuilder {
-    Retry::builder(Backoff::fixed(Duration::from_millis(1))).max_attempts(max_attempts)
+/// Returns a policy that retries after short delays.
+pub(crate) fn retry(max_attempts: u32) -> PolicyBuilder {
+    Policy::builder().retry(Retry::new(Duration::from_millis(1)).max_attempts(max_attempts))
+}
+
+/// Returns a policy that always hedges, after a short time.
+pub(crate) fn hedge() -> Policy {
+    Policy::builder().hedge(Hedge::new(Duration::from_millis(20)).budget(1.0)).build().unwrap()
+}
+
+/// Returns a layer with a breaker that opens after this number of failures.
+pub(crate) fn with_breaker(failures: u32) -> (PolicyLayer, CircuitBreaker) {
+    let breaker = CircuitBreaker::builder().consecutive_failures(failures).half_open_calls(1);
+    let policy = Policy::builder().breaker(breaker).build().unwrap();
+    (PolicyLayer::new(policy.clone()), policy.breaker().unwrap().clone())
 }
 
 pub(crate) fn request(method: Method, url: &str, body: &'static str) -> Request<Body> {

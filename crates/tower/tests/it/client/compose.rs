@@ -20,7 +20,7 @@ use tower::util::BoxCloneSyncService;
 use tower::{BoxError, Layer, Service, ServiceBuilder, ServiceExt};
 use voussoir_balance::{Algorithm, Backend, Balancer};
 use voussoir_breaker::{Bulkhead, CircuitBreaker, Hedge, Policy};
-use voussoir_tower::{Balanced, BulkheadLayer, PolicyLayer, ReqwestService, RetryLayer};
+use voussoir_tower::{Balanced, BulkheadLayer, PolicyLayer, ReqwestService};
 
 use super::clients::{get, poll_and_drop, retry};
 use super::server::TestServer;
@@ -77,15 +77,15 @@ impl<A> Service<Request<A>> for Strict {
 /// The limits whose permits must come back.
 struct Limits {
     semaphore: Arc<Semaphore>,
-    bulkhead: Arc<Bulkhead>,
+    bulkhead: Bulkhead,
 }
 
 const LIMIT: usize = 2;
 
 impl Limits {
     fn new() -> Self {
-        let bulkhead = Bulkhead::builder(LIMIT as u32).queue(10).build().unwrap();
-        Self { semaphore: Arc::new(Semaphore::new(LIMIT)), bulkhead: Arc::new(bulkhead) }
+        let bulkhead = Bulkhead::builder(LIMIT as u32).queue(10).build();
+        Self { semaphore: Arc::new(Semaphore::new(LIMIT)), bulkhead }
     }
 
     /// Drops the clients and checks that they leave no permit behind.
@@ -115,7 +115,7 @@ where
     [Client::new(service.clone()), buffered, Client::new(LoadShed::new(service))]
 }
 
-fn balanced<S: Clone>(service: S) -> Balanced<S> {
+fn balanced<S: Clone + Send + Sync + 'static>(service: S) -> Balanced<S> {
     let backends = ["a", "b"].map(|id| Backend::new(id, service.clone()));
     Balanced::new(Balancer::builder(Algorithm::RoundRobin).backends(backends).build().unwrap())
 }
@@ -135,14 +135,18 @@ fn clients(limits: &Limits) -> Vec<(&'static str, [Client; 3])> {
             clients.push((concat!($name, ", limit"), under_tower($layer.layer(limited))));
         }};
     }
-    let breaker = || CircuitBreaker::builder().open_for(Duration::from_nanos(1)).build().unwrap();
-    add!("bulkhead", BulkheadLayer::new(Arc::clone(&limits.bulkhead)));
-    add!("retry", RetryLayer::new(retry(3).build().unwrap()));
-    let hedge = || Hedge::builder().delay(Duration::from_nanos(1)).max_ratio(9.0).build().unwrap();
-    add!("hedge", PolicyLayer::new(hedge()));
+    let breaker = || CircuitBreaker::builder().open_for(Duration::from_nanos(1));
+    add!("bulkhead", BulkheadLayer::new(limits.bulkhead.clone()));
+    add!("retry", PolicyLayer::new(retry(3).build().unwrap()));
+    let hedge = || Hedge::new(Duration::from_nanos(1)).budget(9.0);
+    add!("hedge", PolicyLayer::new(Policy::builder().hedge(hedge()).build().unwrap()));
     let policy = || {
-        let policy = Policy::builder().hedge(hedge()).retry(retry(3).build().unwrap());
-        policy.breaker(breaker()).bulkhead(Arc::clone(&limits.bulkhead)).build().unwrap()
+        let policy = retry(3).hedge(hedge());
+        policy
+            .breaker(breaker())
+            .bulkhead(Bulkhead::builder(LIMIT as u32).queue(10))
+            .build()
+            .unwrap()
     };
     add!("policy", PolicyLayer::new(policy()));
     add!("balanced", layer_fn(balanced));
@@ -192,7 +196,7 @@ async fn a_dropped_request_leaves_no_permit_behind() {
 async fn a_refused_client_holds_no_permit() {
     let limits = Limits::new();
     let limit = GlobalConcurrencyLimitLayer::with_semaphore(Arc::clone(&limits.semaphore));
-    let full = Bulkhead::builder(0).build().unwrap();
+    let full = Bulkhead::builder(0).build();
     let mut client = BulkheadLayer::new(full).layer(limit.layer(Strict::default()));
     let ready = ServiceExt::<Request<Body>>::ready(&mut client).await.unwrap();
     assert_eq!(ready.call(Request::new(Body::default())).await.unwrap().status(), 503);
@@ -207,7 +211,7 @@ async fn buffered_clients_can_be_used_in_tasks() {
     let client = reqwest::Client::builder().no_proxy().build().unwrap();
     let client = ServiceBuilder::new()
         .buffer(2)
-        .layer(RetryLayer::new(retry(3).build().unwrap()))
+        .layer(PolicyLayer::new(retry(3).build().unwrap()))
         .buffer(2)
         .service(ReqwestService::new(client));
     let task = tokio::spawn(async move { client.oneshot(get(&url)).await.unwrap().status() });

@@ -1,6 +1,5 @@
 //! Clients of tonic behind the layers.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes};
@@ -14,10 +13,10 @@ use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt};
 use tower::{Layer, ServiceBuilder, ServiceExt, service_fn};
 use voussoir_balance::{Algorithm, Backend, Balancer};
-use voussoir_breaker::{BreakerState, CircuitBreaker, Hedge, Policy, StopReason};
-use voussoir_tower::{Balanced, FailureCause, PolicyLayer, ReplayBody, RequestError, RetryLayer};
+use voussoir_breaker::{BreakerState, Policy, StopReason};
+use voussoir_tower::{Balanced, FailureCause, PolicyLayer, ReplayBody, RequestError};
 
-use super::clients::retry;
+use super::clients::{retry, with_breaker};
 use super::server::{Reply, TestServer};
 
 /// Messages without a schema.
@@ -89,13 +88,11 @@ macro_rules! repeating {
 }
 
 #[tokio::test]
-async fn a_failure_of_the_server_opens_the_breaker() {
-    let failure = Reply::Grpc { code: Code::Internal as u32, in_trailers: false };
-    let server = TestServer::start([failure.clone(), failure]).await;
-    let breaker = CircuitBreaker::builder().consecutive_failures(2).build().unwrap();
-    let breaker = Arc::new(breaker);
-    let policy = Policy::builder().breaker(Arc::clone(&breaker)).build().unwrap();
-    let client = repeating!(PolicyLayer::new(policy), &server);
+async fn failures_in_the_head_and_in_the_trailers_open_the_breaker() {
+    let failure = |in_trailers| Reply::Grpc { code: Code::Internal as u32, in_trailers };
+    let server = TestServer::start([false, true].map(failure)).await;
+    let (layer, breaker) = with_breaker(2);
+    let client = repeating!(layer, &server);
     for _ in 0..2 {
         assert_eq!(breaker.state(), BreakerState::Closed);
         assert_eq!(call(client.clone(), None).await.unwrap_err().code(), Code::Internal);
@@ -114,10 +111,8 @@ async fn a_fault_of_the_caller_does_not_open_the_breaker() {
     for code in [Code::Ok, Code::InvalidArgument, Code::NotFound, Code::Unauthenticated] {
         for in_trailers in [false, true] {
             let server = TestServer::start([Reply::Grpc { code: code as u32, in_trailers }]).await;
-            let breaker = CircuitBreaker::builder().consecutive_failures(1).build().unwrap();
-            let breaker = Arc::new(breaker);
-            let policy = Policy::builder().breaker(Arc::clone(&breaker)).build().unwrap();
-            let client = repeating!(PolicyLayer::new(policy), &server);
+            let (layer, breaker) = with_breaker(1);
+            let client = repeating!(layer, &server);
             let _ = call(client, None).await;
             assert_eq!(breaker.state(), BreakerState::Closed, "{code:?}, {in_trailers}");
             assert_eq!(server.count(), 1);
@@ -132,7 +127,7 @@ async fn an_idempotent_call_is_repeated_with_its_message() {
     for failure in [unavailable, Reply::Reset, Reply::Hang] {
         let server = TestServer::start([failure.clone(), success.clone()]).await;
         let retry = retry(3).attempt_timeout(Duration::from_millis(300)).build().unwrap();
-        let layer = RetryLayer::new(retry).idempotent(|_| true);
+        let layer = PolicyLayer::new(retry).idempotent(|_| true);
         call(repeating!(layer, &server), None).await.unwrap();
         let received = server.take();
         assert_eq!(received.len(), 2, "{failure:?}");
@@ -147,7 +142,7 @@ async fn other_calls_are_repeated_only_if_the_server_refused_them() {
     for (code, requests) in [(Code::Unavailable, 1), (Code::ResourceExhausted, 2)] {
         let failure = Reply::Grpc { code: code as u32, in_trailers: false };
         let server = TestServer::start([failure, Reply::Grpc { code: 0, in_trailers: true }]).await;
-        let layer = RetryLayer::new(retry(3).build().unwrap());
+        let layer = PolicyLayer::new(retry(3).build().unwrap());
         let result = call(repeating!(layer, &server), None).await;
         assert_eq!(result.is_ok(), requests == 2);
         assert_eq!(server.count(), requests, "{code:?}");
@@ -158,7 +153,7 @@ async fn other_calls_are_repeated_only_if_the_server_refused_them() {
 async fn a_hanging_call_is_hedged() {
     let success = Reply::Grpc { code: 0, in_trailers: true };
     let server = TestServer::start([Reply::Hang, success]).await;
-    let hedge = Hedge::builder().delay(Duration::from_millis(20)).max_ratio(1.0).build().unwrap();
+    let hedge = super::clients::hedge();
     let layer = PolicyLayer::new(hedge).idempotent(|_| true);
     call(repeating!(layer, &server), None).await.unwrap();
     assert_eq!(server.count(), 2);
@@ -179,7 +174,7 @@ async fn a_call_with_a_timeout_gets_no_more_time() {
 #[tokio::test]
 async fn a_hanging_call_ends_at_its_timeout_without_other_attempts() {
     let server = TestServer::start([Reply::Hang]).await;
-    let layer = RetryLayer::new(retry(3).build().unwrap()).idempotent(|_| true);
+    let layer = PolicyLayer::new(retry(3).build().unwrap()).idempotent(|_| true);
     let status = call(repeating!(layer, &server), Some(Duration::from_millis(300))).await;
     let status = status.unwrap_err();
     let error = std::error::Error::source(&status).unwrap().downcast_ref::<RequestError>().unwrap();
@@ -198,7 +193,7 @@ async fn a_call_goes_to_another_backend_if_one_is_dead() {
     drop(dead);
     // The connection is refused, so that the call need not be idempotent.
     let client = ServiceBuilder::new()
-        .layer(RetryLayer::new(retry(3).build().unwrap()))
+        .layer(PolicyLayer::new(retry(3).build().unwrap()))
         .map_request(|request: Request<ReplayBody<Body>>| request.map(Body::new))
         .service(Balanced::new(balancer.clone()));
     for _ in 0..10 {
@@ -221,7 +216,7 @@ async fn the_delay_of_a_refused_call_is_obeyed() {
         std::future::ready(Ok::<_, tower::BoxError>(status.into_http::<Body>()))
     });
     let start = tokio::time::Instant::now();
-    let layer = RetryLayer::new(retry(3).build().unwrap());
+    let layer = PolicyLayer::new(retry(3).build().unwrap());
     let client = layer.layer(ServiceBuilder::new().buffer(1).service(service));
     let response = client.oneshot(Request::post("/").body(Body::empty()).unwrap()).await.unwrap();
     assert_eq!(response.headers()["grpc-status"], "0");
@@ -237,4 +232,25 @@ async fn errors_of_tonic_keep_their_code() {
     let expected = call(channel, None).await.unwrap_err().code();
     assert_eq!(expected, Code::Unavailable);
     assert_eq!(call(client, None).await.unwrap_err().code(), expected);
+}
+
+/// The server would end a long stream at this time.
+#[tokio::test]
+async fn the_timeouts_of_the_policy_are_not_sent_to_the_server() {
+    let server = TestServer::start([]).await;
+    let _ = call(repeating!(with_breaker(1).0, &server), None).await;
+    assert!(!server.take()[0].head.headers.contains_key("grpc-timeout"));
+}
+
+#[tokio::test]
+async fn the_timeout_of_a_client_does_not_open_the_breaker() {
+    let exceeded = |in_trailers| Reply::Grpc { code: Code::DeadlineExceeded as u32, in_trailers };
+    let server = TestServer::start([exceeded(false), Reply::Hang, exceeded(true)]).await;
+    let (layer, breaker) = with_breaker(1);
+    for _ in 0..3 {
+        call(repeating!(layer.clone(), &server), Some(Duration::from_millis(200)))
+            .await
+            .unwrap_err();
+        assert_eq!(breaker.state(), BreakerState::Closed);
+    }
 }

@@ -11,17 +11,14 @@ use http_body_util::BodyExt;
 use proptest::prelude::*;
 use tokio::time::timeout;
 use tower::{BoxError, Layer, ServiceBuilder, ServiceExt, service_fn};
-use voussoir_breaker::Hedge;
-use voussoir_tower::{HedgeLayer, ReplayBody};
+use voussoir_tower::{PolicyLayer, ReplayBody};
 
 use super::clients::{clients, hyper, request};
 use super::server::{Reply, TestServer};
 
 /// Returns a layer that always hedges, after a short time.
-fn layer() -> HedgeLayer {
-    HedgeLayer::new(
-        Hedge::builder().delay(Duration::from_millis(20)).max_ratio(1.0).build().unwrap(),
-    )
+fn layer() -> PolicyLayer {
+    PolicyLayer::new(super::clients::hedge())
 }
 
 #[tokio::test]
@@ -92,13 +89,13 @@ async fn both_attempts_can_send_a_body_that_was_not_read() {
         let client = layer().layer(ServiceBuilder::new().buffer(1).service(service));
         let request = request(Method::PUT, "/", "state");
         let response = client.oneshot(request).await.unwrap();
-        assert_eq!(response.into_body(), 3 - failing);
+        assert_eq!(response.into_body().into_inner(), 3 - failing);
     }
 }
 
 /// Sends a body with hedged attempts, which wait for these times before they read it, and then
 /// succeed or fail.
-async fn check(frames: u8, pause: u64, attempts: [(u64, bool); 3], limit: usize) {
+async fn check(frames: u8, pause: u64, attempts: [(u64, bool); 2], limit: usize) {
     let whole: Vec<u8> = (0..frames).collect();
     let frames = stream::iter(whole.clone()).then(move |number| async move {
         tokio::time::sleep(Duration::from_millis(pause)).await;
@@ -116,8 +113,7 @@ async fn check(frames: u8, pause: u64, attempts: [(u64, bool); 3], limit: usize)
             Ok::<_, BoxError>(Response::builder().status(status).body(())?)
         }
     });
-    let hedge = Hedge::builder().delay(Duration::from_millis(20)).max_hedges(2).max_ratio(9.0);
-    let client = HedgeLayer::new(hedge.build().unwrap()).replay_up_to(limit).layer(service);
+    let client = layer().replay_up_to(limit).layer(service);
     let request = Request::put("/").body(Body::from_stream(frames)).unwrap();
     // In paused time, this ends at once if the attempts wait for each other.
     let result = timeout(Duration::from_secs(1_000), client.oneshot(request)).await.unwrap();
@@ -131,7 +127,7 @@ proptest! {
     fn hedged_attempts_send_whole_bodies(
         frames in 0_u8..8,
         pause in 0_u64..30,
-        attempts: [(u8, bool); 3],
+        attempts: [(u8, bool); 2],
         limit in 0_usize..10,
     ) {
         let runtime = tokio::runtime::Builder::new_current_thread();

@@ -15,8 +15,8 @@ use proptest::prelude::*;
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::timeout;
 use tower::{BoxError, Layer, ServiceExt, service_fn};
-use voussoir_breaker::{Backoff, Retry, StopReason};
-use voussoir_tower::{FailureCause, ReplayBody, RetryLayer};
+use voussoir_breaker::{Backoff, Policy, Retry, StopReason};
+use voussoir_tower::{FailureCause, PolicyLayer, ReplayBody};
 
 use super::clients::{clients, retry};
 use super::server::{Reply, TestServer};
@@ -81,7 +81,10 @@ async fn check(
     let trailers = has_trailers.then_some(trailers);
     let whole = Content { data: frames.concat(), trailers: trailers.clone() };
     let backoff = Backoff::fixed(Duration::from_secs(1));
-    let retry = Retry::builder(backoff).max_attempts(MAX_ATTEMPTS as u32).build().unwrap();
+    let retry = Policy::builder()
+        .retry(Retry::new(backoff).max_attempts(MAX_ATTEMPTS as u32))
+        .build()
+        .unwrap();
 
     let uploads: Arc<Mutex<Vec<Upload>>> = Arc::default();
     let service = service_fn({
@@ -106,7 +109,7 @@ async fn check(
             }
         }
     });
-    let layer = RetryLayer::new(retry).replay_up_to(limit);
+    let layer = PolicyLayer::new(retry).replay_up_to(limit);
     let request = Request::put("/").body(body(frames, trailers.as_ref(), is_slow)).unwrap();
     let response = layer.layer(service).oneshot(request).await.unwrap();
 
@@ -118,9 +121,6 @@ async fn check(
     let (attempts, stop) = match unrepeatable {
         Some(index) => (index + 1, Some(StopReason::Unrepeatable)),
         None if failures.len() < MAX_ATTEMPTS => (failures.len() + 1, None),
-        None if is_long(&failures[MAX_ATTEMPTS - 1]) => {
-            (MAX_ATTEMPTS, Some(StopReason::Unrepeatable))
-        }
         None => (MAX_ATTEMPTS, Some(StopReason::MaxAttempts)),
     };
     assert_eq!(response.extensions().get().copied(), stop);
@@ -173,7 +173,7 @@ async fn a_stream_is_repeated_after_a_failure_at_any_frame() {
     for (name, client) in clients() {
         for frames in [0, 1, 5, 9] {
             let server = TestServer::start([Reply::ResetAfter(frames), Reply::Early(500)]).await;
-            let layer = RetryLayer::new(retry(3).build().unwrap()).replay_up_to(1_000);
+            let layer = PolicyLayer::new(retry(3).build().unwrap()).replay_up_to(1_000);
             let request = Request::put(server.url()).body(slow_body(10)).unwrap();
             let response = layer.layer(client.clone()).oneshot(request).await.unwrap();
             assert_eq!(response.status(), 200, "{name}, {frames}");
@@ -192,7 +192,7 @@ async fn a_stream_that_fails_is_not_repeated() {
         let server = TestServer::start([]).await;
         let frames = [Ok(Frame::data(Bytes::from_static(b"half"))), Err("disk broken")];
         let body = Body::new(StreamBody::new(stream::iter(frames)));
-        let layer = RetryLayer::new(retry(3).build().unwrap());
+        let layer = PolicyLayer::new(retry(3).build().unwrap());
         let request = Request::put(server.url()).body(body).unwrap();
         let error = layer.layer(client).oneshot(request).await.unwrap_err();
         assert_eq!((error.attempts, error.stop), (1, StopReason::Unrepeatable), "{name}: {error}");
@@ -207,7 +207,7 @@ async fn uploads_that_race_with_answers_arrive_whole_or_not_at_all() {
     for (name, client) in clients() {
         let script = [Reply::Early(500), Reply::Status(200), Reply::ResetAfter(7)];
         let server = TestServer::start(script.into_iter().cycle().take(2_000)).await;
-        let layer = RetryLayer::new(retry(4).build().unwrap()).replay_up_to(1_000);
+        let layer = PolicyLayer::new(retry(4).build().unwrap()).replay_up_to(1_000);
         let mut tasks = JoinSet::new();
         for _ in 0..300 {
             let request = Request::put(server.url()).body(slow_body(20)).unwrap();

@@ -7,8 +7,8 @@ use http::{Method, Request, Response, StatusCode};
 use tokio::net::TcpListener;
 use tokio::time::Instant;
 use tower::{Layer, Service, ServiceBuilder, ServiceExt, service_fn};
-use voussoir_breaker::{Policy, RetryBudget, StopReason};
-use voussoir_tower::{FailureCause, PolicyLayer, RetryLayer};
+use voussoir_breaker::{CircuitBreaker, Policy, PolicyRegistry, StopReason};
+use voussoir_tower::{FailureCause, PolicyLayer};
 
 use super::clients::{clients, get, hyper, request, retry};
 use super::server::{Reply, TestServer};
@@ -17,9 +17,9 @@ use super::server::{Reply, TestServer};
 const FAILURES: [Reply; 4] = [Reply::Status(500), Reply::Status(503), Reply::Reset, Reply::Hang];
 
 /// Returns a layer with 3 attempts that gives up on a hanging server.
-fn layer() -> RetryLayer {
+fn layer() -> PolicyLayer {
     let attempt_timeout = Duration::from_millis(200);
-    RetryLayer::new(retry(3).attempt_timeout(attempt_timeout).build().unwrap())
+    PolicyLayer::new(retry(3).attempt_timeout(attempt_timeout).build().unwrap())
 }
 
 #[tokio::test]
@@ -155,7 +155,7 @@ async fn the_last_response_is_the_result() {
         let response = layer().layer(client).oneshot(get(&server.url())).await.unwrap();
         assert_eq!(response.status(), StatusCode::SERVICE_UNAVAILABLE, "{name}");
         assert_eq!(response.extensions().get(), Some(&StopReason::MaxAttempts), "{name}");
-        let body = axum::body::to_bytes(response.into_body(), 100).await.unwrap();
+        let body = axum::body::to_bytes(Body::new(response.into_body()), 100).await.unwrap();
         assert_eq!(body, "body", "{name}");
     }
 }
@@ -181,7 +181,7 @@ async fn waited(retry_after: String) -> (Response<()>, Duration) {
     let service = ServiceBuilder::new().buffer(1).service(service);
     let start = Instant::now();
     let response = layer().layer(service).oneshot(get("/")).await.unwrap();
-    (response, start.elapsed())
+    (response.map(drop), start.elapsed())
 }
 
 #[tokio::test(start_paused = true)]
@@ -196,36 +196,17 @@ async fn retry_after_is_obeyed() {
     // Dates have no fractions of seconds, and the system time does not pause.
     assert!((5..=9).contains(&waited_for.as_secs()), "{waited_for:?}");
 
-    let (response, waited_for) = waited("3600".into()).await;
-    assert_eq!(response.extensions().get(), Some(&StopReason::RetryAfter));
-    assert_eq!(waited_for, Duration::ZERO);
-}
-
-#[tokio::test]
-async fn retries_in_retries_share_a_budget() {
-    let budget = std::sync::Arc::new(RetryBudget::bucket(10).build().unwrap());
-    let layer =
-        || RetryLayer::new(retry(5).budget(std::sync::Arc::clone(&budget)).build().unwrap());
-    let server = TestServer::start(vec![Reply::Status(500); 1_000]).await;
-    let inner = layer().layer(hyper());
-    let inner = inner.map_request(|request: Request<_>| request.map(Body::new));
-    let mut service = layer().layer(inner);
-    for _ in 0..20 {
-        service.ready().await.unwrap().call(get(&server.url())).await.unwrap();
+    for too_long in ["3600", "99999999999999999999"] {
+        let (response, waited_for) = waited(too_long.into()).await;
+        assert_eq!(response.extensions().get(), Some(&StopReason::Deadline));
+        assert_eq!(waited_for, Duration::ZERO);
     }
-    assert!(server.count() <= 20 + 10, "{}", server.count());
 }
 
 #[tokio::test]
 async fn each_host_has_its_own_policy() {
-    let config = {
-        let mut config = voussoir_breaker::PolicyConfig::default();
-        let mut breaker = voussoir_breaker::BreakerConfig::default();
-        breaker.consecutive_failures = Some(1);
-        config.breaker = Some(breaker);
-        config
-    };
-    let mut service = PolicyLayer::by_host(config, 10).unwrap().layer(hyper());
+    let policy = Policy::builder().breaker(CircuitBreaker::builder().consecutive_failures(1));
+    let mut service = PolicyLayer::by_host(PolicyRegistry::new(policy, 10).unwrap()).layer(hyper());
     let broken = TestServer::start([Reply::Status(500)]).await;
     let healthy = TestServer::start([]).await;
     service.ready().await.unwrap().call(get(&broken.url())).await.unwrap();
@@ -236,12 +217,33 @@ async fn each_host_has_its_own_policy() {
 
 #[tokio::test]
 async fn a_request_that_the_policy_refuses_does_not_reach_the_server() {
-    let breaker = voussoir_breaker::CircuitBreaker::builder().build().unwrap();
-    breaker.trip();
-    let policy = Policy::builder().retry(retry(3).build().unwrap()).breaker(breaker);
+    let policy = retry(3).breaker(CircuitBreaker::builder()).build().unwrap();
+    policy.breaker().unwrap().isolate();
     let server = TestServer::start([]).await;
-    let service = PolicyLayer::new(policy.build().unwrap()).layer(hyper());
+    let service = PolicyLayer::new(policy).layer(hyper());
     let error = service.oneshot(get(&server.url())).await.unwrap_err();
-    assert_eq!((error.attempts, error.stop), (1, StopReason::Refused));
+    assert_eq!((error.attempts, error.stop), (1, StopReason::BreakerOpen));
     assert_eq!(server.count(), 0);
+}
+
+#[tokio::test]
+async fn users_and_capital_letters_do_not_make_another_host() {
+    let hosts =
+        PolicyRegistry::new(Policy::builder().breaker(CircuitBreaker::builder()), 10).unwrap();
+    hosts.get("api.example:8080").breaker().unwrap().isolate();
+    let client = PolicyLayer::by_host(hosts).layer(hyper());
+    let error = client.oneshot(get("http://user1@API.example:8080/")).await.unwrap_err();
+    assert!(matches!(error.cause, FailureCause::Open(_)), "{error}");
+}
+
+#[tokio::test]
+async fn errors_of_reqwest_name_the_address() {
+    let server = TestServer::start([Reply::Status(404)]).await;
+    let client = reqwest::Client::builder().no_proxy().build().unwrap();
+    let request =
+        Request::try_from(client.get(server.url()).bearer_auth("token").build().unwrap()).unwrap();
+    let response =
+        layer().layer(voussoir_tower::ReqwestService::new(client)).oneshot(request).await.unwrap();
+    let error = reqwest::Response::from(response).error_for_status().unwrap_err();
+    assert_eq!(error.url().unwrap().as_str(), server.url());
 }

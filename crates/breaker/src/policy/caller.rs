@@ -1,0 +1,98 @@
+//! What a policy and its caller tell each other during a call.
+
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use voussoir_core::Outcome;
+
+use crate::deadline::Deadline;
+use crate::error::{AttemptError, ErrorClass};
+use crate::permit::Permit;
+
+/// One attempt of a call.
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub struct Attempt {
+    /// The number of the attempt, from 1.
+    pub number: u32,
+    /// Whether the attempt runs beside a slow one, which has the same number.
+    pub is_hedge: bool,
+    /// The time after which the answer comes too late.
+    pub deadline: Deadline,
+}
+
+/// The knowledge of a caller about one call. Not part of the public API.
+///
+/// The defaults describe a plain function. `voussoir-tower` knows more, because requests and responses are streams,
+/// and a service can have several servers.
+pub trait Caller<E> {
+    /// Returns the class of an error.
+    fn classify(&self, error: &E) -> ErrorClass;
+
+    /// Hears of a retry before its delay.
+    fn notify(&self, _: &AttemptError<E>, _delay: Duration) {}
+
+    /// Returns whether the work may be done twice, or `None` if the options of the policy decide.
+    fn is_idempotent(&self) -> Option<bool> {
+        None
+    }
+
+    /// Returns whether the request can be sent again after this error.
+    fn can_retry(&self, _: &AttemptError<E>) -> bool {
+        true
+    }
+
+    /// Returns whether the request can be sent again while an attempt runs.
+    fn can_hedge(&self) -> bool {
+        true
+    }
+
+    /// Returns whether the error occupies something that other attempts may need.
+    fn holds_connection(&self, _: &E) -> bool {
+        false
+    }
+
+    /// Returns whether the next attempt will go to a server that no earlier attempt has tried.
+    fn has_untried_server(&self) -> bool {
+        false
+    }
+
+    /// Returns the time since the client sent the last part of its request, if it has sent any.
+    fn since_upload(&self) -> Option<Duration> {
+        None
+    }
+
+    /// Reports the outcome to the `permit` of the circuit breaker. If a timeout has ended the attempt, its future
+    /// still exists.
+    fn end_attempt(&self, _: &Attempt, outcome: Outcome, permit: Option<Permit>) {
+        if let Some(permit) = permit {
+            permit.finish(outcome);
+        }
+    }
+}
+
+/// The closures of `call_with`. They are locked because hedged attempts share them, in a future that must be `Send`.
+pub(super) struct Closures<C, N> {
+    classify: Mutex<C>,
+    notify: Mutex<N>,
+}
+
+impl<C, N> Closures<C, N> {
+    pub(super) fn new(classify: C, notify: N) -> Self {
+        Self { classify: Mutex::new(classify), notify: Mutex::new(notify) }
+    }
+}
+
+impl<E, C, N> Caller<E> for Closures<C, N>
+where
+    C: FnMut(&E) -> ErrorClass,
+    N: FnMut(&AttemptError<E>, Duration),
+{
+    fn classify(&self, error: &E) -> ErrorClass {
+        self.classify.lock()(error)
+    }
+
+    fn notify(&self, error: &AttemptError<E>, delay: Duration) {
+        self.notify.lock()(error, delay);
+    }
+}

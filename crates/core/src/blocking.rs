@@ -1,0 +1,41 @@
+//! Lets threads use the same code as tasks.
+
+use alloc::sync::Arc;
+use alloc::task::Wake;
+use core::pin::pin;
+use core::task::{Context, Poll, Waker};
+use core::time::Duration;
+use std::thread::{self, Thread};
+
+use crate::Clock;
+
+/// Blocks the thread until `future` is ready. A future that is ready at once causes no allocation.
+pub fn block_on<F: Future>(future: F) -> F::Output {
+    let mut future = pin!(future);
+    if let Poll::Ready(output) = future.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
+        return output;
+    }
+    let waker = Waker::from(Arc::new(Unpark(thread::current())));
+    loop {
+        match future.as_mut().poll(&mut Context::from_waker(&waker)) {
+            Poll::Ready(output) => return output,
+            Poll::Pending => thread::park(),
+        }
+    }
+}
+
+/// Blocks the thread for `time`. Advances a manual clock instead, because its test runs on this thread.
+pub fn sleep_blocking(clock: &Clock, time: Duration) {
+    match clock.as_manual() {
+        Some(manual) => manual.advance(time),
+        None => thread::sleep(time),
+    }
+}
+
+struct Unpark(Thread);
+
+impl Wake for Unpark {
+    fn wake(self: Arc<Self>) {
+        self.0.unpark();
+    }
+}

@@ -1,0 +1,49 @@
+//! Injected delays and errors, to test how clients deal with them.
+
+use std::time::Duration;
+
+use serde::Deserialize;
+use voussoir::{ConfigError, duration};
+
+use crate::problem::Problem;
+
+/// The faults of a route. By default, there are none.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Faults {
+    /// The share of attempts that fail.
+    error_rate: f64,
+    /// The share of attempts that are delayed by a random time from `min_delay` to `max_delay`.
+    delay_rate: f64,
+    #[serde(with = "duration")]
+    min_delay: Duration,
+    #[serde(with = "duration")]
+    max_delay: Duration,
+}
+
+impl Faults {
+    pub(crate) fn checked(self) -> Result<Self, ConfigError> {
+        for (option, share) in [("error_rate", self.error_rate), ("delay_rate", self.delay_rate)] {
+            if !(0.0..=1.0).contains(&share) {
+                return Err(ConfigError::new(option, share, "0 to 1"));
+            }
+        }
+        if self.min_delay > self.max_delay {
+            return Err(ConfigError::new(
+                "min_delay",
+                duration::text(self.min_delay),
+                "at most `max_delay`",
+            ));
+        }
+        Ok(self)
+    }
+
+    /// Waits and fails at random.
+    pub(crate) async fn inject(self) -> Result<(), Problem> {
+        if rand::random::<f64>() < self.delay_rate {
+            let more = self.max_delay.saturating_sub(self.min_delay).mul_f64(rand::random::<f64>());
+            tokio::time::sleep(self.min_delay.saturating_add(more)).await;
+        }
+        if rand::random::<f64>() < self.error_rate { Err(Problem::InjectedFault) } else { Ok(()) }
+    }
+}

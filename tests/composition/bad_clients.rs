@@ -1,0 +1,86 @@
+//! One bad client costs the others nothing, in the simulated network.
+
+use axum::body::Body;
+use axum::http::Request;
+use http_body_util::BodyExt;
+use tokio::time::{sleep, timeout};
+use voussoir::balance::Algorithm;
+use voussoir::breaker::Deadline;
+
+use crate::network::{Condition, Network, get, trickle};
+use crate::service::{MS, SECOND};
+
+/// Lets a client misbehave 60 times at once, twice a second, while others send their requests.
+async fn assert_harmless<F>(misbehave: impl Fn(Network) -> F)
+where
+    F: Future<Output: Send> + Send + 'static,
+{
+    for algorithm in Algorithm::ALL {
+        for (servers, hedges) in [(1, false), (3, false), (3, true), (5, true)] {
+            let network = Network::new(servers, algorithm, hedges);
+            let bad_client = async {
+                for _ in 0..6 {
+                    sleep(500 * MS).await;
+                    (0..60).for_each(|_| drop(tokio::spawn(misbehave(network.clone()))));
+                }
+            };
+            let (times, ()) = tokio::join!(network.load(6), bad_client);
+            let case = format!("{algorithm}, {servers} servers, hedges {hedges}");
+            assert!(times.await.iter().all(|time| *time <= 15 * MS), "{case}");
+            assert_eq!(network.breaker.stats().failures, 0, "{case}");
+            for backend in network.balancer.backends() {
+                assert!(
+                    !backend.ejected && backend.response_time < Some(100 * MS),
+                    "{case}: {backend:?}"
+                );
+            }
+        }
+    }
+}
+
+fn put(body: Body) -> Request<Body> {
+    Request::put("/").body(body).unwrap()
+}
+
+#[tokio::test(start_paused = true)]
+async fn clients_that_leave_early_are_harmless() {
+    for (path, millis) in [("/", 1), ("/slow", 16), ("/stream", 100)] {
+        assert_harmless(|network| timeout(millis * MS, network.time(get(path)))).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn short_deadlines_are_harmless() {
+    for (path, millis) in [("/", 0), ("/", 3), ("/slow", 17)] {
+        let request = || {
+            Request::get(path).extension(Deadline::within(millis * MS)).body(Body::empty()).unwrap()
+        };
+        assert_harmless(|network| network.time(request())).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn uploads_that_stall_trickle_or_break_off_are_harmless() {
+    for (pause, breaks) in [(3_600 * SECOND, false), (700 * MS, false), (MS, true)] {
+        assert_harmless(|network| network.time(put(trickle(2, pause, breaks)))).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_time_of_an_attempt_starts_again_with_each_part_of_an_upload() {
+    let network = Network::new(1, Algorithm::RoundRobin, false);
+    assert_eq!(network.clone().time(put(trickle(9, 900 * MS, false))).await.as_secs(), 9);
+    let stalled = network.clone().send(put(trickle(9, 2 * SECOND, false))).await.unwrap_err();
+    assert_eq!((stalled.attempts, network.balancer.backends()[0].calls), (1, 2));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_server_may_cut_off_a_slow_reader() {
+    let network = Network::new(1, Algorithm::RoundRobin, false);
+    network.set(1, Condition::BreaksBodies);
+    let response = network.clone().send(get("/")).await.unwrap();
+    sleep(60 * SECOND).await;
+    assert!(response.into_body().collect().await.is_err());
+    assert_eq!(network.breaker.stats().failures, 0);
+    assert!(!network.balancer.backends()[0].last_call_failed);
+}

@@ -1,0 +1,140 @@
+//! Servers that fail, in the simulated network. `--nocapture` prints the figures.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use tokio::time::{Instant, sleep};
+use voussoir::balance::Algorithm;
+use voussoir::breaker::BreakerState;
+
+use crate::network::Condition::{
+    self, BreaksBodies, Dead, Fails, FailsInTrailers, Hangs, Refuses, Slow, Well,
+};
+use crate::network::{Network, get};
+use crate::service::{MS, SECOND};
+
+fn percent_over(limit: Duration, times: &[Duration]) -> f64 {
+    100.0 * times.iter().filter(|time| **time > limit).count() as f64 / times.len() as f64
+}
+
+/// Measures the minute that begins 2 s after one of three servers, or two of five, fall into this condition.
+async fn assert_hardly_noticed(condition: Condition) {
+    for algorithm in Algorithm::ALL {
+        for (bad, servers, hedges) in [(1, 3, false), (1, 3, true), (2, 5, false), (2, 5, true)] {
+            let network = Network::new(servers, algorithm, hedges);
+            drop(network.load(2).await);
+            network.set(bad, condition);
+            drop(network.load(2).await);
+            let times = network.load(60).await.await;
+            let (failed, slow) = (percent_over(1_100 * MS, &times), percent_over(500 * MS, &times));
+            println!(
+                "{condition:?}, {bad} of {servers}, {algorithm}, hedges {hedges}: {failed:.2}% failed, {slow:.2}% slow"
+            );
+            assert!(failed <= 1.0 && slow <= 2.0);
+            assert!(network.balancer.backends().iter().all(|backend| backend.in_flight == 0));
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn dead_and_failing_servers_are_hardly_noticed() {
+    assert_hardly_noticed(Dead).await;
+    assert_hardly_noticed(Fails).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn servers_that_hang_are_hardly_noticed() {
+    assert_hardly_noticed(Hangs).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn slow_servers_are_hardly_noticed() {
+    assert_hardly_noticed(Slow(300)).await;
+    assert_hardly_noticed(Slow(1_500)).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn servers_that_refuse_are_hardly_noticed() {
+    assert_hardly_noticed(Refuses).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn servers_that_fail_after_the_head_are_hardly_noticed() {
+    assert_hardly_noticed(BreaksBodies).await;
+    assert_hardly_noticed(FailsInTrailers).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn servers_that_come_back_get_requests_again() {
+    for algorithm in Algorithm::ALL {
+        for (bad, servers, hedges) in [(1, 3, false), (1, 3, true), (2, 5, false), (2, 5, true)] {
+            let network = Network::new(servers, algorithm, hedges);
+            network.set(bad, Hangs);
+            drop(network.load(5).await);
+            network.set(bad, Well);
+            let before = network.balancer.backends()[0].calls;
+            assert!(network.load(70).await.await.iter().all(|time| *time < 20 * MS), "{algorithm}");
+            let calls = network.balancer.backends()[0].calls - before;
+            assert!(calls >= 100, "{algorithm}: {calls} calls");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn many_failures_of_one_server_at_once_do_not_open_the_breaker() {
+    let network = Network::new(3, Algorithm::RoundRobin, false);
+    network.set(1, Hangs);
+    let times = join_all((0..300).map(|_| network.clone().time(get("/")))).await;
+    assert!(times.iter().all(|time| *time < 1_100 * MS));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_outage_of_all_servers_opens_the_breaker_and_long_streams_close_it() {
+    for condition in [Dead, Hangs, BreaksBodies, FailsInTrailers] {
+        let network = Network::new(3, Algorithm::LeastConnections, false);
+        network.set(3, condition);
+        network.load(2).await.await;
+        assert_eq!(network.breaker.state(), BreakerState::Open, "{condition:?}");
+        network.set(3, Well);
+        sleep(10 * SECOND).await;
+        (0..5).for_each(|_| drop(tokio::spawn(network.clone().time(get("/stream")))));
+        sleep(6 * SECOND).await;
+        assert_eq!(network.breaker.state(), BreakerState::Closed, "{condition:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_broken_body_is_one_failure_and_a_long_one_also_a_success() {
+    let network = Network::new(1, Algorithm::RoundRobin, false);
+    let counts = || (network.breaker.stats().calls, network.breaker.stats().failures);
+    network.set(1, BreaksBodies);
+    network.clone().time(get("/")).await;
+    assert_eq!(counts(), (1, 1));
+    let stream = tokio::spawn(network.clone().time(get("/stream")));
+    sleep(6 * SECOND).await;
+    assert_eq!(counts(), (2, 1));
+    stream.await.unwrap();
+    assert_eq!(counts(), (1, 1), "the others have left the window");
+    assert!(network.balancer.backends()[0].last_call_failed);
+}
+
+#[tokio::test(start_paused = true)]
+async fn retry_after_counts_once_all_servers_have_refused() {
+    let (network, start) = (Network::new(2, Algorithm::RoundRobin, false), Instant::now());
+    network.set(2, Refuses);
+    assert_eq!(network.send(get("/")).await.unwrap().status(), 503);
+    assert_eq!(start.elapsed().as_secs(), 1, "three attempts with one wait");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_hedge_does_not_hide_a_slow_server_from_peak_ewma() {
+    let network = Network::new(3, Algorithm::PeakEwma, true);
+    network.load(5).await.await;
+    network.set(1, Slow(300));
+    let before = network.balancer.backends()[0].calls;
+    for _ in 0..500 {
+        network.clone().time(get("/")).await;
+    }
+    let calls = network.balancer.backends()[0].calls - before;
+    assert!(calls <= 10, "{calls}");
+}

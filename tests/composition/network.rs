@@ -1,0 +1,157 @@
+//! A simulated network in tokio's paused time, behind the stack that the page of `Balanced` recommends.
+
+use std::future::pending;
+use std::io::{self, ErrorKind};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use axum::body::{Body, Bytes, to_bytes};
+use axum::http::{HeaderMap, HeaderName, Request, Response};
+use futures_util::stream;
+use http_body_util::BodyExt;
+use tokio::time::{Instant, sleep};
+use tower::util::BoxCloneSyncService;
+use tower::{Layer, ServiceExt, service_fn};
+use voussoir::balance::{Algorithm, Backend, Balancer};
+use voussoir::breaker::{Backoff, CircuitBreaker, Hedge, Policy, Retry};
+use voussoir::tower::{Balanced, Layered, PolicyLayer, ReplayBody, RequestError};
+
+use crate::service::{MS, SECOND};
+
+/// The servers obey the time in this header.
+const TIMEOUT: HeaderName = HeaderName::from_static("x-timeout-ms");
+
+/// The behavior of a server.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Condition {
+    /// Answers after 5 to 15 ms. The page `/slow` takes 300 ms, and `/stream` sends a body for a minute.
+    Well,
+    Dead,
+    Fails,
+    Hangs,
+    /// Needs this many milliseconds more.
+    Slow(u32),
+    Refuses,
+    BreaksBodies,
+    FailsInTrailers,
+}
+
+type Server = BoxCloneSyncService<Request<ReplayBody<Body>>, Response<Body>, io::Error>;
+
+#[derive(Clone)]
+pub(crate) struct Network {
+    conditions: Arc<Mutex<Vec<Condition>>>,
+    pub(crate) balancer: Balancer<Server>,
+    pub(crate) breaker: CircuitBreaker,
+    client: Layered<PolicyLayer, Balanced<Server>>,
+}
+
+impl Network {
+    pub(crate) fn new(servers: usize, algorithm: Algorithm, hedges: bool) -> Self {
+        let conditions = Arc::new(Mutex::new(vec![Condition::Well; servers]));
+        let backends = (0..servers).map(|index| {
+            let conditions = Arc::clone(&conditions);
+            let server =
+                service_fn(move |request| serve(conditions.lock().unwrap()[index], request));
+            Backend::new(index.to_string(), Server::new(server))
+        });
+        let balancer = Balancer::builder(algorithm).backends(backends).build().unwrap();
+        let policy = Policy::builder()
+            .attempt_timeout(SECOND)
+            .retry(Retry::new(Backoff::exponential(50 * MS).jitter()))
+            .breaker(CircuitBreaker::builder());
+        let policy =
+            if hedges { policy.hedge(Hedge::new(30 * MS)) } else { policy }.build().unwrap();
+        let breaker = policy.breaker().unwrap().clone();
+        let client =
+            PolicyLayer::new(policy).timeout_header(TIMEOUT).layer(Balanced::new(balancer.clone()));
+        Self { conditions, balancer, breaker, client }
+    }
+
+    /// Changes the condition of the first servers.
+    pub(crate) fn set(&self, servers: usize, condition: Condition) {
+        self.conditions.lock().unwrap()[..servers].fill(condition);
+    }
+
+    pub(crate) async fn send(self, request: Request<Body>) -> Result<Response<Body>, RequestError> {
+        Ok(self.client.oneshot(request).await?.map(Body::new))
+    }
+
+    /// Returns the time until the end of the response, or `Duration::MAX` if the request fails.
+    pub(crate) async fn time(self, request: Request<Body>) -> Duration {
+        let start = Instant::now();
+        match self.send(request).await {
+            Ok(response) if response.status() == 200 => {
+                match response.into_body().collect().await {
+                    Ok(body) if body.trailers().is_none() => start.elapsed(),
+                    _ => Duration::MAX,
+                }
+            }
+            _ => Duration::MAX,
+        }
+    }
+
+    /// Starts 100 requests per second, whatever happens to them. The second future returns their times.
+    pub(crate) async fn load(&self, seconds: u32) -> impl Future<Output = Vec<Duration>> + use<> {
+        let mut requests = Vec::new();
+        for _ in 0..100 * seconds {
+            requests.push(tokio::spawn(self.clone().time(get("/"))));
+            sleep(10 * MS).await;
+        }
+        async { futures_util::future::try_join_all(requests).await.unwrap() }
+    }
+}
+
+pub(crate) fn get(path: &str) -> Request<Body> {
+    Request::get(path).body(Body::empty()).unwrap()
+}
+
+/// Returns a body whose parts each come after a pause. Then it ends, or breaks off.
+pub(crate) fn trickle(parts: u32, pause: Duration, breaks: bool) -> Body {
+    Body::from_stream(stream::unfold(0, move |sent| async move {
+        sleep(pause).await;
+        let part = if sent < parts {
+            Ok(Bytes::from("part"))
+        } else {
+            Err(io::Error::from(ErrorKind::ConnectionReset))
+        };
+        (sent < parts || breaks).then_some((part, sent + 1))
+    }))
+}
+
+async fn serve(
+    condition: Condition,
+    request: Request<ReplayBody<Body>>,
+) -> io::Result<Response<Body>> {
+    let status = |status| {
+        Ok(Response::builder().status(status).header("retry-after", 1).body(Body::empty()).unwrap())
+    };
+    match condition {
+        Condition::Dead => return Err(ErrorKind::ConnectionRefused.into()),
+        Condition::Fails => return status(500),
+        Condition::Refuses => return status(503),
+        Condition::Hangs => pending().await,
+        Condition::Slow(millis) => sleep(millis * MS).await,
+        _ => {}
+    }
+    let (head, body) = request.into_parts();
+    to_bytes(Body::new(body), usize::MAX).await.map_err(io::Error::other)?;
+    let needed = if head.uri == "/slow" { 300 } else { fastrand::u32(5..=15) };
+    let allowed: u32 = head.headers[TIMEOUT].to_str().unwrap().parse().unwrap();
+    if needed >= allowed {
+        sleep(allowed.saturating_sub(1) * MS).await;
+        return status(504);
+    }
+    sleep(needed * MS).await;
+    let breaks = condition == Condition::BreaksBodies;
+    Ok(Response::new(match condition {
+        Condition::FailsInTrailers => {
+            let trailers =
+                HeaderMap::from_iter([(HeaderName::from_static("grpc-status"), 13.into())]);
+            Body::new(Body::from("message").with_trailers(async { Some(Ok(trailers)) }))
+        }
+        _ if head.uri == "/stream" => trickle(2, 20 * SECOND, breaks),
+        _ if breaks => trickle(1, MS, breaks),
+        _ => Body::from("hello"),
+    }))
+}
