@@ -18,7 +18,7 @@ use crate::state::BackendState;
 /// observers, from `accepts` closures, and from destructors.
 ///
 /// ```
-/// # mod voussoir { pub use voussoir_balance as balance; }
+/// # mod voussoir { pub mod balance { pub use voussoir_balance::*; } }
 /// use voussoir::balance::{Algorithm, Backend, Balancer, Outcome};
 ///
 /// let balancer = Balancer::builder(Algorithm::RoundRobin)
@@ -69,7 +69,7 @@ impl<T> Balancer<T> {
     /// its bound.
     ///
     /// ```
-    /// # mod voussoir { pub use voussoir_balance as balance; }
+    /// # mod voussoir { pub mod balance { pub use voussoir_balance::*; } }
     /// use voussoir::balance::{Algorithm, Backend, Balancer};
     ///
     /// let balancer = Balancer::builder(Algorithm::Random)

@@ -20,7 +20,7 @@ use crate::state::BackendState;
 /// names of the methods.
 ///
 /// ```
-/// # mod voussoir { pub use voussoir_balance as balance; }
+/// # mod voussoir { pub mod balance { pub use voussoir_balance::*; } }
 /// use voussoir::balance::{Backend, BalancerBuilder};
 ///
 /// # #[cfg(feature = "serde")] {
@@ -117,7 +117,7 @@ impl<T> BalancerBuilder<T> {
     /// the balancer ignores that.
     ///
     /// ```
-    /// # mod voussoir { pub use voussoir_balance as balance; }
+    /// # mod voussoir { pub mod balance { pub use voussoir_balance::*; } }
     /// use voussoir::balance::{Algorithm, Balancer};
     ///
     /// let balancer = Balancer::<()>::builder(Algorithm::RoundRobin)

@@ -11,7 +11,7 @@ use voussoir_core::{Nanos, Outcome};
 /// what counts as a failure. The backend returns by itself, so it needs no circuit breaker.
 ///
 /// ```
-/// # mod voussoir { pub use voussoir_balance as balance; }
+/// # mod voussoir { pub mod balance { pub use voussoir_balance::*; } }
 /// use voussoir::balance::{Algorithm, Backend, Balancer, EjectionPolicy};
 ///
 /// let balancer = Balancer::builder(Algorithm::RoundRobin)

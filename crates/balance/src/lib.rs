@@ -2,7 +2,7 @@
 //! without losing calls.
 //!
 //! ```
-//! # mod voussoir { pub use voussoir_balance as balance; }
+//! # mod voussoir { pub mod balance { pub use voussoir_balance::*; } }
 //! use voussoir::balance::{Algorithm, Backend, Balancer}; // or voussoir_balance::…
 //!
 //! let balancer = Balancer::builder(Algorithm::LeastConnections)

@@ -13,7 +13,7 @@ use crate::health::Health;
 /// `backend`. Unhealthy backends, ejections, and panic mode are warnings, the others are infos.
 ///
 /// ```
-/// # mod voussoir { pub use voussoir_balance as balance; }
+/// # mod voussoir { pub mod balance { pub use voussoir_balance::*; } }
 /// use voussoir::balance::{Algorithm, Balancer, observe};
 ///
 /// let balancer = Balancer::<()>::builder(Algorithm::PowerOfTwo)
@@ -65,7 +65,7 @@ pub fn tracing(name: impl Into<String>) -> impl Fn(&BalancerEvent) + Send + Sync
 /// The ids of backends are not labels, because a service can have any number of them over time.
 ///
 /// ```
-/// # mod voussoir { pub use voussoir_balance as balance; }
+/// # mod voussoir { pub mod balance { pub use voussoir_balance::*; } }
 /// use voussoir::balance::{Algorithm, Balancer, observe};
 ///
 /// let balancer = Balancer::<()>::builder(Algorithm::PowerOfTwo)

@@ -10,7 +10,7 @@ use voussoir_core::{ConfigError, Random};
 /// The delays between the attempts of a call.
 ///
 /// ```
-/// # mod voussoir { pub use voussoir_breaker as breaker; }
+/// # mod voussoir { pub mod breaker { pub use voussoir_breaker::*; } }
 /// use std::time::Duration;
 /// use voussoir::breaker::Backoff;
 ///

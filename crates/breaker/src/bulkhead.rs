@@ -29,7 +29,7 @@ pub(crate) static BLOCKING_TIMER: Clock = Clock::wall();
 /// Clones share their permits.
 ///
 /// ```
-/// # mod voussoir { pub use voussoir_breaker as breaker; }
+/// # mod voussoir { pub mod breaker { pub use voussoir_breaker::*; } }
 /// use voussoir::breaker::{Bulkhead, BulkheadError};
 ///
 /// let pool = Bulkhead::builder(2).build();

@@ -22,7 +22,7 @@ use crate::stats::{BreakerState, BreakerStats};
 /// for permits yourself. Clones share their state.
 ///
 /// ```
-/// # mod voussoir { pub use voussoir_breaker as breaker; }
+/// # mod voussoir { pub mod breaker { pub use voussoir_breaker::*; } }
 /// use voussoir::breaker::{BreakerState, CircuitBreaker};
 ///
 /// let breaker = CircuitBreaker::builder().consecutive_failures(3).build()?;

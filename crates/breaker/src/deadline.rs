@@ -12,7 +12,7 @@ use voussoir_core::{Clock, Nanos};
 /// process, send the [`remaining`](Self::remaining) time.
 ///
 /// ```
-/// # mod voussoir { pub use voussoir_breaker as breaker; }
+/// # mod voussoir { pub mod breaker { pub use voussoir_breaker::*; } }
 /// use std::time::Duration;
 /// use voussoir::breaker::{Deadline, DeadlineExceeded};
 ///

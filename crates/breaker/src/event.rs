@@ -1,4 +1,4 @@
-//! What observers hear.
+//! The events for observers.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use crate::stats::BreakerState;
 /// ```
 /// use std::sync::atomic::{AtomicU32, Ordering};
 /// use std::sync::Arc;
-/// # mod voussoir { pub use voussoir_breaker as breaker; }
+/// # mod voussoir { pub mod breaker { pub use voussoir_breaker::*; } }
 /// use voussoir::breaker::{BreakerEvent, CircuitBreaker};
 ///
 /// let refusals = Arc::new(AtomicU32::new(0));

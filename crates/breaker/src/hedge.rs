@@ -15,7 +15,7 @@ use crate::budget::Budget;
 /// **Use it only for calls that may be made twice.** Calls that block a thread are never hedged.
 ///
 /// ```
-/// # mod voussoir { pub use voussoir_breaker as breaker; }
+/// # mod voussoir { pub mod breaker { pub use voussoir_breaker::*; } }
 /// use std::time::Duration;
 /// use voussoir::breaker::{Hedge, Policy};
 ///

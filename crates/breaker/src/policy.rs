@@ -24,7 +24,7 @@ use crate::error::{AttemptError, CallError, ErrorClass};
 /// The rules for calls to one service: timeouts, retries, hedging, a circuit breaker, and a bulkhead.
 ///
 /// ```
-/// # mod voussoir { pub use voussoir_breaker as breaker; }
+/// # mod voussoir { pub mod breaker { pub use voussoir_breaker::*; } }
 /// use std::time::Duration;
 /// use voussoir::breaker::{Backoff, Bulkhead, CircuitBreaker, Policy, Retry};
 ///
@@ -102,7 +102,7 @@ impl Policy {
     /// error and the delay before each retry.
     ///
     /// ```
-    /// # mod voussoir { pub use voussoir_breaker as breaker; }
+    /// # mod voussoir { pub mod breaker { pub use voussoir_breaker::*; } }
     /// use std::io::{self, ErrorKind};
     /// use std::time::Duration;
     /// use voussoir::breaker::{ErrorClass, Policy, Retry};

@@ -19,7 +19,7 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 /// A separate [`Policy`] for each name, such as a host or a tenant. Clones share their policies.
 ///
 /// ```
-/// # mod voussoir { pub use voussoir_breaker as breaker; }
+/// # mod voussoir { pub mod breaker { pub use voussoir_breaker::*; } }
 /// use voussoir::breaker::{CircuitBreaker, Policy, PolicyRegistry};
 ///
 /// let policy = Policy::builder().breaker(CircuitBreaker::builder().consecutive_failures(1));

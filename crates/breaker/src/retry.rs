@@ -8,7 +8,7 @@ use crate::budget::Budget;
 /// The rules by which a [`Policy`](crate::Policy) repeats failed calls.
 ///
 /// ```
-/// # mod voussoir { pub use voussoir_breaker as breaker; }
+/// # mod voussoir { pub mod breaker { pub use voussoir_breaker::*; } }
 /// use std::time::Duration;
 /// use voussoir::breaker::{Backoff, Policy, Retry};
 ///

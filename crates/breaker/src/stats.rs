@@ -1,4 +1,4 @@
-//! What operators can see of a circuit breaker.
+//! The state and the counts of a circuit breaker, for operators.
 
 use std::fmt;
 

@@ -27,7 +27,7 @@ use crate::tracked_body::TrackedBody;
 /// off its responses is [ejected](voussoir_balance::EjectionPolicy) after 10 failures:
 ///
 /// ```
-/// # mod voussoir { pub use {voussoir_balance as balance, voussoir_breaker as breaker, voussoir_tower as tower}; }
+/// # mod voussoir { pub use {voussoir_balance as balance, voussoir_breaker as breaker}; pub mod tower { pub use voussoir_tower::*; } }
 /// use std::time::Duration;
 /// use http::{Request, Uri, uri::{Authority, Scheme}};
 /// use tower::{ServiceBuilder, ServiceExt};

@@ -16,7 +16,7 @@ use crate::event::BreakerEvent;
 /// | `policy_timeouts_total`, `policy_hedges_total`, `policy_hedge_wins_total` | `policy` |
 ///
 /// ```
-/// # mod voussoir { pub use voussoir_breaker as breaker; }
+/// # mod voussoir { pub mod breaker { pub use voussoir_breaker::*; } }
 /// use voussoir::breaker::{CircuitBreaker, observe};
 ///
 /// let breaker = CircuitBreaker::builder().observer(observe::metrics("payments")).build()?;

@@ -18,7 +18,7 @@ const TARGET: &str = "voussoir::breaker";
 /// | a success after retries, a hedge that answered first | `TRACE` |
 ///
 /// ```
-/// # mod voussoir { pub use voussoir_breaker as breaker; }
+/// # mod voussoir { pub mod breaker { pub use voussoir_breaker::*; } }
 /// use voussoir::breaker::{CircuitBreaker, observe};
 ///
 /// let breaker = CircuitBreaker::builder().observer(observe::tracing("payments")).build()?;

@@ -21,7 +21,7 @@ const DEFAULT_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);
 /// With the feature `serde`, you can read them from a file. The keys are the names of the methods.
 ///
 /// ```
-/// # mod voussoir { pub use voussoir_breaker as breaker; }
+/// # mod voussoir { pub mod breaker { pub use voussoir_breaker::*; } }
 /// # #[cfg(feature = "serde")] {
 /// let options: voussoir::breaker::PolicyBuilder = toml::from_str(
 ///     r#"

@@ -1,4 +1,4 @@
-//! What a policy and its caller tell each other during a call.
+//! The facts that a policy and its caller exchange during a call.
 
 use std::time::Duration;
 
