@@ -8,11 +8,11 @@
 use std::time::Duration;
 
 use axum::extract::{Path, State};
-use axum::http::StatusCode;
+use axum::http::{StatusCode, request::Parts};
 use axum::{Router, routing::get};
 use voussoir::breaker::{Backoff, CircuitBreaker, Policy, Retry};
 use voussoir::cache::Cache;
-use voussoir::ratelimit::{KeyedLimiter, ReconfigureMode, Tiers, TokenBucket};
+use voussoir::ratelimit::{Plan, RateLimiter, TokenBucket};
 use voussoir::tower::RateLimitLayer;
 
 #[derive(Clone)]
@@ -23,12 +23,12 @@ struct App {
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    // Each API key may send 5 requests per second, or 50 with the plan "pro".
-    let plans = Tiers::new([TokenBucket::per_second(5), TokenBucket::per_second(50)]);
-    let limiter = KeyedLimiter::<String>::builder(plans).build()?;
-    limiter.set_tier("ada", 1, ReconfigureMode::KeepUsed)?;
-    let limits =
-        RateLimitLayer::by_key(limiter, |request| request.headers.get("x-api-key")?.to_str().ok());
+    // Each account may send 5 requests per second, or 50 with the plan "pro".
+    let limiter = RateLimiter::builder(Plan::new("free", TokenBucket::per_second(5)))
+        .plan(Plan::new("pro", TokenBucket::per_second(50)))
+        .build()?;
+    let limits = RateLimitLayer::by_key(limiter, |request| Some(account(request)?.id.into()))
+        .plan(|request| Some(account(request)?.plan));
     let backoff = Backoff::exponential(Duration::from_millis(50)).jitter();
     let app = App {
         users: Cache::builder(10_000).ttl(Duration::from_secs(60)).build()?,
@@ -38,20 +38,34 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
             .breaker(CircuitBreaker::builder())
             .build()?,
     };
-    let router = Router::new()
-        .route("/users/{id}", get(user))
-        .with_state(app)
-        .layer(limits.names(["free", "pro"])?);
+    let router = Router::new().route("/users/{id}", get(user)).with_state(app).layer(limits);
     let listener = tokio::net::TcpListener::bind("127.0.0.1:3000").await?;
     println!("ready on http://{}", listener.local_addr()?);
     Ok(axum::serve(listener, router).await?)
 }
 
-async fn user(State(app): State<App>, Path(id): Path<u32>) -> Result<String, (StatusCode, String)> {
+struct Account {
+    id: &'static str,
+    plan: &'static str,
+}
+
+/// Stands for your table of API keys. Requests with other keys get status 401.
+fn account(request: &Parts) -> Option<Account> {
+    match request.headers.get("x-api-key")?.as_bytes() {
+        b"ada" => Some(Account { id: "1", plan: "pro" }),
+        b"bob" => Some(Account { id: "2", plan: "free" }),
+        _ => None,
+    }
+}
+
+async fn user(State(app): State<App>, Path(id): Path<u32>) -> Result<String, StatusCode> {
     // However many requests need a missing user, one of them asks the database.
     let load = || app.database.call_async(|_| ask_database(id));
     let user = app.users.get_or_load_async(&id, load).await;
-    user.map_err(|error| (StatusCode::SERVICE_UNAVAILABLE, error.to_string()))
+    user.map_err(|error| {
+        eprintln!("cannot load user {id}: {error}"); // the reason is for your log, not for clients
+        StatusCode::SERVICE_UNAVAILABLE
+    })
 }
 
 async fn ask_database(id: u32) -> Result<String, std::io::Error> {

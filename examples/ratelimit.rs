@@ -4,14 +4,13 @@
 //! cargo run --example ratelimit --features ratelimit
 //! ```
 
-use std::error::Error;
 use std::thread;
 
-use voussoir::ratelimit::{KeyedLimiter, TokenBucket};
+use voussoir::ratelimit::{Denied, RateLimiter, TokenBucket};
 
-fn main() -> Result<(), Box<dyn Error>> {
+fn main() -> Result<(), Denied> {
     // Each key may make 10 requests per second, with bursts of up to 5.
-    let limiter = KeyedLimiter::<String>::builder(TokenBucket::per_second(10).burst(5)).build()?;
+    let limiter = RateLimiter::new(TokenBucket::per_second(10).burst(5));
 
     println!("Ada's script sends 8 requests at once, and waits when it is told to:");
     for request in 1..=8 {
@@ -28,6 +27,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     println!("  {} requests left after her first one", limiter.check("key-of-grace").remaining());
 
     println!("\nHer export costs as much as 4 requests:");
-    println!("  {} requests left", limiter.check_n("key-of-grace", 4).remaining());
+    let export = limiter.check_n("key-of-grace", 4).into_result()?;
+    println!("  {} requests left", export.remaining());
     Ok(())
 }

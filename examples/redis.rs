@@ -1,4 +1,5 @@
-//! Eight processes share one limit through Redis: together, they allow exactly 1,000 requests.
+//! Eight processes share one limit through Redis: together, they allow exactly 1,000 requests. They also
+//! need the same value, which only one of them loads.
 //!
 //! Needs the program `redis-server`. The example starts it on a free port, with its files in a temporary
 //! folder.
@@ -8,20 +9,22 @@
 //! ```
 
 use std::net::TcpListener;
+use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
 use std::time::Duration;
 use std::{env, fs};
 
 use voussoir::ratelimit::TokenBucket;
-use voussoir::redis::{Redis, SharedLimiter};
+use voussoir::redis::{Redis, SharedLimiter, SharedLock};
 
 const PROCESSES: u32 = 8;
 const LIMIT: u32 = 1_000;
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    if let Some(url) = env::args().nth(1) {
-        println!("{}", count_allowed(&url).await?);
+    if let (Some(url), Some(file)) = (env::args().nth(1), env::args().nth(2)) {
+        let redis = connect(&url).await;
+        println!("{} {}", count_allowed(&redis).await?, load_once(&redis, file.as_ref()).await?);
         return Ok(());
     }
     let port = TcpListener::bind("127.0.0.1:0")?.local_addr()?.port().to_string();
@@ -35,40 +38,59 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         .map_err(|error| format!("cannot start redis-server: {error}"))?;
 
     let url = format!("redis://127.0.0.1:{port}");
-    let outputs = run_processes(&url);
+    let outputs = run_processes(&url, &folder.join("value"));
     server.kill()?;
     server.wait()?;
     fs::remove_dir_all(&folder)?;
 
-    let mut sum = 0;
+    let (mut sum, mut loads) = (0, 0);
     for (process, output) in outputs?.iter().enumerate() {
-        let allowed: u32 = str::from_utf8(&output.stdout)?.trim().parse()?;
+        let (allowed, has_loaded) =
+            str::from_utf8(&output.stdout)?.trim().split_once(' ').ok_or("no result")?;
         println!("process {process}: {allowed} of {LIMIT} requests allowed");
-        sum += allowed;
+        sum += allowed.parse::<u32>()?;
+        loads += u32::from(has_loaded == "true");
     }
     println!("together: {sum}");
-    assert_eq!(sum, LIMIT);
+    println!("loads of the value: {loads}");
+    assert_eq!((sum, loads), (LIMIT, 1));
     Ok(())
 }
 
 /// Starts this program several times, and waits for all of them.
-fn run_processes(url: &str) -> std::io::Result<Vec<Output>> {
+fn run_processes(url: &str, file: &Path) -> std::io::Result<Vec<Output>> {
     let program = env::current_exe()?;
-    let start = |_| Command::new(&program).arg(url).stdout(Stdio::piped()).spawn();
+    let start = |_| Command::new(&program).arg(url).arg(file).stdout(Stdio::piped()).spawn();
     let processes: Vec<Child> = (0..PROCESSES).map(start).collect::<Result<_, _>>()?;
     processes.into_iter().map(Child::wait_with_output).collect()
 }
 
-/// Sends as many requests as the limit allows to all processes together, and counts the allowed ones.
-async fn count_allowed(url: &str) -> Result<u32, Box<dyn std::error::Error>> {
-    let mut connection = Redis::connect(url).await;
-    while connection.is_err() {
-        tokio::time::sleep(Duration::from_millis(20)).await; // the server is starting
-        connection = Redis::connect(url).await;
+async fn connect(url: &str) -> Redis {
+    loop {
+        match Redis::connect(url).await {
+            // More time than usual, so that a busy machine does not distort the sum.
+            Ok(redis) => return redis.with_timeout(Duration::from_secs(10)),
+            Err(_) => tokio::time::sleep(Duration::from_millis(20)).await, // the server is starting
+        }
     }
-    // More time than usual, so that a busy machine does not distort the sum.
-    let redis = connection?.with_timeout(Duration::from_secs(10));
-    let limiter = SharedLimiter::builder(redis, TokenBucket::per_day(LIMIT)).build()?;
+}
+
+/// Loads a value into `file`, which stands for a shared cache. Returns whether this process had to load it.
+async fn load_once(redis: &Redis, file: &Path) -> Result<bool, Box<dyn std::error::Error>> {
+    let load = async |_fence| {
+        // Look while you hold the lock: the previous holder may have loaded the value.
+        if file.exists() {
+            return Ok(false);
+        }
+        tokio::time::sleep(Duration::from_millis(100)).await; // stands for a query
+        fs::write(file, "42").map(|()| true)
+    };
+    Ok(SharedLock::new(redis).run("value", load).await??)
+}
+
+/// Sends as many requests as the limit allows to all processes together, and counts the allowed ones.
+async fn count_allowed(redis: &Redis) -> Result<u32, Box<dyn std::error::Error>> {
+    let limiter = SharedLimiter::builder("example", TokenBucket::per_day(LIMIT)).build(redis)?;
     let mut allowed = 0;
     for _ in 0..LIMIT {
         allowed += u32::from(limiter.check("ada").await.is_allowed());

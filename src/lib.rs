@@ -3,10 +3,10 @@
 //!
 //! ```
 //! use voussoir::breaker::{CircuitBreaker, Policy};
-//! use voussoir::ratelimit::{KeyedLimiter, TokenBucket};
+//! use voussoir::ratelimit::{RateLimiter, TokenBucket};
 //!
 //! // Each client may send 10 requests per second, with bursts of up to 100.
-//! let limiter = KeyedLimiter::<String>::builder(TokenBucket::per_second(10).burst(100)).build()?;
+//! let limiter = RateLimiter::new(TokenBucket::per_second(10).burst(100));
 //! // Refuses calls to a database that fails.
 //! let database = Policy::builder().breaker(CircuitBreaker::builder()).build()?;
 //!

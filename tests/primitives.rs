@@ -7,15 +7,15 @@ use voussoir::time::{ManualClock, Nanos};
 #[cfg(feature = "ratelimit")]
 #[test]
 fn ratelimit() {
-    use voussoir::ratelimit::{Limiter, TokenBucket};
+    use voussoir::ratelimit::{RateLimiter, TokenBucket};
 
     let clock = ManualClock::new();
-    let limiter = Limiter::builder(TokenBucket::per_second(1)).clock(clock.clone());
+    let limiter = RateLimiter::builder(TokenBucket::per_second(1)).clock(&clock);
     let limiter = limiter.build().expect("valid");
-    assert!(limiter.check().is_allowed());
-    assert_eq!(limiter.check().retry_after(), Some(Duration::from_secs(1)));
+    assert!(limiter.check("all").is_allowed());
+    assert_eq!(limiter.check("all").retry_after(), Some(Duration::from_secs(1)));
     clock.advance(Duration::from_secs(1));
-    assert!(limiter.check().is_allowed());
+    assert!(limiter.check("all").is_allowed());
 }
 
 #[cfg(feature = "breaker")]

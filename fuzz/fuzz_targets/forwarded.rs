@@ -4,16 +4,20 @@
 
 use std::net::{IpAddr, Ipv4Addr};
 
-use voussoir::ratelimit::client_key::{ClientSource, ForwardedHeader, TrustedProxies};
+use http::{HeaderMap, HeaderValue};
+use voussoir::tower::{ClientSource, TrustedProxies};
 
 libfuzzer_sys::fuzz_target!(|written: &[u8]| {
     let client = IpAddr::V4(Ipv4Addr::new(203, 0, 113, 7));
-    for (header, appended) in [
-        (ForwardedHeader::XForwardedFor, ", 203.0.113.7, 10.0.0.2"),
-        (ForwardedHeader::Forwarded, ", for=\"203.0.113.7:80\";by=\"a,\\\"b\", for=10.0.0.2"),
+    let source = ClientSource::new(TrustedProxies::Hops(2));
+    for (source, header, appended) in [
+        (source.clone(), "x-forwarded-for", ", 203.0.113.7, 10.0.0.2"),
+        (source.forwarded(), "forwarded", ", for=\"203.0.113.7:80\";by=\"a,\\\"b\", for=10.0.0.2"),
     ] {
-        let source = ClientSource::builder().header(header).trust(TrustedProxies::Hops(2));
         let line = [written, appended.as_bytes()].concat();
-        assert_eq!(source.build().expect("valid options").address(None, [line]), Some(client));
+        let Ok(line) = HeaderValue::try_from(line) else { return };
+        let mut headers = HeaderMap::new();
+        headers.insert(header, line);
+        assert_eq!(source.address(None, &headers), Some(client));
     }
 });

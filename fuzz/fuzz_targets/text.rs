@@ -9,7 +9,8 @@ use std::str::FromStr;
 use voussoir::breaker::Backoff;
 use voussoir::idgen::{Base62, SnowflakeId, worker_of_host};
 use voussoir::quorum::{HlcTime, VectorClock};
-use voussoir::ratelimit::{Limit, rules::PathPattern};
+use voussoir::ratelimit::Limit;
+use voussoir::tower::PathPattern;
 
 fn round_trip<T>(text: &str, position: impl Fn(&T::Err) -> usize, end: usize)
 where
@@ -21,6 +22,11 @@ where
     }
 }
 
+/// Returns the column with which the invalid value ends.
+fn column(error: &voussoir::ConfigError) -> usize {
+    error.given().rsplit(' ').next().and_then(|column| column.parse().ok()).unwrap_or(0)
+}
+
 /// For values with exactly one text.
 fn unique<T, E>(text: &str, parsed: Result<T, E>, display: impl Fn(T) -> String) {
     if let Ok(value) = parsed {
@@ -30,8 +36,8 @@ fn unique<T, E>(text: &str, parsed: Result<T, E>, display: impl Fn(T) -> String)
 
 libfuzzer_sys::fuzz_target!(|text: &str| {
     let characters = text.chars().count();
-    round_trip::<Limit>(text, |error| error.column(), characters);
-    round_trip::<PathPattern>(text, |error| error.column(), characters);
+    round_trip::<Limit>(text, column, characters);
+    round_trip::<PathPattern>(text, column, characters);
     round_trip::<Backoff>(text, |error| error.word(), text.split_whitespace().count());
     match voussoir::duration::parse(text) {
         Ok(duration) => {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use voussoir::breaker::{Backoff, Policy, Retry};
-use voussoir::ratelimit::{Limiter, TokenBucket};
+use voussoir::ratelimit::{RateLimiter, TokenBucket};
 use voussoir::time::Clock;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -20,10 +20,10 @@ async fn a_retry_for_a_second_with_pauses_of_100_ms_makes_10_attempts() {
 #[tokio::test(start_paused = true)]
 async fn a_limiter_waits_exactly_until_its_next_token() {
     let limiter =
-        Limiter::builder(TokenBucket::per_second(1)).clock(Clock::system()).build().unwrap();
+        RateLimiter::builder(TokenBucket::per_second(1)).clock(Clock::system()).build().unwrap();
     let start = Instant::now();
     for _ in 0..100 {
-        limiter.until_ready(Clock::system()).await.unwrap();
+        limiter.until_ready("all").await;
     }
     assert_eq!(start.elapsed(), 99 * SECOND);
 }

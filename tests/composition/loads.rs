@@ -8,8 +8,7 @@ use futures_util::StreamExt;
 use futures_util::future::join_all;
 use futures_util::stream::{self, FuturesUnordered};
 use tokio::time::{Instant, sleep, timeout};
-use voussoir::TokioSleep;
-use voussoir::ratelimit::{Limiter, TokenBucket};
+use voussoir::ratelimit::{RateLimiter, TokenBucket};
 
 use crate::service::{MS, SECOND, Service, drop_after, progresses, random, rounds};
 
@@ -103,11 +102,11 @@ async fn concurrent_callers_share_one_load_and_its_retries() {
 #[tokio::test(start_paused = true)]
 async fn loaders_can_wait_for_a_limit() {
     let service = Service::new();
-    let limiter = Limiter::builder(TokenBucket::per_second(10).burst(1)).build();
+    let limiter = RateLimiter::builder(TokenBucket::per_second(10).burst(1)).build();
     let limiter = limiter.expect("valid");
     let get = async |key| {
         let load = || async {
-            limiter.until_ready(TokioSleep).await.expect("one request is always allowed");
+            limiter.until_ready("all").await;
             service.call_with_policy(key).await
         };
         service.cache.get_or_load_async(&key, load).await

@@ -4,7 +4,7 @@ use std::sync::Mutex;
 
 use voussoir::breaker::CircuitBreaker;
 use voussoir::cache::Cache;
-use voussoir::ratelimit::{Limiter, TokenBucket};
+use voussoir::ratelimit::{RateLimiter, TokenBucket};
 
 #[test]
 fn all_observers_of_a_part_hear_its_events() {
@@ -13,9 +13,9 @@ fn all_observers_of_a_part_hear_its_events() {
         HEARD.lock().unwrap().push(observer);
     }
 
-    let limiter = Limiter::builder(TokenBucket::per_second(1));
+    let limiter = RateLimiter::builder(TokenBucket::per_second(1));
     let limiter = limiter.observer(|_| hear(1)).observer(|_| hear(2)).build().unwrap();
-    assert!(limiter.check().is_allowed());
+    assert!(limiter.check("all").is_allowed());
 
     let breaker = CircuitBreaker::builder().consecutive_failures(1);
     let breaker = breaker.observer(|_| hear(3)).observer(|_| hear(4)).build().unwrap();

@@ -16,8 +16,8 @@ use voussoir::breaker::{
     Backoff, BreakerState, Bulkhead, CallError, CircuitBreaker, ErrorClass, Policy, Retry,
 };
 use voussoir::cache::{Cache, CacheBuilder, LoadError};
-use voussoir::ratelimit::{KeyedLimiter, TokenBucket};
-use voussoir::{Outcome, Random, TokioSleep};
+use voussoir::ratelimit::{RateLimiter, TokenBucket};
+use voussoir::{Outcome, Random};
 
 pub(crate) const MS: Duration = Duration::from_millis(1);
 pub(crate) const SECOND: Duration = Duration::from_secs(1);
@@ -53,7 +53,7 @@ pub(crate) struct Backends {
 
 #[derive(Clone)]
 pub(crate) struct Service {
-    pub(crate) limiter: Arc<KeyedLimiter<u32, TokenBucket>>,
+    pub(crate) limiter: RateLimiter,
     pub(crate) cache: Cache<u32, u32>,
     pub(crate) policy: Policy,
     pub(crate) breaker: CircuitBreaker,
@@ -69,7 +69,7 @@ impl Service {
     pub(crate) fn with_cache(
         configure: impl FnOnce(CacheBuilder<u32, u32>) -> CacheBuilder<u32, u32>,
     ) -> Self {
-        let limiter = KeyedLimiter::builder(TokenBucket::per_second(100));
+        let limiter = RateLimiter::builder(TokenBucket::per_second(100));
         let cache = configure(Cache::builder(1_000));
         let retry = Retry::new(Backoff::exponential(5 * MS).jitter()).idempotent();
         let policy = Policy::builder()
@@ -85,7 +85,7 @@ impl Service {
             .backends(["a", "b", "c"].map(|id| Backend::new(id, ())))
             .ejection(ejection);
         Self {
-            limiter: Arc::new(limiter.build().expect("valid")),
+            limiter: limiter.build().expect("valid"),
             cache: cache.build().expect("valid"),
             breaker: policy.breaker().expect("set above").clone(),
             policy,
@@ -96,7 +96,7 @@ impl Service {
 
     /// Waits for the limit of the client, and returns the value of `key`.
     pub(crate) async fn get(&self, client: u32, key: u32) -> Answer {
-        self.limiter.until_ready(&client, TokioSleep).await.expect("one request is always allowed");
+        self.limiter.until_ready(&client).await;
         self.cache.get_or_load_async(&key, || self.call_with_policy(key)).await
     }
 

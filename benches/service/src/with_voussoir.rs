@@ -7,7 +7,7 @@ use axum::{Router, routing::get};
 use reqwest::Client;
 use voussoir::breaker::{Backoff, CircuitBreaker, ErrorClass, Policy, Retry};
 use voussoir::cache::Cache;
-use voussoir::ratelimit::{KeyedLimiter, ReconfigureMode, Tiers, TokenBucket};
+use voussoir::ratelimit::{Plan, RateLimiter, TokenBucket};
 use voussoir::tower::RateLimitLayer;
 
 use crate::{Error, Failure, PRO_KEY, find_user};
@@ -21,11 +21,13 @@ struct App {
 }
 
 pub(crate) fn router(partner: String) -> Result<Router, Error> {
-    let plans = Tiers::new([TokenBucket::per_second(100), TokenBucket::per_second(1000)]);
-    let limiter = KeyedLimiter::<String>::builder(plans).build()?;
-    limiter.set_tier(PRO_KEY, 1, ReconfigureMode::KeepUsed)?;
-    let limits =
-        RateLimitLayer::by_key(limiter, |request| request.headers.get("x-api-key")?.to_str().ok());
+    let limiter = RateLimiter::builder(Plan::new("free", TokenBucket::per_second(100)))
+        .plan(Plan::new("pro", TokenBucket::per_second(1000)))
+        .build()?;
+    let limits = RateLimitLayer::by_key(limiter, |request| {
+        Some(request.headers.get("x-api-key")?.to_str().ok()?.into())
+    })
+    .plan(|request| (request.headers.get("x-api-key")? == PRO_KEY).then_some("pro"));
 
     let backoff = Backoff::exponential(Duration::from_millis(50)).jitter();
     let app = App {

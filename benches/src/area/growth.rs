@@ -10,9 +10,9 @@ use core::time::Duration;
 use std::thread;
 use std::time::Instant;
 
-use governor::{Quota, RateLimiter};
+use governor::Quota;
 use voussoir::cache::Cache;
-use voussoir::ratelimit::{KeyedLimiter, TokenBucket};
+use voussoir::ratelimit::{RateLimiter, TokenBucket};
 
 use super::Area;
 use crate::harness::case::{Case, Computed};
@@ -63,7 +63,7 @@ fn rows(table: &str, exponent: u32, peer: &str, sides: [fn(u64) -> Figures; 2]) 
 }
 
 fn our_limiter(keys: u64) -> Figures {
-    let builder = KeyedLimiter::<u64>::builder(TokenBucket::per_hour(1).burst(BURST.get()));
+    let builder = RateLimiter::builder(TokenBucket::per_hour(1).burst(BURST.get()));
     run(
         keys,
         || builder.max_keys(capacity(keys)).build().expect("the limit is valid"),
@@ -75,7 +75,7 @@ fn our_limiter(keys: u64) -> Figures {
 fn governor(keys: u64) -> Figures {
     run(
         keys,
-        || RateLimiter::keyed(Quota::per_hour(NonZeroU32::MIN).allow_burst(BURST)),
+        || governor::RateLimiter::keyed(Quota::per_hour(NonZeroU32::MIN).allow_burst(BURST)),
         |limiter, key| limiter.check_key(&key),
         |limiter, key| limiter.check_key(&key).is_ok(),
     )

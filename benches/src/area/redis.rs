@@ -12,7 +12,7 @@ use std::time::Instant;
 use redis::aio::MultiplexedConnection;
 use tokio::runtime::Runtime;
 use tokio::task::JoinSet;
-use voussoir::ratelimit::{Limit, TokenBucket};
+use voussoir::ratelimit::{Limit, Plan, TokenBucket};
 use voussoir::redis::{Redis, SharedLimiter};
 
 use super::Area;
@@ -115,8 +115,8 @@ impl Drop for Server {
 #[derive(Clone)]
 struct Calls {
     connection: MultiplexedConnection,
-    one: SharedLimiter<Redis>,
-    three: SharedLimiter<Redis>,
+    one: SharedLimiter,
+    three: SharedLimiter,
     least: String,
 }
 
@@ -129,12 +129,12 @@ impl Calls {
         let redis = redis.with_timeout(Duration::from_secs(10));
         let text = |text: &str| text.parse::<Limit>().expect("a valid limit");
         let bucket = TokenBucket::per_second(1_000_000).burst(1_000_000);
-        let build = |prefix: &str| SharedLimiter::builder(redis.clone(), bucket).prefix(prefix);
-        let three = build("three").and(text("fixed 100000000/day")).and(text("sliding 30000/s"));
+        let three =
+            Plan::from(bucket).and(text("fixed 100000000/day")).and(text("sliding 30000/s"));
         Ok(Self {
             connection,
-            one: build("one").build().expect("valid options"),
-            three: three.build().expect("valid options"),
+            one: SharedLimiter::builder("one", bucket).build(&redis).expect("valid options"),
+            three: SharedLimiter::builder("three", three).build(&redis).expect("valid options"),
             least,
         })
     }

@@ -9,7 +9,6 @@ use core::future::{Future as _, Ready, ready};
 use core::net::{Ipv4Addr, SocketAddr};
 use core::pin::pin;
 use core::task::{Context, Poll, Waker};
-use std::hash::RandomState;
 
 use axum::body::Body;
 use axum::extract::ConnectInfo;
@@ -23,11 +22,10 @@ use tower_governor::governor::GovernorConfigBuilder;
 use tower_governor::key_extractor::SmartIpKeyExtractor;
 use tower_resilience::bulkhead::BulkheadLayer as ResilienceBulkhead;
 use voussoir::breaker::Bulkhead;
-use voussoir::ratelimit::client_key::ClientKey;
-use voussoir::ratelimit::http::{HeaderStyle, QuotaPolicy};
-use voussoir::ratelimit::{KeyedLimiter, Limiter, TokenBucket};
-use voussoir::time::QuantaClock;
-use voussoir::tower::{BulkheadLayer, RateLimitLayer};
+use voussoir::ratelimit::{Plan, RateLimiter, TokenBucket};
+use voussoir::tower::{
+    BulkheadLayer, HeaderStyle, RateLimitLayer, Rule, RuleKey, RuleOrder, RuleSet, Rules,
+};
 
 use super::Area;
 use crate::harness::case::{Case, Contestant, Timed};
@@ -41,6 +39,8 @@ fn cases(_: &Inputs) -> Vec<Case> {
     vec![
         rate_limit().allocations().into(),
         rate_limit_headers().into(),
+        rules(1).into(),
+        rules(100).into(),
         headers().into(),
         bulkhead().allocations().into(),
     ]
@@ -52,13 +52,8 @@ const CLIENT: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);
 /// No request is denied: 2^32 − 1 requests at once, then one per second.
 const PLENTY: TokenBucket = TokenBucket::per_second(1).burst(u32::MAX);
 
-/// Uses the same kind of clock as `tower_governor`.
-fn limiter() -> KeyedLimiter<ClientKey, TokenBucket, RandomState, QuantaClock> {
-    KeyedLimiter::builder(PLENTY).clock(QuantaClock::new()).build().expect("the limit is valid")
-}
-
 fn rate_limit() -> Timed {
-    let ours = RateLimitLayer::new(limiter()).headers(HeaderStyle::None);
+    let ours = RateLimitLayer::new(RateLimiter::new(PLENTY)).headers(HeaderStyle::None);
     let governor = GovernorConfigBuilder::default()
         .per_second(1)
         .burst_size(u32::MAX)
@@ -80,8 +75,23 @@ fn rate_limit_headers() -> Timed {
         .finish()
         .expect("the limit is valid");
     let governor = layered("tower_governor", &GovernorLayer::new(governor));
-    let ours = layered("voussoir", &RateLimitLayer::new(limiter()));
+    let ours = layered("voussoir", &RateLimitLayer::new(RateLimiter::new(PLENTY)));
     Timed::new("rate limit with headers", ours, vec![governor])
+        .floor(Floor::Custom(checked_by_hand))
+        .single()
+}
+
+/// Rules for the paths of an API, of which the last one matches. No other crate has rules.
+fn rules(count: usize) -> Timed {
+    let paths =
+        (1..count).map(|number| format!("/api/resource-{number}/{{id}}")).chain(["/".to_owned()]);
+    let rules = paths.map(|path| {
+        Rule::new(&path, PLENTY.into(), RuleKey::client()).path(path.parse().expect("a pattern"))
+    });
+    let set = RuleSet::new(RuleOrder::FirstMatch, rules).expect("the rules are valid");
+    let rules = Rules::new(set, |rule| Ok(RateLimiter::new(rule.plan()))).expect("no errors");
+    let ours = layered("voussoir", &RateLimitLayer::by_rules(rules));
+    Timed::new(format!("rules, the last of {count} matches"), ours, Vec::new())
         .floor(Floor::Custom(checked_by_hand))
         .single()
 }
@@ -101,7 +111,7 @@ pub(super) fn limited_request(inputs: &Inputs) -> Case {
     let governor =
         GovernorConfigBuilder::default().per_second(1).burst_size(u32::MAX).use_headers().finish();
     let governor = GovernorLayer::new(governor.expect("the limit is valid"));
-    let limiter = KeyedLimiter::<ClientKey>::builder(PLENTY).build().expect("the limit is valid");
+    let limiter = RateLimiter::new(PLENTY);
     let ours = layered("voussoir", &(next_client(), RateLimitLayer::new(limiter)));
     let peers = vec![layered("tower_governor", &(next_client(), governor))];
     Timed::new("limited request by address, with headers", ours, peers).single().into()
@@ -109,14 +119,14 @@ pub(super) fn limited_request(inputs: &Inputs) -> Case {
 
 /// Checks the limit without a service.
 fn check() -> Contestant {
-    let limiter = KeyedLimiter::builder(PLENTY).build().expect("the limit is valid");
-    let client = ClientKey::new(CLIENT.into());
+    let limiter = RateLimiter::new(PLENTY);
+    let client = CLIENT.to_string();
     Contestant::each("check", move |_| limiter.check(&client).is_allowed())
 }
 
 /// Checks the limit in the service instead of a layer.
 fn checked_by_hand() -> Contestant {
-    let (limiter, client) = (limiter(), ClientKey::new(CLIENT.into()));
+    let (limiter, client) = (RateLimiter::new(PLENTY), CLIENT.to_string());
     let service = move |request| {
         let is_allowed = limiter.check(&client).is_allowed();
         assert!(is_allowed, "the limit is never used up");
@@ -132,14 +142,14 @@ fn without_layer() -> Contestant {
 /// Writes the headers of an allowed request.
 fn headers() -> Timed {
     let limit = TokenBucket::per_minute(100);
-    let policy = QuotaPolicy::of("default", &limit).expect("the name is valid");
-    let decision = Limiter::builder(limit).build().expect("the limit is valid").check();
+    let plan = Plan::from(limit);
+    let decision = RateLimiter::new(limit).check("all");
     let headers = Mutex::new(HeaderMap::new());
     let ours = Contestant::looping("voussoir", move |span| {
         let mut headers = headers.lock();
         let write = |_| {
             headers.clear();
-            HeaderStyle::Draft11.write(&mut headers, &[(&policy, decision)]);
+            HeaderStyle::Draft11.write(&mut headers, &plan, decision);
             u64::from(headers.len() == 2)
         };
         span.indices().map(write).sum()

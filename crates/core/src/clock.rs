@@ -136,6 +136,16 @@ impl Clock {
         }
     }
 
+    /// Returns the nanoseconds from this clock's time to the time of day. A manual clock is its own time of day.
+    #[doc(hidden)]
+    pub fn offset_to_time_of_day(&self) -> i64 {
+        if matches!(self.0, Source::Wall | Source::Manual(_)) {
+            return 0;
+        }
+        let now = self.now().as_nanos();
+        system::time_of_day().as_nanos().wrapping_sub(now).cast_signed()
+    }
+
     pub(crate) fn as_manual(&self) -> Option<&ManualClock> {
         if let Source::Manual(clock) = &self.0 { Some(clock) } else { None }
     }

@@ -62,6 +62,7 @@ mod outcome;
 mod prefetch;
 mod random;
 mod retry_hint;
+mod serde_as_text;
 mod sleep;
 #[cfg(feature = "std")]
 mod sync;

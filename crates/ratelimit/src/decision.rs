@@ -1,187 +1,74 @@
-use core::cmp::Reverse;
-use core::fmt;
-use core::time::Duration;
+//! The answer of a limiter.
+
+use std::cmp::Reverse;
+use std::fmt;
+use std::time::Duration;
 
 use thiserror::Error;
+use voussoir_core::Nanos;
 use voussoir_core::internal::RetryHint;
-
-use crate::gcra::BucketLevel;
-use crate::raw_decision::{RawDecision, Status};
-use crate::window_estimate::WindowEstimate;
 
 /// The answer of a limiter: whether the request is allowed, and the figures for the next step or
 /// for HTTP headers.
 ///
-/// The figures are computed when you ask for them. If you only call
-/// [`is_allowed`](Self::is_allowed), you do not pay for the others.
-///
 /// ```
 /// # mod voussoir { pub use voussoir_ratelimit as ratelimit; }
 /// use std::time::Duration;
-/// use voussoir::ratelimit::{Limiter, ManualClock, TokenBucket};
+/// use voussoir::ratelimit::{ManualClock, RateLimiter, TokenBucket};
 ///
-/// let limiter = Limiter::builder(TokenBucket::per_second(4)).clock(ManualClock::new()).build()?;
-/// let decision = limiter.check_n(3);
+/// let limiter = RateLimiter::builder(TokenBucket::per_second(4)).clock(&ManualClock::new()).build()?;
+/// let decision = limiter.check_n("ada", 3);
 /// assert!(decision.is_allowed());
 /// assert_eq!(decision.remaining(), 1);
 /// assert_eq!(decision.reset_after(), Duration::from_millis(750));
 ///
-/// let decision = limiter.check_n(2);
+/// let decision = limiter.check_n("ada", 2);
 /// assert!(!decision.is_allowed());
 /// assert_eq!(decision.retry_after(), Some(Duration::from_millis(250)));
 /// # Ok::<(), voussoir_ratelimit::ConfigError>(())
 /// ```
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[must_use = "a limiter has no effect if you ignore its decision"]
 pub struct Decision {
-    status: Status,
-    limit_index: u16,
-    details: Details,
-}
-
-/// The data from which a decision computes its figures.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Details {
-    /// A bucket, which may be in debt.
-    Bucket(BucketLevel),
-    /// A queue that delays requests.
-    Queue(BucketLevel),
-    Sliding(WindowEstimate),
-    Figures(Figures),
-}
-
-/// Figures that the algorithm knows anyway. Times are in nanoseconds after the decision.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Figures {
-    pub(crate) limit: u32,
-    pub(crate) cost: u32,
-    pub(crate) remaining: u32,
-    pub(crate) retry_after: u64,
-    pub(crate) reset_after: u64,
-}
-
-#[cfg(feature = "std")]
-impl Figures {
-    /// Reads the figures of an algorithm whose raw decisions hold the remaining requests, the
-    /// nanoseconds until a retry, and the nanoseconds until a reset.
-    #[inline]
-    pub(crate) fn from_raw(raw: RawDecision, limit: u32, cost: u32) -> Self {
-        let RawDecision { count: remaining, at: retry_after, until: reset_after, .. } = raw;
-        Self { limit, cost, remaining, retry_after, reset_after }
-    }
+    limit: u32,
+    limit_index: u32,
+    cost: u32,
+    remaining: u32,
+    // All times are in nanoseconds after the decision. `wait` is 0 exactly if the request is allowed.
+    wait: u64,
+    pub(crate) delay: u64,
+    reset: u64,
 }
 
 impl Decision {
-    #[inline]
-    pub(crate) fn new(raw: RawDecision, details: Details) -> Self {
-        Self { status: raw.status, limit_index: raw.limit_index, details }
-    }
-
-    /// Returns the decision of [`Limit::Unlimited`](crate::Limit::Unlimited).
-    pub(crate) fn unlimited(cost: u32) -> Self {
-        let figures = Figures { limit: u32::MAX, cost, remaining: u32::MAX, ..Figures::default() };
-        Self::new(RawDecision::new(Status::Allowed, 0, 0, 0), Details::Figures(figures))
-    }
-
-    /// Returns the decision of [`Limit::Blocked`](crate::Limit::Blocked).
-    pub(crate) fn blocked(cost: u32) -> Self {
-        let status = if cost == 0 { Status::Allowed } else { Status::ExceedsCapacity };
-        let figures = Figures { cost, ..Figures::default() };
-        Self::new(RawDecision::new(status, 0, 0, 0), Details::Figures(figures))
-    }
-
     /// Returns whether the request may proceed.
     #[inline]
     pub fn is_allowed(&self) -> bool {
-        self.status == Status::Allowed
+        self.wait == 0
     }
 
-    /// Returns whether the request costs more than the limit ever grants at once. Such a request is
-    /// never allowed, however long it waits.
-    #[inline]
-    pub fn exceeds_capacity(&self) -> bool {
-        self.status == Status::ExceedsCapacity
-    }
-
-    /// Returns the cost of the request, in tokens.
-    pub fn cost(&self) -> u32 {
-        match &self.details {
-            Details::Bucket(level) | Details::Queue(level) => level.cost(),
-            Details::Sliding(estimate) => estimate.cost(),
-            Details::Figures(figures) => figures.cost,
-        }
-    }
-
-    /// Returns the index of the limit that decided, if the limiter has several: the position in
-    /// [`AllOf`](crate::AllOf), or the tier of [`Tiers`](crate::Tiers).
-    pub fn limit_index(&self) -> usize {
-        usize::from(self.limit_index)
-    }
-
-    /// Returns how many tokens the limit grants at once: the burst, or the requests of one window.
-    pub fn limit(&self) -> u32 {
-        match &self.details {
-            Details::Bucket(level) | Details::Queue(level) => level.limit(),
-            Details::Sliding(estimate) => estimate.limit(),
-            Details::Figures(figures) => figures.limit,
-        }
+    /// Returns how long to wait before retrying, or `None` if the request was allowed or can never be.
+    ///
+    /// The time is exact: if nobody else uses the key, the same request is allowed after this time and
+    /// denied one nanosecond earlier. For the HTTP header `Retry-After`, round up to whole seconds.
+    pub fn retry_after(&self) -> Option<Duration> {
+        (!self.is_allowed() && !self.exceeds_capacity()).then(|| Duration::from_nanos(self.wait))
     }
 
     /// Returns how many more requests of cost 1 would be allowed now.
     pub fn remaining(&self) -> u32 {
-        match &self.details {
-            Details::Bucket(level) | Details::Queue(level) => level.remaining(),
-            Details::Sliding(estimate) => estimate.remaining(),
-            Details::Figures(figures) => figures.remaining,
-        }
+        self.remaining
     }
 
-    /// Returns how long to wait before retrying, or `None` if the request was allowed or can never
-    /// be.
-    ///
-    /// The time is exact: if nobody else uses the limiter, the same request is allowed after this
-    /// time and denied one nanosecond earlier. For the HTTP header `Retry-After`, round up to whole
-    /// seconds, or let [`HeaderStyle`](crate::http::HeaderStyle) write it.
-    pub fn retry_after(&self) -> Option<Duration> {
-        if !matches!(self.status, Status::Denied | Status::ClockBehind) {
-            return None;
-        }
-        Some(match &self.details {
-            Details::Bucket(level) | Details::Queue(level) => level.retry_after(),
-            Details::Sliding(estimate) => Duration::from_nanos(estimate.retry_after()),
-            Details::Figures(figures) => Duration::from_nanos(figures.retry_after),
-        })
+    /// Returns when the whole limit is available again if no more requests arrive.
+    pub fn reset_after(&self) -> Duration {
+        Duration::from_nanos(self.reset)
     }
 
     /// Returns how long to delay a request that was allowed. It is zero except for a
     /// [`LeakyBucket`](crate::LeakyBucket) with a queue.
     pub fn delay(&self) -> Duration {
-        match &self.details {
-            Details::Queue(level) if self.is_allowed() => level.delay(),
-            _ => Duration::ZERO,
-        }
-    }
-
-    /// Returns when the whole limit is available again if no more requests arrive.
-    pub fn reset_after(&self) -> Duration {
-        match &self.details {
-            Details::Bucket(level) | Details::Queue(level) => level.reset_after(),
-            Details::Sliding(estimate) => Duration::from_nanos(estimate.reset_after()),
-            Details::Figures(figures) => Duration::from_nanos(figures.reset_after),
-        }
-    }
-
-    /// Returns whether this decision restricts a client more than `other` does.
-    ///
-    /// If several limits apply to one request, the strictest decision is the answer: a denial
-    /// before an allowance, then the longest wait, then the fewest remaining tokens.
-    pub fn is_stricter_than(&self, other: &Self) -> bool {
-        let rank = |decision: &Self| {
-            let denial =
-                (!decision.is_allowed(), decision.exceeds_capacity(), decision.retry_after());
-            (denial, decision.delay(), Reverse(decision.remaining()), decision.reset_after())
-        };
-        rank(self) > rank(other)
+        Duration::from_nanos(self.delay)
     }
 
     /// Converts the decision into a `Result`, for use with `?`.
@@ -194,29 +81,88 @@ impl Decision {
         if self.is_allowed() { Ok(self) } else { Err(Denied { decision: self }) }
     }
 
-    /// Returns the same decision, made by the limit at `index` of several.
-    #[cfg(feature = "std")]
-    pub(crate) fn with_limit_index(self, index: u16) -> Self {
-        Self { limit_index: index, ..self }
+    /// Returns whether the request costs more than the limit ever grants at once. Such a request is
+    /// never allowed, however long it waits.
+    pub fn exceeds_capacity(&self) -> bool {
+        self.cost > self.limit
     }
 
-    /// Returns the stricter of two decisions, or the first if they are equally strict.
-    #[cfg(feature = "std")]
-    pub(crate) fn stricter(self, other: Self) -> Self {
-        if other.is_stricter_than(&self) { other } else { self }
+    /// Returns the cost of the request, in tokens.
+    pub fn cost(&self) -> u32 {
+        self.cost
     }
 
-    /// Returns the strictest of several decisions, with its position as the limit's index.
-    #[cfg(feature = "std")]
-    pub(crate) fn strictest(decisions: impl Iterator<Item = Self>) -> Self {
-        let each = decisions.enumerate().map(|(index, one)| one.with_limit_index(index as u16));
-        each.reduce(Self::stricter).unwrap_or_else(|| Self::unlimited(0))
+    /// Returns how many tokens the limit grants at once: the burst, or the requests of one window.
+    pub fn limit(&self) -> u32 {
+        self.limit
+    }
+
+    /// Returns the position of the limit that decided in [`Plan::limits`](crate::Plan::limits).
+    pub fn limit_index(&self) -> usize {
+        self.limit_index as usize
+    }
+
+    /// Returns the decision that restricts a client most, with its position as the
+    /// [`limit_index`](Self::limit_index): the longest wait, then the longest delay, then the fewest
+    /// remaining tokens. Without decisions, the result allows the request.
+    pub fn strictest(decisions: impl IntoIterator<Item = Self>) -> Self {
+        (0..)
+            .zip(decisions)
+            .map(|(limit_index, decision)| Self { limit_index, ..decision })
+            .max_by_key(|it| (it.wait, it.delay, Reverse(it.remaining), it.reset))
+            .unwrap_or(Self::allowed(u32::MAX, 0, u32::MAX, 0))
+    }
+
+    /// Creates a decision that allows a request, for your own [`RateLimit`](crate::RateLimit). Each argument is
+    /// the result of the method with its name.
+    pub fn allow(
+        limit: u32,
+        cost: u32,
+        remaining: u32,
+        reset_after: Duration,
+        delay: Duration,
+    ) -> Self {
+        Self { delay: nanos(delay), ..Self::allowed(limit, cost, remaining, nanos(reset_after)) }
+    }
+
+    /// Creates a decision that denies a request, like [`allow`](Self::allow).
+    pub fn deny(
+        limit: u32,
+        cost: u32,
+        remaining: u32,
+        reset_after: Duration,
+        retry_after: Duration,
+    ) -> Self {
+        Self::denied(limit, cost, remaining, nanos(reset_after), || nanos(retry_after))
+    }
+
+    /// Returns a denial with the times that are left after `elapsed`, for limiters that remember denials.
+    #[doc(hidden)]
+    pub fn after(self, elapsed: Duration) -> Self {
+        let [wait, reset] = [self.wait, self.reset].map(|time| time.saturating_sub(nanos(elapsed)));
+        Self { wait: wait.max(1), reset, ..self }
     }
 
     #[inline]
-    pub(crate) fn is_clock_behind(&self) -> bool {
-        self.status == Status::ClockBehind
+    pub(crate) fn allowed(limit: u32, cost: u32, remaining: u32, reset: u64) -> Self {
+        Self { limit, limit_index: 0, cost, remaining, wait: 0, delay: 0, reset }
     }
+
+    /// Calls `wait` only if `cost` is at most `limit`.
+    pub(crate) fn denied(
+        limit: u32,
+        cost: u32,
+        remaining: u32,
+        reset: u64,
+        wait: impl FnOnce() -> u64,
+    ) -> Self {
+        let wait = if cost > limit { u64::MAX } else { wait().clamp(1, u64::MAX - 1) };
+        Self { wait, ..Self::allowed(limit, cost, remaining, reset) }
+    }
+}
+
+fn nanos(time: Duration) -> u64 {
+    Nanos::from_duration(time).as_nanos()
 }
 
 /// The error for a request that a limiter denied.

@@ -1,174 +1,91 @@
-mod timeline;
+//! The generic cell rate algorithm (GCRA; ITU-T I.371), on which both buckets are built.
+//!
+//! The state is the time at which the bucket will be full. Tokens are rarely whole nanoseconds apart, so
+//! time is counted in ticks: a nanosecond has `rate.count` ticks, and a token has `rate.period` ticks.
+//! Nothing is rounded. The time is below 2^95 ticks and the deepest debt below 2^93, so 96 bits suffice.
 
-use core::time::Duration;
+use crate::decision::Decision;
+use crate::rate::Rate;
+use crate::state::{Algorithm, State};
 
-use voussoir_core::{ConfigError, Nanos};
-
-use crate::rate;
-use crate::raw_decision::{RawDecision, Status};
-use timeline::Timeline;
-
-/// The generic cell rate algorithm (GCRA), on which token buckets and leaky buckets are built.
-///
-/// The state is one word: the tick at which the bucket will be full again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Gcra {
-    pub(crate) tokens: u32,
-    pub(crate) period: Duration,
+    pub(crate) rate: Rate,
     pub(crate) burst: u32,
     pub(crate) debt: u32,
-    timeline: Timeline,
+    /// Whether each request is delayed until the tokens of the earlier ones have been refilled.
+    pub(crate) is_queue: bool,
+}
+
+impl Algorithm for Gcra {
+    #[inline]
+    fn decide(&self, state: &mut State, now: u64, cost: u32) -> Decision {
+        let before = self.missing(state, now);
+        let (after, capacity) = (before + self.ticks(cost), self.ticks(self.burst));
+        let remaining = |missing| (capacity.saturating_sub(missing) / self.ticks(1)) as u32;
+        if after > capacity && cost > 0 {
+            let wait = || self.nanos(after - capacity);
+            return Decision::denied(self.burst, cost, remaining(before), self.nanos(before), wait);
+        }
+        let mut decision = Decision::allowed(self.burst, cost, remaining(after), self.nanos(after));
+        if self.is_queue && cost > 0 {
+            decision.delay = self.nanos(before);
+        }
+        decision
+    }
+
+    #[inline]
+    fn consume(&self, state: &mut State, now: u64, cost: u32) {
+        *state = self.state(now, self.missing(state, now) + self.ticks(cost));
+    }
+
+    fn refund(&self, state: &mut State, now: u64, cost: u32) {
+        *state = self.state(now, self.missing(state, now).saturating_sub(self.ticks(cost)));
+    }
 }
 
 impl Gcra {
-    pub(crate) const fn new(tokens: u32, period: Duration, burst: u32, debt: u32) -> Self {
-        Self { tokens, period, burst, debt, timeline: Timeline::new(tokens, period, burst, debt) }
+    /// Returns a state that lacks as many tokens as `state` does in the bucket `old`.
+    pub(crate) fn convert(&self, old: &Self, state: &mut State, now: u64) -> State {
+        let (missing, old_token, token) = (old.missing(state, now), old.ticks(1), self.ticks(1));
+        // In two parts, because `missing × token` can overflow.
+        let fraction = (missing % old_token * token).div_ceil(old_token);
+        self.state(now, missing / old_token * token + fraction)
     }
 
-    pub(crate) fn validate(&self) -> Result<(), ConfigError> {
-        if self.tokens == 0 {
-            return Err(rate::zero("tokens"));
-        }
-        if self.burst == 0 {
-            return Err(ConfigError::new("burst", self.burst, "1 or more"));
-        }
-        rate::validate_period(self.period)?;
-        if !Timeline::allows_rate(self.tokens, self.period) {
-            return Err(ConfigError::new("tokens", self.tokens, "at most 4 per nanosecond"));
-        }
-        Ok(())
-    }
-
-    /// Takes `n` tokens if the bucket has them. `RawDecision::at` is the tick at which the bucket
-    /// will be full.
+    /// Returns the ticks until the bucket is full.
     #[inline]
-    pub(crate) fn decide(&self, now: Nanos, full_at: &mut u64, n: u32) -> RawDecision {
-        let tick = self.timeline.tick(now);
-        let missing = full_at.saturating_sub(tick);
-        let (cost, capacity) = (self.cost(n), self.timeline.capacity);
-        // In this order, only one subtraction has to wait for the clock.
-        if (cost <= capacity && missing <= capacity - cost) || n == 0 {
-            let after = tick + missing + cost;
-            if n > 0 {
-                *full_at = after;
-            }
-            return RawDecision::new(Status::Allowed, 0, after, 0);
+    fn missing(&self, state: &mut State, now: u64) -> u128 {
+        let State::Bucket { high, low } = *state else { return 0 };
+        let missing = (u128::from(high) << 64 | u128::from(low)).saturating_sub(self.tick(now));
+        if missing <= self.depth() {
+            return missing;
         }
-        let status = if n > self.burst {
-            Status::ExceedsCapacity
-        } else {
-            Status::denied(missing > self.timeline.depth)
-        };
-        RawDecision::new(status, 0, tick + missing, 0)
+        // The clock was set back.
+        *state = self.state(now, missing);
+        self.depth()
     }
 
-    /// Returns the data from which a decision computes its figures.
-    #[inline]
-    pub(crate) fn level(&self, raw: RawDecision, now: Nanos, n: u32) -> BucketLevel {
-        BucketLevel { timeline: self.timeline, burst: self.burst, cost: n, now, full_at: raw.at }
+    fn state(&self, now: u64, missing: u128) -> State {
+        let full_at = self.tick(now) + missing.min(self.depth());
+        State::Bucket { high: (full_at >> 64) as u32, low: full_at as u64 }
     }
 
-    /// Takes `n` tokens without asking, until the debt is used up.
-    pub(crate) fn force_consume(&self, now: Nanos, full_at: &mut u64, n: u32) {
-        let tick = self.timeline.tick(now);
-        let charged = (*full_at).max(tick).saturating_add(self.cost(n));
-        // Never move a state back that is ahead of the clock: that is up to `recover_clock`.
-        *full_at = charged.min(tick + self.timeline.depth).max(*full_at);
+    /// Returns the ticks from the deepest debt to a full bucket.
+    fn depth(&self) -> u128 {
+        self.ticks(self.burst) + self.ticks(self.debt)
     }
 
-    pub(crate) fn refund(&self, now: Nanos, full_at: &mut u64, n: u32) {
-        let tick = self.timeline.tick(now);
-        if *full_at > tick {
-            *full_at = full_at.saturating_sub(self.cost(n)).max(tick);
-        }
+    fn tick(&self, now: u64) -> u128 {
+        u128::from(now) * u128::from(self.rate.count)
     }
 
-    #[inline]
-    pub(crate) fn is_full(&self, now: Nanos, full_at: u64) -> bool {
-        full_at <= self.timeline.tick(now)
+    pub(crate) fn ticks(&self, tokens: u32) -> u128 {
+        u128::from(tokens) * u128::from(self.rate.period)
     }
 
-    /// Returns the state of an empty bucket.
-    pub(crate) fn empty(&self, now: Nanos) -> u64 {
-        self.timeline.tick(now) + self.timeline.capacity
-    }
-
-    pub(crate) fn recover_clock(&self, now: Nanos, full_at: &mut u64) {
-        if *full_at > self.timeline.tick(now) + self.timeline.depth {
-            *full_at = self.empty(now);
-        }
-    }
-
-    /// Returns the time in which an empty bucket fills up.
-    pub(crate) fn refill_time(&self) -> Duration {
-        let nanos = self.period.as_nanos() * u128::from(self.burst);
-        let nanos = nanos.div_ceil(u128::from(self.tokens.max(1)));
-        let seconds = u64::try_from(nanos / 1_000_000_000).unwrap_or(u64::MAX);
-        Duration::new(seconds, (nanos % 1_000_000_000) as u32)
-    }
-
-    /// Returns the state of a bucket that is full `after` a time, but in no deeper debt than
-    /// allowed.
-    pub(crate) fn full_after(&self, now: Nanos, after: Duration) -> u64 {
-        let deepest = self.timeline.tick(now) + self.timeline.depth;
-        let full_at = self.timeline.tick_up(now.saturating_add(after));
-        if after.is_zero() { 0 } else { full_at.min(deepest) }
-    }
-
-    #[cfg(feature = "std")]
-    pub(crate) fn script_constants(&self) -> crate::shared::ScriptConstants {
-        let Timeline { per_token, capacity, depth, .. } = self.timeline;
-        let per_micro = self.timeline.per_nano() * 1000;
-        crate::shared::ScriptConstants::Bucket { per_micro, per_token, capacity, depth }
-    }
-
-    #[inline]
-    fn cost(&self, n: u32) -> u64 {
-        self.timeline.per_token.saturating_mul(u64::from(n))
-    }
-}
-
-/// How full a bucket is after a decision.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct BucketLevel {
-    timeline: Timeline,
-    burst: u32,
-    cost: u32,
-    now: Nanos,
-    /// The tick at which the bucket will be full.
-    full_at: u64,
-}
-
-impl BucketLevel {
-    pub(crate) fn limit(&self) -> u32 {
-        self.burst
-    }
-
-    pub(crate) fn cost(&self) -> u32 {
-        self.cost
-    }
-
-    pub(crate) fn remaining(&self) -> u32 {
-        let missing = self.full_at.saturating_sub(self.timeline.tick(self.now));
-        // At most the burst, because the capacity is `burst` tokens.
-        (self.timeline.capacity.saturating_sub(missing) / self.timeline.per_token) as u32
-    }
-
-    pub(crate) fn retry_after(&self) -> Duration {
-        let free = self.timeline.capacity.saturating_sub(self.cost_ticks());
-        self.timeline.wait(self.now, self.full_at.saturating_sub(free))
-    }
-
-    /// Returns how long a request waits for its turn after it was admitted to a queue.
-    pub(crate) fn delay(&self) -> Duration {
-        self.timeline.wait(self.now, self.full_at.saturating_sub(self.cost_ticks()))
-    }
-
-    pub(crate) fn reset_after(&self) -> Duration {
-        self.timeline.wait(self.now, self.full_at)
-    }
-
-    fn cost_ticks(&self) -> u64 {
-        self.timeline.per_token.saturating_mul(u64::from(self.cost))
+    /// Converts ticks to nanoseconds, rounded up.
+    pub(crate) fn nanos(&self, ticks: u128) -> u64 {
+        u64::try_from(ticks.div_ceil(self.rate.count.into())).unwrap_or(u64::MAX)
     }
 }

@@ -1,20 +1,14 @@
-mod algorithm;
-mod parse;
-mod state;
+//! The choice of an algorithm.
 
-#[cfg(feature = "std")]
-pub(crate) use state::LimitState;
+use std::fmt;
+use std::time::Duration;
 
-use core::fmt;
-
-use thiserror::Error;
-
+use crate::bucket::{LeakyBucket, TokenBucket};
 use crate::fixed_window::FixedWindow;
-use crate::leaky_bucket::LeakyBucket;
-use crate::sliding_window_counter::SlidingWindowCounter;
-#[cfg(feature = "std")]
-use crate::sliding_window_log::SlidingWindowLog;
-use crate::token_bucket::TokenBucket;
+use crate::rate::Rate;
+use crate::sliding_log::SlidingWindowLog;
+use crate::sliding_window::SlidingWindowCounter;
+use crate::state::Algorithm;
 
 /// A limit with an algorithm chosen at run time, usually read from a configuration.
 ///
@@ -30,14 +24,14 @@ use crate::token_bucket::TokenBucket;
 /// | `fixed 100/min` | a [`FixedWindow`]: 100 in each minute of the clock |
 /// | `fixed 100/min anchored` | 100 in each minute, counted from a key's first request |
 /// | `fixed 100/min burst 300` | 100 more in each minute, up to 300 saved up |
-/// | `fixed 1000/day start 23h` | 1000 in each day that begins at 23:00 of the clock |
+/// | `fixed 1000/day start 23h` | 1000 in each day that begins at 23:00 UTC |
 /// | `sliding 100/min` | a [`SlidingWindowCounter`]: about 100 in any minute |
-/// | `log 100/h` | exactly 100 in any hour, see `SlidingWindowLog` |
+/// | `log 100/h` | a [`SlidingWindowLog`]: exactly 100 in any hour |
 /// | `unlimited` | allows everything |
-/// | `blocked` | denies everything |
+/// | `blocked` | denies everything, like every limit with a count or a burst of 0 |
 ///
-/// A period is `s`, `min`, `h`, `day`, or a duration such as `500ms` or `1h30m`. `log`
-/// needs the feature `std`. With the feature `serde`, a limit is read and written as this text.
+/// A period is `s`, `min`, `h`, `day`, or a duration such as `500ms` or `1h30m`. With
+/// the feature `serde`, a limit is read and written as this text.
 ///
 /// ```
 /// # mod voussoir { pub use voussoir_ratelimit as ratelimit; }
@@ -52,7 +46,7 @@ use crate::token_bucket::TokenBucket;
 ///     error.to_string(),
 ///     "invalid period `foo` at column 5: expected s, min, h, day, or a duration such as 30s",
 /// );
-/// # Ok::<(), voussoir_ratelimit::LimitError>(())
+/// # Ok::<(), voussoir_ratelimit::ConfigError>(())
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -66,7 +60,6 @@ pub enum Limit {
     /// Allows about a number of requests in any window.
     SlidingWindowCounter(SlidingWindowCounter),
     /// Allows exactly a number of requests in any window.
-    #[cfg(feature = "std")]
     SlidingWindowLog(SlidingWindowLog),
     /// Allows everything.
     Unlimited,
@@ -74,25 +67,62 @@ pub enum Limit {
     Blocked,
 }
 
-/// The error for a text that is not a valid [`Limit`].
-#[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[error("{problem} at column {column}: expected {expected}")]
-pub struct LimitError {
-    pub(crate) problem: alloc::string::String,
-    pub(crate) column: usize,
-    pub(crate) expected: alloc::string::String,
-}
+impl Limit {
+    /// Returns how many requests are allowed at once.
+    #[inline]
+    pub fn capacity(&self) -> u32 {
+        let (rate, burst) = self.rate_and_burst();
+        if rate.count == 0 { 0 } else { burst }
+    }
 
-impl LimitError {
-    /// Returns the position of the first wrong character, counted from 1.
-    pub fn column(&self) -> usize {
-        self.column
+    /// Returns the number of requests per period, and the period. `Unlimited` and `Blocked` have a period of 1 ns.
+    pub fn rate(&self) -> (u32, Duration) {
+        let (rate, _) = self.rate_and_burst();
+        (rate.count, Duration::from_nanos(rate.period))
+    }
+
+    /// Returns the time in which the limit grants its [capacity](Self::capacity), or zero if it counts nothing.
+    pub fn refill_time(&self) -> Duration {
+        let (rate, burst) = self.rate_and_burst();
+        Duration::from_nanos(match self {
+            _ if self.algorithm().is_none() => 0,
+            Self::TokenBucket(TokenBucket(gcra)) | Self::LeakyBucket(LeakyBucket(gcra)) => {
+                gcra.nanos(gcra.ticks(burst))
+            }
+            _ => rate.period.saturating_mul(burst.div_ceil(rate.count).into()),
+        })
+    }
+
+    #[inline]
+    fn rate_and_burst(&self) -> (Rate, u32) {
+        match *self {
+            Self::TokenBucket(TokenBucket(gcra)) | Self::LeakyBucket(LeakyBucket(gcra)) => {
+                (gcra.rate, gcra.burst)
+            }
+            Self::FixedWindow(window) => (window.rate, window.burst),
+            Self::SlidingWindowCounter(SlidingWindowCounter { rate })
+            | Self::SlidingWindowLog(SlidingWindowLog { rate }) => (rate, rate.count),
+            Self::Unlimited => (Rate { count: u32::MAX, period: 1 }, u32::MAX),
+            Self::Blocked => (Rate { count: 0, period: 1 }, 0),
+        }
+    }
+
+    /// Returns `None` if the limit allows or denies everything. So no algorithm sees a rate of 0.
+    #[inline]
+    pub(crate) fn algorithm(&self) -> Option<&dyn Algorithm> {
+        let algorithm: &dyn Algorithm = match self {
+            Self::TokenBucket(TokenBucket(gcra)) | Self::LeakyBucket(LeakyBucket(gcra)) => gcra,
+            Self::FixedWindow(window) => window,
+            Self::SlidingWindowCounter(counter) => counter,
+            Self::SlidingWindowLog(log) => log,
+            Self::Unlimited | Self::Blocked => return None,
+        };
+        (self.capacity() > 0).then_some(algorithm)
     }
 }
 
 macro_rules! from {
-    ($($(#[$cfg:meta])? $algorithm:ident),* $(,)?) => {$(
-        $(#[$cfg])?
+    ($($algorithm:ident),*) => {$(
         impl From<$algorithm> for Limit {
             fn from(algorithm: $algorithm) -> Self {
                 Self::$algorithm(algorithm)
@@ -101,14 +131,7 @@ macro_rules! from {
     )*};
 }
 
-from! {
-    TokenBucket,
-    LeakyBucket,
-    FixedWindow,
-    SlidingWindowCounter,
-    #[cfg(feature = "std")]
-    SlidingWindowLog,
-}
+from!(TokenBucket, LeakyBucket, FixedWindow, SlidingWindowCounter, SlidingWindowLog);
 
 impl fmt::Display for Limit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -117,7 +140,6 @@ impl fmt::Display for Limit {
             Self::LeakyBucket(bucket) => bucket.fmt(f),
             Self::FixedWindow(window) => window.fmt(f),
             Self::SlidingWindowCounter(counter) => counter.fmt(f),
-            #[cfg(feature = "std")]
             Self::SlidingWindowLog(log) => log.fmt(f),
             Self::Unlimited => f.write_str("unlimited"),
             Self::Blocked => f.write_str("blocked"),

@@ -1,406 +1,367 @@
-use alloc::sync::Arc;
+//! The handle. A check hashes the key, locks its shard, finds its state in a [`Table`], and lets the [`Plan`] decide.
 
-#[cfg(feature = "std")]
-use voussoir_core::Sleep;
-use voussoir_core::internal::ReadClock;
-use voussoir_core::{ConfigError, Nanos, SystemClock};
+use std::fmt;
+use std::hash::{BuildHasher, Hash, Hasher};
+use std::sync::Arc;
+use std::thread::available_parallelism;
+use std::time::Duration;
 
-use crate::algorithm::LimitAlgorithm;
+use crossbeam_utils::CachePadded;
+use parking_lot::Mutex;
+use voussoir_core::{Clock, ConfigError};
+
 use crate::decision::{Decision, Denied};
-use crate::observe::{LimiterEvent, Observer, notify_decision};
-use crate::reconfigure::ReconfigureMode;
-use crate::shared_state::SharedState;
-use crate::snapshot::LimiterSnapshot;
-use crate::token_bucket::TokenBucket;
-#[cfg(feature = "std")]
-use crate::waiting::WaitLines;
+use crate::observe::{LimiterEvent, Observer};
+use crate::plan::{self, Plan};
+use crate::state::{Algorithm, State};
+use crate::table::{self, Table};
+use crate::until_ready::WaitLines;
 
-/// A rate limiter for one thing, such as the calls to a partner's API.
-///
-/// The state is one atomic word. A check reads the clock and changes the word; a denied request
-/// changes nothing. To share a limiter between threads, put it into a `static` or an `Arc`.
+pub(crate) const DEFAULT_MAX_KEYS: usize = 1_000_000;
+
+/// A rate limiter with a separate count for each key, such as a user, an address, or an API key.
 ///
 /// ```
 /// # mod voussoir { pub use voussoir_ratelimit as ratelimit; }
-/// use voussoir::ratelimit::{Limiter, ManualClock, TokenBucket};
+/// use voussoir::ratelimit::{RateLimiter, TokenBucket};
 ///
-/// let bucket = TokenBucket::per_second(2);
-/// let limiter = Limiter::builder(bucket).clock(ManualClock::new()).build()?;
-/// assert!(limiter.check().is_allowed());
-/// assert!(limiter.check().is_allowed());
-///
-/// let denied = limiter.check().into_result().unwrap_err();
-/// assert_eq!(denied.to_string(), "rate limited: cost 1, 0 of 2 left; retry after 500ms");
-/// # Ok::<(), voussoir_ratelimit::ConfigError>(())
+/// let limiter = RateLimiter::new(TokenBucket::per_minute(2));
+/// assert!(limiter.check_n("ada", 2).is_allowed());
+/// assert!(!limiter.check("ada").is_allowed());
+/// assert!(limiter.check("bob").is_allowed());
 /// ```
 ///
-/// If the clock is set back, the limiter counts as exhausted. So nobody is denied until the clock
-/// has caught up, and no tokens are granted twice.
-#[derive(Debug)]
-pub struct Limiter<A: LimitAlgorithm = TokenBucket, C = SystemClock> {
-    algorithm: A,
-    state: A::Shared,
-    clock: C,
+/// Clones share their counts. For one limit for everybody, use a constant key: `check("all")`. For options, use
+/// [`builder`](Self::builder).
+///
+/// # Keys
+///
+/// The limiter stores only a 64-bit hash of each key, with a secret seed. So long keys need no more memory
+/// than short ones, and it is very unlikely that two keys share a limit.
+///
+/// `&str`, `String`, and `Arc<str>` are the same key, but an `IpAddr` and its text are different keys.
+/// `RateLimitLayer` uses text, such as `"203.0.113.7"`.
+///
+/// # Memory is bounded
+///
+/// Each plan holds at most [`max_keys`](crate::RateLimiterBuilder::max_keys) keys. Each new key evicts a few
+/// idle ones. **A key that is being limited is never evicted**: a flood of new keys cannot reset an
+/// attacker's limit. New keys without room share one limit: they slow each other down, but not the keys
+/// that have room.
+///
+/// If the clock is set back, keys wait no longer than after using up their limit and their debt.
+#[derive(Clone)]
+pub struct RateLimiter {
+    shared: Arc<Shared>,
+    /// The plan of the methods that take none.
+    plan: Option<Arc<str>>,
+}
+
+struct Shared {
+    /// A power of two of shards, each with one table for each plan.
+    shards: Box<[CachePadded<Mutex<Vec<Table>>>]>,
+    hasher: ahash::RandomState,
+    clock: Clock,
+    /// The nanoseconds from the time of `clock` to the time of day.
+    offset: i64,
+    max_keys: usize,
     observer: Observer,
-    #[cfg(feature = "std")]
     waiting: WaitLines,
+    /// Locked during `reconfigure`, so that all shards end with the same plans.
+    plans: Mutex<Vec<Plan>>,
 }
 
-/// Options of a [`Limiter`].
-#[derive(Clone, Debug)]
-#[must_use = "a builder has no effect until you call `build`"]
-pub struct LimiterBuilder<A, C = SystemClock> {
-    algorithm: A,
-    clock: C,
-    observer: Observer,
-}
-
-impl Limiter {
-    /// Returns a builder for a limiter with this algorithm, or with a [`Limit`](crate::Limit) from
-    /// a configuration.
-    pub const fn builder<A: LimitAlgorithm>(algorithm: A) -> LimiterBuilder<A> {
-        LimiterBuilder { algorithm, clock: SystemClock, observer: Observer::new() }
-    }
-}
-
-impl<A: LimitAlgorithm, C> LimiterBuilder<A, C> {
-    /// Sets the clock, [`SystemClock`] by default.
-    pub fn clock<D>(self, clock: D) -> LimiterBuilder<A, D> {
-        LimiterBuilder { algorithm: self.algorithm, clock, observer: self.observer }
+impl RateLimiter {
+    /// Creates a limiter with one limit or [`Plan`], and default options. A limit of 0 denies everything.
+    pub fn new(plan: impl Into<Plan>) -> Self {
+        Self::with_options(vec![plan.into()], DEFAULT_MAX_KEYS, Clock::system(), Observer::new())
     }
 
-    /// Calls `observer` after each decision. See [`observe`](crate::observe).
-    pub fn observer(
-        mut self,
-        observer: impl Fn(&LimiterEvent<'_>) + Send + Sync + 'static,
-    ) -> Self {
-        self.observer.add(Arc::new(observer));
-        self
-    }
-
-    /// Builds the limiter.
-    ///
-    /// # Errors
-    ///
-    /// Returns the option of the algorithm that is invalid, for example a burst of 0.
-    pub fn build(self) -> Result<Limiter<A, C>, ConfigError> {
-        self.algorithm.validate()?;
-        Ok(Limiter {
-            state: self.algorithm.new_shared(),
-            algorithm: self.algorithm,
-            clock: self.clock,
-            observer: self.observer,
-            #[cfg(feature = "std")]
-            waiting: WaitLines::default(),
-        })
-    }
-}
-
-/// Operations that take the time as an argument. One reading of the clock can then serve everything
-/// that a request needs.
-impl<A: LimitAlgorithm, C> Limiter<A, C> {
-    /// Decides on a request of cost 1, and counts it if it is allowed.
+    /// Decides on a request of cost 1 for `key`, and counts it if it is allowed.
     #[inline]
-    pub fn check_at(&self, now: Nanos) -> Decision {
-        self.check_n_at(now, 1)
+    pub fn check(&self, key: &(impl Hash + ?Sized)) -> Decision {
+        self.check_n(key, 1)
     }
 
-    /// Decides on a request of cost `n`, and counts it if it is allowed.
+    /// Decides on a request of cost `n` for `key`, and counts it if it is allowed.
+    ///
+    /// A cost above the limit is never allowed, see [`Decision::exceeds_capacity`]. A cost of 0 always is.
     #[inline]
-    pub fn check_n_at(&self, now: Nanos, n: u32) -> Decision {
-        if !self.observer.is_empty() {
-            return self.check_observed_at(now, n);
+    pub fn check_n(&self, key: &(impl Hash + ?Sized), n: u32) -> Decision {
+        self.check_plan(key, None, n)
+    }
+
+    /// Like [`check_n`](Self::check_n), but with the limits of a [`Plan`]. An unknown plan counts as the first one.
+    #[inline]
+    pub fn check_plan(&self, key: &(impl Hash + ?Sized), plan: Option<&str>, n: u32) -> Decision {
+        if !self.shared.observer.is_empty() {
+            return self.check_and_notify(key, plan, n).0;
         }
-        self.decide(now, n)
+        self.update(self.hash(key), plan, |plan, state, now| plan.check(state, now, n))
     }
 
-    /// Returns the decision on a request of cost `n` without counting it.
-    pub fn peek_n_at(&self, now: Nanos, n: u32) -> Decision {
-        self.state.read(|state| self.algorithm.peek_at(now, state, n))
+    /// Returns the decision on a request of cost 1 for `key` without counting it.
+    pub fn peek(&self, key: &(impl Hash + ?Sized)) -> Decision {
+        self.update(self.hash(key), None, |plan, state, now| plan.decide(state, now, 1))
     }
 
-    /// Returns the algorithm.
-    pub fn algorithm(&self) -> &A {
-        &self.algorithm
-    }
-
-    #[cold]
-    fn check_observed_at(&self, now: Nanos, n: u32) -> Decision {
-        let decision = self.decide(now, n);
-        notify_decision(&self.observer, decision);
-        decision
-    }
-
-    #[inline]
-    fn decide(&self, now: Nanos, n: u32) -> Decision {
-        let raw = self.state.update(|state| self.algorithm.decide_at(now, state, n));
-        self.algorithm.decision_at(now, raw, n)
-    }
-}
-
-impl<A: LimitAlgorithm, C: ReadClock> Limiter<A, C> {
-    /// Decides on a request of cost 1, and counts it if it is allowed.
-    #[inline]
-    pub fn check(&self) -> Decision {
-        self.check_n(1)
-    }
-
-    /// Decides on a request of cost `n`, and counts it if it is allowed.
+    /// Waits until a request of cost 1 for `key` is allowed, and counts it.
     ///
-    /// A cost above the limit is never allowed, see [`Decision::exceeds_capacity`]. A cost of 0
-    /// always is.
-    #[inline]
-    pub fn check_n(&self, n: u32) -> Decision {
-        if !self.observer.is_empty() {
-            return self.check_observed(n);
-        }
-        self.decide_now(|now| self.decide(now, n))
-    }
-
-    #[cold]
-    fn check_observed(&self, n: u32) -> Decision {
-        let decision = self.decide_now(|now| self.decide(now, n));
-        notify_decision(&self.observer, decision);
-        decision
-    }
-
-    /// Returns the decision on a request of cost 1 without counting it.
-    pub fn peek(&self) -> Decision {
-        self.peek_n(1)
-    }
-
-    /// Returns the decision on a request of cost `n` without counting it.
-    pub fn peek_n(&self, n: u32) -> Decision {
-        self.decide_now(|now| self.peek_n_at(now, n))
-    }
-
-    /// Takes up to `n` tokens and returns the number taken.
+    /// Callers with the same key are served in the order in which they called; different keys do
+    /// not wait for each other. No tokens are reserved while you wait: if you drop the future,
+    /// nothing was taken. If a future is first in line but nobody polls it, the others pass it.
+    /// [`check`](Self::check) does not wait in line, so it can pass the waiting callers.
     ///
-    /// # Errors
-    ///
-    /// Returns [`Denied`] if there are no tokens.
+    /// With a limit of 0, it waits for [`reconfigure`](Self::reconfigure). To set a deadline, use the timeout
+    /// of your runtime.
     ///
     /// ```
     /// # mod voussoir { pub use voussoir_ratelimit as ratelimit; }
-    /// use voussoir::ratelimit::{Limiter, ManualClock, TokenBucket};
+    /// # #[tokio::main(flavor = "current_thread")] async fn main() {
+    /// use voussoir::ratelimit::{RateLimiter, TokenBucket};
     ///
-    /// let bucket = TokenBucket::per_second(5);
-    /// let limiter = Limiter::builder(bucket).clock(ManualClock::new()).build()?;
-    /// assert_eq!(limiter.consume_up_to(3)?, 3);
-    /// assert_eq!(limiter.consume_up_to(3)?, 2);
-    /// assert!(limiter.consume_up_to(3).is_err());
-    /// # Ok::<(), Box<dyn std::error::Error>>(())
-    /// ```
-    pub fn consume_up_to(&self, n: u32) -> Result<u32, Denied> {
-        let consume =
-            |now| self.state.update(|state| self.algorithm.consume_up_to_at(now, state, n));
-        let decision = self.decide_now(consume);
-        notify_decision(&self.observer, decision);
-        decision.into_result().map(|decision| decision.cost())
-    }
-
-    /// Takes `n` tokens without asking, or as many as there are.
-    ///
-    /// Use it for a cost that is known only afterwards, such as the bytes of a response. A token
-    /// bucket with a [debt](TokenBucket::debt) goes below zero, and allows no requests until the
-    /// debt is paid.
-    pub fn force_consume(&self, n: u32) {
-        let now = self.clock.now();
-        self.state.update(|state| self.algorithm.force_consume_at(now, state, n));
-    }
-
-    /// Returns `n` tokens for a request that was counted but not served.
-    ///
-    /// It never returns more than were taken. Right after a check, it undoes the check.
-    pub fn refund(&self, n: u32) {
-        let now = self.clock.now();
-        self.state.update(|state| self.algorithm.refund_at(now, state, n));
-        #[cfg(feature = "std")]
-        self.waiting.retry_first(0);
-    }
-
-    /// Waits until a request of cost 1 is allowed, and counts it.
-    ///
-    /// Callers are served in the order in which they called. No tokens are reserved while you wait:
-    /// if you drop the future, nothing was taken. If a future is first in line but nobody polls it,
-    /// the others pass it. [`check`](Self::check) does not wait in line, so it can pass the waiting
-    /// callers.
-    ///
-    /// `sleep` is the timer of your runtime, for example `TokioSleep`. To set a deadline, use the
-    /// timeout of your runtime. To add jitter, pass a closure that sleeps longer.
-    ///
-    /// ```
-    /// # mod voussoir { pub use voussoir_ratelimit as ratelimit; }
-    /// # #[cfg(feature = "tokio")]
-    /// # #[tokio::main(flavor = "current_thread", start_paused = true)]
-    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// use futures_util::{StreamExt, stream};
-    /// use voussoir::ratelimit::{Limiter, TokenBucket, TokioSleep};
-    ///
-    /// let bucket = TokenBucket::per_second(10).burst(1);
-    /// let limiter = Limiter::builder(bucket).build()?;
-    /// let start = tokio::time::Instant::now();
-    ///
-    /// // Pace a stream: fetch ten pages per second.
-    /// let pages = stream::iter(1..=3).then(async |page| {
-    ///     limiter.until_ready(TokioSleep).await.map(|()| page)
-    /// });
-    /// assert_eq!(pages.count().await, 3);
-    /// assert_eq!(start.elapsed().as_millis(), 200);
-    /// # Ok(())
+    /// let limiter = RateLimiter::new(TokenBucket::per_second(10).burst(1));
+    /// let start = std::time::Instant::now();
+    /// for host in ["a.example", "b.example", "a.example", "b.example"] {
+    ///     limiter.until_ready(host).await;
+    /// }
+    /// assert!(start.elapsed().as_millis() >= 100);
     /// # }
-    /// # #[cfg(not(feature = "tokio"))]
-    /// # fn main() {}
     /// ```
-    ///
-    /// # Errors
-    ///
-    /// Returns [`Denied`] if the limit can never allow the request.
-    #[cfg(feature = "std")]
-    pub async fn until_ready(&self, sleep: impl Sleep) -> Result<(), Denied> {
-        self.until_ready_n(1, sleep).await
+    pub async fn until_ready(&self, key: &(impl Hash + ?Sized)) {
+        let _ = self.wait(self.hash(key), 1, |_| false).await;
     }
 
-    /// Waits until a request of cost `n` is allowed, and counts it. See
-    /// [`until_ready`](Self::until_ready).
+    /// Like [`until_ready`](Self::until_ready), but for a request of cost `n`.
     ///
     /// # Errors
     ///
-    /// Returns [`Denied`] if the limit can never allow the request.
-    #[cfg(feature = "std")]
-    pub async fn until_ready_n(&self, n: u32, sleep: impl Sleep) -> Result<(), Denied> {
-        let take = || {
-            self.decide_now(|now| {
-                self.state.update(|state| self.algorithm.check_undelayed_at(now, state, n))
-            })
-        };
-        let (now, peek) = (|| self.clock.now(), || self.peek_n(n));
-        let decision = self.waiting.wait(0, now, take, peek, sleep).await;
-        notify_decision(&self.observer, decision);
-        decision.into_result().map(|_| ())
+    /// Returns [`Denied`] at once if `n` is more than the limit ever grants.
+    pub async fn until_ready_n(&self, key: &(impl Hash + ?Sized), n: u32) -> Result<(), Denied> {
+        self.wait(self.hash(key), n, Decision::exceeds_capacity).await.into_result().map(drop)
     }
 
-    /// Replaces the limit. `mode` says what happens to the available tokens.
+    /// Returns `n` tokens to `key` for a request that was counted but not served. The key never gets more than
+    /// its whole limit. The tokens of a key without room return to the limit that such keys share.
+    pub fn refund(&self, key: &(impl Hash + ?Sized), n: u32) {
+        self.refund_plan(key, None, n);
+    }
+
+    /// Takes `n` tokens from `key` without asking, or as many as there are.
     ///
-    /// It needs exclusive access, so that checks do not need a lock to read the limit. If you share
-    /// the limiter, keep it in an `ArcSwap` or behind a lock.
-    ///
-    /// # Errors
-    ///
-    /// Returns the option that is invalid. The limiter then keeps the old limit.
+    /// Use it for a cost that is known only afterwards, such as the bytes of a response. A token bucket with a
+    /// [debt](crate::TokenBucket::debt) goes below zero, and allows no requests until the debt is paid.
+    pub fn force_consume(&self, key: &(impl Hash + ?Sized), n: u32) {
+        self.update(self.hash(key), None, |plan, state, now| plan.consume(state, now, n));
+    }
+
+    /// Returns a clone whose methods use the plan `name` instead of the first plan, as in
+    /// `limiter.for_plan("pro").refund("ada", 1)`.
+    pub fn for_plan(&self, name: &str) -> Self {
+        Self { shared: Arc::clone(&self.shared), plan: Some(name.into()) }
+    }
+
+    /// Replaces all plans while the limiter is in use. Used tokens stay used, so nobody gets a second burst.
     ///
     /// ```
     /// # mod voussoir { pub use voussoir_ratelimit as ratelimit; }
-    /// use voussoir::ratelimit::{Limiter, ManualClock, ReconfigureMode, TokenBucket};
+    /// use voussoir::ratelimit::{RateLimiter, TokenBucket};
     ///
-    /// let bucket = TokenBucket::per_hour(100);
-    /// let mut limiter = Limiter::builder(bucket).clock(ManualClock::new()).build()?;
-    /// assert_eq!(limiter.check_n(60).remaining(), 40);
-    /// limiter.reconfigure(TokenBucket::per_hour(200), ReconfigureMode::Proportional)?;
-    /// assert_eq!(limiter.peek_n(0).remaining(), 80);
+    /// let limiter = RateLimiter::new(TokenBucket::per_day(100));
+    /// assert!(limiter.check_n("ada", 60).is_allowed());
+    /// limiter.reconfigure(vec![TokenBucket::per_day(200).into()])?;
+    /// assert_eq!(limiter.check("ada").remaining(), 139);
     /// # Ok::<(), voussoir_ratelimit::ConfigError>(())
     /// ```
-    pub fn reconfigure(&mut self, algorithm: A, mode: ReconfigureMode) -> Result<(), ConfigError> {
-        algorithm.validate()?;
-        let now = self.clock.now();
-        let state =
-            self.state.read(|state| algorithm.convert_at(now, &self.algorithm, state, mode));
-        self.state = algorithm.new_shared();
-        self.algorithm = algorithm;
-        self.state.update(|new| new.clone_from(&state));
+    ///
+    /// A plan takes over the counts of the old plan with its name. The first plan and new plans also take over
+    /// those of the old first plan and of removed plans. Each limit continues the old limit with the closest
+    /// period. Tokens above its capacity can be forgiven, and `unlimited` and `blocked` count nothing.
+    ///
+    /// It visits every key, but locks only a small part of them at a time.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if there is no plan, or if a name is repeated or [invalid](Plan::new). The limiter then
+    /// keeps its plans.
+    pub fn reconfigure(&self, plans: Vec<Plan>) -> Result<(), ConfigError> {
+        plan::validate(&plans)?;
+        let mut current = self.shared.plans.lock();
+        if *current == plans {
+            return Ok(());
+        }
+        let empty = empty_tables(&plans, self.shared.max_keys);
+        for shard in &self.shared.shards {
+            let mut tables = shard.lock();
+            *tables = table::reconfigured(&mut tables, &empty, self.now());
+        }
+        *current = plans;
+        drop(current);
+        self.shared.waiting.retry_all();
         Ok(())
     }
 
-    /// Returns the state in a form that can be saved, for example to [restore](Self::restore) it
-    /// after a restart.
-    pub fn snapshot(&self) -> LimiterSnapshot {
-        let now = self.clock.now();
-        self.state.read(|state| self.algorithm.snapshot_at(now, state))
+    /// Forgets the requests of `key` in all plans. Returns whether the limiter held the key.
+    pub fn remove(&self, key: &(impl Hash + ?Sized)) -> bool {
+        let hash = self.hash(key);
+        let mut was_held = false;
+        for table in self.shard(hash).lock().iter_mut() {
+            was_held |= table.remove(hash);
+        }
+        self.shared.waiting.retry_first(hash);
+        was_held
     }
 
-    /// Replaces the state with one that was saved from a limiter with the same limit.
-    pub fn restore(&self, snapshot: &LimiterSnapshot) {
-        let restored = self.algorithm.restore_at(self.clock.now(), snapshot);
-        self.state.update(|state| state.clone_from(&restored));
-        #[cfg(feature = "std")]
-        self.waiting.retry_first(0);
+    /// Returns the number of keys in all plans, including idle keys that were not evicted yet.
+    pub fn len(&self) -> usize {
+        self.sum(Table::len)
     }
 
-    /// Calls `decide` with the current time. If the decision shows that the clock was set back, repairs
-    /// the state and calls `decide` again.
+    /// Returns whether there are no keys.
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// Returns the memory of the limiter in bytes. It visits every key.
+    pub fn memory_bytes(&self) -> usize {
+        size_of_val(&*self.shared.shards) + self.sum(Table::memory_bytes)
+    }
+
+    pub(crate) fn with_options(
+        plans: Vec<Plan>,
+        max_keys: usize,
+        clock: Clock,
+        observer: Observer,
+    ) -> Self {
+        // A table that grows stops its shard, so there are many shards. But a new key evicts only keys of its
+        // own shard, so each shard of a full limiter must have enough of them.
+        let processors = available_parallelism().map_or(1, usize::from);
+        let shards = (processors * 32).min(max_keys / 256).clamp(1, 1024).next_power_of_two();
+        let empty = empty_tables(&plans, max_keys);
+        let shared = Shared {
+            shards: (0..shards).map(|_| Mutex::new(empty.clone()).into()).collect(),
+            hasher: ahash::RandomState::new(),
+            offset: clock.offset_to_time_of_day(),
+            clock,
+            max_keys,
+            observer,
+            waiting: WaitLines::default(),
+            plans: Mutex::new(plans),
+        };
+        Self { shared: Arc::new(shared), plan: None }
+    }
+
+    pub(crate) fn check_and_notify(
+        &self,
+        key: &(impl Hash + ?Sized),
+        plan: Option<&str>,
+        n: u32,
+    ) -> (Decision, Plan) {
+        let (decision, plan) = self.update(self.hash(key), plan, |plan, state, now| {
+            (plan.check(state, now, n), plan.clone())
+        });
+        self.notify(decision, &plan);
+        (decision, plan)
+    }
+
+    pub(crate) fn refund_plan(&self, key: &(impl Hash + ?Sized), plan: Option<&str>, n: u32) {
+        let hash = self.hash(key);
+        self.update(hash, plan, |plan, state, now| plan.refund(state, now, n));
+        self.shared.waiting.retry_first(hash);
+    }
+
+    async fn wait(&self, hash: u64, n: u32, gives_up: fn(&Decision) -> bool) -> Decision {
+        let attempt = |is_first| {
+            self.update(hash, None, |plan, state, now| {
+                let decision = plan.decide(state, now, n);
+                let wait = if decision.is_allowed() {
+                    decision.delay()
+                } else {
+                    decision.retry_after().unwrap_or(Duration::MAX)
+                };
+                if is_first && wait.is_zero() {
+                    plan.consume(state, now, n);
+                } else if !gives_up(&decision) {
+                    return Err(wait);
+                }
+                Ok((decision, plan.clone()))
+            })
+        };
+        let (decision, plan) = self.shared.waiting.wait(hash, &self.shared.clock, attempt).await;
+        self.notify(decision, &plan);
+        decision
+    }
+
+    /// Calls `change` with the plan, the state in which the key is counted, and the time.
     #[inline]
-    fn decide_now(&self, decide: impl Fn(Nanos) -> Decision) -> Decision {
-        let decision = decide(self.clock.now());
-        if decision.is_clock_behind() { decide(self.recover_clock()) } else { decision }
+    fn update<R>(
+        &self,
+        hash: u64,
+        plan: Option<&str>,
+        change: impl Fn(&Plan, &mut State, u64) -> R,
+    ) -> R {
+        let plan = plan.or(self.plan.as_deref());
+        // The processor cannot load the state while it reads the clock, so the clock comes first.
+        let now = self.now();
+        let mut tables = self.shard(hash).lock();
+        let table = table::of_plan(&mut tables, plan);
+        // Another thread can have passed this one. An older reading would look like a clock that was set back.
+        table.time = if now < table.time { self.now() } else { now };
+        if let Some((plan, state, now)) = table.find(hash) {
+            return change(plan, state, now);
+        }
+        let result = table.update_new(hash, &change);
+        drop(tables);
+        result.unwrap_or_else(|| self.update_overflow(plan, change))
     }
 
-    /// Repairs the state after the clock was set back, and returns the new time.
     #[cold]
-    fn recover_clock(&self) -> Nanos {
-        // `recover_clock_at` requires a clock reading that is newer than the state.
-        self.state.update(|state| self.algorithm.recover_clock_at(self.clock.now(), state));
-        self.clock.now()
+    fn update_overflow<R>(
+        &self,
+        plan: Option<&str>,
+        change: impl Fn(&Plan, &mut State, u64) -> R,
+    ) -> R {
+        let mut tables = self.shared.shards[0].lock();
+        let table = table::of_plan(&mut tables, plan);
+        change(&table.plan, &mut table.overflow, self.now())
+    }
+
+    #[expect(clippy::manual_hash_one, reason = "on nightly, it differs for `str` and `Arc<str>`")]
+    fn hash(&self, key: &(impl Hash + ?Sized)) -> u64 {
+        let mut hasher = self.shared.hasher.build_hasher();
+        key.hash(&mut hasher);
+        hasher.finish()
+    }
+
+    #[inline]
+    fn shard(&self, hash: u64) -> &Mutex<Vec<Table>> {
+        // The tables use the lowest and the highest bits of the hash.
+        &self.shared.shards[(hash >> 40) as usize & (self.shared.shards.len() - 1)]
+    }
+
+    /// Returns the time of day. It stands still in the year 2262, so that no algorithm overflows.
+    #[inline]
+    fn now(&self) -> u64 {
+        let now = self.shared.clock.now().as_nanos();
+        now.saturating_add_signed(self.shared.offset).min(u64::MAX / 2)
+    }
+
+    fn notify(&self, decision: Decision, plan: &Plan) {
+        self.shared.observer.notify(|observe| observe(&LimiterEvent::new(decision, plan.name())));
+    }
+
+    fn sum(&self, figure: fn(&Table) -> usize) -> usize {
+        self.shared.shards.iter().map(|shard| shard.lock().iter().map(figure).sum::<usize>()).sum()
     }
 }
 
-#[cfg(all(test, voussoir_loom))]
-mod models {
-    use loom::sync::Arc;
-    use loom::thread;
-    use voussoir_core::Nanos;
+fn empty_tables(plans: &[Plan], max_keys: usize) -> Vec<Table> {
+    plans.iter().map(|plan| Table::new(plan.clone(), max_keys)).collect()
+}
 
-    use super::Limiter;
-    use crate::algorithm::LimitAlgorithm;
-    use crate::fixed_window::FixedWindow;
-    use crate::shared_state::SharedState;
-    use crate::token_bucket::TokenBucket;
-
-    #[test]
-    fn threads_are_allowed_exactly_the_burst() {
-        loom::model(|| {
-            let limiter = Limiter::builder(TokenBucket::per_second(2)).build().unwrap();
-            let limiter = Arc::new(limiter);
-            let allowed = |limiter: &Limiter| {
-                (0..2).filter(|_| limiter.check_at(Nanos::ZERO).is_allowed()).count()
-            };
-            let other = {
-                let limiter = Arc::clone(&limiter);
-                thread::spawn(move || allowed(&limiter))
-            };
-            assert_eq!(allowed(&limiter) + other.join().unwrap(), 2);
-        });
-    }
-
-    #[test]
-    fn threads_with_different_times_are_allowed_no_more_than_at_the_later_time() {
-        loom::model(|| {
-            let limiter = Limiter::builder(TokenBucket::per_second(1)).build().unwrap();
-            let limiter = Arc::new(limiter);
-            let other = {
-                let limiter = Arc::clone(&limiter);
-                thread::spawn(move || limiter.check_at(Nanos::ZERO).is_allowed())
-            };
-            let ours = limiter.check_at(Nanos::from_millis(999)).is_allowed();
-            assert!(other.join().unwrap() ^ ours);
-        });
-    }
-
-    #[test]
-    fn refunded_tokens_are_granted_once() {
-        loom::model(|| {
-            let window = FixedWindow::per_second(2);
-            let limiter = Arc::new(Limiter::builder(window).build().unwrap());
-            assert!(limiter.check_at(Nanos::ZERO).is_allowed());
-            let other = {
-                let limiter = Arc::clone(&limiter);
-                thread::spawn(move || {
-                    limiter.state.update(|state| window.refund_at(Nanos::ZERO, state, 1));
-                })
-            };
-            let ours = (0..2).filter(|_| limiter.check_at(Nanos::ZERO).is_allowed()).count();
-            other.join().unwrap();
-            let left = limiter.peek_n_at(Nanos::ZERO, 0).remaining() as usize;
-            assert_eq!(ours + left, 2);
-        });
+impl fmt::Debug for RateLimiter {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let plans = self.shared.plans.lock().clone();
+        f.debug_struct("RateLimiter").field("plans", &plans).finish_non_exhaustive()
     }
 }

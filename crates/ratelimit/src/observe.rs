@@ -7,17 +7,17 @@
 //! use std::sync::Arc;
 //! use std::sync::atomic::{AtomicU64, Ordering};
 //! use voussoir::ratelimit::observe::LimiterEvent;
-//! use voussoir::ratelimit::{Limiter, TokenBucket};
+//! use voussoir::ratelimit::{RateLimiter, TokenBucket};
 //!
 //! let denied = Arc::new(AtomicU64::new(0));
 //! let counter = denied.clone();
-//! let limiter = Limiter::builder(TokenBucket::per_hour(1))
+//! let limiter = RateLimiter::builder(TokenBucket::per_hour(1))
 //!     .observer(move |event: &LimiterEvent<'_>| {
-//!         counter.fetch_add(u64::from(!event.is_allowed()), Ordering::Relaxed);
+//!         counter.fetch_add(u64::from(!event.decision.is_allowed()), Ordering::Relaxed);
 //!     })
 //!     .build()?;
 //! for _ in 0..3 {
-//!     let _ = limiter.check();
+//!     let _ = limiter.check("ada");
 //! }
 //! assert_eq!(denied.load(Ordering::Relaxed), 2);
 //! # Ok::<(), voussoir_ratelimit::ConfigError>(())
@@ -26,7 +26,7 @@
 //! | Function | Feature | Effect |
 //! |---|---|---|
 //! | `observe::tracing(name)` | `tracing` | writes an event for each decision, at level TRACE if allowed and DEBUG if denied |
-//! | `observe::metrics(name)` | `metrics` | counts decisions in `ratelimit_decisions_total`, by limiter, rule, and outcome |
+//! | `observe::metrics(name)` | `metrics` | counts decisions in `ratelimit_decisions_total`, by limiter, plan, and outcome |
 //!
 //! Events never contain the key of a request. A key is a user, an address, or a token: it does not
 //! belong in logs, and as a label it would create one time series per client.
@@ -34,15 +34,73 @@
 //! The observer runs on the thread of the request, so it should be fast and must not block. If it
 //! panics, the decision still reaches the caller.
 
-mod event;
-#[cfg(feature = "metrics")]
-mod metrics;
-#[cfg(feature = "tracing")]
-mod tracing;
+use voussoir_core::internal;
 
-pub use event::LimiterEvent;
-pub(crate) use event::{Observer, notify_decision};
-#[cfg(feature = "metrics")]
-pub use metrics::metrics;
+use crate::decision::Decision;
+
+pub(crate) type Observer = internal::Observer<dyn Fn(&LimiterEvent<'_>) + Send + Sync>;
+
+/// A decision of a limiter.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct LimiterEvent<'a> {
+    /// The figures of the decision.
+    pub decision: Decision,
+    /// The name of the plan or the rule that decided.
+    pub plan: &'a str,
+}
+
+impl<'a> LimiterEvent<'a> {
+    /// Creates an event, for your own [`RateLimit`](crate::RateLimit).
+    pub fn new(decision: Decision, plan: &'a str) -> Self {
+        Self { decision, plan }
+    }
+
+    /// Returns the outcome as a word for logs and labels: `allowed`, `denied`, or `exceeds_capacity`.
+    pub fn outcome(&self) -> &'static str {
+        match self.decision {
+            decision if decision.is_allowed() => "allowed",
+            decision if decision.exceeds_capacity() => "exceeds_capacity",
+            _ => "denied",
+        }
+    }
+}
+
+/// Returns an observer that writes an event of `tracing` for each decision of the limiter `name`.
+///
+/// Allowed requests have the level TRACE and denied ones DEBUG, so that a flood of requests does
+/// not flood your logs by default. The target is `voussoir::ratelimit`.
 #[cfg(feature = "tracing")]
-pub use tracing::tracing;
+pub fn tracing(
+    name: impl Into<String>,
+) -> impl Fn(&LimiterEvent<'_>) + Clone + Send + Sync + 'static {
+    const TARGET: &str = "voussoir::ratelimit";
+    let name = name.into();
+    move |event| {
+        let (limiter, plan, outcome) = (name.as_str(), event.plan, event.outcome());
+        let remaining = event.decision.remaining();
+        if event.decision.is_allowed() {
+            tracing::trace!(target: TARGET, limiter, plan, outcome, remaining);
+        } else {
+            let hint = internal::RetryHint(event.decision.retry_after());
+            tracing::debug!(target: TARGET, limiter, plan, outcome, remaining, "request denied{hint}");
+        }
+    }
+}
+
+/// Returns an observer that counts the decisions of the limiter `name` in the recorder of `metrics`.
+///
+/// The counter `ratelimit_decisions_total` has the labels `limiter`, `plan`, and `outcome`.
+#[cfg(feature = "metrics")]
+pub fn metrics(
+    name: impl Into<String>,
+) -> impl Fn(&LimiterEvent<'_>) + Clone + Send + Sync + 'static {
+    const COUNTER: &str = "ratelimit_decisions_total";
+    metrics::describe_counter!(COUNTER, "Decisions of rate limiters.");
+    let name: std::sync::Arc<str> = name.into().into();
+    move |event| {
+        let (name, plan, outcome) = (name.clone(), event.plan.to_owned(), event.outcome());
+        metrics::counter!(COUNTER, "limiter" => name, "plan" => plan, "outcome" => outcome)
+            .increment(1);
+    }
+}

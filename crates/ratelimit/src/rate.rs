@@ -1,41 +1,48 @@
-//! Rates: the constructors, checks, and text form that all algorithms share.
+//! Rates: the constructors and the text form that all algorithms share.
 
-use core::fmt;
-use core::time::Duration;
+use std::fmt;
+use std::time::Duration;
 
-use voussoir_core::{ConfigError, duration};
+use voussoir_core::duration;
 
-const MAX_PERIOD: Duration = Duration::from_secs(24 * 10_000 * 3600);
+/// Less than 2^60 nanoseconds.
+pub(crate) const MAX_PERIOD: Duration = Duration::from_secs(24 * 10_000 * 3600);
 
 /// Periods that have a name in the text form.
-pub(crate) const NAMED_PERIODS: [(&str, Duration); 4] = [
+const NAMED_PERIODS: [(&str, Duration); 4] = [
     ("s", Duration::from_secs(1)),
     ("min", Duration::from_secs(60)),
     ("h", Duration::from_secs(3600)),
     ("day", Duration::from_secs(24 * 3600)),
 ];
 
-pub(crate) const fn allows_period(period: Duration) -> bool {
-    !period.is_zero() && period.as_nanos() <= MAX_PERIOD.as_nanos()
+/// A number of requests per period.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Rate {
+    pub(crate) count: u32,
+    /// In nanoseconds, from 1 to [`MAX_PERIOD`].
+    pub(crate) period: u64,
 }
 
-pub(crate) fn validate_period(period: Duration) -> Result<(), ConfigError> {
-    if allows_period(period) {
-        return Ok(());
+impl Rate {
+    pub(crate) const fn new(count: u32, period: Duration) -> Self {
+        let period = match period.as_nanos() {
+            0 => 1,
+            nanos if nanos > MAX_PERIOD.as_nanos() => MAX_PERIOD.as_nanos(),
+            nanos => nanos,
+        };
+        Self { count, period: period as u64 }
     }
-    Err(ConfigError::new("period", duration::text(period), "1ns to 10000d"))
-}
-
-/// Returns the error for an `option` of 0.
-pub(crate) fn zero(option: &'static str) -> ConfigError {
-    ConfigError::new(option, 0, "1 or more; to deny all requests, use `blocked`")
 }
 
 /// Writes `100/min` or `5/30s`.
-pub(crate) fn write_rate(f: &mut fmt::Formatter<'_>, count: u32, period: Duration) -> fmt::Result {
-    match NAMED_PERIODS.iter().find(|(_, named)| *named == period) {
-        Some((name, _)) => write!(f, "{count}/{name}"),
-        None => write!(f, "{count}/{}", duration::text(period)),
+impl fmt::Display for Rate {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let period = Duration::from_nanos(self.period);
+        match NAMED_PERIODS.iter().find(|(_, named)| *named == period) {
+            Some((name, _)) => write!(f, "{}/{name}", self.count),
+            None => write!(f, "{}/{}", self.count, duration::text(period)),
+        }
     }
 }
 

@@ -1,16 +1,18 @@
 use std::collections::HashMap;
 use std::fmt;
 use std::future::Future;
-use std::pin::Pin;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use redis::aio::{ConnectionLike, ConnectionManagerConfig};
 use redis::{Client, Cmd, ErrorKind, ServerErrorKind, Value};
 use voussoir_breaker::{BreakerState, CircuitBreaker};
+use voussoir_core::internal::timeout;
+use voussoir_core::{Clock, Outcome};
 
 use crate::error::RedisError;
-use crate::reconnect::Reconnecting;
+use crate::reconnect::{Connection, Reconnecting};
 use crate::script::Script;
 
 /// A connection to Redis that never keeps its callers waiting for a server that is down.
@@ -24,32 +26,16 @@ use crate::script::Script;
 pub struct Redis {
     connection: Arc<dyn Connection>,
     breaker: CircuitBreaker,
+    /// A server that is too slow for limits can be fast enough for leases.
+    lease_breaker: CircuitBreaker,
     timeout: Duration,
     observer: Observer,
 }
 
 type Observer = voussoir_core::internal::Observer<dyn Fn(&RedisError) + Send + Sync>;
 
-pub(crate) type Reply<'a> =
-    Pin<Box<dyn Future<Output = Result<Value, redis::RedisError>> + Send + 'a>>;
-
-/// A connection of any kind.
-pub(crate) trait Connection: Send + Sync {
-    fn send<'a>(&self, command: &'a Cmd) -> Reply<'a>;
-
-    /// Connects again in the background, if possible.
-    fn replace(&self) {}
-}
-
-impl<C: ConnectionLike + Clone + Send + Sync + 'static> Connection for C {
-    fn send<'a>(&self, command: &'a Cmd) -> Reply<'a> {
-        // The `redis` crate intends that each call clones the connection.
-        let mut connection = self.clone();
-        Box::pin(async move { connection.req_packed_command(command).await?.extract_error() })
-    }
-}
-
 const DEFAULT_TIMEOUT: Duration = Duration::from_millis(50);
+const LEASE_TIMEOUT: Duration = Duration::from_secs(1);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 const FAILURES_UNTIL_DOWN: u32 = 5;
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
@@ -59,6 +45,9 @@ impl Redis {
     ///
     /// For a server with TLS, use `rediss://` and enable a TLS feature of the `redis` crate, for example
     /// `tokio-rustls-comp`. For a cluster, use [`new`](Self::new).
+    ///
+    /// Writes a warning to `tracing` if the server has replicas and `min-replicas-to-write` is 0. A failover can
+    /// then repeat the ids of a [`LeasedSnowflake`](crate::LeasedSnowflake).
     ///
     /// # Errors
     ///
@@ -89,6 +78,9 @@ impl Redis {
             let error = "this server is a node of a cluster: expected `Redis::new` with a connection of `redis::cluster`";
             return Err(RedisError::Failed(error.into()));
         }
+        if patient.writes_without_its_replicas().await {
+            tracing::warn!(target: "voussoir::redis", "Redis has replicas, but min-replicas-to-write is 0: a failover can repeat ids and locks");
+        }
         Ok(redis)
     }
 
@@ -98,14 +90,30 @@ impl Redis {
     }
 
     fn with_connection(connection: Arc<dyn Connection>) -> Self {
-        let breaker = CircuitBreaker::builder()
-            .consecutive_failures(FAILURES_UNTIL_DOWN)
-            .open_for(RETRY_INTERVAL)
-            .half_open_calls(1)
-            .build();
-        let Ok(breaker) = breaker else { unreachable!("these options are valid") };
-        let (breaker, timeout) = (breaker, DEFAULT_TIMEOUT);
-        Self { connection, breaker, timeout, observer: Observer::new() }
+        let (breaker, lease_breaker) = (new_breaker(), new_breaker());
+        Self {
+            connection,
+            breaker,
+            lease_breaker,
+            timeout: DEFAULT_TIMEOUT,
+            observer: Observer::new(),
+        }
+    }
+
+    /// Returns a connection for locks and workers, which have more time than a request.
+    pub(crate) fn for_leases(&self) -> Self {
+        Self {
+            breaker: self.lease_breaker.clone(),
+            timeout: self.timeout.max(LEASE_TIMEOUT),
+            ..self.clone()
+        }
+    }
+
+    async fn writes_without_its_replicas(&self) -> bool {
+        let info = self.call(redis::cmd("INFO").arg("replication").clone()).await.ok();
+        let info = info.and_then(|it| redis::from_redis_value::<String>(it).ok());
+        // Hosted servers forbid `CONFIG GET`. This field exists only if the option is set.
+        info.is_some_and(|it| it.contains("slave0:") && !it.contains("min_slaves_good_slaves"))
     }
 
     /// Returns whether the server says that it is a node of a cluster.
@@ -116,7 +124,10 @@ impl Redis {
         server.is_some_and(|it| it.get("mode") == Some(&Value::BulkString(b"cluster".to_vec())))
     }
 
-    /// Sets how long a call may take, by default 50 ms.
+    /// Sets how long a call may take, by default 50 ms. Calls for locks and ids may take at least 1 s.
+    ///
+    /// If this process is so busy that the timer fires late, the call gets a little more time, and does not count
+    /// as a failure of Redis.
     pub fn with_timeout(self, timeout: Duration) -> Self {
         Self { timeout, ..self }
     }
@@ -162,23 +173,38 @@ impl Redis {
         call: impl Future<Output = Result<Value, redis::RedisError>>,
     ) -> Result<Value, RedisError> {
         let permit = self.breaker.try_acquire().map_err(RedisError::Open)?;
-        let (is_answer, reply) = match tokio::time::timeout(self.timeout, call).await {
-            Ok(reply) => (is_answer(&reply), reply.map_err(|it| RedisError::Failed(it.into()))),
-            Err(_) => (false, Err(RedisError::TimedOut(self.timeout))),
-        };
-        if is_answer {
-            permit.success();
-        } else {
-            permit.failure();
-            if self.breaker.state() != BreakerState::Closed {
-                self.connection.replace();
+        // Also before the call, because its caller may leave before it fails.
+        self.replace_if_down();
+        let (outcome, reply) = match timeout(&Clock::system(), self.timeout, pin!(call)).await {
+            Ok(reply) => {
+                let outcome = if is_answer(&reply) { Outcome::Success } else { Outcome::Failure };
+                (outcome, reply.map_err(|it| RedisError::Failed(it.into())))
             }
-        }
+            Err(outcome) => (outcome, Err(RedisError::TimedOut(self.timeout))),
+        };
+        permit.finish(outcome);
         if let Err(error) = &reply {
+            self.replace_if_down();
             self.observer.notify(|observe| observe(error));
         }
         reply
     }
+
+    fn replace_if_down(&self) {
+        if self.breaker.state() != BreakerState::Closed {
+            self.connection.replace();
+        }
+    }
+}
+
+fn new_breaker() -> CircuitBreaker {
+    let breaker = CircuitBreaker::builder()
+        .consecutive_failures(FAILURES_UNTIL_DOWN)
+        .open_for(RETRY_INTERVAL)
+        .half_open_calls(1)
+        .build();
+    let Ok(breaker) = breaker else { unreachable!("these options are valid") };
+    breaker
 }
 
 /// Returns whether the right server has answered. An error is an answer, too: it keeps nobody waiting. But a

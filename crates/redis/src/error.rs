@@ -2,6 +2,8 @@ use std::time::Duration;
 
 use thiserror::Error;
 use voussoir_breaker::CircuitOpen;
+use voussoir_core::ConfigError;
+use voussoir_core::internal::RetryHint;
 
 /// The error for a call to Redis that failed.
 #[derive(Debug, Error)]
@@ -22,4 +24,22 @@ pub enum RedisError {
     /// Another process may have taken the [`SharedLock`](crate::SharedLock) before the work ended.
     #[error("the lock was lost before the work ended")]
     LockLost,
+}
+
+/// The error of a process that could not lease a worker.
+#[derive(Debug, Error)]
+#[non_exhaustive]
+pub enum WorkerError {
+    /// All workers are leased.
+    #[error("all workers are leased{}", RetryHint(Some(*retry_after)))]
+    NoneFree {
+        /// The time until the first lease ends, if it is not renewed.
+        retry_after: Duration,
+    },
+    /// Redis did not answer.
+    #[error(transparent)]
+    Call(#[from] RedisError),
+    /// The settings are invalid.
+    #[error(transparent)]
+    Config(#[from] ConfigError),
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use redis::Value;
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
-use voussoir_core::Random;
+use voussoir_core::{ConfigError, Random};
 
 use crate::connection::Redis;
 use crate::error::RedisError;
@@ -106,6 +106,13 @@ async fn replace(
         Value::Int(count) => Ok(count == 1),
         _ => Err(RedisError::InvalidReply),
     }
+}
+
+pub(crate) fn validate_ttl(ttl: Duration) -> Result<(), ConfigError> {
+    if !(Duration::from_millis(100)..=Duration::from_secs(24 * 3600)).contains(&ttl) {
+        return Err(ConfigError::new("ttl", format!("{ttl:?}"), "100ms to 1 day"));
+    }
+    Ok(())
 }
 
 /// Returns a time to live as Redis accepts it.

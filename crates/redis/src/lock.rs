@@ -4,19 +4,21 @@ use std::time::Duration;
 
 use futures_util::future::{Either, select};
 use redis::Value;
+use voussoir_core::ConfigError;
 
 use crate::connection::Redis;
 use crate::error::RedisError;
-use crate::lease::{Lease, Pauses, millis};
+use crate::lease::{Lease, Pauses, millis, validate_ttl};
 use crate::script::Script;
 
 /// Takes the lock, and returns its fence or 0. Fences are times, so that they increase even if Redis loses
-/// its data. The last fence is kept for a day, in case the clock is set back.
+/// its data. The last fence is kept for 8 days, longer than the pause of a daily or weekly job, in case the
+/// clock is set back.
 const ACQUIRE: &str = "
 if not redis.call('SET', KEYS[1], ARGV[1], 'NX', 'PX', ARGV[2]) then return 0 end
 local time = redis.call('TIME')
 local fence = math.max(time[1] * 1000000 + time[2], (redis.call('GET', KEYS[2]) or 0) + 1)
-redis.call('SET', KEYS[2], string.format('%.0f', fence), 'PX', 86400000)
+redis.call('SET', KEYS[2], string.format('%.0f', fence), 'PX', 8 * 86400000)
 return fence";
 
 /// Locks that several processes share, one for each key.
@@ -28,7 +30,7 @@ return fence";
 /// # async fn main() -> Result<(), voussoir_redis::RedisError> {
 /// use voussoir::redis::{Redis, SharedLock};
 ///
-/// let locks = SharedLock::new(Redis::connect("redis://127.0.0.1").await?);
+/// let locks = SharedLock::new(&Redis::connect("redis://127.0.0.1").await?);
 /// // Every machine calls this at midnight, and one of them does the work.
 /// if locks.try_run("invoices", |fence| send_invoices(fence)).await?.is_none() {
 ///     println!("another machine sends the invoices");
@@ -47,7 +49,8 @@ return fence";
 /// or a failover, or if a process is stopped, or blocks the thread of the work, for longer than the
 /// [ttl](Self::with_ttl) and then goes on. If that does harm, store the fence with the data that the work
 /// changes, and refuse changes with a lower fence. Each holder of a lock has a higher fence than the
-/// holders before, unless Redis loses its data and its clock is set back at the same time.
+/// holders before, unless the clock of Redis is set back after Redis has lost the last fence, which it keeps for
+/// 8 days.
 #[derive(Clone, Debug)]
 pub struct SharedLock {
     redis: Redis,
@@ -56,18 +59,20 @@ pub struct SharedLock {
 
 impl SharedLock {
     /// Creates locks with a [ttl](Self::with_ttl) of 10 seconds. The lock of `key` is the entry
-    /// `lock:{key}` in Redis.
-    pub fn new(redis: Redis) -> Self {
-        Self { redis, ttl: Duration::from_secs(10) }
+    /// `lock:{:key}` in Redis.
+    pub fn new(redis: &Redis) -> Self {
+        Self { redis: redis.for_leases(), ttl: Duration::from_secs(10) }
     }
 
-    /// Sets how long a lock stays locked after its holder has crashed, at most a day. The work may take
-    /// longer.
+    /// Sets how long a lock stays locked after its holder has crashed. The work may take longer.
     ///
-    /// The lock is renewed after each third of this time. Choose several times the timeout of the
-    /// connection.
-    pub fn with_ttl(self, ttl: Duration) -> Self {
-        Self { ttl: ttl.min(Duration::from_secs(24 * 3600)), ..self }
+    /// The lock is renewed after each third of this time.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if `ttl` is not 100 ms to 1 day.
+    pub fn with_ttl(self, ttl: Duration) -> Result<Self, ConfigError> {
+        validate_ttl(ttl).map(|()| Self { ttl, ..self })
     }
 
     /// Waits until the lock of `key` is free, and runs `work` with its fence.
@@ -111,8 +116,8 @@ impl SharedLock {
 
     async fn acquire(&self, key: &str) -> Result<Option<(Lease, u64)>, RedisError> {
         static SCRIPT: Script = Script::new(ACQUIRE);
-        // The braces place both entries on the same node of a cluster.
-        let lease = Lease::new(&self.redis, format!("lock:{{{key}}}"), self.ttl);
+        // The braces place both entries on the same node of a cluster, which ignores empty braces.
+        let lease = Lease::new(&self.redis, format!("lock:{{:{key}}}"), self.ttl);
         let reply = self.redis.run(&SCRIPT, |command| {
             command.arg(2).arg(&lease.key).arg(format!("{}:fence", lease.key));
             command.arg(&lease.token).arg(millis(self.ttl));

@@ -3,14 +3,32 @@
 //! `ConnectionManager` connects again only after an error. If the machine of the server vanishes, there is no
 //! error for up to 15 minutes, although another machine may have taken its address.
 
+use std::pin::Pin;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use redis::aio::{ConnectionManager, ConnectionManagerConfig};
-use redis::{Client, Cmd};
+use redis::aio::{ConnectionLike, ConnectionManager, ConnectionManagerConfig};
+use redis::{Client, Cmd, Value};
 use tokio::sync::Mutex;
 
-use crate::connection::{Connection, Reply};
+pub(crate) type Reply<'a> =
+    Pin<Box<dyn Future<Output = Result<Value, redis::RedisError>> + Send + 'a>>;
+
+/// A connection of any kind.
+pub(crate) trait Connection: Send + Sync {
+    fn send<'a>(&self, command: &'a Cmd) -> Reply<'a>;
+
+    /// Connects again in the background, if possible.
+    fn replace(&self) {}
+}
+
+impl<C: ConnectionLike + Clone + Send + Sync + 'static> Connection for C {
+    fn send<'a>(&self, command: &'a Cmd) -> Reply<'a> {
+        // The `redis` crate intends that each call clones the connection.
+        let mut connection = self.clone();
+        Box::pin(async move { connection.req_packed_command(command).await?.extract_error() })
+    }
+}
 
 pub(crate) struct Reconnecting {
     client: Client,

@@ -3,15 +3,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use thiserror::Error;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};
-use voussoir_core::ConfigError;
-use voussoir_core::internal::RetryHint;
 use voussoir_idgen::{NextError, Snowflake, SnowflakeBuilder, SnowflakeId, WorkerLease};
 
 use crate::connection::Redis;
-use crate::error::RedisError;
+use crate::error::{RedisError, WorkerError};
+use crate::lease::validate_ttl;
 use crate::workers::Workers;
 
 /// A [`Snowflake`] generator whose worker number is leased from Redis, so that no two processes use the
@@ -48,6 +46,10 @@ use crate::workers::Workers;
 /// | The clock of the process is wrong | The generator returns errors if its clock is ahead by more than the ttl. |
 ///
 /// If Redis loses its data *and* its clock is set back by more than the ttl, ids may repeat.
+///
+/// **With replicas, set `min-replicas-to-write 1`**, and a `min-replicas-max-lag` below the time until a failover.
+/// Otherwise, a primary that the network has cut off still renews leases while the new primary gives the same
+/// workers to other processes, and ids repeat. With several replicas, require a majority of all servers.
 #[derive(Clone)]
 pub struct LeasedSnowflake {
     shared: Arc<Shared>,
@@ -72,7 +74,7 @@ struct Held {
 const RENEWALS: u32 = 6;
 
 /// If all of these are leased, the search for a free one takes 10 to 22 ms on a busy machine with 2 cores.
-/// It must end before the timeout of a call, which is 50 ms by default.
+/// Redis answers no checks of limits meanwhile, and their timeout is 50 ms by default.
 const MAX_WORKERS: u64 = 4_096;
 
 impl LeasedSnowflake {
@@ -99,12 +101,11 @@ impl LeasedSnowflake {
         config: SnowflakeBuilder,
         ttl: Duration,
     ) -> Result<Self, WorkerError> {
-        if !(Duration::from_millis(100)..=Duration::from_secs(24 * 3600)).contains(&ttl) {
-            return Err(ConfigError::new("ttl", format!("{ttl:?}"), "100ms to 1 day").into());
-        }
+        validate_ttl(ttl)?;
         let layout = config.clone().worker(0).build()?.layout();
         let count = layout.max_worker().saturating_add(1).min(MAX_WORKERS);
-        let workers = Workers { redis: redis.clone(), key: format!("workers:{key}"), ttl, count };
+        let workers =
+            Workers { redis: redis.for_leases(), key: format!("workers:{key}"), ttl, count };
         let held = loop {
             let since = Instant::now();
             match workers.lease().await? {
@@ -188,22 +189,4 @@ impl fmt::Debug for LeasedSnowflake {
         let generator = self.shared.generator.load();
         f.debug_struct("LeasedSnowflake").field("generator", &*generator).finish_non_exhaustive()
     }
-}
-
-/// The error of a process that could not lease a worker.
-#[derive(Debug, Error)]
-#[non_exhaustive]
-pub enum WorkerError {
-    /// All workers are leased.
-    #[error("all workers are leased{}", RetryHint(Some(*retry_after)))]
-    NoneFree {
-        /// The time until the first lease ends, if it is not renewed.
-        retry_after: Duration,
-    },
-    /// Redis did not answer.
-    #[error(transparent)]
-    Call(#[from] RedisError),
-    /// The settings are invalid.
-    #[error(transparent)]
-    Config(#[from] ConfigError),
 }

@@ -1,6 +1,13 @@
 -- Leases, renews, or releases a worker. `workers.rs` describes the arguments and the replies.
 --
 -- The field of a worker holds its last fence and the end of its lease. All times are in microseconds.
+local call, key = redis.call, KEYS[1]
+local time = call('TIME')
+local now = time[1] * 1000000 + time[2]
+-- After a failover or a restart, the last writes may be lost. The replication id changes in both cases.
+local primary = call('INFO', 'replication'):match('master_replid:(%x+)')
+local is_new_primary = call('HGET', key, 'primary') ~= primary
+
 local ttl, workers = tonumber(ARGV[1]), tonumber(ARGV[2])
 
 if is_new_primary then

@@ -5,12 +5,10 @@ use voussoir_core::Nanos;
 use voussoir_idgen::WorkerLease;
 
 use crate::connection::Redis;
-use crate::error::RedisError;
+use crate::error::{RedisError, WorkerError};
 use crate::script::Script;
-use crate::snowflake::WorkerError;
 
-static SCRIPT: Script =
-    Script::new(concat!(include_str!("primary.lua"), include_str!("workers.lua")));
+static SCRIPT: Script = Script::new(include_str!("workers.lua"));
 
 /// Worker numbers that processes lease from a hash in Redis.
 pub(crate) struct Workers {

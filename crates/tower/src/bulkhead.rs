@@ -72,7 +72,7 @@ where
         let (bulkhead, service) = (self.layer.bulkhead.clone(), self.take_ready());
         ResponseFuture::new(async move {
             let Ok(_permit) = bulkhead.acquire_async().await else {
-                let is_grpc = grpc::is_grpc(request.headers());
+                let is_grpc = grpc::is_grpc(request.method(), request.version(), request.headers());
                 return Ok(Refusal::for_a_moment(RefusalReason::Overloaded).response(is_grpc));
             };
             // A connection may have closed during the wait, so `Oneshot` checks again whether the service is ready.

@@ -8,7 +8,7 @@ use base64::Engine;
 use base64::engine::general_purpose::GeneralPurpose;
 use base64::engine::{DecodePaddingMode, GeneralPurposeConfig};
 use http::header::CONTENT_TYPE;
-use http::{HeaderMap, HeaderName, HeaderValue};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Version};
 
 pub(crate) const STATUS: HeaderName = HeaderName::from_static("grpc-status");
 const MESSAGE: HeaderName = HeaderName::from_static("grpc-message");
@@ -27,10 +27,15 @@ pub(crate) mod code {
     pub(crate) const UNAUTHENTICATED: u32 = 16;
 }
 
-/// Returns whether these are the headers of a gRPC request or response.
-pub(crate) fn is_grpc(headers: &HeaderMap) -> bool {
+/// Returns whether a request is a call of gRPC.
+///
+/// The content type is not enough. A refusal of gRPC has status 200, so for a `GET`, a cache in front of the
+/// service would store an empty page for everybody.
+pub(crate) fn is_grpc(method: &Method, version: Version, headers: &HeaderMap) -> bool {
     let content_type = headers.get(CONTENT_TYPE).map(HeaderValue::as_bytes);
-    content_type.is_some_and(|value| value.starts_with(b"application/grpc"))
+    method == Method::POST
+        && version == Version::HTTP_2
+        && content_type.is_some_and(|value| value.starts_with(b"application/grpc"))
 }
 
 /// Returns the status in the headers of a response without a body, or in trailers.

@@ -7,11 +7,11 @@
 //! use axum::{Router, routing::get};
 //! # mod voussoir { pub mod breaker { pub use voussoir_breaker::*; } pub mod ratelimit { pub use voussoir_ratelimit::*; } pub mod tower { pub use voussoir_tower::*; } }
 //! use voussoir::breaker::Bulkhead;
-//! use voussoir::ratelimit::{KeyedLimiter, TokenBucket};
+//! use voussoir::ratelimit::{RateLimiter, TokenBucket};
 //! use voussoir::tower::{BulkheadLayer, RateLimitLayer, TimeoutLayer};
 //!
 //! // Each client may send 10 requests per second, with bursts of up to 100.
-//! let limiter = KeyedLimiter::builder(TokenBucket::per_second(10).burst(100)).build()?;
+//! let limiter = RateLimiter::new(TokenBucket::per_second(10).burst(100));
 //!
 //! let app: Router = Router::new()
 //!     .route("/", get(|| async { "hello" }))
@@ -19,7 +19,7 @@
 //!     .layer(BulkheadLayer::new(Bulkhead::builder(256).build()))
 //!     .layer(RateLimitLayer::new(limiter)); // the last layer sees requests first
 //!
-//! // The limiter needs the addresses of clients. Without them, all clients share one limit.
+//! // The limiter needs the addresses of clients. Without them, requests get status 500.
 //! let service = app.into_make_service_with_connect_info::<std::net::SocketAddr>();
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
@@ -71,16 +71,16 @@
 //!
 //! # What it does not do
 //!
-//! * **Share limits between processes.** A limiter in a shared store fits into [`RateLimitLayer`] if it
-//!   implements [`RateLimit`](voussoir_ratelimit::http::RateLimit).
+//! * **Share limits between processes.** For that, pass the `SharedLimiter` of `voussoir::redis` to
+//!   [`RateLimitLayer`].
 //! * **Delay outgoing requests to stay below a limit.** Wait for
-//!   [`until_ready`](voussoir_ratelimit::Limiter::until_ready) before you send them.
+//!   [`until_ready`](voussoir_ratelimit::RateLimiter::until_ready) before you send them.
 //! * **Tracing, compression, CORS, and body limits.** `tower-http` has layers for these.
 //!
 //! # Features
 //!
 //! `axum` finds the addresses of clients in axum's `ConnectInfo`, `reqwest` adds `ReqwestService`, and
-//! `cache` adds `CacheLayer`. All layers need tokio.
+//! `cache` adds `CacheLayer`. `serde` reads rules from configuration files. All layers need tokio.
 
 #![forbid(unsafe_code)]
 #![cfg_attr(docsrs, feature(doc_cfg))]
@@ -90,10 +90,10 @@ mod bulkhead;
 #[cfg(feature = "cache")]
 mod cache;
 mod classify;
+mod client;
 mod error;
-mod gate;
 mod grpc;
-mod peer;
+mod headers;
 mod policy;
 mod progress;
 mod rate_limit;
@@ -104,6 +104,7 @@ mod request_fn;
 #[cfg(feature = "reqwest")]
 mod reqwest_service;
 mod response_future;
+mod rules;
 mod service;
 mod timeout;
 mod tracked_body;
@@ -113,8 +114,9 @@ pub use self::bulkhead::BulkheadLayer;
 #[cfg(feature = "cache")]
 pub use self::cache::{CacheLayer, CacheService, CachedBody};
 pub use self::classify::{Classify, DefaultClassifier};
+pub use self::client::{ClientSource, network::Network, trust::TrustedProxies};
 pub use self::error::{FailureCause, RequestError};
-pub use self::gate::{Gated, GatedFuture};
+pub use self::headers::HeaderStyle;
 pub use self::policy::PolicyLayer;
 pub use self::rate_limit::RateLimitLayer;
 pub use self::refusal::{Refusal, RefusalReason};
@@ -122,6 +124,8 @@ pub use self::replay_body::ReplayBody;
 #[cfg(feature = "reqwest")]
 pub use self::reqwest_service::ReqwestService;
 pub use self::response_future::ResponseFuture;
+pub use self::rules::set::{RuleOrder, RuleSet};
+pub use self::rules::{Rules, key::RuleKey, path::PathPattern, rule::Rule};
 pub use self::service::Layered;
 pub use self::timeout::TimeoutLayer;
 pub use self::tracked_body::TrackedBody;

@@ -1,25 +1,24 @@
+//! The layer that limits how often clients may send requests.
+
+use std::borrow::Cow;
 use std::fmt;
-use std::future::Future;
-use std::net::{IpAddr, Ipv4Addr};
-use std::pin::Pin;
-use std::sync::Arc;
-use std::task::{Context, Poll, Waker};
-use std::time::Duration;
+use std::net::IpAddr;
+use std::sync::{Arc, Once};
+use std::task::{Context, Poll};
 
 use http::request::Parts;
-use http::{HeaderMap, HeaderName, Response};
-use tokio::time::sleep;
-use tower::Layer;
-use voussoir_core::ConfigError;
-use voussoir_ratelimit::client_key::{ClientKey, ClientSource};
-use voussoir_ratelimit::http::{HeaderStyle, QuotaPolicy, RateLimit};
-use voussoir_ratelimit::rules::{RuleDecision, RuleRequest};
+use http::{Request, Response};
+use tower::{Layer, Service, ServiceExt};
+use voussoir_ratelimit::{Answer, Decision, Plan, RateLimit};
 
-use crate::gate::{Admission, BoxFuture, Gate, Gated};
+use crate::client::{self, ClientSource, network::Network};
 use crate::grpc;
-use crate::peer;
+use crate::headers::{HeaderStyle, has_limit};
 use crate::refusal::{Refusal, RefusalReason};
 use crate::request_fn::{RequestFn, RequestText};
+use crate::response_future::ResponseFuture;
+use crate::rules::{Rules, request::RuleRequest};
+use crate::service::Layered;
 
 /// Limits how often clients may send requests. Answers the others with status 429 and the time after
 /// which to retry.
@@ -27,14 +26,14 @@ use crate::request_fn::{RequestFn, RequestText};
 /// ```
 /// use axum::{Router, routing::get};
 /// # mod voussoir { pub mod ratelimit { pub use voussoir_ratelimit::*; } pub mod tower { pub use voussoir_tower::*; } }
-/// use voussoir::ratelimit::{KeyedLimiter, TokenBucket};
+/// use voussoir::ratelimit::{RateLimiter, TokenBucket};
 /// use voussoir::tower::RateLimitLayer;
 ///
-/// let limiter = KeyedLimiter::builder(TokenBucket::per_second(10).burst(100)).build()?;
+/// let limiter = RateLimiter::new(TokenBucket::per_second(10).burst(100));
 /// let app: Router = Router::new()
 ///     .route("/", get(|| async { "hello" }))
 ///     .layer(RateLimitLayer::new(limiter));
-/// // Without the addresses of clients, all of them would share one limit.
+/// // Without the addresses of clients, all requests would get status 500.
 /// let service = app.into_make_service_with_connect_info::<std::net::SocketAddr>();
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
@@ -43,13 +42,13 @@ use crate::request_fn::{RequestFn, RequestText};
 ///
 /// | You limit | Use |
 /// |---|---|
-/// | each client by its address | [`new`](Self::new) with a `KeyedLimiter` |
-/// | the whole service | [`new`](Self::new) with a `Limiter` |
+/// | each client by its address | [`new`](Self::new) |
+/// | the whole service | [`by_key`](Self::by_key) with a constant key, such as `Some("all".into())` |
 /// | each API key, user, or tenant | [`by_key`](Self::by_key) |
 /// | requests by method, path, or header, with rules from a file | [`by_rules`](Self::by_rules) |
 ///
-/// They take every type that implements [`RateLimit`]. To keep access to a limiter, for example to
-/// change the plan of a customer, pass an `Arc` of it.
+/// They take a limiter of this process, or one that counts in Redis. To change limits while the service runs, keep a
+/// clone of the limiter, and call its `reconfigure`.
 ///
 /// A request that a [`LeakyBucket`](voussoir_ratelimit::LeakyBucket) delays waits before it reaches
 /// the service.
@@ -60,38 +59,28 @@ pub struct RateLimitLayer {
 
 #[derive(Clone)]
 struct Options {
-    check: Arc<CheckFn>,
-    quotas: Vec<QuotaPolicy>,
+    limits: Limits,
     headers: HeaderStyle,
     clients: ClientSource,
     peer: RequestFn<Option<IpAddr>>,
     cost: Option<RequestFn<u32>>,
     attributes: Vec<(Box<str>, RequestText)>,
+    plan: Option<RequestText>,
     shadow: bool,
+    address_error: Arc<Once>,
 }
 
-/// Decides on a request with this cost.
-type CheckFn = dyn Fn(&LimitedRequest<'_>, u32) -> Answer + Send + Sync;
-
-/// The answer of a limiter.
-enum Answer {
-    Now(RuleDecision),
-    /// The limiter asks a shared store.
-    Later(BoxFuture<RuleDecision>),
+#[derive(Clone)]
+enum Limits {
+    Address(Arc<dyn RateLimit>),
+    Key(Arc<dyn RateLimit>, Arc<KeyFn>),
+    Rules(Rules),
 }
 
-impl Answer {
-    fn of<F>(mut decision: F) -> Self
-    where
-        F: Future<Output = RuleDecision> + Send + Unpin + 'static,
-    {
-        // Local limiters are ready. The task polls other futures again, with its own waker.
-        match Pin::new(&mut decision).poll(&mut Context::from_waker(Waker::noop())) {
-            Poll::Ready(decision) => Self::Now(decision),
-            Poll::Pending => Self::Later(Box::pin(decision)),
-        }
-    }
-}
+type KeyFn = dyn Fn(&Parts) -> Option<Cow<'_, str>> + Send + Sync;
+
+/// The decision on a request and its plan, or `None` if no limit applies.
+type Decided = Option<(Decision, Plan)>;
 
 impl RateLimitLayer {
     /// Limits each client by its address.
@@ -99,90 +88,63 @@ impl RateLimitLayer {
     /// The address is that of the connection. Behind proxies, also call [`clients`](Self::clients).
     /// With the feature `axum`, the layer finds it if you serve the router with
     /// `into_make_service_with_connect_info::<SocketAddr>()`. Otherwise, tell the layer with
-    /// [`peer`](Self::peer). Requests without an address share one limit.
-    pub fn new<L: RateLimit<ClientKey>>(limiter: L) -> Self {
-        let quotas = limiter.quotas();
-        let unknown = ClientKey::new(Ipv4Addr::UNSPECIFIED.into());
-        Self::with(quotas, move |request, cost| {
-            Answer::of(limiter.check_async(&request.client().unwrap_or(unknown), cost))
-        })
+    /// [`peer`](Self::peer). Requests without an address get status 500, and the first one writes an
+    /// error to `tracing`. Otherwise, all clients would share one limit, and nobody would notice.
+    pub fn new(limiter: impl RateLimit) -> Self {
+        Self::with(Limits::Address(Arc::new(limiter)))
     }
 
-    /// Limits requests by a key that `key` finds in the request, such as an API key.
+    /// Limits requests by a text that `key` finds in the request or computes, such as the id of an account.
     ///
     /// Requests without a key get status 401. Check keys before you limit by them: otherwise,
     /// clients get a new limit with every key that they invent.
     ///
     /// ```
     /// # mod voussoir { pub mod ratelimit { pub use voussoir_ratelimit::*; } pub mod tower { pub use voussoir_tower::*; } }
-    /// use std::sync::Arc;
-    /// use voussoir::ratelimit::{KeyedLimiter, ReconfigureMode, Tiers, TokenBucket};
+    /// use http::request::Parts;
+    /// use voussoir::ratelimit::{Plan, RateLimiter, TokenBucket};
     /// use voussoir::tower::RateLimitLayer;
     ///
-    /// let plans = Tiers::new([TokenBucket::per_second(5), TokenBucket::per_second(50)]);
-    /// let limiter = Arc::new(KeyedLimiter::<String>::builder(plans).build()?);
-    /// limiter.set_tier("key-of-ada", 1, ReconfigureMode::KeepUsed)?;
+    /// struct Account { id: u64, plan: String }
     ///
-    /// let limits = RateLimitLayer::by_key(limiter, |request| {
-    ///     request.headers.get("x-api-key")?.to_str().ok()
-    /// })
-    /// .names(["free", "pro"])?;
-    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// /// Returns the account that an earlier layer has authenticated.
+    /// fn account(request: &Parts) -> Option<&Account> {
+    ///     request.extensions.get()
+    /// }
+    ///
+    /// let limiter = RateLimiter::builder(Plan::new("free", TokenBucket::per_second(5)))
+    ///     .plan(Plan::new("pro", TokenBucket::per_second(50)))
+    ///     .build()?;
+    /// let limits = RateLimitLayer::by_key(limiter, |request| Some(account(request)?.id.to_string().into()))
+    ///     .plan(|request| Some(&account(request)?.plan));
+    /// # Ok::<(), voussoir_ratelimit::ConfigError>(())
     /// ```
-    pub fn by_key<L, Q>(
-        limiter: L,
-        key: impl Fn(&Parts) -> Option<&Q> + Send + Sync + 'static,
-    ) -> Self
-    where
-        L: RateLimit<Q>,
-        Q: ?Sized + 'static,
-    {
-        let quotas = limiter.quotas();
-        Self::with(quotas, move |request, cost| match key(request.parts) {
-            Some(key) => Answer::of(limiter.check_async(key, cost)),
-            None => Answer::Now(RuleDecision::new(0, None)),
-        })
+    pub fn by_key(
+        limiter: impl RateLimit,
+        key: impl Fn(&Parts) -> Option<Cow<'_, str>> + Send + Sync + 'static,
+    ) -> Self {
+        Self::with(Limits::Key(Arc::new(limiter), Arc::new(key)))
     }
 
-    /// Limits requests by rules, usually with a
-    /// [`RuleLimiter`](voussoir_ratelimit::rules::RuleLimiter).
+    /// Limits requests by [`Rules`]. Rules that count by client need addresses, like [`new`](Self::new).
     ///
     /// In a nested router of axum, rules see paths without the prefix. Add the layer to the outer router to
     /// match whole paths.
-    ///
-    /// ```
-    /// # mod voussoir { pub mod ratelimit { pub use voussoir_ratelimit::*; } pub mod tower { pub use voussoir_tower::*; } }
-    /// use voussoir::ratelimit::rules::{Rule, RuleKey, RuleLimiter, RuleOrder, RuleSet};
-    /// use voussoir::tower::RateLimitLayer;
-    ///
-    /// // You can also read the rules from a file.
-    /// let login = Rule::new("login", "5/min".parse()?, RuleKey::client()).path("/login".parse()?);
-    /// let other = Rule::new("other", "100/s".parse()?, RuleKey::client());
-    /// let rules = RuleSet::new(RuleOrder::FirstMatch, [login, other])?;
-    /// let limits = RateLimitLayer::by_rules(RuleLimiter::builder(rules).build()?);
-    /// # Ok::<(), Box<dyn std::error::Error>>(())
-    /// ```
-    pub fn by_rules<L>(limiter: L) -> Self
-    where
-        L: for<'a> RateLimit<dyn RuleRequest + 'a>,
-    {
-        let quotas = limiter.quotas();
-        Self::with(quotas, move |request, cost| Answer::of(limiter.check_async(request, cost)))
+    pub fn by_rules(rules: Rules) -> Self {
+        Self::with(Limits::Rules(rules))
     }
 
-    fn with(
-        quotas: Vec<QuotaPolicy>,
-        check: impl Fn(&LimitedRequest<'_>, u32) -> Answer + Send + Sync + 'static,
-    ) -> Self {
+    fn with(limits: Limits) -> Self {
         let options = Options {
-            check: Arc::new(check),
-            quotas,
+            limits,
             headers: HeaderStyle::default(),
             clients: ClientSource::default(),
-            peer: Arc::new(peer::address),
+            peer: Arc::new(client::peer),
             cost: None,
             attributes: Vec::new(),
+            plan: None,
             shadow: false,
+            address_error: Arc::new(Once::new()),
         };
         Self { options: Arc::new(options) }
     }
@@ -192,6 +154,12 @@ impl RateLimitLayer {
         self
     }
 
+    /// Sets how to find the name of a request's [`Plan`]. Requests without a known plan get the first one. Rules use
+    /// an [`attribute`](Self::attribute) instead.
+    pub fn plan(self, plan: impl Fn(&Parts) -> Option<&str> + Send + Sync + 'static) -> Self {
+        self.set(|options| options.plan = Some(Arc::new(plan)))
+    }
+
     /// Finds clients behind proxies that you trust.
     pub fn clients(self, clients: ClientSource) -> Self {
         self.set(|options| options.clients = clients)
@@ -199,15 +167,15 @@ impl RateLimitLayer {
 
     /// Sets how to find the address of the connection in the extensions of a request.
     ///
-    /// A server of tonic needs this, or all its clients share one limit:
+    /// A server of tonic needs this:
     ///
     /// ```
     /// # mod voussoir { pub mod ratelimit { pub use voussoir_ratelimit::*; } pub mod tower { pub use voussoir_tower::*; } }
     /// use tonic::transport::server::TcpConnectInfo;
-    /// use voussoir::ratelimit::{KeyedLimiter, TokenBucket};
+    /// use voussoir::ratelimit::{RateLimiter, TokenBucket};
     /// use voussoir::tower::RateLimitLayer;
     ///
-    /// let limiter = KeyedLimiter::builder(TokenBucket::per_second(10).burst(100)).build()?;
+    /// let limiter = RateLimiter::new(TokenBucket::per_second(10).burst(100));
     /// let limits = RateLimitLayer::new(limiter).peer(|request| {
     ///     Some(request.extensions.get::<TcpConnectInfo>()?.remote_addr()?.ip())
     /// });
@@ -240,156 +208,152 @@ impl RateLimitLayer {
         self.set(|options| options.headers = headers)
     }
 
-    /// Sets the names of the limits in headers, for example of each tier. Without it, a single limit
-    /// is called `default`, and others are numbered. Rules have names of their own.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if a name is empty, longer than 128 characters, or not printable ASCII.
-    pub fn names<'a>(self, names: impl IntoIterator<Item = &'a str>) -> Result<Self, ConfigError> {
-        let mut quotas = self.options.quotas.clone();
-        for (quota, name) in quotas.iter_mut().zip(names) {
-            *quota = quota.with_name(name)?;
-        }
-        Ok(self.set(|options| options.quotas = quotas))
-    }
-
     /// Lets all requests pass, to try out a limit. The limiter still notifies its observer.
     pub fn shadow(self) -> Self {
         self.set(|options| options.shadow = true)
     }
+}
 
-    /// Returns the response to a denied request, or the permit of an allowed one.
-    #[inline]
-    fn judge<B: Default, E>(
-        &self,
-        decision: &RuleDecision,
-        is_grpc: impl FnOnce() -> bool,
-    ) -> Result<Permit, Result<Response<B>, E>> {
-        let options = &self.options;
-        if options.shadow {
-            return Ok(None);
-        }
-        let writes = options.headers != HeaderStyle::None;
-        if decision.is_allowed() {
-            return Ok(writes.then(|| (self.clone(), *decision)));
-        }
-        let reason = if decision.is_key_missing() {
-            RefusalReason::KeyMissing
-        } else {
-            RefusalReason::RateLimited
+impl Options {
+    fn check(&self, request: &Parts) -> Result<Answer<Decided>, RefusalReason> {
+        let cost = self.cost.as_ref().map_or(1, |cost| cost(request));
+        let plan = self.plan.as_ref().and_then(|plan| plan(request));
+        let answer = match &self.limits {
+            Limits::Address(limiter) => {
+                let client = self.client(request).ok_or(RefusalReason::AddressMissing)?;
+                client.with_text(|key| limiter.check(key, plan, cost))
+            }
+            Limits::Key(limiter, key) => {
+                limiter.check(&key(request).ok_or(RefusalReason::KeyMissing)?, plan, cost)
+            }
+            Limits::Rules(rules) => {
+                let (client, attributes) = (self.client(request), &self.attributes);
+                return rules.check(&RuleRequest { parts: request, client, attributes }, cost);
+            }
         };
-        let mut response = Refusal::new(reason, decision.retry_after()).response(is_grpc());
-        if writes {
-            self.write_headers(decision, &mut response);
-        }
-        Err(Ok(response))
+        Ok(match answer {
+            Answer::Now(decided) => Answer::Now(Some(decided)),
+            later => Answer::Later(Box::pin(async { Some(later.get().await) })),
+        })
     }
 
-    /// Returns how long a queue delays an allowed request.
-    fn delay(&self, decision: &RuleDecision) -> Duration {
-        let decision = decision.decision().filter(|_| !self.options.shadow);
-        decision.map_or(Duration::ZERO, |decision| decision.delay())
+    fn client(&self, request: &Parts) -> Option<Network> {
+        let address = self.clients.address((self.peer)(request), &request.headers)?;
+        Some(self.clients.network(address))
     }
 
-    fn write_headers<B>(&self, decision: &RuleDecision, response: &mut Response<B>) {
-        let quota = decision.rule_index().and_then(|index| self.options.quotas.get(index));
-        if let (Some(quota), Some(decision)) = (quota, decision.decision()) {
-            self.options.headers.write(response.headers_mut(), &[(quota, decision)]);
+    /// Tells the operator once why all requests fail.
+    fn log(&self, reason: RefusalReason) {
+        if reason == RefusalReason::AddressMissing {
+            self.address_error
+                .call_once(|| tracing::error!(target: "voussoir::tower", "{NO_ADDRESS}"));
         }
     }
 }
 
-/// Returns whether the headers describe a limit inside this one, which may have refused the request.
-fn has_limit(headers: &HeaderMap) -> bool {
-    const NAMES: [HeaderName; 2] =
-        [HeaderName::from_static("ratelimit-policy"), HeaderName::from_static("x-ratelimit-limit")];
-    NAMES.iter().any(|name| headers.contains_key(name))
-}
-
-/// The layer and the decision, if the response gets headers.
-type Permit = Option<(RateLimitLayer, RuleDecision)>;
-
-impl<B: Default, E> Gate<Response<B>, E> for RateLimitLayer {
-    type Permit = Permit;
-
-    fn admit(&self, request: &Parts) -> Admission<Permit, Result<Response<B>, E>> {
-        let options = &*self.options;
-        let cost = options.cost.as_ref().map_or(1, |cost| cost(request));
-        let is_grpc = || grpc::is_grpc(&request.headers);
-        let answer = (options.check)(&LimitedRequest { parts: request, options }, cost);
-        if let Answer::Now(decision) = &answer
-            && self.delay(decision).is_zero()
-        {
-            return match self.judge(decision, is_grpc) {
-                Ok(permit) => Admission::Admitted(permit),
-                Err(refused) => Admission::Refused(refused),
-            };
-        }
-        let (layer, is_grpc) = (self.clone(), is_grpc());
-        Admission::Waiting(Box::pin(async move {
-            let decision = match answer {
-                Answer::Now(decision) => decision,
-                Answer::Later(decision) => decision.await,
-            };
-            sleep(layer.delay(&decision)).await;
-            layer.judge(&decision, || is_grpc)
-        }))
-    }
-
-    #[inline]
-    fn finish(permit: Permit, mut result: Result<Response<B>, E>) -> Result<Response<B>, E> {
-        if let (Some((layer, decision)), Ok(response)) = (permit, &mut result)
-            && !has_limit(response.headers())
-        {
-            layer.write_headers(&decision, response);
-        }
-        result
-    }
-}
+const NO_ADDRESS: &str = "the rate limit found no client address: with the feature `axum`, serve \
+    `app.into_make_service_with_connect_info::<SocketAddr>()`; with other servers, call `RateLimitLayer::peer`";
 
 impl<S> Layer<S> for RateLimitLayer {
-    type Service = Gated<Self, S>;
+    type Service = Layered<Self, S>;
 
     fn layer(&self, inner: S) -> Self::Service {
-        Gated::new(self.clone(), inner)
+        Layered { layer: self.clone(), inner }
     }
+}
+
+impl<S, A, B> Service<Request<A>> for Layered<RateLimitLayer, S>
+where
+    S: Service<Request<A>, Response = Response<B>> + Clone + Send + 'static,
+    S::Future: Send,
+    A: Send + 'static,
+    B: Default + 'static,
+{
+    type Response = Response<B>;
+    type Error = S::Error;
+    type Future = ResponseFuture<B, S::Error>;
+
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
+        self.inner.poll_ready(context)
+    }
+
+    // Decide here and not in `poll_ready`: callers may never use a service that is ready.
+    fn call(&mut self, request: Request<A>) -> Self::Future {
+        let options = &*self.layer.options;
+        let Options { headers: style, shadow, .. } = *options;
+        let (parts, body) = request.into_parts();
+        let answer = options.check(&parts).inspect_err(|reason| options.log(*reason));
+        let request = || Request::from_parts(parts, body);
+        match answer {
+            // Most requests need neither a wait nor a clone of the service.
+            Ok(Answer::Now(Some((decision, plan))))
+                if decision.is_allowed() && decision.delay().is_zero() && !shadow =>
+            {
+                ResponseFuture::new(with_headers(self.inner.call(request()), style, decision, plan))
+            }
+            answer => ResponseFuture::new(wait_or_refuse(
+                self.take_ready(),
+                request(),
+                answer,
+                style,
+                shadow,
+            )),
+        }
+    }
+}
+
+async fn wait_or_refuse<S, A, B: Default>(
+    service: S,
+    request: Request<A>,
+    answer: Result<Answer<Decided>, RefusalReason>,
+    style: HeaderStyle,
+    shadow: bool,
+) -> Result<Response<B>, S::Error>
+where
+    S: Service<Request<A>, Response = Response<B>>,
+{
+    let is_grpc = grpc::is_grpc(request.method(), request.version(), request.headers());
+    let decided = match answer {
+        Ok(answer) => answer.get().await.filter(|_| !shadow),
+        Err(_) if shadow => None,
+        Err(reason) => return Ok(Refusal::new(reason, None).response(is_grpc)),
+    };
+    // A connection may close during a wait, so `oneshot` checks again whether the service is ready.
+    let response = service.oneshot(request);
+    let Some((decision, plan)) = decided else { return response.await };
+    if !decision.is_allowed() {
+        let mut response =
+            Refusal::new(RefusalReason::RateLimited, decision.retry_after()).response(is_grpc);
+        style.write(response.headers_mut(), &plan, decision);
+        return Ok(response);
+    }
+    if !decision.delay().is_zero() {
+        tokio::time::sleep(decision.delay()).await;
+    }
+    with_headers(response, style, decision, plan).await
+}
+
+async fn with_headers<B, E>(
+    response: impl Future<Output = Result<Response<B>, E>>,
+    style: HeaderStyle,
+    decision: Decision,
+    plan: Plan,
+) -> Result<Response<B>, E> {
+    let mut result = response.await;
+    // Keep the headers of a limit inside this one, which may have refused the request.
+    if let Ok(response) = &mut result
+        && style != HeaderStyle::None
+        && !has_limit(response.headers())
+    {
+        style.write(response.headers_mut(), &plan, decision);
+    }
+    result
 }
 
 impl fmt::Debug for RateLimitLayer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("RateLimitLayer")
-            .field("quotas", &self.options.quotas)
+            .field("headers", &self.options.headers)
             .finish_non_exhaustive()
-    }
-}
-
-/// A request as limiters see it.
-struct LimitedRequest<'a> {
-    parts: &'a Parts,
-    options: &'a Options,
-}
-
-impl RuleRequest for LimitedRequest<'_> {
-    fn method(&self) -> &str {
-        self.parts.method.as_str()
-    }
-
-    fn path(&self) -> &str {
-        self.parts.uri.path()
-    }
-
-    fn client(&self) -> Option<ClientKey> {
-        let peer = (self.options.peer)(self.parts);
-        self.options.clients.key_from(peer, &self.parts.headers)
-    }
-
-    fn header(&self, name: &str) -> Option<&str> {
-        self.parts.headers.get(name)?.to_str().ok()
-    }
-
-    fn attribute(&self, name: &str) -> Option<&str> {
-        let (_, value) = self.options.attributes.iter().find(|(known, _)| **known == *name)?;
-        value(self.parts)
     }
 }

@@ -1,11 +1,12 @@
 use std::fmt;
 use std::time::Duration;
 
-use http::header::{RETRY_AFTER, WWW_AUTHENTICATE};
+use http::header::{CACHE_CONTROL, RETRY_AFTER, WWW_AUTHENTICATE};
 use http::{HeaderValue, Response, StatusCode};
 use voussoir_core::internal::RetryHint;
 
 use crate::grpc::{self, code};
+use crate::headers::whole_seconds;
 
 /// The answer to a request that a server layer refused.
 ///
@@ -44,6 +45,8 @@ pub enum RefusalReason {
     RateLimited,
     /// The request lacks the key of its limit: status 401, or `UNAUTHENTICATED`.
     KeyMissing,
+    /// The server did not pass the address of the client to the rate limit: status 500, or `INTERNAL`.
+    AddressMissing,
     /// The service is at its capacity: status 503, or `UNAVAILABLE`.
     Overloaded,
     /// There was no response in time: status 504, or `DEADLINE_EXCEEDED`.
@@ -56,6 +59,7 @@ impl RefusalReason {
         match self {
             Self::RateLimited => (StatusCode::TOO_MANY_REQUESTS, code::RESOURCE_EXHAUSTED),
             Self::KeyMissing => (StatusCode::UNAUTHORIZED, code::UNAUTHENTICATED),
+            Self::AddressMissing => (StatusCode::INTERNAL_SERVER_ERROR, code::INTERNAL),
             Self::Overloaded => (StatusCode::SERVICE_UNAVAILABLE, code::UNAVAILABLE),
             Self::TimedOut => (StatusCode::GATEWAY_TIMEOUT, code::DEADLINE_EXCEEDED),
         }
@@ -102,10 +106,11 @@ impl Refusal {
             }
         }
         if let Some(wait) = self.retry_after {
-            // Round up, or the client returns too early. Zero would mean at once.
-            let seconds = wait.as_secs() + u64::from(wait.subsec_nanos() > 0);
-            response.headers_mut().insert(RETRY_AFTER, seconds.max(1).into());
+            // Zero would mean at once.
+            response.headers_mut().insert(RETRY_AFTER, whole_seconds(wait).max(1).into());
         }
+        // A refusal is meant for one request.
+        response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
         response.extensions_mut().insert(self);
         response
     }
@@ -117,6 +122,7 @@ impl fmt::Display for Refusal {
         let reason = match self.reason {
             RefusalReason::RateLimited => "rate limited",
             RefusalReason::KeyMissing => "key missing",
+            RefusalReason::AddressMissing => "client address missing",
             RefusalReason::Overloaded => "overloaded",
             RefusalReason::TimedOut => "timed out",
         };

@@ -62,9 +62,9 @@ impl TimeoutLayer {
     }
 
     /// Returns the time for a request with these headers.
-    fn timeout_for(&self, headers: &HeaderMap) -> Duration {
+    fn timeout_for(&self, headers: &HeaderMap, is_grpc: bool) -> Duration {
         let asked = match &self.header {
-            _ if grpc::is_grpc(headers) => grpc::timeout(headers),
+            _ if is_grpc => grpc::timeout(headers),
             Some(name) => {
                 let millis = headers.get(name).and_then(|value| value.to_str().ok()?.parse().ok());
                 millis.map(Duration::from_millis)
@@ -98,8 +98,8 @@ where
     }
 
     fn call(&mut self, mut request: Request<A>) -> Self::Future {
-        let timeout = self.layer.timeout_for(request.headers());
-        let is_grpc = grpc::is_grpc(request.headers());
+        let is_grpc = grpc::is_grpc(request.method(), request.version(), request.headers());
+        let timeout = self.layer.timeout_for(request.headers(), is_grpc);
         if request.extensions().get().is_none_or(|earlier: &Deadline| earlier.remaining() > timeout)
         {
             request.extensions_mut().insert(Deadline::within(timeout));

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue};
 use voussoir::ConfigError;
-use voussoir::ratelimit::client_key::{self, ClientSource, TrustedProxies};
+use voussoir::tower::{ClientSource, Network, TrustedProxies};
 
 use crate::config;
 
@@ -32,42 +32,45 @@ impl Peer {
 /// The client that a request counts for.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum ClientKey {
-    Address(client_key::ClientKey),
+    Address(Network),
     /// The name of a client that proved it.
     Name(Arc<str>),
+}
+
+impl ClientKey {
+    /// Returns the key for the limiter. No name has the text of an address.
+    pub(crate) fn text(&self) -> String {
+        match self {
+            Self::Address(network) => network.to_string(),
+            Self::Name(name) => ["name ", name].concat(),
+        }
+    }
 }
 
 /// Finds the addresses of clients by the options in `[client]`.
 #[derive(Debug)]
 pub(crate) struct ClientAddresses {
     source: ClientSource,
-    ipv6_prefix: u8,
 }
 
 impl ClientAddresses {
     pub(crate) fn new(config: &config::Client) -> Result<Self, ConfigError> {
         let trusted = TrustedProxies::networks(config.trusted_proxies.iter().copied());
-        let ipv6_prefix = config.ipv6_prefix;
-        let source = ClientSource::builder().trust(trusted).ipv6_prefix(ipv6_prefix).build()?;
-        Ok(Self { source, ipv6_prefix })
+        Ok(Self { source: ClientSource::new(trusted).ipv6_prefix(config.ipv6_prefix)? })
     }
 
     /// Returns whether the headers of a peer tell the truth about the client.
     pub(crate) fn trusts(&self, peer: &Peer) -> bool {
-        self.source.trusted().trusts(peer.address)
+        self.source.trusts(peer.address)
     }
 
     /// Returns the address of the client.
     pub(crate) fn find(&self, peer: &Peer, headers: &HeaderMap) -> IpAddr {
-        if !self.trusts(peer) {
-            return peer.address;
-        }
-        self.source.address_from(Some(peer.address), headers).unwrap_or(peer.address)
+        self.source.address(Some(peer.address), headers).unwrap_or(peer.address)
     }
 
     /// Returns the key for the limit of an address.
     pub(crate) fn key(&self, address: IpAddr) -> ClientKey {
-        let key = client_key::ClientKey::with_ipv6_prefix(address, self.ipv6_prefix);
-        ClientKey::Address(key)
+        ClientKey::Address(self.source.network(address))
     }
 }

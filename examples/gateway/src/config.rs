@@ -19,8 +19,8 @@ use serde::Deserialize;
 use service::Error;
 use voussoir::balance::{Algorithm, EjectionPolicy};
 use voussoir::duration;
-use voussoir::ratelimit::TokenBucket;
-use voussoir::ratelimit::client_key::Network;
+use voussoir::ratelimit::Limit;
+use voussoir::tower::Network;
 
 pub use self::policy::Policy;
 pub use self::route::Route;
@@ -92,9 +92,9 @@ pub struct ClientLimit {
     /// The name of the limit in the `RateLimit` headers.
     pub name: String,
     /// The limit, such as `"10/s burst 50"`.
-    pub rate: TokenBucket,
+    pub rate: Limit,
     /// Other limits for clients with these plans.
-    pub plans: BTreeMap<String, TokenBucket>,
+    pub plans: BTreeMap<String, Limit>,
     /// The number of clients with a limit of their own.
     pub max_keys: usize,
 }

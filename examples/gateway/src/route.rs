@@ -19,7 +19,7 @@ use voussoir::breaker::{
     BreakerEvent, CircuitBreaker, CircuitBreakerBuilder, Policy, PolicyBuilder,
 };
 use voussoir::tower::{
-    Balanced, PolicyLayer, RateLimitLayer, ReplayBody, RequestError, ResponseFuture, TrackedBody,
+    Balanced, PolicyLayer, ReplayBody, RequestError, ResponseFuture, TrackedBody,
 };
 
 use crate::auth::Identity;
@@ -173,9 +173,8 @@ fn stack(
     mirror: Option<Balanced<Upstream>>,
 ) -> Stack {
     let policy = PolicyLayer::new(policy.clone()).classify(Classifier::Retry);
-    let limit = RateLimitLayer::by_key(Arc::clone(limits), Call::of);
     let layers = ServiceBuilder::new()
-        .option_layer(limits.is_enabled().then_some(limit))
+        .option_layer(limits.layer())
         .map_request(move |request: Request<RequestBody>| {
             if let Some(mirror) = &mirror {
                 send_copy(mirror, &request);

@@ -73,6 +73,8 @@ impl State {
         let config = Config::load(file)?;
         let plan = Plan::new(&config, Some(&old), &self.metrics)?;
         let log = RequestLog::open(&config.log)?;
+        plan.limits.apply()?;
+        plan.routes.iter().try_for_each(|route| route.limits.apply())?;
         for (name, cluster) in &plan.clusters {
             if old.clusters.get(name).is_none_or(|old| !Arc::ptr_eq(old, cluster)) {
                 health::start(cluster, &self.shutdown);

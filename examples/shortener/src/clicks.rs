@@ -11,7 +11,7 @@ use service::jobs::now;
 use tokio::time::timeout;
 use voussoir::TokioSleep;
 use voussoir::cache::store::{WriteBehind, WriteBehindConfig};
-use voussoir::ratelimit::client_key::ClientSource;
+use voussoir::tower::ClientSource;
 
 use crate::tables::{Row, Tables};
 
@@ -67,7 +67,7 @@ impl Clicks {
         if is_prefetch || ROBOTS.split(' ').any(|robot| name.contains(robot)) {
             return;
         }
-        let client = self.clients.address_from(Some(client), headers).unwrap_or(client);
+        let client = self.clients.address(Some(client), headers).unwrap_or(client);
         let click = Click {
             code: link.code.clone(),
             // Clocks differ, but a link is older than its clicks.

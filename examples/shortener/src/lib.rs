@@ -31,9 +31,8 @@ use axum::routing::{get, post};
 use service::channel::Channel;
 use service::jobs::{self, Jobs};
 use service::{Error, Objective, Page, Problem, Running, Shutdown, Signals, Store};
-use voussoir::ratelimit::KeyedLimiter;
-use voussoir::ratelimit::client_key::{ClientKey, ClientSource, TrustedProxies};
-use voussoir::tower::RateLimitLayer;
+use voussoir::ratelimit::RateLimiter;
+use voussoir::tower::{ClientSource, RateLimitLayer, TrustedProxies};
 
 pub use options::Options;
 
@@ -82,8 +81,8 @@ pub async fn start(options: Options) -> Result<Running, Error> {
     let shutdown = Shutdown::default();
 
     let trusted = TrustedProxies::networks(options.trust.iter().copied());
-    let clients = ClientSource::builder().trust(trusted).build()?;
-    let limiter = KeyedLimiter::<ClientKey, _>::builder(options.limit).build()?;
+    let clients = ClientSource::new(trusted);
+    let limiter = RateLimiter::new(options.limit);
     let limits = RateLimitLayer::new(limiter).clients(clients.clone());
 
     let channel = Channel::open(options.service.redis.as_deref(), "shortener").await?;

@@ -3,7 +3,7 @@
 use clap::Parser;
 use url::Url;
 use voussoir::ratelimit::Limit;
-use voussoir::ratelimit::client_key::Network;
+use voussoir::tower::Network;
 
 /// A URL shortener.
 #[derive(Clone, Debug, Parser)]

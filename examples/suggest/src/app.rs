@@ -9,7 +9,7 @@ use service::channel::{Channel, Message};
 use service::store::StoreError;
 use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
-use voussoir::ratelimit::client_key::{ClientSource, TrustedProxies};
+use voussoir::tower::{ClientSource, TrustedProxies};
 
 use crate::Options;
 use crate::key::Key;
@@ -55,7 +55,7 @@ impl App {
             tables: Tables::open(&options.service.store("suggest")?, key.hash("key")).await?,
             key,
             suggestions: Suggestions::new()?,
-            clients: ClientSource::builder().trust(proxies).build()?,
+            clients: ClientSource::new(proxies),
             channel: Channel::open(redis, "suggest").await?,
             rebuild: format!("rebuild {:016x}", getrandom::u64()?),
             people: options.people,

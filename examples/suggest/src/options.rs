@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Parser;
-use voussoir::ratelimit::client_key::Network;
+use voussoir::tower::Network;
 
 /// Search suggestions.
 #[derive(Clone, Debug, Parser)]

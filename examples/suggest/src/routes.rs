@@ -95,7 +95,8 @@ async fn search(
 ) -> Result<Page, Problem> {
     // Other pages could make their visitors search.
     if headers.get("sec-fetch-site").is_none_or(|site| site != "cross-site") {
-        let person = app.clients.key_from(Some(client.ip()), &headers);
+        let address = app.clients.address(Some(client.ip()), &headers);
+        let person = address.map(|address| app.clients.network(address));
         let person = person.map(|person| person.to_string()).unwrap_or_default();
         app.add(&search.q, &person, search.picked).await?;
     }

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use voussoir::Random;
-use voussoir::ratelimit::{Limit, Limiter};
+use voussoir::ratelimit::{Limit, ManualClock, RateLimiter};
 use voussoir::time::Nanos;
 use voussoir_benches::svg::{Picture, WIDTH};
 
@@ -23,10 +23,12 @@ struct Answers {
 
 fn check(limit: &str, requests: &[Nanos]) -> Answers {
     let limit: Limit = limit.parse().expect("the limit is valid");
-    let limiter = Limiter::builder(limit).build().expect("the limit is valid");
+    let clock = ManualClock::new();
+    let limiter = RateLimiter::builder(limit).clock(&clock).build().expect("the limit is valid");
     let mut answers = Answers::default();
     for &now in requests {
-        let decision = limiter.check_at(now);
+        clock.set(now);
+        let decision = limiter.check("all");
         if decision.is_allowed() {
             answers.allowed.push(now.saturating_add(decision.delay()));
         } else {

@@ -4,7 +4,6 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use voussoir_core::{Nanos, Random};
-use voussoir_ratelimit::{LimitAlgorithm, SlidingWindowCounter};
 
 const LIMIT: u32 = 100;
 const PERIOD: Duration = Duration::from_secs(60);
@@ -14,16 +13,17 @@ const PERIOD: Duration = Duration::from_secs(60);
 fn errors(load: f64, seed: u64) -> (f64, usize) {
     // High enough to deny nothing.
     const NEVER: u32 = 250_000;
-    let counter = SlidingWindowCounter::new(NEVER, PERIOD);
+    let (counter, clock) = crate::manual(&format!("sliding {NEVER}/min"));
     let mut random = Random::seeded(seed);
-    let (mut state, mut log) = (0, VecDeque::new());
+    let mut log = VecDeque::new();
     let (mut error, mut wrong, mut time) = (0.0, 0, 0.0);
     let mean = PERIOD.as_secs_f64() / (f64::from(LIMIT) * load);
     let requests = 100_000;
     for _ in 0..requests {
         time -= mean * (1.0 - random.fraction()).ln();
         let now = Nanos::from_duration(Duration::from_secs_f64(time));
-        let estimate = NEVER - counter.check_at(now, &mut state, 1).remaining();
+        clock.set(now);
+        let estimate = NEVER - counter.check("all").remaining();
         log.push_back(now);
         while log.front().is_some_and(|then| now.saturating_duration_since(*then) >= PERIOD) {
             log.pop_front();

@@ -13,14 +13,14 @@ use std::time::Duration;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{StreamExt, stream};
 use tokio::time::{self, Instant};
-use voussoir_core::{Random, TokioSleep};
-use voussoir_ratelimit::{KeyedLimiter, Limit, Limiter, TokenBucket};
+use voussoir_core::Random;
+use voussoir_ratelimit::{Limit, RateLimiter, TokenBucket};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
-fn limiter(limit: &str) -> Arc<Limiter<Limit>> {
+fn limiter(limit: &str) -> RateLimiter {
     let limit: Limit = limit.parse().expect(limit);
-    Arc::new(Limiter::builder(limit).build().expect("valid"))
+    RateLimiter::new(limit)
 }
 
 /// A crawler fetches ten pages at a time, and one image for each page that has arrived.
@@ -31,7 +31,7 @@ async fn a_crawler_uses_the_whole_rate() {
     {
         let limiter = limiter(limit);
         let fetch = async |page: u32| {
-            limiter.until_ready(TokioSleep).await.expect("allowed");
+            limiter.until_ready("all").await;
             time::sleep(Duration::from_millis(20)).await;
             page
         };
@@ -55,21 +55,21 @@ async fn a_crawler_uses_the_whole_rate() {
 #[tokio::test(start_paused = true)]
 async fn a_held_future_does_not_block_its_own_task() {
     let limiter = limiter("10/s burst 1");
-    limiter.until_ready(TokioSleep).await.expect("allowed");
-    let mut held = pin!(limiter.until_ready(TokioSleep));
+    limiter.until_ready("all").await;
+    let mut held = pin!(limiter.until_ready("all"));
     tokio::select! {
         biased;
-        _ = &mut held => unreachable!("no token yet"),
+        () = &mut held => unreachable!("no token yet"),
         () = time::sleep(Duration::from_millis(10)) => {
             let start = Instant::now();
-            let ready = time::timeout(DAY, limiter.until_ready(TokioSleep)).await;
-            assert!(matches!(ready, Ok(Ok(()))), "deadlock");
+            let ready = time::timeout(DAY, limiter.until_ready("all")).await;
+            assert!(matches!(ready, Ok(())), "deadlock");
             assert_eq!(start.elapsed(), Duration::from_millis(90));
         }
     }
     // The held future returns to its position and takes the next token.
     let start = Instant::now();
-    held.await.expect("allowed");
+    held.await;
     assert_eq!(start.elapsed(), Duration::from_millis(100));
 }
 
@@ -78,20 +78,20 @@ async fn a_held_future_does_not_block_its_own_task() {
 #[tokio::test(start_paused = true)]
 async fn a_held_future_does_not_block_others_after_a_large_one_gave_up() {
     let limiter = limiter("10/s burst 1000");
-    limiter.force_consume(1_000);
-    let mut large = Box::pin(limiter.until_ready_n(1_000, TokioSleep));
-    let mut held = pin!(limiter.until_ready(TokioSleep));
-    let mut third = pin!(limiter.until_ready(TokioSleep));
+    limiter.force_consume("all", 1_000);
+    let mut large = Box::pin(limiter.until_ready_n("all", 1_000));
+    let mut held = pin!(limiter.until_ready("all"));
+    let mut third = pin!(limiter.until_ready("all"));
     tokio::select! {
         biased;
         _ = &mut large => unreachable!("it needs 100 seconds"),
-        _ = &mut held => unreachable!("it is second in line"),
-        _ = &mut third => unreachable!("it is third in line"),
+        () = &mut held => unreachable!("it is second in line"),
+        () = &mut third => unreachable!("it is third in line"),
         () = time::sleep(Duration::from_millis(1)) => {}
     }
     drop(large);
     let start = Instant::now();
-    third.await.expect("allowed");
+    third.await;
     assert!(start.elapsed() <= Duration::from_millis(200), "{:?}", start.elapsed());
 }
 
@@ -105,13 +105,13 @@ async fn a_busy_consumer_does_not_block_another() {
         tokio::spawn(async move {
             time::sleep(Duration::from_millis(500)).await;
             for _ in 0..3 {
-                limiter.until_ready(TokioSleep).await.expect("allowed");
+                limiter.until_ready("all").await;
             }
             start.elapsed()
         })
     };
     let pages = stream::iter(0..).then(async |page: u32| {
-        limiter.until_ready(TokioSleep).await.expect("allowed");
+        limiter.until_ready("all").await;
         page
     });
     let mut pages = pin!(pages);
@@ -130,7 +130,7 @@ async fn a_busy_consumer_does_not_block_another() {
 async fn joined_futures_make_progress() {
     let limiter = limiter("10/s burst 1");
     let start = Instant::now();
-    let wait = || limiter.until_ready(TokioSleep);
+    let wait = || limiter.until_ready("all");
     let joined = async { tokio::join!(wait(), wait(), wait(), wait(), wait()) };
     assert!(time::timeout(DAY, joined).await.is_ok(), "deadlock");
     assert_eq!(start.elapsed(), Duration::from_millis(400));
@@ -140,14 +140,12 @@ async fn joined_futures_make_progress() {
 #[tokio::test(start_paused = true)]
 async fn late_futures_do_not_cause_a_burst() {
     let limiter = limiter("10/s burst 2");
-    let mut waiting: FuturesUnordered<_> =
-        (0..20).map(|_| limiter.until_ready(TokioSleep)).collect();
+    let mut waiting: FuturesUnordered<_> = (0..20).map(|_| limiter.until_ready("all")).collect();
     let mut served = Vec::new();
     while !waiting.is_empty() {
         // Poll rarely: all timers have fired by now.
         time::sleep(Duration::from_secs(1)).await;
-        while let Ok(Some(ready)) = time::timeout(Duration::ZERO, waiting.next()).await {
-            ready.expect("allowed");
+        while let Ok(Some(())) = time::timeout(Duration::ZERO, waiting.next()).await {
             served.push(Instant::now());
         }
     }
@@ -161,15 +159,15 @@ async fn futures_dropped_at_random_lose_no_tokens() {
     for seed in 0..crate::size(20, 2_000) {
         let mut random = Random::seeded(seed);
         let bucket = TokenBucket::per_second(10).burst(1);
-        let limiter = KeyedLimiter::<u64>::builder(bucket).build();
-        let limiter = Arc::new(limiter.expect("valid"));
+        let limiter = RateLimiter::builder(bucket).build();
+        let limiter = limiter.expect("valid");
         let patience = |random: &mut Random| random.up_to(Duration::from_secs(3));
         let tasks: Vec<_> = (0..60)
             .map(|number| {
                 let (limiter, patience) = (limiter.clone(), patience(&mut random));
                 tokio::spawn(async move {
                     let key = number % 2;
-                    let ready = limiter.until_ready(&key, TokioSleep);
+                    let ready = limiter.until_ready(&key);
                     if number < 40 {
                         return time::timeout(patience, ready).await.is_ok();
                     }
@@ -193,8 +191,8 @@ async fn futures_dropped_at_random_lose_no_tokens() {
 /// Threads that check and tasks that wait use one limiter on a runtime with one worker.
 #[test]
 fn threads_and_tasks_share_a_limiter() {
-    let limiter = Limiter::builder(TokenBucket::per_second(10_000).burst(10)).build();
-    let limiter = Arc::new(limiter.expect("valid"));
+    let limiter = RateLimiter::builder(TokenBucket::per_second(10_000).burst(10)).build();
+    let limiter = limiter.expect("valid");
     let served = Arc::new(AtomicUsize::new(0));
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
     let runtime = runtime.worker_threads(1).enable_time().build().expect("a runtime");
@@ -202,7 +200,7 @@ fn threads_and_tasks_share_a_limiter() {
         for _ in 0..2 {
             scope.spawn(|| {
                 while served.load(Ordering::Relaxed) < 200 {
-                    let _ = limiter.check();
+                    let _ = limiter.check("all");
                     // Leave tokens for the tasks: checks do not wait in line.
                     std::thread::sleep(Duration::from_millis(1));
                 }
@@ -212,7 +210,7 @@ fn threads_and_tasks_share_a_limiter() {
             .map(|_| {
                 let (limiter, served) = (limiter.clone(), served.clone());
                 runtime.spawn(async move {
-                    limiter.until_ready(TokioSleep).await.expect("allowed");
+                    limiter.until_ready("all").await;
                     served.fetch_add(1, Ordering::Relaxed);
                 })
             })

@@ -1,30 +1,31 @@
 //! The integration tests of `voussoir-ratelimit`, in one binary: each module checks one claim.
 
 mod accuracy;
-mod auto_traits;
-mod claims;
-mod client_key;
 #[cfg(feature = "tokio")]
 mod composition;
-#[cfg(feature = "http")]
-mod http;
-mod late;
 mod limiter;
 mod memory;
+mod model;
 mod observe;
-mod operations;
 mod oracle;
-mod paths;
-mod rules;
-#[cfg(feature = "serde")]
-mod rules_serde;
-mod shared;
-mod shared_faults;
-mod support;
-mod tiers;
+mod plans;
+mod text;
 #[cfg(feature = "tokio")]
 mod waiting;
-mod windows;
+
+use voussoir_ratelimit::{Limit, ManualClock, Plan, RateLimiter};
+
+/// Returns a plan with the limits in `text`, which commas separate.
+fn plan(name: &str, text: &str) -> Plan {
+    let mut limits = text.split(',').map(|text| text.parse::<Limit>().expect(text));
+    let first = Plan::new(name, limits.next().unwrap());
+    limits.fold(first, Plan::and)
+}
+
+fn manual(limits: &str) -> (RateLimiter, ManualClock) {
+    let clock = ManualClock::new();
+    (RateLimiter::builder(plan("default", limits)).clock(&clock).build().unwrap(), clock)
+}
 
 /// Returns `long` if the environment variable `VOUSSOIR_LONG` is set, and `short` otherwise.
 fn size<T>(short: T, long: T) -> T {

@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 
 use voussoir_core::ManualClock;
 use voussoir_ratelimit::observe::LimiterEvent;
-use voussoir_ratelimit::{KeyedLimiter, Limiter, TokenBucket};
+use voussoir_ratelimit::{RateLimiter, TokenBucket};
 
 /// Four requests at once: two allowed, one denied, and one that can never be allowed.
 const BUCKET: TokenBucket = TokenBucket::per_second(2);
@@ -15,36 +15,30 @@ fn limiters_report_every_decision() {
     let observer = || {
         let seen = Arc::clone(&seen);
         move |event: &LimiterEvent<'_>| {
-            seen.lock().expect("no panic before").push((event.outcome(), event.is_allowed()));
+            seen.lock()
+                .expect("no panic before")
+                .push((event.outcome(), event.decision.is_allowed()));
         }
     };
     let expected =
         [("allowed", true), ("allowed", true), ("denied", false), ("exceeds_capacity", false)];
 
-    let direct = Limiter::builder(BUCKET).observer(observer()).clock(ManualClock::new()).build();
-    let direct = direct.expect("valid");
-    for n in [1, 1, 1, 3] {
-        let _ = direct.check_n(n);
-        let _ = direct.peek_n(n);
-    }
-    assert_eq!(std::mem::take(&mut *seen.lock().expect("no panic")), expected);
-
-    let keyed = KeyedLimiter::<u8>::builder(BUCKET).observer(observer()).clock(ManualClock::new());
+    let keyed = RateLimiter::builder(BUCKET).observer(observer()).clock(&ManualClock::new());
     let keyed = keyed.build().expect("valid");
     for n in [1, 1, 1, 3] {
         let _ = keyed.check_n(&7, n);
-        let _ = keyed.peek_n(&7, n);
+        let _ = keyed.peek(&7);
     }
     assert_eq!(*seen.lock().expect("no panic"), expected);
 }
 
 #[test]
 fn a_panicking_observer_harms_no_call() {
-    let builder = Limiter::builder(BUCKET).clock(ManualClock::new());
+    let builder = RateLimiter::builder(BUCKET).clock(&ManualClock::new());
     let limiter = builder.observer(|_: &LimiterEvent<'_>| panic!("expected")).build();
     let limiter = limiter.expect("valid");
-    assert!(limiter.check_n(2).is_allowed());
-    assert!(!limiter.check().is_allowed());
+    assert!(limiter.check_n("all", 2).is_allowed());
+    assert!(!limiter.check("all").is_allowed());
 }
 
 #[cfg(feature = "metrics")]
@@ -56,10 +50,9 @@ mod metrics {
     use metrics::{
         Counter, Gauge, Histogram, Key, KeyName, Metadata, Recorder, SharedString, Unit,
     };
-    use voussoir_ratelimit::observe;
-    use voussoir_ratelimit::rules::{MissingKey, Rule, RuleKey, RuleLimiter, RuleOrder, RuleSet};
+    use voussoir_ratelimit::{RateLimiter, observe};
 
-    use crate::support::RequestInfo;
+    use crate::plan;
 
     /// Keeps counters by their name and labels.
     #[derive(Default)]
@@ -86,20 +79,13 @@ mod metrics {
     }
 
     #[test]
-    fn decisions_are_counted_by_rule_and_outcome_and_not_by_key() {
+    fn decisions_are_counted_by_plan_and_outcome_and_not_by_key() {
         let memory = Memory::default();
         metrics::with_local_recorder(&memory, || {
-            let rule = |name: &str, key| Rule::new(name, "1/h".parse().expect("valid"), key);
-            let rules = [
-                rule("tried", RuleKey::all()).shadow(true),
-                rule("login", RuleKey::header("x-key")).missing(MissingKey::Refuse),
-            ];
-            let set = RuleSet::new(RuleOrder::FirstMatch, rules).expect("valid");
-            let limiter = RuleLimiter::builder(set).observer(observe::metrics("api")).build();
-            let limiter = limiter.expect("valid");
-            let request = RequestInfo { headers: &[("x-key", "secret")], ..RequestInfo::default() };
-            for request in [request, request, RequestInfo::default()] {
-                let _ = limiter.check(&request);
+            let limiter = RateLimiter::builder(plan("free", "1/h")).plan(plan("pro", "9/h"));
+            let limiter = limiter.observer(observe::metrics("api")).build().expect("valid");
+            for plan in ["free", "unknown", "pro", "pro"] {
+                let _ = limiter.check_plan("secret", Some(plan), 1);
             }
         });
         let counters = memory.0.into_inner().expect("no panic before");
@@ -110,11 +96,9 @@ mod metrics {
         assert_eq!(
             counted.collect::<Vec<_>>(),
             [
-                ("rule = login, outcome = allowed, shadow = false", 1),
-                ("rule = login, outcome = denied, shadow = false", 1),
-                ("rule = login, outcome = key_missing, shadow = false", 1),
-                ("rule = tried, outcome = allowed, shadow = true", 1),
-                ("rule = tried, outcome = denied, shadow = true", 2),
+                ("plan = free, outcome = allowed", 1),
+                ("plan = free, outcome = denied", 1),
+                ("plan = pro, outcome = allowed", 2),
             ]
         );
     }
@@ -129,7 +113,7 @@ mod tracing {
     use tracing::span::{Attributes, Id, Record};
     use tracing::{Event, Metadata, Subscriber};
     use voussoir_core::ManualClock;
-    use voussoir_ratelimit::{Limiter, observe};
+    use voussoir_ratelimit::{RateLimiter, observe};
 
     /// Keeps each event as a line.
     #[derive(Clone, Default)]
@@ -169,9 +153,9 @@ mod tracing {
     fn a_decision_is_an_event() {
         let lines = Lines::default();
         tracing::subscriber::with_default(lines.clone(), || {
-            let builder = Limiter::builder(super::BUCKET).clock(ManualClock::new());
+            let builder = RateLimiter::builder(super::BUCKET).clock(&ManualClock::new());
             let limiter = builder.observer(observe::tracing("mail")).build().expect("valid");
-            let _ = (limiter.check_n(2), limiter.check());
+            let _ = (limiter.check_n("all", 2), limiter.check("all"));
         });
         let target = "voussoir::ratelimit";
         let lines = lines.0.lock().expect("no panic before");
@@ -181,4 +165,13 @@ mod tracing {
         assert!(lines[1].starts_with(&format!("DEBUG {target}")), "{}", lines[1]);
         assert!(lines[1].contains("request denied; retry after 500ms"), "{}", lines[1]);
     }
+}
+
+#[test]
+fn an_observer_can_use_its_limiter() {
+    static LIMITER: std::sync::OnceLock<RateLimiter> = std::sync::OnceLock::new();
+    let builder =
+        RateLimiter::builder(BUCKET).observer(|_| LIMITER.get().unwrap().refund("ada", 1));
+    let limiter = LIMITER.get_or_init(|| builder.build().unwrap());
+    assert!((0..9).all(|_| limiter.check("ada").is_allowed()));
 }

@@ -1,351 +1,173 @@
-//! Compares the token bucket with one that counts in exact fractions.
+//! Each algorithm, alone and in plans, agrees with its naive model, and keeps its documented bound.
 
 use std::time::Duration;
 
 use proptest::prelude::*;
 use voussoir_core::Nanos;
-use voussoir_ratelimit::{LimitAlgorithm, TokenBucket};
+use voussoir_ratelimit::Decision;
 
-/// Counts time in units of 1/tokens ns: a nanosecond has `tokens` units, and a token has `period`
-/// units.
-struct Exact {
-    tokens: i128,
-    period: i128,
-    burst: i128,
-    full_at: i128,
+use crate::model::Model;
+use crate::{manual, plan};
+
+/// `N` is the count, and `P` the period.
+const FORMS: &[&str] = &[
+    "N/P",
+    "N/P burst 7",
+    "leaky N/P",
+    "leaky N/P queue 5",
+    "fixed N/P",
+    "fixed N/P start 777ns",
+    "fixed N/P anchored",
+    "fixed N/P burst 99",
+    "sliding N/P",
+    "log N/P",
+];
+
+fn text(form: &str, count: u32, period: u64) -> String {
+    form.replace('N', &count.to_string()).replace('P', &format!("{period}ns"))
 }
 
-impl Exact {
-    fn of(bucket: &TokenBucket) -> Self {
-        Self {
-            tokens: bucket.tokens().into(),
-            period: i128::try_from(bucket.period().as_nanos()).expect("10,000 days at most"),
-            burst: bucket.capacity().into(),
-            full_at: 0,
+fn nanos(time: Duration) -> i128 {
+    time.as_nanos().cast_signed()
+}
+
+/// Checks all figures of a decision, and counts the request in the models.
+fn compare(models: &mut [Model], now: i128, decision: Decision) {
+    let cost = decision.cost();
+    let before = models.to_vec();
+    let fits = |time| before.iter().all(|model| cost <= model.remaining(time));
+    let is_first = |after: Duration, holds: &dyn Fn(i128) -> bool| {
+        holds(now + nanos(after)) && (after.is_zero() || !holds(now + nanos(after) - 1))
+    };
+    assert_eq!(decision.is_allowed(), fits(now));
+    assert_eq!(decision.exceeds_capacity(), before.iter().any(|it| cost > it.limit.capacity()));
+    assert!(decision.retry_after().is_none_or(|wait| is_first(wait, &fits)), "{decision:?}");
+    let index = decision.limit_index();
+    if decision.is_allowed() && cost > 0 {
+        for model in &mut *models {
+            model.add(now, cost.into());
         }
+        let is_queue = |model: &&Model| model.limit.to_string().contains("queue");
+        assert!(is_first(decision.delay(), &|time| before
+            .iter()
+            .filter(is_queue)
+            .all(|it| it.used(time) == 0)));
     }
-
-    /// Returns how many units are left after the request. A negative result means that it must be
-    /// denied.
-    fn room(&self, now: u64, n: u32) -> i128 {
-        let now = i128::from(now) * self.tokens;
-        let after = self.full_at.max(now) + i128::from(n) * self.period;
-        now + self.burst * self.period - after
-    }
-
-    fn take(&mut self, now: u64, n: u32) {
-        let now = i128::from(now) * self.tokens;
-        self.full_at = self.full_at.max(now) + i128::from(n) * self.period;
-    }
-}
-
-/// Generates steps of time: most are short compared to the distance of tokens, some are long, some
-/// go back.
-fn step() -> impl Strategy<Value = i64> {
-    prop_oneof![
-        3 => Just(0),
-        6 => 0..100_i64,
-        6 => 0..2_000_000_i64,
-        3 => 0..3_000_000_000_i64,
-        1 => 0..4_000_000_000_000_i64,
-        1 => -2_000_000_000..0_i64,
-    ]
-}
-
-fn requests() -> impl Strategy<Value = Vec<(i64, u32)>> {
-    prop::collection::vec(
-        (step(), prop_oneof![5 => Just(1_u32), 2 => 0..20_u32, 1 => any::<u32>()]),
-        1..300,
-    )
-}
-
-fn bucket() -> impl Strategy<Value = TokenBucket> {
-    let tokens = prop_oneof![1..20_u32, 1..2_000_000_u32, any::<u32>()];
-    let period = prop_oneof![
-        Just(1_000_000_000_u64),
-        Just(60_000_000_000),
-        1..1_000_u64,
-        1..1_000_000_000_000_u64,
-        Just(86_400_000_000_000 * 365),
-    ];
-    let burst = prop_oneof![1..5_u32, 1..10_000_u32, any::<u32>()];
-    (tokens, period, burst)
-        .prop_map(|(tokens, period, burst)| {
-            TokenBucket::new(tokens, Duration::from_nanos(period)).burst(burst)
-        })
-        .prop_filter("a configuration that is allowed", |bucket| bucket.validate().is_ok())
+    assert_eq!(decision.remaining(), models[index].remaining(now));
+    assert!(
+        is_first(decision.reset_after(), &|time| models[index].used(time) == 0),
+        "{decision:?}"
+    );
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(cases()))]
+    #![proptest_config(ProptestConfig::with_cases(crate::size(1_000, 100_000)))]
 
-    /// Greedy clients retry as soon as the decision says so.
     #[test]
-    fn the_bound_of_burst_and_rate_holds_in_any_time(
-        bucket in bucket(),
-        requests in requests(),
-        start in 0..1_u64 << 60,
-        is_greedy in any::<bool>(),
+    fn decisions_equal_those_of_the_models(
+        forms in prop::collection::vec(prop::sample::select(FORMS), 1..3),
+        mut count in 1..12_u32,
+        period in prop_oneof![Just(1_000), 1_000..100_000_000_000_u64],
+        steps in prop::collection::vec((0..12, 0..6_u32, prop_oneof![Just(0), 0..4_u64, 0..50_u64]), 1..80),
     ) {
-        let Exact { tokens, period, burst, .. } = Exact::of(&bucket);
-        // The clock's reading is rounded by less than a tick. There are up to four ticks per
-        // nanosecond, but at most 2^62 in a full bucket.
-        let tick = period / (4 * period / tokens).min((1 << 62) / burst) + 1;
-        let (mut state, mut now) = (0, start);
-        let mut passed = Vec::<(u64, u32)>::new();
-        for (step, n) in requests {
-            now = now.saturating_add(step.unsigned_abs());
-            let decision = bucket.check_at(Nanos::from_nanos(now), &mut state, n);
-            let wait = decision.retry_after().filter(|_| is_greedy);
-            if let Some(wait) = wait {
-                now = Nanos::from_nanos(now).saturating_add(wait).as_nanos();
-                // After 73 years, the clock of the bucket can stand still.
-                if now > 1 << 61 {
-                    break;
+        let limits = |count| {
+            let each = forms.iter().zip(1..).map(|(form, factor)| text(form, count, period * factor));
+            each.collect::<Vec<_>>().join(",")
+        };
+        let (limiter, clock) = manual(&limits(count));
+        let mut models: Vec<_> = plan("a", &limits(count)).limits().iter().copied().map(Model::new).collect();
+        clock.set(Nanos::from_nanos(1_800_000_000_000_000_000));
+        let now = || nanos(clock.now().as_duration());
+        for (action, cost, twentieths) in steps {
+            let time = Duration::from_nanos(period * twentieths / 20);
+            clock.advance(time);
+            let decision = limiter.check_n("ada", cost);
+            compare(&mut models, now(), decision);
+            match action {
+                0 => {
+                    limiter.refund("ada", cost + 1);
+                    for model in &mut models {
+                        model.add(now(), -i128::from(cost + 1));
+                    }
                 }
-                prop_assert!(bucket.check_at(Nanos::from_nanos(now), &mut state, n).is_allowed());
+                1 if decision.is_allowed() && cost > 0 => {
+                    let from = now();
+                    clock.set(clock.now().saturating_sub(time * cost));
+                    for model in &mut models {
+                        model.set_back(from, now());
+                    }
+                }
+                2 => {
+                    // A fixed window forgives tokens above its capacity, which its model does not know.
+                    let least = models.iter().filter(|it| it.limit.to_string().starts_with("fixed"));
+                    let least = least.map(|it| it.used(now())).max().unwrap_or(0);
+                    count = (cost * 2 + 1).max(least.try_into().unwrap());
+                    let plan = plan("default", &limits(count));
+                    for (model, limit) in models.iter_mut().zip(plan.limits()) {
+                        model.reconfigure(now(), *limit);
+                    }
+                    limiter.reconfigure(vec![plan]).unwrap();
+                }
+                _ => {}
             }
-            if decision.is_allowed() || wait.is_some() {
-                passed.push((now, n));
-            }
-        }
-        for (index, (from, _)) in passed.iter().enumerate() {
-            let mut sum = 0;
-            for (to, n) in &passed[index..] {
-                sum += i128::from(*n);
-                let most = burst * period + i128::from(to - from) * tokens + tick;
-                prop_assert!(sum * period <= most, "{bucket}: {sum} in {} ns", to - from);
-            }
-        }
-    }
-
-    /// Decisions may differ only if the exact margin is below the resolution of the bucket.
-    #[test]
-    fn decides_like_exact_arithmetic(bucket in bucket(), requests in requests(), start in 0..1_u64 << 60) {
-        let mut exact = Exact::of(&bucket);
-        let mut state = 0;
-        let mut now = start;
-        // A tick in units: a quarter of a nanosecond, or 2^-62 of the full bucket if that is more.
-        // The clock is rounded twice, so the bound is two ticks.
-        let tick = (exact.tokens / 4 + 1).max((exact.burst * exact.period) >> 61);
-        for (step, n) in requests {
-            now = now.saturating_add_signed(step);
-            let decision = bucket.check_at(Nanos::from_nanos(now), &mut state, n);
-            let room = exact.room(now, n);
-            if decision.is_allowed() != (room >= 0) && n > 0 {
-                prop_assert!(room.abs() <= 2 * tick, "{bucket}: room {room}, tick {tick}");
-            }
-            prop_assert_eq!(decision.exceeds_capacity(), n > bucket.capacity());
-            if decision.is_allowed() && n > 0 {
-                exact.take(now, n);
-            }
+            compare(&mut models.clone(), now(), limiter.peek("ada"));
         }
     }
 
     #[test]
-    fn decides_exactly_where_tokens_are_whole_nanoseconds_apart(
-        distance in 1..10_000_000_u64,
-        burst in 1..10_000_u32,
-        requests in requests(),
-    ) {
-        let bucket = TokenBucket::new(1, Duration::from_nanos(distance)).burst(burst);
-        let mut exact = Exact::of(&bucket);
-        let (mut state, mut now) = (0, 1_u64 << 50);
-        for (step, n) in requests {
-            now = now.saturating_add_signed(step);
-            let decision = bucket.check_at(Nanos::from_nanos(now), &mut state, n);
-            prop_assert_eq!(decision.is_allowed(), exact.room(now, n) >= 0 || n == 0);
-            if decision.is_allowed() && n > 0 {
-                exact.take(now, n);
-            }
-        }
-    }
-
-    #[test]
-    fn retry_after_is_the_first_nanosecond_that_passes(
-        bucket in bucket(),
-        now in 0..1_u64 << 60,
-        spent in 0..u32::MAX,
-        n in 1..u32::MAX,
-    ) {
-        let now = Nanos::from_nanos(now);
-        let (spent, n) = (spent % bucket.capacity() + 1, n % bucket.capacity() + 1);
-        let mut state = 0;
-        prop_assert!(bucket.check_at(now, &mut state, spent).is_allowed());
-        let decision = bucket.check_at(now, &mut state, n);
-        match decision.retry_after() {
-            None => prop_assert!(decision.is_allowed()),
-            Some(wait) => {
-                prop_assert!(wait > Duration::ZERO);
-                let then = now.saturating_add(wait);
-                let early = then.saturating_sub(Duration::from_nanos(1));
-                prop_assert!(!bucket.peek_at(early, &state, n).is_allowed());
-                // Some buckets refill after the last time that `Nanos` can hold.
-                prop_assert!(then == Nanos::MAX || bucket.peek_at(then, &state, n).is_allowed());
-            }
-        }
-    }
-
-    #[test]
-    fn remaining_and_reset_are_what_they_say(
-        bucket in bucket(),
-        now in 0..1_u64 << 60,
-        spent in any::<u32>(),
-    ) {
-        let now = Nanos::from_nanos(now);
-        let spent = spent % bucket.capacity() + 1;
-        let mut state = 0;
-        let decision = bucket.check_at(now, &mut state, spent);
-        let left = decision.remaining();
-        prop_assert_eq!(left, bucket.capacity() - spent);
-        if left > 0 {
-            prop_assert!(bucket.peek_at(now, &state, left).is_allowed());
-        }
-        if let Some(more) = left.checked_add(1) {
-            prop_assert!(!bucket.peek_at(now, &state, more).is_allowed());
-        }
-        let full = now.saturating_add(decision.reset_after());
-        prop_assert!(full == Nanos::MAX || bucket.is_idle_at(full, &state));
-        prop_assert!(!bucket.is_idle_at(full.saturating_sub(Duration::from_nanos(1)), &state));
-    }
-
-    #[test]
-    fn a_denial_and_a_cost_of_zero_leave_the_state(
-        bucket in bucket(),
-        state in any::<u64>(),
-        now in any::<u64>(),
-        n in any::<u32>(),
-    ) {
-        let mut after = state;
-        let decision = bucket.check_at(Nanos::from_nanos(now), &mut after, n);
-        if !decision.is_allowed() || n == 0 {
-            prop_assert_eq!(after, state);
-        }
-        prop_assert!(decision.is_allowed() || n > 0);
-        // No state causes an overflow.
-        let _ = (decision.remaining(), decision.retry_after(), decision.reset_after());
-    }
-}
-
-fn cases() -> u32 {
-    crate::size(1_000, 50_000)
-}
-
-/// Polls every `step` and returns how many requests were allowed.
-fn admitted(bucket: TokenBucket, step: Duration, during: Duration) -> u64 {
-    let start = Nanos::from_secs(1_000_000);
-    let (mut state, mut now, mut count) = (0, start, 0);
-    while now.saturating_duration_since(start) <= during {
-        while bucket.check_at(now, &mut state, 1).is_allowed() {
-            count += 1;
-        }
-        now = now.saturating_add(step);
-    }
-    count
-}
-
-/// The crate ratelimit 2.0.0 rounds the refill at each poll. Polled every 100, 119, and 1000 µs, it
-/// allowed only 36, 30, and 57 requests.
-#[test]
-fn polling_often_loses_no_tokens() {
-    let once_a_minute = TokenBucket::per_minute(1);
-    for micros in [60, 100, 119, 1000, 7777] {
-        let count =
-            admitted(once_a_minute, Duration::from_micros(micros), Duration::from_secs(3600));
-        assert!((60..=61).contains(&count), "{count} admitted, polled every {micros} µs");
-    }
-}
-
-#[test]
-fn a_greedy_client_gets_the_burst_and_the_rate() {
-    let bucket = TokenBucket::per_second(1_000).burst(50);
-    let count = admitted(bucket, Duration::from_micros(500), Duration::from_secs(1_000));
-    assert_eq!(count, 50 + 1_000_000);
-}
-
-/// Takes half a bucket as soon as it is available, for a day. The bucket is never full, so every
-/// lost fraction shows.
-#[test]
-fn the_long_run_rate_is_never_above_and_below_by_less_than_a_billionth() {
-    let rates = [1, 3, 7, 333, 999_983, 1_000_000, 3_000_000, 300_000_000, 700_000_000];
-    for rate in rates.into_iter().chain([999_999_937, 1_000_000_000, 2_000_000_000, 3_999_999_979])
-    {
-        let half = (rate / 2).max(1);
-        let bucket = TokenBucket::per_second(rate).burst(2 * half);
-        let start = Nanos::from_secs(1_000_000);
-        let end = start.saturating_add(Duration::from_secs(24 * 3600));
-        let (mut state, mut now, mut taken) = (0, start, 0_u128);
-        assert!(bucket.check_at(now, &mut state, 2 * half).is_allowed());
-        while now < end {
-            let wait =
-                bucket.peek_at(now, &state, half).retry_after().expect("less than half is there");
-            now = now.saturating_add(wait);
-            assert!(bucket.check_at(now, &mut state, half).is_allowed());
-            taken += u128::from(half);
-        }
-        let elapsed = now.saturating_duration_since(start).as_nanos();
-        let (ideal, ours) = (elapsed * u128::from(rate), taken * 1_000_000_000);
-        // Half a bucket can still be missing, and the last one can be a tick early.
-        assert!(ours <= ideal + u128::from(rate) / 4, "{rate}/s: {ours} above {ideal}");
-        assert!(
-            ideal <= ours + ideal / 1_000_000_000 + u128::from(rate),
-            "{rate}/s: {ours}, {ideal}"
-        );
-    }
-}
-
-/// governor 0.10.4 allows this in release builds, because a product wraps.
-#[test]
-fn a_cost_whose_product_overflows_exceeds_the_capacity() {
-    let bucket = TokenBucket::per_hour(1).burst(2);
-    for n in [3, 5_124_097, u32::MAX] {
-        let decision = bucket.check_at(Nanos::from_secs(1), &mut 0, n);
-        assert!(decision.exceeds_capacity() && !decision.is_allowed(), "{n}");
-        assert_eq!(decision.retry_after(), None);
-    }
-}
-
-/// governor 0.10.4 gives 121,186 tokens here.
-#[test]
-fn the_largest_burst_of_the_slowest_rate_is_all_there() {
-    let bucket = TokenBucket::per_day(1).burst(u32::MAX);
-    let mut state = 0;
-    let now = Nanos::from_secs(60);
-    assert!(bucket.check_at(now, &mut state, u32::MAX - 1).is_allowed());
-    assert!(bucket.check_at(now, &mut state, 1).is_allowed());
-    let refused = bucket.check_at(now, &mut state, 1);
-    let wait = refused.retry_after().expect("it fits, later");
-    let day = Duration::from_secs(24 * 3600);
-    assert!(wait <= day && wait + Duration::from_millis(1) > day, "{wait:?}");
-}
-
-#[test]
-fn time_stands_still_at_its_end_and_grants_nothing() {
-    let bucket = TokenBucket::per_second(4).burst(2);
-    let mut state = 0;
-    for now in [u64::MAX - 1, u64::MAX] {
-        assert!(bucket.check_at(Nanos::from_nanos(now), &mut state, 1).is_allowed());
-    }
-    assert!(!bucket.check_at(Nanos::MAX, &mut state, 1).is_allowed());
-}
-
-#[test]
-fn invalid_configurations_are_rejected() {
-    let second = Duration::from_secs(1);
-    let refusals = [
-        (TokenBucket::new(0, second), "invalid tokens 0: expected 1 or more"),
-        (TokenBucket::per_second(1).burst(0), "invalid burst 0: expected 1 or more"),
-        (TokenBucket::new(1, Duration::ZERO), "invalid period 0s: expected 1ns to 10000d"),
-        (TokenBucket::new(1, Duration::MAX), "expected 1ns to 10000d"),
-        (
-            TokenBucket::new(5, Duration::from_nanos(1)),
-            "invalid tokens 5: expected at most 4 per nanosecond",
+    fn no_period_has_more_requests_than_documented(
+        (limit, most) in prop::sample::select(
+            &[("9/s burst 3", 12), ("leaky 9/s queue 5", 9), ("fixed 9/s", 18), ("sliding 9/s", 17), ("log 9/s", 9)][..],
         ),
-    ];
-    for (bucket, message) in refusals {
-        let error = bucket.validate().expect_err(message);
-        assert!(error.to_string().contains(message), "{error}");
-        // Even without validation, the bucket denies everything and does not panic.
-        assert!(!bucket.check_at(Nanos::from_secs(9), &mut 0, 1).is_allowed());
+        pauses in prop::collection::vec(prop_oneof![9 => 0..20_u64, 1 => 0..900_u64], 100),
+    ) {
+        let (limiter, clock) = manual(limit);
+        let mut times = Vec::new();
+        for pause in pauses {
+            clock.advance(Duration::from_millis(pause));
+            times.extend(limiter.check("ada").into_result().map(|it| clock.now().as_duration() + it.delay()));
+        }
+        prop_assert!(times.windows(most + 1).all(|times| times[most] >= times[0] + Duration::from_secs(1)));
     }
+
+    #[test]
+    fn extreme_figures_never_overflow(
+        steps in prop::collection::vec((
+            prop::sample::select(&["N/P debt N", "1/P burst N", "leaky N/P queue N", "fixed 1/P burst N", "fixed N/P anchored", "sliding N/P", "log N/P"][..]),
+            prop::array::uniform2(prop::sample::select(&[1, 3, u32::MAX - 1, u32::MAX][..])),
+            prop::sample::select(&[1, 999, 864_000_000_000_000_000][..]),
+            prop::sample::select(&[0, 1, u64::MAX / 2, u64::MAX][..]),
+        ), 1..8),
+    ) {
+        let (limiter, clock) = manual("1/s");
+        for (form, [count, cost], period, time) in steps {
+            limiter.reconfigure(vec![plan("default", &text(form, count, period))]).unwrap();
+            clock.set(Nanos::from_nanos(time));
+            let left = limiter.check_n("ada", 0).remaining();
+            prop_assert_eq!(limiter.check_n("ada", cost).is_allowed(), cost <= left);
+            limiter.force_consume("ada", u32::MAX);
+            prop_assert!(!limiter.check("ada").is_allowed());
+            limiter.refund("ada", cost / 2);
+        }
+    }
+}
+
+#[test]
+fn a_greedy_client_gets_exactly_a_rate_of_fractional_nanoseconds() {
+    let (limiter, clock) = manual("300000000/s burst 2");
+    let mut allowed = 0;
+    for _ in 0..=10_000 {
+        while limiter.check("ada").is_allowed() {
+            allowed += 1;
+        }
+        clock.advance(Duration::from_nanos(1));
+    }
+    assert_eq!(allowed, 2 + 3_000);
+}
+
+#[test]
+fn a_debt_is_limited_and_must_be_paid_first() {
+    let (limiter, _) = manual("10/s debt 20");
+    limiter.force_consume("ada", 1_000);
+    assert_eq!(limiter.check("ada").retry_after(), Some(Duration::from_millis(2_100)));
 }

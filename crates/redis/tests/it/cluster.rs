@@ -4,8 +4,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use redis::cluster::ClusterClient;
-use voussoir_ratelimit::Limit;
-use voussoir_redis::{Redis, SharedLimiter, WhenDown};
+use voussoir_redis::{Redis, SharedLock};
 
 use crate::server::Server;
 
@@ -33,10 +32,11 @@ async fn exactly_the_limit_passes_while_a_slot_moves() {
     let client = ClusterClient::new(servers.iter().map(Server::url)).unwrap();
     let connection = client.get_async_connection().await.unwrap();
     let redis = Redis::new(connection).with_timeout(Duration::from_secs(20));
-    let limit: Limit = "fixed 3000/365day".parse().unwrap();
-    let limiter =
-        SharedLimiter::builder(redis, limit).and("log 3000/day".parse::<Limit>().unwrap());
-    let limiter = limiter.when_down(WhenDown::Deny).build().unwrap();
+    let limiter = crate::options("fixed 3000/365day, log 3000/day").build(&redis).unwrap();
+    // A cluster ignores empty braces, which would put a lock and its fence on different nodes.
+    for key in ["", "}x"] {
+        SharedLock::new(&redis).run(key, async |_| ()).await.unwrap();
+    }
 
     let load = tokio::spawn(async move {
         let mut allowed = 0;
@@ -49,7 +49,11 @@ async fn exactly_the_limit_passes_while_a_slot_moves() {
     let migration = tokio::task::spawn_blocking(move || {
         let slot: u32 = {
             let mut connection = servers[0].connection();
-            redis::cmd("CLUSTER").arg("KEYSLOT").arg("limit:{:ada}").query(&mut connection).unwrap()
+            redis::cmd("CLUSTER")
+                .arg("KEYSLOT")
+                .arg(sha1_smol::Sha1::from("ada").digest().to_string())
+                .query(&mut connection)
+                .unwrap()
         };
         let slot = slot.to_string();
         let ids: Vec<_> = servers.iter().map(|server| ask(server, &["CLUSTER", "MYID"])).collect();

@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
-use voussoir_ratelimit::Limit;
 use voussoir_redis::{Redis, SharedLimiter, WhenDown};
 
 use crate::server::Server;
@@ -17,9 +16,8 @@ const TIMEOUT: Duration = Duration::from_millis(50);
 const SLACK: Duration = Duration::from_millis(250);
 
 /// Returns a limiter that allows a request exactly if Redis has decided on it.
-fn limiter(redis: &Redis) -> SharedLimiter<Redis> {
-    let limit: Limit = "1000000/s".parse().unwrap();
-    SharedLimiter::builder(redis.clone(), limit).when_down(WhenDown::Deny).build().unwrap()
+fn limiter(redis: &Redis) -> SharedLimiter {
+    crate::options("1000000/s").build(redis).unwrap()
 }
 
 /// The answers of a period.
@@ -33,7 +31,7 @@ struct Seen {
     last_alone: Option<Duration>,
 }
 
-async fn watch(limiter: &SharedLimiter<Redis>, time: Duration) -> Seen {
+async fn watch(limiter: &SharedLimiter, time: Duration) -> Seen {
     let (start, mut seen) = (Instant::now(), Seen::default());
     while start.elapsed() < time {
         let begin = Instant::now();
@@ -149,10 +147,8 @@ async fn a_late_answer_never_reaches_another_caller() {
     let late = Arc::new(AtomicBool::new(false));
     let observed = Arc::clone(&late);
     let redis = redis.with_observer(move |_| observed.store(true, Ordering::Relaxed));
-    let build = |limit: &str, prefix: &str| {
-        let limit: Limit = limit.parse().unwrap();
-        SharedLimiter::builder(redis.clone(), limit).prefix(prefix).build().unwrap()
-    };
+    let build =
+        |limit, name| SharedLimiter::builder(name, crate::plan("a", limit)).build(&redis).unwrap();
     // The answers differ, so a mixed-up one would show.
     let (small, large) = (build("100/s", "small"), build("100000/s", "large"));
     let start = Instant::now();
@@ -223,7 +219,7 @@ impl Proxy {
     }
 }
 
-async fn wait_until_shared(limiter: &SharedLimiter<Redis>) {
+async fn wait_until_shared(limiter: &SharedLimiter) {
     let start = Instant::now();
     while limiter.check("ada").await.is_allowed() {}
     while !limiter.check("ada").await.is_allowed() {
@@ -263,7 +259,7 @@ async fn an_outage_under_load_causes_few_new_connections() {
     let limiter = limiter(&Redis::connect(&server.url()).await.unwrap());
     server.signal("-STOP");
     // All of them wait at the same time, so all of them notice the outage.
-    let checks = (0..500).map(async |key: u32| limiter.check(&key).await.is_allowed());
+    let checks = (0..500).map(async |key: u32| limiter.check(&key.to_string()).await.is_allowed());
     let allowed = futures_util::future::join_all(checks).await;
     assert!(!allowed.contains(&true));
     server.signal("-CONT");
@@ -272,4 +268,77 @@ async fn an_outage_under_load_causes_few_new_connections() {
     let stats: redis::InfoDict = stats.unwrap();
     let connections: u32 = stats.get("total_connections_received").unwrap();
     assert!(connections < 20, "{connections} connections");
+}
+
+#[tokio::test]
+async fn callers_that_give_up_early_also_notice_a_server_that_hangs() {
+    let Some(server) = Server::start(&[]) else { return };
+    let limiter = limiter(&crate::connect(&server).await);
+    assert!(limiter.check("ada").await.is_allowed());
+    server.signal("-STOP");
+    let waits = async || {
+        tokio::time::timeout(Duration::from_millis(30), limiter.check("ada")).await.is_err()
+    };
+    let start = Instant::now();
+    while waits().await {
+        assert!(start.elapsed() < Duration::from_secs(3), "all callers still wait");
+    }
+    let mut waited = 0;
+    for _ in 0..100 {
+        waited += u32::from(waits().await);
+    }
+    assert!(waited <= 2, "{waited} of 100");
+}
+
+#[tokio::test]
+async fn without_redis_processes_continue_from_what_they_saw() {
+    let Some(mut server) = Server::start(&[]) else { return };
+    let redis = crate::connect(&server).await;
+    assert!(crate::options("100/day").build(&redis).unwrap().check_n("ada", 60).await.is_allowed());
+    let mut processes = Vec::new();
+    for (when_down, expected) in [
+        (WhenDown::default(), [40, 100]),
+        (WhenDown::Local { nodes: 4 }, [10, 25]),
+        (WhenDown::Local { nodes: 999 }, [0, 1]),
+        (WhenDown::Allow, [200, 200]),
+        (WhenDown::Deny, [0, 0]),
+    ] {
+        let limiter = crate::options("100/day").when_down(when_down).build(&redis).unwrap();
+        assert_eq!(limiter.check_n("ada", 0).await.remaining(), 40);
+        processes.push((limiter, expected));
+    }
+    server.kill();
+    for (limiter, expected) in processes {
+        for (key, expected) in ["ada", "new"].into_iter().zip(expected) {
+            let mut allowed = 0;
+            for _ in 0..200 {
+                allowed += u32::from(limiter.check(key).await.is_allowed());
+            }
+            assert_eq!(allowed, expected, "{key}");
+        }
+    }
+}
+
+/// Redis also holds a cache, whose entries live longer than the limit.
+#[tokio::test]
+async fn the_recommended_eviction_policy_keeps_limits_in_use() {
+    let Some(server) = Server::start(&["--maxmemory-policy", "volatile-lru", "--maxmemory", "8mb"])
+    else {
+        return;
+    };
+    let (redis, control) = (crate::connect(&server).await, &mut server.connection());
+    let mut fill = |pages: std::ops::Range<u32>| {
+        for page in pages {
+            redis::Cmd::set_ex(page, "x".repeat(10_000), 86_400).exec(control).unwrap();
+        }
+    };
+    fill(0..1_000);
+    tokio::time::sleep(Duration::from_secs(2)).await; // Redis measures the last use in seconds
+    let mut allowed = 0;
+    for round in 100..130 {
+        allowed +=
+            u32::from(crate::options("2/h").build(&redis).unwrap().check("ada").await.is_allowed());
+        fill(round * 10..round * 10 + 8);
+    }
+    assert_eq!(allowed, 2);
 }

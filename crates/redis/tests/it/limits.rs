@@ -2,30 +2,21 @@
 
 use std::time::{Duration, Instant};
 
-use voussoir_ratelimit::Limit;
-use voussoir_redis::{Redis, SharedLimiter, WhenDown};
+use voussoir_ratelimit::{ManualClock, RateLimit};
+use voussoir_redis::{SharedLimiter, WhenDown};
 
-use crate::poll_times;
 use crate::server::Server;
-
-fn limit(text: &str) -> Limit {
-    text.parse().unwrap()
-}
-
-/// Connects with a timeout that a busy machine does not reach.
-async fn connect(server: &Server) -> Redis {
-    Redis::connect(&server.url()).await.unwrap().with_timeout(Duration::from_secs(10))
-}
+use crate::{connect, options, plan, poll_times};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn connections_together_allow_exactly_the_limit() {
     let Some(server) = Server::start(&[]) else { return };
     for text in ["500/h", "leaky 500/h burst 500", "fixed 500/day", "sliding 500/day", "log 500/h"]
     {
+        redis::cmd("FLUSHALL").exec(&mut server.connection()).unwrap();
         let mut tasks = Vec::new();
         for _ in 0..4 {
-            let limiter =
-                SharedLimiter::builder(connect(&server).await, limit(text)).build().unwrap();
+            let limiter = options(text).build(&connect(&server).await).unwrap();
             for _ in 0..4 {
                 let limiter = limiter.clone();
                 tasks.push(tokio::spawn(async move {
@@ -46,13 +37,12 @@ async fn connections_together_allow_exactly_the_limit() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn processes_with_prepaid_tokens_and_dropped_calls_stay_within_the_limit() {
+async fn processes_with_dropped_calls_stay_within_the_limit() {
     let Some(server) = Server::start(&[]) else { return };
     for text in ["1/h burst 1000", "fixed 1000/365day"] {
         let mut tasks = Vec::new();
         for _ in 0..4 {
-            let limiter = SharedLimiter::builder(connect(&server).await, limit(text));
-            let limiter = limiter.prepaid(4, 20).when_down(WhenDown::Deny).build().unwrap();
+            let limiter = options(text).build(&connect(&server).await).unwrap();
             for task in 0..4 {
                 let limiter = limiter.clone();
                 tasks.push(tokio::spawn(async move {
@@ -87,8 +77,7 @@ async fn a_denied_request_writes_nothing() {
         line.to_owned()
     };
     for text in ["2/h", "fixed 2/day", "sliding 2/day", "log 2/h"] {
-        let new_process =
-            async || SharedLimiter::builder(connect(&server).await, limit(text)).build().unwrap();
+        let new_process = async || options(text).build(&connect(&server).await).unwrap();
         assert!(new_process().await.check_n("ada", 2).await.is_allowed());
         let before = changes();
         for _ in 0..3 {
@@ -104,7 +93,7 @@ async fn states_expire_when_they_no_longer_matter() {
     let Some(server) = Server::start(&[]) else { return };
     let mut control = server.connection();
     for text in ["1/100ms", "fixed 1/100ms", "sliding 1/100ms", "log 1/100ms"] {
-        let limiter = SharedLimiter::builder(connect(&server).await, limit(text)).build().unwrap();
+        let limiter = options(text).build(&connect(&server).await).unwrap();
         assert!(limiter.check("ada").await.is_allowed());
     }
     let start = Instant::now();
@@ -118,8 +107,7 @@ async fn states_expire_when_they_no_longer_matter() {
 async fn a_forgotten_script_costs_no_answer() {
     let Some(server) = Server::start(&[]) else { return };
     let mut control = server.connection();
-    let limiter = SharedLimiter::builder(connect(&server).await, limit("fixed 1000000/365day"));
-    let limiter = limiter.when_down(WhenDown::Deny).build().unwrap();
+    let limiter = options("fixed 1000000/365day").build(&connect(&server).await).unwrap();
     for request in 0..2_000 {
         if request % 10 == 0 {
             redis::cmd("SCRIPT").arg("FLUSH").exec(&mut control).unwrap();
@@ -128,4 +116,78 @@ async fn a_forgotten_script_costs_no_answer() {
         assert!(decision.is_allowed());
     }
     assert_eq!(limiter.check("ada").await.remaining(), 1_000_000 - 2_001);
+}
+
+#[tokio::test]
+async fn no_request_is_lost_while_the_plans_change_under_load() {
+    let Some(server) = Server::start(&[]) else { return };
+    for algorithm in ["", "fixed", "sliding", "log"] {
+        let limit = |count| format!("{algorithm} {count}/3650day");
+        let limiter = options(&limit(100)).build(&connect(&server).await).unwrap();
+        let load = (0..8).map(async |task| {
+            let mut allowed = 0;
+            for request in 0..50 {
+                if task == 0 {
+                    limiter
+                        .reconfigure(vec![plan("default", &limit(100 + request.min(25) * 4))])
+                        .unwrap();
+                }
+                allowed += u32::from(limiter.check("ada").await.is_allowed());
+            }
+            allowed
+        });
+        let allowed: u32 = futures_util::future::join_all(load).await.iter().sum();
+        assert_eq!(allowed + limiter.check_n("ada", 0).await.remaining(), 200, "{algorithm}");
+    }
+}
+
+#[tokio::test]
+async fn plans_and_names_count_separately_and_redis_sees_no_key() {
+    let Some(server) = Server::start(&[]) else { return };
+    let redis = connect(&server).await;
+    let limiter = options("2/h").plan(plan("pro", "9/h")).build(&redis).unwrap();
+    let other = SharedLimiter::builder("other", plan("default", "2/h")).build(&redis).unwrap();
+    let key = "secret".repeat(10_000);
+    for (limiter, asked, expected) in [
+        (&limiter, "pro", (8, "pro")),
+        (&limiter, "x", (1, "default")),
+        (&other, "pro", (1, "default")),
+    ] {
+        let (decision, plan) = RateLimit::check(limiter, &key, Some(asked), 1).get().await;
+        assert_eq!((decision.remaining(), plan.name()), expected);
+    }
+    let keys: Vec<String> = redis::cmd("KEYS").arg("*").query(&mut server.connection()).unwrap();
+    assert!(keys.iter().all(|key| key.len() < 100 && !key.contains("secret")), "{keys:?}");
+
+    assert!(SharedLimiter::builder("a:b", plan("a", "1/s")).build(&redis).is_err());
+    assert!(options("1/1500ns").build(&redis).is_err());
+    assert!(options("1/s").when_down(WhenDown::Local { nodes: 0 }).build(&redis).is_err());
+    assert!(limiter.reconfigure(Vec::new()).is_err());
+}
+
+#[tokio::test]
+async fn a_remembered_denial_asks_for_the_whole_wait_and_ends_within_a_second() {
+    let Some(server) = Server::start(&[]) else { return };
+    let clock = ManualClock::new();
+    let limiter = options("1/h").clock(&clock).build(&connect(&server).await).unwrap();
+    assert!(limiter.check("ada").await.is_allowed());
+    // The question takes 30 ms to reach Redis.
+    let (denied, ()) =
+        tokio::join!(limiter.check("ada"), async { clock.advance(Duration::from_millis(30)) });
+    redis::cmd("FLUSHALL").exec(&mut server.connection()).unwrap();
+    assert_eq!(limiter.check("ada").await, denied);
+    clock.advance(Duration::from_secs(1));
+    assert!(limiter.check("ada").await.is_allowed());
+}
+
+#[tokio::test]
+async fn a_reply_from_before_a_removal_does_not_deny_the_key_after_it() {
+    let Some(server) = Server::start(&[]) else { return };
+    let limiter = options("1/h").clock(&ManualClock::new()).build(&connect(&server).await).unwrap();
+    assert!(limiter.check("ada").await.is_allowed());
+    let mut early = std::pin::pin!(limiter.check("ada"));
+    assert!(futures_util::poll!(&mut early).is_pending());
+    limiter.remove("ada").await.unwrap();
+    assert!(!early.await.is_allowed());
+    assert!(limiter.check("ada").await.is_allowed());
 }

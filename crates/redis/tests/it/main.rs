@@ -1,11 +1,12 @@
 //! Tests against a real server.
 
+mod busy;
 mod cluster;
 mod faults;
 mod limits;
 mod lock;
 mod newcomer;
-mod ranges;
+mod oracle;
 mod server;
 mod snowflake;
 
@@ -15,7 +16,20 @@ use std::task::Poll;
 use std::time::Duration;
 
 use server::Server;
-use voussoir_redis::Redis;
+use voussoir_ratelimit::{Limit, Plan};
+use voussoir_redis::{Redis, SharedLimiter, SharedLimiterBuilder, WhenDown};
+
+/// Returns a plan with the limits in `text`, which commas separate.
+fn plan(name: &str, text: &str) -> Plan {
+    let mut limits = text.split(',').map(|text| text.parse::<Limit>().expect(text));
+    let first = Plan::new(name, limits.next().unwrap());
+    limits.fold(first, Plan::and)
+}
+
+/// Returns the options of a limiter that allows a request only if Redis has decided on it.
+fn options(limits: &str) -> SharedLimiterBuilder {
+    SharedLimiter::builder("test", plan("default", limits)).when_down(WhenDown::Deny)
+}
 
 /// Connects as another process would. Waits longer than usual, because the machine may be busy.
 async fn connect(server: &Server) -> Redis {

@@ -4,29 +4,10 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use voussoir_idgen::SnowflakeBuilder;
-use voussoir_ratelimit::Limit;
-use voussoir_ratelimit::client_key::ClientKey;
-use voussoir_ratelimit::rules::{Rule, RuleKey, RuleOrder, RuleRequest, RuleSet};
-use voussoir_redis::{LeasedSnowflake, Redis, SharedLimiter, SharedLock, SharedRules, WhenDown};
+use voussoir_redis::{LeasedSnowflake, Redis, SharedLock};
 
-use crate::connect;
 use crate::server::Server;
-
-struct Request(ClientKey);
-
-impl RuleRequest for Request {
-    fn method(&self) -> &'static str {
-        "GET"
-    }
-
-    fn path(&self) -> &'static str {
-        "/"
-    }
-
-    fn client(&self) -> Option<ClientKey> {
-        Some(self.0)
-    }
-}
+use crate::{connect, options};
 
 #[tokio::test]
 async fn errors_say_why_a_connection_cannot_be_used() {
@@ -51,22 +32,15 @@ async fn errors_say_why_a_connection_cannot_be_used() {
 async fn limits_without_a_state_can_be_combined_with_others() {
     let Some(server) = Server::start(&[]) else { return };
     let redis = connect(&server).await;
-    let limit = |text: &str| -> Limit { text.parse().unwrap() };
+
     for text in ["unlimited", "blocked"] {
-        let limiter = SharedLimiter::builder(redis.clone(), limit(text)).build().unwrap();
+        let limiter = options(text).build(&redis).unwrap();
         assert!(limiter.check_n("ada", 0).await.is_allowed());
         assert_eq!(limiter.check("ada").await.is_allowed(), text == "unlimited");
     }
-    let rules = [
-        Rule::new("all", limit("unlimited"), RuleKey::all()),
-        Rule::new("client", limit("2/h"), RuleKey::client()),
-    ];
-    let rules = RuleSet::new(RuleOrder::AllMatch, rules).unwrap();
-    let rules = SharedRules::builder(redis, rules).secret("x").when_down("client", WhenDown::Deny);
-    let rules = rules.build().unwrap();
-    let request = Request(ClientKey::new([192, 0, 2, 1].into()));
+    let limiter = options("unlimited, 2/h").build(&redis).unwrap();
     for is_allowed in [true, true, false] {
-        assert_eq!(rules.check(&request).await.is_allowed(), is_allowed);
+        assert_eq!(limiter.check("ada").await.is_allowed(), is_allowed);
     }
 }
 
@@ -81,8 +55,7 @@ async fn the_observer_learns_why_limits_do_not_work() {
     let redis = Redis::connect(&url).await.unwrap().with_timeout(Duration::from_secs(10));
     let redis = redis.with_observer(|_| panic!("harms neither the check nor the next observer"));
     let redis = redis.with_observer(move |error| errors.send(error.to_string()).unwrap());
-    let limiter = SharedLimiter::builder(redis, "1/h".parse::<Limit>().unwrap());
-    let limiter = limiter.when_down(WhenDown::Deny).build().unwrap();
+    let limiter = options("1/h").build(&redis).unwrap();
     assert!(!limiter.check("ada").await.is_allowed());
     let error = observed.try_recv().unwrap();
     assert!(error.contains("no permissions to run the 'evalsha' command"), "{error}");
@@ -94,9 +67,8 @@ async fn the_observer_learns_why_limits_do_not_work() {
 #[tokio::test]
 async fn keys_may_contain_any_characters() {
     let Some(server) = Server::start(&[]) else { return };
-    let limit = |text: &str| -> Limit { text.parse().unwrap() };
-    let limiter = SharedLimiter::builder(connect(&server).await, limit("1/h"));
-    let limiter = limiter.and(limit("log 1/day")).when_down(WhenDown::Deny).build().unwrap();
+
+    let limiter = options("1/h, log 1/day").build(&connect(&server).await).unwrap();
     let keys = [
         "", " ", "}", "{", "{}", "{}x", "a}:1/h", "\r\n", "\0", "*", "ä", "a", "a:", "a:1/h", "%s",
     ];
@@ -111,10 +83,7 @@ async fn keys_may_contain_any_characters() {
 #[tokio::test]
 async fn a_long_log_is_searched_with_few_reads() {
     let Some(server) = Server::start(&[]) else { return };
-    let process = async || {
-        let limit: Limit = "log 2000/h".parse().unwrap();
-        SharedLimiter::builder(connect(&server).await, limit).build().unwrap()
-    };
+    let process = async || options("log 2000/h").build(&connect(&server).await).unwrap();
     let (one, other) = (process().await, process().await);
     for _ in 0..2_000 {
         assert!(one.check("ada").await.is_allowed());
@@ -124,7 +93,7 @@ async fn a_long_log_is_searched_with_few_reads() {
     // The answer says when the newest request expires, so it depends on the end of the log.
     assert!(!other.check_n("ada", 2_000).await.is_allowed());
     let stats: redis::InfoDict = redis::cmd("INFO").arg("commandstats").query(control).unwrap();
-    let reads: String = stats.get("cmdstat_lindex").unwrap();
+    let reads: String = stats.get("cmdstat_zrange").unwrap();
     let calls = reads.trim_start_matches("calls=").split(',').next().unwrap();
     assert!(calls.parse::<u32>().unwrap() < 40, "{reads}");
 }
@@ -133,11 +102,11 @@ async fn a_long_log_is_searched_with_few_reads() {
 async fn all_features_can_use_one_connection_and_one_name() {
     let Some(server) = Server::start(&[]) else { return };
     let redis = connect(&server).await;
-    let limiter = SharedLimiter::builder(redis.clone(), "1000000/h".parse::<Limit>().unwrap());
-    let limiter = limiter.prefix("ids").when_down(WhenDown::Deny).build().unwrap();
-    let lock = SharedLock::new(redis.clone());
-    let numbers = redis.range_allocator("ids").build().unwrap();
-    assert_eq!(numbers.next().await.unwrap(), 1);
+    let limiter = voussoir_redis::SharedLimiter::builder("ids", crate::plan("ids", "1000000/h"))
+        .when_down(voussoir_redis::WhenDown::Deny)
+        .build(&redis)
+        .unwrap();
+    let lock = SharedLock::new(&redis);
     let ttl = Duration::from_millis(200);
     let ids =
         LeasedSnowflake::start(&redis, "ids", SnowflakeBuilder::default(), ttl).await.unwrap();

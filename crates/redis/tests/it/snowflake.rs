@@ -21,7 +21,7 @@ fn config(worker_bits: u32) -> SnowflakeBuilder {
     Snowflake::builder(layout)
 }
 
-async fn start(
+pub(crate) async fn start(
     redis: &Redis,
     worker_bits: u32,
     ttl: Duration,
@@ -177,7 +177,9 @@ async fn ids_continue_after_an_outage_longer_than_the_lease() {
     let Some(server) = Server::start(&[]) else { return };
     skip_first_wait(&server, KEY);
     let ttl = SECOND / 2;
-    let ids = start(&connect(&server).await.with_timeout(ttl / 2), 1, ttl).await.unwrap();
+    let redis = connect(&server).await.with_timeout(ttl / 2);
+    let redis = redis.with_observer(|_| panic!("must not end the renewals"));
+    let ids = start(&redis, 1, ttl).await.unwrap();
     server.signal("-STOP");
     let mut last = ids.next().await.unwrap();
     let refused = loop {
@@ -188,6 +190,7 @@ async fn ids_continue_after_an_outage_longer_than_the_lease() {
         sleep(Duration::from_millis(1)).await;
     };
     assert!(matches!(refused, NextError::LeaseExpired { .. }));
+    sleep(SECOND).await; // until a renewal has timed out
     server.signal("-CONT");
     let start = Instant::now();
     let next = loop {
@@ -222,4 +225,35 @@ async fn invalid_ttl_is_rejected() {
     let Some(server) = Server::start(&[]) else { return };
     let error = start(&connect(&server).await, 0, Duration::ZERO).await.unwrap_err();
     assert_eq!(error.to_string(), "invalid ttl 0ns: expected 100ms to 1 day");
+}
+
+#[tokio::test]
+async fn connect_warns_until_a_primary_without_its_replica_renews_no_leases() {
+    let Some(server) = Server::start(REPLICATION) else { return };
+    let warns = async || {
+        let (reader, writer) = std::io::pipe().unwrap();
+        let log = tracing_subscriber::fmt().with_writer(std::sync::Arc::new(writer)).finish();
+        tracing::instrument::WithSubscriber::with_subscriber(connect(&server), log).await;
+        std::io::read_to_string(reader).unwrap().contains("min-replicas-to-write")
+    };
+    assert!(!warns().await);
+    let url = server.url();
+    let replica =
+        Server::start(&["--replicaof", "127.0.0.1", url.rsplit(':').next().unwrap()]).unwrap();
+    while crate::replication(&mut replica.connection(), "master_link_status") != "up" {
+        sleep(SECOND / 100).await;
+    }
+    assert!(warns().await);
+    let ids = start(&connect(&server).await, 1, SECOND).await.unwrap();
+    redis::cmd("CONFIG")
+        .arg(&["SET", "min-replicas-to-write", "1"])
+        .exec(&mut server.connection())
+        .unwrap();
+    assert!(!warns().await);
+
+    // The replica takes over, while the old primary still runs.
+    redis::cmd("REPLICAOF").arg(&["NO", "ONE"]).exec(&mut replica.connection()).unwrap();
+    let new = start(&connect(&replica).await, 1, SECOND).await.unwrap();
+    sleep(SECOND / 10).await;
+    assert!(new.next().await.is_ok() && ids.next().await.is_err());
 }

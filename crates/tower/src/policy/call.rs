@@ -60,7 +60,7 @@ where
     A: Body<Data = Bytes, Error: Into<BoxError>>,
 {
     pub(super) fn new(service: S, parts: Parts, body: A, options: Arc<Options>) -> Self {
-        let is_grpc = grpc::is_grpc(&parts.headers);
+        let is_grpc = grpc::is_grpc(&parts.method, parts.version, &parts.headers);
         let in_header =
             is_grpc.then(|| grpc::timeout(&parts.headers)).flatten().map(Deadline::within);
         let in_extensions = parts.extensions.get().cloned();

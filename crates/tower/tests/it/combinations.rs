@@ -17,8 +17,8 @@ use tower::{BoxError, Layer, Service, ServiceExt, service_fn};
 use tower_http::catch_panic::CatchPanicLayer;
 use tower_http::trace::TraceLayer;
 use voussoir_breaker::Bulkhead;
-use voussoir_ratelimit::{LeakyBucket, Limiter};
-use voussoir_tower::{BulkheadLayer, RateLimitLayer, TimeoutLayer};
+use voussoir_ratelimit::{LeakyBucket, RateLimiter};
+use voussoir_tower::{BulkheadLayer, TimeoutLayer};
 
 use crate::support::{drop_after, get, run};
 
@@ -86,8 +86,8 @@ impl Part {
             Self::RateLimit => {
                 // Delays most requests, but refuses none.
                 let bucket = LeakyBucket::per_second(500).queue(1_000);
-                let limiter = Limiter::builder(bucket).build().unwrap();
-                BoxCloneService::new(RateLimitLayer::new(limiter).layer(inner))
+                let limiter = RateLimiter::new(bucket);
+                BoxCloneService::new(crate::support::limit_all(limiter).layer(inner))
             }
             Self::Bulkhead => {
                 let bulkhead = Bulkhead::builder(2).queue(1_000).build();

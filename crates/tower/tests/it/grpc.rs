@@ -3,7 +3,6 @@
 use std::convert::Infallible;
 use std::net::IpAddr;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -23,8 +22,7 @@ use tonic_types::{ErrorDetail, RetryInfo, StatusExt};
 use tower::{Layer, Service, service_fn};
 use voussoir_breaker::{Bulkhead, Deadline, ErrorClass};
 use voussoir_core::ManualClock;
-use voussoir_ratelimit::client_key::ClientKey;
-use voussoir_ratelimit::{KeyedLimiter, Limiter, TokenBucket};
+use voussoir_ratelimit::{RateLimiter, TokenBucket};
 use voussoir_tower::{BulkheadLayer, Classify, DefaultClassifier, RateLimitLayer, TimeoutLayer};
 
 use crate::support::{self, header, now};
@@ -133,9 +131,8 @@ fn retry_delay(status: &Status) -> Option<Duration> {
 #[tokio::test]
 async fn a_rate_limit_answers_resource_exhausted_with_the_exact_delay() {
     let bucket = TokenBucket::new(1, Duration::from_millis(2_500));
-    let limiter = KeyedLimiter::builder(bucket).clock(ManualClock::new()).build().unwrap();
-    let limiter = Arc::new(limiter);
-    let layer = RateLimitLayer::new(Arc::clone(&limiter))
+    let limiter = RateLimiter::builder(bucket).clock(&ManualClock::new()).build().unwrap();
+    let layer = RateLimitLayer::new(limiter.clone())
         .peer(|request| Some(request.extensions.get::<TcpConnectInfo>()?.remote_addr()?.ip()));
     let channel = connect(layer).await;
     call(&channel, message("")).await.unwrap();
@@ -143,13 +140,15 @@ async fn a_rate_limit_answers_resource_exhausted_with_the_exact_delay() {
     assert_eq!(refused.code(), Code::ResourceExhausted);
     assert_eq!(refused.message(), "rate limited; retry after 2s500ms");
     assert_eq!(retry_delay(&refused), Some(Duration::from_millis(2_500)));
-    assert!(!limiter.peek(&ClientKey::new([127, 0, 0, 1].into())).is_allowed());
+    assert!(!limiter.peek("127.0.0.1").is_allowed());
 }
 
 #[tokio::test]
 async fn a_missing_key_answers_unauthenticated() {
-    let limiter = KeyedLimiter::<IpAddr>::builder(TokenBucket::per_second(1)).build().unwrap();
-    let layer = RateLimitLayer::by_key(limiter, |request| request.extensions.get::<IpAddr>());
+    let limiter = RateLimiter::new(TokenBucket::per_second(1));
+    let layer = RateLimitLayer::by_key(limiter, |request| {
+        Some(request.extensions.get::<IpAddr>()?.to_string().into())
+    });
     let refused = call(&connect(layer).await, message("")).await.unwrap_err();
     assert_eq!((refused.code(), retry_delay(&refused)), (Code::Unauthenticated, None));
 }
@@ -217,14 +216,12 @@ proptest! {
     #[test]
     fn clients_decode_what_the_layers_write(period in 1_u64..1_000_000_000_000_000) {
         let bucket = TokenBucket::new(1, Duration::from_nanos(period));
-        let limiter = Limiter::builder(bucket).clock(ManualClock::new()).build().unwrap();
-        let limiter = Arc::new(limiter);
-        while limiter.check().is_allowed() {}
-        let exact = limiter.peek().retry_after();
+        let limiter = RateLimiter::builder(bucket).clock(&ManualClock::new()).build().unwrap();
+        while limiter.check("all").is_allowed() {}
+        let exact = limiter.peek("all").retry_after();
 
-        let mut request = support::get("/");
-        request.headers_mut().insert("content-type", "application/grpc".parse().unwrap());
-        let response = now(support::send(&RateLimitLayer::new(limiter), request));
+        let request = support::grpc("application/grpc");
+        let response = now(support::send(&support::limit_all(limiter), request));
         prop_assert_eq!(response.status(), StatusCode::OK);
         let status = Status::from_header_map(response.headers()).unwrap();
         prop_assert_eq!(status.code(), Code::ResourceExhausted);
@@ -282,17 +279,34 @@ fn a_negative_delay_is_ignored() {
 
 #[tokio::test]
 async fn one_server_can_refuse_http_and_grpc_clients() {
-    let limiter = Limiter::builder(TokenBucket::per_second(1)).clock(ManualClock::new());
-    let layer = RateLimitLayer::new(limiter.build().unwrap());
+    let limiter = RateLimiter::builder(TokenBucket::per_second(1)).clock(&ManualClock::new());
+    let layer = support::limit_all(limiter.build().unwrap());
     support::send(&layer, support::get("/")).await;
     for (content_type, status, grpc_status) in [
         ("application/grpc+proto", StatusCode::OK, "8"),
         ("application/json", StatusCode::TOO_MANY_REQUESTS, ""),
     ] {
-        let mut request = support::get("/");
-        request.headers_mut().insert("content-type", content_type.parse().unwrap());
+        let request = support::grpc(content_type);
         let response = support::send(&layer, request).await;
         assert_eq!(response.status(), status);
         assert_eq!(header(response.headers(), "grpc-status"), grpc_status);
+    }
+}
+
+/// A cache in front of the service would store the status 200 of a gRPC refusal as an empty page.
+#[tokio::test]
+async fn only_a_post_over_http2_is_grpc_and_no_refusal_is_stored() {
+    use http::{Method, Version};
+    let layer = support::limit_all(RateLimiter::new(TokenBucket::per_second(0)));
+    for (method, version, status) in [
+        (Method::GET, Version::HTTP_2, 429),
+        (Method::POST, Version::HTTP_11, 429),
+        (Method::POST, Version::HTTP_2, 200),
+    ] {
+        let mut request = support::grpc("application/grpc");
+        (*request.method_mut(), *request.version_mut()) = (method, version);
+        let response = support::send(&layer, request).await;
+        assert_eq!(response.status(), status);
+        assert_eq!(response.headers()["cache-control"], "no-store");
     }
 }

@@ -5,11 +5,18 @@ mod bulkhead;
 mod cache;
 #[cfg(feature = "reqwest")]
 mod client;
+mod client_source;
 mod combinations;
+mod from_governor;
 mod grpc;
+mod headers;
 mod memory;
+mod paths;
 mod rate_limit;
 mod rate_limit_options;
+mod rules;
+#[cfg(feature = "serde")]
+mod rules_serde;
 mod sockets;
 mod support;
 mod timeout;

@@ -13,13 +13,14 @@ use http::{Request, StatusCode};
 use hyper_util::client::legacy::{Client, connect::HttpConnector};
 use hyper_util::rt::TokioExecutor;
 use proptest::prelude::*;
-use voussoir_core::{ManualClock, SystemClock};
-use voussoir_ratelimit::client_key::{ClientKey, ClientSource, TrustedProxies};
-use voussoir_ratelimit::rules::{MissingKey, Rule, RuleKey, RuleLimiter, RuleOrder, RuleSet};
-use voussoir_ratelimit::{KeyedLimiter, Limiter, TokenBucket};
-use voussoir_tower::{RateLimitLayer, Refusal, RefusalReason};
+use voussoir_core::ManualClock;
+use voussoir_ratelimit::{RateLimiter, TokenBucket};
+use voussoir_tower::{
+    ClientSource, RateLimitLayer, Refusal, RefusalReason, Rule, RuleKey, RuleOrder, RuleSet, Rules,
+    TrustedProxies,
+};
 
-use crate::support::{get, header, now, send, serve};
+use crate::support::{get, header, limit_all, now, send, serve};
 
 const FIVE_PER_SECOND: TokenBucket = TokenBucket::per_second(5).burst(5);
 
@@ -38,6 +39,10 @@ impl Connections {
         let seen = Arc::clone(&peers);
         let remember = move |ConnectInfo(peer): ConnectInfo<SocketAddr>, request: Request<Body>| {
             seen.lock().unwrap().insert(peer);
+            let mut request = request;
+            if cfg!(not(feature = "axum")) {
+                request.extensions_mut().insert(peer);
+            }
             async { request }
         };
         let app = Router::new()
@@ -75,9 +80,8 @@ impl Connections {
 
 async fn admits_exactly_the_limit(is_http2: bool) {
     let clock = ManualClock::new();
-    let limiter = KeyedLimiter::builder(FIVE_PER_SECOND).clock(clock.clone()).build().unwrap();
-    let limiter = Arc::new(limiter);
-    let layer = RateLimitLayer::new(Arc::clone(&limiter));
+    let limiter = RateLimiter::builder(FIVE_PER_SECOND).clock(&clock).build().unwrap();
+    let layer = RateLimitLayer::new(limiter.clone());
     let connections = Connections::open(layer, is_http2).await;
     for seconds in [1, 1, 0] {
         assert_eq!(connections.admitted().await, 5);
@@ -85,8 +89,7 @@ async fn admits_exactly_the_limit(is_http2: bool) {
     }
     assert_eq!(connections.admitted().await, 0);
     // The layer found the address of the clients.
-    let client = ClientKey::new([127, 0, 0, 1].into());
-    assert_eq!(limiter.peek(&client).is_allowed(), cfg!(not(feature = "axum")));
+    assert!(!limiter.peek("127.0.0.1").is_allowed());
 }
 
 #[tokio::test]
@@ -101,7 +104,7 @@ async fn all_connections_of_http2_share_one_limit() {
 
 #[tokio::test]
 async fn the_limit_holds_in_real_time() {
-    let limiter = KeyedLimiter::builder(FIVE_PER_SECOND).clock(SystemClock).build().unwrap();
+    let limiter = RateLimiter::builder(FIVE_PER_SECOND).build().unwrap();
     let start = Instant::now();
     let connections = Connections::open(RateLimitLayer::new(limiter), false).await;
     let mut admitted = 0;
@@ -122,11 +125,11 @@ proptest! {
     ) {
         let clock = ManualClock::new();
         let bucket = TokenBucket::new(tokens, Duration::from_millis(period));
-        let limiter = Arc::new(Limiter::builder(bucket).clock(clock.clone()).build().unwrap());
-        let layer = RateLimitLayer::new(Arc::clone(&limiter));
-        while limiter.check().is_allowed() {}
-        clock.advance(limiter.check().retry_after().unwrap().mul_f64(moments as f64 / 1_000.0));
-        let exact = limiter.peek().retry_after().unwrap();
+        let limiter = RateLimiter::builder(bucket).clock(&clock).build().unwrap();
+        let layer = limit_all(limiter.clone());
+        while limiter.check("all").is_allowed() {}
+        clock.advance(limiter.check("all").retry_after().unwrap().mul_f64(moments as f64 / 1_000.0));
+        let exact = limiter.peek("all").retry_after().unwrap();
 
         let refused = now(send(&layer, get("/")));
         prop_assert_eq!(refused.status(), StatusCode::TOO_MANY_REQUESTS);
@@ -139,12 +142,18 @@ proptest! {
 
 #[tokio::test]
 async fn a_request_without_a_key_gets_401() {
-    let limiter = KeyedLimiter::<String>::builder(FIVE_PER_SECOND).build().unwrap();
-    let by_key =
-        RateLimitLayer::by_key(limiter, |request| request.headers.get("x-api-key")?.to_str().ok());
+    let limiter = RateLimiter::new(FIVE_PER_SECOND);
+    let by_key = RateLimitLayer::by_key(limiter, |request| {
+        Some(request.headers.get("x-api-key")?.to_str().ok()?.into())
+    });
     let rule = Rule::new("keys", "5/s".parse().unwrap(), RuleKey::header("x-api-key"));
-    let rules = RuleSet::new(RuleOrder::FirstMatch, [rule.missing(MissingKey::Refuse)]).unwrap();
-    let by_rules = RateLimitLayer::by_rules(RuleLimiter::builder(rules).build().unwrap());
+    let rules = RuleSet::new(RuleOrder::FirstMatch, [rule.refuse_without_key()]).unwrap();
+    let by_rules = RateLimitLayer::by_rules(
+        Rules::new(rules, |rule| {
+            RateLimiter::builder(rule.plan()).clock(&ManualClock::new()).build()
+        })
+        .unwrap(),
+    );
     for layer in [by_key, by_rules] {
         let refused = send(&layer, get("/")).await;
         assert_eq!(refused.status(), StatusCode::UNAUTHORIZED);
@@ -165,7 +174,10 @@ async fn a_refused_request_takes_no_tokens_of_other_rules() {
     let login = Rule::new("login", "1/min".parse().unwrap(), RuleKey::all());
     let rules = [all, login.path("/login".parse().unwrap())];
     let rules = RuleSet::new(RuleOrder::AllMatch, rules).unwrap();
-    let limiter = RuleLimiter::builder(rules).clock(ManualClock::new()).build().unwrap();
+    let limiter = Rules::new(rules, |rule| {
+        RateLimiter::builder(rule.plan()).clock(&ManualClock::new()).build()
+    })
+    .unwrap();
     let layer = RateLimitLayer::by_rules(limiter);
 
     assert_eq!(send(&layer, get("/login")).await.status(), StatusCode::OK);
@@ -195,14 +207,14 @@ async fn admitted_with_forged_headers(layer: RateLimitLayer, last_entry: &str) -
 #[tokio::test]
 async fn a_forged_x_forwarded_for_is_not_believed() {
     let layer = || {
-        let limiter = KeyedLimiter::builder(FIVE_PER_SECOND).clock(ManualClock::new()).build();
+        let limiter = RateLimiter::builder(FIVE_PER_SECOND).clock(&ManualClock::new()).build();
         RateLimitLayer::new(limiter.unwrap())
     };
     assert_eq!(admitted_with_forged_headers(layer(), "").await, 5);
 
     // A trusted proxy appends the address of the client, so only the last entry counts.
     let trusted = TrustedProxies::networks(["10.0.0.0/8".parse().unwrap()]);
-    let clients = ClientSource::builder().trust(trusted).build().unwrap();
+    let clients = ClientSource::new(trusted);
     let behind_proxy = layer().clients(clients.clone());
     assert_eq!(admitted_with_forged_headers(behind_proxy, ", 203.0.113.7").await, 5);
     // Without an entry of the client, the proxy tells clients apart.
@@ -211,7 +223,7 @@ async fn a_forged_x_forwarded_for_is_not_believed() {
 
 #[tokio::test]
 async fn clients_have_separate_limits() {
-    let limiter = KeyedLimiter::builder(FIVE_PER_SECOND).clock(ManualClock::new()).build();
+    let limiter = RateLimiter::builder(FIVE_PER_SECOND).clock(&ManualClock::new()).build();
     let layer = RateLimitLayer::new(limiter.unwrap())
         .peer(|request| request.extensions.get::<IpAddr>().copied());
     for client in ["203.0.113.7", "203.0.113.8", "2001:db8::1"] {
@@ -222,4 +234,36 @@ async fn clients_have_separate_limits() {
             assert_eq!(is_admitted, index < 5);
         }
     }
+}
+
+#[test]
+fn the_key_of_a_client_is_the_text_of_its_network() {
+    let addresses = (0..=255).map(|octet| IpAddr::from([octet, 255 - octet, octet, octet]));
+    for address in addresses.chain(["2001:db8::1".parse().unwrap()]) {
+        let limiter = RateLimiter::new(TokenBucket::per_day(1));
+        now(send(&RateLimitLayer::new(limiter.clone()).peer(move |_| Some(address)), get("/")));
+        assert!(limiter.remove(&ClientSource::default().network(address).to_string()), "{address}");
+    }
+}
+
+#[test]
+fn without_addresses_requests_get_500_and_the_log_names_the_missing_call() {
+    let (reader, writer) = std::io::pipe().unwrap();
+    // With only one subscriber, `tracing` would let the threads of other tests disable the event.
+    let _other = tracing::Dispatch::new(tracing_subscriber::registry());
+    tracing::subscriber::with_default(
+        tracing_subscriber::fmt().with_writer(Arc::new(writer)).finish(),
+        || {
+            let layer = RateLimitLayer::new(RateLimiter::new(FIVE_PER_SECOND));
+            for _ in 0..3 {
+                assert_eq!(now(send(&layer, get("/"))).status(), 500);
+            }
+            assert_eq!(
+                now(send(&limit_all(RateLimiter::new(FIVE_PER_SECOND)), get("/"))).status(),
+                200
+            );
+        },
+    );
+    let log = std::io::read_to_string(reader).unwrap();
+    assert_eq!(log.matches("into_make_service_with_connect_info").count(), 1, "{log}");
 }

@@ -25,8 +25,8 @@ use tower_http::cors::CorsLayer;
 use tower_http::limit::RequestBodyLimitLayer;
 use tower_http::trace::TraceLayer;
 use voussoir_breaker::Bulkhead;
-use voussoir_ratelimit::{Limiter, TokenBucket};
-use voussoir_tower::{BulkheadLayer, CacheLayer, RateLimitLayer, TimeoutLayer};
+use voussoir_ratelimit::{RateLimiter, TokenBucket};
+use voussoir_tower::{BulkheadLayer, CacheLayer, TimeoutLayer};
 
 use crate::support::serve;
 
@@ -37,15 +37,14 @@ const LIMIT: u32 = 10_000;
 struct Service {
     app: Router,
     bulkhead: Bulkhead,
-    limiter: Arc<Limiter>,
+    limiter: RateLimiter,
     prices: Arc<AtomicUsize>,
 }
 
 impl Service {
     fn new() -> Self {
         let bulkhead = Bulkhead::builder(PERMITS).queue(1_000).build();
-        let limiter = Limiter::builder(TokenBucket::per_day(1).burst(LIMIT)).build().unwrap();
-        let limiter = Arc::new(limiter);
+        let limiter = RateLimiter::new(TokenBucket::per_day(1).burst(LIMIT));
         let prices = Arc::new(AtomicUsize::new(0));
         let count = Arc::clone(&prices);
         let price = move || async move {
@@ -65,7 +64,7 @@ impl Service {
             .layer(BulkheadLayer::new(bulkhead.clone()))
             .layer(CacheLayer::new(1 << 20).unwrap())
             .layer(TimeoutLayer::new(Duration::from_secs(60)))
-            .layer(RateLimitLayer::new(Arc::clone(&limiter)))
+            .layer(crate::support::limit_all(limiter.clone()))
             .layer(RequestBodyLimitLayer::new(1 << 20))
             .layer(CompressionLayer::new())
             .layer(CorsLayer::permissive())
@@ -76,7 +75,7 @@ impl Service {
     /// Returns how many requests the limiter has counted.
     fn counted(&self) -> u32 {
         // `peek` describes the state after another request.
-        LIMIT - 1 - self.limiter.peek().remaining()
+        LIMIT - 1 - self.limiter.peek("all").remaining()
     }
 
     /// Waits until the server has noticed that all clients are gone.
@@ -183,7 +182,7 @@ async fn uploads_can_wait_for_status_100() {
     assert!(talk(&mut stream, "12345", "\r\n\r\n5").await.starts_with("http/1.1 200"));
     assert!(ask(address, &upload(2 << 20)).await.starts_with("http/1.1 413"));
     // A refused client does not send its body.
-    while service.limiter.check().is_allowed() {}
+    while service.limiter.check("all").is_allowed() {}
     assert!(ask(address, &upload(5)).await.starts_with("http/1.1 429"));
 }
 

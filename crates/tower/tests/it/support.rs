@@ -22,6 +22,22 @@ pub(crate) async fn serve(app: Router) -> SocketAddr {
     address
 }
 
+/// Returns a layer that counts all requests for the key `all`.
+pub(crate) fn limit_all(
+    limiter: impl voussoir_ratelimit::RateLimit,
+) -> voussoir_tower::RateLimitLayer {
+    voussoir_tower::RateLimitLayer::by_key(limiter, |_| Some("all".into()))
+}
+
+/// Returns a call of gRPC without a message.
+pub(crate) fn grpc(content_type: &str) -> Request<Body> {
+    Request::post("/")
+        .version(http::Version::HTTP_2)
+        .header("content-type", content_type)
+        .body(Body::empty())
+        .unwrap()
+}
+
 pub(crate) fn get(path: &str) -> Request<Body> {
     Request::get(path).body(Body::empty()).unwrap()
 }

@@ -17,7 +17,7 @@ const EXPECTED: HeaderName = HeaderName::from_static("x-envoy-expected-rq-timeou
 /// Returns how long the layer waits for a service that never answers.
 async fn waits(layer: &TimeoutLayer, headers: &[(&str, &str)]) -> (Response<Body>, u128) {
     let never = service_fn(|_: Request<Body>| std::future::pending::<Result<_, Infallible>>());
-    let mut request = get("/");
+    let mut request = crate::support::grpc("text/plain");
     for (name, value) in headers {
         let name: HeaderName = name.parse().unwrap();
         request.headers_mut().insert(name, value.parse().unwrap());

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde::Deserialize;
-use voussoir::ratelimit::rules::PathPattern;
+use voussoir::tower::PathPattern;
 
 use super::{ClientLimit, Faults, Policy, value};
 

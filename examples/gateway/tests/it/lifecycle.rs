@@ -139,7 +139,7 @@ fn configuration_errors_show_the_line_and_what_is_expected() {
     for (section, option, hint) in [
         ("limit", "rate = \"10/foo\"", "10/foo"),
         ("limit", "rat = \"10/s\"", "unknown field `rat`"),
-        ("limit", "rate = \"log 10/s\"", "20/s burst 50"),
+        ("limit", "rate = \"lag 10/s\"", "leaky, fixed, sliding, log"),
         ("limit", "max_keys = 0", "1 or more"),
         ("limit", "name = \"\"", "1 to 128"),
         ("health", "interval = \"0s\"", "more than 0s"),

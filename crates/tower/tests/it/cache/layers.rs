@@ -18,10 +18,8 @@ use tower::{Layer, ServiceBuilder, ServiceExt, service_fn};
 use tower_http::compression::CompressionLayer;
 use tower_http::trace::TraceLayer;
 use voussoir_breaker::{Backoff, Bulkhead, CircuitBreaker, Policy, Retry};
-use voussoir_ratelimit::{KeyedLimiter, TokenBucket};
-use voussoir_tower::{
-    BulkheadLayer, CacheLayer, PolicyLayer, RateLimitLayer, ReplayBody, TimeoutLayer,
-};
+use voussoir_ratelimit::{RateLimiter, TokenBucket};
+use voussoir_tower::{BulkheadLayer, CacheLayer, PolicyLayer, ReplayBody, TimeoutLayer};
 
 use super::origin::reply;
 
@@ -46,9 +44,10 @@ async fn send(app: &Router, encoding: &str) -> Response<Body> {
 #[tokio::test]
 async fn a_rate_limit_outside_counts_stored_responses_too() {
     let calls = Arc::default();
-    let limiter = KeyedLimiter::builder(TokenBucket::per_hour(1).burst(3)).build().unwrap();
-    let app =
-        route(&calls).layer(CacheLayer::new(1 << 20).unwrap()).layer(RateLimitLayer::new(limiter));
+    let limiter = RateLimiter::new(TokenBucket::per_hour(1).burst(3));
+    let app = route(&calls)
+        .layer(CacheLayer::new(1 << 20).unwrap())
+        .layer(crate::support::limit_all(limiter));
     let mut remaining = Vec::new();
     for _ in 0..4 {
         let response = send(&app, "").await;
@@ -163,7 +162,7 @@ async fn nested_routers_can_share_a_cache() {
 async fn stored_responses_do_not_describe_the_limit_of_another_client() {
     let limits = |burst| {
         let bucket = TokenBucket::per_hour(1).burst(burst);
-        RateLimitLayer::new(KeyedLimiter::builder(bucket).build().unwrap())
+        crate::support::limit_all(RateLimiter::new(bucket))
     };
     let app = route(&Arc::default())
         .layer(limits(10))

@@ -1,0 +1,132 @@
+//! The token bucket and the leaky bucket: two ways to describe a [`Gcra`].
+
+use std::fmt;
+use std::time::Duration;
+
+use crate::gcra::Gcra;
+use crate::rate::{Rate, constructors};
+
+/// A token bucket: allows an average rate with short bursts.
+///
+/// The bucket holds up to `burst` tokens and refills evenly, one token every `period / tokens`. A
+/// request of cost `n` takes `n` tokens or is denied.
+///
+/// ```
+/// # mod voussoir { pub use voussoir_ratelimit as ratelimit; }
+/// use voussoir::ratelimit::TokenBucket;
+///
+/// const LOGIN: TokenBucket = TokenBucket::per_minute(6).burst(3);
+/// assert_eq!(LOGIN.to_string(), "6/min burst 3");
+/// ```
+///
+/// # Guarantees
+///
+/// At most `burst + rate × t` requests are allowed in any time t. The rate is exact, even if tokens are
+/// not whole nanoseconds apart.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TokenBucket(pub(crate) Gcra);
+
+constructors!(TokenBucket, tokens, "`tokens` requests");
+
+impl TokenBucket {
+    /// Allows `tokens` requests per `period`, and as many at once. The period is clamped to 1 ns to 10,000 days.
+    pub const fn new(tokens: u32, period: Duration) -> Self {
+        Self(Gcra { rate: Rate::new(tokens, period), burst: tokens, debt: 0, is_queue: false })
+    }
+
+    /// Sets how many tokens the bucket holds, which is the largest burst. By default, it holds the
+    /// tokens of one period.
+    pub const fn burst(self, burst: u32) -> Self {
+        Self(Gcra { burst, ..self.0 })
+    }
+
+    /// Sets how far [`force_consume`](crate::RateLimiter::force_consume) can overdraw the bucket, 0
+    /// tokens by default. No request is allowed until the debt is paid.
+    pub const fn debt(self, debt: u32) -> Self {
+        Self(Gcra { debt, ..self.0 })
+    }
+}
+
+/// Writes the text that [`Limit`](crate::Limit) reads, for example `100/min burst 20`.
+impl fmt::Display for TokenBucket {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Gcra { rate, burst, debt, .. } = self.0;
+        write!(f, "{rate}")?;
+        if burst != rate.count {
+            write!(f, " burst {burst}")?;
+        }
+        if debt != 0 {
+            write!(f, " debt {debt}")?;
+        }
+        Ok(())
+    }
+}
+
+/// A leaky bucket: spaces requests evenly, one every `period / requests`.
+///
+/// There are two variants:
+///
+/// * With a [`queue`](Self::queue), the bucket delays requests. It allows a request while fewer
+///   than `queue` others wait, and [`delay`](crate::Decision::delay) says how long to delay it. This is nginx's
+///   `limit_req … burst=50`.
+/// * With a [`burst`](Self::burst), the bucket only allows or denies, like a
+///   [`TokenBucket`]. This is nginx's `nodelay`.
+///
+/// Without either, the bucket denies requests that arrive before their turn.
+///
+/// ```
+/// # mod voussoir { pub use voussoir_ratelimit as ratelimit; }
+/// use std::time::Duration;
+/// use voussoir::ratelimit::{LeakyBucket, ManualClock, RateLimiter};
+///
+/// let clock = ManualClock::new();
+/// let limiter = RateLimiter::builder(LeakyBucket::per_second(5).queue(2)).clock(&clock).build()?;
+/// let delays = [0, 1, 2].map(|_| limiter.check("mail").delay().as_millis());
+/// assert_eq!(delays, [0, 200, 400]);
+/// assert_eq!(limiter.check("mail").retry_after(), Some(Duration::from_millis(200)));
+/// # Ok::<(), voussoir_ratelimit::ConfigError>(())
+/// ```
+///
+/// # Guarantees
+///
+/// Delayed requests start `cost × period / requests` apart, rounded to the nanosecond, in the order
+/// of their checks. None waits longer than `queue × period / requests`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LeakyBucket(pub(crate) Gcra);
+
+constructors!(LeakyBucket, requests, "`requests` evenly spaced requests");
+
+impl LeakyBucket {
+    /// Allows one request every `period / requests`. The period is clamped to 1 ns to 10,000 days.
+    pub const fn new(requests: u32, period: Duration) -> Self {
+        Self(TokenBucket::new(requests, period).burst(1).0)
+    }
+
+    /// Allows up to `burst` requests at once, without delaying any. It replaces a queue.
+    pub const fn burst(self, burst: u32) -> Self {
+        Self(Gcra { burst, is_queue: false, ..self.0 })
+    }
+
+    /// Allows up to `queue` requests before their turn, and delays them until then. It replaces a burst.
+    pub const fn queue(self, queue: u32) -> Self {
+        // One more than can wait: the request whose turn it is.
+        Self(Gcra { burst: queue.saturating_add(1), is_queue: queue > 0, ..self.0 })
+    }
+
+    /// Returns whether the bucket delays requests.
+    pub const fn is_queue(&self) -> bool {
+        self.0.is_queue
+    }
+}
+
+/// Writes the text that [`Limit`](crate::Limit) reads, for example `leaky 5/s queue 50`.
+impl fmt::Display for LeakyBucket {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "leaky {}", self.0.rate)?;
+        match self.0.burst {
+            1 => Ok(()),
+            burst if self.is_queue() => write!(f, " queue {}", burst - 1),
+            burst => write!(f, " burst {burst}"),
+        }
+    }
+}

@@ -1,0 +1,152 @@
+//! Reads limits: `[ALGORITHM] COUNT "/" PERIOD {OPTION}`, or a single word, with blanks in between.
+
+use std::str::FromStr;
+use std::time::Duration;
+
+use voussoir_core::{ConfigError, duration};
+
+use crate::bucket::{LeakyBucket, TokenBucket};
+use crate::fixed_window::FixedWindow;
+use crate::limit::Limit;
+use crate::rate::MAX_PERIOD;
+use crate::sliding_log::SlidingWindowLog;
+use crate::sliding_window::SlidingWindowCounter;
+
+const ALGORITHMS: &str = "leaky, fixed, sliding, log, unlimited, blocked, or a count as in 100/min";
+
+/// Pairs of options that exclude each other.
+const CONFLICTS: [[&str; 2]; 3] =
+    [["burst", "queue"], ["anchored", "burst"], ["anchored", "start"]];
+
+impl FromStr for Limit {
+    type Err = ConfigError;
+
+    /// # Errors
+    ///
+    /// Returns the column of the error and what is expected there.
+    fn from_str(text: &str) -> Result<Self, ConfigError> {
+        let mut parser = Parser { text, start: 0, end: 0, options: Vec::new() };
+        let limit = match parser.take_while(char::is_alphabetic) {
+            "unlimited" => Self::Unlimited,
+            "blocked" => Self::Blocked,
+            "" => parser.token_bucket()?.into(),
+            "leaky" => parser.leaky_bucket()?.into(),
+            "fixed" => parser.fixed_window()?.into(),
+            "sliding" => parser.rate(SlidingWindowCounter::new)?.into(),
+            "log" => parser.rate(SlidingWindowLog::new)?.into(),
+            _ => return Err(parser.error("algorithm", ALGORITHMS)),
+        };
+        match parser.word() {
+            "" => Ok(limit),
+            _ => Err(parser.error("option", "no more options")),
+        }
+    }
+}
+
+#[cfg(feature = "serde")]
+voussoir_core::serde_as_text!(Limit);
+
+struct Parser<'a> {
+    text: &'a str,
+    // The bytes of the part that was read last.
+    start: usize,
+    end: usize,
+    /// The options that were read.
+    options: Vec<&'a str>,
+}
+
+impl<'a> Parser<'a> {
+    fn token_bucket(&mut self) -> Result<TokenBucket, ConfigError> {
+        let mut bucket = self.rate(TokenBucket::new)?;
+        while let Some(option) = self.option(&["burst", "debt"])? {
+            let count = self.number(0)?;
+            bucket = if option == "burst" { bucket.burst(count) } else { bucket.debt(count) };
+        }
+        Ok(bucket)
+    }
+
+    fn leaky_bucket(&mut self) -> Result<LeakyBucket, ConfigError> {
+        let mut bucket = self.rate(LeakyBucket::new)?;
+        while let Some(option) = self.option(&["burst", "queue"])? {
+            let count = self.number(0)?;
+            bucket = if option == "burst" { bucket.burst(count) } else { bucket.queue(count) };
+        }
+        Ok(bucket)
+    }
+
+    fn fixed_window(&mut self) -> Result<FixedWindow, ConfigError> {
+        let mut window = self.rate(FixedWindow::new)?;
+        while let Some(option) = self.option(&["anchored", "burst", "start"])? {
+            window = match option {
+                "anchored" => window.anchored(),
+                "burst" => window.burst(self.number(window.rate.count)?),
+                _ => window.starting_at(self.duration()?),
+            };
+        }
+        Ok(window)
+    }
+
+    /// Reads `100/min`, and passes it to the constructor of an algorithm.
+    fn rate<A>(&mut self, new: fn(u32, Duration) -> A) -> Result<A, ConfigError> {
+        let count = self.number(0)?;
+        if self.take_while(|c| c == '/') != "/" {
+            return Err(self.error("separator", "a rate such as 100/min"));
+        }
+        let word = self.word();
+        let one = if word.chars().all(char::is_alphabetic) { "1" } else { "" };
+        match duration::parse(&format!("{one}{word}")) {
+            Ok(period) if !period.is_zero() && period <= MAX_PERIOD => Ok(new(count, period)),
+            Ok(_) => Err(self.error("period", "1ns to 10000d")),
+            Err(_) => Err(self.error("period", "s, min, h, day, or a duration such as 30s")),
+        }
+    }
+
+    fn number(&mut self, least: u32) -> Result<u32, ConfigError> {
+        match self.take_while(|c| !c.is_whitespace() && c != '/').parse() {
+            Ok(number) if number >= least => Ok(number),
+            _ => Err(self.error("number", &format!("{least} to {}", u32::MAX))),
+        }
+    }
+
+    fn duration(&mut self) -> Result<Duration, ConfigError> {
+        duration::parse(self.word()).map_err(|_| self.error("start", "a duration such as 23h"))
+    }
+
+    /// Reads the name of the next option, or returns `None` at the end.
+    fn option(&mut self, names: &[&str]) -> Result<Option<&'a str>, ConfigError> {
+        let word = self.word();
+        if word.is_empty() {
+            return Ok(None);
+        }
+        if !names.contains(&word) {
+            return Err(self.error("option", &names.join(", ")));
+        }
+        if self.options.contains(&word) {
+            return Err(self.error("option", "each option once"));
+        }
+        self.options.push(word);
+        match CONFLICTS.iter().find(|pair| pair.iter().all(|name| self.options.contains(name))) {
+            Some([one, other]) => Err(self.error("option", &format!("either {one} or {other}"))),
+            None => Ok(Some(word)),
+        }
+    }
+
+    fn word(&mut self) -> &'a str {
+        self.take_while(|c| !c.is_whitespace())
+    }
+
+    /// Skips blanks, and reads the next part.
+    fn take_while(&mut self, accepts: impl Fn(char) -> bool) -> &'a str {
+        let rest = self.text[self.end..].trim_start();
+        self.start = self.text.len() - rest.len();
+        self.end = self.start + rest.find(|c| !accepts(c)).unwrap_or(rest.len());
+        &self.text[self.start..self.end]
+    }
+
+    /// Returns the error for the part that was read last.
+    fn error(&self, name: &'static str, expected: &str) -> ConfigError {
+        let column = self.text[..self.start].chars().count() + 1;
+        let given = format!("`{}` at column {column}", &self.text[self.start..self.end]);
+        ConfigError::new(name, given, expected.to_owned())
+    }
+}

@@ -1,0 +1,117 @@
+//! An exact sliding window, which remembers each request.
+
+use std::fmt;
+use std::time::Duration;
+
+use crate::decision::Decision;
+use crate::rate::{Rate, constructors};
+use crate::state::{Algorithm, Log, State};
+
+/// An exact sliding window: allows `limit` requests in any period, by remembering each request.
+///
+/// Use it for small limits, and for limits that a contract defines. Its memory grows with the
+/// number of requests.
+///
+/// ```
+/// # mod voussoir { pub use voussoir_ratelimit as ratelimit; }
+/// use std::time::Duration;
+/// use voussoir::ratelimit::{ManualClock, RateLimiter, SlidingWindowLog};
+///
+/// let clock = ManualClock::new();
+/// let limiter = RateLimiter::builder(SlidingWindowLog::per_hour(2)).clock(&clock).build()?;
+/// assert!(limiter.check("ada").is_allowed());
+/// clock.advance(Duration::from_secs(15 * 60));
+/// assert!(limiter.check("ada").is_allowed());
+/// assert_eq!(limiter.check("ada").retry_after(), Some(Duration::from_secs(45 * 60)));
+/// # Ok::<(), voussoir_ratelimit::ConfigError>(())
+/// ```
+///
+/// # Guarantees
+///
+/// At most `limit` requests are allowed in any time (t − period, t], and none is denied too early.
+///
+/// # Memory
+///
+/// A key needs 64 bytes, plus 16 bytes for each request of the last period, whatever its cost. A check
+/// takes constant time on average. Denying a cost of `n` looks at up to `n` requests.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SlidingWindowLog {
+    pub(crate) rate: Rate,
+}
+
+constructors!(SlidingWindowLog, limit, "`limit` requests");
+
+impl SlidingWindowLog {
+    /// Allows `limit` requests in any time of length `period`, which is clamped to 1 ns to 10,000 days.
+    pub const fn new(limit: u32, period: Duration) -> Self {
+        Self { rate: Rate::new(limit, period) }
+    }
+
+    /// Returns the log without the requests that no longer count.
+    fn current<'a>(&self, state: &'a mut State, now: u64) -> &'a mut Log {
+        let State::Log(log) = state else {
+            *state = State::Log(Box::default());
+            return self.current(state, now);
+        };
+        while let Some(&(time, cost)) = log.requests.front()
+            && time + self.rate.period <= now
+        {
+            log.requests.pop_front();
+            log.used -= cost;
+        }
+        // The clock may have been set back.
+        for (time, _) in log.requests.iter_mut().rev().take_while(|(time, _)| *time > now) {
+            *time = now;
+        }
+        log
+    }
+}
+
+impl Algorithm for SlidingWindowLog {
+    fn decide(&self, state: &mut State, now: u64, cost: u32) -> Decision {
+        let Rate { count: limit, period } = self.rate;
+        let log = self.current(state, now);
+        let until_expiry = |(time, _): &(u64, u32)| time + period - now;
+        let reset = log.requests.back().map_or(0, until_expiry);
+        let left = limit.saturating_sub(log.used);
+        if cost <= left {
+            let reset = if cost > 0 { period } else { reset };
+            return Decision::allowed(limit, cost, left - cost, reset);
+        }
+        Decision::denied(limit, cost, left, reset, || {
+            let mut used = log.used;
+            let makes_room = log.requests.iter().find(|(_, expired)| {
+                used -= expired;
+                used <= limit - cost
+            });
+            makes_room.map_or(0, until_expiry)
+        })
+    }
+
+    fn consume(&self, state: &mut State, now: u64, cost: u32) {
+        let log = self.current(state, now);
+        let cost = cost.min(self.rate.count.saturating_sub(log.used));
+        if cost > 0 {
+            log.requests.push_back((now, cost));
+            log.used += cost;
+        }
+    }
+
+    fn refund(&self, state: &mut State, now: u64, mut cost: u32) {
+        let log = self.current(state, now);
+        log.used = log.used.saturating_sub(cost);
+        while let Some((time, newest)) = log.requests.pop_back() {
+            if newest > cost {
+                return log.requests.push_back((time, newest - cost));
+            }
+            cost -= newest;
+        }
+    }
+}
+
+/// Writes the text that [`Limit`](crate::Limit) reads, for example `log 100/h`.
+impl fmt::Display for SlidingWindowLog {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "log {}", self.rate)
+    }
+}

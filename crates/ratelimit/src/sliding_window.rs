@@ -1,0 +1,123 @@
+//! A sliding window that is estimated from the counts of two fixed windows.
+
+use std::fmt;
+use std::time::Duration;
+
+use crate::decision::Decision;
+use crate::rate::{Rate, constructors};
+use crate::state::{Algorithm, State};
+
+/// A sliding window that is estimated from two counters: allows about `limit` requests in any
+/// period.
+///
+/// It counts requests in fixed windows and assumes that those of the previous window were spread
+/// evenly. After a quarter of the current window, three quarters of the previous count still apply.
+/// So there is no burst at the edge of a window, and the state has a constant size.
+///
+/// ```
+/// # mod voussoir { pub use voussoir_ratelimit as ratelimit; }
+/// use std::time::Duration;
+/// use voussoir::ratelimit::{ManualClock, RateLimiter, SlidingWindowCounter};
+///
+/// let clock = ManualClock::new();
+/// let limiter = RateLimiter::builder(SlidingWindowCounter::per_minute(100)).clock(&clock).build()?;
+/// assert!(limiter.check_n("ada", 100).is_allowed());
+/// // Half of the requests still count after half of the next minute.
+/// clock.advance(Duration::from_secs(90));
+/// assert_eq!(limiter.check("ada").remaining(), 49);
+/// # Ok::<(), voussoir_ratelimit::ConfigError>(())
+/// ```
+///
+/// # Guarantees
+///
+/// Fewer than `2 × limit` requests are allowed in any period. The worst case is a burst at the end
+/// of a window, followed by a steady stream. If you need a strict bound, use
+/// [`SlidingWindowLog`](crate::SlidingWindowLog).
+///
+/// In a simulation with random arrivals, a limit of 100 per minute was exceeded by up to 12%:
+///
+#[doc = include_str!("../docs/error.svg")]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SlidingWindowCounter {
+    pub(crate) rate: Rate,
+}
+
+constructors!(SlidingWindowCounter, limit, "about `limit` requests");
+
+impl SlidingWindowCounter {
+    /// Allows about `limit` requests in any time of length `period`, which is clamped to 1 µs to 10,000 days.
+    pub const fn new(limit: u32, period: Duration) -> Self {
+        // The numbers of shorter windows would not fit into the state.
+        let period = if period.as_micros() == 0 { Duration::from_micros(1) } else { period };
+        Self { rate: Rate::new(limit, period) }
+    }
+
+    /// Returns the counts of the current and the previous window.
+    fn counts(&self, state: &mut State, now: u64) -> (u32, u32) {
+        let State::Sliding { window, count, previous } = *state else { return (0, 0) };
+        let mut bytes = [0; 8];
+        bytes[..7].copy_from_slice(&window);
+        match (now / self.rate.period).checked_sub(u64::from_le_bytes(bytes)) {
+            Some(0) => (count, previous),
+            Some(1) => (0, count),
+            Some(_) => (0, 0),
+            // The clock was set back.
+            None => {
+                *state = self.state(now, count, previous);
+                (count, previous)
+            }
+        }
+    }
+
+    fn state(&self, now: u64, count: u32, previous: u32) -> State {
+        let [window @ .., _] = (now / self.rate.period).to_le_bytes();
+        State::Sliding { window, count, previous }
+    }
+
+    /// Returns how long before the end of a window only `room` of its `previous` requests still count.
+    fn faded(&self, previous: u32, room: u32) -> u64 {
+        (u128::from(room) * u128::from(self.rate.period) / u128::from(previous)) as u64
+    }
+}
+
+impl Algorithm for SlidingWindowCounter {
+    fn decide(&self, state: &mut State, now: u64, cost: u32) -> Decision {
+        let Rate { count: limit, period } = self.rate;
+        let (count, previous) = self.counts(state, now);
+        let rest = period - now % period;
+        let weighted = (u128::from(previous) * u128::from(rest)).div_ceil(period.into()) as u32;
+        let left = limit.saturating_sub(count).saturating_sub(weighted);
+        let until_reset = |count| match (count, previous) {
+            (0, 0) => 0,
+            (0, _) => rest,
+            _ => rest + period,
+        };
+        if cost <= left {
+            return Decision::allowed(limit, cost, left - cost, until_reset(count + cost));
+        }
+        let wait = || match (limit - cost).checked_sub(count) {
+            Some(room) => rest - self.faded(previous, room),
+            // The request fits only in the next window, while the requests of this one fade.
+            None => rest + period - self.faded(count, limit - cost),
+        };
+        Decision::denied(limit, cost, left, until_reset(count), wait)
+    }
+
+    fn consume(&self, state: &mut State, now: u64, cost: u32) {
+        let (count, previous) = self.counts(state, now);
+        *state = self.state(now, count + cost.min(self.rate.count.saturating_sub(count)), previous);
+    }
+
+    fn refund(&self, state: &mut State, now: u64, cost: u32) {
+        let (count, previous) = self.counts(state, now);
+        let previous = previous.saturating_sub(cost.saturating_sub(count));
+        *state = self.state(now, count.saturating_sub(cost), previous);
+    }
+}
+
+/// Writes the text that [`Limit`](crate::Limit) reads, for example `sliding 100/min`.
+impl fmt::Display for SlidingWindowCounter {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "sliding {}", self.rate)
+    }
+}

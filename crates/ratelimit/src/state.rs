@@ -1,0 +1,93 @@
+//! The state of a key, and the operations of each algorithm on it.
+
+use std::collections::VecDeque;
+
+use crate::decision::Decision;
+
+/// The requests of one key. Each algorithm reads its own variant, and treats all others as `Unused`.
+#[derive(Clone, Debug, Default)]
+pub(crate) enum State {
+    #[default]
+    Unused,
+    /// The 96 bits of the tick at which the bucket will be full.
+    Bucket {
+        high: u32,
+        low: u64,
+    },
+    Fixed {
+        end: u64,
+        count: u32,
+    },
+    /// `window` is the number of a window, in little-endian order.
+    Sliding {
+        window: [u8; 7],
+        count: u32,
+        previous: u32,
+    },
+    Log(Box<Log>),
+    /// One state for each limit of a plan.
+    #[expect(clippy::box_collection, reason = "a `Vec` would make all states larger")]
+    Several(Box<Vec<State>>),
+}
+
+const _: () = assert!(size_of::<State>() == 16);
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Log {
+    /// The time and the cost of each request, oldest first.
+    pub(crate) requests: VecDeque<(u64, u32)>,
+    /// The sum of the costs.
+    pub(crate) used: u32,
+}
+
+impl State {
+    /// Returns one state for each of `limits` limits.
+    #[inline]
+    pub(crate) fn parts(&mut self, limits: usize) -> &mut [Self] {
+        if limits > 1 && matches!(self, Self::Unused) {
+            *self = Self::Several(Box::new(vec![Self::Unused; limits]));
+        }
+        match self {
+            Self::Several(states) => states,
+            single => std::slice::from_mut(single),
+        }
+    }
+
+    pub(crate) fn heap_bytes(&self) -> usize {
+        match self {
+            Self::Log(log) => size_of::<Log>() + log.requests.capacity() * size_of::<(u64, u32)>(),
+            Self::Several(states) => {
+                let each = states.iter().map(|state| size_of::<Self>() + state.heap_bytes());
+                size_of::<Vec<Self>>() + each.sum::<usize>()
+            }
+            _ => 0,
+        }
+    }
+}
+
+/// A way to count requests. `now` is the time of day in nanoseconds, below 2^63.
+///
+/// Deciding and counting are separate, because all limits of a plan must allow a request before one counts it.
+pub(crate) trait Algorithm {
+    /// Decides on a request without counting it. If it is allowed, the figures include it.
+    ///
+    /// If the clock was set back, it moves the state to the present. Otherwise, the key would be denied until
+    /// the clock has caught up.
+    fn decide(&self, state: &mut State, now: u64, cost: u32) -> Decision;
+
+    /// Decides on a request, and counts it if it is allowed.
+    #[inline]
+    fn check(&self, state: &mut State, now: u64, cost: u32) -> Decision {
+        let decision = self.decide(state, now, cost);
+        if decision.is_allowed() && cost > 0 {
+            self.consume(state, now, cost);
+        }
+        decision
+    }
+
+    /// Counts `cost` tokens, or as many as fit.
+    fn consume(&self, state: &mut State, now: u64, cost: u32);
+
+    /// Returns up to `cost` of the tokens that were counted last.
+    fn refund(&self, state: &mut State, now: u64, cost: u32);
+}

@@ -1,0 +1,112 @@
+//! Naive models of the algorithms. They only know how many tokens are used, and compute no waits.
+
+use voussoir_ratelimit::Limit;
+
+#[derive(Clone, Debug)]
+pub(crate) struct Model {
+    pub(crate) limit: Limit,
+    /// For buckets: a time, and the tokens that were missing then, times the period.
+    level: (i128, i128),
+    /// For windows: the time of each token. In an anchored window, it is the time of the first token.
+    tokens: Vec<i128>,
+}
+
+impl Model {
+    pub(crate) fn new(limit: Limit) -> Self {
+        Self { limit, level: (0, 0), tokens: Vec::new() }
+    }
+
+    /// Returns the count, the period, and the capacity.
+    fn figures(&self) -> (i128, i128, i128) {
+        let (count, period) = self.limit.rate();
+        (count.into(), period.as_nanos().cast_signed(), self.limit.capacity().into())
+    }
+
+    fn missing(&self, now: i128) -> i128 {
+        let (count, period, capacity) = self.figures();
+        (self.level.1 - (now - self.level.0) * count).clamp(0, capacity * period)
+    }
+
+    pub(crate) fn used(&self, now: i128) -> i128 {
+        let (count, period, _) = self.figures();
+        let round_up = |parts: i128| (parts + period - 1) / period;
+        let between =
+            |from, to| self.tokens.iter().filter(|time| (from..to).contains(*time)).count() as i128;
+        match self.limit {
+            Limit::TokenBucket(_) | Limit::LeakyBucket(_) => round_up(self.missing(now)),
+            Limit::SlidingWindowCounter(_) => {
+                let start = now - now % period;
+                between(start, start + period)
+                    + round_up(between(start - period, start) * (start + period - now))
+            }
+            Limit::FixedWindow(fixed) if fixed.start().is_some() => {
+                let window =
+                    |time: i128| (time - fixed.start().unwrap().as_nanos().cast_signed()) / period;
+                let (mut used, mut last) = (0, 0);
+                for &time in self.tokens.iter().chain([&now]) {
+                    used = (used - (window(time) - window(last)) * count).max(0) + 1;
+                    last = time;
+                }
+                used - 1
+            }
+            _ => between(now - period + 1, now + 1),
+        }
+    }
+
+    pub(crate) fn remaining(&self, now: i128) -> u32 {
+        u32::try_from(self.figures().2 - self.used(now)).unwrap_or(0)
+    }
+
+    /// Counts `n` tokens, or returns them if `n` is negative.
+    pub(crate) fn add(&mut self, now: i128, n: i128) {
+        let time = match self.limit {
+            Limit::FixedWindow(fixed) if fixed.start().is_none() && self.used(now) > 0 => {
+                *self.tokens.last().unwrap()
+            }
+            _ => now,
+        };
+        self.level = (now, (self.missing(now) + n * self.figures().1).max(0));
+        self.tokens.extend((0..n).map(|_| time));
+        for _ in n..0 {
+            self.tokens.pop();
+        }
+    }
+
+    /// Changes the count, but not the algorithm or the period.
+    pub(crate) fn reconfigure(&mut self, now: i128, limit: Limit) {
+        self.add(now, 0);
+        self.collapse_fixed(now, now);
+        self.limit = limit;
+        self.add(now, 0);
+    }
+
+    /// Sets the clock back right after a request: no token lies in the future, and none is forgotten.
+    pub(crate) fn set_back(&mut self, from: i128, to: i128) {
+        let period = self.figures().1;
+        self.add(to, 0);
+        self.collapse_fixed(from, to);
+        if let Limit::SlidingWindowCounter(_) = self.limit {
+            for time in &mut self.tokens {
+                *time -= (from / period - to / period) * period;
+            }
+        } else {
+            self.tokens = self
+                .tokens
+                .iter()
+                .filter(|&&time| time > from - period || time == to && self.is_fixed())
+                .map(|&time| time.min(to))
+                .collect();
+        }
+    }
+
+    fn is_fixed(&self) -> bool {
+        matches!(self.limit, Limit::FixedWindow(fixed) if fixed.start().is_some())
+    }
+
+    /// Moves the tokens that count in a fixed window at `from` to the time `to`.
+    fn collapse_fixed(&mut self, from: i128, to: i128) {
+        if self.is_fixed() {
+            self.tokens = (0..self.used(from)).map(|_| to).collect();
+        }
+    }
+}

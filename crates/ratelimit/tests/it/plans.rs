@@ -1,0 +1,101 @@
+//! Plans, and what `reconfigure` carries over.
+
+use std::thread;
+use std::time::Duration;
+
+use voussoir_ratelimit::RateLimiter;
+
+use crate::{manual, plan};
+
+const HUNDRED: [&str; 7] = [
+    "100/h",
+    "7/s burst 100",
+    "leaky 1/s queue 99",
+    "fixed 100/h",
+    "sliding 100/day",
+    "log 100/min",
+    "200/s, fixed 100/day anchored",
+];
+
+fn left(limiter: &RateLimiter, key: &str, plan: &str) -> u32 {
+    limiter.check_plan(key, Some(plan), 0).remaining()
+}
+
+#[test]
+fn used_tokens_carry_over_between_all_algorithms() {
+    for old in HUNDRED {
+        for new in HUNDRED {
+            let (limiter, _) = manual(old);
+            assert!(limiter.check_n("ada", 60).is_allowed());
+            limiter.reconfigure(vec![plan("default", new)]).unwrap();
+            assert_eq!(left(&limiter, "ada", "default"), 40, "{old} to {new}");
+        }
+    }
+}
+
+#[test]
+fn no_request_is_lost_while_the_plans_change_under_load() {
+    let (limiter, _) = manual(HUNDRED[0]);
+    let load =
+        || (0..20_000).filter(|request| limiter.check(&(request % 200)).is_allowed()).count();
+    thread::scope(|scope| {
+        let threads = [(); 3].map(|()| scope.spawn(load));
+        for limits in
+            HUNDRED.iter().cycle().take_while(|_| threads.iter().any(|it| !it.is_finished()))
+        {
+            limiter.reconfigure(vec![plan(limits, limits)]).unwrap();
+        }
+        assert_eq!(threads.map(|thread| thread.join().unwrap()).iter().sum::<usize>(), 200 * 100);
+    });
+}
+
+#[test]
+fn a_daily_quota_keeps_its_count_at_another_position() {
+    let (limiter, clock) = manual("50/s, fixed 60/day");
+    assert!(limiter.check_n("ada", 50).is_allowed());
+    clock.advance(Duration::from_secs(9));
+    limiter.reconfigure(vec![plan("default", "fixed 70/day, 40/s")]).unwrap();
+    assert_eq!(left(&limiter, "ada", "default"), 20);
+}
+
+#[test]
+fn added_renamed_and_removed_plans_give_no_second_burst() {
+    let (limiter, _) = manual("10/h");
+    assert!(limiter.check_plan("ada", Some("pro"), 7).is_allowed());
+    limiter.reconfigure(vec![plan("free", "10/h"), plan("pro", "20/h")]).unwrap();
+    assert_eq!(limiter.check_plan("ada", Some("pro"), 2).remaining(), 11);
+    limiter.reconfigure(vec![plan("free", "10/h"), plan("gold", "20/h")]).unwrap();
+    assert_eq!(left(&limiter, "ada", "gold"), 11);
+    limiter.reconfigure(vec![plan("free", "10/h")]).unwrap();
+    assert_eq!(left(&limiter, "ada", "gold"), 1);
+}
+
+#[test]
+fn changing_back_and_forth_gains_nothing() {
+    let limiter =
+        RateLimiter::builder(plan("free", "2/h")).plan(plan("pro", "9/h")).build().unwrap();
+    let plans = [None, Some("pro"), Some("unknown")].into_iter().cycle().take(99);
+    assert_eq!(plans.filter(|plan| limiter.check_plan("ada", *plan, 1).is_allowed()).count(), 11);
+    limiter.for_plan("pro").refund("ada", 3);
+    assert_eq!(["free", "pro"].map(|plan| left(&limiter, "ada", plan)), [0, 3]);
+    assert!(limiter.remove("ada") && limiter.is_empty());
+}
+
+#[test]
+fn keys_without_room_keep_their_shared_count() {
+    let limiter = RateLimiter::builder(plan("a", "5/h")).max_keys(1).build().unwrap();
+    assert!(["ada", "bob", "eve"].iter().all(|key| limiter.check(key).is_allowed()));
+    limiter.reconfigure(vec![plan("a", "9/h")]).unwrap();
+    assert_eq!(["ada", "new"].map(|key| left(&limiter, key, "a")), [8, 7]);
+}
+
+#[test]
+fn invalid_options_change_nothing() {
+    let (limiter, _) = manual("5/h");
+    for names in [&[][..], &[""], &["é"], &["a", "a"]] {
+        assert!(limiter.reconfigure(names.iter().map(|name| plan(name, "1/s")).collect()).is_err());
+    }
+    assert_eq!(left(&limiter, "ada", "a"), 5);
+    let error = RateLimiter::builder(plan("a", "1/s")).max_keys(0).build().unwrap_err();
+    assert_eq!(error.to_string(), "invalid max_keys 0: expected 1 or more");
+}

@@ -1,0 +1,119 @@
+//! The text form of limits and errors.
+
+use std::time::Duration;
+
+use voussoir_ratelimit::{Limit, ManualClock, RateLimiter, TokenBucket};
+
+#[test]
+fn a_limit_can_be_read_from_its_text() {
+    let bucket =
+        ["10/s", "100/min burst 20", "1000/h", "1/day burst 7", "5/30s", "3/1h30m", "1/1ns"];
+    let others = [
+        "1000/min debt 5000",
+        "100/min burst 20 debt 3",
+        "leaky 5/s",
+        "leaky 5/s burst 10",
+        "leaky 5/s queue 50",
+        "fixed 100/min",
+        "fixed 100/min anchored",
+        "fixed 1000/day start 23h",
+        "fixed 100/min burst 300",
+        "fixed 1000/day burst 3000 start 23h",
+        "sliding 100/min",
+        "log 100/h",
+        "unlimited",
+        "blocked",
+    ];
+    for text in bucket.into_iter().chain(others) {
+        let limit: Limit = text.parse().expect(text);
+        assert_eq!(limit.to_string(), text);
+    }
+    let same = [
+        ("10/second", "10/s"),
+        (" 10 / sec ", "10/s"),
+        ("10/1s", "10/s"),
+        ("60/60s", "60/min"),
+        ("1/24h", "1/day"),
+        ("1/d", "1/day"),
+        ("7/minutes", "7/min"),
+        ("100/min  burst 100", "100/min"),
+        ("2/500ms", "2/500ms"),
+        ("leaky 5/s burst 1", "leaky 5/s"),
+        ("leaky 5/s queue 0", "leaky 5/s"),
+        ("leaky5/s", "leaky 5/s"),
+        ("fixed 9/day start 49h", "fixed 9/day start 1h"),
+        ("fixed 9/day start 0s", "fixed 9/day"),
+        (" unlimited ", "unlimited"),
+    ];
+    for (text, shown) in same {
+        let limit: Limit = text.parse().expect(text);
+        assert_eq!(limit.to_string(), shown, "{text}");
+    }
+}
+
+#[test]
+fn errors_name_the_column_and_what_is_expected() {
+    let cases = [
+        ("", "number `` at column 1: expected 0 to 4294967295"),
+        ("ten/s", "algorithm `ten` at column 1: expected leaky, fixed, sliding, log"),
+        ("leaky", "number `` at column 6"),
+        ("leaky 5/s queue 5 burst 5", "option `burst` at column 19: expected either"),
+        ("leaky 5/s anchored", "option `anchored` at column 11: expected burst, queue"),
+        ("fixed 5/s start", "start `` at column 16: expected a duration"),
+        ("fixed 5/s start 1h anchored", "option `anchored` at column 20: expected either"),
+        ("fixed 5/s burst 4", "number `4` at column 17: expected 5 to"),
+        ("fixed 5/s anchored burst 6", "option `burst` at column 20: expected either"),
+        ("sliding 5/0s", "period `0s` at column 11: expected 1ns to 10000d"),
+        ("1/10001d", "period `10001d` at column 3: expected 1ns to 10000d"),
+        ("log 5/s burst 5", "option `burst` at column 9: expected no more options"),
+        ("blocked 5", "option `5` at column 9: expected no more options"),
+        ("-1/s", "number `-1` at column 1"),
+        ("4294967296/s", "number `4294967296` at column 1"),
+        ("10 per s", "separator `` at column 4: expected a rate such as 100/min"),
+        ("10//s", "separator `//` at column 3"),
+        ("10/", "period `` at column 4"),
+        ("10/30", "period `30` at column 4: expected s, min, h, day"),
+        ("10/s burts 5", "option `burts` at column 6: expected burst, debt"),
+        ("10/s burst x", "number `x` at column 12"),
+        ("10/s burst 5 burst 6", "option `burst` at column 14: expected each option once"),
+    ];
+    for (text, message) in cases {
+        let error = text.parse::<Limit>().expect_err(text);
+        assert!(error.to_string().contains(message), "{text}: {error}");
+    }
+}
+
+proptest::proptest! {
+    #[test]
+    fn no_text_panics_and_every_limit_is_read_back(
+        text in "\\PC{0,40}|((leaky|fixed|sliding|log) ?)?[0-9]{1,11} ?/ ?[0-9]{0,3}(s|min|h|d|ms)?\
+            ( (burst|debt|queue) [0-9]{0,11}| anchored| start [0-9]{1,3}(s|h)){0,2}",
+    ) {
+        if let Ok(limit) = text.parse::<Limit>() {
+            proptest::prop_assert_eq!(limit.to_string().parse::<Limit>(), Ok(limit));
+        }
+    }
+}
+
+#[cfg(feature = "serde")]
+#[test]
+fn serde_reads_and_writes_the_text() {
+    let limit: Limit = serde_json::from_str(r#""100/min burst 20""#).expect("a limit");
+    assert_eq!(limit, TokenBucket::per_minute(100).burst(20).into());
+    assert_eq!(serde_json::to_string(&limit).expect("a string"), r#""100/min burst 20""#);
+    let error = serde_json::from_str::<Limit>(r#""10/foo""#).unwrap_err();
+    assert!(error.to_string().contains("invalid period `foo` at column 4"), "{error}");
+    assert!(serde_json::from_str::<Limit>("10").is_err());
+}
+
+/// `denied.to_string()` contained nanoseconds, so every log line was different .
+#[test]
+fn messages_round_the_wait_up_to_milliseconds() {
+    let bucket = TokenBucket::new(1, Duration::from_nanos(29_967_248_883));
+    let limiter = RateLimiter::builder(bucket).clock(&ManualClock::new()).build().expect("valid");
+    assert!(limiter.check("all").is_allowed());
+    let denied = limiter.check("all").into_result().expect_err("no tokens");
+    assert_eq!(denied.to_string(), "rate limited: cost 1, 0 of 1 left; retry after 29s968ms");
+    let denied = limiter.check_n("all", 2).into_result().expect_err("too many");
+    assert_eq!(denied.to_string(), "rate limited: cost 2 exceeds the limit of 1");
+}

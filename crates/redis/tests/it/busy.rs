@@ -1,0 +1,35 @@
+//! A process that is busy must not conclude that Redis is down.
+
+use std::time::{Duration, Instant};
+
+use tokio::task::yield_now;
+use voussoir_redis::{Redis, SharedLock};
+
+use crate::server::Server;
+use crate::{options, skip_first_wait, snowflake};
+
+#[tokio::test]
+async fn a_busy_process_keeps_its_limits_locks_and_ids() {
+    let Some(server) = Server::start(&[]) else { return };
+    skip_first_wait(&server, "workers");
+    let (redis, ttl) = (Redis::connect(&server.url()).await.unwrap(), Duration::from_secs(2));
+    let limiter = options("1000/365day").build(&redis).unwrap();
+    let lock = SharedLock::new(&redis).with_ttl(ttl).unwrap();
+    let ids = snowflake::start(&redis, 1, ttl).await.unwrap();
+    for _ in 0..15 {
+        tokio::spawn(async {
+            loop {
+                std::thread::sleep(Duration::from_millis(5)); // blocks the runtime like a computation
+                yield_now().await;
+            }
+        });
+    }
+    let work = async move |_| {
+        let start = Instant::now();
+        for remaining in (0..1000).rev().take_while(|_| start.elapsed() < ttl * 2) {
+            assert_eq!(limiter.check("ada").await.remaining(), remaining);
+            ids.next().await.unwrap();
+        }
+    };
+    tokio::spawn(async move { lock.run("job", work).await }).await.unwrap().unwrap();
+}

@@ -1,0 +1,121 @@
+//! The script decides like a `RateLimiter`, which the tests of its own crate compare with naive models.
+
+use std::time::Duration;
+
+use redis::aio::{ConnectionLike, MultiplexedConnection};
+use redis::{Arg, Cmd, Pipeline, RedisFuture, Value};
+use voussoir_core::{ManualClock, Nanos, Random};
+use voussoir_ratelimit::{Decision, RateLimiter};
+use voussoir_redis::Redis;
+
+use crate::server::Server;
+use crate::{options, plan};
+
+/// A connection that runs the script with the time of a manual clock, and without expiry.
+#[derive(Clone)]
+struct WithClock(MultiplexedConnection, ManualClock);
+
+impl ConnectionLike for WithClock {
+    fn req_packed_command<'a>(&'a mut self, command: &'a Cmd) -> RedisFuture<'a, Value> {
+        let script = include_str!("../../src/limits.lua")
+            .replace("redis.call('TIME')", "{ 0, ARGV[#ARGV] }");
+        let mut changed = redis::cmd("EVAL");
+        changed.arg(script.replace("+ 1000)", "+ 1e9)"));
+        for argument in command.args_iter().skip(2) {
+            if let Arg::Simple(bytes) = argument {
+                changed.arg(bytes);
+            }
+        }
+        changed.arg(self.1.now().as_nanos() / 1000);
+        Box::pin(async move { self.0.req_packed_command(&changed).await })
+    }
+
+    fn req_packed_commands<'a>(
+        &'a mut self,
+        _: &'a Pipeline,
+        _: usize,
+        _: usize,
+    ) -> RedisFuture<'a, Vec<Value>> {
+        unreachable!("limits use no pipelines")
+    }
+
+    fn get_db(&self) -> i64 {
+        0
+    }
+}
+
+fn is_same(one: Decision, other: Decision) -> bool {
+    let is_close =
+        |time: fn(&Decision) -> Duration| time(&one).abs_diff(time(&other)).as_micros() <= 2;
+    // For a cost that never fits, Redis is not asked.
+    one.exceeds_capacity() && other.exceeds_capacity()
+        || (one.is_allowed(), one.remaining()) == (other.is_allowed(), other.remaining())
+            && is_close(|it| it.retry_after().unwrap_or_default())
+            && is_close(Decision::reset_after)
+            && is_close(Decision::delay)
+}
+
+/// `N` is the count.
+const PLANS: [&str; 11] = [
+    "N/s",
+    "N/1300ms burst 7",
+    "leaky N/s",
+    "leaky N/s queue 5",
+    "fixed N/s",
+    "fixed N/s start 777ms",
+    "fixed N/s anchored",
+    "fixed N/s burst 30",
+    "sliding N/s",
+    "log N/s",
+    "N/1001ms, 20/7003ms, log 15/3007ms, fixed 18/4s",
+];
+
+#[tokio::test]
+async fn random_requests_get_the_answers_of_a_local_limiter() {
+    let Some(server) = Server::start(&[]) else { return };
+    let clock = ManualClock::new();
+    let config = redis::AsyncConnectionConfig::new().set_response_timeout(None);
+    let client = redis::Client::open(server.url()).unwrap();
+    let connection = client.get_multiplexed_async_connection_with_config(&config).await.unwrap();
+    let redis =
+        Redis::new(WithClock(connection, clock.clone())).with_timeout(Duration::from_secs(10));
+    for (seed, form) in (0..44).zip(PLANS.iter().cycle()) {
+        let (mut random, key) = (Random::seeded(seed), seed.to_string());
+        let mut below = |end: u32| random.next_u64() as u32 % end;
+        let limits = |count: u32| form.replace('N', &(count + 1).to_string());
+        clock.set(Nanos::from_secs(1_800_000_000));
+        let mut current = limits(below(12));
+        let local = RateLimiter::builder(plan("default", &current)).clock(&clock).build().unwrap();
+        for step in 0..200 {
+            // Each request reaches another process, which remembers no denials.
+            let check = async |limits: &str, cost| {
+                let shared = options(limits).build(&redis).unwrap();
+                let (ours, theirs) = (shared.check_n(&key, cost).await, local.check_n(&key, cost));
+                assert!(
+                    is_same(ours, theirs),
+                    "seed {seed}, step {step}, {limits}: {ours:?} {theirs:?}"
+                );
+                (shared, ours.is_allowed() && cost > 0)
+            };
+            let time =
+                Duration::from_millis([0, below(4) * 50, below(2_500)][below(3) as usize].into());
+            clock.advance(time);
+            let cost = below(6);
+            let (shared, is_counted) = check(&current, cost).await;
+            match below(8) {
+                0 => {
+                    shared.refund(&key, None, cost + 1).await;
+                    local.refund(&key, cost + 1);
+                }
+                1 if is_counted => clock.set(clock.now().saturating_sub(time * cost)),
+                // Redis applies a new rate from the last request on, so both agree only right after one.
+                2 if is_counted => {
+                    current = limits(below(12));
+                    local.reconfigure(vec![plan("default", &current)]).unwrap();
+                }
+                _ => continue,
+            }
+            check(&current, 0).await;
+        }
+    }
+}

@@ -1,0 +1,145 @@
+use std::fmt;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::str::FromStr;
+
+use voussoir_core::ConfigError;
+
+/// The network of IPv4 addresses behind a translator, `64:ff9b::/96` (RFC 6052 §2.1).
+const TRANSLATED: Ipv6Addr = Ipv6Addr::new(0x64, 0xff9b, 0, 0, 0, 0, 0, 0);
+
+/// A range of addresses, such as `10.0.0.0/8` or `2001:db8::/32`, or a single address.
+///
+/// Bits after the prefix are dropped, so `10.1.2.3/8` is `10.0.0.0/8`. An IPv4 address inside an
+/// IPv6 address, `::ffff:a.b.c.d`, counts as IPv4, and `::/0` contains no IPv4 address.
+///
+/// ```
+/// # mod voussoir { pub mod tower { pub use voussoir_tower::*; } }
+/// use voussoir::tower::Network;
+///
+/// let inside: Network = "10.0.0.0/8".parse()?;
+/// assert!(inside.contains("::ffff:10.1.2.3".parse()?));
+///
+/// let error = "10.0.0.0/33".parse::<Network>().unwrap_err();
+/// assert_eq!(error.to_string(), "invalid network `10.0.0.0/33`: expected a prefix of 0 to 32");
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Network {
+    /// The lowest address, never an IPv4 address inside an IPv6 address.
+    lowest: IpAddr,
+    /// Up to 32 for IPv4, and up to 128 for IPv6.
+    prefix: u8,
+}
+
+impl Network {
+    /// Creates the network of all addresses that share their first `prefix` bits with `address`.
+    ///
+    /// Returns `None` if the address has fewer bits. It also returns `None` for an address such as
+    /// `::ffff:a.b.c.d` with a prefix below 96, because that network would contain much more than
+    /// IPv4 addresses.
+    pub fn new(address: IpAddr, prefix: u8) -> Option<Self> {
+        let lowest = address.to_canonical();
+        let prefix = prefix.checked_sub(min_prefix(address))?;
+        (prefix <= bits(lowest)).then(|| Self { lowest: cut(lowest, prefix), prefix })
+    }
+
+    /// Returns whether the network contains `address`.
+    #[inline]
+    pub fn contains(&self, address: IpAddr) -> bool {
+        cut(address.to_canonical(), self.prefix) == self.lowest
+    }
+
+    /// Returns the network that counts as one client. `ipv6_prefix` is at most 128.
+    pub(super) fn of_client(address: IpAddr, ipv6_prefix: u8) -> Self {
+        match address.to_canonical() {
+            IpAddr::V6(v6) if cut(address, 96) == TRANSLATED => {
+                IpAddr::V4(Ipv4Addr::from_bits(v6.to_bits() as u32)).into()
+            }
+            IpAddr::V6(_) => Self { lowest: cut(address, ipv6_prefix), prefix: ipv6_prefix },
+            ipv4 @ IpAddr::V4(_) => ipv4.into(),
+        }
+    }
+
+    /// Calls `read` with the text of `Display`. For an IPv4 client, it neither allocates nor uses a formatter.
+    pub(crate) fn with_text<R>(self, read: impl FnOnce(&str) -> R) -> R {
+        let (IpAddr::V4(address), 32) = (self.lowest, self.prefix) else {
+            return read(&self.to_string());
+        };
+        let (mut text, mut end) = ([b'.'; 16], 0);
+        for octet in address.octets() {
+            for unit in [100, 10, 1] {
+                text[end] = b'0' + octet / unit % 10;
+                // The next digit overwrites a leading zero.
+                end += usize::from(octet >= unit || unit == 1);
+            }
+            end += 1;
+        }
+        read(str::from_utf8(&text).map_or("", |text| &text[..end - 1]))
+    }
+}
+
+/// Creates a network of one address.
+impl From<IpAddr> for Network {
+    fn from(address: IpAddr) -> Self {
+        let lowest = address.to_canonical();
+        Self { lowest, prefix: bits(lowest) }
+    }
+}
+
+impl FromStr for Network {
+    type Err = ConfigError;
+
+    /// # Errors
+    ///
+    /// Returns an error if the address or the prefix is invalid.
+    fn from_str(text: &str) -> Result<Self, ConfigError> {
+        let error = |expected| ConfigError::new("network", format!("`{text}`"), expected);
+        let (address, prefix) = match text.split_once('/') {
+            Some((address, prefix)) => (address, Some(prefix)),
+            None => (text, None),
+        };
+        let address: IpAddr =
+            address.parse().map_err(|_| error("an address such as 10.0.0.0/8".into()))?;
+        let Some(prefix) = prefix else { return Ok(address.into()) };
+        // `parse` alone would accept `+8`.
+        let is_number = prefix.bytes().all(|byte| byte.is_ascii_digit());
+        let prefix = if is_number { prefix.parse().ok() } else { None };
+        prefix.and_then(|prefix| Self::new(address, prefix)).ok_or_else(|| {
+            error(format!("a prefix of {} to {}", min_prefix(address), bits(address)))
+        })
+    }
+}
+
+/// Writes the network, for example `10.0.0.0/8`, or a single address without a prefix.
+impl fmt::Display for Network {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.prefix == bits(self.lowest) {
+            return self.lowest.fmt(f);
+        }
+        write!(f, "{}/{}", self.lowest, self.prefix)
+    }
+}
+
+fn bits(address: IpAddr) -> u8 {
+    if address.is_ipv4() { 32 } else { 128 }
+}
+
+/// Returns how many bits precede the IPv4 address in `::ffff:a.b.c.d`, and 0 for other addresses.
+fn min_prefix(address: IpAddr) -> u8 {
+    if address.is_ipv6() && address.to_canonical().is_ipv4() { 96 } else { 0 }
+}
+
+/// Clears the bits after `prefix`.
+fn cut(address: IpAddr, prefix: u8) -> IpAddr {
+    let mask = !u128::MAX.unbounded_shr(prefix.into());
+    match address {
+        IpAddr::V4(address) => {
+            let mask = (mask >> 96) as u32;
+            IpAddr::V4(Ipv4Addr::from_bits(address.to_bits() & mask))
+        }
+        IpAddr::V6(address) => IpAddr::V6(Ipv6Addr::from_bits(address.to_bits() & mask)),
+    }
+}
+
+#[cfg(feature = "serde")]
+voussoir_core::serde_as_text!(Network);

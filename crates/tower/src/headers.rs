@@ -1,0 +1,165 @@
+//! The headers that tell clients about their limits.
+//!
+//! Every response has them, so their values are joined from pieces, without a formatter.
+
+use std::time::Duration;
+
+use http::header::RETRY_AFTER;
+use http::{HeaderMap, HeaderName, HeaderValue};
+use itoa::Buffer as Digits;
+use voussoir_core::Clock;
+use voussoir_ratelimit::{Decision, Limit, Plan};
+
+const RATELIMIT: HeaderName = HeaderName::from_static("ratelimit");
+const RATELIMIT_POLICY: HeaderName = HeaderName::from_static("ratelimit-policy");
+/// The names for limit, remaining, and reset.
+const DRAFT_06: [HeaderName; 3] = [
+    HeaderName::from_static("ratelimit-limit"),
+    HeaderName::from_static("ratelimit-remaining"),
+    HeaderName::from_static("ratelimit-reset"),
+];
+const X_RATELIMIT: [HeaderName; 3] = [
+    HeaderName::from_static("x-ratelimit-limit"),
+    HeaderName::from_static("x-ratelimit-remaining"),
+    HeaderName::from_static("x-ratelimit-reset"),
+];
+
+/// The syntax of the headers that tell clients about their limits.
+///
+/// [`RateLimitLayer`](crate::RateLimitLayer) writes them for you. Without the layer:
+///
+/// ```
+/// # mod voussoir { pub mod ratelimit { pub use voussoir_ratelimit::*; } pub mod tower { pub use voussoir_tower::*; } }
+/// use voussoir::ratelimit::{Plan, RateLimiter, TokenBucket};
+/// use voussoir::tower::HeaderStyle;
+///
+/// let plan = Plan::new("permin", TokenBucket::per_minute(50));
+/// let limiter = RateLimiter::new(plan.clone());
+///
+/// let mut headers = http::HeaderMap::new();
+/// HeaderStyle::Draft11.write(&mut headers, &plan, limiter.check("ada"));
+/// assert_eq!(headers["ratelimit-policy"], "\"permin\";q=50;w=60");
+/// assert_eq!(headers["ratelimit"], "\"permin\";r=49;t=2");
+/// ```
+///
+/// # Which style?
+///
+/// | Style | Headers | Use it for |
+/// |---|---|---|
+/// | [`Draft11`](HeaderStyle::Draft11) | `RateLimit: "permin";r=49;t=2` and `RateLimit-Policy: "permin";q=50;w=60` | new services |
+/// | [`Draft07`](HeaderStyle::Draft07) | `RateLimit: limit=50, remaining=49, reset=2` and `RateLimit-Policy: 50;w=60` | clients written in 2023 |
+/// | [`Draft06`](HeaderStyle::Draft06) | `RateLimit-Limit: 50`, `RateLimit-Remaining: 49`, `RateLimit-Reset: 2`, and the same policy | clients written in 2022 |
+/// | [`XRateLimit`](HeaderStyle::XRateLimit) | `X-RateLimit-Limit: 50`, `X-RateLimit-Remaining: 49`, `X-RateLimit-Reset: …` | clients of one particular service |
+/// | [`None`](HeaderStyle::None) | only `Retry-After` | limits that you want to keep secret |
+///
+/// The drafts are revisions of `draft-ietf-httpapi-ratelimit-headers`, which is not a standard yet
+/// and has changed its syntax three times. Each style here keeps its syntax.
+///
+/// # Values
+///
+/// * `Retry-After` is written for every denied request that can succeed later, with every style. It
+///   is rounded up and at least 1, because a client that returns too early is denied again
+///   ([tower-governor#65](https://github.com/benwis/tower-governor/issues/65),
+///   [prorate#40](https://github.com/WeTransfer/prorate/issues/40)).
+/// * `r` is [`Decision::remaining`]. `t` is the time until a retry for
+///   a denied request, and until the whole limit is available for an allowed one.
+/// * If several limits apply, the headers describe the [strictest](Decision::strictest) one.
+///
+/// In configuration files, the styles are `draft_11`, `draft_07`, `draft_06`, `x_ratelimit`, `x_ratelimit_epoch`,
+/// and `none`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[non_exhaustive]
+pub enum HeaderStyle {
+    /// `RateLimit` and `RateLimit-Policy` as lists of structured fields: revision 11 of May 2026.
+    #[default]
+    #[cfg_attr(feature = "serde", serde(rename = "draft_11"))]
+    Draft11,
+    /// `RateLimit` with limit, remaining, and reset: revision 7 of June 2023.
+    #[cfg_attr(feature = "serde", serde(rename = "draft_07"))]
+    Draft07,
+    /// One header each for limit, remaining, and reset: revision 6 of December 2022.
+    #[cfg_attr(feature = "serde", serde(rename = "draft_06"))]
+    Draft06,
+    /// The headers that many services used before the drafts, with the reset in seconds from now.
+    #[cfg_attr(feature = "serde", serde(rename = "x_ratelimit"))]
+    XRateLimit,
+    /// The same, with the reset in seconds since 1970. A client with a wrong clock waits too long or not long enough.
+    #[cfg_attr(feature = "serde", serde(rename = "x_ratelimit_epoch"))]
+    XRateLimitEpoch,
+    /// Only `Retry-After`.
+    #[cfg_attr(feature = "serde", serde(rename = "none"))]
+    None,
+}
+
+impl HeaderStyle {
+    /// Writes the headers for a decision of `plan`, and replaces those with the same names.
+    pub fn write(self, headers: &mut HeaderMap, plan: &Plan, decision: Decision) {
+        if let Some(wait) = decision.retry_after() {
+            headers.insert(RETRY_AFTER, whole_seconds(wait).into());
+        }
+        let reset = decision.retry_after().unwrap_or(decision.reset_after());
+        let window = plan.limits().get(decision.limit_index()).map(Limit::refill_time);
+        let window = whole_seconds(window.unwrap_or_default());
+
+        let [q, r, t, w] = &mut [Digits::new(); 4];
+        let (limit, remaining) = (q.format(decision.limit()), r.format(decision.remaining()));
+        let seconds = t.format(whole_seconds(match self {
+            Self::XRateLimitEpoch => Clock::wall().now().saturating_add(reset).as_duration(),
+            _ => reset,
+        }));
+        // A limit that allows or denies everything has no times.
+        let [t, w] =
+            if window == 0 { [["", ""]; 2] } else { [[";t=", seconds], [";w=", w.format(window)]] };
+
+        let mut insert = |name, pieces: &[&str]| {
+            if let Ok(value) = HeaderValue::try_from(pieces.concat()) {
+                headers.insert(name, value);
+            }
+        };
+        match self {
+            Self::Draft11 => {
+                let name = escaped(plan.name());
+                insert(RATELIMIT_POLICY, &["\"", &name, "\";q=", limit, w[0], w[1]]);
+                insert(RATELIMIT, &["\"", &name, "\";r=", remaining, t[0], t[1]]);
+            }
+            Self::Draft07 => {
+                insert(RATELIMIT_POLICY, &[limit, w[0], w[1]]);
+                insert(
+                    RATELIMIT,
+                    &["limit=", limit, ", remaining=", remaining, ", reset=", seconds],
+                );
+            }
+            Self::Draft06 => {
+                insert(RATELIMIT_POLICY, &[limit, w[0], w[1]]);
+                for (name, value) in DRAFT_06.into_iter().zip([limit, remaining, seconds]) {
+                    insert(name, &[value]);
+                }
+            }
+            Self::XRateLimit | Self::XRateLimitEpoch => {
+                for (name, value) in X_RATELIMIT.into_iter().zip([limit, remaining, seconds]) {
+                    insert(name, &[value]);
+                }
+            }
+            Self::None => {}
+        }
+    }
+}
+
+/// Returns whether the headers describe a limit.
+pub(crate) fn has_limit(headers: &HeaderMap) -> bool {
+    headers.keys().any(|name| matches!(name.as_str(), "ratelimit-policy" | "x-ratelimit-limit"))
+}
+
+/// Rounds up, because a client that returns too early is denied again.
+pub(crate) fn whole_seconds(time: Duration) -> u64 {
+    time.as_secs().saturating_add(u64::from(time.subsec_nanos() > 0))
+}
+
+/// Escapes a string of a structured field (RFC 9651 §4.1.6), which can only hold printable ASCII.
+fn escaped(name: &str) -> std::borrow::Cow<'_, str> {
+    if name.bytes().all(|byte| matches!(byte, b' '..=b'~') && !matches!(byte, b'"' | b'\\')) {
+        return name.into();
+    }
+    name.replace('\\', r"\\").replace('"', "\\\"").replace(|c| !matches!(c, ' '..='~'), "?").into()
+}

@@ -1,0 +1,200 @@
+use std::fmt;
+use std::str::FromStr;
+
+use voussoir_core::ConfigError;
+
+use super::request::RuleRequest;
+use super::segments::decoded;
+
+/// The key by which a rule counts: each value has its own limit.
+///
+/// | Text | One limit for |
+/// |---|---|
+/// | `all` | all requests together |
+/// | `client` | each [client](crate::ClientSource) |
+/// | `header:x-api-key` | each value of the header |
+/// | `attribute:tenant` | each value of the attribute |
+/// | `segment:id` | each value of `{id}` in the rule's path |
+/// | `client+segment:id` | each combination of client and `{id}` |
+///
+/// ```
+/// # mod voussoir { pub mod tower { pub use voussoir_tower::*; } }
+/// use voussoir::tower::RuleKey;
+///
+/// let key: RuleKey = "client+segment:id".parse()?;
+/// assert_eq!(key, RuleKey::client().and(RuleKey::segment("id")));
+/// # Ok::<(), voussoir_ratelimit::ConfigError>(())
+/// ```
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct RuleKey {
+    parts: Vec<KeyPart>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+enum KeyPart {
+    Client,
+    Header(String),
+    Attribute(String),
+    Segment(String),
+}
+
+const EXPECTED: &str = "all, or client, header:NAME, attribute:NAME, and segment:NAME joined by +";
+
+impl RuleKey {
+    /// Counts all requests together.
+    pub fn all() -> Self {
+        Self { parts: Vec::new() }
+    }
+
+    /// Counts each client separately.
+    pub fn client() -> Self {
+        Self { parts: [KeyPart::Client].into() }
+    }
+
+    /// Counts each value of a header separately.
+    pub fn header(name: impl Into<String>) -> Self {
+        Self { parts: [KeyPart::Header(name.into())].into() }
+    }
+
+    /// Counts each value of an attribute separately.
+    pub fn attribute(name: impl Into<String>) -> Self {
+        Self { parts: [KeyPart::Attribute(name.into())].into() }
+    }
+
+    /// Counts each value of a named segment of the rule's path separately.
+    pub fn segment(name: impl Into<String>) -> Self {
+        Self { parts: [KeyPart::Segment(name.into())].into() }
+    }
+
+    /// Counts each combination of this key and `other` separately.
+    pub fn and(mut self, other: Self) -> Self {
+        self.parts.extend(other.parts);
+        self
+    }
+
+    /// Returns whether this is [`all`](Self::all), which no request lacks.
+    pub(super) fn is_all(&self) -> bool {
+        self.parts.is_empty()
+    }
+
+    /// Returns the names of the path segments that the key uses.
+    pub(super) fn segments(&self) -> impl Iterator<Item = &str> {
+        self.parts.iter().filter_map(|part| match part {
+            KeyPart::Segment(name) => Some(name.as_str()),
+            _ => None,
+        })
+    }
+
+    pub(super) fn has_client(&self) -> bool {
+        self.parts.contains(&KeyPart::Client)
+    }
+
+    /// Returns the key of a request, or `None` if the request lacks a part of it.
+    ///
+    /// `segment` returns the value of a named segment of the path.
+    pub(super) fn text<'p>(
+        &self,
+        request: &RuleRequest<'_>,
+        segment: impl Fn(&str) -> Option<&'p str>,
+    ) -> Option<String> {
+        let mut text = String::new();
+        for part in &self.parts {
+            match part {
+                KeyPart::Client => request.client?.with_text(|client| text.push_str(client)),
+                KeyPart::Header(name) => {
+                    text.extend(request.header(name)?.iter().copied().map(char::from));
+                }
+                KeyPart::Attribute(name) => {
+                    text.extend(request.attribute(name)?.bytes().map(char::from));
+                }
+                KeyPart::Segment(name) => text.extend(decoded(segment(name)?).map(char::from)),
+            }
+            // No byte becomes this character, so parts cannot run into each other.
+            text.push(char::MAX);
+        }
+        Some(text)
+    }
+
+    /// Checks the names, which the constructors accept unchecked.
+    pub(super) fn validate(&self) -> Result<(), ConfigError> {
+        let is_valid = |part: &&KeyPart| part.name().is_none_or(is_name);
+        match self.parts.iter().find(|part| !is_valid(part)) {
+            Some(part) => Err(ConfigError::new("key", part, "visible ASCII characters except +")),
+            None => Ok(()),
+        }
+    }
+}
+
+impl KeyPart {
+    fn name(&self) -> Option<&str> {
+        match self {
+            Self::Client => None,
+            Self::Header(name) | Self::Attribute(name) | Self::Segment(name) => Some(name),
+        }
+    }
+
+    fn parse(text: &str) -> Option<Self> {
+        if text == "client" {
+            return Some(Self::Client);
+        }
+        let (kind, name) = text.split_once(':').filter(|(_, name)| is_name(name))?;
+        let name = name.to_owned();
+        match kind {
+            "header" => Some(Self::Header(name)),
+            "attribute" => Some(Self::Attribute(name)),
+            "segment" => Some(Self::Segment(name)),
+            _ => None,
+        }
+    }
+}
+
+fn is_name(text: &str) -> bool {
+    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'+')
+}
+
+impl FromStr for RuleKey {
+    type Err = ConfigError;
+
+    /// # Errors
+    ///
+    /// Returns the invalid part.
+    fn from_str(text: &str) -> Result<Self, ConfigError> {
+        if text == "all" {
+            return Ok(Self::all());
+        }
+        let part = |text: &str| {
+            let text = text.trim();
+            let error = || ConfigError::new("key", format!("`{text}`"), EXPECTED);
+            KeyPart::parse(text).ok_or_else(error)
+        };
+        Ok(Self { parts: text.split('+').map(part).collect::<Result<_, _>>()? })
+    }
+}
+
+/// Writes the text from which the key can be read.
+impl fmt::Display for RuleKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.parts.is_empty() {
+            return f.write_str("all");
+        }
+        for (index, part) in self.parts.iter().enumerate() {
+            let plus = if index == 0 { "" } else { "+" };
+            write!(f, "{plus}{part}")?;
+        }
+        Ok(())
+    }
+}
+
+impl fmt::Display for KeyPart {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Client => f.write_str("client"),
+            Self::Header(name) => write!(f, "header:{name}"),
+            Self::Attribute(name) => write!(f, "attribute:{name}"),
+            Self::Segment(name) => write!(f, "segment:{name}"),
+        }
+    }
+}
+
+#[cfg(feature = "serde")]
+voussoir_core::serde_as_text!(RuleKey);

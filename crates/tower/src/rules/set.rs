@@ -1,0 +1,169 @@
+use std::collections::BTreeSet;
+
+use voussoir_core::ConfigError;
+
+use super::request::RuleRequest;
+use super::rule::Rule;
+use super::segments::split;
+use crate::refusal::RefusalReason;
+
+/// A validated list of rules, for use in [`Rules`](crate::Rules).
+///
+/// With the feature `serde`, you can read a [`RuleSet`] from TOML, JSON, and other formats. Unknown
+/// fields are errors.
+///
+/// ```toml
+/// order = "first_match"              # or "all_match"
+///
+/// [[rules]]
+/// name = "login"                     # required and unique, 1 to 128 printable ASCII characters
+/// limit = "5/min burst 10"           # required, see `Limit`
+/// key = "client"                     # required, see `RuleKey`
+/// methods = ["POST"]                 # default: any method
+/// path = "/login"                    # default: any path, see `PathPattern`
+///
+/// [[rules]]
+/// name = "free tenants"
+/// limit = "1000/h"
+/// key = "attribute:tenant+segment:project"
+/// path = "/projects/{project}/*"
+/// headers = { x-plan = "free" }      # the request must have all of these
+/// attributes = { region = "eu" }     # the request must have all of these
+/// missing = "refuse"                 # requests without the key: "share" (default), "refuse", or "skip"
+/// shadow = true                      # only report denials, default: false
+/// ```
+///
+/// # Which rule decides?
+///
+/// A rule applies to a request if its methods, path, headers, and attributes all match.
+///
+/// * With [`RuleOrder::FirstMatch`], the first rule that applies decides alone. Write specific
+///   rules before general ones. A rule that can never be reached is an error.
+/// * With [`RuleOrder::AllMatch`], every rule that applies must allow the request. If one denies
+///   it, the earlier rules get their tokens back. Other requests lack these tokens for that moment, so
+///   write rules for single clients before rules for everybody.
+///
+/// If no rule applies, the request is allowed.
+///
+/// To try out a limit before you enforce it, make it a **shadow rule**. It decides on requests and
+/// reports to the observer of its limiter, but never denies a request or hides the rules after
+/// it.
+///
+/// # Security
+///
+/// * A rule also applies to other spellings of its path, such as `//login`, `/%6Cogin`, and
+///   `/x/../login`. See [`PathPattern`](crate::PathPattern) for the exceptions.
+/// * Rules believe what the request says. If you limit by an API key that nobody has checked, a
+///   client gets a new limit with every key it invents.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "serde", serde(try_from = "Unchecked"))]
+pub struct RuleSet {
+    order: RuleOrder,
+    rules: Vec<Rule>,
+    /// The number of segments in the longest path pattern. `None` if no rule has a path.
+    #[cfg_attr(feature = "serde", serde(skip_serializing))]
+    longest_path: Option<usize>,
+}
+
+/// Which of the rules that apply to a request decide.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
+#[non_exhaustive]
+pub enum RuleOrder {
+    /// The first rule decides.
+    #[default]
+    FirstMatch,
+    /// All rules decide: each must allow the request.
+    AllMatch,
+}
+
+impl RuleSet {
+    /// Creates a set from rules in this order.
+    ///
+    /// # Errors
+    ///
+    /// Returns the first rule that has an invalid option, has the name of another, or can never be
+    /// reached because an earlier rule always decides.
+    pub fn new(
+        order: RuleOrder,
+        rules: impl IntoIterator<Item = Rule>,
+    ) -> Result<Self, ConfigError> {
+        let rules: Vec<_> = rules.into_iter().collect();
+        let mut names = BTreeSet::new();
+        for (index, rule) in rules.iter().enumerate() {
+            let error = |error: ConfigError| {
+                let given = format!("{} in rule `{}`", error.given(), rule.name());
+                ConfigError::new(error.option(), given, error.expected().to_owned())
+            };
+            rule.validate().map_err(error)?;
+            if !names.insert(rule.name()) {
+                let reason = ConfigError::new("name", format!("{:?}", rule.name()), "unique names");
+                return Err(error(reason));
+            }
+            let mut earlier = rules[..index].iter().filter(|_| order == RuleOrder::FirstMatch);
+            if let Some(earlier) = earlier.find(|earlier| earlier.covers(rule)) {
+                let expected =
+                    format!("a position before `{}`, which always decides", earlier.name());
+                return Err(error(ConfigError::new("position", index + 1, expected)));
+            }
+        }
+        let longest_path = rules.iter().filter_map(Rule::path_len).max();
+        Ok(Self { order, rules, longest_path })
+    }
+
+    /// Returns which rules decide.
+    pub fn order(&self) -> RuleOrder {
+        self.order
+    }
+
+    /// Returns the rules.
+    pub fn rules(&self) -> &[Rule] {
+        &self.rules
+    }
+
+    /// Returns the position of each rule that counts a request, and the key of the request in this rule.
+    pub(super) fn keys(
+        &self,
+        request: &RuleRequest<'_>,
+    ) -> Result<Vec<(usize, String)>, RefusalReason> {
+        // One more segment, to recognize longer paths.
+        let path = self.longest_path.map(|longest| split(request.parts.uri.path(), longest + 1));
+        let path = path.unwrap_or_default();
+        let mut keys = Vec::new();
+        for (index, rule) in self.rules.iter().enumerate() {
+            if !rule.applies_to(request, &path) {
+                continue;
+            }
+            match rule.key_of(request, &path) {
+                Ok(Some(key)) => keys.push((index, key)),
+                Err(reason) if !rule.is_shadow() => return Err(reason),
+                _ => continue,
+            }
+            if self.order == RuleOrder::FirstMatch && !rule.is_shadow() {
+                break;
+            }
+        }
+        Ok(keys)
+    }
+}
+
+/// A [`RuleSet`] as it stands in a configuration.
+#[cfg(feature = "serde")]
+#[derive(serde::Deserialize)]
+#[serde(deny_unknown_fields, rename = "RuleSet")]
+struct Unchecked {
+    #[serde(default)]
+    order: RuleOrder,
+    rules: Vec<Rule>,
+}
+
+#[cfg(feature = "serde")]
+impl TryFrom<Unchecked> for RuleSet {
+    type Error = ConfigError;
+
+    fn try_from(Unchecked { order, rules }: Unchecked) -> Result<Self, ConfigError> {
+        Self::new(order, rules)
+    }
+}

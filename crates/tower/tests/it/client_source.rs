@@ -1,0 +1,295 @@
+//! Clients behind proxies: no client can use the key of another, or many keys.
+
+use std::net::IpAddr;
+
+use proptest::prelude::*;
+use voussoir_tower::{ClientSource, Network, TrustedProxies};
+
+/// A source, and the header that it reads.
+struct Source(ClientSource, &'static str);
+
+impl Source {
+    fn new(header: &'static str, trusted: TrustedProxies) -> Self {
+        let source = ClientSource::new(trusted);
+        Self(if header == "forwarded" { source.forwarded() } else { source }, header)
+    }
+
+    fn address(
+        &self,
+        peer: Option<IpAddr>,
+        lines: impl IntoIterator<Item: AsRef<[u8]>>,
+    ) -> Option<IpAddr> {
+        let mut headers = http::HeaderMap::new();
+        for line in lines {
+            let line: Vec<_> =
+                line.as_ref().iter().copied().filter(|it| !it.is_ascii_control()).collect();
+            headers.append(self.1, line.try_into().unwrap());
+        }
+        self.0.address(peer, &headers)
+    }
+}
+
+fn key(address: IpAddr) -> Network {
+    ClientSource::default().network(address)
+}
+
+fn ip(text: &str) -> IpAddr {
+    text.parse().expect(text)
+}
+
+/// Returns a source that trusts proxies in `10.0.0.0/8` and `fd00::/8`.
+fn source(field: &'static str) -> Source {
+    let networks = ["10.0.0.0/8", "fd00::/8"].map(|text| text.parse().expect(text));
+    let trusted = TrustedProxies::networks(networks);
+    Source::new(field, trusted)
+}
+
+fn counted_hops(field: &'static str, hops: u8) -> Source {
+    let trusted = TrustedProxies::Hops(hops);
+    Source::new(field, trusted)
+}
+
+fn client(source: &Source, peer: &str, lines: &[&str]) -> String {
+    source.address(Some(ip(peer)), lines).expect("a peer").to_string()
+}
+
+/// The `SmartIpKeyExtractor` of `tower_governor` reads the leftmost entry, which the client wrote.
+#[test]
+fn an_entry_that_the_client_wrote_is_ignored() {
+    let plain = source("x-forwarded-for");
+    assert_eq!(client(&plain, "10.0.0.1", &["6.6.6.6, 203.0.113.7"]), "203.0.113.7");
+    assert_eq!(client(&plain, "10.0.0.1", &["6.6.6.6", "203.0.113.7"]), "203.0.113.7");
+    assert_eq!(client(&plain, "10.0.0.1", &["6.6.6.6, 10.9.9.9, 203.0.113.7"]), "203.0.113.7");
+    let named = source("forwarded");
+    assert_eq!(client(&named, "10.0.0.1", &["for=6.6.6.6, for=203.0.113.7"]), "203.0.113.7");
+}
+
+#[test]
+fn a_peer_that_is_not_trusted_is_the_client() {
+    let plain = source("x-forwarded-for");
+    assert_eq!(client(&plain, "203.0.113.9", &["6.6.6.6"]), "203.0.113.9");
+    assert_eq!(
+        client(&Source(ClientSource::default(), "x-forwarded-for"), "10.0.0.1", &["6.6.6.6"]),
+        "10.0.0.1"
+    );
+}
+
+#[test]
+fn the_search_continues_only_through_trusted_proxies() {
+    let plain = source("x-forwarded-for");
+    let chain = "6.6.6.6, 203.0.113.7, 10.0.0.3,10.0.0.2";
+    assert_eq!(client(&plain, "10.0.0.1", &[chain]), "203.0.113.7");
+    assert_eq!(client(&plain, "10.0.0.1", &["10.0.0.3, 10.0.0.2"]), "10.0.0.3");
+    assert_eq!(client(&plain, "10.0.0.1", &[]), "10.0.0.1");
+    assert_eq!(client(&plain, "::ffff:10.0.0.1", &["::ffff:10.0.0.2, fd00::1"]), "10.0.0.2");
+}
+
+#[test]
+fn proxies_trusted_by_number_are_counted_from_the_peer() {
+    let field = "x-forwarded-for";
+    let chain = ["6.6.6.6, 203.0.113.7, 198.51.100.1"];
+    assert_eq!(client(&counted_hops(field, 0), "192.0.2.1", &chain), "192.0.2.1");
+    assert_eq!(client(&counted_hops(field, 1), "192.0.2.1", &chain), "198.51.100.1");
+    assert_eq!(client(&counted_hops(field, 2), "192.0.2.1", &chain), "203.0.113.7");
+    assert_eq!(client(&counted_hops(field, 9), "192.0.2.1", &chain), "6.6.6.6");
+}
+
+#[test]
+fn a_malformed_entry_counts_for_the_proxy_that_forwarded_it() {
+    let plain = source("x-forwarded-for");
+    for entry in
+        ["", " ", "unknown", "nonsense", "1.2.3", "1.2.3.4:port", "[::1", "::1]", "1.2.3.4 5"]
+    {
+        let line = format!("6.6.6.6, {entry}, 10.0.0.2");
+        assert_eq!(client(&plain, "10.0.0.1", &[&line]), "10.0.0.2", "{entry:?}");
+    }
+    let named = source("forwarded");
+    for element in [
+        "",
+        "for",
+        "for=",
+        "for=unknown",
+        "for=_hidden",
+        "by=203.0.113.7",
+        "for=203.0.113.7;for=6.6.6.6",
+        "for=203.0.113.7 6.6.6.6",
+        "for=203.0.113.7;proto",
+        "for=203.0.113.7;=x",
+        "for=\"203.0.113.7",
+        "for=203.0.113.7\"",
+        "for=\"203.0.113.7\"x",
+        "for=\"203.0.113.7\\\"",
+        "for =203.0.113.7",
+    ] {
+        let line = format!("for=6.6.6.6, {element}, for=10.0.0.2");
+        assert_eq!(client(&named, "10.0.0.1", &[&line]), "10.0.0.2", "{element:?}");
+    }
+    assert_eq!(plain.address(Some(ip("10.0.0.1")), [b"\xff\xfe"]), Some(ip("10.0.0.1")));
+}
+
+#[test]
+fn nodes_are_read_with_ports_brackets_quotes_and_escapes() {
+    for node in
+        ["203.0.113.7", "203.0.113.7:4711", "[2001:db8::7]", "[2001:db8::7]:4711", "2001:db8::7"]
+    {
+        let expected = if node.contains("db8") { "2001:db8::7" } else { "203.0.113.7" };
+        let plain = source("x-forwarded-for");
+        assert_eq!(client(&plain, "10.0.0.1", &[node]), expected);
+
+        let named = source("forwarded");
+        let escaped: String = node.chars().flat_map(|c| ['\\', c]).collect();
+        for element in [
+            format!("for={node}"),
+            format!("For=\"{node}\""),
+            format!("for=\"{escaped}\""),
+            format!("proto=https;FOR=\"{node}\" ; by=\"_a,b;for=6.6.6.6\""),
+        ] {
+            assert_eq!(client(&named, "10.0.0.1", &[&element]), expected, "{element}");
+        }
+    }
+    let named = source("forwarded");
+    assert_eq!(client(&named, "10.0.0.1", &["for=\"[2001:db8::7]:_p\""]), "2001:db8::7");
+}
+
+#[test]
+fn a_hidden_hop_can_be_passed_only_if_proxies_are_trusted_by_number() {
+    let line = ["for=203.0.113.7, for=_edge"];
+    let field = "forwarded";
+    assert_eq!(client(&source(field), "10.0.0.1", &line), "10.0.0.1");
+    assert_eq!(client(&counted_hops(field, 2), "10.0.0.1", &line), "203.0.113.7");
+    assert_eq!(client(&counted_hops(field, 1), "10.0.0.1", &line), "10.0.0.1");
+}
+
+#[test]
+fn a_peer_without_an_address_is_a_trusted_proxy() {
+    let plain = source("x-forwarded-for");
+    assert_eq!(plain.address(None, ["6.6.6.6, 203.0.113.7"]), Some(ip("203.0.113.7")));
+    assert_eq!(plain.address(None, ["nonsense"]), None);
+    assert_eq!(
+        Source(ClientSource::default(), "x-forwarded-for").address(None, ["203.0.113.7"]),
+        None
+    );
+}
+
+/// In CVE-2026-30827 and express-rate-limit#667, all IPv4 clients shared one key.
+#[test]
+fn ipv4_written_as_ipv6_is_ipv4() {
+    for (text, shown) in [
+        ("::ffff:192.0.2.1", "192.0.2.1"),
+        ("::ffff:192.0.2.2", "192.0.2.2"),
+        ("64:ff9b::192.0.2.1", "192.0.2.1"),
+        ("192.0.2.1", "192.0.2.1"),
+    ] {
+        assert_eq!(key(ip(text)).to_string(), shown);
+    }
+    let translated = ip("64:ff9b:1::192.0.2.1");
+    assert_eq!(
+        key(translated).to_string(),
+        "64:ff9b:1::/56",
+        "a local prefix, of which nothing is known"
+    );
+}
+
+/// In express-rate-limit#502, an IPv6 client could use 2^72 keys.
+#[test]
+fn ipv6_clients_are_counted_by_their_network() {
+    let keys = ["2001:db8:0:1::1", "2001:db8:0:ff:9::2"].map(|text| key(ip(text)));
+    assert_eq!(keys[0], keys[1]);
+    assert_ne!(keys[0], key(ip("2001:db8:0:100::1")));
+    let exact = |text| ClientSource::default().ipv6_prefix(128).unwrap().network(ip(text));
+    assert_ne!(exact("2001:db8::1"), exact("2001:db8::2"));
+
+    for prefix in [0, 129] {
+        let error = ClientSource::default().ipv6_prefix(prefix).unwrap_err();
+        assert_eq!((error.option(), error.expected()), ("ipv6_prefix", "1 to 128"));
+    }
+}
+
+#[test]
+fn networks_contain_the_addresses_with_their_prefix() {
+    let network = |text: &str| text.parse::<Network>().expect(text);
+    assert!(network("10.0.0.0/8").contains(ip("10.255.0.1")));
+    assert!(network("10.7.7.7/8").contains(ip("10.255.0.1")));
+    assert!(!network("10.0.0.0/8").contains(ip("11.0.0.1")));
+    assert!(network("0.0.0.0/0").contains(ip("::ffff:1.2.3.4")));
+    assert!(!network("::/0").contains(ip("1.2.3.4")), "families are kept apart");
+    assert!(!network("0.0.0.0/0").contains(ip("2001:db8::1")));
+    assert!(network("::ffff:10.0.0.0/104").contains(ip("10.1.1.1")));
+    assert!(network("192.0.2.1").contains(ip("192.0.2.1")));
+    assert_eq!(network("10.7.7.7/8").to_string(), "10.0.0.0/8");
+    assert_eq!(network("::1").to_string(), "::1");
+    for (text, expected) in [
+        ("", "an address such as 10.0.0.0/8"),
+        ("10.0.0/8", "an address such as 10.0.0.0/8"),
+        ("10.0.0.0/", "a prefix of 0 to 32"),
+        ("10.0.0.0/+8", "a prefix of 0 to 32"),
+        ("10.0.0.0/33", "a prefix of 0 to 32"),
+        ("::/129", "a prefix of 0 to 128"),
+        // The first eight bits of this IPv6 address would include every translated IPv4 address.
+        ("::ffff:10.0.0.0/8", "a prefix of 96 to 128"),
+        ("::ffff:10.0.0.0/129", "a prefix of 96 to 128"),
+    ] {
+        assert_eq!(text.parse::<Network>().expect_err(text).expected(), expected, "{text}");
+    }
+}
+
+proptest! {
+    /// The same check as in the fuzz target `forwarded`.
+    #[test]
+    fn entries_of_the_client_never_hide_those_of_proxies(
+        written in prop_oneof![
+            prop::collection::vec(any::<u8>(), 0..60),
+            "[\"\\\\,;= \\[\\]:a-f0-9.]{0,60}".prop_map(String::into_bytes),
+            "(for=\"?[0-9.]{0,9}\"?[,;] ?){0,6}".prop_map(String::into_bytes),
+        ],
+        own_line: bool,
+    ) {
+        for (field, appended, seen) in [
+            ("x-forwarded-for", "203.0.113.7, 10.0.0.2", "203.0.113.7"),
+            ("x-forwarded-for", "[2001:db8::7]:80,fd00::2", "2001:db8::7"),
+            ("forwarded", "for=203.0.113.7, for=10.0.0.2", "203.0.113.7"),
+            ("forwarded", "for=\"[2001:db8::7]\";by=\"a,\\\"b\",for=10.0.0.2", "2001:db8::7"),
+        ] {
+            let mut lines = vec![written.clone()];
+            if own_line {
+                lines.push(appended.into());
+            } else {
+                lines[0].extend_from_slice(b", ");
+                lines[0].extend_from_slice(appended.as_bytes());
+            }
+            let found = source(field).address(Some(ip("10.0.0.1")), &lines);
+            prop_assert_eq!(found, Some(ip(seen)));
+            prop_assert_eq!(counted_hops(field, 2).address(None, &lines), Some(ip(seen)));
+        }
+    }
+
+    #[test]
+    fn no_text_panics_and_the_client_of_a_known_peer_is_known(
+        line in prop::collection::vec(any::<u8>(), 0..80),
+        hops: u8,
+    ) {
+        for field in ["x-forwarded-for", "forwarded"] {
+            prop_assert!(counted_hops(field, hops).address(Some(ip("10.0.0.1")), [&line]).is_some());
+        }
+    }
+
+    #[test]
+    fn a_network_can_be_read_from_its_text(bits: u128, v4: bool, prefix in 0_u8..=128) {
+        let address = if v4 { IpAddr::V4((bits as u32).into()) } else { IpAddr::V6(bits.into()) };
+        if let Some(network) = Network::new(address, prefix) {
+            prop_assert_eq!(network.to_string().parse(), Ok(network));
+            prop_assert!(network.contains(address));
+        }
+    }
+}
+
+#[test]
+fn a_source_reads_headers() {
+    let mut headers = http::HeaderMap::new();
+    headers.append("x-forwarded-for", http::HeaderValue::from_static("6.6.6.6, 203.0.113.7"));
+    headers.append("x-forwarded-for", http::HeaderValue::from_static("10.0.0.2"));
+    headers.append("forwarded", http::HeaderValue::from_static("for=6.6.6.6"));
+    let plain = source("x-forwarded-for");
+    let client = plain.0.address(Some(ip("10.0.0.1")), &headers);
+    assert_eq!(client, Some(ip("203.0.113.7")));
+}

@@ -1,0 +1,95 @@
+//! The values of the headers about limits.
+
+use http::HeaderMap;
+use proptest::prelude::*;
+use voussoir_ratelimit::{Clock, Limit, ManualClock, Plan, RateLimiter};
+use voussoir_tower::HeaderStyle;
+
+use crate::support::header;
+
+fn plan(name: &str, limit: &str) -> Plan {
+    Plan::new(name, limit.parse::<Limit>().unwrap())
+}
+
+/// Writes the headers of requests with these costs over each other.
+fn written(style: HeaderStyle, plan: &Plan, costs: &[u32]) -> HeaderMap {
+    let limiter = RateLimiter::builder(plan.clone()).clock(&ManualClock::new()).build().unwrap();
+    let mut headers = HeaderMap::new();
+    for cost in costs {
+        style.write(&mut headers, plan, limiter.check_n("ada", *cost));
+    }
+    headers
+}
+
+/// Returns the values in the order of their names.
+fn values(headers: &HeaderMap) -> String {
+    let mut headers: Vec<_> =
+        headers.iter().map(|(name, value)| (name.as_str(), value.to_str().unwrap())).collect();
+    headers.sort_unstable();
+    headers.iter().map(|(_, value)| value.replace('"', "'")).collect::<Vec<_>>().join(" | ")
+}
+
+#[test]
+fn each_style_describes_allowed_and_denied_requests() {
+    for (style, allowed, denied) in [
+        (HeaderStyle::Draft11, "'a';r=49;t=2 | 'a';q=50;w=60", "'a';r=0;t=3 | 'a';q=50;w=60 | 3"),
+        (
+            HeaderStyle::Draft07,
+            "limit=50, remaining=49, reset=2 | 50;w=60",
+            "limit=50, remaining=0, reset=3 | 50;w=60 | 3",
+        ),
+        (HeaderStyle::Draft06, "50 | 50;w=60 | 49 | 2", "50 | 50;w=60 | 0 | 3 | 3"),
+        (HeaderStyle::XRateLimit, "50 | 49 | 2", "3 | 50 | 0 | 3"),
+        (HeaderStyle::None, "", "3"),
+    ] {
+        assert_eq!(values(&written(style, &plan("a", "50/min"), &[1])), allowed);
+        assert_eq!(values(&written(style, &plan("a", "50/min"), &[50, 2])), denied);
+    }
+    let now = Clock::wall().now().as_duration().as_secs();
+    let headers = written(HeaderStyle::XRateLimitEpoch, &plan("a", "1/h"), &[1]);
+    assert!(
+        (now + 3600..now + 3660).contains(&header(&headers, "x-ratelimit-reset").parse().unwrap())
+    );
+}
+
+#[test]
+fn times_are_rounded_up_and_left_out_if_no_wait_helps() {
+    for (limit, costs, expected) in [
+        ("1/1ns", &[1, 1][..], "'a';r=0;t=1 | 'a';q=1;w=1 | 1"),
+        ("1/1001ms", &[1, 1], "'a';r=0;t=2 | 'a';q=1;w=2 | 2"),
+        ("7/min", &[8], "'a';r=7;t=0 | 'a';q=7;w=60"),
+        ("10/s burst 100", &[1], "'a';r=99;t=1 | 'a';q=100;w=10"),
+        ("sliding 7/min", &[1], "'a';r=6;t=120 | 'a';q=7;w=60"),
+        ("blocked", &[1], "'a';r=0 | 'a';q=0"),
+    ] {
+        assert_eq!(values(&written(HeaderStyle::Draft11, &plan("a", limit), costs)), expected);
+    }
+}
+
+#[test]
+fn clients_see_the_limit_with_the_longest_wait() {
+    let plan = plan("a", "2/s").and("fixed 3/h".parse::<Limit>().unwrap());
+    assert_eq!(
+        values(&written(HeaderStyle::Draft11, &plan, &[2, 2])),
+        "'a';r=1;t=3600 | 'a';q=3;w=3600 | 3600"
+    );
+}
+
+#[cfg(feature = "serde")]
+#[test]
+fn styles_are_named_in_configurations() {
+    let names = r#"["draft_11","draft_07","draft_06","x_ratelimit","x_ratelimit_epoch","none"]"#;
+    let styles: Vec<HeaderStyle> = serde_json::from_str(names).unwrap();
+    assert_eq!(serde_json::to_string(&styles).unwrap(), names);
+}
+
+proptest! {
+    #[test]
+    fn an_independent_parser_reads_the_headers(name in "[ -~]{1,128}", burst: u32, cost: u32) {
+        let headers = written(HeaderStyle::Draft11, &plan(&name, &format!("1/day burst {burst}")), &[cost]);
+        for field in ["ratelimit", "ratelimit-policy"] {
+            let item: sfv::Item = sfv::Parser::new(header(&headers, field)).parse().unwrap();
+            prop_assert_eq!(item.bare_item.as_string().unwrap().as_str(), &name);
+        }
+    }
+}

@@ -1,0 +1,702 @@
+//! Rules: which of them apply, what they count, and that no spelling of a request evades them.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use voussoir_core::{ManualClock, Nanos};
+use voussoir_ratelimit::observe::LimiterEvent;
+use voussoir_ratelimit::{RateLimiter, RateLimiterBuilder};
+use voussoir_tower::{PathPattern, RateLimitLayer, Rule, RuleKey, RuleOrder, RuleSet, Rules};
+
+use crate::support::{header, now, send};
+
+type Attributes = &'static [(&'static str, &'static str)];
+
+#[derive(Clone, Copy, Debug, Default)]
+struct RequestInfo<'a> {
+    method: &'a str,
+    path: &'a str,
+    client: Option<IpAddr>,
+    headers: &'a [(&'a str, &'a str)],
+    attributes: Attributes,
+}
+
+/// Sends requests through a layer with these rules.
+struct Limiter(Rules);
+
+impl Limiter {
+    /// Rules with "without room" in their name hold one key.
+    fn new(
+        set: RuleSet,
+        options: impl Fn(RateLimiterBuilder) -> RateLimiterBuilder + Send + 'static,
+    ) -> Self {
+        let limiter = move |rule: &Rule| {
+            let max_keys = if rule.name().contains("without room") { 1 } else { 100 };
+            options(RateLimiter::builder(rule.plan()).max_keys(max_keys).clock(&ManualClock::new()))
+                .build()
+        };
+        Self(Rules::new(set, limiter).unwrap())
+    }
+
+    /// Records the remaining requests of each rule in `left`.
+    fn recording(set: RuleSet, left: &Left) -> Self {
+        let left = Arc::clone(left);
+        Self::new(set, move |builder| builder.observer(record(&left)))
+    }
+
+    fn check(&self, request: &RequestInfo<'_>) -> Reply {
+        self.check_n(request, 1)
+    }
+
+    fn check_n(&self, request: &RequestInfo<'_>, n: u32) -> Reply {
+        let RequestInfo { method, path, client, headers, attributes } = *request;
+        let mut layer =
+            RateLimitLayer::by_rules(self.0.clone()).cost(move |_| n).peer(move |_| client);
+        for (name, value) in attributes {
+            layer = layer.attribute(*name, |_| Some(*value));
+        }
+        let request = http::Request::builder().method(method).uri(path);
+        let request =
+            headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
+        Reply(now(send(&layer, request.body("".into()).unwrap())).map(drop))
+    }
+}
+
+struct Reply(http::Response<()>);
+
+impl Reply {
+    fn is_allowed(&self) -> bool {
+        self.0.status() == 200
+    }
+
+    fn header(&self, name: &str) -> &str {
+        header(self.0.headers(), name)
+    }
+
+    fn rule(&self) -> &str {
+        self.header("ratelimit").split('"').nth(1).unwrap()
+    }
+
+    fn remaining(&self) -> u32 {
+        self.header("ratelimit").split([';', '=']).nth(2).unwrap().parse().unwrap()
+    }
+}
+
+fn rule(name: &str, limit: &str, key: &str) -> Rule {
+    Rule::new(name, limit.parse().expect(limit), key.parse().expect(key))
+}
+
+fn path(text: &str) -> PathPattern {
+    text.parse().expect(text)
+}
+
+fn limiter(order: RuleOrder, rules: impl IntoIterator<Item = Rule>) -> Limiter {
+    let set = RuleSet::new(order, rules).expect("valid");
+    Limiter::new(set, |builder| builder)
+}
+
+fn client(text: &str) -> IpAddr {
+    text.parse().expect(text)
+}
+
+fn to(path: &str) -> RequestInfo<'_> {
+    RequestInfo {
+        method: "GET",
+        path,
+        client: Some(client("203.0.113.7")),
+        ..RequestInfo::default()
+    }
+}
+
+/// Returns how many of ten requests are allowed.
+fn passing(limiter: &Limiter, request: &RequestInfo<'_>) -> usize {
+    (0..10).filter(|_| limiter.check(request).is_allowed()).count()
+}
+
+#[test]
+fn the_first_rule_that_applies_decides_alone() {
+    let limiter = limiter(
+        RuleOrder::FirstMatch,
+        [
+            rule("login", "2/h", "client").method("POST").path(path("/login")),
+            rule("rest", "5/h", "client"),
+        ],
+    );
+    let login = RequestInfo { method: "POST", ..to("/login") };
+    assert_eq!(limiter.check(&login).rule(), "login");
+    assert_eq!((passing(&limiter, &login), passing(&limiter, &to("/login"))), (1, 5));
+}
+
+#[test]
+fn a_request_without_a_rule_is_allowed() {
+    let limiter = limiter(RuleOrder::FirstMatch, [rule("a", "1/h", "all").path(path("/a"))]);
+    let decision = limiter.check(&to("/b"));
+    assert!(decision.is_allowed() && decision.0.headers().is_empty());
+}
+
+#[test]
+fn if_one_of_all_rules_denies_a_request_no_rule_counts_it() {
+    for flip in [false, true] {
+        let mut rules = [rule("5", "5/h", "client"), rule("2", "2/h", "client").path(path("/a"))];
+        if flip {
+            rules.reverse();
+        }
+        let limiter = limiter(RuleOrder::AllMatch, rules);
+        let decision = limiter.check(&to("/a"));
+        assert_eq!(decision.rule(), "2", "the fewest left");
+        assert_eq!(decision.remaining(), 1);
+        assert_eq!(passing(&limiter, &to("/a")), 1);
+        assert_eq!(limiter.check(&to("/a")).rule(), "2");
+        assert_eq!(passing(&limiter, &to("/b")), 3, "two of five were taken, and none refused");
+    }
+}
+
+#[test]
+fn an_impossible_cost_is_the_strictest_denial() {
+    let limiter =
+        limiter(RuleOrder::AllMatch, ["5/h", "2/h"].map(|limit| rule(limit, limit, "all")));
+    assert!(limiter.check_n(&to("/"), 2).is_allowed());
+    let never = limiter.check_n(&to("/"), 4);
+    assert_eq!(never.rule(), "2/h");
+    assert_eq!((never.is_allowed(), never.header("retry-after")), (false, ""));
+}
+
+#[test]
+fn the_longest_wait_is_the_strictest_denial() {
+    let rules = ["1/s", "1/h", "1/min"].map(|limit| rule(limit, limit, "all"));
+    let limiter = limiter(RuleOrder::AllMatch, rules);
+    assert!(limiter.check(&to("/")).is_allowed());
+    let refused = limiter.check(&to("/"));
+    assert_eq!(refused.rule(), "1/h");
+    assert_eq!(refused.header("retry-after"), "3600");
+    assert_eq!(refused.header("ratelimit-policy"), "\"1/h\";q=1;w=3600");
+}
+
+#[test]
+fn shadow_rules_report_and_never_deny() {
+    for order in [RuleOrder::FirstMatch, RuleOrder::AllMatch] {
+        let left = Left::default();
+        let rules = [
+            rule("tried out", "1/h", "client").shadow(true),
+            rule("refuses without a key", "1/h", "header:no").refuse_without_key().shadow(true),
+            rule("in force", "3/h", "client"),
+        ];
+        let set = RuleSet::new(order, rules).expect("valid");
+        let limiter = Limiter::recording(set, &left);
+        assert_eq!(passing(&limiter, &to("/")), 3);
+        assert_eq!(limiter.check(&to("/")).rule(), "in force");
+        assert_eq!(left.lock().unwrap()["tried out"], 0, "{order:?}");
+    }
+}
+
+#[test]
+fn each_kind_of_key_separates_its_values() {
+    let limiter =
+        |key| limiter(RuleOrder::FirstMatch, [rule("r", "1/h", key).path(path("/{id}/*"))]);
+    let plain =
+        RequestInfo { headers: &[("X-Key", "a")], attributes: &[("tenant", "a")], ..to("/a/1") };
+    let other_client = RequestInfo { client: Some(client("203.0.113.8")), ..plain };
+    let other_header = RequestInfo { headers: &[("x-key", "b")], ..plain };
+    let other_attribute = RequestInfo { attributes: &[("tenant", "b")], ..plain };
+    let other_segment = RequestInfo { path: "/b/1", ..plain };
+    let others = [other_client, other_header, other_attribute, other_segment];
+    for (key, own) in [
+        ("all", [false; 4]),
+        ("client", [true, false, false, false]),
+        ("header:x-key", [false, true, false, false]),
+        ("attribute:tenant", [false, false, true, false]),
+        ("segment:id", [false, false, false, true]),
+        ("client+segment:id", [true, false, false, true]),
+        ("header:X-KEY+attribute:tenant", [false, true, true, false]),
+    ] {
+        for (other, own) in others.iter().zip(own) {
+            let limiter = limiter(key);
+            assert!(limiter.check(&plain).is_allowed());
+            assert!(!limiter.check(&plain).is_allowed());
+            assert_eq!(limiter.check(other).is_allowed(), own, "{key}: {other:?}");
+        }
+    }
+}
+
+#[test]
+fn parts_of_a_key_do_not_run_into_each_other() {
+    let limiter = limiter(RuleOrder::FirstMatch, [rule("r", "1/h", "header:a+header:b")]);
+    for headers in [[("a", "xy"), ("b", "z")], [("a", "x"), ("b", "yz")], [("a", "xyz"), ("b", "")]]
+    {
+        assert!(
+            limiter.check(&RequestInfo { headers: &headers, ..to("/") }).is_allowed(),
+            "{headers:?}"
+        );
+    }
+    let segments = rule("r", "1/h", "segment:a+segment:b").path(path("/{a}/{b}"));
+    let limiter = self::limiter(RuleOrder::FirstMatch, [segments]);
+    for path in ["/xy/z", "/x/yz"] {
+        assert!(limiter.check(&to(path)).is_allowed(), "{path}");
+    }
+}
+
+#[test]
+fn escaping_a_path_neither_evades_a_rule_nor_gives_a_new_key() {
+    let limiter = limiter(
+        RuleOrder::FirstMatch,
+        [
+            rule("user", "1/h", "segment:id").path(path("/users/{id}")),
+            rule("login", "1/h", "all").path(path("/login")),
+        ],
+    );
+    let long = "x".repeat(100);
+    let escaped = "%78".repeat(100);
+    for (first, others) in [
+        ("/users/7".to_owned(), vec!["/users/%37", "//users//7/", "/%75sers/7?x=1", "/users/7#x"]),
+        ("/login".to_owned(), vec!["/%6Cogin", "/%6cogin", "//login", "/login/", "/login?"]),
+        (format!("/users/{long}"), vec![&format!("/users/{escaped}")]),
+    ] {
+        assert!(limiter.check(&to(&first)).is_allowed());
+        for other in others {
+            assert!(!limiter.check(&to(other)).is_allowed(), "{other}");
+        }
+    }
+    for different in ["/users/70", "/users/%377", "/Users/7", "/users/7%2F"] {
+        assert!(limiter.check(&to(different)).is_allowed(), "{different}");
+    }
+}
+
+#[test]
+fn a_missing_key_is_shared_refused_or_skipped_as_asked() {
+    let special = rule("special", "2/h", "header:x-key");
+    let shared = limiter(RuleOrder::FirstMatch, [special.clone()]);
+    assert_eq!(passing(&shared, &to("/")), 2);
+    assert_eq!(
+        passing(&shared, &RequestInfo { headers: &[("x-key", "")], ..to("/") }),
+        2,
+        "empty is a key"
+    );
+    assert_eq!(
+        passing(
+            &limiter(
+                RuleOrder::FirstMatch,
+                [special.skip_without_key(), rule("rest", "5/h", "all")]
+            ),
+            &to("/")
+        ),
+        5
+    );
+
+    for order in [RuleOrder::FirstMatch, RuleOrder::AllMatch] {
+        let special = rule("special", "2/h", "header:x-key").refuse_without_key();
+        let refusing = limiter(order, [rule("rest", "5/h", "all").path(path("/a")), special]);
+        let refused = refusing.check(&to("/"));
+        assert_eq!((refused.0.status().as_u16(), refused.header("retry-after")), (401, ""));
+    }
+}
+
+#[test]
+fn headers_and_attributes_are_conditions() {
+    let limiter = limiter(
+        RuleOrder::FirstMatch,
+        [rule("free", "1/h", "all").header("x-plan", "free").attribute("region", "eu")],
+    );
+    let free =
+        RequestInfo { headers: &[("X-Plan", "free")], attributes: &[("region", "eu")], ..to("/") };
+    assert_eq!(passing(&limiter, &free), 1);
+    assert_eq!(passing(&limiter, &RequestInfo { headers: &[("x-plan", "paid")], ..free }), 10);
+    assert_eq!(passing(&limiter, &RequestInfo { headers: &[], ..free }), 10);
+    assert_eq!(passing(&limiter, &RequestInfo { attributes: &[("region", "us")], ..free }), 10);
+}
+
+#[test]
+fn a_new_rule_takes_over_the_states_of_the_same_name_and_key() {
+    for order in [RuleOrder::FirstMatch, RuleOrder::AllMatch] {
+        let before = [
+            rule("kept", "10/h", "client").path(path("/kept")),
+            rule("by another key", "10/h", "client").path(path("/key/{id}")),
+            rule("moved", "10/h", "segment:id").path(path("/old/{id}")),
+            rule("gone", "10/h", "client").path(path("/gone")),
+        ];
+        let limiter = limiter(order, before);
+        let paths = ["/kept", "/key/7", "/old/7", "/gone"];
+        for path in paths {
+            assert!(limiter.check_n(&to(path), 7).is_allowed());
+        }
+        let now = [
+            rule("new", "5/h", "client").path(path("/gone")),
+            rule("kept", "20/h", "client").path(path("/kept/*")),
+            rule("by another key", "10/h", "all").path(path("/key/{id}")),
+            rule("moved", "10/h", "segment:id").path(path("/old/{id}/*")),
+        ];
+        let set = RuleSet::new(order, now).expect("valid");
+        limiter.0.reconfigure(set).expect("valid");
+        let left = paths.map(|path| limiter.check_n(&to(path), 0).remaining());
+        assert_eq!(left, [13, 10, 10, 5], "{order:?}");
+        let other = RequestInfo { client: Some(client("203.0.113.8")), ..to("/kept") };
+        assert_eq!(limiter.check(&other).remaining(), 19);
+        let set = RuleSet::new(RuleOrder::AllMatch, [rule("a", "1/h", "all")]).expect("valid");
+        limiter.0.reconfigure(set).expect("valid");
+        assert_eq!(passing(&limiter, &to("/")), 1);
+    }
+}
+
+/// Returns how many rules for all requests a set can contain.
+fn asked(order: RuleOrder) -> usize {
+    if order == RuleOrder::FirstMatch { 1 } else { usize::MAX }
+}
+
+#[test]
+fn a_clock_set_back_locks_nobody_out() {
+    for order in [RuleOrder::FirstMatch, RuleOrder::AllMatch] {
+        let clock = ManualClock::new();
+        clock.set(Nanos::from_secs(100_000));
+        let rules = ["2/s", "3/s"].map(|limit| rule(limit, limit, "client"));
+        let set = RuleSet::new(order, rules.into_iter().take(asked(order))).expect("valid");
+        let same = clock.clone();
+        let limiter = Limiter::new(set, move |builder| builder.clock(&same));
+        assert!(limiter.check_n(&to("/"), 2).is_allowed());
+        clock.set(clock.now().saturating_sub(Duration::from_secs(24 * 3600)));
+
+        assert!(!limiter.check(&to("/")).is_allowed());
+        clock.advance(Duration::from_secs(1));
+        assert!(limiter.check_n(&to("/"), 2).is_allowed(), "{order:?}");
+    }
+}
+
+#[test]
+fn threads_are_allowed_exactly_the_lowest_limit() {
+    for threads in [2, 4, 8, 16] {
+        for order in [RuleOrder::FirstMatch, RuleOrder::AllMatch] {
+            let rules = ["100/h", "1000/h"].map(|limit| rule(limit, limit, "all"));
+            let limiter = limiter(order, rules.into_iter().take(asked(order)));
+            let admitted = on_threads(threads, |_| {
+                (0..500).filter(|_| limiter.check(&to("/")).is_allowed()).count()
+            });
+            assert_eq!(admitted, 100, "{order:?}, {threads} threads");
+        }
+    }
+}
+
+/// Runs `work` on threads that start together, with their numbers, and returns the sum of the results.
+fn on_threads(threads: usize, work: impl Fn(usize) -> usize + Sync) -> usize {
+    let (work, start) = (&work, &std::sync::Barrier::new(threads));
+    std::thread::scope(|scope| {
+        let begin = |number| {
+            move || {
+                start.wait();
+                work(number)
+            }
+        };
+        let threads: Vec<_> = (0..threads).map(|number| scope.spawn(begin(number))).collect();
+        threads.into_iter().map(|thread| thread.join().expect("no panic")).sum()
+    })
+}
+
+/// The remaining requests of each rule, as the observer sees them.
+type Left = Arc<Mutex<BTreeMap<String, u32>>>;
+
+fn record(left: &Left) -> impl Fn(&LimiterEvent<'_>) + Send + Sync + use<> {
+    let left = Arc::clone(left);
+    move |event| {
+        left.lock()
+            .expect("no panic before")
+            .insert(event.plan.to_owned(), event.decision.remaining());
+        // Let other threads run between two rules.
+        std::thread::sleep(Duration::from_micros(1));
+    }
+}
+
+/// Clients share some keys and not others. Each rule must count exactly the allowed requests.
+#[test]
+fn rules_with_shared_keys_count_exactly_the_allowed_requests() {
+    for round in 0..rounds() {
+        let threads = [2, 4, 8, 16][round % 4];
+        let left = Left::default();
+        let rules = [
+            rule("by client", "40/h", "client"),
+            rule("of all", "90/h", "all"),
+            rule("by tenant", "sliding 55/h", "attribute:tenant"),
+            rule("by both", "log 30/h", "client+attribute:tenant"),
+        ];
+        let set = RuleSet::new(RuleOrder::AllMatch, rules).expect("valid");
+        let limiter = Limiter::recording(set, &left);
+        let request = |client: &str, tenant| {
+            let client = Some(self::client(client));
+            RequestInfo { client, attributes: tenant, ..to("/") }
+        };
+        let who = [
+            ("203.0.113.1", &[("tenant", "a")]),
+            ("203.0.113.1", &[("tenant", "b")]),
+            ("203.0.113.2", &[("tenant", "a")]),
+            ("203.0.113.2", &[("tenant", "b")]),
+        ];
+        let passed = [const { std::sync::atomic::AtomicU32::new(0) }; 4];
+        on_threads(threads, |number| {
+            (0..200).map(|turn| (number + turn) % who.len()).for_each(|of| {
+                let cost = 1 + (number % 2) as u32;
+                if limiter.check_n(&request(who[of].0, who[of].1), cost).is_allowed() {
+                    passed[of].fetch_add(cost, std::sync::atomic::Ordering::Relaxed);
+                }
+            });
+            0
+        });
+        let [a1, b1, a2, b2] = passed.map(std::sync::atomic::AtomicU32::into_inner);
+        let expected = [
+            (0, [40 - (a1 + b1), 55 - (a1 + a2), 30 - a1]),
+            (1, [40 - (a1 + b1), 55 - (b1 + b2), 30 - b1]),
+            (2, [40 - (a2 + b2), 55 - (a1 + a2), 30 - a2]),
+            (3, [40 - (a2 + b2), 55 - (b1 + b2), 30 - b2]),
+        ];
+        for (of, [by_client, by_tenant, by_both]) in expected {
+            assert!(limiter.check_n(&request(who[of].0, who[of].1), 0).is_allowed());
+            let left = left.lock().expect("no panic before");
+            assert_eq!(left["by client"], by_client, "{threads} threads");
+            assert_eq!(left["of all"], 90 - (a1 + b1 + a2 + b2), "{threads} threads");
+            assert_eq!(left["by tenant"], by_tenant, "{threads} threads");
+            assert_eq!(left["by both"], by_both, "{threads} threads");
+        }
+        // No request was denied too early: each has one limit that is used up.
+        for (of, [by_client, by_tenant, by_both]) in expected {
+            let all = 90 - (a1 + b1 + a2 + b2);
+            let least = by_client.min(by_tenant).min(by_both).min(all);
+            assert_eq!(least, 0, "{:?}, {threads} threads", who[of]);
+        }
+    }
+}
+
+/// One client sends three requests, of which its own limit allows one. If the denied ones took tokens
+/// from the shared limit for a moment, the other client would sometimes be denied.
+#[test]
+fn denied_requests_never_take_tokens_of_later_rules() {
+    for round in 0..20 * rounds() {
+        let rules = [rule("by client", "1/h", "client"), rule("of all", "2/h", "all")];
+        let limiter =
+            Limiter::recording(RuleSet::new(RuleOrder::AllMatch, rules).unwrap(), &Left::default());
+        let admitted = on_threads(4, |number| {
+            let address = if number == round % 4 { "203.0.113.2" } else { "203.0.113.1" };
+            let client = Some(client(address));
+            usize::from(limiter.check(&RequestInfo { client, ..to("/") }).is_allowed())
+        });
+        assert_eq!(admitted, 2, "round {round}");
+    }
+}
+
+/// Keys without room share a state. The limit still holds, and denied requests return their tokens.
+#[test]
+fn keys_without_room_share_an_exact_limit() {
+    for round in 0..rounds() {
+        let threads = [2, 4, 8, 16][round % 4];
+        let left = Left::default();
+        let rules = [rule("of each", "1000/h", "client"), rule("without room", "40/h", "client")];
+        let set = RuleSet::new(RuleOrder::AllMatch, rules).expect("valid");
+        let limiter = Limiter::recording(set, &left);
+        let request = |last| {
+            let address = std::net::Ipv4Addr::new(203, 0, 113, last);
+            RequestInfo { client: Some(address.into()), ..to("/") }
+        };
+        // This key takes the only room.
+        assert!(limiter.check(&request(0)).is_allowed());
+        let admitted = on_threads(threads, |number| {
+            let request = request(1 + number as u8);
+            (0..100).filter(|_| limiter.check(&request).is_allowed()).count()
+        });
+        assert_eq!(admitted, 40, "{threads} threads");
+        let counted = (1..=threads as u8).map(|client| {
+            assert!(limiter.check_n(&request(client), 0).is_allowed());
+            let left = left.lock().expect("no panic before");
+            assert_eq!(left["without room"], 0);
+            1000 - left["of each"]
+        });
+        assert_eq!(counted.sum::<u32>(), 40, "{threads} threads");
+    }
+}
+
+fn rounds() -> usize {
+    if std::env::var_os("VOUSSOIR_LONG").is_some() { 400 } else { 4 }
+}
+
+#[test]
+fn invalid_rules_are_rejected_by_name() {
+    for (rules, message) in [
+        (vec![rule("", "1/s", "all")], "invalid name \"\" in rule ``: expected 1 to 128 printable"),
+        (
+            vec![rule("é", "1/s", "all")],
+            "invalid name \"é\" in rule `é`: expected 1 to 128 printable",
+        ),
+        (
+            vec![rule("a", "1/s", "all"), rule("a", "2/s", "all")],
+            "invalid name \"a\" in rule `a`: expected unique names",
+        ),
+        (
+            vec![rule("a", "1/s", "segment:id")],
+            "invalid key segment:id in rule `a`: expected a path that contains {id}",
+        ),
+        (
+            vec![rule("a", "1/s", "segment:id").path(path("/{user}"))],
+            "invalid key segment:id in rule `a`: expected a path that contains {id}",
+        ),
+        (
+            vec![rule("a", "1/s", "all").method("GET, POST")],
+            "invalid methods \"GET, POST\" in rule `a`: expected a method such as GET",
+        ),
+        (
+            vec![rule("a", "1/s", "all").header("x plan", "free")],
+            "invalid headers \"x plan\" in rule `a`: expected a name such as x-plan",
+        ),
+        (
+            vec![rule("a", "1/s", "all").header("x-plan", "free").header("X-Plan", "paid")],
+            "invalid headers \"x-plan\" in rule `a`: expected each name once",
+        ),
+        (
+            vec![Rule::new("a", "1/s".parse().expect("valid"), RuleKey::header("a b"))],
+            "invalid key header:a b in rule `a`: expected visible ASCII characters",
+        ),
+    ] {
+        let error = RuleSet::new(RuleOrder::FirstMatch, rules).unwrap_err().to_string();
+        assert!(error.starts_with(message), "{error}");
+    }
+}
+
+#[test]
+fn a_rule_that_is_never_reached_is_refused() {
+    let all = || rule("before", "1/s", "client");
+    let one = || rule("a", "1/s", "client");
+    let api = || all().path(path("/api/*"));
+    for (before, behind) in [
+        (all(), one()),
+        (all(), one().method("GET").path(path("/a")).header("x", "y").attribute("a", "b")),
+        (all(), one().shadow(true)),
+        (api(), one().path(path("/api"))),
+        (api(), one().path(path("/%61pi/{x}/*"))),
+        (all().path(path("/{a}/b")), one().path(path("/{b}/b"))),
+        (all().path(path("/{a}")), one().path(path("/b")).method("POST")),
+        (all().method("get").method("POST"), one().method("Head")),
+        (all().header("X-Plan", "free"), one().header("x-plan", "free").attribute("a", "b")),
+        (all().attribute("a", "b"), one().attribute("a", "b").attribute("c", "d")),
+        (rule("before", "1/s", "all").skip_without_key(), one()),
+    ] {
+        let rules = || [before.clone(), behind.clone()];
+        let error = RuleSet::new(RuleOrder::FirstMatch, rules()).unwrap_err().to_string();
+        assert_eq!(
+            error,
+            "invalid position 2 in rule `a`: expected a position before `before`, which always decides",
+        );
+        assert!(RuleSet::new(RuleOrder::AllMatch, rules()).is_ok());
+    }
+    for (before, behind) in [
+        (all().shadow(true), one()),
+        (rule("before", "1/s", "header:x").skip_without_key(), one()),
+        (api(), one()),
+        (api(), one().path(path("/*"))),
+        (api(), one().path(path("/{api}/*"))),
+        (all().path(path("/a/{b}/*")), one().path(path("/a/*"))),
+        (all().path(path("/a/{b}")), one().path(path("/a/*"))),
+        (all().path(path("/a")), one().path(path("/a/{b}"))),
+        (all().method("GET"), one()),
+        (all().method("GET"), one().method("GET").method("POST")),
+        (all().header("x", "y"), one().header("x", "z")),
+        (all().header("x", "y"), one().attribute("x", "y")),
+        (all().attribute("x", "y"), one()),
+    ] {
+        let rules = [before.clone(), behind.clone()];
+        assert!(RuleSet::new(RuleOrder::FirstMatch, rules).is_ok(), "{before:?} {behind:?}");
+    }
+}
+
+#[test]
+fn a_key_can_be_read_from_its_text() {
+    for text in ["all", "client", "header:x-api-key", "attribute:a:b", "client+segment:id"] {
+        assert_eq!(text.parse::<RuleKey>().expect(text).to_string(), text);
+    }
+    assert_eq!(" client + header:a ".parse(), Ok(RuleKey::client().and(RuleKey::header("a"))));
+    for (text, given) in [
+        ("", "``"),
+        ("ip", "`ip`"),
+        ("client+", "``"),
+        ("client+all", "`all`"),
+        ("header:", "`header:`"),
+        ("hedaer:a", "`hedaer:a`"),
+    ] {
+        let error = text.parse::<RuleKey>().unwrap_err();
+        assert_eq!((error.given(), error.option()), (given, "key"), "{text}");
+        assert!(error.expected().starts_with("all, or client"), "{error}");
+    }
+}
+
+/// If one rule denies a request, the other must return the tokens to the state from which it took them.
+#[test]
+fn tokens_return_to_the_state_that_keys_without_room_share() {
+    const TENANTS: [&[(&str, &str)]; 5] =
+        [&[("x-t", "0")], &[("x-t", "1")], &[("x-t", "2")], &[("x-t", "3")], &[("x-t", "4")]];
+    for _ in 0..rounds() {
+        let left = Left::default();
+        let rules = [
+            rule("tenant without room", "100000/h", "header:x-t"),
+            rule("client without room", "40/h", "client"),
+        ];
+        let set = RuleSet::new(RuleOrder::AllMatch, rules).expect("valid");
+        let limiter = Limiter::recording(set, &left);
+        let request = |one: usize| RequestInfo {
+            client: Some([203, 0, 113, one as u8].into()),
+            headers: TENANTS[one],
+            ..to("/")
+        };
+        assert!(limiter.check(&request(4)).is_allowed(), "the only one for whom there is room");
+        let tries =
+            |one: usize| (0..100).filter(|_| limiter.check(&request(one)).is_allowed()).count();
+        assert_eq!(on_threads(4, tries), 40);
+        assert!(limiter.check_n(&request(0), 0).is_allowed());
+        assert_eq!(left.lock().expect("no panic")["tenant without room"], 100_000 - 40);
+    }
+}
+
+/// Servers behind a gateway resolve these paths to `/login`, so clients could evade the limit
+/// (issue 15).
+#[test]
+fn no_spelling_of_a_path_evades_a_rule() {
+    let login = || [rule("login", "1/h", "all").path(path("/login"))];
+    for spelling in [
+        "//login",
+        "/%6Cogin",
+        "/./login",
+        "/x/../login",
+        "/%2e/login",
+        "/x/%2E%2e/login",
+        "/login/.",
+        "/login/x/..",
+        "/a/b/c/../../../login",
+        "/../login",
+    ] {
+        let limiter = limiter(RuleOrder::FirstMatch, login());
+        assert!(limiter.check(&to("/login")).is_allowed());
+        assert!(!limiter.check(&to(spelling)).is_allowed(), "{spelling}");
+    }
+}
+
+/// Most servers answer `HEAD` with the handler for `GET`, so clients could evade the limit (issue
+/// 15).
+#[test]
+fn a_rule_for_get_includes_head() {
+    let rules = [rule("search", "1/h", "all").method("GET"), rule("rest", "5/h", "all")];
+    let limiter = limiter(RuleOrder::FirstMatch, rules);
+    assert!(limiter.check(&to("/")).is_allowed());
+    assert!(!limiter.check(&RequestInfo { method: "HEAD", ..to("/") }).is_allowed());
+    assert!(limiter.check(&RequestInfo { method: "POST", ..to("/") }).is_allowed());
+}
+
+#[test]
+fn the_methods_of_one_rule_share_its_limit() {
+    let limiter = limiter(
+        RuleOrder::FirstMatch,
+        [rule("writes", "2/h", "client").method("POST").method("PUT")],
+    );
+    let passed =
+        ["POST", "PUT", "GET"].map(|method| passing(&limiter, &RequestInfo { method, ..to("/") }));
+    assert_eq!(passed, [2, 0, 10]);
+}
+
+#[test]
+fn only_rules_by_client_need_an_address() {
+    for (key, status) in [("client", 500), ("all", 200)] {
+        let limiter = limiter(RuleOrder::FirstMatch, [rule("a", "1/h", key)]);
+        assert_eq!(limiter.check(&RequestInfo { client: None, ..to("/") }).0.status(), status);
+    }
+}
