@@ -4,9 +4,10 @@
 //! cargo run --example hashring --features hashring
 //! ```
 
+use std::collections::HashMap;
 use std::error::Error;
 
-use voussoir::hashring::{Node, Ring};
+use voussoir::hashring::{Jump, Maglev, Node, Rendezvous, Ring};
 
 fn main() -> Result<(), Box<dyn Error>> {
     let nodes = [("a", "east"), ("b", "west"), ("c", "east"), ("d", "west")];
@@ -24,6 +25,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     for transfer in plan.transfers_to("e").take(3) {
         println!("    {} from node {}", transfer.range(), transfer.from().map_or("?", Node::id));
     }
+    println!("  then node a deletes {} ranges", plan.released_by("a").count());
     print_nodes(&larger);
 
     println!(
@@ -33,13 +35,38 @@ fn main() -> Result<(), Box<dyn Error>> {
     let plan = larger.diff_replicas(&smaller, 2)?;
     println!("  node d copies {} ranges from nodes that have them", plan.transfers_to("d").count());
     print_nodes(&smaller);
+
+    println!("\nFour algorithms when a tenth node joins. The ideal is 10% for both figures:");
+    compare("Ring", |nodes| Ring::builder().nodes(nodes).build(), Ring::get)?;
+    compare("Maglev", Maglev::new, Maglev::get)?;
+    compare("Jump", Jump::new, Jump::get)?;
+    compare("Rendezvous", Rendezvous::new, Rendezvous::get)?;
+    Ok(())
+}
+
+fn compare<P, E>(
+    name: &str,
+    build: fn(Vec<String>) -> Result<P, E>,
+    get: for<'a> fn(&'a P, &[u8]) -> Option<&'a Node>,
+) -> Result<(), E> {
+    let nodes = |count| (0..count).map(|node| format!("node-{node}")).collect();
+    let (nine, ten) = (build(nodes(9))?, build(nodes(10))?);
+    let (mut moved, mut counts) = (0, HashMap::new());
+    for key in (0..100_000).map(u32::to_le_bytes) {
+        let owner = get(&ten, &key);
+        moved += u32::from(owner != get(&nine, &key));
+        *counts.entry(owner).or_default() += 1;
+    }
+    let busiest = counts.into_values().max().unwrap_or(0);
+    let [moved, busiest] = [moved, busiest].map(|keys| f64::from(keys) / 1000.0);
+    println!("  {name:10} {moved:4.1}% of the keys move, and the busiest node has {busiest:.1}%");
     Ok(())
 }
 
 fn print_nodes(ring: &Ring) {
     for key in ["user:1", "user:2", "user:3"] {
         let replicas = ring.replicas(key.as_bytes(), 2);
-        let ids: Vec<_> = replicas.iter().map(|node| node.id()).collect();
+        let ids: Vec<_> = replicas.map(Node::id).collect();
         println!("  {key} is on nodes {}", ids.join(" and "));
     }
 }

@@ -59,11 +59,11 @@ fn cache() {
 #[cfg(feature = "hashring")]
 #[test]
 fn hashring() {
-    use voussoir::hashring::{Node, Ring};
+    use voussoir::hashring::Ring;
 
     let ring = Ring::builder().nodes(["a", "b"]).build().expect("valid");
-    let plan = ring.diff(&ring.remove("b").expect("b exists")).expect("same hash function");
-    assert!(plan.moves().all(|moved| moved.to().map(Node::id) == Some("a")));
+    let plan = ring.diff(&ring.remove("b").expect("b exists")).expect("same layout");
+    assert!(plan.transfers().iter().all(|transfer| transfer.to().id() == "a"));
 }
 
 #[cfg(feature = "trie")]

@@ -3,7 +3,7 @@
 //! Keys have 16 bytes, and hashing them is included. Rings have 160 virtual nodes per node, as in pingora
 //! and nginx. Peers use `foldhash` if they accept a hasher, unless the row says otherwise.
 
-use core::hash::{BuildHasher, Hash};
+use core::hash::Hash;
 use core::hint::black_box;
 use core::net::{Ipv4Addr, SocketAddr};
 
@@ -37,7 +37,6 @@ fn cases(inputs: &Inputs) -> Vec<Case> {
         cases.push(replicas(keys, nodes).into());
         cases.push(maglev(keys, nodes).into());
     }
-    cases.push(maglev_with_foldhash(keys, 100).into());
     cases.push(jump(keys, 100).into());
     cases.push(rendezvous(keys, 100).into());
     cases.push(build_ring(1000).into());
@@ -70,7 +69,7 @@ fn table(nodes: Vec<Node>) -> Maglev {
         100 => 10_007,
         _ => 100_003,
     };
-    Maglev::builder().nodes(nodes).slots(slots).build().expect("valid options")
+    Maglev::with_slots(nodes, slots).expect("valid options")
 }
 
 fn continuum(nodes: u32) -> Continuum {
@@ -108,7 +107,8 @@ fn look_up(keys: &Requests<Key>, nodes: u32) -> Timed {
 
 fn replicas(keys: &Requests<Key>, nodes: u32) -> Timed {
     let (ring, continuum) = (ring(nodes), continuum(nodes));
-    let ours = keys.contestant("voussoir", move |key| black_box(ring.replicas(key, 3)).len() == 3);
+    let ours =
+        keys.contestant("voussoir", move |key| ring.replicas(key, 3).map(black_box).count() == 3);
     // Its iterator can return a node several times, so users have to filter.
     let pingora = keys.contestant("pingora-ketama", move |key| {
         let (mut found, mut count) = ([None; 3], 0);
@@ -133,18 +133,8 @@ fn maglev(keys: &Requests<Key>, nodes: u32) -> Timed {
     Timed::new(format!("Maglev look-up, {nodes} nodes"), ours, vec![peer]).single()
 }
 
-fn maglev_with_foldhash(keys: &Requests<Key>, nodes: u32) -> Timed {
-    let (table, hasher) = (table(named(nodes)), FixedState::default());
-    let ours = keys.contestant("voussoir", move |key| {
-        black_box(table.get_hashed(hasher.hash_one(key))).is_some()
-    });
-    let peer = maglev::Maglev::with_hasher(0..nodes, FixedState::default());
-    let peer = keys.contestant("maglev", move |key| black_box(peer.get(key)).is_some());
-    Timed::new(format!("Maglev look-up, foldhash, {nodes} nodes"), ours, vec![peer]).single()
-}
-
 fn jump(keys: &Requests<Key>, nodes: u32) -> Timed {
-    let jump = Jump::builder().nodes(named(nodes)).build().expect("valid options");
+    let jump = Jump::new(named(nodes)).expect("valid options");
     let peer = JumpHasher::new_with_keys(1, 2);
     let peer =
         keys.contestant("jumphash, SipHash", move |key| black_box(peer.slot(key, nodes)) < nodes);
@@ -153,7 +143,7 @@ fn jump(keys: &Requests<Key>, nodes: u32) -> Timed {
 }
 
 fn rendezvous(keys: &Requests<Key>, nodes: u32) -> Timed {
-    let rendezvous = Rendezvous::builder().nodes(named(nodes)).build().expect("valid options");
+    let rendezvous = Rendezvous::new(named(nodes)).expect("valid options");
     let peer = HrwNodes::new(0..nodes);
     let peer = keys.contestant("hrw-hash", move |key| black_box(peer.sorted(key).next()).is_some());
     let name = format!("rendezvous look-up, {nodes} nodes");
@@ -195,7 +185,7 @@ fn memory(nodes: u32) -> Computed {
     }
 }
 
-/// Computes the load of the busiest of 1,000 nodes. Ours is exact. Peers distribute four million keys,
+/// Computes the load of the busiest of 1,000 nodes. Our ring is exact. The others distribute four million keys,
 /// which adds about 3% to their peaks.
 fn imbalance() -> [Computed; 3] {
     let computed = |name: &str, ours: Figure, peers: Vec<Figure>| Computed {
@@ -239,10 +229,6 @@ fn busiest<N: Eq + Hash>(owner: impl Fn(&Key) -> N) -> f64 {
 }
 
 fn maglev_peak() -> f64 {
-    let maglev = Maglev::builder().nodes(named(1000)).build().expect("valid options");
-    let mut slots = std::collections::HashMap::new();
-    for node in maglev.table() {
-        *slots.entry(node.id()).or_insert(0_u32) += 1;
-    }
-    f64::from(slots.into_values().max().unwrap_or(0)) * 1000.0 / maglev.table().len() as f64
+    let maglev = Maglev::new(named(1000)).expect("valid options");
+    busiest(|key| maglev.get(key))
 }

@@ -1,13 +1,8 @@
-use alloc::format;
-use alloc::sync::Arc;
-
 use voussoir_core::ConfigError;
 
-use crate::builder::PlacementBuilder;
-use crate::candidates::Order;
-use crate::hash::{HashFunction, jump_bucket};
+use crate::hash::hash;
+use crate::node::Node;
 use crate::node_table::NodeTable;
-use crate::placement::placement_methods;
 
 /// Jump consistent hashing, for numbered shards.
 ///
@@ -21,58 +16,72 @@ use crate::placement::placement_methods;
 /// # mod voussoir { pub mod hashring { pub use voussoir_hashring::*; } }
 /// use voussoir::hashring::Jump;
 ///
-/// let three = Jump::builder().nodes(["shard-0", "shard-1", "shard-2"]).build()?;
-/// let four = Jump::builder().nodes(three.nodes().to_vec()).node("shard-3").build()?;
+/// let three = Jump::new(["shard-0", "shard-1", "shard-2"])?;
+/// let four = Jump::new(["shard-0", "shard-1", "shard-2", "shard-3"])?;
 /// let (before, after) = (three.get(b"user:42"), four.get(b"user:42"));
 /// assert!(before == after || after.is_some_and(|node| node.id() == "shard-3"));
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[derive(Clone, Debug)]
 pub struct Jump {
-    nodes: Arc<NodeTable>,
-    hash: HashFunction,
+    nodes: NodeTable,
 }
 
 impl Jump {
-    /// Creates a builder. The order of the nodes matters: it numbers the shards.
-    pub fn builder() -> PlacementBuilder<Self> {
-        PlacementBuilder::new()
-    }
-
-    /// Returns the bucket of `hash`, a number below `buckets`, or `None` without buckets.
-    ///
-    /// Other implementations of the paper return the same bucket.
-    #[inline]
-    pub fn bucket(hash: u64, buckets: u32) -> Option<u32> {
-        jump_bucket(hash, buckets)
-    }
-
-    #[inline]
-    fn owner(&self, hash: u64) -> Option<u32> {
-        jump_bucket(hash, self.nodes.len() as u32)
-    }
-
-    #[inline]
-    fn order(&self, hash: u64) -> Order<'_> {
-        Order::Jumps { hash, buckets: self.nodes.len() as u32 }
-    }
-}
-
-placement_methods!(Jump);
-
-impl PlacementBuilder<Jump> {
-    /// Builds the placement.
+    /// Creates the placement. The order of the nodes matters: it numbers the shards.
     ///
     /// # Errors
     ///
-    /// Returns an error if a weight is not 1, if two nodes have the same id or label, if a text is too
-    /// long, or if the hash function has only 32 bits.
-    pub fn build(self) -> Result<Jump, ConfigError> {
-        let hash = self.hash_64_bit()?;
-        if let Some(node) = self.nodes.iter().find(|node| node.weight() != 1) {
+    /// Returns an error if a weight is not 1, if two nodes have the same id or label, or if a text is too
+    /// long.
+    pub fn new(nodes: impl IntoIterator<Item = impl Into<Node>>) -> Result<Self, ConfigError> {
+        let nodes: Vec<Node> = nodes.into_iter().map(Into::into).collect();
+        if let Some(node) = nodes.iter().find(|node| node.weight() != 1) {
             let given = format!("{} for node `{}`", node.weight(), node.id());
             return Err(ConfigError::new("weight", given, "1, because `Jump` has no weights"));
         }
-        Ok(Jump { nodes: Arc::new(NodeTable::in_order(self.nodes)?), hash })
+        Ok(Self { nodes: NodeTable::in_order(nodes)? })
+    }
+
+    /// Returns the node that owns `key`, or `None` if there are no nodes.
+    #[inline]
+    pub fn get(&self, key: &[u8]) -> Option<&Node> {
+        bucket(hash(key), self.nodes.len() as u32).map(|owner| self.nodes.node(owner))
+    }
+}
+
+/// Returns the jump hash bucket of `hash`, or `None` if there are no buckets.
+#[inline]
+fn bucket(hash: u64, buckets: u32) -> Option<u32> {
+    let mut key = hash;
+    let (mut bucket, mut next) = (0_i64, 0_i64);
+    while next < i64::from(buckets) {
+        bucket = next;
+        key = key.wrapping_mul(2_862_933_555_777_941_757).wrapping_add(1);
+        // Dividing two numbers below 2^32 as `f64` gives the same result on every platform. `i64`
+        // because CPUs convert it to and from `f64` in one instruction.
+        let quotient = f64::from(1_u32 << 31) / (f64::from((key >> 33) as u32) + 1.0);
+        next = ((bucket + 1) as f64 * quotient) as i64;
+    }
+    (buckets > 0).then_some(bucket.unsigned_abs() as u32)
+}
+
+#[cfg(test)]
+mod tests {
+    /// Vectors from the tests of other implementations, and two from the program in the paper.
+    #[test]
+    fn jump_chooses_the_same_buckets_as_other_implementations() {
+        for (hash, buckets, bucket) in [
+            (1, 1, 0),
+            (42, 57, 43),
+            (0xDEAD_10CC, 1, 0),
+            (0xDEAD_10CC, 666, 361),
+            (256, 1_024, 520),
+            (0, 1_000_000, 0),
+            (u64::MAX, 65_536, 18_311),
+        ] {
+            assert_eq!(super::bucket(hash, buckets), Some(bucket), "{hash} among {buckets}");
+        }
+        assert_eq!(super::bucket(1, 0), None);
     }
 }

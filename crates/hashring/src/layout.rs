@@ -1,17 +1,17 @@
+#[cfg(feature = "ketama")]
 mod ketama;
+#[cfg(feature = "ketama")]
 mod nginx;
-
-use alloc::format;
-use alloc::vec::Vec;
 
 use voussoir_core::ConfigError;
 
-use crate::hash::HashFunction;
+use crate::hash::{hash, sequence};
 use crate::node_table::NodeTable;
 use crate::points::{MAX_POINTS, Points};
 
 /// How a ring calculates the points of its nodes.
 ///
+/// `Ketama` and `Nginx` need the feature `ketama`.
 /// With the feature `serde`, configuration files use `"absolute"`, `"ketama"`, and `"nginx"`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
@@ -32,11 +32,13 @@ pub enum RingLayout {
     /// libmemcached omits the default port 11211 before it hashes a label. Some clients, for example
     /// uhashring for Python, include it. To agree with them, write the port twice in the label:
     /// `Node::new("10.0.0.1:11211").with_label("10.0.0.1:11211:11211")`.
+    #[cfg(feature = "ketama")]
     Ketama,
     /// The layout of nginx with `hash … consistent`, which Tengine and pingora also use.
     ///
     /// Labels are the texts of the `server` directives. nginx resolves names before it hashes them, so
     /// use IP addresses.
+    #[cfg(feature = "ketama")]
     Nginx,
 }
 
@@ -45,12 +47,18 @@ pub enum RingLayout {
 const COMPATIBLE_VNODES: u32 = 160;
 
 impl RingLayout {
-    /// Returns the hash function if the layout requires a specific one.
-    pub(crate) fn required_hash(self) -> Option<HashFunction> {
+    /// Returns the position of `key` on all rings with this layout.
+    ///
+    /// The default layout uses XXH3 with 64 bits and seed 0. `Ketama` uses the first four bytes of MD5, and
+    /// `Nginx` CRC-32, both as the upper half of the result.
+    #[inline]
+    pub fn hash(self, key: &[u8]) -> u64 {
         match self {
-            Self::Absolute => None,
-            Self::Ketama => Some(HashFunction::Md5Ketama),
-            Self::Nginx => Some(HashFunction::Crc32Nginx),
+            Self::Absolute => hash(key),
+            #[cfg(feature = "ketama")]
+            Self::Ketama => ketama::hashes(key)[0],
+            #[cfg(feature = "ketama")]
+            Self::Nginx => nginx::hash(key),
         }
     }
 
@@ -60,33 +68,34 @@ impl RingLayout {
     }
 
     /// Returns an upper limit for the number of points.
-    fn max_points(self, weights: impl Iterator<Item = u32>, vnodes: u32) -> u64 {
-        // Ketama distributes a fixed number of points among the nodes.
-        let units = weights.map(|weight| if self == Self::Ketama { weight.min(1) } else { weight });
-        units.map(u64::from).sum::<u64>().saturating_mul(u64::from(vnodes))
+    fn max_points(self, nodes: &NodeTable, vnodes: u32) -> u64 {
+        let units = match self {
+            // Ketama distributes a fixed number of points among the nodes.
+            #[cfg(feature = "ketama")]
+            Self::Ketama => nodes.weighted_count() as u64,
+            _ => nodes.total_weight(),
+        };
+        units.saturating_mul(vnodes.into())
     }
 
-    pub(crate) fn points(
-        self,
-        nodes: &NodeTable,
-        hash: HashFunction,
-        vnodes: u32,
-    ) -> Result<Points, ConfigError> {
-        let count = self.max_points(nodes.weighted().map(|(_, node)| node.weight()), vnodes);
+    pub(crate) fn points(self, nodes: &NodeTable, vnodes: u32) -> Result<Points, ConfigError> {
+        let count = self.max_points(nodes, vnodes);
         if count > MAX_POINTS {
             let given = format!("{} in total, which needs {count} points", nodes.total_weight());
             return Err(ConfigError::new("weight", given, format!("at most {MAX_POINTS} points")));
         }
         let mut points = Vec::with_capacity(count as usize);
         for (index, node) in nodes.weighted() {
-            let mut add = |hash| points.push((hash, index));
+            let add = |hash| points.push((hash, index));
             match self {
                 Self::Absolute => {
                     let count = node.weight() as usize * vnodes as usize;
-                    hash.sequence(node.label()).take(count).for_each(add);
+                    sequence(node.label()).take(count).for_each(add);
                 }
-                Self::Ketama => ketama::for_each_point(nodes, node, vnodes, &mut add),
-                Self::Nginx => nginx::for_each_point(node, vnodes, &mut add),
+                #[cfg(feature = "ketama")]
+                Self::Ketama => ketama::for_each_point(nodes, node, vnodes, add),
+                #[cfg(feature = "ketama")]
+                Self::Nginx => nginx::for_each_point(node, vnodes, add),
             }
         }
         Ok(Points::new(nodes.len(), &points))

@@ -6,7 +6,7 @@
 //!
 //! let ring = Ring::builder().nodes(["a", "b"]).node(Node::new("c").with_weight(2)).build()?;
 //! let owner = ring.get(b"user:42").map(Node::id);
-//! let copies = ring.replicas(b"user:42", 2);
+//! let copies: Vec<_> = ring.replicas(b"user:42", 2).collect();
 //!
 //! // The exact ranges of hashes that a new node has to copy.
 //! let plan = ring.diff(&ring.add("d")?)?;
@@ -30,7 +30,7 @@
 //! | choose among a few tens of nodes | [`Rendezvous`] | the fewest possible | 16 bytes |
 //!
 //! [`Maglev`] has the fastest lookups, and [`Ring`] and [`Jump`] are almost as fast. [`Rendezvous`]
-//! calculates a score for each node. All have the same methods for lookups.
+//! calculates a score for each node.
 //!
 #![doc = include_str!("../docs/movement.svg")]
 //!
@@ -42,15 +42,15 @@
 //! | skip nodes that are down | [`Ring::candidates`] |
 //! | find out what to copy after a change | [`Ring::diff_replicas`], [`MigrationPlan::transfers_to`] |
 //! | replace a ring while other threads read it | the crate `arc-swap` |
-//! | agree with memcached clients or nginx | [`RingLayout`] |
-//! | check that two processes use the same ring | [`Ring::fingerprint`] |
+//! | agree with memcached clients or nginx | [`RingLayout`], with the feature `ketama` |
+//! | read a ring from a configuration file | [`RingBuilder`], with the feature `serde` |
 //!
 //! # What it does not do
 //!
 //! * **Move data.** A [`MigrationPlan`] lists the ranges that your service has to copy.
 //! * **Check the health of nodes.** Skip the nodes that are down, or use `voussoir::balance`.
 //! * **Discover nodes.** All processes need the same list of nodes. To gossip it, use the crate `foca`.
-//! * **Protect against chosen keys.** The seeds of the hash functions are not secret, so clients that
+//! * **Protect against chosen keys.** The hash function has no secret, so clients that
 //!   choose their keys can overload a node.
 //!
 //! # Limits
@@ -60,59 +60,42 @@
 //! at most 2^22 nodes.
 //!
 //! The same nodes, options, and keys give the same owners on every platform and in every version of this
-//! crate. The order of the nodes matters only for [`Jump`].
+//! crate. The order of the nodes matters only for [`Jump`]. Keys are hashed with XXH3 (64 bits, seed 0).
 //!
 //! # Defaults
 //!
 //! | Option | Default | Why |
 //! |---|---|---|
-//! | `hash` | [`HashFunction::XXH3`] | fastest: 2.8 ns for 16 bytes |
 //! | `layout` | [`RingLayout::Absolute`] | changing one node moves no keys between other nodes |
 //! | `vnodes` | 400 | with 1,000 nodes, the busiest owns 17% more keys than it should; with 160 points, as in ketama and nginx, 28% |
-//! | `slots` | 65,537 for up to 655 nodes, then 655,373 or 6,553,621 | at least 100 slots per node, so that loads differ by at most 1% |
 //!
 #![doc = include_str!("../docs/balance.svg")]
 //!
 
 #![forbid(unsafe_code)]
-#![warn(clippy::alloc_instead_of_core, clippy::std_instead_of_alloc, clippy::std_instead_of_core)]
 #![cfg_attr(docsrs, feature(doc_cfg))]
-#![no_std]
 
-extern crate alloc;
-
-mod builder;
 mod candidates;
-#[cfg(feature = "serde")]
-mod config;
 mod hash;
 mod jump;
 mod layout;
 mod maglev;
 mod node;
-mod node_list;
 mod node_table;
-mod placement;
 mod plan;
 mod points;
 mod range;
 mod rendezvous;
 mod ring;
 
-pub use builder::PlacementBuilder;
-pub use candidates::Candidates;
-#[cfg(feature = "serde")]
-pub use config::RingConfig;
-pub use hash::HashFunction;
 pub use jump::Jump;
 pub use layout::RingLayout;
 pub use maglev::Maglev;
 pub use node::Node;
-pub use node_list::NodeList;
-pub use plan::{MigrationPlan, Move, Transfer};
+pub use plan::{MigrationPlan, Transfer};
 pub use range::HashRange;
 pub use rendezvous::Rendezvous;
-pub use ring::Ring;
+pub use ring::{Ring, RingBuilder};
 pub use voussoir_core::ConfigError;
 
 #[cfg(doctest)]

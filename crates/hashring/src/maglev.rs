@@ -1,18 +1,12 @@
 mod fill;
 
-use alloc::boxed::Box;
-use alloc::format;
-use alloc::sync::Arc;
-use core::fmt;
+use std::fmt;
 
 use voussoir_core::ConfigError;
 
-use crate::builder::PlacementBuilder;
-use crate::candidates::Order;
-use crate::hash::HashFunction;
+use crate::hash::hash;
 use crate::node::Node;
 use crate::node_table::NodeTable;
-use crate::placement::placement_methods;
 
 /// Maglev hashing, for spreading requests or connections over servers.
 ///
@@ -27,7 +21,7 @@ use crate::placement::placement_methods;
 /// # mod voussoir { pub mod hashring { pub use voussoir_hashring::*; } }
 /// use voussoir::hashring::Maglev;
 ///
-/// let servers = Maglev::builder().nodes(["a", "b", "c"]).build()?;
+/// let servers = Maglev::new(["a", "b", "c"])?;
 /// assert!(servers.get(b"198.51.100.7:443").is_some());
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
@@ -35,105 +29,66 @@ use crate::placement::placement_methods;
 pub struct Maglev {
     /// The index of the owner of each slot.
     table: Box<[u32]>,
-    nodes: Arc<NodeTable>,
-    hash: HashFunction,
+    nodes: NodeTable,
 }
-
-/// The default number of slots by the largest number of nodes that it is for. All sizes are primes and
-/// give each node at least 100 slots, so that loads differ by at most 1%. The paper uses the first two.
-const DEFAULT_SLOTS: [(usize, u32); 3] = [(655, 65_537), (6_553, 655_373), (usize::MAX, 6_553_621)];
 
 const MAX_SLOTS: u32 = 1 << 24;
 
 impl Maglev {
-    /// Creates a builder.
-    pub fn builder() -> PlacementBuilder<Self> {
-        PlacementBuilder::new()
+    /// Creates a table with 65,537 slots for up to 655 nodes, 655,373 for up to 6,553, and else 6,553,621.
+    ///
+    /// Most keys move if the number of slots changes. If your number of nodes can cross one of these
+    /// limits, use [`with_slots`](Self::with_slots).
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if two nodes have the same id or label, or if a text is too long.
+    pub fn new(nodes: impl IntoIterator<Item = impl Into<Node>>) -> Result<Self, ConfigError> {
+        let nodes = NodeTable::sorted(nodes)?;
+        Ok(Self { table: fill::table(&nodes, default_slots(nodes.weighted_count())), nodes })
     }
 
-    /// Returns the owner of each slot, for example to program a load balancer in hardware or eBPF.
+    /// Creates a table with this number of slots, in O(slots × log slots). With 100 slots per node, loads
+    /// differ by at most 1%.
     ///
-    /// The slot of a hash is `(hash as u128 * slots as u128) >> 64`, where `slots` is the length of the
-    /// table. The table is empty if no node has a weight above 0.
+    /// # Errors
     ///
-    /// ```
-    /// # mod voussoir { pub mod hashring { pub use voussoir_hashring::*; } }
-    /// use voussoir::hashring::Maglev;
-    ///
-    /// let servers = Maglev::builder().nodes(["a", "b", "c"]).build()?;
-    /// let mut table = servers.table();
-    /// assert_eq!(table.len(), 65_537);
-    ///
-    /// let hash = servers.hash_function().hash(b"198.51.100.7:443");
-    /// let slot = (hash as u128 * table.len() as u128) >> 64;
-    /// assert_eq!(table.nth(slot as usize), servers.get(b"198.51.100.7:443"));
-    /// # Ok::<(), Box<dyn std::error::Error>>(())
-    /// ```
-    pub fn table(&self) -> impl ExactSizeIterator<Item = &Node> + Clone {
-        self.table.iter().map(|&owner| self.nodes.node(owner))
+    /// Like [`new`](Self::new), and also if `slots` is not a prime between the number of nodes and 2^24.
+    pub fn with_slots(
+        nodes: impl IntoIterator<Item = impl Into<Node>>,
+        slots: u32,
+    ) -> Result<Self, ConfigError> {
+        let nodes = NodeTable::sorted(nodes)?;
+        let min = nodes.weighted_count().max(2) as u32;
+        if !(min..=MAX_SLOTS).contains(&slots) || !is_prime(slots) {
+            let expected = format!("a prime from {min} to {MAX_SLOTS}");
+            return Err(ConfigError::new("slots", slots, expected));
+        }
+        Ok(Self { table: fill::table(&nodes, slots), nodes })
     }
 
-    /// Returns the heap memory of the table and its nodes in bytes, without the nodes' texts.
-    pub fn memory_bytes(&self) -> usize {
-        size_of_val(&*self.table) + size_of_val(self.nodes())
-    }
-
+    /// Returns the node that owns `key`, or `None` if no node has a weight above 0.
     #[inline]
-    fn slot(&self, hash: u64) -> usize {
-        ((u128::from(hash) * self.table.len() as u128) >> 64) as usize
-    }
-
-    #[inline]
-    fn owner(&self, hash: u64) -> Option<u32> {
-        self.table.get(self.slot(hash)).copied()
-    }
-
-    #[inline]
-    fn order(&self, hash: u64) -> Order<'_> {
-        Order::Slots(&self.table, self.slot(hash))
+    pub fn get(&self, key: &[u8]) -> Option<&Node> {
+        let slot = (u128::from(hash(key)) * self.table.len() as u128) >> 64;
+        self.table.get(slot as usize).map(|&owner| self.nodes.node(owner))
     }
 }
-
-placement_methods!(Maglev);
 
 impl fmt::Debug for Maglev {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut debug = f.debug_struct("Maglev");
-        debug.field("nodes", &self.nodes).field("hash", &self.hash);
+        debug.field("nodes", &self.nodes);
         debug.field("slots", &self.table.len()).finish_non_exhaustive()
     }
 }
 
-impl PlacementBuilder<Maglev> {
-    /// Sets the number of slots, which must be a prime. The default gives each node at least 100.
-    ///
-    /// Changing the number of slots moves most keys.
-    pub fn slots(self, slots: u32) -> Self {
-        Self { size: Some(slots), ..self }
-    }
-
-    /// Builds the table in O(slots × log slots).
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if the number of slots is not a prime between the number of nodes and 2^24, if
-    /// two nodes have the same id or label, if a text is too long, or if the hash function has only
-    /// 32 bits.
-    pub fn build(self) -> Result<Maglev, ConfigError> {
-        let hash = self.hash_64_bit()?;
-        let nodes = NodeTable::sorted(self.nodes)?;
-        let count = nodes.weighted_count();
-        let default = DEFAULT_SLOTS.iter().find(|(max_nodes, _)| count <= *max_nodes);
-        let slots = self.size.or(default.map(|size| size.1)).unwrap_or(MAX_SLOTS);
-        let min = count.max(2) as u32;
-        if !(min..=MAX_SLOTS).contains(&slots) || !is_prime(slots) {
-            return Err(ConfigError::new(
-                "slots",
-                slots,
-                format!("a prime from {min} to {MAX_SLOTS}"),
-            ));
-        }
-        Ok(Maglev { table: fill::table(&nodes, hash, slots), nodes: Arc::new(nodes), hash })
+/// All sizes are primes. The paper uses the first two.
+fn default_slots(nodes: usize) -> u32 {
+    match nodes {
+        0..=655 => 65_537,
+        656..=6_553 => 655_373,
+        _ => 6_553_621,
     }
 }
 
@@ -145,11 +100,30 @@ fn is_prime(number: u32) -> bool {
 mod tests {
     use super::*;
 
+    /// Returns the highest number of slots per weight, divided by the average.
+    fn max_load(weights: &[u32]) -> f64 {
+        let node = |(n, &weight)| Node::new(format!("{n:04}")).with_weight(weight);
+        let table = Maglev::new(weights.iter().enumerate().map(node)).expect("valid").table;
+        let mut loads = vec![0.0; weights.len()];
+        for &owner in &table {
+            loads[owner as usize] += 1.0 / f64::from(weights[owner as usize]);
+        }
+        let average = table.len() as f64 / f64::from(weights.iter().sum::<u32>());
+        loads.into_iter().fold(0.0, f64::max) / average
+    }
+
+    #[test]
+    fn slots_follow_weights() {
+        assert!(max_load(&[1; 1000]) < 1.01);
+        assert!(max_load(&[1, 2, 3, 4].repeat(3)) < 1.001);
+    }
+
     #[test]
     fn default_sizes_are_primes_with_a_hundred_slots_per_node() {
-        for (nodes, slots) in DEFAULT_SLOTS {
+        for nodes in [655, 656, 6_553, 6_554, 65_536] {
+            let slots = default_slots(nodes);
             assert!(is_prime(slots), "{slots}");
-            assert!(nodes == usize::MAX || slots as usize >= 100 * nodes);
+            assert!(slots as usize >= 100 * nodes);
         }
         assert!(!is_prime(0) && !is_prime(1) && !is_prime(65_537 * 3) && is_prime(2));
     }

@@ -1,5 +1,4 @@
-use alloc::string::String;
-use alloc::sync::Arc;
+use std::sync::Arc;
 
 /// A node that can own keys: an id with an optional weight, zone, and label.
 ///

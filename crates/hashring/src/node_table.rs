@@ -1,14 +1,12 @@
-use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, BTreeSet};
-use alloc::format;
-use alloc::vec::Vec;
-use core::fmt;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 
 use voussoir_core::ConfigError;
 
 use crate::node::Node;
 
 /// The valid nodes of a placement. The algorithms refer to a node by its index in this table.
+#[derive(Clone)]
 pub(crate) struct NodeTable {
     nodes: Box<[Node]>,
     /// For each node the index of the first node in its zone. Empty if no node has a zone.
@@ -28,7 +26,10 @@ const MAX_TEXT: usize = 1024;
 
 impl NodeTable {
     /// Sorts the nodes by id, so that their original order has no influence on the placement.
-    pub(crate) fn sorted(mut nodes: Vec<Node>) -> Result<Self, ConfigError> {
+    pub(crate) fn sorted(
+        nodes: impl IntoIterator<Item = impl Into<Node>>,
+    ) -> Result<Self, ConfigError> {
+        let mut nodes: Vec<Node> = nodes.into_iter().map(Into::into).collect();
         nodes.sort_unstable_by(|a, b| a.id().cmp(b.id()));
         Self::in_order(nodes)
     }

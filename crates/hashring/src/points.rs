@@ -1,6 +1,4 @@
-use alloc::boxed::Box;
-use alloc::vec;
-use core::fmt;
+use std::fmt;
 
 /// The points of a ring, sorted by hash, with 8 bytes per point.
 ///
@@ -74,10 +72,6 @@ impl Points {
         self.words.len().saturating_sub(PADDING)
     }
 
-    pub(crate) fn memory_bytes(&self) -> usize {
-        size_of_val(&*self.words) + size_of_val(&*self.starts)
-    }
-
     /// Returns the index of the first point at or after `hash`. After the last point, this is
     /// [`len`](Self::len), whose owner is that of the first point.
     #[inline]
@@ -105,6 +99,13 @@ impl Points {
         self.words.get(index).map(|word| (word & ((1 << self.bits) - 1)) as u32)
     }
 
+    /// Returns the owner of the point that is `steps` after the index `start`, or `None` after a full turn.
+    #[inline]
+    pub(crate) fn owner_after(&self, start: usize, steps: usize) -> Option<u32> {
+        let (index, len) = (start + steps, self.len());
+        self.owner(index.checked_sub(len).unwrap_or(index)).filter(|_| steps < len)
+    }
+
     /// Returns the hash and the owner of every point, sorted by hash.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (u64, u32)> {
         let owner_mask = (1 << self.bits) - 1;
@@ -125,7 +126,6 @@ impl fmt::Debug for Points {
 
 #[cfg(test)]
 mod tests {
-    use alloc::vec::Vec;
 
     use proptest::prelude::*;
 

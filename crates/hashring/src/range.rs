@@ -1,4 +1,4 @@
-use core::fmt;
+use std::fmt;
 
 /// A range of hashes: all hashes after `after`, up to and including `through`.
 ///

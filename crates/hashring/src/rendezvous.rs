@@ -1,19 +1,15 @@
 mod cost;
 
-use alloc::boxed::Box;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
-use core::cmp::Reverse;
-use core::fmt;
+use std::cmp::Reverse;
+use std::fmt;
 
 use cost::Cost;
 use voussoir_core::ConfigError;
 
-use crate::builder::PlacementBuilder;
-use crate::candidates::Order;
-use crate::hash::{HashFunction, mix};
+use crate::candidates::Candidates;
+use crate::hash::{hash, mix};
+use crate::node::Node;
 use crate::node_table::NodeTable;
-use crate::placement::placement_methods;
 
 /// Rendezvous hashing (highest random weight), for up to a few tens of nodes.
 ///
@@ -30,17 +26,16 @@ use crate::placement::placement_methods;
 /// use voussoir::hashring::{Node, Rendezvous};
 ///
 /// let nodes = [Node::new("a"), Node::new("b").with_weight(3)];
-/// let placement = Rendezvous::builder().nodes(nodes).build()?;
+/// let placement = Rendezvous::new(nodes)?;
 /// let owners = (0..10_000_u32).filter_map(|key| placement.get(&key.to_le_bytes()));
 /// assert!((7_300..7_700).contains(&owners.filter(|node| node.id() == "b").count()));
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[derive(Clone)]
 pub struct Rendezvous {
-    nodes: Arc<NodeTable>,
+    nodes: NodeTable,
     scorers: Box<[Scorer]>,
     equal_weights: bool,
-    hash: HashFunction,
 }
 
 /// The inputs of a node's score.
@@ -67,9 +62,37 @@ impl Scorer {
 }
 
 impl Rendezvous {
-    /// Creates a builder.
-    pub fn builder() -> PlacementBuilder<Self> {
-        PlacementBuilder::new()
+    /// Creates the placement.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if two nodes have the same id or label, or if a text is too long.
+    pub fn new(nodes: impl IntoIterator<Item = impl Into<Node>>) -> Result<Self, ConfigError> {
+        let nodes = NodeTable::sorted(nodes)?;
+        let scorers: Box<[Scorer]> = nodes
+            .weighted()
+            .map(|(index, node)| {
+                let seed = hash(node.label().as_bytes());
+                Scorer { seed, node: index, weight: node.weight() }
+            })
+            .collect();
+        let equal_weights = scorers.windows(2).all(|pair| pair[0].weight == pair[1].weight);
+        Ok(Self { nodes, scorers, equal_weights })
+    }
+
+    /// Returns the node that owns `key`, or `None` if no node has a weight above 0.
+    #[inline]
+    pub fn get(&self, key: &[u8]) -> Option<&Node> {
+        self.owner(hash(key)).map(|owner| self.nodes.node(owner))
+    }
+
+    /// Returns up to `count` different nodes that hold `key`, starting with the owner. They are in as many
+    /// different zones as possible.
+    pub fn replicas(&self, key: &[u8], count: usize) -> impl Iterator<Item = &Node> + use<'_> {
+        let hash = hash(key);
+        let mut ranks: Vec<_> = self.scorers.iter().map(|node| node.rank(hash)).collect();
+        ranks.sort_unstable();
+        Candidates::new(&self.nodes, move |at| ranks.get(at).map(|rank| rank.2)).take(count)
     }
 
     #[inline]
@@ -86,41 +109,11 @@ impl Rendezvous {
         }
         self.scorers.get(best).map(|scorer| scorer.node)
     }
-
-    fn order(&self, hash: u64) -> Order<'_> {
-        let mut ranks: Vec<_> = self.scorers.iter().map(|node| node.rank(hash)).collect();
-        ranks.sort_unstable();
-        Order::Sorted(ranks.into_iter().map(|rank| rank.2).collect())
-    }
 }
-
-placement_methods!(Rendezvous);
 
 impl fmt::Debug for Rendezvous {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut debug = f.debug_struct("Rendezvous");
-        debug.field("nodes", &self.nodes).field("hash", &self.hash).finish_non_exhaustive()
-    }
-}
-
-impl PlacementBuilder<Rendezvous> {
-    /// Builds the placement.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if two nodes have the same id or label, if a text is too long, or if the hash
-    /// function has only 32 bits.
-    pub fn build(self) -> Result<Rendezvous, ConfigError> {
-        let hash = self.hash_64_bit()?;
-        let nodes = Arc::new(NodeTable::sorted(self.nodes)?);
-        let scorers: Box<[Scorer]> = nodes
-            .weighted()
-            .map(|(index, node)| {
-                let seed = hash.hash(node.label().as_bytes());
-                Scorer { seed, node: index, weight: node.weight() }
-            })
-            .collect();
-        let equal_weights = scorers.windows(2).all(|pair| pair[0].weight == pair[1].weight);
-        Ok(Rendezvous { nodes, scorers, equal_weights, hash })
+        debug.field("nodes", &self.nodes).finish_non_exhaustive()
     }
 }

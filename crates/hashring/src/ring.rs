@@ -1,34 +1,29 @@
+mod builder;
 mod change;
 mod diff;
 
-use alloc::format;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
-
 use voussoir_core::ConfigError;
-use xxhash_rust::xxh3::Xxh3Default;
 
-use crate::builder::PlacementBuilder;
-use crate::candidates::Order;
-use crate::hash::HashFunction;
+use crate::candidates::Candidates;
 use crate::layout::RingLayout;
 use crate::node::Node;
 use crate::node_table::NodeTable;
-use crate::placement::placement_methods;
 use crate::points::Points;
 use crate::range::HashRange;
+pub use builder::RingBuilder;
 
-/// A consistent hash ring, for storing data on nodes that come and go.
+/// A consistent hash ring, for storing data on nodes that come and go. [`get`](Self::get) returns the
+/// owner of a key, and [`replicas`](Self::replicas) the nodes for its copies.
 ///
 /// Every node has several points, called virtual nodes, on a circle of 2^64 hashes. The next point
 /// clockwise from the hash of a key determines the owner of the key. A new node therefore takes keys
 /// from all other nodes, and no keys move between the others.
 ///
-/// Rings are immutable: [`add`](Self::add), [`remove`](Self::remove), and [`reweight`](Self::reweight)
+/// Rings are immutable: [`add`](Self::add) and [`remove`](Self::remove)
 /// return a new ring, and [`diff`](Self::diff) returns the exact ranges that move. Two rings with the
 /// same nodes and options are equal, regardless of the order in which the nodes were added.
 ///
-/// A lookup takes O(1) for any number of nodes. Each point needs 12 to 16 bytes, so a node with the
+/// A lookup takes O(1) for any number of nodes. Each point needs 10 to 12 bytes, so a node with the
 /// default of 400 points needs about 4.3 KiB.
 ///
 /// ```
@@ -37,15 +32,14 @@ use crate::range::HashRange;
 ///
 /// let ring = Ring::builder().nodes(["a", "b"]).node(Node::new("c").with_weight(2)).build()?;
 /// let owner = ring.get(b"user:42");
-/// let copies = ring.replicas(b"user:42", 2);
+/// let copies: Vec<_> = ring.replicas(b"user:42", 2).collect();
 /// assert_eq!(copies.first().copied(), owner);
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[derive(Clone, Debug)]
 pub struct Ring {
-    nodes: Arc<NodeTable>,
+    nodes: NodeTable,
     points: Points,
-    hash: HashFunction,
     layout: RingLayout,
     vnodes: u32,
 }
@@ -58,31 +52,58 @@ impl Ring {
     /// excess, use four times as many points.
     pub const DEFAULT_VNODES: u32 = 400;
 
-    /// Creates a builder.
-    pub fn builder() -> PlacementBuilder<Self> {
-        PlacementBuilder::new()
+    fn new(nodes: Vec<Node>, layout: RingLayout, vnodes: u32) -> Result<Self, ConfigError> {
+        let nodes = NodeTable::sorted(nodes)?;
+        let points = layout.points(&nodes, vnodes)?;
+        Ok(Self { nodes, points, layout, vnodes })
     }
 
-    fn new(
-        nodes: Vec<Node>,
-        hash: HashFunction,
-        layout: RingLayout,
-        vnodes: u32,
-    ) -> Result<Self, ConfigError> {
-        let nodes = Arc::new(NodeTable::sorted(nodes)?);
-        let points = layout.points(&nodes, hash, vnodes)?;
-        Ok(Self { nodes, points, hash, layout, vnodes })
+    /// Returns the node that owns `key`, or `None` if no node has a weight above 0.
+    #[inline]
+    pub fn get(&self, key: &[u8]) -> Option<&Node> {
+        self.get_hashed(self.hash(key))
     }
 
-    /// Returns the node with this id.
-    pub fn node(&self, id: &str) -> Option<&Node> {
-        self.nodes.index_of(id).map(|index| &self.nodes()[index])
+    /// Returns up to `count` different nodes that hold `key`, starting with the owner. They are in as many
+    /// different zones as possible.
+    #[inline]
+    pub fn replicas(&self, key: &[u8], count: usize) -> impl Iterator<Item = &Node> + use<'_> {
+        self.candidates(key).take(count)
     }
 
-    /// Returns the hash and the owner of every point, sorted by hash. If hashes are equal, the first
-    /// point determines the owner.
-    pub fn points(&self) -> impl Iterator<Item = (u64, &Node)> {
-        self.points.iter().map(|(hash, owner)| (hash, self.nodes.node(owner)))
+    /// Returns all nodes that can hold `key`, in order of preference, for example to find the first one that
+    /// is up. The first nodes are the [`replicas`](Self::replicas).
+    ///
+    /// The iterator searches for each node only when you ask for it.
+    #[inline]
+    pub fn candidates(&self, key: &[u8]) -> impl Iterator<Item = &Node> + use<'_> {
+        self.candidates_hashed(self.hash(key))
+    }
+
+    /// Returns the position of `key` on the ring, which you can compare with a [`HashRange`].
+    ///
+    /// By default, this is XXH3 with 64 bits and seed 0. See [`RingLayout::hash`].
+    #[inline]
+    pub fn hash(&self, key: &[u8]) -> u64 {
+        self.layout.hash(key)
+    }
+
+    /// Like [`get`](Self::get), but takes the [`hash`](Self::hash) of the key.
+    #[inline]
+    pub fn get_hashed(&self, hash: u64) -> Option<&Node> {
+        self.points.owner(self.points.index_of(hash)).map(|owner| self.nodes.node(owner))
+    }
+
+    /// Like [`candidates`](Self::candidates), but takes the [`hash`](Self::hash) of the key.
+    #[inline]
+    pub fn candidates_hashed(&self, hash: u64) -> impl Iterator<Item = &Node> {
+        let start = self.points.index_of(hash);
+        Candidates::new(&self.nodes, move |steps| self.points.owner_after(start, steps))
+    }
+
+    /// Returns all nodes, sorted by id.
+    pub fn nodes(&self) -> &[Node] {
+        self.nodes.nodes()
     }
 
     /// Returns the ranges of hashes with their owners, sorted by the ends of the ranges.
@@ -97,87 +118,12 @@ impl Ring {
             owns_keys.then(|| (range, self.nodes.node(owner)))
         })
     }
-
-    /// Returns the heap memory of the ring in bytes, without the nodes' texts.
-    pub fn memory_bytes(&self) -> usize {
-        self.points.memory_bytes() + size_of_val(self.nodes())
-    }
-
-    /// Returns a hash of all points and their owners, which takes O(points).
-    ///
-    /// Compare the fingerprints of two processes to check that they place all keys on the same nodes.
-    pub fn fingerprint(&self) -> u64 {
-        let mut hasher = Xxh3Default::new();
-        for node in self.nodes() {
-            hasher.update(&(node.id().len() as u64).to_le_bytes());
-            hasher.update(node.id().as_bytes());
-        }
-        for (hash, owner) in self.points.iter() {
-            hasher.update(&hash.to_le_bytes());
-            hasher.update(&owner.to_le_bytes());
-        }
-        hasher.digest()
-    }
-
-    #[inline]
-    fn owner(&self, hash: u64) -> Option<u32> {
-        self.points.owner(self.points.index_of(hash))
-    }
-
-    #[inline]
-    fn order(&self, hash: u64) -> Order<'_> {
-        Order::Points(&self.points, self.points.index_of(hash))
-    }
 }
-
-placement_methods!(Ring);
 
 impl PartialEq for Ring {
     fn eq(&self, other: &Self) -> bool {
-        self.hash == other.hash
-            && self.layout == other.layout
-            && self.vnodes == other.vnodes
-            && self.nodes() == other.nodes()
+        self.layout == other.layout && self.vnodes == other.vnodes && self.nodes() == other.nodes()
     }
 }
 
 impl Eq for Ring {}
-
-impl PlacementBuilder<Ring> {
-    /// Sets the number of points for each unit of weight. The default is [`Ring::DEFAULT_VNODES`].
-    pub fn vnodes(self, vnodes: u32) -> Self {
-        Self { size: Some(vnodes), ..self }
-    }
-
-    /// Sets how the points are calculated, for example to agree with memcached clients or nginx.
-    pub fn layout(self, layout: RingLayout) -> Self {
-        Self { layout, ..self }
-    }
-
-    /// Builds the ring in O(points).
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if two nodes have the same id or label, if a text is too long, if the ring needs
-    /// more than 2^24 points, or if the layout requires another hash function or number of points.
-    pub fn build(self) -> Result<Ring, ConfigError> {
-        let layout = self.layout;
-        let hash = match (layout.required_hash(), self.hash) {
-            (Some(required), Some(given)) if given != required => {
-                let expected = format!("{required}, which the layout {layout:?} requires");
-                return Err(ConfigError::new("hash", given, expected));
-            }
-            (Some(required), _) => required,
-            (None, _) => self.hash_64_bit()?,
-        };
-        let vnodes = match (layout.required_vnodes(), self.size) {
-            (Some(required), Some(given)) if given != required => {
-                let expected = format!("{required}, which the layout {layout:?} requires");
-                return Err(ConfigError::new("vnodes", given, expected));
-            }
-            (None, Some(0)) => return Err(ConfigError::new("vnodes", 0, "1 or more")),
-            (required, given) => required.or(given).unwrap_or(Ring::DEFAULT_VNODES),
-        };
-        Ring::new(self.nodes, hash, layout, vnodes)
-    }
-}

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use parking_lot::RwLock;
-use voussoir::hashring::{HashFunction, Ring};
+use voussoir::hashring::{Ring, RingLayout};
 use voussoir::quorum::{Member, MemberState, ReplicaPlan, ReplicaPlanError, ReplicaSet, View};
 
 use crate::Error;
@@ -39,7 +39,7 @@ impl Topology {
         let present = view.members().iter().filter(|member| member.state != MemberState::Gone);
         let ring = Ring::builder().nodes(present.map(|member| member.node.to_string()));
         let ring = ring.vnodes(VNODES).build()?;
-        let version = HashFunction::XXH3.hash(&postcard::to_allocvec(&view)?);
+        let version = RingLayout::Absolute.hash(&postcard::to_allocvec(&view)?);
         Ok(Self { view, ring, version })
     }
 
@@ -73,7 +73,7 @@ pub(crate) struct Cluster {
 
 /// Returns the position of a key on the ring.
 pub(crate) fn position(key: &[u8]) -> u64 {
-    HashFunction::XXH3.hash(key)
+    RingLayout::Absolute.hash(key)
 }
 
 impl Cluster {

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use voussoir::Random;
-use voussoir::hashring::{HashFunction, Jump, Maglev, Node, Rendezvous, Ring, RingLayout};
+use voussoir::hashring::{Jump, Maglev, Node, Rendezvous, Ring, RingLayout};
 use voussoir_benches::ring_load;
 use voussoir_benches::svg::{Picture, WIDTH};
 
@@ -18,7 +18,7 @@ fn servers(nodes: u32) -> impl Iterator<Item = String> {
     (0..nodes).map(|node| format!("node-{node:04}:80"))
 }
 
-/// The number of rings with different seeds for each point of a line.
+/// The number of rings with different names of nodes for each point of a line.
 const RINGS: u64 = 100;
 
 const VNODES: [u32; 9] = [10, 25, 50, 100, 160, 250, 400, 640, 1000];
@@ -26,8 +26,10 @@ const VNODES: [u32; 9] = [10, 25, 50, 100, 160, 250, 400, 640, 1000];
 /// Returns the mean and the 99th percentile of the highest load.
 fn max_load(nodes: u32, vnodes: u32) -> (f64, f64) {
     let load = |seed| {
-        let builder = Ring::builder().hash(HashFunction::Xxh3 { seed }).vnodes(vnodes);
-        ring_load::peak(&builder.nodes(servers(nodes)).build().expect("valid options"))
+        let names = (0..nodes).map(|node| format!("node-{seed}-{node}"));
+        ring_load::peak(
+            &Ring::builder().vnodes(vnodes).nodes(names).build().expect("valid options"),
+        )
     };
     let mut loads: Vec<f64> = (0..RINGS).map(load).collect();
     loads.sort_by(f64::total_cmp);
@@ -119,12 +121,12 @@ fn movement() -> String {
     const FILLED: &str = "fill-opacity=\"0.6\"";
     const OUTLINED: &str = "fill=\"none\" stroke=\"currentColor\"";
     macro_rules! moved {
-        ($builder:expr) => {{
-            let build = |nodes| $builder.nodes(servers(nodes)).build().expect("valid options");
+        ($new:expr) => {{
+            let build = |nodes| $new(servers(nodes)).expect("valid options");
             let (before, after) = (build(10), build(11));
             shares(
-                |hash| before.get_hashed(hash).map(Node::id),
-                |hash| after.get_hashed(hash).map(Node::id),
+                |key| before.get(&key.to_le_bytes()).map(Node::id),
+                |key| after.get(&key.to_le_bytes()).map(Node::id),
             )
         }};
     }
@@ -133,13 +135,14 @@ fn movement() -> String {
         let names = &names;
         move |hash: u64| Some(&*names[(hash % nodes) as usize])
     };
+    let ring = |layout| move |nodes| Ring::builder().layout(layout).nodes(nodes).build();
     let rows = [
-        ("Ring", moved!(Ring::builder())),
-        ("Ring, ketama", moved!(Ring::builder().layout(RingLayout::Ketama))),
-        ("Ring, nginx", moved!(Ring::builder().layout(RingLayout::Nginx))),
-        ("Maglev", moved!(Maglev::builder())),
-        ("Jump", moved!(Jump::builder())),
-        ("Rendezvous", moved!(Rendezvous::builder())),
+        ("Ring", moved!(ring(RingLayout::Absolute))),
+        ("Ring, ketama", moved!(ring(RingLayout::Ketama))),
+        ("Ring, nginx", moved!(ring(RingLayout::Nginx))),
+        ("Maglev", moved!(Maglev::new)),
+        ("Jump", moved!(Jump::new)),
+        ("Rendezvous", moved!(Rendezvous::new)),
         ("hash modulo nodes", shares(modulo(10), modulo(11))),
     ];
     let x = |share: f64| 165.0 + share * 400.0;

@@ -1,8 +1,7 @@
 //! The points of libmemcached's weighted ketama, tested against version 1.1.4.
 
-use alloc::format;
+use md5::{Digest, Md5};
 
-use crate::hash::{md5_words, upper_half};
 use crate::node::Node;
 use crate::node_table::NodeTable;
 
@@ -12,16 +11,22 @@ const POINTS_PER_DIGEST: u32 = 4;
 /// libmemcached omits this port from the text that it hashes.
 const DEFAULT_PORT: &str = ":11211";
 
+/// Returns the four little-endian words of the MD5 digest, each as the upper half of a hash.
+pub(super) fn hashes(bytes: &[u8]) -> [u64; 4] {
+    let digest = u128::from_le_bytes(Md5::digest(bytes).into());
+    [0, 32, 64, 96].map(|shift| ((digest >> shift) as u64) << 32)
+}
+
 pub(super) fn for_each_point(
     nodes: &NodeTable,
     node: &Node,
     vnodes: u32,
-    add: &mut impl FnMut(u64),
+    mut add: impl FnMut(u64),
 ) {
     let server = node.label().strip_suffix(DEFAULT_PORT).unwrap_or(node.label());
     for digest in 0..digest_count(nodes, node, vnodes) {
-        let words = md5_words(format!("{server}-{digest}").as_bytes());
-        words.map(upper_half).into_iter().for_each(&mut *add);
+        let points = hashes(format!("{server}-{digest}").as_bytes());
+        points.into_iter().for_each(&mut add);
     }
 }
 
@@ -38,8 +43,6 @@ fn digest_count(nodes: &NodeTable, node: &Node, vnodes: u32) -> u32 {
 
 #[cfg(test)]
 mod tests {
-    use alloc::vec;
-    use alloc::vec::Vec;
 
     use super::*;
 
@@ -50,10 +53,10 @@ mod tests {
             let node = Node::new("a").with_label(label);
             let nodes = NodeTable::sorted(vec![node.clone()]).expect("valid");
             let mut points = Vec::new();
-            for_each_point(&nodes, &node, 160, &mut |point| points.push(point));
+            for_each_point(&nodes, &node, 160, |point| points.push(point));
             points[0]
         };
-        let hash = |text: &[u8]| upper_half(md5_words(text)[0]);
+        let hash = |text: &[u8]| hashes(text)[0];
         assert_eq!(first_point("10.0.0.1:11211"), hash(b"10.0.0.1-0"));
         assert_eq!(first_point("10.0.0.1:11211:11211"), hash(b"10.0.0.1:11211-0"));
     }

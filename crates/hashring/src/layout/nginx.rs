@@ -2,12 +2,16 @@
 
 use crc32fast::Hasher;
 
-use crate::hash::upper_half;
 use crate::node::Node;
+
+/// Returns the CRC-32 as the upper half of a hash.
+pub(super) fn hash(key: &[u8]) -> u64 {
+    u64::from(crc32fast::hash(key)) << 32
+}
 
 /// Each point is the CRC-32 of the host, a zero byte, the port, and the previous point in little-endian
 /// order. The point before the first is 0.
-pub(super) fn for_each_point(node: &Node, vnodes: u32, add: &mut impl FnMut(u64)) {
+pub(super) fn for_each_point(node: &Node, vnodes: u32, mut add: impl FnMut(u64)) {
     let (host, port) = split_port(node.label());
     let mut base = Hasher::new();
     base.update(host.as_bytes());
@@ -18,7 +22,7 @@ pub(super) fn for_each_point(node: &Node, vnodes: u32, add: &mut impl FnMut(u64)
         let mut hasher = base.clone();
         hasher.update(&previous.to_le_bytes());
         previous = hasher.finalize();
-        add(upper_half(previous));
+        add(u64::from(previous) << 32);
     }
 }
 

@@ -1,8 +1,4 @@
-use alloc::boxed::Box;
-use alloc::vec;
-use alloc::vec::Vec;
-
-use crate::hash::HashFunction;
+use crate::hash::sequence;
 use crate::node::Node;
 use crate::node_table::NodeTable;
 
@@ -24,12 +20,12 @@ struct Preference {
 ///
 /// In each round, a node earns its weight as credit, and a turn costs the highest weight of all nodes.
 /// The nodes start one unit short of a turn, so that even the lightest gets a slot in the first round.
-pub(super) fn table(nodes: &NodeTable, hash: HashFunction, slots: u32) -> Box<[u32]> {
+pub(super) fn table(nodes: &NodeTable, slots: u32) -> Box<[u32]> {
     let turn_cost = nodes.nodes().iter().map(Node::weight).max().unwrap_or(0).into();
     let mut preferences: Vec<Preference> = nodes
         .weighted()
         .map(|(index, node)| {
-            let mut random = hash.sequence(node.label());
+            let mut random = sequence(node.label());
             let mut below = |end: u32| (random.next().unwrap_or(0) % u64::from(end)) as u32;
             let (next, skip) = (below(slots), below(slots - 1) + 1);
             Preference {
@@ -66,7 +62,6 @@ pub(super) fn table(nodes: &NodeTable, hash: HashFunction, slots: u32) -> Box<[u
 }
 
 impl Preference {
-    #[inline]
     fn advance(&mut self, slots: u32) {
         let next = self.next + self.skip;
         self.next = if next < slots { next } else { next - slots };

@@ -1,4 +1,4 @@
-use core::cmp::Ordering;
+use std::cmp::Ordering;
 
 /// The cost `-log2(score / 2^64) / weight`. The node with the lowest cost owns the key, and the
 /// probability of this is proportional to its weight.
@@ -103,7 +103,6 @@ const fn log2_entry(i: u64) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    extern crate std;
 
     use voussoir_core::Random;
 
@@ -125,7 +124,7 @@ mod tests {
         for distance in (0..60).map(|shift| 1_u64 << shift) {
             let log = negative_log2(0_u64.wrapping_sub(distance)) as f64;
             let fraction = distance as f64 / 2.0_f64.powi(64);
-            let exact = -(-fraction).ln_1p() / core::f64::consts::LN_2 * 2.0_f64.powi(56);
+            let exact = -(-fraction).ln_1p() / std::f64::consts::LN_2 * 2.0_f64.powi(56);
             // One digit more because the lowest bit of the score is always set.
             assert!((log - exact).abs() <= exact / 1500.0 + 1.0, "{distance}: {log} {exact}");
         }

@@ -1,12 +1,11 @@
 //! Which types are `Send`, `Sync`, and `Copy` is part of the public API.
 
 use voussoir_hashring::{
-    Candidates, HashFunction, HashRange, Jump, Maglev, MigrationPlan, Move, Node, NodeList,
-    PlacementBuilder, Rendezvous, Ring, RingLayout, Transfer,
+    HashRange, Jump, Maglev, MigrationPlan, Node, Rendezvous, Ring, RingBuilder, RingLayout,
+    Transfer,
 };
 
 const fn shared<T: Send + Sync + Unpin + 'static>() {}
-const fn borrowed<T: Send + Sync + Unpin + Clone>() {}
 const fn copy<T: Copy + Send + Sync + Unpin>() {}
 const fn clone<T: Clone>() {}
 
@@ -17,16 +16,11 @@ const _: () = {
     shared::<Rendezvous>();
     shared::<Node>();
     shared::<MigrationPlan>();
-    shared::<PlacementBuilder<Ring>>();
+    shared::<RingBuilder>();
 
-    borrowed::<Candidates<'_>>();
-    borrowed::<NodeList<'_>>();
-
-    copy::<HashFunction>();
     copy::<HashRange>();
     copy::<RingLayout>();
-    copy::<Move<'_>>();
-    copy::<Transfer<'_>>();
+    shared::<Transfer>();
 
     clone::<Ring>();
     clone::<Maglev>();

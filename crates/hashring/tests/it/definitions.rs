@@ -2,19 +2,20 @@
 
 use proptest::prelude::*;
 use voussoir_core::Random;
-use voussoir_hashring::{HashFunction, Maglev, Node, Rendezvous};
+use voussoir_hashring::{Maglev, Node, Rendezvous};
+use xxhash_rust::xxh3::xxh3_64;
 
-use crate::common::{nodes, probes, size};
+use crate::common::{nodes, size};
 
 /// The table of the paper, with an explicit list of all slots for each node. In each round, nodes earn
 /// their weight, and a turn costs the highest weight.
-fn maglev_table(nodes: &[Node], hash: HashFunction, slots: u32) -> Vec<Option<String>> {
+fn maglev_table(nodes: &[Node], slots: u32) -> Vec<Option<String>> {
     let mut nodes: Vec<&Node> = nodes.iter().filter(|node| node.weight() > 0).collect();
     nodes.sort_by_key(|node| node.id());
     let permutations: Vec<Vec<usize>> = nodes
         .iter()
         .map(|node| {
-            let mut random = Random::seeded(hash.hash(node.label().as_bytes()));
+            let mut random = Random::seeded(xxh3_64(node.label().as_bytes()));
             let offset = random.next_u64() % u64::from(slots);
             let skip = random.next_u64() % u64::from(slots - 1) + 1;
             let nth = |n: u64| (offset + n * skip) % u64::from(slots);
@@ -39,7 +40,7 @@ fn maglev_table(nodes: &[Node], hash: HashFunction, slots: u32) -> Vec<Option<St
 
 /// The cost `-ln(score) / weight`. The node with the lowest cost owns the key.
 fn rendezvous_cost(node: &Node, hash: u64) -> f64 {
-    let seed = HashFunction::XXH3.hash(node.label().as_bytes());
+    let seed = xxh3_64(node.label().as_bytes());
     // The generator adds the constant before it mixes, and the score is `seed ^ hash` mixed.
     let score = Random::seeded((seed ^ hash).wrapping_sub(0x9E37_79B9_7F4A_7C15)).next_u64();
     let score = (score | 1) as f64 / 2.0_f64.powi(64);
@@ -55,37 +56,25 @@ proptest! {
         slots in prop_oneof![Just(13_u32), Just(101), Just(251)],
         seed in any::<u64>(),
     ) {
-        let hash = HashFunction::Xxh3 { seed };
-        let maglev = Maglev::builder().nodes(nodes.clone()).hash(hash).slots(slots).build();
-        let maglev = maglev.expect("valid");
-        let table = maglev_table(&nodes, hash, slots);
-        let width = u64::MAX / u64::from(slots);
-        for hash in probes((0..u64::from(slots)).map(|slot| slot * width + width / 2), seed) {
-            let slot = ((u128::from(hash) * u128::from(slots)) >> 64) as usize;
-            prop_assert_eq!(maglev.get_hashed(hash).map(Node::id), table[slot].as_deref());
-            if maglev.nodes().iter().all(|node| node.zone().is_none()) {
-                let mut expected: Vec<&str> = Vec::new();
-                for id in table[slot..].iter().chain(&table[..slot]).flatten() {
-                    if !expected.contains(&id.as_str()) {
-                        expected.push(id);
-                    }
-                }
-                let candidates: Vec<_> = maglev.candidates_hashed(hash).map(Node::id).collect();
-                prop_assert_eq!(candidates, expected);
-            }
+        let maglev = Maglev::with_slots(nodes.clone(), slots).expect("valid");
+        let table = maglev_table(&nodes, slots);
+        for key in (0..2000).map(|number| (seed ^ number).to_le_bytes()) {
+            let slot = ((u128::from(xxh3_64(&key)) * u128::from(slots)) >> 64) as usize;
+            prop_assert_eq!(maglev.get(&key).map(Node::id), table[slot].as_deref());
         }
     }
 
     /// Except for almost equal costs, because the integer logarithm has an error of up to 1 in 2,000.
     #[test]
-    fn rendezvous_prefers_the_lowest_cost(nodes in nodes(14), hashes in any::<[u64; 20]>()) {
+    fn rendezvous_prefers_the_lowest_cost(nodes in nodes(14), keys in any::<[[u8; 8]; 20]>()) {
         let without_zones: Vec<Node> = nodes
             .iter()
             .map(|node| Node::new(node.id()).with_label(node.label()).with_weight(node.weight()))
             .collect();
-        let rendezvous = Rendezvous::builder().nodes(without_zones).build().expect("valid");
-        for hash in hashes {
-            let order: Vec<&Node> = rendezvous.candidates_hashed(hash).collect();
+        let rendezvous = Rendezvous::new(without_zones).expect("valid");
+        for key in keys {
+            let hash = xxh3_64(&key);
+            let order: Vec<&Node> = rendezvous.replicas(&key, usize::MAX).collect();
             for pair in order.windows(2) {
                 let (better, worse) = (rendezvous_cost(pair[0], hash), rendezvous_cost(pair[1], hash));
                 prop_assert!(better <= worse * 1.001, "{better} {worse}");

@@ -2,9 +2,9 @@
 
 use std::fmt::Write as _;
 
-use voussoir_hashring::{HashFunction, Jump, Maglev, Node, Rendezvous, Ring, RingLayout};
+use voussoir_hashring::{Jump, Maglev, Node, Rendezvous, Ring, RingLayout};
 
-use crate::common::Placement;
+use crate::common::{Placement, ids, named};
 
 /// Checks a file in which each list of nodes is followed by keys with their owners. Returns the number
 /// of keys.
@@ -44,8 +44,8 @@ fn nginx_places_keys_like_nginx() {
 fn ketama_leaves_a_light_node_without_points_like_libmemcached() {
     let nodes = [Node::new("light"), Node::new("heavy").with_weight(1000)];
     let ring = Ring::builder().layout(RingLayout::Ketama).nodes(nodes).build().expect("valid");
-    assert!(ring.points().all(|(_, node)| node.id() == "heavy"));
-    assert_eq!(ring.replicas(b"key", 2).len(), 1);
+    assert!(ring.ranges().all(|(_, node)| node.id() == "heavy"));
+    assert_eq!(ring.replicas(b"key", 2).count(), 1);
 }
 
 fn nodes() -> Vec<Node> {
@@ -59,27 +59,16 @@ fn nodes() -> Vec<Node> {
         .collect()
 }
 
-fn placements() -> Vec<(String, Box<dyn Placement>)> {
+fn placements() -> Vec<(&'static str, Box<dyn Placement>)> {
     let unweighted = || nodes().into_iter().map(|node| node.with_weight(1));
-    let mut all: Vec<(String, Box<dyn Placement>)> = Vec::new();
-    for hash in [
-        HashFunction::XXH3,
-        HashFunction::Xxh3 { seed: 42 },
-        HashFunction::Murmur3 { seed: 0 },
-        HashFunction::Murmur3 { seed: 7 },
-    ] {
-        let ring = Ring::builder().hash(hash).vnodes(40).nodes(nodes()).build();
-        all.push((format!("ring {hash}"), Box::new(ring.expect("valid"))));
-        let maglev = Maglev::builder().hash(hash).slots(1009).nodes(nodes()).build();
-        all.push((format!("maglev {hash}"), Box::new(maglev.expect("valid"))));
-        let jump = Jump::builder().hash(hash).nodes(unweighted()).build();
-        all.push((format!("jump {hash}"), Box::new(jump.expect("valid"))));
-        let rendezvous = Rendezvous::builder().hash(hash).nodes(nodes()).build();
-        all.push((format!("rendezvous {hash}"), Box::new(rendezvous.expect("valid"))));
-        let equals = Rendezvous::builder().hash(hash).nodes(unweighted()).build();
-        all.push((format!("rendezvous of equals {hash}"), Box::new(equals.expect("valid"))));
-    }
-    all
+    let ring = Ring::builder().vnodes(40).nodes(nodes()).build();
+    vec![
+        ("ring", Box::new(ring.expect("valid"))),
+        ("maglev", Box::new(Maglev::with_slots(nodes(), 1009).expect("valid"))),
+        ("jump", Box::new(Jump::new(unweighted()).expect("valid"))),
+        ("rendezvous", Box::new(Rendezvous::new(nodes()).expect("valid"))),
+        ("rendezvous of equals", Box::new(Rendezvous::new(unweighted()).expect("valid"))),
+    ]
 }
 
 /// Compares `actual` with a file in the repository. With `VOUSSOIR_BLESS=1`, it writes the file instead:
@@ -95,12 +84,12 @@ fn assert_unchanged(name: &str, actual: &[u8]) {
 
 #[test]
 fn placements_are_the_same_as_in_the_first_version() {
-    let mut text = String::from("# Each key's first three candidates.\n");
+    let mut text = String::from("# Each key's first three replicas, or its owner.\n");
     let long_key = "a key that is longer than the short path of every hash";
     for (name, placement) in placements() {
-        writeln!(text, "{name}").expect("text");
+        writeln!(text, "{name} xxh3").expect("text");
         let mut add = |name: &str, key: &[u8]| {
-            let ids: Vec<_> = placement.candidates(key).take(3).map(Node::id).collect();
+            let ids = ids(placement.order(key).into_iter().take(3));
             writeln!(text, "{name}\t{}", ids.join(" ")).expect("text");
         };
         for key in ["", "a", "user:42", long_key] {
@@ -113,26 +102,30 @@ fn placements_are_the_same_as_in_the_first_version() {
     assert_unchanged("placements.tsv", text.as_bytes());
 }
 
+/// Each number is the hash of the owners of 10,000 keys. With 656 nodes, Maglev has a larger table.
 #[test]
-fn fingerprints_are_the_same_as_in_the_first_version() {
-    let hash = HashFunction::Xxh3 { seed: 42 };
-    let ring = Ring::builder().hash(hash).vnodes(40).nodes(nodes()).build().expect("valid");
-    assert_eq!(ring.fingerprint(), 0x7102_FDF7_CE7A_2A2D);
+fn defaults_place_keys_as_in_the_first_version() {
+    let digest = |placement: &dyn Placement| {
+        let owners = (0..10_000_u32).filter_map(|key| placement.get(&key.to_le_bytes()));
+        RingLayout::Absolute.hash(ids(owners).concat().as_bytes()) as u32
+    };
+    for (count, expected) in [
+        (3, [0x008D_4CBE, 0x248C_FB07, 0x5DFC_0BFE, 0xB265_7418]),
+        (655, [0x2AE7_AC6E, 0x5107_A4D6, 0xB7D7_E722, 0xC773_8F18]),
+        (656, [0x6C98_406A, 0x155E_F537, 0x4D13_6B92, 0x0B22_19BC]),
+    ] {
+        let ring = digest(&Ring::builder().nodes(named(count)).build().expect("valid"));
+        let maglev = digest(&Maglev::new(named(count)).expect("valid"));
+        let jump = digest(&Jump::new(named(count)).expect("valid"));
+        let rendezvous = digest(&Rendezvous::new(named(count)).expect("valid"));
+        assert_eq!([ring, maglev, jump, rendezvous], expected, "{count} nodes");
+    }
 }
 
-/// Vectors from the tests of other implementations, and two from the program in the paper.
+/// The vectors come from the functions' own test suites.
 #[test]
-fn jump_chooses_the_same_buckets_as_other_implementations() {
-    for (hash, buckets, bucket) in [
-        (1, 1, 0),
-        (42, 57, 43),
-        (0xDEAD_10CC, 1, 0),
-        (0xDEAD_10CC, 666, 361),
-        (256, 1_024, 520),
-        (0, 1_000_000, 0),
-        (u64::MAX, 65_536, 18_311),
-    ] {
-        assert_eq!(Jump::bucket(hash, buckets), Some(bucket), "{hash} among {buckets}");
-    }
-    assert_eq!(Jump::bucket(1, 0), None);
+fn hashes_match_published_vectors() {
+    assert_eq!(Ring::builder().build().expect("valid").hash(b""), 0x2D06_8005_38D3_94C2);
+    assert_eq!(RingLayout::Ketama.hash(b""), 0xD98C_1DD4 << 32);
+    assert_eq!(RingLayout::Nginx.hash(b"123456789"), 0xCBF4_3926 << 32);
 }

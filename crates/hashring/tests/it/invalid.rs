@@ -1,8 +1,6 @@
 //! Builders name the option that is invalid.
 
-use voussoir_hashring::{
-    ConfigError, HashFunction, Jump, Maglev, Node, Rendezvous, Ring, RingLayout,
-};
+use voussoir_hashring::{ConfigError, Jump, Maglev, Node, Rendezvous, Ring, RingLayout};
 
 use crate::common::named;
 
@@ -18,11 +16,6 @@ fn invalid_rings_are_refused() {
     assert_eq!(option(builder().node("x".repeat(1025)).build()), "id");
     assert_eq!(option(builder().node(Node::new("a").with_zone("x".repeat(1025))).build()), "zone");
     assert_eq!(option(builder().vnodes(0).build()), "vnodes");
-    assert_eq!(option(builder().hash(HashFunction::Crc32Nginx).build()), "hash");
-    assert_eq!(
-        option(builder().layout(RingLayout::Ketama).hash(HashFunction::XXH3).build()),
-        "hash"
-    );
     assert_eq!(option(builder().layout(RingLayout::Nginx).vnodes(100).build()), "vnodes");
 
     let heavy = Node::new("a").with_weight(u32::MAX);
@@ -40,21 +33,20 @@ fn invalid_changes_are_refused() {
         ring.add(Node::new("b").with_label("a")).expect_err("a duplicate").option(),
         "label"
     );
-    assert_eq!(ring.reweight("a", u32::MAX).expect_err("too heavy").option(), "weight");
-    for error in [ring.remove("b"), ring.reweight("b", 1)].map(|ring| ring.expect_err("unknown")) {
-        assert!(error.option() == "id" && error.to_string().contains("`b`"), "{error}");
-    }
+    let heavy = ring.add(Node::new("b").with_weight(u32::MAX));
+    assert_eq!(heavy.expect_err("too heavy").option(), "weight");
+    let error = ring.remove("b").expect_err("unknown");
+    assert!(error.option() == "id" && error.to_string().contains("`b`"), "{error}");
 }
 
 #[test]
 fn other_invalid_placements_are_refused() {
     for slots in [0, 1, 4, 65_536, 1 << 25] {
-        assert!(Maglev::builder().node("a").slots(slots).build().is_err(), "{slots}");
+        assert!(Maglev::with_slots(["a"], slots).is_err(), "{slots}");
     }
-    assert!(Maglev::builder().nodes(named(4)).slots(3).build().is_err());
-    assert!(Maglev::builder().nodes(named(3)).slots(3).build().is_ok());
-    let weighted = Jump::builder().node(Node::new("a").with_weight(2)).build();
+    assert!(Maglev::with_slots(named(4), 3).is_err());
+    assert!(Maglev::with_slots(named(3), 3).is_ok());
+    let weighted = Jump::new([Node::new("a").with_weight(2)]);
     assert_eq!(weighted.unwrap_err().option(), "weight");
-    let hash = HashFunction::Md5Ketama;
-    assert_eq!(Rendezvous::builder().hash(hash).build().unwrap_err().option(), "hash");
+    assert_eq!(Rendezvous::new(["a", "a"]).unwrap_err().option(), "id");
 }

@@ -4,7 +4,9 @@ mod auto_traits;
 mod balance;
 mod common;
 mod definitions;
+#[cfg(feature = "ketama")]
 mod golden;
+#[cfg(feature = "ketama")]
 mod invalid;
 mod movement;
 mod oracle;

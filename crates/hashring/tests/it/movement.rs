@@ -8,13 +8,13 @@ use crate::common::{Placement, named, nodes, ring, size};
 
 const KEYS: u32 = 20_000;
 
-fn hashes() -> impl Iterator<Item = u64> {
+fn random_keys() -> impl Iterator<Item = u64> {
     let mut random = Random::seeded(11);
     (0..KEYS).map(move |_| random.next_u64())
 }
 
-fn owner(placement: &dyn Placement, hash: u64) -> Option<&str> {
-    placement.get_hashed(hash).map(Node::id)
+fn owner(placement: &dyn Placement, key: u64) -> Option<&str> {
+    placement.get(&key.to_le_bytes()).map(Node::id)
 }
 
 /// Ring and rendezvous hashing with the same nodes.
@@ -22,12 +22,12 @@ fn weighted(nodes: &[Node]) -> [(&'static str, Box<dyn Placement>); 2] {
     let given = || nodes.iter().cloned();
     [
         ("ring", Box::new(Ring::builder().nodes(given()).build().expect("valid"))),
-        ("rendezvous", Box::new(Rendezvous::builder().nodes(given()).build().expect("valid"))),
+        ("rendezvous", Box::new(Rendezvous::new(given()).expect("valid"))),
     ]
 }
 
 fn jump(nodes: &[Node]) -> (&'static str, Box<dyn Placement>) {
-    ("jump", Box::new(Jump::builder().nodes(nodes.iter().cloned()).build().expect("valid")))
+    ("jump", Box::new(Jump::new(nodes.iter().cloned()).expect("valid")))
 }
 
 #[test]
@@ -39,10 +39,10 @@ fn a_new_node_takes_its_share_and_no_other_keys_move() {
         let after = weighted(&new).into_iter().chain([jump(&new)]);
         for ((name, before), (_, after)) in before.zip(after) {
             let mut moved = 0;
-            for hash in hashes() {
-                let (old, new) = (owner(&*before, hash), owner(&*after, hash));
+            for key in random_keys() {
+                let (old, new) = (owner(&*before, key), owner(&*after, key));
                 if old != new {
-                    assert_eq!(new, Some("new"), "{name}: {hash} moved from {old:?}");
+                    assert_eq!(new, Some("new"), "{name}: {key} moved from {old:?}");
                     moved += 1;
                 }
             }
@@ -58,7 +58,7 @@ fn a_new_node_takes_its_share_and_no_other_keys_move() {
 
 #[test]
 fn maglev_moves_few_keys_between_other_nodes() {
-    let maglev = |nodes: Vec<Node>| Maglev::builder().nodes(nodes).build().expect("valid");
+    let maglev = |nodes: Vec<Node>| Maglev::new(nodes).expect("valid");
     for count in [2, 10, 50] {
         let with = |weight| named(count).chain([Node::new("new").with_weight(weight)]).collect();
         let (without, one, two) =
@@ -69,8 +69,8 @@ fn maglev_moves_few_keys_between_other_nodes() {
             [(&without, &one, share(1)), (&one, &two, share(2) - share(1))]
         {
             let (mut to_new, mut others) = (0, 0);
-            for hash in hashes() {
-                let (old, new) = (owner(before, hash), owner(after, hash));
+            for key in random_keys() {
+                let (old, new) = (owner(before, key), owner(after, key));
                 if old != new {
                     *(if new == Some("new") { &mut to_new } else { &mut others }) += 1;
                 }
@@ -101,8 +101,8 @@ proptest! {
         };
         let (old, new) = (with_weight(weights.0), with_weight(weights.1));
         for ((name, before), (_, after)) in weighted(&old).into_iter().zip(weighted(&new)) {
-            for hash in hashes().take(1000) {
-                let (old, new) = (owner(&*before, hash), owner(&*after, hash));
+            for key in random_keys().take(1000) {
+                let (old, new) = (owner(&*before, key), owner(&*after, key));
                 if old != new {
                     let changed = if weights.1 > weights.0 { new } else { old };
                     prop_assert_eq!(changed, Some("changed"), "{}", name);
@@ -120,16 +120,16 @@ proptest! {
         let mut others = without_zones.clone();
         let removed = others.remove(index % given.len());
         let rendezvous = |nodes: &[Node]| {
-            Rendezvous::builder().nodes(nodes.iter().cloned()).build().expect("valid")
+            Rendezvous::new(nodes.iter().cloned()).expect("valid")
         };
         let (all, rest) = (ring(&without_zones, 8), ring(&others, 8));
         let (all_rendezvous, rest_rendezvous) = (rendezvous(&without_zones), rendezvous(&others));
         let pairs: [(&dyn Placement, &dyn Placement); 2] =
             [(&all, &rest), (&all_rendezvous, &rest_rendezvous)];
-        for hash in hashes().take(500) {
+        for key in random_keys().take(500) {
             for (all, rest) in pairs {
-                let next = all.candidates_hashed(hash).find(|node| node.id() != removed.id());
-                prop_assert_eq!(next.map(Node::id), owner(rest, hash));
+                let next = all.order(&key.to_le_bytes()).into_iter().find(|node| node.id() != removed.id());
+                prop_assert_eq!(next.map(Node::id), owner(rest, key));
             }
         }
     }

@@ -2,9 +2,11 @@
 
 use proptest::prelude::*;
 use voussoir_core::Random;
-use voussoir_hashring::{HashFunction, Node, Ring};
+use voussoir_hashring::Node;
 
-use crate::common::{NaiveRing, Placement, ids, named, nodes, probes, ring, shuffled, size};
+use crate::common::{
+    NaiveRing, Placement, ids, named, nodes, points, probes, ring, shuffled, size,
+};
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(size(400, 4000)))]
@@ -14,25 +16,14 @@ proptest! {
         nodes in nodes(14),
         vnodes in 1..20_u32,
         seed in any::<u64>(),
-        murmur in any::<bool>(),
     ) {
-        let hash = if murmur {
-            HashFunction::Murmur3 { seed: seed as u32 }
-        } else {
-            HashFunction::Xxh3 { seed }
-        };
-        let ring =
-            Ring::builder().nodes(nodes.clone()).vnodes(vnodes).hash(hash).build().expect("valid");
-        let model = NaiveRing::new(&nodes, hash, vnodes);
-        prop_assert!(ring.points().eq(model.points()));
+        let ring = ring(&nodes, vnodes);
+        let model = NaiveRing::new(&nodes, vnodes);
+        prop_assert!(points(&ring).eq(model.points()));
         for (number, hash) in probes(model.points().map(|point| point.0), seed).into_iter().enumerate() {
             prop_assert_eq!(ring.get_hashed(hash).map(Node::id), model.owner(hash));
             if number % 7 == 0 {
-                let expected = model.candidates(hash);
-                for count in 0..=expected.len() + 1 {
-                    let replicas = ring.replicas_hashed(hash, count);
-                    prop_assert_eq!(ids(&replicas), &expected[..count.min(expected.len())]);
-                }
+                prop_assert_eq!(ids(ring.candidates_hashed(hash)), model.candidates(hash));
             }
         }
     }
@@ -51,12 +42,9 @@ proptest! {
         nodes.push(node);
         let expected = ring(&shuffled(&nodes, seed), vnodes);
         prop_assert_eq!(&after, &expected);
-        prop_assert_eq!(after.fingerprint(), expected.fingerprint());
+        prop_assert!(after.ranges().eq(expected.ranges()));
 
         prop_assert_eq!(&after.remove("new").expect("known"), &before);
-        let heavier = after.reweight("new", 7).expect("known");
-        prop_assert_eq!(heavier.node("new").map(Node::weight), Some(7));
-        prop_assert_eq!(&heavier.reweight("new", weight).expect("known"), &after);
     }
 
     #[test]
@@ -69,9 +57,9 @@ proptest! {
                 prop_assert_eq!(ring.get_hashed(hash), Some(owner));
             }
         }
-        let has_owners = ring.points().next().is_some();
+        let has_owners = points(&ring).next().is_some();
         prop_assert_eq!(covered, if has_owners { 1 << 64 } else { 0 });
-        let sum: f64 = ring.shares().iter().sum();
+        let sum: f64 = ring.shares().values().sum();
         prop_assert!((sum - f64::from(u8::from(has_owners))).abs() < 1e-9);
     }
 }
@@ -80,7 +68,7 @@ proptest! {
 fn a_ring_of_ten_thousand_nodes_agrees_with_the_model() {
     let nodes: Vec<Node> = named(10_000).collect();
     let ring = ring(&nodes, 16);
-    let model = NaiveRing::new(&nodes, HashFunction::XXH3, 16);
+    let model = NaiveRing::new(&nodes, 16);
     let mut random = Random::seeded(1);
     for _ in 0..50 {
         let hash = random.next_u64();

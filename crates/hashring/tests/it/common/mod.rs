@@ -5,7 +5,8 @@ mod placement;
 pub(crate) use placement::Placement;
 use proptest::prelude::*;
 use voussoir_core::Random;
-use voussoir_hashring::{HashFunction, Jump, Maglev, Node, Rendezvous, Ring};
+use voussoir_hashring::{Jump, Maglev, Node, Rendezvous, Ring};
+use xxhash_rust::xxh3::xxh3_64;
 
 /// A ring that searches its sorted points from the start.
 #[derive(Debug)]
@@ -15,10 +16,10 @@ pub(crate) struct NaiveRing {
 }
 
 impl NaiveRing {
-    pub(crate) fn new(nodes: &[Node], hash: HashFunction, vnodes: u32) -> Self {
+    pub(crate) fn new(nodes: &[Node], vnodes: u32) -> Self {
         let mut points = Vec::new();
         for node in nodes {
-            let mut random = Random::seeded(hash.hash(node.label().as_bytes()));
+            let mut random = Random::seeded(xxh3_64(node.label().as_bytes()));
             for _ in 0..u64::from(node.weight()) * u64::from(vnodes) {
                 points.push((random.next_u64(), node.clone()));
             }
@@ -108,15 +109,20 @@ pub(crate) fn ring(nodes: &[Node], vnodes: u32) -> Ring {
     Ring::builder().nodes(nodes.iter().cloned()).vnodes(vnodes).build().expect("valid")
 }
 
+/// The points of a ring that own keys.
+pub(crate) fn points(ring: &Ring) -> impl Iterator<Item = (u64, &Node)> {
+    ring.ranges().map(|(range, node)| (range.through(), node))
+}
+
 /// All algorithms with the same nodes. `Jump` ignores the weights.
 pub(crate) fn placements(nodes: &[Node]) -> Vec<(&'static str, Box<dyn Placement>)> {
     let given = || nodes.iter().cloned();
     let unweighted = given().map(|node| node.with_weight(1));
     vec![
         ("ring", Box::new(ring(nodes, 8))),
-        ("maglev", Box::new(Maglev::builder().nodes(given()).slots(251).build().expect("valid"))),
-        ("rendezvous", Box::new(Rendezvous::builder().nodes(given()).build().expect("valid"))),
-        ("jump", Box::new(Jump::builder().nodes(unweighted).build().expect("valid"))),
+        ("maglev", Box::new(Maglev::with_slots(given(), 251).expect("valid"))),
+        ("rendezvous", Box::new(Rendezvous::new(given()).expect("valid"))),
+        ("jump", Box::new(Jump::new(unweighted).expect("valid"))),
     ]
 }
 
