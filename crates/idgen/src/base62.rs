@@ -75,7 +75,8 @@ impl Base62 {
             text[start] = ALPHABET[(number % 62) as usize];
             number /= 62;
         }
-        text[start.min(WIDTH - min)..].iter().copied().map(char::from).collect()
+        // Never the default, because all digits are ASCII.
+        String::from_utf8(text[start.min(WIDTH - min)..].to_vec()).unwrap_or_default()
     }
 
     /// Reads `min` to `max` digits, which may begin with zeros. `max` is at most 11.
