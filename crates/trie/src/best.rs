@@ -6,9 +6,8 @@
 //! stood on. The order is that of the answers: highest weight first, then lowest rank. A node
 //! counts as its first rank.
 
-use alloc::collections::BinaryHeap;
-use alloc::vec::Vec;
-use core::cmp::Reverse;
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
 
 use smallvec::SmallVec;
 
@@ -164,5 +163,9 @@ impl Iterator for Best<'_> {
             }
         }
         self.search()
+    }
+
+    fn size_hint(&self) -> (usize, Option<usize>) {
+        (self.ready.len(), None)
     }
 }

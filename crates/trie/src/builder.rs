@@ -1,6 +1,3 @@
-use alloc::string::String;
-use alloc::vec::Vec;
-
 use crate::error::BuildError;
 use crate::fold::Fold;
 use crate::index::Index;
@@ -33,7 +30,8 @@ pub enum Duplicates {
 /// Builds an [`Index`] from strings in any order.
 ///
 /// ```
-/// use voussoir_trie::{Duplicates, Fold, Index};
+/// # mod voussoir { pub use voussoir_trie as trie; }
+/// use voussoir::trie::{Duplicates, Fold, Index};
 ///
 /// let mut builder = Index::builder().fold(Fold::ALL).duplicates(Duplicates::Sum);
 /// builder.add("Zürich", 30)?;
@@ -43,7 +41,7 @@ pub enum Duplicates {
 ///
 /// let best = index.complete("zu").next().unwrap();
 /// assert_eq!((best.display(), best.weight()), ("Zürich".into(), 35));
-/// # Ok::<(), voussoir_trie::BuildError>(())
+/// # Ok::<(), voussoir::trie::BuildError>(())
 /// ```
 ///
 /// Strings that are added in byte order are not sorted again. See [Memory](crate#memory) for what a
@@ -98,12 +96,13 @@ impl Index {
     /// [`search`](Index::search) if the first index does.
     ///
     /// ```
-    /// use voussoir_trie::{Duplicates, Index};
+    /// # mod voussoir { pub use voussoir_trie as trie; }
+    /// use voussoir::trie::{Duplicates, Index};
     ///
     /// let shards = [Index::build([("ant", 1), ("bee", 5)])?, Index::build([("bee", 2)])?];
     /// let whole = Index::build([("ant", 1), ("bee", 5)])?;
     /// assert_eq!(Index::merge(&shards, Duplicates::Max)?.as_bytes(), whole.as_bytes());
-    /// # Ok::<(), voussoir_trie::BuildError>(())
+    /// # Ok::<(), voussoir::trie::BuildError>(())
     /// ```
     ///
     /// # Errors

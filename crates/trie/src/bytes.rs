@@ -1,8 +1,6 @@
 //! Reads and writes integers in byte slices. Reads beyond the end return 0: a damaged index may
 //! give wrong numbers, but it never causes a panic.
 
-use alloc::vec::Vec;
-
 /// Returns the integer of `width` bytes (0 to 8) at `at`, least byte first.
 #[inline]
 pub(crate) fn uint(bytes: &[u8], at: usize, width: usize) -> u64 {

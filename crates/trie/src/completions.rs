@@ -1,26 +1,18 @@
-use alloc::borrow::Cow;
-use alloc::vec::Vec;
-use core::fmt;
+use std::borrow::Cow;
+use std::fmt;
 
 use crate::best::Best;
+use crate::boost::Boosted;
 use crate::fold::Fold;
 use crate::fuzzy::Fuzzy;
-use crate::hit::{Hit, Query, Source};
+use crate::hit::{Hit, Query, Source, better};
 use crate::osa::Osa;
 use crate::overlay::best::BestEntries;
 use crate::overlay::over::Over;
 use crate::overlay::typed;
-use crate::roots::{self, Root};
+use crate::roots::{self, Root, Walk};
 use crate::strings::Ranks;
-use crate::tree::Tree;
-
-/// The strings to search: an index, an overlay over it, or one of the two.
-#[derive(Clone, Copy)]
-pub(crate) struct View<'a> {
-    pub(crate) tree: Tree<'a>,
-    pub(crate) fold: Fold,
-    pub(crate) over: Option<Over<'a>>,
-}
+use crate::view::View;
 
 /// An iterator over the strings that begin with a query, best first.
 ///
@@ -82,6 +74,44 @@ impl<'a> Completions<'a> {
             self.edits = fuzzy.edits_for(self.key.chars().count());
         }
         self
+    }
+
+    /// Multiplies the weights of some strings, for example those that a user has chosen before, and sorts
+    /// by the result. Call it before taking any hits.
+    ///
+    /// Each boost is a string and a percentage: 200 doubles a weight, and 50 halves it. It applies to all
+    /// strings with the same [key](Hit::key). If a key occurs twice, the last percentage counts.
+    ///
+    /// Complexity: one lookup per boost, whatever the weights are.
+    ///
+    /// ```
+    /// # mod voussoir { pub use voussoir_trie as trie; }
+    /// use voussoir::trie::Index;
+    ///
+    /// let index = Index::build([("paris", 9), ("parma", 6)])?;
+    /// let best = index.complete("par").boost(&[("parma", 200)]).next().unwrap();
+    /// assert_eq!((best.key(), best.weight()), ("parma".into(), 12));
+    /// # Ok::<(), voussoir::trie::BuildError>(())
+    /// ```
+    pub fn boost(self, boosts: &[(&str, u32)]) -> impl Iterator<Item = Hit<'a>> + use<'a> {
+        let by_distance = !self.fuzzy.is_by_weight();
+        let find = |key: &str| {
+            let Some(distance) = self.distance_of(key) else { return Vec::new() };
+            let forms = self.view.forms(key, Query::Prefix(self.query));
+            forms.into_iter().map(|hit| Hit { distance, by_distance, ..hit }).collect()
+        };
+        Boosted::new(self.view.fold, boosts, find).merge(self)
+    }
+
+    /// Returns the errors with which a key matches the query, or `None` if they are too many.
+    fn distance_of(&self, key: &str) -> Option<u8> {
+        if self.edits == 0 {
+            return key.starts_with(&*self.key).then_some(0);
+        }
+        let osa = Osa::new(&self.key, self.edits, self.fuzzy.right_letters())?;
+        let mut walk = Walk::new(&osa, self.edits);
+        key.bytes().for_each(|byte| walk.feed(&osa, byte, false));
+        (walk.best <= self.edits).then_some(walk.best)
     }
 
     #[inline]
@@ -175,15 +205,6 @@ impl<'a> Completions<'a> {
     }
 }
 
-/// Takes the better of two hits.
-pub(crate) fn better<'a>(a: &mut Option<Hit<'a>>, b: &mut Option<Hit<'a>>) -> Option<Hit<'a>> {
-    match (&a, &b) {
-        (Some(first), Some(second)) if first.order(second).is_gt() => b.take(),
-        (None, _) => b.take(),
-        _ => a.take(),
-    }
-}
-
 impl<'a> Iterator for Completions<'a> {
     type Item = Hit<'a>;
 
@@ -201,9 +222,14 @@ impl<'a> Iterator for Completions<'a> {
             self.find_roots();
         }
     }
+
+    /// Lets `collect` allocate once. Changes may hide any of the hits that are ready.
+    fn size_hint(&self) -> (usize, Option<usize>) {
+        if self.view.over.is_none() { self.base.size_hint() } else { (0, None) }
+    }
 }
 
-impl core::iter::FusedIterator for Completions<'_> {}
+impl std::iter::FusedIterator for Completions<'_> {}
 
 impl fmt::Debug for Completions<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

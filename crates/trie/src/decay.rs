@@ -1,4 +1,4 @@
-use core::time::Duration;
+use std::time::Duration;
 
 use voussoir_core::{ConfigError, Nanos};
 
@@ -10,8 +10,9 @@ use voussoir_core::{ConfigError, Nanos};
 /// same order (Cormode, Shkapenyuk, Srivastava and Xu, "Forward decay", 2009).
 ///
 /// ```
+/// # mod voussoir { pub use voussoir_trie as trie; }
 /// use std::time::Duration;
-/// use voussoir_trie::{Decay, Index, Nanos, Suggester};
+/// use voussoir::trie::{Decay, Index, Nanos, Suggester};
 ///
 /// let decay = Decay::half_life(Duration::from_secs(3600))?;
 /// let hour = |hours: u64| Nanos::from_secs(3600 * hours);
@@ -72,7 +73,7 @@ impl Decay {
         }
         let (most, least) = (from_weight(weight.max(event)), from_weight(weight.min(event)));
         // log2(2^most + 2^least), without computing 2^most.
-        let sum = libm::log1p(libm::exp2(least - most)) * core::f64::consts::LOG2_E;
+        let sum = libm::log1p(libm::exp2(least - most)) * std::f64::consts::LOG2_E;
         to_weight(most + sum)
     }
 

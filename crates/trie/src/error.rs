@@ -1,5 +1,3 @@
-use alloc::string::String;
-
 use thiserror::Error;
 
 use crate::fold::Fold;

@@ -1,6 +1,6 @@
-use alloc::string::String;
-
 use unicode_normalization::UnicodeNormalization;
+
+use crate::hangul;
 
 /// Which differences between strings to ignore: case, diacritics, width.
 ///
@@ -8,7 +8,8 @@ use unicode_normalization::UnicodeNormalization;
 /// folds queries the same way.
 ///
 /// ```
-/// use voussoir_trie::Fold;
+/// # mod voussoir { pub use voussoir_trie as trie; }
+/// use voussoir::trie::Fold;
 ///
 /// assert_eq!(Fold::ALL.fold("Ｃrème Brûlée"), "creme brulee");
 /// assert_eq!(Fold::CASE.fold("ÉCOLE"), "école");
@@ -20,9 +21,15 @@ use unicode_normalization::UnicodeNormalization;
 /// Arabic, and the marks of some letters that Unicode does not decompose (`ø`, `ł`, `đ`, `ß`, `æ`,
 /// `œ`, `ı`). The vowel signs of Indic scripts are kept, because their readers treat them as
 /// letters.
+///
+/// Every fold except [`NONE`](Self::NONE) also splits Korean syllables into the keys that are pressed for them,
+/// so that `ㅎ`, `하`, and `한ㄱ` find `한글`. Such a key is up to five times as long as its text.
+///
+/// For other combinations, copy one of the constants and set its fields.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(default, deny_unknown_fields))]
+#[non_exhaustive]
 pub struct Fold {
     /// Treat `É` as `é`.
     pub case: bool,
@@ -75,7 +82,7 @@ impl Fold {
         let mut letters = String::new();
         for c in decomposed.filter(|&c| !(self.diacritics && is_diacritic(c))) {
             let plain = if self.diacritics { plain(c) } else { None };
-            match plain {
+            match plain.or_else(|| hangul::keys(c)) {
                 Some(plain) => letters.extend(plain.chars().map(|c| self.ascii(c))),
                 // The final sigma is another form of the same letter.
                 None if self.case && c == 'ς' => letters.push('σ'),

@@ -8,12 +8,13 @@ use crate::osa::LONGEST_QUERY;
 /// matching beginning of each string.
 ///
 /// ```
-/// use voussoir_trie::{Fuzzy, Index};
+/// # mod voussoir { pub use voussoir_trie as trie; }
+/// use voussoir::trie::{Fuzzy, Index};
 ///
 /// let index = Index::build([("harvard", 9), ("hat", 4)])?;
 /// let hit = index.complete("hra").fuzzy(Fuzzy::edits(1)).next().unwrap();
 /// assert_eq!((hit.key(), hit.distance()), ("harvard".into(), 1));
-/// # Ok::<(), voussoir_trie::BuildError>(())
+/// # Ok::<(), voussoir::trie::BuildError>(())
 /// ```
 ///
 /// Errors are counted from the start of the string: `keybord` does not find `wireless keyboard`.

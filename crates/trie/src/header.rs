@@ -3,8 +3,7 @@
 //! The header contains the format version, the widths of packed numbers, the position of each
 //! section, and two checksums: one of the content, and one of the header itself.
 
-use alloc::vec::Vec;
-use core::ops::Range;
+use std::ops::Range;
 
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -15,7 +14,7 @@ use crate::fold::Fold;
 const MAGIC: &[u8; 8] = b"voussTRI";
 /// Changes whenever an index would be read differently, including changes to the tables of
 /// [`Fold`].
-const VERSION: u32 = 2;
+const VERSION: u32 = 3;
 const LEN: usize = 256;
 const SECTIONS_AT: usize = 48;
 const CHECKSUM_AT: usize = LEN - 8;

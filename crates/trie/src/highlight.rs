@@ -1,9 +1,6 @@
 //! Finds the parts of a displayed string that match a query.
 
-use alloc::string::String;
-use alloc::vec;
-use alloc::vec::Vec;
-use core::ops::Range;
+use std::ops::Range;
 
 use unicode_segmentation::UnicodeSegmentation;
 

@@ -1,8 +1,6 @@
-use alloc::string::String;
-use alloc::vec::Vec;
-use core::cmp::Ordering;
-use core::fmt;
-use core::ops::Range;
+use std::cmp::Ordering;
+use std::fmt;
+use std::ops::Range;
 
 use crate::fold::Fold;
 use crate::highlight;
@@ -66,7 +64,7 @@ impl<'a> Hit<'a> {
         stored::text(bytes)
     }
 
-    /// Returns the weight of the string, multiplied by its [boost](crate::Hits::boost) if it has
+    /// Returns the weight of the string, multiplied by its [boost](crate::Completions::boost) if it has
     /// one.
     pub fn weight(&self) -> u64 {
         self.weight
@@ -93,7 +91,8 @@ impl<'a> Hit<'a> {
     /// Complexity: O(length of the string × length of the query).
     ///
     /// ```
-    /// use voussoir_trie::{Fold, Index};
+    /// # mod voussoir { pub use voussoir_trie as trie; }
+    /// use voussoir::trie::{Fold, Index};
     ///
     /// let mut builder = Index::builder().fold(Fold::ALL);
     /// builder.add("Übergröße", 1)?;
@@ -101,7 +100,7 @@ impl<'a> Hit<'a> {
     /// let hit = index.complete("ube").next().unwrap();
     /// assert_eq!(hit.spans(), [0..4]);
     /// assert_eq!(&hit.display()[..4], "Übe");
-    /// # Ok::<(), voussoir_trie::BuildError>(())
+    /// # Ok::<(), voussoir::trie::BuildError>(())
     /// ```
     pub fn spans(&self) -> Vec<Range<usize>> {
         match self.query {
@@ -130,6 +129,15 @@ impl<'a> Hit<'a> {
                 _ => self.stored().cmp(&other.stored()),
             }
         })
+    }
+}
+
+/// Takes the better of two hits.
+pub(crate) fn better<'a>(a: &mut Option<Hit<'a>>, b: &mut Option<Hit<'a>>) -> Option<Hit<'a>> {
+    match (&a, &b) {
+        (Some(first), Some(second)) if first.order(second).is_gt() => b.take(),
+        (None, _) => b.take(),
+        _ => a.take(),
     }
 }
 

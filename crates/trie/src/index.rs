@@ -1,8 +1,6 @@
-use alloc::string::String;
-use alloc::vec::Vec;
-use core::fmt;
+use std::fmt;
 
-use crate::completions::{Completions, View};
+use crate::completions::Completions;
 use crate::error::OpenError;
 use crate::fold::Fold;
 use crate::fuzzy::Fuzzy;
@@ -12,6 +10,7 @@ use crate::search::Search;
 use crate::stored::stored;
 use crate::terms::Terms;
 use crate::tree::Tree;
+use crate::view::View;
 
 /// An immutable set of strings with weights in one piece of bytes, about 8 bytes per string.
 ///
@@ -21,12 +20,13 @@ use crate::tree::Tree;
 /// loops forever, or reads out of bounds.
 ///
 /// ```
-/// use voussoir_trie::Index;
+/// # mod voussoir { pub use voussoir_trie as trie; }
+/// use voussoir::trie::Index;
 ///
 /// let index = Index::build([("system design", 900), ("system", 400), ("sysadmin", 700)])?;
 /// let best: Vec<_> = index.complete("syst").map(|hit| hit.key()).collect();
 /// assert_eq!(best, ["system design", "system"]);
-/// # Ok::<(), voussoir_trie::BuildError>(())
+/// # Ok::<(), voussoir::trie::BuildError>(())
 /// ```
 #[derive(Clone)]
 pub struct Index<B = Vec<u8>> {
@@ -46,7 +46,8 @@ impl<B: AsRef<[u8]>> Index<B> {
     /// Opens the bytes of an index without copying them. Reads only the header.
     ///
     /// ```
-    /// use voussoir_trie::Index;
+    /// # mod voussoir { pub use voussoir_trie as trie; }
+    /// use voussoir::trie::Index;
     ///
     /// let built = Index::build([("a", 1)])?;
     /// let opened = Index::from_bytes(built.as_bytes())?;
@@ -128,12 +129,14 @@ impl<B: AsRef<[u8]>> Index<B> {
 
     /// Returns the strings that contain all words of `query` in any order, best first.
     ///
-    /// A word is a run of letters and digits. The last word of the query may be unfinished, unless
+    /// A word is a run of letters and digits with their marks and joiners.
+    /// The last word of the query may be unfinished, unless
     /// something else follows it. Typing errors are not tolerated. An index that was built without
     /// [`terms`](crate::IndexBuilder::terms) finds nothing.
     ///
     /// ```
-    /// use voussoir_trie::Index;
+    /// # mod voussoir { pub use voussoir_trie as trie; }
+    /// use voussoir::trie::Index;
     ///
     /// let mut builder = Index::builder().terms(true);
     /// builder.add("cheap flights to oslo", 7)?;
@@ -141,11 +144,11 @@ impl<B: AsRef<[u8]>> Index<B> {
     /// let index = builder.build()?;
     /// let found: Vec<_> = index.search("oslo fli").map(|hit| hit.key()).collect();
     /// assert_eq!(found, ["cheap flights to oslo"]);
-    /// # Ok::<(), voussoir_trie::BuildError>(())
+    /// # Ok::<(), voussoir::trie::BuildError>(())
     /// ```
     ///
     /// Complexity: O(strings with the rarest complete word).
-    pub fn search<'a>(&'a self, query: &'a str) -> impl Iterator<Item = Hit<'a>> {
+    pub fn search<'a>(&'a self, query: &'a str) -> Search<'a> {
         let view = View { tree: self.tree(), fold: self.fold(), over: None };
         Search::new(view, self.terms(), query)
     }
@@ -165,7 +168,6 @@ impl<B: AsRef<[u8]>> Index<B> {
     }
 }
 
-#[cfg(all(feature = "std", target_has_atomic = "64"))]
 impl<B> Index<B> {
     /// Converts the owner of the bytes.
     pub(crate) fn into_index<C>(self) -> Index<C>

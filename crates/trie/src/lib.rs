@@ -34,11 +34,12 @@
 //! | find strings by their beginning | [`Index::complete`] |
 //! | find strings by words in any order | [`IndexBuilder::terms`] and [`Index::search`] |
 //! | tolerate typing errors | [`Completions::fuzzy`] |
-//! | find `É` by `e`, and `Red` by `red` | [`IndexBuilder::fold`] |
+//! | find `É` by `e`, and `Red` by `red`; complete Korean after each key | [`IndexBuilder::fold`] |
 //! | show the matched part in bold | [`Hit::spans`] |
 //! | count clicks | [`Suggester::increase`] |
 //! | prefer what is popular now | [`Decay`] |
-//! | prefer what this user has chosen before, or hide strings | [`Hits`] |
+//! | prefer what this user has chosen before | [`Completions::boost`] |
+//! | hide strings | [`Hits::without`] |
 //! | build an index on several machines | [`Index::merge`] |
 //! | replace the index while it is in use | [`Suggester::swap`] |
 //!
@@ -93,15 +94,10 @@
 //! | [`IndexBuilder::terms`] | off | they double the size of the index |
 //! | [`Completions::fuzzy`] | [`Fuzzy::OFF`] | hits with errors surprise users of exact identifiers |
 #![forbid(unsafe_code)]
-#![warn(clippy::alloc_instead_of_core, clippy::std_instead_of_alloc, clippy::std_instead_of_core)]
 #![cfg_attr(docsrs, feature(doc_cfg))]
-#![no_std]
-
-extern crate alloc;
-#[cfg(feature = "std")]
-extern crate std;
 
 mod best;
+mod boost;
 mod builder;
 mod bytes;
 mod completions;
@@ -109,24 +105,22 @@ mod decay;
 mod error;
 mod fold;
 mod fuzzy;
+mod hangul;
 mod header;
 mod highlight;
 mod hit;
 mod hits;
 mod index;
 mod osa;
-#[cfg_attr(not(feature = "std"), allow(dead_code, reason = "only the suggester uses all of it"))]
 mod overlay;
 mod roots;
 mod search;
 mod stored;
 mod strings;
-#[cfg(all(feature = "std", target_has_atomic = "64"))]
 mod suggester;
-#[cfg(target_has_atomic = "64")]
-mod sync;
 mod terms;
 mod tree;
+mod view;
 mod words;
 mod write;
 
@@ -137,9 +131,9 @@ pub use error::{BuildError, MAX_LEN, OpenError, SwapError};
 pub use fold::Fold;
 pub use fuzzy::Fuzzy;
 pub use hit::Hit;
-pub use hits::{Blocklist, Boosts, Hits};
+pub use hits::{Blocklist, Hits};
 pub use index::Index;
-#[cfg(all(feature = "std", target_has_atomic = "64"))]
+pub use search::Search;
 pub use suggester::{Suggester, SuggesterReader};
 pub use voussoir_core::{ConfigError, Nanos};
 

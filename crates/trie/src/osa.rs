@@ -7,8 +7,6 @@
 //! "Fast string correction with Levenshtein automata", 2002). A step takes a dozen operations on
 //! words, and no tables are built.
 
-use alloc::vec::Vec;
-
 /// The maximum length of a query: the bits of a word, minus one for "no characters used".
 pub(crate) const LONGEST_QUERY: usize = 63;
 
@@ -145,8 +143,6 @@ impl Osa {
 
 #[cfg(test)]
 mod tests {
-    use alloc::string::String;
-    use alloc::vec;
 
     use proptest::prelude::*;
 

@@ -5,7 +5,6 @@ mod inner;
 pub(crate) mod leaf;
 pub(crate) mod node;
 pub(crate) mod over;
-#[cfg(target_has_atomic = "64")]
 pub(crate) mod shadow;
 pub(crate) mod typed;
 

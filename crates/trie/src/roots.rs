@@ -4,8 +4,6 @@
 //! errors made so far, and the walk continues only while strings below may match with fewer. When
 //! no more errors are allowed, it visits only the children that the query names.
 
-use alloc::vec::Vec;
-
 use crate::osa::{Osa, State};
 use crate::strings::Ranks;
 use crate::tree::{BUCKET, Child, Node, Place, Tree};

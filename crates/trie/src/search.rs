@@ -4,23 +4,23 @@
 //! list for the other words and for a word that starts with the unfinished one. If the query has
 //! only an unfinished word, the posting lists of all words that start with it are merged.
 
-use alloc::boxed::Box;
-use alloc::collections::BinaryHeap;
-use alloc::vec;
-use alloc::vec::Vec;
-use core::cmp::Reverse;
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
+use std::fmt;
 
 use crate::best::Best;
-use crate::completions::{View, better};
-use crate::hit::{Hit, Query, Source};
+use crate::boost::Boosted;
+use crate::hit::{Hit, Query, Source, better};
 use crate::overlay::entries::Entries;
 use crate::stored;
 use crate::strings::Ranks;
 use crate::terms::{List, Terms};
-use crate::words::{of_query, words};
+use crate::view::View;
+use crate::words::{has_all, of_query};
 
-/// An iterator over the hits, best first.
-pub(crate) struct Search<'a> {
+/// An iterator over the strings that contain all words of a query, best first. See
+/// [`Index::search`](crate::Index::search).
+pub struct Search<'a> {
     view: View<'a>,
     query: &'a str,
     terms: Option<Terms<'a>>,
@@ -34,7 +34,7 @@ pub(crate) struct Search<'a> {
 /// of answers.
 enum Plan<'a> {
     Nothing,
-    All(core::ops::Range<u32>),
+    All(std::ops::Range<u32>),
     /// Checks the strings with one word for the others, and for one of a range of words.
     Filter {
         strings: List<'a>,
@@ -59,6 +59,24 @@ impl<'a> Search<'a> {
         let plan = terms.and_then(|terms| plan(&view, terms, &complete, last));
         let over = scan(&view, query, &complete, last);
         Self { view, query, terms, plan: plan.unwrap_or(Plan::Nothing), next_base: None, over }
+    }
+
+    /// Multiplies the weights of some strings, and sorts by the result. See
+    /// [`Completions::boost`](crate::Completions::boost).
+    pub fn boost(self, boosts: &[(&str, u32)]) -> impl Iterator<Item = Hit<'a>> + use<'a> {
+        let folded = self.view.fold.fold(self.query);
+        let (complete, last) = of_query(&folded);
+        let find = |key: &str| {
+            if !has_all(key, &complete, last) {
+                return Vec::new();
+            }
+            let mut forms = self.view.forms(key, Query::Words(self.query));
+            // An index without terms has no hits.
+            forms
+                .retain(|hit| self.terms.is_some() || matches!(hit.source, Source::Overlay { .. }));
+            forms
+        };
+        Boosted::new(self.view.fold, boosts, find).merge(self)
     }
 
     fn find_base(&mut self) -> Option<Hit<'a>> {
@@ -168,16 +186,8 @@ fn scan<'a>(
     while let Some((leaf, at)) = entries.next_place() {
         let Some(weight) = leaf.entry(at).live_weight() else { continue };
         let (key, _) = stored::split(view.fold, leaf.key(at));
-        let key = core::str::from_utf8(key).unwrap_or_default();
-        let mut missing = vec![true; complete.len()];
-        let mut has_last = last.is_none();
-        for (_, word) in words(key) {
-            has_last |= last.is_some_and(|last| word.starts_with(last));
-            for (at, _) in complete.iter().enumerate().filter(|&(_, other)| *other == word) {
-                missing[at] = false;
-            }
-        }
-        if has_last && !missing.contains(&true) {
+        let key = std::str::from_utf8(key).unwrap_or_default();
+        if has_all(key, complete, last) {
             let source = Source::Overlay { leaf, at };
             found.push(Hit::new(source, view.fold, weight, Query::Words(query)));
         }
@@ -195,5 +205,11 @@ impl<'a> Iterator for Search<'a> {
         let next = better(&mut self.next_base, &mut over);
         self.over.extend(over);
         next
+    }
+}
+
+impl fmt::Debug for Search<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Search").field("query", &self.query).finish_non_exhaustive()
     }
 }

@@ -1,9 +1,7 @@
 //! The stored form of a string: its folded key, followed by a separator and the displayed form if
 //! that differs. So all forms of a key are neighbors, and sort by key first.
 
-use alloc::borrow::Cow;
-use alloc::string::String;
-use alloc::vec::Vec;
+use std::borrow::Cow;
 
 use crate::error::{BuildError, MAX_LEN};
 use crate::fold::{Fold, SEPARATOR};

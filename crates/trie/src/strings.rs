@@ -8,11 +8,6 @@
 //! the remaining bytes in the lower four. A value of 15 means that a varint with the excess over 15
 //! follows.
 
-use alloc::vec;
-use alloc::vec::Vec;
-
-use voussoir_core::internal::prefetch;
-
 use crate::bytes::{common, put_varint, take_varint, u32_at};
 use crate::error::BuildError;
 use crate::stored::LONGEST;
@@ -85,29 +80,25 @@ impl<'a> Strings<'a> {
     /// Returns the string of `rank`.
     #[inline]
     pub(crate) fn get(&self, rank: u32) -> Vec<u8> {
-        let mut block = [(0, &[][..]); BLOCK as usize];
-        let block = &mut block[..=(rank % BLOCK) as usize];
-        for (to, entry) in block.iter_mut().zip(self.block_of(rank)) {
-            *to = entry;
+        let (mut entries, mut left) = (self.block_of(rank), rank % BLOCK + 1);
+        // Most entries are short. Copying 16 bytes of each, whatever its length, is one instruction.
+        let (mut short, mut len) = ([0; 32], 0);
+        while left > 0
+            && let Some([head, rest @ ..]) = entries.bytes.first_chunk::<17>()
+            && head >> 4 < LONG
+            && head & 15 < LONG
+        {
+            let (shared, added) = (usize::from(head >> 4), usize::from(head & 15));
+            short[shared..][..16].copy_from_slice(rest);
+            (entries.bytes, len, left) = (&entries.bytes[1 + added..], shared + added, left - 1);
         }
-        // From the last entry back, each adds the bytes that the later ones share with it.
-        let mut missing = block.last().map_or(0, |(shared, rest)| shared + rest.len());
-        let mut string = vec![0; missing];
-        for &(shared, rest) in block.iter().rev() {
-            if let Some(len) = missing.checked_sub(shared).filter(|&len| len <= rest.len()) {
-                string[shared..missing].copy_from_slice(&rest[..len]);
-                missing = shared;
-            }
+        let mut string = short.to_vec();
+        string.truncate(len);
+        for (shared, rest) in entries.take(left as usize) {
+            string.truncate(shared);
+            string.extend_from_slice(rest);
         }
         string
-    }
-
-    /// Asks the processor to load the block that contains `rank`.
-    #[inline]
-    pub(crate) fn prefetch(&self, rank: u32) {
-        if let Some(start) = self.block_of(rank).bytes.first_chunk::<64>() {
-            prefetch(start);
-        }
     }
 
     /// Finds the strings that begin with `prefix`, all of which must lie in `ranks`.
@@ -170,7 +161,7 @@ impl Entries<'_> {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Cursor<'a> {
     entries: Entries<'a>,
-    ranks: core::ops::Range<u32>,
+    ranks: std::ops::Range<u32>,
     string: Vec<u8>,
 }
 

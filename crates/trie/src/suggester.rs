@@ -2,9 +2,9 @@ mod reader;
 mod state;
 mod swap;
 
-use alloc::sync::Arc;
-use alloc::vec::Vec;
-use core::fmt;
+use std::fmt;
+use std::panic::RefUnwindSafe;
+use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
@@ -18,8 +18,8 @@ use crate::stored::stored;
 pub use reader::SuggesterReader;
 use state::{Base, State};
 
-/// An index that stays available while its strings change and while it is replaced. Share it by
-/// reference between any number of threads.
+/// An index that stays available while its strings change and while it is replaced. Clones share
+/// their strings.
 ///
 /// Changes go to an overlay, which is merged into every answer. Readers take a
 /// [`reader`](Self::reader) and never wait; writers wait for each other. When the overlay has grown
@@ -27,7 +27,8 @@ use state::{Base, State};
 /// [`swap`](Self::swap) puts it in place. Changes made in the meantime are kept.
 ///
 /// ```
-/// use voussoir_trie::{Index, Suggester};
+/// # mod voussoir { pub use voussoir_trie as trie; }
+/// use voussoir::trie::{Index, Suggester};
 ///
 /// let suggest = Suggester::new(Index::build([("system", 400), ("sysadmin", 700)])?);
 /// suggest.upsert("system design", 1_000)?;
@@ -46,11 +47,15 @@ use state::{Base, State};
 ///
 /// A change takes O(length + log changes) and copies about 4 kB.
 pub struct Suggester<B = Vec<u8>> {
+    shared: Arc<Shared<B>>,
+    fold: Fold,
+    fuzzy: Fuzzy,
+}
+
+struct Shared<B> {
     state: ArcSwap<State<B>>,
     /// Held while a new state is made from the current one.
     writing: Mutex<()>,
-    fold: Fold,
-    fuzzy: Fuzzy,
 }
 
 impl<B: AsRef<[u8]>> Suggester<B> {
@@ -58,10 +63,14 @@ impl<B: AsRef<[u8]>> Suggester<B> {
     pub fn new(index: Index<B>) -> Self {
         let fold = index.fold();
         let state = ArcSwap::from_pointee(State::new(index));
-        Self { state, writing: Mutex::new(()), fold, fuzzy: Fuzzy::OFF }
+        Self {
+            shared: Arc::new(Shared { state, writing: Mutex::new(()) }),
+            fold,
+            fuzzy: Fuzzy::OFF,
+        }
     }
 
-    /// Sets how many typing errors completions tolerate; none by default.
+    /// Sets how many typing errors completions tolerate; none by default. Earlier clones keep their setting.
     pub fn fuzzy(mut self, fuzzy: Fuzzy) -> Self {
         self.fuzzy = fuzzy;
         self
@@ -72,7 +81,7 @@ impl<B: AsRef<[u8]>> Suggester<B> {
     ///
     /// Takes constant time and never waits.
     pub fn reader(&self) -> SuggesterReader<B> {
-        SuggesterReader { state: self.state.load_full(), fuzzy: self.fuzzy }
+        SuggesterReader { state: self.shared.state.load_full(), fuzzy: self.fuzzy }
     }
 
     /// Adds a string, or changes its weight.
@@ -150,8 +159,8 @@ impl<B: AsRef<[u8]>> Suggester<B> {
         change: impl FnOnce(Option<u64>) -> Option<(u64, Option<u64>)>,
     ) -> Result<Option<u64>, BuildError> {
         let key = stored(self.fold, text)?;
-        let _writing = self.writing.lock();
-        let state = self.state.load();
+        let _writing = self.shared.writing.lock();
+        let state = self.shared.state.load();
         let Base { index, shadow } = &*state.base;
         let tree = index.tree();
         let (path, entry) = state.overlay.root.find(&key);
@@ -183,8 +192,17 @@ impl<B: AsRef<[u8]>> Suggester<B> {
         let len = state.len + usize::from(new.is_some()) - usize::from(old.is_some());
         let (base, since) = (Arc::clone(&state.base), state.since);
         drop(state);
-        self.state.store(Arc::new(State { base, overlay, len, epoch, since }));
+        self.shared.state.store(Arc::new(State { base, overlay, len, epoch, since }));
         Ok(new.map(|(weight, _)| weight))
+    }
+}
+
+/// A change that panics leaves the old state in place.
+impl<B: RefUnwindSafe> RefUnwindSafe for Shared<B> {}
+
+impl<B> Clone for Suggester<B> {
+    fn clone(&self) -> Self {
+        Self { shared: Arc::clone(&self.shared), ..*self }
     }
 }
 

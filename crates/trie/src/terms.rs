@@ -6,8 +6,7 @@
 //! the words of each string (Gog, Pibiri and Venturini, "Efficient and effective query
 //! auto-completion", 2020).
 
-use alloc::vec::Vec;
-use core::cmp::Reverse;
+use std::cmp::Reverse;
 
 use crate::bytes::{Packed, bit_width, put_varint, take_varint, u32_at};
 use crate::error::BuildError;
@@ -30,7 +29,7 @@ pub(crate) fn write<'k>(
     let mut pairs: Vec<(&[u8], u32)> = Vec::new();
     for (position, &rank) in ranking.iter().enumerate() {
         let (key, _) = stored::split(fold, string(rank));
-        let key = core::str::from_utf8(key).unwrap_or_default();
+        let key = std::str::from_utf8(key).unwrap_or_default();
         pairs.extend(words(key).map(|(_, word)| (word.as_bytes(), position as u32)));
     }
     pairs.sort_unstable();

@@ -230,20 +230,20 @@ impl<'a> Tree<'a> {
                 let Some(node) = self.node(node) else { return top };
                 let width = node.rank_width;
                 let start = node.children() * (1 + node.code_width);
+                let best = node.after_nodes().get(start..).unwrap_or_default();
                 for at in 0..TOP.min(ranks.len() as usize) {
-                    let rank = uint(node.after_nodes(), start + at * width, width) as u32;
-                    let rank = ranks.first.saturating_add(rank);
-                    top.0.push((self.codes.get(rank), rank));
+                    let rank = ranks.first.saturating_add(uint(best, at * width, width) as u32);
+                    // Only a damaged index has a rank outside of its node.
+                    if ranks.contains(rank) {
+                        top.0.push((self.codes.get(rank), rank));
+                    }
                 }
-                // Only a damaged index has a rank outside of its node.
-                top.0.retain(|&mut (_, rank)| ranks.contains(rank));
             }
             None => (ranks.first..ranks.end).for_each(|rank| top.add(self.codes.get(rank), rank)),
         }
         // In one loop, so that the processor waits for memory once instead of once per string.
-        for (code, rank) in &mut top.0 {
+        for (code, _) in &mut top.0 {
             *code = self.weight(*code);
-            self.strings.prefetch(*rank);
         }
         top
     }

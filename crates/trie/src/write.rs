@@ -3,8 +3,7 @@
 //! The trie is written level by level: the nodes near the root, which most queries visit, lie close
 //! together.
 
-use alloc::vec::Vec;
-use core::ops::Range;
+use std::ops::Range;
 
 use crate::bytes::{Packed, bit_width, byte_width, common};
 use crate::error::BuildError;

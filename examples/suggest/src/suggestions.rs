@@ -9,7 +9,7 @@ use parking_lot::RwLock;
 use serde_json::{Value, json};
 use service::{Error, jobs};
 use voussoir::trie::{
-    Blocklist, Boosts, Decay, Duplicates, Fold, Fuzzy, Hit, Hits, Index, Nanos, Suggester,
+    Blocklist, Decay, Duplicates, Fold, Fuzzy, Hit, Hits, Index, Nanos, Suggester,
 };
 
 use crate::store::{Popularity, TYPED};
@@ -59,7 +59,7 @@ impl Suggestions {
         recent: &[&str],
         create: impl Fn(Hit<'_>) -> T,
     ) -> Vec<T> {
-        let recent = Boosts::new(FOLD, recent.iter().map(|phrase| (phrase, RECENT)));
+        let recent: Vec<_> = recent.iter().map(|&phrase| (phrase, RECENT)).collect();
         let typed = typed.trim_start();
         let (reader, blocked) = (self.suggester.reader(), self.blocked.read());
         let exact = reader.complete(typed).fuzzy(Fuzzy::OFF).boost(&recent);

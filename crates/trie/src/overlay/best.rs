@@ -1,9 +1,8 @@
 //! The entries of an overlay, best first, found one at a time with a heap of cursors, like those of
 //! an index.
 
-use alloc::collections::BinaryHeap;
-use alloc::vec::Vec;
-use core::cmp::{Ordering, Reverse};
+use std::cmp::{Ordering, Reverse};
+use std::collections::BinaryHeap;
 
 use super::leaf::Leaf;
 use super::node::Node;

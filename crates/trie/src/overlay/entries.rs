@@ -1,5 +1,3 @@
-use alloc::vec::Vec;
-
 use super::entry::Entry;
 use super::leaf::Leaf;
 use super::node::Node;

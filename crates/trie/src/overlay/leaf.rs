@@ -1,5 +1,3 @@
-use alloc::vec::Vec;
-
 use super::entry::Entry;
 
 /// The maximum number of entries in a leaf. Changing a shared leaf copies about 2 kB. With 32

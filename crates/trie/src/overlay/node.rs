@@ -4,7 +4,7 @@
 //! best weight of the live ones. A change copies the shared nodes on its path, one per level, and
 //! changes all others in place.
 
-use alloc::sync::Arc;
+use std::sync::Arc;
 
 use super::entry::Entry;
 use super::inner::{Border, Child, FAN, Inner};
@@ -93,7 +93,7 @@ impl Node {
     /// Stores an entry at the end of the path to its key. `was` is the old entry.
     pub(crate) fn put(&mut self, path: &Path, key: &[u8], entry: Entry, was: Option<Entry>) {
         if let Some((border, upper)) = self.put_below(path, 0, true, key, entry, was) {
-            let lower = core::mem::take(self);
+            let lower = std::mem::take(self);
             let mut inner = Inner::default();
             inner.insert(0, b"", lower.into_child());
             inner.insert(1, &border, upper.into_child());

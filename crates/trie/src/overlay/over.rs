@@ -1,5 +1,4 @@
 use super::node::Node;
-#[cfg(target_has_atomic = "64")]
 use super::shadow::Shadow;
 use crate::tree::Tree;
 
@@ -8,23 +7,15 @@ use crate::tree::Tree;
 pub(crate) struct Over<'a> {
     pub(crate) root: &'a Node,
     /// The hidden ranks, and the epoch of the entries.
-    #[cfg(target_has_atomic = "64")]
     pub(crate) shadow: (&'a Shadow, u64),
 }
 
 impl Over<'_> {
     /// Returns whether a string of the index below was changed or deleted.
-    #[cfg(target_has_atomic = "64")]
     #[inline]
     pub(crate) fn hides(&self, tree: Tree<'_>, rank: u32) -> bool {
         let is_changed = || self.root.get(&tree.strings.get(rank)).is_some();
         let (shadow, epoch) = self.shadow;
         shadow.hides(rank, epoch, is_changed)
-    }
-
-    /// Returns `false`: without 64-bit atomics there is no suggester.
-    #[cfg(not(target_has_atomic = "64"))]
-    pub(crate) fn hides(&self, _: Tree<'_>, _: u32) -> bool {
-        false
     }
 }

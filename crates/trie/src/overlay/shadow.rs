@@ -5,9 +5,7 @@
 //! reader's, all bits are right for the reader. Otherwise only clear bits are, and for set bits the
 //! reader has to look into its overlay. Changes copy nothing, and a check reads one cache line.
 
-use alloc::boxed::Box;
-
-use crate::sync::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Words of bits per page. Together with `last` they fill a cache line.
 const WORDS: usize = 7;
@@ -29,7 +27,7 @@ impl Shadow {
     /// Creates a shadow for an index of `strings` that hides nothing.
     pub(crate) fn new(strings: u32) -> Self {
         let page =
-            || Page { bits: core::array::from_fn(|_| AtomicU64::new(0)), last: AtomicU64::new(0) };
+            || Page { bits: std::array::from_fn(|_| AtomicU64::new(0)), last: AtomicU64::new(0) };
         Self { pages: (0..strings.div_ceil(RANKS)).map(|_| page()).collect() }
     }
 
@@ -59,9 +57,9 @@ impl Shadow {
     }
 }
 
-#[cfg(all(test, not(voussoir_loom)))]
+#[cfg(test)]
 mod tests {
-    use alloc::collections::BTreeMap;
+    use std::collections::BTreeMap;
 
     use super::*;
 
@@ -90,37 +88,5 @@ mod tests {
                 assert!(!shadow.hides(u32::MAX, state, || true));
             }
         }
-    }
-}
-
-#[cfg(all(test, voussoir_loom))]
-mod models {
-    use loom::sync::Arc;
-    use loom::thread;
-
-    use super::*;
-
-    /// Two changes are published one after the other while a reader checks both ranks.
-    #[test]
-    fn readers_see_exactly_the_changes_up_to_their_epoch() {
-        loom::model(|| {
-            let shadow = Arc::new(Shadow::new(2));
-            let published = Arc::new(AtomicU64::new(0));
-            let reader = {
-                let (shadow, published) = (Arc::clone(&shadow), Arc::clone(&published));
-                thread::spawn(move || {
-                    let state = published.load(Ordering::Acquire);
-                    for rank in [0, 1] {
-                        let expected = u64::from(rank) < state;
-                        assert_eq!(shadow.hides(rank, state, || expected), expected);
-                    }
-                })
-            };
-            for change in [1, 2] {
-                shadow.hide(change as u32 - 1, change);
-                published.store(change, Ordering::Release);
-            }
-            reader.join().unwrap();
-        });
     }
 }

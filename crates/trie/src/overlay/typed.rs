@@ -1,7 +1,5 @@
 //! Finds the strings of an overlay that match a query with typing errors.
 
-use alloc::vec::Vec;
-
 use super::node::Node;
 use crate::bytes::common;
 use crate::osa::Osa;

@@ -1,9 +1,8 @@
-use alloc::sync::Arc;
-use alloc::vec::Vec;
-use core::fmt;
+use std::fmt;
+use std::sync::Arc;
 
 use super::state::{Base, State};
-use crate::completions::{Completions, View};
+use crate::completions::Completions;
 use crate::error::BuildError;
 use crate::fuzzy::Fuzzy;
 use crate::hit::Hit;
@@ -13,6 +12,7 @@ use crate::overlay::over::Over;
 use crate::search::Search;
 use crate::stored::stored;
 use crate::strings::Cursor;
+use crate::view::View;
 
 /// A consistent view of the strings of a [`Suggester`](crate::Suggester). It does not see later
 /// changes.
@@ -36,7 +36,7 @@ impl<B: AsRef<[u8]>> SuggesterReader<B> {
     /// Returns the strings that contain all words of `query`, best first. See [`Index::search`].
     ///
     /// Checks every changed string, so compact regularly.
-    pub fn search<'a>(&'a self, query: &'a str) -> impl Iterator<Item = Hit<'a>> {
+    pub fn search<'a>(&'a self, query: &'a str) -> Search<'a> {
         Search::new(self.view(), self.index().terms(), query)
     }
 

@@ -1,4 +1,4 @@
-use alloc::sync::Arc;
+use std::sync::Arc;
 
 use crate::index::Index;
 use crate::overlay::Overlay;

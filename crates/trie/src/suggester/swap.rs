@@ -1,4 +1,4 @@
-use alloc::sync::Arc;
+use std::sync::Arc;
 
 use super::Suggester;
 use super::state::{Base, State};
@@ -27,7 +27,8 @@ impl<B: AsRef<[u8]>> Suggester<B> {
     /// before you collect its strings:
     ///
     /// ```
-    /// use voussoir_trie::{Index, Suggester};
+    /// # mod voussoir { pub use voussoir_trie as trie; }
+    /// use voussoir::trie::{Index, Suggester};
     ///
     /// let suggest = Suggester::new(Index::build([("old", 1)])?);
     /// let epoch = suggest.reader().epoch();
@@ -57,8 +58,8 @@ impl<B: AsRef<[u8]>> Suggester<B> {
         if expected != found {
             return Err(SwapError::FoldMismatch { expected, found });
         }
-        let _writing = self.writing.lock();
-        let state = self.state.load();
+        let _writing = self.shared.writing.lock();
+        let state = self.shared.state.load();
         let (oldest, newest) = (state.since, state.epoch);
         if epoch < oldest || epoch > newest {
             return Err(SwapError::UnknownEpoch { epoch, oldest, newest });
@@ -77,7 +78,13 @@ impl<B: AsRef<[u8]>> Suggester<B> {
             overlay.root.put(&path, key, entry, old);
         }
         drop(state);
-        self.state.store(Arc::new(State { base, overlay, len, epoch: newest, since: epoch }));
+        self.shared.state.store(Arc::new(State {
+            base,
+            overlay,
+            len,
+            epoch: newest,
+            since: epoch,
+        }));
         Ok(())
     }
 }

@@ -1,8 +1,8 @@
 //! Auto traits and sizes that users rely on.
 
 use voussoir_trie::{
-    Blocklist, Boosts, BuildError, Completions, Decay, Duplicates, Fold, Fuzzy, Hit, Index,
-    IndexBuilder, OpenError, Suggester, SuggesterReader, SwapError,
+    Blocklist, BuildError, Completions, Decay, Duplicates, Fold, Fuzzy, Hit, Index, IndexBuilder,
+    OpenError, Suggester, SuggesterReader, SwapError,
 };
 
 fn is_shared<T: Send + Sync + std::panic::UnwindSafe>() {}
@@ -19,7 +19,6 @@ fn everything_can_be_shared_between_threads() {
     is_shared::<Completions<'static>>();
     is_shared::<Hit<'static>>();
     is_shared::<Blocklist>();
-    is_shared::<Boosts>();
     is_shared::<BuildError>();
     is_shared::<OpenError>();
     is_shared::<SwapError>();

@@ -35,6 +35,8 @@ fn ask(index: &Index<&[u8]>) {
         for hit in index.search(query).take(100) {
             let _ = hit.key();
         }
+        let boosts = [("", 200), ("a", 100), ("ab", 0)];
+        index.complete(query).boost(&boosts).take(100).for_each(drop);
         let _ = (index.get(query), index.count(query));
     }
     for hit in index.iter().take(200) {
@@ -149,7 +151,7 @@ fn other_bytes_are_refused_with_the_reason() {
     assert_eq!(grown, OpenError::Length { expected, found: expected + 1 });
     assert_eq!(
         Index::from_bytes(&b"voussTRI"[..]).unwrap_err(),
-        OpenError::Version { found: 0, expected: 2 }
+        OpenError::Version { found: 0, expected: 3 }
     );
     assert_eq!(Index::from_bytes(&b""[..]).unwrap_err(), OpenError::NotAnIndex);
 }

@@ -4,9 +4,7 @@ use std::time::Duration;
 
 use crate::brute::{Brute, cases, fold, said, strings, text, weight};
 use proptest::prelude::*;
-use voussoir_trie::{
-    Blocklist, Boosts, Decay, Duplicates, Fold, Fuzzy, Hits, Index, Nanos, Suggester,
-};
+use voussoir_trie::{Blocklist, Decay, Duplicates, Fold, Fuzzy, Hits, Index, Nanos, Suggester};
 
 type Strings = [(String, u64, u64)];
 
@@ -112,13 +110,13 @@ proptest! {
             .filter(|said| said.display != blocked && said.payload % modulus == 0)
             .collect();
         let blocklist = Blocklist::new(Fold::NONE, [&blocked]);
-        let boosts = Boosts::new(Fold::NONE, factors.clone());
+        let boosts: Vec<_> = factors.iter().map(|(text, percent)| (&**text, *percent)).collect();
         let found: Vec<_> = index
             .complete(&query)
             .fuzzy(fuzzy(edits, by_weight))
+            .boost(&boosts)
             .without(&blocklist)
             .filter(|hit| hit.payload() % modulus == 0)
-            .boost(&boosts)
             .map(said)
             .collect();
         prop_assert_eq!(found, expected);
@@ -226,17 +224,21 @@ proptest! {
         }
 
         let blocklist = Blocklist::new(fold, [&blocked]);
-        let boosts = Boosts::new(fold, factors.clone());
+        let boosts: Vec<_> = factors.iter().map(|(text, percent)| (&**text, *percent)).collect();
         let reader = suggest.reader();
         let hits = reader
             .complete(&query)
             .fuzzy(fuzzy(edits, by_weight))
+            .boost(&boosts)
             .without(&blocklist)
-            .filter(|hit| hit.payload() % modulus == 0)
-            .boost(&boosts);
+            .filter(|hit| hit.payload() % modulus == 0);
         let found: Vec<_> =
             if dedup { hits.dedup().map(said).collect() } else { hits.map(said).collect() };
         prop_assert_eq!(found, expected);
+
+        let weigh = |text: &str, weight| u64::try_from(u128::from(weight) * u128::from(factor(text)) / 100).unwrap_or(u64::MAX);
+        let found: Vec<_> = reader.search(&query).boost(&boosts).map(said).collect();
+        prop_assert_eq!(found, brute.boosted_search(&query, weigh));
     }
 }
 

@@ -66,8 +66,18 @@ pub(crate) fn prefix_distance(query: &str, key: &str, first_letters: usize) -> u
         .unwrap_or(usize::MAX)
 }
 
-pub(crate) fn words(text: &str) -> Vec<&str> {
-    text.split(|c: char| !c.is_alphanumeric()).filter(|word| !word.is_empty()).collect()
+/// Returns the words of a text. The last one is empty unless the text ends with a word.
+fn words(text: &str) -> Vec<String> {
+    let mut words = vec![String::new()];
+    for c in text.chars() {
+        let last = words.last_mut().unwrap();
+        if c.is_alphanumeric() || !last.is_empty() && "\u{301}\u{307}\u{200d}".contains(c) {
+            last.push(c);
+        } else if !last.is_empty() {
+            words.push(String::new());
+        }
+    }
+    words
 }
 
 /// Strings as they were added, with weight and payload.
@@ -135,19 +145,23 @@ impl Brute {
     }
 
     pub(crate) fn search(&self, query: &str) -> Vec<Said> {
+        self.boosted_search(query, |_, weight| weight)
+    }
+
+    pub(crate) fn boosted_search(
+        &self,
+        query: &str,
+        weigh: impl Fn(&str, u64) -> u64,
+    ) -> Vec<Said> {
         let query = self.fold.fold(query);
         let mut whole = words(&query);
-        let last = if query.ends_with(|c: char| c.is_alphanumeric()) { whole.pop() } else { None };
-        self.sorted(
-            false,
-            |_, weight| weight,
-            |key| {
-                let has = words(key);
-                let all = whole.iter().all(|word| has.contains(word));
-                let last = last.is_none_or(|last| has.iter().any(|word| word.starts_with(last)));
-                (all && last).then_some(0)
-            },
-        )
+        let last = whole.pop().unwrap();
+        self.sorted(false, weigh, |key| {
+            let has = words(key);
+            let all = whole.iter().all(|word| has.contains(word));
+            let last = has.iter().any(|word| word.starts_with(&last));
+            (all && last).then_some(0)
+        })
     }
 }
 
@@ -158,6 +172,7 @@ pub(crate) fn text() -> impl Strategy<Value = String> {
         8 => Just("a"), 6 => Just("b"), 4 => Just("c"), 1 => Just("A"), 1 => Just("é"),
         1 => Just("e\u{301}"), 1 => Just("E"), 1 => Just("ß"), 1 => Just("日"), 1 => Just("本"),
         1 => Just("🦀"), 1 => Just("👩‍🚀"), 1 => Just("ש"), 1 => Just(" "), 1 => Just("İ"),
+        1 => Just("닭"), 1 => Just("ㅄ"),
     ];
     prop::collection::vec(letter, 0..7).prop_map(|letters| letters.concat())
 }

@@ -1,0 +1,42 @@
+use crate::fold::Fold;
+use crate::hit::{Hit, Query, Source};
+use crate::overlay::over::Over;
+use crate::tree::Tree;
+
+/// The strings to search: an index, an overlay over it, or one of the two.
+#[derive(Clone, Copy)]
+pub(crate) struct View<'a> {
+    pub(crate) tree: Tree<'a>,
+    pub(crate) fold: Fold,
+    pub(crate) over: Option<Over<'a>>,
+}
+
+impl<'a> View<'a> {
+    /// Returns all strings that have this key. They sort before the others that begin with it.
+    pub(crate) fn forms(self, key: &str, query: Query<'a>) -> Vec<Hit<'a>> {
+        let Self { tree, fold, over } = self;
+        let mut forms = Vec::new();
+        let ranks = tree.locate(key.as_bytes()).map_or(0..0, |at| at.ranks.first..at.ranks.end);
+        for rank in ranks {
+            let hit = Hit::new(Source::of_rank(&tree, rank), fold, tree.weight_of(rank), query);
+            // Only a damaged index repeats a string.
+            if hit.key() != key || forms.last().map(Hit::stored) == Some(hit.stored()) {
+                break;
+            }
+            if !over.is_some_and(|over| over.hides(tree, rank)) {
+                forms.push(hit);
+            }
+        }
+        let Some(Over { root, .. }) = over else { return forms };
+        for (leaf, at) in (root.rank(key.as_bytes(), false)..).map_while(|rank| root.at(rank)) {
+            let hit = Hit::new(Source::Overlay { leaf, at }, fold, leaf.entry(at).weight, query);
+            if hit.key() != key {
+                break;
+            }
+            if leaf.entry(at).is_live() {
+                forms.push(hit);
+            }
+        }
+        forms
+    }
+}

@@ -1,0 +1,46 @@
+//! The work for the first hits does not grow with the index, even if all weights are equal.
+
+use std::time::{Duration, Instant};
+
+use voussoir_trie::{Fuzzy, Index, Suggester, SuggesterReader};
+
+fn products(count: u64, weights: u64) -> SuggesterReader {
+    let mut builder = Index::builder().terms(true);
+    for number in 0..count {
+        builder.add(&format!("product {number}"), 20 + number % weights).unwrap();
+    }
+    let suggester = Suggester::new(builder.build().unwrap());
+    suggester.clone().upsert("product 7", 20).unwrap();
+    suggester.reader()
+}
+
+#[test]
+fn a_hundred_times_the_strings_take_less_than_ten_times_as_long() {
+    const RECENT: &[(&str, u32)] = &[("product 299", 500), ("something else", 500)];
+    let queries: [fn(&SuggesterReader) -> usize; 5] = [
+        |reader| reader.complete("").take(30).count(),
+        |reader| reader.complete("porduct").fuzzy(Fuzzy::auto()).take(30).count(),
+        |reader| reader.complete("").boost(&[]).take(30).count(),
+        |reader| reader.complete("pro").boost(RECENT).take(30).count(),
+        |reader| reader.search("pro").boost(RECENT).take(30).count(),
+    ];
+    for weights in [1, 40] {
+        let (few, many) = (products(300, weights), products(30_000, weights));
+        assert_eq!(many.complete("").boost(RECENT).next().unwrap().key(), "product 299");
+        for (number, query) in queries.iter().enumerate() {
+            let [few, many] =
+                [&few, &many].map(|reader| shortest(|| assert_eq!(query(reader), 30)));
+            assert!(many < few * 10, "query {number}: {few:?} and {many:?}");
+        }
+    }
+}
+
+/// Other processes can only make a run longer.
+fn shortest(work: impl Fn()) -> Duration {
+    let time = |_| {
+        let start = Instant::now();
+        work();
+        start.elapsed()
+    };
+    (0..20).map(time).min().unwrap()
+}

@@ -1,0 +1,89 @@
+//! Words of all scripts stay whole, and Korean completes after each key.
+
+use voussoir_trie::{Fold, Index, Suggester, SuggesterReader};
+
+/// Returns a reader that has the text in its index, and one that has it as a change.
+fn readers(fold: Fold, text: &str) -> [SuggesterReader; 2] {
+    let mut builder = Index::builder().fold(fold).terms(true);
+    let changed = Suggester::new(builder.clone().build().unwrap());
+    changed.upsert(text, 1).unwrap();
+    builder.add(text, 1).unwrap();
+    [Suggester::new(builder.build().unwrap()).reader(), changed.reader()]
+}
+
+#[test]
+fn marks_and_joiners_continue_a_word() {
+    // Each word is cut after a mark or a joiner.
+    let words = [
+        ("हिन्", "दी"),
+        ("বন্", "ধু"),
+        ("வணக்", "கம்"),
+        ("అమ్", "మ"),
+        ("ಕನ್", "ನಡ"),
+        ("അമ്", "മ"),
+        ("ශ්\u{200d}", "රී"),
+        ("မြန်", "စာ"),
+        ("ខ្", "មែរ"),
+        ("บ้", "าน"),
+        ("ບ້", "ານ"),
+        ("می\u{200c}", "خواهم"),
+        ("e\u{301}", "cole"),
+    ];
+    for (start, end) in words {
+        for fold in [Fold::NONE, Fold::CASE, Fold::ALL] {
+            for reader in readers(fold, &format!("1 {start}{end} 2")) {
+                assert_eq!(reader.search(end).count(), 0, "{end}");
+                assert_eq!(reader.search(start).count(), 1, "{start}");
+                assert_eq!(reader.search(&format!("2 {start}{end} ")).count(), 1, "{start}{end}");
+            }
+        }
+    }
+}
+
+#[test]
+fn the_mark_of_an_emoji_is_not_part_of_the_next_word() {
+    for reader in readers(Fold::NONE, "\u{2764}\u{fe0f}paris") {
+        assert_eq!(reader.search("par").count(), 1);
+    }
+}
+
+#[test]
+fn korean_completes_after_each_key() {
+    let typed = [
+        "ㅎ 하 한 한ㄱ 한그 한글",
+        "ㄱ 고 과 괒 과자",
+        "ㄷ 다 달 닭 달갸 달걀",
+        "ㅇ 어 업 없 없ㅇ 없어",
+        "ㅇ 으 의 읫 의사",
+        "ㅌ 토 톢 토끼",
+    ];
+    for steps in typed {
+        let word = steps.rsplit(' ').next().unwrap();
+        for reader in [Fold::CASE, Fold::ALL].into_iter().flat_map(|fold| readers(fold, word)) {
+            for step in steps.split(' ') {
+                for hit in [reader.complete(step).next(), reader.search(step).next()] {
+                    let hit = hit.expect(step);
+                    assert_eq!((hit.display(), hit.spans()[0].start), (word.into(), 0));
+                }
+            }
+            assert_eq!(reader.complete("ㅋ").count(), 0);
+        }
+    }
+}
+
+#[test]
+fn korean_syllables_keep_different_keys_that_do_not_depend_on_the_fold() {
+    let mut keys = std::collections::HashSet::new();
+    for text in ('가'..='힣').chain('ㄱ'..='ㅣ').map(String::from) {
+        let key = Fold::ALL.fold(&text);
+        assert_eq!(key, Fold::CASE.fold(&text));
+        assert!(keys.insert(key), "{text}");
+    }
+}
+
+#[test]
+fn other_scripts_stay_composed() {
+    for (text, query) in [("ą", "a"), ("が", "か")] {
+        assert_eq!(readers(Fold::CASE, text)[0].complete(query).count(), 0);
+    }
+}
