@@ -1,4 +1,5 @@
-//! Replicate a register: three replicas store a value, and two of them are enough to read and write.
+//! Replicate a register: three replicas store a value, and two of them are enough to read and write. Then
+//! concurrent writes, and what a replica must refuse or keep.
 //!
 //! ```text
 //! cargo run --example quorum --features quorum
@@ -7,8 +8,8 @@
 use std::error::Error;
 
 use voussoir::quorum::{
-    ActorId, Hlc, Quorum, ReadMode, ReadOp, ReadOutcome, ReadStep, ReplicaSet, Stamp, WriteOp,
-    WriteOutcome, WriteStep,
+    ActorId, DvvSet, Hlc, HlcTime, MemberState, Nanos, Quorum, ReadMode, ReadOp, ReadOutcome,
+    ReadStep, ReplicaSet, Stamp, TombstoneGc, VectorClock, View, WriteOp, WriteOutcome, WriteStep,
 };
 
 struct Register {
@@ -17,17 +18,19 @@ struct Register {
     up: ReplicaSet,
     quorum: Quorum,
     clock: Hlc,
+    /// New at each start, because the disk could be a restored backup.
+    actor: ActorId,
 }
 
 impl Register {
     fn write(&mut self, value: &'static str) -> Result<WriteOutcome, Box<dyn Error>> {
-        let stamp = Stamp::new(self.clock.tick()?, ActorId::new(1, 0)?);
+        let stamp = Stamp::new(self.clock.tick()?, self.actor);
         let mut write = WriteOp::new(&self.quorum);
         let mut steps = vec![write.start(self.up)];
         while let Some(step) = steps.pop() {
             match step {
                 WriteStep::Send(to) => {
-                    for replica in to {
+                    for replica in to.iter() {
                         self.replicas[usize::from(replica)] = Some((stamp, value));
                         steps.push(write.on_ack(replica));
                     }
@@ -44,8 +47,8 @@ impl Register {
         let mut steps = vec![read.start(self.up)];
         while let Some(step) = steps.pop() {
             match step {
-                ReadStep::Send { data, .. } => {
-                    for replica in data {
+                ReadStep::Send(to) => {
+                    for replica in to.iter() {
                         let stored = self.replicas[usize::from(replica)];
                         steps.push(read.on_reply(replica, stored.map(|(stamp, _)| stamp).as_ref()));
                     }
@@ -53,7 +56,7 @@ impl Register {
                 ReadStep::WriteBack(to) | ReadStep::Repair(to) => {
                     println!("  repairs replicas {to}");
                     let newest = self.replicas.into_iter().flatten().max();
-                    for replica in to {
+                    for replica in to.iter() {
                         self.replicas[usize::from(replica)] = newest;
                         steps.push(read.on_written_back(replica));
                     }
@@ -73,7 +76,15 @@ impl Register {
 
 fn main() -> Result<(), Box<dyn Error>> {
     let (quorum, clock) = (Quorum::nrw(3, 2, 2)?, Hlc::builder().build()?);
-    let mut register = Register { replicas: [None; 3], up: ReplicaSet::first(3), quorum, clock };
+    let available = quorum.write_rule().availability(0.99) * 100.0;
+    println!("if each replica is up 99% of the time, {available:.2}% of the writes succeed");
+    let mut register = Register {
+        replicas: [None; 3],
+        up: ReplicaSet::first(3),
+        quorum,
+        clock,
+        actor: ActorId::random(),
+    };
     println!("all replicas are up\n  write \"red\": {}", register.write("red")?);
     register.up = ReplicaSet::from([0, 1]);
     println!("replica 2 is down\n  write \"blue\": {}", register.write("blue")?);
@@ -82,5 +93,47 @@ fn main() -> Result<(), Box<dyn Error>> {
     println!("  read: {:?}", register.read()?);
     register.up = ReplicaSet::one(2);
     println!("only replica 2 is up\n  write \"green\": {}", register.write("green")?);
+    concurrent_writes(&register.clock, register.actor)?;
+    safeguards(&register.clock)
+}
+
+fn concurrent_writes(clock: &Hlc, actor: ActorId) -> Result<(), Box<dyn Error>> {
+    println!("\ntwo clients write without reading");
+    let mut key = DvvSet::new();
+    for value in ["milk", "eggs"] {
+        key.put(&VectorClock::new(), &actor, (Stamp::new(clock.tick()?, actor), value))?;
+    }
+    println!("  siblings: {:?}", key.values().map(|(_, value)| value).collect::<Vec<_>>());
+    key.keep_latest_by_key(|(stamp, _)| *stamp);
+    println!("  last write wins: {:?}", key.values().map(|(_, value)| value).collect::<Vec<_>>());
+    Ok(())
+}
+
+fn safeguards(clock: &Hlc) -> Result<(), Box<dyn Error>> {
+    println!("\na value arrives from a node whose clock is an hour ahead");
+    if let Err(error) = clock.check(HlcTime::new(clock.tick()?.millis() + 3_600_000, 0)?) {
+        println!("  refused: {error}");
+    }
+
+    println!("a request arrives from a node that was cut off while node d joined");
+    let mut coordinator = View::new();
+    for node in ["a", "b", "c"] {
+        coordinator.set(node, 1, MemberState::Up);
+    }
+    let mut replica = coordinator.clone();
+    replica.set("d", 1, MemberState::Up);
+    while coordinator.version() != replica.version() {
+        println!("  refused: the nodes exchange their views, and the coordinator plans again");
+        coordinator.merge(&replica);
+        replica.merge(&coordinator);
+    }
+
+    println!("a key was deleted a month ago, and node c has been down since then");
+    let day = |days: u64| Nanos::from_secs(days * 24 * 3600);
+    let mut tombstones = TombstoneGc::default();
+    tombstones.on_repaired("b", day(29));
+    if let Err(reason) = tombstones.check_at(day(30), day(0), &["b", "c"]) {
+        println!("  kept: {reason}");
+    }
     Ok(())
 }

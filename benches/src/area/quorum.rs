@@ -7,8 +7,7 @@ use core::time::Duration;
 use crdts::{CmRDT, CvRDT};
 use voussoir::Random;
 use voussoir::quorum::{Dot, Hlc, MerkleTree, Quorum, ReplicaSet, VectorClock, WriteOp, WriteStep};
-use voussoir::time::{Nanos, WallClock};
-use voussoir_core::internal::ReadClock;
+use voussoir::time::{Clock, Nanos};
 
 use super::Area;
 use crate::harness::case::{Case, Contestant, Span, Timed};
@@ -221,19 +220,10 @@ fn clone_and_merge(actors: usize) -> Timed {
     Timed::new(format!("clone and merge, {actors} actors"), ours, peers).single()
 }
 
-/// A wall clock that stands still.
-#[derive(Clone, Copy, Debug)]
-struct Zero;
-
-impl ReadClock for Zero {
-    #[inline]
-    fn now(&self) -> Nanos {
-        Nanos::ZERO
-    }
-}
-
-fn tick<C: ReadClock + Send + Sync + 'static>(clock: C) -> Contestant {
-    let clock = Hlc::builder().clock(clock).build().expect("valid options");
+fn tick(clock: Clock) -> Contestant {
+    // The readings run ahead of a clock that stands still.
+    let builder = Hlc::builder().max_drift(Duration::from_secs(3600));
+    let clock = builder.clock(clock).build().expect("valid options");
     Contestant::each("voussoir", move |_| clock.tick().is_ok())
 }
 
@@ -246,12 +236,16 @@ fn uhlc_tick(clock: uhlc::HLC) -> Contestant {
 
 fn tick_stopped() -> Timed {
     let peer = uhlc::HLCBuilder::new().with_clock(uhlc::zero_clock).build();
-    Timed::new("hybrid clock tick, stopped clock", tick(Zero), vec![uhlc_tick(peer)])
+    Timed::new(
+        "hybrid clock tick, stopped clock",
+        tick(Clock::new(|| Nanos::ZERO, |_| async {})),
+        vec![uhlc_tick(peer)],
+    )
 }
 
 fn tick_real() -> Timed {
     let peer = uhlc::HLCBuilder::new().build();
-    Timed::new("hybrid clock tick, real clock", tick(WallClock), vec![uhlc_tick(peer)])
+    Timed::new("hybrid clock tick, real clock", tick(Clock::wall()), vec![uhlc_tick(peer)])
 }
 
 /// Creates a coordinator, starts the write, and acknowledges it three times.

@@ -1,77 +1,41 @@
-use core::fmt;
+use std::fmt;
 
-use crate::ConfigError;
+use voussoir_core::Random;
 
-/// The id under which a replica counts its writes: a node number and an epoch.
+/// The id under which a replica counts its writes.
 ///
-/// Choose the node number at random or let the membership assign it; do not derive it from a host
-/// name. A node that may have lost stored data **must not** reuse its old id. Existing clocks would
-/// cover its new writes, and other replicas would drop them as already seen. Switch to the
-/// [next epoch](Self::next_epoch) instead, which makes the node a new actor.
+/// **Take a [`random`](Self::random) id at every start of the process, and do not store it.** A replica
+/// that has lost writes must not use its old id: existing clocks would cover its new writes, and other replicas
+/// would drop them as already seen. A process cannot tell that its disk is a restored backup, and an id or an
+/// epoch on that disk would be restored with it.
 ///
-/// ```text
-/// 63                            16 15       0
-/// ┌──────────────────────────────┬──────────┐
-/// │ node                         │ epoch    │
-/// └──────────────────────────────┴──────────┘
-/// ```
+/// The clock of a key grows by 9 to 18 bytes for each id that writes the key. It shrinks only with
+/// [`VectorClock::forget`](crate::VectorClock::forget), or when the key's tombstone is removed.
 ///
 /// ```
-/// # mod voussoir { pub mod quorum { pub use voussoir_quorum::*; } }
+/// # mod voussoir { pub use voussoir_quorum as quorum; }
 /// use voussoir::quorum::ActorId;
 ///
-/// let old = ActorId::new(0x00C0_FFEE, 0)?;
-/// let new = old.next_epoch().expect("epochs are left"); // after the disk was lost
-/// assert_ne!(new, old);
-/// assert_eq!(new.node(), old.node());
-/// # Ok::<(), voussoir::quorum::ConfigError>(())
+/// let (before, after_restart) = (ActorId::random(), ActorId::random());
+/// assert_ne!(before, after_restart);
 /// ```
-#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ActorId(u64);
 
 impl ActorId {
-    /// Creates the id of `node` in `epoch`.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if `node` has more than 48 bits.
-    pub fn new(node: u64, epoch: u16) -> Result<Self, ConfigError> {
-        if node >> 48 != 0 {
-            return Err(ConfigError::new("node", node, "0 to 281474976710655 (48 bits)"));
-        }
-        Ok(Self(node << 16 | u64::from(epoch)))
+    /// Creates an id of 64 random bits. Among 10,000 ids, any two are equal with a probability of 3 × 10^-12.
+    pub fn random() -> Self {
+        Self(Random::from_entropy().next_u64())
     }
 
     /// Creates an id from the bits that [`to_bits`](Self::to_bits) returned.
-    #[inline]
     pub const fn from_bits(bits: u64) -> Self {
         Self(bits)
     }
 
-    /// Returns node and epoch in one word.
-    #[inline]
+    /// Returns the id as a number.
     pub const fn to_bits(self) -> u64 {
         self.0
-    }
-
-    /// Returns the node number.
-    pub const fn node(self) -> u64 {
-        self.0 >> 16
-    }
-
-    /// Returns how often the node has changed its id.
-    pub const fn epoch(self) -> u16 {
-        self.0 as u16
-    }
-
-    /// Returns the id that the node must use after it has lost data. Store it before the first write.
-    ///
-    /// Returns `None` after epoch 65,535: the node then needs a new number.
-    pub const fn next_epoch(self) -> Option<Self> {
-        match self.epoch() {
-            u16::MAX => None,
-            _ => Some(Self(self.0 + 1)),
-        }
     }
 }
 
@@ -87,10 +51,10 @@ impl From<ActorId> for u64 {
     }
 }
 
-/// Formats the id as `c0ffee.0`: the node in hexadecimal and the epoch.
+/// Formats the id in hexadecimal.
 impl fmt::Display for ActorId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:x}.{}", self.node(), self.epoch())
+        write!(f, "{:x}", self.0)
     }
 }
 

@@ -1,11 +1,11 @@
 mod codec;
+mod error;
 
-use alloc::vec::Vec;
-use core::mem;
+use std::cmp::Ordering;
+use std::mem;
 
-use thiserror::Error;
-
-use crate::{ActorId, Causality, CounterOverflow, Dot, VectorClock, Version};
+use crate::{ActorId, CounterOverflow, Dot, VectorClock, Version};
+pub use error::PutError;
 
 /// The siblings of a key: all values that no later write has replaced.
 ///
@@ -30,7 +30,7 @@ use crate::{ActorId, Causality, CounterOverflow, Dot, VectorClock, Version};
 /// # mod voussoir { pub mod quorum { pub use voussoir_quorum::*; } }
 /// use voussoir::quorum::{ActorId, DvvSet, VectorClock};
 ///
-/// let replica = ActorId::new(1, 0)?;
+/// let replica = ActorId::random();
 /// let mut cart = DvvSet::new();
 /// cart.put(&VectorClock::new(), &replica, "milk")?;
 /// cart.put(&VectorClock::new(), &replica, "eggs")?; // by a client that has not read "milk"
@@ -47,44 +47,6 @@ pub struct DvvSet<V, A = ActorId> {
     context: VectorClock<A>,
     /// Sorted by dot.
     siblings: Vec<(Dot<A>, V)>,
-}
-
-/// A [`DvvSet`] rejected a write. The set is unchanged.
-#[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[error("{reason}")]
-pub struct PutError<V> {
-    /// The reason.
-    pub reason: PutErrorReason,
-    /// The value that was not written.
-    pub value: V,
-}
-
-/// Why a [`DvvSet`] rejected a write.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-#[non_exhaustive]
-pub enum PutErrorReason {
-    /// The key has too many siblings, because its clients write without reading.
-    #[error(
-        "too many siblings: the key has {max}; read and merge them, then write with their context"
-    )]
-    TooManySiblings {
-        /// The maximum number of siblings.
-        max: usize,
-    },
-    /// The context has seen writes of this actor that the replica does not know. Either the replica has
-    /// lost data and needs a new epoch, or the context is forged.
-    #[error(
-        "unknown context: it has seen {seen} writes of this actor, which has made {known}; the replica lost data and needs a new epoch, or the context is forged"
-    )]
-    UnknownContext {
-        /// The actor's counter in the context.
-        seen: u64,
-        /// The actor's counter in the set.
-        known: u64,
-    },
-    /// The actor has used its last counter.
-    #[error(transparent)]
-    Overflow(CounterOverflow),
 }
 
 impl<V, A: Ord + Clone> DvvSet<V, A> {
@@ -115,15 +77,15 @@ impl<V, A: Ord + Clone> DvvSet<V, A> {
     ///
     /// # Errors
     ///
-    /// Returns the value if the key already has [`MAX_SIBLINGS`](Self::MAX_SIBLINGS) other siblings, or
+    /// Returns an error if the key already has [`MAX_SIBLINGS`](Self::MAX_SIBLINGS) other siblings, or
     /// if `context` has seen writes of `actor` that this set has not. The latter means that the replica
-    /// has lost data and needs a [new epoch](ActorId::next_epoch), or that the context is forged.
+    /// has lost data and needs a [new id](ActorId::random), or that the context is forged.
     pub fn put(
         &mut self,
         context: &VectorClock<A>,
         actor: &A,
         value: V,
-    ) -> Result<Dot<A>, PutError<V>> {
+    ) -> Result<Dot<A>, PutError> {
         self.put_with_limit(Self::MAX_SIBLINGS, context, actor, value)
     }
 
@@ -138,19 +100,16 @@ impl<V, A: Ord + Clone> DvvSet<V, A> {
         context: &VectorClock<A>,
         actor: &A,
         value: V,
-    ) -> Result<Dot<A>, PutError<V>> {
+    ) -> Result<Dot<A>, PutError> {
         let (seen, known) = (context.get(actor), self.context.get(actor));
         if seen > known {
-            return Err(PutError { reason: PutErrorReason::UnknownContext { seen, known }, value });
+            return Err(PutError::UnknownContext { seen, known });
         }
         let remaining = self.siblings.iter().filter(|(dot, _)| !context.contains(dot)).count();
         if remaining >= max_siblings {
-            let reason = PutErrorReason::TooManySiblings { max: max_siblings };
-            return Err(PutError { reason, value });
+            return Err(PutError::TooManySiblings { max: max_siblings });
         }
-        let Ok(dot) = self.context.increment(actor) else {
-            return Err(PutError { reason: PutErrorReason::Overflow(CounterOverflow), value });
-        };
+        let dot = self.context.increment(actor)?;
         self.delete(context);
         let at = self.siblings.partition_point(|(other, _)| *other < dot);
         self.siblings.insert(at, (dot.clone(), value));
@@ -174,10 +133,10 @@ impl<V, A: Ord + Clone> DvvSet<V, A> {
     ///
     /// ```
     /// # mod voussoir { pub mod quorum { pub use voussoir_quorum::*; } }
-    /// use voussoir::quorum::{ActorId, Dot, DvvSet, Hlc, Nanos};
+    /// use voussoir::quorum::{ActorId, Dot, DvvSet, Hlc};
     ///
-    /// let (replica, clock) = (ActorId::new(1, 0)?, Hlc::builder().build()?);
-    /// let reading = clock.tick_at(Nanos::from_secs(1_735_689_600))?;
+    /// let (replica, clock) = (ActorId::random(), Hlc::builder().build()?);
+    /// let reading = clock.tick()?;
     /// let mut key = DvvSet::new();
     /// key.count_from(&Dot::new(replica, reading.to_bits()));
     ///
@@ -280,21 +239,18 @@ impl<V, A: Ord + Clone> Default for DvvSet<V, A> {
     }
 }
 
-impl<V: Clone, A: Ord + Clone> Version for DvvSet<V, A> {
-    /// Compares the contexts.
-    ///
-    /// Sets with equal contexts can have different siblings if one replica has seen a deletion and the
-    /// other only its context. They count as concurrent, so that read repair updates both.
-    fn compare(&self, other: &Self) -> Causality {
-        let causality = self.context.compare(&other.context);
-        let (ours, theirs) = (self.siblings(), other.siblings());
-        if causality == Causality::Equal && !ours.map(|(dot, _)| dot).eq(theirs.map(|(dot, _)| dot))
-        {
-            return Causality::Concurrent;
-        }
-        causality
+/// Orders sets by their contexts.
+///
+/// Sets with equal contexts can have different siblings if one replica has seen a deletion and the
+/// other only its context. They have no order, so that read repair updates both.
+impl<V: PartialEq, A: Ord + Clone> PartialOrd for DvvSet<V, A> {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        let order = self.context.partial_cmp(&other.context)?;
+        (order.is_ne() || self.siblings == other.siblings).then_some(order)
     }
+}
 
+impl<V: Clone + PartialEq, A: Ord + Clone> Version for DvvSet<V, A> {
     fn join(&mut self, other: &Self) {
         self.sync(other);
     }

@@ -1,11 +1,8 @@
-use alloc::collections::{BTreeMap, VecDeque};
-use alloc::vec::Vec;
-use core::time::Duration;
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
 
 use thiserror::Error;
 use voussoir_core::Nanos;
-
-use crate::ConfigError;
 
 /// Writes that wait for replicas that are down, in the order in which they were made.
 ///
@@ -18,9 +15,9 @@ use crate::ConfigError;
 ///
 /// ```
 /// # mod voussoir { pub mod quorum { pub use voussoir_quorum::*; } }
-/// use voussoir::quorum::{HintStore, HintStoreConfig, Nanos};
+/// use voussoir::quorum::{HintStore, Nanos};
 ///
-/// let mut hints = HintStore::new(HintStoreConfig::default())?;
+/// let mut hints = HintStore::new();
 /// hints.push_at(Nanos::ZERO, "b", "x = 1", 5)?;
 /// hints.push_at(Nanos::ZERO, "b", "x = 2", 5)?;
 /// let (last, _) = hints.pending(&"b").last().expect("two hints wait");
@@ -30,31 +27,18 @@ use crate::ConfigError;
 /// ```
 #[derive(Clone, Debug)]
 pub struct HintStore<N, T> {
-    config: HintStoreConfig,
+    max_bytes: usize,
+    max_bytes_per_target: usize,
+    window: Duration,
     targets: BTreeMap<N, Target<T>>,
     bytes: usize,
     next_id: u64,
 }
 
-/// The limits of a [`HintStore`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(::serde::Serialize, ::serde::Deserialize))]
-#[cfg_attr(feature = "serde", serde(default, rename_all = "snake_case", deny_unknown_fields))]
-pub struct HintStoreConfig {
-    /// The maximum memory of all hints. The default is 1 GiB.
-    pub max_bytes: usize,
-    /// The maximum memory of the hints for one target. The default is 128 MiB, so that one dead node cannot
-    /// use all memory.
-    pub max_bytes_per_target: usize,
-    /// How long a hint is kept. The default is 3 h, as in Cassandra. After that, the replica depends on
-    /// anti-entropy. **This must be shorter than the grace period of [tombstones](crate::TombstoneGc).**
-    #[cfg_attr(feature = "serde", serde(with = "voussoir_core::duration"))]
-    pub window: Duration,
-}
-
 /// A [`HintStore`] has no room for a hint. The hint **must not count** as an acknowledgement.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("hint store full: {used} bytes used, {needed} more needed, at most {max} allowed")]
+#[non_exhaustive]
 pub struct HintStoreFull<T> {
     /// The memory in use, of all hints or of those for the target.
     pub used: usize,
@@ -80,36 +64,43 @@ struct Hint<T> {
     content: T,
 }
 
-impl Default for HintStoreConfig {
+impl<N: Ord + Clone, T> Default for HintStore<N, T> {
     fn default() -> Self {
-        Self {
-            max_bytes: 1 << 30,
-            max_bytes_per_target: 128 << 20,
-            window: Duration::from_secs(3 * 3600),
-        }
+        Self::new()
     }
 }
 
 impl<N: Ord + Clone, T> HintStore<N, T> {
     /// Creates an empty store.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if a limit is zero.
-    pub fn new(config: HintStoreConfig) -> Result<Self, ConfigError> {
-        let sizes = [
-            ("max_bytes", config.max_bytes),
-            ("max_bytes_per_target", config.max_bytes_per_target),
-        ];
-        for (option, bytes) in sizes {
-            if bytes == 0 {
-                return Err(ConfigError::new(option, bytes, "at least 1"));
-            }
+    pub fn new() -> Self {
+        Self {
+            max_bytes: 1 << 30,
+            max_bytes_per_target: 128 << 20,
+            window: Duration::from_secs(3 * 3600),
+            targets: BTreeMap::new(),
+            bytes: 0,
+            next_id: 0,
         }
-        if config.window.is_zero() {
-            return Err(ConfigError::new("window", "0s", "more than 0s"));
-        }
-        Ok(Self { config, targets: BTreeMap::new(), bytes: 0, next_id: 0 })
+    }
+
+    /// Sets the maximum memory of all hints. The default is 1 GiB. With 0, the store refuses every hint.
+    #[must_use]
+    pub fn max_bytes(self, max_bytes: usize) -> Self {
+        Self { max_bytes, ..self }
+    }
+
+    /// Sets the maximum memory of the hints for one target. The default is 128 MiB, so that one dead node
+    /// cannot use all memory.
+    #[must_use]
+    pub fn max_bytes_per_target(self, max_bytes_per_target: usize) -> Self {
+        Self { max_bytes_per_target, ..self }
+    }
+
+    /// Sets how long a hint is kept. The default is 3 h, as in Cassandra. After that, the replica depends on
+    /// anti-entropy. **This must be shorter than the grace period of [tombstones](crate::TombstoneGc).**
+    #[must_use]
+    pub fn window(self, window: Duration) -> Self {
+        Self { window, ..self }
     }
 
     /// Stores a hint for `target`. `bytes` is the heap memory of the hint; the store adds its own.
@@ -126,8 +117,7 @@ impl<N: Ord + Clone, T> HintStore<N, T> {
     ) -> Result<(), HintStoreFull<T>> {
         let needed = bytes.saturating_add(size_of::<Hint<T>>());
         let here = self.targets.get(&target).map_or(0, |target| target.bytes);
-        let limits =
-            [(self.bytes, self.config.max_bytes), (here, self.config.max_bytes_per_target)];
+        let limits = [(self.bytes, self.max_bytes), (here, self.max_bytes_per_target)];
         for (used, max) in limits {
             if used.saturating_add(needed) > max {
                 return Err(HintStoreFull { used, needed, max, hint });
@@ -157,7 +147,7 @@ impl<N: Ord + Clone, T> HintStore<N, T> {
 
     /// Removes the hints that are older than the window and returns how many there were.
     pub fn expire_at(&mut self, now: Nanos) -> usize {
-        let window = self.config.window;
+        let window = self.window;
         let targets: Vec<_> = self.targets.keys().cloned().collect();
         let expired = |hint: &Hint<T>| now.saturating_duration_since(hint.since) > window;
         targets.iter().map(|target| self.remove_while(target, expired)).sum()

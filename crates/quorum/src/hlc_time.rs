@@ -1,6 +1,5 @@
-use core::fmt;
-use core::str::FromStr;
-use core::time::Duration;
+use std::fmt;
+use std::str::FromStr;
 
 use voussoir_core::Nanos;
 
@@ -49,7 +48,6 @@ impl HlcTime {
     }
 
     /// Creates the first time of the millisecond in which a wall clock shows `wall`.
-    #[inline]
     pub const fn from_wall(wall: Nanos) -> Self {
         // 2^64 ns are less than 2^48 ms, so the shift loses no bits.
         Self((wall.as_nanos() / 1_000_000) << 16)
@@ -79,13 +77,6 @@ impl HlcTime {
     pub const fn wall(self) -> Nanos {
         Nanos::from_millis(self.millis())
     }
-
-    /// Adds a duration in millisecond precision, or returns [`MAX`](Self::MAX) if the result is too late.
-    #[must_use]
-    pub fn saturating_add(self, duration: Duration) -> Self {
-        let millis = u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
-        if millis >> 48 == 0 { Self(self.0.saturating_add(millis << 16)) } else { Self::MAX }
-    }
 }
 
 /// Formats the time as `1735689600000.7`: milliseconds and counter.
@@ -103,7 +94,7 @@ impl FromStr for HlcTime {
             Self::new(millis.parse().ok()?, counter.parse().ok()?).ok()
         });
         // Only one text stands for each time: no leading zeros or signs.
-        parsed.filter(|time| alloc::format!("{time}") == text).ok_or_else(|| {
+        parsed.filter(|time| format!("{time}") == text).ok_or_else(|| {
             let expected = "milliseconds, a full stop, and a counter, such as 1735689600000.7";
             ConfigError::new("hybrid time", text, expected)
         })
@@ -112,8 +103,9 @@ impl FromStr for HlcTime {
 
 /// A unique timestamp: a hybrid time and the actor that read it. All replicas sort stamps in the same
 /// order.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(::serde::Serialize, ::serde::Deserialize))]
+#[non_exhaustive]
 pub struct Stamp {
     /// The time, read from the actor's clock.
     pub time: HlcTime,
@@ -128,7 +120,7 @@ impl Stamp {
     }
 }
 
-/// Formats the stamp as `1735689600000.7@c0ffee.0`.
+/// Formats the stamp as `1735689600000.7@c0ffee`.
 impl fmt::Display for Stamp {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}@{}", self.time, self.actor)

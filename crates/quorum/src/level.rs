@@ -1,6 +1,5 @@
-use alloc::vec::Vec;
-use core::fmt;
-use core::str::FromStr;
+use std::fmt;
+use std::str::FromStr;
 
 use crate::{ConfigError, QuorumRule, ReplicaSet};
 
@@ -8,12 +7,11 @@ use crate::{ConfigError, QuorumRule, ReplicaSet};
 ///
 /// ```
 /// # mod voussoir { pub mod quorum { pub use voussoir_quorum::*; } }
-/// use voussoir::quorum::{ConsistencyLevel, Quorum, Topology};
+/// use voussoir::quorum::{ConsistencyLevel, Quorum};
 ///
 /// let zones = ["eu-1", "eu-1", "eu-1", "us-1", "us-1", "us-1"]; // of the key's six replicas
-/// let topology = Topology::new(zones, "eu-1")?;
-/// let write = "EACH_QUORUM".parse::<ConsistencyLevel>()?.write_rule(&topology)?;
-/// let read = ConsistencyLevel::LocalQuorum.read_rule(&topology)?;
+/// let write = "EACH_QUORUM".parse::<ConsistencyLevel>()?.write_rule(&zones, "eu-1")?;
+/// let read = ConsistencyLevel::LocalQuorum.read_rule(&zones, "eu-1")?;
 /// assert_eq!(read.to_string(), "2 of {0, 1, 2}");
 ///
 /// let quorum = Quorum::builder(6).read_rule(read).write_rule(write).build()?;
@@ -21,6 +19,7 @@ use crate::{ConfigError, QuorumRule, ReplicaSet};
 /// # Ok::<(), voussoir::quorum::ConfigError>(())
 /// ```
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+#[non_exhaustive]
 pub enum ConsistencyLevel {
     /// One replica, or one stored hint if the write uses [`Hints::Count`](crate::Hints::Count). Only for
     /// writes.
@@ -44,38 +43,6 @@ pub enum ConsistencyLevel {
     EachQuorum,
 }
 
-/// The zones of a key's replicas, and the zone of the coordinator.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Topology {
-    all: ReplicaSet,
-    local: ReplicaSet,
-    zones: Vec<ReplicaSet>,
-}
-
-impl Topology {
-    /// Creates a topology from the zones of replica 0, 1, and so on, and the zone of the coordinator.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if there are not 1 to 64 replicas.
-    pub fn new(
-        zones: impl IntoIterator<Item = impl AsRef<str>>,
-        local: impl AsRef<str>,
-    ) -> Result<Self, ConfigError> {
-        let groups = ReplicaSet::group_by_name(zones)?;
-        if groups.is_empty() {
-            return Err(ConfigError::new("replicas", 0, "1 to 64"));
-        }
-        let is_local = |(zone, replicas): &(_, ReplicaSet)| {
-            (AsRef::<str>::as_ref(zone) == local.as_ref()).then_some(*replicas)
-        };
-        let local = groups.iter().find_map(is_local).unwrap_or_default();
-        let zones: Vec<_> = groups.into_iter().map(|(_, replicas)| replicas).collect();
-        let all = zones.iter().fold(ReplicaSet::EMPTY, |all, zone| all | *zone);
-        Ok(Self { all, local, zones })
-    }
-}
-
 impl ConsistencyLevel {
     const NAMES: [(Self, &'static str); 9] = [
         (Self::Any, "ANY"),
@@ -89,12 +56,13 @@ impl ConsistencyLevel {
         (Self::EachQuorum, "EACH_QUORUM"),
     ];
 
-    /// Returns the rule for reads at this level.
+    /// Returns the rule for reads at this level. `zones` are the zones of replica 0, 1, and so on, and
+    /// `local` is the zone of the coordinator.
     ///
     /// # Errors
     ///
-    /// Returns an error for [`Any`](Self::Any), and if there are too few replicas for the level.
-    pub fn read_rule(self, topology: &Topology) -> Result<QuorumRule, ConfigError> {
+    /// Returns an error for [`Any`](Self::Any), and if there are too few replicas for the level or more than 64.
+    pub fn read_rule(self, zones: &[&str], local: &str) -> Result<QuorumRule, ConfigError> {
         if self == Self::Any {
             return Err(ConfigError::new(
                 "read level",
@@ -102,30 +70,37 @@ impl ConsistencyLevel {
                 "ONE or higher: ANY is only for writes",
             ));
         }
-        self.write_rule(topology)
+        self.write_rule(zones, local)
     }
 
-    /// Returns the rule for writes at this level.
+    /// Returns the rule for writes at this level. `zones` are the zones of replica 0, 1, and so on, and
+    /// `local` is the zone of the coordinator.
     ///
     /// # Errors
     ///
-    /// Returns an error if there are too few replicas for the level.
-    pub fn write_rule(self, topology: &Topology) -> Result<QuorumRule, ConfigError> {
-        let Topology { all, local, zones } = topology;
+    /// Returns an error if there are too few replicas for the level or more than 64.
+    pub fn write_rule(self, zones: &[&str], local: &str) -> Result<QuorumRule, ConfigError> {
+        if zones.is_empty() {
+            return Err(ConfigError::new("replicas", 0, "1 to 64"));
+        }
+        let groups = ReplicaSet::group_by_name(zones.iter().copied())?;
+        let all = ReplicaSet::first(zones.len() as u8);
+        let local =
+            groups.iter().find(|(zone, _)| *zone == local).map_or(ReplicaSet::EMPTY, |zone| zone.1);
         let (need, of) = match self {
-            Self::Any | Self::One => (1, *all),
-            Self::Two => (2, *all),
-            Self::Three => (3, *all),
-            Self::Quorum => return Ok(QuorumRule::majority(*all)),
-            Self::All => (all.len(), *all),
-            Self::LocalOne => (1, *local),
-            Self::LocalQuorum => (local.len() / 2 + 1, *local),
+            Self::Any | Self::One => (1, all),
+            Self::Two => (2, all),
+            Self::Three => (3, all),
+            Self::Quorum => return Ok(QuorumRule::majority(all)),
+            Self::All => (all.len(), all),
+            Self::LocalOne => (1, local),
+            Self::LocalQuorum => (local.len() / 2 + 1, local),
             Self::EachQuorum => {
-                return QuorumRule::all_of(zones.iter().map(|zone| QuorumRule::majority(*zone)));
+                return QuorumRule::all_of(groups.iter().map(|zone| QuorumRule::majority(zone.1)));
             }
         };
         if need > of.len() {
-            let expected = alloc::format!("a level that {} replicas can meet", of.len());
+            let expected = format!("a level that {} replicas can meet", of.len());
             return Err(ConfigError::new("level", self, expected));
         }
         Ok(QuorumRule::at_least(need as u8, of))

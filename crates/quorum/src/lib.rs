@@ -36,10 +36,22 @@
 //! | choose how many replicas must answer | [`Quorum::nrw`], [`ConsistencyLevel`], or a [`QuorumRule`] for zones, votes, and grids |
 //! | run operations in an async runtime | [`WriteOp::run`], [`ReadOp::run`], [`QueryOp::run`] |
 //! | add and remove nodes without missing writes | [`View`] and [`ReplicaPlan`] |
-//! | know whether one version has seen another | [`VectorClock::compare`] |
+//! | know whether one version has seen another | `<` and `partial_cmp` of [`VectorClock`] |
 //! | keep writes for a replica that is down | [`HintStore`] |
 //! | find the keys in which two replicas differ | [`MerkleTree`] |
 //! | remove the marks of deleted keys | [`TombstoneGc`] |
+//!
+//! # Rules for a store
+//!
+//! | Rule | Otherwise |
+//! |---|---|
+//! | [Check the time](Hlc::check) of everything that you receive. | One wrong clock blocks writes on all nodes. |
+//! | Take a [new actor](ActorId::random) at every start. | After a restored backup, replicas differ forever. |
+//! | Send the [version of the view](View::version) with each request. | A node that was cut off asks the wrong replicas. |
+//! | Keep tombstones until [all replicas are repaired](TombstoneGc). | Deleted keys come back after a long partition. |
+//!
+//! In the repository, `examples/quorum.rs` shows these rules, and `examples/kv` is a whole store with quorums,
+//! siblings, hints, and hash trees.
 //!
 #![doc = include_str!("../docs/siblings.md")]
 //!
@@ -63,7 +75,7 @@
 //! # Limits
 //!
 //! An operation has up to 64 replicas, including joining ones and up to 16 fallbacks for hints. Rules whose
-//! parts share replicas have up to 20. A [`VectorClock`] parsed from text has up to 64 actors.
+//! parts share replicas have up to 20. A [`VectorClock`] has any number of actors, also as text.
 //!
 //! # Defaults
 //!
@@ -72,23 +84,15 @@
 //! | [`Quorum::builder`] | more than half | the smallest quorums in which reads and writes see all writes |
 //! | [`Hints`] | off | reads see everything that was acknowledged |
 //! | [`HlcBuilder::max_drift`] | 500 ms | ten times the usual error of NTP; a clock further ahead is broken |
-//! | [`HintStoreConfig::window`], [`TombstoneGc`] | 3 h, 10 days | as in Cassandra; hints must expire before tombstones |
+//! | [`HintStore::window`], [`TombstoneGc`] | 3 h, 10 days | as in Cassandra; hints must expire before tombstones |
 
 #![forbid(unsafe_code)]
-#![warn(clippy::alloc_instead_of_core, clippy::std_instead_of_alloc, clippy::std_instead_of_core)]
 #![cfg_attr(docsrs, feature(doc_cfg))]
-#![no_std]
-
-extern crate alloc;
-#[cfg(feature = "std")]
-extern crate std;
 
 mod actor_id;
-mod causality;
 mod dot;
 mod dvv;
 mod hints;
-#[cfg(target_has_atomic = "64")]
 mod hlc;
 mod hlc_time;
 mod level;
@@ -107,19 +111,17 @@ mod view;
 mod wire;
 
 pub use actor_id::ActorId;
-pub use causality::Causality;
 pub use dot::{CounterOverflow, Dot};
-pub use dvv::{DvvSet, PutError, PutErrorReason};
-pub use hints::{HintStore, HintStoreConfig, HintStoreFull};
-#[cfg(target_has_atomic = "64")]
+pub use dvv::{DvvSet, PutError};
+pub use hints::{HintStore, HintStoreFull};
 pub use hlc::{Hlc, HlcBuilder, HlcError};
 pub use hlc_time::{HlcTime, Stamp};
-pub use level::{ConsistencyLevel, Topology};
+pub use level::ConsistencyLevel;
 pub use merkle::exchange::MerkleExchange;
 pub use merkle::{MerkleNode, MerkleTree};
 pub use op::{
-    Hints, QueryOp, QueryStep, ReadMode, ReadOp, ReadOutcome, ReadReply, ReadRequest, ReadStep,
-    WriteOp, WriteOutcome, WriteReply, WriteStep,
+    Hints, QueryOp, QueryStep, ReadMode, ReadOp, ReadOutcome, ReadReply, ReadStep, WriteOp,
+    WriteOutcome, WriteReply, WriteStep,
 };
 pub use plan::{ReplicaPlan, ReplicaPlanError};
 pub use quorum::{Quorum, QuorumBuilder};
@@ -129,9 +131,7 @@ pub use tombstone::{TombstoneGc, TombstoneKept};
 pub use vector_clock::VectorClock;
 pub use version::Version;
 pub use view::{Member, MemberState, View};
-#[cfg(feature = "std")]
-pub use voussoir_core::{Clock, ManualClock};
-pub use voussoir_core::{ConfigError, Nanos, WallClock};
+pub use voussoir_core::{Clock, ConfigError, ManualClock, Nanos};
 pub use wire::DecodeError;
 
 #[cfg(doctest)]

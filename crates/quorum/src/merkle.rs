@@ -1,10 +1,8 @@
 pub(crate) mod exchange;
 
-use alloc::vec;
-use alloc::vec::Vec;
-use core::fmt;
-use core::hash::Hasher;
-use core::ops::RangeInclusive;
+use std::fmt;
+use std::hash::Hasher;
+use std::ops::RangeInclusive;
 
 use siphasher::sip128::{Hasher128, SipHasher13};
 
@@ -59,6 +57,7 @@ pub struct MerkleTree {
 /// A node of a [`MerkleTree`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(::serde::Serialize, ::serde::Deserialize))]
+#[non_exhaustive]
 pub struct MerkleNode {
     /// The distance from the root.
     pub level: u8,
@@ -80,7 +79,6 @@ impl MerkleTree {
     }
 
     /// Hashes a key and its version for [`update`](Self::update).
-    #[inline]
     pub fn hash(&self, key: &[u8], version: &[u8]) -> u128 {
         let mut hasher = SipHasher13::new_with_key(&self.secret);
         // The length separates ("ab", "c") from ("a", "bc").
@@ -91,7 +89,6 @@ impl MerkleTree {
     }
 
     /// Replaces the hash of the key at `position` of the ring. `None` means that the key does not exist.
-    #[inline]
     pub fn update(&mut self, position: u64, old: Option<u128>, new: Option<u128>) {
         let change = new.unwrap_or(0).wrapping_sub(old.unwrap_or(0));
         for level in 0..=self.depth {
@@ -138,13 +135,11 @@ impl MerkleNode {
 }
 
 /// Returns the index of the first node of a level: 0, 1, 17, 273, …
-#[inline]
 const fn level_start(level: u8) -> usize {
     ((1 << (BITS * level as u32)) - 1) / (CHILDREN - 1)
 }
 
 /// Returns which node of a level covers a position.
-#[inline]
 const fn index_at(position: u64, level: u8) -> usize {
     match level {
         0 => 0,

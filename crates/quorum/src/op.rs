@@ -11,6 +11,6 @@ mod write_step;
 pub use query::{QueryOp, QueryStep};
 pub use read::ReadOp;
 pub use read_step::{ReadMode, ReadOutcome, ReadStep};
-pub use run::{ReadReply, ReadRequest, WriteReply};
+pub use run::{ReadReply, WriteReply};
 pub use write::WriteOp;
 pub use write_step::{Hints, WriteOutcome, WriteStep};

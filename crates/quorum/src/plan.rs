@@ -1,4 +1,4 @@
-use alloc::vec::Vec;
+use std::ops::Index;
 
 use thiserror::Error;
 
@@ -12,7 +12,8 @@ use crate::{
 ///
 /// Use one plan for a whole operation. Operations see each other's writes if their views differ by one state of
 /// a node. A node may therefore go from joining to up only when it has received all data, all nodes know that it
-/// is joining, and the operations with older plans are over.
+/// is joining, and the operations with older plans are over. A node that was cut off can be further behind, so
+/// send the [version of the view](View::version) with each request.
 ///
 /// ```
 /// # mod voussoir { pub mod quorum { pub use voussoir_quorum::*; } }
@@ -26,6 +27,7 @@ use crate::{
 /// let preference = ["a", "d", "b", "c"]; // from the hash ring: `d` will replace `c`
 /// let plan = ReplicaPlan::new(&view, &preference, 3, 0)?;
 /// assert_eq!(plan.nodes(), ["a", "b", "c", "d"]);
+/// assert_eq!(plan[3], "d");
 ///
 /// let write = plan.write_op(&Quorum::majority(3)?, Hints::Off)?;
 /// assert_eq!(write.rule().to_string(), "3 of {0, 1, 2, 3}"); // instead of 2 of 3
@@ -115,6 +117,11 @@ impl<N: Ord + Clone> ReplicaPlan<N> {
         &self.nodes
     }
 
+    /// Returns the nodes of a set of replicas, for example to name them in a message.
+    pub fn nodes_of(&self, replicas: ReplicaSet) -> impl Iterator<Item = &N> {
+        replicas.iter().filter_map(|replica| self.nodes.get(usize::from(replica)))
+    }
+
     /// Returns the number of replicas, without the joining ones.
     pub const fn replicas(&self) -> u8 {
         self.replicas
@@ -170,7 +177,17 @@ impl<N: Ord + Clone> ReplicaPlan<N> {
         if quorum.replicas() == self.replicas {
             return Ok(());
         }
-        let expected = alloc::format!("{}, as in the plan", self.replicas);
+        let expected = format!("{}, as in the plan", self.replicas);
         Err(ConfigError::new("replicas", quorum.replicas(), expected))
+    }
+}
+
+/// Returns the node of a replica. Like a slice, it panics if there is none. The operations of a plan ask only
+/// for replicas that it has.
+impl<N> Index<u8> for ReplicaPlan<N> {
+    type Output = N;
+
+    fn index(&self, replica: u8) -> &N {
+        &self.nodes[usize::from(replica)]
     }
 }

@@ -1,4 +1,4 @@
-use core::fmt;
+use std::fmt;
 
 use crate::{ConfigError, QuorumRule, ReplicaSet};
 
@@ -26,13 +26,17 @@ pub struct Quorum {
     writes_see_writes: bool,
 }
 
-/// Builder for a [`Quorum`].
-#[derive(Clone, Debug)]
+/// The options of a [`Quorum`]. With the feature `serde`, a configuration file can set them:
+/// `{"replicas": 3, "read": {"need": 2, "of": [0, 1, 2]}, "write": {"need": 2, "of": [0, 1, 2]}}`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(::serde::Serialize, ::serde::Deserialize))]
+#[cfg_attr(feature = "serde", serde(deny_unknown_fields))]
 #[must_use = "call `build` to create the quorum"]
 pub struct QuorumBuilder {
     replicas: u8,
     read: QuorumRule,
     write: QuorumRule,
+    #[cfg_attr(feature = "serde", serde(default))]
     reads_may_miss_writes: bool,
 }
 
@@ -148,7 +152,7 @@ impl QuorumBuilder {
             };
             let min = n.saturating_sub(w) + 1;
             let expected =
-                alloc::format!("{min} to {n} if writes need {w}, or call `reads_may_miss_writes`");
+                format!("{min} to {n} if writes need {w}, or call `reads_may_miss_writes`");
             return Err(ConfigError::new("read", r, expected));
         }
         let writes_see_writes = write.intersects(&write)?;
@@ -164,9 +168,9 @@ fn check_rule(option: &'static str, rule: &QuorumRule, n: u8) -> Result<(), Conf
         return Ok(());
     }
     if let Some(need) = rule.count() {
-        return Err(ConfigError::new(option, need, alloc::format!("1 to {n}")));
+        return Err(ConfigError::new(option, need, format!("1 to {n}")));
     }
-    let expected = alloc::format!("a rule that replicas 0 to {} can meet", n - 1);
+    let expected = format!("a rule that replicas 0 to {} can meet", n - 1);
     Err(ConfigError::new(option, rule, expected))
 }
 

@@ -1,6 +1,5 @@
-use alloc::vec::Vec;
-use core::fmt;
-use core::ops::{BitAnd, BitOr, Sub};
+use std::ops::{BitAnd, BitOr, Sub};
+use std::{fmt, iter};
 
 use crate::ConfigError;
 
@@ -116,39 +115,12 @@ impl ReplicaSet {
     }
 
     /// Iterates over the replicas in ascending order.
-    pub const fn iter(self) -> ReplicaIter {
-        ReplicaIter(self)
-    }
-}
-
-/// Iterator over a [`ReplicaSet`], in ascending order.
-#[derive(Clone, Debug)]
-pub struct ReplicaIter(ReplicaSet);
-
-impl Iterator for ReplicaIter {
-    type Item = u8;
-
-    #[inline]
-    fn next(&mut self) -> Option<u8> {
-        let replica = self.0.lowest()?;
-        self.0.remove(replica);
-        Some(replica)
-    }
-
-    fn size_hint(&self) -> (usize, Option<usize>) {
-        let len = self.0.len() as usize;
-        (len, Some(len))
-    }
-}
-
-impl ExactSizeIterator for ReplicaIter {}
-
-impl IntoIterator for ReplicaSet {
-    type Item = u8;
-    type IntoIter = ReplicaIter;
-
-    fn into_iter(self) -> ReplicaIter {
-        self.iter()
+    pub fn iter(mut self) -> impl Iterator<Item = u8> + Clone {
+        iter::from_fn(move || {
+            let replica = self.lowest()?;
+            self.remove(replica);
+            Some(replica)
+        })
     }
 }
 
@@ -197,7 +169,7 @@ impl Sub for ReplicaSet {
 /// Formats the set as `{0, 2}`.
 impl fmt::Display for ReplicaSet {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_set().entries(*self).finish()
+        f.debug_set().entries(self.iter()).finish()
     }
 }
 

@@ -1,9 +1,8 @@
 mod analysis;
 mod intersection;
 
-use alloc::sync::Arc;
-use alloc::vec::Vec;
-use core::fmt;
+use std::fmt;
+use std::sync::Arc;
 
 use crate::{ConfigError, ReplicaSet};
 
@@ -102,7 +101,7 @@ impl QuorumRule {
             return Err(ConfigError::new("weights", sum, "a sum of at most 65535"));
         }
         if need == 0 || need > sum {
-            let expected = alloc::format!("1 to {sum}, the sum of the weights");
+            let expected = format!("1 to {sum}, the sum of the weights");
             return Err(ConfigError::new("need", need, expected));
         }
         let tree = Threshold { need, parts };
@@ -150,7 +149,6 @@ impl QuorumRule {
     }
 
     /// Returns whether `replicas` are a quorum.
-    #[inline]
     pub fn is_met(&self, replicas: ReplicaSet) -> bool {
         match &self.0 {
             Form::Count { of, need } => (replicas & *of).len() >= u32::from(*need),
@@ -198,7 +196,7 @@ impl QuorumRule {
             }
             Form::Tree(_) => {
                 let all_joining = Self::at_least(joining.len() as u8, joining);
-                let parts = alloc::vec![(1, self.clone()), (1, all_joining)];
+                let parts = vec![(1, self.clone()), (1, all_joining)];
                 Self(Form::Tree(Arc::new(Threshold { need: 2, parts })))
             }
         }

@@ -1,18 +1,16 @@
 //! Serialization as text in human-readable formats and as numbers or bytes in binary ones. Deserialization
 //! checks everything that the constructors check.
 
-use alloc::string::String;
-use alloc::vec::Vec;
-use core::fmt::Display;
-use core::str::FromStr;
+use std::fmt::Display;
+use std::str::FromStr;
 
+use ::serde::de::{Deserializer, Error};
+use ::serde::ser::Serializer;
 use ::serde::{Deserialize, Serialize};
-use serde_core::de::{Deserializer, Error};
-use serde_core::ser::Serializer;
 
 use crate::{
-    ActorId, ConsistencyLevel, Dot, DvvSet, HlcTime, Member, Quorum, QuorumRule, ReplicaSet,
-    VectorClock, View,
+    ActorId, ConsistencyLevel, Dot, DvvSet, HlcTime, Member, QuorumRule, ReplicaSet, VectorClock,
+    View,
 };
 
 fn parse<'de, D: Deserializer<'de>, T: FromStr<Err: Display>>(from: D) -> Result<T, D::Error> {
@@ -32,8 +30,7 @@ impl<A: Ord + Copy + Into<u64> + From<u64>> Serialize for VectorClock<A> {
 impl<'de, A: Ord + Copy + Into<u64> + From<u64>> Deserialize<'de> for VectorClock<A> {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         if from.is_human_readable() {
-            // Unlike `parse`, accept any number of actors: this is stored data, not a client's header.
-            return Self::from_text(&String::deserialize(from)?).map_err(D::Error::custom);
+            return parse(from);
         }
         Self::from_bytes(&Vec::deserialize(from)?).map_err(D::Error::custom)
     }
@@ -86,7 +83,7 @@ impl<'de> Deserialize<'de> for ActorId {
 /// Serializes the set as a list of replica numbers.
 impl Serialize for ReplicaSet {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_seq(*self)
+        self.iter().collect::<Vec<_>>().serialize(serializer)
     }
 }
 
@@ -133,41 +130,6 @@ impl<'de> Deserialize<'de> for QuorumRule {
             None => Self::threshold(need, parts).map_err(D::Error::custom),
             Some(_) => Err(D::Error::custom("invalid rule: expected either `of` or `parts`")),
         }
-    }
-}
-
-#[derive(Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct QuorumForm {
-    replicas: u8,
-    read: QuorumRule,
-    write: QuorumRule,
-    #[serde(default)]
-    reads_may_miss_writes: bool,
-}
-
-/// Serializes the quorum as `{"replicas": 3, "read": rule, "write": rule, "reads_may_miss_writes": false}`. The
-/// last field is optional.
-impl Serialize for Quorum {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        QuorumForm {
-            replicas: self.replicas(),
-            read: self.read_rule().clone(),
-            write: self.write_rule().clone(),
-            reads_may_miss_writes: !self.reads_see_writes(),
-        }
-        .serialize(serializer)
-    }
-}
-
-impl<'de> Deserialize<'de> for Quorum {
-    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        let form = QuorumForm::deserialize(from)?;
-        let mut builder = Self::builder(form.replicas).read_rule(form.read).write_rule(form.write);
-        if form.reads_may_miss_writes {
-            builder = builder.reads_may_miss_writes();
-        }
-        builder.build().map_err(D::Error::custom)
     }
 }
 

@@ -1,54 +1,56 @@
-use core::fmt::Display;
-use core::time::Duration;
+use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::time::Duration;
 
 use thiserror::Error;
 use voussoir_core::{Nanos, duration};
 
-use crate::{ConfigError, ReplicaSet};
+use crate::ConfigError;
 
 /// Decides when a tombstone, the mark of a deleted key, can be removed.
 ///
 /// If it is removed too early, a replica that was down during the deletion returns with the old value, and
-/// **the deleted key comes back**. There are two safe ways:
+/// **the deleted key comes back**. So a replica keeps a tombstone until both of these hold:
 ///
-/// * [`check_at`](Self::check_at): all replicas have the tombstone, and no hint with the old value can be
-///   left.
-/// * [`check_age_at`](Self::check_age_at): the tombstone is older than the grace period. This is safe only if
-///   replicas that were down for longer are wiped before they return, and if anti-entropy covers all keys
-///   once per grace period.
+/// * It is older than the grace period, so that no hint or message with the old value is left.
+/// * Anti-entropy has copied it to every other replica. Report each complete repair with
+///   [`on_repaired`](Self::on_repaired).
+///
+/// While a replica is down or cut off, the others keep their tombstones, however long that takes. The collector
+/// need not be stored: after a restart, it waits for the next repairs.
 ///
 /// If a key is written again after its tombstone was removed, call
 /// [`DvvSet::count_from`](crate::DvvSet::count_from) first.
 ///
 /// ```
 /// # mod voussoir { pub mod quorum { pub use voussoir_quorum::*; } }
-/// use voussoir::quorum::{Nanos, ReplicaSet, TombstoneGc};
+/// use voussoir::quorum::{Nanos, TombstoneGc};
 ///
-/// let gc = TombstoneGc::default();
-/// let all = ReplicaSet::first(3);
-/// let (deleted, now) = (Nanos::ZERO, Nanos::from_secs(4 * 3600));
-/// assert!(gc.check_at(now, deleted, ReplicaSet::from([0, 1]), all).is_err()); // replica 2 may have the value
-/// assert!(gc.check_at(now, deleted, all, all).is_ok());
+/// let day = |days: u64| Nanos::from_secs(days * 24 * 3600);
+/// let mut gc = TombstoneGc::default(); // on node "a", which stores a tombstone on day 1
+/// gc.on_repaired("b", day(2));
+/// assert!(gc.check_at(day(30), day(1), &["b", "c"]).is_err()); // "c" may have the value
+/// gc.on_repaired("c", day(30));
+/// assert!(gc.check_at(day(31), day(1), &["b", "c"]).is_ok());
 /// ```
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct TombstoneGc {
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TombstoneGc<N> {
     grace: Duration,
-    hint_window: Duration,
+    /// For each node, when its last complete repair began.
+    repaired: BTreeMap<N, Nanos>,
 }
 
 /// Why a tombstone cannot be removed yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
-pub enum TombstoneKept {
-    /// Some replicas may still have the value.
-    #[error("tombstone missing: only {holders} of {replicas} have it")]
-    NotEverywhere {
-        /// The replicas that have the tombstone.
-        holders: ReplicaSet,
-        /// All replicas of the key.
-        replicas: ReplicaSet,
+pub enum TombstoneKept<N> {
+    /// A replica may still have the value.
+    #[error("tombstone not copied: no repair of {node} since it was stored")]
+    NotRepaired {
+        /// The replica.
+        node: N,
     },
-    /// A hint or a replica that is down may still have the value.
+    /// A hint or a message may still have the value.
     #[error("tombstone too young: it can be removed in {}", in_seconds(*remaining))]
     TooYoung {
         /// How long to keep the tombstone.
@@ -56,8 +58,8 @@ pub enum TombstoneKept {
     },
 }
 
-impl TombstoneGc {
-    /// Creates a collector with a grace period for tombstones, and the [window](crate::HintStoreConfig::window)
+impl<N: Ord + Clone> TombstoneGc<N> {
+    /// Creates a collector with a grace period for tombstones, and the [window](crate::HintStore::window)
     /// of the hints.
     ///
     /// # Errors
@@ -67,14 +69,21 @@ impl TombstoneGc {
     pub fn new(grace: Duration, hint_window: Duration) -> Result<Self, ConfigError> {
         if grace <= hint_window {
             let window = duration::text(hint_window);
-            let expected = alloc::format!("more than {window}, the window of the hints");
+            let expected = format!("more than {window}, the window of the hints");
             return Err(ConfigError::new("grace", duration::text(grace), expected));
         }
-        Ok(Self { grace, hint_window })
+        Ok(Self { grace, repaired: BTreeMap::new() })
     }
 
-    /// Checks whether a tombstone that `holders` are known to have can be removed. `replicas` are all replicas
-    /// of the key, including those that are joining or leaving.
+    /// Reports that `node` has received everything that this replica had for it when the repair `began`.
+    pub fn on_repaired(&mut self, node: N, began: Nanos) {
+        self.repaired.insert(node, began);
+    }
+
+    /// Checks whether a tombstone can be removed.
+    ///
+    /// `stored` is when this replica stored it, which can be long after the deletion. `others` are the other
+    /// replicas of the key, including those that are joining or leaving.
     ///
     /// # Errors
     ///
@@ -82,43 +91,29 @@ impl TombstoneGc {
     pub fn check_at(
         &self,
         now: Nanos,
-        deleted: Nanos,
-        holders: ReplicaSet,
-        replicas: ReplicaSet,
-    ) -> Result<(), TombstoneKept> {
-        if !replicas.is_subset(holders) {
-            return Err(TombstoneKept::NotEverywhere { holders: holders & replicas, replicas });
+        stored: Nanos,
+        others: &[N],
+    ) -> Result<(), TombstoneKept<N>> {
+        if let Some(remaining) = self.grace.checked_sub(now.saturating_duration_since(stored)) {
+            return Err(TombstoneKept::TooYoung { remaining });
         }
-        check_older(now, deleted, self.hint_window)
-    }
-
-    /// Checks whether a tombstone can be removed because of its age alone.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if the tombstone is within the grace period.
-    pub fn check_age_at(&self, now: Nanos, deleted: Nanos) -> Result<(), TombstoneKept> {
-        check_older(now, deleted, self.grace)
+        let lacks_it = |node: &&N| self.repaired.get(node).is_none_or(|&began| began <= stored);
+        match others.iter().find(lacks_it) {
+            Some(node) => Err(TombstoneKept::NotRepaired { node: node.clone() }),
+            None => Ok(()),
+        }
     }
 }
 
-impl Default for TombstoneGc {
-    /// Uses the defaults of Cassandra: a grace period of 10 days and a window of 3 h for hints.
+/// Uses the grace period of Cassandra, 10 days.
+impl<N> Default for TombstoneGc<N> {
     fn default() -> Self {
-        Self { grace: Duration::from_secs(240 * 3600), hint_window: Duration::from_secs(3 * 3600) }
+        Self { grace: Duration::from_secs(240 * 3600), repaired: BTreeMap::new() }
     }
 }
 
 /// Formats a duration in whole seconds, rounded up.
 fn in_seconds(duration: Duration) -> impl Display {
-    let seconds = duration.as_secs() + u64::from(duration.subsec_nanos() > 0);
+    let seconds = duration.as_secs().saturating_add((duration.subsec_nanos() > 0).into());
     duration::text(Duration::from_secs(seconds))
-}
-
-fn check_older(now: Nanos, deleted: Nanos, than: Duration) -> Result<(), TombstoneKept> {
-    let age = now.saturating_duration_since(deleted);
-    if age > than {
-        return Ok(());
-    }
-    Err(TombstoneKept::TooYoung { remaining: than.saturating_sub(age) })
 }

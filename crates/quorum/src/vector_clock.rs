@@ -1,33 +1,35 @@
 pub(crate) mod codec;
 
-use alloc::borrow::ToOwned;
-use core::borrow::Borrow;
-use core::cmp::Ordering;
-use core::fmt;
+use std::borrow::Borrow;
+use std::cmp::Ordering;
+use std::fmt;
 
 use smallvec::SmallVec;
 
-use crate::{ActorId, Causality, CounterOverflow, Dot};
+use crate::{ActorId, CounterOverflow, Dot};
 
 /// A version vector: how many writes of each actor a version has seen.
+///
+/// `a < b` means that `b` has seen all writes of `a`, and more. If `partial_cmp` returns `None`, the versions are
+/// concurrent: each has seen a write that the other has not.
 ///
 /// Let the replicas count, not the clients: the clock of a key then stays as short as its list of
 /// replicas. The clock contains no time, and an actor with counter 0 is the same as no entry.
 ///
 /// An actor is anything that can be ordered and cloned: an [`ActorId`], a `u64`, or a `String`. Clocks
 /// of up to four actors are stored inline, in 72 bytes if an actor takes 8 bytes. Larger clocks use one
-/// heap allocation. Lookups take logarithmic time, all other operations time linear in the number of
+/// heap allocation. Lookups take logarithmic time, all other operations at most O(n log n) for n
 /// actors.
 ///
 /// ```
 /// # mod voussoir { pub mod quorum { pub use voussoir_quorum::*; } }
-/// use voussoir::quorum::{Causality, Dot, VectorClock};
+/// use voussoir::quorum::{Dot, VectorClock};
 ///
 /// let mut a = VectorClock::<String>::new();
 /// assert_eq!(a.increment("eu-1")?, Dot::new("eu-1".to_owned(), 1));
 /// let mut b = a.clone();
 /// b.increment("us-1")?;
-/// assert_eq!(a.compare(&b), Causality::Before);
+/// assert!(a < b);
 /// a.merge(&b);
 /// assert_eq!(a, b);
 /// assert_eq!(a.get("us-1"), 1);
@@ -95,15 +97,12 @@ impl<A: Ord + Clone> VectorClock<A> {
     /// Marks everything that `other` has seen as seen.
     #[inline]
     pub fn merge(&mut self, other: &Self) {
-        // The clocks of one key usually name the same actors.
-        let same_actors = self.dots.len() == other.dots.len()
-            && self.dots.iter().zip(&other.dots).all(|(ours, theirs)| ours.actor == theirs.actor);
-        if same_actors {
+        if self.has_actors_of(other) {
             for (ours, theirs) in self.dots.iter_mut().zip(&other.dots) {
                 ours.counter = ours.counter.max(theirs.counter);
             }
         } else {
-            other.dots.iter().for_each(|dot| self.observe(dot));
+            *self = self.iter().chain(other).cloned().collect();
         }
     }
 
@@ -122,29 +121,6 @@ impl<A: Ord + Clone> VectorClock<A> {
         Self { dots: self.dots.iter().filter(|dot| !other.contains(dot)).cloned().collect() }
     }
 
-    /// Returns how this clock relates to `other`.
-    #[inline]
-    pub fn compare(&self, other: &Self) -> Causality {
-        if self.dots.len() != other.dots.len() {
-            return self.compare_by_actor(other);
-        }
-        let (mut ahead, mut behind) = (false, false);
-        for (ours, theirs) in self.dots.iter().zip(&other.dots) {
-            if ours.actor != theirs.actor {
-                return self.compare_by_actor(other);
-            }
-            ahead |= ours.counter > theirs.counter;
-            behind |= ours.counter < theirs.counter;
-        }
-        Causality::new(ahead, behind)
-    }
-
-    /// Returns whether this clock has seen everything that `other` has seen.
-    #[inline]
-    pub fn descends(&self, other: &Self) -> bool {
-        matches!(self.compare(other), Causality::Equal | Causality::After)
-    }
-
     /// Removes an actor and returns its last dot.
     ///
     /// **Remove only actors that will never write again**, and only when no replica, hint, or client
@@ -159,7 +135,7 @@ impl<A: Ord + Clone> VectorClock<A> {
     }
 
     /// Iterates over the last dot of each actor, sorted by actor.
-    pub fn iter(&self) -> core::slice::Iter<'_, Dot<A>> {
+    pub fn iter(&self) -> std::slice::Iter<'_, Dot<A>> {
         self.dots.iter()
     }
 
@@ -182,11 +158,19 @@ impl<A: Ord + Clone> VectorClock<A> {
         self.dots.binary_search_by(|dot| dot.actor.borrow().cmp(actor))
     }
 
-    /// Compares clocks that name different actors.
-    #[cold]
-    fn compare_by_actor(&self, other: &Self) -> Causality {
-        let is_ahead = |one: &Self, other: &Self| one.dots.iter().any(|dot| !other.contains(dot));
-        Causality::new(is_ahead(self, other), is_ahead(other, self))
+    /// Returns whether this clock has seen a write that `other` has not.
+    #[inline]
+    fn is_ahead_of(&self, other: &Self) -> bool {
+        if self.has_actors_of(other) {
+            return self.iter().zip(other).any(|(ours, theirs)| ours.counter > theirs.counter);
+        }
+        self.iter().any(|dot| !other.contains(dot))
+    }
+
+    /// The clocks of one key usually name the same actors, and then need no lookups.
+    #[inline]
+    fn has_actors_of(&self, other: &Self) -> bool {
+        self.len() == other.len() && self.iter().zip(other).all(|(a, b)| a.actor == b.actor)
     }
 }
 
@@ -207,22 +191,31 @@ impl<A: Ord + Clone> Default for VectorClock<A> {
 /// Orders clocks by what they have seen. Concurrent clocks have no order.
 impl<A: Ord + Clone> PartialOrd for VectorClock<A> {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        self.compare(other).into()
+        match (self.is_ahead_of(other), other.is_ahead_of(self)) {
+            (false, false) => Some(Ordering::Equal),
+            (false, true) => Some(Ordering::Less),
+            (true, false) => Some(Ordering::Greater),
+            (true, true) => None,
+        }
     }
 }
 
 /// Creates a clock that has seen all these dots and the earlier writes of their actors.
 impl<A: Ord + Clone> FromIterator<Dot<A>> for VectorClock<A> {
     fn from_iter<I: IntoIterator<Item = Dot<A>>>(dots: I) -> Self {
-        let mut clock = Self::new();
-        dots.into_iter().for_each(|dot| clock.observe(&dot));
-        clock
+        // Inserting the dots one by one would take quadratic time, and clients choose their number.
+        let mut dots: SmallVec<[Dot<A>; 4]> =
+            dots.into_iter().filter(|dot| dot.counter > 0).collect();
+        dots.sort_by(|a, b| a.actor.cmp(&b.actor).then(b.counter.cmp(&a.counter)));
+        dots.dedup_by(|a, b| a.actor == b.actor);
+        dots.shrink_to_fit();
+        Self { dots }
     }
 }
 
 impl<'a, A> IntoIterator for &'a VectorClock<A> {
     type Item = &'a Dot<A>;
-    type IntoIter = core::slice::Iter<'a, Dot<A>>;
+    type IntoIter = std::slice::Iter<'a, Dot<A>>;
 
     fn into_iter(self) -> Self::IntoIter {
         self.dots.iter()

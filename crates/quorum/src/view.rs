@@ -1,10 +1,13 @@
-use alloc::vec::Vec;
-use core::fmt;
+use std::fmt;
+use std::hash::Hasher;
+
+use siphasher::sip::SipHasher13;
 
 /// The state of a [`Member`]. Within an incarnation, a member only moves to later states.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(::serde::Serialize, ::serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
+#[non_exhaustive]
 pub enum MemberState {
     /// Receives writes and existing data. Its replies to reads count only in addition to those of the full
     /// members.
@@ -20,6 +23,7 @@ pub enum MemberState {
 /// A node of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(::serde::Serialize, ::serde::Deserialize))]
+#[non_exhaustive]
 pub struct Member<N> {
     /// The id of the node.
     pub node: N,
@@ -85,6 +89,28 @@ impl<N: Ord + Clone> View<N> {
             changed |= self.set(node.clone(), *incarnation, *state);
         }
         changed
+    }
+
+    /// Returns a hash of all members and their states, to send with each request.
+    ///
+    /// A coordinator with an old view asks the wrong replicas: its reads miss writes, and other reads miss its
+    /// writes. So a replica refuses a request with another version than its own. Both nodes then
+    /// [merge](Self::merge) each other's views, and the coordinator makes a new plan.
+    ///
+    /// Versions have no order, because each of two views can know a change that the other lacks. They depend on
+    /// the text of the nodes, and not on the platform. The call takes O(members), so keep the result.
+    pub fn version(&self) -> u64
+    where
+        N: fmt::Display,
+    {
+        let mut hasher = SipHasher13::new();
+        for Member { node, incarnation, state } in &self.members {
+            hasher.write(node.to_string().as_bytes());
+            // No text contains the byte 0xFF.
+            hasher.write(&[0xFF, *state as u8]);
+            hasher.write(&incarnation.to_le_bytes());
+        }
+        hasher.finish()
     }
 
     /// Returns the state of a node.

@@ -3,8 +3,6 @@
 //! A message is a byte for its kind, the content, and a checksum of 4 bytes. Every value has exactly one
 //! encoding: integers are LEB128 varints of minimal length.
 
-use alloc::vec::Vec;
-
 use thiserror::Error;
 
 const CHECKSUM_LEN: usize = 4;
@@ -37,12 +35,6 @@ pub enum DecodeError {
         at: usize,
         /// The rule that the content breaks.
         expected: &'static str,
-    },
-    /// The text names more actors than a key has replicas.
-    #[error("too many actors: expected at most {max}")]
-    TooManyActors {
-        /// The maximum number of actors.
-        max: usize,
     },
     /// The text is not base64url without padding.
     #[error("invalid base64url at character {at}")]

@@ -39,7 +39,7 @@ impl Topology {
         let present = view.members().iter().filter(|member| member.state != MemberState::Gone);
         let ring = Ring::builder().nodes(present.map(|member| member.node.to_string()));
         let ring = ring.vnodes(VNODES).build()?;
-        let version = RingLayout::Absolute.hash(&postcard::to_allocvec(&view)?);
+        let version = view.version();
         Ok(Self { view, ring, version })
     }
 

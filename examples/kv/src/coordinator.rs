@@ -7,7 +7,7 @@ use bytes::Bytes;
 use tokio::sync::oneshot;
 use voussoir::quorum::{
     ConfigError, DvvSet, Hints, HlcTime, Nanos, QueryStep, Quorum, ReadMode, ReadOutcome,
-    ReadReply, ReadRequest, ReplicaPlan, Stamp, Topology as Zones, WriteOutcome, WriteReply,
+    ReadReply, ReplicaPlan, Stamp, WriteOutcome, WriteReply,
 };
 
 use crate::cluster::{NodeId, REPLICAS, position};
@@ -31,10 +31,10 @@ impl Consistency {
     ///
     /// Returns an error if a level needs more replicas than there are.
     pub(crate) fn quorum(self) -> Result<(Quorum, ReadMode), ConfigError> {
-        let zones = Zones::new([""; REPLICAS as usize], "")?;
+        let zones = [""; REPLICAS as usize];
         let quorum = Quorum::builder(REPLICAS)
-            .read_rule(self.read.read_rule(&zones)?)
-            .write_rule(self.write.write_rule(&zones)?)
+            .read_rule(self.read.read_rule(&zones, "")?)
+            .write_rule(self.write.write_rule(&zones, "")?)
             .reads_may_miss_writes()
             .build()?;
         let strong = quorum.reads_see_writes();
@@ -66,17 +66,15 @@ impl Node {
         let node = Arc::clone(self);
         // A task of its own, because repairs continue after the answer.
         tokio::spawn(async move {
-            let send = |replica, request: ReadRequest<'_, DvvSet<Item>>| {
-                let request = match request {
-                    ReadRequest::Store(newest) => {
+            let send = |replica, repair: Option<&DvvSet<Item>>| {
+                let request = match repair {
+                    Some(newest) => {
                         node.repairs.fetch_add(1, Ordering::Relaxed);
                         Request::Store(vec![(key.clone(), Record(newest.clone()))])
                     }
-                    request => {
-                        Request::Read { key: key.clone(), values: request == ReadRequest::Value }
-                    }
+                    None => Request::Read { key: key.clone(), values: true },
                 };
-                node.ask_replica(plan.nodes()[usize::from(replica)], request)
+                node.ask_replica(plan[replica], request)
             };
             // The client may have left.
             let done = |outcome, newest: Option<&_>| drop(result.send((outcome, newest.cloned())));
@@ -131,7 +129,7 @@ impl Node {
                 let mut query = plan.query_op::<DvvSet<Item>>(&quorum)?;
                 let send = |replica: u8| {
                     let request = Request::Read { key: key.clone(), values: false };
-                    self.ask_replica(plan.nodes()[usize::from(replica)], request)
+                    self.ask_replica(plan[replica], request)
                 };
                 if query.run(self.cluster.up(&plan), send).await != QueryStep::Write {
                     return Err(unavailable("too few replicas answer"));
@@ -181,7 +179,7 @@ impl Node {
         let node = Arc::clone(self);
         tokio::spawn(async move {
             let send = |replica, _| {
-                let to = plan.nodes()[usize::from(replica)];
+                let to = plan[replica];
                 let request = Request::Store(vec![(key.clone(), record.clone())]);
                 let node = Arc::clone(&node);
                 async move {
@@ -200,8 +198,7 @@ impl Node {
             let done = |outcome| result.send(outcome).unwrap_or(());
             write.run(node.cluster.up(&plan), send, done).await;
             let (now, bytes) = (Nanos::from_millis(millis()), key.len() + HINT);
-            for replica in write.missing() {
-                let target = plan.nodes()[usize::from(replica)];
+            for &target in plan.nodes_of(write.missing()) {
                 // If there is no room, the nodes find the difference when they compare their data.
                 let _ = node.hints.lock().push_at(now, target, key.clone(), bytes);
             }
@@ -217,6 +214,10 @@ impl Node {
         let node = Arc::clone(self);
         async move {
             match node.ask(to, request).await {
+                // The repair would spread a record from the future.
+                Ok(Response::Record(Some(record))) if node.clock.check(record.time()).is_err() => {
+                    ReadReply::Failed
+                }
                 Ok(Response::Record(record)) => ReadReply::Found(record.map(|record| record.0)),
                 Ok(Response::Stored) => ReadReply::Stored,
                 Ok(_) | Err(_) => ReadReply::Failed,

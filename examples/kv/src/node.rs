@@ -15,9 +15,7 @@ use parking_lot::Mutex;
 use service::{Running, Shutdown};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::sync::Semaphore;
-use voussoir::quorum::{
-    HintStore, HintStoreConfig, Hlc, MemberState, MerkleNode, Nanos, TombstoneGc, View,
-};
+use voussoir::quorum::{HintStore, Hlc, MemberState, MerkleNode, Nanos, TombstoneGc, View};
 
 use crate::cluster::{Cluster, NodeId, REPLICAS, position};
 use crate::item::Record;
@@ -31,6 +29,9 @@ type Serve = fn(Arc<Node>, TcpStream) -> BoxFuture<'static, io::Result<()>>;
 
 /// The number of records in one answer.
 const PAGE: usize = 256;
+
+/// The longest time that a hint is kept.
+const HINT_WINDOW: Duration = Duration::from_secs(3 * 3600);
 
 /// A node of the cluster.
 pub(crate) struct Node {
@@ -50,7 +51,7 @@ pub(crate) struct Node {
     pub(crate) running: Semaphore,
     /// How long the node remembers deleted keys.
     pub(crate) grace: Duration,
-    tombstones: TombstoneGc,
+    tombstones: TombstoneGc<NodeId>,
 }
 
 impl Node {
@@ -112,10 +113,11 @@ impl Node {
     ///
     /// # Errors
     ///
-    /// Returns an error if the disk fails.
+    /// Returns an error if the disk fails, or if a record is from the future: no node could overwrite it.
     pub(crate) async fn merge(&self, records: Vec<(Bytes, Record)>) -> Result<u64, Error> {
         let (mut last, mut changed) = (0, 0);
         for (key, record) in records {
+            self.clock.check(record.time())?;
             let is_obsolete = self.is_obsolete(&record);
             let ((), _, change) = self.store.update(&key, |ours| {
                 // Another replica may still have a tombstone that this one has removed.
@@ -133,7 +135,8 @@ impl Node {
     /// Returns whether all values were deleted or expired so long ago that every replica knows it.
     pub(crate) fn is_obsolete(&self, record: &Record) -> bool {
         let now = millis();
-        let is_old = |since| self.tombstones.check_age_at(Nanos::from_millis(now), since).is_ok();
+        // Only the age counts: a node that was down for longer refuses to start.
+        let is_old = |since| self.tombstones.check_at(Nanos::from_millis(now), since, &[]).is_ok();
         record.0.values().all(|item| item.dead_since(now).is_some_and(is_old))
     }
 
@@ -219,14 +222,14 @@ pub(crate) async fn start(me: NodeId, options: Kv) -> Result<Running, Error> {
             "this node was down for longer than --grace, so that deleted keys could come back";
         return Err(format!("{problem}; start it with an empty folder and --join").into());
     }
-    let window = HintStoreConfig::default().window.min(grace / 2);
+    let window = HINT_WINDOW.min(grace / 2);
     let node = Arc::new(Node {
         peers: Peers::new(Arc::clone(&cluster)),
         store,
-        clock: Hlc::builder().resume_from(opened.newest).build()?,
+        clock: Hlc::builder().build()?,
         recovering: (opened.crashed || !options.join.is_empty() && cluster.myself().is_none())
             .into(),
-        hints: Mutex::new(HintStore::new(HintStoreConfig { window, ..Default::default() })?),
+        hints: Mutex::new(HintStore::new().window(window)),
         repairs: AtomicU64::new(0),
         commands: AtomicU64::new(0),
         running: Semaphore::new(256),

@@ -172,7 +172,7 @@ impl Node {
         match me.state {
             MemberState::Joining => self.announce(me.incarnation, MemberState::Up).await,
             MemberState::Leaving | MemberState::Gone => self.leave().await,
-            MemberState::Up => {}
+            _ => {}
         }
     }
 

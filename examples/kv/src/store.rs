@@ -16,7 +16,7 @@ use fjall::{Database, Keyspace, KeyspaceCreateOptions, KvSeparationOptions, Pers
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
-use voussoir::quorum::{ActorId, DvvSet, HlcTime, MerkleTree, View};
+use voussoir::quorum::{ActorId, DvvSet, MerkleTree, View};
 
 use crate::Error;
 use crate::cluster::{Cluster, NodeId, Topology, position};
@@ -87,7 +87,6 @@ struct Trees {
 /// The data that a node stores about itself.
 #[derive(Serialize, Deserialize)]
 struct Saved {
-    actor: ActorId,
     view: View<NodeId>,
     /// When this was saved, in milliseconds since 1970.
     ran: u64,
@@ -100,8 +99,6 @@ struct Saved {
 pub(crate) struct Opened {
     /// Whether the node was not stopped properly, so that the disk may lack its last writes.
     pub(crate) crashed: bool,
-    /// The time of the last write.
-    pub(crate) newest: HlcTime,
     /// When the node was last running, in milliseconds since 1970, unless it is new.
     pub(crate) ran: Option<u64>,
 }
@@ -109,8 +106,8 @@ pub(crate) struct Opened {
 impl Store {
     /// Opens the store in a folder and starts the thread that writes.
     ///
-    /// After a crash, the node gets a new actor id. Other nodes may have a write of this node that its own
-    /// disk lacks, and the node must not use the number of that write again.
+    /// The node gets a new actor id. After a crash or with a restored backup, other nodes may have a write
+    /// of this node that its own disk lacks, and the node must not use the number of that write again.
     ///
     /// # Errors
     ///
@@ -129,13 +126,6 @@ impl Store {
         let saved = meta.get("node")?.map(|saved| postcard::from_bytes::<Saved>(&saved));
         let saved = saved.transpose()?;
         let crashed = saved.as_ref().is_some_and(|saved| !saved.stopped);
-        let actor = match &saved {
-            Some(Saved { actor, .. }) if crashed => {
-                actor.next_epoch().ok_or("this node has crashed too often")?
-            }
-            Some(saved) => saved.actor,
-            None => ActorId::new(rand::random::<u64>() >> 16, 0)?,
-        };
         if let Some(saved) = &saved {
             cluster.merge(&saved.view);
         }
@@ -144,7 +134,7 @@ impl Store {
             db,
             data,
             meta,
-            actor,
+            actor: ActorId::random(),
             cluster,
             queue: Mutex::default(),
             more: Condvar::new(),
@@ -154,14 +144,12 @@ impl Store {
             empty_tree: MerkleTree::new(TREE_DEPTH, *b"keys of voussoir")?,
         });
         store.save(false)?;
-        let mut newest = HlcTime::ZERO;
         store.each(|_, record| {
-            newest = newest.max(record.time());
             store.keys.fetch_add(record.exists().into(), Ordering::Relaxed);
         })?;
         let writer = Arc::clone(&store);
         thread::Builder::new().name("store".to_owned()).spawn(move || writer.write_batches())?;
-        Ok((store, Opened { crashed, newest, ran: saved.map(|saved| saved.ran) }))
+        Ok((store, Opened { crashed, ran: saved.map(|saved| saved.ran) }))
     }
 
     /// Returns the record of a key, as it is on the disk.
@@ -284,7 +272,7 @@ impl Store {
     /// Returns an error if the disk fails.
     pub(crate) fn save(&self, stopped: bool) -> Result<(), Error> {
         let view = self.cluster.topology().view.clone();
-        let saved = Saved { actor: self.actor, view, ran: millis(), stopped };
+        let saved = Saved { view, ran: millis(), stopped };
         self.meta.insert("node", postcard::to_allocvec(&saved)?)?;
         Ok(self.db.persist(PersistMode::SyncAll)?)
     }

@@ -1,5 +1,3 @@
-use alloc::vec::Vec;
-
 use super::DvvSet;
 use crate::Dot;
 use crate::vector_clock::codec::{read_clock, write_clock};

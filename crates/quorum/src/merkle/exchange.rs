@@ -1,7 +1,6 @@
-use alloc::collections::VecDeque;
-use alloc::vec::Vec;
-use core::iter;
-use core::ops::RangeInclusive;
+use std::collections::VecDeque;
+use std::iter;
+use std::ops::RangeInclusive;
 
 use super::{CHILDREN, MerkleNode, MerkleTree};
 use crate::ConfigError;
@@ -37,8 +36,7 @@ pub struct MerkleExchange {
 impl MerkleExchange {
     /// Starts an exchange with a replica whose tree has the root `root_there`.
     pub fn new(here: &MerkleTree, root_there: u128) -> Self {
-        let open =
-            if here.root() == root_there { Vec::new() } else { alloc::vec![MerkleNode::ROOT] };
+        let open = if here.root() == root_there { Vec::new() } else { vec![MerkleNode::ROOT] };
         Self { open, found: VecDeque::new() }
     }
 
@@ -93,7 +91,7 @@ impl MerkleTree {
         other: &Self,
     ) -> Result<impl Iterator<Item = RangeInclusive<u64>>, ConfigError> {
         if self.depth != other.depth {
-            let expected = alloc::format!("{}, the depth of the other tree", self.depth);
+            let expected = format!("{}, the depth of the other tree", self.depth);
             return Err(ConfigError::new("depth", other.depth, expected));
         }
         if self.secret != other.secret {

@@ -3,6 +3,7 @@ use crate::{Quorum, QuorumRule, ReplicaSet, Version};
 /// The next step of a [`QueryOp`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[must_use = "a query makes no progress unless its steps are carried out"]
+// Exhaustive, because a caller that ignored a new variant could lose data.
 pub enum QueryStep {
     /// Wait for the next event.
     Wait,

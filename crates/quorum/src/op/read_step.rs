@@ -1,4 +1,4 @@
-use core::fmt;
+use std::fmt;
 
 use crate::ReplicaSet;
 
@@ -10,9 +10,13 @@ use crate::ReplicaSet;
 /// | `RepairAsync` | yes, but not for long | after the read, a write to each replica that is behind |
 /// | `Monotonic` | no | the same writes before the read returns, if too few replicas have the newest version |
 /// | `Linearizable` | no, and the read sees all acknowledged writes | as `Monotonic`; writes start with a [`QueryOp`](crate::QueryOp) |
+///
+/// The last two modes return a version only when more than N − R replicas have it. So with R = 1, they need all
+/// replicas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(::serde::Serialize, ::serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
+#[non_exhaustive]
 pub enum ReadMode {
     /// Returns the newest version among the first replies and repairs nothing.
     Fast,
@@ -31,16 +35,12 @@ pub enum ReadMode {
 /// The next step of a [`ReadOp`](crate::ReadOp).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[must_use = "a read makes no progress unless its steps are carried out"]
+// Exhaustive, because a caller that ignored a new variant could lose data.
 pub enum ReadStep {
     /// Wait for the next event.
     Wait,
-    /// Ask these replicas.
-    Send {
-        /// Replicas to ask for the value. Report with [`on_reply`](crate::ReadOp::on_reply).
-        data: ReplicaSet,
-        /// Replicas to ask only for the version. Report with [`on_digest`](crate::ReadOp::on_digest).
-        digests: ReplicaSet,
-    },
+    /// Ask these replicas for the value. Report with [`on_reply`](crate::ReadOp::on_reply).
+    Send(ReplicaSet),
     /// Write the newest version to these replicas. The read waits for them: report with
     /// [`on_written_back`](crate::ReadOp::on_written_back) and [`on_fail`](crate::ReadOp::on_fail).
     WriteBack(ReplicaSet),
@@ -53,6 +53,7 @@ pub enum ReadStep {
 /// The outcome of a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[must_use = "the outcome says whether the read has a result"]
+// Exhaustive, because a caller that ignored a new variant could lose data.
 pub enum ReadOutcome {
     /// The result is the [newest](crate::ReadOp::newest) version.
     Found {

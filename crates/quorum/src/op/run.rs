@@ -1,27 +1,15 @@
-use alloc::boxed::Box;
-use alloc::vec::Vec;
-use core::future::poll_fn;
-use core::pin::Pin;
-use core::task::Poll;
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::task::Poll;
 
 use super::{
     QueryOp, QueryStep, ReadMode, ReadOp, ReadOutcome, ReadStep, WriteOp, WriteOutcome, WriteStep,
 };
 use crate::{ReplicaSet, Version};
 
-/// What [`ReadOp::run`] asks of a replica.
+/// The answer of a replica to a request of a read or a query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum ReadRequest<'a, S> {
-    /// Send the value.
-    Value,
-    /// Send only the version.
-    Digest,
-    /// Store this version, which is newer than the replica's own.
-    Store(&'a S),
-}
-
-/// The answer of a replica to a [`ReadRequest`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
 pub enum ReadReply<S> {
     /// The replica has this version of the key, or does not have the key.
     Found(Option<S>),
@@ -33,6 +21,7 @@ pub enum ReadReply<S> {
 
 /// The answer of a replica to a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
 pub enum WriteReply {
     /// The value is on the replica's disk.
     Stored,
@@ -93,7 +82,8 @@ impl WriteOp {
 impl<S: Version> ReadOp<S> {
     /// Runs the read in an async runtime, instead of reporting each event.
     ///
-    /// `send` sends a request to a replica and returns the answer. Each future must end, so use a timeout.
+    /// `send` asks a replica for its value and returns the answer. If its second argument is a version, it asks
+    /// the replica to store that version instead. Each future must end, so use a timeout.
     ///
     /// `done` receives the outcome and the [newest](Self::newest) version as soon as they are certain. The
     /// returned future continues until all replicas have answered and those that are behind are repaired,
@@ -101,7 +91,7 @@ impl<S: Version> ReadOp<S> {
     pub async fn run<F: Future<Output = ReadReply<S>>>(
         &mut self,
         up: ReplicaSet,
-        mut send: impl FnMut(u8, ReadRequest<'_, S>) -> F,
+        mut send: impl FnMut(u8, Option<&S>) -> F,
         done: impl FnOnce(ReadOutcome, Option<&S>),
     ) {
         let (mut done, mut replies) = (Some(done), InFlight::new());
@@ -111,9 +101,8 @@ impl<S: Version> ReadOp<S> {
         loop {
             let repair = match step {
                 ReadStep::Wait => ReplicaSet::EMPTY,
-                ReadStep::Send { data, digests } => {
-                    data.iter().for_each(|to| replies.push(to, send(to, ReadRequest::Value)));
-                    digests.iter().for_each(|to| replies.push(to, send(to, ReadRequest::Digest)));
+                ReadStep::Send(to) => {
+                    to.iter().for_each(|to| replies.push(to, send(to, None)));
                     ReplicaSet::EMPTY
                 }
                 ReadStep::WriteBack(to) | ReadStep::Repair(to) => to,
@@ -128,7 +117,7 @@ impl<S: Version> ReadOp<S> {
                 }
             };
             if let Some(newest) = self.newest() {
-                repair.iter().for_each(|to| replies.push(to, send(to, ReadRequest::Store(newest))));
+                repair.iter().for_each(|to| replies.push(to, send(to, Some(newest))));
                 repaired = repaired | repair;
             }
             let Some((replica, reply)) = replies.next().await else { return };

@@ -57,7 +57,6 @@ enum Phase {
 
 impl WriteOp {
     /// Creates a write to the replicas of `quorum`, without hints.
-    #[inline]
     pub fn new(quorum: &Quorum) -> Self {
         Self {
             rule: quorum.write_rule().clone(),
@@ -105,7 +104,6 @@ impl WriteOp {
     /// nothing.
     ///
     /// Returns [`WriteStep::Send`], or [`WriteOutcome::NotStored`] if too few replicas are up.
-    #[inline]
     pub fn start(&mut self, up: ReplicaSet) -> WriteStep {
         if self.phase != Phase::New {
             return WriteStep::Wait;
@@ -115,7 +113,7 @@ impl WriteOp {
         let end = self.first_fallback.saturating_add(self.max_fallbacks);
         self.spare = (ReplicaSet::first(end) - replicas) & up;
         self.sent = replicas & up;
-        for down in replicas - up {
+        for down in (replicas - up).iter() {
             self.use_fallback(down);
         }
         // Decide before anything is sent, so that a write that cannot succeed leaves no trace.
@@ -129,7 +127,6 @@ impl WriteOp {
     /// Reports that a replica has stored the value, or that a fallback has stored its hint.
     ///
     /// Acknowledge only what is on disk. Otherwise, a crash can lose a committed write.
-    #[inline]
     pub fn on_ack(&mut self, replica: u8) -> WriteStep {
         if !self.sent.contains(replica) || !self.acked.insert(replica) {
             return WriteStep::Wait;
@@ -168,7 +165,6 @@ impl WriteOp {
 
     /// Returns the replica for which a fallback stores a hint, or `None` if `replica` is not a fallback in
     /// use.
-    #[inline]
     pub fn hint_target(&self, replica: u8) -> Option<u8> {
         let index = replica.checked_sub(self.first_fallback)?;
         let used = self.sent.contains(replica);
@@ -218,24 +214,20 @@ impl WriteOp {
     }
 
     /// Returns the replicas that count towards the rule if `acked` have acknowledged the write.
-    #[inline]
     fn counted(&self, acked: ReplicaSet) -> ReplicaSet {
         if self.hints == Hints::Count { acked | self.hint_targets(acked) } else { acked }
     }
 
     /// Returns the replicas for which these fallbacks store hints.
-    #[cold]
     fn hint_targets(&self, fallbacks: ReplicaSet) -> ReplicaSet {
         fallbacks.iter().filter_map(|fallback| self.hint_target(fallback)).collect()
     }
 
     /// Returns the replicas that can still come to count.
-    #[inline]
     fn reachable(&self) -> ReplicaSet {
         self.counted(self.sent - self.refused - self.failed)
     }
 
-    #[inline]
     fn decide(&mut self) -> WriteStep {
         if self.phase != Phase::Waiting {
             return WriteStep::Wait;
@@ -252,7 +244,6 @@ impl WriteOp {
     }
 
     /// Returns the outcome of a write that too few replicas have acknowledged.
-    #[cold]
     fn uncommitted(&self) -> WriteOutcome {
         let (acked, hinted, refused) = (self.acked, self.hinted, self.refused);
         if self.sent == refused {
@@ -261,7 +252,6 @@ impl WriteOp {
         WriteOutcome::Indeterminate { acked, hinted, unknown: self.sent - acked - refused }
     }
 
-    #[inline]
     fn finish(&mut self, outcome: WriteOutcome) -> WriteStep {
         self.phase = Phase::Done;
         WriteStep::Done(outcome)

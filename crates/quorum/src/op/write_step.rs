@@ -1,10 +1,11 @@
-use core::fmt;
+use std::fmt;
 
 use crate::ReplicaSet;
 
 /// The next step of a [`WriteOp`](crate::WriteOp).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[must_use = "a write makes no progress unless its steps are carried out"]
+// Exhaustive, because a caller that ignored a new variant could lose data.
 pub enum WriteStep {
     /// Wait for the next event.
     Wait,
@@ -18,6 +19,7 @@ pub enum WriteStep {
 /// The outcome of a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[must_use = "a write that timed out may still take effect"]
+// Exhaustive, because a caller that ignored a new variant could lose data.
 pub enum WriteOutcome {
     /// Enough replicas have stored the value.
     Committed {
@@ -51,6 +53,7 @@ pub enum WriteOutcome {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(::serde::Serialize, ::serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
+#[non_exhaustive]
 pub enum Hints {
     /// No hints.
     #[default]

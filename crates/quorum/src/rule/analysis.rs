@@ -3,8 +3,7 @@
 //! If no replica occurs in two parts of a rule, the results follow from those of the parts by dynamic
 //! programming over the weights. Otherwise, every set of replicas is tried.
 
-use alloc::sync::Arc;
-use alloc::vec;
+use std::sync::Arc;
 
 use super::{Form, QuorumRule, Threshold};
 use crate::ReplicaSet;
@@ -69,8 +68,8 @@ impl QuorumRule {
             Form::Tree(_) => {
                 let all = self.replicas();
                 let probability = |set: ReplicaSet| {
-                    let down = libm::pow(1.0 - up, f64::from((all - set).len()));
-                    libm::pow(up, f64::from(set.len())) * down
+                    let down = (1.0 - up).powf(f64::from((all - set).len()));
+                    up.powf(f64::from(set.len())) * down
                 };
                 self.subsets().filter(|set| self.is_met(*set)).map(probability).sum()
             }
@@ -96,7 +95,7 @@ impl QuorumRule {
     pub(super) fn subsets(&self) -> impl Iterator<Item = ReplicaSet> {
         let all = self.replicas().to_bits();
         let mut next = Some(0_u64);
-        core::iter::from_fn(move || {
+        std::iter::from_fn(move || {
             let set = next?;
             // Adding 1 with the bits outside `all` set carries to the next subset of `all`.
             let following = (set | !all).wrapping_add(1) & all;

@@ -1,5 +1,3 @@
-use alloc::vec;
-
 use super::{Form, QuorumRule, Threshold};
 use crate::{ConfigError, ReplicaSet};
 

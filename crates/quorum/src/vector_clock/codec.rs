@@ -1,7 +1,5 @@
-use alloc::string::String;
-use alloc::vec::Vec;
-use core::fmt;
-use core::str::FromStr;
+use std::fmt;
+use std::str::FromStr;
 
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
@@ -13,7 +11,6 @@ use crate::wire::{DecodeError, Reader, Writer};
 const KIND: u8 = 0x11;
 /// The size of an entry: 8 bytes for the actor and 1 to 10 bytes for the counter.
 const MIN_ENTRY: usize = 9;
-const MAX_ENTRY: usize = 18;
 
 /// Bytes and text, for clocks whose actors are [`ActorId`](crate::ActorId)s or `u64`s.
 ///
@@ -26,7 +23,8 @@ const MAX_ENTRY: usize = 18;
 /// three replicas, it has 44 characters as long as the counters are below 128.
 ///
 /// The checksum finds accidental changes, not forgeries. If clients may not choose their context,
-/// authenticate the text, or check that [`iter`](Self::iter) returns only known actors.
+/// authenticate the text, or check that [`iter`](Self::iter) returns only known actors. A clock can have any
+/// number of actors, so also limit the length of the text that you accept.
 ///
 /// ```
 /// # mod voussoir { pub mod quorum { pub use voussoir_quorum::*; } }
@@ -40,10 +38,6 @@ const MAX_ENTRY: usize = 18;
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 impl<A: Ord + Copy + Into<u64> + From<u64>> VectorClock<A> {
-    /// The maximum number of actors in a clock parsed from text, which is far more than a key has
-    /// replicas. Clocks read from bytes have no limit.
-    pub const MAX_TEXT_ACTORS: usize = 64;
-
     /// Encodes the clock as bytes.
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut writer = Writer::new(KIND);
@@ -62,9 +56,12 @@ impl<A: Ord + Copy + Into<u64> + From<u64>> VectorClock<A> {
         reader.finish()?;
         Ok(clock)
     }
+}
 
-    /// Decodes a clock from text with any number of actors.
-    pub(crate) fn from_text(text: &str) -> Result<Self, DecodeError> {
+impl<A: Ord + Copy + Into<u64> + From<u64>> FromStr for VectorClock<A> {
+    type Err = DecodeError;
+
+    fn from_str(text: &str) -> Result<Self, DecodeError> {
         let bytes = BASE64_URL_SAFE_NO_PAD.decode(text).map_err(|error| {
             use base64::DecodeError::{
                 InvalidByte, InvalidLastSymbol, InvalidLength, InvalidPadding,
@@ -75,21 +72,6 @@ impl<A: Ord + Copy + Into<u64> + From<u64>> VectorClock<A> {
             }
         })?;
         Self::from_bytes(&bytes)
-    }
-}
-
-impl<A: Ord + Copy + Into<u64> + From<u64>> FromStr for VectorClock<A> {
-    type Err = DecodeError;
-
-    fn from_str(text: &str) -> Result<Self, DecodeError> {
-        // Check the length before decoding, because a client can send a header of any length.
-        let max_bytes = 1 + 1 + Self::MAX_TEXT_ACTORS * MAX_ENTRY + 4;
-        let too_many = DecodeError::TooManyActors { max: Self::MAX_TEXT_ACTORS };
-        if text.len() > max_bytes.div_ceil(3) * 4 {
-            return Err(too_many);
-        }
-        let clock = Self::from_text(text)?;
-        if clock.len() > Self::MAX_TEXT_ACTORS { Err(too_many) } else { Ok(clock) }
     }
 }
 

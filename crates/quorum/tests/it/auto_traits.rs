@@ -1,11 +1,10 @@
 //! Public types are `Send` and `Sync`, and as small as documented.
 
-use voussoir_core::ManualClock;
 use voussoir_quorum::{
     ActorId, DecodeError, DvvSet, HintStore, HintStoreFull, Hlc, HlcError, HlcTime, MerkleExchange,
     MerkleTree, PutError, QueryOp, Quorum, QuorumBuilder, ReadOp, ReadStep, ReplicaPlan,
-    ReplicaPlanError, ReplicaSet, Stamp, TombstoneGc, TombstoneKept, Topology, VectorClock, View,
-    WriteOp, WriteStep,
+    ReplicaPlanError, ReplicaSet, Stamp, TombstoneGc, TombstoneKept, VectorClock, View, WriteOp,
+    WriteStep,
 };
 
 const fn shared<T: Send + Sync + Unpin + 'static>() {}
@@ -16,10 +15,9 @@ const _: () = {
     shared::<VectorClock>();
     shared::<VectorClock<String>>();
     shared::<DvvSet<Vec<u8>>>();
-    shared::<Hlc<ManualClock>>();
+    shared::<Hlc>();
     shared::<Quorum>();
     shared::<QuorumBuilder>();
-    shared::<Topology>();
     shared::<WriteOp>();
     shared::<ReadOp<Stamp>>();
     shared::<QueryOp<Stamp>>();
@@ -34,13 +32,13 @@ const _: () = {
     copy::<ReplicaSet>();
     copy::<ReadStep>();
     copy::<WriteStep>();
-    copy::<TombstoneGc>();
+    shared::<TombstoneGc<String>>();
 
     error::<DecodeError>();
-    error::<PutError<String>>();
+    error::<PutError>();
     error::<HlcError>();
     error::<HintStoreFull<String>>();
-    error::<TombstoneKept>();
+    error::<TombstoneKept<String>>();
     error::<ReplicaPlanError>();
 };
 

@@ -1,11 +1,10 @@
 //! Vector clocks behave like maps from actors to counters.
 
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 use proptest::prelude::*;
-use voussoir_quorum::{
-    Causality, CounterOverflow, Dot, DvvSet, PutErrorReason, VectorClock, Version,
-};
+use voussoir_quorum::{CounterOverflow, Dot, DvvSet, PutError, VectorClock, Version};
 
 type Clock = VectorClock<u64>;
 type Naive = BTreeMap<u64, u64>;
@@ -26,14 +25,14 @@ fn get(naive: &Naive, actor: u64) -> u64 {
     naive.get(&actor).copied().unwrap_or(0)
 }
 
-fn naive_compare(one: &Naive, other: &Naive) -> Causality {
+fn naive_compare(one: &Naive, other: &Naive) -> Option<Ordering> {
     let ahead = (0..7).any(|actor| get(one, actor) > get(other, actor));
     let behind = (0..7).any(|actor| get(one, actor) < get(other, actor));
     match (ahead, behind) {
-        (false, false) => Causality::Equal,
-        (false, true) => Causality::Before,
-        (true, false) => Causality::After,
-        (true, true) => Causality::Concurrent,
+        (false, false) => Some(Ordering::Equal),
+        (false, true) => Some(Ordering::Less),
+        (true, false) => Some(Ordering::Greater),
+        (true, true) => None,
     }
 }
 
@@ -42,10 +41,9 @@ proptest! {
     fn clocks_compare_and_merge_like_maps(one in naive(), other in naive()) {
         let (a, b) = (clock(&one), clock(&other));
         prop_assert_eq!(naive_of(&a), one.clone());
-        prop_assert_eq!(a.compare(&b), naive_compare(&one, &other));
-        prop_assert_eq!(b.compare(&a), naive_compare(&other, &one));
-        prop_assert_eq!(a.compare(&b) == Causality::Equal, a == b);
-        prop_assert_eq!(a.partial_cmp(&b), a.compare(&b).into());
+        prop_assert_eq!(a.partial_cmp(&b), naive_compare(&one, &other));
+        prop_assert_eq!(b.partial_cmp(&a), naive_compare(&other, &one));
+        prop_assert_eq!(a.partial_cmp(&b) == Some(Ordering::Equal), a == b);
         let mut merged = a.clone();
         merged.merge(&b);
         let (common, difference) = (a.common(&b), a.difference(&b));
@@ -55,8 +53,8 @@ proptest! {
             prop_assert_eq!(common.get(&actor), ours.min(theirs));
             prop_assert_eq!(difference.get(&actor), if ours > theirs { ours } else { 0 });
         }
-        prop_assert!(merged.descends(&a) && merged.descends(&b));
-        prop_assert!(a.descends(&common) && b.descends(&common));
+        prop_assert!(merged >= a && merged >= b);
+        prop_assert!(a >= common && b >= common);
     }
 
     #[test]
@@ -98,7 +96,7 @@ proptest! {
         }
         let inline = clock(&model);
         prop_assert_eq!(&heap, &inline);
-        prop_assert_eq!(heap.compare(&inline), Causality::Equal);
+        prop_assert_eq!(heap.partial_cmp(&inline), Some(Ordering::Equal));
         prop_assert_eq!(heap.to_bytes(), inline.to_bytes());
     }
 }
@@ -113,10 +111,10 @@ fn a_counter_never_wraps() {
     let mut key = DvvSet::<u8, u64>::new();
     key.delete(&before);
     let error = key.put(&before, &1, 7).unwrap_err();
-    assert_eq!((error.reason, error.value), (PutErrorReason::Overflow(CounterOverflow), 7));
+    assert_eq!(error, PutError::Overflow(CounterOverflow));
 }
 
-/// Frictions 11: `iter` and `collect` used different items, and every call needed a `&String`.
+/// `iter` and `collect` used different items, and every call needed a `&String`.
 #[test]
 fn clocks_of_text_actors_need_no_string_and_are_collected_from_their_items() {
     let mut clock = VectorClock::<String>::new();

@@ -1,7 +1,7 @@
 //! Decoders accept exactly what the encoders write, and no input makes them panic or allocate much.
 
 use proptest::prelude::*;
-use voussoir_quorum::{ConsistencyLevel, DecodeError, Dot, DvvSet, HlcTime, VectorClock};
+use voussoir_quorum::{ActorId, ConsistencyLevel, DecodeError, Dot, DvvSet, HlcTime, VectorClock};
 
 type Clock = VectorClock<u64>;
 
@@ -158,9 +158,9 @@ fn siblings_that_the_context_has_not_seen_are_rejected() {
 }
 
 #[test]
-fn text_that_is_too_long_or_not_base64url_is_rejected() {
+fn text_that_is_not_a_clock_in_base64url_is_rejected() {
     let text = "A".repeat(1 << 20);
-    assert!(matches!(text.parse::<Clock>(), Err(DecodeError::TooManyActors { .. })));
+    assert!(matches!(text.parse::<Clock>(), Err(DecodeError::Kind { .. })));
     for text in ["A", "EQ=", "EQ B", "E\u{e9}AA", "EQD"] {
         assert!(text.parse::<Clock>().is_err(), "{text}");
     }
@@ -168,7 +168,7 @@ fn text_that_is_too_long_or_not_base64url_is_rejected() {
 
 /// A replica must be able to read everything that it has stored.
 #[test]
-fn only_text_has_a_limit_of_actors() {
+fn bytes_have_no_limit_of_actors() {
     let clock: Clock = (0..300).map(|actor| Dot::new(actor, u64::MAX - actor)).collect();
     assert_eq!(Clock::from_bytes(&clock.to_bytes()), Ok(clock.clone()));
     let mut set = DvvSet::<Vec<u8>, u64>::new();
@@ -178,11 +178,16 @@ fn only_text_has_a_limit_of_actors() {
         set.put_with_limit(usize::MAX, &Clock::new(), &1_000, value).unwrap();
     }
     assert_eq!(DvvSet::from_bytes(&set.to_bytes()), Ok(set));
-    let few: Clock = (0..64).map(|actor| Dot::new(actor, 1)).collect();
-    assert_eq!(few.to_string().parse(), Ok(few));
-    let many: Clock = (0..65).map(|actor| Dot::new(actor, 1)).collect();
-    let error = DecodeError::TooManyActors { max: 64 };
-    assert_eq!(many.to_string().parse::<Clock>(), Err(error));
+}
+
+#[test]
+fn a_token_is_read_back_after_each_of_a_thousand_crashes() {
+    let mut key = DvvSet::new();
+    for crash in 0..1_000 {
+        let token = key.context().to_string();
+        key.put(&token.parse().unwrap(), &ActorId::random(), crash).unwrap();
+    }
+    assert_eq!((key.len(), key.context().len()), (1, 1_000));
 }
 
 #[test]

@@ -151,7 +151,6 @@ fn joining_replicas_raise_the_need_of_a_write() {
 enum Event {
     Reply(u8, u8),
     Absent(u8),
-    Digest(u8, u8),
     Fail(u8),
     Back(u8),
     Deadline,
@@ -163,7 +162,6 @@ fn event() -> impl Strategy<Value = Event> {
     prop_oneof![
         4 => (replica(), 0..4_u8).prop_map(|(replica, version)| Event::Reply(replica, version)),
         1 => replica().prop_map(Event::Absent),
-        2 => (replica(), 0..4_u8).prop_map(|(replica, version)| Event::Digest(replica, version)),
         2 => replica().prop_map(Event::Fail),
         3 => replica().prop_map(Event::Back),
         1 => Just(Event::Deadline),
@@ -194,11 +192,10 @@ proptest! {
     fn a_read_has_one_correct_outcome_whatever_happens(
         quorum in quorums(),
         mode in prop_oneof![Just(ReadMode::Fast), Just(ReadMode::RepairAsync), Just(ReadMode::Monotonic), Just(ReadMode::Linearizable)],
-        digests in any::<bool>(),
         joining in 0..2_u8,
         events in prop::collection::vec(event(), 0..40),
     ) {
-        let mut read = ReadOp::new(&quorum, mode).unwrap().digests(digests).joining(joining);
+        let mut read = ReadOp::new(&quorum, mode).unwrap().joining(joining);
         let (mut asked, mut heard, mut backed) = (ReplicaSet::EMPTY, ReplicaSet::EMPTY, ReplicaSet::EMPTY);
         let mut told: std::collections::BTreeMap<u8, Option<VectorClock<u64>>> =
             std::collections::BTreeMap::default();
@@ -206,17 +203,14 @@ proptest! {
         for event in events {
             let step = match event {
                 Event::Start(bits) => read.start(ReplicaSet::from_bits(u64::from(bits))),
-                Event::Reply(replica, version) | Event::Digest(replica, version) => {
+                Event::Reply(replica, version) => {
                     if asked.contains(replica) {
                         heard.insert(replica);
                         // A replica does not change its version.
                         told.entry(replica).or_insert(Some(clock(version)));
                     }
                     let version = told.get(&replica).cloned().flatten();
-                    match event {
-                        Event::Reply(..) => read.on_reply(replica, version.as_ref()),
-                        _ => read.on_digest(replica, version.as_ref()),
-                    }
+                    read.on_reply(replica, version.as_ref())
                 }
                 Event::Absent(replica) => {
                     if asked.contains(replica) {
@@ -234,9 +228,9 @@ proptest! {
                 Event::Deadline => read.on_deadline(),
             };
             match step {
-                ReadStep::Send { data, digests } => {
-                    prop_assert!((data & digests).is_empty() && !(data | digests).is_empty());
-                    asked = asked | data | digests;
+                ReadStep::Send(data) => {
+                    prop_assert!(!data.is_empty());
+                    asked = asked | data;
                 }
                 ReadStep::WriteBack(to) => {
                     prop_assert!(matches!(mode, ReadMode::Monotonic | ReadMode::Linearizable));
@@ -259,7 +253,7 @@ proptest! {
                             } else {
                                 let answered = told.iter().filter(|(replica, _)| read.answered().contains(**replica));
                                 let mut versions = answered.filter_map(|(_, version)| version.as_ref());
-                                prop_assert!(versions.all(|version| newest.descends(version)));
+                                prop_assert!(versions.all(|version| newest >= version));
                             }
                         }
                         ReadOutcome::Absent => {
@@ -302,7 +296,7 @@ proptest! {
                 WriteStep::Send(to) => {
                     prop_assert!((to & sent).is_empty() && !to.is_empty());
                     sent = sent | to;
-                    for replica in to - primaries {
+                    for replica in (to - primaries).iter() {
                         prop_assert!(hints != Hints::Off && write.hint_target(replica).is_some());
                     }
                 }
@@ -372,33 +366,10 @@ fn a_late_reply_does_not_undo_a_failed_write_back() {
 }
 
 #[test]
-fn a_newer_digest_makes_the_read_fetch_its_value() {
-    let quorum = Quorum::nrw(3, 2, 2).unwrap();
-    let read = || ReadOp::new(&quorum, ReadMode::Fast).unwrap().digests(true);
-    let mut same = read();
-    let sent = ReadStep::Send { data: ReplicaSet::one(0), digests: [1, 2].into() };
-    assert_eq!(same.start(ReplicaSet::first(3)), sent);
-    let _ = same.on_reply(0, Some(&7_u64));
-    assert!(matches!(same.on_digest(1, Some(&7)), ReadStep::Done(_)));
-
-    let mut newer = read();
-    let _ = newer.start(ReplicaSet::first(3));
-    let _ = newer.on_reply(0, Some(&7_u64));
-    let fetch = ReadStep::Send { data: ReplicaSet::one(1), digests: ReplicaSet::EMPTY };
-    assert_eq!(newer.on_digest(1, Some(&8)), fetch);
-    assert!(matches!(newer.on_reply(1, Some(&8)), ReadStep::Done(ReadOutcome::Found { .. })));
-    assert_eq!(newer.newest(), Some(&8));
-}
-
-#[test]
 fn a_read_asks_all_that_are_up_and_fails_when_too_few_are_left() {
     let quorum = Quorum::nrw(5, 3, 3).unwrap();
     let mut read = ReadOp::<u64>::new(&quorum, ReadMode::Fast).unwrap();
-    let to = |replicas: &[u8]| ReadStep::Send {
-        data: replicas.iter().copied().collect(),
-        digests: ReplicaSet::EMPTY,
-    };
-    assert_eq!(read.start([0, 2, 3, 4].into()), to(&[0, 2, 3, 4]), "1 is down");
+    assert_eq!(read.start([0, 2, 3, 4].into()), ReadStep::Send([0, 2, 3, 4].into()), "1 is down");
     assert_eq!(read.on_fail(0), ReadStep::Wait, "three are left");
     assert!(matches!(read.on_fail(2), ReadStep::Done(ReadOutcome::TooFew { .. })));
 }
@@ -469,46 +440,6 @@ fn options_can_be_set_in_any_order_until_the_start() {
     }
 }
 
-#[test]
-fn a_read_does_not_fetch_the_same_value_twice() {
-    let mut read =
-        ReadOp::new(&Quorum::nrw(3, 2, 2).unwrap(), ReadMode::Fast).unwrap().digests(true);
-    let _ = read.start(ReplicaSet::first(3));
-    let _ = read.on_reply(0, Some(&7_u64));
-    let fetch = ReadStep::Send { data: ReplicaSet::one(1), digests: ReplicaSet::EMPTY };
-    assert_eq!(read.on_digest(1, Some(&8)), fetch);
-    assert_eq!(read.on_reply(0, Some(&7)), ReadStep::Wait, "twice");
-    assert_eq!(read.on_digest(2, Some(&8)), ReadStep::Wait, "the value of 1 is on its way");
-    // Replica 1 fails, but 2 has the same version.
-    let other = ReadStep::Send { data: ReplicaSet::one(2), digests: ReplicaSet::EMPTY };
-    assert_eq!(read.on_fail(1), other);
-    assert!(matches!(read.on_reply(2, Some(&8)), ReadStep::Done(ReadOutcome::Found { .. })));
-}
-
-/// A replica loses its disk after it has sent its version and before it sends the value.
-#[test]
-fn a_version_without_a_value_is_not_found() {
-    for now in [None, Some(&6_u64)] {
-        let mut read =
-            ReadOp::new(&Quorum::nrw(3, 2, 2).unwrap(), ReadMode::Fast).unwrap().digests(true);
-        let _ = read.start(ReplicaSet::first(3));
-        let _ = read.on_reply(0, Some(&7_u64));
-        let _ = read.on_digest(1, Some(&8));
-        let step = read.on_reply(1, now);
-        assert!(matches!(step, ReadStep::Done(ReadOutcome::TooFew { .. })), "{now:?}: {step:?}");
-    }
-}
-
-#[test]
-fn a_late_digest_does_not_start_a_repair_without_a_value() {
-    let mut read =
-        ReadOp::new(&Quorum::nrw(3, 2, 2).unwrap(), ReadMode::RepairAsync).unwrap().digests(true);
-    let _ = read.start(ReplicaSet::first(3));
-    let _ = read.on_reply(0, Some(&7_u64));
-    assert!(matches!(read.on_digest(1, Some(&7)), ReadStep::Done(_)));
-    assert_eq!(read.on_digest(2, Some(&9)), ReadStep::Wait);
-}
-
 /// For each request: which pending one to answer, whether it succeeds, and the version.
 fn fates() -> impl Strategy<Value = Vec<(u8, bool, u8)>> {
     prop::collection::vec((any::<u8>(), prop::bool::weighted(0.7), 0..4_u8), 16)
@@ -521,15 +452,14 @@ proptest! {
     fn a_read_ends_without_a_deadline_if_all_replicas_answer_or_fail(
         quorum in quorums(),
         mode in prop_oneof![Just(ReadMode::Fast), Just(ReadMode::Monotonic), Just(ReadMode::Linearizable)],
-        digests in any::<bool>(),
         up in any::<u8>(),
         joining in 0..2_u8,
         fates in fates(),
     ) {
         let up = ReplicaSet::from_bits(u64::from(up));
-        let mut read = ReadOp::new(&quorum, mode).unwrap().digests(digests).joining(joining);
+        let mut read = ReadOp::new(&quorum, mode).unwrap().joining(joining);
         let mut values = ReplicaSet::EMPTY;
-        // Replica numbers, and 0 for the value, 1 for the version, or 2 for a write-back.
+        // Replica numbers, and 0 for the value or 1 for a write-back.
         let mut asked: Vec<(u8, u8)> = Vec::new();
         let mut step = read.start(up);
         for turn in 0.. {
@@ -542,11 +472,10 @@ proptest! {
                 }
                 ReadStep::Done(_) => break,
                 ReadStep::Wait => {}
-                ReadStep::Send { data, digests } => {
+                ReadStep::Send(data) => {
                     asked.extend(data.iter().map(|replica| (replica, 0)));
-                    asked.extend(digests.iter().map(|replica| (replica, 1)));
                 }
-                ReadStep::WriteBack(to) => asked.extend(to.iter().map(|replica| (replica, 2))),
+                ReadStep::WriteBack(to) => asked.extend(to.iter().map(|replica| (replica, 1))),
                 ReadStep::Repair(_) => unreachable!("not in these modes"),
             }
             prop_assert!(!asked.is_empty(), "the read waits for no replica: {read:?}");
@@ -559,7 +488,6 @@ proptest! {
                     values.insert(replica);
                     read.on_reply(replica, Some(&version))
                 }
-                1 => read.on_digest(replica, Some(&version)),
                 _ => read.on_written_back(replica),
             };
         }

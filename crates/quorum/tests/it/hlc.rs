@@ -6,57 +6,63 @@ use proptest::prelude::*;
 use voussoir_core::ManualClock;
 use voussoir_quorum::{Hlc, HlcError, HlcTime, Nanos};
 
+fn clock_at(now: Nanos) -> (Hlc, ManualClock) {
+    let wall = ManualClock::new();
+    wall.set(now);
+    (Hlc::builder().clock(&wall).build().unwrap(), wall)
+}
+
 proptest! {
     #[test]
     fn readings_increase_whatever_the_wall_clock_shows(
-        steps in prop::collection::vec((any::<u32>(), prop::option::of(any::<u32>())), 1..60),
+        steps in prop::collection::vec((0..1_500_u64, prop::option::of(0..1_500_u64)), 1..60),
     ) {
-        let clock = Hlc::builder().max_drift(Duration::from_secs(1)).build().unwrap();
+        let (clock, wall) = clock_at(Nanos::ZERO);
         let mut last = HlcTime::ZERO;
         for (now, remote) in steps {
-            let now = Nanos::from_millis(u64::from(now));
-            let reading = match remote {
-                None => clock.tick_at(now).unwrap(),
-                Some(remote) => {
-                    let remote = HlcTime::from_wall(Nanos::from_millis(u64::from(remote)));
-                    let before = clock.high_water();
-                    match clock.observe_at(now, remote) {
-                        Ok(reading) => {
-                            prop_assert!(reading > remote);
-                            reading
-                        }
-                        Err(HlcError::DriftExceeded { ahead, .. }) => {
-                            prop_assert!(ahead > Duration::from_secs(1));
-                            prop_assert_eq!(clock.high_water(), before, "the clock is unchanged");
-                            continue;
-                        }
-                        Err(error) => return Err(TestCaseError::fail(error.to_string())),
-                    }
-                }
-            };
-            prop_assert!(reading > last && reading >= HlcTime::from_wall(now));
-            last = reading;
+            wall.set(Nanos::from_millis(now));
+            let remote = HlcTime::new(remote.unwrap_or(0), 0).unwrap();
+            prop_assert_eq!(clock.check(remote).is_ok(), remote.millis() <= now + 500);
+            // Also shows that earlier errors have left the clock unchanged.
+            let millis = now.max(last.millis()).max(remote.millis());
+            let reading = clock.observe(remote);
+            prop_assert_eq!(reading.is_ok(), millis <= now + 500);
+            if let Ok(reading) = reading {
+                prop_assert!(reading > last && reading > remote && reading.millis() == millis);
+                last = reading;
+            }
         }
     }
 }
 
 #[test]
 fn the_counter_of_a_busy_millisecond_carries_and_never_wraps() {
-    let clock = Hlc::builder().build().unwrap();
-    let now = Nanos::from_millis(5);
-    let readings: Vec<_> = (0..70_000).map(|_| clock.tick_at(now).unwrap()).collect();
+    let (clock, wall) = clock_at(Nanos::from_millis(5));
+    let readings: Vec<_> = (0..70_000).map(|_| clock.tick().unwrap()).collect();
     assert!(readings.is_sorted_by(|one, other| one < other));
     assert_eq!(readings.last().unwrap().millis(), 6);
-    let end = Hlc::builder().resume_from(HlcTime::MAX).build().unwrap();
-    assert_eq!(end.tick_at(now), Ok(HlcTime::MAX));
-    assert_eq!(end.tick_at(now), Err(HlcError::Exhausted));
+    wall.set(Nanos::MAX);
+    assert!(clock.tick().unwrap() < clock.tick().unwrap());
+}
+
+#[test]
+fn a_wall_clock_that_was_a_year_ahead_spreads_no_reading_after_its_repair() {
+    let (now, year) = (Nanos::from_secs(1_000), Duration::from_secs(365 * 24 * 3600));
+    let (broken, wall) = clock_at(now.saturating_add(year));
+    let stored = broken.tick().unwrap();
+    wall.set(now);
+    assert_eq!(broken.tick(), Err(HlcError::ClockBehind { by: year }));
+
+    let (restarted, _) = clock_at(now);
+    assert!(restarted.check(stored).is_err() && restarted.observe(stored).is_err());
+    assert_eq!(restarted.tick(), Ok(HlcTime::from_wall(now)));
 }
 
 #[test]
 fn a_reading_from_the_future_is_rejected_and_leaves_the_clock_unchanged() {
     let wall = ManualClock::new();
     wall.set(Nanos::from_secs(1_000));
-    let clock = Hlc::builder().clock(wall).build().unwrap();
+    let clock = Hlc::builder().clock(&wall).build().unwrap();
     let future = HlcTime::from_wall(Nanos::from_secs(1_001));
     assert!(matches!(clock.observe(future), Err(HlcError::DriftExceeded { .. })));
     assert!(matches!(clock.observe(HlcTime::MAX), Err(HlcError::DriftExceeded { .. })));
@@ -67,7 +73,7 @@ fn a_reading_from_the_future_is_rejected_and_leaves_the_clock_unchanged() {
 fn threads_never_share_a_reading() {
     let clock = Hlc::builder().build().unwrap();
     let mut all: Vec<_> = std::thread::scope(|scope| {
-        let work = || (0..20_000).map(|_| clock.tick_at(Nanos::ZERO).unwrap()).collect::<Vec<_>>();
+        let work = || (0..20_000).map(|_| clock.clone().tick().unwrap()).collect::<Vec<_>>();
         let threads: Vec<_> = (0..4).map(|_| scope.spawn(work)).collect();
         threads.into_iter().flat_map(|thread| thread.join().unwrap()).collect()
     });
@@ -76,7 +82,7 @@ fn threads_never_share_a_reading() {
     assert_eq!(all.len(), 80_000);
 }
 
-/// Frictions 11: only text and bits could create a time.
+/// Only text and bits could create a time.
 #[test]
 fn a_time_is_created_from_milliseconds_and_a_counter() {
     let time = HlcTime::new(1_735_689_600_000, 7).unwrap();
@@ -84,6 +90,4 @@ fn a_time_is_created_from_milliseconds_and_a_counter() {
     assert_eq!(time.wall(), Nanos::from_secs(1_735_689_600));
     assert_eq!(HlcTime::new((1 << 48) - 1, u16::MAX), Ok(HlcTime::MAX));
     assert!(HlcTime::new(1 << 48, 0).is_err());
-    assert_eq!(time.saturating_add(Duration::from_secs(1)).millis(), 1_735_689_601_000);
-    assert_eq!(time.saturating_add(Duration::MAX), HlcTime::MAX);
 }

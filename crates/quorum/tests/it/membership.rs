@@ -25,6 +25,9 @@ proptest! {
         prop_assert_eq!(merge(&a, &b), merge(&b, &a));
         prop_assert_eq!(merge(&merge(&a, &b), &c), merge(&a, &merge(&b, &c)));
         prop_assert!(!merge(&a, &b).merge(&a));
+        for other in [merge(&a, &b), merge(&b, &a), c] {
+            prop_assert_eq!(a.version() == other.version(), a == other);
+        }
     }
 }
 
@@ -39,6 +42,7 @@ fn a_leaving_replica_still_counts_and_its_successor_is_joining() {
     assert_eq!(plan.nodes(), ["a", "b", "c", "d", "e"]);
     assert_eq!((plan.replicas(), plan.joining()), (3, 1), "d succeeds b, and e can store hints");
     assert_eq!(plan.up(|node| *node != "c"), [0, 1, 3, 4].into());
+    assert!(plan.nodes_of([1, 3, 9].into()).eq([&plan[1], &"d"]));
     assert!(ReplicaPlan::new(&view, &["a"], 3, 0).is_err());
     let repeated = ReplicaPlan::new(&view, &["a", "a", "c", "c", "d"], 3, 5).unwrap();
     assert_eq!(repeated.nodes(), ["a", "c", "d"]);
@@ -96,7 +100,7 @@ fn reads_see_writes_of_coordinators_whose_view_is_one_state_ahead_or_behind() {
             for answered in (0..16).map(ReplicaSet::from_bits) {
                 let mut read = reader.read_op::<u64>(&quorum, ReadMode::Fast).unwrap();
                 let _ = read.start(ReplicaSet::first(4));
-                for replica in answered {
+                for replica in answered.iter() {
                     let node = reader.nodes().get(usize::from(replica));
                     let version = node.filter(|node| has(node)).map(|_| &1);
                     let step = read.on_reply(replica, version);
@@ -119,4 +123,14 @@ fn reads_see_writes_of_coordinators_whose_view_is_one_state_ahead_or_behind() {
             check(ring, &pair[1], &pair[0]);
         }
     }
+}
+
+/// Nodes with different releases or platforms must agree.
+#[test]
+fn the_version_of_a_view_never_changes() {
+    let mut view = View::new();
+    view.set("a", 1, MemberState::Up);
+    view.set("b", 2, MemberState::Leaving);
+    let bytes = b"a\xFF\x01\x01\0\0\0\0\0\0\0b\xFF\x02\x02\0\0\0\0\0\0\0";
+    assert_eq!(view.version(), siphasher::sip::SipHasher13::new().hash(bytes));
 }

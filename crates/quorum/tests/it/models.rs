@@ -195,6 +195,6 @@ fn siblings_disappear_only_if_they_were_read_and_replaced() {
 }
 
 #[test]
-fn siblings_are_lost_if_a_replica_without_its_disk_keeps_its_epoch() {
+fn siblings_are_lost_if_a_replica_without_its_disk_keeps_its_id() {
     siblings::assert_lost(siblings::Lives::SameActor);
 }

@@ -1,9 +1,7 @@
 //! Quorum rules match a check of every set of replicas, and quorums reject rules that miss writes.
 
 use proptest::prelude::*;
-use voussoir_quorum::{
-    ConfigError, ConsistencyLevel, Quorum, QuorumRule, ReplicaSet, Topology, WriteOp,
-};
+use voussoir_quorum::{ConfigError, ConsistencyLevel, Quorum, QuorumRule, ReplicaSet, WriteOp};
 
 /// Rows and columns: a read needs a row, a write a column.
 pub(crate) fn grid(rows: u8, columns: u8) -> Quorum {
@@ -188,11 +186,11 @@ fn joining_replicas_are_needed_in_addition_to_a_tree() {
     assert!(write.rule().is_met([0, 1, 2].into()));
 }
 
-/// Frictions 2: zones are names, as in the other crates.
+/// Zones are names, as in the other crates.
 #[test]
 fn levels_need_as_many_replicas_as_in_cassandra() {
-    let zones = Topology::new(["a", "a", "a", "b", "b", "b", "b", "b"], "b").unwrap();
-    let size = |level: ConsistencyLevel| level.read_rule(&zones).unwrap().smallest();
+    let zones = ["a", "a", "a", "b", "b", "b", "b", "b"];
+    let size = |level: ConsistencyLevel| level.read_rule(&zones, "b").unwrap().smallest();
     let sizes = [
         ConsistencyLevel::One,
         ConsistencyLevel::Two,
@@ -204,22 +202,22 @@ fn levels_need_as_many_replicas_as_in_cassandra() {
         ConsistencyLevel::EachQuorum,
     ];
     assert_eq!(sizes.map(size), [1, 2, 3, 5, 8, 1, 3, 5].map(Some));
-    let each = ConsistencyLevel::EachQuorum.write_rule(&zones).unwrap();
+    let each = ConsistencyLevel::EachQuorum.write_rule(&zones, "b").unwrap();
     assert!(!each.is_met([2, 3, 4, 5, 6, 7].into()), "a majority of all, but not in zone a");
-    let local = ConsistencyLevel::LocalQuorum.read_rule(&zones).unwrap();
+    let local = ConsistencyLevel::LocalQuorum.read_rule(&zones, "b").unwrap();
     assert!(!local.is_met([0, 1, 2].into()), "replies from other zones do not count");
 
-    let pair = Topology::new(["a", "a"], "a").unwrap();
-    assert!(ConsistencyLevel::Three.write_rule(&pair).is_err());
-    let remote = Topology::new(["a", "a"], "b").unwrap();
-    assert!(ConsistencyLevel::LocalOne.read_rule(&remote).is_err());
-    assert!(Topology::new([""; 0], "a").is_err());
+    let pair = ["a", "a"];
+    assert!(ConsistencyLevel::Three.write_rule(&pair, "b").is_err());
+    let remote = ["a", "a"];
+    assert!(ConsistencyLevel::LocalOne.read_rule(&remote, "b").is_err());
+    assert!(ConsistencyLevel::Quorum.read_rule(&[], "a").is_err());
 }
 
-/// Frictions 6: `ANY` was accepted for reads and meant `ONE`.
+/// `ANY` was accepted for reads and meant `ONE`.
 #[test]
 fn the_level_any_is_only_for_writes() {
-    let zones = Topology::new(["a", "a", "a"], "a").unwrap();
-    assert!(ConsistencyLevel::Any.read_rule(&zones).is_err());
-    assert_eq!(ConsistencyLevel::Any.write_rule(&zones).unwrap().smallest(), Some(1));
+    let zones = ["a", "a", "a"];
+    assert!(ConsistencyLevel::Any.read_rule(&zones, "b").is_err());
+    assert_eq!(ConsistencyLevel::Any.write_rule(&zones, "b").unwrap().smallest(), Some(1));
 }

@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use proptest::prelude::*;
-use voussoir_quorum::{HintStore, HintStoreConfig, MerkleTree, Nanos, TombstoneGc};
+use voussoir_quorum::{HintStore, MerkleTree, Nanos, TombstoneGc};
 
 /// The memory that the store adds to each hint.
 fn overhead() -> usize {
-    let mut hints = HintStore::new(HintStoreConfig::default()).unwrap();
+    let mut hints = HintStore::new();
     hints.push_at(Nanos::ZERO, 0_u8, 0_usize, 0).unwrap();
     hints.memory_bytes()
 }
@@ -67,8 +67,7 @@ proptest! {
     ) {
         let overhead = overhead();
         let (max_bytes, max_bytes_per_target) = (10 * (20 + overhead), 5 * (20 + overhead));
-        let config = HintStoreConfig { max_bytes, max_bytes_per_target, ..HintStoreConfig::default() };
-        let mut hints = HintStore::new(config).unwrap();
+        let mut hints = HintStore::new().max_bytes(max_bytes).max_bytes_per_target(max_bytes_per_target);
         let mut model: BTreeMap<u8, Vec<usize>> = BTreeMap::new();
         for (target, bytes, action) in actions {
             let size = |hints: &Vec<usize>| hints.iter().map(|bytes| bytes + overhead).sum::<usize>();
@@ -100,7 +99,7 @@ proptest! {
 #[test]
 fn hints_expire_before_tombstones() {
     let hour = |hours: u64| Nanos::from_secs(3600 * hours);
-    let mut hints = HintStore::new(HintStoreConfig::default()).unwrap();
+    let mut hints = HintStore::new();
     hints.push_at(hour(0), "a", (), 1).unwrap();
     hints.push_at(hour(2), "a", (), 1).unwrap();
     assert_eq!(hints.expire_at(hour(3)), 0);
@@ -108,22 +107,22 @@ fn hints_expire_before_tombstones() {
     assert_eq!(hints.forget(&"a"), 1);
     assert!(hints.is_empty() && hints.memory_bytes() == 0);
     assert!(
-        TombstoneGc::new(Duration::from_secs(3 * 3600), Duration::from_secs(3 * 3600)).is_err()
+        TombstoneGc::<u8>::new(Duration::from_secs(3 * 3600), Duration::from_secs(3 * 3600))
+            .is_err()
     );
 }
 
-/// Newcomer I: messages showed nanoseconds, so that every log line was different.
+/// Messages showed nanoseconds, so that every log line was different.
 #[test]
 fn messages_show_whole_seconds() {
     let now = Nanos::from_nanos(1_234_567_891);
-    let error = TombstoneGc::default().check_age_at(now, Nanos::ZERO).unwrap_err();
+    let error = TombstoneGc::<u8>::default().check_at(now, Nanos::ZERO, &[]).unwrap_err();
     assert_eq!(error.to_string(), "tombstone too young: it can be removed in 9d23h59m59s");
 }
 
 #[test]
 fn hints_without_heap_memory_are_bounded_too() {
-    let config = HintStoreConfig { max_bytes: 10_000, ..HintStoreConfig::default() };
-    let mut hints = HintStore::new(config).unwrap();
+    let mut hints = HintStore::new().max_bytes(10_000);
     let stored = (0..10_000).take_while(|_| hints.push_at(Nanos::ZERO, 0_u8, 0_usize, 0).is_ok());
     assert_eq!(stored.count(), 10_000 / overhead());
     assert!(hints.memory_bytes() <= 10_000);

@@ -5,7 +5,7 @@ use std::fmt::Debug;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use voussoir_quorum::{
-    ActorId, ConsistencyLevel, Dot, DvvSet, HintStoreConfig, HlcTime, MemberState, Quorum,
+    ActorId, ConsistencyLevel, Dot, DvvSet, Hlc, HlcTime, MemberState, Quorum, QuorumBuilder,
     QuorumRule, ReadMode, Stamp, VectorClock, View,
 };
 
@@ -19,18 +19,20 @@ fn same<T: Serialize + DeserializeOwned + PartialEq + Debug>(value: &T) -> Strin
 
 #[test]
 fn configuration_is_read_back_with_durations_as_text() {
-    assert!(same(&HintStoreConfig::default()).contains("\"3h\""));
+    assert!(same(&Hlc::builder()).contains("\"500ms\""));
     assert_eq!(same(&ConsistencyLevel::LocalQuorum), "\"LOCAL_QUORUM\"");
     assert_eq!(same(&ReadMode::RepairAsync), "\"repair_async\"");
     for quorum in [Quorum::majority(3), Ok(grid(2, 3)), weighted(&[2, 1, 1], 2, 3)] {
-        same(&quorum.unwrap());
+        let quorum = quorum.unwrap();
+        let builder = Quorum::builder(quorum.replicas()).read_rule(quorum.read_rule().clone());
+        same(&builder.write_rule(quorum.write_rule().clone()));
     }
-    same(&Quorum::builder(3).read(1).write(1).reads_may_miss_writes().build().unwrap());
+    same(&Quorum::builder(3).read(1).write(1).reads_may_miss_writes());
 }
 
 #[test]
 fn stored_data_is_read_back() {
-    let actor = ActorId::new(7, 1).unwrap();
+    let actor = ActorId::random();
     let mut set = DvvSet::new();
     set.put(&VectorClock::new(), &actor, "a".to_owned()).unwrap();
     set.put(&VectorClock::new(), &actor, "b".to_owned()).unwrap();
@@ -46,7 +48,7 @@ fn stored_data_is_read_back() {
 
 #[test]
 fn invalid_data_is_rejected() {
-    let quorum = |text: &str| serde_json::from_str::<Quorum>(text).is_ok();
+    let quorum = |text: &str| serde_json::from_str::<QuorumBuilder>(text).unwrap().build().is_ok();
     let of = |read: u8| {
         format!(
             r#"{{"replicas":3,"read":{{"need":{read},"of":[0,1,2]}},"write":{{"need":2,"of":[0,1,2]}}}}"#

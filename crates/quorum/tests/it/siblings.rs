@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::prelude::*;
-use voussoir_quorum::{ActorId, Dot, DvvSet, PutErrorReason, VectorClock, Version};
+use voussoir_quorum::{ActorId, Dot, DvvSet, PutError, VectorClock, Version};
 
 type Clock = VectorClock<u64>;
 
@@ -128,7 +128,7 @@ fn writes_of_two_clients_leave_two_siblings_instead_of_one_per_write() {
     let mut contexts = [Clock::new(), Clock::new()];
     for write in 0..101_usize {
         let context = &contexts[write % 2];
-        if context.descends(&clock) {
+        if *context >= clock {
             values.clear();
         }
         clock.increment(&1).unwrap();
@@ -156,27 +156,42 @@ fn a_client_that_never_reads_gets_an_error_at_the_limit() {
         key.put(&Clock::new(), &1, value).unwrap();
     }
     let error = key.put(&Clock::new(), &1, 100).unwrap_err();
-    assert_eq!((error.reason, error.value), (PutErrorReason::TooManySiblings { max: 100 }, 100));
+    assert_eq!(error, PutError::TooManySiblings { max: 100 });
     let all = key.context().clone();
     key.put(&all, &1, 101).unwrap();
     assert_eq!(key.len(), 1);
 }
 
 #[test]
-fn a_replica_that_lost_data_cannot_write_until_it_has_a_new_epoch() {
-    let actor = ActorId::new(1, 0).unwrap();
+fn a_replica_that_lost_data_cannot_write_until_it_has_a_new_id() {
+    let actor = ActorId::random();
     let mut key = DvvSet::new();
     key.put(&VectorClock::new(), &actor, "old").unwrap();
     let context = key.context().clone();
     let mut wiped = DvvSet::new();
     let error = wiped.put(&context, &actor, "new").unwrap_err();
-    assert_eq!(error.reason, PutErrorReason::UnknownContext { seen: 1, known: 0 });
-    let renewed = actor.next_epoch().unwrap();
-    wiped.put(&context, &renewed, error.value).unwrap();
+    assert_eq!(error, PutError::UnknownContext { seen: 1, known: 0 });
+    let renewed = ActorId::random();
+    wiped.put(&context, &renewed, "new").unwrap();
     key.sync(&wiped);
     assert_eq!(key.values().collect::<Vec<_>>(), [&"new"]);
-    assert!(ActorId::new(1, u16::MAX).unwrap().next_epoch().is_none());
-    assert!(ActorId::new(1 << 48, 0).is_err());
+}
+
+#[test]
+fn no_write_is_lost_if_the_same_backup_is_restored_several_times() {
+    let values_with = |actor_at_start: fn() -> ActorId| {
+        let mut backup = DvvSet::new();
+        backup.put(&VectorClock::new(), &actor_at_start(), 0).unwrap();
+        let mut other = backup.clone();
+        for value in [1, 2, 3] {
+            let mut restored = backup.clone();
+            restored.put(backup.context(), &actor_at_start(), value).unwrap();
+            other.sync(&restored);
+        }
+        other.len()
+    };
+    assert_eq!(values_with(ActorId::random), 3);
+    assert_eq!(values_with(|| ActorId::from_bits(7)), 1, "a stored id loses writes");
 }
 
 /// A key is written again after its tombstone was removed, and a client still has an old context.
@@ -204,7 +219,7 @@ fn count_from_protects_new_values_from_old_contexts() {
     assert_eq!(key.context().get(&1), 1, "the actor has already written the key");
 }
 
-/// Frictions 5: a known state could only be reached by replaying its writes.
+/// A known state could only be reached by replaying its writes.
 #[test]
 fn a_set_is_created_from_a_clock_and_siblings() {
     let mut original = DvvSet::<&str, u64>::new();

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use voussoir_core::Random;
 use voussoir_quorum::{
-    ActorId, DvvSet, HintStore, HintStoreConfig, Hints, Hlc, Nanos, QueryOp, QueryStep, Quorum,
+    ActorId, DvvSet, HintStore, Hints, Hlc, ManualClock, Nanos, QueryOp, QueryStep, Quorum,
     ReadMode, ReadOp, ReadOutcome, ReadStep, ReplicaSet, Stamp, VectorClock, WriteOp, WriteOutcome,
     WriteStep,
 };
@@ -30,7 +30,7 @@ enum Flaw {
     NoWriteBack,
     /// Fallbacks acknowledge hints without storing them.
     HintsDropped,
-    /// A node that has lost its disk keeps its epoch.
+    /// A node that has lost its disk keeps its id.
     SameActor,
 }
 
@@ -38,6 +38,7 @@ enum Flaw {
 struct Node {
     actor: ActorId,
     clock: Hlc,
+    wall: ManualClock,
     skew: i64,
     siblings: Siblings,
     register: Option<Register>,
@@ -121,16 +122,21 @@ fn quorum() -> Quorum {
 impl Cluster {
     fn new(seed: u64, flaw: Flaw) -> Self {
         let mut random = Random::seeded(seed);
-        let node = |node: usize| Node {
-            actor: ActorId::new(node as u64 + 1, 0).expect("small"),
-            clock: Hlc::builder().max_drift(Duration::from_secs(3600)).build().expect("valid"),
+        let node = |(node, wall): (usize, ManualClock)| Node {
+            actor: ActorId::from_bits(node as u64),
+            clock: Hlc::builder()
+                .max_drift(Duration::from_secs(3600))
+                .clock(&wall)
+                .build()
+                .expect("valid"),
+            wall,
             skew: i64::from(random.below(600_000)) - 300_000,
             siblings: Siblings::new(),
             register: None,
-            hints: HintStore::new(HintStoreConfig::default()).expect("valid"),
+            hints: HintStore::new(),
             up: true,
         };
-        let nodes = (0..NODES).map(node).collect();
+        let nodes = (0..NODES).map(|node| (node, ManualClock::new())).map(node).collect();
         Self {
             random,
             now: 1_000_000,
@@ -185,7 +191,7 @@ impl Cluster {
 
     fn broadcast(&mut self, operation: usize, to: ReplicaSet, body: impl Fn(u8) -> Body) {
         let from = self.operations[&operation].node;
-        for place in to {
+        for place in to.iter() {
             let body = body(place);
             self.send(Message { from, to: usize::from(place), operation, reply: false, body });
         }
@@ -256,7 +262,7 @@ impl Cluster {
                 self.broadcast(operation, to, |_| Body::Ask);
             }
             Running::Get(read, _) => {
-                let ReadStep::Send { data, .. } = read.start(up) else { return };
+                let ReadStep::Send(data) = read.start(up) else { return };
                 self.operations.insert(operation, current);
                 self.broadcast(operation, data, |_| Body::Ask);
             }
@@ -313,15 +319,11 @@ impl Cluster {
                 let stamp = register.map(|(stamp, _)| stamp);
                 match query.on_version(place, stamp.as_ref()) {
                     QueryStep::Write => {
-                        let wall = self.wall(node);
+                        self.nodes[node].wall.set(self.wall(node));
                         if let Some(newest) = query.newest() {
-                            self.nodes[node]
-                                .clock
-                                .observe_at(wall, newest.time)
-                                .expect("within the hour");
+                            self.nodes[node].clock.observe(newest.time).expect("within the hour");
                         }
-                        let time =
-                            self.nodes[node].clock.tick_at(wall).expect("not the end of time");
+                        let time = self.nodes[node].clock.tick().expect("within the hour");
                         let register = (Stamp::new(time, self.nodes[node].actor), *value);
                         let mut write = WriteOp::new(&quorum());
                         let up = self.up(node);
@@ -401,9 +403,9 @@ impl Cluster {
                 self.operations.retain(|_, operation| operation.node != node);
                 let wiped = &mut self.nodes[node];
                 wiped.siblings = Siblings::new();
-                wiped.hints = HintStore::new(HintStoreConfig::default()).expect("valid");
+                wiped.hints = HintStore::new();
                 if self.flaw != Flaw::SameActor {
-                    wiped.actor = wiped.actor.next_epoch().expect("the first");
+                    wiped.actor = ActorId::from_bits(wiped.actor.to_bits() + NODES as u64);
                 }
             }
             _ => {}
@@ -617,7 +619,7 @@ fn the_check_finds_hints_that_are_not_stored() {
 }
 
 #[test]
-fn the_check_finds_a_reused_epoch() {
+fn the_check_finds_a_reused_actor() {
     assert_found(Flaw::SameActor, |cluster| cluster.lost().is_some());
 }
 

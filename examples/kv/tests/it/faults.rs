@@ -8,7 +8,10 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use serde_json::json;
 use service_testing::until;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
+use voussoir::quorum::{ActorId, Clock, DvvSet, HlcTime, VectorClock};
 
 use crate::cluster::{Cluster, connect, run, siblings, text};
 
@@ -259,4 +262,50 @@ async fn a_cluster_under_load_stops_at_once_and_keeps_its_data() {
     cluster.program.restart();
     cluster.until_all_up(5).await;
     load.check(&cluster).await;
+}
+
+/// Sends a record to each node, as a node would whose clock is `ahead`.
+async fn send_record(cluster: &Cluster, key: &str, ahead: Duration) {
+    let time = HlcTime::from_wall(Clock::wall().now().saturating_add(ahead));
+    let item = [[time.to_bits(), 7, 0].map(u64::to_be_bytes).as_flattened(), b"sent"].concat();
+    let mut record = DvvSet::new();
+    record.put(&VectorClock::new(), &ActorId::random(), item).unwrap();
+    // The number of the request, and the variant `Request::Store`.
+    let frame = postcard::to_allocvec(&(1_u64, 1_u8, vec![(key, record.to_bytes())])).unwrap();
+    for node in cluster.nodes().await {
+        let mut stream = TcpStream::connect(node["node"].as_str().unwrap()).await.unwrap();
+        stream.write_u32(frame.len() as u32).await.unwrap();
+        stream.write_all(&frame).await.unwrap();
+        stream.read_u32().await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn a_record_from_the_future_is_refused_and_blocks_no_write() {
+    let cluster = Cluster::start().await;
+    let mut client = cluster.connect(0).await.unwrap();
+    send_record(&cluster, "present", Duration::ZERO).await;
+    assert_eq!(text(&mut client, "GET present").await.as_deref(), Some("sent"));
+    send_record(&cluster, "future", Duration::from_secs(3600)).await;
+    assert_eq!(text(&mut client, "GET future").await, None);
+    run(&mut client, "SET future now").await.unwrap();
+}
+
+/// A node cannot tell a proper stop from a restored backup.
+#[tokio::test]
+async fn a_node_writes_as_a_new_actor_after_a_proper_stop() {
+    let mut cluster = Cluster::start().await;
+    run(&mut cluster.connect(0).await.unwrap(), "SET key before").await.unwrap();
+    let nodes = join_all((0..5).map(|node| cluster.address(node))).await;
+    cluster.program.signal("-TERM");
+    until("all nodes have stopped", async || {
+        join_all(nodes.iter().map(|node| connect(node))).await.iter().all(Result::is_err)
+    })
+    .await;
+    cluster.program.restart();
+    cluster.until_all_up(5).await;
+    let mut client = cluster.connect(0).await.unwrap();
+    run(&mut client, "SET key after").await.unwrap();
+    let (token, values) = siblings(&mut client, "key").await;
+    assert_eq!((token.parse::<VectorClock>().unwrap().len(), values), (2, vec!["after".into()]));
 }

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use stateright::{Checker, Model, Property};
-use voussoir_quorum::{DvvSet, Nanos, ReplicaSet, TombstoneGc, VectorClock};
+use voussoir_quorum::{DvvSet, Nanos, TombstoneGc, VectorClock};
 
 const STAYS_DELETED: &str = "a deleted key does not come back";
 
@@ -17,7 +17,7 @@ pub(crate) enum Collect {
 #[derive(Clone, Debug)]
 struct World {
     collect: Collect,
-    gc: TombstoneGc,
+    gc: TombstoneGc<usize>,
 }
 
 type Key = DvvSet<u8, u64>;
@@ -27,6 +27,8 @@ struct State {
     replicas: [Key; 3],
     hours: u8,
     deleted: Option<u8>,
+    /// Whether a replica has repaired another one since it stored the tombstone.
+    repaired: [[bool; 3]; 3],
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,7 +46,12 @@ impl Model for World {
     fn init_states(&self) -> Vec<State> {
         let mut key = Key::new();
         key.put(&VectorClock::new(), &1, 7).expect("the first");
-        vec![State { replicas: [(); 3].map(|()| key.clone()), hours: 0, deleted: None }]
+        vec![State {
+            replicas: [(); 3].map(|()| key.clone()),
+            hours: 0,
+            deleted: None,
+            repaired: Default::default(),
+        }]
     }
 
     fn actions(&self, state: &State, actions: &mut Vec<Action>) {
@@ -71,6 +78,7 @@ impl Model for World {
             Action::Sync(from, to) => {
                 let other = state.replicas[from].clone();
                 state.replicas[to].sync(&other);
+                state.repaired[from][to] |= other.is_tombstone();
             }
             Action::Collect(at) => {
                 let hour = |hours: u8| Nanos::from_secs(3600 * u64::from(hours));
@@ -78,20 +86,16 @@ impl Model for World {
                 if !state.replicas[at].is_tombstone() {
                     return None;
                 }
-                // If all replicas have it, one of them tells the others to remove it, too.
-                match self.collect {
-                    Collect::WhenAllHaveIt => {
-                        let holders = (0..3_u8)
-                            .filter(|&place| state.replicas[usize::from(place)].is_tombstone())
-                            .collect();
-                        self.gc.check_at(now, deleted, holders, ReplicaSet::first(3)).ok()?;
-                        state.replicas = [(); 3].map(|()| Key::new());
-                    }
-                    Collect::ByAge => {
-                        self.gc.check_age_at(now, deleted).ok()?;
-                        state.replicas[at] = Key::new();
-                    }
+                let mut gc = self.gc.clone();
+                for (node, &since) in state.repaired[at].iter().enumerate() {
+                    gc.on_repaired(node, if since { now } else { deleted });
                 }
+                let others = match self.collect {
+                    Collect::WhenAllHaveIt => vec![(at + 1) % 3, (at + 2) % 3],
+                    Collect::ByAge => Vec::new(),
+                };
+                gc.check_at(now, deleted, &others).ok()?;
+                state.replicas[at] = Key::new();
             }
             Action::Hour => state.hours += 1,
         }

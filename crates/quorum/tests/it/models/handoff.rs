@@ -3,7 +3,7 @@
 
 use stateright::{Checker, Model, Property};
 use voussoir_quorum::{
-    HintStore, HintStoreConfig, Hints, Nanos, Quorum, ReplicaSet, WriteOp, WriteOutcome, WriteStep,
+    HintStore, Hints, Nanos, Quorum, ReplicaSet, WriteOp, WriteOutcome, WriteStep,
 };
 
 const LOST: &str = "no acknowledged write is lost";
@@ -53,7 +53,7 @@ enum Action {
 
 /// Returns whether a real `HintStore` still has a hint, depending on whether the target acknowledged it.
 fn still_stored(acknowledged: bool) -> bool {
-    let mut hints = HintStore::new(HintStoreConfig::default()).expect("valid");
+    let mut hints = HintStore::new();
     hints.push_at(Nanos::ZERO, "replica", (), 1).expect("it fits");
     let (id, ()) = hints.pending(&"replica").next().expect("just added");
     if acknowledged {

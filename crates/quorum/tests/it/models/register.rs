@@ -195,7 +195,7 @@ impl State {
 
     fn send(&mut self, client: usize, to: ReplicaSet, body: impl Fn(u8) -> Body) {
         let operation = self.clients[client].operation;
-        for replica in to {
+        for replica in to.iter() {
             self.network.insert(Message { client, operation, replica, body: body(replica) });
         }
     }
@@ -271,7 +271,7 @@ impl State {
         let newest = read.newest().copied().unwrap_or(0);
         match step {
             ReadStep::Wait => {}
-            ReadStep::Send { data, digests } => self.send(client, data | digests, |_| Body::Ask),
+            ReadStep::Send(to) => self.send(client, to, |_| Body::Ask),
             ReadStep::WriteBack(to) => self.send(client, to, |_| Body::Back(newest)),
             ReadStep::Repair(to) => self.send(client, to, |_| Body::Repair(newest)),
             ReadStep::Done(ReadOutcome::Found { behind, .. }) => {

@@ -47,7 +47,7 @@ impl Model for World {
     fn init_states(&self) -> Vec<State> {
         vec![State {
             replicas: [Key::new(), Key::new()],
-            actors: [1, 2].map(|node| ActorId::new(node, 0).expect("small")),
+            actors: [1, 2].map(ActorId::from_bits),
             contexts: [(VectorClock::new(), 0), (VectorClock::new(), 0)],
             writes: Vec::new(),
             wiped: false,
@@ -80,7 +80,7 @@ impl Model for World {
             Action::Write(client, replica) => {
                 let (context, replaced) = state.contexts[client].clone();
                 let value = state.writes.len() as u8;
-                // Fails if the set can tell that the replica has lost its disk and needs a new epoch.
+                // Fails if the set can tell that the replica has lost its disk and needs a new id.
                 let actor = state.actors[replica];
                 state.replicas[replica].put(&context, &actor, value).ok()?;
                 state.writes.push(replaced);
@@ -99,7 +99,7 @@ impl Model for World {
                 state.wiped = true;
                 state.replicas[0] = Key::new();
                 if self.lives == Lives::NewActor {
-                    state.actors[0] = state.actors[0].next_epoch().expect("the first");
+                    state.actors[0] = ActorId::from_bits(3);
                 }
             }
         }
