@@ -5,7 +5,7 @@ use axum::http::Request;
 use http_body_util::BodyExt;
 use tokio::time::{sleep, timeout};
 use voussoir::balance::Algorithm;
-use voussoir::breaker::Deadline;
+use voussoir::breaker::{BreakerState, Deadline};
 
 use crate::network::{Condition, Network, get, trickle};
 use crate::service::{MS, SECOND};
@@ -82,5 +82,29 @@ async fn a_server_may_cut_off_a_slow_reader() {
     sleep(60 * SECOND).await;
     assert!(response.into_body().collect().await.is_err());
     assert_eq!(network.breaker.stats().failures, 0);
-    assert!(!network.balancer.backends()[0].last_call_failed);
+    assert_eq!(network.balancer.backends()[0].last_call_succeeded, None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_upload_may_use_up_the_timeout_of_its_server() {
+    let network = Network::new(1, Algorithm::RoundRobin, false);
+    let request = Request::post("/slow").body(trickle(10, 900 * MS, false)).unwrap();
+    assert_eq!(network.clone().send(request).await.unwrap().status(), 504);
+    assert_eq!(network.breaker.stats().failures, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn slow_uploads_cannot_take_all_calls_of_a_half_open_breaker_for_long() {
+    let network = Network::new(1, Algorithm::RoundRobin, false);
+    while let Ok(permit) = network.breaker.try_acquire() {
+        permit.failure();
+    }
+    sleep(10 * SECOND).await;
+    for _ in 0..4 {
+        (0..20).for_each(|_| {
+            drop(tokio::spawn(network.clone().time(put(trickle(100, 900 * MS, false)))));
+        });
+        drop(network.load(5).await);
+    }
+    assert_eq!(network.breaker.state(), BreakerState::Closed);
 }

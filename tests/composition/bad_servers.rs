@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
+use axum::body::Body;
+use axum::http::Request;
 use futures_util::future::join_all;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 use voussoir::balance::Algorithm;
 use voussoir::breaker::BreakerState;
 
@@ -115,7 +117,7 @@ async fn a_broken_body_is_one_failure_and_a_long_one_also_a_success() {
     assert_eq!(counts(), (2, 1));
     stream.await.unwrap();
     assert_eq!(counts(), (1, 1), "the others have left the window");
-    assert!(network.balancer.backends()[0].last_call_failed);
+    assert_eq!(network.balancer.backends()[0].last_call_succeeded, Some(false));
 }
 
 #[tokio::test(start_paused = true)]
@@ -137,4 +139,51 @@ async fn a_hedge_does_not_hide_a_slow_server_from_peak_ewma() {
     }
     let calls = network.balancer.backends()[0].calls - before;
     assert!(calls <= 10, "{calls}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn impatient_clients_reveal_a_server_that_hangs_whatever_it_did_before() {
+    for slow_successes in [0, 3] {
+        let network = Network::new(3, Algorithm::RoundRobin, false);
+        join_all((0..slow_successes).map(|_| network.clone().time(get("/slow")))).await;
+        network.set(1, Hangs);
+        for _ in 0..200 {
+            tokio::spawn(timeout(250 * MS, network.clone().time(get("/"))));
+            sleep(10 * MS).await;
+        }
+        assert!(network.balancer.backends()[0].ejected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_server_that_refuses_posts_is_ejected_unless_all_do() {
+    for refusing in [1, 3] {
+        let network = Network::new(3, Algorithm::RoundRobin, false);
+        network.set(refusing, Refuses);
+        for _ in 0..60 {
+            network.clone().time(Request::post("/").body(Body::empty()).unwrap()).await;
+        }
+        assert_eq!(
+            network.balancer.backends().iter().any(|backend| backend.ejected),
+            refusing == 1
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_server_that_refuses_does_not_keep_the_breaker_closed() {
+    let network = Network::new(3, Algorithm::RoundRobin, false);
+    network.set(3, Refuses);
+    network.set(2, Hangs);
+    network.load(2).await.await;
+    assert_eq!(network.breaker.state(), BreakerState::Open);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_error_names_the_status_if_the_breaker_opens_before_the_retry() {
+    let network = Network::new(1, Algorithm::RoundRobin, false);
+    network.set(1, Fails);
+    let (result, ()) =
+        tokio::join!(biased; network.clone().send(get("/")), async { network.breaker.isolate() });
+    assert!(result.unwrap_err().to_string().contains("status 500"));
 }

@@ -18,7 +18,7 @@ use voussoir::tower::{Balanced, Layered, PolicyLayer, ReplayBody, RequestError};
 
 use crate::service::{MS, SECOND};
 
-/// The servers obey the time in this header.
+/// The servers obey the time in this header, or else give up after 10 s. It includes the upload.
 const TIMEOUT: HeaderName = HeaderName::from_static("x-timeout-ms");
 
 /// The behavior of a server.
@@ -134,10 +134,12 @@ async fn serve(
         Condition::Slow(millis) => sleep(millis * MS).await,
         _ => {}
     }
-    let (head, body) = request.into_parts();
+    let ((head, body), start) = (request.into_parts(), Instant::now());
     to_bytes(Body::new(body), usize::MAX).await.map_err(io::Error::other)?;
     let needed = if head.uri == "/slow" { 300 } else { fastrand::u32(5..=15) };
-    let allowed: u32 = head.headers[TIMEOUT].to_str().unwrap().parse().unwrap();
+    let allowed: u32 =
+        head.headers.get(TIMEOUT).map_or(10_000, |value| value.to_str().unwrap().parse().unwrap());
+    let allowed = allowed.saturating_sub(start.elapsed().as_millis() as u32);
     if needed >= allowed {
         sleep(allowed.saturating_sub(1) * MS).await;
         return status(504);

@@ -104,7 +104,6 @@ impl<T> fmt::Debug for Backend<T> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 #[non_exhaustive]
-#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub struct BackendStatus {
     /// The id.
     pub id: Arc<str>,
@@ -116,8 +115,8 @@ pub struct BackendStatus {
     pub draining: bool,
     /// Whether the backend is ejected because too many of its calls failed.
     pub ejected: bool,
-    /// Whether a call has failed or timed out since the last success.
-    pub last_call_failed: bool,
+    /// Whether the last call succeeded, if one has ended. Ignored and abandoned calls do not count.
+    pub last_call_succeeded: Option<bool>,
     /// Whether the backend gets calls, all things considered.
     pub available: bool,
     /// The number of calls in flight.

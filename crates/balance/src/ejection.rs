@@ -74,7 +74,8 @@ impl EjectionPolicy {
 
     /// Sets the share of the backends that can be ejected at the same time. The default is 0.5.
     ///
-    /// 0 turns ejection off. Any other share allows at least one backend.
+    /// 0 turns ejection off. Any other share allows at least one backend. Draining backends do not count. If
+    /// standbys should take over when the calls to all other backends fail, use 1.
     pub fn max_share(self, max_share: f64) -> Self {
         Self { max_share, ..self }
     }
@@ -106,7 +107,8 @@ impl EjectionState {
         now: Nanos,
         policy: &EjectionPolicy,
     ) -> bool {
-        let failed = self.successes.judge(outcome, time, now).is_failure();
+        let failed = self.successes.judge(outcome, time, now).is_failure()
+            || (outcome == Outcome::Abandoned && self.successes.is_silent());
         if !failed && outcome != Outcome::Success {
             return false;
         }

@@ -2,6 +2,7 @@ mod latency;
 
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 
+use crossbeam_utils::atomic::AtomicCell;
 use parking_lot::Mutex;
 use voussoir_core::Outcome;
 
@@ -17,7 +18,7 @@ pub(crate) struct BackendHandle<T> {
     ended: AtomicU64,
     /// Whether no new call may begin.
     closed: AtomicBool,
-    last_call_failed: AtomicBool,
+    pub(crate) last_call_succeeded: AtomicCell<Option<bool>>,
     /// The current weight in the smooth weighted round robin.
     pub(crate) current_weight: AtomicI64,
     pub(crate) latency: Latency,
@@ -32,7 +33,7 @@ impl<T> BackendHandle<T> {
             started: AtomicU64::new(0),
             ended: AtomicU64::new(0),
             closed: AtomicBool::new(false),
-            last_call_failed: AtomicBool::new(false),
+            last_call_succeeded: AtomicCell::new(None),
             current_weight: AtomicI64::new(0),
             latency: Latency::new(),
             ejection: Mutex::default(),
@@ -58,13 +59,9 @@ impl<T> BackendHandle<T> {
     }
 
     pub(crate) fn note(&self, outcome: Outcome) {
-        if outcome == Outcome::Success || outcome.is_failure() {
-            self.last_call_failed.store(outcome.is_failure(), Ordering::Relaxed);
+        if !matches!(outcome, Outcome::Ignored | Outcome::Abandoned) {
+            self.last_call_succeeded.store(Some(outcome == Outcome::Success));
         }
-    }
-
-    pub(crate) fn last_call_failed(&self) -> bool {
-        self.last_call_failed.load(Ordering::Relaxed)
     }
 
     pub(crate) fn set_closed(&self, closed: bool) {

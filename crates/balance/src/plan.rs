@@ -9,7 +9,6 @@ use std::sync::Arc;
 use voussoir_core::Nanos;
 
 use crate::backend::Backend;
-use crate::ejection::EjectionPolicy;
 use crate::error::NoBackend;
 use crate::handle::BackendHandle;
 use crate::options::Options;
@@ -23,8 +22,7 @@ pub(crate) struct Plan<T> {
     by_id: Vec<Arc<BackendHandle<T>>>,
     /// Whether health is ignored.
     pub(crate) panicking: bool,
-    /// The number of ejected backends.
-    ejected: usize,
+    pub(crate) has_room_to_eject: bool,
     /// When an ejection ends or slow start takes the next step, or `Nanos::MAX`.
     pub(crate) refresh_at: Nanos,
     /// The error of a pick that finds no backend, and when the next ejection ends.
@@ -76,7 +74,7 @@ impl<T> Plan<T> {
             groups,
             by_id,
             panicking,
-            ejected: states.iter().filter(|state| state.ejected_until.is_some()).count(),
+            has_room_to_eject: has_room_to_eject(states, options),
             refresh_at: next_return.into_iter().chain(next_step).min().unwrap_or(Nanos::MAX),
             none_available: none_available(states),
             next_return,
@@ -86,11 +84,6 @@ impl<T> Plan<T> {
     /// Returns whether there are available backends, and all of them are healthy.
     pub(crate) fn is_healthy(&self) -> bool {
         !self.panicking && !self.groups.is_empty()
-    }
-
-    /// Returns whether one more backend can be ejected.
-    pub(crate) fn has_room_to_eject(&self, policy: &EjectionPolicy) -> bool {
-        self.ejected < policy.max_ejected(self.none_available.backends)
     }
 
     /// Chooses a backend that `accepts` accepts from the first group that has one.
@@ -170,6 +163,13 @@ fn group_members<T>(states: &[BackendState<T>], options: &Options) -> Vec<Vec<us
         groups.entry((backend.priority(), is_remote)).or_default().push(index);
     }
     groups.into_values().collect()
+}
+
+/// Returns whether one more backend can be ejected.
+pub(crate) fn has_room_to_eject<T>(states: &[BackendState<T>], options: &Options) -> bool {
+    let enabled = || states.iter().filter(|state| state.is_enabled());
+    enabled().filter(|state| state.ejected_until.is_some()).count()
+        < options.ejection.max_ejected(enabled().count())
 }
 
 fn none_available<T>(states: &[BackendState<T>]) -> NoBackend {

@@ -10,7 +10,7 @@ use crate::error::UnknownBackend;
 use crate::event::BalancerEvent;
 use crate::handle::BackendHandle;
 use crate::options::Options;
-use crate::plan::Plan;
+use crate::plan::{Plan, has_room_to_eject};
 use crate::state::BackendState;
 
 /// The state that the clones and the picks of a balancer share.
@@ -95,14 +95,13 @@ impl<T> Shared<T> {
         let policy = &self.options.ejection;
         // Check without the lock first: a bad backend that must stay gets here with each of its calls.
         let plan = self.plan.load();
-        if now < plan.refresh_at && !plan.has_room_to_eject(policy) {
+        if now < plan.refresh_at && !plan.has_room_to_eject {
             return;
         }
         drop(plan);
         let mut states = self.lock();
         let mut events = end_ejections(&mut states, now);
-        let ejected = states.iter().filter(|state| state.ejected_until.is_some()).count();
-        let has_room = ejected < policy.max_ejected(states.len());
+        let has_room = has_room_to_eject(&states, &self.options);
         let found = states.iter_mut().find(|state| Arc::ptr_eq(&state.handle, backend));
         if let Some(state) = found
             && has_room

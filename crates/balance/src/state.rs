@@ -80,7 +80,7 @@ impl<T> BackendState<T> {
             health: self.health.current,
             draining: self.draining,
             ejected: self.ejected_until.is_some(),
-            last_call_failed: self.handle.last_call_failed(),
+            last_call_succeeded: self.handle.last_call_succeeded.load(),
             available: self.available,
             in_flight: self.handle.in_flight(),
             calls: self.handle.calls(),

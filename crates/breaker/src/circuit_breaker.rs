@@ -41,7 +41,7 @@ use crate::stats::{BreakerState, BreakerStats};
 /// * **Closed**: all calls pass. The breaker opens after too many failures in a row, or at too high a failure rate.
 /// * **Open**: all calls are refused. Each refusal says when to retry.
 /// * **Half-open**: after the open time, a few calls pass. The breaker closes or opens again as soon as their
-///   outcomes decide it. Until then, the same number of calls passes every 5 s.
+///   outcomes decide it. If they take longer than 5 s, twice as many calls pass, and so on.
 ///
 /// Every call that was admitted since the last opening counts, however late it ends. So long calls can close the
 /// breaker, and a call that hung since before the opening cannot open it again.

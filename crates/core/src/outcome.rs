@@ -1,4 +1,4 @@
-//! What an event means. Circuit breakers, load balancers, layers, and the connection to Redis all judge a call
+//! The meaning of each event. Circuit breakers, load balancers, layers, and the connection to Redis all judge a call
 //! with this module, so that no part draws a wrong conclusion from the result of another.
 
 pub(crate) mod successes;
@@ -36,8 +36,11 @@ pub enum Outcome {
     ///
     /// * It ran longer than the slowest of the last 100 to 200 successes, or than a second if there was none.
     /// * No call to the server has succeeded since it began.
-    /// * Such calls have been unanswered for a second. So impatient clients cannot harm a server that completes
-    ///   at least one call per second.
+    /// * Since the last success, callers have waited in vain for a second. So impatient clients cannot harm a server
+    ///   that completes at least one call per second.
+    ///
+    /// A load balancer has other servers, so it needs less proof. It counts all abandoned calls as soon as callers
+    /// have waited in vain for a second, and for twice the time of the slowest success.
     Abandoned,
     /// The server refused the call because it is overloaded, for example with a 429 or 503 response.
     Refused,

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use http::request::Parts;
-use http::{Request, Response};
+use http::{Request, Response, StatusCode};
 use tower::discover::{Change, Discover};
 use tower::util::Oneshot;
 use tower::{BoxError, Service};
@@ -66,11 +66,13 @@ use crate::tracked_body::TrackedBody;
 ///
 /// * Each attempt of a request goes to another backend, if there is one.
 /// * If a backend refuses a request, the next attempt starts at once and needs no retry budget. `Retry-After` only
-///   counts if all backends have been tried.
+///   counts if all backends have been tried. A `POST` that gets status 503 is not repeated, but counts for ejection.
 /// * The circuit breaker of the policy judges the whole service. It ignores the failures of a backend while another
 ///   one works.
 /// * Slow uploads and short deadlines of clients do not count against a backend. Without a policy, the balancer
-///   knows neither.
+///   knows neither. [`Outcome::Abandoned`] names an exception for servers with very few requests.
+/// * The timeouts of the policy end with the head of a response. To notice a server that hangs within a body, put the
+///   `ResponseBodyTimeoutLayer` of `tower-http` around the service of each backend.
 ///
 /// A request counts as running until the body of its response has ended. The balancer does not check whether a
 /// service is ready. If it is not, the request waits for it.
@@ -187,18 +189,32 @@ where
         };
         let response = Oneshot::new(pick.value().clone(), Request::from_parts(parts, body));
         let classifier = Arc::clone(&self.classifier);
-        let mut report = Report::new(attempt, Arc::clone(&classifier), move |outcome, time| {
-            pick.report(outcome, time);
-        });
+        let mut report =
+            Report::new(Arc::clone(&attempt), Arc::clone(&classifier), move |outcome, time| {
+                pick.report(outcome, time);
+            });
         ResponseFuture::new(async move {
             match response.await.map_err(Into::into) {
                 Ok(response) => {
-                    let class = classifier.response(response.status(), response.headers());
-                    report.on_head(class.map_or(Outcome::Success, ErrorClass::outcome));
+                    let class = attempt.classify_response(
+                        &*classifier,
+                        response.status(),
+                        response.headers(),
+                    );
+                    // No retry can repair this refusal, so only an ejection helps the next requests.
+                    let is_lost = class.is_some()
+                        && response.status() == StatusCode::SERVICE_UNAVAILABLE
+                        && !attempt.request.is_idempotent
+                        && attempt.another_backend_works();
+                    report.on_head(if is_lost {
+                        Outcome::Failure
+                    } else {
+                        class.map_or(Outcome::Success, ErrorClass::outcome)
+                    });
                     Ok(response.map(|body| TrackedBody::new(body, Some(report))))
                 }
                 Err(error) => {
-                    report.on_head(classifier.error(&*error).outcome());
+                    report.on_head(attempt.classify_error(&*classifier, &*error).outcome());
                     Err(RequestError::from_inner(error))
                 }
             }

@@ -57,6 +57,7 @@ pub trait Classify: Send + Sync + 'static {
 /// | 408, 504, `DEADLINE_EXCEEDED` | [`TimedOut`](ErrorClass::TimedOut) |
 /// | other 5xx, `UNAVAILABLE`, `INTERNAL`, `UNKNOWN`, `DATA_LOSS`, `ABORTED`, broken connections | [`Transient`](ErrorClass::Transient) |
 /// | refused connections, and with reqwest all errors before there is a connection | [`Unsent`](ErrorClass::Unsent) |
+/// | requests that hyper or reqwest cannot send, endless redirects | [`Permanent`](ErrorClass::Permanent) |
 /// | everything else, including 404 and 501 | success: the server works |
 #[derive(Clone, Copy, Debug, Default)]
 pub struct DefaultClassifier;
@@ -118,12 +119,19 @@ fn known_error(error: &(dyn Error + 'static)) -> Option<ErrorClass> {
     }
     #[cfg(feature = "reqwest")]
     if let Some(error) = error.downcast_ref::<reqwest::Error>() {
+        if error.is_builder() || error.is_redirect() {
+            return Some(ErrorClass::Permanent);
+        }
         if error.is_connect() {
             return Some(ErrorClass::Unsent);
         }
         if error.is_timeout() {
             return Some(ErrorClass::TimedOut);
         }
+    }
+    // The client of hyper-util cannot send this request, for example its HTTP version. Only its message says so.
+    if error.to_string().starts_with("client error (User") {
+        return Some(ErrorClass::Permanent);
     }
     match error.downcast_ref::<io::Error>()?.kind() {
         io::ErrorKind::ConnectionRefused

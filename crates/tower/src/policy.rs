@@ -105,7 +105,8 @@ use crate::tracked_body::TrackedBody;
 /// # Results
 ///
 /// If all attempts fail, the result is the last response or error. Such a response contains the
-/// [`StopReason`](voussoir_breaker::StopReason) in its extensions.
+/// [`StopReason`](voussoir_breaker::StopReason) in its extensions. If the breaker opens while a retry waits, the
+/// response is gone, and the error names its status.
 ///
 /// # Deadlines
 ///
@@ -119,12 +120,13 @@ use crate::tracked_body::TrackedBody;
 /// # What counts as a failure?
 ///
 /// The circuit breaker judges a response at the end of its [body](TrackedBody). A client that sends slowly, leaves, or
-/// has a short deadline does not count against the server. [`Outcome`](voussoir_breaker::Outcome) has the rules.
+/// has a short deadline does not count against the server. [`Outcome`](voussoir_breaker::Outcome) has the rules,
+/// with an exception for servers that complete less than one request per second.
 ///
 /// # Load shedding
 ///
 /// The service is always ready, so tower's `LoadShed` has no effect outside it. Set a bulkhead in the
-/// policy instead.
+/// policy instead. A slow upload holds its permit until the `timeout`, so give uploads a policy of their own.
 #[derive(Clone)]
 pub struct PolicyLayer {
     policies: Policies,
@@ -182,6 +184,8 @@ impl PolicyLayer {
 
     /// Tells servers in this header how many milliseconds an attempt waits. See
     /// [`TimeoutLayer::header`](crate::TimeoutLayer::header).
+    ///
+    /// A request with a body gets only the time until its own deadline, if it has one.
     pub fn timeout_header(self, name: HeaderName) -> Self {
         self.set(|options| options.timeout_header = Some(name))
     }

@@ -1,19 +1,27 @@
-//! What the policy, the request body, and the balancer know about one request. They share it, so that all of them
+//! The facts that the policy, the request body, and the balancer share about one request, so that all of them
 //! draw the same conclusion from a failure.
 
+use std::error::Error;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use http::{HeaderMap, StatusCode};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use voussoir_balance::BackendStatus;
-use voussoir_breaker::{Deadline, Outcome};
+use voussoir_breaker::{Deadline, ErrorClass, Outcome};
+
+use crate::classify::Classify;
+
+/// An upload that takes longer uses up a noticeable part of the timeout of its server.
+const SLOW_UPLOAD: Duration = Duration::from_millis(100);
 
 /// The facts that all attempts of a request share.
 #[derive(Default)]
 pub(crate) struct RequestProgress {
     /// The deadline of the client.
     pub(crate) deadline: Option<Deadline>,
+    pub(crate) is_idempotent: bool,
     pub(crate) upload: Mutex<Upload>,
     /// The ids of the backends that attempts have used.
     pub(crate) tried: Mutex<Vec<String>>,
@@ -25,6 +33,8 @@ pub(crate) struct Upload {
     pub(crate) last_part: Option<Instant>,
     /// Whether the server lacks data because the body is not ready or has failed.
     pub(crate) is_stalled: bool,
+    /// Whether the body is too long to be recorded.
+    pub(crate) is_long: bool,
 }
 
 /// Returns the state of all backends of a balancer.
@@ -36,10 +46,18 @@ pub(crate) struct AttemptProgress {
     start: Instant,
     /// Whether the deadline of the client leaves the server less time than the policy does.
     is_hurried: bool,
+    /// Set if the response or the error shows it.
+    cause: OnceLock<Cause>,
     /// Set by the policy before it drops an attempt that has timed out.
     pub(crate) outcome: OnceLock<Outcome>,
     /// The id of the backend, and its balancer.
     pub(crate) backend: OnceLock<(String, Backends)>,
+}
+
+/// The probable cause of a failure.
+enum Cause {
+    Server,
+    Upload,
 }
 
 impl AttemptProgress {
@@ -48,6 +66,7 @@ impl AttemptProgress {
             request,
             start: Instant::now(),
             is_hurried,
+            cause: OnceLock::new(),
             outcome: OnceLock::new(),
             backend: OnceLock::new(),
         })
@@ -59,17 +78,56 @@ impl AttemptProgress {
         last_part.map_or(self.start, |last_part| last_part.max(self.start)).elapsed()
     }
 
+    /// Classifies the head or the trailers of a response.
+    pub(crate) fn classify_response(
+        &self,
+        classifier: &dyn Classify,
+        status: StatusCode,
+        headers: &HeaderMap,
+    ) -> Option<ErrorClass> {
+        let class = classifier.response(status, headers)?;
+        let was_slow = self.request.upload.lock().last_part > Some(self.start + SLOW_UPLOAD);
+        match (class, status) {
+            (ErrorClass::TimedOut, _) if was_slow => _ = self.cause.set(Cause::Upload),
+            // Servers may answer a stalled upload with 500 or 502, but not with 503 or a gRPC error.
+            (ErrorClass::Transient, StatusCode::OK | StatusCode::SERVICE_UNAVAILABLE) => {
+                _ = self.cause.set(Cause::Server);
+            }
+            _ => {}
+        }
+        Some(class)
+    }
+
+    pub(crate) fn classify_error(
+        &self,
+        classifier: &dyn Classify,
+        error: &(dyn Error + 'static),
+    ) -> ErrorClass {
+        let class = classifier.error(error);
+        // Servers close the connection if they reject a long upload, and their response is often lost.
+        if class == ErrorClass::Transient && self.request.upload.lock().is_long {
+            _ = self.cause.set(Cause::Upload);
+        }
+        class
+    }
+
     /// Returns the outcome that counts for the server. A failure that the client may have caused does not.
     pub(crate) fn judge(&self, outcome: Outcome) -> Outcome {
         let is_late =
             || self.request.deadline.as_ref().is_some_and(|deadline| deadline.check().is_err());
-        match outcome {
-            Outcome::Success | Outcome::Refused | Outcome::Ignored => outcome,
-            _ if self.request.upload.lock().is_stalled => Outcome::Ignored,
-            Outcome::TimedOut if self.is_hurried => Outcome::Abandoned,
+        match (outcome, self.cause.get()) {
+            (Outcome::Success | Outcome::Refused | Outcome::Ignored, _) => outcome,
+            (_, Some(Cause::Upload)) => Outcome::Ignored,
+            (_, None) if self.request.upload.lock().is_stalled => Outcome::Ignored,
+            (Outcome::TimedOut, _) if self.is_hurried => Outcome::Abandoned,
             _ if is_late() => Outcome::Abandoned,
             _ => outcome,
         }
+    }
+
+    /// Returns whether the last call to another backend has succeeded, or its first one is still running.
+    pub(crate) fn another_backend_works(&self) -> bool {
+        self.has_other_backend(|other| other.last_call_succeeded.unwrap_or(other.in_flight > 0))
     }
 
     /// Returns whether the balancer has another available backend that meets the condition.

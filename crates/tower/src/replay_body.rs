@@ -169,7 +169,7 @@ where
             self.rest = None;
         }
         let (recorded, size) = match (frame.data_ref(), frame.trailers_ref()) {
-            (Some(data), _) => (RecordedFrame::Data(data.clone()), data.len()),
+            (Some(data), _) if !data.is_empty() => (RecordedFrame::Data(data.clone()), data.len()),
             (_, Some(trailers)) => (RecordedFrame::Trailers(trailers.clone()), 0),
             _ => return Poll::Ready(Some(Ok(frame))),
         };
@@ -178,6 +178,7 @@ where
             self.frames.push(recorded);
         } else {
             self.frames = Vec::new();
+            self.progress.upload.lock().is_long = true;
         }
         Poll::Ready(Some(Ok(frame)))
     }

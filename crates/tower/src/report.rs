@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use http::{HeaderMap, StatusCode};
 use tokio::time::{Instant, Sleep, sleep};
-use voussoir_breaker::{ErrorClass, Outcome};
+use voussoir_breaker::{Deadline, ErrorClass, Outcome};
 
 use crate::classify::Classify;
 use crate::progress::AttemptProgress;
@@ -72,10 +72,12 @@ impl Report {
     }
 
     pub(crate) fn on_trailers(&mut self, trailers: &HeaderMap) {
-        match self.classifier.response(StatusCode::OK, trailers) {
+        let left = self.attempt.request.deadline.as_ref().map(Deadline::remaining);
+        match self.attempt.classify_response(&*self.classifier, StatusCode::OK, trailers) {
             None => {}
-            // The stream has reached the deadline that the client chose.
-            Some(ErrorClass::TimedOut) if self.attempt.request.deadline.is_some() => {}
+            // The stream has reached the deadline that the client chose. Servers may round it down.
+            Some(ErrorClass::TimedOut)
+                if left.is_some_and(|left| left < Duration::from_secs(1)) => {}
             Some(class) => self.on_failed_body(class.outcome()),
         }
     }

@@ -140,3 +140,12 @@ fn a_share_of_0_turns_ejection_off() {
         assert_eq!(available(&balancer), "01");
     }
 }
+
+#[test]
+fn a_draining_backend_does_not_use_up_the_share() {
+    let balancer = observed(3).0.ejection(policy()).build().expect("valid");
+    call(&balancer, "0", FAILURES);
+    balancer.drain("0").expect("known id");
+    call(&balancer, "1", FAILURES);
+    assert_eq!(available(&balancer), "2");
+}

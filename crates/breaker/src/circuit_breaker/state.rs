@@ -29,7 +29,7 @@ pub(super) struct State {
 enum Phase {
     Closed { consecutive_failures: u32 },
     Open(Period),
-    HalfOpen { round: Period, admitted: u32, ended: CallCounts },
+    HalfOpen { round: Period, admitted: u32, allowed: u32, ended: CallCounts },
     Isolated,
 }
 
@@ -49,9 +49,7 @@ impl State {
     pub(super) fn wait(&mut self, now: Nanos) -> Option<Duration> {
         match &mut self.phase {
             Phase::Open(period) => Some(period.remaining(now)),
-            Phase::HalfOpen { round, admitted, .. }
-                if *admitted >= self.options.half_open_calls =>
-            {
+            Phase::HalfOpen { round, admitted, allowed, .. } if *admitted >= *allowed => {
                 Some(round.remaining(now))
             }
             Phase::Closed { .. } | Phase::HalfOpen { .. } => Some(Duration::ZERO),
@@ -67,11 +65,18 @@ impl State {
         let new_round = Period { start: now, length: ROUND };
         match &mut self.phase {
             Phase::Open(_) => {
-                self.phase =
-                    Phase::HalfOpen { round: new_round, admitted: 1, ended: CallCounts::default() };
+                self.successes.restart_silence(now);
+                self.phase = Phase::HalfOpen {
+                    round: new_round,
+                    admitted: 1,
+                    allowed: self.options.half_open_calls,
+                    ended: CallCounts::default(),
+                };
             }
-            Phase::HalfOpen { round, admitted, .. } => {
+            Phase::HalfOpen { round, admitted, allowed, .. } => {
                 if round.remaining(now).is_zero() {
+                    // With a fixed number, one client could take all calls of each round and never end them.
+                    *allowed = admitted.saturating_mul(2).max(*allowed);
                     (*round, *admitted) = (new_round, 0);
                 }
                 *admitted += 1;

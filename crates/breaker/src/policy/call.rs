@@ -142,9 +142,12 @@ where
 
     /// Keeps a failure for the case that all later attempts are refused.
     fn keep(&self, failure: Failure<E>) -> Option<Failure<E>> {
-        match &failure.cause {
-            AttemptError::Inner(error) if self.caller.holds_connection(error) => None,
-            _ => Some(failure).filter(|failure| failure.is_real),
-        }
+        let cause = match failure.cause {
+            AttemptError::Inner(error) => {
+                AttemptError::Inner(self.caller.release_connection(error))
+            }
+            cause => cause,
+        };
+        failure.is_real.then_some(Failure { cause, ..failure })
     }
 }

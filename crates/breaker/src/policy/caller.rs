@@ -47,9 +47,9 @@ pub trait Caller<E> {
         true
     }
 
-    /// Returns whether the error occupies something that other attempts may need.
-    fn holds_connection(&self, _: &E) -> bool {
-        false
+    /// Returns the error without its connection, which other attempts may need.
+    fn release_connection(&self, error: E) -> E {
+        error
     }
 
     /// Returns whether the next attempt will go to a server that no earlier attempt has tried.

@@ -19,6 +19,7 @@ struct Model {
     openings: Vec<u32>,
     /// The start of the current half-open round, and its calls.
     round: Option<(u32, Vec<usize>)>,
+    largest_round: usize,
 }
 
 impl Model {
@@ -38,8 +39,14 @@ impl Model {
                 Some((start, _)) => start + 5,
             };
             match &mut self.round {
-                _ if self.now >= until => self.round = Some((self.now, vec![id])),
-                Some((_, calls)) if calls.len() < self.options[2] => calls.push(id),
+                _ if self.now >= until => {
+                    let last = self.round.replace((self.now, vec![id]));
+                    self.largest_round =
+                        last.map_or(0, |(_, calls)| calls.len().max(self.largest_round));
+                }
+                Some((_, calls)) if calls.len() < self.options[2].max(2 * self.largest_round) => {
+                    calls.push(id);
+                }
                 _ => return Err(until - self.now),
             }
         }

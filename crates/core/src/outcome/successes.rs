@@ -17,8 +17,9 @@ pub struct RecentSuccesses {
     /// The longest response times in the current and the previous batch of successes.
     slowest: [Duration; 2],
     in_batch: u32,
-    /// The start of the first unusually slow call after the last success.
-    silent_since: Option<Nanos>,
+    /// How long at least one caller has waited in vain since the last success, up to `counted_until`.
+    silence: Duration,
+    counted_until: Nanos,
 }
 
 impl RecentSuccesses {
@@ -33,6 +34,17 @@ impl RecentSuccesses {
         outcome
     }
 
+    /// Returns whether callers have waited in vain for much longer than a call takes, however short each wait was.
+    pub fn is_silent(&self) -> bool {
+        self.silence >= MIN_SILENCE
+            && self.slowest.iter().all(|slowest| self.silence / 2 > *slowest)
+    }
+
+    /// Forgets the waits up to `now`.
+    pub fn restart_silence(&mut self, now: Nanos) {
+        (self.silence, self.counted_until) = (Duration::ZERO, now);
+    }
+
     fn add(&mut self, time: Duration, now: Nanos) {
         if self.in_batch == BATCH {
             self.slowest = [Duration::ZERO, self.slowest[0]];
@@ -41,7 +53,7 @@ impl RecentSuccesses {
         self.in_batch += 1;
         self.slowest[0] = self.slowest[0].max(time);
         self.last = Some(now);
-        self.silent_since = None;
+        self.restart_silence(now);
     }
 
     fn judge_abandoned(&mut self, time: Duration, now: Nanos) -> Outcome {
@@ -50,14 +62,10 @@ impl RecentSuccesses {
             Some(last) => last <= began && self.slowest.iter().all(|slowest| time > *slowest),
             None => time >= MIN_SILENCE,
         };
-        if !is_suspect {
-            return Outcome::Ignored;
-        }
-        let since = began.min(*self.silent_since.get_or_insert(began));
-        if now.saturating_duration_since(since) >= MIN_SILENCE {
-            Outcome::TimedOut
-        } else {
-            Outcome::Ignored
-        }
+        self.silence = self
+            .silence
+            .saturating_add(now.saturating_duration_since(began.max(self.counted_until)));
+        self.counted_until = now;
+        if is_suspect && self.silence >= MIN_SILENCE { Outcome::TimedOut } else { Outcome::Ignored }
     }
 }

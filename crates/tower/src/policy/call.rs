@@ -38,7 +38,6 @@ pub(super) struct PolicyCall<S, A> {
     parts: Parts,
     body: Recorder<A>,
     is_grpc: bool,
-    is_idempotent: bool,
     progress: Arc<RequestProgress>,
     /// The latest attempt, and the latest hedge.
     attempts: Mutex<[Option<Arc<AttemptProgress>>; 2]>,
@@ -65,12 +64,15 @@ where
             is_grpc.then(|| grpc::timeout(&parts.headers)).flatten().map(Deadline::within);
         let in_extensions = parts.extensions.get().cloned();
         let deadline = in_header.into_iter().chain(in_extensions).min_by_key(Deadline::remaining);
-        let progress = Arc::new(RequestProgress { deadline, ..RequestProgress::default() });
+        let progress = Arc::new(RequestProgress {
+            deadline,
+            is_idempotent: (options.idempotent)(&parts),
+            ..RequestProgress::default()
+        });
         Self {
             service: Mutex::new(service),
             body: Recorder::new(body, options.replay_up_to, &progress),
             is_grpc,
-            is_idempotent: (options.idempotent)(&parts),
             parts,
             progress,
             attempts: Mutex::default(),
@@ -102,18 +104,21 @@ where
     }
 
     async fn send(&self, attempt: Attempt) -> Result<Response<B>, Failure<B>> {
-        let request = self.start(&attempt);
+        let (request, progress) = self.start(&attempt);
         let service = self.service.lock().clone();
-        let classifier = &self.options.classifier;
+        let classifier = &*self.options.classifier;
         match Oneshot::new(service, request).await {
-            Ok(response) => match classifier.response(response.status(), response.headers()) {
-                None => Ok(response),
-                Some(class) => Err(Failure { result: Ok(response), class }),
-            },
+            Ok(response) => {
+                match progress.classify_response(classifier, response.status(), response.headers())
+                {
+                    None => Ok(response),
+                    Some(class) => Err(Failure { result: Ok(response), class }),
+                }
+            }
             Err(error) => {
                 let error = error.into();
                 Err(Failure {
-                    class: classifier.error(&*error),
+                    class: progress.classify_error(classifier, &*error),
                     result: Err(RequestError::from_inner(error)),
                 })
             }
@@ -121,26 +126,29 @@ where
     }
 
     /// Returns the request for an attempt, which tells the server how long it waits.
-    fn start(&self, attempt: &Attempt) -> Request<ReplayBody<A>> {
+    fn start(&self, attempt: &Attempt) -> (Request<ReplayBody<A>>, Arc<AttemptProgress>) {
         let (mut parts, deadline) = (self.parts.clone(), self.progress.deadline.as_ref());
         let is_hurried =
             deadline.is_some_and(|deadline| attempt.deadline.remaining() >= deadline.remaining());
         let progress = AttemptProgress::start(Arc::clone(&self.progress), is_hurried);
         parts.extensions.insert(Arc::clone(&progress));
-        self.attempts.lock()[usize::from(attempt.is_hedge)] = Some(progress);
-        match (deadline, &self.options.timeout_header) {
-            // Our own timeouts end with the head of the response, but a gRPC server would end the whole stream.
-            (Some(deadline), _) if self.is_grpc => {
-                grpc::write_timeout(&mut parts.headers, deadline.remaining());
-            }
-            (_, Some(name)) if !self.is_grpc => {
-                let millis =
-                    u64::try_from(attempt.deadline.remaining().as_millis()).unwrap_or(u64::MAX);
+        self.attempts.lock()[usize::from(attempt.is_hedge)] = Some(Arc::clone(&progress));
+        // Our own timeouts end with the head of the response, but a gRPC server would end the whole stream.
+        if let Some(deadline) = deadline.filter(|_| self.is_grpc) {
+            grpc::write_timeout(&mut parts.headers, deadline.remaining());
+        }
+        let body = self.body.next_body(attempt.is_hedge);
+        if let Some(name) = &self.options.timeout_header {
+            parts.headers.remove(name);
+            // An upload moves the deadline of the attempt, which the server would not learn.
+            if let Some(deadline) =
+                if body.is_end_stream() { Some(&attempt.deadline) } else { deadline }
+            {
+                let millis = u64::try_from(deadline.remaining().as_millis()).unwrap_or(u64::MAX);
                 parts.headers.insert(name, millis.into());
             }
-            _ => {}
         }
-        Request::from_parts(parts, self.body.next_body(attempt.is_hedge))
+        (Request::from_parts(parts, body), progress)
     }
 }
 
@@ -150,7 +158,7 @@ impl<S, A, B> Caller<Failure<B>> for PolicyCall<S, A> {
     }
 
     fn is_idempotent(&self) -> Option<bool> {
-        Some(self.is_idempotent)
+        Some(self.progress.is_idempotent)
     }
 
     fn can_retry(&self, error: &AttemptError<Failure<B>>) -> bool {
@@ -159,7 +167,8 @@ impl<S, A, B> Caller<Failure<B>> for PolicyCall<S, A> {
             AttemptError::TimedOut(_) if self.progress.upload.lock().is_stalled => false,
             // Varnish also sends 503 with `Retry-After` if a server got the request and did not answer.
             AttemptError::Inner(Failure { result: Ok(response), .. })
-                if response.status() == StatusCode::SERVICE_UNAVAILABLE && !self.is_idempotent =>
+                if response.status() == StatusCode::SERVICE_UNAVAILABLE
+                    && !self.progress.is_idempotent =>
             {
                 false
             }
@@ -171,8 +180,17 @@ impl<S, A, B> Caller<Failure<B>> for PolicyCall<S, A> {
         self.body.can_hedge()
     }
 
-    fn holds_connection(&self, failure: &Failure<B>) -> bool {
-        failure.result.is_ok()
+    fn release_connection(&self, failure: Failure<B>) -> Failure<B> {
+        let describe = |response: Response<B>| match grpc::status(response.headers()) {
+            Some(code) => format!("the server answered with gRPC status {code}"),
+            None => format!("the server answered with status {}", response.status()),
+        };
+        Failure {
+            result: failure
+                .result
+                .and_then(|response| Err(RequestError::from_inner(describe(response)))),
+            ..failure
+        }
     }
 
     fn has_untried_server(&self) -> bool {
@@ -196,8 +214,7 @@ impl<S, A, B> Caller<Failure<B>> for PolicyCall<S, A> {
         let classifier = Arc::clone(&self.options.classifier);
         let mut report = Report::new(Arc::clone(&progress), classifier, move |outcome, time| {
             // The breaker judges the whole service. While another server works, ejection deals with this one.
-            let is_local =
-                outcome.is_failure() && progress.has_other_backend(|other| !other.last_call_failed);
+            let is_local = outcome.is_failure() && progress.another_backend_works();
             permit.report(if is_local { Outcome::Ignored } else { outcome }, time);
         });
         report.on_head(outcome);

@@ -90,3 +90,49 @@ async fn a_half_open_breaker_settles_if_its_probe_is_dropped() {
     }
     assert!((1..19).contains(&completed), "{completed}");
 }
+
+#[tokio::test]
+async fn a_request_that_the_client_cannot_send_does_not_open_the_breaker() {
+    for (name, client) in super::clients::clients() {
+        let (server, (layer, breaker)) = (TestServer::start([]).await, with_breaker(1));
+        let mut request = get(&server.url());
+        *request.version_mut() = http::Version::HTTP_2;
+        layer.layer(client).oneshot(request).await.unwrap_err();
+        assert_eq!(breaker.state(), BreakerState::Closed, "{name}");
+    }
+}
+
+#[tokio::test]
+async fn a_server_may_cut_off_a_long_upload() {
+    let (server, (layer, breaker)) =
+        (TestServer::start([Reply::ResetAfter(1)]).await, with_breaker(1));
+    let request = Request::put(server.url()).body(Body::from(vec![0; 20 << 20])).unwrap();
+    layer.layer(hyper()).oneshot(request).await.unwrap_err();
+    assert_eq!(breaker.state(), BreakerState::Closed);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_grpc_error_counts_while_the_stream_of_the_client_is_open() {
+    let server = service_fn(async |request: Request<ReplayBody<Body>>| {
+        let _ = tokio::time::timeout(Duration::from_secs(1), request.into_body().frame()).await;
+        Response::builder().header("grpc-status", 14).body(())
+    });
+    let (layer, breaker) = with_breaker(1);
+    let open_stream = Body::from_stream(stream::pending::<Result<Bytes, BoxError>>());
+    layer.layer(server).oneshot(Request::new(open_stream)).await.unwrap();
+    assert_eq!(breaker.state(), BreakerState::Open);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_body_timeout_reveals_a_server_that_hangs_after_the_head() {
+    let hanging = |_| async {
+        Response::builder().body(Body::from_stream(stream::pending::<Result<Bytes, BoxError>>()))
+    };
+    let server = tower_http::timeout::ResponseBodyTimeoutLayer::new(Duration::from_secs(1))
+        .layer(service_fn(hanging));
+    let (layer, breaker) = with_breaker(1);
+    assert!(
+        layer.layer(server).oneshot(get("/")).await.unwrap().into_body().collect().await.is_err()
+    );
+    assert_eq!(breaker.state(), BreakerState::Open);
+}
