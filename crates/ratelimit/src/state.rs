@@ -71,7 +71,7 @@ impl State {
 pub(crate) trait Algorithm {
     /// Decides on a request without counting it. If it is allowed, the figures include it.
     ///
-    /// If the clock was set back, it moves the state to the present. Otherwise, the key would be denied until
+    /// If the clock was set back, it moves the state to `now`. Otherwise, the key would be denied until
     /// the clock has caught up.
     fn decide(&self, state: &mut State, now: u64, cost: u32) -> Decision;
 
