@@ -60,7 +60,7 @@ fn account(request: &Parts) -> Option<Account> {
 
 async fn user(State(app): State<App>, Path(id): Path<u32>) -> Result<String, StatusCode> {
     // However many requests need a missing user, one of them asks the database.
-    let load = || app.database.call_async(|_| ask_database(id));
+    let load = |id| async move { app.database.call_async(|_| ask_database(id)).await };
     let user = app.users.get_or_load_async(&id, load).await;
     user.map_err(|error| {
         eprintln!("cannot load user {id}: {error}"); // the reason is for your log, not for clients

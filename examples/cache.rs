@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use voussoir::cache::Cache;
+use voussoir::cache::{Cache, CacheEvent, EvictionPolicy, RemovalCause};
 
 const MS: Duration = Duration::from_millis(1);
 
@@ -35,9 +35,21 @@ fn main() -> Result<(), Box<dyn Error>> {
     let database = Database::default();
     let users = Cache::<u32, String>::builder(10_000)
         .ttl(200 * MS)
-        .stale_if_error(Duration::from_secs(3600))
+        .keep_stale(Duration::from_secs(3600))
+        .policy(EvictionPolicy::Lru) // optional: the default suits most services
+        .observer(|event| match event {
+            CacheEvent::StaleHit => println!("  (serving an expired value)"),
+            CacheEvent::Removed { key, cause: RemovalCause::Removed, .. } => {
+                println!("  (user {key} was removed)");
+            }
+            _ => {}
+        })
         .build()?;
-    let get = |user| users.get_or_load(&user, || database.name_of(user));
+    let get = |user| {
+        let name = users.get_or_load(&user, |user| database.name_of(user));
+        // Each error of this database is an outage, so an old name is better.
+        name.or_else(|outage| users.get_stale(&user).ok_or(outage))
+    };
 
     thread::scope(|scope| {
         for _ in 0..100 {

@@ -32,6 +32,7 @@ const GOALS: &[(&str, &str, Bar)] = &[
 
     ("ratelimit", "keyed allow *defaults",      Times(1.0)),
     ("cache", "misses on recorded traces",      Figure(54.6)),
+    ("cache", "misses of W-TinyLFU on recorded traces", Figure(54.0)),
     ("cache", "misses on traces of services",   Figure(34.0)),
 ];
 

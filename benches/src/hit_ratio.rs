@@ -10,7 +10,6 @@ use std::io::{self, BufRead, BufReader, Read};
 use std::path::Path;
 
 use flate2::read::MultiGzDecoder;
-use foldhash::quality::FixedState;
 use voussoir::cache::{Cache, EvictionPolicy};
 
 use crate::inputs::mix;
@@ -159,29 +158,18 @@ macro_rules! request {
     }};
 }
 
-const SEED: u64 = 0x0076_6f75_7373_6f69;
-
 fn ours(policy: EvictionPolicy, capacity: u64) -> Request {
-    let builder = Cache::builder(capacity).policy(policy).seed(SEED);
-    let cache = builder.hasher(FixedState::with_seed(SEED)).shards(1).build();
-    request!(cache.expect("a capacity of at least 1"))
+    request!(Cache::builder(capacity).policy(policy).build().expect("valid options"))
 }
 
 /// All kinds of caches: our policies first, then other crates with their defaults.
 pub const KINDS: &[Kind] = &[
-    Kind { name: "adaptive", build: |capacity| ours(EvictionPolicy::Adaptive, capacity) },
     Kind { name: "s3_fifo", build: |capacity| ours(EvictionPolicy::S3Fifo, capacity) },
+    Kind { name: "tiny_lfu", build: |capacity| ours(EvictionPolicy::TinyLfu, capacity) },
     Kind { name: "lru", build: |capacity| ours(EvictionPolicy::Lru, capacity) },
     Kind { name: "lfu", build: |capacity| ours(EvictionPolicy::Lfu, capacity) },
     Kind { name: "fifo", build: |capacity| ours(EvictionPolicy::Fifo, capacity) },
     Kind { name: "random", build: |capacity| ours(EvictionPolicy::Random, capacity) },
-    Kind {
-        name: "adaptive, shared",
-        build: |capacity| {
-            let cache = Cache::builder(capacity).seed(SEED).hasher(FixedState::with_seed(SEED));
-            request!(cache.build().expect("a capacity of at least 1"))
-        },
-    },
     Kind {
         name: "moka",
         build: |capacity| {

@@ -105,9 +105,10 @@ async fn loaders_can_wait_for_a_limit() {
     let limiter = RateLimiter::builder(TokenBucket::per_second(10).burst(1)).build();
     let limiter = limiter.expect("valid");
     let get = async |key| {
-        let load = || async {
+        let (limiter, partner) = (limiter.clone(), service.clone());
+        let load = |key| async move {
             limiter.until_ready("all").await;
-            service.call_with_policy(key).await
+            partner.call_with_policy(key).await
         };
         service.cache.get_or_load_async(&key, load).await
     };
@@ -137,7 +138,7 @@ fn threads_and_tasks_share_a_service() {
         for _ in 0..4 {
             scope.spawn(|| {
                 for key in 0..20 {
-                    let load = || service.policy.call(|_| Ok::<_, ()>(key));
+                    let load = |key| service.policy.call(|_| Ok::<_, ()>(key));
                     assert_eq!(service.cache.get_or_load(&key, load), Ok(key));
                 }
             });

@@ -97,7 +97,10 @@ impl Service {
     /// Waits for the limit of the client, and returns the value of `key`.
     pub(crate) async fn get(&self, client: u32, key: u32) -> Answer {
         self.limiter.until_ready(&client).await;
-        self.cache.get_or_load_async(&key, || self.call_with_policy(key)).await
+        let service = self.clone();
+        let load = |key| async move { service.call_with_policy(key).await };
+        let answer = self.cache.get_or_load_async(&key, load).await;
+        answer.or_else(|error| self.cache.get_stale(&key).ok_or(error))
     }
 
     pub(crate) async fn call_with_policy(&self, key: u32) -> Result<u32, CallError<Failure>> {

@@ -48,7 +48,7 @@ pub(crate) fn router(partner: String) -> Result<Router, Error> {
 }
 
 async fn user(State(app): State<App>, Path(id): Path<u32>) -> Result<String, Failure> {
-    Ok(app.users.get_or_load_async(&id, || find_user(id)).await?)
+    Ok(app.users.get_or_load_async(&id, find_user).await?)
 }
 
 async fn price(State(app): State<App>) -> Result<String, Failure> {

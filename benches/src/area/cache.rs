@@ -1,16 +1,14 @@
 //! Caches of 100,000 entries, compared with `quick_cache`, `moka`, `TinyUFO`, and `foyer-memory`.
 //!
 //! Keys and values are 64-bit numbers. The popularity of the keys follows Zipf's law with exponent 0.99.
-//! Both sides use `foldhash`, except in the rows for defaults and for peers that choose their hasher.
+//! Each crate uses its default hasher.
 
 use alloc::sync::Arc;
 use core::cell::Cell;
-use core::hash::BuildHasher;
 use core::sync::atomic::{AtomicU64, Ordering};
 use std::path::Path;
 use std::sync::LazyLock;
 
-use foldhash::fast::RandomState as Fast;
 use voussoir::cache::{Cache, EvictionPolicy};
 
 use super::Area;
@@ -32,38 +30,34 @@ fn cases(inputs: &Inputs) -> Vec<Case> {
         let foyer = foyer_memory::CacheBuilder::new(capacity)
             .with_eviction_config(foyer_memory::S3FifoConfig::default())
             .build();
+        let moka = || moka::sync::Cache::<u64, u64>::new(capacity as u64);
         let peers = vec![
-            feed.shared("quick_cache", work, quick(capacity)),
-            feed.shared("TinyUFO, its hasher", work, tinyufo::TinyUfo::new(capacity, capacity)),
-            feed.shared("foyer S3-FIFO, its hasher", work, foyer),
+            feed.shared("quick_cache", work, Quick::new(capacity)),
+            feed.shared("moka", work, moka()),
+            feed.shared("TinyUFO", work, tinyufo::TinyUfo::new(capacity, capacity)),
+            feed.shared("foyer S3-FIFO", work, foyer),
         ];
-        let s3 = feed.shared("voussoir", work, ours(capacity, EvictionPolicy::S3Fifo));
-        cases.push(Timed::new(format!("{name}, S3-FIFO"), s3, peers).into());
-
-        let moka = moka::sync::Cache::builder().max_capacity(capacity as u64);
-        let peers = vec![
-            feed.shared("quick_cache", work, quick(capacity)),
-            feed.shared("moka", work, moka.build_with_hasher(Fast::default())),
-        ];
-        let adaptive = feed.shared("voussoir", work, ours(capacity, EvictionPolicy::Adaptive));
-        let case = Timed::new(format!("{name}, adaptive"), adaptive, peers);
+        let defaults = feed.shared("voussoir", work, Cache::new(capacity as u64));
+        let case = Timed::new(format!("{name}, defaults"), defaults, peers);
         cases.push(if matches!(work, Work::Hit) { case.allocations() } else { case }.into());
 
-        let defaults = Cache::<u64, u64>::builder(capacity as u64).build().expect("valid options");
-        let defaults = feed.shared("voussoir", work, defaults);
         let peers = vec![
-            feed.shared("quick_cache", work, quick_cache::sync::Cache::<u64, u64>::new(capacity)),
-            feed.shared("moka", work, moka::sync::Cache::<u64, u64>::new(capacity as u64)),
+            feed.shared("quick_cache", work, Quick::new(capacity)),
+            feed.shared("moka", work, moka()),
         ];
-        cases.push(Timed::new(format!("{name}, defaults"), defaults, peers).into());
+        let tiny_lfu = feed.shared("voussoir", work, ours(capacity, EvictionPolicy::TinyLfu));
+        cases.push(Timed::new(format!("{name}, W-TinyLFU"), tiny_lfu, peers).into());
     }
     cases.extend(
-        [EvictionPolicy::S3Fifo, EvictionPolicy::Adaptive]
+        [EvictionPolicy::S3Fifo, EvictionPolicy::TinyLfu]
             .map(|policy| memory(policy, inputs.large * 10)),
     );
     if let Some(directory) = &inputs.traces {
-        cases.push(misses("misses on recorded traces", directory, |_| true));
-        cases.push(misses("misses on traces of services", directory, |trace| {
+        cases.push(misses("misses on recorded traces", "s3_fifo", directory, |_| true));
+        cases.push(misses("misses of W-TinyLFU on recorded traces", "tiny_lfu", directory, |_| {
+            true
+        }));
+        cases.push(misses("misses on traces of services", "s3_fifo", directory, |trace| {
             SERVICES.contains(&&*trace.name)
         }));
     }
@@ -74,10 +68,10 @@ fn cases(inputs: &Inputs) -> Vec<Case> {
 const SERVICES: [&str; 5] = ["oltp", "orm-busy", "scarab-recs", "w106", "web07"];
 
 /// The share of misses on recorded traces, over caches for 1%, 5%, and 10% of the keys.
-fn misses(name: &str, directory: &Path, counts: fn(&Trace) -> bool) -> Case {
+fn misses(name: &str, policy: &'static str, directory: &Path, counts: fn(&Trace) -> bool) -> Case {
     let directory = directory.to_owned();
     let traces = Arc::new(LazyLock::new(move || Trace::read_all(&directory)));
-    let figures = ["adaptive", "quick_cache", "moka", "TinyUFO", "foyer"].into_iter().map(|name| {
+    let figures = [policy, "quick_cache", "moka", "TinyUFO", "foyer"].into_iter().map(|name| {
         let traces = Arc::clone(&traces);
         Figure::new(name, move || {
             let kind = KINDS.iter().find(|kind| kind.name == name).expect("the cache exists");
@@ -176,7 +170,7 @@ fn new_key() -> u64 {
 /// Implements `Shared` with the `get` and `insert` of a cache.
 macro_rules! cache {
     ($($cache:ty;)+) => {$(
-        impl<S: BuildHasher + Clone + Send + Sync + 'static> Shared for $cache {
+        impl Shared for $cache {
             #[inline]
             fn contains(&self, key: u64) -> bool {
                 self.get(&key).is_some()
@@ -190,9 +184,9 @@ macro_rules! cache {
 }
 
 cache! {
-    Cache<u64, u64, S>;
-    Quick<S>;
-    moka::sync::Cache<u64, u64, S>;
+    Cache<u64, u64>;
+    Quick;
+    moka::sync::Cache<u64, u64>;
 }
 
 impl Shared for tinyufo::TinyUfo<u64, u64> {
@@ -213,18 +207,11 @@ impl Shared for foyer_memory::Cache<u64, u64> {
     }
 }
 
-fn ours(capacity: usize, policy: EvictionPolicy) -> Cache<u64, u64, Fast> {
-    let builder = Cache::builder(capacity as u64).policy(policy).hasher(Fast::default());
-    builder.build().expect("valid options")
+fn ours(capacity: usize, policy: EvictionPolicy) -> Cache<u64, u64> {
+    Cache::builder(capacity as u64).policy(policy).build().expect("valid options")
 }
 
-type Quick<S> = quick_cache::sync::Cache<u64, u64, quick_cache::UnitWeighter, S>;
-
-fn quick(capacity: usize) -> Quick<Fast> {
-    let (weighter, hasher) = (quick_cache::UnitWeighter, Fast::default());
-    let lifecycle = quick_cache::sync::DefaultLifecycle::default();
-    Quick::with(capacity, capacity as u64, weighter, hasher, lifecycle)
-}
+type Quick = quick_cache::sync::Cache<u64, u64>;
 
 /// The memory of a full cache.
 fn memory(policy: EvictionPolicy, entries: usize) -> Case {
@@ -233,10 +220,12 @@ fn memory(policy: EvictionPolicy, entries: usize) -> Case {
         cache
     }
     Computed {
-        name: format!("memory, {policy}"),
+        name: format!("memory, {policy:?}"),
         unit: Unit::BytesPerEntry,
         ours: Figure::memory("voussoir", entries, move || full(ours(entries, policy), entries)),
-        peers: vec![Figure::memory("quick_cache", entries, move || full(quick(entries), entries))],
+        peers: vec![Figure::memory("quick_cache", entries, move || {
+            full(Quick::new(entries), entries)
+        })],
     }
     .into()
 }

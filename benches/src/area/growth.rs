@@ -84,7 +84,7 @@ fn governor(keys: u64) -> Figures {
 fn our_cache(keys: u64) -> Figures {
     run(
         keys,
-        || Cache::<u64, u64>::builder(capacity(keys) as u64).build().expect("valid options"),
+        || Cache::<u64, u64>::new(capacity(keys) as u64),
         |cache, key| cache.insert(key, key),
         |cache, key| cache.get(&key) == Some(key),
     )

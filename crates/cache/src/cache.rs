@@ -1,449 +1,259 @@
-//! The cache that threads and tasks share.
+//! The handle, and the operations on one key. Each operation locks the shard of its key, and reports to the
+//! observer after it has released the lock.
 
-mod bulk;
-mod lead;
-mod load;
-mod manage;
-#[cfg(all(test, voussoir_shuttle))]
-mod schedules;
-mod wait;
-
-use alloc::sync::Arc;
-use alloc::vec::Vec;
-use core::fmt;
-use core::hash::{BuildHasher, Hash};
-use core::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use core::time::Duration;
+use std::borrow::Borrow;
+use std::hash::Hash;
+use std::sync::Arc;
 
 use ahash::RandomState;
 use crossbeam_utils::CachePadded;
-use equivalent::Equivalent;
-use voussoir_core::internal::ReadClock;
-use voussoir_core::{Nanos, SystemClock};
+use parking_lot::{Mutex, MutexGuard};
+use voussoir_core::ConfigError;
 
-use crate::builder::{CacheBuilder, Plan};
-use crate::engine::{Engine, EntryMeta, Removed, fold};
-use crate::load::LoadTable;
-use crate::policy::{Setup, Tuner};
-use crate::settings::Settings;
-use crate::shard::{Shard, Shards, shard_of};
-use crate::sync::{Lock, Mutex};
-use crate::{CacheStats, Compute, EntryOptions, EvictionPolicy, Inserted, RemovalCause};
+use crate::builder::CacheBuilder;
+use crate::event::{CacheEvent, RemovalCause};
+use crate::shard::{NewValue, Removals, Shard};
 
-/// A concurrent cache. Clones share the same entries.
-///
-/// Reads return clones of the values, so `V` should be cheap to clone: small, or an `Arc`. To read a
-/// value without cloning it, use [`get_with`](Self::get_with).
+/// Smaller shards lower the hit ratio.
+const MIN_SHARD_CAPACITY: u64 = 512;
+
+/// The number of shards does not depend on the processors, so that a cache behaves alike on all machines.
+const MAX_SHARDS: u64 = 64;
+
+/// A weighted cache has fewer shards, because each entry must fit into one.
+const MAX_WEIGHTED_SHARDS: u64 = 16;
+
+/// A cache that threads and tasks share. All clones have the same entries.
 ///
 /// ```
-/// use std::time::Duration;
-/// use voussoir_cache::Cache;
+/// # mod voussoir { pub mod cache { pub use voussoir_cache::*; } }
+/// use voussoir::cache::Cache;
 ///
-/// let cache = Cache::<String, u32>::builder(10_000).ttl(Duration::from_secs(300)).build()?;
-/// let answer = cache.get_or_load("answer", || "42".parse::<u32>())?;
-/// assert_eq!(answer, 42);
-/// assert_eq!(cache.get("answer"), Some(42));
+/// let numbers = Cache::<String, u32>::new(10_000);
+/// assert_eq!(numbers.get_or_load("42", |text| text.parse())?, 42);
+/// assert_eq!(numbers.get("42"), Some(42));
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
-pub struct Cache<K, V, S = RandomState, C = SystemClock> {
-    shared: Arc<Shared<K, V, S, C>>,
+///
+/// Reads clone the value under a lock, so put large values into an `Arc`. The `Clone` of a value and the methods of
+/// a key must not call the cache. Loaders, observers, and the `Drop` of a value may call it.
+pub struct Cache<K, V>(pub(crate) Arc<Shared<K, V>>);
+
+pub(crate) struct Shared<K, V> {
+    /// The number of shards is a power of two.
+    pub(crate) shards: Box<[LockedShard<K, V>]>,
+    pub(crate) options: CacheBuilder<K, V>,
+    hasher: RandomState,
 }
 
-struct Shared<K, V, S, C> {
-    shards: Arc<Shards<K, V>>,
-    hasher: S,
-    clock: C,
-    settings: Settings<K, V>,
-    /// Whether any entry may expire. If not, no operation reads the clock.
-    is_timed: AtomicBool,
-    tuner: Option<Arc<Tuner>>,
-    capacity: AtomicU64,
-    /// Serializes calls of `resize`.
-    resizing: Mutex<()>,
-}
+type LockedShard<K, V> = CachePadded<Mutex<Shard<K, V>>>;
 
-impl<K, V> Cache<K, V> {
-    /// Returns a builder for a cache of at most `capacity` entries. With a
-    /// [`weigher`](CacheBuilder::weigher), `capacity` is the maximum total weight.
+impl<K: Hash + Eq, V> Cache<K, V> {
+    /// Creates a cache of at most `capacity` entries, which never expire.
+    ///
+    /// With a capacity of 0, the cache stores nothing, but concurrent callers still share a load.
+    pub fn new(capacity: u64) -> Self {
+        Self::with_options(Self::builder(capacity))
+    }
+
+    /// Returns a builder for a cache of at most `capacity` entries. With a [`weigher`](CacheBuilder::weigher),
+    /// `capacity` is the maximum total weight.
     pub fn builder(capacity: u64) -> CacheBuilder<K, V> {
         CacheBuilder::new(capacity)
     }
-}
 
-/// Returns the share of `capacity` for one of several shards. The shares add up to `capacity`.
-fn share(capacity: u64, shards: usize, index: usize) -> u64 {
-    let (shards, index) = (shards as u64, index as u64);
-    capacity / shards + u64::from(index < capacity % shards)
-}
-
-impl<K, V, S, C> Cache<K, V, S, C> {
-    pub(crate) fn from_plan(plan: Plan<K, V, S, C>) -> Self {
-        let Plan { capacity, policy, shards, seed, settings, hasher, clock } = plan;
-        let unit = settings.weigher.is_none();
-        let tuner = Setup::tuner(policy, capacity, unit, seed);
-        let shard = |index| {
-            let setup = Setup {
-                capacity: share(capacity, shards, index),
-                unit,
-                seed: seed ^ index as u64,
-                tuner: tuner.clone(),
-            };
-            let has_costs = settings.refresh.early.is_some();
-            let engine = Engine::new(policy, &setup, settings.refresh.grace(), has_costs);
-            CachePadded::new(Lock::new(Shard { engine, loads: LoadTable::new() }))
-        };
-        let is_timed = settings.is_timed() || !settings.negative_ttl.is_zero();
-        Self {
-            shared: Arc::new(Shared {
-                shards: (0..shards).map(shard).collect(),
-                hasher,
-                clock,
-                settings,
-                is_timed: AtomicBool::new(is_timed),
-                tuner,
-                capacity: AtomicU64::new(capacity),
-                resizing: Mutex::new(()),
-            }),
-        }
-    }
-
-    /// Returns the number of entries, including expired ones that were not reclaimed yet. It never
-    /// exceeds the capacity.
-    ///
-    /// Complexity: O(shards).
-    pub fn len(&self) -> usize {
-        self.shared.shards.iter().map(|shard| shard.lock().engine.len()).sum()
-    }
-
-    /// Returns whether the cache is empty. Complexity: O(shards).
-    pub fn is_empty(&self) -> bool {
-        self.len() == 0
-    }
-
-    /// Returns the total weight, which is the number of entries if there is no weigher. It never exceeds
-    /// the capacity.
-    ///
-    /// Complexity: O(shards).
-    pub fn weight(&self) -> u64 {
-        self.shared.shards.iter().map(|shard| shard.lock().engine.weight()).sum()
-    }
-
-    /// Returns the maximum total weight.
-    pub fn capacity(&self) -> u64 {
-        self.shared.capacity.load(Ordering::Acquire)
-    }
-
-    /// Returns the maximum weight of a single entry: the capacity of one shard.
-    pub fn max_entry_weight(&self) -> u64 {
-        self.capacity() / self.shared.shards.len() as u64
-    }
-
-    /// Returns the number of shards, each of which has its own lock.
-    pub fn shards(&self) -> usize {
-        self.shared.shards.len()
-    }
-
-    /// Returns the eviction policy.
-    pub fn policy(&self) -> EvictionPolicy {
-        self.shared.shards[0].lock().engine.policy().kind()
-    }
-
-    /// Returns counts of hits, misses, and removed entries. Complexity: O(shards).
-    pub fn stats(&self) -> CacheStats {
-        let observer_panics = self.shared.settings.observer_panics.load(Ordering::Relaxed);
-        let mut stats = CacheStats { observer_panics, ..CacheStats::default() };
-        for shard in &*self.shared.shards {
-            stats += &shard.lock().engine;
-        }
-        stats
-    }
-
-    /// Returns the bytes on the heap, without what keys and values own there. Complexity: O(shards +
-    /// tags).
-    pub fn memory_bytes(&self) -> usize {
-        let bytes = |shard: &Shard<K, V>| shard.engine.bytes() + shard.loads.bytes();
-        size_of::<Shared<K, V, S, C>>()
-            + size_of_val(&*self.shared.shards)
-            + self.shared.shards.iter().map(|shard| bytes(&shard.lock())).sum::<usize>()
-            + self.shared.tuner.as_ref().map_or(0, |tuner| tuner.bytes())
-    }
-}
-
-/// Where a key belongs: its shard and its hash, whole and folded.
-struct Place<'a, K, V> {
-    shard: &'a Lock<Shard<K, V>>,
-    hash: u64,
-    fold: u32,
-}
-
-impl<K, V, S, C: ReadClock> Shared<K, V, S, C> {
-    /// Returns the time, or zero if no entry can expire.
-    #[inline]
-    fn now(&self) -> Nanos {
-        if self.is_timed.load(Ordering::Relaxed) { self.read_clock() } else { Nanos::ZERO }
-    }
-
-    #[inline(never)]
-    fn read_clock(&self) -> Nanos {
-        self.clock.now()
-    }
-
-    #[inline]
-    fn place_of(&self, hash: u64) -> Place<'_, K, V> {
-        Place { shard: shard_of(&self.shards, hash), hash, fold: fold(hash) }
-    }
-}
-
-impl<K: Hash + Eq, V, S: BuildHasher, C: ReadClock> Shared<K, V, S, C> {
-    #[inline]
-    fn place<Q: Hash + ?Sized>(&self, key: &Q) -> Place<'_, K, V> {
-        self.place_of(self.hasher.hash_one(key))
-    }
-
-    fn insert(&self, key: K, value: V, given: Option<&EntryOptions>) -> Inserted<V> {
-        let own = if given.is_none() { self.settings.options_of(&key, &value) } else { None };
-        let special = self.settings.special_meta(&key, &value, given.or(own.as_ref()));
-        let meta = special.as_ref().unwrap_or(&EntryMeta::PLAIN);
-        let (now, place) = (self.now(), self.place(&key));
-        let mut removed = Removed::new();
-        let mut shard = place.shard.lock();
-        let overtaken = shard.replace_load(place.hash, &key);
-        let result = shard.engine.insert(place.fold, key, value, meta, now, &mut removed);
-        drop(shard);
-        drop(overtaken);
-        match result {
-            Ok(outcome) => {
-                let old = self.settings.settle(removed, RemovalCause::Replaced);
-                outcome.with(old.map(|(_, value)| value))
-            }
-            Err((key, value)) => {
-                self.settings.settle(removed, RemovalCause::Rejected);
-                self.reject(key, value)
-            }
-        }
-    }
-
-    /// Reports a value that was not stored, and returns it.
-    fn reject(&self, key: K, value: V) -> Inserted<V> {
-        let mut removed = Removed::new();
-        removed.push(key, value, RemovalCause::Rejected);
-        match self.settings.settle(removed, RemovalCause::Rejected) {
-            Some((_, value)) => Inserted::Rejected(value),
-            None => Inserted::New,
-        }
-    }
-}
-
-impl<K: Hash + Eq, V, S: BuildHasher, C: ReadClock> Cache<K, V, S, C> {
-    /// Returns the value of `key`, and records the use.
-    ///
-    /// Clones the value under the lock of a shard. If cloning does more than copy a few bytes, store an
-    /// `Arc`. A `Clone` that calls the cache deadlocks; with debug assertions it panics.
-    ///
-    /// Complexity: O(1), without allocation.
+    /// Returns the value of `key`, unless it has expired.
     #[inline]
     pub fn get<Q>(&self, key: &Q) -> Option<V>
     where
-        Q: Hash + Equivalent<K> + ?Sized,
+        K: Borrow<Q>,
+        Q: Hash + Eq + ?Sized,
         V: Clone,
     {
-        self.get_with(key, V::clone)
-    }
-
-    /// Returns the result of `read` for the value of `key`, and records the use.
-    ///
-    /// `read` runs under the lock of a shard: it must be short and must not call the cache.
-    ///
-    /// Complexity: O(1).
-    #[inline]
-    pub fn get_with<Q, R>(&self, key: &Q, read: impl FnOnce(&V) -> R) -> Option<R>
-    where
-        Q: Hash + Equivalent<K> + ?Sized,
-    {
-        let (now, place) = (self.shared.now(), self.shared.place(key));
-        let mut shard = place.shard.lock();
-        shard.engine.get(place.fold, key, now).map(read)
-    }
-
-    /// Returns the values of several keys, in the order of the keys.
-    ///
-    /// Looks up one key at a time, so other threads may change entries in between.
-    ///
-    /// Complexity: O(keys).
-    pub fn get_many<'a, Q>(&self, keys: impl IntoIterator<Item = &'a Q>) -> Vec<Option<V>>
-    where
-        Q: Hash + Equivalent<K> + ?Sized + 'a,
-        V: Clone,
-    {
-        keys.into_iter().map(|key| self.get(key)).collect()
-    }
-
-    /// Returns the value of `key` without recording a use. Complexity: O(1).
-    pub fn peek<Q>(&self, key: &Q) -> Option<V>
-    where
-        Q: Hash + Equivalent<K> + ?Sized,
-        V: Clone,
-    {
-        let (now, place) = (self.shared.now(), self.shared.place(key));
-        place.shard.lock().engine.peek(place.fold, key, now).cloned()
-    }
-
-    /// Returns whether there is a value of `key`, without recording a use. Complexity: O(1).
-    pub fn contains_key<Q>(&self, key: &Q) -> bool
-    where
-        Q: Hash + Equivalent<K> + ?Sized,
-    {
-        let (now, place) = (self.shared.now(), self.shared.place(key));
-        place.shard.lock().engine.peek(place.fold, key, now).is_some()
-    }
-
-    /// Stores a value. It also replaces the result of a load of `key` that is under way.
-    ///
-    /// Complexity: O(1), amortized over evictions.
-    pub fn insert(&self, key: K, value: V) -> Inserted<V> {
-        self.shared.insert(key, value, None)
-    }
-
-    /// Stores a value with its own time to live, tags, or pin.
-    ///
-    /// Complexity: O(1 + tags), amortized over evictions.
-    pub fn insert_with(&self, key: K, value: V, options: &EntryOptions) -> Inserted<V> {
-        if options.ttl.is_some() || options.idle.is_some() {
-            self.shared.is_timed.store(true, Ordering::Relaxed);
-        }
-        self.shared.insert(key, value, Some(options))
-    }
-
-    /// Stores a value unless `key` has one.
-    ///
-    /// # Errors
-    ///
-    /// Returns the value if it was not stored.
-    ///
-    /// Complexity: O(1), amortized over evictions.
-    pub fn insert_if_absent(&self, key: K, value: V) -> Result<(), V> {
-        let this = &*self.shared;
-        let own = this.settings.options_of(&key, &value);
-        let meta = this.settings.meta(&key, &value, own.as_ref(), Duration::ZERO);
-        let (now, place) = (this.now(), this.place(&key));
-        let mut removed = Removed::new();
-        let mut shard = place.shard.lock();
-        if shard.engine.peek(place.fold, &key, now).is_some() {
-            drop(shard);
-            return Err(value);
-        }
-        let overtaken = shard.replace_load(place.hash, &key);
-        let result = shard.engine.insert(place.fold, key, value, &meta, now, &mut removed);
+        let hash = self.hash(key);
+        let mut shard = self.lock(hash);
+        let value = shard.read(hash, key).map(|slot| shard.value(slot).clone());
         drop(shard);
-        drop(overtaken);
-        this.settings.settle(removed, RemovalCause::Rejected);
-        match result.map_err(|(key, value)| this.reject(key, value)) {
-            Err(Inserted::Rejected(value)) => Err(value),
-            _ => Ok(()),
-        }
+        self.notify_read(value.is_some());
+        value
     }
 
-    /// Changes the entry of `key` atomically: `decide` receives the current value and says what to do.
-    /// Returns the old value if it was replaced or removed.
+    /// Stores a value, and returns the previous one unless it has expired.
     ///
-    /// `decide` runs under the lock of a shard, as do the weigher and
-    /// [`entry_options`](CacheBuilder::entry_options) for the new value. They must be short and must not
-    /// call the cache.
-    ///
-    /// ```
-    /// use voussoir_cache::{Cache, Compute};
-    ///
-    /// let visits = Cache::<&str, u32>::builder(100).build()?;
-    /// for page in ["/", "/about", "/"] {
-    ///     visits.compute(page, |count| Compute::Put(count.unwrap_or(&0) + 1));
-    /// }
-    /// assert_eq!(visits.get("/"), Some(2));
-    /// # Ok::<(), voussoir_cache::ConfigError>(())
-    /// ```
-    ///
-    /// Complexity: O(1), amortized over evictions.
-    pub fn compute(&self, key: K, decide: impl FnOnce(Option<&V>) -> Compute<V>) -> Option<V> {
-        let this = &*self.shared;
-        let (now, place) = (this.now(), this.place(&key));
-        let mut removed = Removed::new();
-        let mut shard = place.shard.lock();
-        let decision = decide(shard.engine.peek(place.fold, &key, now));
-        let (wanted, rejected) = match decision {
-            Compute::Keep => return None,
-            Compute::Put(value) => {
-                let own = this.settings.options_of(&key, &value);
-                let meta = this.settings.meta(&key, &value, own.as_ref(), Duration::ZERO);
-                let overtaken = shard.replace_load(place.hash, &key);
-                let result = shard.engine.insert(place.fold, key, value, &meta, now, &mut removed);
-                drop(shard);
-                drop(overtaken);
-                (RemovalCause::Replaced, result.err())
-            }
-            Compute::Remove => {
-                let load = shard.invalidate_load(place.hash, &key);
-                shard.engine.remove(place.fold, &key, now, |_, _| true, &mut removed);
-                drop(shard);
-                drop(load);
-                (RemovalCause::Removed, None)
-            }
-        };
-        let old = this.settings.settle(removed, wanted).map(|(_, value)| value);
-        if let Some((key, value)) = rejected {
-            this.reject(key, value);
-        }
-        old
+    /// The result of a running load of `key` will not replace the value. If the value is
+    /// [rejected](RemovalCause::Rejected), the previous one is still removed.
+    pub fn insert(&self, key: K, value: V) -> Option<V> {
+        let (hash, new) = (self.hash(&key), self.new_value(&key, value));
+        self.write(hash, |shard, removals| shard.insert(hash, key, new, removals))
     }
 
-    /// Removes and returns the value of `key`. The result of a load that is under way is not stored.
+    /// Removes the value of `key`, and returns it unless it has expired.
     ///
-    /// Complexity: O(1).
+    /// A running load of `key` may have read old data. So its result is not stored, and later callers do not get it.
     #[doc(alias = "invalidate")]
     pub fn remove<Q>(&self, key: &Q) -> Option<V>
     where
-        Q: Hash + Equivalent<K> + ?Sized,
+        K: Borrow<Q>,
+        Q: Hash + Eq + ?Sized,
     {
-        self.remove_if(key, |_, _| true)
+        let hash = self.hash(key);
+        self.write(hash, |shard, removals| shard.remove(hash, key, removals))
     }
 
-    /// Removes and returns the value of `key` if `condition` holds.
+    /// Changes the value of `key` atomically, and returns the previous one.
     ///
-    /// `condition` runs under the lock of a shard: it must be short and must not call the cache.
+    /// `change` gets the current value. `Some` inserts a value with a new time to live, and `None` removes the key.
     ///
-    /// Complexity: O(1).
-    pub fn remove_if<Q>(&self, key: &Q, condition: impl FnOnce(&K, &V) -> bool) -> Option<V>
+    /// `change` runs under the lock of a shard, as do `weigher` and `ttl_by` for its result. They block other keys,
+    /// so keep them short. They must not call the cache.
+    ///
+    /// ```
+    /// # mod voussoir { pub mod cache { pub use voussoir_cache::*; } }
+    /// use voussoir::cache::Cache;
+    ///
+    /// let visits = Cache::<&str, u32>::new(100);
+    /// for page in ["/", "/about", "/"] {
+    ///     visits.update(page, |count| Some(count.unwrap_or(&0) + 1));
+    /// }
+    /// assert_eq!(visits.get("/"), Some(2));
+    /// ```
+    #[doc(alias = "compute")]
+    pub fn update(&self, key: K, change: impl FnOnce(Option<&V>) -> Option<V>) -> Option<V> {
+        let hash = self.hash(&key);
+        self.write(hash, |shard, removals| match change(shard.peek(hash, &key)) {
+            Some(value) => {
+                let new = self.new_value(&key, value);
+                shard.insert(hash, key, new, removals);
+            }
+            None => shard.remove(hash, &key, removals),
+        })
+    }
+
+    /// Returns whether `key` has a value that has not expired. This does not count as a read.
+    pub fn contains_key<Q>(&self, key: &Q) -> bool
     where
-        Q: Hash + Equivalent<K> + ?Sized,
+        K: Borrow<Q>,
+        Q: Hash + Eq + ?Sized,
     {
-        let this = &*self.shared;
-        let (now, place) = (this.now(), this.place(key));
-        let (mut removed, mut load) = (Removed::new(), None);
-        let mut shard = place.shard.lock();
-        let is_present = shard.engine.peek(place.fold, key, now).is_some();
-        let is_removed = shard.engine.remove(place.fold, key, now, condition, &mut removed);
-        // A missing key may be about to be loaded.
-        if is_removed || !is_present {
-            load = shard.invalidate_load(place.hash, key);
+        let hash = self.hash(key);
+        self.lock(hash).peek(hash, key).is_some()
+    }
+
+    /// Returns the value of `key`, also if it expired less than [`keep_stale`](CacheBuilder::keep_stale) ago.
+    ///
+    /// Call it after a load has failed because of an outage. "There is no such row" is not an outage: load it as
+    /// `Ok(None)`, so that it replaces the old value.
+    ///
+    /// An expired value counts as a [stale hit](crate::CacheStats::stale_hits). Other results are not counted.
+    ///
+    /// ```
+    /// # mod voussoir { pub mod cache { pub use voussoir_cache::*; } }
+    /// use std::time::Duration;
+    /// use voussoir::cache::{Cache, ManualClock};
+    ///
+    /// let (minute, clock) = (Duration::from_secs(60), ManualClock::new());
+    /// let users = Cache::builder(100).ttl(minute).keep_stale(60 * minute).clock(&clock).build()?;
+    /// users.insert(7, Some("Ada"));
+    /// clock.advance(2 * minute);
+    ///
+    /// let user = users.get_or_load(&7, |_| Err("database down"));
+    /// assert_eq!(user.or_else(|error| users.get_stale(&7).ok_or(error))?, Some("Ada"));
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn get_stale<Q>(&self, key: &Q) -> Option<V>
+    where
+        K: Borrow<Q>,
+        Q: Hash + Eq + ?Sized,
+        V: Clone,
+    {
+        let hash = self.hash(key);
+        let mut shard = self.lock(hash);
+        if let Some(valid) = shard.peek(hash, key) {
+            return Some(valid.clone());
         }
+        let stale = shard.read_stale(hash, key)?.clone();
         drop(shard);
-        drop(load);
-        this.settings.settle(removed, RemovalCause::Removed).map(|(_, value)| value)
+        self.notify(&CacheEvent::StaleHit);
+        Some(stale)
     }
 }
 
-impl<K, V, S, C> Clone for Cache<K, V, S, C> {
+impl<K, V> Cache<K, V> {
+    fn with_options(options: CacheBuilder<K, V>) -> Self {
+        let most = if options.weigher.is_some() { MAX_WEIGHTED_SHARDS } else { MAX_SHARDS };
+        let count = 1 << (options.capacity / MIN_SHARD_CAPACITY).clamp(1, most).ilog2();
+        let shard = |number| {
+            let capacity = options.capacity / count + u64::from(number < options.capacity % count);
+            CachePadded::new(Mutex::new(Shard::new(capacity, options.policy, options.expiry())))
+        };
+        let shards = (0..count).map(shard).collect();
+        Self(Arc::new(Shared { shards, options, hasher: RandomState::new() }))
+    }
+
+    pub(crate) fn hash(&self, key: &(impl Hash + ?Sized)) -> u64 {
+        self.0.hasher.hash_one(key)
+    }
+
+    /// Locks the shard that the lowest bits of `hash` select, and tells it the time.
+    #[inline]
+    pub(crate) fn lock(&self, hash: u64) -> MutexGuard<'_, Shard<K, V>> {
+        let mut shard = self.0.shards[hash as usize & (self.0.shards.len() - 1)].lock();
+        shard.lifetimes.read_clock(&self.0.options.clock);
+        shard
+    }
+
+    /// Changes a shard. Then reports and drops the removed entries outside the lock, and returns the previous
+    /// value of the changed key.
+    pub(crate) fn write(
+        &self,
+        hash: u64,
+        change: impl FnOnce(&mut Shard<K, V>, &mut Removals<K, V>),
+    ) -> Option<V> {
+        let mut removals = Removals::new();
+        change(&mut self.lock(hash), &mut removals);
+        for (key, value, cause) in &removals {
+            self.notify(&CacheEvent::Removed { key, value, cause: *cause });
+        }
+        // A shard removes the previous value before all others.
+        let (.., cause) = removals.first()?;
+        matches!(cause, RemovalCause::Replaced | RemovalCause::Removed)
+            .then(|| removals.swap_remove(0).1)
+    }
+
+    pub(crate) fn new_value(&self, key: &K, value: V) -> NewValue<V> {
+        let CacheBuilder { weigher, ttl_by, .. } = &self.0.options;
+        let weight = weigher.as_ref().map(|weigh| weigh(key, &value).max(1));
+        let ttl = ttl_by.as_ref().and_then(|ttl| ttl(key, &value));
+        NewValue { value, weight, ttl }
+    }
+
+    pub(crate) fn notify_read(&self, is_hit: bool) {
+        self.notify(&if is_hit { CacheEvent::Hit } else { CacheEvent::Miss });
+    }
+
+    pub(crate) fn notify(&self, event: &CacheEvent<'_, K, V>) {
+        let observer = &self.0.options.observer;
+        if !observer.is_empty() {
+            observer.notify(|observe| observe(event));
+        }
+    }
+}
+
+impl<K, V> Clone for Cache<K, V> {
     fn clone(&self) -> Self {
-        Self { shared: Arc::clone(&self.shared) }
+        Self(Arc::clone(&self.0))
     }
 }
 
-impl<K, V, S, C> fmt::Debug for Cache<K, V, S, C> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Cache")
-            .field("policy", &self.policy())
-            .field("len", &self.len())
-            .field("weight", &self.weight())
-            .field("capacity", &self.capacity())
-            .field("shards", &self.shards())
-            .finish_non_exhaustive()
+impl<K, V> CacheBuilder<K, V> {
+    /// Builds the cache.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error for a `jitter` outside 0 to 1, and for a `refresh_ahead` without a time to live or with a
+    /// `ttl` that is not longer. A `ttl` of 0 is always valid.
+    pub fn build(self) -> Result<Cache<K, V>, ConfigError> {
+        self.check()?;
+        Ok(Cache::with_options(self))
     }
 }

@@ -1,13 +1,18 @@
-use core::fmt;
-use core::time::Duration;
+//! The events that observers see.
 
-use crate::store::Change;
+use std::any::Any;
+use std::error::Error;
+use std::time::Duration;
+
+pub(crate) type Observer<K, V> =
+    voussoir_core::internal::Observer<dyn Fn(&CacheEvent<'_, K, V>) + Send + Sync>;
 
 /// An event that a cache or a write-behind queue reports to its
 /// [observer](crate::CacheBuilder::observer).
 ///
 /// ```
-/// use voussoir_cache::{Cache, CacheEvent};
+/// # mod voussoir { pub mod cache { pub use voussoir_cache::*; } }
+/// use voussoir::cache::{Cache, CacheEvent};
 ///
 /// let cache = Cache::<String, u32>::builder(100)
 ///     .observer(|event| {
@@ -21,6 +26,12 @@ use crate::store::Change;
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum CacheEvent<'a, K, V> {
+    /// A read found a valid value.
+    Hit,
+    /// A read found no valid value.
+    Miss,
+    /// [`get_stale`](crate::Cache::get_stale) returned an expired value.
+    StaleHit,
     /// An entry left the cache. Expired entries are reported when they are reclaimed.
     Removed {
         /// Its key.
@@ -37,23 +48,25 @@ pub enum CacheEvent<'a, K, V> {
         /// How long the loader took.
         took: Duration,
     },
-    /// A loader returned an error.
+    /// A load or a refresh ended without a value.
     LoadFailed {
         /// The key that was to be loaded.
         key: &'a K,
         /// How long the loader took.
         took: Duration,
+        /// The error of the loader, for `downcast_ref`. It is `None` if the loader panicked or was dropped.
+        error: Option<&'a (dyn Any + Send + Sync)>,
     },
     /// A write-behind queue gave up a change after its last attempt.
     WriteAbandoned {
         /// The key that was to be changed.
         key: &'a K,
-        /// The change, which the store does not have.
-        change: &'a Change<V>,
+        /// The new value, or `None` if the key was to be deleted.
+        value: Option<&'a V>,
         /// How often the store was asked.
         attempts: u32,
-        /// The last error, or `None` if the store panicked.
-        error: Option<&'a dyn fmt::Debug>,
+        /// The last error.
+        error: &'a (dyn Error + Send + Sync + 'static),
     },
     /// A write-behind queue was dropped with changes that the store does not have.
     WritesLost {
@@ -74,11 +87,9 @@ pub enum RemovalCause {
     Expired,
     /// Another value was inserted for its key.
     Replaced,
-    /// It was removed by its key.
+    /// It was removed by `remove`, `update`, `retain`, or `clear`.
     Removed,
-    /// It was removed by a tag or a condition, or together with all others.
-    Invalidated,
-    /// It was never stored: see [`Inserted::Rejected`](crate::Inserted::Rejected).
+    /// It was never stored, because it was too heavy or had no time to live.
     Rejected,
 }
 
@@ -90,7 +101,6 @@ impl RemovalCause {
             Self::Expired => "expired",
             Self::Replaced => "replaced",
             Self::Removed => "removed",
-            Self::Invalidated => "invalidated",
             Self::Rejected => "rejected",
         }
     }

@@ -1,78 +1,261 @@
-use alloc::sync::Arc;
+//! Everything that one lock protects: entries, their index, and the running loads.
+//!
+//! The entries fill the slots `0..len` without gaps. When an entry leaves, the last one moves into its slot.
+//! Code of the user runs only while all tables agree, so its panics cannot damage the shard.
 
-use crossbeam_utils::CachePadded;
-use equivalent::Equivalent;
+use std::borrow::Borrow;
+use std::time::Duration;
 
-use crate::engine::Engine;
-use crate::load::{KeyChange, Load, LoadTable, Outcome};
-use crate::sync::Lock;
+use smallvec::SmallVec;
 
-/// The part of a cache that one lock protects.
-#[derive(Debug)]
+use crate::event::RemovalCause;
+use crate::expiry::{Expiry, Lifetimes};
+use crate::index::Index;
+use crate::list::Lists;
+use crate::load_table::{LoadId, LoadTable};
+use crate::policy::{Eviction, EvictionPolicy};
+use crate::stats::CacheStats;
+
+/// The slots that an insertion checks for expired entries. It adds only one, so the search keeps up.
+const SWEEP_SLOTS: usize = 4;
+
+/// Slots and the positions of the index have 32 bits.
+const MAX_ENTRIES: usize = 1 << 31;
+
+/// Entries that have left a shard. They are reported and dropped outside its lock.
+pub(crate) type Removals<K, V> = SmallVec<[(K, V, RemovalCause); 2]>;
+
+/// A value with the results of the options `weigher` and `ttl_by`.
+pub(crate) struct NewValue<V> {
+    pub(crate) value: V,
+    pub(crate) weight: Option<u64>,
+    pub(crate) ttl: Option<Duration>,
+}
+
 pub(crate) struct Shard<K, V> {
-    pub(crate) engine: Engine<K, V>,
+    index: Index,
+    entries: Lists<(K, V)>,
+    eviction: Eviction,
+    capacity: u64,
+    pub(crate) weight: u64,
+    pub(crate) lifetimes: Lifetimes,
     pub(crate) loads: LoadTable<K, V>,
+    pub(crate) stats: CacheStats,
 }
-
-/// The shards of a cache.
-///
-/// A hit takes its lock exclusively: `Lock` needs one atomic operation where a lock for readers needs
-/// two, and the policy is updated at once instead of through a buffer. With one thread this takes 11 ns
-/// instead of 21.
-pub(crate) type Shards<K, V> = [CachePadded<Lock<Shard<K, V>>>];
-
-/// Returns the shard of a hash. Uses the high bits, which hashers mix best and which the index uses
-/// least.
-#[inline]
-pub(crate) fn shard_of<K, V>(shards: &Shards<K, V>, hash: u64) -> &Lock<Shard<K, V>> {
-    &shards[(hash >> 48) as usize & (shards.len() - 1)]
-}
-
-/// A load that must be told of a change of its key, after the lock is released.
-#[must_use = "tells those that wait to look again"]
-pub(crate) struct Overtaken<K, V>(Option<Arc<Load<K, V>>>);
 
 impl<K, V> Shard<K, V> {
-    /// Ends the load of a key that is being inserted, or forgets its error.
+    pub(crate) fn new(capacity: u64, policy: EvictionPolicy, expiry: Expiry) -> Self {
+        let eviction = Eviction::new(policy, capacity);
+        Self {
+            index: Index::new(),
+            entries: Lists::new(eviction.lists()),
+            eviction,
+            capacity,
+            weight: 0,
+            lifetimes: Lifetimes::new(expiry),
+            loads: LoadTable::new(),
+            stats: CacheStats::default(),
+        }
+    }
+
+    /// Returns the slot of `key`, also if its value has expired.
     #[inline]
-    pub(crate) fn replace_load(&mut self, hash: u64, key: &K) -> Overtaken<K, V>
+    fn find<Q: Eq + ?Sized>(&self, hash: u64, key: &Q) -> Option<usize>
     where
-        K: Eq,
+        K: Borrow<Q>,
     {
-        if self.loads.is_empty() { Overtaken(None) } else { self.end_load(hash, key) }
+        self.index.find(short(hash), |slot| self.entries[slot].item.0.borrow() == key)
     }
 
-    #[cold]
-    fn end_load(&mut self, hash: u64, key: &K) -> Overtaken<K, V>
-    where
-        K: Eq,
-    {
-        let load = self.loads.remove(hash, key);
-        if let Some(load) = &load {
-            load.waiters.change(KeyChange::Replaced);
-        }
-        Overtaken(load)
+    pub(crate) fn value(&self, slot: usize) -> &V {
+        &self.entries[slot].item.1
     }
 
-    /// Keeps the value of a load from being stored, because its key was removed. Callers that wait
-    /// already still receive it. Returns the load, to be dropped after the lock is released.
-    pub(crate) fn invalidate_load<Q>(&mut self, hash: u64, key: &Q) -> Option<Arc<Load<K, V>>>
+    /// Returns the valid value of `key` without counting a read.
+    pub(crate) fn peek<Q: Eq + ?Sized>(&self, hash: u64, key: &Q) -> Option<&V>
     where
-        Q: Equivalent<K> + ?Sized,
+        K: Borrow<Q>,
     {
-        if self.loads.is_empty() {
+        let slot = self.find(hash, key)?;
+        self.lifetimes.is_valid(slot).then(|| self.value(slot))
+    }
+
+    /// Returns the slot of the valid value of `key`, and counts a hit or a miss.
+    #[inline]
+    pub(crate) fn read<Q: Eq + ?Sized>(&mut self, hash: u64, key: &Q) -> Option<usize>
+    where
+        K: Borrow<Q>,
+    {
+        let Some(slot) = self.find(hash, key).filter(|&slot| self.lifetimes.is_valid(slot)) else {
+            self.stats.misses += 1;
             return None;
+        };
+        self.stats.hits += 1;
+        self.lifetimes.touch(slot);
+        self.eviction.hit(&mut self.entries, slot);
+        Some(slot)
+    }
+
+    pub(crate) fn read_stale<Q: Eq + ?Sized>(&mut self, hash: u64, key: &Q) -> Option<&V>
+    where
+        K: Borrow<Q>,
+    {
+        let slot = self.find(hash, key).filter(|&slot| self.lifetimes.is_kept(slot))?;
+        self.stats.stale_hits += 1;
+        self.eviction.hit(&mut self.entries, slot);
+        Some(self.value(slot))
+    }
+
+    pub(crate) fn insert(
+        &mut self,
+        hash: u64,
+        key: K,
+        new: NewValue<V>,
+        removals: &mut Removals<K, V>,
+    ) where
+        K: Eq,
+    {
+        self.loads.discard(hash, &key);
+        let old_rank = self.find(hash, &key).map(|slot| {
+            let rank = self.entries[slot].rank;
+            self.remove_slot(slot, RemovalCause::Replaced, removals);
+            rank
+        });
+        let weight = new.weight.unwrap_or(1);
+        if weight > self.capacity || self.lifetimes.ends_at_once(new.ttl) {
+            self.stats.count(RemovalCause::Rejected);
+            removals.push((key, new.value, RemovalCause::Rejected));
+            return;
         }
-        let load = self.loads.remove(hash, key)?;
-        load.waiters.change(KeyChange::Invalidated);
-        Some(load)
+        self.make_room(weight, removals);
+
+        let (hash, slot) = (short(hash), self.len());
+        let rank = old_rank.unwrap_or_else(|| self.eviction.admit(&mut self.entries, hash, weight));
+        self.entries.push((key, new.value), hash, rank, new.weight);
+        self.lifetimes.push(new.ttl);
+        self.index.insert(hash, slot);
+        self.weight += weight;
+        self.stats.inserted += 1;
+        if old_rank.is_some() {
+            self.eviction.hit(&mut self.entries, slot);
+        }
+    }
+
+    pub(crate) fn remove<Q: Eq + ?Sized>(
+        &mut self,
+        hash: u64,
+        key: &Q,
+        removals: &mut Removals<K, V>,
+    ) where
+        K: Borrow<Q>,
+    {
+        self.loads.discard(hash, key);
+        if let Some(slot) = self.find(hash, key) {
+            self.remove_slot(slot, RemovalCause::Removed, removals);
+        }
+    }
+
+    /// Removes a load that has ended without a value.
+    pub(crate) fn fail_load(&mut self, id: LoadId)
+    where
+        K: Eq,
+    {
+        if let Some(key) = self.loads.remove(id)
+            && let Some(slot) = self.find(id.hash, &key)
+        {
+            self.lifetimes.postpone_refresh(slot);
+        }
+    }
+
+    pub(crate) fn retain(
+        &mut self,
+        mut keep: impl FnMut(&K, &V) -> bool,
+        removals: &mut Removals<K, V>,
+    ) {
+        self.loads.discard_all();
+        for slot in (0..self.len()).rev() {
+            let (key, value) = &self.entries[slot].item;
+            if !keep(key, value) {
+                self.remove_slot(slot, RemovalCause::Removed, removals);
+            }
+        }
+        self.shrink();
+    }
+
+    pub(crate) fn remove_expired(&mut self, removals: &mut Removals<K, V>) {
+        for slot in (0..self.len()).rev() {
+            if !self.lifetimes.is_kept(slot) {
+                self.remove_slot(slot, RemovalCause::Expired, removals);
+            }
+        }
+        self.shrink();
+    }
+
+    pub(crate) fn valid_entries(&self) -> impl Iterator<Item = &(K, V)> {
+        let slots = (0..self.len()).filter(|&slot| self.lifetimes.is_valid(slot));
+        slots.map(|slot| &self.entries[slot].item)
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.entries.len()
+    }
+
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.index.memory_bytes()
+            + self.entries.memory_bytes()
+            + self.lifetimes.memory_bytes()
+            + self.eviction.memory_bytes()
+            + self.loads.memory_bytes()
+    }
+
+    fn make_room(&mut self, weight: u64, removals: &mut Removals<K, V>) {
+        for _ in 0..SWEEP_SLOTS {
+            let Some(slot) = self.lifetimes.next_to_check() else { break };
+            if !self.lifetimes.is_kept(slot) {
+                self.remove_slot(slot, RemovalCause::Expired, removals);
+            }
+        }
+        while (self.capacity - self.weight < weight || self.len() == MAX_ENTRIES)
+            && let Some(slot) = self.eviction.victim(&mut self.entries, weight)
+        {
+            self.remove_slot(slot, RemovalCause::Capacity, removals);
+        }
+        if self.len() == self.entries.capacity() {
+            // Doubles the slots, but not beyond the most entries that the shard can hold.
+            let len = self.len() as u64;
+            let more = len.clamp(1, self.capacity - len) as usize;
+            self.entries.reserve_exact(more);
+            self.lifetimes.reserve_exact(more);
+        }
+    }
+
+    fn remove_slot(&mut self, slot: usize, cause: RemovalCause, removals: &mut Removals<K, V>) {
+        let cause = if self.lifetimes.is_valid(slot) { cause } else { RemovalCause::Expired };
+        let last = self.len() - 1;
+        self.index.remove(self.entries[slot].hash, slot);
+        if slot != last {
+            self.index.change_slot(self.entries[last].hash, last, slot);
+        }
+        self.weight -= self.entries.weight_of(slot);
+        self.lifetimes.swap_remove(slot);
+        let (key, value) = self.entries.swap_remove(slot);
+        self.stats.count(cause);
+        removals.push((key, value, cause));
+    }
+
+    fn shrink(&mut self) {
+        if self.len() < self.entries.capacity() / 4 {
+            self.index.resize();
+            self.entries.shrink_to_fit();
+            self.lifetimes.shrink_to_fit();
+        }
+        if self.len() == 0 {
+            self.eviction.forget_keys();
+        }
     }
 }
 
-impl<K, V> Drop for Overtaken<K, V> {
-    fn drop(&mut self) {
-        if let Some(load) = self.0.take() {
-            load.finish(Outcome::LookAgain);
-        }
-    }
+/// Returns the half of a hash that has not selected the shard.
+fn short(hash: u64) -> u32 {
+    (hash >> 32) as u32
 }

@@ -1,11 +1,10 @@
-use core::ops::AddAssign;
+//! The counters of a cache.
 
-use crate::engine::Engine;
+use crate::event::RemovalCause;
 
 /// Exact counts of what a cache has done since it was built.
 ///
-/// `inserted` equals the number of current entries plus `replaced`, `evicted`, `expired`, `removed`,
-/// and `invalidated`.
+/// `inserted` equals the number of current entries plus `replaced`, `evicted`, `expired`, and `removed`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(default))]
@@ -15,6 +14,8 @@ pub struct CacheStats {
     pub hits: u64,
     /// Reads that found none.
     pub misses: u64,
+    /// Expired values that [`get_stale`](crate::Cache::get_stale) returned.
+    pub stale_hits: u64,
     /// Values that were stored.
     pub inserted: u64,
     /// Values that were replaced by another for their key.
@@ -23,28 +24,24 @@ pub struct CacheStats {
     pub evicted: u64,
     /// Values that expired.
     pub expired: u64,
-    /// Values that were removed by their key.
+    /// Values that were removed by `remove`, `update`, `retain`, or `clear`.
     pub removed: u64,
-    /// Values that were removed by a tag or a condition, or together with all others.
-    pub invalidated: u64,
     /// Values that were not stored.
     pub rejected: u64,
-    /// Calls of the observer that panicked.
-    pub observer_panics: u64,
 }
 
 impl CacheStats {
     /// Returns the share of reads that found a value, or 0 before the first read.
     ///
     /// ```
-    /// use voussoir_cache::Cache;
+    /// # mod voussoir { pub mod cache { pub use voussoir_cache::*; } }
+    /// use voussoir::cache::Cache;
     ///
-    /// let cache = Cache::<u8, u8>::builder(10).build()?;
+    /// let cache = Cache::<u8, u8>::new(10);
     /// cache.insert(1, 1);
     /// cache.get(&1);
     /// cache.get(&2);
     /// assert_eq!(cache.stats().hit_ratio(), 0.5);
-    /// # Ok::<(), voussoir_cache::ConfigError>(())
     /// ```
     pub fn hit_ratio(&self) -> f64 {
         match self.hits.saturating_add(self.misses) {
@@ -52,19 +49,28 @@ impl CacheStats {
             reads => self.hits as f64 / reads as f64,
         }
     }
-}
 
-impl<K, V> AddAssign<&Engine<K, V>> for CacheStats {
-    fn add_assign(&mut self, engine: &Engine<K, V>) {
-        let counts = &engine.counts;
-        self.hits += engine.hits;
-        self.misses += engine.misses;
-        self.inserted += counts.inserted;
-        self.replaced += counts.replaced;
-        self.evicted += counts.evicted;
-        self.expired += counts.expired;
-        self.removed += counts.removed;
-        self.invalidated += counts.invalidated;
-        self.rejected += counts.rejected;
+    pub(crate) fn count(&mut self, cause: RemovalCause) {
+        match cause {
+            RemovalCause::Capacity => self.evicted += 1,
+            RemovalCause::Expired => self.expired += 1,
+            RemovalCause::Replaced => self.replaced += 1,
+            RemovalCause::Removed => self.removed += 1,
+            RemovalCause::Rejected => self.rejected += 1,
+        }
+    }
+
+    pub(crate) fn plus(self, other: Self) -> Self {
+        Self {
+            hits: self.hits + other.hits,
+            misses: self.misses + other.misses,
+            stale_hits: self.stale_hits + other.stale_hits,
+            inserted: self.inserted + other.inserted,
+            replaced: self.replaced + other.replaced,
+            evicted: self.evicted + other.evicted,
+            expired: self.expired + other.expired,
+            removed: self.removed + other.removed,
+            rejected: self.rejected + other.rejected,
+        }
     }
 }

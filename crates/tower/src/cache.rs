@@ -1,31 +1,44 @@
+//! The way of a request through the cache: a stored response, or a request to the service whose response is stored
+//! while it is sent.
+
 mod body;
 mod key;
-mod lookup;
+mod rules;
+mod store;
 mod stored;
 
-use std::fmt;
-use std::hash::{DefaultHasher, Hash, Hasher};
+use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::{HeaderMap, HeaderName, Request, Response};
+use http::header::{
+    AUTHORIZATION, CACHE_CONTROL, IF_MATCH, IF_RANGE, IF_UNMODIFIED_SINCE, PRAGMA, RANGE, UPGRADE,
+};
+use http::{Method, Request, Response, StatusCode};
 use http_body::Body;
+use tokio::runtime::Handle;
+use tower::util::Oneshot;
 use tower::{Layer, Service};
-use voussoir_cache::{Cache, EntryOptions};
-use voussoir_core::ConfigError;
+use voussoir_core::Clock;
+use voussoir_core::internal::timeout;
 
 pub use self::body::CachedBody;
-use self::key::ResponseKey;
-use self::stored::StoredResponse;
+use self::rules::{check_conditions, directive};
+use self::store::{Lookup, Store};
+use self::stored::{Grace, StoredResponse};
 use crate::response_future::ResponseFuture;
+use crate::service::Layered;
+
+/// The longest time of a refresh. No client waits for it, so no client can end it.
+const REFRESH_TIME: Duration = Duration::from_secs(60);
 
 /// Caches responses to `GET` requests, as HTTP allows it (RFC 9111).
 ///
-/// The service says in `Cache-Control` or `Expires` how long a response is valid. If many clients need
-/// a missing response at the same time, one request reaches the service.
+/// The service says in `Cache-Control` or `Expires` how long a response is valid. That time begins with the request,
+/// or at the response's `Date` or `Age` if they are older.
 ///
 /// ```
 /// use std::time::Duration;
@@ -35,30 +48,35 @@ use crate::response_future::ResponseFuture;
 /// use voussoir::tower::CacheLayer;
 ///
 /// // 64 MiB of responses, which stay in use for 10 minutes if the service fails.
-/// let responses = CacheLayer::new(64 << 20)?.stale_if_error(Duration::from_secs(600));
+/// let responses = CacheLayer::new(64 << 20).stale_if_error(Duration::from_secs(600));
 ///
 /// let prices = get(|| async { ([(CACHE_CONTROL, "max-age=10")], "expensive to compute") });
 /// let app: Router = Router::new().route("/prices", prices).layer(responses);
-/// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
+///
+/// **Requests never wait for each other**, so a slow or failing client harms no other. While a response is missing,
+/// all requests for it reach the service. To protect an expensive handler, set
+/// [`stale_while_revalidate`](Self::stale_while_revalidate), or load its data through a `Cache`.
 ///
 /// # What is never shared
 ///
-/// * Responses to requests with `Authorization`, `Range`, or a body.
-/// * Responses with `private`, `no-store`, `no-cache`, `Set-Cookie`, or `Vary: *`, and those that do not
-///   say how long they are valid.
-/// * Incomplete responses, and those that are larger than a sixteenth of the cache.
-/// * Event streams, and bodies of unknown length that take longer than a second.
+/// * Responses to requests with `Authorization`, `Range`, `no-store`, or a body.
+/// * Responses with `private`, `no-store`, `no-cache`, `proxy-revalidate`, `Set-Cookie`, or `Vary: *`, and those that
+///   do not say how long they are valid.
+/// * Event streams, incomplete responses, and responses that are larger than a sixteenth of the cache.
 ///
-/// Clients that wait for such a response then send their own requests to the service.
+/// **All other responses with a `max-age` are shared**, also if the request has a cookie or an API key in another
+/// header. If a response depends on such a header or on the client's address, name the header in `Vary`, or send
+/// `private`.
 ///
-/// **All other responses with a `max-age` are shared**, also if the request has a cookie or an API key in
-/// another header. If a response depends on such a header, name it in `Vary`, or send `private`.
+/// # Headers of clients
 ///
-/// # Validation
-///
-/// The cache answers `If-None-Match` and `If-Modified-Since` with status 304. It also sends these headers
-/// to the service to find out whether an old response is still valid.
+/// * Clients cannot demand a new response: the layer removes `Cache-Control` and `Pragma` from the requests that it
+///   could answer.
+/// * `Host`, `Forwarded`, and all `X-Forwarded-*` headers are a part of the key, except for the addresses in
+///   `X-Forwarded-For` and `Forwarded`, which differ for each client.
+/// * The cache answers `If-None-Match` and `If-Modified-Since` with status 304. It also sends these headers to the
+///   service to find out whether an old response is still valid.
 ///
 /// A successful `POST`, `PUT`, `PATCH`, or `DELETE` removes the responses for its URL.
 ///
@@ -66,146 +84,128 @@ use crate::response_future::ResponseFuture;
 ///
 /// Services with different paths can share a cache, also if axum's `nest` removes the prefixes of the paths and
 /// the feature `axum` is enabled. If another layer rewrites paths, each service needs its own cache.
-#[derive(Clone)]
-pub struct CacheLayer {
-    entries: Cache<ResponseKey, Entry>,
-    /// The numbers of invalidations. Each URL has one of the counters, and shares it with others.
-    invalidations: Arc<[AtomicU64; 256]>,
-    stale_while_revalidate: Duration,
-    stale_if_error: Duration,
-}
-
-/// An entry of the cache.
 #[derive(Clone, Debug)]
-enum Entry {
-    Stored(Arc<StoredResponse>),
-    /// The responses for the URL depend on these headers of the request.
-    Varies(Arc<[HeaderName]>),
-    /// The last response must not be shared, so requests do not wait for each other.
-    Unshared,
+pub struct CacheLayer {
+    store: Arc<Store>,
+    grace: Grace,
+    clock: Clock,
 }
-
-/// The service failed, answered with a 5xx status, or did not complete its response.
-#[derive(Clone, Copy, Debug)]
-struct ServiceFailed;
-
-/// How long requests for a URL do not wait for each other after a response that must not be shared.
-const UNSHARED_FOR: Duration = Duration::from_secs(10);
 
 impl CacheLayer {
-    /// Creates a cache for this number of bytes.
+    /// Creates a cache for `capacity` bytes. With 0, it stores nothing.
     ///
-    /// # Errors
-    ///
-    /// Returns an error if the number is 0.
-    pub fn new(capacity: u64) -> Result<Self, ConfigError> {
-        let entries = Cache::builder(capacity)
-            .weigher(|key: &ResponseKey, entry: &Entry| key.size() + entry.size())
-            .entry_options(|key, entry| entry.options(key))
-            .build()?;
-        let invalidations = Arc::new([const { AtomicU64::new(0) }; 256]);
-        let stale = Duration::ZERO;
-        Ok(Self { entries, invalidations, stale_while_revalidate: stale, stale_if_error: stale })
+    /// Bodies are copied while they are sent. These copies hold up to 64 KiB each, plus `capacity` bytes for all of
+    /// them together. A body that does not fit is sent without being stored.
+    pub fn new(capacity: u64) -> Self {
+        Self {
+            store: Arc::new(Store::new(capacity)),
+            grace: Grace::default(),
+            clock: Clock::system(),
+        }
     }
 
-    /// Serves responses for up to `grace` after their time, while the cache requests a new one.
+    /// Serves responses for up to `grace` after their time, while one request in the background asks for a new one.
+    /// The default is 0, because only the service knows whether old data is acceptable.
     ///
-    /// The directive `stale-while-revalidate` of a response takes precedence. Responses with
-    /// `must-revalidate`, `proxy-revalidate`, or `s-maxage` are never served after their time.
-    pub fn stale_while_revalidate(self, grace: Duration) -> Self {
-        Self { stale_while_revalidate: grace, ..self }
+    /// The directive `stale-while-revalidate` of a response takes precedence. Responses with `must-revalidate` or
+    /// `s-maxage` are never served after their time.
+    pub fn stale_while_revalidate(mut self, grace: Duration) -> Self {
+        self.grace.while_revalidate = grace;
+        self
     }
 
-    /// Serves responses for up to `grace` after their time, if the service fails or answers with a 5xx
-    /// status.
+    /// Serves responses for up to `grace` after their time, if the service fails or answers with status 500, 502, 503,
+    /// or 504. The default is 0.
     ///
     /// The directive `stale-if-error` of a response takes precedence, and the exceptions of
     /// [`stale_while_revalidate`](Self::stale_while_revalidate) apply.
-    pub fn stale_if_error(self, grace: Duration) -> Self {
-        Self { stale_if_error: grace, ..self }
+    pub fn stale_if_error(mut self, grace: Duration) -> Self {
+        self.grace.if_error = grace;
+        self
     }
 
-    /// Removes all responses for a URL, given without its scheme, for example `api.example/users?page=2`.
-    /// In a nested router of axum, leave out the prefix.
+    /// Sets the clock by which responses age. With [`Clock::wall`], they also age while the machine is suspended.
+    pub fn clock(self, clock: impl Into<Clock>) -> Self {
+        Self { clock: clock.into(), ..self }
+    }
+
+    /// Removes all responses for a URL, given without its scheme and with its host in lower case, for example
+    /// `api.example/users?page=2`. In a nested router of axum, leave out the prefix.
     ///
-    /// The cache also does not store responses to requests that the service is handling at this moment.
+    /// Later requests also do not get the responses that the service is creating at this moment.
     pub fn invalidate(&self, url: &str) {
-        // Before the removal: a load that does not see this change stores its response earlier.
-        self.counter(url).fetch_add(1, Ordering::Relaxed);
-        self.entries.invalidate_tag(url);
+        self.store.invalidate(url);
     }
 
-    /// Returns the entry for a request with these headers, and its key.
-    fn find(&self, url: &ResponseKey, headers: &HeaderMap) -> (ResponseKey, Option<Entry>) {
-        match self.entries.get(url) {
-            Some(Entry::Varies(names)) => {
-                let key = url.variant(&names, headers);
-                let entry = self.entries.get(&key);
-                (key, entry)
+    /// Passes on a request that the cache cannot answer.
+    async fn pass<S, A, B>(self, service: S, request: Request<A>) -> Answer<B, S::Error>
+    where
+        S: Service<Request<A>, Response = Response<B>>,
+    {
+        let changed = (!request.method().is_safe()).then(|| key::url(&request));
+        let response = Oneshot::new(service, request).await?;
+        if let Some(url) = changed.filter(|_| response.status() < StatusCode::BAD_REQUEST) {
+            self.invalidate(&url);
+        }
+        Ok(response.map(CachedBody::from))
+    }
+
+    /// Requests a missing or old response from the service.
+    async fn fetch<S, A, B>(
+        self,
+        service: S,
+        mut request: Request<A>,
+        lookup: Lookup,
+    ) -> Answer<B, S::Error>
+    where
+        S: Service<Request<A>, Response = Response<B>>,
+        B: Body<Data = Bytes>,
+    {
+        let (client, sent) = (request.headers().clone(), self.clock.now());
+        // A cache behind this one must not be told to return an old response, or none at all.
+        request.headers_mut().remove(CACHE_CONTROL);
+        request.headers_mut().remove(PRAGMA);
+        if let Some(old) = &lookup.found {
+            old.write_validators(request.headers_mut());
+        }
+        let result = Oneshot::new(service, request).await;
+        let now = self.clock.now();
+        let has_failed =
+            result.as_ref().map_or(true, |it| matches!(it.status().as_u16(), 500 | 502..=504));
+        if has_failed
+            && let Some(old) =
+                lookup.find(&client).filter(|old| old.is_usable(now, old.grace.if_error))
+        {
+            return Ok(old.response(&client, now).map(CachedBody::stored));
+        }
+        let response = result?;
+        let confirmed =
+            lookup.found.as_ref().filter(|_| response.status() == StatusCode::NOT_MODIFIED);
+        if let Some(old) = confirmed {
+            let response = old.confirmed_by(response.headers());
+            let new = StoredResponse::new(&response, sent..now, self.grace);
+            if let Some(insertion) = lookup.replace(&client, response.status(), new) {
+                insertion.finish(response.body().clone());
             }
-            entry => (url.clone(), entry),
+            return Ok(check_conditions(response, &client).map(CachedBody::stored));
         }
-    }
-
-    /// Returns a number that changes with each invalidation of the URL.
-    fn invalidations_of(&self, url: &ResponseKey) -> u64 {
-        self.counter(url.url()).load(Ordering::Relaxed)
-    }
-
-    fn counter(&self, url: &str) -> &AtomicU64 {
-        let mut hasher = DefaultHasher::new();
-        url.hash(&mut hasher);
-        &self.invalidations[hasher.finish() as usize % self.invalidations.len()]
+        let new = StoredResponse::new(&response, sent..now, self.grace);
+        let insertion = lookup.replace(&client, response.status(), new);
+        Ok(response.map(|body| CachedBody::copied(body, insertion)))
     }
 }
 
-impl Entry {
-    fn is(&self, response: &Arc<StoredResponse>) -> bool {
-        matches!(self, Self::Stored(stored) if Arc::ptr_eq(stored, response))
-    }
-
-    fn size(&self) -> u64 {
-        match self {
-            Self::Stored(response) => response.size(),
-            Self::Varies(names) => size_of_val(&**names) as u64,
-            Self::Unshared => 0,
-        }
-    }
-
-    fn options(&self, key: &ResponseKey) -> EntryOptions {
-        let ttl = match self {
-            // Only the callers that waited for the load get the result.
-            _ if key.is_load() => Duration::ZERO,
-            Self::Stored(response) => response.keep_for(),
-            Self::Varies(_) => return EntryOptions::new().tag(key.url()),
-            Self::Unshared => UNSHARED_FOR,
-        };
-        EntryOptions::new().ttl(ttl).tag(key.url())
-    }
-}
+type Answer<B, E> = Result<Response<CachedBody<B>>, E>;
 
 impl<S> Layer<S> for CacheLayer {
-    type Service = CacheService<S>;
+    type Service = Layered<Self, S>;
 
     fn layer(&self, inner: S) -> Self::Service {
-        CacheService { layer: self.clone(), inner }
+        Layered { layer: self.clone(), inner }
     }
 }
 
-impl fmt::Debug for CacheLayer {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("CacheLayer").field("bytes", &self.entries.weight()).finish_non_exhaustive()
-    }
-}
-
-/// The service of a [`CacheLayer`].
-#[derive(Clone, Debug)]
-pub struct CacheService<S> {
-    layer: CacheLayer,
-    inner: S,
-}
-
-impl<S, A, B> Service<Request<A>> for CacheService<S>
+impl<S, A, B> Service<Request<A>> for Layered<CacheLayer, S>
 where
     S: Service<Request<A>, Response = Response<B>> + Clone + Send + 'static,
     S::Future: Send,
@@ -223,6 +223,50 @@ where
     }
 
     fn call(&mut self, request: Request<A>) -> Self::Future {
-        ResponseFuture::new(lookup::respond(self.layer.clone(), self.inner.clone(), request))
+        let Self { layer, inner } = self;
+        if !is_shareable(&request) {
+            return ResponseFuture::new(layer.clone().pass(inner.clone(), request));
+        }
+        let (lookup, now) = (layer.store.look_up(&request), layer.clock.now());
+        let usable = lookup
+            .found
+            .as_ref()
+            .filter(|found| found.is_usable(now, found.grace.while_revalidate));
+        let Some(stored) = usable else {
+            return ResponseFuture::new(layer.clone().fetch(inner.clone(), request, lookup));
+        };
+        let response = stored.response(request.headers(), now);
+        if !stored.is_usable(now, Duration::ZERO)
+            && directive(request.headers(), "no-store").is_none()
+            && let Ok(runtime) = Handle::try_current()
+            && let Some(refresh) = stored.begin_refresh()
+        {
+            let (answer, clock) =
+                (layer.clone().fetch(inner.clone(), request, lookup), layer.clock.clone());
+            runtime.spawn(async move {
+                let _ = timeout(&clock, REFRESH_TIME, pin!(read_into_cache(answer))).await;
+                drop(refresh);
+            });
+        }
+        ResponseFuture::new(async { Ok(response.map(CachedBody::stored)) })
+    }
+}
+
+/// Returns whether this request may get the same response as others.
+fn is_shareable<A: Body>(request: &Request<A>) -> bool {
+    let is_special = [AUTHORIZATION, RANGE, UPGRADE, IF_MATCH, IF_UNMODIFIED_SINCE, IF_RANGE]
+        .iter()
+        .any(|name| request.headers().contains_key(name));
+    // The response may depend on the body, which is not a part of the key.
+    let body = request.body();
+    let has_body = !body.is_end_stream() && body.size_hint().exact() != Some(0);
+    request.method() == Method::GET && !has_body && !is_special
+}
+
+async fn read_into_cache<B: Body<Data = Bytes>, E>(answer: impl Future<Output = Answer<B, E>>) {
+    let Ok(response) = answer.await else { return };
+    let mut body = pin!(response.into_body());
+    while body.is_being_copied() {
+        poll_fn(|context| body.as_mut().poll_frame(context)).await;
     }
 }

@@ -61,7 +61,7 @@
 //!
 //! Browsers send no API keys when they ask for permission (`OPTIONS`), and cannot read refusals without CORS
 //! headers. So the CORS layer comes before the rate limit. The cache comes before the bulkhead, so that stored
-//! responses, and clients that wait for the same response, need no permits.
+//! responses need no permits.
 //!
 //! In a `ServiceBuilder`, the response body of the next layer must implement `Default`. The body of
 //! `TraceLayer` does not, which is another reason to put it first.
@@ -112,7 +112,7 @@ mod tracked_body;
 pub use self::balanced::Balanced;
 pub use self::bulkhead::BulkheadLayer;
 #[cfg(feature = "cache")]
-pub use self::cache::{CacheLayer, CacheService, CachedBody};
+pub use self::cache::{CacheLayer, CachedBody};
 pub use self::classify::{Classify, DefaultClassifier};
 pub use self::client::{ClientSource, network::Network, trust::TrustedProxies};
 pub use self::error::{FailureCause, RequestError};

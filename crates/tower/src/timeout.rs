@@ -54,9 +54,6 @@ impl TimeoutLayer {
 
     /// Reads the time that a client waits from a header with a number of milliseconds, such as
     /// Envoy's `x-envoy-expected-rq-timeout-ms`.
-    ///
-    /// Put the layer outside of a `CacheLayer`. Inside, the timeout of one client also fails
-    /// the requests of the others that wait for the same response.
     pub fn header(self, name: HeaderName) -> Self {
         Self { header: Some(name), ..self }
     }

@@ -15,7 +15,7 @@
 //!
 //! 1. `outbound` and `headers` prepare the request for an upstream, and `plan` finds its route.
 //! 2. `auth` and `client` find out who sends it.
-//! 3. `route` passes it through its layers: `limits`, retries, and the choice of an upstream by `cluster`.
+//! 3. `route` passes it through its layers: `limits`, `cache`, retries, and the choice of an upstream by `cluster`.
 //! 4. `upstream` sends it over a `connection`, and `response` returns the response.
 //!
 //! Meanwhile, `health` checks the upstreams, and `console` serves the dashboard, the metrics, and the
@@ -24,6 +24,7 @@
 #![forbid(unsafe_code)]
 
 mod auth;
+mod cache;
 mod call;
 mod call_metrics;
 pub mod cli;

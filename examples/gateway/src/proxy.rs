@@ -9,7 +9,7 @@ use http::header::CONNECTION;
 use http::{HeaderValue, Request, Response, StatusCode, Version};
 use hyper::body::Incoming;
 use hyper::upgrade::OnUpgrade;
-use voussoir::tower::{Refusal, RefusalReason, TrackedBody};
+use voussoir::tower::{Refusal, RefusalReason};
 
 use crate::call::Call;
 use crate::client::{ClientKey, Peer};
@@ -18,7 +18,7 @@ use crate::problem::Problem;
 use crate::request_body::RequestBody;
 use crate::request_id::REQUEST_ID;
 use crate::request_log::Entry;
-use crate::response::{ResponseBody, UpstreamBody};
+use crate::response::{ResponseBody, RouteBody};
 use crate::route::Route;
 use crate::state::State;
 use crate::{headers, outbound, trace_context, websocket};
@@ -120,7 +120,7 @@ fn identify(
 /// connection, if the client asked for a WebSocket.
 fn accept(
     state: &State,
-    mut response: Response<TrackedBody<UpstreamBody>>,
+    mut response: Response<RouteBody>,
     websocket: Option<OnUpgrade>,
 ) -> Result<Response<ResponseBody>, Problem> {
     // The gateway speaks its own version of HTTP, whatever the upstream speaks (RFC 9110 §6.2).

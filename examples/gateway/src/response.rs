@@ -9,7 +9,7 @@ use http_body::{Body, Frame, SizeHint};
 use http_body_util::{Either, Full};
 use hyper::body::Incoming;
 use tower::BoxError;
-use voussoir::tower::TrackedBody;
+use voussoir::tower::{CachedBody, TrackedBody};
 
 use crate::connection::Connection;
 use crate::request_log::Entry;
@@ -80,10 +80,13 @@ impl Body for UpstreamBody {
     }
 }
 
+/// The body that the layers of a route return.
+pub(crate) type RouteBody = CachedBody<TrackedBody<UpstreamBody>>;
+
 /// The body of a response to a client.
 #[derive(Debug)]
 pub(crate) struct ResponseBody {
-    source: Either<Full<Bytes>, TrackedBody<UpstreamBody>>,
+    source: Either<Full<Bytes>, RouteBody>,
     /// The entry for the log, which is written at the end.
     entry: Option<Box<Entry>>,
 }
@@ -98,7 +101,7 @@ impl ResponseBody {
     pub(crate) fn upstream(&self) -> Option<&Upstream> {
         match &self.source {
             Either::Left(_) => None,
-            Either::Right(body) => body.get_ref().upstream.as_ref(),
+            Either::Right(body) => body.get_ref()?.get_ref().upstream.as_ref(),
         }
     }
 }
@@ -109,8 +112,8 @@ impl From<Bytes> for ResponseBody {
     }
 }
 
-impl From<TrackedBody<UpstreamBody>> for ResponseBody {
-    fn from(body: TrackedBody<UpstreamBody>) -> Self {
+impl From<RouteBody> for ResponseBody {
+    fn from(body: RouteBody) -> Self {
         Self { source: Either::Right(body), entry: None }
     }
 }

@@ -23,6 +23,7 @@ use voussoir::tower::{
 };
 
 use crate::auth::Identity;
+use crate::cache::RouteCache;
 use crate::call::{Call, Targets};
 use crate::call_metrics::CallMetrics;
 use crate::cluster::Cluster;
@@ -33,7 +34,7 @@ use crate::metrics::Metrics;
 use crate::plan::{Invalid, Plan};
 use crate::problem::{Classifier, Problem};
 use crate::request_body::{RequestBody, discard};
-use crate::response::UpstreamBody;
+use crate::response::{RouteBody, UpstreamBody};
 use crate::upstream::Upstream;
 
 /// Limits the requests to mirrors at the same time. Without this, a mirror that hangs would use up all file
@@ -53,7 +54,7 @@ pub(crate) struct Route {
 
 /// The future response of an upstream, or a refusal.
 pub(crate) type Answer =
-    Pin<Box<dyn Future<Output = Result<Response<TrackedBody<UpstreamBody>>, RequestError>> + Send>>;
+    Pin<Box<dyn Future<Output = Result<Response<RouteBody>, RequestError>> + Send>>;
 
 /// The layers, without their types.
 type Stack = Box<dyn Fn(Request<RequestBody>) -> Answer + Send + Sync>;
@@ -101,7 +102,7 @@ impl Route {
             route.mirror.as_ref().map(|name| plan.cluster(&format!("{path}.mirror"), name));
         let mirror = mirror.transpose()?.map(balanced);
         Ok(Self {
-            stack: stack(&limits, &policy, split(route, &clusters, path)?, mirror),
+            stack: stack(&limits, &policy, split(route, &clusters, path)?, mirror, route.cache),
             config: route.clone(),
             limits,
             targets: Arc::new(targets),
@@ -171,10 +172,12 @@ fn stack(
     policy: &Policy,
     split: Split,
     mirror: Option<Balanced<Upstream>>,
+    has_cache: bool,
 ) -> Stack {
     let policy = PolicyLayer::new(policy.clone()).classify(Classifier::Retry);
     let layers = ServiceBuilder::new()
         .option_layer(limits.layer())
+        .layer(RouteCache::new(has_cache))
         .map_request(move |request: Request<RequestBody>| {
             if let Some(mirror) = &mirror {
                 send_copy(mirror, &request);

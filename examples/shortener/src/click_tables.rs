@@ -6,12 +6,12 @@ use service::jobs::now;
 use service::store::StoreError;
 use sqlx::any::AnyRow;
 use sqlx::{AnyConnection, AssertSqlSafe, Row as _};
-use voussoir::cache::store::{AsyncStore, BatchError, Write};
+use voussoir::cache::write_behind::{BatchError, Store, Write};
 
 use crate::clicks::Click;
 use crate::tables::Tables;
 
-impl AsyncStore<i64, Click> for Tables {
+impl Store<i64, Click> for Tables {
     type Error = StoreError;
 
     async fn read(&self, id: &i64) -> Result<Option<Click>, StoreError> {
@@ -24,8 +24,7 @@ impl AsyncStore<i64, Click> for Tables {
         &self,
         writes: &[Write<i64, Click>],
     ) -> Result<(), BatchError<StoreError>> {
-        let click = |write: &Write<_, Click>| write.change().clone().into_value();
-        let clicks = writes.iter().filter_map(|write| Some((*write.key(), click(write)?)));
+        let clicks = writes.iter().filter_map(|write| Some((write.key, write.value.clone()?)));
         let clicks: Vec<_> = clicks.collect();
         let stored = self.0.write(|connection| Box::pin(insert(connection, clicks)));
         stored.await.map_err(BatchError::All)

@@ -9,8 +9,7 @@ use http::HeaderMap;
 use http::header::{REFERER, USER_AGENT};
 use service::jobs::now;
 use tokio::time::timeout;
-use voussoir::TokioSleep;
-use voussoir::cache::store::{WriteBehind, WriteBehindConfig};
+use voussoir::cache::write_behind::WriteBehind;
 use voussoir::tower::ClientSource;
 
 use crate::tables::{Row, Tables};
@@ -34,21 +33,19 @@ pub(crate) struct Click {
 
 /// The clicks that are not in the database yet.
 pub(crate) struct Clicks {
-    queue: WriteBehind<i64, Click, Tables>,
+    queue: WriteBehind<i64, Click>,
     next_id: AtomicI64,
     clients: ClientSource,
 }
 
 impl Clicks {
     pub(crate) fn new(tables: Tables, clients: ClientSource) -> Result<Self, service::Error> {
-        let config = WriteBehindConfig {
-            batch_size: 1_000,
-            interval: Duration::from_millis(500),
-            capacity: 100_000,
-            max_attempts: u32::MAX,
-            ..WriteBehindConfig::default()
-        };
-        let queue = config.builder(tables).build()?;
+        let queue = WriteBehind::builder()
+            .batch_size(1_000)
+            .interval(Duration::from_millis(500))
+            .capacity(100_000)
+            .max_attempts(u32::MAX)
+            .build(tables)?;
         // Nodes do not share a counter, but one of 2^63 starts.
         let start = (getrandom::u64()? >> 1).cast_signed();
         Ok(Self { queue, next_id: AtomicI64::new(start), clients })
@@ -84,16 +81,12 @@ impl Clicks {
 
     /// Stores the clicks that wait. Never returns.
     pub(crate) async fn store(&self) {
-        loop {
-            self.queue.run_pending_async().await;
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
+        self.queue.run().await;
     }
 
     /// Stores all clicks, unless the database does not answer.
     pub(crate) async fn flush(&self) {
-        let flush = self.queue.flush_async(TokioSleep);
-        if !timeout(FLUSH_TIMEOUT, flush).await.is_ok_and(|report| report.is_clean()) {
+        if timeout(FLUSH_TIMEOUT, self.queue.flush()).await != Ok(true) {
             tracing::warn!("some clicks are lost");
         }
     }

@@ -7,7 +7,8 @@ use service::Error;
 use service::channel::{Channel, Message};
 use service::jobs::{Jobs, now};
 use service::store::StoreError;
-use voussoir::cache::{Cache, EntryOptions, LoadError};
+use tokio::time::sleep;
+use voussoir::cache::{Cache, LoadError};
 use voussoir::idgen::{RangeAllocator, ShortCode};
 
 use crate::tables::{CHANGES, Row, Tables};
@@ -21,6 +22,9 @@ const CACHED_FOR: Duration = Duration::from_secs(60);
 
 /// The time for which a link in memory is used after that, if the database does not answer.
 const STALE_FOR: Duration = Duration::from_secs(24 * 3600);
+
+/// The time for which a request waits for the database before it uses such an old link.
+const STALE_AFTER: Duration = Duration::from_secs(1);
 
 /// The time for which an unknown code stays in memory, because another node may create it.
 const UNKNOWN_FOR: Duration = Duration::from_secs(1);
@@ -49,11 +53,8 @@ impl Links {
             .weigher(move |code: &String, link| 200 + (code.len() + size(link)) as u64)
             .ttl(CACHED_FOR)
             .jitter(0.1)
-            .stale_if_error(STALE_FOR)
-            .entry_options(|_, link: &Option<Arc<Row>>| match link {
-                Some(_) => EntryOptions::new(),
-                None => EntryOptions::new().ttl(UNKNOWN_FOR),
-            });
+            .keep_stale(STALE_FOR)
+            .ttl_by(|_, link| link.is_none().then_some(UNKNOWN_FOR));
         Ok(Self {
             tables,
             cache: cache.build()?,
@@ -67,8 +68,17 @@ impl Links {
     /// Returns the link of a code. However many requests need a link that is not in memory, one of them
     /// asks the database.
     pub(crate) async fn find(&self, code: &str) -> Result<Option<Arc<Row>>, LoadError<StoreError>> {
-        let load = || async { Ok(self.tables.link(code).await?.map(Arc::new)) };
-        self.cache.get_or_load_async(code, load).await
+        let load = |code: String| {
+            let tables = self.tables.clone();
+            async move { Ok(tables.link(&code).await?.map(Arc::new)) }
+        };
+        // A deleted link is `Ok(None)`, so each error is an outage.
+        let stale = || self.cache.get_stale(code);
+        tokio::select! {
+            biased;
+            link = self.cache.get_or_load_async(code, load) => link.or_else(|error| stale().ok_or(error)),
+            Some(link) = async { sleep(STALE_AFTER).await; stale() } => Ok(link),
+        }
     }
 
     /// Creates a link with an alias or a new code, and returns it when it is on the disk. Returns `None` if
@@ -114,7 +124,7 @@ impl Links {
         let announce = |code: String| async move { self.channel.send(&code).await };
         let listen = self.channel.listen(|message| match message {
             Message::Text(code) => drop(self.cache.remove(&code)),
-            Message::Missed => self.cache.invalidate_all(),
+            Message::Missed => self.cache.clear(),
         });
         tokio::join!(self.jobs.run(CHANGES, announce), listen);
     }

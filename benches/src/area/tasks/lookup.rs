@@ -23,10 +23,10 @@ const PEERS: [&str; 4] = ["quick_cache", "moka", "TinyUFO", "foyer"];
 const OURS: Kind = Kind {
     name: "voussoir",
     build: |capacity| {
-        let cache = Cache::<u64, ()>::builder(capacity).build().expect("a capacity of at least 1");
+        let cache = Cache::<u64, ()>::new(capacity);
         Box::new(move |key| {
             let mut is_hit = true;
-            let load = || {
+            let load = |_| {
                 is_hit = false;
                 Ok::<_, Infallible>(())
             };

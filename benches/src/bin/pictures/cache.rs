@@ -1,16 +1,14 @@
 //! Shows how a cache protects a slow store when a popular value expires.
 
-use std::cell::Cell;
 use std::convert::Infallible;
 use std::fmt::Write as _;
-use std::future::{Future, poll_fn};
-use std::pin::Pin;
-use std::rc::Rc;
-use std::task::{Context, Poll, Waker};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+use std::task::{Context, Waker};
 use std::time::Duration;
 
 use voussoir::cache::Cache;
-use voussoir::time::ManualClock;
+use voussoir::time::{Clock, ManualClock};
 use voussoir_benches::svg::{Picture, WIDTH};
 
 use super::File;
@@ -26,7 +24,7 @@ const TTL: Duration = Duration::from_secs(1);
 enum Mode {
     GetThenInsert,
     GetOrLoad,
-    StaleWhileRevalidate,
+    RefreshAhead,
 }
 
 /// The most concurrent loads in each step, and the number of callers that had to wait.
@@ -36,50 +34,42 @@ struct Seen {
 }
 
 /// Simulates one caller per millisecond, all for the same key.
-fn simulate(mode: Mode) -> Seen {
-    let clock = ManualClock::new();
-    let mut builder = Cache::<u8, u8>::builder(10).ttl(TTL);
-    if mode == Mode::StaleWhileRevalidate {
-        builder = builder.stale_while_revalidate(TTL);
-    }
-    let cache = builder.clock(clock.clone()).build().expect("valid options");
-    let (now, loading) = (Rc::new(Cell::new(0_u64)), Rc::new(Cell::new(0_u32)));
-    let load = {
-        let (now, loading) = (Rc::clone(&now), Rc::clone(&loading));
-        move || {
-            let (now, loading) = (Rc::clone(&now), Rc::clone(&loading));
-            async move {
-                loading.set(loading.get() + 1);
-                let end = now.get() + LOAD;
-                poll_fn(|_| if now.get() < end { Poll::Pending } else { Poll::Ready(()) }).await;
-                loading.set(loading.get() - 1);
-                1
-            }
+async fn simulate(mode: Mode) -> Seen {
+    let (clock, loading) = (ManualClock::new(), Arc::new(AtomicU32::new(0)));
+    let ahead = if mode == Mode::RefreshAhead { TTL * 2 / 5 } else { Duration::ZERO };
+    let cache = Cache::builder(10).ttl(TTL).refresh_ahead(ahead).clock(&clock);
+    let cache = cache.build().expect("valid options");
+    let load = |()| {
+        let (clock, loading) = (Clock::from(&clock), Arc::clone(&loading));
+        async move {
+            loading.fetch_add(1, Relaxed);
+            clock.sleep(Duration::from_millis(LOAD)).await;
+            loading.fetch_sub(1, Relaxed);
+            Ok::<_, Infallible>(())
+        }
+    };
+    let call = async || {
+        if mode != Mode::GetThenInsert {
+            cache.get_or_load_async(&(), load).await.expect("the load cannot fail");
+        } else if cache.get(&()).is_none() {
+            let Ok(value) = load(()).await;
+            cache.insert((), value);
         }
     };
     let mut seen = Seen { loads: vec![0; (LENGTH / STEP) as usize], waited: 0 };
-    let mut callers: Vec<Pin<Box<dyn Future<Output = ()>>>> = Vec::new();
+    let mut callers = Vec::new();
     let mut context = Context::from_waker(Waker::noop());
     for millis in 0..LENGTH {
-        now.set(millis);
-        callers.retain_mut(|caller| caller.as_mut().poll(&mut context).is_pending());
-        let (cache, load) = (cache.clone(), load.clone());
-        let mut caller = Box::pin(async move {
-            if mode != Mode::GetThenInsert {
-                let loaded = async || Ok::<_, Infallible>(load().await);
-                assert_eq!(cache.get_or_load_async(&0, loaded).await.ok(), Some(1));
-            } else if cache.get(&0).is_none() {
-                let value = load().await;
-                cache.insert(0, value);
-            }
-        });
+        let mut caller = Box::pin(call());
         if caller.as_mut().poll(&mut context).is_pending() {
             seen.waited += 1;
             callers.push(caller);
         }
         let step = &mut seen.loads[(millis / STEP) as usize];
-        *step = loading.get().max(*step);
+        *step = loading.load(Relaxed).max(*step);
         clock.advance(Duration::from_millis(1));
+        tokio::task::yield_now().await;
+        callers.retain_mut(|caller| caller.as_mut().poll(&mut context).is_pending());
     }
     seen
 }
@@ -88,12 +78,13 @@ pub(super) fn draw() -> Vec<File> {
     const ROW: f64 = 76.0;
     const LEFT: f64 = 150.0;
     const PLOT: f64 = WIDTH - 120.0 - LEFT;
+    let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
     let rows = [
         ("get, then insert", Mode::GetThenInsert),
         ("get_or_load", Mode::GetOrLoad),
-        ("… and stale values", Mode::StaleWhileRevalidate),
+        ("… and refresh_ahead", Mode::RefreshAhead),
     ]
-    .map(|(name, mode)| (name, simulate(mode)));
+    .map(|(name, mode)| (name, runtime.block_on(simulate(mode))));
     let mut label = String::from(
         "Concurrent loads of one value that expires every second and takes 200 ms to load. One caller per \
          millisecond requests it.",

@@ -1,9 +1,10 @@
-use alloc::string::String;
+use std::sync::LazyLock;
 
 use ::metrics::{counter, describe_counter, describe_histogram, histogram};
 
 use crate::CacheEvent;
 
+const READS: &str = "cache_reads_total";
 const REMOVALS: &str = "cache_removals_total";
 const LOADS: &str = "cache_load_seconds";
 const WRITES: &str = "cache_unwritten_total";
@@ -12,12 +13,14 @@ const WRITES: &str = "cache_unwritten_total";
 ///
 /// | Metric | Type | Labels |
 /// |---|---|---|
+/// | `cache_reads_total` | counter of reads | `cache`, `result`: `hit`, `miss`, or `stale` |
 /// | `cache_removals_total` | counter of removed entries | `cache`, `cause` |
 /// | `cache_load_seconds` | histogram of load times | `cache`, `outcome`: `success` or `failure` |
 /// | `cache_unwritten_total` | counter of changes that a store did not receive | `cache` |
 ///
 /// ```
-/// use voussoir_cache::{Cache, observe};
+/// # mod voussoir { pub mod cache { pub use voussoir_cache::*; } }
+/// use voussoir::cache::{Cache, observe};
 ///
 /// let users = Cache::<u64, String>::builder(1000).observer(observe::metrics("users")).build()?;
 /// # Ok::<(), voussoir_cache::ConfigError>(())
@@ -25,26 +28,32 @@ const WRITES: &str = "cache_unwritten_total";
 pub fn metrics<K: 'static, V: 'static>(
     name: impl Into<String>,
 ) -> impl Fn(&CacheEvent<'_, K, V>) + Send + Sync + 'static {
+    describe_counter!(READS, "Reads of a cache.");
     describe_counter!(REMOVALS, "Entries that left a cache.");
     describe_histogram!(LOADS, "How long caches took to load values.");
     describe_counter!(WRITES, "Changes that a store did not receive.");
     let name = name.into();
-    move |event| {
-        let cache = name.clone();
-        match event {
-            CacheEvent::Removed { cause, .. } => {
-                counter!(REMOVALS, "cache" => cache, "cause" => cause.name()).increment(1);
-            }
-            CacheEvent::Loaded { took, .. } => {
-                histogram!(LOADS, "cache" => cache, "outcome" => "success").record(*took);
-            }
-            CacheEvent::LoadFailed { took, .. } => {
-                histogram!(LOADS, "cache" => cache, "outcome" => "failure").record(*took);
-            }
-            CacheEvent::WriteAbandoned { .. } => counter!(WRITES, "cache" => cache).increment(1),
-            CacheEvent::WritesLost { changes } => {
-                counter!(WRITES, "cache" => cache).increment(*changes as u64);
-            }
+    // Reads are frequent, so their counters are looked up only once.
+    let [hits, misses, stale_hits] = ["hit", "miss", "stale"].map(|result| {
+        let name = name.clone();
+        LazyLock::new(move || counter!(READS, "cache" => name, "result" => result))
+    });
+    move |event| match event {
+        CacheEvent::Hit => hits.increment(1),
+        CacheEvent::Miss => misses.increment(1),
+        CacheEvent::StaleHit => stale_hits.increment(1),
+        CacheEvent::Removed { cause, .. } => {
+            counter!(REMOVALS, "cache" => name.clone(), "cause" => cause.name()).increment(1);
+        }
+        CacheEvent::Loaded { took, .. } => {
+            histogram!(LOADS, "cache" => name.clone(), "outcome" => "success").record(*took);
+        }
+        CacheEvent::LoadFailed { took, .. } => {
+            histogram!(LOADS, "cache" => name.clone(), "outcome" => "failure").record(*took);
+        }
+        CacheEvent::WriteAbandoned { .. } => counter!(WRITES, "cache" => name.clone()).increment(1),
+        CacheEvent::WritesLost { changes } => {
+            counter!(WRITES, "cache" => name.clone()).increment(*changes as u64);
         }
     }
 }

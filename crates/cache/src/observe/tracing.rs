@@ -1,6 +1,4 @@
-use alloc::string::String;
-
-use ::tracing::field::debug;
+use ::tracing::field::display;
 use ::tracing::{Level, event};
 
 use crate::CacheEvent;
@@ -10,10 +8,11 @@ const TARGET: &str = "voussoir::cache";
 /// Returns an observer that emits events of `tracing` with the target `voussoir::cache`.
 ///
 /// Changes that a store did not receive have the level `ERROR`, failed loads `WARN`, other loads
-/// `DEBUG`, and removed entries `TRACE`.
+/// and stale hits `DEBUG`, and removed entries `TRACE`. Other reads are not logged.
 ///
 /// ```
-/// use voussoir_cache::{Cache, observe};
+/// # mod voussoir { pub mod cache { pub use voussoir_cache::*; } }
+/// use voussoir::cache::{Cache, observe};
 ///
 /// let users = Cache::<u64, String>::builder(1000).observer(observe::tracing("users")).build()?;
 /// # Ok::<(), voussoir_cache::ConfigError>(())
@@ -25,17 +24,19 @@ pub fn tracing<K: 'static, V: 'static>(
     move |event| {
         let cache = name.as_str();
         match event {
+            CacheEvent::Hit | CacheEvent::Miss => {}
+            CacheEvent::StaleHit => event!(target: TARGET, Level::DEBUG, cache, "stale hit"),
             CacheEvent::Removed { cause, .. } => {
                 event!(target: TARGET, Level::TRACE, cache, removed = cause.name());
             }
             CacheEvent::Loaded { took, .. } => {
-                event!(target: TARGET, Level::DEBUG, cache, took = debug(took), "loaded");
+                event!(target: TARGET, Level::DEBUG, cache, ?took, "loaded");
             }
             CacheEvent::LoadFailed { took, .. } => {
-                event!(target: TARGET, Level::WARN, cache, took = debug(took), "load failed");
+                event!(target: TARGET, Level::WARN, cache, ?took, "load failed");
             }
             CacheEvent::WriteAbandoned { attempts, error, .. } => {
-                let error = error.map(debug);
+                let error = display(error);
                 event!(target: TARGET, Level::ERROR, cache, attempts, error, "write abandoned");
             }
             CacheEvent::WritesLost { changes } => {

@@ -5,6 +5,7 @@ use std::convert::Infallible;
 use std::pin::pin;
 use std::time::Duration;
 
+use futures_util::future::join;
 use futures_util::stream::{self, FuturesUnordered};
 use futures_util::{FutureExt, StreamExt};
 use tokio::time::{Instant, sleep, timeout};
@@ -18,7 +19,7 @@ const MS: fn(u64) -> Duration = Duration::from_millis;
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
 async fn load(cache: &Cache<u32, u32>, key: u32) -> u32 {
-    let slow = || async {
+    let slow = |key| async move {
         sleep(MS(10 + u64::from(key))).await;
         Ok::<_, Infallible>(key)
     };
@@ -73,14 +74,14 @@ fn a_thread_never_waits_for_a_task_that_may_need_it() {
         };
         while !leader.is_finished() {
             let cache = cache.clone();
-            let blocking = async move { cache.get_or_load(&1, || Ok::<_, Infallible>(1)) };
+            let blocking = async move { cache.get_or_load(&1, |_| Ok::<_, Infallible>(1)) };
             assert_eq!(tokio::spawn(blocking).await.unwrap(), Ok(1));
         }
         assert_eq!(leader.await.unwrap(), 1);
     });
 }
 
-/// Loads, bulk loads, and writes that are dropped at random polls or rarely polled.
+/// Pairs of loads that are dropped at random polls or rarely polled.
 #[tokio::test(start_paused = true)]
 async fn futures_that_are_dropped_or_rarely_polled_block_nobody() {
     let rounds = if is_long() { 5000 } else { 300 };
@@ -93,17 +94,7 @@ async fn futures_that_are_dropped_or_rarely_polled_block_nobody() {
         for _ in 0..8 {
             let (key, other, polls) = (random.below(4), random.below(4), random.below(4));
             let cache = &cache;
-            let mut call = async move {
-                if polls % 2 == 0 {
-                    return load(cache, key).await;
-                }
-                let loader = |keys: Vec<u32>| async {
-                    sleep(MS(5)).await;
-                    Ok::<_, Infallible>(keys.into_iter().map(|key| (key, key)).collect())
-                };
-                cache.get_many_or_load_async(&[key, other], loader).await.unwrap()[0].unwrap()
-            }
-            .boxed_local();
+            let mut call = join(load(cache, key), load(cache, other)).boxed_local();
             let is_done = (0..polls).any(|_| (&mut call).now_or_never().is_some());
             match random.below(3) {
                 0 => drop(call),

@@ -1,8 +1,8 @@
 //! The integration tests of `voussoir-cache`, in one binary.
-#![cfg(feature = "std")]
 
 mod auto_traits;
 mod claims;
+mod coming_from;
 mod composition;
 mod config;
 mod expiry;
@@ -11,7 +11,8 @@ mod loads;
 mod oracle;
 mod reentry;
 mod refresh;
-mod store;
+mod removals;
 mod stress;
 mod support;
 mod traces;
+mod write_behind;

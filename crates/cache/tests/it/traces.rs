@@ -2,14 +2,16 @@
 //! them. Their format is `NAME.u64.gz`: compressed 64-bit keys, little endian. Use a release build.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
-use std::hash::{BuildHasherDefault, DefaultHasher};
 use std::path::Path;
 use std::process::Command;
 
 use voussoir_cache::{Cache, EvictionPolicy};
 use voussoir_core::Random;
 
-use crate::support::is_long;
+use crate::support::{POLICIES, is_long};
+
+/// The largest capacity that is not divided among shards.
+const ONE_SHARD: u64 = 1023;
 
 struct Trace {
     name: String,
@@ -126,12 +128,9 @@ fn optimum(keys: &[u64], capacity: u64) -> u64 {
     hits
 }
 
-/// A hasher without a random seed.
-type Hashed = BuildHasherDefault<DefaultHasher>;
-
-fn count_hits(policy: EvictionPolicy, keys: &[u64], capacity: u64, shards: usize) -> u64 {
-    let builder = Cache::<u64, ()>::builder(capacity).policy(policy).seed(1).shards(shards);
-    let cache = builder.hasher(Hashed::default()).build().unwrap();
+fn count_hits(policy: EvictionPolicy, keys: &[u64], capacity: u64) -> u64 {
+    let builder = Cache::<u64, ()>::builder(capacity).policy(policy);
+    let cache = builder.build().unwrap();
     let mut hits = 0;
     for &key in keys {
         if cache.get(&key).is_some() {
@@ -161,14 +160,14 @@ fn the_models_are_right_on_short_traces() {
 #[test]
 fn lru_and_fifo_hit_as_often_as_the_models() {
     for trace in traces() {
-        for capacity in sizes(&trace) {
+        for capacity in sizes(&trace).map(|size| size.min(ONE_SHARD)) {
             for (policy, naive) in [
                 (EvictionPolicy::Lru, naive_lru as fn(&[u64], u64) -> u64),
                 (EvictionPolicy::Fifo, naive_fifo),
             ] {
                 let expected = naive(&trace.keys, capacity);
-                let found = count_hits(policy, &trace.keys, capacity, 1);
-                assert_eq!(found, expected, "{policy} of {capacity}: {}", trace.name);
+                let found = count_hits(policy, &trace.keys, capacity);
+                assert_eq!(found, expected, "{policy:?} of {capacity}: {}", trace.name);
             }
         }
     }
@@ -179,9 +178,13 @@ fn no_policy_beats_the_optimum() {
     for trace in traces() {
         for capacity in sizes(&trace) {
             let most = optimum(&trace.keys, capacity);
-            for policy in EvictionPolicy::ALL {
-                let found = count_hits(policy, &trace.keys, capacity, 1);
-                assert!(found <= most, "{policy} of {capacity}, {found} > {most}: {}", trace.name);
+            for policy in POLICIES {
+                let found = count_hits(policy, &trace.keys, capacity);
+                assert!(
+                    found <= most,
+                    "{policy:?} of {capacity}, {found} > {most}: {}",
+                    trace.name
+                );
             }
         }
     }
@@ -191,49 +194,34 @@ fn no_policy_beats_the_optimum() {
 #[test]
 fn lru_of_the_oltp_trace_is_as_published() {
     let Some(oltp) = recorded().into_iter().find(|trace| trace.name == "oltp") else { return };
-    for (capacity, published) in [(1000, 32.83), (5000, 53.65)] {
-        let hits = count_hits(EvictionPolicy::Lru, &oltp.keys, capacity, 1);
+    for (capacity, published, error) in [(1000, 32.83, 0.005), (5000, 53.65, 0.1)] {
+        let hits = count_hits(EvictionPolicy::Lru, &oltp.keys, capacity);
         let percent = hits as f64 * 100.0 / oltp.keys.len() as f64;
-        assert!((percent - published).abs() < 0.005, "{percent} of {published}");
+        assert!((percent - published).abs() < error, "{percent} of {published}");
     }
 }
 
-/// One point is 1% of the requests.
 #[test]
 fn policies_keep_their_hit_ratios_on_recorded_traces() {
-    const TRACES: usize = 13;
+    const SERVICES: [&str; 5] = ["oltp", "orm-busy", "scarab-recs", "w106", "web07"];
     let recorded = recorded();
-    let mut sums = BTreeMap::<&str, f64>::new();
-    for trace in &recorded {
-        let points = |hits: u64| hits as f64 * 100.0 / trace.keys.len() as f64;
-        for capacity in sizes(trace) {
-            let one = |policy| points(count_hits(policy, &trace.keys, capacity, 1));
-            let ours = EvictionPolicy::ALL.map(|policy| (policy.name(), one(policy)));
-            for (name, found) in ours {
-                *sums.entry(name).or_default() += found;
-            }
-            let [adaptive, lru] = ["adaptive", "lru"].map(|name| {
-                ours.iter().find(|(other, _)| *other == name).map_or(f64::NAN, |&(_, found)| found)
-            });
-            assert!(adaptive >= lru - 3.0, "{adaptive} against {lru}: {} {capacity}", trace.name);
-            if capacity >= 1000 {
-                for policy in EvictionPolicy::ALL {
-                    let whole = one(policy);
-                    let parts = points(count_hits(policy, &trace.keys, capacity, 8));
-                    let is_near = (whole - parts).abs() <= 1.0;
-                    assert!(is_near, "{policy} {capacity}: {whole}, {parts}: {}", trace.name);
-                }
-            }
-        }
+    if recorded.len() != 13 {
+        return eprintln!("skipped, because VOUSSOIR_TRACES does not name the 13 traces");
     }
-    if recorded.len() == TRACES {
-        let mean = |name| sums[name] / (3 * TRACES) as f64;
-        println!(
-            "mean hit ratios: {:?}",
-            EvictionPolicy::ALL.map(|policy| (policy.name(), mean(policy.name())))
-        );
-        assert!(mean("adaptive") >= 46.0, "{}", mean("adaptive"));
-        assert!(mean("s3_fifo") >= 45.0, "{}", mean("s3_fifo"));
-        assert!(mean("lfu") >= 38.0, "{}", mean("lfu"));
+    for (policy, only_services, least) in [
+        (EvictionPolicy::S3Fifo, false, 45.4),
+        (EvictionPolicy::S3Fifo, true, 66.0),
+        (EvictionPolicy::TinyLfu, false, 46.0),
+        (EvictionPolicy::Lfu, false, 43.0),
+    ] {
+        let traces =
+            recorded.iter().filter(|trace| !only_services || SERVICES.contains(&&*trace.name));
+        let percent = |trace: &Trace, size| {
+            count_hits(policy, &trace.keys, size) as f64 * 100.0 / trace.keys.len() as f64
+        };
+        let ratios: Vec<_> =
+            traces.flat_map(|trace| sizes(trace).map(|size| percent(trace, size))).collect();
+        let mean = ratios.iter().sum::<f64>() / ratios.len() as f64;
+        assert!(mean >= least, "{policy:?}: {mean}, expected {least}");
     }
 }

@@ -1,60 +1,73 @@
-use std::collections::VecDeque;
-use std::fmt;
-use std::future::poll_fn;
+//! A body that comes from the cache, or from the service and is then copied into the cache while it is sent.
+
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
+use std::{fmt, mem};
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
+use pin_project_lite::pin_project;
 
-use super::ServiceFailed;
+use super::store::Insertion;
 
-/// The body of a response through a [`CacheLayer`](crate::CacheLayer).
-pub struct CachedBody<B: Body> {
-    /// The frames that were read to find out whether the response can be stored.
-    read: VecDeque<Result<Frame<Bytes>, B::Error>>,
-    rest: Option<Pin<Box<B>>>,
+pin_project! {
+    /// The body of a response through a [`CacheLayer`](crate::CacheLayer).
+    pub struct CachedBody<B> {
+        #[pin]
+        inner: Option<B>,
+        // The data, if there is no inner body.
+        stored: Bytes,
+        copy: Option<Box<BodyCopy>>,
+    }
 }
 
-impl<B: Body<Data = Bytes>> CachedBody<B> {
-    pub(super) fn complete(data: Bytes) -> Self {
-        let frame = (!data.is_empty()).then(|| Ok(Frame::data(data)));
-        Self { read: frame.into_iter().collect(), rest: None }
+struct BodyCopy {
+    data: Vec<u8>,
+    content_length: Option<u64>,
+    insertion: Insertion,
+}
+
+impl<B> CachedBody<B> {
+    /// Returns the body of the service, or `None` if the data comes from the cache.
+    pub fn get_ref(&self) -> Option<&B> {
+        self.inner.as_ref()
     }
 
-    pub(super) fn streaming(body: B) -> Self {
-        Self { read: VecDeque::new(), rest: Some(Box::pin(body)) }
+    pub(super) fn stored(data: Bytes) -> Self {
+        Self { inner: None, stored: data, copy: None }
     }
 
-    /// Reads the whole body. Returns `None` if it is larger than `limit` or has trailers. Afterwards, and
-    /// also if this future is dropped, the body still returns everything that was read.
-    pub(super) async fn collect(&mut self, limit: u64) -> Result<Option<Bytes>, ServiceFailed> {
-        if self.rest.is_none() {
-            // The body comes from the cache.
-            let data = self.read.front().and_then(|frame| frame.as_ref().ok()?.data_ref());
-            return Ok(Some(data.cloned().unwrap_or_default()));
+    pub(super) fn copied(body: B, insertion: Option<Insertion>) -> Self
+    where
+        B: Body,
+    {
+        let copy = insertion.and_then(|insertion| {
+            let content_length = insertion.response.content_length().or(body.size_hint().exact());
+            Box::new(BodyCopy { data: Vec::new(), content_length, insertion })
+                .append(&[], body.is_end_stream())
+        });
+        Self { copy, ..Self::from(body) }
+    }
+
+    pub(super) fn is_being_copied(&self) -> bool {
+        self.copy.is_some()
+    }
+}
+
+impl BodyCopy {
+    /// Returns the copy if it needs more data. Servers do not poll a body again after its last byte, so the response
+    /// is stored as soon as it is known to be complete.
+    fn append(mut self: Box<Self>, data: &[u8], is_last: bool) -> Option<Box<Self>> {
+        let length = (self.data.len() + data.len()) as u64;
+        if !self.insertion.reserve(length.max(self.content_length.unwrap_or(0))) {
+            return None;
         }
-        let mut size = 0;
-        while let Some(rest) = &mut self.rest {
-            if rest.size_hint().lower().saturating_add(size) > limit {
-                return Ok(None);
-            }
-            let Some(frame) = poll_fn(|context| rest.as_mut().poll_frame(context)).await else {
-                self.rest = None;
-                break;
-            };
-            let length = frame.as_ref().map(|frame| frame.data_ref().map(Bytes::len));
-            let length = length.map_err(|_| ServiceFailed);
-            self.read.push_back(frame);
-            let Some(length) = length? else { return Ok(None) };
-            size += length as u64;
+        self.data.extend_from_slice(data);
+        if self.content_length.map_or(is_last, |expected| length == expected) {
+            self.insertion.finish(self.data.into_boxed_slice().into());
+            return None;
         }
-        // A copy, because the frames may be parts of a large buffer.
-        let mut data = BytesMut::with_capacity(size as usize);
-        for frame in self.read.iter().flatten().filter_map(Frame::data_ref) {
-            data.extend_from_slice(frame);
-        }
-        Ok(Some(data.freeze()))
+        (!is_last).then_some(self)
     }
 }
 
@@ -63,45 +76,46 @@ impl<B: Body<Data = Bytes>> Body for CachedBody<B> {
     type Error = B::Error;
 
     fn poll_frame(
-        mut self: Pin<&mut Self>,
+        self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, B::Error>>> {
-        if let Some(frame) = self.read.pop_front() {
-            return Poll::Ready(Some(frame));
-        }
-        match &mut self.rest {
-            Some(rest) => rest.as_mut().poll_frame(context),
-            None => Poll::Ready(None),
-        }
+        let this = self.project();
+        let Some(mut inner) = this.inner.as_pin_mut() else {
+            let data = mem::take(this.stored);
+            return Poll::Ready((!data.is_empty()).then(|| Ok(Frame::data(data))));
+        };
+        let frame = ready!(inner.as_mut().poll_frame(context));
+        *this.copy = this.copy.take().and_then(|copy| match &frame {
+            // An error or trailers end the copy.
+            Some(frame) => copy.append(frame.as_ref().ok()?.data_ref()?, inner.is_end_stream()),
+            None => copy.append(&[], true),
+        });
+        Poll::Ready(frame)
     }
 
     fn is_end_stream(&self) -> bool {
-        self.read.is_empty() && self.rest.as_ref().is_none_or(http_body::Body::is_end_stream)
+        self.inner.as_ref().map_or(self.stored.is_empty(), Body::is_end_stream)
     }
 
     fn size_hint(&self) -> SizeHint {
-        let read = self.read.iter().filter_map(|frame| frame.as_ref().ok()?.data_ref());
-        let read: u64 = read.map(|data| data.len() as u64).sum();
-        let rest = self.rest.as_ref().map_or(SizeHint::with_exact(0), http_body::Body::size_hint);
-        let mut hint = SizeHint::new();
-        hint.set_lower(read.saturating_add(rest.lower()));
-        if let Some(upper) = rest.upper().and_then(|upper| upper.checked_add(read)) {
-            hint.set_upper(upper);
-        }
-        hint
+        self.inner.as_ref().map_or(SizeHint::with_exact(self.stored.len() as u64), Body::size_hint)
     }
 }
 
-// Nothing is pinned in place: `rest` is in a box.
-impl<B: Body> Unpin for CachedBody<B> {}
+/// Passes a body on without storing it, so that routes with and without a cache can have the same type.
+impl<B> From<B> for CachedBody<B> {
+    fn from(body: B) -> Self {
+        Self { inner: Some(body), ..Self::default() }
+    }
+}
 
-impl<B: Body> Default for CachedBody<B> {
+impl<B> Default for CachedBody<B> {
     fn default() -> Self {
-        Self { read: VecDeque::new(), rest: None }
+        Self::stored(Bytes::new())
     }
 }
 
-impl<B: Body> fmt::Debug for CachedBody<B> {
+impl<B> fmt::Debug for CachedBody<B> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("CachedBody").finish_non_exhaustive()
     }

@@ -1,80 +1,73 @@
-use std::sync::Arc;
+//! The parts of a request that select a response. The service may use each of them, so a client that invents one
+//! must only change its own response.
 
-use http::header::HOST;
-use http::uri::Scheme;
-use http::{HeaderMap, HeaderName, Request};
+use http::header::{FORWARDED, HOST};
+use http::{HeaderMap, HeaderName, HeaderValue, Request};
 
-/// The memory of an entry of the cache without its texts, measured.
-const ENTRY_SIZE: usize = 450;
-
-/// The key of a response: its URL, and the request headers on which it depends.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct ResponseKey {
-    /// Without the scheme, which servers do not always know.
-    url: Arc<str>,
-    /// The `Host` and the path that the client sent, if they differ from `url`. Services may use them.
-    sent: Arc<str>,
-    /// Keeps a redirect from `http` to `https` from answering requests to `https`.
-    is_https: bool,
-    variant: Arc<[u8]>,
-    is_load: bool,
+/// Returns the URL without its scheme, which servers do not always know.
+pub(super) fn url<A>(request: &Request<A>) -> String {
+    let uri = request.uri();
+    let host = uri.authority().map_or_else(|| sent_host(request), |host| host.as_str().as_bytes());
+    let mut url = String::from_utf8_lossy(host).to_ascii_lowercase();
+    url.push_str(uri.path_and_query().map_or("/", |path| path.as_str()));
+    url
 }
 
-impl ResponseKey {
-    pub(super) fn new<A>(request: &Request<A>) -> Self {
-        let uri = request.uri();
-        let sent_host = request.headers().get(HOST).and_then(|host| host.to_str().ok());
-        let host = uri.authority().map(http::uri::Authority::as_str).or(sent_host);
-        let host = host.unwrap_or_default();
-        let sent_host = sent_host.unwrap_or(host);
-        let path = uri.path_and_query().map_or("/", |path| path.as_str());
-        let sent_path = sent_path(request);
-        let sent = if sent_host.eq_ignore_ascii_case(host) && sent_path == uri.path() {
-            Arc::default()
-        } else {
-            format!("{}{sent_path}", sent_host.to_ascii_lowercase()).into()
-        };
-        Self {
-            url: format!("{}{path}", host.to_ascii_lowercase()).into(),
-            sent,
-            is_https: uri.scheme() == Some(&Scheme::HTTPS),
-            variant: Arc::default(),
-            is_load: false,
+/// Returns everything else that tells the service which site and page the client wants.
+pub(super) fn site<A>(request: &Request<A>) -> Vec<u8> {
+    let (headers, mut key) = (request.headers(), Vec::new());
+    push(&mut key, request.uri().scheme_str().unwrap_or("http").as_bytes());
+    push(&mut key, sent_path(request).as_bytes());
+    push(&mut key, &sent_host(request).to_ascii_lowercase());
+    for line in headers.get_all(HOST).iter().skip(1) {
+        push(&mut key, line.as_bytes());
+    }
+    for line in headers.get_all(FORWARDED) {
+        key.push(END_OF_LIST);
+        for element in line.as_bytes().split(|&byte| byte == b',') {
+            let pairs = element.split(|&byte| byte == b';').filter(|pair| !is_address(pair));
+            push(&mut key, &pairs.collect::<Vec<_>>().join(&b';'));
         }
     }
+    let of_proxies = |name: &&HeaderName| {
+        name.as_str().strip_prefix("x-forwarded-").is_some_and(|rest| rest != "for")
+    };
+    let mut names: Vec<_> = headers.keys().filter(of_proxies).cloned().collect();
+    names.sort_unstable_by(|one, other| one.as_str().cmp(other.as_str()));
+    with_headers(key, &names, headers)
+}
 
-    /// Returns the key of the response to a request with these headers, if it depends on those in `names`.
-    pub(super) fn variant(&self, names: &[HeaderName], headers: &HeaderMap) -> Self {
-        let mut variant = Vec::new();
-        for name in names {
-            // No name or value contains a line break or a zero.
-            variant.extend_from_slice(name.as_str().as_bytes());
-            for value in headers.get_all(name) {
-                variant.push(b'\n');
-                variant.extend_from_slice(value.as_bytes());
-            }
-            variant.push(0);
+/// Appends all lines of the headers with these names to `key`.
+pub(super) fn with_headers(mut key: Vec<u8>, names: &[HeaderName], headers: &HeaderMap) -> Vec<u8> {
+    key.push(END_OF_LIST);
+    for name in names {
+        key.push(END_OF_LIST);
+        push(&mut key, name.as_ref());
+        for line in headers.get_all(name) {
+            push(&mut key, line.as_bytes());
         }
-        Self { variant: variant.into(), is_load: false, ..self.clone() }
     }
+    key
+}
 
-    /// Returns the key under which callers wait for a load, while the old response stays in the cache.
-    pub(super) fn load(&self) -> Self {
-        Self { is_load: true, ..self.clone() }
-    }
+// No path, name, or value contains these bytes, so different requests cannot have the same key.
+const END_OF_TEXT: u8 = b'\n';
+const END_OF_LIST: u8 = 0;
 
-    pub(super) fn is_load(&self) -> bool {
-        self.is_load
-    }
+fn push(key: &mut Vec<u8>, text: &[u8]) {
+    key.extend_from_slice(text);
+    key.push(END_OF_TEXT);
+}
 
-    pub(super) fn url(&self) -> &str {
-        &self.url
-    }
+/// Returns whether a pair of `Forwarded` is the address of a client, with no other pair hidden in it.
+fn is_address(pair: &[u8]) -> bool {
+    let parts = pair.trim_ascii().split_at_checked("for=".len());
+    parts.is_some_and(|(name, value)| name.eq_ignore_ascii_case(b"for=") && !value.contains(&b'='))
+}
 
-    pub(super) fn size(&self) -> u64 {
-        // The URL is also the tag of the entry.
-        (ENTRY_SIZE + 2 * self.url.len() + self.sent.len() + self.variant.len()) as u64
-    }
+fn sent_host<A>(request: &Request<A>) -> &[u8] {
+    let in_url = request.uri().authority().map(|host| host.as_str().as_bytes());
+    request.headers().get(HOST).map(HeaderValue::as_bytes).or(in_url).unwrap_or_default()
 }
 
 /// Returns the path before axum's `nest` removed a prefix, so that nested routers can share a cache.

@@ -62,7 +62,7 @@ impl Service {
             .route("/download", get(download))
             .route("/echo", any(echo))
             .layer(BulkheadLayer::new(bulkhead.clone()))
-            .layer(CacheLayer::new(1 << 20).unwrap())
+            .layer(CacheLayer::new(1 << 20))
             .layer(TimeoutLayer::new(Duration::from_secs(60)))
             .layer(crate::support::limit_all(limiter.clone()))
             .layer(RequestBodyLimitLayer::new(1 << 20))

@@ -2,6 +2,7 @@
 
 mod auth;
 mod balance;
+mod cache;
 mod console;
 mod dashboard;
 mod lifecycle;

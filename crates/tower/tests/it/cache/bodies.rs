@@ -57,11 +57,9 @@ async fn events_of_axum_pass_at_once() {
     assert_eq!(frame.into_data().unwrap(), "data: tick\n\n");
 }
 
-/// Only the first client waits, to find out that the body does not end.
 #[tokio::test(start_paused = true)]
 async fn endless_bodies_are_not_buffered() {
     let origin = Origin::new(|_, _| async { Ok(reply(200, "cache-control: max-age=60", ticks())) });
-    assert_eq!(first_bytes(&origin).await, Duration::from_secs(1));
     for _ in 0..3 {
         assert!(first_bytes(&origin).await < Duration::from_millis(110));
     }
@@ -69,7 +67,7 @@ async fn endless_bodies_are_not_buffered() {
 
 #[tokio::test(start_paused = true)]
 async fn large_bodies_pass_complete_and_are_not_stored() {
-    let layer = CacheLayer::new(1 << 20).unwrap();
+    let layer = CacheLayer::new(1 << 20);
     let body = "0123456789".repeat(30_000);
     let expected = body.clone();
     let origin = Origin::with_layer(layer, move |request, _| {
@@ -155,5 +153,28 @@ async fn one_private_response_does_not_end_the_caching_of_chunked_bodies() {
         assert_eq!(origin.get("").await.body, "text");
         sleep(Duration::from_secs(4)).await;
     }
-    assert!(origin.calls() <= 4, "{}", origin.calls());
+    assert_eq!(origin.calls(), 2);
+}
+
+/// A timeout around the cache ended slow downloads, because the cache read the body before it returned the head.
+#[tokio::test(start_paused = true)]
+async fn a_slow_body_of_known_length_is_stored_while_it_is_sent() {
+    let origin = Origin::new(|_, _| async {
+        Ok(reply(200, "cache-control: max-age=60 | content-length: 320", ticks()))
+    });
+    let began = Instant::now();
+    let response = origin.send(Method::GET, "http://api.example/", "").await.unwrap();
+    assert_eq!(began.elapsed(), Duration::ZERO);
+    // Like hyper, stops reading after the announced length.
+    response.into_body().into_data_stream().take(80).count().await;
+    assert_eq!((origin.get("").await.body.len(), origin.calls()), (320, 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_body_that_is_shorter_than_announced_is_not_stored() {
+    let origin = Origin::new(|_, _| async {
+        Ok(reply(200, "cache-control: max-age=60 | content-length: 9", "one"))
+    });
+    origin.get("").await;
+    assert_eq!(origin.get("").await.header("age"), "");
 }

@@ -66,18 +66,18 @@ async fn successful_changes_invalidate_their_url() {
 #[tokio::test(start_paused = true)]
 async fn a_load_that_began_before_an_invalidation_is_not_stored() {
     let origin = counter();
-    let early = join_all((0..10).map(|_| origin.get("")));
+    let early = origin.get("");
     let change = async {
         sleep(Duration::from_millis(500)).await;
         origin.layer.invalidate("api.example/");
     };
     let (early, ()) = tokio::join!(early, change);
-    assert!(early.iter().all(|answer| answer.body == "1"));
+    assert_eq!(early.body, "1");
     assert_eq!(origin.get("").await.body, "2");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_client_that_knows_of_a_change_does_not_join_an_earlier_load() {
+async fn a_client_that_knows_of_a_change_gets_no_earlier_response() {
     let origin = counter();
     let change = async {
         sleep(Duration::from_millis(500)).await;
@@ -92,7 +92,8 @@ async fn a_client_that_knows_of_a_change_does_not_join_an_earlier_load() {
 async fn a_refresh_that_began_before_an_invalidation_is_not_stored() {
     let origin = counter();
     origin.get("").await;
-    let refresh = origin.get("cache-control: no-cache");
+    sleep(Duration::from_secs(60)).await;
+    let refresh = origin.get("");
     let change = async {
         sleep(Duration::from_millis(500)).await;
         origin.layer.invalidate("api.example/");
@@ -157,4 +158,21 @@ async fn nobody_gets_data_from_before_an_invalidation() {
         }
     }
     join_all(readers).await.into_iter().for_each(Result::unwrap);
+}
+
+/// Each change was stored in each waiting request, so changes became slower and slower.
+#[tokio::test(start_paused = true)]
+async fn waiting_requests_make_changes_no_more_expensive() {
+    let origin = counter();
+    let change = || {
+        let changes =
+            || (0..1500).for_each(|page| origin.layer.invalidate(&format!("api.example/{page}")));
+        allocation_counter::measure(changes).bytes_total
+    };
+    let alone = change();
+    for (client, origin) in vec![origin.clone(); 500].into_iter().enumerate() {
+        tokio::spawn(async move { origin.get_url(&format!("/news?client={client}"), "").await });
+    }
+    sleep(Duration::from_millis(1)).await;
+    assert_eq!((origin.calls(), change()), (500, alone));
 }

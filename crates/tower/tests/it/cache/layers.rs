@@ -8,18 +8,17 @@ use axum::Router;
 use axum::body::Body;
 use axum::http::header::CACHE_CONTROL;
 use axum::routing::get;
-use futures_util::future::join_all;
 use http::{Request, Response, StatusCode};
 use http_body_util::BodyExt;
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::TokioExecutor;
-use tokio::time::{advance, sleep};
+use tokio::time::advance;
 use tower::{Layer, ServiceBuilder, ServiceExt, service_fn};
 use tower_http::compression::CompressionLayer;
 use tower_http::trace::TraceLayer;
-use voussoir_breaker::{Backoff, Bulkhead, CircuitBreaker, Policy, Retry};
+use voussoir_breaker::{Backoff, CircuitBreaker, Policy, Retry};
 use voussoir_ratelimit::{RateLimiter, TokenBucket};
-use voussoir_tower::{BulkheadLayer, CacheLayer, PolicyLayer, ReplayBody, TimeoutLayer};
+use voussoir_tower::{CacheLayer, PolicyLayer, ReplayBody};
 
 use super::origin::reply;
 
@@ -38,16 +37,16 @@ fn route(calls: &Arc<AtomicUsize>) -> Router {
 
 async fn send(app: &Router, encoding: &str) -> Response<Body> {
     let request = Request::get("/").header("accept-encoding", encoding).body(Body::empty());
-    app.clone().oneshot(request.unwrap()).await.unwrap()
+    let (head, body) = app.clone().oneshot(request.unwrap()).await.unwrap().into_parts();
+    Response::from_parts(head, body.collect().await.unwrap().to_bytes().into())
 }
 
 #[tokio::test]
 async fn a_rate_limit_outside_counts_stored_responses_too() {
     let calls = Arc::default();
     let limiter = RateLimiter::new(TokenBucket::per_hour(1).burst(3));
-    let app = route(&calls)
-        .layer(CacheLayer::new(1 << 20).unwrap())
-        .layer(crate::support::limit_all(limiter));
+    let app =
+        route(&calls).layer(CacheLayer::new(1 << 20)).layer(crate::support::limit_all(limiter));
     let mut remaining = Vec::new();
     for _ in 0..4 {
         let response = send(&app, "").await;
@@ -63,7 +62,7 @@ async fn a_rate_limit_outside_counts_stored_responses_too() {
 async fn compression_works_outside_and_inside() {
     for is_outside in [true, false] {
         let calls = Arc::default();
-        let (cache, compression) = (CacheLayer::new(1 << 20).unwrap(), CompressionLayer::new());
+        let (cache, compression) = (CacheLayer::new(1 << 20), CompressionLayer::new());
         let trace = TraceLayer::new_for_http();
         let app = if is_outside {
             route(&calls).layer(trace.clone()).layer(cache).layer(compression).layer(trace)
@@ -104,7 +103,7 @@ async fn a_policy_inside_repeats_requests_before_the_cache_gives_up() {
         .build()
         .unwrap();
     let client = ServiceBuilder::new()
-        .layer(CacheLayer::new(1 << 20).unwrap().stale_if_error(Duration::from_secs(60)))
+        .layer(CacheLayer::new(1 << 20).stale_if_error(Duration::from_secs(60)))
         .layer(PolicyLayer::new(policy))
         .service(client);
     let get = || client.clone().oneshot(Request::new(Body::empty()));
@@ -112,6 +111,7 @@ async fn a_policy_inside_repeats_requests_before_the_cache_gives_up() {
         let response = get().await.unwrap();
         let status = if expected == 9 { StatusCode::INTERNAL_SERVER_ERROR } else { StatusCode::OK };
         assert_eq!((response.status(), calls.load(Ordering::Relaxed)), (status, expected));
+        response.into_body().collect().await.unwrap();
         advance(Duration::from_secs(seconds)).await;
     }
 }
@@ -120,18 +120,18 @@ async fn a_policy_inside_repeats_requests_before_the_cache_gives_up() {
 #[tokio::test]
 async fn caches_work_on_both_sides_of_a_connection() {
     let calls = Arc::default();
-    let app = route(&calls).layer(CacheLayer::new(1 << 20).unwrap());
+    let app = route(&calls).layer(CacheLayer::new(1 << 20));
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}/", listener.local_addr().unwrap());
     let server = tokio::spawn(async move { axum::serve(listener, app).await });
 
     let client = Client::builder(TokioExecutor::new()).build_http::<Body>();
-    let client = CacheLayer::new(1 << 20).unwrap().layer(client);
+    let client = CacheLayer::new(1 << 20).layer(client);
     let get = |cache_control| {
         let request = Request::get(&url).header(CACHE_CONTROL, cache_control).body(Body::empty());
         client.clone().oneshot(request.unwrap())
     };
-    // From the handler, from the cache of the client, and from the cache of the server.
+    // From the handler, and then from the cache of the client.
     for cache_control in ["", "", "max-age=0"] {
         let response = get(cache_control).await.unwrap();
         assert_eq!(response.headers()["content-length"], "900");
@@ -146,7 +146,7 @@ async fn caches_work_on_both_sides_of_a_connection() {
 #[cfg(feature = "axum")]
 #[tokio::test]
 async fn nested_routers_can_share_a_cache() {
-    let cache = CacheLayer::new(1 << 20).unwrap();
+    let cache = CacheLayer::new(1 << 20);
     let version = |name: &'static str| {
         let users = get(move || async move { ([(CACHE_CONTROL, "max-age=60")], name) });
         Router::new().route("/users", users).layer(cache.clone())
@@ -164,10 +164,8 @@ async fn stored_responses_do_not_describe_the_limit_of_another_client() {
         let bucket = TokenBucket::per_hour(1).burst(burst);
         crate::support::limit_all(RateLimiter::new(bucket))
     };
-    let app = route(&Arc::default())
-        .layer(limits(10))
-        .layer(CacheLayer::new(1 << 20).unwrap())
-        .layer(limits(20));
+    let app =
+        route(&Arc::default()).layer(limits(10)).layer(CacheLayer::new(1 << 20)).layer(limits(20));
     let mut remaining = Vec::new();
     for _ in 0..3 {
         let response = send(&app, "").await;
@@ -175,24 +173,4 @@ async fn stored_responses_do_not_describe_the_limit_of_another_client() {
         remaining.push(header.split(';').nth(1).unwrap().to_owned());
     }
     assert_eq!(remaining, ["r=9", "r=18", "r=17"]);
-}
-
-/// All permits would be gone while many clients wait for one popular response.
-#[tokio::test(start_paused = true)]
-async fn clients_that_wait_for_one_response_need_one_permit() {
-    let slow = || async {
-        sleep(Duration::from_secs(1)).await;
-        ([(CACHE_CONTROL, "max-age=60")], "slow")
-    };
-    let bulkhead = Bulkhead::builder(2).build();
-    let app = Router::new()
-        .route("/popular", get(slow))
-        .route("/other", get(slow))
-        .layer(BulkheadLayer::new(bulkhead))
-        .layer(CacheLayer::new(1 << 20).unwrap())
-        .layer(TimeoutLayer::new(Duration::from_secs(5)));
-    let paths = [vec!["/popular"; 100], vec!["/other"; 100]].concat();
-    let requests = paths.into_iter().map(|path| app.clone().oneshot(crate::support::get(path)));
-    let responses = join_all(requests).await;
-    assert!(responses.into_iter().all(|response| response.unwrap().status() == StatusCode::OK));
 }

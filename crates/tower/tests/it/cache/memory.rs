@@ -76,7 +76,7 @@ fn fill(load: &Load) -> f64 {
     let runtime = runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
     let (runtime, answer, mut kept) = (runtime.unwrap(), load.answer, None);
     let used = allocation_counter::measure(|| {
-        let layer = CacheLayer::new(CAPACITY).unwrap();
+        let layer = CacheLayer::new(CAPACITY);
         runtime.block_on(async {
             for number in 0..load.requests {
                 let answer = move |_, _| async move { Ok(answer(number)) };

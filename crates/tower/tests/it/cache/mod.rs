@@ -1,10 +1,12 @@
 //! Tests of `CacheLayer`, mostly in paused time.
 
 mod bodies;
+mod clients;
 mod invalidation;
 mod layers;
 mod memory;
 mod origin;
+mod proxies;
 mod rules;
 mod secrets;
 mod sharing;

@@ -38,7 +38,7 @@ impl Origin {
     where
         F: Future<Output = Reply> + Send + 'static,
     {
-        Self::with_layer(CacheLayer::new(16 << 20).unwrap(), answer)
+        Self::with_layer(CacheLayer::new(16 << 20), answer)
     }
 
     pub(crate) fn with_layer<F>(
@@ -114,7 +114,7 @@ pub(crate) fn reply(status: u16, headers: &str, body: impl Into<Body>) -> Respon
     response
 }
 
-fn parse(headers: &str) -> HeaderMap {
+pub(crate) fn parse(headers: &str) -> HeaderMap {
     let lines = headers.split('|').map(str::trim).filter(|line| !line.is_empty());
     let lines = lines.map(|line| {
         let (name, value) = line.split_once(':').unwrap();

@@ -24,8 +24,8 @@ async fn each_variant_is_loaded_once() {
         ("accept-language: en", "en false"),
         ("accept-language: en | accept-encoding: gzip", "en true"),
     ];
-    for _ in 0..2 {
-        let answers = (0..200).map(|caller| {
+    for callers in [4, 200] {
+        let answers = (0..callers).map(|caller| {
             let ((headers, expected), origin) = (variants[caller % 4], &origin);
             async move { assert_eq!(origin.get(headers).await.body, expected) }
         });
@@ -64,7 +64,7 @@ async fn responses_with_different_vary_headers_are_not_mixed_up() {
 
 #[tokio::test(start_paused = true)]
 async fn variants_are_bounded_by_the_cache() {
-    let layer = CacheLayer::new(1 << 20).unwrap();
+    let layer = CacheLayer::new(1 << 20);
     let origin = Origin::with_layer(layer, |_, _| async {
         Ok(reply(200, "cache-control: max-age=60 | vary: x-id", "x".repeat(1000)))
     });

@@ -1,0 +1,145 @@
+//! When the entries of a shard are refreshed, expire, and can be removed.
+//!
+//! ```text
+//! inserted         refresh_from                end
+//!    ├──────────────────┼──── refresh_ahead ────┼──── keep_stale ────┤
+//!    ├────────────────── valid ─────────────────┤
+//!    ├───────────────────────────── kept ────────────────────────────┤
+//! ```
+
+use std::time::Duration;
+
+use voussoir_core::{Clock, Nanos, Random};
+
+use crate::steady_time::SteadyTime;
+
+/// The options of a cache about time.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) struct Expiry {
+    /// Whether any entry can expire.
+    pub(crate) is_enabled: bool,
+    pub(crate) ttl: Option<Duration>,
+    pub(crate) tti: Option<Duration>,
+    pub(crate) jitter: f64,
+    pub(crate) refresh_ahead: Duration,
+    pub(crate) keep_stale: Duration,
+}
+
+pub(crate) struct Lifetimes {
+    options: Expiry,
+    /// The lifetime of each slot. Empty if entries cannot expire.
+    slots: Vec<Lifetime>,
+    last_checked: usize,
+    time: SteadyTime,
+    random: Random,
+}
+
+struct Lifetime {
+    /// The end of the time to live or of the time to idle, whichever comes first.
+    end: Nanos,
+    ttl_end: Nanos,
+    refresh_from: Nanos,
+}
+
+impl Lifetimes {
+    pub(crate) fn new(options: Expiry) -> Self {
+        let (time, random) = (SteadyTime::default(), Random::from_entropy());
+        Self { options, slots: Vec::new(), last_checked: 0, time, random }
+    }
+
+    #[inline]
+    pub(crate) fn read_clock(&mut self, clock: &Clock) {
+        if self.options.is_enabled {
+            self.time.advance(clock);
+        }
+    }
+
+    pub(crate) fn ends_at_once(&self, own_ttl: Option<Duration>) -> bool {
+        let is_zero = |time| time == Some(Duration::ZERO);
+        self.options.is_enabled
+            && (is_zero(own_ttl.or(self.options.ttl)) || is_zero(self.options.tti))
+    }
+
+    /// Begins the life of the entry in the last slot.
+    #[inline]
+    pub(crate) fn push(&mut self, own_ttl: Option<Duration>) {
+        if !self.options.is_enabled {
+            return;
+        }
+        let ttl = own_ttl.or(self.options.ttl).map_or(Duration::MAX, |ttl| self.with_jitter(ttl));
+        let ttl_end = self.time.now().saturating_add(ttl);
+        // A value with a short life must not be reloaded as soon as it has arrived.
+        let ahead =
+            if self.options.refresh_ahead < ttl { self.options.refresh_ahead } else { ttl / 2 };
+        self.slots.push(Lifetime {
+            end: ttl_end,
+            ttl_end,
+            refresh_from: ttl_end.saturating_sub(ahead),
+        });
+        self.touch(self.slots.len() - 1);
+    }
+
+    /// Starts the time to idle again.
+    #[inline]
+    pub(crate) fn touch(&mut self, slot: usize) {
+        if let (Some(life), Some(tti)) = (self.slots.get_mut(slot), self.options.tti) {
+            life.end = life.ttl_end.min(self.time.now().saturating_add(tti));
+        }
+    }
+
+    #[inline]
+    pub(crate) fn is_valid(&self, slot: usize) -> bool {
+        self.slots.get(slot).is_none_or(|life| self.time.now() < life.end)
+    }
+
+    pub(crate) fn is_kept(&self, slot: usize) -> bool {
+        let stale = self.options.keep_stale;
+        self.slots.get(slot).is_none_or(|life| self.time.now() < life.end.saturating_add(stale))
+    }
+
+    /// Decides by chance whether a read refreshes the value. If so, returns the rest of its time to live.
+    pub(crate) fn draw_refresh(&mut self, slot: usize) -> Option<Duration> {
+        let now = self.time.now();
+        let life = self.slots.get(slot).filter(|life| life.refresh_from < now)?;
+        let window = life.ttl_end.saturating_duration_since(life.refresh_from);
+        let rest = life.ttl_end.saturating_duration_since(now);
+        (self.random.up_to(window) >= rest).then_some(rest)
+    }
+
+    pub(crate) fn postpone_refresh(&mut self, slot: usize) {
+        if let Some(life) = self.slots.get_mut(slot) {
+            life.refresh_from = self.time.now().saturating_add(self.options.refresh_ahead / 4);
+        }
+    }
+
+    /// Returns all slots in turn. It counts down, because a removal moves the last entry into the checked slot.
+    pub(crate) fn next_to_check(&mut self) -> Option<usize> {
+        let last = self.slots.len().checked_sub(1)?;
+        self.last_checked = self.last_checked.checked_sub(1).map_or(last, |slot| slot.min(last));
+        Some(self.last_checked)
+    }
+
+    pub(crate) fn swap_remove(&mut self, slot: usize) {
+        if self.options.is_enabled {
+            self.slots.swap_remove(slot);
+        }
+    }
+
+    pub(crate) fn reserve_exact(&mut self, more: usize) {
+        if self.options.is_enabled {
+            self.slots.reserve_exact(more);
+        }
+    }
+
+    pub(crate) fn shrink_to_fit(&mut self) {
+        self.slots.shrink_to_fit();
+    }
+
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.slots.capacity() * size_of::<Lifetime>()
+    }
+
+    fn with_jitter(&mut self, ttl: Duration) -> Duration {
+        ttl.saturating_sub(self.random.up_to(ttl).mul_f64(self.options.jitter))
+    }
+}

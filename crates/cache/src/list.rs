@@ -1,0 +1,153 @@
+//! Doubly linked lists whose nodes share one vector. Each entry of a shard is in exactly one list, and the
+//! eviction policy decides in which.
+
+use std::mem;
+use std::ops::Index;
+
+/// The link at the end of a list. No node has this slot.
+const NONE: u32 = u32::MAX;
+
+pub(crate) struct Lists<T> {
+    nodes: Vec<Node<T>>,
+    /// The weight of each node. Empty if the cache has no weigher.
+    weights: Vec<u64>,
+    ends: Box<[Ends]>,
+}
+
+/// The rank lies next to the item, so that counting a hit needs no further cache line.
+pub(crate) struct Node<T> {
+    pub(crate) item: T,
+    pub(crate) hash: u32,
+    pub(crate) rank: Rank,
+    older: u32,
+    newer: u32,
+}
+
+/// The state that an eviction policy keeps for each entry.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Rank {
+    pub(crate) list: u8,
+    pub(crate) uses: u8,
+}
+
+/// The ends of one list, and the weight of all its nodes.
+#[derive(Clone)]
+struct Ends {
+    oldest: u32,
+    newest: u32,
+    weight: u64,
+}
+
+impl<T> Lists<T> {
+    pub(crate) fn new(lists: u8) -> Self {
+        let ends = vec![Ends { oldest: NONE, newest: NONE, weight: 0 }; lists.into()];
+        Self { nodes: Vec::new(), weights: Vec::new(), ends: ends.into() }
+    }
+
+    /// Adds a node in the slot `len`, as the newest of its list. Either all nodes have a weight, or none.
+    pub(crate) fn push(&mut self, item: T, hash: u32, rank: Rank, weight: Option<u64>) {
+        self.nodes.push(Node { item, hash, rank, older: NONE, newer: NONE });
+        self.weights.extend(weight);
+        self.link(self.len() - 1);
+    }
+
+    /// Makes a node the newest of `list`.
+    pub(crate) fn move_to(&mut self, slot: usize, list: u8) {
+        self.unlink(slot);
+        self.nodes[slot].rank.list = list;
+        self.link(slot);
+    }
+
+    /// Removes a node. The node of the last slot takes the free slot, and keeps its position in its list.
+    pub(crate) fn swap_remove(&mut self, slot: usize) -> T {
+        self.unlink(slot);
+        let removed = self.nodes.swap_remove(slot);
+        if !self.weights.is_empty() {
+            self.weights.swap_remove(slot);
+        }
+        if let Some(&Node { older, newer, rank, .. }) = self.nodes.get(slot) {
+            *self.link_after(older, rank.list) = slot as u32;
+            *self.link_before(newer, rank.list) = slot as u32;
+        }
+        removed.item
+    }
+
+    pub(crate) fn oldest(&self, list: u8) -> Option<usize> {
+        let slot = self.ends[usize::from(list)].oldest;
+        (slot != NONE).then_some(slot as usize)
+    }
+
+    pub(crate) fn uses_mut(&mut self, slot: usize) -> &mut u8 {
+        &mut self.nodes[slot].rank.uses
+    }
+
+    pub(crate) fn list_weight(&self, list: u8) -> u64 {
+        self.ends[usize::from(list)].weight
+    }
+
+    pub(crate) fn weight_of(&self, slot: usize) -> u64 {
+        self.weights.get(slot).copied().unwrap_or(1)
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.nodes.len()
+    }
+
+    pub(crate) fn capacity(&self) -> usize {
+        self.nodes.capacity()
+    }
+
+    pub(crate) fn reserve_exact(&mut self, more: usize) {
+        self.nodes.reserve_exact(more);
+    }
+
+    pub(crate) fn shrink_to_fit(&mut self) {
+        self.nodes.shrink_to_fit();
+        self.weights.shrink_to_fit();
+    }
+
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.nodes.capacity() * size_of::<Node<T>>()
+            + self.weights.capacity() * size_of::<u64>()
+            + size_of_val(&*self.ends)
+    }
+
+    fn link(&mut self, slot: usize) {
+        let list = self.nodes[slot].rank.list;
+        let older = mem::replace(&mut self.ends[usize::from(list)].newest, slot as u32);
+        (self.nodes[slot].older, self.nodes[slot].newer) = (older, NONE);
+        *self.link_after(older, list) = slot as u32;
+        self.ends[usize::from(list)].weight += self.weight_of(slot);
+    }
+
+    fn unlink(&mut self, slot: usize) {
+        let Node { older, newer, rank, .. } = self.nodes[slot];
+        *self.link_after(older, rank.list) = newer;
+        *self.link_before(newer, rank.list) = older;
+        self.ends[usize::from(rank.list)].weight -= self.weight_of(slot);
+    }
+
+    /// Returns the link to the next newer node. The oldest node comes after `NONE`.
+    fn link_after(&mut self, slot: u32, list: u8) -> &mut u32 {
+        match self.nodes.get_mut(slot as usize) {
+            Some(node) => &mut node.newer,
+            None => &mut self.ends[usize::from(list)].oldest,
+        }
+    }
+
+    /// Returns the link to the next older node. The newest node comes before `NONE`.
+    fn link_before(&mut self, slot: u32, list: u8) -> &mut u32 {
+        match self.nodes.get_mut(slot as usize) {
+            Some(node) => &mut node.older,
+            None => &mut self.ends[usize::from(list)].newest,
+        }
+    }
+}
+
+impl<T> Index<usize> for Lists<T> {
+    type Output = Node<T>;
+
+    fn index(&self, slot: usize) -> &Node<T> {
+        &self.nodes[slot]
+    }
+}

@@ -1,0 +1,100 @@
+//! One load for many threads: the first one runs its closure, and the others wait for the result.
+
+use std::borrow::Borrow;
+use std::convert::Infallible;
+use std::hash::Hash;
+use std::sync::{Arc, OnceLock};
+use std::thread;
+
+use crate::cache::Cache;
+use crate::error::{LoadError, SharedResult, downcast};
+use crate::load::{Joinable, Lookup, RunningLoad};
+use crate::load_table::{Access, BlockingLoad};
+
+impl<K: Hash + Eq, V: Clone> Cache<K, V> {
+    /// Returns the value of `key`, and loads it if it is missing. Concurrent threads share one load.
+    ///
+    /// The first thread runs its `load`, and the others block until it ends. So limit the time inside `load`. Two
+    /// threads whose loaders request each other's keys wait forever. If `load` panics, the panic reaches only its own
+    /// caller, and the next thread runs its loader.
+    ///
+    /// If the key is written or removed meanwhile, the waiting threads get the loaded value, but it is not stored.
+    ///
+    /// # Errors
+    ///
+    /// All callers of a load get its error, and the cache does not store it. A caller whose loader has another error
+    /// type tries again instead. A loader that requests its own key gets [`LoadError::Recursive`].
+    pub fn get_or_load<Q, E>(
+        &self,
+        key: &Q,
+        load: impl FnOnce(K) -> Result<V, E>,
+    ) -> Result<V, LoadError<E>>
+    where
+        K: Borrow<Q>,
+        Q: Hash + Eq + ToOwned<Owned = K> + ?Sized,
+        E: Send + Sync + 'static,
+    {
+        let run = |running: RunningLoad<K, V>| running.finish(load(key.to_owned()));
+        let result = loop {
+            match self.look_up::<Q, BlockingLoad<V>>(key) {
+                Lookup::Hit(value) => return Ok(value),
+                Lookup::Join(other) if other.thread == thread::current().id() => {
+                    return Err(LoadError::Recursive);
+                }
+                Lookup::Join(other) => {
+                    if let Some(result) = downcast(other.result.wait().clone()) {
+                        return result;
+                    }
+                }
+                Lookup::Load(own, running) => {
+                    let sender = Sender(&own.result);
+                    break sender.send(run(running));
+                }
+                Lookup::Refresh { running, .. } => break self.or_valid_value(key, run(running)),
+            }
+        };
+        downcast(result).unwrap_or(Err(LoadError::Panicked))
+    }
+
+    /// Like [`get_or_load`](Self::get_or_load), but for a function that cannot fail.
+    ///
+    /// If `make` requests its own key, the inner call runs its function and does not store the result.
+    #[doc(alias = "get_with")]
+    #[expect(clippy::missing_panics_doc, reason = "`make` is taken only once")]
+    pub fn get_or_insert_with<Q>(&self, key: &Q, make: impl FnOnce(K) -> V) -> V
+    where
+        K: Borrow<Q>,
+        Q: Hash + Eq + ToOwned<Owned = K> + ?Sized,
+    {
+        let mut make = Some(make);
+        let mut make = |key| make.take().expect("a load that has run `make` succeeds")(key);
+        let loaded = self.get_or_load(key, |key| Ok::<_, Infallible>(make(key)));
+        loaded.unwrap_or_else(|_recursive| make(key.to_owned()))
+    }
+}
+
+impl<V> Joinable<V> for BlockingLoad<V> {
+    fn open() -> (Arc<Self>, Access<V>) {
+        let load = Arc::new(Self { thread: thread::current().id(), result: OnceLock::new() });
+        (Arc::clone(&load), Access::Threads(load))
+    }
+
+    fn join(access: &Access<V>) -> Option<Arc<Self>> {
+        if let Access::Threads(load) = access { Some(Arc::clone(load)) } else { None }
+    }
+}
+
+/// Wakes the waiting threads, also if the loader panics.
+struct Sender<'a, V>(&'a OnceLock<SharedResult<V>>);
+
+impl<V: Clone> Sender<'_, V> {
+    fn send(self, result: SharedResult<V>) -> SharedResult<V> {
+        self.0.get_or_init(|| result).clone()
+    }
+}
+
+impl<V> Drop for Sender<'_, V> {
+    fn drop(&mut self) {
+        self.0.get_or_init(|| Err(LoadError::Panicked));
+    }
+}

@@ -1,0 +1,96 @@
+//! The operations on all entries. They lock one shard after the other, so they never stop the whole cache.
+
+use std::fmt;
+use std::ops::Range;
+
+use crate::cache::Cache;
+use crate::shard::Shard;
+use crate::stats::CacheStats;
+
+impl<K, V> Cache<K, V> {
+    /// Removes all entries for which `keep` returns `false`, including stale ones. Takes linear time.
+    ///
+    /// `keep` cannot see the values of running loads, so none of these is stored. It runs under the lock of a
+    /// shard, and must not call the cache.
+    #[doc(alias = "invalidate_entries_if")]
+    pub fn retain(&self, mut keep: impl FnMut(&K, &V) -> bool) {
+        for shard in self.shards() {
+            self.write(shard, |shard, removals| shard.retain(&mut keep, removals));
+        }
+    }
+
+    /// Removes all entries, and releases their memory. The results of running loads are not stored.
+    #[doc(alias = "invalidate_all")]
+    pub fn clear(&self) {
+        self.retain(|_, _| false);
+    }
+
+    /// Removes the entries whose life and [`keep_stale`](crate::CacheBuilder::keep_stale) are over. Takes linear time.
+    ///
+    /// Each insertion does a small part of this work. Call it only if an idle cache must release its memory.
+    #[doc(alias = "run_pending_tasks")]
+    pub fn remove_expired(&self) {
+        for shard in self.shards() {
+            self.write(shard, Shard::remove_expired);
+        }
+    }
+
+    /// Returns clones of the entries that have not expired, in any order. This does not count as reading them.
+    ///
+    /// The iterator copies one shard at a time and holds no lock between its steps. It may miss later changes.
+    pub fn iter(&self) -> impl Iterator<Item = (K, V)>
+    where
+        K: Clone,
+        V: Clone,
+    {
+        self.shards()
+            .flat_map(|shard| self.lock(shard).valid_entries().cloned().collect::<Vec<_>>())
+    }
+
+    /// Returns the number of entries, including expired ones that were not removed yet.
+    #[doc(alias = "entry_count")]
+    pub fn len(&self) -> usize {
+        self.shards().map(|shard| self.lock(shard).len()).sum()
+    }
+
+    /// Returns whether [`len`](Self::len) is 0.
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// Returns the total weight of the entries that [`len`](Self::len) counts. Without a weigher, each weighs 1.
+    pub fn weight(&self) -> u64 {
+        self.shards().map(|shard| self.lock(shard).weight).sum()
+    }
+
+    /// Returns the maximum total weight.
+    pub fn capacity(&self) -> u64 {
+        self.0.options.capacity
+    }
+
+    /// Returns counts of hits, misses, and removed entries.
+    pub fn stats(&self) -> CacheStats {
+        self.shards().fold(CacheStats::default(), |sum, shard| sum.plus(self.lock(shard).stats))
+    }
+
+    /// Returns the bytes of the cache's tables, without the heap memory that keys and values own.
+    pub fn memory_bytes(&self) -> usize {
+        let tables = self.shards().map(|shard| self.lock(shard).memory_bytes());
+        size_of_val(&*self.0.shards) + tables.sum::<usize>()
+    }
+
+    /// Returns one hash of each shard.
+    fn shards(&self) -> Range<u64> {
+        0..self.0.shards.len() as u64
+    }
+}
+
+impl<K, V> fmt::Debug for Cache<K, V> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Cache")
+            .field("len", &self.len())
+            .field("weight", &self.weight())
+            .field("options", &self.0.options)
+            .finish()
+    }
+}

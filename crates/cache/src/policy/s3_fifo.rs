@@ -1,0 +1,62 @@
+//! S3-FIFO (Yang et al., "FIFO queues are all you need for cache eviction", SOSP 2023).
+//!
+//! New entries wait in a small queue, which has a tenth of the capacity. If they are used there, they move on to the
+//! main queue. Otherwise, they leave, and a ghost queue remembers their keys. A hit only increments a counter.
+
+use super::ghost::Ghost;
+use crate::list::{Lists, Rank};
+
+pub(super) const LISTS: u8 = 2;
+const SMALL: u8 = 0;
+const MAIN: u8 = 1;
+
+/// Hits in the small queue after which an entry moves to the main queue. With one hit, keys that are used twice in a
+/// row and never again would fill the main queue.
+const PROMOTE_AT: u8 = 2;
+
+/// The highest use count: two bits, as in the paper.
+const MAX_USES: u8 = 3;
+
+pub(crate) struct S3Fifo {
+    small_capacity: u64,
+    pub(super) ghost: Ghost,
+}
+
+impl S3Fifo {
+    pub(super) fn new(capacity: u64) -> Self {
+        Self { small_capacity: (capacity / 10).max(1), ghost: Ghost::default() }
+    }
+
+    pub(super) fn admit(&mut self, hash: u32) -> Rank {
+        Rank { list: if self.ghost.take(hash) { MAIN } else { SMALL }, uses: 0 }
+    }
+
+    pub(super) fn hit<T>(lists: &mut Lists<T>, slot: usize) {
+        let uses = lists.uses_mut(slot);
+        // Popular entries are only read, so that processors can share their cache lines.
+        if *uses < MAX_USES {
+            *uses += 1;
+        }
+    }
+
+    pub(super) fn victim<T>(&mut self, lists: &mut Lists<T>) -> Option<usize> {
+        while lists.list_weight(SMALL) >= self.small_capacity || lists.oldest(MAIN).is_none() {
+            let slot = lists.oldest(SMALL)?;
+            if lists[slot].rank.uses < PROMOTE_AT {
+                // The ghost queue is as long as a full main queue.
+                self.ghost.insert(lists[slot].hash, lists.len() - lists.len() / 10);
+                return Some(slot);
+            }
+            *lists.uses_mut(slot) = 0;
+            lists.move_to(slot, MAIN);
+        }
+        loop {
+            let slot = lists.oldest(MAIN)?;
+            if lists[slot].rank.uses == 0 {
+                return Some(slot);
+            }
+            *lists.uses_mut(slot) -= 1;
+            lists.move_to(slot, MAIN);
+        }
+    }
+}

@@ -1,0 +1,156 @@
+//! A future that many tasks await. No caller owns it: each wake reaches all callers, and any of them polls it.
+//!
+//! `Shared` of futures-util has the same idea, but relies on the polling task to come back if a wake arrives during
+//! its poll. If that task leaves instead, the other callers wait forever.
+
+use std::future::poll_fn;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::pin::pin;
+use std::sync::{Arc, OnceLock};
+use std::task::{Context, Poll, Waker};
+use std::thread::{self, ThreadId};
+use std::time::Duration;
+
+use futures_util::future::{BoxFuture, select};
+use parking_lot::Mutex;
+use voussoir_core::Clock;
+
+use crate::error::{LoadError, SharedResult};
+use crate::wakers::Wakers;
+
+/// The caller with this number moves the load into a tokio task, so that only its end wakes all callers.
+const SPAWN_AT: u64 = 16;
+
+pub(crate) struct SharedLoad<V> {
+    /// `None` before the start, while a caller polls the future, and after the end.
+    work: Mutex<Option<Work<V>>>,
+    result: OnceLock<SharedResult<V>>,
+    callers: Arc<Wakers>,
+    loader: Arc<LoaderThread>,
+}
+
+struct Work<V> {
+    future: BoxFuture<'static, SharedResult<V>>,
+    may_spawn: bool,
+}
+
+impl<V> SharedLoad<V> {
+    pub(crate) fn new() -> Self {
+        Self {
+            work: Mutex::new(None),
+            result: OnceLock::new(),
+            callers: Arc::default(),
+            loader: Arc::default(),
+        }
+    }
+
+    fn complete(&self, result: SharedResult<V>) {
+        self.result.get_or_init(|| result);
+        self.callers.wake_all();
+    }
+}
+
+impl<V: Clone + Send + Sync + 'static> SharedLoad<V> {
+    /// Creates the future. Others may be waiting already, so the caller must poll [`Self::result`] next.
+    pub(crate) fn start<F>(&self, create: impl FnOnce() -> F)
+    where
+        F: Future<Output = SharedResult<V>> + Send + 'static,
+    {
+        let Some(mut future) = self.loader.run(|| Box::pin(create())) else {
+            return self.complete(Err(LoadError::Panicked));
+        };
+        let loader = Arc::clone(&self.loader);
+        let future = poll_fn(move |context| {
+            let poll = loader.run(|| future.as_mut().poll(context));
+            poll.unwrap_or(Poll::Ready(Err(LoadError::Panicked)))
+        });
+        *self.work.lock() = Some(Work { future: Box::pin(future), may_spawn: true });
+    }
+
+    /// Drives the load together with its other callers, and returns the result.
+    pub(crate) async fn result(&self) -> SharedResult<V> {
+        let caller = self.callers.add();
+        poll_fn(|context| {
+            if self.loader.is_current() {
+                return Poll::Ready(Err(LoadError::Recursive));
+            }
+            caller.register(context.waker());
+            if let Some(result) = self.poll_work(caller.number() >= SPAWN_AT) {
+                caller.unregister();
+                self.complete(result);
+            }
+            self.result.get().cloned().map_or(Poll::Pending, Poll::Ready)
+        })
+        .await
+    }
+
+    /// Lets a tokio task drive the load for at most `time`. Returns `false` outside tokio.
+    pub(crate) fn run_in_background(self: &Arc<Self>, clock: &Clock, time: Duration) -> bool {
+        let (load, clock) = (Arc::clone(self), clock.clone());
+        try_spawn(async move {
+            select(pin!(load.result()), pin!(clock.sleep(time))).await;
+        })
+    }
+
+    /// Polls the future, unless another caller does.
+    fn poll_work(&self, has_many_callers: bool) -> Option<SharedResult<V>> {
+        let mut work = self.work.lock().take()?;
+        if has_many_callers && work.may_spawn {
+            work = Work { future: move_to_task(work.future), may_spawn: false };
+        }
+        let (before, waker) = (self.callers.wakes(), Waker::from(Arc::clone(&self.callers)));
+        if let Poll::Ready(result) = work.future.as_mut().poll(&mut Context::from_waker(&waker)) {
+            return Some(result);
+        }
+        *self.work.lock() = Some(work);
+        // Callers that were woken during the poll may have found no future.
+        if self.callers.wakes() != before {
+            self.callers.wake_all();
+        }
+        None
+    }
+}
+
+/// The thread that runs code of the loader at this moment. A call from that thread comes from the loader itself.
+#[derive(Default)]
+struct LoaderThread(Mutex<Option<ThreadId>>);
+
+impl LoaderThread {
+    /// Returns `None` if `code` panics.
+    fn run<T>(&self, code: impl FnOnce() -> T) -> Option<T> {
+        *self.0.lock() = Some(thread::current().id());
+        let result = catch_unwind(AssertUnwindSafe(code));
+        *self.0.lock() = None;
+        result.ok()
+    }
+
+    fn is_current(&self) -> bool {
+        self.0.lock().is_some_and(|thread| thread == thread::current().id())
+    }
+}
+
+/// Returns whether a tokio runtime has taken the task.
+#[cfg_attr(not(feature = "tokio"), expect(unused_variables, clippy::needless_pass_by_value))]
+fn try_spawn(task: impl Future<Output = ()> + Send + 'static) -> bool {
+    #[cfg(feature = "tokio")]
+    if let Ok(runtime) = tokio::runtime::Handle::try_current() {
+        runtime.spawn(task);
+        return true;
+    }
+    false
+}
+
+/// Runs `future` in a tokio task, if there is a runtime. Dropping the returned future ends the task.
+fn move_to_task<V: Send + 'static>(
+    future: BoxFuture<'static, SharedResult<V>>,
+) -> BoxFuture<'static, SharedResult<V>> {
+    #[cfg(feature = "tokio")]
+    if let Ok(runtime) = tokio::runtime::Handle::try_current() {
+        let mut task = tokio::task::JoinSet::new();
+        task.spawn_on(future, &runtime);
+        return Box::pin(async move {
+            task.join_next().await.and_then(Result::ok).unwrap_or(Err(LoadError::Panicked))
+        });
+    }
+    future
+}

@@ -1,0 +1,75 @@
+//! The tasks that wait for the same event, on any runtime.
+
+use std::collections::BTreeMap;
+use std::mem;
+use std::sync::Arc;
+use std::task::{Wake, Waker};
+
+use parking_lot::Mutex;
+
+/// Wakers run foreign code when they are woken or dropped, so neither happens under the lock.
+#[derive(Default)]
+pub(crate) struct Wakers(Mutex<State>);
+
+#[derive(Default)]
+struct State {
+    registered: BTreeMap<u64, Waker>,
+    waiters: u64,
+    wakes: u64,
+}
+
+impl Wakers {
+    pub(crate) fn add(&self) -> Waiter<'_> {
+        let mut state = self.0.lock();
+        state.waiters += 1;
+        Waiter { wakers: self, number: state.waiters }
+    }
+
+    /// Wakes the tasks that have registered since the last call.
+    pub(crate) fn wake_all(&self) {
+        let mut state = self.0.lock();
+        state.wakes += 1;
+        let registered = mem::take(&mut state.registered);
+        drop(state);
+        registered.into_values().for_each(Waker::wake);
+    }
+
+    /// Returns the number of calls of `wake_all`.
+    pub(crate) fn wakes(&self) -> u64 {
+        self.0.lock().wakes
+    }
+}
+
+impl Wake for Wakers {
+    fn wake(self: Arc<Self>) {
+        self.wake_all();
+    }
+}
+
+/// One of the tasks. Dropping it releases its waker.
+pub(crate) struct Waiter<'a> {
+    wakers: &'a Wakers,
+    number: u64,
+}
+
+impl Waiter<'_> {
+    /// Returns 1 for the first waiter, 2 for the second, and so on.
+    pub(crate) fn number(&self) -> u64 {
+        self.number
+    }
+
+    pub(crate) fn register(&self, waker: &Waker) {
+        let waker = waker.clone();
+        let _old = self.wakers.0.lock().registered.insert(self.number, waker);
+    }
+
+    pub(crate) fn unregister(&self) {
+        let _old = self.wakers.0.lock().registered.remove(&self.number);
+    }
+}
+
+impl Drop for Waiter<'_> {
+    fn drop(&mut self) {
+        self.unregister();
+    }
+}

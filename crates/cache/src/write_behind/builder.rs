@@ -1,0 +1,149 @@
+//! The options of a write-behind queue, and their checks.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use voussoir_core::{Clock, ConfigError, duration};
+
+use crate::event::{CacheEvent, Observer};
+
+/// The options of a [`WriteBehind`](super::WriteBehind).
+///
+/// With the feature `serde`, a builder can be read from a configuration file. Durations are text such as `"100ms"`,
+/// and missing options have their defaults.
+#[must_use = "a builder does nothing until you call `build`"]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "serde", serde(transparent, bound = ""))]
+pub struct WriteBehindBuilder<K, V> {
+    pub(super) options: Options,
+    #[cfg_attr(feature = "serde", serde(skip))]
+    pub(super) observer: Observer<K, V>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "serde", serde(default, deny_unknown_fields))]
+pub(super) struct Options {
+    pub(super) batch_size: usize,
+    #[cfg_attr(feature = "serde", serde(with = "duration"))]
+    pub(super) interval: Duration,
+    pub(super) capacity: usize,
+    pub(super) max_attempts: u32,
+    #[cfg_attr(feature = "serde", serde(with = "duration"))]
+    pub(super) backoff: Duration,
+    #[cfg_attr(feature = "serde", serde(with = "duration"))]
+    pub(super) max_backoff: Duration,
+    #[cfg_attr(feature = "serde", serde(skip))]
+    pub(super) clock: Clock,
+}
+
+impl<K, V> WriteBehindBuilder<K, V> {
+    /// Sets the most changes in a batch. A full batch is written at once. The default is 128, which a database
+    /// accepts in one statement.
+    pub fn batch_size(mut self, changes: usize) -> Self {
+        self.options.batch_size = changes;
+        self
+    }
+
+    /// Sets how long a change waits for others. The default is 100 ms, so that a crash loses little.
+    pub fn interval(mut self, interval: Duration) -> Self {
+        self.options.interval = interval;
+        self
+    }
+
+    /// Sets the most keys with pending changes, which bounds the memory during an outage. The default is 65,536.
+    pub fn capacity(mut self, keys: usize) -> Self {
+        self.options.capacity = keys;
+        self
+    }
+
+    /// Sets how often a change is tried. The default is 10, which covers an outage of at least 11 seconds.
+    pub fn max_attempts(mut self, attempts: u32) -> Self {
+        self.options.max_attempts = attempts;
+        self
+    }
+
+    /// Sets how long a key waits after its first failure. The wait doubles with each further failure, and half of it
+    /// is random. The default is 50 ms, because most failures are short.
+    pub fn backoff(mut self, wait: Duration) -> Self {
+        self.options.backoff = wait;
+        self
+    }
+
+    /// Sets the longest wait after a failure. The default is 10 s, so that writes resume soon after an outage.
+    pub fn max_backoff(mut self, wait: Duration) -> Self {
+        self.options.max_backoff = wait;
+        self
+    }
+
+    /// Sets the clock. The default is [`Clock::system`].
+    pub fn clock(mut self, clock: impl Into<Clock>) -> Self {
+        self.options.clock = clock.into();
+        self
+    }
+
+    /// Adds a function that is called for each change that is given up, and for the changes that are lost when the
+    /// queue is dropped. It runs outside all locks, and its panics do not reach the caller.
+    pub fn observer(
+        mut self,
+        observer: impl Fn(&CacheEvent<'_, K, V>) + Send + Sync + 'static,
+    ) -> Self {
+        self.observer.add(Arc::new(observer));
+        self
+    }
+}
+
+impl Options {
+    pub(super) fn check(&self) -> Result<(), ConfigError> {
+        if self.batch_size == 0 {
+            return Err(ConfigError::new("batch_size", 0, "1 or more"));
+        }
+        if self.capacity < self.batch_size {
+            return Err(ConfigError::new("capacity", self.capacity, "at least the batch_size"));
+        }
+        if self.max_attempts == 0 {
+            return Err(ConfigError::new("max_attempts", 0, "1 or more"));
+        }
+        if self.backoff > self.max_backoff {
+            return Err(ConfigError::new(
+                "backoff",
+                duration::text(self.backoff),
+                "at most max_backoff",
+            ));
+        }
+        Ok(())
+    }
+}
+
+impl Default for Options {
+    fn default() -> Self {
+        Self {
+            batch_size: 128,
+            interval: Duration::from_millis(100),
+            capacity: 65_536,
+            max_attempts: 10,
+            backoff: Duration::from_millis(50),
+            max_backoff: Duration::from_secs(10),
+            clock: Clock::system(),
+        }
+    }
+}
+
+impl<K, V> Clone for WriteBehindBuilder<K, V> {
+    fn clone(&self) -> Self {
+        Self { options: self.options.clone(), observer: self.observer.clone() }
+    }
+}
+
+impl<K, V> PartialEq for WriteBehindBuilder<K, V> {
+    fn eq(&self, other: &Self) -> bool {
+        self.options == other.options && self.observer == other.observer
+    }
+}
+
+impl<K, V> fmt::Debug for WriteBehindBuilder<K, V> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("WriteBehindBuilder").field(&self.options).finish()
+    }
+}

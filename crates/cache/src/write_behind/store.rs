@@ -1,0 +1,97 @@
+//! The trait that users implement, and its form without types, which a queue can hold.
+
+use std::collections::HashMap;
+use std::error::Error;
+use std::panic::AssertUnwindSafe;
+
+use futures_util::future::{BoxFuture, FutureExt};
+
+pub(super) type BoxError = Box<dyn Error + Send + Sync>;
+
+/// A database, file, or service behind a [`WriteBehind`](super::WriteBehind).
+pub trait Store<K, V>: Send + Sync + 'static {
+    /// The error of reads and writes.
+    type Error: Into<Box<dyn Error + Send + Sync>>;
+
+    /// Reads the value of `key`.
+    fn read(&self, key: &K) -> impl Future<Output = Result<Option<V>, Self::Error>> + Send;
+
+    /// Writes changes of different keys. The error names the changes that may be missing in the store.
+    ///
+    /// A panic counts as a failure of the whole batch. The queue has no timeout, so limit the time here.
+    fn write_batch(
+        &self,
+        writes: &[Write<K, V>],
+    ) -> impl Future<Output = Result<(), BatchError<Self::Error>>> + Send;
+}
+
+/// A change on its way to the store.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Write<K, V> {
+    /// The key.
+    pub key: K,
+    /// The new value, or `None` to delete the key.
+    pub value: Option<V>,
+    /// The number of this attempt: 1 for the first.
+    pub attempt: u32,
+}
+
+/// The changes of a batch that may be missing in the store.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum BatchError<E> {
+    /// Any of the changes. The operator `?` creates this variant.
+    #[error("{0}")]
+    All(E),
+    /// Only these changes, by their index in the batch.
+    #[error("{} writes of the batch failed", .0.len())]
+    Some(HashMap<usize, E>),
+}
+
+impl<E> BatchError<E> {
+    pub(super) fn get(&self, index: usize) -> Option<&E> {
+        match self {
+            Self::All(error) => Some(error),
+            Self::Some(errors) => errors.get(&index),
+        }
+    }
+}
+
+impl<E> From<E> for BatchError<E> {
+    fn from(error: E) -> Self {
+        Self::All(error)
+    }
+}
+
+pub(super) trait AnyStore<K, V>: Send + Sync {
+    fn read<'a>(&'a self, key: &'a K) -> BoxFuture<'a, Result<Option<V>, BoxError>>;
+    fn write_batch<'a>(
+        &'a self,
+        writes: &'a [Write<K, V>],
+    ) -> BoxFuture<'a, Result<(), BatchError<BoxError>>>;
+}
+
+impl<K: Sync, V: Sync, S: Store<K, V>> AnyStore<K, V> for S {
+    fn read<'a>(&'a self, key: &'a K) -> BoxFuture<'a, Result<Option<V>, BoxError>> {
+        Box::pin(async move { Store::read(self, key).await.map_err(Into::into) })
+    }
+
+    fn write_batch<'a>(
+        &'a self,
+        writes: &'a [Write<K, V>],
+    ) -> BoxFuture<'a, Result<(), BatchError<BoxError>>> {
+        let write = async move {
+            Store::write_batch(self, writes).await.map_err(|error| match error {
+                BatchError::All(error) => BatchError::All(error.into()),
+                BatchError::Some(errors) => BatchError::Some(
+                    errors.into_iter().map(|(at, error)| (at, error.into())).collect(),
+                ),
+            })
+        };
+        Box::pin(async move {
+            let result = AssertUnwindSafe(write).catch_unwind().await;
+            result.unwrap_or_else(|_| Err(BatchError::All("the store panicked".into())))
+        })
+    }
+}

@@ -1,0 +1,78 @@
+//! Random calls of tasks and threads while the data changes: after a `remove`, `clear`, or `retain`, no later call
+//! returns an older value.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
+use std::thread;
+
+use futures_util::poll;
+use voussoir_cache::{Cache, ManualClock};
+use voussoir_core::Random;
+
+use crate::support::{SEC, YieldTimes, is_long};
+
+/// The versions of three keys.
+struct Model {
+    cache: Cache<usize, u64>,
+    clock: ManualClock,
+    database: [AtomicU64; 3],
+    /// The removal of all older versions has returned.
+    oldest: [AtomicU64; 3],
+}
+
+async fn work(model: Arc<Model>, seed: u64, may_block: bool) {
+    let (Model { cache, clock, database, oldest }, mut random) = (&*model, Random::seeded(seed));
+    for _ in 0..if is_long() { 1_000_000 } else { 5000 } {
+        let (key, polls, fails) =
+            (random.below(3) as usize, random.below(4) as usize, random.below(8) == 0);
+        let read = |key: usize| if fails { Err(()) } else { Ok(database[key].load(SeqCst)) };
+        let load = |key| {
+            let version = read(key);
+            async move { (YieldTimes(polls).await, version).1 }
+        };
+        let expected = oldest[key].load(SeqCst);
+        let found = match random.below(16) {
+            removal @ 0..3 => {
+                let version = database[key].fetch_add(1, SeqCst) + 1;
+                match removal {
+                    0 => _ = cache.remove(&key),
+                    1 => cache.retain(|other, value| *other != key || *value >= version),
+                    _ => cache.clear(),
+                }
+                oldest[key].fetch_max(version, SeqCst);
+                None
+            }
+            3..6 => {
+                clock.advance(SEC);
+                cache.get_stale(&key)
+            }
+            6 => {
+                let _ = poll!(Box::pin(cache.get_or_load_async(&key, load)));
+                cache.get(&key)
+            }
+            7..11 if may_block => {
+                cache.get_or_load(&key, |key| (read(key), thread::yield_now()).0).ok()
+            }
+            _ => cache.get_or_load_async(&key, load).await.ok(),
+        };
+        assert!(found.is_none_or(|found| found >= expected), "{found:?} < {expected}, seed {seed}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn nobody_gets_a_value_that_was_removed_before_the_call() {
+    let clock = ManualClock::new();
+    let cache = Cache::builder(2).ttl(3 * SEC).refresh_ahead(5 * SEC / 2).keep_stale(9 * SEC);
+    let cache = cache.clock(&clock).build().unwrap();
+    let model =
+        Arc::new(Model { cache, clock, database: Default::default(), oldest: Default::default() });
+    let work = |may_block| work(Arc::clone(&model), Random::from_entropy().next_u64(), may_block);
+    let threads =
+        [true; 4].map(work).map(|work| thread::spawn(|| futures_executor::block_on(work)));
+    for task in [false; 24].map(work).map(tokio::spawn) {
+        task.await.unwrap();
+    }
+    for thread in threads {
+        thread.join().unwrap();
+    }
+}

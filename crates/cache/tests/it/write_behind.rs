@@ -1,0 +1,303 @@
+//! Write-behind: order by key, attempts, and what a flush guarantees.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+use std::task::{Context, Poll, Wake};
+use std::thread;
+use std::time::Duration;
+
+use futures_executor::block_on;
+use parking_lot::Mutex;
+use tokio::time::{Instant, sleep};
+use voussoir_cache::write_behind::{BatchError, Store, Write, WriteBehind, WriteBehindBuilder};
+use voussoir_cache::{CacheEvent, ManualClock};
+use voussoir_core::{Nanos, Random};
+
+use crate::support::{Polled, SEC, YieldTimes, is_long, run};
+
+/// A store in memory that takes three polls for a batch, and fails on demand.
+#[derive(Clone, Default)]
+struct Table(Arc<Mutex<State>>);
+
+#[derive(Default)]
+struct State {
+    history: HashMap<u8, Vec<Option<u32>>>,
+    batches: Vec<(Instant, Vec<Write<u8, u32>>)>,
+    /// How many of the next writes fail.
+    failures: u32,
+    panics: bool,
+}
+
+impl Table {
+    fn value(&self, key: u8) -> Option<u32> {
+        *self.0.lock().history.get(&key)?.last()?
+    }
+}
+
+impl Store<u8, u32> for Table {
+    type Error = &'static str;
+
+    async fn read(&self, key: &u8) -> Result<Option<u32>, Self::Error> {
+        Ok(self.value(*key))
+    }
+
+    async fn write_batch(&self, writes: &[Write<u8, u32>]) -> Result<(), BatchError<Self::Error>> {
+        YieldTimes(2).await;
+        let (mut state, mut failed) = (self.0.lock(), HashMap::new());
+        state.batches.push((Instant::now(), writes.to_vec()));
+        assert!(!std::mem::take(&mut state.panics), "intended");
+        for (index, write) in writes.iter().enumerate() {
+            if state.failures > 0 {
+                state.failures -= 1;
+                failed.insert(index, "planned");
+            } else {
+                state.history.entry(write.key).or_default().push(write.value);
+            }
+        }
+        if failed.is_empty() { Ok(()) } else { Err(BatchError::Some(failed)) }
+    }
+}
+
+/// Retries at once.
+fn builder() -> WriteBehindBuilder<u8, u32> {
+    WriteBehind::builder().interval(SEC).backoff(Duration::ZERO)
+}
+
+fn build(builder: WriteBehindBuilder<u8, u32>) -> (WriteBehind<u8, u32>, Table) {
+    let table = Table::default();
+    (builder.build(table.clone()).unwrap(), table)
+}
+
+/// Polls a writer until it waits.
+fn settle(writer: &mut Polled<impl Future>) {
+    while writer.is_woken() {
+        assert!(writer.poll().is_pending());
+    }
+}
+
+#[test]
+fn a_change_waits_for_the_interval_or_for_a_full_batch() {
+    let clock = ManualClock::new();
+    let (queue, table) = build(builder().batch_size(3).clock(&clock));
+    let mut writer = Polled::new(queue.run());
+    for (key, value, written) in [(1, 1, 0), (1, 2, 0), (2, 2, 0), (3, 3, 3), (4, 4, 3)] {
+        queue.put(key, value).unwrap();
+        settle(&mut writer);
+        assert_eq!(queue.stats().written, written);
+    }
+    assert_eq!(table.0.lock().history[&1], [Some(2)]);
+    for (nanos, value) in [(999_999_999, None), (1_000_000_000, Some(4))] {
+        clock.set(Nanos::from_nanos(nanos));
+        settle(&mut writer);
+        assert_eq!(table.value(4), value);
+    }
+}
+
+#[test]
+fn a_clock_that_was_set_back_delays_nothing() {
+    let clock = ManualClock::new();
+    let (queue, table) = build(builder().clock(&clock));
+    let mut writer = Polled::new(queue.run());
+    clock.set(Nanos::from_secs(3600));
+    queue.put(1, 1).unwrap();
+    for seconds in [0, 1] {
+        clock.set(Nanos::from_secs(seconds));
+        settle(&mut writer);
+    }
+    assert_eq!(table.value(1), Some(1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn backoffs_double_up_to_the_longest_and_keep_a_batch_together() {
+    let start = Instant::now();
+    let clock = voussoir_cache::Clock::new(move || Nanos::from_duration(start.elapsed()), sleep);
+    let (queue, table) = build(builder().backoff(SEC).max_backoff(8 * SEC).clock(clock));
+    table.0.lock().failures = 12;
+    queue.put(1, 1).and(queue.put(2, 2)).unwrap();
+    assert!(queue.flush().await);
+    let batches = &table.0.lock().batches;
+    assert_eq!(batches.len(), 7);
+    for (pair, longest) in batches.windows(2).zip([1, 2, 4, 8, 8, 8]) {
+        assert!((longest * SEC / 2..=longest * SEC).contains(&(pair[1].0 - pair[0].0)));
+    }
+}
+
+#[test]
+fn a_new_value_has_all_its_attempts() {
+    for polls in 1..9 {
+        let (queue, table) = build(builder().max_attempts(3));
+        table.0.lock().failures = 100;
+        queue.put(1, 1).unwrap();
+        let mut flush = Polled::new(queue.flush());
+        assert!((0..polls).all(|_| flush.poll().is_pending()));
+        queue.put(1, 2).unwrap();
+        while flush.poll().is_pending() {}
+        let state = table.0.lock();
+        let writes = state.batches.iter().flat_map(|(_, writes)| writes);
+        assert!(writes.filter(|write| write.value == Some(2)).map(|write| write.attempt).eq(1..=3));
+    }
+}
+
+#[test]
+fn abandoned_and_lost_changes_are_reported() {
+    let events = Arc::new(Mutex::new(Vec::new()));
+    let log = Arc::clone(&events);
+    let (queue, table) = build(builder().max_attempts(2).observer(move |event| {
+        log.lock().push(match event {
+            CacheEvent::WriteAbandoned { key, attempts, error, .. } => {
+                format!("{key} after {attempts}: {error}")
+            }
+            other => format!("{other:?}"),
+        });
+        panic!("ignored");
+    }));
+    table.0.lock().failures = 3;
+    queue.put(8, 1).and(queue.put(9, 1)).unwrap();
+    assert_eq!((run(queue.flush()), table.value(9)), (false, Some(1)));
+    queue.put(1, 1).unwrap();
+    drop(queue);
+    assert_eq!(*events.lock(), ["8 after 2: planned", "WritesLost { changes: 1 }"]);
+}
+
+#[test]
+fn a_store_that_panics_is_tried_again() {
+    let (queue, table) = build(builder());
+    queue.put(1, 1).unwrap();
+    table.0.lock().panics = true;
+    assert_eq!((run(queue.flush()), table.value(1), queue.stats().failures), (true, Some(1), 1));
+}
+
+#[test]
+fn a_flush_that_is_dropped_costs_no_attempt() {
+    let (queue, table) = build(builder().max_attempts(1));
+    queue.put(1, 1).unwrap();
+    for polls in 0..3 {
+        let mut flush = Polled::new(queue.flush());
+        assert!((0..polls).all(|_| flush.poll().is_pending()));
+    }
+    assert_eq!((run(queue.flush()), table.value(1)), (true, Some(1)));
+}
+
+#[test]
+fn a_flush_waits_for_the_batch_of_another_task_and_for_nothing_later() {
+    let (queue, _) = build(builder().clock(&ManualClock::new()));
+    queue.put(1, 1).unwrap();
+    let (mut first, mut second) = (Polled::new(queue.flush()), Polled::new(queue.flush()));
+    assert!(first.poll().is_pending() && second.poll().is_pending());
+    queue.put(1, 2).and(queue.put(2, 2)).unwrap();
+    settle(&mut second);
+    while first.poll().is_pending() {}
+    assert!(second.is_woken());
+    assert_eq!((second.poll(), queue.stats().pending), (Poll::Ready(true), 2));
+}
+
+#[test]
+fn a_dropped_flush_leaves_no_waker_behind() {
+    struct Counted;
+    impl Wake for Counted {
+        fn wake(self: Arc<Self>) {}
+    }
+    let (queue, _) = build(builder());
+    queue.put(1, 1).unwrap();
+    let mut writer = Polled::new(queue.flush());
+    assert!(writer.poll().is_pending());
+    let task = Arc::new(Counted);
+    let waker = Arc::clone(&task).into();
+    assert!(Box::pin(queue.flush()).as_mut().poll(&mut Context::from_waker(&waker)).is_pending());
+    assert_eq!(Arc::strong_count(&task), 2);
+}
+
+#[test]
+fn readers_see_accepted_changes_at_once() {
+    let (queue, table) = build(builder().batch_size(2).capacity(2));
+    let get = |key| run(queue.get(&key)).unwrap();
+    queue.put(1, 1).and(queue.put(2, 2)).and(queue.put(1, 3)).unwrap();
+    let full = queue.put(4, 4).unwrap_err();
+    assert_eq!((full.key, full.value, get(4)), (4, Some(4), None));
+    assert_eq!(full.to_string(), "write queue full: 2 changes pending");
+    assert_eq!((get(1), table.value(1)), (Some(3), None));
+    assert!(run(queue.flush()));
+    queue.delete(1).unwrap();
+    assert_eq!((get(1), table.value(1)), (None, Some(3)));
+    assert_eq!((run(queue.flush()), table.value(1)), (true, None));
+}
+
+#[test]
+fn invalid_options_are_refused_by_name() {
+    for (builder, name) in [
+        (builder().batch_size(0), "batch_size"),
+        (builder().capacity(9), "capacity"),
+        (builder().max_attempts(0), "max_attempts"),
+        (builder().backoff(20 * SEC), "backoff"),
+    ] {
+        assert_eq!(builder.build(Table::default()).unwrap_err().option(), name);
+    }
+}
+
+/// Flushes are polled in any order and dropped, while the store fails. Values grow, so their order is visible.
+#[test]
+fn each_flush_ends_after_all_earlier_changes_were_written_in_order() {
+    for seed in 0..if is_long() { 5000 } else { 200 } {
+        let (clock, mut random) = (ManualClock::new(), Random::seeded(seed));
+        let (queue, table) =
+            build(builder().batch_size(2).backoff(SEC).max_attempts(999).clock(&clock));
+        let (mut latest, mut flushes) = (HashMap::new(), Vec::new());
+        for step in 0..300 {
+            let (key, at) = (random.below(4) as u8, random.below(flushes.len() as u32) as usize);
+            match random.below(12) {
+                0..3 => _ = (queue.put(key, step).unwrap(), latest.insert(key, step)),
+                3 => table.0.lock().failures = 1,
+                4 => clock.advance(SEC),
+                5 => flushes.push((Polled::new(queue.flush()), latest.clone())),
+                _ if flushes.is_empty() => {}
+                6 if key == 0 => drop(flushes.remove(at)),
+                _ if flushes[at].0.poll().is_ready() => {
+                    let (_, owed) = flushes.remove(at);
+                    assert!(
+                        owed.into_iter().all(|(key, value)| table.value(key) >= Some(value)),
+                        "seed {seed}"
+                    );
+                }
+                _ => {}
+            }
+            assert_eq!(run(queue.get(&key)).unwrap(), latest.get(&key).copied(), "seed {seed}");
+        }
+        drop(flushes);
+        table.0.lock().failures = 0;
+        clock.advance(10 * SEC);
+        assert!(run(queue.flush()));
+        let (stats, table) = (queue.stats(), table.0.lock());
+        assert_eq!(
+            (stats.accepted, stats.pending),
+            (stats.coalesced + stats.written, 0),
+            "seed {seed}"
+        );
+        assert!(table.history.values().all(|values| values.is_sorted()), "seed {seed}");
+        for (_, writes) in &table.batches {
+            let keys: HashSet<_> = writes.iter().map(|write| write.key).collect();
+            assert!(keys.len() == writes.len() && (1..=2).contains(&keys.len()), "seed {seed}");
+        }
+    }
+}
+
+#[test]
+fn concurrent_writers_and_flushes_lose_nothing() {
+    let (queue, table) = &build(builder().batch_size(4).max_attempts(u32::MAX));
+    thread::scope(|scope| {
+        for key in 0..4 {
+            scope.spawn(move || {
+                for value in 0..if is_long() { 20_000 } else { 2000 } {
+                    table.0.lock().failures += u32::from(value % 7 == 0);
+                    queue.put(key, value).unwrap();
+                    if value % 4 == u32::from(key) {
+                        assert_eq!(
+                            (block_on(queue.flush()), table.value(key)),
+                            (true, Some(value))
+                        );
+                    }
+                }
+            });
+        }
+    });
+    assert!(table.0.lock().history.values().all(|values| values.is_sorted()));
+}

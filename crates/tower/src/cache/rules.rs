@@ -1,0 +1,132 @@
+//! The rules of HTTP for shared caches, as functions of headers.
+//!
+//! `http-cache-semantics` decides what may be stored, and for how long. It does not match or build messages for us,
+//! because it compares and copies only one line of each header, and ignores the time that a response was on its way.
+
+use std::num::IntErrorKind;
+use std::time::{Duration, SystemTime};
+
+use bytes::Bytes;
+use http::header::{
+    AGE, CACHE_CONTROL, CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, DATE, ETAG, EXPIRES,
+    IF_MODIFIED_SINCE, IF_NONE_MATCH, LAST_MODIFIED, PRAGMA, PROXY_AUTHENTICATE, SET_COOKIE, TE,
+    TRAILER, TRANSFER_ENCODING, UPGRADE, VARY,
+};
+use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode};
+use http_cache_semantics::{CacheOptions, CachePolicy};
+
+/// Larger numbers of seconds count as this one (RFC 9111 §1.2.2).
+const MAX_SECONDS: u64 = 1 << 31;
+
+/// Returns how long a new response is valid, or `None` if other clients must not get it (RFC 9111 §3 and §4.2.1).
+pub(super) fn lifetime<B>(response: &Response<B>) -> Option<Duration> {
+    let headers = response.headers();
+    let is_event_stream =
+        values(headers, &CONTENT_TYPE).any(|kind| kind.starts_with("text/event-stream"));
+    if is_event_stream
+        || headers.contains_key(SET_COOKIE)
+        || values(headers, &VARY).any(|name| name == "*")
+    {
+        return None;
+    }
+    let mut relevant = Response::builder().status(response.status());
+    for name in [CACHE_CONTROL, DATE, EXPIRES, PRAGMA, VARY] {
+        for line in headers.get_all(&name) {
+            // The policy would overlook `Private` with a capital letter, or in a line that is not ASCII.
+            relevant = relevant.header(&name, line.to_str().ok()?.to_ascii_lowercase());
+        }
+    }
+    // Without this time and without `Last-Modified`, the policy never guesses a lifetime.
+    let options =
+        CacheOptions { immutable_min_time_to_live: Duration::ZERO, ..CacheOptions::default() };
+    let now = SystemTime::now();
+    let policy =
+        CachePolicy::new_options(&Request::new(()), &relevant.body(()).ok()?, now, options);
+    Some(policy.time_to_live(now)).filter(|lifetime| !lifetime.is_zero())
+}
+
+/// Returns the age of a response that has just arrived, `delay` after its request (RFC 9111 §4.2.3).
+pub(super) fn initial_age(headers: &HeaderMap, delay: Duration) -> Duration {
+    let by_age = values(headers, &AGE).next().and_then(seconds).unwrap_or_default() + delay;
+    // Dates have whole seconds.
+    let by_date =
+        date(headers, &DATE).and_then(|date| date.elapsed().ok()).map_or(0, |age| age.as_secs());
+    by_age.max(Duration::from_secs(by_date))
+}
+
+/// Copies the headers that concern neither one connection nor the rate limit of one client.
+pub(super) fn shared_headers(headers: &HeaderMap) -> Option<HeaderMap> {
+    let keep_alive = HeaderName::from_static("keep-alive");
+    let of_connection =
+        [CONNECTION, keep_alive, PROXY_AUTHENTICATE, TE, TRAILER, TRANSFER_ENCODING, UPGRADE];
+    let mut shared = HeaderMap::try_with_capacity(headers.len() + 1).ok()?;
+    for (name, value) in headers {
+        if !of_connection.contains(name)
+            && !name.as_str().contains("ratelimit")
+            && !values(headers, &CONNECTION).any(|listed| name == listed)
+        {
+            // A clone could keep the whole read buffer of a connection in memory.
+            shared.append(name, HeaderValue::from_bytes(value.as_bytes()).ok()?);
+        }
+    }
+    // The chunks decide about the length (RFC 9112 §6.3).
+    if headers.contains_key(TRANSFER_ENCODING) {
+        shared.remove(CONTENT_LENGTH);
+    }
+    // Otherwise, the server would add the time of each later request (RFC 9110 §6.6.1).
+    shared.entry(DATE).or_insert(httpdate::fmt_http_date(SystemTime::now()).parse().ok()?);
+    Some(shared)
+}
+
+/// Changes a response to status 304 if the client has it already (RFC 9110 §13).
+pub(super) fn check_conditions(
+    mut response: Response<Bytes>,
+    client: &HeaderMap,
+) -> Response<Bytes> {
+    let headers = response.headers();
+    let is_known = if client.contains_key(IF_NONE_MATCH) {
+        let ours =
+            headers.get(ETAG).and_then(|tag| Some(tag.to_str().ok()?.trim_start_matches("W/")));
+        values(client, &IF_NONE_MATCH)
+            .any(|tag| tag == "*" || Some(tag.trim_start_matches("W/")) == ours)
+    } else {
+        let is_unchanged =
+            |since| date(headers, &LAST_MODIFIED).is_some_and(|modified| modified <= since);
+        date(client, &IF_MODIFIED_SINCE).is_some_and(is_unchanged)
+    };
+    if is_known && response.status().is_success() {
+        *response.status_mut() = StatusCode::NOT_MODIFIED;
+        response.headers_mut().remove(CONTENT_LENGTH);
+        response.body_mut().clear();
+    }
+    response
+}
+
+/// Returns the value of a directive in `Cache-Control`, which is empty if it has none.
+pub(super) fn directive<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
+    values(headers, &CACHE_CONTROL).find_map(|directive| {
+        let (found, value) = directive.split_once('=').unwrap_or((directive, ""));
+        found.trim().eq_ignore_ascii_case(name).then(|| value.trim().trim_matches('"'))
+    })
+}
+
+/// Returns the elements of all headers with this name.
+pub(super) fn values<'a>(
+    headers: &'a HeaderMap,
+    name: &HeaderName,
+) -> impl Iterator<Item = &'a str> + use<'a> {
+    let lines = headers.get_all(name).into_iter().filter_map(|value| value.to_str().ok());
+    lines.flat_map(|line| line.split(',')).map(str::trim)
+}
+
+pub(super) fn seconds(text: &str) -> Option<Duration> {
+    let seconds = match text.parse::<u64>() {
+        Ok(seconds) => MAX_SECONDS.min(seconds),
+        Err(error) => (*error.kind() == IntErrorKind::PosOverflow).then_some(MAX_SECONDS)?,
+    };
+    Some(Duration::from_secs(seconds))
+}
+
+fn date(headers: &HeaderMap, name: &HeaderName) -> Option<SystemTime> {
+    httpdate::parse_http_date(headers.get(name)?.to_str().ok()?).ok()
+}

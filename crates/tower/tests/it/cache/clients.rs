@@ -1,0 +1,125 @@
+//! The failures, the slowness, and the headers of one client never change what others get.
+
+use std::future::pending;
+use std::time::Duration;
+
+use axum::body::Body;
+use futures_util::future::join_all;
+use http::Method;
+use tokio::time::{Instant, advance, sleep, timeout};
+
+use super::origin::{Origin, read, reply};
+
+const SECOND: Duration = Duration::from_secs(1);
+const URL: &str = "http://api.example/";
+
+#[tokio::test(start_paused = true)]
+async fn a_request_that_fails_hangs_or_panics_harms_no_other() {
+    for headers in ["cache-control: max-age=60", "cache-control: private"] {
+        for fault in ["error", "status", "hang", "panic"] {
+            let origin = Origin::new(move |_, number| async move {
+                sleep(SECOND).await;
+                match (number, fault) {
+                    (1, "error") => Err("down"),
+                    (1, "status") => Ok(reply(503, headers, "")),
+                    (1, "hang") => pending().await,
+                    (1, "panic") => panic!("intended"),
+                    _ => Ok(reply(200, headers, "page")),
+                }
+            });
+            let first = origin.clone();
+            tokio::spawn(async move { first.send(Method::GET, URL, "").await });
+            sleep(SECOND / 2).await;
+            let began = Instant::now();
+            let others = join_all((0..100).map(|_| origin.get(""))).await;
+            assert!(others.iter().all(|answer| answer.body == "page"), "{fault}");
+            assert_eq!(began.elapsed(), SECOND, "{fault}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_hang_fails_one_of_8571_requests() {
+    let origin = Origin::new(|_, number| async move {
+        sleep(if number == 1 { 3600 * SECOND } else { SECOND }).await;
+        Ok(reply(200, "cache-control: max-age=3600", "page"))
+    });
+    let mut requests = Vec::new();
+    for origin in vec![origin; 8571] {
+        requests.push(tokio::spawn(async move { timeout(2 * SECOND, origin.get("")).await }));
+        sleep(Duration::from_millis(7)).await;
+    }
+    assert_eq!(join_all(requests).await.into_iter().flatten().flatten().count(), 8570);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_download_does_not_replace_a_newer_response() {
+    let origin = Origin::new(|_, number| async move {
+        Ok(reply(200, "cache-control: max-age=60", number.to_string()))
+    });
+    let slow = origin.send(Method::GET, URL, "").await.unwrap();
+    assert_eq!(origin.get("").await.body, "2");
+    assert_eq!(read(slow).await.body, "1");
+    assert_eq!(origin.get("").await.body, "2");
+}
+
+#[tokio::test(start_paused = true)]
+async fn stalled_downloads_share_a_budget_that_small_responses_do_not_need() {
+    let origin = Origin::new(|request, _| async move {
+        let length = if request.uri().path() == "/" { 500_000 } else { 60_000 };
+        Ok(reply(200, "cache-control: max-age=60", Body::from(vec![b'x'; length])))
+    });
+    let is_stored = async |url| {
+        origin.get_url(url, "").await;
+        origin.get_url(url, "").await.headers.contains_key("age")
+    };
+    let stalled = join_all((0..50).map(|_| origin.send(Method::GET, URL, ""))).await;
+    assert!(!is_stored(URL).await && is_stored("/small").await);
+    drop(stalled);
+    assert!(is_stored(URL).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn directives_of_a_client_reach_neither_the_cache_nor_the_service() {
+    for directive in
+        ["no-cache", "max-age=0", "max-stale", "min-fresh=99", "only-if-cached", "no-store"]
+    {
+        let origin = Origin::new(|request, number| async move {
+            assert!(request.headers().is_empty());
+            Ok(reply(200, "cache-control: max-age=60", number.to_string()))
+        });
+        let headers = format!("cache-control: {directive} | pragma: no-cache");
+        for headers in ["", &headers, ""] {
+            assert_eq!(origin.get(headers).await.body, "1", "{directive}");
+        }
+        advance(60 * SECOND).await;
+        assert_eq!(origin.get(&headers).await.body, "2", "{directive}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn invented_proxy_headers_change_only_the_response_of_their_sender() {
+    let origin = Origin::new(|_, number| async move {
+        Ok(reply(200, "cache-control: max-age=60", number.to_string()))
+    });
+    let clients = [
+        "x-forwarded-host: evil.example",
+        "x-forwarded-proto: http",
+        "x-forwarded-proto: https | x-forwarded-proto: http",
+        "x-forwarded-proto: https",
+        "x-forwarded-port: 1",
+        "x-forwarded-prefix: /evil",
+        "forwarded: for=ADDRESS;host=evil.example",
+        "forwarded: for=a host=evil.example",
+        "forwarded: for=ADDRESS",
+        "host: api.example | host: evil.example",
+        "host: évil.example",
+        "x-forwarded-for: ADDRESS",
+    ];
+    for address in ["192.0.2.1", "192.0.2.2"] {
+        for (number, headers) in (1..).zip(clients) {
+            let answer = origin.get(&headers.replace("ADDRESS", address)).await;
+            assert_eq!(answer.body.parse(), Ok(number), "{headers}");
+        }
+    }
+}

@@ -1,0 +1,163 @@
+//! The cache between nginx and Varnish, over sockets and in real time.
+
+use std::net::{SocketAddr, TcpListener};
+use std::process::{Child, Command, Stdio};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use std::{env, fs};
+
+use axum::Router;
+use axum::body::Body;
+use axum::extract::Request;
+use hyper_util::client::legacy::Client;
+use hyper_util::rt::TokioExecutor;
+use parking_lot::Mutex;
+use tempfile::TempDir;
+use tokio::time::sleep;
+use voussoir_tower::CacheLayer;
+
+use super::origin::{Answer, parse, read, reply};
+
+/// A process of nginx or Varnish.
+struct Proxy {
+    address: SocketAddr,
+    process: Child,
+    _folder: TempDir,
+}
+
+impl Proxy {
+    async fn start(program: &str, upstream: SocketAddr) -> Option<Self> {
+        let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+        let folder = TempDir::new_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+        let arguments = if program == "nginx" {
+            let temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"];
+            let temporary = temporary.map(|name| format!("{name}_temp_path {name};")).concat();
+            let config = format!(
+                "daemon off; master_process off; pid pid; events {{}}
+                 http {{
+                     access_log off; {temporary} proxy_cache_path pages keys_zone=pages:1m;
+                     server {{
+                         listen {address};
+                         location / {{
+                             proxy_pass http://{upstream}; proxy_set_header Host $host; proxy_pass_header Date;
+                             proxy_cache pages; proxy_cache_revalidate on;
+                         }}
+                     }}
+                 }}"
+            );
+            fs::write(folder.path().join("nginx.conf"), config).unwrap();
+            "-e stderr -c nginx.conf -p".to_owned()
+        } else {
+            format!("-F -j none -a {address} -b {upstream} -p default_grace=0 -p vsl_space=1M -n")
+        };
+        let mut command = Command::new(program);
+        let process =
+            command.args(arguments.split(' ')).arg(folder.path()).stderr(Stdio::null()).spawn();
+        let Ok(process) = process else {
+            assert!(env::var_os("CI").is_none(), "{program} is not installed");
+            eprintln!("skipped, because {program} is not installed");
+            return None;
+        };
+        let mut proxy = Self { address, process, _folder: folder };
+        while tokio::net::TcpStream::connect(address).await.is_err() {
+            assert!(proxy.process.try_wait().unwrap().is_none(), "{command:?} has ended");
+            sleep(Duration::from_millis(20)).await;
+        }
+        Some(proxy)
+    }
+}
+
+impl Drop for Proxy {
+    fn drop(&mut self) {
+        // After `SIGTERM`, Varnish also stops its worker process.
+        let _ = Command::new("sh").arg("-c").arg(format!("kill {}", self.process.id())).status();
+        let _ = self.process.wait();
+    }
+}
+
+async fn serve(app: Router) -> SocketAddr {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    tokio::spawn(async { axum::serve(listener, app).await });
+    address
+}
+
+async fn forward(to: SocketAddr, mut request: Request) -> http::Response<Body> {
+    *request.uri_mut() = format!("http://{to}{}", request.uri()).parse().unwrap();
+    let client = Client::builder(TokioExecutor::new()).build_http();
+    client.request(request).await.unwrap().map(Body::new)
+}
+
+async fn get(from: SocketAddr, path: &str, headers: &str) -> Answer {
+    let mut request = Request::get(path).body(Body::empty()).unwrap();
+    *request.headers_mut() = parse(&format!("host: shop.example | {headers}"));
+    read(forward(from, request).await.map(Into::into)).await
+}
+
+/// Each body contains the number of its request among those for the same path.
+fn origin() -> Router {
+    let seen = Arc::new(Mutex::new(Vec::new()));
+    Router::new().fallback(move |request: Request| async move {
+        let path = request.uri().path();
+        seen.lock().push(path.to_owned());
+        let number = seen.lock().iter().filter(|seen| *seen == path).count();
+        let headers = match path {
+            "/private" => "cache-control: private, max-age=600",
+            "/cookie" => "cache-control: max-age=600 | set-cookie: a=b",
+            "/short" => "cache-control: max-age=4",
+            _ => "cache-control: max-age=600 | vary: accept-language | etag: \"a\" | link: </a> | link: </b>",
+        };
+        reply(200, headers, number.to_string())
+    })
+}
+
+async fn check_chain(front: &str, behind: &str) {
+    let Some(back) = Proxy::start(behind, serve(origin()).await).await else { return };
+    let (upstream, passed) = (back.address, Arc::new(Mutex::new(0)));
+    let count = Arc::clone(&passed);
+    let app = Router::new().fallback(move |request| {
+        *count.lock() += 1;
+        forward(upstream, request)
+    });
+    let ours = serve(app.layer(CacheLayer::new(1 << 20))).await;
+    let Some(front) = Proxy::start(front, ours).await else { return };
+
+    for address in [ours, front.address, front.address, ours] {
+        for (language, body) in [("de", "1"), ("en", "2")] {
+            let headers = format!("accept-language: {language} | cache-control: no-cache");
+            let page = get(address, "/page", &headers).await;
+            assert_eq!((&*page.body, page.headers.get_all("link").iter().count()), (body, 2));
+            let known = get(address, "/page", &format!("{headers} | if-none-match: \"a\"")).await;
+            assert_eq!(known.status, 304);
+        }
+    }
+    assert_eq!(*passed.lock(), 2);
+    for (path, body) in [("/private", "1"), ("/private", "2"), ("/cookie", "1"), ("/cookie", "2")] {
+        assert_eq!(get(front.address, path, "").await.body, body, "{path}");
+    }
+
+    // A response spends three of its four seconds in the cache behind ours. Varnish says so in `Age`, and nginx only
+    // by the old `Date`. nginx also ignores `Age`, so only Varnish can show in front that we pass the age on.
+    let reader = if behind == "nginx" { front.address } else { ours };
+    assert_eq!(get(back.address, "/short", "").await.body, "1");
+    let created = Instant::now();
+    sleep(Duration::from_secs(3)).await;
+    get(ours, "/short", "").await;
+    get(reader, "/short", "").await;
+    sleep(Duration::from_secs(6).saturating_sub(created.elapsed())).await;
+    assert_ne!(
+        get(reader, "/short", "").await.body,
+        "1",
+        "the caches have added up their lifetimes"
+    );
+}
+
+#[tokio::test]
+async fn nginx_in_front_and_varnish_behind() {
+    check_chain("nginx", "varnishd").await;
+}
+
+#[tokio::test]
+async fn varnish_in_front_and_nginx_behind() {
+    check_chain("varnishd", "nginx").await;
+}

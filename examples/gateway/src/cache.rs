@@ -1,0 +1,69 @@
+//! The stored responses of a route with `cache = true`.
+
+use std::task::{Context, Poll};
+
+use futures_util::future::{Either, MapOk, TryFutureExt};
+use http::{Request, Response};
+use tower::{Layer, Service};
+use voussoir::tower::{CacheLayer, CachedBody, Layered};
+
+use crate::headers::AUTHENTICATED;
+
+/// The memory for the responses of each route, in bytes.
+const CAPACITY: u64 = 64 << 20;
+
+/// The layer that stores the responses of a route, if the route has a cache.
+#[derive(Clone)]
+pub(crate) struct RouteCache(Option<CacheLayer>);
+
+impl RouteCache {
+    pub(crate) fn new(is_enabled: bool) -> Self {
+        Self(is_enabled.then(|| CacheLayer::new(CAPACITY)))
+    }
+}
+
+impl<S> Layer<S> for RouteCache {
+    type Service = Cached<S>;
+
+    fn layer(&self, inner: S) -> Cached<S> {
+        Cached { cache: self.0.clone(), inner }
+    }
+}
+
+#[derive(Clone)]
+pub(crate) struct Cached<S> {
+    cache: Option<CacheLayer>,
+    inner: S,
+}
+
+impl<S, A, B> Service<Request<A>> for Cached<S>
+where
+    S: Service<Request<A>, Response = Response<B>> + Clone,
+    Layered<CacheLayer, S>:
+        Service<Request<A>, Response = Response<CachedBody<B>>, Error = S::Error>,
+{
+    type Response = Response<CachedBody<B>>;
+    type Error = S::Error;
+    type Future = Either<
+        <Layered<CacheLayer, S> as Service<Request<A>>>::Future,
+        MapOk<S::Future, fn(Response<B>) -> Self::Response>,
+    >;
+
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
+        self.inner.poll_ready(context)
+    }
+
+    fn call(&mut self, request: Request<A>) -> Self::Future {
+        // The layer knows `Authorization`, but not our API keys. Changes must still reach it, to remove old responses.
+        let is_personal =
+            || request.method().is_safe() && request.headers().contains_key(AUTHENTICATED);
+        match &self.cache {
+            Some(cache) if !is_personal() => {
+                Either::Left(cache.layer(self.inner.clone()).call(request))
+            }
+            _ => Either::Right(
+                self.inner.call(request).map_ok(|response| response.map(CachedBody::from)),
+            ),
+        }
+    }
+}

@@ -1,0 +1,43 @@
+use std::sync::atomic::{AtomicU32, Ordering};
+
+use http::Response;
+
+use crate::support::{Upstream, full, gateway, read, request, send};
+
+/// The key is `ada-key`.
+const ROUTES: &str = r#"
+    [[auth.key]]
+    name = "ada"
+    sha256 = "15b5f344504549a217d5e34c7ae9b0af03c413536b0d0c0fc48822ac8922d3c8"
+    [[route]]
+    name = "cached"
+    path = "/cached"
+    cache = true
+    [[route]]
+    name = "plain"
+"#;
+
+#[tokio::test]
+async fn only_anonymous_clients_of_a_route_with_a_cache_share_responses() {
+    let next = AtomicU32::new(1);
+    let server = Upstream::start(move |_| {
+        let number = full(next.fetch_add(1, Ordering::SeqCst).to_string());
+        async { Response::builder().header("cache-control", "max-age=600").body(number).unwrap() }
+    })
+    .await;
+    let gateway = gateway(ROUTES, &[server.address]).await;
+    let (anybody, ada) = (("accept", "*/*"), ("x-api-key", "ada-key"));
+    for (method, path, (name, value), expected) in [
+        ("GET", "/cached", ada, "1"),
+        ("GET", "/cached", anybody, "2"),
+        ("GET", "/cached", ("cache-control", "no-cache"), "2"),
+        ("GET", "/cached", ada, "3"),
+        ("PUT", "/cached", ada, "4"),
+        ("GET", "/cached", anybody, "5"),
+        ("GET", "/plain", anybody, "6"),
+        ("GET", "/plain", anybody, "7"),
+    ] {
+        let request = request(path).method(method).header(name, value).body(full("")).unwrap();
+        assert_eq!(read(send(&gateway, request).await).await.body, expected);
+    }
+}
