@@ -37,11 +37,10 @@
 //!
 //! # Common properties
 //!
-//! * **No I/O.** Except for [`tower`] and [`redis`], the modules start no threads, set no timers, and open no connections. Functions that
-//!   wait take a [`Sleep`], such as a [`Clock`](time::Clock), so they work with every runtime.
-//! * **You control the time in tests.** Pass a [`ManualClock`](time::ManualClock) to `clock(…)`, or call
-//!   the methods that end in `_at` with the time as their first argument. With the feature `tokio`, the
-//!   monotonic default clock follows tokio's paused time.
+//! * **No I/O.** Except for [`tower`] and [`redis`], the modules open no connections, and work with every runtime.
+//! * **Shared things are handles.** Clone a limiter, a cache, or a policy to share it. You need no `Arc`.
+//! * **You control the time in tests.** Pass a [`ManualClock`](time::ManualClock) to `clock(…)`. With the feature
+//!   `tokio`, the default clock follows tokio's paused time.
 //! * **Refusals say when to retry**, with `retry_after()`.
 //! * **Calls end with an [`Outcome`].** Breakers and load balancers learn from it.
 //! * **Observers add up.** Call `observer(…)` once for metrics and once for logs. If one of them panics, the
@@ -57,7 +56,6 @@
 #![doc = document_features::document_features!()]
 #![forbid(unsafe_code)]
 #![cfg_attr(docsrs, feature(doc_cfg))]
-#![no_std]
 
 #[cfg(feature = "balance")]
 #[doc(inline)]
@@ -90,19 +88,13 @@ pub use voussoir_tower as tower;
 #[doc(inline)]
 pub use voussoir_trie as trie;
 
-#[cfg(feature = "tokio")]
-pub use voussoir_core::TokioSleep;
 #[doc(inline)]
 pub use voussoir_core::duration;
-pub use voussoir_core::{ConfigError, Outcome, Random, Sleep};
+pub use voussoir_core::{ConfigError, Outcome};
 
 /// Times and clocks.
 pub mod time {
-    #[cfg(feature = "quanta")]
-    pub use voussoir_core::QuantaClock;
-    #[cfg(feature = "std")]
-    pub use voussoir_core::{Clock, ManualClock};
-    pub use voussoir_core::{Nanos, SystemClock, WallClock};
+    pub use voussoir_core::{Clock, ManualClock, Nanos};
 }
 
 #[cfg(all(doc, feature = "full", feature = "axum"))]

@@ -22,7 +22,7 @@ where
     }
 }
 
-/// Returns the column with which the invalid value ends.
+/// Returns the number of the column or word with which the invalid value ends.
 fn column(error: &voussoir::ConfigError) -> usize {
     error.given().rsplit(' ').next().and_then(|column| column.parse().ok()).unwrap_or(0)
 }
@@ -38,13 +38,13 @@ libfuzzer_sys::fuzz_target!(|text: &str| {
     let characters = text.chars().count();
     round_trip::<Limit>(text, column, characters);
     round_trip::<PathPattern>(text, column, characters);
-    round_trip::<Backoff>(text, |error| error.word(), text.split_whitespace().count());
+    round_trip::<Backoff>(text, column, text.split_whitespace().count());
     match voussoir::duration::parse(text) {
         Ok(duration) => {
             let text = voussoir::duration::text(duration).to_string();
             assert_eq!(voussoir::duration::parse(&text), Ok(duration));
         }
-        Err(error) => assert!((1..=characters + 1).contains(&error.column())),
+        Err(error) => assert!((1..=characters + 1).contains(&column(&error))),
     }
     if let Ok(pattern) = text.parse::<PathPattern>() {
         assert!(pattern.matches(text));

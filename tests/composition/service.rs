@@ -11,13 +11,14 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 use tokio::time::{sleep, timeout};
+use voussoir::Outcome;
 use voussoir::balance::{Algorithm, Backend, Balancer, EjectionPolicy};
 use voussoir::breaker::{
     Backoff, BreakerState, Bulkhead, CallError, CircuitBreaker, ErrorClass, Policy, Retry,
 };
 use voussoir::cache::{Cache, CacheBuilder, LoadError};
 use voussoir::ratelimit::{RateLimiter, TokenBucket};
-use voussoir::{Outcome, Random};
+use voussoir_core::internal::Random;
 
 pub(crate) const MS: Duration = Duration::from_millis(1);
 pub(crate) const SECOND: Duration = Duration::from_secs(1);

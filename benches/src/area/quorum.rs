@@ -5,9 +5,9 @@ use core::hint::black_box;
 use core::time::Duration;
 
 use crdts::{CmRDT, CvRDT};
-use voussoir::Random;
 use voussoir::quorum::{Dot, Hlc, MerkleTree, Quorum, ReplicaSet, VectorClock, WriteOp, WriteStep};
 use voussoir::time::{Clock, Nanos};
+use voussoir_core::internal::Random;
 
 use super::Area;
 use crate::harness::case::{Case, Contestant, Span, Timed};

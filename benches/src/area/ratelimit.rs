@@ -9,7 +9,6 @@ use governor::Quota;
 use voussoir::ratelimit::{Limit, Plan, RateLimiter, TokenBucket};
 
 use super::Area;
-use super::core::Key;
 use crate::harness::case::{Case, Computed, Contestant, Figure, Timed};
 use crate::harness::floor::Floor;
 use crate::harness::row::Unit;
@@ -130,7 +129,11 @@ fn algorithms() -> Vec<Case> {
 
 /// One limit for each key. Every key exists already. governor has two stores: `DashMap`, its default, and a
 /// `HashMap` in a mutex.
-fn keyed<K: Key>(kind: &str, requests: &Requests<K>, rule: Rule) -> Case {
+fn keyed<K: Clone + core::fmt::Debug + Eq + core::hash::Hash + Send + Sync + 'static>(
+    kind: &str,
+    requests: &Requests<K>,
+    rule: Rule,
+) -> Case {
     let ours = RateLimiter::new(rule.ours());
     let dashmap = governor::RateLimiter::dashmap(rule.governor());
     let hashmap = governor::RateLimiter::hashmap(rule.governor());
@@ -147,7 +150,10 @@ fn keyed<K: Key>(kind: &str, requests: &Requests<K>, rule: Rule) -> Case {
 }
 
 /// The memory of a limiter after every key has made one request.
-fn memory<K: Key>(name: &str, requests: &Requests<K>) -> Case {
+fn memory<K: Clone + core::fmt::Debug + Eq + core::hash::Hash + Send + Sync + 'static>(
+    name: &str,
+    requests: &Requests<K>,
+) -> Case {
     let (keys, same_keys) = (requests.keys().clone(), requests.keys().clone());
     Computed {
         name: name.to_owned(),

@@ -17,14 +17,10 @@ pub enum Floor {
     FetchAdd,
     /// Loads a word and replaces it with a compare-exchange loop.
     Cas,
-    /// Reads the time-stamp counter through `quanta`.
-    Quanta,
     /// Calls `Instant::now`.
     Instant,
     /// Calls `SystemTime::now`.
     SystemTime,
-    /// Reads the time-stamp counter and replaces a word.
-    QuantaCas,
     /// Calls `Instant::now` and replaces a word.
     InstantCas,
     /// Adds one under an uncontended `parking_lot` lock.
@@ -44,19 +40,8 @@ impl Floor {
                 Contestant::each(name, move |_| word.fetch_add(1, Ordering::Relaxed) != 0)
             }
             Self::Cas => Contestant::each(name, move |_| replace(&word, |old| old + 1)),
-            Self::Quanta => {
-                let clock = quanta::Clock::new();
-                reading(name, move || clock.now())
-            }
             Self::Instant => reading(name, Instant::now),
             Self::SystemTime => reading(name, SystemTime::now),
-            Self::QuantaCas => {
-                let clock = quanta::Clock::new();
-                Contestant::each(name, move |_| {
-                    let now = clock.raw();
-                    replace(&word, |old| old.max(now))
-                })
-            }
             Self::InstantCas => {
                 let origin = Instant::now();
                 Contestant::each(name, move |_| {

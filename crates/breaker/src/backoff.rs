@@ -5,7 +5,8 @@ mod text;
 use std::sync::Arc;
 use std::time::Duration;
 
-use voussoir_core::{ConfigError, Random};
+use voussoir_core::ConfigError;
+use voussoir_core::internal::Random;
 
 /// The delays between the attempts of a call.
 ///

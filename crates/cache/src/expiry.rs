@@ -9,7 +9,8 @@
 
 use std::time::Duration;
 
-use voussoir_core::{Clock, Nanos, Random};
+use voussoir_core::internal::Random;
+use voussoir_core::{Clock, Nanos};
 
 use crate::steady_time::SteadyTime;
 

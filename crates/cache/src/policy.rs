@@ -7,7 +7,7 @@ mod s3_fifo;
 mod sketch;
 mod tiny_lfu;
 
-use voussoir_core::Random;
+use voussoir_core::internal::Random;
 
 use self::lfu::Lfu;
 use self::s3_fifo::S3Fifo;

@@ -1,11 +1,11 @@
 //! Lets threads use the same code as tasks.
 
-use alloc::sync::Arc;
-use alloc::task::Wake;
-use core::pin::pin;
-use core::task::{Context, Poll, Waker};
-use core::time::Duration;
+use std::pin::pin;
+use std::sync::Arc;
+use std::task::Wake;
+use std::task::{Context, Poll, Waker};
 use std::thread::{self, Thread};
+use std::time::Duration;
 
 use crate::Clock;
 

@@ -4,11 +4,10 @@
 pub(crate) mod manual;
 pub(crate) mod system;
 
-use alloc::boxed::Box;
-use alloc::sync::Arc;
-use core::fmt;
-use core::pin::Pin;
-use core::time::Duration;
+use std::fmt;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
 
 use crate::Nanos;
 use manual::ManualClock;

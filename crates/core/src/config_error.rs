@@ -1,10 +1,9 @@
-use alloc::borrow::Cow;
-use alloc::string::{String, ToString};
-use core::fmt::Display;
+use std::borrow::Cow;
+use std::fmt::Display;
 
 use thiserror::Error;
 
-/// The error of a builder for an option with an invalid value.
+/// The error for an option with an invalid value, or for invalid text.
 ///
 /// ```
 /// use voussoir_core::ConfigError;

@@ -14,23 +14,28 @@
 //! let error = duration::parse("10 parsecs").unwrap_err();
 //! assert_eq!(
 //!     error.to_string(),
-//!     "unknown unit at column 4: expected ns, us, ms, s, m or min, h, d, or their names",
+//!     "invalid duration `10 parsecs` at column 4: expected a unit: ns, us, ms, s, m or min, h, d, or their names",
 //! );
-//! # Ok::<(), duration::DurationError>(())
+//! # Ok::<(), voussoir_core::ConfigError>(())
 //! ```
 
-mod error;
 #[cfg(feature = "serde")]
 mod serde;
 mod unit;
 
-use core::fmt;
-use core::time::Duration;
+use std::fmt;
+use std::time::Duration;
 
-pub use error::{DurationError, DurationErrorKind};
 #[cfg(feature = "serde")]
 pub use serde::{deserialize, optional, positive, serialize};
 use unit::Unit;
+
+use crate::ConfigError;
+
+const NUMBER: &str = "digits, as in 30s or 1.5s";
+const UNIT: &str = "a unit: ns, us, ms, s, m or min, h, d, or their names";
+const UNIT_ORDER: &str = "each unit once and larger units first, as in 1h30m";
+const MAX_LENGTH: &str = "less than 2^64 seconds";
 
 /// Parses a duration: one or more numbers, each with its unit, larger units first.
 ///
@@ -42,7 +47,7 @@ use unit::Unit;
 ///
 /// Returns the column (in characters, starting at 1) and the problem. A number without a unit is an
 /// error, because one reader would assume seconds and another milliseconds.
-pub fn parse(text: &str) -> Result<Duration, DurationError> {
+pub fn parse(text: &str) -> Result<Duration, ConfigError> {
     let mut reader = Reader { text, at: 0 };
     let mut total = Duration::ZERO;
     let mut last: Option<Unit> = None;
@@ -54,13 +59,13 @@ pub fn parse(text: &str) -> Result<Duration, DurationError> {
         let unit_at = reader.at;
         let unit = reader.unit()?;
         if last.is_some_and(|last| last <= unit) {
-            return Err(reader.error_at(unit_at, DurationErrorKind::UnitOrder));
+            return Err(reader.error_at(unit_at, UNIT_ORDER));
         }
         last = Some(unit);
         total = unit
             .times(whole, fraction)
             .and_then(|part| total.checked_add(part))
-            .ok_or_else(|| reader.error_at(start, DurationErrorKind::TooLong))?;
+            .ok_or_else(|| reader.error_at(start, MAX_LENGTH))?;
         reader.skip_blanks();
         if reader.at == text.len() {
             return Ok(total);
@@ -69,13 +74,11 @@ pub fn parse(text: &str) -> Result<Duration, DurationError> {
 }
 
 /// Returns a value that prints `duration` in the format of [`parse`], without loss: `1h30m`, `1s500ms`, `0s`.
-pub fn text(duration: Duration) -> Text {
+pub fn text(duration: Duration) -> impl fmt::Display {
     Text(duration)
 }
 
-/// The result of [`text`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Text(Duration);
+struct Text(Duration);
 
 impl fmt::Display for Text {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -117,34 +120,31 @@ impl Reader<'_> {
     }
 
     /// Reads a decimal number and returns its whole part and its fraction in units of 10^-18.
-    fn number(&mut self) -> Result<(u64, u64), DurationError> {
+    fn number(&mut self) -> Result<(u64, u64), ConfigError> {
         let (start, end) = self.take_while(|c| c.is_ascii_digit());
         if start == end {
-            return Err(self.error_at(start, DurationErrorKind::Number));
+            return Err(self.error_at(start, NUMBER));
         }
-        let whole = self.text[start..end]
-            .parse()
-            .map_err(|_| self.error_at(start, DurationErrorKind::TooLong))?;
+        let whole = self.text[start..end].parse().map_err(|_| self.error_at(start, MAX_LENGTH))?;
         if !self.rest().starts_with('.') {
             return Ok((whole, 0));
         }
         self.at += 1;
         let (start, end) = self.take_while(|c| c.is_ascii_digit());
         if start == end {
-            return Err(self.error_at(start, DurationErrorKind::Number));
+            return Err(self.error_at(start, NUMBER));
         }
-        let digits = self.text[start..end].bytes().chain(core::iter::repeat(b'0')).take(18);
+        let digits = self.text[start..end].bytes().chain(std::iter::repeat(b'0')).take(18);
         Ok((whole, digits.fold(0, |sum, digit| sum * 10 + u64::from(digit - b'0'))))
     }
 
-    fn unit(&mut self) -> Result<Unit, DurationError> {
+    fn unit(&mut self) -> Result<Unit, ConfigError> {
         let (start, end) = self.take_while(char::is_alphabetic);
-        let kind =
-            if start == end { DurationErrorKind::NoUnit } else { DurationErrorKind::UnknownUnit };
-        Unit::named(&self.text[start..end]).ok_or_else(|| self.error_at(start, kind))
+        Unit::named(&self.text[start..end]).ok_or_else(|| self.error_at(start, UNIT))
     }
 
-    fn error_at(&self, byte: usize, kind: DurationErrorKind) -> DurationError {
-        DurationError::new(self.text[..byte].chars().count() + 1, kind)
+    fn error_at(&self, byte: usize, expected: &'static str) -> ConfigError {
+        let column = self.text[..byte].chars().count() + 1;
+        ConfigError::new("duration", format!("`{}` at column {column}", self.text), expected)
     }
 }

@@ -1,6 +1,6 @@
 //! Counts recent calls and their failures, for the parts that judge a server by its failure rate.
 
-use core::time::Duration;
+use std::time::Duration;
 
 use crate::Nanos;
 

@@ -1,5 +1,5 @@
-use core::fmt;
-use core::time::Duration;
+use std::fmt;
+use std::time::Duration;
 
 use crate::duration;
 

@@ -1,8 +1,7 @@
 //! Passes events to the closures that users have registered, and keeps their panics from the caller.
 
-use alloc::sync::Arc;
-use alloc::vec::Vec;
-use core::fmt;
+use std::fmt;
+use std::sync::Arc;
 
 /// The closures that listen to the events of one object.
 ///
@@ -32,7 +31,7 @@ impl<F: ?Sized> Observer<F> {
     }
 
     /// Runs `call` with each listener, and returns how many of them panicked. The panic hook reports
-    /// these panics. Without the feature `std`, they cannot be caught.
+    /// these panics.
     ///
     /// The caller must not hold a lock, because a listener may use the object that it observes.
     pub fn notify(&self, call: impl Fn(&F)) -> usize {
@@ -40,15 +39,8 @@ impl<F: ?Sized> Observer<F> {
     }
 }
 
-#[cfg(feature = "std")]
 fn panics(call: impl FnOnce()) -> bool {
-    std::panic::catch_unwind(core::panic::AssertUnwindSafe(call)).is_err()
-}
-
-#[cfg(not(feature = "std"))]
-fn panics(call: impl FnOnce()) -> bool {
-    call();
-    false
+    std::panic::catch_unwind(std::panic::AssertUnwindSafe(call)).is_err()
 }
 
 impl<F: ?Sized> Default for Observer<F> {

@@ -2,7 +2,6 @@
 //! with this module, so that no part draws a wrong conclusion from the result of another.
 
 pub(crate) mod successes;
-#[cfg(feature = "std")]
 pub(crate) mod timeout;
 
 /// How a call ended.

@@ -1,4 +1,4 @@
-use core::time::Duration;
+use std::time::Duration;
 
 use crate::Nanos;
 
@@ -9,7 +9,7 @@ use crate::Nanos;
 /// has 8 bytes of state and no weak seeds.
 ///
 /// ```
-/// use voussoir_core::Random;
+/// use voussoir_core::internal::Random;
 ///
 /// let mut dice = Random::seeded(7);
 /// let rolls: Vec<u32> = (0..5).map(|_| 1 + dice.below(6)).collect();
@@ -28,11 +28,10 @@ impl Random {
     }
 
     /// Creates a generator with a random seed. It is cheap enough to create one for each decision.
-    #[cfg(feature = "std")]
     #[inline]
     pub fn from_entropy() -> Self {
-        use core::cell::RefCell;
-        use core::hash::BuildHasher;
+        use std::cell::RefCell;
+        use std::hash::BuildHasher;
         use std::hash::RandomState;
 
         std::thread_local! {
@@ -88,7 +87,7 @@ mod tests {
     #[test]
     fn matches_the_reference_program() {
         let mut random = Random::seeded(1_234_567);
-        let first: [u64; 3] = core::array::from_fn(|_| random.next_u64());
+        let first: [u64; 3] = std::array::from_fn(|_| random.next_u64());
         assert_eq!(
             first,
             [6_457_827_717_110_365_317, 3_203_168_211_198_807_973, 9_817_491_932_198_370_423]

@@ -1,5 +1,5 @@
-use core::fmt;
-use core::time::Duration;
+use std::fmt;
+use std::time::Duration;
 
 use crate::duration;
 
@@ -20,8 +20,7 @@ impl fmt::Display for RetryHint {
 
 #[cfg(test)]
 mod tests {
-    use alloc::string::ToString;
-    use core::time::Duration;
+    use std::time::Duration;
 
     use super::RetryHint;
 

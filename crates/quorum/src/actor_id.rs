@@ -1,6 +1,6 @@
 use std::fmt;
 
-use voussoir_core::Random;
+use voussoir_core::internal::Random;
 
 /// The id under which a replica counts its writes.
 ///

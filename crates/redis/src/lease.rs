@@ -5,7 +5,8 @@ use std::time::Duration;
 use redis::Value;
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
-use voussoir_core::{ConfigError, Random};
+use voussoir_core::ConfigError;
+use voussoir_core::internal::Random;
 
 use crate::connection::Redis;
 use crate::error::RedisError;

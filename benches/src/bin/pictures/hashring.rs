@@ -2,10 +2,10 @@
 
 use std::fmt::Write as _;
 
-use voussoir::Random;
 use voussoir::hashring::{Jump, Maglev, Node, Rendezvous, Ring, RingLayout};
 use voussoir_benches::ring_load;
 use voussoir_benches::svg::{Picture, WIDTH};
+use voussoir_core::internal::Random;
 
 use super::File;
 

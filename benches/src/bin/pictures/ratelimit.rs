@@ -3,10 +3,10 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use voussoir::Random;
 use voussoir::ratelimit::{Limit, ManualClock, RateLimiter};
 use voussoir::time::Nanos;
 use voussoir_benches::svg::{Picture, WIDTH};
+use voussoir_core::internal::Random;
 
 use super::File;
 

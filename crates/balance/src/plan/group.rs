@@ -3,7 +3,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use crossbeam_utils::CachePadded;
 use parking_lot::Mutex;
-use voussoir_core::{Nanos, Random};
+use voussoir_core::Nanos;
+use voussoir_core::internal::Random;
 
 use crate::algorithm::Algorithm;
 use crate::backend::Backend;

@@ -68,15 +68,4 @@ impl fmt::Display for Backoff {
 }
 
 #[cfg(feature = "serde")]
-impl serde::Serialize for Backoff {
-    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_str(self)
-    }
-}
-
-#[cfg(feature = "serde")]
-impl<'de> serde::Deserialize<'de> for Backoff {
-    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        String::deserialize(deserializer)?.parse().map_err(serde::de::Error::custom)
-    }
-}
+voussoir_core::serde_as_text!(Backoff);

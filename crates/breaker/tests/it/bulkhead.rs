@@ -12,8 +12,9 @@ use std::time::Instant;
 use voussoir_breaker::{
     BreakerEvent, Bulkhead, BulkheadBuilder, BulkheadError, Clock, ManualClock,
 };
+use voussoir_core::Nanos;
+use voussoir_core::internal::Random;
 use voussoir_core::internal::block_on;
-use voussoir_core::{Nanos, Random};
 
 use crate::common::{Events, MS, poll, sized};
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures_util::stream::{FuturesUnordered, StreamExt, iter};
 use tokio::time::{Instant, sleep, timeout};
 use voussoir_breaker::{Bulkhead, CircuitBreaker, Clock, Hedge, Permit, Policy, Retry};
-use voussoir_core::Random;
+use voussoir_core::internal::Random;
 
 use crate::common::{MS, sized};
 

@@ -8,7 +8,8 @@ use std::hash::Hash;
 use std::time::Duration;
 use std::{fmt, iter};
 
-use voussoir_core::{Nanos, Random};
+use voussoir_core::Nanos;
+use voussoir_core::internal::Random;
 
 use super::builder::Options;
 use super::store::Write;

@@ -10,7 +10,7 @@ use futures_util::stream::{self, FuturesUnordered};
 use futures_util::{FutureExt, StreamExt};
 use tokio::time::{Instant, sleep, timeout};
 use voussoir_cache::Cache;
-use voussoir_core::Random;
+use voussoir_core::internal::Random;
 
 use crate::support::is_long;
 

@@ -7,7 +7,7 @@ use std::thread;
 
 use futures_util::poll;
 use voussoir_cache::{Cache, ManualClock};
-use voussoir_core::Random;
+use voussoir_core::internal::Random;
 
 use crate::support::{SEC, YieldTimes, is_long};
 

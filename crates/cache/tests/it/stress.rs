@@ -9,7 +9,8 @@ use std::thread;
 use std::time::Duration;
 
 use voussoir_cache::{Cache, EvictionPolicy, LoadError};
-use voussoir_core::{ManualClock, Random};
+use voussoir_core::ManualClock;
+use voussoir_core::internal::Random;
 
 use crate::support::{POLICIES, is_long, removals, run};
 

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::Command;
 
 use voussoir_cache::{Cache, EvictionPolicy};
-use voussoir_core::Random;
+use voussoir_core::internal::Random;
 
 use crate::support::{POLICIES, is_long};
 

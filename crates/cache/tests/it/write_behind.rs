@@ -11,7 +11,8 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 use voussoir_cache::write_behind::{BatchError, Store, Write, WriteBehind, WriteBehindBuilder};
 use voussoir_cache::{CacheEvent, ManualClock};
-use voussoir_core::{Nanos, Random};
+use voussoir_core::Nanos;
+use voussoir_core::internal::Random;
 
 use crate::support::{Polled, SEC, YieldTimes, is_long, run};
 

@@ -1,11 +1,11 @@
 //! The clock that tests move by hand, and the futures that wait for it.
 
-use alloc::collections::BTreeMap;
-use alloc::sync::Arc;
-use core::future::poll_fn;
-use core::task::{Poll, Waker};
-use core::time::Duration;
-use core::{fmt, mem};
+use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::task::{Poll, Waker};
+use std::time::Duration;
+use std::{fmt, mem};
 
 use parking_lot::Mutex;
 
@@ -16,7 +16,7 @@ use crate::Nanos;
 /// All clones show the same time, and so does each [`Clock`](crate::Clock) that was created from one of
 /// them. The clock starts at 0, which counts as midnight UTC.
 ///
-/// Create `Clock::from(&manual)`, and pass clones of it to builders and to functions that wait.
+/// Pass it to any builder with `.clock(&manual)`.
 ///
 /// ```
 /// use std::time::Duration;

@@ -1,7 +1,7 @@
 //! The time of the operating system, and the timers that wait for it.
 
-use core::time::Duration;
 use std::sync::LazyLock;
+use std::time::Duration;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use crate::Nanos;

@@ -1,5 +1,5 @@
-use core::fmt;
-use core::time::Duration;
+use std::fmt;
+use std::time::Duration;
 
 use serde_core::de::{Deserializer, Error, Visitor};
 use serde_core::ser::Serializer;
@@ -38,7 +38,7 @@ pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Duratio
 
 /// Like [`duration`](super), but refuses `0s`: `#[serde(with = "voussoir::duration::positive")]`.
 pub mod positive {
-    use core::time::Duration;
+    use std::time::Duration;
 
     use serde_core::de::{Deserializer, Error};
 
@@ -59,8 +59,7 @@ pub mod positive {
 
 /// Like [`duration`](super), for an `Option`: `#[serde(default, with = "voussoir::duration::optional")]`.
 pub mod optional {
-    use alloc::string::ToString;
-    use core::time::Duration;
+    use std::time::Duration;
 
     use serde_core::de::{Deserialize, Deserializer};
     use serde_core::ser::{Serialize, Serializer};

@@ -1,4 +1,4 @@
-use core::time::Duration;
+use std::time::Duration;
 
 /// The units of a duration, smallest first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

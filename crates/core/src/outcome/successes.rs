@@ -1,6 +1,6 @@
 //! Decides whether an abandoned call shows a server that hangs, or only an impatient caller.
 
-use core::time::Duration;
+use std::time::Duration;
 
 use crate::{Nanos, Outcome};
 

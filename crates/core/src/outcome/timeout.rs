@@ -1,9 +1,9 @@
 //! A timeout that does not blame the server if this process is busy.
 
-use core::future::poll_fn;
-use core::pin::{Pin, pin};
-use core::task::Poll;
-use core::time::Duration;
+use std::future::poll_fn;
+use std::pin::{Pin, pin};
+use std::task::Poll;
+use std::time::Duration;
 
 use crate::{Clock, Outcome};
 

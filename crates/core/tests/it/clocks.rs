@@ -8,8 +8,7 @@ use std::time::Duration;
 
 use futures_executor::block_on;
 use proptest::prelude::*;
-use voussoir_core::internal::ReadClock;
-use voussoir_core::{Clock, ManualClock, Nanos, SystemClock, WallClock};
+use voussoir_core::{Clock, ManualClock, Nanos};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -72,24 +71,6 @@ fn the_wall_clock_counts_from_1970() {
     assert!((from_2026..to_2126).contains(&days), "{days} days since 1970");
 }
 
-/// Deadlines travel between parts that have different clocks.
-#[test]
-fn clocks_as_type_parameters_have_the_origin_of_their_handle() {
-    assert!([SystemClock.now(), SYSTEM.now(), SystemClock.now()].is_sorted());
-    assert!([WallClock.now(), Clock::wall().now(), WallClock.now()].is_sorted());
-}
-
-#[cfg(feature = "quanta")]
-#[test]
-fn the_quanta_clock_agrees_with_the_system_clock() {
-    let counter = voussoir_core::QuantaClock::new();
-    // The tolerance covers the error of the calibration.
-    let before = SystemClock.now().saturating_sub(Duration::from_secs(1));
-    let now = counter.now();
-    let after = SystemClock.now().saturating_add(Duration::from_secs(1));
-    assert!(before <= now && now <= after, "{before} <= {now} <= {after}");
-}
-
 /// Sleeps for a tenth of `total` until the clock shows that `total` has passed, and counts the sleeps.
 async fn sleeps_within(clock: &Clock, total: Duration) -> u32 {
     let end = clock.now().saturating_add(total);
@@ -107,7 +88,6 @@ async fn reading_and_waiting_agree_in_paused_time() {
     let start = tokio::time::Instant::now();
     assert_eq!(sleeps_within(&SYSTEM, SECOND).await, 10);
     assert_eq!(start.elapsed(), SECOND);
-    assert_eq!(SystemClock.now(), SYSTEM.now());
 }
 
 #[tokio::test(start_paused = true)]

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use proptest::prelude::*;
-use voussoir_core::duration::{self, DurationErrorKind as Kind};
+use voussoir_core::duration;
 
 proptest! {
     #[test]
@@ -20,7 +20,8 @@ proptest! {
     #[test]
     fn almost_valid_text_does_not_panic(text in "[0-9. ]{0,30}(ns|us|µs|ms|s|m|h|d|x)?[0-9.]{0,25}(s)?") {
         if let Err(error) = duration::parse(&text) {
-            prop_assert!(error.column() >= 1 && error.column() <= text.chars().count() + 1);
+            let column: usize = error.given().rsplit(' ').next().unwrap().parse().unwrap();
+            prop_assert!(column >= 1 && column <= text.chars().count() + 1);
         }
     }
 }
@@ -52,24 +53,27 @@ fn parses_common_forms() {
 #[test]
 fn errors_name_the_column_and_the_problem() {
     let cases = [
-        ("", 1, Kind::Number),
-        ("  ", 3, Kind::Number),
-        ("s", 1, Kind::Number),
-        ("-1s", 1, Kind::Number),
-        ("1.s", 3, Kind::Number),
-        ("30", 3, Kind::NoUnit),
-        ("1h 30", 6, Kind::NoUnit),
-        ("10 parsecs", 4, Kind::UnknownUnit),
-        ("10 µm", 4, Kind::UnknownUnit),
-        ("30s1m", 5, Kind::UnitOrder),
-        ("1s1s", 4, Kind::UnitOrder),
-        ("18446744073709551616s", 1, Kind::TooLong),
-        ("18446744073709551615d", 1, Kind::TooLong),
-        ("1s!", 3, Kind::Number),
+        ("", 1, "digits"),
+        ("  ", 3, "digits"),
+        ("s", 1, "digits"),
+        ("-1s", 1, "digits"),
+        ("1.s", 3, "digits"),
+        ("30", 3, "a unit"),
+        ("1h 30", 6, "a unit"),
+        ("10 parsecs", 4, "a unit"),
+        ("10 µm", 4, "a unit"),
+        ("30s1m", 5, "each unit once"),
+        ("1s1s", 4, "each unit once"),
+        ("18446744073709551616s", 1, "less than"),
+        ("18446744073709551615d", 1, "less than"),
+        ("1s!", 3, "digits"),
     ];
-    for (text, column, kind) in cases {
+    for (text, column, expected) in cases {
         let error = duration::parse(text).expect_err(text);
-        assert_eq!((error.column(), error.kind()), (column, kind), "{text}");
+        assert!(
+            error.to_string().contains(&format!("at column {column}: expected {expected}")),
+            "{error}"
+        );
     }
 }
 
@@ -90,7 +94,7 @@ fn serde_uses_the_same_text() {
     let error = serde_json::from_str::<Config>(r#"{"open_for":30}"#).unwrap_err();
     assert!(error.to_string().contains("a duration with a unit"), "{error}");
     let error = serde_json::from_str::<Config>(r#"{"open_for":"30"}"#).unwrap_err();
-    assert!(error.to_string().contains("missing unit at column 3"), "{error}");
+    assert!(error.to_string().contains("column 3: expected a unit"), "{error}");
 }
 
 #[cfg(feature = "serde")]

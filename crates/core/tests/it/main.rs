@@ -5,6 +5,3 @@ mod clocks;
 mod duration;
 mod failure_window;
 mod observer;
-mod oracle;
-mod stress;
-mod wait_queue;

@@ -104,7 +104,7 @@ const fn log2_entry(i: u64) -> u64 {
 #[cfg(test)]
 mod tests {
 
-    use voussoir_core::Random;
+    use voussoir_core::internal::Random;
 
     use super::*;
 

@@ -1,7 +1,7 @@
 //! Maglev and rendezvous hashing against simple implementations of their definitions.
 
 use proptest::prelude::*;
-use voussoir_core::Random;
+use voussoir_core::internal::Random;
 use voussoir_hashring::{Maglev, Node, Rendezvous};
 use xxhash_rust::xxh3::xxh3_64;
 

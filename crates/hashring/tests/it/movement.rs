@@ -1,7 +1,7 @@
 //! Which keys move when a node joins, leaves, or changes its weight.
 
 use proptest::prelude::*;
-use voussoir_core::Random;
+use voussoir_core::internal::Random;
 use voussoir_hashring::{Jump, Maglev, Node, Rendezvous, Ring};
 
 use crate::common::{Placement, named, nodes, ring, size};

@@ -1,7 +1,7 @@
 //! The ring against a simple model that searches its sorted points from the start.
 
 use proptest::prelude::*;
-use voussoir_core::Random;
+use voussoir_core::internal::Random;
 use voussoir_hashring::Node;
 
 use crate::common::{

@@ -1,4 +1,3 @@
-use std::convert::Infallible;
 use std::fmt;
 use std::future::poll_fn;
 use std::mem;
@@ -9,9 +8,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Wake;
 use std::task::{Context, Poll, Waker};
 
+use event_listener::{Event, EventListener};
 use parking_lot::Mutex;
 use voussoir_core::Clock;
-use voussoir_core::internal::{QueueOrder, Visit, WaitQueue, Waiter};
 
 use super::RangeError;
 use super::blocks::{Blocks, Step};
@@ -29,8 +28,7 @@ use super::blocks::{Blocks, Step};
 ///
 /// ```
 /// # mod voussoir { pub use voussoir_idgen as idgen; }
-/// use std::convert::Infallible;
-/// use std::sync::Arc;
+/// /// use std::sync::Arc;
 /// use std::sync::atomic::{AtomicU64, Ordering};
 /// use voussoir::idgen::RangeAllocator;
 ///
@@ -76,19 +74,14 @@ struct State<E> {
 /// The waker of requests: wakes all callers, since each of them may be one that is no longer
 /// polled.
 struct Signal {
-    callers: WaitQueue<(), ()>,
+    callers: Event,
     /// Whether the request can make progress, so that only one of the woken callers polls it.
     is_ready: AtomicBool,
 }
 
 impl Signal {
-    fn join(&self) -> Waiter<'_, (), ()> {
-        let Ok(waiter) = self.callers.join((), QueueOrder::FIFO, |_| Ok::<_, Infallible>(()));
-        waiter
-    }
-
     fn wake_callers(&self) {
-        self.callers.with(|callers| callers.serve(|()| Visit::Answer(())));
+        self.callers.notify(usize::MAX);
     }
 }
 
@@ -102,7 +95,7 @@ impl Wake for Signal {
 impl<E> RangeAllocator<E> {
     pub(super) fn new(source: Source<E>, blocks: Blocks, clock: Clock) -> Self {
         let state = State { blocks, request: None, ended: 0, error: None, waiting: 0 };
-        let signal = Signal { callers: WaitQueue::new(), is_ready: AtomicBool::new(false) };
+        let signal = Signal { callers: Event::new(), is_ready: AtomicBool::new(false) };
         let shared = Shared { source, clock, state: Mutex::new(state), signal: Arc::new(signal) };
         Self(Arc::new(shared))
     }
@@ -124,7 +117,8 @@ impl<E> RangeAllocator<E> {
             return Ok(number);
         }
         self.0.state.lock().waiting += 1;
-        let mut caller = Caller { allocator: &self.0, waiter: self.0.signal.join(), request: None };
+        let mut caller =
+            Caller { allocator: &self.0, waiter: self.0.signal.callers.listen(), request: None };
         poll_fn(|context| caller.poll(context)).await
     }
 }
@@ -175,7 +169,7 @@ impl<E> Shared<E> {
 /// A caller that requests a block or waits for one.
 struct Caller<'a, E> {
     allocator: &'a Shared<E>,
-    waiter: Waiter<'a, (), ()>,
+    waiter: EventListener,
     /// The number of the request that this caller waits for.
     request: Option<u64>,
 }
@@ -185,7 +179,7 @@ impl<E> Caller<'_, E> {
         let Shared { source, clock, state, signal } = self.allocator;
         // Register before looking at the state, so that no wake-up in between is lost.
         while Pin::new(&mut self.waiter).poll(context).is_ready() {
-            self.waiter = signal.join();
+            self.waiter = signal.callers.listen();
         }
         loop {
             let mut state = state.lock();

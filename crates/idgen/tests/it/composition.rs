@@ -15,7 +15,8 @@ use std::time::Duration;
 use futures_executor::block_on;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, FuturesUnordered, StreamExt};
-use voussoir_core::{ManualClock, Random};
+use voussoir_core::ManualClock;
+use voussoir_core::internal::Random;
 use voussoir_idgen::{
     Clock, ClockPolicy, Layout, Nanos, NextError, RangeAllocator, RangeError, Snowflake,
 };

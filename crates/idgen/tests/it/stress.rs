@@ -5,7 +5,8 @@ use std::sync::{Barrier, Mutex};
 use std::thread;
 use std::time::Duration;
 
-use voussoir_core::{ManualClock, Random};
+use voussoir_core::ManualClock;
+use voussoir_core::internal::Random;
 use voussoir_idgen::{Clock, ClockPolicy, Layout, Nanos, NextError, Snowflake, SnowflakeId};
 
 const THREADS: usize = 8;

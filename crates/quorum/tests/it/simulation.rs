@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use voussoir_core::Random;
+use voussoir_core::internal::Random;
 use voussoir_quorum::{
     ActorId, DvvSet, HintStore, Hints, Hlc, ManualClock, Nanos, QueryOp, QueryStep, Quorum,
     ReadMode, ReadOp, ReadOutcome, ReadStep, ReplicaSet, Stamp, VectorClock, WriteOp, WriteOutcome,

@@ -3,7 +3,8 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use voussoir_core::{Nanos, Random};
+use voussoir_core::Nanos;
+use voussoir_core::internal::Random;
 
 const LIMIT: u32 = 100;
 const PERIOD: Duration = Duration::from_secs(60);

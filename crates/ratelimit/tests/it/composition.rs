@@ -13,7 +13,7 @@ use std::time::Duration;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{StreamExt, stream};
 use tokio::time::{self, Instant};
-use voussoir_core::Random;
+use voussoir_core::internal::Random;
 use voussoir_ratelimit::{Limit, RateLimiter, TokenBucket};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use redis::aio::{ConnectionLike, MultiplexedConnection};
 use redis::{Arg, Cmd, Pipeline, RedisFuture, Value};
-use voussoir_core::{ManualClock, Nanos, Random};
+use voussoir_core::internal::Random;
+use voussoir_core::{ManualClock, Nanos};
 use voussoir_ratelimit::{Decision, RateLimiter};
 use voussoir_redis::Redis;
 

@@ -4,7 +4,7 @@ mod placement;
 
 pub(crate) use placement::Placement;
 use proptest::prelude::*;
-use voussoir_core::Random;
+use voussoir_core::internal::Random;
 use voussoir_hashring::{Jump, Maglev, Node, Rendezvous, Ring};
 use xxhash_rust::xxh3::xxh3_64;
 
