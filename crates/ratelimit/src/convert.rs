@@ -13,17 +13,19 @@ pub(crate) fn convert(old: &Plan, new: &Plan, state: &mut State, now: u64) -> St
     for (new, part) in new.each(&mut converted) {
         // Positions do not matter: a new limit per second must not take over the count of a daily quota.
         let most_similar = old.each(state).min_by_key(|(old, _)| {
-            (
-                old.rate().1.abs_diff(new.rate().1),
-                discriminant(*old) != discriminant(new),
-                *old != new,
-            )
+            (period_ratio(old, new), discriminant(*old) != discriminant(new), *old != new)
         });
         if let Some((old, state)) = most_similar {
             *part = convert_limit(old, new, state, now);
         }
     }
     converted
+}
+
+/// Returns the longer period in thousandths of the shorter one. So an hour is closer to a day than to a second.
+fn period_ratio(one: &Limit, other: &Limit) -> u128 {
+    let [one, other] = [one, other].map(|limit| limit.rate().1.as_nanos());
+    (one.max(other) * 1000).div_ceil(one.min(other))
 }
 
 fn convert_limit(old: &Limit, new: &Limit, state: &mut State, now: u64) -> State {

@@ -37,6 +37,9 @@ use crate::state::{Algorithm, State};
 /// * [`anchored`](Self::anchored) begins a window with the first request after the last window
 ///   ended. Keys then reset at different times, so their clients do not all return at once.
 ///
+/// A limiter reads the time of day only when it is built. If the machine can be suspended, or its time can be set
+/// later, give the limiter [`Clock::wall`](crate::Clock::wall). Otherwise, the windows move by that much.
+///
 /// # Guarantees
 ///
 /// At most `limit` requests are allowed per window, and at most twice as many in any time of that

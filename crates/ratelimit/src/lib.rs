@@ -68,7 +68,7 @@
 //! |---|---|---|
 //! | `burst` | the tokens of one period | `"100/min"` allows 100 requests at once, as most people expect |
 //! | `max_keys` | 1,000,000 | bounds memory at about 50 MB for a plan with one limit, except for a log |
-//! | `clock` | [`Clock::system`] | it never goes backward; windows still begin at midnight UTC |
+//! | `clock` | [`Clock::system`] | it never goes backward; windows begin at midnight UTC, [unless the time is set later](RateLimiterBuilder::clock) |
 
 #![forbid(unsafe_code)]
 #![cfg_attr(docsrs, feature(doc_cfg))]

@@ -347,7 +347,10 @@ impl RateLimiter {
     }
 
     fn notify(&self, decision: Decision, plan: &Plan) {
-        self.shared.observer.notify(|observe| observe(&LimiterEvent::new(decision, plan.name())));
+        if decision.cost() > 0 {
+            let event = LimiterEvent::new(decision, plan.name());
+            self.shared.observer.notify(|observe| observe(&event));
+        }
     }
 
     fn sum(&self, figure: fn(&Table) -> usize) -> usize {

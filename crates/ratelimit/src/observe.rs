@@ -28,6 +28,8 @@
 //! | `observe::tracing(name)` | `tracing` | writes an event for each decision, at level TRACE if allowed and DEBUG if denied |
 //! | `observe::metrics(name)` | `metrics` | counts decisions in `ratelimit_decisions_total`, by limiter, plan, and outcome |
 //!
+//! A check of cost 0 only reads the figures of a key, so it causes no event.
+//!
 //! Events never contain the key of a request. A key is a user, an address, or a token: it does not
 //! belong in logs, and as a label it would create one time series per client.
 //!

@@ -42,7 +42,8 @@ struct NamedLimits {
 
 impl Plan {
     /// Creates a plan with one limit. HTTP headers, logs, and metrics contain its `name`, which should have
-    /// 1 to 128 printable ASCII characters.
+    /// 1 to 128 printable ASCII characters. Builders and `reconfigure` reject other names.
+    /// [`RateLimiter::new`](crate::RateLimiter::new) accepts them, and headers then show `?` for other characters.
     pub fn new(name: impl Into<String>, limit: impl Into<Limit>) -> Self {
         Self(Arc::new(NamedLimits { name: name.into(), limits: vec![limit.into()] }))
     }

@@ -30,7 +30,7 @@ pub trait RateLimit: Send + Sync + 'static {
     /// Returns `n` tokens to `key` for a request that was counted but not served.
     fn refund(&self, key: &str, plan: Option<&str>, n: u32) -> Answer<()>;
 
-    /// Replaces all plans. Used tokens stay used.
+    /// Replaces all plans. Used tokens stay used, at least in limits that keep their algorithm and period.
     ///
     /// # Errors
     ///

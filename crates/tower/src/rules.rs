@@ -56,7 +56,8 @@ struct Limiters {
 
 impl Rules {
     /// Creates the limits. `limiter` returns a new limiter for the [plan](Rule::plan) of a rule: a
-    /// [`RateLimiter`](voussoir_ratelimit::RateLimiter), or a `SharedLimiter` to count in Redis.
+    /// [`RateLimiter`](voussoir_ratelimit::RateLimiter), or a `SharedLimiter` to count in Redis. The rules of a
+    /// request ask Redis one after another, even if one of them remembers a denial.
     ///
     /// # Errors
     ///
@@ -70,8 +71,8 @@ impl Rules {
         Ok(Self(Arc::new(Shared { current, new_limiter: Mutex::new(new_limiter) })))
     }
 
-    /// Replaces the rules. A rule with the name and the key of an old rule keeps its limiter, in which used tokens
-    /// stay used.
+    /// Replaces the rules. A rule with the name and the key of an old rule keeps its limiter, which gets the new
+    /// limit with [`RateLimit::reconfigure`].
     ///
     /// # Errors
     ///

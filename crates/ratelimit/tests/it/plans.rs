@@ -99,3 +99,14 @@ fn invalid_options_change_nothing() {
     let error = RateLimiter::builder(plan("a", "1/s")).max_keys(0).build().unwrap_err();
     assert_eq!(error.to_string(), "invalid max_keys 0: expected 1 or more");
 }
+
+#[test]
+fn a_shorter_quota_continues_the_daily_one_and_not_the_limit_per_second() {
+    for new in ["50/s, fixed 60/12h", "50/s, 60/h"] {
+        let (limiter, clock) = manual("50/s, fixed 60/day");
+        assert!(limiter.check_n("ada", 50).is_allowed());
+        clock.advance(Duration::from_secs(9));
+        limiter.reconfigure(vec![plan("default", new)]).unwrap();
+        assert_eq!(left(&limiter, "ada", "default"), 10, "{new}");
+    }
+}

@@ -40,8 +40,9 @@ use crate::refusal::RefusalReason;
 /// * With [`RuleOrder::FirstMatch`], the first rule that applies decides alone. Write specific
 ///   rules before general ones. A rule that can never be reached is an error.
 /// * With [`RuleOrder::AllMatch`], every rule that applies must allow the request. If one denies
-///   it, the earlier rules get their tokens back. Other requests lack these tokens for that moment, so
-///   write rules for single clients before rules for everybody.
+///   it, the earlier rules get their tokens back. Other requests lack these tokens for that moment, and
+///   with Redis, the tokens stay used if the client leaves meanwhile. So **write rules for single clients before
+///   rules for everybody**.
 ///
 /// If no rule applies, the request is allowed.
 ///

@@ -6,8 +6,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use voussoir_core::{ManualClock, Nanos};
-use voussoir_ratelimit::observe::LimiterEvent;
-use voussoir_ratelimit::{RateLimiter, RateLimiterBuilder};
+use voussoir_ratelimit::{
+    Answer, ConfigError, Decision, Plan, RateLimit, RateLimiter, RateLimiterBuilder,
+};
 use voussoir_tower::{PathPattern, RateLimitLayer, Rule, RuleKey, RuleOrder, RuleSet, Rules};
 
 use crate::support::{header, now, send};
@@ -28,14 +29,13 @@ struct Limiter(Rules);
 
 impl Limiter {
     /// Rules with "without room" in their name hold one key.
-    fn new(
+    fn new<L: RateLimit>(
         set: RuleSet,
-        options: impl Fn(RateLimiterBuilder) -> RateLimiterBuilder + Send + 'static,
+        build: impl Fn(RateLimiterBuilder) -> Result<L, ConfigError> + Send + 'static,
     ) -> Self {
         let limiter = move |rule: &Rule| {
             let max_keys = if rule.name().contains("without room") { 1 } else { 100 };
-            options(RateLimiter::builder(rule.plan()).max_keys(max_keys).clock(&ManualClock::new()))
-                .build()
+            build(RateLimiter::builder(rule.plan()).max_keys(max_keys).clock(&ManualClock::new()))
         };
         Self(Rules::new(set, limiter).unwrap())
     }
@@ -43,7 +43,7 @@ impl Limiter {
     /// Records the remaining requests of each rule in `left`.
     fn recording(set: RuleSet, left: &Left) -> Self {
         let left = Arc::clone(left);
-        Self::new(set, move |builder| builder.observer(record(&left)))
+        Self::new(set, move |builder| Ok(Recording(builder.build()?, Arc::clone(&left))))
     }
 
     fn check(&self, request: &RequestInfo<'_>) -> Reply {
@@ -94,7 +94,7 @@ fn path(text: &str) -> PathPattern {
 
 fn limiter(order: RuleOrder, rules: impl IntoIterator<Item = Rule>) -> Limiter {
     let set = RuleSet::new(order, rules).expect("valid");
-    Limiter::new(set, |builder| builder)
+    Limiter::new(set, RateLimiterBuilder::build)
 }
 
 fn client(text: &str) -> IpAddr {
@@ -351,7 +351,7 @@ fn a_clock_set_back_locks_nobody_out() {
         let rules = ["2/s", "3/s"].map(|limit| rule(limit, limit, "client"));
         let set = RuleSet::new(order, rules.into_iter().take(asked(order))).expect("valid");
         let same = clock.clone();
-        let limiter = Limiter::new(set, move |builder| builder.clock(&same));
+        let limiter = Limiter::new(set, move |builder| builder.clock(&same).build());
         assert!(limiter.check_n(&to("/"), 2).is_allowed());
         clock.set(clock.now().saturating_sub(Duration::from_secs(24 * 3600)));
 
@@ -390,17 +390,26 @@ fn on_threads(threads: usize, work: impl Fn(usize) -> usize + Sync) -> usize {
     })
 }
 
-/// The remaining requests of each rule, as the observer sees them.
+/// The remaining requests of each rule at its last check.
 type Left = Arc<Mutex<BTreeMap<String, u32>>>;
 
-fn record(left: &Left) -> impl Fn(&LimiterEvent<'_>) + Send + Sync + use<> {
-    let left = Arc::clone(left);
-    move |event| {
-        left.lock()
-            .expect("no panic before")
-            .insert(event.plan.to_owned(), event.decision.remaining());
+struct Recording(RateLimiter, Left);
+
+impl RateLimit for Recording {
+    fn check(&self, key: &str, plan: Option<&str>, n: u32) -> Answer<(Decision, Plan)> {
+        let (decision, plan) = now(RateLimit::check(&self.0, key, plan, n).get());
+        self.1.lock().unwrap().insert(plan.name().to_owned(), decision.remaining());
         // Let other threads run between two rules.
         std::thread::sleep(Duration::from_micros(1));
+        Answer::Now((decision, plan))
+    }
+
+    fn refund(&self, key: &str, plan: Option<&str>, n: u32) -> Answer<()> {
+        RateLimit::refund(&self.0, key, plan, n)
+    }
+
+    fn reconfigure(&self, plans: Vec<Plan>) -> Result<(), ConfigError> {
+        self.0.reconfigure(plans)
     }
 }
 
