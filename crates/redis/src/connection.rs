@@ -1,19 +1,18 @@
 use std::collections::HashMap;
 use std::fmt;
-use std::future::Future;
 use std::pin::pin;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use redis::aio::{ConnectionLike, ConnectionManagerConfig};
-use redis::{Client, Cmd, ErrorKind, ServerErrorKind, Value};
+use redis::{Client, Cmd, ErrorKind, FromRedisValue, ServerErrorKind, ToRedisArgs, Value};
+use sha1_smol::Sha1;
 use voussoir_breaker::{BreakerState, CircuitBreaker};
 use voussoir_core::internal::timeout;
 use voussoir_core::{Clock, Outcome};
 
 use crate::error::RedisError;
 use crate::reconnect::{Connection, Reconnecting};
-use crate::script::Script;
 
 /// A connection to Redis that never keeps its callers waiting for a server that is down.
 ///
@@ -72,7 +71,7 @@ impl Redis {
         let redis = Self::with_connection(Arc::new(connection));
         // Shows now that a password is missing, and not with the first request.
         let patient = redis.clone().with_timeout(CONNECT_TIMEOUT);
-        patient.call(redis::cmd("PING")).await?;
+        patient.call::<()>(&redis::cmd("PING")).await?;
         if patient.is_cluster().await {
             // Most keys are on other nodes, so most calls would fail.
             let error = "this server is a node of a cluster: expected `Redis::new` with a connection of `redis::cluster`";
@@ -90,11 +89,10 @@ impl Redis {
     }
 
     fn with_connection(connection: Arc<dyn Connection>) -> Self {
-        let (breaker, lease_breaker) = (new_breaker(), new_breaker());
         Self {
             connection,
-            breaker,
-            lease_breaker,
+            breaker: new_breaker(),
+            lease_breaker: new_breaker(),
             timeout: DEFAULT_TIMEOUT,
             observer: Observer::new(),
         }
@@ -110,18 +108,15 @@ impl Redis {
     }
 
     async fn writes_without_its_replicas(&self) -> bool {
-        let info = self.call(redis::cmd("INFO").arg("replication").clone()).await.ok();
-        let info = info.and_then(|it| redis::from_redis_value::<String>(it).ok());
+        let info = self.call::<String>(redis::cmd("INFO").arg("replication")).await;
         // Hosted servers forbid `CONFIG GET`. This field exists only if the option is set.
-        info.is_some_and(|it| it.contains("slave0:") && !it.contains("min_slaves_good_slaves"))
+        info.is_ok_and(|it| it.contains("slave0:") && !it.contains("min_slaves_good_slaves"))
     }
 
     /// Returns whether the server says that it is a node of a cluster.
     async fn is_cluster(&self) -> bool {
-        let server = self.call(redis::cmd("HELLO")).await.ok();
-        let server =
-            server.and_then(|it| redis::from_redis_value::<HashMap<String, Value>>(it).ok());
-        server.is_some_and(|it| it.get("mode") == Some(&Value::BulkString(b"cluster".to_vec())))
+        let server = self.call::<HashMap<String, Value>>(&redis::cmd("HELLO")).await;
+        server.is_ok_and(|it| it.get("mode") == Some(&Value::BulkString(b"cluster".to_vec())))
     }
 
     /// Sets how long a call may take, by default 50 ms. Calls for locks and ids may take at least 1 s.
@@ -141,21 +136,20 @@ impl Redis {
         self
     }
 
-    /// Runs a script. `arguments` adds the number of keys, the keys, and the other arguments.
-    pub(crate) async fn run(
+    /// Runs a script.
+    pub(crate) async fn run<T: FromRedisValue>(
         &self,
         script: &Script,
-        arguments: impl Fn(&mut Cmd),
-    ) -> Result<Value, RedisError> {
+        keys: &[impl ToRedisArgs],
+        arguments: impl ToRedisArgs,
+    ) -> Result<T, RedisError> {
+        let hash = script.hash.get_or_init(|| Sha1::from(script.code).digest().to_string());
+        let arguments = (keys.len(), keys, arguments);
         self.guard(async {
-            let mut command = redis::cmd("EVALSHA");
-            arguments(command.arg(script.hash()));
-            match self.connection.send(&command).await {
+            match self.connection.send(redis::cmd("EVALSHA").arg(hash).arg(&arguments)).await {
                 // The server forgets its scripts when it restarts. `EVAL` also stores the script.
                 Err(error) if error.kind() == ErrorKind::Server(ServerErrorKind::NoScript) => {
-                    let mut command = redis::cmd("EVAL");
-                    arguments(command.arg(script.code));
-                    self.connection.send(&command).await
+                    self.connection.send(redis::cmd("EVAL").arg(script.code).arg(&arguments)).await
                 }
                 reply => reply,
             }
@@ -164,14 +158,14 @@ impl Redis {
     }
 
     /// Sends a command.
-    pub(crate) async fn call(&self, command: Cmd) -> Result<Value, RedisError> {
-        self.guard(self.connection.send(&command)).await
+    pub(crate) async fn call<T: FromRedisValue>(&self, command: &Cmd) -> Result<T, RedisError> {
+        self.guard(self.connection.send(command)).await
     }
 
-    async fn guard(
+    async fn guard<T: FromRedisValue>(
         &self,
         call: impl Future<Output = Result<Value, redis::RedisError>>,
-    ) -> Result<Value, RedisError> {
+    ) -> Result<T, RedisError> {
         let permit = self.breaker.try_acquire().map_err(RedisError::Open)?;
         // Also before the call, because its caller may leave before it fails.
         self.replace_if_down();
@@ -187,13 +181,25 @@ impl Redis {
             self.replace_if_down();
             self.observer.notify(|observe| observe(error));
         }
-        reply
+        redis::from_redis_value(reply?).map_err(|_| RedisError::InvalidReply)
     }
 
     fn replace_if_down(&self) {
         if self.breaker.state() != BreakerState::Closed {
             self.connection.replace();
         }
+    }
+}
+
+/// A Lua script, and the hash by which the server knows it.
+pub(crate) struct Script {
+    code: &'static str,
+    hash: OnceLock<String>,
+}
+
+impl Script {
+    pub(crate) const fn new(code: &'static str) -> Self {
+        Self { code, hash: OnceLock::new() }
     }
 }
 

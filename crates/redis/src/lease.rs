@@ -1,33 +1,37 @@
-//! Entries in Redis that belong to one process for a limited time, for locks.
+//! The entry of a lock in Redis, which belongs to one process for a limited time.
 
+use std::pin::pin;
 use std::time::Duration;
 
-use redis::Value;
+use futures_util::future::{Either, select};
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use voussoir_core::ConfigError;
 use voussoir_core::internal::Random;
 
-use crate::connection::Redis;
+use crate::connection::{Redis, Script};
 use crate::error::RedisError;
-use crate::script::Script;
 
 /// The pause after an attempt to remove an entry that failed.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Replaces or removes an entry, unless its content has changed.
-const REPLACE: &str = "
-if redis.call('GET', KEYS[1]) ~= ARGV[1] then return 0 end
-if ARGV[2] then redis.call('SET', KEYS[1], ARGV[2], 'PX', ARGV[3]) else redis.call('DEL', KEYS[1]) end
-return 1";
+/// Takes the lock, and returns its fence or 0. Fences are times, so that they increase even if Redis loses
+/// its data. The last fence is kept for 8 days, longer than the pause of a daily or weekly job, in case the
+/// clock is set back.
+const ACQUIRE: &str = "
+if not redis.call('SET', KEYS[1], ARGV[1], 'NX', 'PX', ARGV[2]) then return 0 end
+local time = redis.call('TIME')
+local fence = math.max(time[1] * 1000000 + time[2], (redis.call('GET', KEYS[2]) or 0) + 1)
+redis.call('SET', KEYS[2], string.format('%.0f', fence), 'PX', 8 * 86400000)
+return fence";
 
 /// The right to an entry that has the content `token`. Dropping the lease removes the entry in the
 /// background.
 pub(crate) struct Lease {
     redis: Redis,
-    pub(crate) key: String,
+    key: String,
     /// No other lease has the same.
-    pub(crate) token: String,
+    token: String,
     ttl: Duration,
     /// The entry does not expire before this time.
     until: Instant,
@@ -35,34 +39,47 @@ pub(crate) struct Lease {
 }
 
 impl Lease {
-    /// Creates a lease whose entry the caller creates next. If the caller never learns whether that
-    /// succeeded, dropping the lease removes the entry.
-    pub(crate) fn new(redis: &Redis, key: String, ttl: Duration) -> Self {
+    /// Returns the lease and its fence, or `None` if the lock is not free.
+    pub(crate) async fn acquire(
+        redis: &Redis,
+        key: &str,
+        ttl: Duration,
+    ) -> Result<Option<(Self, u64)>, RedisError> {
+        static SCRIPT: Script = Script::new(ACQUIRE);
+        // The braces place both entries on the same node of a cluster, which ignores empty braces.
+        let key = format!("lock:{{:{key}}}");
+        let keys = [key.clone(), format!("{key}:fence")];
         let token = format!("held by {:016x}", Random::from_entropy().next_u64());
         let until = Instant::now() + ttl;
-        Self { redis: redis.clone(), key, token, ttl, until, is_released: false }
+        // Created before the call, so that the entry is also removed if the reply never arrives.
+        let mut lease = Self { redis: redis.clone(), key, token, ttl, until, is_released: false };
+        let fence = redis.run(&SCRIPT, &keys, (&lease.token, ttl.as_millis() as u64)).await;
+        lease.is_released = matches!(fence, Ok(0) | Err(RedisError::Open(_)));
+        fence.map(|fence| (fence > 0).then_some((lease, fence)))
     }
 
-    /// Ends the lease without removing the entry, which belongs to another process.
-    pub(crate) fn forget(mut self) {
-        self.is_released = true;
-    }
-
-    /// Removes the entry. Returns whether the lease was still valid.
-    pub(crate) async fn release(mut self) -> Result<bool, RedisError> {
-        let was_valid = replace(&self.redis, &self.key, self.token.as_bytes(), None).await;
+    /// Runs `work` as long as the lease is valid, and then removes the entry.
+    pub(crate) async fn hold<F: Future>(mut self, work: F) -> Result<F::Output, RedisError> {
+        let result = match select(pin!(self.until_lost()), pin!(work)).await {
+            Either::Left(_) => return Err(RedisError::LockLost),
+            Either::Right((result, _)) => result,
+        };
+        let was_valid = expire(&self.redis, &self.key, &self.token, Duration::ZERO).await;
         self.is_released = was_valid.is_ok();
-        was_valid
+        match was_valid {
+            Ok(false) => Err(RedisError::LockLost),
+            // If Redis does not answer, the lock expires. The work was done in time.
+            _ => Ok(result),
+        }
     }
 
     /// Keeps the lease valid. Returns when that fails, before another process can have the entry.
-    pub(crate) async fn until_lost(&self) {
-        let (token, mut until) = (self.token.as_bytes(), self.until);
+    async fn until_lost(&self) {
+        let mut until = self.until;
         loop {
             sleep_until(until.min(Instant::now() + self.ttl / 3)).await;
             let asked = Instant::now();
-            let renewal = replace(&self.redis, &self.key, token, Some((token, self.ttl)));
-            match timeout_at(until, renewal).await {
+            match timeout_at(until, expire(&self.redis, &self.key, &self.token, self.ttl)).await {
                 Ok(Ok(true)) => until = asked + self.ttl,
                 // There is time for another attempt.
                 Ok(Err(_)) if asked < until => {}
@@ -79,7 +96,7 @@ impl Drop for Lease {
             let (redis, key, token) = (self.redis.clone(), self.key.clone(), self.token.clone());
             let expiry = Instant::now() + self.ttl;
             runtime.spawn(async move {
-                while replace(&redis, &key, token.as_bytes(), None).await.is_err()
+                while expire(&redis, &key, &token, Duration::ZERO).await.is_err()
                     && Instant::now() < expiry
                 {
                     sleep(RETRY_INTERVAL).await;
@@ -89,24 +106,12 @@ impl Drop for Lease {
     }
 }
 
-/// Replaces or removes the entry of `key` if its content is `old`. Returns whether it was.
-async fn replace(
-    redis: &Redis,
-    key: &str,
-    old: &[u8],
-    new: Option<(&[u8], Duration)>,
-) -> Result<bool, RedisError> {
-    static SCRIPT: Script = Script::new(REPLACE);
-    let reply = redis.run(&SCRIPT, |command| {
-        command.arg(1).arg(key).arg(old);
-        if let Some((new, ttl)) = new {
-            command.arg(new).arg(millis(ttl));
-        }
-    });
-    match reply.await? {
-        Value::Int(count) => Ok(count == 1),
-        _ => Err(RedisError::InvalidReply),
-    }
+/// Sets the `ttl` of an entry if its content is `token`, and returns whether it is. A `ttl` of 0 removes the entry.
+async fn expire(redis: &Redis, key: &str, token: &str, ttl: Duration) -> Result<bool, RedisError> {
+    static SCRIPT: Script = Script::new(
+        "return redis.call('GET', KEYS[1]) == ARGV[1] and redis.call('PEXPIRE', KEYS[1], ARGV[2]) or 0",
+    );
+    redis.run(&SCRIPT, &[key], (token, ttl.as_millis() as u64)).await
 }
 
 pub(crate) fn validate_ttl(ttl: Duration) -> Result<(), ConfigError> {
@@ -114,27 +119,4 @@ pub(crate) fn validate_ttl(ttl: Duration) -> Result<(), ConfigError> {
         return Err(ConfigError::new("ttl", format!("{ttl:?}"), "100ms to 1 day"));
     }
     Ok(())
-}
-
-/// Returns a time to live as Redis accepts it.
-pub(crate) fn millis(ttl: Duration) -> u64 {
-    ttl.as_millis().clamp(1, 1 << 50) as u64
-}
-
-/// Pauses between questions to Redis. They get longer, up to 100 ms, and are random, so that processes
-/// do not ask at the same time.
-pub(crate) struct Pauses {
-    random: Random,
-    longest: Duration,
-}
-
-impl Pauses {
-    pub(crate) fn new() -> Self {
-        Self { random: Random::from_entropy(), longest: Duration::from_millis(5) }
-    }
-
-    pub(crate) async fn next(&mut self) {
-        sleep(self.random.up_to(self.longest)).await;
-        self.longest = (self.longest * 2).min(Duration::from_millis(100));
-    }
 }

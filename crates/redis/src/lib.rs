@@ -72,7 +72,6 @@ mod lease;
 mod limiter;
 mod lock;
 mod reconnect;
-mod script;
 mod snowflake;
 mod stored_plan;
 mod workers;

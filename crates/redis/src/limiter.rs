@@ -93,9 +93,10 @@ impl SharedLimiter {
 
     /// Replaces all plans of this process. Call it in each process.
     ///
-    /// Used tokens stay used if a limit keeps its algorithm and the name of its plan. Other limits start anew.
-    /// Several limits with the same algorithm are matched in the order of their periods, the longest first. A new rate
-    /// applies from the last request of each key.
+    /// Used tokens stay used if a limit keeps its algorithm, its period, and the name of its plan, even while other
+    /// processes have the old plans. **Other limits start anew**: to double `60/min`, write `120/min` and not `2/s`.
+    /// If several limits of a plan have the same algorithm and period, they are matched in the order of their rates.
+    /// A new rate applies from the last request of each key.
     ///
     /// # Errors
     ///
@@ -121,7 +122,7 @@ impl SharedLimiter {
         let keys: Vec<_> = self.0.plans.read().iter().flat_map(|plan| plan.keys(hash)).collect();
         self.0.local.remove(key);
         if !keys.is_empty() {
-            self.0.redis.call(redis::Cmd::del(keys)).await?;
+            self.0.redis.call::<()>(&redis::Cmd::del(keys)).await?;
         }
         self.0.denials.lock().remove(hash);
         Ok(())
@@ -142,7 +143,10 @@ impl Shared {
         } else {
             Decision::strictest(stored.uncounted(n))
         };
-        self.observer.notify(|observe| observe(&LimiterEvent::new(decision, stored.plan.name())));
+        if n > 0 {
+            let event = LimiterEvent::new(decision, stored.plan.name());
+            self.observer.notify(|observe| observe(&event));
+        }
         decision
     }
 

@@ -1,25 +1,14 @@
-use std::future::Future;
-use std::pin::pin;
+//! Work that only one process does at a time.
+
 use std::time::Duration;
 
-use futures_util::future::{Either, select};
-use redis::Value;
+use tokio::time::sleep;
 use voussoir_core::ConfigError;
+use voussoir_core::internal::Random;
 
 use crate::connection::Redis;
 use crate::error::RedisError;
-use crate::lease::{Lease, Pauses, millis, validate_ttl};
-use crate::script::Script;
-
-/// Takes the lock, and returns its fence or 0. Fences are times, so that they increase even if Redis loses
-/// its data. The last fence is kept for 8 days, longer than the pause of a daily or weekly job, in case the
-/// clock is set back.
-const ACQUIRE: &str = "
-if not redis.call('SET', KEYS[1], ARGV[1], 'NX', 'PX', ARGV[2]) then return 0 end
-local time = redis.call('TIME')
-local fence = math.max(time[1] * 1000000 + time[2], (redis.call('GET', KEYS[2]) or 0) + 1)
-redis.call('SET', KEYS[2], string.format('%.0f', fence), 'PX', 8 * 86400000)
-return fence";
+use crate::lease::{Lease, validate_ttl};
 
 /// Locks that several processes share, one for each key.
 ///
@@ -89,12 +78,14 @@ impl SharedLock {
         key: &str,
         work: impl FnOnce(u64) -> F,
     ) -> Result<F::Output, RedisError> {
-        let mut pauses = Pauses::new();
+        let (mut random, mut pause) = (Random::from_entropy(), Duration::from_millis(5));
         loop {
-            if let Some((lease, fence)) = self.acquire(key).await? {
-                return hold(lease, work(fence)).await;
+            if let Some((lease, fence)) = Lease::acquire(&self.redis, key, self.ttl).await? {
+                return lease.hold(work(fence)).await;
             }
-            pauses.next().await;
+            // Random, so that processes do not ask at the same time.
+            sleep(random.up_to(pause)).await;
+            pause = (pause * 2).min(Duration::from_millis(100));
         }
     }
 
@@ -108,40 +99,9 @@ impl SharedLock {
         key: &str,
         work: impl FnOnce(u64) -> F,
     ) -> Result<Option<F::Output>, RedisError> {
-        match self.acquire(key).await? {
-            Some((lease, fence)) => hold(lease, work(fence)).await.map(Some),
+        match Lease::acquire(&self.redis, key, self.ttl).await? {
+            Some((lease, fence)) => lease.hold(work(fence)).await.map(Some),
             None => Ok(None),
         }
-    }
-
-    async fn acquire(&self, key: &str) -> Result<Option<(Lease, u64)>, RedisError> {
-        static SCRIPT: Script = Script::new(ACQUIRE);
-        // The braces place both entries on the same node of a cluster, which ignores empty braces.
-        let lease = Lease::new(&self.redis, format!("lock:{{:{key}}}"), self.ttl);
-        let reply = self.redis.run(&SCRIPT, |command| {
-            command.arg(2).arg(&lease.key).arg(format!("{}:fence", lease.key));
-            command.arg(&lease.token).arg(millis(self.ttl));
-        });
-        match reply.await? {
-            Value::Int(0) => {
-                lease.forget();
-                Ok(None)
-            }
-            Value::Int(fence) => Ok(Some((lease, fence.unsigned_abs()))),
-            _ => Err(RedisError::InvalidReply),
-        }
-    }
-}
-
-/// Runs `work` as long as the lease is valid.
-async fn hold<F: Future>(lease: Lease, work: F) -> Result<F::Output, RedisError> {
-    let result = match select(pin!(lease.until_lost()), pin!(work)).await {
-        Either::Left(_) => return Err(RedisError::LockLost),
-        Either::Right((result, _)) => result,
-    };
-    match lease.release().await {
-        Ok(false) => Err(RedisError::LockLost),
-        // If Redis does not answer, the lock expires. The work was done in time.
-        _ => Ok(result),
     }
 }

@@ -51,8 +51,7 @@ impl Reconnecting {
 
 impl Connection for Reconnecting {
     fn send<'a>(&self, command: &'a Cmd) -> Reply<'a> {
-        let mut connection = ConnectionManager::clone(&self.current.load());
-        Box::pin(async move { connection.send_packed_command(command).await?.extract_error() })
+        ConnectionManager::send(&self.current.load(), command)
     }
 
     fn replace(&self) {

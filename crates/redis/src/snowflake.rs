@@ -16,9 +16,10 @@ use crate::workers::Workers;
 /// same one.
 ///
 /// ```no_run
+/// # mod voussoir { pub use voussoir_idgen as idgen; pub use voussoir_redis as redis; }
 /// use std::time::Duration;
-/// use voussoir_idgen::SnowflakeBuilder;
-/// use voussoir_redis::{LeasedSnowflake, Redis};
+/// use voussoir::idgen::SnowflakeBuilder;
+/// use voussoir::redis::{LeasedSnowflake, Redis};
 ///
 /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// let redis = Redis::connect("redis://127.0.0.1").await?;
@@ -140,8 +141,8 @@ impl LeasedSnowflake {
     /// Returns the generator, for example to make ids outside async code.
     ///
     /// Do not keep it: if the lease ends, another generator takes its place.
-    pub fn generator(&self) -> Arc<Snowflake> {
-        self.shared.generator.load_full()
+    pub fn generator(&self) -> Snowflake {
+        Snowflake::clone(&self.shared.generator.load())
     }
 
     /// Ends all clones of this generator, and lets another process lease the worker.

@@ -1,41 +1,37 @@
 //! A plan as the script `limits.lua` sees it: its keys, its arguments, and its reply.
 
-use std::cmp::Reverse;
 use std::time::Duration;
 
 use sha1_smol::Digest;
 use voussoir_core::ConfigError;
 use voussoir_ratelimit::{Decision, Limit, Plan};
 
-use crate::connection::Redis;
+use crate::connection::{Redis, Script};
 use crate::error::RedisError;
-use crate::script::Script;
 
 static SCRIPT: Script = Script::new(include_str!("limits.lua"));
 
 pub(crate) struct StoredPlan {
     pub(crate) plan: Plan,
-    /// The name of the limiter.
-    name: String,
-    /// The limits that count requests, with the longest period first.
+    /// The limits that count requests.
     stored: Vec<StoredLimit>,
 }
 
 struct StoredLimit {
     /// The position in the plan.
     index: usize,
-    algorithm: &'static str,
-    /// The end of the key. It has no figures of the limit, so that a changed limit finds the old counts.
+    /// The end of the key. It lacks the count and the burst, so that a changed limit finds its state. It has the
+    /// period, so that a process with other plans never applies a limit per second to the state of a daily quota.
     suffix: String,
-    /// The count, the period, the burst, and the start.
-    arguments: [String; 4],
+    /// The algorithm, the count, the period, the burst, and the start.
+    arguments: (&'static str, u32, u64, u32, String),
 }
 
 impl StoredPlan {
     pub(crate) fn new(name: &str, plan: &Plan) -> Result<Self, ConfigError> {
         let mut limits: Vec<_> = plan.limits().iter().enumerate().collect();
         limits.retain(|(_, limit)| !limit.refill_time().is_zero());
-        limits.sort_by_key(|(_, limit)| Reverse(limit.rate().1));
+        limits.sort_by_key(|(_, limit)| (limit.rate(), limit.capacity()));
         let mut stored: Vec<StoredLimit> = Vec::new();
         for (index, limit) in limits {
             let (algorithm, start) = match limit {
@@ -49,15 +45,14 @@ impl StoredPlan {
             if period.subsec_nanos() % 1000 != 0 {
                 return Err(ConfigError::new("limit", limit, "a period of whole microseconds"));
             }
-            let micros = |time: Duration| time.as_micros().to_string();
-            let start = start.map(micros).unwrap_or_default();
-            let arguments =
-                [count.to_string(), micros(period), limit.capacity().to_string(), start];
-            let number = stored.iter().filter(|other| other.algorithm == algorithm).count();
-            let suffix = format!("{}:{algorithm}{number}", plan.name());
-            stored.push(StoredLimit { index, algorithm, suffix, arguments });
+            let period = period.as_micros() as u64;
+            let start = start.map(|start| start.as_micros().to_string()).unwrap_or_default();
+            let arguments = (algorithm, count, period, limit.capacity(), start);
+            let kind = format!("{name}:{}:{algorithm}:{period}:", plan.name());
+            let number = stored.iter().filter(|other| other.suffix.starts_with(&kind)).count();
+            stored.push(StoredLimit { index, suffix: format!("{kind}{number}"), arguments });
         }
-        Ok(Self { plan: plan.clone(), name: name.to_owned(), stored })
+        Ok(Self { plan: plan.clone(), stored })
     }
 
     /// Returns whether the decision on a request depends on earlier requests.
@@ -85,8 +80,6 @@ impl StoredPlan {
         cost: u32,
     ) -> Result<Decision, RedisError> {
         let reply = self.run(redis, key, cost.into()).await?;
-        let reply: Vec<(u64, u32, u64, u64)> =
-            redis::from_redis_value(reply).map_err(|_| RedisError::InvalidReply)?;
         let mut decisions: Vec<_> = self.uncounted(cost).collect();
         for (stored, (wait, remaining, reset, delay)) in self.stored.iter().zip(reply) {
             let limit = self.plan.limits()[stored.index];
@@ -108,21 +101,13 @@ impl StoredPlan {
         redis: &Redis,
         key: Digest,
         cost: i64,
-    ) -> Result<redis::Value, RedisError> {
-        let arguments = |command: &mut redis::Cmd| {
-            command.arg(self.stored.len()).arg(self.keys(key)).arg(cost);
-            for limit in &self.stored {
-                command.arg(limit.algorithm).arg(&limit.arguments);
-            }
-        };
-        redis.run(&SCRIPT, arguments).await
+    ) -> Result<Vec<(u64, u32, u64, u64)>, RedisError> {
+        let limits: Vec<_> = self.stored.iter().map(|limit| &limit.arguments).collect();
+        redis.run(&SCRIPT, &self.keys(key), (cost, limits)).await
     }
 
     pub(crate) fn keys(&self, key: Digest) -> Vec<String> {
         // The braces put all limits of a key on the same node of a cluster.
-        self.stored
-            .iter()
-            .map(|limit| format!("limit:{{{key}}}:{}:{}", self.name, limit.suffix))
-            .collect()
+        self.stored.iter().map(|limit| format!("limit:{{{key}}}:{}", limit.suffix)).collect()
     }
 }

@@ -1,12 +1,10 @@
 use std::time::Duration;
 
-use redis::Cmd;
 use voussoir_core::Nanos;
 use voussoir_idgen::WorkerLease;
 
-use crate::connection::Redis;
+use crate::connection::{Redis, Script};
 use crate::error::{RedisError, WorkerError};
-use crate::script::Script;
 
 static SCRIPT: Script = Script::new(include_str!("workers.lua"));
 
@@ -24,10 +22,7 @@ impl Workers {
     pub(crate) async fn lease(&self) -> Result<Result<WorkerLease, Duration>, WorkerError> {
         match self.run(&[]).await?[..] {
             [after] => Ok(Err(Duration::from_micros(after))),
-            [_, after] => {
-                let retry_after = Duration::from_micros(after);
-                Err(WorkerError::NoneFree { retry_after })
-            }
+            [_, after] => Err(WorkerError::NoneFree { retry_after: Duration::from_micros(after) }),
             ref reply => Ok(Ok(read_lease(reply).ok_or(RedisError::InvalidReply)?)),
         }
     }
@@ -53,11 +48,7 @@ impl Workers {
 
     async fn run(&self, lease: &[u64]) -> Result<Vec<u64>, RedisError> {
         let ttl = self.ttl.as_micros() as u64;
-        let arguments = |command: &mut Cmd| {
-            command.arg(1).arg(&self.key).arg(ttl).arg(self.count).arg(lease);
-        };
-        let reply = self.redis.run(&SCRIPT, arguments).await?;
-        redis::from_redis_value(reply).map_err(|_| RedisError::InvalidReply)
+        self.redis.run(&SCRIPT, &[&self.key], (ttl, self.count, lease)).await
     }
 }
 

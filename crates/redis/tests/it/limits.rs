@@ -191,3 +191,45 @@ async fn a_reply_from_before_a_removal_does_not_deny_the_key_after_it() {
     assert!(!early.await.is_allowed());
     assert!(limiter.check("ada").await.is_allowed());
 }
+
+#[tokio::test]
+async fn a_limit_keeps_its_count_when_a_longer_one_is_added_or_removed() {
+    let Some(server) = Server::start(&[]) else { return };
+    let redis = connect(&server).await;
+    for algorithm in ["", "fixed", "sliding", "log"] {
+        let one = format!("{algorithm} 10/365day");
+        let two = format!("{one}, {algorithm} 99/3650day");
+        let limiter = options(&one).build(&redis).unwrap();
+        for (limits, remaining) in [(&one, 7), (&two, 4), (&one, 1)] {
+            limiter.reconfigure(vec![plan("default", limits)]).unwrap();
+            assert_eq!(limiter.check_n("ada", 3).await.remaining(), remaining, "{limits}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_process_with_old_plans_does_not_erase_a_new_quota() {
+    let Some(server) = Server::start(&[]) else { return };
+    let redis = connect(&server).await;
+    for algorithm in ["", "fixed", "sliding", "log"] {
+        let old = format!("{algorithm} 99/1ms");
+        let new = format!("{old}, {algorithm} 10/3650day");
+        let [old, new] = [old, new].map(|limits| options(&limits).build(&redis).unwrap());
+        assert!(new.check_n("ada", 10).await.is_allowed());
+        tokio::time::sleep(Duration::from_millis(5)).await;
+        assert!(old.check("ada").await.is_allowed());
+        tokio::time::sleep(Duration::from_millis(5)).await;
+        assert!(!new.check("ada").await.is_allowed(), "{algorithm}");
+    }
+}
+
+#[tokio::test]
+async fn limits_with_the_same_period_keep_their_counts_in_any_order() {
+    let Some(server) = Server::start(&[]) else { return };
+    let limiter = options("10/h, 3600000/h burst 99").build(&connect(&server).await).unwrap();
+    assert!(limiter.check_n("ada", 5).await.is_allowed());
+    tokio::time::sleep(Duration::from_millis(10)).await;
+    assert!(limiter.check("ada").await.is_allowed());
+    limiter.reconfigure(vec![plan("default", "3600000/h burst 99, 10/h")]).unwrap();
+    assert_eq!(limiter.check("ada").await.remaining(), 3);
+}

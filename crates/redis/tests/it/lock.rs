@@ -168,3 +168,15 @@ async fn a_ttl_of_zero_is_rejected_and_a_fence_outlives_a_week() {
     assert!(seconds > 7 * 86_400);
     assert_eq!(lock.with_ttl(Duration::ZERO).unwrap_err().option(), "ttl");
 }
+
+#[tokio::test]
+async fn attempts_during_an_outage_do_not_pile_up_tasks() {
+    let Some(mut server) = Server::start(&[]) else { return };
+    let lock = SharedLock::new(&connect(&server).await);
+    server.kill();
+    for _ in 0..1_000 {
+        assert!(lock.try_run("job", async |_| ()).await.is_err());
+    }
+    let tasks = tokio::runtime::Handle::current().metrics().num_alive_tasks();
+    assert!(tasks < 100, "{tasks}");
+}

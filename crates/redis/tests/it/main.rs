@@ -7,6 +7,7 @@ mod limits;
 mod lock;
 mod newcomer;
 mod oracle;
+mod rules;
 mod server;
 mod snowflake;
 

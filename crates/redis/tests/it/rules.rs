@@ -1,0 +1,92 @@
+//! The rules of `voussoir::tower`, counted in Redis.
+
+use std::convert::Infallible;
+use std::sync::mpsc;
+
+use http::{Request, Response};
+use tower::{Layer, ServiceExt, service_fn};
+use voussoir_ratelimit::RateLimiter;
+use voussoir_ratelimit::observe::LimiterEvent;
+use voussoir_redis::{SharedLimiter, WhenDown};
+use voussoir_tower::{RateLimitLayer, Rule, RuleKey, RuleOrder, RuleSet, Rules};
+
+use crate::connect;
+use crate::server::Server;
+
+fn set(everybody: &str, user: &str) -> RuleSet {
+    let everybody = Rule::new("everybody", everybody.parse().unwrap(), RuleKey::all());
+    let user = Rule::new("each: user", user.parse().unwrap(), RuleKey::header("user"));
+    RuleSet::new(RuleOrder::AllMatch, [everybody, user]).unwrap()
+}
+
+async fn process(server: &Server, set: RuleSet) -> Rules {
+    let redis = connect(server).await;
+    let limiter = move |rule: &Rule| {
+        SharedLimiter::builder("api", rule.plan()).when_down(WhenDown::Deny).build(&redis)
+    };
+    Rules::new(set, limiter).unwrap()
+}
+
+async fn send(rules: &Rules, user: &str) -> Response<()> {
+    let service = service_fn(async |_| Ok::<_, Infallible>(Response::new(())));
+    let request = Request::builder().header("user", user).body(()).unwrap();
+    RateLimitLayer::by_rules(rules.clone()).layer(service).oneshot(request).await.unwrap()
+}
+
+#[tokio::test]
+async fn processes_share_rules_and_a_denied_request_counts_in_none() {
+    let Some(server) = Server::start(&[]) else { return };
+    for algorithm in ["", "fixed", "sliding", "log"] {
+        let set = set(&format!("{algorithm} 3/3650day"), &format!("{algorithm} 2/3650day"));
+        let processes = [process(&server, set.clone()).await, process(&server, set).await];
+        let requests =
+            [("ada", 200), ("ada", 200), ("ada", 429), ("ada", 429), ("bob", 200), ("bob", 429)];
+        for ((user, status), rules) in requests.into_iter().zip(processes.iter().cycle()) {
+            assert_eq!(send(rules, user).await.status(), status, "{algorithm} {user}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn new_rules_apply_with_their_headers_and_give_no_second_burst() {
+    let Some(server) = Server::start(&[]) else { return };
+    let rules = process(&server, set("99/h", "1/h")).await;
+    assert_eq!(send(&rules, "ada").await.status(), 200);
+    assert!(rules.reconfigure(set("1/1500ns", "9/h")).is_err());
+    assert_eq!(send(&rules, "ada").await.status(), 429);
+    rules.reconfigure(set("99/h", "2/h")).unwrap();
+    for status in [200, 429] {
+        let response = send(&rules, "ada").await;
+        assert_eq!(response.status(), status);
+        assert_eq!(response.headers()["ratelimit-policy"], "\"each: user\";q=2;w=3600");
+    }
+}
+
+#[tokio::test]
+async fn rules_that_count_nothing_need_no_redis() {
+    let Some(mut server) = Server::start(&[]) else { return };
+    let rules = process(&server, set("unlimited", "unlimited")).await;
+    server.kill();
+    assert_eq!(send(&rules, "ada").await.status(), 200);
+}
+
+#[tokio::test]
+async fn observers_see_one_decision_per_rule_and_request() {
+    let Some(server) = Server::start(&[]) else { return };
+    let redis = connect(&server).await;
+    let (sender, outcomes) = mpsc::channel();
+    let observe = move |event: &LimiterEvent<'_>| sender.send(event.outcome()).unwrap();
+    let local = Rules::new(set("1/h", "1/h"), {
+        let observe = observe.clone();
+        move |rule| RateLimiter::builder(rule.plan()).observer(observe.clone()).build()
+    });
+    let shared = Rules::new(set("1/h", "1/h"), move |rule| {
+        SharedLimiter::builder("api", rule.plan()).observer(observe.clone()).build(&redis)
+    });
+    for rules in [local.unwrap(), shared.unwrap()] {
+        for expected in ["allowed", "denied"] {
+            send(&rules, "ada").await;
+            assert_eq!(outcomes.try_iter().collect::<Vec<_>>(), [expected; 2]);
+        }
+    }
+}
