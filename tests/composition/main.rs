@@ -8,6 +8,7 @@
 mod bad_clients;
 mod bad_servers;
 mod clocks;
+mod defaults;
 mod loads;
 mod network;
 mod observers;

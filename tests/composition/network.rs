@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 use tower::util::BoxCloneSyncService;
 use tower::{Layer, ServiceExt, service_fn};
 use voussoir::balance::{Algorithm, Backend, Balancer};
-use voussoir::breaker::{Backoff, CircuitBreaker, Hedge, Policy, Retry};
+use voussoir::breaker::{Backoff, CircuitBreaker, Hedge, Policy, PolicyBuilder, Retry};
 use voussoir::tower::{Balanced, Layered, PolicyLayer, ReplayBody, RequestError};
 
 use crate::service::{MS, SECOND};
@@ -33,6 +33,7 @@ pub(crate) enum Condition {
     Slow(u32),
     Refuses,
     BreaksBodies,
+    BreaksHalfOfBodies,
     FailsInTrailers,
 }
 
@@ -48,6 +49,13 @@ pub(crate) struct Network {
 
 impl Network {
     pub(crate) fn new(servers: usize, algorithm: Algorithm, hedges: bool) -> Self {
+        let policy = Policy::builder().attempt_timeout(SECOND);
+        let policy = if hedges { policy.hedge(Hedge::new(30 * MS)) } else { policy };
+        Self::with_policy(servers, algorithm, policy)
+    }
+
+    /// Adds retries and a breaker to the policy.
+    pub(crate) fn with_policy(servers: usize, algorithm: Algorithm, policy: PolicyBuilder) -> Self {
         let conditions = Arc::new(Mutex::new(vec![Condition::Well; servers]));
         let backends = (0..servers).map(|index| {
             let conditions = Arc::clone(&conditions);
@@ -56,12 +64,8 @@ impl Network {
             Backend::new(index.to_string(), Server::new(server))
         });
         let balancer = Balancer::builder(algorithm).backends(backends).build().unwrap();
-        let policy = Policy::builder()
-            .attempt_timeout(SECOND)
-            .retry(Retry::new(Backoff::exponential(50 * MS).jitter()))
-            .breaker(CircuitBreaker::builder());
-        let policy =
-            if hedges { policy.hedge(Hedge::new(30 * MS)) } else { policy }.build().unwrap();
+        let retry = Retry::new(Backoff::exponential(50 * MS).jitter());
+        let policy = policy.retry(retry).breaker(CircuitBreaker::builder()).build().unwrap();
         let breaker = policy.breaker().unwrap().clone();
         let client =
             PolicyLayer::new(policy).timeout_header(TIMEOUT).layer(Balanced::new(balancer.clone()));
@@ -145,7 +149,8 @@ async fn serve(
         return status(504);
     }
     sleep(needed * MS).await;
-    let breaks = condition == Condition::BreaksBodies;
+    let breaks = condition == Condition::BreaksBodies
+        || (condition == Condition::BreaksHalfOfBodies && fastrand::bool());
     Ok(Response::new(match condition {
         Condition::FailsInTrailers => {
             let trailers =

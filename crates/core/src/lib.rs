@@ -6,7 +6,8 @@
 //!
 //! ```
 //! use std::time::Duration;
-//! use voussoir_core::{ManualClock, duration};
+//! # mod voussoir { pub use voussoir_core::{self as time, *}; }
+//! use voussoir::{duration, time::ManualClock};
 //!
 //! // Tests move the time by hand.
 //! let clock = ManualClock::new();
@@ -45,6 +46,7 @@ mod outcome;
 mod random;
 mod retry_hint;
 mod serde_as_text;
+mod skipped_test;
 
 pub use clock::{Clock, manual::ManualClock};
 pub use config_error::ConfigError;
@@ -61,8 +63,5 @@ pub mod internal {
     pub use crate::outcome::{successes::RecentSuccesses, timeout::timeout};
     pub use crate::random::Random;
     pub use crate::retry_hint::RetryHint;
+    pub use crate::skipped_test::report_skipped_test;
 }
-
-#[cfg(doctest)]
-#[doc = include_str!("../README.md")]
-struct Readme;

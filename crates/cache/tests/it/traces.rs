@@ -206,7 +206,9 @@ fn policies_keep_their_hit_ratios_on_recorded_traces() {
     const SERVICES: [&str; 5] = ["oltp", "orm-busy", "scarab-recs", "w106", "web07"];
     let recorded = recorded();
     if recorded.len() != 13 {
-        return eprintln!("skipped, because VOUSSOIR_TRACES does not name the 13 traces");
+        return voussoir_core::internal::report_skipped_test(
+            "VOUSSOIR_TRACES does not name the 13 traces",
+        );
     }
     for (policy, only_services, least) in [
         (EvictionPolicy::S3Fifo, false, 45.4),

@@ -22,7 +22,7 @@ fn browser() -> Option<PathBuf> {
 async fn a_browser_shows_live_figures_of_every_upstream() {
     let Some(browser) = browser() else {
         assert!(std::env::var_os("CI").is_none(), "CI needs chromium for this test");
-        println!("skipped: no chromium");
+        voussoir_core::internal::report_skipped_test("chromium is missing");
         return;
     };
     let mut config = Config { listen: ([127, 0, 0, 1], 0).into(), ..Config::default() };

@@ -55,7 +55,7 @@ impl Proxy {
             command.args(arguments.split(' ')).arg(folder.path()).stderr(Stdio::null()).spawn();
         let Ok(process) = process else {
             assert!(env::var_os("CI").is_none(), "{program} is not installed");
-            eprintln!("skipped, because {program} is not installed");
+            voussoir_core::internal::report_skipped_test(&format!("{program} is missing"));
             return None;
         };
         let mut proxy = Self { address, process, _folder: folder };

@@ -1,0 +1,11 @@
+//! A note for tests that need a program or a file that is missing.
+
+use std::io::{Write, stderr};
+use std::thread;
+
+/// Prints the name of the running test, and why it checks nothing.
+pub fn report_skipped_test(reason: &str) {
+    let line = format!("SKIPPED {}: {reason}\n", thread::current().name().unwrap_or("a test"));
+    // `cargo test` hides the output of `eprintln!` if a test passes.
+    _ = stderr().write_all(line.as_bytes());
+}

@@ -1,0 +1,88 @@
+//! The figures of the guide's page "What can go wrong" for the default timeouts. `--nocapture` prints them.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+use voussoir::balance::Algorithm;
+use voussoir::breaker::Policy;
+
+use crate::network::{Condition, Network, get};
+use crate::service::{MS, SECOND};
+
+fn network() -> Network {
+    fastrand::seed(1);
+    Network::with_policy(3, Algorithm::LeastConnections, Policy::builder())
+}
+
+#[derive(Debug)]
+struct Minute {
+    failed: usize,
+    /// Successes that took more than 100 ms.
+    delayed: usize,
+    slowest: Duration,
+}
+
+/// Sends 6,000 requests in the first minute in which one of three servers is in this condition.
+async fn first_minute(condition: Condition) -> Minute {
+    let network = network();
+    network.load(2).await.await;
+    network.set(1, condition);
+    let mut times = network.load(60).await.await;
+    times.retain(|time| *time != Duration::MAX);
+    let minute = Minute {
+        failed: 6_000 - times.len(),
+        delayed: times.iter().filter(|time| **time > 100 * MS).count(),
+        slowest: times.into_iter().max().unwrap(),
+    };
+    println!("{condition:?}: {minute:?}");
+    minute
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_server_that_is_down_fails_no_request() {
+    for condition in [Condition::Dead, Condition::Fails, Condition::Refuses] {
+        let minute = first_minute(condition).await;
+        assert_eq!((minute.failed, minute.delayed), (0, 0));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_hang_delays_few_requests_by_ten_seconds() {
+    let minute = first_minute(Condition::Hangs).await;
+    assert_eq!((minute.failed, minute.slowest.as_secs()), (0, 10));
+    assert!(minute.delayed <= 30);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_server_gets_few_requests() {
+    let minute = first_minute(Condition::Slow(300)).await;
+    assert!(minute.failed == 0 && minute.delayed <= 300);
+}
+
+#[tokio::test(start_paused = true)]
+async fn broken_bodies_fail_until_the_server_is_ejected() {
+    assert!((1..=30).contains(&first_minute(Condition::BreaksBodies).await.failed));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_server_that_breaks_half_of_its_bodies_is_avoided() {
+    assert!((1..=120).contains(&first_minute(Condition::BreaksHalfOfBodies).await.failed));
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_timeout_ends_a_slow_body() {
+    assert_eq!(network().time(get("/stream")).await.as_secs(), 60);
+}
+
+#[tokio::test(start_paused = true)]
+async fn requests_fail_at_once_after_all_servers_have_hung() {
+    let network = network();
+    network.set(3, Condition::Hangs);
+    drop(network.load(11).await);
+    let start = Instant::now();
+    let error = network.clone().send(get("/")).await.unwrap_err();
+    assert!(
+        start.elapsed().is_zero() && error.retry_after().is_some_and(|wait| wait <= 10 * SECOND),
+        "{error:?}"
+    );
+}
