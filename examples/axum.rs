@@ -1,74 +1,40 @@
-//! An HTTP service with limits for each API key, a cached lookup, and a protected outgoing call.
+//! An HTTP service with a limit for each account, a cached lookup, and retries.
 //!
 //! ```sh
-//! cargo run --features axum,cache --example axum
-//! curl -i -H 'x-api-key: ada' http://127.0.0.1:3000/users/7
+//! cargo run --features axum --example axum
+//! curl -w '%{http_code}\n' -H 'x-api-key: secret' 'http://127.0.0.1:3000/users/[1-4]'
 //! ```
 
-use std::time::Duration;
-
-use axum::extract::{Path, State};
-use axum::http::{StatusCode, request::Parts};
-use axum::{Router, routing::get};
-use voussoir::breaker::{Backoff, CircuitBreaker, Policy, Retry};
-use voussoir::cache::Cache;
-use voussoir::ratelimit::{Plan, RateLimiter, TokenBucket};
-use voussoir::tower::RateLimitLayer;
-
-#[derive(Clone)]
-struct App {
-    users: Cache<u32, String>,
-    database: Policy,
-}
+use axum::{Router, extract::Path, http::StatusCode, routing::get};
+use std::{collections::HashMap, time::Duration};
+use voussoir::breaker::{Backoff, Policy, Retry};
+use voussoir::ratelimit::{RateLimiter, TokenBucket};
+use voussoir::{cache::Cache, tower::RateLimitLayer};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    // Each account may send 5 requests per second, or 50 with the plan "pro".
-    let limiter = RateLimiter::builder(Plan::new("free", TokenBucket::per_second(5)))
-        .plan(Plan::new("pro", TokenBucket::per_second(50)))
-        .build()?;
-    let limits = RateLimitLayer::by_key(limiter, |request| Some(account(request)?.id.into()))
-        .plan(|request| Some(account(request)?.plan));
+    // Each account may send 3 requests per minute. Unknown API keys get status 401.
+    let accounts = HashMap::from([("secret", "ada")]);
+    let limiter = RateLimiter::new(TokenBucket::per_minute(3));
+    let limit = RateLimitLayer::by_key(limiter, move |request| {
+        let key = request.headers.get("x-api-key")?.to_str().ok()?;
+        accounts.get(key).map(|&account| account.into())
+    });
+
+    // Requests for the same user share one query, which gets up to 3 attempts.
+    let users = Cache::<u32, String>::builder(10_000).ttl(Duration::from_secs(60)).build()?;
     let backoff = Backoff::exponential(Duration::from_millis(50)).jitter();
-    let app = App {
-        users: Cache::builder(10_000).ttl(Duration::from_secs(60)).build()?,
-        database: Policy::builder()
-            .timeout(Duration::from_secs(2))
-            .retry(Retry::new(backoff).max_attempts(3).idempotent())
-            .breaker(CircuitBreaker::builder())
-            .build()?,
+    let database = Policy::builder().retry(Retry::new(backoff).idempotent()).build()?;
+    let user = move |Path(id): Path<u32>| async move {
+        let load = |id| async move { database.call_async(|_attempt| query(id)).await };
+        users.get_or_load_async(&id, load).await.or(Err(StatusCode::SERVICE_UNAVAILABLE))
     };
-    let router = Router::new().route("/users/{id}", get(user)).with_state(app).layer(limits);
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:3000").await?;
-    println!("ready on http://{}", listener.local_addr()?);
-    Ok(axum::serve(listener, router).await?)
+
+    let app = Router::new().route("/users/{id}", get(user)).layer(limit);
+    Ok(axum::serve(tokio::net::TcpListener::bind("127.0.0.1:3000").await?, app).await?)
 }
 
-struct Account {
-    id: &'static str,
-    plan: &'static str,
-}
-
-/// Stands for your table of API keys. Requests with other keys get status 401.
-fn account(request: &Parts) -> Option<Account> {
-    match request.headers.get("x-api-key")?.as_bytes() {
-        b"ada" => Some(Account { id: "1", plan: "pro" }),
-        b"bob" => Some(Account { id: "2", plan: "free" }),
-        _ => None,
-    }
-}
-
-async fn user(State(app): State<App>, Path(id): Path<u32>) -> Result<String, StatusCode> {
-    // However many requests need a missing user, one of them asks the database.
-    let load = |id| async move { app.database.call_async(|_| ask_database(id)).await };
-    let user = app.users.get_or_load_async(&id, load).await;
-    user.map_err(|error| {
-        eprintln!("cannot load user {id}: {error}"); // the reason is for your log, not for clients
-        StatusCode::SERVICE_UNAVAILABLE
-    })
-}
-
-async fn ask_database(id: u32) -> Result<String, std::io::Error> {
-    tokio::time::sleep(Duration::from_millis(5)).await; // stands for a query
-    Ok(format!("user {id}\n"))
+async fn query(id: u32) -> std::io::Result<String> {
+    tokio::time::sleep(Duration::from_millis(5)).await; // stands for your database
+    Ok(format!("user {id} "))
 }

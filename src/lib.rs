@@ -17,8 +17,16 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! Each module needs the feature of the same name, for example
-//! `cargo add voussoir --features ratelimit,breaker`.
+//! **Start with the [guide].** It has a complete program for each task, [ten designs](guide::ten_designs) of whole
+//! systems, and a list of [what can go wrong](guide::what_can_go_wrong). If you know governor, moka, or backon, read
+//! [their calls and ours side by side](_documentation::coming_from).
+//!
+//! voussoir is not on crates.io yet. Clone the repository next to your project. Each module needs the feature of the
+//! same name:
+//!
+//! ```toml
+//! voussoir = { path = "../voussoir", features = ["ratelimit", "breaker"] }
+//! ```
 //!
 //! # Which module?
 //!
@@ -106,6 +114,7 @@ pub mod _documentation {
     #[cfg(all(feature = "full", feature = "axum"))]
     #[doc = include_str!("../docs/COMING_FROM.md")]
     pub mod coming_from {}
+    #[cfg_attr(all(feature = "full", feature = "axum"), doc = include_str!("rustdoc-links.txt"))]
     #[doc = include_str!("../docs/COMPARE.md")]
     pub mod comparison {}
     #[doc = include_str!("../docs/DESIGN.md")]
@@ -114,6 +123,5 @@ pub mod _documentation {
     pub mod glossary {}
 }
 
-#[cfg(all(doctest, feature = "full"))]
-#[doc = include_str!("../README.md")]
-struct Readme;
+#[cfg(all(doctest, feature = "full", feature = "axum"))]
+mod readmes;

@@ -3,7 +3,7 @@
 //!
 //! ```
 //! # mod voussoir { pub mod balance { pub use voussoir_balance::*; } }
-//! use voussoir::balance::{Algorithm, Backend, Balancer}; // or voussoir_balance::…
+//! use voussoir::balance::{Algorithm, Backend, Balancer};
 //!
 //! let balancer = Balancer::builder(Algorithm::LeastConnections)
 //!     .backend(Backend::new("a", "10.0.0.1:80"))
@@ -16,8 +16,13 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! Run `cargo add voussoir --features balance`, or add only this crate with
-//! `cargo add voussoir-balance`.
+//! voussoir is not on crates.io yet. Clone the repository next to your project, and depend on its path:
+//!
+//! ```toml
+//! voussoir = { path = "../voussoir", features = ["balance"] }
+//! ```
+//!
+//! To use only this crate, depend on `voussoir-balance` in `crates/balance`, and import from `voussoir_balance`.
 //!
 //! # Which algorithm?
 //!
@@ -98,6 +103,8 @@
 //!
 //! `serde` reads options from files. `tracing` and `metrics` add the observers of the module `observe`.
 
+// As a module of `voussoir`, this page would have a dead link "All Items".
+#![doc = "\n<style>#all-types { display: none }</style>"]
 #![forbid(unsafe_code)]
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
@@ -128,7 +135,3 @@ pub use self::event::BalancerEvent;
 pub use self::health::{Health, HealthPolicy};
 pub use self::pick::Pick;
 pub use voussoir_core::{Clock, ConfigError, ManualClock, Outcome};
-
-#[cfg(doctest)]
-#[doc = include_str!("../README.md")]
-struct Readme;

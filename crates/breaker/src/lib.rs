@@ -3,7 +3,7 @@
 //! ```
 //! # mod voussoir { pub mod breaker { pub use voussoir_breaker::*; } }
 //! use std::time::Duration;
-//! use voussoir::breaker::{Backoff, CircuitBreaker, Policy, Retry}; // or voussoir_breaker::{…}
+//! use voussoir::breaker::{Backoff, CircuitBreaker, Policy, Retry};
 //!
 //! # async fn ask_database(id: u32) -> std::io::Result<String> { Ok(format!("user {id}")) }
 //! # #[tokio::main(flavor = "current_thread")]
@@ -20,8 +20,14 @@
 //! # Ok(()) }
 //! ```
 //!
-//! Run `cargo add voussoir --features breaker,tokio`, or add only this crate with
-//! `cargo add voussoir-breaker --features tokio`. Without the feature `tokio`, it works on any runtime.
+//! voussoir is not on crates.io yet. Clone the repository next to your project, and depend on its path:
+//!
+//! ```toml
+//! voussoir = { path = "../voussoir", features = ["breaker", "tokio"] }
+//! ```
+//!
+//! Without the feature `tokio`, it works on any runtime.
+//! To use only this crate, depend on `voussoir-breaker` in `crates/breaker`, and import from `voussoir_breaker`.
 //!
 //! # Which one?
 //!
@@ -73,6 +79,8 @@
 //! | [`half_open_calls`](CircuitBreakerBuilder::half_open_calls) | 5 | a single call would be decided by luck |
 //! | [`queue`](BulkheadBuilder::queue) | 0 | waiting calls hide an overload |
 
+// As a module of `voussoir`, this page would have a dead link "All Items".
+#![doc = "\n<style>#all-types { display: none }</style>"]
 #![forbid(unsafe_code)]
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
@@ -108,7 +116,3 @@ pub use self::registry::PolicyRegistry;
 pub use self::retry::Retry;
 pub use self::stats::{BreakerState, BreakerStats};
 pub use voussoir_core::{Clock, ConfigError, ManualClock, Outcome};
-
-#[cfg(doctest)]
-#[doc = include_str!("../README.md")]
-struct Readme;

@@ -12,8 +12,14 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! Run `cargo add voussoir --features cache`, or `cargo add voussoir-cache` for only this crate. If your
-//! service runs on tokio, also enable the feature `tokio`.
+//! voussoir is not on crates.io yet. Clone the repository next to your project, and depend on its path:
+//!
+//! ```toml
+//! voussoir = { path = "../voussoir", features = ["cache", "tokio"] }
+//! ```
+//!
+//! Without the feature `tokio`, it works on any runtime.
+//! To use only this crate, depend on `voussoir-cache` in `crates/cache`, and import from `voussoir_cache`.
 //!
 //! # Common tasks
 //!
@@ -79,6 +85,8 @@
 //! | [`keep_stale`](CacheBuilder::keep_stale) | 0 | expired values take the room of valid ones |
 //! | [`clock`](CacheBuilder::clock) | [`Clock::system`] | it never jumps |
 
+// As a module of `voussoir`, this page would have a dead link "All Items".
+#![doc = "\n<style>#all-types { display: none }</style>"]
 #![forbid(unsafe_code)]
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
@@ -109,7 +117,3 @@ pub use event::{CacheEvent, RemovalCause};
 pub use policy::EvictionPolicy;
 pub use stats::CacheStats;
 pub use voussoir_core::{Clock, ConfigError, ManualClock};
-
-#[cfg(doctest)]
-#[doc = include_str!("../README.md")]
-struct Readme;

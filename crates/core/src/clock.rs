@@ -16,7 +16,8 @@ use manual::ManualClock;
 ///
 /// ```
 /// use std::time::Duration;
-/// use voussoir_core::Clock;
+/// # mod voussoir { pub use voussoir_core::{self as time, *}; }
+/// use voussoir::time::Clock;
 ///
 /// # #[tokio::main(flavor = "current_thread")] async fn main() {
 /// let clock = Clock::system();
@@ -87,7 +88,8 @@ impl Clock {
     /// by at least `time`.
     ///
     /// ```
-    /// use voussoir_core::{Clock, Nanos};
+    /// # mod voussoir { pub use voussoir_core::{self as time, *}; }
+    /// use voussoir::time::{Clock, Nanos};
     ///
     /// // A clock that runs 60 times as fast.
     /// let start = tokio::time::Instant::now();

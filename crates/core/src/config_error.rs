@@ -6,7 +6,8 @@ use thiserror::Error;
 /// The error for an option with an invalid value, or for invalid text.
 ///
 /// ```
-/// use voussoir_core::ConfigError;
+/// # mod voussoir { pub use voussoir_core::{self as time, *}; }
+/// use voussoir::ConfigError;
 ///
 /// let error = ConfigError::new("max_keys", 0, "1 or more");
 /// assert_eq!(error.to_string(), "invalid max_keys 0: expected 1 or more");

@@ -5,7 +5,8 @@
 //!
 //! ```
 //! use std::time::Duration;
-//! use voussoir_core::duration;
+//! # mod voussoir { pub use voussoir_core::{self as time, *}; }
+//! use voussoir::duration;
 //!
 //! assert_eq!(duration::parse("1m30s")?, Duration::from_secs(90));
 //! assert_eq!(duration::parse("1.5 s")?, Duration::from_millis(1500));

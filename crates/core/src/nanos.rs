@@ -12,7 +12,8 @@ use crate::duration;
 ///
 /// ```
 /// use std::time::Duration;
-/// use voussoir_core::Nanos;
+/// # mod voussoir { pub use voussoir_core::{self as time, *}; }
+/// use voussoir::time::Nanos;
 ///
 /// let start = Nanos::from_secs(10);
 /// let end = start.saturating_add(Duration::from_millis(1500));

@@ -9,7 +9,7 @@ pub(crate) mod timeout;
 /// Pass it to the `finish` method of a circuit breaker's permit, or of a load balancer's pick. Policies and layers
 /// choose it for you:
 ///
-/// | What happened to a call | Outcome | Counts against the server |
+/// | End of a call | Outcome | Counts against the server |
 /// |---|---|---|
 /// | the response is complete, or the client left after its head | `Success` | no |
 /// | the body still runs after 5 s | `Success`, and later `Failure` if it breaks off | only the failure |

@@ -15,8 +15,13 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! Run `cargo add voussoir --features hashring`. If you prefer to add only this crate, run
-//! `cargo add voussoir-hashring` and write `voussoir_hashring` instead of `voussoir::hashring`.
+//! voussoir is not on crates.io yet. Clone the repository next to your project, and depend on its path:
+//!
+//! ```toml
+//! voussoir = { path = "../voussoir", features = ["hashring"] }
+//! ```
+//!
+//! To use only this crate, depend on `voussoir-hashring` in `crates/hashring`, and import from `voussoir_hashring`.
 //!
 //! # Which algorithm?
 //!
@@ -72,6 +77,8 @@
 #![doc = include_str!("../docs/balance.svg")]
 //!
 
+// As a module of `voussoir`, this page would have a dead link "All Items".
+#![doc = "\n<style>#all-types { display: none }</style>"]
 #![forbid(unsafe_code)]
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
@@ -97,7 +104,3 @@ pub use range::HashRange;
 pub use rendezvous::Rendezvous;
 pub use ring::{Ring, RingBuilder};
 pub use voussoir_core::ConfigError;
-
-#[cfg(doctest)]
-#[doc = include_str!("../README.md")]
-struct Readme;

@@ -1,7 +1,3 @@
-mod builder;
-mod change;
-mod diff;
-
 use voussoir_core::ConfigError;
 
 use crate::candidates::Candidates;
@@ -127,3 +123,8 @@ impl PartialEq for Ring {
 }
 
 impl Eq for Ring {}
+
+// Declared last, so that the page of the type begins with the methods of this file.
+mod builder;
+mod change;
+mod diff;

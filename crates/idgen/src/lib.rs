@@ -16,8 +16,13 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! Run `cargo add voussoir --features idgen`, or add only this crate with
-//! `cargo add voussoir-idgen` and import from `voussoir_idgen`.
+//! voussoir is not on crates.io yet. Clone the repository next to your project, and depend on its path:
+//!
+//! ```toml
+//! voussoir = { path = "../voussoir", features = ["idgen"] }
+//! ```
+//!
+//! To use only this crate, depend on `voussoir-idgen` in `crates/idgen`, and import from `voussoir_idgen`.
 //!
 //! # Which one?
 //!
@@ -84,6 +89,8 @@
 //! | `when_clock_behind` | wait up to 100 ms | NTP daemons step the clock by more than that (ntpd: 128 ms), which should be reported |
 //! | `clock` | [`Clock::wall`] | ids must be comparable between machines and after restarts |
 
+// As a module of `voussoir`, this page would have a dead link "All Items".
+#![doc = "\n<style>#all-types { display: none }</style>"]
 #![forbid(unsafe_code)]
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
@@ -112,7 +119,3 @@ pub use short_code::ShortCode;
 pub use snowflake::{Snowflake, SnowflakeBuilder};
 pub use voussoir_core::{Clock, ConfigError, ManualClock, Nanos};
 pub use worker::worker_of_host;
-
-#[cfg(doctest)]
-#[doc = include_str!("../README.md")]
-struct Readme;

@@ -1,6 +1,3 @@
-mod codec;
-mod error;
-
 use std::cmp::Ordering;
 use std::mem;
 
@@ -255,3 +252,7 @@ impl<V: Clone + PartialEq, A: Ord + Clone> Version for DvvSet<V, A> {
         self.sync(other);
     }
 }
+
+// Declared last, so that the page of the type begins with the methods of this file.
+mod codec;
+mod error;

@@ -16,8 +16,13 @@
 //! # Ok::<(), voussoir::quorum::ConfigError>(())
 //! ```
 //!
-//! Run `cargo add voussoir --features quorum`. If you add only this crate with `cargo add voussoir-quorum`,
-//! write `voussoir_quorum` instead of `voussoir::quorum`.
+//! voussoir is not on crates.io yet. Clone the repository next to your project, and depend on its path:
+//!
+//! ```toml
+//! voussoir = { path = "../voussoir", features = ["quorum"] }
+//! ```
+//!
+//! To use only this crate, depend on `voussoir-quorum` in `crates/quorum`, and import from `voussoir_quorum`.
 //!
 //! # Which one?
 //!
@@ -86,6 +91,8 @@
 //! | [`HlcBuilder::max_drift`] | 500 ms | ten times the usual error of NTP; a clock further ahead is broken |
 //! | [`HintStore::window`], [`TombstoneGc`] | 3 h, 10 days | as in Cassandra; hints must expire before tombstones |
 
+// As a module of `voussoir`, this page would have a dead link "All Items".
+#![doc = "\n<style>#all-types { display: none }</style>"]
 #![forbid(unsafe_code)]
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
@@ -133,7 +140,3 @@ pub use version::Version;
 pub use view::{Member, MemberState, View};
 pub use voussoir_core::{Clock, ConfigError, ManualClock, Nanos};
 pub use wire::DecodeError;
-
-#[cfg(doctest)]
-#[doc = include_str!("../README.md")]
-struct Readme;

@@ -1,6 +1,3 @@
-mod analysis;
-mod intersection;
-
 use std::fmt;
 use std::sync::Arc;
 
@@ -251,3 +248,7 @@ impl fmt::Debug for QuorumRule {
         fmt::Display::fmt(self, f)
     }
 }
+
+// Declared last, so that the page of the type begins with the methods of this file.
+mod analysis;
+mod intersection;

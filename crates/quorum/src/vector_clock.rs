@@ -1,5 +1,3 @@
-pub(crate) mod codec;
-
 use std::borrow::Borrow;
 use std::cmp::Ordering;
 use std::fmt;
@@ -228,3 +226,6 @@ impl<A: fmt::Debug> fmt::Debug for VectorClock<A> {
         f.debug_map().entries(self.dots.iter().map(|dot| (&dot.actor, dot.counter))).finish()
     }
 }
+
+// Declared last, so that the page of the type begins with the methods of this file.
+pub(crate) mod codec;

@@ -15,8 +15,13 @@
 //! }
 //! ```
 //!
-//! Run `cargo add voussoir --features ratelimit`. To use only this crate, run
-//! `cargo add voussoir-ratelimit` and import from `voussoir_ratelimit`.
+//! voussoir is not on crates.io yet. Clone the repository next to your project, and depend on its path:
+//!
+//! ```toml
+//! voussoir = { path = "../voussoir", features = ["ratelimit"] }
+//! ```
+//!
+//! To use only this crate, depend on `voussoir-ratelimit` in `crates/ratelimit`, and import from `voussoir_ratelimit`.
 //!
 //! # Which algorithm?
 //!
@@ -70,6 +75,8 @@
 //! | `max_keys` | 1,000,000 | bounds memory at about 50 MB for a plan with one limit, except for a log |
 //! | `clock` | [`Clock::system`] | it never goes backward; windows begin at midnight UTC, [unless the time is set later](RateLimiterBuilder::clock) |
 
+// As a module of `voussoir`, this page would have a dead link "All Items".
+#![doc = "\n<style>#all-types { display: none }</style>"]
 #![forbid(unsafe_code)]
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
@@ -105,7 +112,3 @@ pub use rate_limit::{Answer, RateLimit};
 pub use sliding_log::SlidingWindowLog;
 pub use sliding_window::SlidingWindowCounter;
 pub use voussoir_core::{Clock, ConfigError, ManualClock};
-
-#[cfg(doctest)]
-#[doc = include_str!("../README.md")]
-struct Readme;

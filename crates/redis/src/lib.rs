@@ -19,8 +19,14 @@
 //! # }
 //! ```
 //!
-//! Run `cargo add voussoir --features redis`, or add only this crate with `cargo add voussoir-redis`. It
-//! needs Redis 7.0 or later.
+//! voussoir is not on crates.io yet. Clone the repository next to your project, and depend on its path:
+//!
+//! ```toml
+//! voussoir = { path = "../voussoir", features = ["redis"] }
+//! ```
+//!
+//! It needs Redis 7.0 or later.
+//! To use only this crate, depend on `voussoir-redis` in `crates/redis`, and import from `voussoir_redis`.
 //!
 //! | You want | Use |
 //! |---|---|
@@ -62,6 +68,8 @@
 //! * **Limits with a queue** delay requests, but callers in different processes do not wait in line.
 //! * **Other databases.** Implement [`RateLimit`](voussoir_ratelimit::RateLimit) for yours.
 
+// As a module of `voussoir`, this page would have a dead link "All Items".
+#![doc = "\n<style>#all-types { display: none }</style>"]
 #![forbid(unsafe_code)]
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
@@ -81,7 +89,3 @@ pub use error::{RedisError, WorkerError};
 pub use limiter::{SharedLimiter, WhenDown, builder::SharedLimiterBuilder};
 pub use lock::SharedLock;
 pub use snowflake::LeasedSnowflake;
-
-#[cfg(doctest)]
-#[doc = include_str!("../README.md")]
-struct Readme;

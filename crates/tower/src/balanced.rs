@@ -39,7 +39,7 @@ use crate::tracked_body::TrackedBody;
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// # type Body = http_body_util::Full<bytes::Bytes>;
 /// # let client = tower::service_fn(|_: Request<ReplayBody<Body>>| async { Ok::<_, std::io::Error>(http::Response::new(())) });
-/// // `client` is a `ReqwestService`, or a client of hyper. Each backend puts its address into the request.
+/// // `client` is a `ReqwestService`, or a client of hyper. Each backend sets its address.
 /// let backends = ["10.0.0.1:80", "10.0.0.2:80", "10.0.0.3:80"].map(|address| {
 ///     let service = client.clone().map_request(move |mut request: Request<ReplayBody<Body>>| {
 ///         let mut uri = request.uri().clone().into_parts();

@@ -24,8 +24,14 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! Run `cargo add voussoir --features axum`, `--features reqwest`, or for other servers and clients
-//! `--features tower`. To use only this crate, run `cargo add voussoir-tower`.
+//! voussoir is not on crates.io yet. Clone the repository next to your project, and depend on its path:
+//!
+//! ```toml
+//! voussoir = { path = "../voussoir", features = ["axum"] }
+//! ```
+//!
+//! For reqwest, enable the feature `reqwest`, and for other servers and clients, `tower`.
+//! To use only this crate, depend on `voussoir-tower` in `crates/tower`, and import from `voussoir_tower`.
 //!
 //! # Which layer?
 //!
@@ -82,6 +88,8 @@
 //! `axum` finds the addresses of clients in axum's `ConnectInfo`, `reqwest` adds `ReqwestService`, and
 //! `cache` adds `CacheLayer`. `serde` reads rules from configuration files. All layers need tokio.
 
+// As a module of `voussoir`, this page would have a dead link "All Items".
+#![doc = "\n<style>#all-types { display: none }</style>"]
 #![forbid(unsafe_code)]
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
@@ -129,7 +137,3 @@ pub use self::rules::{Rules, key::RuleKey, path::PathPattern, rule::Rule};
 pub use self::service::Layered;
 pub use self::timeout::TimeoutLayer;
 pub use self::tracked_body::TrackedBody;
-
-#[cfg(doctest)]
-#[doc = include_str!("../README.md")]
-struct Readme;

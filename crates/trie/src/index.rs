@@ -43,6 +43,45 @@ impl Index {
 }
 
 impl<B: AsRef<[u8]>> Index<B> {
+    /// Returns the strings that begin with `query`, best first.
+    #[inline]
+    pub fn complete<'a>(&'a self, query: &'a str) -> Completions<'a> {
+        let view = View { tree: self.tree(), fold: self.fold(), over: None };
+        Completions::new(view, query, Fuzzy::OFF)
+    }
+
+    /// Returns the strings that contain all words of `query` in any order, best first.
+    ///
+    /// A word is a run of letters and digits with their marks and joiners.
+    /// The last word of the query may be unfinished, unless
+    /// something else follows it. Typing errors are not tolerated. An index that was built without
+    /// [`terms`](crate::IndexBuilder::terms) finds nothing.
+    ///
+    /// ```
+    /// # mod voussoir { pub use voussoir_trie as trie; }
+    /// use voussoir::trie::Index;
+    ///
+    /// let mut builder = Index::builder().terms(true);
+    /// builder.add("cheap flights to oslo", 7)?;
+    /// builder.add("oslo opera", 3)?;
+    /// let index = builder.build()?;
+    /// let found: Vec<_> = index.search("oslo fli").map(|hit| hit.key()).collect();
+    /// assert_eq!(found, ["cheap flights to oslo"]);
+    /// # Ok::<(), voussoir::trie::BuildError>(())
+    /// ```
+    ///
+    /// Complexity: O(strings with the rarest complete word).
+    pub fn search<'a>(&'a self, query: &'a str) -> Search<'a> {
+        let view = View { tree: self.tree(), fold: self.fold(), over: None };
+        Search::new(view, self.terms(), query)
+    }
+
+    /// Finds a string exactly as it was added.
+    pub fn get(&self, text: &str) -> Option<Hit<'_>> {
+        let rank = self.tree().rank_of(&stored(self.fold(), text).ok()?)?;
+        Some(self.hit(rank))
+    }
+
     /// Opens the bytes of an index without copying them. Reads only the header.
     ///
     /// ```
@@ -103,12 +142,6 @@ impl<B: AsRef<[u8]>> Index<B> {
         self.as_bytes().len()
     }
 
-    /// Finds a string exactly as it was added.
-    pub fn get(&self, text: &str) -> Option<Hit<'_>> {
-        let rank = self.tree().rank_of(&stored(self.fold(), text).ok()?)?;
-        Some(self.hit(rank))
-    }
-
     /// Returns every string, in byte order of the keys.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = Hit<'_>> {
         (0..self.header.count).map(|rank| self.hit(rank))
@@ -118,39 +151,6 @@ impl<B: AsRef<[u8]>> Index<B> {
     pub fn count(&self, prefix: &str) -> usize {
         let key = self.fold().fold(prefix);
         self.tree().locate(key.as_bytes()).map_or(0, |place| place.ranks.len() as usize)
-    }
-
-    /// Returns the strings that begin with `query`, best first.
-    #[inline]
-    pub fn complete<'a>(&'a self, query: &'a str) -> Completions<'a> {
-        let view = View { tree: self.tree(), fold: self.fold(), over: None };
-        Completions::new(view, query, Fuzzy::OFF)
-    }
-
-    /// Returns the strings that contain all words of `query` in any order, best first.
-    ///
-    /// A word is a run of letters and digits with their marks and joiners.
-    /// The last word of the query may be unfinished, unless
-    /// something else follows it. Typing errors are not tolerated. An index that was built without
-    /// [`terms`](crate::IndexBuilder::terms) finds nothing.
-    ///
-    /// ```
-    /// # mod voussoir { pub use voussoir_trie as trie; }
-    /// use voussoir::trie::Index;
-    ///
-    /// let mut builder = Index::builder().terms(true);
-    /// builder.add("cheap flights to oslo", 7)?;
-    /// builder.add("oslo opera", 3)?;
-    /// let index = builder.build()?;
-    /// let found: Vec<_> = index.search("oslo fli").map(|hit| hit.key()).collect();
-    /// assert_eq!(found, ["cheap flights to oslo"]);
-    /// # Ok::<(), voussoir::trie::BuildError>(())
-    /// ```
-    ///
-    /// Complexity: O(strings with the rarest complete word).
-    pub fn search<'a>(&'a self, query: &'a str) -> Search<'a> {
-        let view = View { tree: self.tree(), fold: self.fold(), over: None };
-        Search::new(view, self.terms(), query)
     }
 
     #[inline]

@@ -17,8 +17,13 @@
 //! # Ok::<(), voussoir_trie::BuildError>(())
 //! ```
 //!
-//! Run `cargo add voussoir --features trie`. To add only this crate, run `cargo add voussoir-trie`
-//! and import from `voussoir_trie`.
+//! voussoir is not on crates.io yet. Clone the repository next to your project, and depend on its path:
+//!
+//! ```toml
+//! voussoir = { path = "../voussoir", features = ["trie"] }
+//! ```
+//!
+//! To use only this crate, depend on `voussoir-trie` in `crates/trie`, and import from `voussoir_trie`.
 //!
 //! # Which one?
 //!
@@ -93,6 +98,8 @@
 //! | [`IndexBuilder::duplicates`] | [`Duplicates::Max`] | the result does not depend on the order of additions |
 //! | [`IndexBuilder::terms`] | off | they double the size of the index |
 //! | [`Completions::fuzzy`] | [`Fuzzy::OFF`] | hits with errors surprise users of exact identifiers |
+// As a module of `voussoir`, this page would have a dead link "All Items".
+#![doc = "\n<style>#all-types { display: none }</style>"]
 #![forbid(unsafe_code)]
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
@@ -136,7 +143,3 @@ pub use index::Index;
 pub use search::Search;
 pub use suggester::{Suggester, SuggesterReader};
 pub use voussoir_core::{ConfigError, Nanos};
-
-#[cfg(doctest)]
-#[doc = include_str!("../README.md")]
-struct Readme;

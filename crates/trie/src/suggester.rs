@@ -1,7 +1,3 @@
-mod reader;
-mod state;
-mod swap;
-
 use std::fmt;
 use std::panic::RefUnwindSafe;
 use std::sync::Arc;
@@ -211,3 +207,8 @@ impl<B: AsRef<[u8]>> fmt::Debug for Suggester<B> {
         f.debug_tuple("Suggester").field(&self.reader()).finish()
     }
 }
+
+// Declared last, so that the page of the type begins with the methods of this file.
+mod reader;
+mod state;
+mod swap;

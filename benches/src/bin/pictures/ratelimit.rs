@@ -80,7 +80,7 @@ fn five() -> String {
     }
     let height = 60.0 + ROW * rows.len() as f64;
     let mut picture = Picture::new(height, &label);
-    picture.text(0.0, 16.0, "start", "10 requests per second: dark is allowed, light is denied");
+    picture.text(0.0, 16.0, "start", "10 requests per second: solid is allowed, faint is denied");
     picture.text(WIDTH, 16.0, "end", "most in any second");
     let x = |millis: u64| LEFT + millis as f64 / 10.0;
     for second in 0..=4 {

@@ -20,7 +20,8 @@ use crate::Nanos;
 ///
 /// ```
 /// use std::time::Duration;
-/// use voussoir_core::{Clock, ManualClock, Nanos};
+/// # mod voussoir { pub use voussoir_core::{self as time, *}; }
+/// use voussoir::time::{Clock, ManualClock, Nanos};
 ///
 /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), tokio::task::JoinError> {
 /// let manual = ManualClock::new();

@@ -29,7 +29,7 @@ use crate::refusal::RefusalReason;
 /// path = "/projects/{project}/*"
 /// headers = { x-plan = "free" }      # the request must have all of these
 /// attributes = { region = "eu" }     # the request must have all of these
-/// missing = "refuse"                 # requests without the key: "share" (default), "refuse", or "skip"
+/// missing = "refuse"                 # without the key: "share" (default), "refuse", or "skip"
 /// shadow = true                      # only report denials, default: false
 /// ```
 ///
