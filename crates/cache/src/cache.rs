@@ -2,7 +2,7 @@
 //! observer after it has released the lock.
 
 use std::borrow::Borrow;
-use std::hash::Hash;
+use std::hash::{BuildHasher, Hash, Hasher};
 use std::sync::Arc;
 
 use ahash::RandomState;
@@ -190,8 +190,11 @@ impl<K, V> Cache<K, V> {
         Self(Arc::new(Shared { shards, options, hasher: RandomState::new() }))
     }
 
+    #[expect(clippy::manual_hash_one, reason = "on nightly, it can differ for `T` and `Box<T>`")]
     pub(crate) fn hash(&self, key: &(impl Hash + ?Sized)) -> u64 {
-        self.0.hasher.hash_one(key)
+        let mut hasher = self.0.hasher.build_hasher();
+        key.hash(&mut hasher);
+        hasher.finish()
     }
 
     /// Locks the shard that the lowest bits of `hash` select, and tells it the time.

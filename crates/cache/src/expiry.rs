@@ -109,7 +109,8 @@ impl Lifetimes {
 
     pub(crate) fn postpone_refresh(&mut self, slot: usize) {
         if let Some(life) = self.slots.get_mut(slot) {
-            life.refresh_from = self.time.now().saturating_add(self.options.refresh_ahead / 4);
+            let pause_end = self.time.now().saturating_add(self.options.refresh_ahead / 4);
+            life.refresh_from = life.refresh_from.max(pause_end);
         }
     }
 

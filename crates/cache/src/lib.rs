@@ -103,6 +103,7 @@ mod load_table;
 mod maintenance;
 pub mod observe;
 mod policy;
+mod runtime;
 mod shard;
 mod shared_load;
 mod stats;

@@ -37,7 +37,7 @@ impl<K: Hash + Eq, V: Clone> Cache<K, V> {
     ///
     /// The closure may borrow, but its future must own its data, as for `tokio::spawn`. The future can run in the
     /// task of any caller, or in a tokio task of its own. So it needs its own span for log entries, and must not rely
-    /// on task-local values.
+    /// on task-local values. If the first caller uses tokio, its runtime must not pause while others wait.
     ///
     /// | Situation | Effect |
     /// |---|---|
@@ -46,6 +46,7 @@ impl<K: Hash + Eq, V: Clone> Cache<K, V> {
     /// | the load hangs | when its first caller has left, new callers begin a new load |
     /// | the key is written or removed meanwhile | the waiting callers get the loaded value, but it is not stored |
     /// | a thread loads the key with [`get_or_load`](Self::get_or_load) | both loads run; threads and tasks never wait for each other |
+    /// | two loads of a key succeed | the cache keeps the value of the one that began later |
     /// | two loads wait for each other | one of them usually gets [`LoadError::Recursive`]; otherwise, only a timeout ends them |
     ///
     /// # Errors
@@ -223,10 +224,10 @@ impl<K: Eq, V: Clone> RunningLoad<K, V> {
         // A value that is not stored stays here, so that it is dropped outside the lock.
         let mut new = Some(self.cache.new_value(&self.key, value.clone()));
         self.cache.write(self.id.hash, |shard, removals| {
-            if let Some(key) = shard.loads.remove(self.id)
+            if let Some(key) = shard.loads.finish(self.id)
                 && let Some(new) = new.take()
             {
-                shard.insert(self.id.hash, key, new, removals);
+                shard.store(self.id.hash, key, new, removals);
             }
         });
         self.result = Ok(());

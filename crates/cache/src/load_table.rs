@@ -80,12 +80,26 @@ impl<K, V> LoadTable<K, V> {
         Some(load.key)
     }
 
+    /// Like [`Self::remove`], but also discards the earlier loads of the key. Later ones may have read newer data.
+    pub(crate) fn finish(&mut self, id: LoadId) -> Option<K>
+    where
+        K: Eq,
+    {
+        let key = self.remove(id)?;
+        self.discard_where(id.hash, |load| load.id.number < id.number && load.key == key);
+        Some(key)
+    }
+
     pub(crate) fn discard<Q: Eq + ?Sized>(&mut self, hash: u64, key: &Q)
     where
         K: Borrow<Q>,
     {
+        self.discard_where(hash, |load| load.key.borrow() == key);
+    }
+
+    fn discard_where(&mut self, hash: u64, is_outdated: impl Fn(&Load<K, V>) -> bool) {
         while !self.loads.is_empty()
-            && let Ok(load) = self.loads.find_entry(spread(hash), |load| load.key.borrow() == key)
+            && let Ok(load) = self.loads.find_entry(spread(hash), &is_outdated)
         {
             load.remove();
         }

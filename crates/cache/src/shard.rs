@@ -116,6 +116,19 @@ impl<K, V> Shard<K, V> {
         K: Eq,
     {
         self.loads.discard(hash, &key);
+        self.store(hash, key, new, removals);
+    }
+
+    /// Like [`Self::insert`], but running loads may still replace the value.
+    pub(crate) fn store(
+        &mut self,
+        hash: u64,
+        key: K,
+        new: NewValue<V>,
+        removals: &mut Removals<K, V>,
+    ) where
+        K: Eq,
+    {
         let old_rank = self.find(hash, &key).map(|slot| {
             let rank = self.entries[slot].rank;
             self.remove_slot(slot, RemovalCause::Replaced, removals);

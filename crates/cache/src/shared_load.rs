@@ -16,6 +16,7 @@ use parking_lot::Mutex;
 use voussoir_core::Clock;
 
 use crate::error::{LoadError, SharedResult};
+use crate::runtime::Runtime;
 use crate::wakers::Wakers;
 
 /// The caller with this number moves the load into a tokio task, so that only its end wakes all callers.
@@ -31,7 +32,8 @@ pub(crate) struct SharedLoad<V> {
 
 struct Work<V> {
     future: BoxFuture<'static, SharedResult<V>>,
-    may_spawn: bool,
+    /// The runtime of the first caller, until the future has moved there. Those of other callers may end at any time.
+    runtime: Option<Runtime>,
 }
 
 impl<V> SharedLoad<V> {
@@ -64,7 +66,7 @@ impl<V: Clone + Send + Sync + 'static> SharedLoad<V> {
             let poll = loader.run(|| future.as_mut().poll(context));
             poll.unwrap_or(Poll::Ready(Err(LoadError::Panicked)))
         });
-        *self.work.lock() = Some(Work { future: Box::pin(future), may_spawn: true });
+        *self.work.lock() = Some(Work { future: Box::pin(future), runtime: Runtime::current() });
     }
 
     /// Drives the load together with its other callers, and returns the result.
@@ -86,17 +88,19 @@ impl<V: Clone + Send + Sync + 'static> SharedLoad<V> {
 
     /// Lets a tokio task drive the load for at most `time`. Returns `false` outside tokio.
     pub(crate) fn run_in_background(self: &Arc<Self>, clock: &Clock, time: Duration) -> bool {
+        let Some(runtime) = Runtime::current() else { return false };
         let (load, clock) = (Arc::clone(self), clock.clone());
-        try_spawn(async move {
+        runtime.spawn(async move {
             select(pin!(load.result()), pin!(clock.sleep(time))).await;
-        })
+        });
+        true
     }
 
     /// Polls the future, unless another caller does.
     fn poll_work(&self, has_many_callers: bool) -> Option<SharedResult<V>> {
         let mut work = self.work.lock().take()?;
-        if has_many_callers && work.may_spawn {
-            work = Work { future: move_to_task(work.future), may_spawn: false };
+        if has_many_callers && let Some(runtime) = work.runtime.take() {
+            work.future = runtime.move_to_task(work.future);
         }
         let (before, waker) = (self.callers.wakes(), Waker::from(Arc::clone(&self.callers)));
         if let Poll::Ready(result) = work.future.as_mut().poll(&mut Context::from_waker(&waker)) {
@@ -127,30 +131,4 @@ impl LoaderThread {
     fn is_current(&self) -> bool {
         self.0.lock().is_some_and(|thread| thread == thread::current().id())
     }
-}
-
-/// Returns whether a tokio runtime has taken the task.
-#[cfg_attr(not(feature = "tokio"), expect(unused_variables, clippy::needless_pass_by_value))]
-fn try_spawn(task: impl Future<Output = ()> + Send + 'static) -> bool {
-    #[cfg(feature = "tokio")]
-    if let Ok(runtime) = tokio::runtime::Handle::try_current() {
-        runtime.spawn(task);
-        return true;
-    }
-    false
-}
-
-/// Runs `future` in a tokio task, if there is a runtime. Dropping the returned future ends the task.
-fn move_to_task<V: Send + 'static>(
-    future: BoxFuture<'static, SharedResult<V>>,
-) -> BoxFuture<'static, SharedResult<V>> {
-    #[cfg(feature = "tokio")]
-    if let Ok(runtime) = tokio::runtime::Handle::try_current() {
-        let mut task = tokio::task::JoinSet::new();
-        task.spawn_on(future, &runtime);
-        return Box::pin(async move {
-            task.join_next().await.and_then(Result::ok).unwrap_or(Err(LoadError::Panicked))
-        });
-    }
-    future
 }

@@ -41,7 +41,8 @@
 //! # What write-behind guarantees
 //!
 //! * **Order**: changes of a key reach the store in the order in which they were made. A change replaces a waiting
-//!   change of its key. Changes of different keys have no order.
+//!   change of its key. Changes of different keys have no order. After an error or a dropped future, the store must
+//!   not complete that write later, or it could replace a newer one.
 //! * **At least once**: a change is retried until the store accepts it or its attempts are used up. A
 //!   write may be repeated, so it must be idempotent.
 //! * **No silent loss**: every change is written, replaced by a later change of its key, or reported to

@@ -82,8 +82,9 @@ impl<K: Hash + Eq + Clone, V: Clone> WriteBehind<K, V> {
 
     /// Writes all earlier changes without waiting for their interval. It works with and without [`run`](Self::run).
     ///
-    /// Returns `true` when the store has confirmed each change, or a later change of the same key. Returns `false`
-    /// if the queue has given up any change during the flush. Dropping the future loses no change.
+    /// Returns `true` when the store has confirmed each pending change, or a later change of the same key. Returns
+    /// `false` if the queue has given up any change during the flush. Changes that were given up before it only count
+    /// in [`WriteStats::abandoned`]. Dropping the future loses no change.
     #[must_use = "says whether all changes were written"]
     pub async fn flush(&self) -> bool {
         let before = self.stats();

@@ -1,5 +1,6 @@
 //! Documented claims about entries, weights, and memory.
 
+use std::borrow::Borrow;
 use std::hash::{Hash, Hasher};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -190,4 +191,21 @@ fn errors_show_their_cause() {
         ("no such user", Some(&"no such user"))
     );
     assert_eq!(LoadError::<u8>::Panicked.loader_error(), None);
+}
+
+/// With a nightly compiler, ahash has special code for some types, but not for pointers to them.
+#[test]
+fn keys_behind_pointers_are_found_by_their_content() {
+    fn is_found<K: Hash + Eq + Borrow<Q>, Q: Hash + Eq + ?Sized>(key: K, content: &Q) -> bool {
+        let cache = Cache::new(10);
+        cache.insert(key, ());
+        cache.contains_key(content)
+    }
+    let found = [
+        is_found(Box::<str>::from("a"), "a"),
+        is_found(Arc::<str>::from("a"), "a"),
+        is_found(Box::<[u8]>::from([1]), &[1_u8][..]),
+        is_found(Box::new(1_u64), &1_u64),
+    ];
+    assert_eq!(found, [true; 4]);
 }

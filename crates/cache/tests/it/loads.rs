@@ -13,7 +13,7 @@ use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 use voussoir_cache::{Cache, Clock, LoadError};
 
-use crate::support::{Polled, SEC, YieldTimes, run, run_all};
+use crate::support::{Polled, SEC, YieldTimes, run, run_all, started};
 
 type Numbers = Cache<u32, u32>;
 type Loaded = Result<u32, LoadError<()>>;
@@ -36,12 +36,6 @@ async fn get_slowly(cache: Numbers, value: u32) -> Loaded {
         Ok(value)
     };
     cache.get_or_load_async(&1, load).await
-}
-
-fn started<F: Future>(future: F) -> Polled<F> {
-    let mut future = Polled::new(future);
-    assert!(future.poll().is_pending());
-    future
 }
 
 /// Returns the results of 100 threads that run `call` with their number.

@@ -9,6 +9,7 @@ mod expiry;
 mod ledger;
 mod loads;
 mod oracle;
+mod overlaps;
 mod reentry;
 mod refresh;
 mod removals;

@@ -61,6 +61,13 @@ impl<F: Future> Polled<F> {
     }
 }
 
+/// Polls a future once, and checks that it waits.
+pub(crate) fn started<F: Future>(future: F) -> Polled<F> {
+    let mut future = Polled::new(future);
+    assert!(future.poll().is_pending());
+    future
+}
+
 /// Polls woken futures until all are ready. Panics if none is woken, because that is a deadlock.
 pub(crate) fn run_all<F: Future>(futures: Vec<Polled<F>>) -> Vec<F::Output> {
     let mut futures: Vec<_> = futures.into_iter().map(|future| (Some(future), None)).collect();

@@ -1,0 +1,72 @@
+//! Several loads of one key, and one load with callers on several runtimes.
+
+use std::time::Duration;
+
+use tokio::runtime::Builder;
+use voussoir_cache::{Cache, Clock, LoadError, ManualClock};
+
+use crate::support::{SEC, run_all, started};
+
+type Row = Option<&'static str>;
+
+/// Requests key 1 with a loader that returns `result` after `time`.
+async fn get(
+    cache: &Cache<u32, Row>,
+    clock: &ManualClock,
+    time: Duration,
+    result: Result<Row, ()>,
+) -> Result<Row, LoadError<()>> {
+    let clock = Clock::from(clock);
+    let load = move |_| async move {
+        clock.sleep(time).await;
+        result
+    };
+    cache.get_or_load_async(&1, load).await
+}
+
+#[test]
+fn the_later_load_decides_whichever_ends_first() {
+    for (result, expected) in [(Ok(None), None), (Err(()), Some("Ada"))] {
+        for is_overtaken in [false, true] {
+            let clock = ManualClock::new();
+            let cache = Cache::builder(10).ttl(60 * SEC).clock(&clock).build().unwrap();
+            let [first, early] =
+                [(); 2].map(|()| started(get(&cache, &clock, SEC, Ok(Some("Ada")))));
+            drop(first);
+            let late = started(get(&cache, &clock, SEC, result));
+            clock.advance(SEC);
+            run_all(if is_overtaken { vec![late, early] } else { vec![early, late] });
+            clock.advance(59 * SEC);
+            assert_eq!(cache.get_or_insert_with(&1, |_| Some("loaded again")), expected);
+        }
+    }
+}
+
+#[test]
+fn callers_whose_runtime_pauses_or_ends_harm_no_other() {
+    for is_kept in [true, false] {
+        let (cache, clock) = (Cache::new(10), ManualClock::new());
+        let first = started(get(&cache, &clock, SEC, Ok(Some("Ada"))));
+        let runtime = Builder::new_current_thread().build().unwrap();
+        for _ in 0..100 {
+            runtime.block_on(async { drop(started(get(&cache, &clock, SEC, Ok(None)))) });
+        }
+        let _idle = is_kept.then_some(runtime);
+        clock.advance(SEC);
+        assert_eq!(run_all(vec![first]), [Ok(Some("Ada"))]);
+    }
+}
+
+#[test]
+fn callers_load_again_if_the_runtime_of_the_first_one_ends() {
+    let (cache, clock) = (Cache::new(10), ManualClock::new());
+    let runtime = Builder::new_current_thread().build().unwrap();
+    let first = {
+        let _context = runtime.enter();
+        started(get(&cache, &clock, SEC, Ok(None)))
+    };
+    let others = (0..100).map(|_| started(get(&cache, &clock, Duration::ZERO, Ok(None)))).collect();
+    drop((first, runtime));
+    clock.advance(SEC);
+    assert_eq!(run_all(others), vec![Ok(None); 100]);
+}
