@@ -80,6 +80,9 @@ const REFRESH_TIME: Duration = Duration::from_secs(60);
 ///
 /// A successful `POST`, `PUT`, `PATCH`, or `DELETE` removes the responses for its URL.
 ///
+/// Each requested URL takes room, also if its response is not stored. URLs that are requested once do not evict
+/// popular responses, but a client that repeats many URLs can. So put a rate limit in front of the cache.
+///
 /// # Rewritten paths
 ///
 /// Services with different paths can share a cache, also if axum's `nest` removes the prefixes of the paths and

@@ -23,10 +23,8 @@ pub(super) fn lifetime<B>(response: &Response<B>) -> Option<Duration> {
     let headers = response.headers();
     let is_event_stream =
         values(headers, &CONTENT_TYPE).any(|kind| kind.starts_with("text/event-stream"));
-    if is_event_stream
-        || headers.contains_key(SET_COOKIE)
-        || values(headers, &VARY).any(|name| name == "*")
-    {
+    let varies_by_all = values(headers, &VARY).any(|name| name == "*");
+    if is_event_stream || varies_by_all || headers.contains_key(SET_COOKIE) {
         return None;
     }
     let mut relevant = Response::builder().status(response.status());

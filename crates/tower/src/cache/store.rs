@@ -1,4 +1,5 @@
 //! The stored responses, in two steps: a URL leads to a number, and the number with some headers to a response.
+//! If responses have `Vary`, the second step finds the names of further headers, and is repeated with these.
 //!
 //! An invalidation only removes the URL, which gets a new number at its next request. Its responses, including those
 //! that are still on their way, can then no longer be found, and are evicted like all unused entries.
@@ -8,7 +9,6 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, Request, StatusCode};
-use parking_lot::Mutex;
 use voussoir_cache::Cache;
 
 use super::key;
@@ -24,7 +24,8 @@ const FREE_COPY_BYTES: u64 = 64 << 10;
 
 #[derive(Debug)]
 pub(super) struct Store {
-    entries: Cache<Key, Entry>,
+    /// Each entry has the number of the request that has written it.
+    entries: Cache<Key, (u64, Entry)>,
     requests: AtomicU64,
     /// The bytes of the shared budget that unfinished copies use.
     copied_bytes: AtomicU64,
@@ -38,16 +39,10 @@ enum Key {
 
 #[derive(Clone)]
 enum Entry {
-    Url(Arc<Url>),
-    /// A response, and the number of its request.
-    Response(Arc<StoredResponse>, u64),
-}
-
-struct Url {
-    /// The number of the request that has created this entry.
-    number: u64,
-    /// The names in `Vary` of the latest response.
-    varies_by: Mutex<Vec<HeaderName>>,
+    /// The entry of a URL or of a removed response. Only its number matters.
+    Empty,
+    VariesBy(Arc<[HeaderName]>),
+    Response(Arc<StoredResponse>),
 }
 
 impl Store {
@@ -59,19 +54,10 @@ impl Store {
 
     pub(super) fn look_up<A>(self: &Arc<Self>, request: &Request<A>) -> Lookup {
         let number = self.requests.fetch_add(1, Relaxed);
-        let new = |_| Entry::Url(Arc::new(Url { number, varies_by: Mutex::default() }));
-        let Entry::Url(url) =
-            self.entries.get_or_insert_with(&Key::Url(key::url(request).into()), new)
-        else {
-            unreachable!("only this function inserts the keys of URLs");
-        };
-        let lookup = Lookup {
-            store: Arc::clone(self),
-            url,
-            site: key::site(request),
-            request: number,
-            found: None,
-        };
+        let key = Key::Url(key::url(request).into());
+        let (url, _) = self.entries.get_or_insert_with(&key, |_| (number, Entry::Empty));
+        let (store, site) = (Arc::clone(self), key::site(request));
+        let lookup = Lookup { store, url, site, request: number, found: None };
         Lookup { found: lookup.find(request.headers()), ..lookup }
     }
 
@@ -80,19 +66,23 @@ impl Store {
     }
 }
 
-fn bytes(key: &Key, entry: &Entry) -> u64 {
+fn bytes(key: &Key, (_, entry): &(u64, Entry)) -> u64 {
     let key = match key {
         Key::Url(url) => url.len(),
         Key::Response(_, headers) => headers.len(),
     };
-    let response = if let Entry::Response(response, _) = entry { response.bytes() } else { 0 };
-    (ENTRY_BYTES + key + response) as u64
+    let content = match entry {
+        Entry::Empty => 0,
+        Entry::VariesBy(names) => size_of_val(&**names),
+        Entry::Response(response) => response.bytes(),
+    };
+    (ENTRY_BYTES + key + content) as u64
 }
 
 /// The result of looking for the response to one request.
 pub(super) struct Lookup {
     store: Arc<Store>,
-    url: Arc<Url>,
+    url: u64,
     site: Vec<u8>,
     request: u64,
     /// The stored response when the request arrived, however old it is.
@@ -102,17 +92,16 @@ pub(super) struct Lookup {
 impl Lookup {
     /// Returns the response that is stored now for a client with these headers.
     pub(super) fn find(&self, client: &HeaderMap) -> Option<Arc<StoredResponse>> {
-        let key = self.key(&self.url.varies_by.lock(), client);
-        if let Entry::Response(response, _) = self.store.entries.get(&key)? {
-            Some(response)
-        } else {
-            None
+        let (_, mut entry) = self.store.entries.get(&self.key(&[], client))?;
+        if let Entry::VariesBy(names) = entry {
+            (_, entry) = self.store.entries.get(&self.key(&names, client))?;
         }
+        if let Entry::Response(response) = entry { Some(response) } else { None }
     }
 
     /// Takes note of the service's response, and prepares to store it. `new` is `None` if it must not be shared.
     pub(super) fn replace(
-        self,
+        mut self,
         client: &HeaderMap,
         status: StatusCode,
         new: Option<StoredResponse>,
@@ -122,32 +111,29 @@ impl Lookup {
         }
         // Other errors say nothing about the page: they concern this client or this moment.
         let is_about_page = matches!(status.as_u16(), ..400 | 404 | 410);
-        if let Some(old) = &self.found
+        if let Some(old) = self.found.take()
             && is_about_page
             && (new.is_none() || status != old.status)
         {
             // The page is gone or private now, so the old response must not cover a later failure.
-            self.store.entries.update(self.key(&old.varies_by(), client), |entry| match entry {
-                Some(Entry::Response(stored, _)) if Arc::ptr_eq(stored, old) => None,
-                other => other.cloned(),
-            });
+            self.write(self.key(&old.varies_by(), client), Entry::Empty);
         }
         let response = new?;
         let key = self.key(&response.varies_by(), client);
-        Some(Insertion {
-            key,
-            response,
-            request: self.request,
-            url: self.url,
-            budget: Budget { store: self.store, bytes: 0 },
-        })
+        let budget = Budget { store: Arc::clone(&self.store), bytes: 0 };
+        Some(Insertion { response, key, lookup: self, budget })
+    }
+
+    /// Writes an entry, unless a later request has done so. A slow client must not bring an old response back.
+    fn write(&self, key: Key, entry: Entry) {
+        self.store.entries.update(key, |old| {
+            let newer = old.filter(|(request, _)| *request > self.request);
+            newer.cloned().or(Some((self.request, entry)))
+        });
     }
 
     fn key(&self, varies_by: &[HeaderName], client: &HeaderMap) -> Key {
-        Key::Response(
-            self.url.number,
-            key::with_headers(self.site.clone(), varies_by, client).into(),
-        )
+        Key::Response(self.url, key::with_headers(self.site.clone(), varies_by, client).into())
     }
 }
 
@@ -155,8 +141,7 @@ impl Lookup {
 pub(super) struct Insertion {
     pub(super) response: StoredResponse,
     key: Key,
-    request: u64,
-    url: Arc<Url>,
+    lookup: Lookup,
     budget: Budget,
 }
 
@@ -177,12 +162,11 @@ impl Insertion {
 
     pub(super) fn finish(mut self, body: Bytes) {
         self.response.body = body;
-        *self.url.varies_by.lock() = self.response.varies_by();
-        self.budget.store.entries.update(self.key, |entry| match entry {
-            // The download of a slow client must not replace a newer response.
-            Some(Entry::Response(_, request)) if *request > self.request => entry.cloned(),
-            _ => Some(Entry::Response(Arc::new(self.response), self.request)),
-        });
+        let (lookup, names) = (self.lookup, self.response.varies_by());
+        lookup.write(self.key, Entry::Response(Arc::new(self.response)));
+        if !names.is_empty() {
+            lookup.write(lookup.key(&[], &HeaderMap::new()), Entry::VariesBy(names.into()));
+        }
     }
 }
 

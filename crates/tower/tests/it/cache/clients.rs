@@ -7,6 +7,7 @@ use axum::body::Body;
 use futures_util::future::join_all;
 use http::Method;
 use tokio::time::{Instant, advance, sleep, timeout};
+use voussoir_tower::CacheLayer;
 
 use super::origin::{Origin, read, reply};
 
@@ -122,4 +123,59 @@ async fn invented_proxy_headers_change_only_the_response_of_their_sender() {
             assert_eq!(answer.body.parse(), Ok(number), "{headers}");
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_response_to_invented_proxy_headers_does_not_hide_the_variants_of_others() {
+    let origin = Origin::new(|request, number| async move {
+        Ok(if request.headers().contains_key("x-forwarded-proto") {
+            reply(301, "cache-control: max-age=60 | location: https://api.example/", "")
+        } else {
+            reply(200, "cache-control: max-age=60 | vary: accept", number.to_string())
+        })
+    });
+    assert_eq!(origin.get("").await.body, "1");
+    assert_eq!(origin.get("x-forwarded-proto: http").await.status, 301);
+    assert_eq!(origin.get("").await.body, "1");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_download_does_not_hide_newer_variants() {
+    let origin = Origin::new(|_, number| async move {
+        let vary = if number == 1 { "" } else { "vary: accept" };
+        Ok(reply(200, &format!("cache-control: max-age=60 | {vary}"), number.to_string()))
+    });
+    let slow = origin.send(Method::GET, URL, "").await.unwrap();
+    assert_eq!(origin.get("").await.body, "2");
+    assert_eq!(read(slow).await.body, "1");
+    assert_eq!(origin.get("").await.body, "2");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_download_does_not_bring_a_deleted_page_back() {
+    let origin = Origin::new(|_, number| async move {
+        let valid = "cache-control: max-age=60";
+        Ok(if number <= 2 { reply(200, valid, "page") } else { reply(404, "", "") })
+    });
+    origin.get("").await;
+    advance(60 * SECOND).await;
+    let slow = origin.send(Method::GET, URL, "").await.unwrap();
+    assert_eq!(origin.get("").await.status, 404);
+    read(slow).await;
+    assert_eq!(origin.get("").await.status, 404);
+}
+
+#[tokio::test(start_paused = true)]
+async fn head_requests_and_new_urls_leave_a_popular_response_alone() {
+    let origin = Origin::with_layer(CacheLayer::new(1 << 20), |_, number| async move {
+        Ok(reply(200, "cache-control: max-age=60 | vary: accept", number.to_string()))
+    });
+    for _ in 0..3 {
+        origin.get("").await;
+    }
+    read(origin.send(Method::HEAD, URL, "").await.unwrap()).await;
+    for number in 0..3000 {
+        origin.get_url(&format!("{URL}?{number}"), "").await;
+    }
+    assert_eq!(origin.get("").await.body, "1");
 }
