@@ -14,7 +14,7 @@ use crate::plan::Invalid;
 use crate::problem::Problem;
 use crate::token::TokenKeys;
 
-const API_KEY: HeaderName = HeaderName::from_static("x-api-key");
+pub(crate) const API_KEY: HeaderName = HeaderName::from_static("x-api-key");
 
 /// A client that has proved its name.
 #[derive(Debug)]

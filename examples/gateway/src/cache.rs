@@ -3,10 +3,12 @@
 use std::task::{Context, Poll};
 
 use futures_util::future::{Either, MapOk, TryFutureExt};
+use http::header::COOKIE;
 use http::{Request, Response};
 use tower::{Layer, Service};
 use voussoir::tower::{CacheLayer, CachedBody, Layered};
 
+use crate::auth::API_KEY;
 use crate::headers::AUTHENTICATED;
 
 /// The memory for the responses of each route, in bytes.
@@ -54,11 +56,8 @@ where
     }
 
     fn call(&mut self, request: Request<A>) -> Self::Future {
-        // The layer knows `Authorization`, but not our API keys. Changes must still reach it, to remove old responses.
-        let is_personal =
-            || request.method().is_safe() && request.headers().contains_key(AUTHENTICATED);
         match &self.cache {
-            Some(cache) if !is_personal() => {
+            Some(cache) if !is_personal_read(&request) => {
                 Either::Left(cache.layer(self.inner.clone()).call(request))
             }
             _ => Either::Right(
@@ -66,4 +65,11 @@ where
             ),
         }
     }
+}
+
+/// The layer knows only `Authorization`. A key is still in the request if the upstream checks it instead of us.
+/// Changes must always reach the layer, to remove old responses.
+fn is_personal_read<A>(request: &Request<A>) -> bool {
+    let has = |name| request.headers().contains_key(name);
+    request.method().is_safe() && (has(AUTHENTICATED) || has(API_KEY) || has(COOKIE))
 }

@@ -72,8 +72,8 @@ impl Links {
             let tables = self.tables.clone();
             async move { Ok(tables.link(&code).await?.map(Arc::new)) }
         };
-        // A deleted link is `Ok(None)`, so each error is an outage.
-        let stale = || self.cache.get_stale(code);
+        // A deleted link is `Ok(None)`, so each error is an outage. A code that was unknown may exist by now.
+        let stale = || self.cache.get_stale(code).filter(Option::is_some);
         tokio::select! {
             biased;
             link = self.cache.get_or_load_async(code, load) => link.or_else(|error| stale().ok_or(error)),

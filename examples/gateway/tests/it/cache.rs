@@ -17,14 +17,19 @@ const ROUTES: &str = r#"
     name = "plain"
 "#;
 
-#[tokio::test]
-async fn only_anonymous_clients_of_a_route_with_a_cache_share_responses() {
+/// Answers with the number of the request, and allows caches to store it.
+async fn counting_server() -> Upstream {
     let next = AtomicU32::new(1);
-    let server = Upstream::start(move |_| {
+    Upstream::start(move |_| {
         let number = full(next.fetch_add(1, Ordering::SeqCst).to_string());
         async { Response::builder().header("cache-control", "max-age=600").body(number).unwrap() }
     })
-    .await;
+    .await
+}
+
+#[tokio::test]
+async fn only_anonymous_clients_of_a_route_with_a_cache_share_responses() {
+    let server = counting_server().await;
     let gateway = gateway(ROUTES, &[server.address]).await;
     let (anybody, ada) = (("accept", "*/*"), ("x-api-key", "ada-key"));
     for (method, path, (name, value), expected) in [
@@ -39,5 +44,16 @@ async fn only_anonymous_clients_of_a_route_with_a_cache_share_responses() {
     ] {
         let request = request(path).method(method).header(name, value).body(full("")).unwrap();
         assert_eq!(read(send(&gateway, request).await).await.body, expected);
+    }
+}
+
+#[tokio::test]
+async fn keys_and_cookies_that_only_the_server_checks_bypass_the_cache() {
+    let server = counting_server().await;
+    let gateway = gateway("[[route]]\nname = 'all'\ncache = true", &[server.address]).await;
+    let names = ["x-api-key", "cookie", "authorization", "accept", "x-api-key", "cookie"];
+    for (number, name) in (1..).zip(names) {
+        let request = request("/").header(name, "secret").body(full("")).unwrap();
+        assert_eq!(read(send(&gateway, request).await).await.body, number.to_string(), "{name}");
     }
 }

@@ -110,12 +110,31 @@ async fn a_popular_link_works_without_the_database() {
     let node = start(&data, &[]);
     let code = code(&node, example("")).await;
     assert_eq!(open(&node, &code).await.0, 302);
-    sqlx::any::install_default_drivers();
-    let file = format!("sqlite:{}", data.folder().join("shortener.db").display());
-    let mut database = sqlx::AnyConnection::connect(&file).await.unwrap();
-    sqlx::query("alter table urls rename to lost").execute(&mut database).await.unwrap();
+    lose_links(&data).await;
     for _ in 0..140 {
         assert_eq!(open(&node, &code).await.0, 302);
         tokio::time::sleep(Duration::from_millis(500)).await;
     }
+}
+
+/// Another node may have created the link since this one looked for it.
+#[tokio::test]
+async fn no_link_is_called_unknown_without_the_database() {
+    let data = Data::new();
+    if data.options().contains(&"--store".to_owned()) {
+        println!("only with SQLite");
+        return;
+    }
+    let node = start(&data, &[]);
+    assert_eq!(open(&node, "launch").await.0, 404);
+    lose_links(&data).await;
+    tokio::time::sleep(Duration::from_millis(1100)).await;
+    assert_eq!(open(&node, "launch").await.0, 503);
+}
+
+async fn lose_links(data: &Data) {
+    sqlx::any::install_default_drivers();
+    let file = format!("sqlite:{}", data.folder().join("shortener.db").display());
+    let mut database = sqlx::AnyConnection::connect(&file).await.unwrap();
+    sqlx::query("alter table urls rename to lost").execute(&mut database).await.unwrap();
 }
