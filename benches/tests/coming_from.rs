@@ -1,0 +1,193 @@
+//! Runs both sides of the tables for retries and circuit breakers in `docs/COMING_FROM.md`.
+//!
+//! These tests are here because only this package depends on the other crates.
+
+use std::cell::Cell;
+use std::future::ready;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+use std::thread::sleep;
+use std::time::Duration;
+
+use backon::{
+    BackoffBuilder as _, BlockingRetryable as _, ConstantBuilder, ExponentialBuilder,
+    FibonacciBuilder,
+};
+use failsafe::{CircuitBreaker as _, FailurePolicy as _, backoff, failure_policy};
+use recloser::{AsyncRecloser, Recloser};
+use tokio_retry::strategy::{ExponentialBackoff, FixedInterval};
+use voussoir::breaker::ErrorClass::{self, Permanent, Refused, Transient};
+use voussoir::breaker::{
+    Backoff, BreakerEvent, BreakerState, CircuitBreaker, CircuitBreakerBuilder, ManualClock,
+    Policy, Retry,
+};
+
+const MS: Duration = Duration::from_millis(1);
+const SECOND: Duration = Duration::from_secs(1);
+const HOUR: Duration = Duration::from_secs(3600);
+const FAILURE: Result<(), ()> = Err(());
+
+#[track_caller]
+fn assert_same_delays(theirs: impl Iterator<Item = Duration>, ours: &Backoff) {
+    let theirs: Vec<_> = theirs.take(10).collect();
+    let ours: Vec<_> = (1..).map(|failures| ours.delay(failures)).take(theirs.len()).collect();
+    assert!(theirs.len() >= 3);
+    assert_eq!(theirs, ours);
+}
+
+#[test]
+fn delays_are_the_same() {
+    let steps =
+        |unit: Duration, factors: [u32; 3]| Backoff::steps(factors.map(|n| n * unit)).unwrap();
+    let (fixed, doubling) = (Backoff::fixed(SECOND), Backoff::exponential(2 * SECOND));
+    let capped = doubling.clone().cap(9 * SECOND);
+
+    let theirs = ExponentialBuilder::new().with_min_delay(2 * SECOND).without_max_times();
+    assert_same_delays(theirs.build(), &doubling);
+    assert_same_delays(theirs.with_max_delay(9 * SECOND).build(), &capped);
+    assert_same_delays(theirs.with_factor(3.0).build().take(3), &steps(SECOND, [2, 6, 18]));
+    assert_same_delays(ConstantBuilder::new().build(), &fixed);
+    assert_same_delays(FibonacciBuilder::new().build(), &steps(SECOND, [1, 1, 2]));
+
+    let theirs = || ExponentialBackoff::from_millis(2);
+    assert_same_delays(theirs().factor(50), &Backoff::exponential(100 * MS));
+    assert_same_delays(theirs().factor(1000).max_delay(9 * SECOND), &capped);
+    assert_same_delays(ExponentialBackoff::from_millis(10).take(3), &steps(MS, [10, 100, 1000]));
+    assert_same_delays(FixedInterval::new(SECOND), &fixed);
+
+    assert_same_delays(backoff::constant(SECOND), &fixed);
+    assert_same_delays(backoff::exponential(2 * SECOND, 9 * SECOND), &capped);
+}
+
+/// Returns the delays of a call that always fails, and may take 20 s.
+fn delays(max_attempts: u32, class: ErrorClass) -> Vec<Duration> {
+    let retry = Retry::new(Backoff::exponential(SECOND)).max_attempts(max_attempts).idempotent();
+    let options = Policy::builder().retry(retry).timeout(20 * SECOND).clock(&ManualClock::new());
+    let (policy, mut delays) = (options.build().expect("valid options"), Vec::new());
+    let _ = policy.call_with(|_| FAILURE, |()| class, |_, delay| delays.push(delay));
+    delays
+}
+
+#[test]
+fn calls_end_as_in_backon() {
+    let theirs = |options: ExponentialBuilder, is_transient| {
+        let mut delays = Vec::new();
+        let call = (|| FAILURE).retry(options).sleep(|_| {}).when(|()| is_transient);
+        let _ = call.notify(|(), delay| delays.push(delay)).call();
+        delays
+    };
+    let twice = ExponentialBuilder::new().with_max_times(2);
+    assert_eq!(theirs(twice, true), delays(3, Transient));
+    assert_eq!(theirs(twice, false), delays(3, Permanent));
+    let timed = twice.without_max_times().with_total_delay(Some(20 * SECOND));
+    assert_eq!(theirs(timed, true), delays(u32::MAX, Transient));
+    assert_eq!(delays(2, Refused { retry_after: Some(5 * SECOND) }), [6 * SECOND]);
+}
+
+#[tokio::test]
+async fn calls_end_as_in_tokio_retry() {
+    let calls = Cell::new(0);
+    let action = || ready(Err::<(), u32>(calls.replace(calls.get() + 1)));
+    let strategy = || FixedInterval::new(MS).take(2);
+    let policy =
+        Policy::builder().retry(Retry::new(MS).max_attempts(3).idempotent()).build().unwrap();
+
+    assert_eq!(tokio_retry::Retry::start(strategy(), action).await, Err(2));
+    calls.set(0);
+    assert_eq!(policy.call_async(|_| action()).await.unwrap_err().into_inner(), Some(2));
+
+    calls.set(0);
+    assert_eq!(tokio_retry::RetryIf::start(strategy(), action, |&n: &u32| n == 0).await, Err(1));
+    calls.set(0);
+    let classify = |&n: &u32| if n == 0 { Transient } else { Permanent };
+    let ours = policy.call_async_with(|_| action(), classify, |_, _| {}).await;
+    assert_eq!(ours.unwrap_err().into_inner(), Some(1));
+}
+
+fn protect(breaker: CircuitBreakerBuilder) -> Policy {
+    Policy::builder().breaker(breaker).build().expect("valid options")
+}
+
+/// Returns how many of 1,000 calls reach a server. Its answers repeat `pattern`, in which `x` is a failure.
+fn admitted<R>(pattern: &str, call: impl Fn(&dyn Fn() -> Result<(), ()>) -> R) -> u32 {
+    let count = Cell::new(0);
+    for answer in pattern.chars().cycle().take(1000) {
+        call(&|| {
+            count.set(count.get() + 1);
+            if answer == 'x' { FAILURE } else { Ok(()) }
+        });
+    }
+    count.get()
+}
+
+#[test]
+fn failures_in_a_row_open_as_in_failsafe() {
+    for (pattern, expected) in [("xxxx.", 1000), ("..xxxxx", 7)] {
+        let rule = failure_policy::consecutive_failures(5, backoff::constant(HOUR));
+        let theirs = failsafe::Config::new().failure_policy(rule).build();
+        let ours = protect(
+            CircuitBreaker::builder().consecutive_failures(5).min_calls(u32::MAX).open_for(HOUR),
+        );
+        assert_eq!(admitted(pattern, |work| theirs.call(work)), expected);
+        assert_eq!(admitted(pattern, |work| ours.call(|_| work())), expected);
+        assert_eq!(theirs.is_call_permitted(), ours.breaker().unwrap().would_admit());
+    }
+}
+
+#[test]
+fn the_failure_rate_counts_before_the_first_window_of_failsafe_has_passed() {
+    for (pattern, expected) in [(".........x", (1000, 1000)), (".x", (1000, 6)), ("x", (3, 3))] {
+        let (window, open) = (60 * SECOND, || backoff::constant(HOUR));
+        let rule = failure_policy::success_rate_over_time_window(0.8, 6, window, open())
+            .or_else(failure_policy::consecutive_failures(3, open()));
+        let theirs = failsafe::Config::new().failure_policy(rule).build();
+        let ours = CircuitBreaker::builder().failure_rate(0.2).min_calls(6).window(window);
+        let ours = protect(ours.consecutive_failures(3).open_for(HOUR));
+        assert_eq!(admitted(pattern, |work| theirs.call(work)), expected.0);
+        assert_eq!(admitted(pattern, |work| ours.call(|_| work())), expected.1);
+    }
+}
+
+#[test]
+fn one_call_closes_as_in_failsafe() {
+    let rule = failure_policy::consecutive_failures(5, backoff::constant(SECOND));
+    let theirs = failsafe::Config::new().failure_policy(rule).build();
+    let closings = Arc::new(AtomicU32::new(0));
+    let counter = Arc::clone(&closings);
+    let ours = CircuitBreaker::builder().consecutive_failures(5).half_open_calls(1);
+    let ours = protect(ours.open_for(SECOND).observer(move |event| {
+        if matches!(event, BreakerEvent::StateChanged { to: BreakerState::Closed, .. }) {
+            counter.fetch_add(1, Relaxed);
+        }
+    }));
+    for pause in [1100 * MS, Duration::ZERO] {
+        assert_eq!(admitted(".xxxxx", |work| theirs.call(work)), 6);
+        assert_eq!(admitted(".xxxxx", |work| ours.call(|_| work())), 6);
+        sleep(pause);
+    }
+    assert_eq!(closings.load(Relaxed), 1);
+}
+
+#[tokio::test]
+async fn recloser_opens_one_call_later() {
+    for (pattern, is_failure, expected) in
+        [("..x", true, (1000, 1000)), ("xx.x", true, (101, 100)), ("x", false, (1000, 1000))]
+    {
+        let theirs = Recloser::custom().error_rate(0.5).closed_len(100).open_wait(HOUR).build();
+        let ours =
+            protect(CircuitBreaker::builder().failure_rate(0.5).min_calls(100).open_for(HOUR));
+        let class = if is_failure { Transient } else { Permanent };
+        assert_eq!(
+            admitted(pattern, |work| theirs.call_with(|(): &()| is_failure, work)),
+            expected.0
+        );
+        assert_eq!(
+            admitted(pattern, |work| ours.call_with(|_| work(), |()| class, |_, _| {})),
+            expected.1
+        );
+
+        let success = || ready(Ok::<(), ()>(()));
+        let is_closed = AsyncRecloser::from(theirs).call(success()).await.is_ok();
+        assert_eq!(ours.call_async(|_| success()).await.is_ok(), is_closed);
+    }
+}
