@@ -236,7 +236,7 @@ impl RateLimiter {
         // A table that grows stops its shard, so there are many shards. But a new key evicts only keys of its
         // own shard, so each shard of a full limiter must have enough of them.
         let processors = available_parallelism().map_or(1, usize::from);
-        let shards = (processors * 32).min(max_keys / 256).clamp(1, 1024).next_power_of_two();
+        let shards = (processors * 64).min(max_keys / 256).clamp(1, 1024).next_power_of_two();
         let empty = empty_tables(&plans, max_keys);
         let shared = Shared {
             shards: (0..shards).map(|_| Mutex::new(empty.clone()).into()).collect(),
