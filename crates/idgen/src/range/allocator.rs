@@ -28,7 +28,8 @@ use super::blocks::{Blocks, Step};
 ///
 /// ```
 /// # mod voussoir { pub use voussoir_idgen as idgen; }
-/// /// use std::sync::Arc;
+/// use std::convert::Infallible;
+/// use std::sync::Arc;
 /// use std::sync::atomic::{AtomicU64, Ordering};
 /// use voussoir::idgen::RangeAllocator;
 ///
