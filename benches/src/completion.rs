@@ -1,4 +1,4 @@
-//! Strings and peers for the area `trie` and the program `suggest`.
+//! Strings and peers for the area `trie` and the program `complete`.
 
 pub mod data;
 pub mod latency;

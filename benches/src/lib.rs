@@ -2,7 +2,7 @@
 //!
 //! * [`area`]: the cases, with one file for each crate
 //! * [`bars`]: the goals
-//! * [`completion`]: strings and peers for the area `trie` and the program `suggest`
+//! * [`completion`]: strings and peers for the area `trie` and the program `complete`
 //! * [`harness`]: measures cases and reports the results
 //! * [`hit_ratio`]: replays recorded requests against caches
 //! * [`inputs`]: keys and the order in which they are requested
