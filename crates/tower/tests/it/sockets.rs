@@ -221,10 +221,12 @@ async fn streams_of_http2_are_counted_once_and_can_be_reset() {
     };
     let slow = join_all((0..300).map(|_| send("/slow"))).await;
     assert!(slow.iter().all(|length| *length == 4));
+    // Requests do not wait for each other, so only a stored response keeps them from the service.
+    send("/prices").await;
     let prices = join_all((0..300).map(|_| send("/prices"))).await;
     assert!(prices.iter().all(|length| *length == 1_008));
     assert_eq!(send("/download").await, 4 << 20);
-    assert_eq!((service.counted(), service.prices.load(Ordering::Relaxed)), (601, 1));
+    assert_eq!((service.counted(), service.prices.load(Ordering::Relaxed)), (602, 1));
 
     let paths = ["/slow", "/download", "/prices"];
     let resets = (0..300_usize).map(|index| {
