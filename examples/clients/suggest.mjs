@@ -11,8 +11,9 @@ const shows = text => page.waitForFunction(text => document.querySelector("[role
 // Popular searches come first, even before a letter is typed.
 await shows("system design");
 await page.locator("input[name=q]").pressSequentially("sytsem");
+// The answers for the first letters begin with the same phrase, but mark less of it.
+await page.waitForFunction(() => document.querySelector("[role=option] b")?.textContent === "system");
 await shows("system design");
-assert.equal(await options.first().locator("b").textContent(), "system");
 assert.match(await page.textContent("#time"), /^\d+\.\d ms/);
 if (picture) await page.screenshot({ path: picture });
 
