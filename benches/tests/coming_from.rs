@@ -1,4 +1,4 @@
-//! Runs both sides of the tables for retries and circuit breakers in `docs/COMING_FROM.md`.
+//! Runs both sides of most rows for retries and circuit breakers in `docs/COMING_FROM.md`.
 //!
 //! These tests are here because only this package depends on the other crates.
 
