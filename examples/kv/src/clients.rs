@@ -7,12 +7,12 @@ use std::sync::Arc;
 
 use bytes::BytesMut;
 use futures_util::{Stream, StreamExt, stream};
+use service::resp::{Reply, next_command};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use crate::commands::{Command, Session};
 use crate::node::Node;
-use crate::resp::{Reply, next_command};
 
 /// The number of commands of one connection that run at the same time, and of keys of one command.
 const MAX_CONCURRENT: usize = 64;

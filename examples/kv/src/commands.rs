@@ -8,6 +8,7 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use futures_util::TryStreamExt;
 use futures_util::future::join_all;
+use service::resp::Reply;
 use voussoir::quorum::ConsistencyLevel::{self, All, One, Quorum, Two};
 use voussoir::quorum::DvvSet;
 use wildmatch::WildMatch;
@@ -16,7 +17,6 @@ use crate::clients::in_order;
 use crate::item::Record;
 use crate::message::{Consistency, Failure, Outcome, Request, Response, Status, Write};
 use crate::node::{Node, millis};
-use crate::resp::Reply;
 
 /// Commands that read and write in one step, which two nodes could do at the same time.
 const NEED_CONSENSUS: &str = "APPEND BITFIELD DECR DECRBY DISCARD EVAL EVALSHA EXEC EXPIRE FCALL GETDEL \
@@ -118,7 +118,7 @@ impl Command {
         Ok(match (&*self.name, &*self.arguments) {
             ("GET", [key]) => value(get(node, key, consistency).await?),
             ("MGET", [_, ..]) => Reply::Array(values().await?.into_iter().map(value).collect()),
-            ("EXISTS", [_, ..]) => Reply::Integer(values().await?.iter().flatten().count()),
+            ("EXISTS", [_, ..]) => Reply::count(values().await?.iter().flatten().count()),
             ("SET", [key, value, options @ ..]) => {
                 let expires = expiry(options)?;
                 node.write(key.clone(), Write { expires, ..write(value) }).await?;
@@ -128,7 +128,7 @@ impl Command {
                 let keys = BTreeSet::from_iter(keys).into_iter();
                 let deleted = keys.map(|key| node.write(key.clone(), deletion.clone()));
                 let deleted: Vec<_> = in_order(deleted.collect()).try_collect().await?;
-                Reply::Integer(deleted.into_iter().filter(|existed| *existed).count())
+                Reply::count(deleted.into_iter().filter(|existed| *existed).count())
             }
             ("VGET", [key]) => {
                 let record = node.read(key.clone(), consistency).await?;

@@ -4,7 +4,7 @@
 //!
 //! | module | task |
 //! |---|---|
-//! | `clients`, `resp` | connections of Redis clients and their protocol |
+//! | `clients` | connections of Redis clients |
 //! | `commands` | what each command does |
 //! | `coordinator` | reads and writes on a quorum of replicas |
 //! | `cluster` | members, the ring, and who stores a key |
@@ -29,7 +29,6 @@ mod node;
 mod options;
 mod peers;
 mod repair;
-mod resp;
 mod store;
 
 pub use options::Kv;

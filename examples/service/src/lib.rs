@@ -7,6 +7,7 @@
 //! | [`signals`] | traffic, errors, latency, saturation, and the service level objective, at `/metrics` |
 //! | [`problem`] | error responses (RFC 9457) |
 //! | [`page`], [`events`] | a page for the browser, and the events that keep it up to date |
+//! | [`resp`] | the protocol of Redis, for servers that speak it |
 //! | [`channel`] | messages to all nodes, through Redis |
 //! | `store` (a feature) | tables in SQLite or PostgreSQL, and one commit for many writes |
 //! | `jobs` (feature `store`) | work that survives a crash, is repeated after failures, and is never lost |
@@ -46,6 +47,7 @@ pub mod jobs;
 pub mod options;
 pub mod page;
 pub mod problem;
+pub mod resp;
 pub mod server;
 pub mod signals;
 #[cfg(feature = "store")]

@@ -16,14 +16,18 @@ const INVALID: &str = "ERR Protocol error: expected an array of strings, with at
 
 /// The answer to a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Reply {
+pub enum Reply {
     /// A short text, such as `OK`.
     Simple(&'static str),
     /// An error, which starts with a word in capital letters.
     Error(String),
-    Integer(usize),
+    /// A number.
+    Integer(i64),
+    /// Any bytes.
     Bulk(Bytes),
+    /// No value.
     Null,
+    /// A list.
     Array(Vec<Reply>),
     /// Pairs, which RESP2 clients get as an array.
     Map(Vec<(&'static str, Reply)>),
@@ -31,15 +35,20 @@ pub(crate) enum Reply {
 
 impl Reply {
     /// The answer to a command that has no result.
-    pub(crate) const OK: Self = Self::Simple("OK");
+    pub const OK: Self = Self::Simple("OK");
 
     /// Creates a bulk string from text.
-    pub(crate) fn text(text: &(impl ToString + ?Sized)) -> Self {
+    pub fn text(text: &(impl ToString + ?Sized)) -> Self {
         Self::Bulk(text.to_string().into())
     }
 
+    /// Creates an integer from the number of some items.
+    pub fn count(count: usize) -> Self {
+        Self::Integer(count.try_into().unwrap_or(i64::MAX))
+    }
+
     /// Appends the encoded reply to `output`.
-    pub(crate) fn encode(&self, resp3: bool, output: &mut BytesMut) {
+    pub fn encode(&self, resp3: bool, output: &mut BytesMut) {
         let line = |output: &mut BytesMut, kind: char, text: &dyn Display| {
             // Writing to memory does not fail.
             let _ = write!(output.writer(), "{kind}{text}\r\n");
@@ -77,18 +86,21 @@ impl Reply {
 /// # Errors
 ///
 /// Returns an error if the input is not an array of strings, or if it is too long.
-pub(crate) fn next_command(input: &mut BytesMut) -> Result<Option<Vec<Bytes>>, &'static str> {
+pub fn next_command(input: &mut BytesMut) -> Result<Option<Vec<Bytes>>, &'static str> {
     let Some((count, mut end)) = header(input, 0, b'*')? else { return Ok(None) };
     let mut arguments = Vec::new();
     for _ in 0..count {
         let Some((length, start)) = header(input, end, b'$')? else { return Ok(None) };
         end = start + length + 2;
+        if input.get(end - 2..end).is_some_and(|rest| rest != b"\r\n") {
+            return Err(INVALID);
+        }
         arguments.push(start..start + length);
     }
     if end > input.len() {
         return Ok(None);
     }
-    // Copy the arguments, because a hint would otherwise keep the whole input for hours.
+    // Copy the arguments, because a stored one would otherwise keep the whole input in memory.
     let copy = |range| Bytes::copy_from_slice(&input[range]);
     let arguments = arguments.into_iter().map(copy).collect();
     input.advance(end);
