@@ -46,7 +46,7 @@ struct Options {
 pub fn run() -> ExitCode {
     listener::inherit();
     let options = Options::parse();
-    service::start_log(stdout);
+    let _log = service::start_log(stdout());
     match run_with(&options) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {

@@ -3,6 +3,7 @@
 
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue};
+use service::trace::is_valid;
 
 use crate::request_id::RequestNumber;
 
@@ -20,18 +21,6 @@ pub(crate) fn start_trace(number: RequestNumber, headers: &mut HeaderMap) {
     let header = [b"00-", &hex(number.gateway)[..], &id, b"-", &id, b"-01"].concat();
     let header = HeaderValue::from_maybe_shared(Bytes::from(header)).expect("letters and digits");
     headers.insert(TRACEPARENT, header);
-}
-
-/// Returns whether a header has version 00 and ids that are not zero.
-fn is_valid(header: &[u8]) -> bool {
-    let is_hex = |text: &[u8]| text.iter().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
-    let is_id = |text: &[u8]| is_hex(text) && text.iter().any(|byte| *byte != b'0');
-    let parts: Vec<&[u8]> = header.split(|byte| *byte == b'-').collect();
-    let [b"00", trace, parent, flags] = parts[..] else { return false };
-    (trace.len(), parent.len(), flags.len()) == (32, 16, 2)
-        && is_id(trace)
-        && is_id(parent)
-        && is_hex(flags)
 }
 
 /// Returns the hexadecimal digits of a number.

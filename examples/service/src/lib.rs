@@ -5,6 +5,7 @@
 //! | [`options`] | the command line: `--listen`, `--data`, `--store`, `--redis` |
 //! | [`server`] | start, serve HTTP, and stop without losing a request |
 //! | [`signals`] | traffic, errors, latency, saturation, and the service level objective, at `/metrics` |
+//! | [`trace`] | one id for a request in the logs of all systems |
 //! | [`problem`] | error responses (RFC 9457) |
 //! | [`page`], [`events`] | a page for the browser, and the events that keep it up to date |
 //! | [`resp`] | the protocol of Redis, for servers that speak it |
@@ -41,9 +42,11 @@
 #![forbid(unsafe_code)]
 
 pub mod channel;
+mod deadline;
 pub mod events;
 #[cfg(feature = "store")]
 pub mod jobs;
+mod log;
 pub mod options;
 pub mod page;
 pub mod problem;
@@ -52,8 +55,10 @@ pub mod server;
 pub mod signals;
 #[cfg(feature = "store")]
 pub mod store;
+pub mod trace;
 
-pub use options::{Options, main, start_log};
+pub use log::{Log, start_log};
+pub use options::{Options, main};
 pub use page::Page;
 pub use problem::{JsonBody, Problem};
 pub use server::{Running, Shutdown};

@@ -1,16 +1,13 @@
 //! The command line that all systems share.
 
-use std::env;
-use std::io::{IsTerminal, Write, stderr};
+use std::io::stderr;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Parser;
-use tracing_subscriber::filter::{LevelFilter, Targets};
-use tracing_subscriber::{fmt, prelude::*, registry};
 
-use crate::{Error, Running, server};
+use crate::{Error, Running, server, start_log};
 
 /// Options of every system. All of them are optional.
 #[derive(Clone, Debug, Default, clap::Args)]
@@ -58,20 +55,6 @@ impl Options {
     }
 }
 
-/// Writes the log to an output. The environment variable `RUST_LOG` sets what is logged, for example
-/// `info,hyper=debug`.
-pub fn start_log<W: IsTerminal + Write + 'static>(output: fn() -> W) {
-    // PostgreSQL notes that each table exists already.
-    let default = Targets::new()
-        .with_default(LevelFilter::INFO)
-        .with_target("sqlx::postgres::notice", LevelFilter::WARN);
-    let levels = env::var("RUST_LOG").ok().and_then(|levels| levels.parse().ok());
-    // Colors do not belong in files.
-    let has_colors = output().is_terminal() && env::var_os("NO_COLOR").is_none();
-    let lines = fmt::layer().with_target(false).with_ansi(has_colors).with_writer(output);
-    registry().with(lines).with(levels.unwrap_or(default)).init();
-}
-
 /// Runs a system as the program of this process, until it receives SIGINT, SIGTERM, or SIGHUP.
 ///
 /// Prints `ready on http://ADDRESS` when the system answers requests.
@@ -81,7 +64,7 @@ where
     F: Future<Output = Result<Running, Error>>,
 {
     let options = O::parse();
-    start_log(stderr);
+    let _log = start_log(stderr());
     let run = async {
         let mut signal = server::signals()?;
         let running = start(options).await?;

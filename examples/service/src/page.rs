@@ -9,7 +9,8 @@ pub const STYLE: &str = include_str!("page/style.css");
 
 /// Makes browsers refuse to load anything that the page does not need.
 const POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'; script-src 'unsafe-inline'; \
-                      connect-src 'self'; img-src 'self' data:; frame-ancestors 'none'";
+                      connect-src 'self'; img-src 'self' data: blob:; media-src 'self' blob:; \
+                      frame-ancestors 'none'";
 
 /// A page. Cloning it is cheap, so a route can be `get(async || page)`.
 #[derive(Clone, Debug)]

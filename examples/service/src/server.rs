@@ -9,8 +9,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
+use axum::body::Body;
 use axum::extract::ConnectInfo;
-use axum::response::IntoResponse;
+use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use http::Request;
 use hyper::body::Incoming;
@@ -18,18 +19,15 @@ use hyper::server::conn::http1::{self, UpgradeableConnection};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, oneshot};
+use tokio_util::io::InspectReader;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
-use tower::ServiceExt;
 
-use crate::{Error, Problem};
+use crate::{Error, deadline, trace};
 
 /// The time that a client may take to send the head of a request.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// The time until a response must start. Otherwise, slow clients could use up all connections.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The time that running requests get to end when the system stops.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -63,25 +61,38 @@ impl Shutdown {
     }
 
     /// Serves `app` until the shutdown begins. Handlers can extract `ConnectInfo<SocketAddr>`.
+    ///
+    /// A WebSocket counts as a connection until its handler drops it. The handler should close it when
+    /// [`draining`](Self::draining) is canceled.
     pub async fn serve(self, listener: TcpListener, app: Router) {
-        let shutdown = self.clone();
         self.accept(listener, &|stream, client| {
-            let app = app.clone();
-            let service = service_fn(move |mut request: Request<Incoming>| {
-                request.extensions_mut().insert(ConnectInfo(client));
-                let response = tokio::time::timeout(RESPONSE_TIMEOUT, app.clone().oneshot(request));
-                let late = |error| Ok::<_, Infallible>(Problem::unavailable(error).into_response());
-                async move { response.await.unwrap_or_else(late) }
-            });
-            let connection = http1::Builder::new()
-                .timer(TokioTimer::new())
-                .header_read_timeout(HEAD_TIMEOUT)
-                .serve_connection(TokioIo::new(stream), service)
-                .with_upgrades();
-            let finish = UpgradeableConnection::graceful_shutdown;
-            Box::pin(shutdown.clone().run_connection(connection, finish))
+            Box::pin(self.clone().serve_connection(stream, client, app.clone()))
         })
         .await;
+    }
+
+    async fn serve_connection(self, stream: TcpStream, client: SocketAddr, app: Router) {
+        // Disconnects a client that accepts no data for a minute, as nginx does.
+        #[cfg(target_os = "linux")]
+        let _ = socket2::SockRef::from(&stream).set_tcp_user_timeout(Some(Duration::from_secs(60)));
+        // After an upgrade, the stream outlives hyper's connection. It owns `open`, so `closed` ends with it.
+        let (open, closed) = oneshot::channel::<()>();
+        let stream = InspectReader::new(stream, move |_| _ = &open);
+
+        let service = service_fn(move |mut request: Request<Incoming>| {
+            request.extensions_mut().insert(ConnectInfo(client));
+            let header = request.headers().get(trace::TRACEPARENT);
+            let traceparent = header.and_then(|header| header.to_str().ok()).map(String::from);
+            let response = deadline::respond(app.clone(), request.map(Body::new));
+            trace::within(traceparent, response).map(Ok::<_, Infallible>)
+        });
+        let connection = http1::Builder::new()
+            .timer(TokioTimer::new())
+            .header_read_timeout(HEAD_TIMEOUT)
+            .serve_connection(TokioIo::new(stream), service)
+            .with_upgrades();
+        self.clone().run_connection(connection, UpgradeableConnection::graceful_shutdown).await;
+        self.canceled.run_until_cancelled(closed).await;
     }
 
     /// Accepts connections until the shutdown begins, and runs the future that `connection` creates

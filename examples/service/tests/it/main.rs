@@ -2,5 +2,6 @@
 
 mod channel;
 mod jobs;
+mod server;
 mod signals;
 mod store;

@@ -1,0 +1,87 @@
+//! A wrong clock and a full disk, for programs that know nothing about the test.
+
+use std::fs::{self, File};
+use std::io;
+use std::path::PathBuf;
+use std::process::Command;
+
+use tempfile::TempDir;
+
+use crate::clients::require;
+use crate::program::{Data, Program};
+
+/// A clock that a test sets while a program runs. It uses libfaketime, and changes only the time of day.
+#[derive(Debug)]
+pub struct FakeClock {
+    library: PathBuf,
+    folder: TempDir,
+}
+
+impl FakeClock {
+    /// Creates a clock with an offset, such as `+0`, `-30` for seconds, or `+365d`. Returns `None` if
+    /// libfaketime is missing.
+    pub fn new(offset: &str) -> Option<Self> {
+        let folders = fs::read_dir("/usr/lib").into_iter().flatten().flatten();
+        let mut paths = folders.map(|folder| folder.path().join("faketime/libfaketimeMT.so.1"));
+        let library = paths.find(|path| path.is_file());
+        require(library.is_some(), "faketime is not installed");
+        let clock = Self { library: library?, folder: TempDir::new().unwrap() };
+        clock.set(offset);
+        Some(clock)
+    }
+
+    /// Changes the offset at once.
+    pub fn set(&self, offset: &str) {
+        // The program must never read half a file.
+        let next = self.folder.path().join("next");
+        fs::write(&next, offset).unwrap();
+        fs::rename(next, self.folder.path().join("offset")).unwrap();
+    }
+
+    /// Like [`Program::start`], but the program reads this clock.
+    pub fn start(&self, path: &str, data: &Data, options: &[&str]) -> Program {
+        let command = [
+            "env",
+            &format!("LD_PRELOAD={}", self.library.display()),
+            &format!("FAKETIME_TIMESTAMP_FILE={}/offset", self.folder.path().display()),
+            "FAKETIME_NO_CACHE=1",
+            "FAKETIME_DONT_FAKE_MONOTONIC=1",
+            path,
+        ];
+        Program::start_command(&command, data, options)
+    }
+}
+
+/// A disk of 64 MiB for the data folder of one program. Its content ends with the process.
+#[derive(Debug)]
+pub struct SmallDisk {
+    filler: PathBuf,
+}
+
+impl SmallDisk {
+    /// Like [`Program::start`], but the data folder is on a new disk. Use it with [`Data::local`]. Returns
+    /// `None` if the test cannot create a mount namespace.
+    pub fn start(path: &str, data: &Data, options: &[&str]) -> Option<(Program, Self)> {
+        let tried = Command::new("unshare").args(["-Urm", "true"]).status();
+        if !require(tried.is_ok_and(|status| status.success()), "`unshare -Urm` fails") {
+            return None;
+        }
+        let folder = data.folder().to_str().unwrap();
+        let mount = r#"mount -t tmpfs -o size=64m small "$0" && exec "$@""#;
+        let command = ["unshare", "-Urm", "sh", "-c", mount, folder, path];
+        let program = Program::start_command(&command, data, options);
+        let filler = format!("/proc/{}/root{folder}/filler", program.id()).into();
+        Some((program, Self { filler }))
+    }
+
+    /// Uses up all free space.
+    pub fn fill(&self) {
+        let filled = io::copy(&mut io::repeat(1), &mut File::create(&self.filler).unwrap());
+        assert_eq!(filled.unwrap_err().kind(), io::ErrorKind::StorageFull);
+    }
+
+    /// Frees the space that `fill` has used.
+    pub fn free(&self) {
+        fs::remove_file(&self.filler).unwrap();
+    }
+}

@@ -1,0 +1,156 @@
+//! A running system, and the place for its data.
+
+use std::io::{BufRead, BufReader};
+use std::net::SocketAddr;
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+use std::sync::Arc;
+use std::time::Duration;
+
+use tempfile::TempDir;
+
+/// A place for the data of a test. Several nodes can share it.
+#[derive(Clone, Debug)]
+pub struct Data {
+    folder: Arc<TempDir>,
+    options: Vec<String>,
+}
+
+impl Data {
+    /// Creates an empty place, on the servers that the environment names.
+    pub fn new() -> Self {
+        let Self { folder, mut options } = Self::local();
+        if let Ok(server) = std::env::var("TEST_STORE") {
+            // The name of the folder is unique, but contains a dot.
+            let name = folder.path().file_name().unwrap().to_str().unwrap().replace('.', "test_");
+            let create = format!("create database \"{name}\"");
+            let psql =
+                Command::new("psql").args([&server, "--quiet", "--command", &create]).status();
+            assert!(psql.unwrap().success());
+            let (host, _) = server.rsplit_once('/').expect("TEST_STORE names a database");
+            options.extend(["--store".to_owned(), format!("{host}/{name}")]);
+        }
+        if let Ok(redis) = std::env::var("TEST_REDIS") {
+            options.extend(["--redis".to_owned(), redis]);
+        }
+        Self { folder, options }
+    }
+
+    /// Creates an empty folder, and uses no servers.
+    pub fn local() -> Self {
+        let folder = TempDir::new().unwrap();
+        let options = vec!["--data".to_owned(), folder.path().to_str().unwrap().to_owned()];
+        Self { folder: Arc::new(folder), options }
+    }
+
+    /// Returns the folder.
+    pub fn folder(&self) -> &Path {
+        self.folder.path()
+    }
+
+    /// Returns the options `--data`, `--store`, and `--redis` of a program.
+    pub fn options(&self) -> &[String] {
+        &self.options
+    }
+}
+
+impl Default for Data {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
+/// A running program. Ends with this value.
+#[derive(Debug)]
+pub struct Program {
+    command: Vec<String>,
+    options: Vec<String>,
+    /// Keeps the folder.
+    _data: Data,
+    process: Child,
+    pub(crate) address: SocketAddr,
+}
+
+impl Program {
+    /// Starts a program on a free port, and waits until it is ready.
+    pub fn start(path: &str, data: &Data, options: &[&str]) -> Self {
+        Self::start_command(&[path], data, options)
+    }
+
+    /// Like `start`, but with a command that becomes the program, such as `["env", "TZ=UTC", path]`.
+    pub fn start_command(command: &[&str], data: &Data, options: &[&str]) -> Self {
+        let command: Vec<_> = command.iter().map(ToString::to_string).collect();
+        let options = options.iter().map(ToString::to_string);
+        let options: Vec<_> = data.options.iter().cloned().chain(options).collect();
+        let (process, address) = start(&command, &options, "127.0.0.1:0");
+        Self { command, options, _data: data.clone(), process, address }
+    }
+
+    /// Returns the URL of a path, such as `/metrics`.
+    pub fn url(&self, path: &str) -> String {
+        format!("http://{}{path}", self.address)
+    }
+
+    /// Returns the id of the process.
+    pub fn id(&self) -> u32 {
+        self.process.id()
+    }
+
+    /// Returns the most memory that the program has used so far, in bytes.
+    pub fn peak_memory(&self) -> u64 {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", self.id())).unwrap();
+        let mut words = status.split_whitespace().skip_while(|word| *word != "VmHWM:");
+        1024 * words.nth(1).unwrap().parse::<u64>().unwrap()
+    }
+
+    /// Returns how much time of all cores the program has used.
+    pub fn cpu(&self) -> Duration {
+        let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.process.id())).unwrap();
+        // The name of the program, in parentheses, may contain blanks.
+        let fields = stat.rsplit(") ").next().unwrap().split(' ');
+        let ticks: u64 = fields.skip(11).take(2).map(|ticks| ticks.parse::<u64>().unwrap()).sum();
+        Duration::from_millis(10 * ticks)
+    }
+
+    /// Ends the program at once, as `kill -9` does.
+    pub fn kill(&mut self) {
+        self.process.kill().unwrap();
+        self.process.wait().unwrap();
+    }
+
+    /// Starts the program again on the same address, and waits until it is ready.
+    pub fn restart(&mut self) {
+        (self.process, _) = start(&self.command, &self.options, &self.address.to_string());
+    }
+
+    /// Sends a signal, such as `-STOP`.
+    pub fn signal(&self, signal: &str) {
+        let id = self.process.id().to_string();
+        assert!(Command::new("kill").args([signal, &id]).status().unwrap().success());
+    }
+
+    /// Stops the program gracefully, and checks that it succeeds.
+    pub fn stop(mut self) {
+        self.signal("-TERM");
+        assert!(self.process.wait().unwrap().success());
+    }
+}
+
+impl Drop for Program {
+    fn drop(&mut self) {
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+    }
+}
+
+fn start(words: &[String], options: &[String], listen: &str) -> (Child, SocketAddr) {
+    let path = words.join(" ");
+    let mut command = Command::new(&words[0]);
+    command.args(&words[1..]).args(["--listen", listen]).args(options).stdout(Stdio::piped());
+    let mut process = command.spawn().unwrap_or_else(|error| panic!("{path}: {error}"));
+    let mut lines = BufReader::new(process.stdout.take().unwrap()).lines().map(Result::unwrap);
+    let address = lines
+        .find_map(|line| line.strip_prefix("ready on http://")?.parse().ok())
+        .unwrap_or_else(|| panic!("{path} {options:?} ended before it was ready"));
+    (process, address)
+}
