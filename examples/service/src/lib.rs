@@ -10,6 +10,7 @@
 //! | [`page`], [`events`] | a page for the browser, and the events that keep it up to date |
 //! | [`resp`] | the protocol of Redis, for servers that speak it |
 //! | [`channel`] | messages to all nodes, through Redis |
+//! | `objects` (a feature) | uploads in a folder or in S3, and safe downloads |
 //! | `store` (a feature) | tables in SQLite or PostgreSQL, and one commit for many writes |
 //! | `jobs` (feature `store`) | work that survives a crash, is repeated after failures, and is never lost |
 //!
@@ -47,6 +48,8 @@ pub mod events;
 #[cfg(feature = "store")]
 pub mod jobs;
 mod log;
+#[cfg(feature = "objects")]
+pub mod objects;
 pub mod options;
 pub mod page;
 pub mod problem;
@@ -58,6 +61,8 @@ pub mod store;
 pub mod trace;
 
 pub use log::{Log, start_log};
+#[cfg(feature = "objects")]
+pub use objects::Objects;
 pub use options::{Options, main};
 pub use page::Page;
 pub use problem::{JsonBody, Problem};

@@ -2,6 +2,7 @@
 //!
 //! By default, each test has its own SQLite file. If `TEST_STORE` contains the address of a PostgreSQL
 //! server, each test creates a database there instead. `TEST_REDIS` contains the address of a Redis server.
+//! `TEST_OBJECTS` names a bucket of S3.
 
 // As in a test, everything that fails here panics.
 #![allow(clippy::missing_panics_doc)]

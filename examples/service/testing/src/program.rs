@@ -43,6 +43,21 @@ impl Data {
         Self { folder: Arc::new(folder), options }
     }
 
+    /// Adds `--objects` with an empty place in S3, if the environment names a bucket.
+    #[must_use]
+    pub fn with_objects(mut self) -> Self {
+        if let Ok(bucket) = std::env::var("TEST_OBJECTS") {
+            let name = self.folder().file_name().unwrap().to_str().unwrap().replace('.', "");
+            self.options.extend(["--objects".to_owned(), format!("{bucket}/{name}")]);
+        }
+        self
+    }
+
+    /// Returns the value of `--objects`, if the objects are in S3.
+    pub fn objects(&self) -> Option<&str> {
+        self.options.iter().map(String::as_str).skip_while(|word| *word != "--objects").nth(1)
+    }
+
     /// Returns the folder.
     pub fn folder(&self) -> &Path {
         self.folder.path()

@@ -2,6 +2,7 @@
 
 mod channel;
 mod jobs;
+mod objects;
 mod server;
 mod signals;
 mod store;
