@@ -1,7 +1,6 @@
 //! The console: a dashboard, metrics, and commands for operators. It has its own address, so that
 //! clients cannot reach it, not even through a TLS proxy on the same machine.
 
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
@@ -10,9 +9,9 @@ use axum::extract::{self, Request};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
-use http::header::{HOST, WWW_AUTHENTICATE};
-use http::uri::Authority;
+use http::header::WWW_AUTHENTICATE;
 use http::{HeaderMap, StatusCode};
+use service::origin;
 
 use crate::auth::bearer;
 use crate::commands::refuse;
@@ -35,12 +34,16 @@ pub(crate) fn app(state: Arc<State>) -> Router {
         .with_state(state)
 }
 
-/// Refuses unknown host names, and commands without the token.
+/// Refuses unknown host names, and commands from other sites or without the token.
 async fn authorize(state: extract::State<Arc<State>>, request: Request, next: Next) -> Response {
     let console = &state.console;
-    if !has_allowed_host(request.headers(), &console.hosts) {
+    if !origin::has_known_host(request.headers(), &console.hosts) {
         let message =
             "unknown host name: expected `localhost`, an IP address, or a name in `console.hosts`";
+        return refuse(StatusCode::FORBIDDEN, message).into_response();
+    }
+    if !request.method().is_safe() && origin::is_foreign(request.headers()) {
+        let message = "pages of other sites cannot send commands";
         return refuse(StatusCode::FORBIDDEN, message).into_response();
     }
     let token = console.token.as_deref().unwrap_or_default();
@@ -50,20 +53,6 @@ async fn authorize(state: extract::State<Arc<State>>, request: Request, next: Ne
         return (challenge, refuse(StatusCode::UNAUTHORIZED, message)).into_response();
     }
     next.run(request).await
-}
-
-/// Returns whether the request was sent to an allowed host name.
-///
-/// A foreign website can point its own name to the address of the console, and a browser then lets
-/// its scripts read the console (DNS rebinding). IP addresses cannot be abused in this way.
-fn has_allowed_host(headers: &HeaderMap, hosts: &[String]) -> bool {
-    let host = headers.get(HOST).and_then(|host| Authority::try_from(host.as_bytes()).ok());
-    host.is_some_and(|host| {
-        let host = host.host().trim_matches(['[', ']']);
-        host.parse::<IpAddr>().is_ok()
-            || host.eq_ignore_ascii_case("localhost")
-            || hosts.iter().any(|allowed| host.eq_ignore_ascii_case(allowed))
-    })
 }
 
 /// Compares the token in constant time, so that the time of an answer reveals nothing.

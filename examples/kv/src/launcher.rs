@@ -100,6 +100,7 @@ pub(crate) async fn start(options: Kv) -> Result<Running, Error> {
         .route("/keys/{key}", get(key))
         .route("/actions", post(act))
         .with_state(Arc::clone(&launcher));
+    let app = service::guard::console(app, &launcher.options.host);
     let running = Running::start(launcher.options.service.listen(7500), app, shutdown).await?;
     Ok(running.at_stop(async move {
         let mut nodes = std::mem::take(&mut *launcher.nodes.lock());

@@ -268,6 +268,7 @@ pub(crate) async fn start(me: NodeId, options: Kv) -> Result<Running, Error> {
     if options.supervised {
         shutdown.spawn(stop_with_launcher(Arc::clone(&node.store)));
     }
+    let app = service::guard::console(app, &options.host);
     let running = Running::start(options.service.listen(0), app, shutdown).await?;
     Ok(running.at_stop(async move { store.close() }))
 }

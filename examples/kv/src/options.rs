@@ -15,6 +15,9 @@ pub struct Kv {
     /// Address for Redis clients. The nodes of a local cluster use this port and the following ones
     #[arg(long, value_name = "ADDRESS:PORT", default_value = "127.0.0.1:7600")]
     pub resp: SocketAddr,
+    /// Name under which browsers may open the page, in addition to `localhost` and IP addresses
+    #[arg(long, value_name = "NAME")]
+    pub host: Vec<String>,
     /// Number of nodes in a local cluster
     #[arg(long, value_name = "NUMBER", default_value_t = 5, value_parser = clap::value_parser!(u16).range(3..=20))]
     pub nodes: u16,

@@ -10,9 +10,10 @@
 //! ```no_run
 //! use axum::{Router, extract::State, routing::post};
 //! use service::jobs::{self, Jobs};
-//! use service::{Error, JsonBody, Options, Problem, Running, Shutdown, Store};
+//! use service::{Error, JsonBody, Options, Problem, Running, Schema, Shutdown, Store};
 //!
-//! const SCHEMA: &str = "create table if not exists entries(at bigint not null, text text not null)";
+//! const SCHEMA: Schema =
+//!     Schema::new("guests", &["create table entries(at bigint not null, text text not null)"]);
 //!
 //! async fn start(options: Options) -> Result<Running, Error> {
 //!     let store = Store::open(&options.store("guests")?, &[SCHEMA, jobs::SCHEMA]).await?;
@@ -54,10 +55,12 @@ use serde::{Serialize, de::DeserializeOwned};
 use sqlx::{AnyConnection, AssertSqlSafe, FromRow};
 use tokio::sync::Notify;
 
-use crate::store::{Store, StoreError};
+use crate::store::{Schema, Store, StoreError};
 
 /// The tables of this module. Add them to the schema of the system.
-pub const SCHEMA: &str = "
+pub const SCHEMA: Schema = Schema::new("jobs", &[TABLES]);
+
+const TABLES: &str = "
 create table if not exists jobs(
     id text primary key,
     queue text not null,

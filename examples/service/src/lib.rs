@@ -2,16 +2,18 @@
 //!
 //! | module | task |
 //! |---|---|
-//! | [`options`] | the command line: `--listen`, `--data`, `--store`, `--redis` |
+//! | [`options`] | the command line: `--listen`, `--data`, `--store`, `--redis`, `--backup` |
 //! | [`server`] | start, serve HTTP, and stop without losing a request |
 //! | [`signals`] | traffic, errors, latency, saturation, and the service level objective, at `/metrics` |
 //! | [`trace`] | one id for a request in the logs of all systems |
 //! | [`problem`] | error responses (RFC 9457) |
+//! | [`guard`], [`origin`] | protection from pages of other sites, and a warning about unknown proxies |
+//! | [`robots`] | requests that statistics leave out |
 //! | [`page`], [`events`] | a page for the browser, and the events that keep it up to date |
 //! | [`resp`] | the protocol of Redis, for servers that speak it |
 //! | [`channel`] | messages to all nodes, through Redis |
 //! | `objects` (a feature) | uploads in a folder or in S3, and safe downloads |
-//! | `store` (a feature) | tables in SQLite or PostgreSQL, and one commit for many writes |
+//! | `store` (a feature) | tables in SQLite or PostgreSQL, their versions, and one commit for many writes |
 //! | `jobs` (feature `store`) | work that survives a crash, is repeated after failures, and is never lost |
 //!
 //! A system is a library with a function `start`, and a program that passes it to [`main`]:
@@ -46,14 +48,19 @@ pub mod channel;
 mod deadline;
 pub mod events;
 #[cfg(feature = "store")]
+mod files;
+pub mod guard;
+#[cfg(feature = "store")]
 pub mod jobs;
 mod log;
 #[cfg(feature = "objects")]
 pub mod objects;
 pub mod options;
+pub mod origin;
 pub mod page;
 pub mod problem;
 pub mod resp;
+pub mod robots;
 pub mod server;
 pub mod signals;
 #[cfg(feature = "store")]
@@ -69,7 +76,7 @@ pub use problem::{JsonBody, Problem};
 pub use server::{Running, Shutdown};
 pub use signals::{Objective, Signals};
 #[cfg(feature = "store")]
-pub use store::Store;
+pub use store::{Schema, Store};
 
 /// The error of starting a system, which ends the program.
 pub type Error = Box<dyn std::error::Error + Send + Sync>;

@@ -25,6 +25,10 @@ pub struct Options {
     /// Redis, which connects several nodes, such as `redis://host`
     #[arg(long, value_name = "URL")]
     pub redis: Option<String>,
+    /// Copy the data to a new folder and exit. The system may be running
+    #[cfg(feature = "store")]
+    #[arg(long, value_name = "FOLDER")]
+    pub backup: Option<PathBuf>,
 }
 
 impl Options {
@@ -53,11 +57,20 @@ impl Options {
             url::Url::from_file_path(path).map_err(|()| format!("invalid folder {folder}"))?;
         Ok(format!("sqlite{}?mode=rwc", url.as_str().trim_start_matches("file")))
     }
+
+    /// Returns the shared options in the command line of a system, if it has them.
+    #[cfg(feature = "store")]
+    fn within<O: Parser>() -> Option<Self> {
+        let command = O::command();
+        command.get_arguments().find(|argument| argument.get_id() == "backup")?;
+        clap::FromArgMatches::from_arg_matches(&command.get_matches()).ok()
+    }
 }
 
 /// Runs a system as the program of this process, until it receives SIGINT, SIGTERM, or SIGHUP.
 ///
-/// Prints `ready on http://ADDRESS` when the system answers requests.
+/// Prints `ready on http://ADDRESS` when the system answers requests. With the feature `store`, it also handles
+/// `--backup`, and leaves each SQLite database as one complete file.
 pub fn main<O, F>(start: impl FnOnce(O) -> F) -> ExitCode
 where
     O: Parser,
@@ -65,7 +78,13 @@ where
 {
     let options = O::parse();
     let _log = start_log(stderr());
+    #[cfg(feature = "store")]
+    let shared = Options::within::<O>();
     let run = async {
+        #[cfg(feature = "store")]
+        if let Some(Options { data, store, backup: Some(target), .. }) = &shared {
+            return crate::files::backup(data, store.as_deref(), target).await;
+        }
         let mut signal = server::signals()?;
         let running = start(options).await?;
         println!("ready on http://{}", running.address());
@@ -73,6 +92,10 @@ where
         tracing::info!("stopping");
         if !running.stop().await {
             tracing::warn!("canceled the requests that did not end in time");
+        }
+        #[cfg(feature = "store")]
+        if let Some(Options { data, store, .. }) = &shared {
+            crate::files::checkpoint(data, store.as_deref()).await?;
         }
         Ok(())
     };

@@ -9,6 +9,8 @@ use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Response, StatusCode};
 use serde::de::DeserializeOwned;
 
+use crate::origin;
+
 /// An error response. Each cause has its own type.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
@@ -31,6 +33,12 @@ impl Problem {
         tracing::error!(%error, "cannot answer a request");
         let detail = "A part of the service is not available. Try again later.";
         Self::new(StatusCode::SERVICE_UNAVAILABLE, "unavailable", detail)
+    }
+
+    /// Refuses a request that a [page of another origin](origin::is_foreign) has sent.
+    pub fn cross_site() -> Self {
+        let detail = "Pages of other sites cannot use this service.";
+        Self::new(StatusCode::FORBIDDEN, "cross-site", detail)
     }
 
     /// Creates the response.
@@ -64,9 +72,8 @@ impl<S: Send + Sync, T: DeserializeOwned> FromRequest<S> for JsonBody<T> {
     type Rejection = Problem;
 
     async fn from_request(request: Request, state: &S) -> Result<Self, Problem> {
-        if request.headers().get("sec-fetch-site").is_some_and(|site| site == "cross-site") {
-            let detail = "Pages of other sites cannot use this service.";
-            return Err(Problem::new(StatusCode::FORBIDDEN, "cross-site", detail));
+        if origin::is_foreign(request.headers()) {
+            return Err(Problem::cross_site());
         }
         let body = Bytes::from_request(request, state)
             .await

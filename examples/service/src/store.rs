@@ -6,6 +6,8 @@
 //!
 //! The system also depends on `sqlx`, without its default features and with the feature `any`.
 
+mod schema;
+
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -13,6 +15,8 @@ use sqlx::any::{AnyArguments, AnyPoolOptions, AnyRow};
 use sqlx::{AnyConnection, AnyPool, Connection, Executor};
 use thiserror::Error;
 use tokio::sync::{mpsc, oneshot};
+
+pub use schema::Schema;
 
 /// The largest number of writes in one transaction.
 const MAX_BATCH: usize = 256;
@@ -54,12 +58,12 @@ pub struct Store {
 
 impl Store {
     /// Opens a database, such as `sqlite:///folder/file.db?mode=rwc` or `postgres://user@host/name`, and
-    /// creates the tables of the schemas that do not exist.
+    /// runs the missing steps of the schemas. If a step fails, the database stays as it was.
     ///
     /// # Errors
     ///
-    /// Returns an error if the database is not available or refuses a schema.
-    pub async fn open(url: &str, schemas: &'static [&'static str]) -> Result<Self, StoreError> {
+    /// Returns an error if the database is not available, refuses a step, or is newer than a schema.
+    pub async fn open(url: &str, schemas: &[Schema]) -> Result<Self, StoreError> {
         if url.starts_with("postgres") && cfg!(not(feature = "postgres")) {
             let error = "build with `--features postgres` to use PostgreSQL";
             return Err(sqlx::Error::Configuration(error.into()).into());
@@ -73,6 +77,8 @@ impl Store {
                 if sqlite {
                     connection.execute("pragma journal_mode = wal").await?;
                     connection.execute("pragma synchronous = full").await?;
+                    // Otherwise, deleted rows stay readable in the file.
+                    connection.execute("pragma secure_delete = on").await?;
                 }
                 Ok(())
             })
@@ -86,6 +92,7 @@ impl Store {
             None
         };
         let store = Self { pool, writes };
+        let schemas = schemas.to_vec();
         store
             .write(move |connection| {
                 Box::pin(async move {
@@ -93,8 +100,8 @@ impl Store {
                         // Several nodes may start at once, and PostgreSQL then fails to create a table.
                         connection.execute("select pg_advisory_xact_lock(7)").await?;
                     }
-                    for &schema in schemas {
-                        sqlx::raw_sql(schema).execute(&mut *connection).await?;
+                    for schema in schemas {
+                        schema.migrate(connection).await?;
                     }
                     Ok(())
                 })
@@ -112,6 +119,25 @@ impl Store {
     /// Returns `sqlite` for SQLite and `postgres` for PostgreSQL, where statements must differ.
     pub fn pick<T>(&self, sqlite: T, postgres: T) -> T {
         if self.writes.is_some() { sqlite } else { postgres }
+    }
+
+    /// Returns the milliseconds since 1970 by the clock of the database. Use it to decide what to delete, so that
+    /// one node with a wrong clock cannot delete the data of all. SQLite has the clock of this process.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the database is not available.
+    pub async fn now(&self) -> Result<i64, StoreError> {
+        let select = sqlx::AssertSqlSafe(format!("select {}", self.now_sql()));
+        Ok(sqlx::query_scalar(select).fetch_one(&self.pool).await?)
+    }
+
+    /// Returns the SQL expression for [`now`](Self::now), for use within a statement.
+    pub fn now_sql(&self) -> &'static str {
+        self.pick(
+            "cast(unixepoch('subsec') * 1000 as bigint)",
+            "cast(extract(epoch from statement_timestamp()) * 1000 as bigint)",
+        )
     }
 
     /// Runs one statement, and returns how many rows it has changed when they are on the disk.

@@ -75,7 +75,7 @@ impl App {
 ///
 /// Returns an error if an option is invalid, or if the address, the database, or Redis is not available.
 pub async fn start(options: Options) -> Result<Running, Error> {
-    let schemas = &[jobs::SCHEMA, include_str!("schema.sql")];
+    let schemas = &[jobs::SCHEMA, service::Schema::new("shortener", &[include_str!("schema.sql")])];
     let store = Store::open(&options.service.store("shortener")?, schemas).await?;
     let (tables, jobs) = (Tables(store.clone()), Jobs::new(store));
     let shutdown = Shutdown::default();
@@ -85,7 +85,7 @@ pub async fn start(options: Options) -> Result<Running, Error> {
     let limiter = RateLimiter::new(options.limit);
     let limits = RateLimitLayer::new(limiter).clients(clients.clone());
 
-    let channel = Channel::open(options.service.redis.as_deref(), "shortener").await?;
+    let channel = Channel::open(options.service.redis.as_deref(), "shortener")?;
     let app = Arc::new(App {
         clicks: Clicks::new(tables.clone(), clients)?,
         links: Links::new(tables, jobs, channel).await?,

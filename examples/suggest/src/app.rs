@@ -56,7 +56,7 @@ impl App {
             key,
             suggestions: Suggestions::new()?,
             clients: ClientSource::new(proxies),
-            channel: Channel::open(redis, "suggest").await?,
+            channel: Channel::open(redis, "suggest")?,
             rebuild: format!("rebuild {:016x}", getrandom::u64()?),
             people: options.people,
             words: options.words.clone(),

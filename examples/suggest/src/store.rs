@@ -28,7 +28,9 @@ pub(crate) struct Tables(Store);
 impl Tables {
     /// Opens the database. `key` is the hash of the key.
     pub(crate) async fn open(url: &str, key: i64) -> Result<Self, Error> {
-        let store = Store::open(url, &[include_str!("schema.sql")]).await?;
+        let store =
+            Store::open(url, &[service::Schema::new("suggest", &[include_str!("schema.sql")])])
+                .await?;
         let first = store.write(move |connection| {
             Box::pin(async move {
                 let insert = "insert into keys(id, hash) values (0, $1) on conflict do nothing";

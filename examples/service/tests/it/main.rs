@@ -1,6 +1,7 @@
 //! Tests of the parts that all systems share.
 
 mod channel;
+mod guard;
 mod jobs;
 mod objects;
 mod server;

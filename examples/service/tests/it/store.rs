@@ -1,20 +1,25 @@
-use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::collections::HashSet;
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use futures_util::future::join_all;
-use service::store::{Store, StoreError};
+use service::store::{Schema, Store, StoreError};
 use service_testing::Data;
 use sqlx::{AnyConnection, AssertSqlSafe, Row};
 
-const SCHEMA: &str = "create table if not exists notes(id bigint primary key, text text not null)";
+const NOTES: &str = "create table notes(id bigint primary key, text text not null)";
+const SCHEMA: Schema = Schema::new("notes", &[NOTES]);
 
 /// Opens the database that the options of a system would open.
-pub(crate) async fn open(data: &Data, schemas: &'static [&'static str]) -> Store {
+pub(crate) async fn open(data: &Data, schemas: &[Schema]) -> Store {
+    try_open(data, schemas).await.unwrap()
+}
+
+async fn try_open(data: &Data, schemas: &[Schema]) -> Result<Store, StoreError> {
     let options = data.options();
     let store =
         options.iter().position(|option| option == "--store").map(|at| options[at + 1].clone());
     let options = service::Options { data: data.folder().into(), store, ..Default::default() };
-    Store::open(&options.store("a name?").unwrap(), schemas).await.unwrap()
+    Store::open(&options.store("a name?").unwrap(), schemas).await
 }
 
 async fn insert(connection: &mut AnyConnection, id: i64) -> sqlx::Result<()> {
@@ -59,25 +64,55 @@ async fn dropped_writes_do_not_stop_others() {
     assert!(count(&store).await >= 1);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn one_commit_carries_many_writes() {
     let data = Data::new();
-    let store = Arc::new(open(&data, &[SCHEMA]).await);
-    let start = Instant::now();
-    for id in 0..20 {
-        store.write(move |connection| Box::pin(insert(connection, id))).await.unwrap();
+    let store = open(&data, &[SCHEMA]).await;
+    if store.pick("sqlite", "postgres") == "postgres" {
+        println!("only with SQLite");
+        return;
     }
-    let alone = start.elapsed() / 20;
-    let start = Instant::now();
-    let writes = (100..1_100).map(|id| {
-        let store = Arc::clone(&store);
-        tokio::spawn(async move { store.write(move |c| Box::pin(insert(c, id))).await.unwrap() })
+    // Another connection sees only committed rows, so all writes of one commit see the same number.
+    let writes = (0..500).map(|id| {
+        let reader = store.clone();
+        store.write(move |connection| {
+            Box::pin(async move {
+                insert(connection, id).await?;
+                Ok(count(&reader).await)
+            })
+        })
     });
-    join_all(writes).await;
-    let together = start.elapsed() / 1_000;
-    println!("a write takes {alone:?} alone, and {together:?} with 1,000 others");
-    assert!(2 * together < alone, "a write takes {together:?} with others and {alone:?} alone");
-    assert_eq!(count(&store).await, 1_020);
+    let commits: HashSet<_> = join_all(writes).await.into_iter().map(Result::unwrap).collect();
+    assert!(commits.len() <= 10, "500 writes took {} commits", commits.len());
+    assert_eq!(count(&store).await, 500);
+}
+
+#[tokio::test]
+async fn each_step_of_a_schema_runs_once_or_not_at_all() {
+    const AUTHOR: &str = "alter table notes add column author text not null default 'ada'";
+    let data = Data::new();
+    let old = open(&data, &[SCHEMA]).await;
+    old.write(|connection| Box::pin(insert(connection, 1))).await.unwrap();
+    try_open(&data, &[Schema::new("notes", &[NOTES, AUTHOR, "nonsense"])]).await.unwrap_err();
+    open(&data, &[SCHEMA]).await;
+
+    let module = Schema::new("module", &["create table other(id bigint)"]);
+    let schemas = [module, Schema::new("notes", &[NOTES, AUTHOR])];
+    let (new, _) = tokio::join!(open(&data, &schemas), open(&data, &schemas));
+    let select = sqlx::query("select author from notes where not exists (select 1 from other)");
+    assert_eq!(select.fetch_one(new.pool()).await.unwrap().get::<String, _>(0), "ada");
+
+    let error = try_open(&data, &[SCHEMA]).await.unwrap_err().to_string();
+    assert!(error.contains("`notes` has version 2, expected at most 1"), "{error}");
+}
+
+#[tokio::test]
+async fn the_database_tells_the_time_in_milliseconds() {
+    let data = Data::new();
+    let store = open(&data, &[]).await;
+    let now = || i64::try_from(UNIX_EPOCH.elapsed().unwrap().as_millis()).unwrap();
+    let (before, time, after) = (now(), store.now().await.unwrap(), now());
+    assert!((before - 1..=after + 1).contains(&time), "{before} {time} {after}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -20,7 +20,7 @@ async fn the_description_and_the_answers_follow_opensearch() {
 fn an_operator_learns_which_feature_is_missing() {
     for (option, value, feature) in [
         ("--store", "postgres://127.0.0.1:1/none", cfg!(feature = "postgres")),
-        ("--redis", "redis://127.0.0.1:1", cfg!(feature = "redis")),
+        ("--redis", "invalid", cfg!(feature = "redis")),
     ] {
         let data = tempfile::tempdir().unwrap();
         let mut command = Command::new(env!("CARGO_BIN_EXE_suggest"));

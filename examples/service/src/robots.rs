@@ -1,0 +1,20 @@
+//! Recognizes requests that no person has asked for, so that statistics can leave them out.
+
+use http::HeaderMap;
+use http::header::USER_AGENT;
+
+/// Parts of the names of crawlers, of tools, and of programs that show a preview of a link.
+const NAMES: &str = "bot crawl spider preview facebookexternalhit whatsapp slack embedly headless \
+                     curl/ wget/ python go-http-client";
+
+/// Returns whether a request says that it comes from a robot, or from a browser that loads a page in advance.
+///
+/// Clients can lie in both directions, so never base a limit or a permission on the result.
+pub fn is_automatic(headers: &HeaderMap) -> bool {
+    let agent = headers.get(USER_AGENT).map(|agent| String::from_utf8_lossy(agent.as_bytes()));
+    // CUBOT makes phones.
+    let agent = agent.unwrap_or_default().to_ascii_lowercase().replace("cubot", "");
+    headers.contains_key("purpose")
+        || headers.contains_key("sec-purpose")
+        || NAMES.split(' ').any(|name| agent.contains(name))
+}
