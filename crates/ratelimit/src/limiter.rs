@@ -64,10 +64,9 @@ struct Shared {
     clock: Clock,
     /// The nanoseconds from the time of `clock` to the time of day.
     offset: i64,
-    max_keys: usize,
     observer: Observer,
     waiting: WaitLines,
-    /// Locked during `reconfigure`, so that all shards end with the same plans.
+    /// Locked during `reconfigure` and `set_max_keys`, so that all shards end with the same options.
     plans: Mutex<Vec<Plan>>,
 }
 
@@ -190,7 +189,7 @@ impl RateLimiter {
         if *current == plans {
             return Ok(());
         }
-        let empty = empty_tables(&plans, self.shared.max_keys);
+        let empty = empty_tables(&plans, self.shared.shards[0].lock()[0].max_keys);
         for shard in &self.shared.shards {
             let mut tables = shard.lock();
             *tables = table::reconfigured(&mut tables, &empty, self.now());
@@ -198,6 +197,25 @@ impl RateLimiter {
         *current = plans;
         drop(current);
         self.shared.waiting.retry_all();
+        Ok(())
+    }
+
+    /// Changes [`max_keys`](crate::RateLimiterBuilder::max_keys) while the limiter is in use. All keys keep their
+    /// counts. Keys above a lower bound stay until they are idle.
+    ///
+    /// The number of shards stays. If you lower the bound to a few keys, new keys can fail to find the idle ones.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if `max_keys` is 0.
+    pub fn set_max_keys(&self, max_keys: usize) -> Result<(), ConfigError> {
+        if max_keys == 0 {
+            return Err(ConfigError::new("max_keys", 0, "1 or more"));
+        }
+        let _plans = self.shared.plans.lock();
+        for shard in &self.shared.shards {
+            shard.lock().iter_mut().for_each(|table| table.max_keys = max_keys);
+        }
         Ok(())
     }
 
@@ -243,7 +261,6 @@ impl RateLimiter {
             hasher: ahash::RandomState::new(),
             offset: clock.offset_to_time_of_day(),
             clock,
-            max_keys,
             observer,
             waiting: WaitLines::default(),
             plans: Mutex::new(plans),

@@ -28,7 +28,7 @@ pub(crate) struct Table {
     pub(crate) overflow: State,
     /// The number of keys that the plan has in all shards.
     keys: Arc<AtomicUsize>,
-    max_keys: usize,
+    pub(crate) max_keys: usize,
     /// Where the search for idle keys continues.
     next_slot: usize,
 }

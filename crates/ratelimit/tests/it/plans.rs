@@ -110,3 +110,18 @@ fn a_shorter_quota_continues_the_daily_one_and_not_the_limit_per_second() {
         assert_eq!(left(&limiter, "ada", "default"), 10, "{new}");
     }
 }
+
+#[test]
+fn a_new_bound_of_keys_keeps_the_counts_and_outlasts_new_plans() {
+    let daily = voussoir_ratelimit::TokenBucket::per_day;
+    let limiter = RateLimiter::builder(daily(1)).max_keys(1).build().unwrap();
+    assert!(limiter.check("ada").is_allowed());
+    limiter.set_max_keys(3).unwrap();
+    assert!(!limiter.check("ada").is_allowed());
+    limiter.reconfigure(vec![daily(2).into()]).unwrap();
+    (0..10).for_each(|key| _ = limiter.check(&key));
+    assert_eq!(limiter.len(), 3);
+    limiter.set_max_keys(1).unwrap();
+    assert_eq!(limiter.check_n("ada", 0).remaining(), 1);
+    assert!(limiter.set_max_keys(0).is_err());
+}
