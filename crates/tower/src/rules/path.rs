@@ -99,7 +99,7 @@ impl PathPattern {
     }
 
     /// Returns whether this pattern matches every path that `other` matches.
-    pub(super) fn covers(&self, other: &Self) -> bool {
+    pub fn covers(&self, other: &Self) -> bool {
         let mut segments = self.segments.iter().zip(&other.segments);
         let has_length = if self.is_open {
             other.len() >= self.len()
