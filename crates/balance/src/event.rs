@@ -46,9 +46,9 @@ impl fmt::Display for BalancerEvent {
             }
             Self::Returned { id } => write!(f, "`{id}` returned from its ejection"),
             Self::PanicChanged { panicking: true } => {
-                f.write_str("too few backends are healthy: ignoring health")
+                f.write_str("too few backends are healthy, so unhealthy ones get calls, too")
             }
-            Self::PanicChanged { panicking: false } => f.write_str("respecting health again"),
+            Self::PanicChanged { panicking: false } => f.write_str("only healthy backends get calls again"),
         }
     }
 }
