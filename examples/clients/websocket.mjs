@@ -1,12 +1,14 @@
-// Exchanges messages with a server behind the gateway, with and without TLS.
+// Exchanges messages with Express behind the gateway, with and without TLS.
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
+import express from "express";
 import { WebSocket, WebSocketServer } from "ws";
 
 const [server, certificate, ...urls] = process.argv.slice(2);
 const [host, port] = server.split(":");
-const echo = new WebSocketServer({ host, port });
+const app = express().listen(port, host);
+const echo = new WebSocketServer({ server: app });
 echo.on("connection", socket => socket.on("message", (data, binary) => socket.send(data, { binary })));
 await once(echo, "listening");
 
@@ -24,5 +26,6 @@ for (const url of urls) {
   const [code, reason] = await once(socket, "close");
   assert.deepEqual([code, reason.toString()], [4000, "done"]);
 }
-echo.close();
+app.close();
+app.closeAllConnections();
 console.log("passed");

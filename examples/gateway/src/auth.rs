@@ -1,89 +1,143 @@
 //! Finds out who sends a request: with an API key in `X-Api-Key`, or with a JSON Web Token in
-//! `Authorization`.
+//! `Authorization`. Then decides whether this client may use a route.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
 use aws_lc_rs::digest::{SHA256, digest};
+use futures_util::future::{BoxFuture, FutureExt};
 use http::header::AUTHORIZATION;
-use http::{HeaderMap, HeaderName, HeaderValue};
+use http::{HeaderMap, HeaderValue, Request};
+use http_body::Body;
+use voussoir::cache::Cache;
+use voussoir::ratelimit::{RateLimiter, TokenBucket};
 
-use crate::config::Auth;
-use crate::headers::AUTHENTICATED;
-use crate::plan::Invalid;
+use crate::client::ClientKey;
+use crate::config::{ApiKey, Auth, Route};
+use crate::headers::{API_KEY, AUTHENTICATED};
+use crate::invalid::Invalid;
+use crate::issuer::Issuer;
 use crate::problem::Problem;
-use crate::token::TokenKeys;
+use crate::router::preflight;
+use crate::token::Identity;
 
-pub(crate) const API_KEY: HeaderName = HeaderName::from_static("x-api-key");
-
-/// A client that has proved its name.
-#[derive(Debug)]
-pub(crate) struct Identity {
-    pub(crate) name: Arc<str>,
-    /// Decides about the limit.
-    pub(crate) plan: Option<Arc<str>>,
-    pub(crate) scopes: Vec<String>,
-}
+/// The number of different wrong keys that an address may try.
+const GUESSES_PER_MINUTE: u32 = 20;
+const REMEMBERED_GUESSES: u64 = 10_000;
 
 /// Checks keys and tokens.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Authenticator {
     /// The clients by the SHA-256 hash of their keys.
     clients: HashMap<[u8; 32], Arc<Identity>>,
-    tokens: Option<TokenKeys>,
+    issuer: Option<Issuer>,
+    /// The options without the API keys.
+    issuer_config: Auth,
+    guesses: RateLimiter,
+    /// The hashes of recent wrong keys. A client that repeats one is not guessing, and must not lock out the
+    /// others at its address.
+    wrong_keys: Cache<Vec<u8>, ()>,
 }
 
 impl Authenticator {
-    /// Reads the keys.
-    pub(crate) fn new(config: &Auth) -> Result<Self, Invalid> {
-        let clients = config.keys.iter().map(|key| {
-            let identity = Identity {
-                name: Arc::clone(&key.name),
-                plan: key.plan.clone(),
-                scopes: key.scopes.clone(),
-            };
-            (key.sha256, Arc::new(identity))
+    /// Reads the keys. Takes over the downloaded keys and the counted guesses of the `old` one.
+    pub(crate) fn new(config: &Auth, old: Option<&Self>) -> Result<Self, Invalid> {
+        let clients = config.keys.iter().cloned().map(|ApiKey { name, sha256, plan, scopes }| {
+            (sha256, Arc::new(Identity { name, plan, scopes }))
         });
-        let tokens = config.jwks.as_ref().map(|file| {
-            let error = |error| Invalid::new("auth.jwks", format!("{}: {error}", file.display()));
-            TokenKeys::read(file, config).map_err(error)
-        });
-        Ok(Self { clients: clients.collect(), tokens: tokens.transpose()? })
+        let issuer_config = Auth { keys: Vec::new(), ..config.clone() };
+        let issuer = match old {
+            Some(old) if old.issuer_config == issuer_config && config.jwks.is_none() => {
+                Ok(old.issuer.clone())
+            }
+            _ => config.has_tokens().then(|| Issuer::new(&issuer_config)).transpose(),
+        };
+        let new_limiter = || RateLimiter::new(TokenBucket::per_minute(GUESSES_PER_MINUTE));
+        Ok(Self {
+            clients: clients.collect(),
+            issuer: issuer.map_err(|error| Invalid::new("auth.jwks", error.to_string()))?,
+            issuer_config,
+            guesses: old.map_or_else(new_limiter, |old| old.guesses.clone()),
+            wrong_keys: Cache::new(REMEMBERED_GUESSES),
+        })
     }
 
-    /// Returns the client that sends a request, or `None` if it does not say. Adds its name for
-    /// upstreams, and removes its API key.
+    /// Returns a future if a request must wait for the newest keys of the issuer.
+    pub(crate) fn renewal(
+        &self,
+        route: &Route,
+        headers: &HeaderMap,
+    ) -> Option<BoxFuture<'static, ()>> {
+        let renewal = self.issuer.as_ref()?.renewal(bearer(headers)?)?;
+        route.needs_identity().then(|| renewal.boxed())
+    }
+
+    /// Returns the client that sends a request from an `address`, or `None` if it is anonymous. Adds its
+    /// name for upstreams, and removes its API key.
     pub(crate) fn identify(
         &self,
+        route: &Route,
+        address: &ClientKey,
         headers: &mut HeaderMap,
     ) -> Result<Option<Arc<Identity>>, Problem> {
-        if self.clients.is_empty() && self.tokens.is_none() {
+        let result = if !self.clients.is_empty()
+            && let Some(key) = headers.get(API_KEY)
+        {
+            self.check_key(key, address).inspect(|_| drop(headers.remove(API_KEY)))
+        } else if let Some(issuer) = &self.issuer
+            && let Some(token) = bearer(headers)
+        {
+            issuer.identify(token).map(Arc::new)
+        } else {
             return Ok(None);
-        }
-        let identity = match headers.get(API_KEY) {
-            Some(key) if !self.clients.is_empty() => {
-                let hash = digest(&SHA256, key.as_bytes());
-                let client = self.clients.get(hash.as_ref()).cloned();
-                headers.remove(API_KEY);
-                client.ok_or(Problem::Unauthorized("The API key is unknown."))?
-            }
-            _ => {
-                let (Some(tokens), Some(token)) = (&self.tokens, bearer(headers)) else {
-                    return Ok(None);
-                };
-                let invalid = Problem::Unauthorized("The token is invalid or has expired.");
-                Arc::new(tokens.identify(token).ok_or(invalid)?)
-            }
         };
-        if let Ok(name) = HeaderValue::from_str(&identity.name) {
-            headers.insert(AUTHENTICATED, name);
+        match result {
+            // A webhook has its own key or token, which the upstream checks.
+            Err(Problem::Unauthorized(_) | Problem::NoKeys) if !route.needs_identity() => Ok(None),
+            Err(problem) => Err(problem),
+            Ok(identity) => {
+                headers.extend(identity.name.parse().map(|name| (AUTHENTICATED, name)));
+                Ok(Some(identity))
+            }
         }
-        Ok(Some(identity))
+    }
+
+    fn check_key(&self, key: &HeaderValue, address: &ClientKey) -> Result<Arc<Identity>, Problem> {
+        // Also for right keys. Otherwise, the response would still tell whether a guess is right.
+        if let Some(wait) = self.guesses.peek(address).retry_after() {
+            return Err(Problem::Guessing { seconds: wait.as_secs() + 1 });
+        }
+        let hash = digest(&SHA256, key.as_bytes());
+        let client = self.clients.get(hash.as_ref()).cloned();
+        if client.is_none() && self.wrong_keys.insert(hash.as_ref().to_vec(), ()).is_none() {
+            self.guesses.force_consume(address, 1);
+        }
+        client.ok_or(Problem::Unauthorized("The API key is unknown."))
     }
 }
 
-/// Returns the token in `Authorization`.
+/// Checks that a client may use a route.
+pub(crate) fn authorize(
+    route: &Route,
+    identity: Option<&Identity>,
+    request: &Request<impl Body>,
+) -> Result<(), Problem> {
+    let reason = match (identity, preflight(request)) {
+        (Some(client), _) if route.scopes.iter().all(|it| client.scopes.contains(it)) => {
+            return Ok(());
+        }
+        (Some(_), _) => return Err(Problem::Forbidden),
+        // Not by default, because PHP scripts and others answer `OPTIONS` like `GET`.
+        (None, Some(_)) if route.forward_preflight => return Ok(()),
+        (None, Some(_)) => "This route has neither the option `cors` nor `forward_preflight`.",
+        (None, None) => "This route needs an API key or a token.",
+    };
+    if route.needs_identity() { Err(Problem::Unauthorized(reason)) } else { Ok(()) }
+}
+
+/// Returns the token in `Authorization`. Of several lines, an upstream could read one that was not checked.
 pub(crate) fn bearer(headers: &HeaderMap) -> Option<&str> {
-    let (scheme, token) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
-    scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
+    let mut lines = headers.get_all(AUTHORIZATION).iter();
+    let (scheme, token) = lines.next()?.to_str().ok()?.split_once(' ')?;
+    (scheme.eq_ignore_ascii_case("bearer") && lines.next().is_none()).then(|| token.trim())
 }

@@ -8,8 +8,7 @@ use http::{Request, Response};
 use tower::{Layer, Service};
 use voussoir::tower::{CacheLayer, CachedBody, Layered};
 
-use crate::auth::API_KEY;
-use crate::headers::AUTHENTICATED;
+use crate::headers::{API_KEY, AUTHENTICATED};
 
 /// The memory for the responses of each route, in bytes.
 const CAPACITY: u64 = 64 << 20;

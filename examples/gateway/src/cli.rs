@@ -8,9 +8,11 @@ use std::process::ExitCode;
 use clap::Parser;
 use service::server::{self, Signal};
 use tokio::runtime::Builder;
+use voussoir::redis::Redis;
 
 use crate::config::Config;
 use crate::demo::{Demo, Traffic};
+use crate::explain::explain;
 use crate::listener;
 #[cfg(unix)]
 use crate::restart;
@@ -34,6 +36,12 @@ struct Options {
     /// Check the configuration file and exit
     #[arg(long, requires = "config")]
     check: bool,
+    /// Say what would happen to a request, such as 'GET /orders/1' 'Host: shop.example', and exit
+    #[arg(long, requires = "config", conflicts_with = "check", num_args = 1.., value_name = "LINE")]
+    explain: Vec<String>,
+    /// Redis server in which several gateways count their limits together
+    #[arg(long, value_name = "URL", env = "GATEWAY_REDIS", hide_env_values = true)]
+    redis: Option<String>,
     /// Number of threads [default: one per core]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=1024))]
     workers: Option<u16>,
@@ -58,7 +66,11 @@ pub fn run() -> ExitCode {
 
 fn run_with(options: &Options) -> Result<(), service::Error> {
     let mut config = options.config.as_deref().map(Config::load).transpose()?.unwrap_or_default();
+    if !options.explain.is_empty() {
+        return explain(&config, &options.explain).map(|text| println!("{text}"));
+    }
     if options.check {
+        config.expired.map_or(Ok(()), Err)?;
         println!("the configuration is valid");
         return Ok(());
     }
@@ -75,7 +87,12 @@ fn run_with(options: &Options) -> Result<(), service::Error> {
     runtime.enable_all().build()?.block_on(serve(config, options))
 }
 
-async fn serve(config: Config, options: &Options) -> Result<(), service::Error> {
+async fn serve(mut config: Config, options: &Options) -> Result<(), service::Error> {
+    config.expired.iter().for_each(|error| tracing::error!("{error}"));
+    if let Some(url) = &options.redis {
+        let redis = Redis::connect(url).await.map_err(|error| format!("--redis: {error}"))?;
+        config.redis = Some(redis.with_observer(|error| tracing::warn!("limits alone: {error}")));
+    }
     let mut signal = server::signals()?;
     #[cfg(unix)]
     let restart_signals = restart::signals()?;
@@ -97,7 +114,8 @@ async fn serve(config: Config, options: &Options) -> Result<(), service::Error> 
         // A closed terminal stops the demo.
         while signal().await == Signal::Hangup && options.config.is_some() {
             match gateway.reload() {
-                Ok(()) => tracing::info!("reloaded the configuration"),
+                Ok(ignored) if ignored.is_empty() => tracing::info!("reloaded the configuration"),
+                Ok(ignored) => tracing::warn!("reloaded in part: {ignored:?} need a restart"),
                 Err(error) => tracing::error!("kept the old configuration: {error}"),
             }
         }

@@ -12,8 +12,8 @@ use voussoir::hashring::{Node, Ring};
 
 use crate::call::Call;
 use crate::config::{self, Balance, Config, HashKey, Timeouts};
+use crate::invalid::Invalid;
 use crate::metrics::Metrics;
-use crate::plan::Invalid;
 use crate::upstream::Upstream;
 
 /// Upstreams that provide the same service.

@@ -57,8 +57,9 @@ pub(crate) async fn run(
 
 /// Reads the configuration file again.
 pub(crate) async fn reload(state: extract::State<Arc<State>>) -> Result<Json<Value>, Problem> {
-    state.reload().map_err(|error| refuse(StatusCode::CONFLICT, error.to_string()))?;
-    Ok(Json(json!({ "done": "reload" })))
+    let ignored =
+        state.reload().map_err(|error| refuse(StatusCode::CONFLICT, error.to_string()))?;
+    Ok(Json(json!({ "done": "reload", "needs_restart": ignored })))
 }
 
 /// Changes the traffic of the demo.

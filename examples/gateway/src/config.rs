@@ -1,6 +1,7 @@
 //! The configuration, with a default for everything except the upstreams. `gateway.toml` shows and
 //! explains all options.
 
+mod auth;
 pub(crate) mod defaults;
 mod policy;
 mod route;
@@ -9,25 +10,21 @@ mod value;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::num::NonZero;
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use http::Uri;
 use http::uri::Authority;
 use serde::Deserialize;
-use service::Error;
 use voussoir::balance::{Algorithm, EjectionPolicy};
 use voussoir::duration;
 use voussoir::ratelimit::Limit;
 use voussoir::tower::Network;
 
+pub use self::auth::{ApiKey, Auth};
 pub use self::policy::Policy;
-pub use self::route::Route;
-use crate::config_error::{at_option, read};
+pub use self::route::{Cors, Route};
 pub use crate::faults::Faults;
-use crate::metrics::Metrics;
-use crate::plan::Plan;
 
 /// The configuration of a gateway.
 #[derive(Clone, Debug, Deserialize)]
@@ -36,8 +33,19 @@ pub struct Config {
     /// The file that contains the configuration, so that it can be read again.
     #[serde(skip)]
     pub file: Option<PathBuf>,
+    /// The server in which several gateways count their limits together.
+    #[serde(skip)]
+    pub redis: Option<voussoir::redis::Redis>,
+    /// The options of the file that a reload cannot change, with their values.
+    #[serde(skip)]
+    pub fixed: Vec<(&'static str, String)>,
+    /// The error for a certificate that has expired. It does not prevent a start, which other hosts need.
+    #[serde(skip)]
+    pub expired: Option<String>,
     /// The address for clients.
     pub listen: SocketAddr,
+    /// The path that the gateway itself answers with status 200, for a balancer in front of it.
+    pub health_page: Option<String>,
     /// The addresses of clients.
     pub client: Client,
     /// The rate limit of each client.
@@ -192,6 +200,8 @@ pub struct Log {
 pub struct Tls {
     /// The address for clients that use TLS.
     pub listen: Option<SocketAddr>,
+    /// The port with TLS to which all requests without TLS are redirected.
+    pub redirect_to_port: Option<NonZero<u16>>,
     /// The certificates. The first one is for clients that name no host, or an unknown one.
     #[serde(rename = "certificate")]
     pub certificates: Vec<Certificate>,
@@ -208,37 +218,6 @@ pub struct Certificate {
     pub chain: PathBuf,
     /// The PEM file with the private key.
     pub key: PathBuf,
-}
-
-/// `[auth]`: the keys and tokens of clients.
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(deny_unknown_fields, default)]
-pub struct Auth {
-    /// The file with the keys for JSON Web Tokens, a JSON Web Key Set.
-    pub jwks: Option<PathBuf>,
-    /// The issuer that tokens must have.
-    pub issuer: Option<String>,
-    /// The audience that tokens must have.
-    pub audience: Option<String>,
-    /// The API keys.
-    #[serde(rename = "key")]
-    pub keys: Vec<ApiKey>,
-}
-
-/// `[[auth.key]]`: an API key.
-#[derive(Clone, Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct ApiKey {
-    /// The name of the client.
-    pub name: Arc<str>,
-    /// The SHA-256 hash of the key, in hexadecimal digits.
-    #[serde(with = "hex")]
-    pub sha256: [u8; 32],
-    /// The plan, which decides about the limit.
-    pub plan: Option<Arc<str>>,
-    /// The permissions of the client.
-    #[serde(default)]
-    pub scopes: Vec<String>,
 }
 
 /// `[console]`: the dashboard, the metrics, and the commands for operators.
@@ -292,38 +271,5 @@ impl Upstream {
     /// Returns the host and the port.
     pub(crate) fn host(&self) -> &str {
         self.url.authority().map_or("", Authority::as_str)
-    }
-}
-
-impl Default for Config {
-    /// Returns the defaults, without upstreams.
-    fn default() -> Self {
-        read("gateway.toml", "").expect("valid defaults")
-    }
-}
-
-impl Config {
-    /// Reads and checks a file.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if the file cannot be read or contains an invalid value.
-    pub fn load(path: &Path) -> Result<Self, Error> {
-        let text = std::fs::read_to_string(path)
-            .map_err(|error| format!("cannot read `{}`: {error}", path.display()))?;
-        Ok(Self { file: Some(path.into()), ..Self::parse(&path.display().to_string(), &text)? })
-    }
-
-    /// Reads and checks the text of a file. Only errors use its name.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error for the first invalid value.
-    pub fn parse(file: &str, text: &str) -> Result<Self, Error> {
-        let config = read(file, text)?;
-        // Finds the options that do not fit together.
-        Plan::new(&config, None, &Metrics::new())
-            .map_err(|error| at_option(file, text, &error.path, &error.message))?;
-        Ok(config)
     }
 }

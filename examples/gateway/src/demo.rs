@@ -51,7 +51,8 @@ impl Demo {
             text = text.replace(&format!("http://{id}"), &format!("http://{address}"));
         }
         let demo = Config::parse("demo.toml", &text).expect("the demo is valid");
-        *config = Config { listen: config.listen, console: config.console.clone(), ..demo };
+        let Config { listen, console, redis, .. } = config.clone();
+        *config = Config { redis, listen, console, ..demo };
     }
 
     /// Returns the server with this id.

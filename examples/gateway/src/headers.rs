@@ -1,11 +1,11 @@
 //! The headers that a proxy must remove, add, or correct (RFC 9110 and RFC 9112).
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv6Addr};
 
 use bytes::Bytes;
 use http::header::{
-    CONNECTION, CONTENT_LENGTH, Entry, FORWARDED, HOST, PROXY_AUTHENTICATE, PROXY_AUTHORIZATION,
-    TE, TRANSFER_ENCODING, UPGRADE, VIA,
+    CONNECTION, CONTENT_LENGTH, COOKIE, Entry, FORWARDED, HOST, PROXY_AUTHENTICATE,
+    PROXY_AUTHORIZATION, TE, TRANSFER_ENCODING, UPGRADE, VIA,
 };
 use http::uri::Authority;
 use http::{HeaderMap, HeaderName, HeaderValue, Version};
@@ -15,13 +15,13 @@ use crate::request_id::REQUEST_ID;
 use crate::trace_context::TRACEPARENT;
 
 const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
-const FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
-const FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
+pub(crate) const FORWARDED_PREFIX: HeaderName = HeaderName::from_static("x-forwarded-prefix");
+pub(crate) const FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
+pub(crate) const API_KEY: HeaderName = HeaderName::from_static("x-api-key");
 /// Tells upstreams the name of the client.
 pub(crate) const AUTHENTICATED: HeaderName = HeaderName::from_static("x-authenticated-client");
 const KEEP_ALIVE: HeaderName = HeaderName::from_static("keep-alive");
 const PROXY_CONNECTION: HeaderName = HeaderName::from_static("proxy-connection");
-const REAL_IP: HeaderName = HeaderName::from_static("x-real-ip");
 
 /// The headers that only concern one connection.
 const HOP_BY_HOP: [HeaderName; 8] = [
@@ -35,9 +35,51 @@ const HOP_BY_HOP: [HeaderName; 8] = [
     UPGRADE,
 ];
 
-/// The headers with which proxies tell where a request came from.
-pub(crate) const OF_PROXIES: [HeaderName; 5] =
-    [FORWARDED, FORWARDED_FOR, FORWARDED_HOST, FORWARDED_PROTO, REAL_IP];
+/// Returns whether upstreams would trust a header that the client may have made up.
+pub(crate) fn is_forged(name: &str, is_from_proxy: bool) -> bool {
+    let is_of_proxies =
+        |name: &str| name.starts_with("x-forwarded-") || matches!(name, "forwarded" | "x-real-ip");
+    // Some servers prefer these URLs to the path that was checked, and CGI turns `Proxy` into `HTTP_PROXY`.
+    let is_forbidden = |name: &str| {
+        matches!(name, "x-authenticated-client" | "x-original-url" | "x-rewrite-url" | "proxy")
+    };
+    let is_checked = |name: &str| {
+        matches!(name, "x-api-key" | "x-request-id" | "content-length" | "transfer-encoding")
+    };
+    match imitated(name) {
+        Some(name) => is_forbidden(&name) || is_of_proxies(&name) || is_checked(&name),
+        None => is_forbidden(name) || !is_from_proxy && is_of_proxies(name),
+    }
+}
+
+/// Returns the other name under which WSGI and PHP read a header: `x_user` and `x.user` become `x-user`.
+fn imitated(name: &str) -> Option<String> {
+    name.bytes().any(|byte| matches!(byte, b'_' | b'.')).then(|| name.replace(['_', '.'], "-"))
+}
+
+/// Sets the headers in `changes`, and removes those whose value is empty there. Also removes imitations.
+pub(crate) fn change(headers: &mut HeaderMap, changes: &HeaderMap) {
+    for (name, value) in changes {
+        remove_if(headers, |other| name == other || imitated(other).is_some_and(|it| name == &*it));
+        headers.extend((!value.is_empty()).then(|| (name.clone(), value.clone())));
+    }
+}
+
+pub(crate) fn remove_if(headers: &mut HeaderMap, is_unwanted: impl Fn(&str) -> bool) {
+    while let Some(name) = headers.keys().find(|name| is_unwanted(name.as_str())).cloned() {
+        headers.remove(name);
+    }
+}
+
+/// Joins the cookies, which HTTP/2 sends one by one, into the single line of HTTP/1.1 (RFC 9113 §8.2.3).
+pub(crate) fn join_cookies(headers: &mut HeaderMap) {
+    if headers.get_all(COOKIE).iter().nth(1).is_some() {
+        let lines: Vec<_> = headers.get_all(COOKIE).iter().map(HeaderValue::as_bytes).collect();
+        if let Ok(joined) = lines.join(&b"; "[..]).try_into() {
+            headers.insert(COOKIE, joined);
+        }
+    }
+}
 
 /// Returns the names in all `Connection` headers.
 fn connection_options(headers: &HeaderMap) -> impl Iterator<Item = &str> {
@@ -115,6 +157,8 @@ pub(crate) fn add_via(headers: &mut HeaderMap, received: Version) {
 /// Sets `Host` to the host of the request target, if the target contains one (RFC 9112 §3.2.2).
 /// Clients with HTTP/1.0 may omit the header and get `default`.
 ///
+/// `SHOP.example.` becomes `shop.example`, so that the upstream chooses the same site as the route.
+///
 /// # Errors
 ///
 /// Returns an error if the host is missing or ambiguous.
@@ -130,22 +174,34 @@ pub(crate) fn set_host(
         (None, _, _) if version == Version::HTTP_11 => {
             return Err("The request has no Host header.");
         }
-        (_, None, Some(target)) => {
-            let target = target.as_str();
-            let host = target.rsplit_once('@').map_or(target, |(_, host)| host);
-            HeaderValue::from_str(host).map_err(|_| "The request target has an invalid host.")?
-        }
-        (Some(host), None, None) if is_host(host.as_bytes()) => return Ok(()),
-        (Some(_), None, None) => return Err("The Host header is invalid."),
-        (None, None, None) => default.clone(),
+        (_, None, Some(target)) => target.as_str().rsplit('@').next(),
+        (host, None, None) => host.unwrap_or(default).to_str().ok(),
     };
-    headers.insert(HOST, host);
+    let invalid = "The Host header is invalid.";
+    let (name, port) = split_port(host.ok_or(invalid)?);
+    let is_ipv6 = || name.strip_prefix('[')?.strip_suffix(']')?.parse::<Ipv6Addr>().ok();
+    let is_name = name.bytes().all(|it| it.is_ascii_alphanumeric() || b"-._".contains(&it));
+    let short = name.trim_end_matches('.');
+    if short.is_empty() || !is_name && is_ipv6().is_none() {
+        return Err(invalid);
+    }
+    let is_normal = short == name && !name.bytes().any(|byte| byte.is_ascii_uppercase());
+    if !is_normal || target.is_some() || version != Version::HTTP_11 {
+        let host = short.to_ascii_lowercase() + port;
+        headers.insert(HOST, host.try_into().map_err(|_| invalid)?);
+    }
     Ok(())
 }
 
-/// Returns whether a `Host` header contains a host, perhaps a port, and nothing else.
-fn is_host(value: &[u8]) -> bool {
-    !value.contains(&b'@') && Authority::try_from(value).is_ok()
+/// Returns the host of a request, without its port.
+pub(crate) fn host(headers: &HeaderMap) -> &str {
+    split_port(headers.get(HOST).and_then(|host| host.to_str().ok()).unwrap_or_default()).0
+}
+
+/// Splits a host before the colon of its port.
+fn split_port(host: &str) -> (&str, &str) {
+    let name = host.trim_end_matches(|it: char| it.is_ascii_digit()).strip_suffix(':');
+    host.split_at(name.unwrap_or(host).len())
 }
 
 /// Appends a value to a list, and joins all its lines into one.

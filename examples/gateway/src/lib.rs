@@ -13,7 +13,7 @@
 //!
 //! A request takes this way through the code:
 //!
-//! 1. `outbound` and `headers` prepare the request for an upstream, and `plan` finds its route.
+//! 1. `outbound`, `path`, and `headers` prepare the request for an upstream, and `router` finds its route.
 //! 2. `auth` and `client` find out who sends it.
 //! 3. `route` passes it through its layers: `limits`, `cache`, retries, and the choice of an upstream by `cluster`.
 //! 4. `upstream` sends it over a `connection`, and `response` returns the response.
@@ -27,24 +27,31 @@ mod auth;
 mod cache;
 mod call;
 mod call_metrics;
+mod check;
 pub mod cli;
 mod client;
 mod cluster;
 mod commands;
 pub mod config;
-mod config_error;
+mod config_file;
 mod connection;
 mod console;
 mod dashboard;
 mod demo;
+mod explain;
 mod faults;
+mod finish;
 mod headers;
 mod health;
 mod inbound;
+mod invalid;
+mod issuer;
 mod limits;
 mod listener;
 mod metrics;
 mod outbound;
+mod own_answer;
+mod path;
 mod plan;
 mod problem;
 mod proxy;
@@ -56,6 +63,7 @@ mod response;
 #[cfg(unix)]
 mod restart;
 mod route;
+mod router;
 mod server;
 mod state;
 mod tls;

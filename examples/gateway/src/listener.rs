@@ -25,9 +25,14 @@ pub(crate) fn close_unused() {
 
 /// Returns the inherited listener with this address, or a new one.
 pub(crate) async fn listen(address: SocketAddr) -> io::Result<TcpListener> {
+    // `ListenStream=8080` of systemd opens `[::]:8080`, which also serves `0.0.0.0:8080`.
+    let fits = |other: SocketAddr| {
+        let serves_all = other.is_ipv6() && other.ip().is_unspecified();
+        other == address || serves_all && address == ([0; 4], other.port()).into()
+    };
     let inherited = {
         let mut all = INHERITED.lock();
-        let index = all.iter().position(|other| other.local_addr().is_ok_and(|a| a == address));
+        let index = all.iter().position(|other| other.local_addr().is_ok_and(fits));
         index.map(|index| all.swap_remove(index))
     };
     match inherited {

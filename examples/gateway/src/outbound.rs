@@ -1,32 +1,30 @@
 //! Turns a client's request into a request to an upstream.
 
+use http::header::{CONTENT_LENGTH, TRANSFER_ENCODING};
 use http::uri::Uri;
-use http::{Method, Request, Version};
+use http::{HeaderValue, Method, Request, Version};
 use http_body::Body;
 use hyper::upgrade::OnUpgrade;
 
 use crate::client::Peer;
-use crate::headers::{self, AUTHENTICATED, OF_PROXIES};
+use crate::config::Route;
+use crate::headers::{self, FORWARDED_PREFIX};
+use crate::path;
 use crate::problem::Problem;
-use crate::request_body::RequestBody;
-use crate::state::State;
 
 /// Prepares a client's request for any upstream. If the client asks for a WebSocket, returns its side of
 /// the future connection.
 pub(crate) fn prepare(
-    state: &State,
+    own_host: &HeaderValue,
     peer: &Peer,
     is_trusted: bool,
-    request: &mut Request<RequestBody>,
+    request: &mut Request<impl Body>,
 ) -> Result<Option<OnUpgrade>, Problem> {
     if request.method() == Method::CONNECT {
         return Err(Problem::Unsupported);
     }
     if request.uri().authority().is_some() && request.uri().scheme().is_none() {
         return Err(Problem::BadRequest("The request target is neither a path nor a URL."));
-    }
-    if request.body().is_too_large() {
-        return Err(Problem::TooLarge);
     }
     let version = request.version();
     let is_websocket = version == Version::HTTP_11
@@ -36,12 +34,9 @@ pub(crate) fn prepare(
 
     let target = request.uri().authority().cloned();
     let headers = request.headers_mut();
-    headers::remove_hop_by_hop(headers, |name| {
-        // The client may have made them up.
-        *name == AUTHENTICATED || (!is_trusted && OF_PROXIES.contains(name))
-    });
-    headers::set_host(headers, target.as_ref(), version, &state.own_host)
-        .map_err(Problem::BadRequest)?;
+    headers::remove_hop_by_hop(headers, |name| headers::is_forged(name.as_str(), is_trusted));
+    headers::join_cookies(headers);
+    headers::set_host(headers, target.as_ref(), version, own_host).map_err(Problem::BadRequest)?;
     headers::add_forwarded(headers, peer);
     headers::add_via(headers, version);
     if is_websocket {
@@ -51,6 +46,30 @@ pub(crate) fn prepare(
         let path = request.uri().path_and_query().cloned();
         *request.uri_mut() = path.map_or_else(Uri::default, Uri::from);
     }
+    path::normalize(request.uri_mut())?;
+    // For these methods, hyper sends a body of unknown length only if a header announces it.
+    if !request.body().is_end_stream()
+        && matches!(*request.method(), Method::GET | Method::HEAD)
+        && !request.headers().contains_key(CONTENT_LENGTH)
+    {
+        request.headers_mut().insert(TRANSFER_ENCODING, HeaderValue::from_static("chunked"));
+    }
     *request.version_mut() = Version::HTTP_11;
     Ok(websocket)
+}
+
+/// Applies `replace_prefix` and `request_headers` of a route.
+pub(crate) fn rewrite<B>(route: &Route, request: &mut Request<B>) -> Result<(), Problem> {
+    if let Some(new) = &route.replace_prefix {
+        let pattern = route.path.to_string();
+        let old = pattern.split(['*', '{']).next().unwrap_or_default().trim_end_matches('/');
+        path::replace_prefix(request.uri_mut(), old, new)?;
+        // A trusted proxy may have removed another prefix before.
+        let outer = request.headers().get(FORWARDED_PREFIX).map_or(&[][..], HeaderValue::as_bytes);
+        if let Ok(prefix) = [outer, old.as_bytes()].concat().try_into() {
+            request.headers_mut().insert(FORWARDED_PREFIX, prefix);
+        }
+    }
+    headers::change(request.headers_mut(), &route.request_headers);
+    Ok(())
 }

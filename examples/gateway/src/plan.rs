@@ -5,21 +5,22 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use http::Request;
+use http_body::Body;
 use rustls::ServerConfig;
-use thiserror::Error;
-use voussoir::ConfigError;
 
 use crate::auth::Authenticator;
+use crate::check::check;
 use crate::client::ClientAddresses;
 use crate::cluster::Cluster;
 use crate::config::{self, Bounds, Config};
+use crate::invalid::Invalid;
 use crate::limits::Limits;
 use crate::metrics::Metrics;
+use crate::own_answer::OwnAnswers;
+use crate::problem::Problem;
 use crate::route::Route;
+use crate::router::Router;
 use crate::tls;
-
-/// The smallest `bounds.head` that hyper allows.
-const MIN_HEAD: usize = 8192;
 
 /// The way of all requests.
 #[derive(Debug)]
@@ -29,28 +30,11 @@ pub(crate) struct Plan {
     pub(crate) tls: Option<Arc<ServerConfig>>,
     pub(crate) bounds: Bounds,
     pub(crate) clusters: BTreeMap<String, Arc<Cluster>>,
+    pub(crate) own_answers: OwnAnswers,
+    router: Router,
     pub(crate) routes: Vec<Arc<Route>>,
     /// The limits for routes that have none of their own.
     pub(crate) limits: Arc<Limits>,
-}
-
-/// The error of an invalid configuration.
-#[derive(Debug, Error)]
-#[error("option `{path}`: {message}")]
-pub(crate) struct Invalid {
-    /// The option, such as `upstream.1.id`.
-    pub(crate) path: String,
-    pub(crate) message: String,
-}
-
-impl Invalid {
-    pub(crate) fn new(path: impl Into<String>, message: impl Into<String>) -> Self {
-        Self { path: path.into(), message: message.into() }
-    }
-
-    pub(crate) fn option(section: &str, error: &ConfigError) -> Self {
-        Self::new(format!("{section}.{}", error.option()), error.to_string())
-    }
 }
 
 impl Plan {
@@ -60,26 +44,12 @@ impl Plan {
         old: Option<&Self>,
         metrics: &Metrics,
     ) -> Result<Self, Invalid> {
-        if config.upstreams.is_empty() {
-            return Err(Invalid::new("upstream", "missing `[[upstream]]`: expected one or more"));
-        }
-        let ids: Vec<_> = config.upstreams.iter().map(|upstream| &upstream.id).collect();
-        check_unique("upstream", "id", &ids)?;
-        let names: Vec<_> = config.routes.iter().map(|route| &route.name).collect();
-        check_unique("route", "name", &names)?;
-        if config.console.token.as_ref().is_some_and(|token| token.len() < 8) {
-            let message = "invalid token: expected 8 or more characters";
-            return Err(Invalid::new("console.token", message));
-        }
-        if config.bounds.head < MIN_HEAD {
-            let message =
-                format!("invalid size {}: expected {MIN_HEAD} or more", config.bounds.head);
-            return Err(Invalid::new("bounds.head", message));
-        }
+        check(config)?;
         let addresses = ClientAddresses::new(&config.client)
             .map_err(|error| Invalid::option("client", &error))?;
-        let limits = Limits::new(&config.limit, old.map(|old| &old.limits))
-            .map_err(|error| Invalid::option("limit", &error))?;
+        let limits =
+            Limits::new("", &config.limit, config.redis.as_ref(), old.map(|old| &old.limits))
+                .map_err(|error| Invalid::option("limit", &error))?;
 
         let mut clusters = BTreeMap::new();
         for config::Upstream { cluster: name, .. } in &config.upstreams {
@@ -94,10 +64,12 @@ impl Plan {
 
         let mut plan = Self {
             addresses,
-            auth: Authenticator::new(&config.auth)?,
+            auth: Authenticator::new(&config.auth, old.map(|old| &old.auth))?,
             tls: tls::server_config(&config.tls)?,
             bounds: config.bounds.clone(),
             clusters,
+            own_answers: OwnAnswers::new(config),
+            router: Router::new(&config.routes),
             routes: Vec::new(),
             limits,
         };
@@ -111,19 +83,8 @@ impl Plan {
     }
 
     /// Returns the first route that matches a request.
-    ///
-    /// Some servers read `%2F` and `%5C` as slashes. If the path then belongs to another route, returns
-    /// `None`. Otherwise, clients could evade the authentication of that route.
-    pub(crate) fn route<B>(&self, request: &Request<B>) -> Option<&Arc<Route>> {
-        let find = |path: &str| self.routes.iter().find(|route| route.matches(request, path));
-        let path = request.uri().path();
-        let route = find(path)?;
-        let is_same = !path.contains('%') || {
-            let codes = ["%2F", "%2f", "%5C", "%5c"].into_iter();
-            let decoded = codes.fold(path.to_owned(), |path, code| path.replace(code, "/"));
-            find(&decoded).is_some_and(|other| Arc::ptr_eq(route, other))
-        };
-        is_same.then_some(route)
+    pub(crate) fn route(&self, request: &Request<impl Body>) -> Result<&Arc<Route>, Problem> {
+        self.router.find(request).map(|index| &self.routes[index])
     }
 
     /// Returns the number of clients that the limiters track.
@@ -135,17 +96,6 @@ impl Plan {
     /// Returns the cluster with this name. `path` is the option with the name.
     pub(crate) fn cluster(&self, path: &str, name: &str) -> Result<&Arc<Cluster>, Invalid> {
         self.clusters.get(name).ok_or_else(|| unknown_cluster(path, name, &self.clusters))
-    }
-}
-
-/// Checks that all entries of a section have different names. `option` contains the names.
-fn check_unique(section: &str, option: &str, names: &[&String]) -> Result<(), Invalid> {
-    match (1..names.len()).find(|index| names[..*index].contains(&names[*index])) {
-        Some(index) => Err(Invalid::new(
-            format!("{section}.{index}.{option}"),
-            format!("duplicate {option} `{}`: expected a unique {option}", names[index]),
-        )),
-        None => Ok(()),
     }
 }
 

@@ -3,7 +3,7 @@
 use std::error::Error;
 
 use bytes::Bytes;
-use http::header::WWW_AUTHENTICATE;
+use http::header::{RETRY_AFTER, WWW_AUTHENTICATE};
 use http::{HeaderMap, HeaderValue, Response, StatusCode};
 use thiserror::Error;
 use voussoir::breaker::ErrorClass;
@@ -20,6 +20,10 @@ pub(crate) enum Problem {
     Unauthorized(&'static str),
     #[error("The key or token is valid, but lacks a scope for this request.")]
     Forbidden,
+    #[error("This address has tried too many wrong API keys. See Retry-After.")]
+    Guessing { seconds: u64 },
+    #[error("The gateway cannot get the keys of the identity provider.")]
+    NoKeys,
     #[error("The client has sent too many requests. See Retry-After.")]
     RateLimited,
     #[error("The body of the request is too large.")]
@@ -54,6 +58,8 @@ impl Problem {
             Self::RequestTimeout => ("request-timeout", StatusCode::REQUEST_TIMEOUT),
             Self::Unauthorized(_) => ("unauthorized", StatusCode::UNAUTHORIZED),
             Self::Forbidden => ("forbidden", StatusCode::FORBIDDEN),
+            Self::Guessing { .. } => ("guessing", StatusCode::TOO_MANY_REQUESTS),
+            Self::NoKeys => ("no-keys", StatusCode::SERVICE_UNAVAILABLE),
             Self::RateLimited => ("rate-limited", StatusCode::TOO_MANY_REQUESTS),
             Self::TooLarge => ("too-large", StatusCode::PAYLOAD_TOO_LARGE),
             Self::Unsupported => ("unsupported", StatusCode::NOT_IMPLEMENTED),
@@ -87,6 +93,9 @@ impl Problem {
             _ => &format!("urn:voussoir:gateway:{name}"),
         };
         let mut response = service::Problem { status, kind: kind.to_owned(), detail }.response();
+        if let Self::Guessing { seconds } = self {
+            response.headers_mut().insert(RETRY_AFTER, seconds.into());
+        }
         if status == StatusCode::UNAUTHORIZED {
             let challenge = HeaderValue::from_static("Bearer, ApiKey");
             response.headers_mut().insert(WWW_AUTHENTICATE, challenge);

@@ -13,6 +13,7 @@ use voussoir::tower::{Refusal, RefusalReason};
 
 use crate::call::Call;
 use crate::client::{ClientKey, Peer};
+use crate::finish::Finish;
 use crate::plan::Plan;
 use crate::problem::Problem;
 use crate::request_body::RequestBody;
@@ -21,19 +22,16 @@ use crate::request_log::Entry;
 use crate::response::{ResponseBody, RouteBody};
 use crate::route::Route;
 use crate::state::State;
-use crate::{headers, outbound, trace_context, websocket};
+use crate::{auth, headers, outbound, router, trace_context, websocket};
 
 /// Answers a client's request.
-///
-/// What needs no waiting happens before the future exists. So the future does not contain the request and
-/// stays small.
 pub(crate) fn answer(
     state: Arc<State>,
     peer: &Peer,
     request: Request<Incoming>,
 ) -> impl Future<Output = Response<ResponseBody>> + use<> {
     let started = Instant::now();
-    let plan = state.plan.load();
+    let plan = state.plan.load_full();
     let version = request.version();
     let mut request = RequestBody::from_client(request, plan.bounds.body);
     let number = state.request_ids.next();
@@ -45,27 +43,34 @@ pub(crate) fn answer(
     });
 
     let is_trusted = plan.addresses.trusts(peer);
-    let websocket = outbound::prepare(&state, peer, is_trusted, &mut request);
-    let route = websocket.is_ok().then(|| plan.route(&request)).flatten();
-    let route = route.map(|route| {
-        route.metrics.in_flight.inc();
-        // Also if the client leaves.
-        scopeguard::guard(Arc::clone(route), |route| {
-            route.metrics.in_flight.dec();
-        })
-    });
-    let sent = websocket.and_then(|websocket| {
-        let route = route.as_ref().ok_or(Problem::NoRoute)?;
-        let call = identify(&plan, route, address, &mut request, entry.as_deref_mut())?;
-        Ok((route.send(request, call)?, websocket))
-    });
+    let websocket = outbound::prepare(&state.own_host, peer, is_trusted, &mut request);
     async move {
-        let result = match sent {
-            Ok((response, websocket)) => {
-                response.await.map_err(Problem::from).and_then(|it| accept(&state, it, websocket))
+        let (mut route, mut finish) = (None, None);
+        let forward = async {
+            let websocket = websocket?;
+            if let Some(response) = plan.own_answers.find(&request) {
+                return Ok(response);
             }
-            Err(problem) => Err(problem),
+            let found = plan.route(&request)?;
+            found.metrics.in_flight.inc();
+            // Also if the client leaves.
+            route = Some(scopeguard::guard(Arc::clone(found), |route| {
+                route.metrics.in_flight.dec();
+            }));
+            finish = Finish::new(&found.config, &request);
+            if found.config.cors.is_some() && router::preflight(&request).is_some() {
+                return Ok(Response::default());
+            }
+            if request.body().is_too_large() {
+                return Err(Problem::TooLarge);
+            }
+            if let Some(renewal) = plan.auth.renewal(&found.config, request.headers()) {
+                renewal.await;
+            }
+            let call = identify(&plan, found, address, &mut request, entry.as_deref_mut())?;
+            accept(&state, found.send(request, call)?.await?, websocket)
         };
+        let result = forward.await;
         let problem = result.as_ref().err().copied();
         let mut response = result.unwrap_or_else(|problem| {
             let response = problem.response();
@@ -82,11 +87,14 @@ pub(crate) fn answer(
             response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
         }
         if let Some(entry) = &mut entry {
-            entry.route = route.map(|route| route.config.name.clone());
+            entry.route = route.as_ref().map(|route| route.config.name.clone());
             entry.upstream = response.body().upstream().map(|upstream| upstream.id().to_owned());
             entry.status = response.status().as_u16();
             entry.problem = problem.map(Problem::name);
             entry.head_ms = entry.elapsed_ms();
+        }
+        if let (Some(finish), Some(route)) = (finish, &route) {
+            response = Box::pin(finish.apply(&route.config, response)).await;
         }
         response.map(|body| body.with_entry(entry))
     }
@@ -100,16 +108,17 @@ fn identify(
     request: &mut Request<RequestBody>,
     entry: Option<&mut Entry>,
 ) -> Result<Call, Problem> {
-    let identity = plan.auth.identify(request.headers_mut())?;
+    let network = plan.addresses.key(address);
+    let identity = plan.auth.identify(&route.config, &network, request.headers_mut())?;
     if let Some(entry) = entry {
         entry.user = identity.as_ref().map(|identity| Arc::clone(&identity.name));
     }
-    route.authorize(identity.as_deref())?;
+    auth::authorize(&route.config, identity.as_deref(), request)?;
     Ok(Call {
         address,
         client: match &identity {
             Some(identity) => ClientKey::Name(Arc::clone(&identity.name)),
-            None => plan.addresses.key(address),
+            None => network,
         },
         plan: identity.and_then(|identity| identity.plan.clone()),
         targets: Arc::clone(&route.targets),

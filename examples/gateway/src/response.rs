@@ -6,7 +6,8 @@ use std::task::{Context, Poll, ready};
 use bytes::Bytes;
 use http::{Response, StatusCode};
 use http_body::{Body, Frame, SizeHint};
-use http_body_util::{Either, Full};
+use http_body_util::combinators::UnsyncBoxBody;
+use http_body_util::{BodyExt, Either, Full};
 use hyper::body::Incoming;
 use tower::BoxError;
 use voussoir::tower::{CachedBody, TrackedBody};
@@ -86,12 +87,16 @@ pub(crate) type RouteBody = CachedBody<TrackedBody<UpstreamBody>>;
 /// The body of a response to a client.
 #[derive(Debug)]
 pub(crate) struct ResponseBody {
-    source: Either<Full<Bytes>, RouteBody>,
+    source: Either<UnsyncBoxBody<Bytes, BoxError>, RouteBody>,
     /// The entry for the log, which is written at the end.
     entry: Option<Box<Entry>>,
 }
 
 impl ResponseBody {
+    pub(crate) fn boxed(body: impl Body<Data = Bytes, Error = BoxError> + Send + 'static) -> Self {
+        Self { source: Either::Left(body.boxed_unsync()), entry: None }
+    }
+
     /// Writes an entry to the log when the body has ended or is dropped.
     pub(crate) fn with_entry(self, entry: Option<Box<Entry>>) -> Self {
         Self { entry, ..self }
@@ -106,9 +111,15 @@ impl ResponseBody {
     }
 }
 
+impl Default for ResponseBody {
+    fn default() -> Self {
+        Bytes::new().into()
+    }
+}
+
 impl From<Bytes> for ResponseBody {
     fn from(bytes: Bytes) -> Self {
-        Self { source: Either::Left(Full::new(bytes)), entry: None }
+        Self::boxed(Full::new(bytes).map_err(Into::into))
     }
 }
 

@@ -6,8 +6,6 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use http::header::HOST;
-use http::uri::{Authority, PathAndQuery, Uri};
 use http::{Request, Response};
 use http_body::Body;
 use prometheus_client::metrics::counter::Counter;
@@ -22,16 +20,17 @@ use voussoir::tower::{
     Balanced, PolicyLayer, ReplayBody, RequestError, ResponseFuture, TrackedBody,
 };
 
-use crate::auth::Identity;
 use crate::cache::RouteCache;
 use crate::call::{Call, Targets};
 use crate::call_metrics::CallMetrics;
 use crate::cluster::Cluster;
 use crate::config::{self, Config};
 use crate::faults::Faults;
+use crate::invalid::Invalid;
 use crate::limits::Limits;
 use crate::metrics::Metrics;
-use crate::plan::{Invalid, Plan};
+use crate::outbound;
+use crate::plan::Plan;
 use crate::problem::{Classifier, Problem};
 use crate::request_body::{RequestBody, discard};
 use crate::response::{RouteBody, UpstreamBody};
@@ -71,7 +70,7 @@ impl Route {
     ) -> Result<Self, Invalid> {
         let own_limits = |limit| {
             let old = old.filter(|old| old.config.limit.is_some()).map(|old| &old.limits);
-            Limits::new(limit, old)
+            Limits::new(&route.name, limit, config.redis.as_ref(), old)
                 .map_err(|error| Invalid::option(&format!("{path}.limit"), &error))
         };
         let limits = route.limit.as_ref().map(own_limits).transpose()?;
@@ -115,46 +114,13 @@ impl Route {
         })
     }
 
-    /// Returns whether all conditions of the route hold for a request with this path.
-    pub(crate) fn matches<B>(&self, request: &Request<B>, path: &str) -> bool {
-        let config::Route { path: pattern, host, methods, headers, .. } = &self.config;
-        let has_host = |expected: &String| {
-            let host = request.headers().get(HOST);
-            let host = host.and_then(|host| Authority::try_from(host.as_bytes()).ok());
-            // `shop.example.` is another spelling of `shop.example`.
-            host.is_some_and(|it| it.host().trim_end_matches('.').eq_ignore_ascii_case(expected))
-        };
-        pattern.matches(path)
-            && host.as_ref().is_none_or(has_host)
-            && (methods.is_empty()
-                || methods.iter().any(|it| it.eq_ignore_ascii_case(request.method().as_str())))
-            && headers.iter().all(|(name, value)| {
-                request.headers().get(name).is_some_and(|given| given == value.as_str())
-            })
-    }
-
-    /// Checks that a client may use the route.
-    pub(crate) fn authorize(&self, identity: Option<&Identity>) -> Result<(), Problem> {
-        let config::Route { auth, scopes, .. } = &self.config;
-        match identity {
-            Some(identity) if scopes.iter().all(|it| identity.scopes.contains(it)) => Ok(()),
-            Some(_) => Err(Problem::Forbidden),
-            None if *auth || !scopes.is_empty() => {
-                Err(Problem::Unauthorized("This route needs an API key or a token."))
-            }
-            None => Ok(()),
-        }
-    }
-
     /// Sends a request through the layers.
     pub(crate) fn send(
         &self,
         mut request: Request<RequestBody>,
         call: Call,
     ) -> Result<Answer, Problem> {
-        if let Some(prefix) = &self.config.replace_prefix {
-            replace_prefix(request.uri_mut(), &self.config.path.to_string(), prefix)?;
-        }
+        outbound::rewrite(&self.config, &mut request)?;
         request.extensions_mut().insert(Arc::new(call));
         Ok((self.stack)(request))
     }
@@ -290,17 +256,4 @@ fn breakers(
         Ok((upstream.id().to_owned(), breaker))
     });
     breakers.collect()
-}
-
-/// Replaces the fixed part of `pattern` at the start of the path.
-///
-/// A pattern also matches other spellings of a path. They are refused, because an upstream could read
-/// them differently.
-fn replace_prefix(uri: &mut Uri, pattern: &str, prefix: &str) -> Result<(), Problem> {
-    let fixed = pattern.split(['*', '{']).next().unwrap_or_default().trim_end_matches('/');
-    let all = uri.path_and_query().map_or("/", PathAndQuery::as_str);
-    let rest = all.strip_prefix(fixed).ok_or(Problem::NoRoute)?;
-    let path = format!("{}/{}", prefix.trim_end_matches('/'), rest.trim_start_matches('/'));
-    *uri = path.parse().map_err(|_| Problem::NoRoute)?;
-    Ok(())
 }

@@ -122,12 +122,12 @@ impl Gateway {
     }
 
     /// Reads the configuration file again, without interrupting a request. The addresses, the console, and
-    /// the timeouts for clients stay as they are.
+    /// the timeouts for clients stay as they are. Returns those of these options that the file has changed.
     ///
     /// # Errors
     ///
     /// Returns an error if the file is invalid. The gateway then continues with the old configuration.
-    pub fn reload(&self) -> Result<(), Error> {
+    pub fn reload(&self) -> Result<Vec<&'static str>, Error> {
         self.state.reload()
     }
 

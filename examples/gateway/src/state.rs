@@ -1,6 +1,5 @@
 //! The state that all requests, health checks, and pages of the console share.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use arc_swap::{ArcSwap, ArcSwapOption};
@@ -27,10 +26,8 @@ pub(crate) struct State {
     /// The way of all requests, which a reload replaces.
     pub(crate) plan: ArcSwap<Plan>,
     pub(crate) log: ArcSwapOption<RequestLog>,
-    /// The file that a reload reads.
-    file: Option<PathBuf>,
-    /// Held during a reload.
-    reloading: Mutex<()>,
+    /// The configuration of the start, but with the current `log`. Locked during a reload.
+    config: Mutex<Config>,
     /// The host for clients that name none.
     pub(crate) own_host: HeaderValue,
     pub(crate) console: config::Console,
@@ -50,8 +47,7 @@ impl State {
         Ok(Self {
             plan: ArcSwap::from_pointee(plan),
             log: ArcSwapOption::new(RequestLog::open(&config.log)?),
-            file: config.file,
-            reloading: Mutex::default(),
+            config: Mutex::new(config.clone()),
             own_host: HeaderValue::try_from(config.listen.to_string())?,
             request_ids: RequestIds::new()?,
             metrics,
@@ -64,13 +60,19 @@ impl State {
     }
 
     /// Reads the configuration file again. Running requests end as they began. Limits, connections, and
-    /// the health of upstreams are kept.
-    pub(crate) fn reload(&self) -> Result<(), Error> {
+    /// the health of upstreams are kept. Returns the changed options that need a restart.
+    pub(crate) fn reload(&self) -> Result<Vec<&'static str>, Error> {
         // Before the file is read. Otherwise, an older version could replace a newer one.
-        let _guard = self.reloading.lock();
-        let file = self.file.as_deref().ok_or("no configuration file: start with --config")?;
+        let mut first = self.config.lock();
+        // logrotate expects this, even if the configuration is invalid.
+        match RequestLog::open(&first.log) {
+            Ok(log) => self.log.store(log),
+            Err(error) => tracing::error!("{error}"),
+        }
+        let file = first.file.as_deref().ok_or("no configuration file: start with --config")?;
         let old = self.plan.load_full();
-        let config = Config::load(file)?;
+        let config = Config { redis: first.redis.clone(), ..Config::load(file)? };
+        config.expired.iter().for_each(|error| tracing::error!("{error}"));
         let plan = Plan::new(&config, Some(&old), &self.metrics)?;
         let log = RequestLog::open(&config.log)?;
         plan.limits.apply()?;
@@ -82,7 +84,9 @@ impl State {
         }
         self.plan.store(Arc::new(plan));
         self.log.store(log);
-        Ok(())
+        first.log = config.log;
+        let ignored = config.fixed.iter().filter(|option| !first.fixed.contains(option));
+        Ok(ignored.map(|(name, _)| *name).collect())
     }
 
     /// Returns the state of each upstream, in the order of the configuration.

@@ -16,7 +16,7 @@ use tokio_rustls::TlsStream;
 use tokio_util::either::Either;
 
 use crate::config::{Certificate, Tls, Upstream};
-use crate::plan::Invalid;
+use crate::invalid::Invalid;
 
 /// A connection without or with TLS. With one type for both, the compiler creates the code for HTTP once.
 pub(crate) type Stream = Either<TcpStream, Box<TlsStream<TcpStream>>>;
@@ -66,18 +66,45 @@ pub(crate) fn client_config(upstream: &Upstream) -> Result<Option<Arc<ClientConf
     if upstream.url.scheme() != Some(&Scheme::HTTPS) {
         return Ok(None);
     }
+    let mut config = trusting(upstream.issuers.as_deref())?;
+    config.alpn_protocols = vec![if upstream.http2 { "h2" } else { "http/1.1" }.into()];
+    Ok(Some(Arc::new(config)))
+}
+
+/// Returns the options of a client that trusts the issuers in a file, or those that the system trusts.
+pub(crate) fn trusting(file: Option<&Path>) -> Result<ClientConfig, String> {
     let mut issuers = RootCertStore::empty();
-    issuers.add_parsable_certificates(match &upstream.issuers {
+    issuers.add_parsable_certificates(match file {
         Some(file) => read_certificates(file)?,
         None => rustls_native_certs::load_native_certs().certs,
     });
-    let mut config = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
+    Ok(ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
         .with_safe_default_protocol_versions()
         .map_err(|error| error.to_string())?
         .with_root_certificates(issuers)
-        .with_no_client_auth();
-    config.alpn_protocols = vec![if upstream.http2 { "h2" } else { "http/1.1" }.into()];
-    Ok(Some(Arc::new(config)))
+        .with_no_client_auth())
+}
+
+/// Returns the error for the first certificate that has expired.
+pub(crate) fn find_expired(config: &Tls) -> Option<Invalid> {
+    config.certificates.iter().enumerate().find_map(|(index, certificate)| {
+        let chain = read_certificates(&certificate.chain).ok()?;
+        let (own, nobody) = (chain.first()?.try_into().ok()?, RootCertStore::empty());
+        // rustls checks the dates before it looks for an issuer.
+        let result = rustls::client::verify_server_cert_signed_by_trust_anchor(
+            &own,
+            &nobody,
+            &[],
+            rustls::pki_types::UnixTime::now(),
+            &[],
+        );
+        let message = "the certificate has expired: expected a new one";
+        matches!(
+            result,
+            Err(rustls::Error::InvalidCertificate(rustls::CertificateError::ExpiredContext { .. }))
+        )
+        .then(|| Invalid::new(format!("tls.certificate.{index}.chain"), message))
+    })
 }
 
 fn certified_key(config: &Certificate, provider: &CryptoProvider) -> Result<CertifiedKey, String> {

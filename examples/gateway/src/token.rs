@@ -1,82 +1,114 @@
-//! Checks JSON Web Tokens with the keys of a JSON Web Key Set.
+//! Checks JSON Web Tokens with the keys of a JSON Web Key Set, and reads the claims of the usual providers.
 
 use std::collections::HashMap;
-use std::path::Path;
 use std::sync::Arc;
 
-use jsonwebtoken::jwk::{Jwk, JwkSet};
-use jsonwebtoken::{Algorithm, DecodingKey, Validation, decode, decode_header};
+use jsonwebtoken::errors::ErrorKind;
+use jsonwebtoken::jwk::Jwk;
+use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey, Validation, decode, decode_header};
 use serde::Deserialize;
+use serde_json::Value;
 use service::Error;
 
-use crate::auth::Identity;
 use crate::config::Auth;
 
-/// The keys by their ids.
-#[derive(Debug)]
-pub(crate) struct TokenKeys(HashMap<String, TokenKey>);
+/// Begins the names of clients with tokens, so that no subject can take the name of an API key.
+pub(crate) const NAME_PREFIX: &str = "token:";
+/// Begins the scopes that stand for roles.
+const ROLE_PREFIX: &str = "role:";
 
+/// A client that has proved its name.
 #[derive(Debug)]
-struct TokenKey {
-    key: DecodingKey,
-    /// Contains the only algorithm that this key may be used with. Otherwise, an attacker could use a
-    /// public key as the secret of another algorithm.
-    validation: Validation,
+pub(crate) struct Identity {
+    pub(crate) name: Arc<str>,
+    /// Decides about the limit.
+    pub(crate) plan: Option<Arc<str>>,
+    pub(crate) scopes: Vec<String>,
 }
 
-#[derive(Deserialize)]
-struct Claims {
-    sub: Arc<str>,
-    plan: Option<Arc<str>>,
-    /// Separated by spaces.
-    #[serde(default)]
-    scope: String,
-}
+/// The keys by their ids. Each has its own algorithms. Otherwise, an attacker could use a public key as the
+/// secret of another algorithm.
+#[derive(Debug)]
+pub(crate) struct TokenKeys(HashMap<String, (DecodingKey, Validation)>);
 
 impl TokenKeys {
-    /// Reads a file with a JSON Web Key Set.
-    pub(crate) fn read(file: &Path, config: &Auth) -> Result<Self, Error> {
-        let set: JwkSet = serde_json::from_slice(&std::fs::read(file)?)?;
-        let keys = set.keys.iter().enumerate().map(|(index, jwk)| {
-            let id = jwk.common.key_id.clone().unwrap_or_else(|| index.to_string());
-            let key = TokenKey::new(jwk, config).map_err(|error| format!("key `{id}`: {error}"))?;
-            Ok::<_, Error>((id, key))
+    /// Reads a JSON Web Key Set. Skips the keys that cannot check signatures, such as those for encryption.
+    pub(crate) fn new(set: &Value, config: &Auth) -> Result<Self, Error> {
+        let keys = set["keys"].as_array().into_iter().flatten().filter_map(|key| {
+            Some((key["kid"].as_str().unwrap_or_default().to_owned(), read_key(key, config)?))
         });
-        Ok(Self(keys.collect::<Result<_, _>>()?))
+        let keys = Some(Self(keys.collect())).filter(|keys| !keys.0.is_empty());
+        Ok(keys.ok_or("no key for signatures: expected a JSON Web Key Set")?)
     }
 
-    /// Returns the client that a token names, or `None` if the token is invalid or has expired.
-    pub(crate) fn identify(&self, token: &str) -> Option<Identity> {
-        let TokenKey { key, validation } = match decode_header(token).ok()?.kid {
-            Some(id) => self.0.get(&id)?,
-            None => self.0.values().next().filter(|_| self.0.len() == 1)?,
+    /// Returns whether a token names a key that is not in this set.
+    pub(crate) fn lacks_key(&self, token: &str) -> bool {
+        decode_header(token).is_ok_and(|it| it.kid.is_some_and(|id| !self.0.contains_key(&id)))
+    }
+
+    /// Returns the client that a token names, or the reason why the token is invalid.
+    pub(crate) fn identify(&self, token: &str) -> Result<Identity, &'static str> {
+        let key = match decode_header(token).map_err(|error| reason(error.kind()))?.kid {
+            Some(id) => self.0.get(&id),
+            None => self.0.values().next().filter(|_| self.0.len() == 1),
         };
-        let claims = decode::<Claims>(token, key, validation).ok()?.claims;
-        Some(Identity {
-            name: claims.sub,
-            plan: claims.plan,
-            scopes: claims.scope.split_whitespace().map(str::to_owned).collect(),
+        let (key, validation) = key.ok_or("The token is signed with an unknown key.")?;
+        let claims: Value = decode(token, key, validation).map_err(|it| reason(it.kind()))?.claims;
+        // Servers trim headers, so `ada ` would become `ada`.
+        let is_name = |it: &&str| it.trim() == *it && !it.contains(char::is_control);
+        let name = claims["sub"].as_str().filter(is_name).ok_or("The token has no valid `sub`.")?;
+        // Some providers grant any scope that a client asks for, so scopes must not look like roles.
+        let scopes = ["scope", "scp", "permissions"].into_iter().flat_map(|it| words(&claims[it]));
+        let scopes = scopes.filter(|scope| !scope.starts_with(ROLE_PREFIX)).map(str::to_owned);
+        let roles = words(&claims["roles"]).chain(words(&claims["realm_access"]["roles"]));
+        Ok(Identity {
+            name: [NAME_PREFIX, name].concat().into(),
+            plan: claims["plan"].as_str().map(Arc::from),
+            scopes: scopes.chain(roles.map(|role| [ROLE_PREFIX, role].concat())).collect(),
         })
     }
 }
 
-impl TokenKey {
-    fn new(jwk: &Jwk, config: &Auth) -> Result<Self, Error> {
-        let missing = "missing `alg`: expected RS256, ES256, or HS256";
-        let algorithm = jwk.common.key_algorithm.ok_or(missing)?;
-        let mut validation = Validation::new(Algorithm::try_from(algorithm)?);
-        let mut required = vec!["exp", "sub"];
-        validation.validate_nbf = true;
-        validation.validate_aud = config.audience.is_some();
-        if let Some(audience) = &config.audience {
-            validation.set_audience(&[audience]);
-            required.push("aud");
-        }
-        if let Some(issuer) = &config.issuer {
-            validation.set_issuer(&[issuer]);
-            required.push("iss");
-        }
-        validation.set_required_spec_claims(&required);
-        Ok(Self { key: DecodingKey::from_jwk(jwk)?, validation })
+fn read_key(json: &Value, config: &Auth) -> Option<(DecodingKey, Validation)> {
+    let jwk = Jwk::deserialize(json).ok().filter(|_| json["use"] != "enc")?;
+    // Everybody can sign with a secret that an issuer publishes.
+    let is_safe =
+        |key: &DecodingKey| config.jwks.is_some() || key.family() != AlgorithmFamily::Hmac;
+    let key = DecodingKey::from_jwk(&jwk).ok().filter(is_safe)?;
+    let mut validation = match jwk.common.key_algorithm {
+        Some(algorithm) => Validation::new(Algorithm::try_from(algorithm).ok()?),
+        // The keys of Entra name no algorithm.
+        None => Validation::new_for_family(key.family()),
+    };
+    validation.validate_nbf = true;
+    validation.validate_aud = config.audience.is_some();
+    if let Some(audience) = &config.audience {
+        validation.set_audience(&[audience]);
+        validation.required_spec_claims.insert("aud".into());
+    }
+    if let Some(issuer) = config.issuer() {
+        // Auth0 adds a slash, and Google can leave out the scheme.
+        let short = issuer.split_once("://").map_or(issuer, |(_, rest)| rest);
+        validation.set_issuer(&[issuer, &format!("{issuer}/"), short]);
+        validation.required_spec_claims.insert("iss".into());
+    }
+    Some((key, validation))
+}
+
+/// Returns the items of a list, or the words of a text.
+fn words(claim: &Value) -> impl Iterator<Item = &str> {
+    let items = claim.as_array().into_iter().flatten().filter_map(Value::as_str);
+    items.chain(claim.as_str().unwrap_or_default().split_whitespace())
+}
+
+fn reason(error: &ErrorKind) -> &'static str {
+    match error {
+        ErrorKind::ExpiredSignature => "The token has expired.",
+        ErrorKind::ImmatureSignature => "The token is not valid yet.",
+        ErrorKind::InvalidIssuer => "The token has another issuer.",
+        ErrorKind::InvalidAudience => "The token has another audience.",
+        ErrorKind::MissingRequiredClaim(_) => "The token lacks `exp`, `iss`, or `aud`.",
+        ErrorKind::InvalidSignature => "The token has a wrong signature.",
+        _ => "The token is malformed, or its algorithm does not fit its key.",
     }
 }

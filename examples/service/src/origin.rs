@@ -22,15 +22,17 @@ pub fn is_foreign(headers: &HeaderMap) -> bool {
     authority(page).is_none_or(|page| Some(page) != host(headers))
 }
 
-/// Returns whether `Host` is an IP address, `localhost`, or one of these names.
+/// Returns whether `Host` is an IP address, a private name such as `localhost`, or one of these names.
 ///
 /// A foreign website can point its own name to the address of a console (DNS rebinding). For a browser, both
-/// then have the same origin. IP addresses cannot be abused in this way.
+/// then have the same origin. IP addresses cannot be abused in this way, nor the names of Compose and
+/// Kubernetes, which nobody can register.
 pub fn has_known_host(headers: &HeaderMap, names: &[String]) -> bool {
     host(headers).is_some_and(|host| {
         let host = host.host().trim_matches(['[', ']']);
         host.parse::<IpAddr>().is_ok()
-            || host.eq_ignore_ascii_case("localhost")
+            || !host.contains('.')
+            || [".svc", ".cluster.local", ".internal"].iter().any(|end| host.ends_with(end))
             || names.iter().any(|name| host.eq_ignore_ascii_case(name))
     })
 }

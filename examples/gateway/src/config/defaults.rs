@@ -12,7 +12,18 @@ pub(crate) fn add(config: &mut Value) {
     if config["upstream"].is_null() {
         config["upstream"] = json!([]);
     }
+    if config["route"].is_null() {
+        config["route"] = json!([{}]);
+    }
     add_missing(config, &DEFAULTS);
+    // Anything but a table stays, and is reported as an unknown option.
+    let is_table = config["all_routes"].is_object();
+    if let Some(all) =
+        config.as_object_mut().filter(|_| is_table).and_then(|it| it.remove("all_routes"))
+    {
+        let routes = config["route"].as_array_mut().into_iter().flatten();
+        routes.for_each(|route| add_missing(route, &all));
+    }
     for (name, section) in config.as_object_mut().into_iter().flatten() {
         match (name.as_str(), section) {
             // Parts that are left out do not exist.

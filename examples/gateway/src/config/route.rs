@@ -2,27 +2,34 @@
 
 use std::collections::BTreeMap;
 
+use http::HeaderMap;
 use serde::Deserialize;
 use voussoir::tower::PathPattern;
 
-use super::{ClientLimit, Faults, Policy, value};
+use super::policy::Policy;
+use super::{ClientLimit, Faults, value};
 
 /// A route. It matches a request if all of its conditions hold.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[expect(clippy::struct_excessive_bools, reason = "independent options")]
 pub struct Route {
     /// The name in the metrics and the log.
     pub name: String,
     /// The paths, such as `/orders/*`. By default, all.
     pub path: PathPattern,
+    /// Whether `path` also matches with other upper and lower case.
+    pub ignore_case: bool,
+    /// Whether paths may contain `%2F` and `%5C`.
+    pub encoded_slashes: bool,
     /// The host name. By default, all.
     pub host: Option<String>,
     /// The methods. By default, all.
     #[serde(default)]
     pub methods: Vec<String>,
     /// The values that headers must have.
-    #[serde(default)]
-    pub headers: BTreeMap<String, String>,
+    #[serde(default, deserialize_with = "value::headers")]
+    pub headers: HeaderMap,
     /// The cluster, or several clusters with the shares of requests that they get.
     #[serde(deserialize_with = "value::shares")]
     pub to: BTreeMap<String, u32>,
@@ -30,6 +37,18 @@ pub struct Route {
     pub mirror: Option<String>,
     /// Replaces the fixed part of `path` in requests to upstreams.
     pub replace_prefix: Option<String>,
+    /// Headers to set in requests. An empty value removes the header.
+    #[serde(default, deserialize_with = "value::header_changes")]
+    pub request_headers: HeaderMap,
+    /// Headers to set in responses. An empty value removes the header.
+    #[serde(default, deserialize_with = "value::header_changes")]
+    pub response_headers: HeaderMap,
+    /// The other websites whose pages may call the route.
+    pub cors: Option<Cors>,
+    /// Whether the upstream answers the preflight requests of CORS, which then need no key or token.
+    pub forward_preflight: bool,
+    /// Whether responses with text are compressed.
+    pub compress: bool,
     /// The limit of each client on this route. By default, the route counts for `[limit]`.
     pub limit: Option<ClientLimit>,
     /// Whether clients without a key, token, or cookie get stored responses, as far as `Cache-Control` allows it.
@@ -45,4 +64,31 @@ pub struct Route {
     pub policy: Option<Policy>,
     /// Delays and errors, to test how clients deal with them.
     pub faults: Option<Faults>,
+}
+
+/// The other websites whose pages may call a route.
+#[derive(Clone, Debug, PartialEq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Cors {
+    /// The websites, such as `https://shop.example`, or `*` for all.
+    pub origins: Vec<String>,
+    /// Whether the pages may send cookies.
+    #[serde(default)]
+    pub credentials: bool,
+}
+
+impl Route {
+    pub(crate) fn needs_identity(&self) -> bool {
+        self.auth || !self.scopes.is_empty()
+    }
+
+    /// `GET` includes `HEAD`, because servers answer both with the same code.
+    pub(crate) fn has_method(&self, method: &str) -> bool {
+        let has = |method| self.methods.iter().any(|it| it.eq_ignore_ascii_case(method));
+        self.methods.is_empty() || has(method) || method.eq_ignore_ascii_case("HEAD") && has("GET")
+    }
+
+    pub(crate) fn lowercase_path(&self) -> PathPattern {
+        self.path.to_string().to_ascii_lowercase().parse().unwrap_or_else(|_| self.path.clone())
+    }
 }

@@ -1,7 +1,8 @@
 //! Reads values whose types accept too much or have no serde support.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 
+use http::HeaderMap;
 use http::uri::{Scheme, Uri};
 use serde::Deserialize;
 use serde::de::{Deserializer, Error};
@@ -42,6 +43,25 @@ pub(super) fn server<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Uri, 
             "invalid URL `{text}`: expected http://host:port or https://host:port, without user and path"
         ))
     })
+}
+
+pub(super) fn headers<'de, D: Deserializer<'de>>(from: D) -> Result<HeaderMap, D::Error> {
+    HeaderMap::try_from(&HashMap::<String, String>::deserialize(from)?).map_err(D::Error::custom)
+}
+
+/// Refuses the headers that say where a message ends.
+pub(super) fn header_changes<'de, D: Deserializer<'de>>(from: D) -> Result<HeaderMap, D::Error> {
+    let changes = headers(from)?;
+    let own = ["connection", "content-length", "transfer-encoding", "upgrade"];
+    match own.into_iter().find(|name| changes.contains_key(*name)) {
+        Some(name) => Err(D::Error::custom(format!("the gateway sets `{name}` itself"))),
+        None => Ok(changes),
+    }
+}
+
+pub(super) fn sha256<'de, D: Deserializer<'de>>(from: D) -> Result<[u8; 32], D::Error> {
+    let expected = "invalid hash: expected the 64 digits from `printf %s KEY | sha256sum`";
+    hex::deserialize(from).map_err(|_| D::Error::custom(expected))
 }
 
 /// Reads an algorithm. Other proxies count hashing among them, so the error names our option for it.

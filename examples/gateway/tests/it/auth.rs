@@ -11,7 +11,7 @@ use jsonwebtoken::jwk::{Jwk, JwkSet};
 use jsonwebtoken::{Algorithm, EncodingKey, Header, encode};
 use serde_json::json;
 
-use crate::support::{Answer, Upstream, full, gateway, read, request, send};
+use crate::support::{Answer, Upstream, full, gateway, read, request, send, send_from};
 
 /// An upstream that answers with the name of the client and its API key.
 async fn who() -> Upstream {
@@ -63,7 +63,7 @@ async fn api_keys_open_the_routes_that_need_them() {
         ("/private", None, 401),
         ("/private", Some("bob-key"), 200),
         ("/private", Some("made-up"), 401),
-        ("/public", Some("made-up"), 401),
+        ("/public", Some("made-up"), 200),
         ("/write", None, 401),
         ("/write", Some("bob-key"), 403),
         ("/write", Some("ada-key"), 200),
@@ -95,11 +95,32 @@ async fn the_limit_depends_on_the_plan_and_counts_for_the_client() {
         allowed.push(count);
     }
     assert_eq!(allowed, [3, 1]);
-    // Keys that do not exist use no limit and get none.
-    assert_eq!(get(&gateway, "/", "x-api-key", "new").await.status, StatusCode::UNAUTHORIZED);
-    assert_eq!(crate::support::get(&gateway, "/").await.status, StatusCode::OK);
+    // Keys that do not exist get no limit of their own.
+    assert_eq!(get(&gateway, "/", "x-api-key", "new").await.status, 200);
+    assert_eq!(get(&gateway, "/", "x-api-key", "newer").await.status, 429);
     let denied = get(&gateway, "/", "x-api-key", "ada-key").await;
     assert!(denied.header("ratelimit").unwrap().starts_with("\"pro\";r=0"), "{denied:?}");
+}
+
+#[tokio::test]
+async fn an_address_that_guesses_keys_learns_nothing_more() {
+    let server = who().await;
+    let gateway = gateway(KEYS, &[server.address]).await;
+    for _ in 0..30 {
+        let webhook = get(&gateway, "/public", "x-api-key", "own").await;
+        assert_eq!(webhook.body, "- own", "repeating one key is not guessing");
+    }
+    for guess in 0.. {
+        assert!(guess < 100, "there is no limit");
+        get(&gateway, "/public", "x-api-key", &guess.to_string()).await;
+        let right = get(&gateway, "/private", "x-api-key", "ada-key").await;
+        if right.status == 429 {
+            assert!(guess >= 18 && right.header("retry-after").is_some(), "{guess}: {right:?}");
+            break;
+        }
+    }
+    let other = request("/private").header("x-api-key", "ada-key").body(full("")).unwrap();
+    assert_eq!(send_from([127, 0, 0, 2], gateway.address(), other).await.status(), 200);
 }
 
 struct Issuer {
@@ -163,7 +184,7 @@ async fn tokens_of_the_issuer_are_accepted_and_all_others_refused() {
     };
     for issuer in &issuers {
         let answer = send("/", &issuer.token(&json!({}))).await;
-        assert_eq!(answer.body, "eve -", "{:?}", issuer.algorithm);
+        assert_eq!(answer.body, "token:eve -", "{:?}", issuer.algorithm);
         let scoped = issuer.token(&json!({ "scope": "read write" }));
         assert_eq!(send("/write", &scoped).await.status, StatusCode::OK);
         assert_eq!(send("/write", &issuer.token(&json!({}))).await.status, StatusCode::FORBIDDEN);

@@ -51,6 +51,8 @@ async fn websites_cannot_read_the_console_through_dns_rebinding() {
         ("127.0.0.1:9090", 200),
         ("[::1]:9090", 200),
         ("OPS.example", 200),
+        ("gateway:9090", 200),
+        ("gateway.shop.svc.cluster.local:9090", 200),
     ] {
         let request = http::Request::get("/upstreams").header("host", host);
         assert_eq!(send_to_console(&gateway, request).await.status, status, "host {host:?}");

@@ -127,7 +127,7 @@ pub(crate) const UPSTREAM: &str = "[[upstream]]\nid = \"a\"\nurl = \"http://127.
 
 /// Checks that an invalid configuration is refused with the line, the key, and a hint.
 #[track_caller]
-fn refuses(text: &str, line: usize, key: &str, hint: &str) {
+pub(crate) fn refuses(text: &str, line: usize, key: &str, hint: &str) {
     let error = Config::parse("gateway.toml", text).expect_err("it was accepted").to_string();
     assert!(error.contains(&format!("--> gateway.toml:{line}:")), "{error}");
     assert!(error.contains(key) && error.contains('^'), "{error}");
@@ -138,14 +138,14 @@ fn refuses(text: &str, line: usize, key: &str, hint: &str) {
 fn configuration_errors_show_the_line_and_what_is_expected() {
     for (section, option, hint) in [
         ("limit", "rate = \"10/foo\"", "10/foo"),
-        ("limit", "rat = \"10/s\"", "unknown field `rat`"),
+        ("limit", "rat = \"10/s\"", "did you mean `rate`?"),
         ("limit", "rate = \"lag 10/s\"", "leaky, fixed, sliding, log"),
         ("limit", "max_keys = 0", "1 or more"),
         ("limit", "name = \"\"", "1 to 128"),
         ("health", "interval = \"0s\"", "more than 0s"),
         ("health", "interval = \"5 parsecs\"", "ms"),
         ("health", "path = \"healthz\"", "/healthz"),
-        ("health", "unhealthy_after = 0", "nonzero"),
+        ("health", "unhealthy_after = 0", "a whole number, 1 or more"),
         ("balance", "algorithm = \"best\"", "least_connections"),
         ("balance", "algorithm = \"ip_hash\"", "hash = \"client\""),
         ("balance", "algorithm = \"least_response_time\"", "peak_ewma, which"),

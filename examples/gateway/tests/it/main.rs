@@ -1,13 +1,19 @@
 //! Tests of a whole gateway between real clients and servers.
 
+mod applications;
 mod auth;
 mod balance;
+mod browsers;
 mod cache;
+mod check;
 mod console;
 mod dashboard;
+mod forwarding;
+mod issuer;
 mod lifecycle;
 mod limits;
 mod proxy;
+mod redis;
 mod reload;
 mod resilience;
 #[cfg(unix)]

@@ -16,14 +16,14 @@ use crate::support::{
 };
 
 /// A gateway with a configuration file.
-struct Configured {
-    gateway: Gateway,
+pub(crate) struct Configured {
+    pub(crate) gateway: Gateway,
     file: PathBuf,
     _folder: TempDir,
 }
 
 impl Configured {
-    async fn start(text: &str) -> Self {
+    pub(crate) async fn start(text: &str) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("gateway.toml");
         fs::write(&file, text).unwrap();
@@ -38,7 +38,7 @@ impl Configured {
     }
 }
 
-fn config(options: &str, upstreams: &[&Upstream]) -> String {
+pub(crate) fn config(options: &str, upstreams: &[&Upstream]) -> String {
     let upstreams = upstreams.iter().enumerate().map(|(id, upstream)| {
         format!("[[upstream]]\nid = \"{id}\"\nurl = \"http://{}\"\n", upstream.address)
     });
@@ -118,6 +118,8 @@ async fn a_reload_keeps_what_clients_have_used_of_their_limits() {
     }
     configured.reload(&limit(2));
     assert_eq!(get(&configured.gateway, "/").await.status, 429, "the same limit");
+    configured.reload(&format!("limit.max_keys = 500\n{}", limit(2)));
+    assert_eq!(get(&configured.gateway, "/").await.status, 429, "another number of clients");
     configured.reload(&limit(3));
     for status in [200, 429] {
         assert_eq!(get(&configured.gateway, "/").await.status, status, "a higher limit");
@@ -151,6 +153,29 @@ async fn a_reload_keeps_the_state_of_upstreams_and_running_requests() {
     };
     let (running, ()) = tokio::join!(running, reload);
     assert_eq!(running.status(), StatusCode::OK);
+}
+
+#[tokio::test]
+async fn a_reload_names_the_changes_that_need_a_restart() {
+    let server = Upstream::named("a").await;
+    let configured = Configured::start(&config("", &[&server])).await;
+    assert!(configured.gateway.reload().unwrap().is_empty());
+    configured.reload(&config("console.token = 'a new token'\ntimeouts.send = '5s'", &[&server]));
+    let answer = command(&configured.gateway, "/reload").await.body;
+    assert!(answer.contains(r#""needs_restart":["console.token","timeouts.send"]"#), "{answer}");
+}
+
+#[tokio::test]
+async fn a_rotated_log_is_opened_again_even_if_the_file_is_invalid() {
+    let server = Upstream::named("a").await;
+    let configured = Configured::start(&config("log.requests = 'new.log'", &[&server])).await;
+    let log = configured.file.with_file_name("new.log");
+    fs::rename(&log, log.with_file_name("old.log")).unwrap();
+    fs::write(&configured.file, "invalid").unwrap();
+    configured.gateway.reload().unwrap_err();
+    get(&configured.gateway, "/later").await;
+    let is_logged = || async { fs::read_to_string(&log).unwrap().contains("/later") };
+    service_testing::until("the new log has the request", is_logged).await;
 }
 
 #[tokio::test]

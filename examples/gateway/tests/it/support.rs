@@ -194,13 +194,25 @@ pub(crate) async fn read(response: Response<Incoming>) -> Answer {
     Answer {
         status: head.status,
         headers: head.headers,
-        body: String::from_utf8(body.to_vec()).unwrap(),
+        body: String::from_utf8_lossy(&body).into_owned(),
     }
 }
 
 pub(crate) async fn get(gateway: &Gateway, path: &str) -> Answer {
     read(send(gateway, request(path).body(full("")).unwrap()).await).await
 }
+
+/// Sends a request without a body, such as `GET /x`.
+pub(crate) async fn ask(gateway: &Gateway, line: &str, headers: &[(&str, &str)]) -> Answer {
+    let (method, path) = line.split_once(' ').unwrap();
+    let request = request(path).method(method);
+    let request = headers.iter().fold(request, |request, it| request.header(it.0, it.1));
+    read(send(gateway, request.body(full("")).unwrap()).await).await
+}
+
+/// The API key `ada-key`.
+pub(crate) const KEY: &str = "[[auth.key]]\nname = 'ada'\n\
+    sha256 = '15b5f344504549a217d5e34c7ae9b0af03c413536b0d0c0fc48822ac8922d3c8'\n";
 
 /// Sends bytes to the gateway and returns all bytes that it sends until it closes the connection.
 pub(crate) async fn send_raw(gateway: &Gateway, bytes: &str) -> String {

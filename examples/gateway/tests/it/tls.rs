@@ -17,7 +17,7 @@ use crate::slow_readers;
 use crate::support::{ONLY_CALLS, Upstream, free_address, full, get, request, text, until};
 
 /// Creates a certificate, and writes it with its key to files.
-fn certificate(folder: &Path, name: &str) -> CertificateDer<'static> {
+pub(crate) fn certificate(folder: &Path, name: &str) -> CertificateDer<'static> {
     let rcgen::CertifiedKey { cert, signing_key } =
         rcgen::generate_simple_self_signed([name.to_owned()]).unwrap();
     let file = name.replace('*', "any");
@@ -26,7 +26,7 @@ fn certificate(folder: &Path, name: &str) -> CertificateDer<'static> {
     cert.der().clone()
 }
 
-fn config(folder: &Path, names: &[&str], upstream: SocketAddr) -> String {
+pub(crate) fn config(folder: &Path, names: &[&str], upstream: SocketAddr) -> String {
     let certificate = |name: &&str| {
         let file = folder.join(name.replace('*', "any"));
         let file = file.display();
@@ -194,7 +194,7 @@ async fn curl_can_use_every_version_of_http() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn websockets_of_node_work_with_and_without_tls() {
+async fn websockets_of_express_work_with_and_without_tls() {
     let folder = tempfile::tempdir().unwrap();
     certificate(folder.path(), "a.test");
     // The script starts the upstream.

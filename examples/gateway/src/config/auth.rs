@@ -1,0 +1,52 @@
+//! The keys and tokens of clients.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::Deserialize;
+
+/// `[auth]`: the keys and tokens of clients.
+#[derive(Clone, Debug, PartialEq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Auth {
+    /// The file with the keys for JSON Web Tokens, a JSON Web Key Set.
+    pub jwks: Option<PathBuf>,
+    /// The issuer that tokens must have. Without `jwks`, the gateway asks it for its keys.
+    pub issuer: Option<String>,
+    /// The audience that tokens must have.
+    pub audience: Option<String>,
+    /// The time after which the keys of the issuer are downloaded again.
+    #[serde(deserialize_with = "voussoir::duration::positive::deserialize")]
+    pub renew: Duration,
+    /// The API keys.
+    #[serde(rename = "key", default)]
+    pub keys: Vec<ApiKey>,
+}
+
+/// `[[auth.key]]`: an API key.
+#[derive(Clone, Debug, PartialEq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ApiKey {
+    /// The name of the client.
+    pub name: Arc<str>,
+    /// The SHA-256 hash of the key, in hexadecimal digits.
+    #[serde(deserialize_with = "super::value::sha256")]
+    pub sha256: [u8; 32],
+    /// The plan, which decides about the limit.
+    pub plan: Option<Arc<str>>,
+    /// The permissions of the client.
+    #[serde(default)]
+    pub scopes: Vec<String>,
+}
+
+impl Auth {
+    pub(crate) fn has_tokens(&self) -> bool {
+        self.jwks.is_some() || self.issuer.is_some()
+    }
+
+    /// Returns the issuer without a slash at its end.
+    pub(crate) fn issuer(&self) -> Option<&str> {
+        self.issuer.as_deref().map(|issuer| issuer.trim_end_matches('/'))
+    }
+}

@@ -1,0 +1,108 @@
+//! `--check`, `--explain`, and the README.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use gateway::Config;
+
+use crate::lifecycle::{UPSTREAM, refuses};
+use crate::support::KEY;
+
+const README: &str = include_str!("../../README.md");
+
+#[test]
+fn options_that_cannot_work_are_refused_with_their_line() {
+    for (text, hint) in [
+        ("[[route]]\nname = 'all'\n[[route]]\npath = '/admin/*'\nname = 'admin'", "before `all`"),
+        ("[[route]]\nhost = '*.shop.example'", "without `*` and port"),
+        ("[[route]]\nhost = 'shop.example:443'", "without `*` and port"),
+        ("[[route]]\nmethods = ['GTE']", "unknown method `GTE`"),
+        ("[[route]]\nmethods = 'GET'", "a list in [brackets]"),
+        ("[[route]]\nauth = true", "no client can pass"),
+        ("[all_routes]\nauth = true", "no client can pass"),
+        ("[[route]]\n[all_routes]\ncompres = true", "did you mean `compress`?"),
+        ("[[route]]\nreplace_prefix = 'v2'", "such as /v2"),
+        ("[[route]]\nheaders = { 'a b' = 'c' }", "header name"),
+        ("[[route]]\nrequest_headers = { content-length = '0' }", "itself"),
+        ("[[route]]\ncors = { origins = ['*'], credentials = true }", "without `credentials`"),
+        ("[[route]]\ncors = { origins = ['https://shop.example/'] }", "https://host"),
+        (&format!("{KEY}[[route]]\nscopes = ['wirte']"), "unknown scope `wirte`"),
+        (&format!("{KEY}plan = 'gold'"), "unknown plan `gold`"),
+        (&format!("{KEY}{}", KEY.replace("ada", "bob")), "unique sha256"),
+        ("[[auth.key]]\nname = 'ada'\nsha256 = 'ada-key'", "sha256sum"),
+        ("[auth]\nissuer = 'https://accounts.google.com'", "expected `audience`"),
+        ("[auth]\nissuer = 'login.example'", "expected a URL"),
+        ("[tls]\ncertificate = [{ chain = 'a', key = 'b' }]", "expected `tls.listen`"),
+        ("[log]\nrequests = 'missing/requests.log'", "a folder that exists"),
+        ("[bounds]\nhead = '64k'", "a whole number"),
+    ] {
+        let text = format!("{UPSTREAM}{text}");
+        refuses(&text, text.lines().count(), text.lines().last().unwrap(), hint);
+    }
+}
+
+/// Runs the program with a configuration, and returns its output or its error.
+fn run(folder: &Path, config: &str, options: &[&str]) -> Result<String, String> {
+    let file = folder.join("gateway.toml");
+    fs::write(&file, config).unwrap();
+    let mut command = Command::new(env!("CARGO_BIN_EXE_gateway"));
+    let output = command.arg("--config").arg(file).args(options).output().unwrap();
+    let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    if output.status.success() { Ok(text) } else { Err(text) }
+}
+
+#[test]
+fn an_expired_certificate_next_to_the_file_fails_the_check() {
+    let (folder, key) = (tempfile::tempdir().unwrap(), rcgen::KeyPair::generate().unwrap());
+    let check = |year| {
+        let mut options = rcgen::CertificateParams::default();
+        options.not_after = rcgen::date_time_ymd(year, 1, 1);
+        let pem = options.self_signed(&key).unwrap().pem() + &key.serialize_pem();
+        fs::write(folder.path().join("a.pem"), pem).unwrap();
+        let tls =
+            "tls.listen = '127.0.0.1:0'\ntls.certificate = [{ chain = 'a.pem', key = 'a.pem' }]";
+        run(folder.path(), &format!("{tls}\n{UPSTREAM}"), &["--check"])
+    };
+    check(2999).unwrap();
+    let error = check(2020).unwrap_err();
+    assert!(error.contains("has expired") && error.contains("gateway.toml:2:"), "{error}");
+}
+
+fn examples() -> impl Iterator<Item = &'static str> {
+    README.split("```toml\n").skip(1).filter_map(|rest| rest.split("```").next())
+}
+
+#[test]
+fn explain_prints_what_the_readme_shows() {
+    let folder = tempfile::tempdir().unwrap();
+    let config = examples().find(|example| example.contains("orders-next")).unwrap();
+    let explain = |line| run(folder.path(), config, &["--explain", line, "Accept: */*"]);
+    let text = explain("GET /orders/1").unwrap();
+    assert!(README.contains(&format!("```text\n{text}```")), "{text}");
+    assert!(explain("GET https://a.test/").unwrap().contains("auth    none"));
+    assert!(explain("GET /ORDERS/1").unwrap().starts_with("answer  400"));
+    assert!(explain("/orders").unwrap_err().contains("expected 'GET /path'"));
+}
+
+#[test]
+fn the_examples_of_the_readme_are_valid() {
+    let folder = tempfile::tempdir().unwrap();
+    crate::tls::certificate(folder.path(), "shop");
+    let file = folder.path().join("gateway.toml").display().to_string();
+    for example in examples() {
+        let more = if example.contains("[[upstream]]") { "" } else { UPSTREAM };
+        Config::parse(&file, &format!("{example}{more}")).unwrap_or_else(|error| panic!("{error}"));
+    }
+}
+
+#[test]
+fn each_demand_in_the_readme_names_a_test() {
+    let table = README.split("| Demand |").nth(1).unwrap().split("\n\n").next().unwrap();
+    assert_eq!(table.lines().skip(2).count(), 25);
+    for row in table.lines().skip(2) {
+        let (file, test) = row.rsplit('`').nth(1).unwrap().split_once("::").unwrap();
+        let code = fs::read_to_string(format!("tests/it/{file}.rs")).unwrap();
+        assert!(code.contains(&format!("fn {test}()")), "{row}");
+    }
+}

@@ -1,0 +1,151 @@
+//! The upstream gets exactly the request that the gateway has checked.
+
+use gateway::Gateway;
+use http::Response;
+use http_body_util::BodyExt;
+
+use crate::reload::{Configured, config};
+use crate::support::{KEY, Upstream, ask, full, gateway, get, send_raw};
+
+/// Starts a gateway whose upstream answers with the target and the body, and with `seen-NAME` for each header.
+async fn echo(options: &str) -> (Gateway, Upstream) {
+    let server = Upstream::start(async |request| {
+        let (head, body) = request.into_parts();
+        let body = body.collect().await.unwrap().to_bytes();
+        let seen = head.headers.iter().map(|(name, value)| (format!("seen-{name}"), value));
+        let response = seen.fold(Response::builder(), |response, it| response.header(it.0, it.1));
+        response.body(full([head.uri.to_string().as_bytes(), &body].concat())).unwrap()
+    })
+    .await;
+    (gateway(&format!("{KEY}{options}"), &[server.address]).await, server)
+}
+
+const ROUTES: &str = "
+    [[route]]
+    name = 'admin'
+    path = '/admin/*'
+    methods = ['GET']
+    auth = true
+    [[route]]
+    name = 'staff'
+    path = '/Staff/*'
+    ignore_case = true
+    auth = true
+    [[route]]
+    name = 'public'
+";
+
+#[tokio::test]
+async fn no_spelling_of_a_path_evades_authentication() {
+    let refused = r"/admin\x /x\..\admin /admin//../x /admin/../x /admin/%2e%2E/x /x/..;/admin
+        /admin%2fx /x/..%2Fadmin /x%5c..%5Cadmin /%2Fadmin /ADMIN/x /%41dmin /admin;a=b/x /;/Admin
+        /.;/admin /admin%00 /x/%%32%65%%32%65/admin /x%2";
+    for option in ["", "encoded_slashes = true"] {
+        let (gateway, server) = echo(&format!("{ROUTES}{option}")).await;
+        for (paths, status) in [(refused, 400), ("//admin /./admin/x /%61dmin /sTAFF/x", 401)] {
+            for path in paths.split_whitespace() {
+                assert_eq!(get(&gateway, path).await.status, status, "{path} {option}");
+            }
+        }
+        assert_eq!(ask(&gateway, "HEAD /admin", &[]).await.status, 401);
+        assert_eq!(server.requests(), 0);
+        let package = get(&gateway, "/@shop%2fcart").await;
+        assert!(if option.is_empty() {
+            package.status == 400
+        } else {
+            package.body == "/@shop%2fcart"
+        });
+    }
+}
+
+#[tokio::test]
+async fn the_upstream_gets_the_path_and_the_host_that_were_matched() {
+    let (gateway, _server) = echo(ROUTES).await;
+    for (sent, seen) in [
+        ("//x/admin", "/x/admin"),
+        ("/a/./%62//?q=..//%2F%", "/a/b/?q=..//%2F%"),
+        ("/a/.", "/a/"),
+        ("//", "/"),
+        ("/.well-known/A..b;c/%C3%A4%20%252e", "/.well-known/A..b;c/%C3%A4%20%252e"),
+    ] {
+        assert_eq!(get(&gateway, sent).await.body, seen);
+    }
+    for (host, expected) in [
+        ("SHOP.test.:80", "seen-host: shop.test:80\r"),
+        ("[::1]:80", "seen-host: [::1]:80\r"),
+        ("a.test,admin.test", " 400 "),
+        ("a.test:admin.test", " 400 "),
+    ] {
+        let request = format!("GET / HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n");
+        let answer = send_raw(&gateway, &request).await;
+        assert!(answer.contains(expected), "{host}: {answer}");
+    }
+}
+
+#[tokio::test]
+async fn imitations_of_trusted_headers_are_dropped_even_behind_a_proxy() {
+    let (gateway, _server) = echo("[client]\ntrusted_proxies = ['127.0.0.1/32']").await;
+    let forged =
+        "x_authenticated_client x.authenticated-client x_forwarded_for x_api_key x-original-url";
+    for name in forged.split(' ').chain(["own_header"]) {
+        let answer = ask(&gateway, "GET /", &[(name, "root")]).await;
+        assert_eq!(
+            answer.header(&format!("seen-{name}")).is_some(),
+            name == "own_header",
+            "{name}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_get_keeps_a_body_of_unknown_length() {
+    let (gateway, _server) = echo("").await;
+    for body in ["query".to_owned(), "x".repeat(200_000)] {
+        let head = "GET / HTTP/1.1\r\nHost: a\r\nConnection: close\r\nTransfer-Encoding: chunked";
+        let request = format!("{head}\r\n\r\n{:x}\r\n{body}\r\n0\r\n\r\n", body.len());
+        assert!(send_raw(&gateway, &request).await.ends_with(&format!("/{body}")));
+    }
+}
+
+#[tokio::test]
+async fn routes_set_and_remove_headers() {
+    let options = "
+        [all_routes]
+        response_headers = { strict-transport-security = 'max-age=60', seen-via = '' }
+        [[route]]
+        path = '/shop/*'
+        replace_prefix = '/'
+        request_headers = { Host = 'other.test', x-tenant = '7', cookie = '' }";
+    let (gateway, _server) = echo(options).await;
+    let sent = ["x-tenant", "x_tenant", "cookie", "x-forwarded-prefix"].map(|name| (name, "1"));
+    let answer = ask(&gateway, "GET /shop/cart", &sent).await;
+    assert_eq!(answer.body, "/cart");
+    for (name, value) in [
+        ("seen-host", Some("other.test")),
+        ("seen-x-tenant", Some("7")),
+        ("seen-x-forwarded-prefix", Some("/shop")),
+        ("strict-transport-security", Some("max-age=60")),
+        ("seen-x_tenant", None),
+        ("seen-cookie", None),
+        ("seen-via", None),
+    ] {
+        assert_eq!(answer.header(name), value, "{name}");
+    }
+}
+
+#[tokio::test]
+async fn requests_without_tls_are_redirected_except_for_the_health_page_and_acme() {
+    let server = Upstream::named("a").await;
+    let options = "health_page = '/up'\ntls.redirect_to_port = 443";
+    let configured = Configured::start(&config(options, &[&server])).await;
+    let moved = ask(&configured.gateway, "POST /a?b=c", &[("x-forwarded-proto", "https")]).await;
+    assert_eq!(moved.status, 308);
+    assert_eq!(moved.header("location"), Some("https://gateway.test/a?b=c"));
+    assert_eq!(get(&configured.gateway, "/up").await.status, 200);
+    assert_eq!(server.requests(), 0);
+    assert_eq!(get(&configured.gateway, "/.well-known/acme-challenge/x").await.body, "a");
+
+    let options = format!("{options}\nclient.trusted_proxies = ['127.0.0.1/32']");
+    let behind = Configured::start(&config(&options, &[&server])).await;
+    assert_eq!(ask(&behind.gateway, "GET /", &[("x-forwarded-proto", "https")]).await.body, "a");
+}
