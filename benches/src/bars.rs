@@ -21,7 +21,7 @@ use Bar::{Figure, Near, Times};
 const GOALS: &[(&str, &str, Bar)] = &[
     ("tasks", "whole service, lookups",         Times(1.10)),
     ("tasks", "whole service, outgoing calls",  Times(0.97)),
-    ("tasks", "gateway and nginx",              Times(0.55)),
+    ("tasks", "gateway and nginx",              Times(0.7)),
     ("tasks", "gateway and Pingora",            Times(1.3)),
     ("tasks", "*",                              Times(1.0)),
 
@@ -124,6 +124,6 @@ mod tests {
     fn a_rate_that_is_too_low_or_missing_misses_its_bar() {
         let gateway =
             |ours| is_met("tasks", "gateway and nginx", Unit::RequestsPerCpuSecond, ours, 100.0);
-        assert_eq!([56.0, 54.0, f64::NAN].map(gateway), [true, false, false]);
+        assert_eq!([71.0, 69.0, f64::NAN].map(gateway), [true, false, false]);
     }
 }

@@ -8,6 +8,7 @@ use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use voussoir_benches_service::{
     Error, Server, compare, compare_services, free_address, start_partner,
@@ -16,7 +17,7 @@ use voussoir_benches_service::{
 use crate::harness::case::{Case, Computed};
 use crate::harness::row::Unit;
 
-pub(super) fn cases() -> [Case; 4] {
+pub(super) fn cases() -> [Case; 7] {
     let service = async |path| compare_services(&build("benches/service")?, path).await;
     [
         case(
@@ -29,6 +30,9 @@ pub(super) fn cases() -> [Case; 4] {
         }),
         case("gateway and nginx", "nginx", compare_gateway(nginx)),
         case("gateway and Pingora", "Pingora", compare_gateway(pingora)),
+        case("gateway and HAProxy", "HAProxy", compare_gateway(haproxy)),
+        case("gateway and Traefik", "Traefik", compare_gateway(traefik)),
+        case("gateway and Caddy", "Caddy", compare_gateway(caddy)),
     ]
 }
 
@@ -68,7 +72,10 @@ async fn compare_gateway(peer: Proxy) -> Result<[f64; 2], Error> {
         let listen = free_address()?;
         Server::start(&mut proxy(folder.path(), listen, upstream)?, listen).await
     };
-    compare([start(gateway).await?, start(peer).await?], "/hello", 64).await
+    let servers = [start(gateway).await?, start(peer).await?];
+    // Traefik listens before it has read its routes.
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    compare(servers, "/hello", 64).await
 }
 
 fn gateway(folder: &Path, listen: SocketAddr, upstream: SocketAddr) -> Result<Command, Error> {
@@ -107,5 +114,66 @@ fn nginx(folder: &Path, listen: SocketAddr, upstream: SocketAddr) -> Result<Comm
 fn pingora(_: &Path, listen: SocketAddr, upstream: SocketAddr) -> Result<Command, Error> {
     let mut command = Command::new(build("benches/pingora")?);
     command.args([listen.to_string(), upstream.to_string()]);
+    Ok(command)
+}
+
+fn haproxy(folder: &Path, listen: SocketAddr, upstream: SocketAddr) -> Result<Command, Error> {
+    let config = format!(
+        "global
+             nbthread 1
+             # With few allowed connections, HAProxy also keeps few idle ones.
+             maxconn 4096
+         listen only
+             bind {listen}
+             mode http
+             http-reuse always
+             timeout connect 1s
+             timeout client 1m
+             timeout server 1m
+             server only {upstream}\n"
+    );
+    fs::write(folder.join("haproxy.cfg"), config)?;
+    let mut command = Command::new("haproxy");
+    command.current_dir(folder).args(["-db", "-f", "haproxy.cfg"]);
+    Ok(command)
+}
+
+/// One worker, and fewer garbage collections for more memory.
+const GO_OPTIONS: [(&str, &str); 2] = [("GOMAXPROCS", "1"), ("GOGC", "800")];
+
+fn traefik(folder: &Path, listen: SocketAddr, upstream: SocketAddr) -> Result<Command, Error> {
+    let routes = format!(
+        "http.routers.all = {{ rule = 'PathPrefix(`/`)', service = 'only' }}
+         http.services.only.loadBalancer.servers = [{{ url = 'http://{upstream}' }}]"
+    );
+    fs::write(folder.join("routes.toml"), routes)?;
+    let mut command = Command::new("traefik");
+    command.current_dir(folder).envs(GO_OPTIONS).args([
+        &format!("--entryPoints.web.address={listen}"),
+        "--providers.file.filename=routes.toml",
+        "--serversTransport.maxIdleConnsPerHost=256",
+        "--experimental.fastProxy",
+        "--global.checkNewVersion=false",
+    ]);
+    Ok(command)
+}
+
+fn caddy(folder: &Path, listen: SocketAddr, upstream: SocketAddr) -> Result<Command, Error> {
+    let proxy = serde_json::json!({
+        "handler": "reverse_proxy",
+        "upstreams": [{ "dial": upstream }],
+        "transport": {
+            "protocol": "http", "compression": false, "keep_alive": { "max_idle_conns_per_host": 256 },
+        },
+    });
+    let config = serde_json::json!({
+        "admin": { "disabled": true, "config": { "persist": false } },
+        "logging": { "logs": { "default": { "level": "ERROR" } } },
+        "apps": { "http": { "servers": { "only": { "listen": [listen], "routes": [{ "handle": [proxy] }] } } } },
+    });
+    fs::write(folder.join("caddy.json"), config.to_string())?;
+    let mut command = Command::new("caddy");
+    command.current_dir(folder).envs(GO_OPTIONS).env("XDG_DATA_HOME", folder);
+    command.args(["run", "--config", "caddy.json"]);
     Ok(command)
 }
