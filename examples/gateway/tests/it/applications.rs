@@ -15,14 +15,14 @@ const SITES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../clients/sites");
 
 #[tokio::test(flavor = "multi_thread")]
 async fn flask_with_gunicorn() {
-    if has_python("flask") && has_python("gunicorn") {
+    if has_python(&["flask", "gunicorn"]) {
         visit(41, "python3 -B -m gunicorn --no-control-socket flask_site:app --bind").await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn django() {
-    if has_python("django") {
+    if has_python(&["django"]) {
         visit(42, "python3 -B django_site.py runserver --noreload").await;
     }
 }
