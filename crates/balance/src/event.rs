@@ -48,7 +48,9 @@ impl fmt::Display for BalancerEvent {
             Self::PanicChanged { panicking: true } => {
                 f.write_str("too few backends are healthy, so unhealthy ones get calls, too")
             }
-            Self::PanicChanged { panicking: false } => f.write_str("only healthy backends get calls again"),
+            Self::PanicChanged { panicking: false } => {
+                f.write_str("only healthy backends get calls again")
+            }
         }
     }
 }

@@ -43,6 +43,9 @@ impl Finish {
 
     pub(crate) async fn apply(self, route: &Route, mut response: Answer) -> Answer {
         headers::change(response.headers_mut(), &route.response_headers);
+        if route.compress {
+            response = compress((*self.0).clone(), response).await;
+        }
         if let Some(cors) = &route.cors {
             // Otherwise, an upstream could allow more origins than the route.
             headers::remove_if(response.headers_mut(), |name| name.starts_with("access-control-"));
@@ -50,10 +53,10 @@ impl Finish {
             let own = (self.0.method() == Method::OPTIONS).then(|| response.headers().clone());
             let exposed: Vec<_> = response.headers().keys().cloned().collect();
             let service = cors_layer(cors).expose_headers(exposed).layer(once(response));
-            Ok(response) = service.oneshot((*self.0).clone()).await;
+            Ok(response) = service.oneshot(*self.0).await;
             response.headers_mut().extend(own.unwrap_or_default());
         }
-        if route.compress { compress(*self.0, response).await } else { response }
+        response
     }
 }
 

@@ -1,5 +1,5 @@
 //! The current keys for tokens: from a file, or from an identity provider that publishes and replaces them
-//! (OpenID Connect Discovery).
+//! (OIDC Discovery).
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -45,7 +45,10 @@ fn unhealthy_backends_get_calls_if_no_backend_is_healthy() {
     assert!(!balancer.is_healthy());
     let panics: Vec<_> =
         events.take().into_iter().filter(|event| event.contains("health")).collect();
-    let expected = ["too few backends are healthy, so unhealthy ones get calls, too", "only healthy backends get calls again"];
+    let expected = [
+        "too few backends are healthy, so unhealthy ones get calls, too",
+        "only healthy backends get calls again",
+    ];
     assert!(expected.iter().all(|event| panics.iter().any(|panic| panic == event)), "{panics:?}");
 }
 

@@ -46,6 +46,7 @@ const KEYS: &str = r#"
     name = "write"
     path = "/write"
     scopes = ["write"]
+    limit.plans.pro = "100/s"
     [[route]]
     name = "private"
     path = "/private"
