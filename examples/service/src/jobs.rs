@@ -2,7 +2,8 @@
 //!
 //! A job is a row that is added in the same transaction as the change that causes it (an *outbox*), so
 //! neither exists without the other. A worker leases jobs that are due. If it crashes, the lease ends and
-//! another worker takes them, so a job may run more than once: use [`first_time`] where that matters.
+//! another worker takes them, so a job may run more than once. If its effect is a write, call
+//! [`Job::finish`] in that write, and the effect happens once.
 //! A job that fails again and again is kept as a *dead letter* until you [`replay`](Jobs::replay) it.
 //!
 //! This guest book stores each entry together with the job that sends it to somebody:
@@ -46,19 +47,29 @@
 //! }
 //! ```
 
+mod clock;
+mod job;
+mod keys;
+mod work;
+mod worker;
+
+use std::collections::HashMap;
 use std::fmt;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use futures_util::future::join_all;
+use parking_lot::Mutex;
 use serde::{Serialize, de::DeserializeOwned};
-use sqlx::{AnyConnection, AssertSqlSafe, FromRow};
 use tokio::sync::Notify;
 
+pub use self::clock::now;
+pub use self::job::{Job, add, add_at};
+pub use self::keys::{Key, first_time};
+pub use self::work::{Failed, Work};
+use self::worker::Worker;
 use crate::store::{Schema, Store, StoreError};
 
 /// The tables of this module. Add them to the schema of the system.
-pub const SCHEMA: Schema = Schema::new("jobs", &[TABLES]);
+pub const SCHEMA: Schema = Schema::new("jobs", &[TABLES, KEYS_BY_ACCOUNT]);
 
 const TABLES: &str = "
 create table if not exists jobs(
@@ -72,34 +83,27 @@ create table if not exists jobs(
 );
 create index if not exists jobs_due on jobs(queue, dead, due);
 create table if not exists seen(key text primary key, at bigint not null);
-create index if not exists seen_at on seen(at);
 ";
 
-/// The pauses after failed attempts.
-const PAUSES: [Duration; 4] = [
-    Duration::from_secs(1),
-    Duration::from_secs(5),
-    Duration::from_secs(30),
-    Duration::from_secs(5 * 60),
-];
-
-/// The number of attempts before a job is dead.
-const ATTEMPTS: i64 = 5;
-
-/// The time for which a worker has a job. An attempt may take half of it.
-const LEASE: Duration = Duration::from_secs(60);
-
-/// The number of jobs that a process runs at once, for each queue.
-const WORKERS: usize = 8;
-
-/// The time for which [`first_time`] remembers a key.
-const MEMORY: Duration = Duration::from_secs(7 * 24 * 3600);
+const KEYS_BY_ACCOUNT: &str = "
+drop table seen;
+alter table jobs add column scheduled bigint not null default 0;
+create index jobs_dead on jobs(due) where dead = 1;
+create table idempotency_keys(
+    account text not null,
+    key text not null,
+    result text not null,
+    at bigint not null,
+    primary key(account, key)
+);
+create index idempotency_keys_at on idempotency_keys(at);
+";
 
 /// The jobs of a database. Cloning is cheap.
 #[derive(Clone, Debug)]
 pub struct Jobs {
     store: Store,
-    added: Arc<Notify>,
+    added: Arc<Mutex<HashMap<&'static str, Arc<Notify>>>>,
 }
 
 /// A job that failed too often.
@@ -117,42 +121,6 @@ pub struct DeadJob {
     pub error: String,
 }
 
-/// The id, the payload, and the number of attempts of a leased job.
-type Lease = (String, String, i64);
-
-/// Adds a job to a queue, as part of a [write](Store::write). Call [`Jobs::wake`] after the write.
-///
-/// # Errors
-///
-/// Returns an error if the database refuses the row.
-pub async fn add(
-    connection: &mut AnyConnection,
-    queue: &'static str,
-    payload: &impl Serialize,
-) -> sqlx::Result<()> {
-    let payload =
-        serde_json::to_string(payload).map_err(|error| sqlx::Error::Encode(error.into()))?;
-    let id = getrandom::u64().map_err(|error| sqlx::Error::Encode(error.into()))?;
-    let insert = "insert into jobs(id, queue, payload, due) values ($1, $2, $3, $4)";
-    let insert =
-        sqlx::query(insert).bind(format!("{id:016x}")).bind(queue).bind(payload).bind(now());
-    insert.execute(connection).await.map(drop)
-}
-
-/// Returns whether this key is new, and remembers it for a week. Call it in the same
-/// [write](Store::write) as the effect that must happen only once.
-///
-/// # Errors
-///
-/// Returns an error if the database is not available.
-pub async fn first_time(connection: &mut AnyConnection, key: &str) -> sqlx::Result<bool> {
-    let old = now() - MEMORY.as_millis() as i64;
-    sqlx::query("delete from seen where at < $1").bind(old).execute(&mut *connection).await?;
-    let insert = "insert into seen(key, at) values ($1, $2) on conflict do nothing";
-    let done = sqlx::query(insert).bind(key.to_owned()).bind(now()).execute(connection).await?;
-    Ok(done.rows_affected() == 1)
-}
-
 impl Jobs {
     /// Creates the jobs of a database whose schema contains [`SCHEMA`].
     pub fn new(store: Store) -> Self {
@@ -161,87 +129,42 @@ impl Jobs {
 
     /// Wakes the workers of this process. The workers of other processes look for jobs each second.
     pub fn wake(&self) {
-        self.added.notify_waiters();
+        self.added.lock().values().for_each(|added| added.notify_one());
     }
 
-    /// Runs the jobs of a queue, several at once. Never returns.
-    ///
-    /// An attempt fails if `run` returns an error or takes longer than 30 seconds.
+    /// Like [`wake`](Self::wake), but only for one queue, which saves a query for each other queue.
+    pub fn wake_queue(&self, queue: &str) {
+        if let Some(added) = self.added.lock().get(queue) {
+            added.notify_one();
+        }
+    }
+
+    /// Runs the jobs of a queue with the default [`Work`]. Never returns.
     pub async fn run<T, F, E>(&self, queue: &'static str, run: impl Fn(T) -> F)
     where
         T: DeserializeOwned,
         F: Future<Output = Result<(), E>>,
         E: fmt::Display,
     {
-        let work = |_| async {
-            loop {
-                let added = self.added.notified();
-                match self.lease(queue).await {
-                    Ok(Some(job)) => self.attempt(job, &run).await,
-                    Ok(None) => drop(tokio::time::timeout(Duration::from_secs(1), added).await),
-                    Err(error) => {
-                        tracing::warn!(%error, queue, "cannot look for jobs");
-                        tokio::time::sleep(Duration::from_secs(1)).await;
-                    }
-                }
-            }
-        };
-        join_all((0..WORKERS).map(work)).await;
+        self.run_with(queue, Work::default(), |payload, _| run(payload)).await;
     }
 
-    /// Takes a job that is due.
-    async fn lease(&self, queue: &'static str) -> Result<Option<Lease>, StoreError> {
-        const DUE: &str = "select id from jobs where queue = $1 and dead = 0 and due <= $2";
-        // Look first, because a write of SQLite excludes all others.
-        let due = sqlx::query(AssertSqlSafe(format!("{DUE} limit 1"))).bind(queue).bind(now());
-        if due.fetch_optional(self.store.pool()).await?.is_none() {
-            return Ok(None);
-        }
-        let skip = self.store.pick("", " for update skip locked");
-        let update = format!(
-            "update jobs set due = $3, attempts = attempts + 1 where id in \
-             ({DUE} order by due, id limit 1{skip}) returning id, payload, attempts"
-        );
-        let lease = now() + LEASE.as_millis() as i64;
-        let update = sqlx::query(AssertSqlSafe(update)).bind(queue).bind(now()).bind(lease);
-        let row = self.store.fetch(update).await?;
-        Ok(row.map(|row| FromRow::from_row(&row)).transpose()?)
-    }
-
-    /// Runs a job, and stores the result.
-    async fn attempt<T, F, E>(&self, (id, payload, attempts): Lease, run: &impl Fn(T) -> F)
-    where
+    /// Runs the jobs of a queue, several at once. Never returns.
+    ///
+    /// An attempt fails if `run` returns an error, panics, or takes too long. Its future is dropped if
+    /// another worker has taken over the job. All attempts share one task, so they must not block.
+    pub async fn run_with<T, F, E>(
+        &self,
+        queue: &'static str,
+        work: Work,
+        run: impl Fn(T, Job) -> F,
+    ) where
         T: DeserializeOwned,
         F: Future<Output = Result<(), E>>,
         E: fmt::Display,
     {
-        let result = match serde_json::from_str(&payload) {
-            // A worker that crashes does not store an error.
-            _ if attempts > ATTEMPTS => Err("the worker crashed".to_owned()),
-            Ok(payload) => match tokio::time::timeout(LEASE / 2, run(payload)).await {
-                Ok(result) => result.map_err(|error| error.to_string()),
-                Err(_) => Err("the attempt took too long".to_owned()),
-            },
-            Err(error) => Err(format!("invalid payload: {error}")),
-        };
-        if let Err(error) = &result {
-            tracing::warn!(error, id, attempts, "a job failed");
-        }
-        let change = match result {
-            Ok(()) => sqlx::query("delete from jobs where id = $1").bind(id),
-            // Not if another worker has leased the job since.
-            Err(error) => {
-                let update = "update jobs set due = $3, dead = $4, error = $5 \
-                              where id = $1 and attempts = $2";
-                let update = sqlx::query(update).bind(id).bind(attempts);
-                let pause = usize::try_from(attempts - 1).ok().and_then(|n| PAUSES.get(n));
-                let due = now() + pause.map_or(0, |pause| pause.as_millis() as i64);
-                update.bind(due).bind(i64::from(pause.is_none())).bind(error)
-            }
-        };
-        if let Err(error) = self.store.execute(change).await {
-            tracing::warn!(%error, "cannot store the result of a job, so it will run again");
-        }
+        let added = Arc::clone(self.added.lock().entry(queue).or_default());
+        Worker { store: &self.store, queue, work }.run(&added, run).await;
     }
 
     /// Returns the oldest 100 dead jobs.
@@ -269,14 +192,21 @@ impl Jobs {
     ///
     /// Returns an error if the database is not available.
     pub async fn replay(&self, id: String) -> Result<bool, StoreError> {
-        let update = "update jobs set dead = 0, attempts = 0, due = $2 where id = $1 and dead = 1";
-        let found = self.store.execute(sqlx::query(update).bind(id).bind(now())).await? == 1;
+        let update = "update jobs set dead = 0, attempts = 0, due = 0 where id = $1 and dead = 1";
+        let found = self.store.execute(sqlx::query(update).bind(id)).await? == 1;
         self.wake();
         Ok(found)
     }
-}
 
-/// Returns the milliseconds since 1970.
-pub fn now() -> i64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_millis() as i64)
+    /// Replays all dead jobs, and returns their number.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the database is not available.
+    pub async fn replay_all(&self) -> Result<u64, StoreError> {
+        let update = "update jobs set dead = 0, attempts = 0, due = 0 where dead = 1";
+        let count = self.store.execute(sqlx::query(update)).await?;
+        self.wake();
+        Ok(count)
+    }
 }

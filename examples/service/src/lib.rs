@@ -15,6 +15,7 @@
 //! | `objects` (a feature) | uploads in a folder or in S3, and safe downloads |
 //! | `store` (a feature) | tables in SQLite or PostgreSQL, their versions, and one commit for many writes |
 //! | `jobs` (feature `store`) | work that survives a crash, is repeated after failures, and is never lost |
+//! | `accounts` (a feature) | people, services, and operators, with passwords, tokens, and a form to sign in |
 //!
 //! A system is a library with a function `start`, and a program that passes it to [`main`]:
 //!
@@ -44,6 +45,8 @@
 
 #![forbid(unsafe_code)]
 
+#[cfg(feature = "accounts")]
+pub mod accounts;
 pub mod channel;
 mod deadline;
 pub mod events;

@@ -1,5 +1,6 @@
 //! Tests of the parts that all systems share.
 
+mod accounts;
 mod channel;
 mod guard;
 mod jobs;

@@ -1,0 +1,111 @@
+//! Creates the accounts that the command line asks for, and tells the operator how to sign in.
+
+use std::net::{Ipv4Addr, SocketAddr};
+
+use super::account::Role;
+use super::directory::Accounts;
+use super::error::AccountError;
+use super::options::AccountOptions;
+use super::tokens::{ACCESS, hash, random_token};
+use crate::Error;
+
+/// The purpose of the code in a link that signs in.
+pub(super) const LINK: &str = "sign-in link";
+
+/// The names of new accounts, each with the code of a link that signs in.
+#[derive(Debug)]
+#[must_use = "print the links when the address is known"]
+pub struct Welcome(Vec<(String, String)>);
+
+impl Welcome {
+    /// Prints the links. Each works once.
+    pub fn print(self, mut address: SocketAddr) {
+        if address.ip().is_unspecified() {
+            address.set_ip(Ipv4Addr::LOCALHOST.into());
+        }
+        for (name, code) in self.0 {
+            // Browsers do not send a fragment, so the code stays out of the logs of proxies.
+            println!("sign in as {name}: http://{address}/#sign-in={code}");
+        }
+    }
+}
+
+impl Accounts {
+    /// Creates the accounts of the options, and prints their random passwords. Creates `ada` and `bob` only
+    /// in a database without accounts.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if an option is invalid or the database is not available.
+    pub async fn set_up(&self, options: &AccountOptions) -> Result<Welcome, Error> {
+        let any = sqlx::query("select name from accounts limit 1");
+        let is_demo = !options.no_demo && any.fetch_optional(self.0.store.pool()).await?.is_none();
+        let mut new =
+            if is_demo { vec![("ada", Role::Operator), ("bob", Role::Person)] } else { vec![] };
+        new.extend(options.add_account.iter().map(|name| (name.as_str(), options.role)));
+        let password =
+            || options.demo_password.clone().unwrap_or_else(|| random_token().split_off(12));
+        let mut links = Vec::new();
+        for (name, role) in new {
+            let password = password();
+            match self.add(name, role, Some(&password)).await {
+                Ok(()) => links.push(self.announce(name, &password, options).await?),
+                Err(AccountError::NameTaken) => tracing::info!(name, "the account exists already"),
+                Err(error) => {
+                    return Err(format!("cannot add the account {name:?}: {error}").into());
+                }
+            }
+        }
+        for name in &options.reset_password {
+            let password = password();
+            self.reset(name, &password).await?;
+            links.push(self.announce(name, &password, options).await?);
+        }
+        for service in &options.service_token {
+            self.add_service(service).await?;
+        }
+        Ok(Welcome(links))
+    }
+
+    /// Prints a random password at once, because the rest of the start may fail.
+    async fn announce(
+        &self,
+        name: &str,
+        password: &str,
+        options: &AccountOptions,
+    ) -> Result<(String, String), Error> {
+        if options.demo_password.is_none() {
+            println!("password of {name}: {password}");
+        }
+        Ok((name.to_owned(), self.issue_code(name, LINK).await?))
+    }
+
+    async fn reset(&self, name: &str, password: &str) -> Result<(), Error> {
+        let hash = self.0.hasher.hash(password).await?;
+        let update = sqlx::query("update accounts set password = $2 where name = $1");
+        if self.0.store.execute(update.bind(name.to_owned()).bind(hash)).await? == 0 {
+            return Err(format!("cannot reset the password: there is no account {name:?}").into());
+        }
+        Ok(self.revoke_all(name).await?)
+    }
+
+    async fn add_service(&self, option: &str) -> Result<(), Error> {
+        let (name, token) = option.split_once('=').filter(|(_, token)| token.len() >= 16).ok_or(
+            "invalid --service-token: expected NAME=TOKEN, with a token of at least 16 characters",
+        )?;
+        if let Err(error) = self.add(name, Role::Service, None).await
+            && self.role(name).await? != Some(Role::Service)
+        {
+            return Err(format!("cannot add the service {name:?}: {error}").into());
+        }
+        self.insert(token.to_owned(), name, ACCESS.to_owned(), None).await?;
+        if self.by_token(token).await?.name != name {
+            return Err(
+                format!("the token of the service {name:?} belongs to another account").into()
+            );
+        }
+        let others = sqlx::query("delete from account_tokens where account = $1 and hash <> $2");
+        self.0.store.execute(others.bind(name.to_owned()).bind(hash(token))).await?;
+        Ok(())
+    }
+}
