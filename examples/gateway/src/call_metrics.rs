@@ -1,21 +1,23 @@
-//! The metrics of the requests to one upstream or on one route. A request only updates atomic counters.
+//! The metrics of the requests to one upstream or on one route. A successful request only updates atomic
+//! counters.
 
-use std::fmt;
+use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
+use std::{array, fmt};
 
-use http::StatusCode;
-use prometheus_client::encoding::{EncodeMetric, MetricEncoder, NoLabelSet};
-use prometheus_client::metrics::counter::Counter;
-use prometheus_client::metrics::family::Family;
+use parking_lot::Mutex;
+use prometheus_client::collector::Collector;
+use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric, MetricEncoder, NoLabelSet};
+use prometheus_client::metrics::MetricType;
+use prometheus_client::metrics::counter::{ConstCounter, Counter};
 use prometheus_client::metrics::gauge::Gauge;
-use prometheus_client::metrics::{MetricType, TypedMetric};
-use prometheus_client::registry::{Registry, Unit};
+use prometheus_client::registry::Registry;
 use serde_json::{Value, json};
-use service::signals::register;
 
-use crate::metrics::Labels;
+/// The status of a request whose client left before the response, as in nginx.
+pub(crate) const CLIENT_LEFT: u16 = 499;
 
 /// The upper limits of the buckets for latencies, in seconds. They are at most 50 % apart, so that the
 /// quantiles in the dashboard are good estimates.
@@ -25,115 +27,118 @@ pub(crate) const BUCKETS: [f64; 29] = [
 ];
 
 /// The metrics of all upstreams or of all routes.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct CallFamilies {
     /// `upstream` or `route`.
     label: &'static str,
-    responses: Family<Labels<2>, Counter>,
-    unanswered: Family<Labels<1>, Counter>,
-    latency: Family<Labels<1>, Latencies>,
-    in_flight: Family<Labels<1>, Gauge>,
+    members: Arc<Mutex<BTreeMap<String, Arc<CallMetrics>>>>,
 }
 
 /// The metrics of one upstream or one route.
 #[derive(Debug)]
 pub(crate) struct CallMetrics {
-    /// The responses by status class, from 1xx to 5xx.
-    responses: [Counter; 5],
-    /// The requests without a complete response.
-    pub(crate) unanswered: Counter,
-    latency: Latencies,
+    pub(crate) name: Arc<str>,
     pub(crate) in_flight: Gauge,
+    /// Explains the ejection of an upstream.
+    pub(crate) last_failure: Mutex<String>,
+    /// The responses by status, which has three digits.
+    responses: [AtomicU64; 1000],
+    /// The requests without a complete response.
+    unanswered: Counter,
+    latencies: [AtomicU64; BUCKETS.len() + 1],
+    total_micros: AtomicU64,
 }
 
 impl CallFamilies {
     pub(crate) fn new(all: &mut Registry, label: &'static str) -> Self {
-        let all = all.sub_registry_with_prefix(label);
-        let latency = Family::default();
-        let help = "Time to the head of the response";
-        all.register_with_unit("latency", help, Unit::Seconds, latency.clone());
-        Self {
-            label,
-            responses: register(all, "responses", "Responses by status class"),
-            unanswered: register(all, "unanswered", "Requests without a complete response"),
-            latency,
-            in_flight: register(all, "in_flight", "Requests in flight"),
-        }
+        let families = Self { label, members: Arc::default() };
+        all.sub_registry_with_prefix(label).register_collector(Box::new(families.clone()));
+        families
     }
 
-    pub(crate) fn get(&self, name: &str) -> CallMetrics {
-        let name = || (self.label, name.to_owned());
-        CallMetrics {
-            responses: ["1xx", "2xx", "3xx", "4xx", "5xx"].map(|class| {
-                self.responses.get_or_create_owned(&[name(), ("class", class.to_owned())])
-            }),
-            unanswered: self.unanswered.get_or_create_owned(&[name()]),
-            latency: self.latency.get_or_create_owned(&[name()]),
-            in_flight: self.in_flight.get_or_create_owned(&[name()]),
+    pub(crate) fn get(&self, name: &str) -> Arc<CallMetrics> {
+        let new = || CallMetrics {
+            name: name.into(),
+            in_flight: Gauge::default(),
+            last_failure: Mutex::default(),
+            responses: array::from_fn(|_| 0.into()),
+            unanswered: Counter::default(),
+            latencies: Default::default(),
+            total_micros: 0.into(),
+        };
+        Arc::clone(self.members.lock().entry(name.to_owned()).or_insert_with(|| Arc::new(new())))
+    }
+}
+
+impl Collector for CallFamilies {
+    fn encode(&self, mut to: DescriptorEncoder<'_>) -> fmt::Result {
+        type Encode = fn(&CallMetrics, MetricEncoder<'_>) -> fmt::Result;
+        let mut members = self.members.lock();
+        // Forget the upstreams and routes that a reload has removed.
+        members.retain(|_, metrics| Arc::strong_count(metrics) > 1);
+        let mut encode = |name, help, kind, encode: Encode| {
+            let mut family = to.encode_descriptor(name, help, None, kind)?;
+            members.values().try_for_each(|metrics| {
+                encode(metrics, family.encode_family(&[(self.label, &*metrics.name)])?)
+            })
+        };
+        encode("in_flight", "Requests in flight", MetricType::Gauge, |it, to| {
+            it.in_flight.encode(to)
+        })?;
+        let help = "Requests without a complete response";
+        encode("unanswered", help, MetricType::Counter, |it, to| it.unanswered.encode(to))?;
+        let help = "Time to the head of the response, or to the failure";
+        encode("latency_seconds", help, MetricType::Histogram, CallMetrics::encode_latencies)?;
+
+        let mut family =
+            to.encode_descriptor("responses", "Responses by status", None, MetricType::Counter)?;
+        for (name, metrics) in members.iter() {
+            for (code, count) in values(&metrics.responses).enumerate().filter(|(_, n)| *n > 0) {
+                let labels = [(self.label, name.clone()), ("code", code.to_string())];
+                ConstCounter::new(count).encode(family.encode_family(&labels)?)?;
+            }
         }
+        Ok(())
     }
 }
 
 impl CallMetrics {
-    /// Counts a response and its latency.
-    pub(crate) fn record(&self, status: StatusCode, latency: Duration) {
-        if let Some(class) = self.responses.get(usize::from(status.as_u16() / 100).wrapping_sub(1))
-        {
-            class.inc();
+    /// Counts a request, with the status of its response if it got one.
+    pub(crate) fn count(&self, status: Option<u16>, latency: Duration) {
+        if let Some(status) = status {
+            self.responses[usize::from(status)].fetch_add(1, Relaxed);
         }
-        self.latency.record(latency);
+        if status.is_none_or(|status| status == CLIENT_LEFT) {
+            self.count_incomplete();
+        }
+        let bucket = BUCKETS.partition_point(|limit| *limit < latency.as_secs_f64());
+        self.latencies[bucket].fetch_add(1, Relaxed);
+        self.total_micros.fetch_add(latency.as_micros().try_into().unwrap_or(u64::MAX), Relaxed);
     }
 
-    /// Returns the counters for the dashboard. Failures are requests without a response, or with a status
-    /// of 500 or above.
+    pub(crate) fn count_incomplete(&self) {
+        self.unanswered.inc();
+    }
+
+    /// Returns the counters for the dashboard. Failures are requests without a complete response, or with a
+    /// status of 500 or above.
     pub(crate) fn counts(&self) -> Value {
-        let unanswered = self.unanswered.get();
         json!({
-            "requests": self.responses.iter().map(Counter::get).sum::<u64>() + unanswered,
-            "failures": self.responses[4].get() + unanswered,
-            "latencies": self.latency.counts(),
+            "requests": values(&self.latencies).sum::<u64>(),
+            "failures": values(&self.responses[500..]).sum::<u64>() + self.unanswered.get(),
+            "latencies": values(&self.latencies).collect::<Vec<_>>(),
         })
     }
-}
 
-/// A histogram. Unlike that of `prometheus-client`, it has no lock, and the dashboard can read it.
-#[derive(Clone, Debug, Default)]
-struct Latencies(Arc<Histogram>);
-
-#[derive(Debug, Default)]
-struct Histogram {
-    counts: [AtomicU64; BUCKETS.len() + 1],
-    total_micros: AtomicU64,
-}
-
-impl Latencies {
-    fn record(&self, latency: Duration) {
-        let bucket = BUCKETS.partition_point(|limit| *limit < latency.as_secs_f64());
-        self.0.counts[bucket].fetch_add(1, Ordering::Relaxed);
-        let micros = u64::try_from(latency.as_micros()).unwrap_or(u64::MAX);
-        self.0.total_micros.fetch_add(micros, Ordering::Relaxed);
-    }
-
-    fn counts(&self) -> Vec<u64> {
-        self.0.counts.iter().map(|count| count.load(Ordering::Relaxed)).collect()
-    }
-}
-
-impl EncodeMetric for Latencies {
-    fn encode(&self, mut encoder: MetricEncoder<'_>) -> fmt::Result {
-        let total = Duration::from_micros(self.0.total_micros.load(Ordering::Relaxed));
-        let counts = self.counts();
-        let count = counts.iter().sum();
+    fn encode_latencies(&self, mut to: MetricEncoder<'_>) -> fmt::Result {
+        let total = Duration::from_micros(self.total_micros.load(Relaxed));
         let limits = BUCKETS.into_iter().chain([f64::INFINITY]);
-        let buckets: Vec<(f64, u64)> = limits.zip(counts).collect();
-        encoder.encode_histogram::<NoLabelSet>(total.as_secs_f64(), count, &buckets, None)
-    }
-
-    fn metric_type(&self) -> MetricType {
-        Self::TYPE
+        let buckets: Vec<(f64, u64)> = limits.zip(values(&self.latencies)).collect();
+        let count = buckets.iter().map(|(_, count)| count).sum();
+        to.encode_histogram::<NoLabelSet>(total.as_secs_f64(), count, &buckets, None)
     }
 }
 
-impl TypedMetric for Latencies {
-    const TYPE: MetricType = MetricType::Histogram;
+fn values(counters: &[AtomicU64]) -> impl Iterator<Item = u64> {
+    counters.iter().map(|counter| counter.load(Relaxed))
 }

@@ -4,6 +4,7 @@ use std::io::stdout;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use clap::Parser;
 use service::server::{self, Signal};
@@ -84,7 +85,11 @@ fn run_with(options: &Options) -> Result<(), service::Error> {
     if let Some(workers) = options.workers {
         runtime.worker_threads(workers.into());
     }
-    runtime.enable_all().build()?.block_on(serve(config, options))
+    let runtime = runtime.enable_all().build()?;
+    let result = runtime.block_on(serve(config, options));
+    // A log that nobody reads, or a name server that hangs, must not keep the process alive.
+    runtime.shutdown_timeout(Duration::from_secs(2));
+    result
 }
 
 async fn serve(mut config: Config, options: &Options) -> Result<(), service::Error> {

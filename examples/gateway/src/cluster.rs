@@ -3,13 +3,14 @@
 use std::sync::Arc;
 
 use http::HeaderMap;
-use http::header::COOKIE;
 use http::request::Parts;
 use voussoir::ConfigError;
-use voussoir::balance::{Backend, Balancer, EjectionPolicy, HealthPolicy, NoBackend, Pick};
-use voussoir::breaker::CircuitBreaker;
+use voussoir::balance::{
+    Backend, Balancer, BalancerEvent, EjectionPolicy, Health, HealthPolicy, NoBackend, Pick,
+};
 use voussoir::hashring::{Node, Ring};
 
+use crate::affinity::Affinity;
 use crate::call::Call;
 use crate::config::{self, Balance, Config, HashKey, Timeouts};
 use crate::invalid::Invalid;
@@ -24,6 +25,7 @@ pub(crate) struct Cluster {
     /// In the order of the configuration, as in the balancer.
     pub(crate) upstreams: Vec<Upstream>,
     ring: Option<Ring>,
+    affinity: Option<Affinity>,
 }
 
 /// All options that concern a cluster.
@@ -58,18 +60,26 @@ impl Cluster {
         {
             return Ok(Arc::clone(old));
         }
+        if options.health.kind == config::CheckType::Grpc
+            && options.upstreams.iter().any(|it| !it.http2)
+        {
+            let has_own = config.clusters.get(name).is_some_and(|own| own.health.is_some());
+            let section = if has_own { &format!("cluster.{name}.health") } else { "health" };
+            let message =
+                format!("invalid type grpc: expected `http2 = true` in all upstreams of `{name}`");
+            return Err(Invalid::new(format!("{section}.type"), message));
+        }
+        let affinity = options.balance.cookie.as_ref().map(|cookie| Affinity::new(cookie, name));
         // Keep the connections.
-        let cookie = &options.balance.cookie;
-        let kept = old.filter(|old| {
-            old.options.timeouts == options.timeouts && old.options.balance.cookie == *cookie
-        });
+        let kept =
+            old.filter(|old| old.options.timeouts == options.timeouts && old.affinity == affinity);
         let upstreams = options.upstreams.iter().map(|upstream| {
             let kept = kept.and_then(|old| old.upstreams.iter().find(|it| it.config() == upstream));
             if let Some(kept) = kept {
                 return Ok(kept.clone());
             }
-            let metrics = Arc::new(metrics.upstreams.get(&upstream.id));
-            Upstream::new(upstream, &options.timeouts, cookie.clone(), metrics)
+            let metrics = metrics.upstreams.get(&upstream.id);
+            Upstream::new(upstream, &options.timeouts, affinity.clone(), metrics)
         });
         let upstreams: Vec<_> =
             upstreams.collect::<Result<_, _>>().map_err(|error| Invalid::new("upstream", error))?;
@@ -86,41 +96,33 @@ impl Cluster {
             Ring::builder().nodes(nodes).build()
         });
         let ring = ring.transpose().map_err(|error| Invalid::option("balance", &error))?;
-        Ok(Arc::new(Self { options, balancer, upstreams, ring }))
+        Ok(Arc::new(Self { options, balancer, upstreams, ring, affinity }))
     }
 
-    /// Picks an upstream for a request, preferably one that earlier attempts have not used and whose
-    /// breaker admits the request.
+    /// Picks an upstream for a request, preferably one that earlier attempts have not used.
     pub(crate) fn pick(
         &self,
         request: &Parts,
         tried: &[String],
     ) -> Result<Pick<Upstream>, NoBackend> {
-        let call = Call::of(request);
         let is_new = |id: &str| !tried.iter().any(|tried| tried == id);
-        let admits = |id: &str| {
-            call.and_then(|call| call.targets.breakers.get(id))
-                .is_none_or(CircuitBreaker::would_admit)
-        };
-        self.choose(request, call, &|id| is_new(id) && admits(id))
-            .or_else(|_| self.choose(request, call, &is_new))
-            .or_else(|_| self.choose(request, call, &|_| true))
+        self.choose(request, &is_new).or_else(|_| self.choose(request, &|_| true))
     }
 
     fn choose(
         &self,
         request: &Parts,
-        call: Option<&Call>,
         accepts: &dyn Fn(&str) -> bool,
     ) -> Result<Pick<Upstream>, NoBackend> {
-        if let Some(cookie) = &self.options.balance.cookie
-            && let Some(id) = cookie_value(&request.headers, cookie)
+        if let Some(affinity) = &self.affinity
+            && let Some(id) = affinity.upstream(&request.headers)
             && let Ok(pick) = self.balancer.pick_if(|upstream| upstream.id() == id && accepts(id))
         {
             return Ok(pick);
         }
-        let Some(call) = call else { return self.balancer.pick_if(|node| accepts(node.id())) };
-        if let (Some(ring), Some(key)) = (&self.ring, self.options.balance.hash) {
+        if let (Some(ring), Some(key)) = (&self.ring, self.options.balance.hash)
+            && let Some(call) = Call::of(request)
+        {
             let key = match key {
                 HashKey::Path => request.uri.path().to_owned(),
                 HashKey::Client => call.address.to_string(),
@@ -133,8 +135,7 @@ impl Cluster {
 
     /// Returns whether the client has a cookie for an upstream of this cluster.
     pub(crate) fn keeps(&self, request: &HeaderMap) -> bool {
-        let name = self.options.balance.cookie.as_ref();
-        let id = name.and_then(|name| cookie_value(request, name));
+        let id = self.affinity.as_ref().and_then(|affinity| affinity.upstream(request));
         id.is_some_and(|id| self.upstreams.iter().any(|upstream| upstream.id() == id))
     }
 }
@@ -163,13 +164,23 @@ fn balancer(
     if let Some(factor) = balance.load_bound {
         builder = builder.load_bound(factor);
     }
-    builder.observer(|event| tracing::info!("{event}")).backends(backends).build()
+    let upstreams = upstreams.to_vec();
+    builder.observer(move |event| log(event, &upstreams)).backends(backends).build()
 }
 
-/// Returns the value of a cookie.
-pub(crate) fn cookie_value<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
-    let lines = headers.get_all(COOKIE).iter().filter_map(|line| line.to_str().ok());
-    let mut cookies =
-        lines.flat_map(|line| line.split(';')).filter_map(|pair| pair.split_once('='));
-    cookies.find_map(|(key, value)| (key.trim() == name).then(|| value.trim()))
+/// Logs an event, with the reason why an upstream gets no more requests.
+fn log(event: &BalancerEvent, upstreams: &[Upstream]) {
+    let find = |id: &str| upstreams.iter().find(|upstream| upstream.id() == id);
+    let reason = match event {
+        BalancerEvent::HealthChanged { id, health: Health::Unhealthy } => {
+            find(id).map(Upstream::health_reason)
+        }
+        BalancerEvent::Ejected { id, .. } => find(id).map(Upstream::ejection_reason),
+        _ => None,
+    };
+    if let Some(reason) = reason {
+        tracing::warn!("{event}: {reason}");
+    } else {
+        tracing::info!("{event}");
+    }
 }

@@ -14,6 +14,7 @@ use service::signals::OPEN_METRICS;
 
 use crate::cluster::Cluster;
 use crate::demo::Traffic;
+use crate::entry::Entry;
 use crate::state::State;
 use crate::upstream::{Upstream, UpstreamStatus};
 
@@ -27,6 +28,17 @@ pub(crate) async fn metrics(
 
 pub(crate) async fn upstreams(state: extract::State<Arc<State>>) -> Json<Vec<UpstreamStatus>> {
     Json(state.statuses())
+}
+
+/// Returns the recent requests with an id.
+pub(crate) async fn requests(
+    state: extract::State<Arc<State>>,
+    Path(id): Path<String>,
+) -> Result<Json<Vec<Entry>>, Problem> {
+    let found = Some(state.recent.find(&id)).filter(|found| !found.is_empty());
+    found
+        .map(Json)
+        .ok_or_else(|| unknown("request", &id, "the id of a recent request that has ended"))
 }
 
 /// Runs a command for one upstream. Only the demo can stop and start its servers.

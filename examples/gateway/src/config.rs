@@ -5,25 +5,25 @@ mod auth;
 pub(crate) mod defaults;
 mod policy;
 mod route;
+mod transport;
 mod value;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::num::NonZero;
 use std::path::PathBuf;
-use std::time::Duration;
 
 use http::Uri;
 use http::uri::Authority;
 use serde::Deserialize;
 use voussoir::balance::{Algorithm, EjectionPolicy};
-use voussoir::duration;
 use voussoir::ratelimit::Limit;
 use voussoir::tower::Network;
 
 pub use self::auth::{ApiKey, Auth};
 pub use self::policy::Policy;
 pub use self::route::{Cors, Route};
+pub use self::transport::{Bounds, CheckType, Health, Timeouts};
 pub use crate::faults::Faults;
 
 /// The configuration of a gateway.
@@ -132,58 +132,6 @@ pub enum HashKey {
     Client,
     /// The path.
     Path,
-}
-
-/// `[health]`: the health checks.
-#[derive(Clone, Debug, PartialEq, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Health {
-    /// The path of the checks.
-    #[serde(deserialize_with = "value::path")]
-    pub path: Uri,
-    /// The time between two checks.
-    #[serde(deserialize_with = "duration::positive::deserialize")]
-    pub interval: Duration,
-    /// The time after which a check has failed.
-    #[serde(deserialize_with = "duration::positive::deserialize")]
-    pub timeout: Duration,
-    /// The number of failed checks in a row that make an upstream unhealthy.
-    pub unhealthy_after: NonZero<u32>,
-    /// The number of successful checks in a row that make it healthy again.
-    pub healthy_after: NonZero<u32>,
-}
-
-/// `[timeouts]`: the timeouts.
-#[derive(Clone, Debug, PartialEq, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Timeouts {
-    /// The time to connect to an upstream.
-    #[serde(deserialize_with = "duration::positive::deserialize")]
-    pub connect: Duration,
-    /// The time from the end of a request to the head of its response.
-    #[serde(deserialize_with = "duration::positive::deserialize")]
-    pub response: Duration,
-    /// The time in which a client must send the head of its next request.
-    #[serde(deserialize_with = "duration::positive::deserialize")]
-    pub request_head: Duration,
-    /// The time in which a client must accept more data of a response.
-    #[serde(deserialize_with = "duration::positive::deserialize")]
-    pub send: Duration,
-    /// The time that running requests have when the gateway stops.
-    #[serde(with = "duration")]
-    pub shutdown: Duration,
-}
-
-/// `[bounds]`: the largest sizes that clients may use.
-#[derive(Clone, Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Bounds {
-    /// The number of open connections.
-    pub connections: usize,
-    /// The number of bytes in the head of a request.
-    pub head: usize,
-    /// The number of bytes in the body of a request.
-    pub body: u64,
 }
 
 /// `[log]`: the log of requests.

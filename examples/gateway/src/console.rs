@@ -26,6 +26,7 @@ pub(crate) fn app(state: Arc<State>) -> Router {
         .route("/events", get(dashboard::events))
         .route("/metrics", get(commands::metrics))
         .route("/healthz", get(async || "ok"))
+        .route("/requests/{id}", get(commands::requests))
         .route("/reload", post(commands::reload))
         .route("/upstreams", get(commands::upstreams))
         .route("/upstreams/{id}/{command}", post(commands::run))
@@ -47,7 +48,9 @@ async fn authorize(state: extract::State<Arc<State>>, request: Request, next: Ne
         return refuse(StatusCode::FORBIDDEN, message).into_response();
     }
     let token = console.token.as_deref().unwrap_or_default();
-    if !request.method().is_safe() && !has_token(request.headers(), token) {
+    // The paths of requests can contain secrets.
+    let is_private = !request.method().is_safe() || request.uri().path().starts_with("/requests/");
+    if is_private && !has_token(request.headers(), token) {
         let message = "wrong or missing token: expected the header `Authorization: Bearer TOKEN`";
         let challenge = [(WWW_AUTHENTICATE, "Bearer")];
         return (challenge, refuse(StatusCode::UNAUTHORIZED, message)).into_response();

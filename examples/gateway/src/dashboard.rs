@@ -42,7 +42,8 @@ pub(crate) async fn take_samples(state: Arc<State>) {
         let plan = state.plan.load_full();
         let routes = plan.routes.iter().map(|route| {
             let (id, metrics) = (&route.config.name, &route.metrics);
-            json!({ "id": id, "in_flight": metrics.in_flight.get(), "calls": metrics.counts() })
+            let breaker = route.policy.breaker().map(|breaker| breaker.state().name());
+            json!({ "id": id, "breaker": breaker, "in_flight": metrics.in_flight.get(), "calls": metrics.counts() })
         });
         let sample = json!({
             "at": started.elapsed().as_millis(),
@@ -51,6 +52,11 @@ pub(crate) async fn take_samples(state: Arc<State>) {
                 "allowed": state.metrics.allowed.get(),
                 "denied": state.metrics.denied.get(),
             },
+            "version": env!("CARGO_PKG_VERSION"),
+            "reloaded_at": state.metrics.reloaded_at.get(),
+            "reload_failed": state.metrics.reload_failed.get() == 1,
+            "errors": state.recent.errors(),
+            "refused": state.recent.refused_clients(),
             "clients": plan.clients(),
             "upstreams": state.statuses(),
             "routes": routes.collect::<Vec<_>>(),

@@ -1,22 +1,29 @@
 //! Health checks: requests to each upstream at regular intervals.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use http::Request;
-use http::header::{HOST, USER_AGENT};
-use http_body_util::BodyExt;
-use service::Shutdown;
-use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
-use voussoir::Outcome;
+use bytes::Bytes;
+use http::header::{CONTENT_TYPE, HOST, TE, USER_AGENT};
+use http::request::Builder;
+use http::{Request, Response};
+use http_body_util::{BodyExt, Collected, Limited};
+use service::{Error, Shutdown};
+use tokio::time::{MissedTickBehavior, interval, timeout};
+use voussoir::{Outcome, duration};
 
 use crate::cluster::Cluster;
-use crate::config::Health;
-use crate::connection::Body;
+use crate::config::{CheckType, Health};
+use crate::grpc;
+use crate::pool::Body;
 use crate::upstream::Upstream;
 
-/// The time between two cleanups of unused connections.
-const CLEANUP_INTERVAL: Duration = Duration::from_secs(30);
+/// The largest response to a check, in bytes.
+const MAX_BODY: usize = 4 << 20;
+
+/// The method of gRPC's health protocol, its question about the whole server, and the good answer.
+const GRPC_CHECK: &str = "/grpc.health.v1.Health/Check";
+const WHOLE_SERVER: &[u8] = &[0; 5];
+const SERVING: &[u8] = &[0, 0, 0, 0, 2, 8, 1];
 
 /// Starts to check all upstreams of a cluster, until the cluster is gone.
 pub(crate) fn start(cluster: &Arc<Cluster>, shutdown: &Shutdown) {
@@ -25,41 +32,71 @@ pub(crate) fn start(cluster: &Arc<Cluster>, shutdown: &Shutdown) {
         let (cluster, upstream) = (Arc::downgrade(cluster), upstream.clone());
         checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         shutdown.spawn(async move {
-            let mut cleaned = Instant::now();
             loop {
                 checks.tick().await;
                 let Some(cluster) = cluster.upgrade() else { return };
-                let options = &cluster.options.health;
-                let check = timeout(options.timeout, is_healthy(&upstream, options));
-                let is_healthy = check.await.unwrap_or(false);
-                let outcome = if is_healthy { Outcome::Success } else { Outcome::Failure };
+                let outcome = check(&upstream, &cluster.options.health).await;
                 // The balancer knows all upstreams.
                 let _ = cluster.balancer.report(upstream.id(), outcome);
-                if cleaned.elapsed() >= CLEANUP_INTERVAL {
-                    upstream.pool().close_unused();
-                    cleaned = Instant::now();
-                }
             }
         });
     }
 }
 
-/// Returns whether the upstream sends a complete response with a status of 200 to 299.
-async fn is_healthy(upstream: &Upstream, config: &Health) -> bool {
-    let request = Request::get(config.path.clone())
-        .header(HOST, upstream.config().host())
-        .header(USER_AGENT, "voussoir-gateway-health")
-        .body(Body::default());
-    let Ok(request) = request else { return false };
-    let Ok((response, connection)) =
-        Arc::clone(upstream.pool()).send(request, config.timeout).await
-    else {
-        return false;
+/// Checks an upstream once, and notes the question and the answer for operators.
+async fn check(upstream: &Upstream, config: &Health) -> Outcome {
+    let answer = timeout(config.timeout, ask(upstream, config)).await;
+    let late = |_| Err(format!("no answer within {}", duration::text(config.timeout)).into());
+    let (outcome, answer) = match answer.unwrap_or_else(late) {
+        Ok(answer) => (Outcome::Success, answer),
+        Err(error) => (Outcome::Failure, error.to_string()),
     };
-    let is_success = response.status().is_success();
-    if response.into_body().collect().await.is_err() {
-        return false;
+    let question = match config.kind {
+        CheckType::Http => &format!("GET {}", config.path),
+        CheckType::Grpc => GRPC_CHECK,
+        CheckType::Tcp | CheckType::Off => "connection",
+    };
+    upstream.note_check(format!("{question} → {answer}"));
+    outcome
+}
+
+/// Returns the answer of a healthy upstream. A server that does not know the check, or refuses it, still shows
+/// that it works.
+async fn ask(upstream: &Upstream, config: &Health) -> Result<String, Error> {
+    let host = config.host.as_deref().unwrap_or(upstream.config().host());
+    let request =
+        Request::builder().header(HOST, host).header(USER_AGENT, "voussoir-gateway-health");
+    match config.kind {
+        CheckType::Off => Ok("not checked".into()),
+        CheckType::Tcp => Ok(upstream.pool().probe().await.map(|()| "accepted".into())?),
+        CheckType::Http => match send(upstream, request.uri(&config.path), &[]).await?.status() {
+            status if status.is_server_error() => Err(status.as_str().into()),
+            status => Ok(status.as_str().into()),
+        },
+        CheckType::Grpc => {
+            let request = request.method("POST").uri(GRPC_CHECK);
+            let request = request.header(CONTENT_TYPE, grpc::MEDIA_TYPE).header(TE, "trailers");
+            let (head, body) = send(upstream, request, WHOLE_SERVER).await?.into_parts();
+            match (grpc::status(body.trailers().unwrap_or(&head.headers)), body.to_bytes()) {
+                (Some(0), answer) if answer == SERVING => Ok("SERVING".into()),
+                (Some(0), _) => Err("NOT_SERVING".into()),
+                (Some(12), _) => Ok("UNIMPLEMENTED".into()),
+                (Some(code), _) => Err(format!("gRPC status {code}").into()),
+                (None, _) => Err(format!("{} without a gRPC status", head.status).into()),
+            }
+        }
     }
+}
+
+async fn send(
+    upstream: &Upstream,
+    request: Builder,
+    body: &'static [u8],
+) -> Result<Response<Collected<Bytes>>, Error> {
+    let request = request.body(Body::Right(body.into()))?;
+    let (response, connection) = Arc::clone(upstream.pool()).send(request).await?;
+    let (head, body) = response.into_parts();
+    let body = Limited::new(body, MAX_BODY).collect().await?;
     connection.release();
-    is_success
+    Ok(Response::from_parts(head, body))
 }

@@ -1,108 +1,181 @@
 //! The connections of clients.
 
 use std::convert::Infallible;
+use std::future::pending;
+use std::io;
 use std::net::SocketAddr;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::{AbortHandle, Abortable, FutureExt};
+use http::{Request, Response};
+use hyper::body::Incoming;
 use hyper::server::conn::{http1, http2};
-use hyper::service::{Service, service_fn};
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioIo, TokioTimer};
 use rustls::ServerConfig;
-#[cfg(target_os = "linux")]
-use socket2::SockRef;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 use tokio_util::either::Either;
 
 use crate::client::Peer;
+use crate::config::Timeouts;
+use crate::connections::Slot;
+use crate::entry::{End, Texts};
+use crate::problem::Problem;
 use crate::proxy;
-use crate::relay::relay;
+use crate::record::Record;
+use crate::response::ResponseBody;
+use crate::send_timeout::SendTimeout;
+use crate::socket::{self, BUFFER};
 use crate::state::State;
 use crate::tls::Stream;
 
 /// The time for a TLS handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The options of a connection. Keeping the plan itself would keep its health checks running
-/// for as long as the client stays.
-struct Terms {
-    peer: Arc<Peer>,
+/// The connection of a client. It does not keep the plan, whose health checks would then run for as long as the
+/// client stays.
+struct Inbound {
+    state: Arc<State>,
+    peer: Peer,
+    slot: Arc<Slot>,
     /// The largest size of a head.
     head: usize,
-    is_http2: bool,
 }
 
-/// Answers the requests of one connection.
-pub(crate) async fn serve(stream: TcpStream, peer: SocketAddr, state: Arc<State>) {
-    let Some((terms, _)) = admit(&state, &stream, peer, "http") else { return };
-    serve_http(Either::Left(stream), terms, state).await;
-}
-
-/// Like [`serve`], but for a client that uses TLS. It chooses between HTTP/1.1 and HTTP/2.
-pub(crate) async fn serve_tls(stream: TcpStream, peer: SocketAddr, state: Arc<State>) {
-    let Some((mut terms, Some(config))) = admit(&state, &stream, peer, "https") else { return };
-    let handshake = timeout(HANDSHAKE_TIMEOUT, TlsAcceptor::from(config).accept(stream));
-    match state.shutdown.draining.run_until_cancelled(handshake).await {
-        Some(Ok(Ok(stream))) => {
-            terms.is_http2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
-            serve_http(Either::Right(Box::new(stream.into())), terms, state).await;
-        }
-        Some(Ok(Err(error))) => tracing::debug!(%error, "TLS handshake failed"),
-        _ => {}
-    }
-}
-
-fn admit(
-    state: &State,
-    stream: &TcpStream,
-    peer: SocketAddr,
+/// Answers the requests of one connection. The scheme is `http` or `https`.
+pub(crate) async fn serve(
+    stream: TcpStream,
+    from: SocketAddr,
     scheme: &'static str,
-) -> Option<(Terms, Option<Arc<ServerConfig>>)> {
-    let plan = state.plan.load();
-    if state.shutdown.connections.len() > plan.bounds.connections {
-        tracing::warn!("too many connections: closed a new one");
-        return None;
-    }
-    #[cfg(target_os = "linux")]
-    // Also closes connections whose client accepts no data, which the kernel calls a zero window.
-    let _ = SockRef::from(stream).set_tcp_user_timeout(Some(state.timeouts.send));
-    let peer = Arc::new(Peer::new(peer.ip(), scheme));
-    Some((Terms { peer, head: plan.bounds.head, is_http2: false }, plan.tls.clone()))
+    state: Arc<State>,
+) {
+    let (plan, peer) = (state.plan.load_full(), Peer::new(from.ip(), scheme));
+    let (client, is_proxy) = (plan.addresses.key(peer.address), plan.addresses.trusts(&peer));
+    let (task, abort) = AbortHandle::new_pair();
+    let Some(slot) = state.connections.admit(client, is_proxy, &plan.bounds, task) else {
+        let reason = "closed a new one: see `bounds.connections` and `bounds.per_client`";
+        return state.connection_failed("too-many-connections", peer.address, reason);
+    };
+    let tls = match (scheme, &plan.tls) {
+        ("http", _) => None,
+        (_, Some(tls)) => Some(Arc::clone(tls)),
+        // A reload has removed all certificates.
+        (_, None) => return,
+    };
+    socket::configure(&stream, Some(state.timeouts.send));
+    let inbound = Inbound { state, peer, slot, head: plan.bounds.head };
+    drop(plan);
+    let _ = Abortable::new(inbound.run(stream, tls), abort).await;
 }
 
-async fn serve_http(stream: Stream, Terms { peer, head, is_http2 }: Terms, state: Arc<State>) {
-    let (stream, shutdown) = (TokioIo::new(stream), state.shutdown.clone());
-    let (head_timeout, send_timeout) = (state.timeouts.request_head, state.timeouts.send);
-    let service = service_fn(move |request| {
-        let response = proxy::answer(Arc::clone(&state), &peer, request);
-        async move { Ok::<_, Infallible>(response.await) }
-    });
-    if is_http2 {
-        let service = service_fn(move |request| {
-            // In its own task, so that the requests of a connection do not wait for each other.
-            let service = service.clone();
-            async move {
-                let response = service.call(request).await?;
-                Ok::<_, Infallible>(response.map(|body| relay(body, send_timeout)))
+impl Inbound {
+    async fn run(&self, stream: TcpStream, tls: Option<Arc<ServerConfig>>) {
+        let opened = self.state.shutdown.draining.run_until_cancelled(self.open(stream, tls));
+        match Box::pin(opened).await {
+            Some(Ok((stream, true))) => Box::pin(self.serve_http2(stream)).await,
+            Some(Ok((stream, false))) => self.serve_http1(stream).await,
+            Some(Err(error)) if error.kind() == io::ErrorKind::InvalidData => {
+                self.state.connection_failed("tls-failed", self.peer.address, error);
             }
-        });
-        let connection = http2::Builder::new(TokioExecutor::new())
-            .timer(TokioTimer::new())
-            .max_header_list_size(u32::try_from(head).unwrap_or(u32::MAX))
-            // Closes connections whose client has vanished.
-            .keep_alive_interval(head_timeout)
-            .serve_connection(stream, service);
-        shutdown.run_connection(connection, http2::Connection::graceful_shutdown).await;
-    } else {
+            // Browsers and the health checks of balancers open connections that they do not use.
+            _ => {}
+        }
+    }
+
+    /// Returns the stream for HTTP, and whether the client speaks HTTP/2.
+    async fn open(
+        &self,
+        stream: TcpStream,
+        tls: Option<Arc<ServerConfig>>,
+    ) -> io::Result<(Stream, bool)> {
+        let Some(tls) = tls else {
+            // Without TLS, clients of gRPC simply begin with the preface of HTTP/2 (RFC 9113 §3.3).
+            let mut start = [0; 4];
+            timeout(self.state.timeouts.request_head, stream.peek(&mut start)).await??;
+            return Ok((Either::Left(stream), start == *b"PRI "));
+        };
+        let stream = timeout(HANDSHAKE_TIMEOUT, TlsAcceptor::from(tls).accept(stream)).await??;
+        let is_http2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
+        Ok((Either::Right(Box::new(stream.into())), is_http2))
+    }
+
+    async fn serve_http1(&self, stream: Stream) {
         let connection = http1::Builder::new()
             .timer(TokioTimer::new())
-            .header_read_timeout(head_timeout)
-            .max_buf_size(head)
+            .header_read_timeout(self.state.timeouts.request_head)
+            .max_buf_size(self.head)
             .writev(false)
-            .serve_connection(stream, service)
+            .serve_connection(TokioIo::new(stream), service_fn(|request| self.answer(request)))
             .with_upgrades();
-        shutdown.run_connection(connection, http1::UpgradeableConnection::graceful_shutdown).await;
+        let finish = http1::UpgradeableConnection::graceful_shutdown;
+        if let Err(error) = self.drive(connection, finish, pending()).await
+            && error.is_parse()
+        {
+            self.record_unreadable(&error);
+        }
+    }
+
+    async fn serve_http2(&self, stream: Stream) {
+        let Timeouts { request_head, send, .. } = self.state.timeouts;
+        let connection = http2::Builder::new(SendTimeout(send))
+            .timer(TokioTimer::new())
+            // hyper refuses larger heads without a trace, so `proxy` checks the exact limit.
+            .max_header_list_size(self.head.saturating_mul(2).try_into().unwrap_or(u32::MAX))
+            .max_send_buf_size(BUFFER as usize)
+            // Closes connections whose client has vanished.
+            .keep_alive_interval(request_head)
+            .serve_connection(TokioIo::new(stream), service_fn(|request| self.answer(request)));
+        let finish = http2::Connection::graceful_shutdown;
+        tokio::select! {
+            // The requests report their errors themselves.
+            _ = self.drive(connection, finish, self.slot.idle_for(request_head)) => {}
+            // The client ignores the request to close the connection.
+            () = self.slot.idle_for(request_head.saturating_add(send)) => {}
+        }
+    }
+
+    fn answer(
+        &self,
+        request: Request<Incoming>,
+    ) -> impl Future<Output = Result<Response<ResponseBody>, Infallible>> + use<> {
+        proxy::answer(&self.state, &self.peer, &self.slot, request).map(Ok)
+    }
+
+    /// Runs a connection. When it is `idle` or the gateway stops, asks it to `finish` after its running requests.
+    async fn drive<C: Future<Output = hyper::Result<()>>>(
+        &self,
+        connection: C,
+        finish: impl FnOnce(Pin<&mut C>),
+        idle: impl Future<Output = ()>,
+    ) -> hyper::Result<()> {
+        let (mut connection, shutdown) = (pin!(connection), &self.state.shutdown);
+        // Each poll locks the token, so all connections would compete for a shared one.
+        let draining = shutdown.draining.child_token();
+        tokio::select! {
+            biased;
+            result = &mut connection => return result,
+            () = draining.cancelled() => {}
+            () = idle => {}
+        }
+        finish(connection.as_mut());
+        shutdown.canceled.run_until_cancelled(connection).await.unwrap_or(Ok(()))
+    }
+
+    /// Records a request that hyper has refused.
+    fn record_unreadable(&self, error: &hyper::Error) {
+        let reason = error.to_string();
+        let problem = match error.is_parse_too_large() {
+            // Only the message tells these two apart.
+            true if reason.contains("URI") => Problem::PathTooLong,
+            true => Problem::HeadTooLarge,
+            false => Problem::BadRequest("The request is not valid HTTP."),
+        };
+        let mut record = Record::new(Arc::clone(&self.state), Texts::default(), self.peer.address);
+        record.note_head(&Response::new(()), Some(problem));
+        (record.entry.reason, record.entry.end) = (Some(reason), End::Complete);
     }
 }

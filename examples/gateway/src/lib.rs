@@ -16,13 +16,16 @@
 //! 1. `outbound`, `path`, and `headers` prepare the request for an upstream, and `router` finds its route.
 //! 2. `auth` and `client` find out who sends it.
 //! 3. `route` passes it through its layers: `limits`, `cache`, retries, and the choice of an upstream by `cluster`.
-//! 4. `upstream` sends it over a `connection`, and `response` returns the response.
+//! 4. `upstream` sends it over a connection of its `pool`, and `response` returns the response.
+//! 5. `record` reports it to the metrics, the logs, and the console.
 //!
 //! Meanwhile, `health` checks the upstreams, and `console` serves the dashboard, the metrics, and the
 //! commands for operators.
 
 #![forbid(unsafe_code)]
 
+mod affinity;
+mod attempt;
 mod auth;
 mod cache;
 mod call;
@@ -34,16 +37,20 @@ mod cluster;
 mod commands;
 pub mod config;
 mod config_file;
-mod connection;
+mod connections;
 mod console;
 mod dashboard;
 mod demo;
+mod entry;
 mod explain;
+mod failure;
 mod faults;
 mod finish;
+mod grpc;
 mod headers;
 mod health;
 mod inbound;
+mod intake;
 mod invalid;
 mod issuer;
 mod limits;
@@ -51,11 +58,14 @@ mod listener;
 mod metrics;
 mod outbound;
 mod own_answer;
+mod pace;
 mod path;
 mod plan;
+mod pool;
 mod problem;
 mod proxy;
-mod relay;
+mod recent;
+mod record;
 mod request_body;
 mod request_id;
 mod request_log;
@@ -64,12 +74,17 @@ mod response;
 mod restart;
 mod route;
 mod router;
+mod send_timeout;
 mod server;
+mod socket;
 mod state;
 mod tls;
 mod token;
 mod trace_context;
+mod upload;
 mod upstream;
+mod upstream_body;
+mod warnings;
 mod websocket;
 
 pub use config::Config;

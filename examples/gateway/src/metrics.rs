@@ -1,20 +1,22 @@
 //! The metrics for Prometheus.
 
 use std::fmt;
+use std::sync::atomic::AtomicU64;
 
 use prometheus_client::encoding::text::encode;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
+use prometheus_client::metrics::info::Info;
 use prometheus_client::registry::Registry;
 use service::signals::register;
 
 use crate::call_metrics::CallFamilies;
-use crate::problem::Problem;
+use crate::entry::unix_time;
 use crate::upstream::{STATES, UpstreamStatus};
 
 /// The names and values of `N` labels.
-pub(crate) type Labels<const N: usize> = [(&'static str, String); N];
+type Labels<const N: usize> = [(&'static str, String); N];
 
 /// All metrics.
 #[derive(Debug)]
@@ -24,7 +26,10 @@ pub(crate) struct Metrics {
     pub(crate) retries: Counter,
     pub(crate) upstreams: CallFamilies,
     pub(crate) routes: CallFamilies,
-    problems: Family<Labels<1>, Counter>,
+    pub(crate) lost_lines: Counter,
+    pub(crate) reloaded_at: Gauge<f64, AtomicU64>,
+    pub(crate) reload_failed: Gauge,
+    problems: Family<[(&'static str, &'static str); 1], Counter>,
     states: Family<Labels<2>, Gauge>,
     clients: Gauge,
     connections: Gauge,
@@ -33,24 +38,33 @@ pub(crate) struct Metrics {
 
 impl Metrics {
     pub(crate) fn new() -> Self {
-        let mut all = Registry::with_prefix("gateway");
+        let mut registry = service::process::registry();
+        let all = registry.sub_registry_with_prefix("gateway");
+        all.register("build", "The program", Info::new([("version", env!("CARGO_PKG_VERSION"))]));
         Self {
-            upstreams: CallFamilies::new(&mut all, "upstream"),
-            routes: CallFamilies::new(&mut all, "route"),
-            allowed: register(&mut all, "requests_allowed", "Requests within the limit"),
-            denied: register(&mut all, "requests_denied", "Requests over the limit"),
-            retries: register(&mut all, "retries", "Requests that were sent again"),
-            problems: register(&mut all, "problems", "Error responses of the gateway itself"),
-            states: register(&mut all, "upstream_state", "1 for the current state"),
-            clients: register(&mut all, "clients", "Clients that the limiters track"),
-            connections: register(&mut all, "connections", "Open connections of clients"),
-            registry: all,
+            upstreams: CallFamilies::new(all, "upstream"),
+            routes: CallFamilies::new(all, "route"),
+            allowed: register(all, "requests_allowed", "Requests that the gateway accepted"),
+            denied: register(all, "requests_denied", "Requests that the gateway refused"),
+            retries: register(all, "retries", "Requests that were sent again"),
+            problems: register(all, "problems", "Refusals and failures by their cause"),
+            states: register(all, "upstream_state", "1 for the current state"),
+            clients: register(all, "clients", "Clients that the limiters track"),
+            connections: register(all, "connections", "Open connections of clients"),
+            lost_lines: register(all, "log_lost_lines", "Lines that the log of requests dropped"),
+            reloaded_at: register(all, "reload_time_seconds", "Last successful reload since 1970"),
+            reload_failed: register(all, "reload_failed", "1 if the last reload failed"),
+            registry,
         }
     }
 
-    /// Counts an error response of the gateway.
-    pub(crate) fn count_problem(&self, problem: Problem) {
-        self.problems.get_or_create(&[("type", problem.name().to_owned())]).inc();
+    pub(crate) fn count_problem(&self, name: &'static str) {
+        self.problems.get_or_create(&[("type", name)]).inc();
+    }
+
+    pub(crate) fn note_reload(&self) {
+        self.reload_failed.set(0);
+        self.reloaded_at.set(unix_time());
     }
 
     /// Returns all metrics in the text format of `OpenMetrics`.

@@ -54,7 +54,6 @@ pub(crate) fn prepare(
     {
         request.headers_mut().insert(TRANSFER_ENCODING, HeaderValue::from_static("chunked"));
     }
-    *request.version_mut() = Version::HTTP_11;
     Ok(websocket)
 }
 

@@ -7,14 +7,14 @@ use http::header::{RETRY_AFTER, WWW_AUTHENTICATE};
 use http::{HeaderMap, HeaderValue, Response, StatusCode};
 use thiserror::Error;
 use voussoir::breaker::ErrorClass;
-use voussoir::tower::{Classify, FailureCause, RequestError};
+use voussoir::tower::{Classify, DefaultClassifier, FailureCause, RequestError};
 
 /// The reason why the gateway answers a request itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub(crate) enum Problem {
     #[error("{0}")]
     BadRequest(&'static str),
-    #[error("The client stopped sending the body of the request.")]
+    #[error("The client sent the body of the request too slowly.")]
     RequestTimeout,
     #[error("{0}")]
     Unauthorized(&'static str),
@@ -28,12 +28,20 @@ pub(crate) enum Problem {
     RateLimited,
     #[error("The body of the request is too large.")]
     TooLarge,
+    #[error("The headers of the request are too large.")]
+    HeadTooLarge,
+    #[error("The path of the request is too long.")]
+    PathTooLong,
+    #[error("This address has too many running requests.")]
+    TooManyAtOnce,
     #[error("This gateway does not support the method CONNECT.")]
     Unsupported,
     #[error("This gateway has no route for the request.")]
     NoRoute,
     #[error("There are too many requests at the moment. Try again later.")]
     Overloaded,
+    #[error("Too many requests of this route have failed. Try again later.")]
+    BreakerOpen,
     #[error("The gateway is configured to let some requests fail.")]
     InjectedFault,
     #[error("All upstreams are draining.")]
@@ -48,6 +56,11 @@ pub(crate) enum Problem {
     BadResponse,
     #[error("The upstream did not respond in time. It may have processed the request.")]
     ResponseTimeout,
+    /// Like `ResponseTimeout`, for a retry that would wait for the same upstream again.
+    #[error("{}", Self::ResponseTimeout)]
+    AlreadyTimedOut,
+    #[error("The upstream refused the request and has not processed it.")]
+    Unprocessed,
 }
 
 impl Problem {
@@ -62,15 +75,22 @@ impl Problem {
             Self::NoKeys => ("no-keys", StatusCode::SERVICE_UNAVAILABLE),
             Self::RateLimited => ("rate-limited", StatusCode::TOO_MANY_REQUESTS),
             Self::TooLarge => ("too-large", StatusCode::PAYLOAD_TOO_LARGE),
+            Self::HeadTooLarge => ("head-too-large", StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE),
+            Self::PathTooLong => ("path-too-long", StatusCode::URI_TOO_LONG),
+            Self::TooManyAtOnce => ("too-many-at-once", StatusCode::TOO_MANY_REQUESTS),
             Self::Unsupported => ("unsupported", StatusCode::NOT_IMPLEMENTED),
             Self::NoRoute => ("no-route", StatusCode::NOT_FOUND),
             Self::Overloaded => ("overloaded", StatusCode::SERVICE_UNAVAILABLE),
+            Self::BreakerOpen => ("breaker-open", StatusCode::SERVICE_UNAVAILABLE),
+            Self::Unprocessed => ("unprocessed", StatusCode::SERVICE_UNAVAILABLE),
             Self::InjectedFault => ("injected-fault", StatusCode::SERVICE_UNAVAILABLE),
             Self::NoUpstream => ("no-upstream", StatusCode::SERVICE_UNAVAILABLE),
             Self::ConnectFailed => ("connect-failed", StatusCode::BAD_GATEWAY),
             Self::ConnectTimeout => ("connect-timeout", StatusCode::GATEWAY_TIMEOUT),
             Self::BadResponse => ("bad-response", StatusCode::BAD_GATEWAY),
-            Self::ResponseTimeout => ("response-timeout", StatusCode::GATEWAY_TIMEOUT),
+            Self::ResponseTimeout | Self::AlreadyTimedOut => {
+                ("response-timeout", StatusCode::GATEWAY_TIMEOUT)
+            }
         }
     }
 
@@ -82,6 +102,10 @@ impl Problem {
     /// Returns the name for logs and metrics.
     pub(crate) fn name(self) -> &'static str {
         self.kind().0
+    }
+
+    pub(crate) fn status(self) -> StatusCode {
+        self.kind().1
     }
 
     /// Creates the response.
@@ -109,6 +133,7 @@ impl From<RequestError> for Problem {
     fn from(error: RequestError) -> Self {
         match &error.cause {
             FailureCause::TimedOut(_) => Self::ResponseTimeout,
+            FailureCause::Open(_) => Self::BreakerOpen,
             FailureCause::NoBackend(_) => Self::NoUpstream,
             FailureCause::Inner(cause) => {
                 cause.downcast_ref().copied().unwrap_or(Self::BadResponse)
@@ -128,8 +153,12 @@ pub(crate) enum Classifier {
 }
 
 impl Classify for Classifier {
-    fn response(&self, status: StatusCode, _: &HeaderMap) -> Option<ErrorClass> {
+    fn response(&self, status: StatusCode, headers: &HeaderMap) -> Option<ErrorClass> {
         let failed = match self {
+            // The errors of gRPC have status 200.
+            Self::Balancer if status == StatusCode::OK => {
+                return DefaultClassifier.response(status, headers);
+            }
             Self::Balancer => status.is_server_error(),
             Self::Retry => matches!(status.as_u16(), 502..=504),
         };
@@ -144,7 +173,8 @@ impl Classify for Classifier {
         match problem {
             Some(Problem::ConnectFailed | Problem::ConnectTimeout) => ErrorClass::Unsent,
             Some(Problem::ResponseTimeout) => ErrorClass::TimedOut,
-            Some(Problem::BadResponse | Problem::InjectedFault) => ErrorClass::Transient,
+            Some(Problem::BadResponse) => ErrorClass::Transient,
+            Some(Problem::Unprocessed) => ErrorClass::Refused { retry_after: None },
             // The client is at fault, or there is no upstream.
             _ => ErrorClass::Permanent,
         }

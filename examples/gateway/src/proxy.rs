@@ -2,102 +2,107 @@
 
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::Instant;
 
-use bytes::Bytes;
 use http::header::CONNECTION;
-use http::{HeaderValue, Request, Response, StatusCode, Version};
+use http::{HeaderValue, Method, Request, Response, StatusCode, Version};
 use hyper::body::Incoming;
 use hyper::upgrade::OnUpgrade;
+use parking_lot::Mutex;
 use voussoir::tower::{Refusal, RefusalReason};
 
 use crate::call::Call;
 use crate::client::{ClientKey, Peer};
+use crate::connections::Slot;
+use crate::entry::Texts;
 use crate::finish::Finish;
 use crate::plan::Plan;
 use crate::problem::Problem;
+use crate::record::Record;
 use crate::request_body::RequestBody;
 use crate::request_id::REQUEST_ID;
-use crate::request_log::Entry;
-use crate::response::{ResponseBody, RouteBody};
-use crate::route::Route;
+use crate::response::ResponseBody;
+use crate::route::{Route, RouteBody};
 use crate::state::State;
-use crate::{auth, headers, outbound, router, trace_context, websocket};
+use crate::{auth, grpc, headers, outbound, router, trace_context, websocket};
 
 /// Answers a client's request.
 pub(crate) fn answer(
-    state: Arc<State>,
+    state: &Arc<State>,
     peer: &Peer,
+    slot: &Arc<Slot>,
     request: Request<Incoming>,
 ) -> impl Future<Output = Response<ResponseBody>> + use<> {
-    let started = Instant::now();
     let plan = state.plan.load_full();
-    let version = request.version();
+    let (version, is_grpc) = (request.version(), grpc::is_call(&request));
     let mut request = RequestBody::from_client(request, plan.bounds.body);
     let number = state.request_ids.next();
     let id = number.get_or_insert(request.headers_mut());
-    let address = plan.addresses.find(peer, request.headers());
-    let mut entry = state.log.load_full().map(|log| {
+    if state.log.load().is_some() {
         trace_context::start_trace(number, request.headers_mut());
-        Entry::new(log, &request, address)
+    }
+    let address = plan.addresses.find(peer, request.headers());
+    let is_head = request.method() == Method::HEAD;
+    let mut record = Record::new(Arc::clone(state), Texts::of(&request), address);
+    let websocket = slot.begin_request().and_then(|running| {
+        record.running = Some(running);
+        check_head(&request, plan.bounds.head)?;
+        outbound::prepare(&state.own_host, peer, plan.addresses.trusts(peer), &mut request)
     });
-
-    let is_trusted = plan.addresses.trusts(peer);
-    let websocket = outbound::prepare(&state.own_host, peer, is_trusted, &mut request);
     async move {
-        let (mut route, mut finish) = (None, None);
+        let mut finish = None;
         let forward = async {
             let websocket = websocket?;
             if let Some(response) = plan.own_answers.find(&request) {
-                return Ok(response);
+                return Ok((response, None));
             }
-            let found = plan.route(&request)?;
-            found.metrics.in_flight.inc();
-            // Also if the client leaves.
-            route = Some(scopeguard::guard(Arc::clone(found), |route| {
-                route.metrics.in_flight.dec();
-            }));
-            finish = Finish::new(&found.config, &request);
-            if found.config.cors.is_some() && router::preflight(&request).is_some() {
-                return Ok(Response::default());
+            let route = plan.route(&request)?;
+            record.note_route(&route.metrics);
+            finish = Finish::new(&route.config, &request).map(|finish| (finish, route));
+            if route.config.cors.is_some() && router::preflight(&request).is_some() {
+                return Ok((Response::default(), None));
             }
             if request.body().is_too_large() {
                 return Err(Problem::TooLarge);
             }
-            if let Some(renewal) = plan.auth.renewal(&found.config, request.headers()) {
+            if let Some(renewal) = plan.auth.renewal(&route.config, request.headers()) {
                 renewal.await;
             }
-            let call = identify(&plan, found, address, &mut request, entry.as_deref_mut())?;
-            accept(&state, found.send(request, call)?.await?, websocket)
+            let call = Arc::new(identify(&plan, route, address, &mut request, &mut record)?);
+            record.call = Some(Arc::clone(&call));
+            accept(route.send(request, call)?.await?, websocket)
         };
-        let result = forward.await;
-        let problem = result.as_ref().err().copied();
-        let mut response = result.unwrap_or_else(|problem| {
-            let response = problem.response();
-            if response.status().is_server_error() {
-                tracing::warn!(?id, problem = problem.name(), "answered with an error");
-            }
-            response.map(ResponseBody::from)
-        });
+        // If the client leaves here, the attempts are dropped before the record, so the record contains them.
+        let (mut response, tunnel, problem) = match forward.await {
+            Ok((response, tunnel)) => (response, tunnel, None),
+            Err(problem) => (problem.response().map(ResponseBody::from), None, Some(problem)),
+        };
         let problem = problem.or_else(|| explain_refusal(&mut response));
-        count(&state, route.as_deref(), &response, problem, started);
+        record.note_head(&response, problem);
+        if is_grpc {
+            if let Some(problem) = problem {
+                grpc::translate(&mut response, problem);
+            }
+            record.entry.grpc_status = grpc::status(response.headers());
+        }
         response.headers_mut().insert(REQUEST_ID, id);
-        let is_upgrade = response.status() == StatusCode::SWITCHING_PROTOCOLS;
-        if state.shutdown.connections.is_closed() && version != Version::HTTP_2 && !is_upgrade {
-            response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
-        }
-        if let Some(entry) = &mut entry {
-            entry.route = route.as_ref().map(|route| route.config.name.clone());
-            entry.upstream = response.body().upstream().map(|upstream| upstream.id().to_owned());
-            entry.status = response.status().as_u16();
-            entry.problem = problem.map(Problem::name);
-            entry.head_ms = entry.elapsed_ms();
-        }
-        if let (Some(finish), Some(route)) = (finish, &route) {
+        if let Some((finish, route)) = finish {
             response = Box::pin(finish.apply(&route.config, response)).await;
         }
-        response.map(|body| body.with_entry(entry))
+        if let Some(client) = tunnel {
+            return websocket::start(client, response, record);
+        }
+        if record.state.shutdown.connections.is_closed() && version != Version::HTTP_2 {
+            response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+        }
+        response.map(|body| body.with_record(record, is_head))
     }
+}
+
+/// Checks the size of a head. With HTTP/1.1, the parser has done so.
+fn check_head<B>(request: &Request<B>, largest: usize) -> Result<(), Problem> {
+    let sizes = request.headers().iter().map(|(name, value)| name.as_str().len() + value.len());
+    let fits = request.version() != Version::HTTP_2 || sizes.sum::<usize>() <= largest;
+    if fits { Ok(()) } else { Err(Problem::HeadTooLarge) }
 }
 
 /// Checks who the client is, and describes the request for the layers of its route.
@@ -106,13 +111,11 @@ fn identify(
     route: &Route,
     address: IpAddr,
     request: &mut Request<RequestBody>,
-    entry: Option<&mut Entry>,
+    record: &mut Record,
 ) -> Result<Call, Problem> {
     let network = plan.addresses.key(address);
     let identity = plan.auth.identify(&route.config, &network, request.headers_mut())?;
-    if let Some(entry) = entry {
-        entry.user = identity.as_ref().map(|identity| Arc::clone(&identity.name));
-    }
+    record.entry.user = identity.as_ref().map(|identity| Arc::clone(&identity.name));
     auth::authorize(&route.config, identity.as_deref(), request)?;
     Ok(Call {
         address,
@@ -121,32 +124,21 @@ fn identify(
             None => network,
         },
         plan: identity.and_then(|identity| identity.plan.clone()),
-        targets: Arc::clone(&route.targets),
+        attempts: Mutex::default(),
     })
 }
 
-/// Prepares the response of an upstream for the client. `websocket` is the client's side of the future
-/// connection, if the client asked for a WebSocket.
+/// Prepares the response of an upstream for the client. Returns `websocket` again if the upstream agrees to it.
 fn accept(
-    state: &State,
     mut response: Response<RouteBody>,
     websocket: Option<OnUpgrade>,
-) -> Result<Response<ResponseBody>, Problem> {
+) -> Result<(Response<ResponseBody>, Option<OnUpgrade>), Problem> {
     // The gateway speaks its own version of HTTP, whatever the upstream speaks (RFC 9110 §6.2).
     *response.version_mut() = Version::HTTP_11;
     headers::remove_hop_by_hop(response.headers_mut(), |_| false);
-    if response.status() == StatusCode::SWITCHING_PROTOCOLS {
-        let client = websocket.ok_or(Problem::BadResponse)?;
-        let upstream = hyper::upgrade::on(&mut response);
-        headers::add_websocket(response.headers_mut());
-        let (head, body) = response.into_parts();
-        // The body keeps the connection counted as a request in flight.
-        let tunnel = websocket::copy(client, upstream, body);
-        let tunnel = state.shutdown.canceled.clone().run_until_cancelled_owned(tunnel);
-        state.shutdown.connections.spawn(tunnel);
-        return Ok(Response::from_parts(head, ResponseBody::from(Bytes::new())));
-    }
-    Ok(response.map(ResponseBody::from))
+    let is_upgrade = response.status() == StatusCode::SWITCHING_PROTOCOLS;
+    let tunnel = is_upgrade.then(|| websocket.ok_or(Problem::BadResponse)).transpose()?;
+    Ok((response.map(ResponseBody::from), tunnel))
 }
 
 /// Adds a body to the response if the limiter refused the request.
@@ -162,22 +154,4 @@ fn explain_refusal(response: &mut Response<ResponseBody>) -> Option<Problem> {
         response.headers_mut().extend(head.headers);
     }
     Some(Problem::RateLimited)
-}
-
-fn count(
-    state: &State,
-    route: Option<&Arc<Route>>,
-    response: &Response<ResponseBody>,
-    problem: Option<Problem>,
-    started: Instant,
-) {
-    if let Some(problem) = problem {
-        state.metrics.count_problem(problem);
-    }
-    if let Some(route) = route {
-        route.metrics.record(response.status(), started.elapsed());
-        let is_denied = problem == Some(Problem::RateLimited);
-        let counter = if is_denied { &state.metrics.denied } else { &state.metrics.allowed };
-        counter.inc();
-    }
 }

@@ -1,8 +1,9 @@
-//! Request bodies. They stream from the client to the upstream and are never collected.
+//! Request bodies. The gateway can read their start before it chooses an upstream. The rest streams.
 
+use std::collections::VecDeque;
+use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -14,9 +15,10 @@ use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use tokio::runtime::Handle;
 use tokio::time::{Instant, timeout_at};
-use tower::BoxError;
 
+use crate::pace::Pace;
 use crate::problem::Problem;
+use crate::upload::Upload;
 
 /// How long the rest of an unused body is read.
 const DISCARD_TIME: Duration = Duration::from_secs(5);
@@ -30,72 +32,121 @@ const DISCARD_BYTES: usize = 32 << 20;
 /// response that explains why, for example status 429.
 #[derive(Debug, Default)]
 pub(crate) struct RequestBody {
-    client: Option<(Incoming, Arc<Upload>)>,
+    buffered: VecDeque<Frame<Bytes>>,
+    rest: Option<Box<Rest>>,
+}
+
+/// The part of a body that the gateway has not read yet.
+#[derive(Debug)]
+struct Rest {
+    body: Incoming,
+    upload: Arc<Upload>,
     /// The number of bytes that the client may still send.
     room: u64,
+    pace: Option<Pace>,
+    /// Whether the client waits for `100 Continue`, which reading the body would send.
+    needs_permission: bool,
 }
+
+type Polled = Poll<Option<Result<Frame<Bytes>, Problem>>>;
 
 impl RequestBody {
     /// Takes over the body of a client's request, which may have up to `room` bytes. Puts its [`Upload`]
     /// into the extensions of the request.
     pub(crate) fn from_client(request: Request<Incoming>, room: u64) -> Request<Self> {
         let (mut parts, body) = request.into_parts();
-        if body.is_end_stream() {
-            return Request::from_parts(parts, Self::default());
-        }
-        // Reading the body would ask the client to send it.
-        let state = if parts.headers.contains_key(EXPECT) { DONE } else { RECEIVING };
-        let upload = Arc::new(Upload { state: AtomicU8::new(state), ..Upload::default() });
-        parts.extensions.insert(Arc::clone(&upload));
-        Request::from_parts(parts, Self { client: Some((body, upload)), room })
+        let rest = (!body.is_end_stream()).then(|| {
+            let (upload, needs_permission) = (Arc::default(), parts.headers.contains_key(EXPECT));
+            parts.extensions.insert(Arc::clone(&upload));
+            Box::new(Rest { body, upload, room, pace: None, needs_permission })
+        });
+        Request::from_parts(parts, Self { buffered: VecDeque::new(), rest })
     }
 
     /// Returns whether the client has announced more bytes than it may send.
     pub(crate) fn is_too_large(&self) -> bool {
-        self.client.as_ref().is_some_and(|(body, _)| body.size_hint().lower() > self.room)
+        self.rest.as_ref().is_some_and(|rest| rest.body.size_hint().lower() > rest.room)
+    }
+
+    /// Reads the whole body, or more than `size` bytes of it. The client must keep this pace until the end.
+    pub(crate) async fn buffer(&mut self, size: usize, pace: Pace) -> Result<(), Problem> {
+        let Some(rest) = &mut self.rest else { return Ok(()) };
+        rest.pace = Some(pace);
+        // A copy, because each tiny frame could keep a large buffer of the connection alive.
+        let mut data = Vec::new();
+        while data.len() <= size {
+            let Some(frame) = poll_fn(|cx| rest.poll_frame(cx)).await else {
+                self.rest = None;
+                break;
+            };
+            match frame?.into_data() {
+                Ok(part) => data.extend_from_slice(&part),
+                Err(trailers) => self.buffered.push_back(trailers),
+            }
+        }
+        self.buffered.push_front(Frame::data(data.into()));
+        Ok(())
+    }
+}
+
+impl Rest {
+    fn poll_frame(&mut self, cx: &mut Context<'_>) -> Polled {
+        self.needs_permission = false;
+        let Poll::Ready(frame) = Pin::new(&mut self.body).poll_frame(cx) else {
+            self.upload.note_wait();
+            if self.pace.as_mut().is_some_and(|pace| pace.is_late(cx)) {
+                return Poll::Ready(Some(Err(self.upload.fail(Problem::RequestTimeout))));
+            }
+            return Poll::Pending;
+        };
+        self.upload.note_part();
+        Poll::Ready(frame.map(|frame| self.accept(frame).map_err(|it| self.upload.fail(it))))
+    }
+
+    fn accept(&mut self, frame: hyper::Result<Frame<Bytes>>) -> Result<Frame<Bytes>, Problem> {
+        let frame = frame.map_err(|_| Problem::BadRequest("The body of the request broke off."))?;
+        let size = frame.data_ref().map_or(0, Bytes::len);
+        self.room = self.room.checked_sub(size as u64).ok_or(Problem::TooLarge)?;
+        if let Some(pace) = &mut self.pace {
+            pace.note_bytes(size);
+        }
+        Ok(frame)
     }
 }
 
 impl Body for RequestBody {
     type Data = Bytes;
-    type Error = BoxError;
+    type Error = Problem;
 
-    fn poll_frame(
-        self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
-        let Self { client, room } = self.get_mut();
-        let Some((body, upload)) = client else { return Poll::Ready(None) };
-        let frame = Pin::new(body).poll_frame(cx);
-        upload.record(&frame);
-        if let Poll::Ready(Some(Ok(frame))) = &frame {
-            let size = frame.data_ref().map_or(0, Bytes::len) as u64;
-            let Some(left) = room.checked_sub(size) else {
-                upload.state.store(TOO_LARGE, Ordering::Relaxed);
-                return Poll::Ready(Some(Err(Problem::TooLarge.into())));
-            };
-            *room = left;
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Polled {
+        match (self.buffered.pop_front(), &mut self.rest) {
+            (None, Some(rest)) => rest.poll_frame(cx),
+            (frame, _) => Poll::Ready(frame.map(Ok)),
         }
-        frame.map_err(Into::into)
     }
 
     fn is_end_stream(&self) -> bool {
-        self.client.as_ref().is_none_or(|(body, _)| body.is_end_stream())
+        self.buffered.is_empty() && self.rest.as_ref().is_none_or(|rest| rest.body.is_end_stream())
     }
 
     fn size_hint(&self) -> SizeHint {
-        self.client.as_ref().map_or(SizeHint::with_exact(0), |(body, _)| body.size_hint())
+        let rest = self.rest.as_ref().map_or(Some(0), |rest| rest.body.size_hint().exact());
+        // Trailers make the size unknown, because HTTP/1.1 needs chunks for them.
+        let add = |sum: u64, frame: &Frame<Bytes>| sum.checked_add(frame.data_ref()?.len() as u64);
+        let size = rest.and_then(|rest| self.buffered.iter().try_fold(rest, add));
+        size.map(SizeHint::with_exact).unwrap_or_default()
     }
 }
 
 impl Drop for RequestBody {
     fn drop(&mut self) {
-        if let Some((body, upload)) = self.client.take()
-            && !body.is_end_stream()
-            && matches!(upload.state.load(Ordering::Relaxed), RECEIVING | STALLED)
+        if let Some(rest) = self.rest.take()
+            && !rest.body.is_end_stream()
+            && !rest.needs_permission
+            && rest.upload.problem().is_none()
             && let Ok(runtime) = Handle::try_current()
         {
-            runtime.spawn(discard(body));
+            runtime.spawn(discard(rest.body));
         }
     }
 }
@@ -108,56 +159,5 @@ pub(crate) async fn discard(mut body: impl Body<Data = Bytes> + Unpin) {
         && let Ok(Some(Ok(frame))) = timeout_at(end, body.frame()).await
     {
         read += frame.data_ref().map_or(0, Bytes::len);
-    }
-}
-
-/// The progress of an upload. It shows whether the client or the upstream causes a delay.
-#[derive(Debug, Default)]
-pub(crate) struct Upload {
-    frames: AtomicU64,
-    state: AtomicU8,
-}
-
-const RECEIVING: u8 = 0;
-/// The upstream waits for the client.
-const STALLED: u8 = 1;
-/// The connection of the client failed.
-const BROKEN: u8 = 2;
-/// The body is larger than the configuration allows.
-const TOO_LARGE: u8 = 4;
-/// The body has ended, or the client waits for permission to send it.
-const DONE: u8 = 3;
-
-impl Upload {
-    /// Returns the number of frames that the client has sent.
-    pub(crate) fn frames(&self) -> u64 {
-        self.frames.load(Ordering::Relaxed)
-    }
-
-    /// Returns whether the upstream waits for the client.
-    pub(crate) fn is_stalled(&self) -> bool {
-        self.state.load(Ordering::Relaxed) == STALLED
-    }
-
-    /// Returns the reason why the body ended too early.
-    pub(crate) fn problem(&self) -> Option<Problem> {
-        match self.state.load(Ordering::Relaxed) {
-            BROKEN => Some(Problem::BadRequest("The body of the request broke off.")),
-            TOO_LARGE => Some(Problem::TooLarge),
-            _ => None,
-        }
-    }
-
-    fn record<T, E>(&self, frame: &Poll<Option<Result<T, E>>>) {
-        let state = match frame {
-            Poll::Pending => STALLED,
-            Poll::Ready(Some(Err(_))) => BROKEN,
-            Poll::Ready(None) => DONE,
-            Poll::Ready(Some(Ok(_))) => {
-                self.frames.fetch_add(1, Ordering::Relaxed);
-                RECEIVING
-            }
-        };
-        self.state.store(state, Ordering::Relaxed);
     }
 }

@@ -1,6 +1,5 @@
 //! A route: a stack of layers that limits, repeats, and distributes the requests that match it.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -10,22 +9,19 @@ use http::{Request, Response};
 use http_body::Body;
 use prometheus_client::metrics::counter::Counter;
 use tokio::sync::Semaphore;
-use tower::{Service, ServiceBuilder, ServiceExt};
-use voussoir::ConfigError;
+use tower::{Service, ServiceBuilder, ServiceExt, service_fn};
 use voussoir::balance::{Algorithm, Backend, Balancer};
-use voussoir::breaker::{
-    BreakerEvent, CircuitBreaker, CircuitBreakerBuilder, Policy, PolicyBuilder,
-};
+use voussoir::breaker::{BreakerEvent, Policy, PolicyBuilder};
 use voussoir::tower::{
-    Balanced, PolicyLayer, ReplayBody, RequestError, ResponseFuture, TrackedBody,
+    Balanced, CachedBody, PolicyLayer, ReplayBody, RequestError, ResponseFuture, TrackedBody,
 };
 
 use crate::cache::RouteCache;
-use crate::call::{Call, Targets};
+use crate::call::Call;
 use crate::call_metrics::CallMetrics;
 use crate::cluster::Cluster;
 use crate::config::{self, Config};
-use crate::faults::Faults;
+use crate::intake::Intake;
 use crate::invalid::Invalid;
 use crate::limits::Limits;
 use crate::metrics::Metrics;
@@ -33,8 +29,8 @@ use crate::outbound;
 use crate::plan::Plan;
 use crate::problem::{Classifier, Problem};
 use crate::request_body::{RequestBody, discard};
-use crate::response::{RouteBody, UpstreamBody};
 use crate::upstream::Upstream;
+use crate::upstream_body::UpstreamBody;
 
 /// Limits the requests to mirrors at the same time. Without this, a mirror that hangs would use up all file
 /// descriptors.
@@ -44,16 +40,17 @@ static COPIES: Semaphore = Semaphore::const_new(1000);
 pub(crate) struct Route {
     pub(crate) config: config::Route,
     pub(crate) limits: Arc<Limits>,
-    pub(crate) targets: Arc<Targets>,
     pub(crate) metrics: Arc<CallMetrics>,
     policy_config: PolicyBuilder,
-    policy: Policy,
+    pub(crate) policy: Policy,
     stack: Stack,
 }
 
+/// The body that the layers of a route return.
+pub(crate) type RouteBody = CachedBody<TrackedBody<UpstreamBody>>;
+
 /// The future response of an upstream, or a refusal.
-pub(crate) type Answer =
-    Pin<Box<dyn Future<Output = Result<Response<RouteBody>, RequestError>> + Send>>;
+pub(crate) type Answer = Pin<Box<dyn Future<Output = Result<Response<RouteBody>, Problem>> + Send>>;
 
 /// The layers, without their types.
 type Stack = Box<dyn Fn(Request<RequestBody>) -> Answer + Send + Sync>;
@@ -77,13 +74,12 @@ impl Route {
         let limits = limits.unwrap_or_else(|| Arc::clone(&plan.limits));
 
         let section = if route.policy.is_some() { &format!("{path}.policy") } else { "policy" };
-        let options = route.policy.as_ref().unwrap_or(&config.policy);
-        let (policy_config, breaker) = (options.shared_parts(), options.breaker.clone());
+        let policy_config = route.policy.as_ref().unwrap_or(&config.policy).builder();
         let policy = match old.filter(|old| old.policy_config == policy_config) {
             Some(old) => old.policy.clone(),
             None => policy_config
                 .clone()
-                .observer(count_retries(&metrics.retries))
+                .observer(observe(&route.name, &metrics.retries))
                 .build()
                 .map_err(|error| Invalid::option(section, &error))?,
         };
@@ -92,23 +88,23 @@ impl Route {
         for name in route.to.keys() {
             clusters.push(Arc::clone(plan.cluster(&format!("{path}.to"), name)?));
         }
-        let faults = route.faults.map(Faults::checked).transpose();
-        let faults = faults.map_err(|error| Invalid::option(&format!("{path}.faults"), &error))?;
-        let breakers = breakers(breaker.as_ref(), &clusters, old)
-            .map_err(|error| Invalid::option(&format!("{section}.breaker"), &error))?;
-        let targets = Targets { breaker, breakers, faults };
+        let intake = Intake::new(route, config)
+            .map_err(|error| Invalid::option(&format!("{path}.faults"), &error))?;
         let mirror =
             route.mirror.as_ref().map(|name| plan.cluster(&format!("{path}.mirror"), name));
         let mirror = mirror.transpose()?.map(balanced);
         Ok(Self {
-            stack: stack(&limits, &policy, split(route, &clusters, path)?, mirror, route.cache),
+            stack: stack(
+                &limits,
+                intake,
+                &policy,
+                split(route, &clusters, path)?,
+                mirror,
+                route.cache,
+            ),
             config: route.clone(),
             limits,
-            targets: Arc::new(targets),
-            metrics: old.map_or_else(
-                || Arc::new(metrics.routes.get(&route.name)),
-                |old| Arc::clone(&old.metrics),
-            ),
+            metrics: metrics.routes.get(&route.name),
             policy_config,
             policy,
         })
@@ -118,10 +114,10 @@ impl Route {
     pub(crate) fn send(
         &self,
         mut request: Request<RequestBody>,
-        call: Call,
+        call: Arc<Call>,
     ) -> Result<Answer, Problem> {
         outbound::rewrite(&self.config, &mut request)?;
-        request.extensions_mut().insert(Arc::new(call));
+        request.extensions_mut().insert(call);
         Ok((self.stack)(request))
     }
 }
@@ -135,6 +131,7 @@ impl fmt::Debug for Route {
 /// Creates the layers of a route. A request passes through them from the top to the bottom.
 fn stack(
     limits: &Arc<Limits>,
+    intake: Intake,
     policy: &Policy,
     split: Split,
     mirror: Option<Balanced<Upstream>>,
@@ -150,7 +147,8 @@ fn stack(
             }
             request
         })
-        // The policy has no breaker, so only the balancer watches the body.
+        .layer_fn(|mut next| service_fn(move |request| intake.pass(request, &mut next)))
+        // The breaker judges the head, and only the balancer watches the body.
         .map_response(|response: Response<TrackedBody<TrackedBody<UpstreamBody>>>| {
             response.map(TrackedBody::into_inner)
         })
@@ -179,12 +177,14 @@ fn send_copy(mirror: &Balanced<Upstream>, request: &Request<RequestBody>) {
     });
 }
 
-fn count_retries(retries: &Counter) -> impl Fn(&BreakerEvent) + Send + Sync + 'static {
-    let retries = retries.clone();
-    move |event| {
-        if matches!(event, BreakerEvent::Retrying { .. }) {
-            retries.inc();
+fn observe(route: &str, retries: &Counter) -> impl Fn(&BreakerEvent) + Send + Sync + 'static {
+    let (route, retries) = (route.to_owned(), retries.clone());
+    move |event| match event {
+        BreakerEvent::Retrying { .. } => _ = retries.inc(),
+        BreakerEvent::StateChanged { to, .. } => {
+            tracing::warn!(route, "the breaker is {}", to.name());
         }
+        _ => {}
     }
 }
 
@@ -237,23 +237,4 @@ impl Service<Request<ReplayBody<RequestBody>>> for Split {
         });
         self.clusters[index.unwrap_or(0)].1.clone().call(request)
     }
-}
-
-/// Creates a breaker for each upstream of a route, or takes over those with the same options.
-fn breakers(
-    config: Option<&CircuitBreakerBuilder>,
-    clusters: &[Arc<Cluster>],
-    old: Option<&Route>,
-) -> Result<BTreeMap<String, CircuitBreaker>, ConfigError> {
-    let Some(config) = config else { return Ok(BTreeMap::new()) };
-    let old = old.map(|old| &old.targets).filter(|old| old.breaker.as_ref() == Some(config));
-    let upstreams = clusters.iter().flat_map(|cluster| &cluster.upstreams);
-    let breakers = upstreams.map(|upstream| {
-        let breaker = match old.and_then(|old| old.breakers.get(upstream.id())) {
-            Some(breaker) => breaker.clone(),
-            None => config.clone().build()?,
-        };
-        Ok((upstream.id().to_owned(), breaker))
-    });
-    breakers.collect()
 }

@@ -4,9 +4,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
+use futures_util::FutureExt;
 use service::{Error, Shutdown};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpListener;
 use tokio::time::timeout;
 use voussoir::idgen::Base62;
 
@@ -18,9 +18,6 @@ use crate::{console, dashboard, demo, inbound, listener};
 /// How long idle connections stay open when the gateway stops, because a request may already be on its
 /// way.
 const IDLE_TIME: Duration = Duration::from_secs(1);
-
-/// Serves the connection of a client.
-type Serve = fn(TcpStream, SocketAddr, Arc<State>) -> BoxFuture<'static, ()>;
 
 /// A running gateway. It runs until you call [`stop`](Self::stop), even if you drop this value.
 #[derive(Debug)]
@@ -78,19 +75,18 @@ impl Gateway {
         // Its connections do not count as those of clients.
         let of_console = Shutdown { draining: closing.draining.clone(), ..Shutdown::default() };
         closing.spawn(of_console.serve(console, console::app(Arc::clone(&state))));
-        let accept = |listener, serve: Serve| {
+        let accept = |listener, scheme| {
             let (shutdown, state) = (closing.clone(), Arc::clone(&state));
             closing.spawn(async move {
-                let serve = |stream, peer| serve(stream, peer, Arc::clone(&state));
+                let serve =
+                    |stream, peer| inbound::serve(stream, peer, scheme, Arc::clone(&state)).boxed();
                 shutdown.accept(listener, &serve).await;
             });
         };
-        accept(listener, |stream, peer, state| Box::pin(inbound::serve(stream, peer, state)));
+        accept(listener, "http");
         let tls_address = tls.as_ref().map(|(_, address)| *address);
         if let Some((listener, _)) = tls {
-            accept(listener, |stream, peer, state| {
-                Box::pin(inbound::serve_tls(stream, peer, state))
-            });
+            accept(listener, "https");
         }
         Ok(Self { address, tls_address, console_address, listeners: copies, closing, state })
     }
@@ -134,6 +130,8 @@ impl Gateway {
     /// Stops the gateway, and returns whether all running requests ended in the configured time. The
     /// others are canceled.
     pub async fn stop(self) -> bool {
+        // A balancer in front may not know yet that the gateway stops.
+        tokio::time::sleep(self.state.timeouts.shutdown_delay).await;
         drop(self.listeners);
         self.closing.draining.cancel();
         // From now on, responses close their connections.

@@ -1,5 +1,7 @@
 //! The state that all requests, health checks, and pages of the console share.
 
+use std::fmt::Display;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use arc_swap::{ArcSwap, ArcSwapOption};
@@ -9,13 +11,16 @@ use service::events::History;
 use service::{Error, Shutdown};
 
 use crate::config::{self, Config};
+use crate::connections::Connections;
 use crate::demo::{Demo, Server};
 use crate::health;
 use crate::metrics::Metrics;
 use crate::plan::Plan;
+use crate::recent::Recent;
 use crate::request_id::RequestIds;
 use crate::request_log::RequestLog;
 use crate::upstream::UpstreamStatus;
+use crate::warnings::Warnings;
 
 /// The number of samples for the dashboard: one every 500 ms for two minutes.
 const SAMPLES: usize = 240;
@@ -35,6 +40,9 @@ pub(crate) struct State {
     pub(crate) request_ids: RequestIds,
     pub(crate) metrics: Metrics,
     pub(crate) history: History,
+    pub(crate) recent: Recent,
+    pub(crate) warnings: Warnings,
+    pub(crate) connections: Connections,
     pub(crate) demo: Option<Demo>,
     pub(crate) shutdown: Shutdown,
 }
@@ -52,6 +60,9 @@ impl State {
             request_ids: RequestIds::new()?,
             metrics,
             history: History::new(SAMPLES),
+            recent: Recent::default(),
+            warnings: Warnings::new(),
+            connections: Connections::default(),
             demo,
             shutdown,
             console: config.console,
@@ -70,6 +81,7 @@ impl State {
             Err(error) => tracing::error!("{error}"),
         }
         let file = first.file.as_deref().ok_or("no configuration file: start with --config")?;
+        self.metrics.reload_failed.set(1);
         let old = self.plan.load_full();
         let config = Config { redis: first.redis.clone(), ..Config::load(file)? };
         config.expired.iter().for_each(|error| tracing::error!("{error}"));
@@ -82,6 +94,7 @@ impl State {
                 health::start(cluster, &self.shutdown);
             }
         }
+        self.metrics.note_reload();
         self.plan.store(Arc::new(plan));
         self.log.store(log);
         first.log = config.log;
@@ -97,10 +110,20 @@ impl State {
             let backends = cluster.balancer.backends();
             for (upstream, backend) in cluster.upstreams.iter().zip(&backends) {
                 let server = self.demo.as_ref().and_then(|demo| demo.server(upstream.id()));
-                let routes = plan.routes.iter().map(|route| &*route.targets);
-                statuses.push(upstream.status(backend, routes, server.map(Server::is_running)));
+                statuses.push(upstream.status(backend, server.map(Server::is_running)));
             }
         }
         statuses
+    }
+
+    /// Reports a connection that ended before its first request.
+    pub(crate) fn connection_failed(
+        &self,
+        problem: &'static str,
+        client: IpAddr,
+        reason: impl Display,
+    ) {
+        self.metrics.count_problem(problem);
+        self.warnings.connection_failed(problem, client, reason);
     }
 }

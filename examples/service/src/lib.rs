@@ -62,6 +62,7 @@ pub mod options;
 pub mod origin;
 pub mod page;
 pub mod problem;
+pub mod process;
 pub mod resp;
 pub mod robots;
 pub mod server;

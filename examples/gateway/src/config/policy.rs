@@ -18,13 +18,11 @@ pub struct Policy {
     retry: Option<Retry>,
     hedge: Option<Hedge>,
     bulkhead: Option<BulkheadBuilder>,
-    /// Each upstream has its own breaker.
-    pub(crate) breaker: Option<CircuitBreakerBuilder>,
+    breaker: Option<CircuitBreakerBuilder>,
 }
 
 impl Policy {
-    /// Returns the parts that all upstreams of a route share.
-    pub(crate) fn shared_parts(&self) -> PolicyBuilder {
+    pub(crate) fn builder(&self) -> PolicyBuilder {
         let mut policy = PolicyBuilder::default()
             .timeout(self.timeout.unwrap_or(Duration::MAX))
             .attempt_timeout(self.attempt_timeout.unwrap_or(Duration::MAX));
@@ -36,6 +34,9 @@ impl Policy {
         }
         if let Some(bulkhead) = &self.bulkhead {
             policy = policy.bulkhead(bulkhead.clone());
+        }
+        if let Some(breaker) = &self.breaker {
+            policy = policy.breaker(breaker.clone());
         }
         policy
     }

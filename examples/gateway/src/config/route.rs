@@ -60,6 +60,8 @@ pub struct Route {
     /// The scopes that the clients need.
     #[serde(default)]
     pub scopes: Vec<String>,
+    /// The bytes of a request body that are read before an upstream is chosen. With 0, bodies stream at any speed.
+    pub buffer: usize,
     /// Replaces `[policy]`.
     pub policy: Option<Policy>,
     /// Delays and errors, to test how clients deal with them.

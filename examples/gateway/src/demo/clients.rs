@@ -13,7 +13,7 @@ use tokio::time::sleep;
 
 use super::Traffic;
 use crate::config::Upstream;
-use crate::connection::{Body, Pool};
+use crate::pool::{Body, Pool};
 use crate::state::State;
 
 /// The mean requests per second of each client, and its API key. The last two exceed the default limit,
@@ -23,13 +23,12 @@ const CLIENTS: [(f64, Option<&str>); 6] =
 
 const PATHS: [&str; 4] = ["/hello", "/orders", "/orders/42", "/search"];
 
-const TIMEOUT: Duration = Duration::from_secs(30);
-
 /// Starts all clients, which send their requests to `gateway`.
 pub(crate) fn start(gateway: SocketAddr, traffic: &watch::Sender<Traffic>, state: &State) {
     let server = state.plan.load().clusters["default"].upstreams[0].config().clone();
     let url = format!("http://{gateway}").parse().expect("a valid URL");
-    let gateway = Arc::new(Pool::new(&Upstream { url, ..server }, TIMEOUT, None));
+    let gateway =
+        Arc::new(Pool::new(&Upstream { url, ..server }, &state.timeouts).expect("no TLS"));
     for (number, (rate, key)) in (1..).zip(CLIENTS) {
         state.shutdown.spawn(run(Arc::clone(&gateway), traffic.subscribe(), number, rate, key));
     }
@@ -60,9 +59,9 @@ async fn run(
         if let Some(key) = key {
             request = request.header("x-api-key", key);
         }
-        let (gateway, request) = (Arc::clone(&gateway), request.body(Body::default()));
+        let (gateway, request) = (Arc::clone(&gateway), request.body(Body::Right("".into())));
         tokio::spawn(async move {
-            let answer = gateway.send(request.expect("a valid request"), TIMEOUT).await;
+            let answer = gateway.send(request.expect("a valid request")).await;
             let Ok((response, connection)) = answer else { return };
             if response.into_body().collect().await.is_ok() {
                 connection.release();

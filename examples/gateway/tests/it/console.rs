@@ -52,7 +52,8 @@ async fn websites_cannot_read_the_console_through_dns_rebinding() {
         ("[::1]:9090", 200),
         ("OPS.example", 200),
         ("gateway:9090", 200),
-        ("gateway.shop.svc.cluster.local:9090", 200),
+        ("gateway.shop.svc.cluster.local", 200),
+        ("gateway.svc.evil.example", 403),
     ] {
         let request = http::Request::get("/upstreams").header("host", host);
         assert_eq!(send_to_console(&gateway, request).await.status, status, "host {host:?}");
@@ -84,7 +85,7 @@ async fn metrics_count_requests() {
         "gateway_requests_allowed_total 3\n",
         "gateway_requests_denied_total 2\n",
         "gateway_problems_total{type=\"rate-limited\"} 2\n",
-        "gateway_upstream_responses_total{upstream=\"a\",class=\"2xx\"} 3\n",
+        "gateway_upstream_responses_total{upstream=\"a\",code=\"200\"} 3\n",
         "gateway_upstream_latency_seconds_count{upstream=\"a\"} 3\n",
         "gateway_upstream_in_flight{upstream=\"a\"} 0\n",
         "gateway_upstream_state{upstream=\"a\",state=\"healthy\"} 1\n",

@@ -134,13 +134,13 @@ async fn clients_have_separate_limits() {
 }
 
 #[tokio::test]
-async fn requests_and_connections_have_largest_sizes() {
+async fn requests_have_largest_sizes() {
     let server = Upstream::start(|request: Request<Incoming>| async {
         let _ = request.into_body().collect().await;
         text("ok")
     })
     .await;
-    let bounds = "[bounds]\nhead = 8192\nbody = 1000\nconnections = 20\n";
+    let bounds = "[bounds]\nhead = 8192\nbody = 1000\n";
     let gateway = gateway(bounds, &[server.address]).await;
     for (size, status) in [(1000, 200), (1001, 413)] {
         let known = request("/").method("POST").body(full(vec![b'x'; size])).unwrap();
@@ -152,11 +152,4 @@ async fn requests_and_connections_have_largest_sizes() {
     }
     let long = request("/").header("x-long", "x".repeat(20_000)).body(full("")).unwrap();
     assert_eq!(send(&gateway, long).await.status(), StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE);
-
-    let mut open = Vec::new();
-    for _ in 0..20 {
-        open.push(TcpStream::connect(gateway.address()).await.unwrap());
-    }
-    let mut next = TcpStream::connect(gateway.address()).await.unwrap();
-    assert_eq!(next.read(&mut [0]).await.unwrap(), 0, "the gateway closes it");
 }

@@ -42,7 +42,7 @@ async fn a_client_whose_requests_fail_does_not_stop_the_service_for_others() {
 }
 
 #[tokio::test]
-async fn open_breakers_of_all_upstreams_do_not_refuse_requests() {
+async fn requests_are_served_as_soon_as_an_outage_of_all_upstreams_ends() {
     let is_down = Arc::new(AtomicBool::new(true));
     let start = || {
         let is_down = Arc::clone(&is_down);
@@ -58,16 +58,11 @@ async fn open_breakers_of_all_upstreams_do_not_refuse_requests() {
         })
     };
     let (a, b) = (start().await, start().await);
-    let options = format!(
-        "{ONLY_CALLS}[timeouts]\nresponse = \"300ms\"\n\
-         [policy.breaker]\nconsecutive_failures = 2\nopen_for = \"1h\"\n"
-    );
-    let gateway = gateway(&options, &[a.address, b.address]).await;
+    let options = "[timeouts]\nresponse = \"300ms\"\n[ejection]\nwindow = 2\n";
+    let gateway = gateway(options, &[a.address, b.address]).await;
     for _ in 0..6 {
         assert_eq!(get(&gateway, "/").await.status, StatusCode::GATEWAY_TIMEOUT);
     }
-    assert_eq!(upstream(&gateway, "a").await["breaker"], "open");
-    assert_eq!(upstream(&gateway, "b").await["breaker"], "open");
     is_down.store(false, Ordering::SeqCst);
     for _ in 0..20 {
         assert_eq!(get(&gateway, "/").await.body, "ok");
@@ -75,12 +70,12 @@ async fn open_breakers_of_all_upstreams_do_not_refuse_requests() {
 }
 
 #[tokio::test]
-async fn an_open_breaker_sends_requests_to_other_upstreams() {
+async fn two_dead_upstreams_of_four_are_ejected() {
     let healthy = Upstream::named("healthy").await;
-    let options =
-        format!("{ONLY_CALLS}[policy.breaker]\nconsecutive_failures = 5\nopen_for = \"1h\"\n");
-    let gateway = gateway(&options, &[closed_port(), healthy.address]).await;
-    while upstream(&gateway, "a").await["breaker"] != "open" {
+    let upstreams = [closed_port(), closed_port(), healthy.address, healthy.address];
+    let options = "[health]\ntype = \"off\"\n[policy]\n[balance]\nalgorithm = \"round_robin\"\n";
+    let gateway = gateway(options, &upstreams).await;
+    for _ in 0..30 {
         get(&gateway, "/").await;
     }
     for _ in 0..50 {
@@ -202,14 +197,13 @@ async fn a_stalled_upload_does_not_count_against_the_upstream() {
         text("complete")
     })
     .await;
-    let options = format!(
-        "{ONLY_CALLS}[policy.breaker]\nconsecutive_failures = 1\n[timeouts]\nresponse = \"100ms\"\n"
-    );
-    let gateway = gateway(&options, &[reader.address]).await;
+    let options = "[[route]]\nname = \"all\"\nbuffer = 0\n[ejection]\nwindow = 1\n\
+                   [health]\ntype = \"off\"\n[timeouts]\nresponse = \"100ms\"\n";
+    let gateway = gateway(options, &[reader.address]).await;
     let stalled = StreamBody::new(futures_util::stream::pending()).boxed();
     let response = send(&gateway, request("/").method("POST").body(stalled).unwrap()).await;
     assert_eq!(response.status(), StatusCode::REQUEST_TIMEOUT);
-    assert_eq!(upstream(&gateway, "a").await["breaker"], "closed");
+    assert_eq!(upstream(&gateway, "a").await["state"], "healthy");
 }
 
 #[tokio::test]

@@ -102,14 +102,14 @@ async fn a_canary_without_healthy_upstreams_gets_no_requests() {
                    [[route]]\nname = \"all\"\nto = { stable = 50, canary = 50 }\n";
     let clusters = [("stable", stable.address), ("canary", canary.address)];
     let gateway = gateway(options, &clusters).await;
-    let kept = ("cookie", "server=1");
+    let kept = ("cookie", "server-canary=1");
     assert_eq!(get_with(&gateway, "/", kept).await.body, "canary");
     command(&gateway, "/upstreams/1/drain").await;
     for _ in 0..4 {
         assert_eq!(get(&gateway, "/").await.body, "stable");
         let moved = get_with(&gateway, "/", kept).await;
         assert_eq!(moved.body, "stable");
-        assert!(moved.header("set-cookie").unwrap().starts_with("server=0;"));
+        assert!(moved.header("set-cookie").unwrap().starts_with("server-stable=0;"));
     }
     command(&gateway, "/upstreams/1/undrain").await;
     assert_eq!(get_with(&gateway, "/", kept).await.body, "canary");
@@ -177,8 +177,8 @@ async fn a_route_can_have_its_own_limit() {
     assert_eq!(get(&gateway, "/").await.status, StatusCode::OK);
     let metrics = console(&gateway, "/metrics").await.body;
     for line in [
-        "gateway_route_responses_total{route=\"login\",class=\"2xx\"} 2\n",
-        "gateway_route_responses_total{route=\"login\",class=\"4xx\"} 1\n",
+        "gateway_route_responses_total{route=\"login\",code=\"200\"} 2\n",
+        "gateway_route_responses_total{route=\"login\",code=\"429\"} 1\n",
         "gateway_route_latency_seconds_count{route=\"other\"} 1\n",
         "gateway_route_in_flight{route=\"other\"} 0\n",
     ] {
@@ -261,20 +261,22 @@ async fn a_breaker_of_one_route_does_not_affect_others() {
         text("ok")
     })
     .await;
-    let spare = Upstream::named("spare").await;
-    let routes = "[timeouts]\nresponse = \"20ms\"\n\
-                  [[route]]\nname = \"hang\"\npath = \"/hang\"\n[[route]]\nname = \"other\"\n\
-                  [cluster.default.balance]\nalgorithm = \"round_robin\"\n";
-    let clusters = [("default", server.address), ("default", spare.address)];
-    let gateway = gateway(routes, &clusters).await;
-    while crate::support::upstream(&gateway, "0").await["breaker"] != "open" {
-        get(&gateway, "/hang").await;
+    let routes = r#"
+        [[route]]
+        name = "hang"
+        path = "/hang"
+        policy = { attempt_timeout = "200ms", breaker = { consecutive_failures = 2, open_for = "1h" } }
+        [[route]]
+        name = "other"
+        policy = { breaker = { consecutive_failures = 2, open_for = "1h" } }
+    "#;
+    let gateway = gateway(routes, &[("default", server.address)]).await;
+    while get(&gateway, "/hang").await.status == StatusCode::GATEWAY_TIMEOUT {
+        assert!(server.requests() < 20, "the breaker stays closed");
     }
-    let before = server.requests();
-    for _ in 0..10 {
-        get(&gateway, "/").await;
-    }
-    assert_eq!(server.requests() - before, 5, "the other route still uses the upstream");
+    let refused = get(&gateway, "/hang").await;
+    assert!(refused.status == 503 && refused.body.contains("breaker-open"), "{refused:?}");
+    assert_eq!(get(&gateway, "/").await.body, "ok");
 }
 
 #[tokio::test]

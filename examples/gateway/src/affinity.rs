@@ -1,0 +1,38 @@
+//! The cookie that keeps a browser at its upstream.
+
+use http::header::COOKIE;
+use http::{HeaderMap, HeaderValue};
+
+/// The name of the cookie for one cluster.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Affinity(String);
+
+impl Affinity {
+    /// Adds the cluster to the name. Otherwise, the clusters of one site would overwrite each other's cookie.
+    pub(crate) fn new(name: &str, cluster: &str) -> Self {
+        let is_special = |c: char| !c.is_ascii_alphanumeric() && !"-.".contains(c);
+        match cluster {
+            "default" => Self(name.to_owned()),
+            _ => Self(format!("{name}-{}", cluster.replace(is_special, "_"))),
+        }
+    }
+
+    /// Returns the id of the upstream that a request asks for.
+    pub(crate) fn upstream<'a>(&self, request: &'a HeaderMap) -> Option<&'a str> {
+        // Other cookies in the same line may contain any bytes.
+        let lines = request.get_all(COOKIE).iter().map(HeaderValue::as_bytes);
+        lines.flat_map(|line| line.split(|byte| *byte == b';')).find_map(|cookie| {
+            str::from_utf8(cookie).ok()?.trim().strip_prefix(&self.0)?.strip_prefix('=')
+        })
+    }
+
+    /// Returns the cookie for an upstream, unless the request has it already.
+    pub(crate) fn new_cookie(&self, id: &str, request: &HeaderMap) -> Option<HeaderValue> {
+        if self.upstream(request) == Some(id) {
+            return None;
+        }
+        let has_tls = request.get("x-forwarded-proto").is_some_and(|scheme| scheme == "https");
+        let secure = if has_tls { "; Secure" } else { "" };
+        format!("{}={id}; Path=/; HttpOnly; SameSite=Lax{secure}", self.0).try_into().ok()
+    }
+}

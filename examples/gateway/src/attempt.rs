@@ -1,0 +1,58 @@
+//! Follows each attempt to get a response from an upstream, also if the client gives up.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use http::StatusCode;
+
+use crate::call::Call;
+use crate::call_metrics::CallMetrics;
+use crate::entry::{Attempt, millis};
+use crate::failure::Failure;
+
+/// An attempt that counts in the metrics of its upstream and in the log when it is dropped.
+#[derive(Debug)]
+pub(crate) struct RunningAttempt {
+    result: Option<Result<StatusCode, Failure>>,
+    metrics: Arc<CallMetrics>,
+    /// Mirrored requests have none.
+    call: Option<Arc<Call>>,
+    started: Instant,
+}
+
+impl RunningAttempt {
+    pub(crate) fn start(metrics: Arc<CallMetrics>, call: Option<Arc<Call>>) -> Self {
+        Self { result: None, metrics, call, started: Instant::now() }
+    }
+
+    pub(crate) fn finish(mut self, result: Result<StatusCode, Failure>) {
+        self.result = Some(result);
+    }
+}
+
+impl Drop for RunningAttempt {
+    fn drop(&mut self) {
+        let (metrics, time) = (&self.metrics, self.started.elapsed());
+        let (status, problem, error) = match self.result.take() {
+            Some(Ok(status)) => {
+                let error = status.is_server_error().then(|| format!("status {status}"));
+                (Some(status.as_u16()), None, error)
+            }
+            Some(Err(Failure { problem, cause })) => (None, Some(problem), Some(cause)),
+            None => (None, None, Some(format!("given up after {time:.0?} without a response"))),
+        };
+        if problem.is_none_or(|problem| !problem.is_of_client()) {
+            metrics.count(status, time);
+            if let Some(error) = &error {
+                metrics.last_failure.lock().clone_from(error);
+            }
+        }
+        if let Some(call) = &self.call {
+            let (upstream, ms) = (Arc::clone(&metrics.name), millis(time));
+            let mut attempts = call.attempts.lock();
+            // The list is kept for a while, and rarely gets a second element.
+            attempts.reserve_exact(1);
+            attempts.push(Attempt { upstream, ms, status, error, problem });
+        }
+    }
+}

@@ -1,0 +1,97 @@
+//! The sections about connections: health checks, timeouts, and bounds.
+
+use std::num::NonZero;
+use std::time::Duration;
+
+use http::Uri;
+use serde::Deserialize;
+use voussoir::duration;
+
+use super::value;
+
+/// `[health]`: the health checks.
+#[derive(Clone, Debug, PartialEq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Health {
+    /// The kind of the checks.
+    #[serde(rename = "type")]
+    pub kind: CheckType,
+    /// The `Host` of the checks. By default, that of the upstream's URL.
+    pub host: Option<String>,
+    /// The path of the checks.
+    #[serde(deserialize_with = "value::path")]
+    pub path: Uri,
+    /// The time between two checks.
+    #[serde(deserialize_with = "duration::positive::deserialize")]
+    pub interval: Duration,
+    /// The time after which a check has failed.
+    #[serde(deserialize_with = "duration::positive::deserialize")]
+    pub timeout: Duration,
+    /// The number of failed checks in a row that make an upstream unhealthy.
+    pub unhealthy_after: NonZero<u32>,
+    /// The number of successful checks in a row that make it healthy again.
+    pub healthy_after: NonZero<u32>,
+}
+
+/// The kind of a health check.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum CheckType {
+    /// A `GET` request, which must get a status below 500.
+    Http,
+    /// A new connection.
+    Tcp,
+    /// The health protocol of gRPC.
+    Grpc,
+    /// No check.
+    Off,
+}
+
+/// `[timeouts]`: the timeouts.
+#[derive(Clone, Debug, PartialEq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Timeouts {
+    /// The time to connect to an upstream.
+    #[serde(deserialize_with = "duration::positive::deserialize")]
+    pub connect: Duration,
+    /// The time from the end of a request to the head of its response.
+    #[serde(deserialize_with = "duration::positive::deserialize")]
+    pub response: Duration,
+    /// The longest pause in the body of a response.
+    #[serde(deserialize_with = "duration::positive::deserialize")]
+    pub response_body: Duration,
+    /// The silence after which a busy HTTP/2 connection to an upstream gets a ping.
+    #[serde(deserialize_with = "duration::positive::deserialize")]
+    pub ping: Duration,
+    /// The time in which a client must send the head of its next request.
+    #[serde(deserialize_with = "duration::positive::deserialize")]
+    pub request_head: Duration,
+    /// The time by which the body of a request may fall behind `bounds.upload_rate`.
+    #[serde(deserialize_with = "duration::positive::deserialize")]
+    pub request_body: Duration,
+    /// The time in which a client must accept more data of a response.
+    #[serde(deserialize_with = "duration::positive::deserialize")]
+    pub send: Duration,
+    /// The time that running requests have when the gateway stops.
+    #[serde(with = "duration")]
+    pub shutdown: Duration,
+    /// The time in which the gateway still accepts connections after it was asked to stop.
+    #[serde(with = "duration")]
+    pub shutdown_delay: Duration,
+}
+
+/// `[bounds]`: the largest sizes that clients may use.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Bounds {
+    /// The number of open connections.
+    pub connections: usize,
+    /// The number of open connections, and of running requests, of one address.
+    pub per_client: NonZero<usize>,
+    /// The lowest speed of a request body, in bytes per second.
+    pub upload_rate: u32,
+    /// The number of bytes in the head of a request.
+    pub head: usize,
+    /// The number of bytes in the body of a request.
+    pub body: u64,
+}

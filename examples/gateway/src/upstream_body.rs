@@ -1,0 +1,102 @@
+//! The body of a response from an upstream.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::header::CONTENT_TYPE;
+use http::{HeaderValue, Response, StatusCode};
+use http_body::{Body, Frame, SizeHint};
+use hyper::body::Incoming;
+use tower::BoxError;
+
+use crate::call_metrics::CallMetrics;
+use crate::failure::with_sources;
+use crate::grpc;
+use crate::pace::Pace;
+use crate::pool::Connection;
+
+/// The content types of streams that may be silent for any time.
+const EVENT_STREAMS: [&str; 2] = ["text/event-stream", grpc::MEDIA_TYPE];
+
+/// The data that an upstream sends.
+///
+/// If the client leaves, it is dropped, which closes the connection and does not count against the
+/// upstream.
+#[derive(Debug, Default)]
+pub(crate) struct UpstreamBody(Option<Box<Unread>>);
+
+#[derive(Debug)]
+struct Unread {
+    body: Incoming,
+    connection: Connection,
+    pace: Option<Pace>,
+    metrics: Arc<CallMetrics>,
+}
+
+impl UpstreamBody {
+    pub(crate) fn of(
+        response: Response<Incoming>,
+        connection: Connection,
+        longest_pause: Duration,
+        metrics: Arc<CallMetrics>,
+    ) -> Response<Self> {
+        if response.is_end_stream() && response.status() != StatusCode::SWITCHING_PROTOCOLS {
+            connection.release();
+            return response.map(|_| Self(None));
+        }
+        let kind = response.headers().get(CONTENT_TYPE).map_or(&[][..], HeaderValue::as_bytes);
+        let may_pause = EVENT_STREAMS.iter().any(|stream| kind.starts_with(stream.as_bytes()));
+        let pace = (!may_pause).then(|| Pace::new(longest_pause, 0));
+        response.map(|body| Self(Some(Box::new(Unread { body, connection, pace, metrics }))))
+    }
+}
+
+impl Body for UpstreamBody {
+    type Data = Bytes;
+    type Error = BoxError;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
+        let Some(Unread { body, pace, metrics, .. }) = self.0.as_deref_mut() else {
+            return Poll::Ready(None);
+        };
+        let frame = match Pin::new(&mut *body).poll_frame(cx).map_err(BoxError::from) {
+            Poll::Ready(frame) => frame,
+            Poll::Pending if pace.as_mut().is_some_and(|pace| pace.is_late(cx)) => {
+                Some(Err("no more data within `timeouts.response_body`".into()))
+            }
+            Poll::Pending => return Poll::Pending,
+        };
+        match &frame {
+            Some(Err(error)) => {
+                metrics.count_incomplete();
+                *metrics.last_failure.lock() = with_sources(&**error);
+            }
+            // hyper does not poll a body again after `is_end_stream`.
+            Some(Ok(frame)) if !body.is_end_stream() => {
+                if let Some(pace) = pace {
+                    pace.note_bytes(frame.data_ref().map_or(0, Bytes::len));
+                }
+            }
+            _ => {
+                if let Some(unread) = self.0.take() {
+                    unread.connection.release();
+                }
+            }
+        }
+        Poll::Ready(frame)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.0.as_ref().is_none_or(|unread| unread.body.is_end_stream())
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.0.as_ref().map_or(SizeHint::with_exact(0), |unread| unread.body.size_hint())
+    }
+}

@@ -1,0 +1,49 @@
+//! The metrics of the process, under the names that the clients of Prometheus use.
+
+use std::time::{SystemTime, UNIX_EPOCH};
+use std::{fmt, fs};
+
+use prometheus_client::collector::Collector;
+use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
+use prometheus_client::metrics::counter::ConstCounter;
+use prometheus_client::metrics::gauge::ConstGauge;
+use prometheus_client::registry::Registry;
+
+/// The unit of the times in `/proc`.
+const TICKS_PER_SECOND: f64 = 100.0;
+
+/// Returns a registry with the start time and, on Linux, the processor time, memory, and open files.
+pub fn registry() -> Registry {
+    let mut all = Registry::default();
+    let process = all.sub_registry_with_prefix("process");
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    process.register("start_time_seconds", "Start since 1970", ConstGauge::new(now.as_secs_f64()));
+    process.register_collector(Box::new(Usage));
+    all
+}
+
+#[derive(Debug)]
+struct Usage;
+
+impl Collector for Usage {
+    fn encode(&self, mut to: DescriptorEncoder<'_>) -> fmt::Result {
+        let Some((seconds, bytes, files)) = read_usage() else { return Ok(()) };
+        let mut encode = |name, help, metric: &dyn EncodeMetric| {
+            metric.encode(to.encode_descriptor(name, help, None, metric.metric_type())?)
+        };
+        encode("cpu_seconds", "Processor time", &ConstCounter::new(seconds))?;
+        encode("resident_memory_bytes", "Memory in use", &ConstGauge::new(bytes))?;
+        encode("open_fds", "Open files and sockets", &ConstGauge::new(files))
+    }
+}
+
+fn read_usage() -> Option<(f64, u64, u64)> {
+    let stat = fs::read_to_string("/proc/self/stat").ok()?;
+    // The name of the program can contain spaces. `utime` and `stime` are the 12th and 13th field after it.
+    let times = stat.rsplit_once(')')?.1.split_whitespace().skip(11).take(2);
+    let ticks: f64 = times.filter_map(|ticks| ticks.parse::<f64>().ok()).sum();
+    let status = fs::read_to_string("/proc/self/status").ok()?;
+    let kib: u64 = status.split_once("VmRSS:")?.1.split_whitespace().next()?.parse().ok()?;
+    let files = fs::read_dir("/proc/self/fd").ok()?.count();
+    Some((ticks / TICKS_PER_SECOND, kib * 1024, files as u64))
+}
