@@ -21,8 +21,11 @@ pub(crate) fn page() -> Page {
         include_str!("dashboard/style.css"),
         include_str!("dashboard/page.html"),
         concat!(
+            include_str!("dashboard/page.js"),
             include_str!("dashboard/paint.js"),
             include_str!("dashboard/flow.js"),
+            include_str!("dashboard/why.js"),
+            include_str!("dashboard/upstreams.js"),
             include_str!("dashboard/live.js"),
         ),
     )

@@ -11,7 +11,7 @@ use prometheus_client::metrics::counter::Counter;
 use tokio::sync::Semaphore;
 use tower::{Service, ServiceBuilder, ServiceExt, service_fn};
 use voussoir::balance::{Algorithm, Backend, Balancer};
-use voussoir::breaker::{BreakerEvent, Policy, PolicyBuilder};
+use voussoir::breaker::{BreakerEvent, CircuitBreakerBuilder, Policy, PolicyBuilder};
 use voussoir::tower::{
     Balanced, CachedBody, PolicyLayer, ReplayBody, RequestError, ResponseFuture, TrackedBody,
 };
@@ -74,7 +74,12 @@ impl Route {
         let limits = limits.unwrap_or_else(|| Arc::clone(&plan.limits));
 
         let section = if route.policy.is_some() { &format!("{path}.policy") } else { "policy" };
-        let policy_config = route.policy.as_ref().unwrap_or(&config.policy).builder();
+        let options = route.policy.as_ref().unwrap_or(&config.policy);
+        // The error of the whole policy would not name this section.
+        if let Some(Err(error)) = options.breaker.clone().map(CircuitBreakerBuilder::build) {
+            return Err(Invalid::option(&format!("{section}.breaker"), &error));
+        }
+        let policy_config = options.builder();
         let policy = match old.filter(|old| old.policy_config == policy_config) {
             Some(old) => old.policy.clone(),
             None => policy_config

@@ -18,7 +18,7 @@ pub struct Policy {
     retry: Option<Retry>,
     hedge: Option<Hedge>,
     bulkhead: Option<BulkheadBuilder>,
-    breaker: Option<CircuitBreakerBuilder>,
+    pub(crate) breaker: Option<CircuitBreakerBuilder>,
 }
 
 impl Policy {

@@ -6,7 +6,7 @@ const shine = {};
 let hits = 0;
 
 function place(width, height, count) {
-  const radius = Math.min(height * 0.36, width * 0.15), arch = { x: width * 0.4, y: height * 0.74, radius, inner: radius * 0.64 };
+  const radius = Math.min(height * 0.36, (width - 150) * 0.24), arch = { x: Math.min(width * 0.4, (width - 150) * 0.55), y: height * 0.74, radius, inner: radius * 0.64 };
   const gap = Math.min(88, (height - 40) / Math.max(count, 1)), first = height / 2 - gap * (count - 1) / 2;
   return { arch, ends: Array.from({ length: count }, (_, i) => ({ x: width - 150, y: first + gap * i })), left: 8 };
 }
@@ -25,7 +25,7 @@ function way({ kind, index, lane }, { arch, ends, left }) {
     : [arch.x, mix(arch.y - arch.inner * 0.62, arch.y - 8, lane)];
   const half = (gate[0] - left) / 2, first = [from, [left + half, from[1]], [gate[0] - half, gate[1]], gate];
   if (denied) return [first, [gate, [gate[0] - 30, gate[1] - 26], [gate[0] - 62, gate[1] + 10], [gate[0] - 84 - lane * 40, arch.y + 34]]];
-  const end = ends[index], reach = (end.x - arch.x) / 2;
+  const end = ends[index] ?? ends[0], reach = (end.x - arch.x) / 2;
   return [first, [gate, [arch.x + reach, gate[1]], [end.x - reach, end.y], [end.x - 14, end.y]]];
 }
 
@@ -37,7 +37,7 @@ function send(kind, index, failed) {
 function emit(sample, passed) {
   const share = Math.min(1, MOST / (sample.allowed + sample.denied)) * passed;
   for (let due = sample.denied * share; Math.random() < due; due--) send("denied");
-  sample.upstreams.forEach(({ rate, failed }, i) => {
+  sample.ends.forEach(({ rate, failed }, i) => {
     for (let due = rate * share; Math.random() < due; due--) send("passed", i, Math.random() < failed / rate);
   });
 }
@@ -56,9 +56,9 @@ function stones(pen, { x, y, radius, inner }) {
 }
 
 function flow(canvas, sample, passed, still) {
-  const { pen, width, height } = fit(canvas), spot = place(width, height, sample.upstreams.length);
+  const { pen, width, height } = fit(canvas), spot = place(width, height, sample.ends.length);
   hits *= 0.97 ** (passed * 60);
-  sample.upstreams.forEach((upstream, i) => {
+  sample.ends.forEach((upstream, i) => {
     const end = spot.ends[i], color = tint[hueOf(upstream)], reach = (end.x - spot.arch.x) / 2, from = spot.arch.y - spot.arch.inner * 0.34;
     pen.beginPath(); pen.moveTo(spot.arch.x, from);
     pen.bezierCurveTo(spot.arch.x + reach, from, end.x - reach, end.y, end.x - 14, end.y);
@@ -79,7 +79,7 @@ function flow(canvas, sample, passed, still) {
   for (let i = dots.length - 1; i >= 0; i--) if (dots[i].age >= 2) dots.splice(i, 1);
   stones(pen, spot.arch);
   pen.textBaseline = "middle"; pen.textAlign = "left";
-  sample.upstreams.forEach((upstream, i) => {
+  sample.ends.forEach((upstream, i) => {
     const { x, y } = spot.ends[i], color = tint[hueOf(upstream)], glow = shine[i], size = 9 + Math.min(11, Math.sqrt(upstream.in_flight) * 2.4);
     if (glow) {
       glow.heat *= 0.9 ** (passed * 60);
@@ -87,7 +87,7 @@ function flow(canvas, sample, passed, still) {
     }
     pen.beginPath(); pen.arc(x, y, size, 0, 7); pen.fillStyle = sheer(color, 0.22); pen.fill();
     pen.beginPath(); pen.arc(x, y, 5, 0, 7); pen.fillStyle = color; pen.fill();
-    pen.fillStyle = tint.ink; pen.font = "600 13px Inter, system-ui, sans-serif"; pen.fillText(upstream.id, x + 30, y - 8);
-    pen.fillStyle = tint.soft; pen.font = "12px Inter, system-ui, sans-serif"; pen.fillText(`${show(upstream.rate)}/s · ${plain(upstream.state)}`, x + 30, y + 9);
+    pen.fillStyle = tint.ink; pen.font = "600 13px Inter, system-ui, sans-serif"; pen.fillText(upstream.id, x + 30, y - 8, 116);
+    pen.fillStyle = tint.soft; pen.font = "12px Inter, system-ui, sans-serif"; pen.fillText(`${show(upstream.rate)}/s · ${upstream.share ?? upstream.state}`, x + 30, y + 9, 116);
   });
 }

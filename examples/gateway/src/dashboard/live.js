@@ -1,12 +1,6 @@
 // Receives samples as server-sent events and shows them.
-const $ = id => document.getElementById(id);
 const samples = [];
-const cards = new Map();
 let arrived = 0;
-
-const takes = upstream => upstream.state === "healthy";
-const hueOf = upstream => ({ healthy: "pass", breaker_open: "deny", draining: "drain" })[upstream.state] ?? "fail";
-const plain = name => name.replaceAll("_", " ");
 
 // Returns a latency in milliseconds. Assumes that those in one bucket are spread evenly, as Prometheus does.
 function quantile(limits, counts, share) {
@@ -32,60 +26,20 @@ function take(sample) {
   }
   sample.allowed = (sample.requests.allowed - last.requests.allowed) / seconds;
   sample.denied = (sample.requests.denied - last.requests.denied) / seconds;
-  sample.failed = sample.upstreams.reduce((sum, upstream) => sum + upstream.failed, 0);
-  measure(sample, sample.limits.concat(0).map((_, i) => sample.upstreams.reduce((sum, upstream) => sum + upstream.recent[i], 0)));
+  // The totals show what clients experience, after all retries.
+  sample.failed = total(sample.routes, route => route.failed);
+  measure(sample, sample.limits.concat(0).map((_, i) => total(sample.routes, route => route.recent[i])));
   samples.push(sample);
   while (sample.at - samples[0].at > SPAN + 2000) samples.shift();
   arrived = performance.now();
 }
 
-// Shows values in the elements that name them.
-function fill(root, values) {
-  for (const node of root.querySelectorAll("[data-f]")) {
-    const value = values[node.dataset.f];
-    node.textContent = typeof value === "string" ? value : show(value);
-  }
-  return root;
-}
-const copyOf = id => $(id).content.firstElementChild.cloneNode(true);
-
-// The gateway prints the address of the console with the token when it starts.
-let token = new URLSearchParams(location.hash.slice(1)).get("token");
-async function post(path) {
-  token ??= prompt("Token for commands:");
-  if (!token) return;
-  const response = await fetch(path, { method: "POST", headers: { authorization: `Bearer ${token}` } });
-  if (response.status === 401) token = null;
-}
-
-function cardOf({ id }) {
-  const card = copyOf("upstream");
-  card.dataset.id = id;
-  // The names of the buttons are the commands.
-  for (const button of card.querySelectorAll("button")) button.onclick = () => post(`upstreams/${encodeURIComponent(id)}/${button.textContent}`);
-  cards.set(id, card);
-  $("upstreams").append(card);
-  return card;
-}
-
-function update(upstream) {
-  const card = cards.get(upstream.id) ?? cardOf(upstream), { state, breaker, running, address, cluster } = upstream;
-  if (card.dataset.state && card.dataset.state !== state) note(upstream);
-  card.dataset.state = state; card.dataset.breaker = breaker;
-  card.querySelector("[data-f=kill]").hidden = running === undefined;
-  fill(card, {
-    ...upstream, state: plain(state), breaker: `breaker ${plain(breaker)}`, in_flight: `${upstream.in_flight}`,
-    address: cluster === "default" ? address : `${address} · ${cluster}`,
-    drain: state === "draining" ? "undrain" : "drain", kill: running ? "kill" : "revive",
-  });
-}
-
-function note(upstream) {
-  const line = document.createElement("span"), name = document.createElement("b");
-  name.textContent = upstream.id; name.className = hueOf(upstream);
-  line.append(new Date().toLocaleTimeString("en-GB") + "  ", name, " " + plain(upstream.state));
-  $("log").prepend(line);
-  while ($("log").children.length > 8) $("log").lastChild.remove();
+function about({ version, at, reloaded_at, reload_failed }) {
+  const minutes = Math.floor(at / 60_000), hours = Math.floor(minutes / 60);
+  const uptime = hours >= 48 ? `${Math.floor(hours / 24)} days` : hours ? `${hours} h ${minutes % 60} min` : `${minutes} min`;
+  const reload = reload_failed ? "the last reload failed, see the log" : reloaded_at ? `reloaded ${moment(reloaded_at)}` : "not reloaded";
+  $("about").textContent = `version ${version} · up ${uptime} · ${reload}`;
+  $("about").className = reload_failed ? "error" : "";
 }
 
 function render() {
@@ -97,8 +51,12 @@ function render() {
   $("mark").style.stroke = upstreams.every(takes) ? "" : upstreams.some(takes) ? "var(--deny)" : "var(--fail)";
   $("traffic").hidden = !traffic;
   for (const button of $("traffic").querySelectorAll("button")) button.setAttribute("aria-pressed", button.textContent === traffic);
-  $("routes").replaceChildren(...routes.map(route => fill(copyOf("route"), { ...route, in_flight: `${route.in_flight}` })));
-  upstreams.forEach(update);
+  $("routes").replaceChildren(...routes.map(route => fill(copyOf("route"), {
+    ...route, in_flight: `${route.in_flight}`, breaker: (route.breaker ?? "closed") === "closed" ? "" : `breaker ${plain(route.breaker)}`,
+  })));
+  sample.ends = showUpstreams(upstreams);
+  showReasons(sample);
+  about(sample);
 }
 
 let before = 0;
@@ -114,13 +72,7 @@ function frame(time) {
     { of: s => s.allowed, color: tint.pass, depth: 0.32 }, { of: s => s.denied, color: tint.deny, depth: 0.22 },
     { of: s => s.failed, color: tint.fail },
   ]);
-  sample.upstreams.forEach((upstream, i) => {
-    const [latency, states] = cards.get(upstream.id).querySelectorAll("canvas");
-    chart(latency, now, samples, [
-      { of: s => s.upstreams[i]?.p99, color: sheer(tint.slow, 0.55) }, { of: s => s.upstreams[i]?.p50, color: tint.slow, depth: 0.25 },
-    ], { labels: false, least: 1, unit: " ms" });
-    strip(states, now, samples, s => sheer(tint[hueOf(s.upstreams[i])], takes(s.upstreams[i]) ? 0.45 : 0.9));
-  });
+  if (sample.upstreams.length < MANY) sample.upstreams.forEach(({ id }) => drawHistory(id, now, samples));
 }
 
 $("theme").onclick = () => {
@@ -129,10 +81,11 @@ $("theme").onclick = () => {
   readTint();
 };
 matchMedia("(prefers-color-scheme: dark)").addEventListener("change", readTint);
-for (const button of $("traffic").querySelectorAll("button")) button.onclick = () => post(`traffic/${button.textContent}`);
+for (const button of $("traffic").querySelectorAll("button")) button.onclick = () => ask("POST", `traffic/${button.textContent}`);
 
 function live(on) { $("live").dataset.on = on; $("live").textContent = on ? "live" : "connection lost, reconnecting"; }
-// `?theme=dark` selects a theme. `?samples=8` stops after 8 samples, for pictures and tests, because a
+// `?theme=dark` selects a theme, and `?why=ID` explains a request.
+// `?samples=8` stops after 8 samples, for pictures and tests, because a
 // headless browser waits until the page has no open requests.
 const asked = new URLSearchParams(location.search);
 let wanted = Number(asked.get("samples"));
@@ -145,5 +98,6 @@ source.addEventListener("sample", event => {
 source.onerror = () => live(false);
 
 if (asked.has("theme")) document.documentElement.dataset.theme = asked.get("theme");
+if (asked.has("why")) explain(asked.get("why"));
 readTint();
 requestAnimationFrame(frame);

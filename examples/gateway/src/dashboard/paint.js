@@ -62,7 +62,7 @@ function chart(canvas, now, samples, series, { labels = true, least = 10, unit =
   const x = at => right - (now - at) / SPAN * (right - left), y = v => floor - Math.min(v / high, 1.05) * (floor - head);
   pen.font = "11px Inter, system-ui, sans-serif"; pen.lineWidth = 1;
   if (labels) {
-    pen.strokeStyle = tint.edge; pen.fillStyle = tint.faint; pen.textAlign = "right"; pen.textBaseline = "middle";
+    pen.strokeStyle = tint.edge; pen.fillStyle = tint.soft; pen.textAlign = "right"; pen.textBaseline = "middle";
     for (let v = 0, s = step(high); v <= high; v += s) {
       const at = Math.round(y(v)) + 0.5;
       pen.beginPath(); pen.moveTo(left, at); pen.lineTo(right, at); pen.stroke();
@@ -73,7 +73,7 @@ function chart(canvas, now, samples, series, { labels = true, least = 10, unit =
       pen.textAlign = side; pen.fillText(text, x(now - ago), height - 3);
     }
   } else if (samples.some(s => series.some(l => l.of(s) != null))) {
-    pen.fillStyle = tint.faint; pen.textAlign = "left"; pen.textBaseline = "top";
+    pen.fillStyle = tint.soft; pen.textAlign = "left"; pen.textBaseline = "top";
     pen.fillText(show(highest) + unit, left, 0);
   }
   pen.save(); pen.beginPath(); pen.rect(left, 0, right - left, floor + 1); pen.clip();

@@ -58,7 +58,7 @@ async fn a_browser_shows_live_figures_of_every_upstream() {
             let figure = figure(card, field);
             assert!(figure.parse::<f64>().is_ok(), "{id} shows {field} as {figure:?}");
         }
-        assert!(card.contains("breaker closed"), "{card}");
+        assert!(card.contains("GET /healthz → 200"), "{card}");
     }
     let total = dom.split("id=\"since\">").nth(1).and_then(|rest| rest.split(' ').next());
     let total: u64 = total.unwrap().replace(',', "").parse().unwrap();

@@ -1,0 +1,46 @@
+// Helpers that all parts of the page use.
+const $ = id => document.getElementById(id);
+const copyOf = id => $(id).content.firstElementChild.cloneNode(true);
+const element = (tag, textContent, className = "") => Object.assign(document.createElement(tag), { textContent, className });
+const plain = name => name.replaceAll(/[_-]/g, " ");
+const total = (list, of) => list.reduce((sum, item) => sum + of(item), 0);
+const takes = upstream => upstream.state === "healthy";
+const hueOf = upstream => ({ healthy: "pass", degraded: "deny", draining: "drain" })[upstream.state] ?? "fail";
+
+// Returns the time of day, with the date unless it is today.
+function moment(seconds) {
+  const date = new Date(seconds * 1000);
+  return date.toDateString() === new Date().toDateString() ? date.toLocaleTimeString("en-GB") : date.toLocaleString("en-GB");
+}
+
+// Shows values in the elements that name them.
+function fill(root, values) {
+  for (const node of root.querySelectorAll("[data-f]")) {
+    const value = values[node.dataset.f];
+    node.textContent = typeof value === "string" ? value : show(value);
+  }
+  return root;
+}
+
+function tell(title, ...content) {
+  $("title").textContent = title;
+  $("answer").replaceChildren(...content);
+  $("dialog").showModal();
+}
+
+// The gateway prints the address of the console with the token when it starts.
+let token = new URLSearchParams(location.hash.slice(1)).get("token");
+
+// Sends a request with the token. Returns its result, or shows why it failed.
+async function ask(method, path) {
+  token ||= prompt("Token of the console:");
+  if (!token) return;
+  try {
+    const response = await fetch(path, { method, headers: { authorization: `Bearer ${token}` } }), result = await response.json();
+    if (response.ok) return result;
+    if (response.status === 401) token = null;
+    tell(result.title, element("p", token ? result.detail : "The token is wrong. Try again to enter another one."));
+  } catch (error) {
+    tell("No answer", element("p", error.message));
+  }
+}
