@@ -10,6 +10,9 @@ pub mod protect_an_endpoint {}
 #[doc = include_str!("guide/service.md")]
 pub mod call_an_unreliable_service {}
 #[doc = include_str!("rustdoc-links.txt")]
+#[doc = include_str!("guide/payments.md")]
+pub mod make_a_payment_safe_to_retry {}
+#[doc = include_str!("rustdoc-links.txt")]
 #[doc = include_str!("guide/database.md")]
 pub mod cache_a_database {}
 #[doc = include_str!("rustdoc-links.txt")]

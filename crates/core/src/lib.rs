@@ -1,7 +1,7 @@
 //! The types that all voussoir crates share: time, durations as text, outcomes of calls, and
 //! configuration errors.
 //!
-//! You rarely need this crate itself. The umbrella re-exports everything here as `voussoir::time`,
+//! You rarely need this crate itself. The umbrella re-exports its parts as `voussoir::time`,
 //! `voussoir::duration`, and `voussoir::Outcome`, and each crate re-exports the types that it uses.
 //!
 //! ```
@@ -26,6 +26,7 @@
 //! | [`Nanos`] | a point in time in one `u64` |
 //! | [`duration`] | reads and writes durations such as `"1m30s"`, also for serde |
 //! | [`Outcome`] | tells a breaker, bulkhead, or load balancer how a call ended |
+//! | [`IdempotencyStore`] | keeps the responses of an `IdempotencyLayer`, in memory or in Redis |
 //! | [`ConfigError`] | the error of every `build()` method, and of invalid text |
 //!
 //! # What it does not do
@@ -40,6 +41,7 @@ mod clock;
 mod config_error;
 pub mod duration;
 mod failure_window;
+mod idempotency;
 mod nanos;
 mod observer;
 mod outcome;
@@ -50,6 +52,7 @@ mod skipped_test;
 
 pub use clock::{Clock, manual::ManualClock};
 pub use config_error::ConfigError;
+pub use idempotency::{Claim, IdempotencyStore};
 pub use nanos::Nanos;
 pub use outcome::Outcome;
 

@@ -1,4 +1,4 @@
-//! The entry of a lock in Redis, which belongs to one process for a limited time.
+//! The entry of a lock or an idempotency key in Redis, which belongs to one process for a limited time.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -31,14 +31,22 @@ pub(crate) struct Lease {
     redis: Redis,
     key: String,
     /// No other lease has the same.
-    token: String,
+    pub(crate) token: String,
     ttl: Duration,
     /// The entry does not expire before this time.
     until: Instant,
-    is_released: bool,
+    /// Whether the entry is known not to hold the token.
+    pub(crate) is_released: bool,
 }
 
 impl Lease {
+    /// Creates a lease before its entry is written, so that the entry is also removed if the reply never arrives.
+    pub(crate) fn new(redis: &Redis, key: String, ttl: Duration) -> Self {
+        let token = format!("held by {:016x}", Random::from_entropy().next_u64());
+        let until = Instant::now() + ttl;
+        Self { redis: redis.clone(), key, token, ttl, until, is_released: false }
+    }
+
     /// Returns the lease and its fence, or `None` if the lock is not free.
     pub(crate) async fn acquire(
         redis: &Redis,
@@ -49,10 +57,7 @@ impl Lease {
         // The braces place both entries on the same node of a cluster, which ignores empty braces.
         let key = format!("lock:{{:{key}}}");
         let keys = [key.clone(), format!("{key}:fence")];
-        let token = format!("held by {:016x}", Random::from_entropy().next_u64());
-        let until = Instant::now() + ttl;
-        // Created before the call, so that the entry is also removed if the reply never arrives.
-        let mut lease = Self { redis: redis.clone(), key, token, ttl, until, is_released: false };
+        let mut lease = Self::new(redis, key, ttl);
         let fence = redis.run(&SCRIPT, &keys, (&lease.token, ttl.as_millis() as u64)).await;
         lease.is_released = matches!(fence, Ok(0) | Err(RedisError::Open(_)));
         fence.map(|fence| (fence > 0).then_some((lease, fence)))

@@ -32,6 +32,7 @@
 //! |---|---|
 //! | one limit for all servers | [`SharedLimiter`] |
 //! | work that only one process does at a time | [`SharedLock`] |
+//! | a `POST` that runs once, whichever server gets its repeats | [`SharedIdempotencyTable`] |
 //! | Snowflake ids without configured worker numbers | [`LeasedSnowflake`] |
 //!
 //! # Limits
@@ -76,6 +77,7 @@
 mod connection;
 mod denials;
 mod error;
+mod idempotency;
 mod lease;
 mod limiter;
 mod lock;
@@ -86,6 +88,7 @@ mod workers;
 
 pub use connection::Redis;
 pub use error::{RedisError, WorkerError};
+pub use idempotency::SharedIdempotencyTable;
 pub use limiter::{SharedLimiter, WhenDown, builder::SharedLimiterBuilder};
 pub use lock::SharedLock;
 pub use snowflake::LeasedSnowflake;

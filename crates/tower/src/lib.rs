@@ -1,5 +1,5 @@
 //! Layers that protect HTTP and gRPC services and their clients: rate limits, bulkheads, timeouts,
-//! response caching, circuit breakers, retries, hedging, and load balancing.
+//! response caching, idempotency keys, circuit breakers, retries, hedging, and load balancing.
 //!
 //! ```
 //! use std::time::Duration;
@@ -40,6 +40,7 @@
 //! | clients that send too many requests | [`RateLimitLayer`] | status 429 |
 //! | more requests at the same time than it can handle | [`BulkheadLayer`] | status 503 |
 //! | requests that take too long | [`TimeoutLayer`] | status 504 |
+//! | a `POST` that arrives twice | [`IdempotencyLayer`] | the first response |
 //! | repeating the same work | `CacheLayer` (feature `cache`) | |
 //!
 //! | To call a service that | Use |
@@ -63,6 +64,7 @@
 //!
 //! * on a server: tracing → CORS → rate limit → bulkhead → timeout → handler
 //! * on a server with a cache: tracing → CORS → rate limit → timeout → cache → bulkhead → handler
+//! * on a server with idempotency keys: … → authentication → rate limit → timeout → idempotency → bulkhead → handler
 //! * in a client: [`PolicyLayer`] → [`Balanced`] → client
 //!
 //! Browsers send no API keys when they ask for permission (`OPTIONS`), and cannot read refusals without CORS
@@ -102,6 +104,7 @@ mod client;
 mod error;
 mod grpc;
 mod headers;
+mod idempotency;
 mod policy;
 mod progress;
 mod rate_limit;
@@ -117,6 +120,8 @@ mod service;
 mod timeout;
 mod tracked_body;
 
+pub use voussoir_core::{Claim, IdempotencyStore};
+
 pub use self::balanced::Balanced;
 pub use self::bulkhead::BulkheadLayer;
 #[cfg(feature = "cache")]
@@ -125,6 +130,7 @@ pub use self::classify::{Classify, DefaultClassifier};
 pub use self::client::{ClientSource, network::Network, trust::TrustedProxies};
 pub use self::error::{FailureCause, RequestError};
 pub use self::headers::HeaderStyle;
+pub use self::idempotency::{IdempotencyLayer, body::BufferedBody, table::IdempotencyTable};
 pub use self::policy::PolicyLayer;
 pub use self::rate_limit::RateLimitLayer;
 pub use self::refusal::{Refusal, RefusalReason};

@@ -62,7 +62,8 @@ use crate::tracked_body::TrackedBody;
 ///
 /// | Request | Repeated after |
 /// |---|---|
-/// | `GET`, `HEAD`, `OPTIONS`, `TRACE`, `PUT`, `DELETE`, or any with the header `Idempotency-Key` | every failure, and hedged |
+/// | `GET`, `HEAD`, `OPTIONS`, `TRACE`, `PUT`, `DELETE` | every failure, and hedged |
+/// | any with the header [`Idempotency-Key`](crate::IdempotencyLayer) | every failure, with the same key, but never hedged |
 /// | others, such as `POST` | refused connections, and responses by which the server refused the request: 429, and `RESOURCE_EXHAUSTED` of gRPC |
 ///
 /// To change this rule, use [`idempotent`](Self::idempotent). The layer ignores

@@ -15,7 +15,7 @@ use crate::client::{self, ClientSource, network::Network};
 use crate::grpc;
 use crate::headers::{HeaderStyle, has_limit};
 use crate::refusal::{Refusal, RefusalReason};
-use crate::request_fn::{RequestFn, RequestText};
+use crate::request_fn::{KeyFn, RequestFn, RequestText};
 use crate::response_future::ResponseFuture;
 use crate::rules::{Rules, request::RuleRequest};
 use crate::service::Layered;
@@ -76,8 +76,6 @@ enum Limits {
     Key(Arc<dyn RateLimit>, Arc<KeyFn>),
     Rules(Rules),
 }
-
-type KeyFn = dyn Fn(&Parts) -> Option<Cow<'_, str>> + Send + Sync;
 
 /// The decision on a request and its plan, or `None` if no limit applies.
 type Decided = Option<(Decision, Plan)>;

@@ -43,7 +43,7 @@ pub struct Refusal {
 pub enum RefusalReason {
     /// The client sent too many requests: status 429, or `RESOURCE_EXHAUSTED` for gRPC.
     RateLimited,
-    /// The request lacks the key of its limit: status 401, or `UNAUTHENTICATED`.
+    /// The request lacks the key that names its client: status 401, or `UNAUTHENTICATED`.
     KeyMissing,
     /// The server did not pass the address of the client to the rate limit: status 500, or `INTERNAL`.
     AddressMissing,
@@ -51,6 +51,16 @@ pub enum RefusalReason {
     Overloaded,
     /// There was no response in time: status 504, or `DEADLINE_EXCEEDED`.
     TimedOut,
+    /// The `Idempotency-Key` is invalid, or required and missing: status 400.
+    IdempotencyKeyInvalid,
+    /// The client has used the `Idempotency-Key` for another request: status 422.
+    IdempotencyKeyReused,
+    /// The request has run before, and its response could not be kept: status 409.
+    AlreadyDone,
+    /// The body of the request is too large: status 413.
+    BodyTooLarge,
+    /// The body of the request broke off: status 400.
+    BodyIncomplete,
 }
 
 impl RefusalReason {
@@ -62,6 +72,12 @@ impl RefusalReason {
             Self::AddressMissing => (StatusCode::INTERNAL_SERVER_ERROR, code::INTERNAL),
             Self::Overloaded => (StatusCode::SERVICE_UNAVAILABLE, code::UNAVAILABLE),
             Self::TimedOut => (StatusCode::GATEWAY_TIMEOUT, code::DEADLINE_EXCEEDED),
+            Self::IdempotencyKeyInvalid | Self::BodyIncomplete => {
+                (StatusCode::BAD_REQUEST, code::INTERNAL)
+            }
+            Self::IdempotencyKeyReused => (StatusCode::UNPROCESSABLE_ENTITY, code::INTERNAL),
+            Self::AlreadyDone => (StatusCode::CONFLICT, code::INTERNAL),
+            Self::BodyTooLarge => (StatusCode::PAYLOAD_TOO_LARGE, code::INTERNAL),
         }
     }
 }
@@ -125,6 +141,13 @@ impl fmt::Display for Refusal {
             RefusalReason::AddressMissing => "client address missing",
             RefusalReason::Overloaded => "overloaded",
             RefusalReason::TimedOut => "timed out",
+            RefusalReason::IdempotencyKeyInvalid => {
+                "expected one Idempotency-Key of 1 to 255 ASCII characters"
+            }
+            RefusalReason::IdempotencyKeyReused => "Idempotency-Key was used for another request",
+            RefusalReason::AlreadyDone => "already done, but the response was not kept",
+            RefusalReason::BodyTooLarge => "body too large",
+            RefusalReason::BodyIncomplete => "body incomplete",
         };
         write!(f, "{reason}{}", RetryHint(self.retry_after))
     }

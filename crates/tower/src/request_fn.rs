@@ -1,3 +1,4 @@
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use http::request::Parts;
@@ -7,3 +8,6 @@ pub(crate) type RequestFn<T> = Arc<dyn Fn(&Parts) -> T + Send + Sync>;
 
 /// A function that finds a text in the head of a request.
 pub(crate) type RequestText = Arc<dyn Fn(&Parts) -> Option<&str> + Send + Sync>;
+
+/// A function that finds or computes the name of a request's client.
+pub(crate) type KeyFn = dyn Fn(&Parts) -> Option<Cow<'_, str>> + Send + Sync;

@@ -3,6 +3,7 @@
 mod busy;
 mod cluster;
 mod faults;
+mod idempotency;
 mod limits;
 mod lock;
 mod newcomer;

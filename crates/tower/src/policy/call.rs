@@ -177,7 +177,8 @@ impl<S, A, B> Caller<Failure<B>> for PolicyCall<S, A> {
     }
 
     fn can_hedge(&self) -> bool {
-        self.body.can_hedge()
+        // A hedge with the same key would wait for the first attempt, or win with status 409.
+        !self.parts.headers.contains_key("idempotency-key") && self.body.can_hedge()
     }
 
     fn release_connection(&self, failure: Failure<B>) -> Failure<B> {

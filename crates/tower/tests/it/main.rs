@@ -10,6 +10,7 @@ mod combinations;
 mod from_governor;
 mod grpc;
 mod headers;
+mod idempotency;
 mod memory;
 mod paths;
 mod rate_limit;

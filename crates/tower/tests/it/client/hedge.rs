@@ -46,6 +46,15 @@ async fn a_post_is_never_hedged() {
 }
 
 #[tokio::test]
+async fn a_post_with_an_idempotency_key_is_never_hedged() {
+    let server = TestServer::start([Reply::Slow(Duration::from_millis(100))]).await;
+    let mut request = request(Method::POST, &server.url(), "pay");
+    request.headers_mut().insert("idempotency-key", 7.into());
+    assert_eq!(layer().layer(hyper()).oneshot(request).await.unwrap().status(), 200);
+    assert_eq!(server.count(), 1);
+}
+
+#[tokio::test]
 async fn the_other_attempt_counts_if_one_fails() {
     let slow = Reply::Slow(Duration::from_millis(100));
     for (name, client) in clients() {

@@ -1,0 +1,240 @@
+//! Requests with an `Idempotency-Key`, and the table of one process.
+
+use std::convert::Infallible;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::extract::{Path, State};
+use axum::response::AppendHeaders;
+use axum::{Router, routing::any};
+use bytes::Bytes;
+use futures_util::future::join_all;
+use futures_util::{StreamExt, stream};
+use http::{HeaderMap, Method, Request, Response, StatusCode};
+use http_body_util::{BodyExt, Full};
+use hyper_util::{rt::TokioIo, service::TowerToHyperService};
+use tokio::time::{sleep, timeout};
+use tower::{Layer, ServiceExt, service_fn};
+use tower_http::catch_panic::CatchPanicLayer;
+use voussoir_breaker::{Policy, Retry};
+use voussoir_core::ManualClock;
+use voussoir_tower::{IdempotencyLayer, IdempotencyTable, PolicyLayer, TimeoutLayer};
+
+use crate::support::{drop_after, header};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+fn layer_with(table: IdempotencyTable) -> IdempotencyLayer {
+    IdempotencyLayer::by_key(table, |it| Some(it.headers.get("client")?.to_str().ok()?.into()))
+}
+
+fn layer() -> IdempotencyLayer {
+    layer_with(IdempotencyTable::new(1 << 30, 1 << 30))
+}
+
+/// `/200` takes a second, and answers with that status, the number of its run, and the body of the request.
+fn app(layer: IdempotencyLayer) -> Router {
+    let count = async |State(runs): State<Arc<AtomicU32>>, Path(status), body: String| {
+        let run = runs.fetch_add(1, SeqCst) + 1;
+        sleep(SECOND).await;
+        let headers = AppendHeaders([("set-cookie", "a"), ("empty", ""), ("set-cookie", "ä: b")]);
+        (StatusCode::from_u16(status).unwrap(), headers, format!("run {run}{body}"))
+    };
+    Router::new()
+        .route("/{status}", any(count))
+        .route("/stream", any(async || endless()))
+        .route("/key", any(async |all: HeaderMap| header(&all, "idempotency-key").to_owned()))
+        .layer(layer)
+        .with_state(Arc::default())
+}
+
+fn endless() -> Body {
+    Body::from_stream(stream::iter([io::Result::Ok("first")]).chain(stream::pending()))
+}
+
+fn post(path: &str, key: &str, body: impl Into<Body>) -> Request<Body> {
+    let request = Request::post(path).header("client", "ada").header("idempotency-key", key);
+    request.body(body.into()).unwrap()
+}
+
+fn from(client: &str, key: &str) -> Request<Body> {
+    let mut request = post("/200", key, "");
+    request.headers_mut().insert("client", client.parse().unwrap());
+    request
+}
+
+fn without(name: &str) -> Request<Body> {
+    let mut request = post("/200", "k", "");
+    request.headers_mut().remove(name);
+    request
+}
+
+/// Returns the status and the body.
+async fn send(app: &Router, request: Request<Body>) -> String {
+    let response = timeout(100 * SECOND, app.clone().oneshot(request)).await.unwrap().unwrap();
+    let (status, body) = (response.status(), response.collect().await.unwrap().to_bytes());
+    format!("{} {}", status.as_str(), String::from_utf8_lossy(&body)).trim().to_owned()
+}
+
+#[tokio::test(start_paused = true)]
+async fn repeats_wait_and_get_the_same_response() {
+    let app = app(layer());
+    let responses =
+        join_all((0..20).map(|_| app.clone().oneshot(post("/201", "k", "\n\nx")))).await;
+    let first = responses[0].as_ref().unwrap().headers().clone();
+    for (index, Ok(mut response)) in responses.into_iter().enumerate() {
+        assert_eq!(response.headers_mut().remove("idempotent-replayed").is_some(), index > 0);
+        assert_eq!((response.status(), response.headers()), (StatusCode::CREATED, &first));
+        assert_eq!(response.collect().await.unwrap().to_bytes(), "run 1\n\nx");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_final_responses_are_kept() {
+    let kept = [200, 202, 303, 400, 402, 404, 422, 499].map(|status| (status, 1));
+    let others = [401, 403, 408, 409, 425, 429, 500, 503].map(|status| (status, 2));
+    for (status, run) in [kept, others].concat() {
+        let (app, path) = (app(layer()), format!("/{status}"));
+        let answers = join_all([0, 1].map(|_| send(&app, post(&path, "k", "")))).await;
+        assert_eq!(answers[1], format!("{status} run {run}"));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn another_request_with_the_same_key_is_refused() {
+    let (app, mut patch) = (app(layer()), post("/200", "k", ""));
+    *patch.method_mut() = Method::PATCH;
+    assert_eq!(send(&app, post("/200", "k", "")).await, "200 run 1");
+    for other in [patch, post("/201", "k", ""), post("/200?a", "k", ""), post("/200", "k", "a")] {
+        assert_eq!(send(&app, other).await, "422");
+    }
+    if cfg!(feature = "axum") {
+        let nested = Router::new().nest("/refunds", app.clone());
+        assert_eq!(send(&nested, post("/refunds/200", "k", "")).await, "422");
+    }
+    assert_eq!(send(&app, post("http://other.example/200", "k", "")).await, "200 run 1");
+}
+
+#[tokio::test(start_paused = true)]
+async fn keys_belong_to_a_client() {
+    let app = app(layer());
+    for (client, key, run) in [("a", "bc", 1), ("b", "bc", 2), ("ab", "c", 3), ("a", "bc", 1)] {
+        assert_eq!(send(&app, from(client, key)).await, format!("200 run {run}"));
+    }
+    assert_eq!(send(&app, without("client")).await, "401");
+}
+
+#[tokio::test(start_paused = true)]
+async fn keys_are_checked_and_lose_their_quotes() {
+    let (app, mut two) = (app(layer()), from("ada", "a"));
+    two.headers_mut().append("idempotency-key", 7.into());
+    assert_eq!(send(&app, two).await, "400");
+    for key in ["", "\"\"", "\"", "\"open", "ä", &"k".repeat(256)] {
+        assert_eq!(send(&app, from("ada", key)).await, "400", "{key}");
+    }
+    for key in ["k", "\"k\""] {
+        assert_eq!(send(&app, from("ada", key)).await, "200 run 1");
+    }
+    assert_eq!(send(&app, post("/key", "\"a b\"", "")).await, "200 a b");
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_changes_need_a_required_key() {
+    let (optional, required) = (app(layer()), app(layer().required()));
+    for answer in ["200 run 1", "200 run 2"] {
+        assert_eq!(send(&optional, without("idempotency-key")).await, answer);
+        assert_eq!(send(&required, without("idempotency-key")).await, "400");
+        assert_eq!(send(&required, crate::support::get("/200")).await, answer);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_runs_once_whenever_its_client_leaves() {
+    for polls in 0..4 {
+        let app = app(layer());
+        drop_after(polls, timeout(SECOND / 2, send(&app, from("ada", "k")))).await;
+        assert_eq!(send(&app, from("ada", "k")).await, "200 run 1");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_panic_reaches_the_server_and_frees_the_key() {
+    let app = app(layer()).layer(CatchPanicLayer::new());
+    assert_eq!(send(&app, post("/0", "k", "")).await, "500 Service panicked");
+    assert_eq!(send(&app, post("/200", "k", "")).await, "200 run 2");
+}
+
+#[tokio::test(start_paused = true)]
+async fn streams_and_large_responses_are_sent_once() {
+    let (app, large) = (app(layer().max_response(1000)), "x".repeat(950));
+    assert_eq!(send(&app, post("/200", "k", large.clone())).await, format!("200 run 1{large}"));
+    assert_eq!(send(&app, post("/200", "k", large)).await, "409");
+
+    let mut stream = app.clone().oneshot(post("/stream", "s", "")).await.unwrap();
+    assert_eq!(stream.frame().await.unwrap().unwrap().into_data().unwrap(), "first");
+    assert_eq!(send(&app, post("/stream", "s", "")).await, "409");
+}
+
+#[tokio::test(start_paused = true)]
+async fn large_broken_and_stalled_uploads_do_not_use_the_key() {
+    let app = app(layer().max_request(5));
+    let flood = Body::from_stream(stream::repeat(Ok::<_, Infallible>("x")));
+    let broken = Body::from_stream(stream::iter([Ok("x"), Err("reset")]));
+    for (body, status) in [("123456".into(), "413"), (flood, "413"), (broken, "400")] {
+        assert_eq!(send(&app, post("/200", "k", body)).await, status);
+    }
+    tokio::spawn(app.clone().oneshot(post("/200", "k", endless())));
+    sleep(SECOND).await;
+    assert_eq!(send(&app, post("/200", "k", "first")).await, "200 run 1first");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_full_table_refuses_new_keys_and_keeps_the_others_for_a_day() {
+    let clock = ManualClock::new();
+    let app = app(layer_with(IdempotencyTable::new(3700, 2500).clock(&clock)).max_response(200));
+    for first in ["200 run 1", "200 run 6"] {
+        for (client, room) in [("ada", 3), ("bob", 2), ("eve", 0)] {
+            let keys = ["1", "2", "3", "4"];
+            let answers = join_all(keys.map(|key| send(&app, from(client, key)))).await;
+            assert_eq!(answers.iter().position(|it| it == "503"), Some(room), "{client}");
+        }
+        clock.advance(86_399 * SECOND);
+        assert_eq!(send(&app, from("ada", "1")).await, first);
+        clock.advance(SECOND);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_policy_repeats_a_post_until_it_gets_the_response_of_the_first_attempt() {
+    let server = app(layer()).layer(TimeoutLayer::new(SECOND / 2));
+    let policy = Policy::builder().retry(Retry::new(SECOND / 100)).build().unwrap();
+    let client = PolicyLayer::new(policy).layer(server);
+    let response = client.oneshot(post("/200", "k", "!")).await.unwrap();
+    assert_eq!(response.headers()["idempotent-replayed"], "true");
+    assert_eq!(response.collect().await.unwrap().to_bytes(), "run 1!");
+}
+
+#[tokio::test]
+async fn it_works_in_a_server_of_hyper() {
+    let echo = layer().layer(service_fn(async |request: Request<_>| {
+        Ok::<_, Infallible>(Response::new(request.into_body()))
+    }));
+    let (near, far) = tokio::io::duplex(1024);
+    let server = hyper::server::conn::http1::Builder::new()
+        .serve_connection(TokioIo::new(far), TowerToHyperService::new(echo));
+    tokio::spawn(server);
+    let handshake = hyper::client::conn::http1::handshake(TokioIo::new(near));
+    let (mut client, connection) = handshake.await.unwrap();
+    tokio::spawn(connection);
+    let body: Bytes = (0..=255).cycle().take(10_000).collect();
+    for replayed in ["", "true"] {
+        client.ready().await.unwrap();
+        let request = post("/", "k", "").map(|_| Full::new(body.clone()));
+        let response = client.send_request(request).await.unwrap();
+        assert_eq!(header(response.headers(), "idempotent-replayed"), replayed);
+        assert_eq!(response.collect().await.unwrap().to_bytes(), body);
+    }
+}

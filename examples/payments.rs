@@ -1,0 +1,60 @@
+//! A payment endpoint that is safe to retry, also if its process dies. It needs a Redis server.
+//! Run it with `cargo run --features axum,redis --example payments`.
+
+use std::{env, error::Error, time::Duration};
+
+use axum::http::{HeaderMap, StatusCode};
+use axum::{Router, extract::State, routing::post};
+use redis::aio::ConnectionManager;
+use voussoir::redis::{Redis, SharedIdempotencyTable};
+use voussoir::tower::IdempotencyLayer;
+
+/// Stands for a transaction of your database. It commits the payment together with its key.
+const PAY: &str = "
+    local earlier = redis.call('HGET', KEYS[1], ARGV[1])
+    if earlier then return earlier end
+    local number = redis.call('RPUSH', KEYS[2], ARGV[2])
+    redis.call('HSET', KEYS[1], ARGV[1], number)
+    return number";
+
+#[tokio::main]
+pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
+    let url = env::var("REDIS_URL").unwrap_or("redis://127.0.0.1".into());
+    let database = redis::Client::open(&*url)?.get_connection_manager().await?;
+
+    // All processes share the responses. If one dies, its keys are free after 3 seconds.
+    let responses = SharedIdempotencyTable::new(&Redis::connect(&url).await?, "payments", 10_000)
+        .with_lease(Duration::from_secs(3))?;
+    let once = IdempotencyLayer::by_key(responses, |it| Some(account(&it.headers)?.into()));
+    let app = Router::new().route("/payments", post(pay)).layer(once.required());
+
+    let address = env::var("LISTEN").unwrap_or("127.0.0.1:3000".into());
+    let listener = tokio::net::TcpListener::bind(address).await?;
+    println!("ready on http://{}", listener.local_addr()?);
+    Ok(axum::serve(listener, app.with_state(database)).await?)
+}
+
+/// Stands for your authentication.
+fn account(headers: &HeaderMap) -> Option<&'static str> {
+    (headers.get("x-api-key")? == "secret").then_some("ada")
+}
+
+async fn pay(
+    State(mut database): State<ConnectionManager>,
+    headers: HeaderMap,
+    cents: String,
+) -> Result<String, StatusCode> {
+    let account = account(&headers).ok_or(StatusCode::UNAUTHORIZED)?;
+    let cents: u32 = cents.parse().or(Err(StatusCode::BAD_REQUEST))?;
+    let number: u64 = redis::Script::new(PAY)
+        .key(&[format!("keys:{account}"), format!("payments:{account}")])
+        .arg((headers["idempotency-key"].as_bytes(), cents))
+        .invoke_async(&mut database)
+        .await
+        .or(Err(StatusCode::SERVICE_UNAVAILABLE))?;
+
+    // If the process dies from here on, a repeat runs this function again, and finds the payment.
+    println!("sending a receipt for payment {number}");
+    tokio::time::sleep(Duration::from_millis(50)).await;
+    Ok(format!("payment {number}\n"))
+}

@@ -1,0 +1,111 @@
+//! The payment program of the guide, in two processes of which one is killed.
+#![cfg(unix)]
+
+use std::collections::HashMap;
+use std::env;
+use std::io::{BufRead, BufReader};
+use std::process::{Child, Command, Stdio};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use futures_util::future::join_all;
+use redis::Commands;
+
+#[path = "../examples/payments.rs"]
+mod program;
+
+#[test]
+#[ignore = "not a test: the process that another test starts"]
+fn serve() {
+    if env::var_os("LISTEN").is_some() {
+        program::main().unwrap();
+    }
+}
+
+/// Is killed with SIGKILL when it is dropped.
+struct Process(Child);
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        let _ = (self.0.kill(), self.0.wait());
+    }
+}
+
+/// Returns a process, its URL, and its output, which has one line for each run of the handler.
+fn start(redis: &str) -> (Process, String, impl Iterator<Item = String> + use<>) {
+    let mut command = Command::new(env::current_exe().unwrap());
+    command.args(["serve", "--ignored", "--nocapture"]).stdout(Stdio::piped());
+    command.env("REDIS_URL", redis).env("LISTEN", "127.0.0.1:0");
+    let mut process = Process(command.spawn().unwrap());
+    let mut lines = BufReader::new(process.0.stdout.take().unwrap()).lines().map(Result::unwrap);
+    let url = lines.find_map(|line| Some(format!("{}/payments", line.split_once("ready on ")?.1)));
+    (process, url.unwrap(), lines.filter(|line| line.contains("receipt")))
+}
+
+/// Pays as many cents as the key says. After a failure, tries the other process.
+async fn pay(client: &reqwest::Client, urls: &[String; 2], first: usize, key: usize) -> String {
+    for url in urls.iter().cycle().skip(first).take(100) {
+        let request = client.post(url).header("x-api-key", "secret").header("idempotency-key", key);
+        if let Ok(response) = request.body(key.to_string()).send().await
+            && response.status() == 200
+            && let Ok(text) = response.text().await
+        {
+            return text;
+        }
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    panic!("no process accepted key {key}");
+}
+
+#[tokio::test]
+async fn each_payment_happens_once_although_a_process_is_killed() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut server = Command::new("redis-server");
+    server.args(["--port", "0", "--unixsocket", "socket"]).current_dir(&folder);
+    let Ok(_server) = server.stdout(Stdio::null()).spawn().map(Process) else {
+        assert!(env::var_os("CI").is_none(), "redis-server is missing");
+        return voussoir_core::internal::report_skipped_test("redis-server is missing");
+    };
+    let (redis, began) = (format!("unix://{}/socket", folder.path().display()), Instant::now());
+    let mut database = redis::Client::open(&*redis).unwrap();
+    while database.get_connection().is_err() {
+        assert!(began.elapsed() < Duration::from_secs(20), "Redis did not start");
+        thread::sleep(Duration::from_millis(10));
+    }
+
+    let ((victim, first, mut runs), (survivor, second, other_runs)) =
+        (start(&redis), start(&redis));
+    // The worst moment: a payment is committed, and its response is not stored yet.
+    let killer = thread::spawn(move || {
+        runs.find(|line| line.rsplit(' ').next().unwrap().parse::<u32>().unwrap() >= 40);
+        drop(victim);
+    });
+    let urls = [first, second];
+    let connections = (0..20).map(async |connection| {
+        let client = reqwest::Client::builder().timeout(Duration::from_secs(30)).build().unwrap();
+        let mut answers = Vec::new();
+        for key in (connection..1000).step_by(20).map(|request| request / 10) {
+            // Key 80 makes sure that the victim runs a payment, even if it loses all other races.
+            let first = if key == 80 { 0 } else { connection % 2 };
+            answers.push((key, pay(&client, &urls, first, key).await));
+        }
+        answers
+    });
+    let answers = join_all(connections).await.concat();
+    assert!(killer.is_finished());
+    drop(survivor);
+
+    let payments: Vec<usize> = database.lrange("payments:ada", 0, -1).unwrap();
+    assert_eq!((answers.len(), payments.len()), (1000, 100));
+    let numbers: HashMap<_, _> = payments.into_iter().zip(1..).collect();
+    for (key, answer) in answers {
+        assert_eq!(answer, format!("payment {}\n", numbers[&key]));
+    }
+    assert!(other_runs.count() <= 100, "the layer let repeats run");
+}
+
+#[test]
+fn the_guide_shows_this_program() {
+    let (_, program) = include_str!("../examples/payments.rs").split_once("\n\n").unwrap();
+    assert!(include_str!("../src/guide/payments.md").contains(&program.replace("pub(crate) ", "")));
+}
