@@ -81,3 +81,18 @@ impl RateLimit for RateLimiter {
         self.reconfigure(plans)
     }
 }
+
+/// Lets a service choose its limiter at run time, for example in memory or in Redis.
+impl RateLimit for Box<dyn RateLimit> {
+    fn check(&self, key: &str, plan: Option<&str>, n: u32) -> Answer<(Decision, Plan)> {
+        (**self).check(key, plan, n)
+    }
+
+    fn refund(&self, key: &str, plan: Option<&str>, n: u32) -> Answer<()> {
+        (**self).refund(key, plan, n)
+    }
+
+    fn reconfigure(&self, plans: Vec<Plan>) -> Result<(), ConfigError> {
+        (**self).reconfigure(plans)
+    }
+}
