@@ -48,6 +48,8 @@ mod outcome;
 mod random;
 mod retry_hint;
 mod serde_as_text;
+#[cfg(feature = "tokio")]
+mod shared_timeout;
 mod skipped_test;
 
 pub use clock::{Clock, manual::ManualClock};
@@ -66,5 +68,7 @@ pub mod internal {
     pub use crate::outcome::{successes::RecentSuccesses, timeout::timeout};
     pub use crate::random::Random;
     pub use crate::retry_hint::RetryHint;
+    #[cfg(feature = "tokio")]
+    pub use crate::shared_timeout::{share_timeout, time_left};
     pub use crate::skipped_test::report_skipped_test;
 }

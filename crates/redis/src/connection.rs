@@ -8,7 +8,7 @@ use redis::aio::{ConnectionLike, ConnectionManagerConfig};
 use redis::{Client, Cmd, ErrorKind, FromRedisValue, ServerErrorKind, ToRedisArgs, Value};
 use sha1_smol::Sha1;
 use voussoir_breaker::{BreakerState, CircuitBreaker};
-use voussoir_core::internal::timeout;
+use voussoir_core::internal::{time_left, timeout};
 use voussoir_core::{Clock, Outcome};
 
 use crate::error::RedisError;
@@ -119,7 +119,8 @@ impl Redis {
         server.is_ok_and(|it| it.get("mode") == Some(&Value::BulkString(b"cluster".to_vec())))
     }
 
-    /// Sets how long a call may take, by default 50 ms. Calls for locks and ids may take at least 1 s.
+    /// Sets how long a call may take, by default 50 ms. Calls for locks and ids may take at least 1 s. The `Rules` of
+    /// one request share this time, so it must be enough for one round trip per rule.
     ///
     /// If this process is so busy that the timer fires late, the call gets a little more time, and does not count
     /// as a failure of Redis.
@@ -169,11 +170,14 @@ impl Redis {
         let permit = self.breaker.try_acquire().map_err(RedisError::Open)?;
         // Also before the call, because its caller may leave before it fails.
         self.replace_if_down();
-        let (outcome, reply) = match timeout(&Clock::system(), self.timeout, pin!(call)).await {
+        let time = time_left(self.timeout);
+        let (outcome, reply) = match timeout(&Clock::system(), time, pin!(call)).await {
             Ok(reply) => {
                 let outcome = if is_answer(&reply) { Outcome::Success } else { Outcome::Failure };
                 (outcome, reply.map_err(|it| RedisError::Failed(it.into())))
             }
+            // A call with only a part of its time says nothing about the server.
+            Err(_) if time < self.timeout => (Outcome::Ignored, Err(RedisError::TimedOut(time))),
             Err(outcome) => (outcome, Err(RedisError::TimedOut(self.timeout))),
         };
         permit.finish(outcome);

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
-use voussoir_core::ConfigError;
+use voussoir_core::{ConfigError, internal::share_timeout};
 use voussoir_ratelimit::{Answer, Decision, Plan, RateLimit};
 
 use self::request::RuleRequest;
@@ -57,7 +57,8 @@ struct Limiters {
 impl Rules {
     /// Creates the limits. `limiter` returns a new limiter for the [plan](Rule::plan) of a rule: a
     /// [`RateLimiter`](voussoir_ratelimit::RateLimiter), or a `SharedLimiter` to count in Redis. The rules of a
-    /// request ask Redis one after another, even if one of them remembers a denial.
+    /// request ask Redis one after another, even if one of them remembers a denial. They share one timeout of Redis,
+    /// after which each further rule waits for about a millisecond.
     ///
     /// # Errors
     ///
@@ -99,7 +100,7 @@ impl Rules {
     ) -> Result<Answer<Option<(Decision, Plan)>>, RefusalReason> {
         let current = self.0.current.load_full();
         let keys = current.set.keys(request)?;
-        Ok(Answer::Later(Box::pin(async move { current.check(&keys, cost).await })))
+        Ok(Answer::Later(Box::pin(share_timeout(async move { current.check(&keys, cost).await }))))
     }
 }
 

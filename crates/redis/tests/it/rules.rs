@@ -2,6 +2,7 @@
 
 use std::convert::Infallible;
 use std::sync::mpsc;
+use std::time::{Duration, Instant};
 
 use http::{Request, Response};
 use tower::{Layer, ServiceExt, service_fn};
@@ -89,4 +90,19 @@ async fn observers_see_one_decision_per_rule_and_request() {
             assert_eq!(outcomes.try_iter().collect::<Vec<_>>(), [expected; 2]);
         }
     }
+}
+
+#[tokio::test]
+async fn the_rules_of_a_request_share_one_timeout() {
+    let Some(server) = Server::start(&[]) else { return };
+    let (redis, timeout) = (connect(&server).await, Duration::from_secs(1));
+    let redis = redis.with_timeout(timeout);
+    let limiter = move |rule: &Rule| SharedLimiter::builder("api", rule.plan()).build(&redis);
+    let rules = Rules::new(set("9/h", "1/h"), limiter).unwrap();
+    assert_eq!(send(&rules, "ada").await.status(), 200);
+    server.signal("-STOP");
+    let start = Instant::now();
+    // Two checks and a refund.
+    assert_eq!(send(&rules, "ada").await.status(), 429);
+    assert!((timeout..2 * timeout).contains(&start.elapsed()), "{:?}", start.elapsed());
 }
