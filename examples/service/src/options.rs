@@ -7,6 +7,7 @@ use std::process::ExitCode;
 
 use clap::Parser;
 
+use crate::server::Signal;
 use crate::{Error, Running, server, start_log};
 
 /// Options of every system. All of them are optional.
@@ -67,7 +68,8 @@ impl Options {
     }
 }
 
-/// Runs a system as the program of this process, until it receives SIGINT, SIGTERM, or SIGHUP.
+/// Runs a system as the program of this process, until it receives SIGINT, SIGTERM, or SIGHUP (see
+/// [`Running::at_hangup`]).
 ///
 /// Prints `ready on http://ADDRESS` when the system answers requests. With the feature `store`, it also handles
 /// `--backup`, and leaves each SQLite database as one complete file.
@@ -88,7 +90,9 @@ where
         let mut signal = server::signals()?;
         let running = start(options).await?;
         println!("ready on http://{}", running.address());
-        signal().await;
+        while let (Signal::Hangup, Some(reload)) = (signal().await, &running.reload) {
+            reload();
+        }
         tracing::info!("stopping");
         if !running.stop().await {
             tracing::warn!("canceled the requests that did not end in time");

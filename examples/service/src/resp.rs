@@ -87,6 +87,11 @@ impl Reply {
 ///
 /// Returns an error if the input is not an array of strings, or if it is too long.
 pub fn next_command(input: &mut BytesMut) -> Result<Option<Vec<Bytes>>, &'static str> {
+    // Health checks and `redis-benchmark` send it. Other lines of text are refused, because a page of any site
+    // could send them as the body of an HTTP request.
+    if input.starts_with(b"PING\r\n") {
+        return Ok(Some(vec![input.split_to(6).freeze().slice(..4)]));
+    }
     let Some((count, mut end)) = header(input, 0, b'*')? else { return Ok(None) };
     let mut arguments = Vec::new();
     for _ in 0..count {

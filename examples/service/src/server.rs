@@ -153,6 +153,7 @@ pub struct Running {
     address: SocketAddr,
     shutdown: Shutdown,
     last: Vec<BoxFuture<'static, ()>>,
+    pub(crate) reload: Option<Box<dyn Fn() + Send>>,
 }
 
 impl Running {
@@ -171,7 +172,7 @@ impl Running {
         let listener = listener.map_err(|error| format!("cannot listen on {address}: {error}"))?;
         let address = listener.local_addr()?;
         tokio::spawn(shutdown.clone().serve(listener, app));
-        Ok(Self { address, shutdown, last: Vec::new() })
+        Ok(Self { address, shutdown, last: Vec::new(), reload: None })
     }
 
     /// Runs `task` when the system stops, after the last request, for example to write changes that
@@ -179,6 +180,11 @@ impl Running {
     pub fn at_stop(mut self, task: impl Future<Output = ()> + Send + 'static) -> Self {
         self.last.push(Box::pin(task));
         self
+    }
+
+    /// Lets [`main`](crate::main) call `reload` after SIGHUP, instead of stopping the system.
+    pub fn at_hangup(self, reload: impl Fn() + Send + 'static) -> Self {
+        Self { reload: Some(Box::new(reload)), ..self }
     }
 
     /// Returns the address for clients.

@@ -43,6 +43,11 @@ impl Data {
         Self { folder: Arc::new(folder), options }
     }
 
+    /// Creates an empty folder, for a program that has no option `--data`.
+    pub fn without_options() -> Self {
+        Self { options: Vec::new(), ..Self::local() }
+    }
+
     /// Adds `--objects` with an empty place in S3, if the environment names a bucket.
     #[must_use]
     pub fn with_objects(mut self) -> Self {
