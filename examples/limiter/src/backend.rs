@@ -1,0 +1,44 @@
+//! The place where limiters count: the memory of this node, or Redis.
+
+use service::Error;
+use voussoir::ConfigError;
+use voussoir::ratelimit::observe::LimiterEvent;
+use voussoir::ratelimit::{Plan, RateLimit, RateLimiter, TokenBucket};
+use voussoir::redis::{Redis, SharedLimiter, WhenDown};
+
+use crate::options::Options;
+
+#[derive(Clone)]
+pub(crate) enum Backend {
+    Memory,
+    Redis(Redis, WhenDown),
+}
+
+impl Backend {
+    pub(crate) async fn open(options: &Options) -> Result<Self, Error> {
+        let Some(url) = &options.redis else { return Ok(Self::Memory) };
+        let warnings = RateLimiter::new(TokenBucket::per_second(1));
+        let redis = Redis::connect(url).await?.with_observer(move |error| {
+            if warnings.check("all").is_allowed() {
+                tracing::warn!(%error, "deciding without Redis");
+            }
+        });
+        Ok(Self::Redis(redis.with_timeout(options.redis_timeout), options.when_down))
+    }
+
+    /// Creates a limiter. In Redis, all nodes count together for the same `name` and plan.
+    pub(crate) fn limiter(
+        &self,
+        name: &str,
+        plan: Plan,
+        observer: impl Fn(&LimiterEvent<'_>) + Send + Sync + 'static,
+    ) -> Result<Box<dyn RateLimit>, ConfigError> {
+        Ok(match self {
+            Self::Memory => Box::new(RateLimiter::builder(plan).observer(observer).build()?),
+            Self::Redis(redis, when_down) => {
+                let builder = SharedLimiter::builder(name, plan).when_down(*when_down);
+                Box::new(builder.observer(observer).build(redis)?)
+            }
+        })
+    }
+}

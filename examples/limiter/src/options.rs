@@ -1,0 +1,45 @@
+//! The command line.
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use voussoir::duration;
+use voussoir::redis::WhenDown;
+use voussoir::tower::Network;
+
+/// A rate limiter for proxies and Redis clients.
+#[derive(Clone, Debug, clap::Parser)]
+#[command(name = "limiter", version)]
+pub struct Options {
+    /// Address for proxies and the page
+    #[arg(long, value_name = "ADDRESS:PORT", default_value = "127.0.0.1:7300")]
+    pub listen: SocketAddr,
+    /// Address for Redis clients
+    #[arg(long, value_name = "ADDRESS:PORT", default_value = "127.0.0.1:7310")]
+    pub resp: SocketAddr,
+    /// Rules in TOML, which SIGHUP reloads [default: example rules]
+    #[arg(long, value_name = "FILE")]
+    pub rules: Option<PathBuf>,
+    /// Networks of the proxies and services that may ask, and whose X-Forwarded-For counts
+    #[arg(long, value_name = "NETWORK", default_values = ["127.0.0.1/32", "::1/128"])]
+    pub trust: Vec<Network>,
+    /// Redis, in which several nodes count together, such as `redis://host`
+    #[arg(long, value_name = "URL")]
+    pub redis: Option<String>,
+    /// How long a check waits for Redis
+    #[arg(long, value_name = "TIME", default_value = "50ms", value_parser = duration::parse)]
+    pub redis_timeout: Duration,
+    /// Without an answer of Redis: `allow`, `deny`, or `local:N` to allow one Nth of each limit
+    #[arg(long, value_name = "CHOICE", default_value = "local:1", value_parser = when_down)]
+    pub when_down: WhenDown,
+}
+
+fn when_down(text: &str) -> Result<WhenDown, &'static str> {
+    match (text, text.strip_prefix("local:").map(str::parse)) {
+        ("allow", _) => Ok(WhenDown::Allow),
+        ("deny", _) => Ok(WhenDown::Deny),
+        (_, Some(Ok(nodes @ 1..))) => Ok(WhenDown::Local { nodes }),
+        _ => Err("expected allow, deny, or local:N with the number of nodes"),
+    }
+}

@@ -1,0 +1,116 @@
+//! The questions of proxies, and the rule file.
+
+use std::cell::Cell;
+use std::process::Command;
+
+use serde_json::json;
+use tokio::io::AsyncReadExt;
+
+use crate::node::{EXAMPLE_RULES, Node, PROGRAM, allowed, rules};
+use crate::servers::Server;
+
+#[tokio::test]
+async fn rules_count_by_endpoint_user_and_key_and_a_shadow_rule_only_counts() {
+    let file = ["log 5/min", "1000/h burst 100", "sliding 600/min", "1/s burst 5"]
+        .into_iter()
+        .fold(EXAMPLE_RULES.to_owned(), |file, limit| file.replace(limit, "1/day"));
+    let node = Node::start(&file, "").await;
+    for (client, path, (name, value), status) in [
+        (1, "/login?next=\"<a>\"", ("a", ""), 200),
+        (1, "//x/../%6Cogin", ("a", ""), 429),
+        (2, "/login", ("a", ""), 200),
+        (3, "/api/a", ("x-api-key", "one"), 200),
+        (4, "/api/b", ("x-api-key", "one"), 429),
+        (4, "/api/b", ("x-api-key", "two"), 200),
+        (5, "/", ("x-user", "ada"), 200),
+        (6, "/", ("x-user", "ada"), 429),
+        (5, "/ä", ("x-user", "bob"), 200),
+        (7, "not a path", ("a", ""), 400),
+    ] {
+        let answer = node.question(client, path).header(name, value).send().await.unwrap();
+        assert_eq!(answer.status(), status, "{client} {path}");
+        assert_eq!(answer.headers().contains_key("ratelimit"), status != 400);
+    }
+    assert_eq!(node.status().await["counts"]["stricter addresses"], json!([5, 2]));
+}
+
+#[tokio::test]
+async fn strangers_and_pages_of_other_sites_cannot_ask() {
+    let node = Node::start(EXAMPLE_RULES, "--trust 10.0.0.0/8").await;
+    assert_eq!(node.question(1, "/").send().await.unwrap().status(), 403);
+    assert_eq!(node.status().await["status"], 403);
+    let (address, mut reply) = (format!("127.0.0.1:{}", node.resp), [0; 7]);
+    tokio::net::TcpStream::connect(address).await.unwrap().read_exact(&mut reply).await.unwrap();
+    assert_eq!(&reply, b"-DENIED");
+
+    // A page of another site cannot set headers.
+    let node = Node::start(EXAMPLE_RULES, "").await;
+    assert_eq!(node.http.get(node.program.url("/check")).send().await.unwrap().status(), 400);
+    assert_eq!(node.status().await["counts"], json!({}));
+}
+
+#[tokio::test]
+async fn the_lanes_refuse_invalid_clicks() {
+    let node = Node::start(EXAMPLE_RULES, "").await;
+    for clicks in [vec![2, 1], vec![-1], vec![0; 501]] {
+        let answer = node.http.post(node.program.url("/lanes")).json(&clicks).send().await;
+        assert_eq!(answer.unwrap().status(), 400);
+    }
+}
+
+/// Returns how many requests of one client pass while the limit changes.
+async fn allowed_during_reloads(nodes: &[Node], limits: [&str; 3]) -> usize {
+    let (mut sum, is_done) = (allowed(nodes, 1, 30).await, Cell::new(false));
+    let load = async {
+        while !is_done.get() {
+            sum += allowed(nodes, 1, 16).await;
+        }
+    };
+    let reloads = async {
+        for limit in limits {
+            for node in nodes {
+                node.reload(&rules(&[limit]), limit).await;
+            }
+        }
+        is_done.set(true);
+    };
+    tokio::join!(load, reloads);
+    sum + allowed(nodes, 1, 100).await
+}
+
+#[tokio::test]
+async fn a_new_file_under_load_gives_nobody_a_second_burst() {
+    let first = rules(&["50/day"]);
+    let alone = [Node::start(&first, "").await];
+    assert_eq!(allowed_during_reloads(&alone, ["1/h burst 50", "log 55/day", "60/day"]).await, 60);
+
+    let Some(redis) = Server::redis().await else { return };
+    let options = redis.options();
+    let nodes = [Node::start(&first, &options).await, Node::start(&first, &options).await];
+    assert_eq!(allowed_during_reloads(&nodes, ["9/day burst 50", "55/day", "60/day"]).await, 60);
+    for (node, limit) in nodes.iter().zip(["log 60/day", "60/h"]) {
+        node.reload(&rules(&[limit]), "would start anew in Redis").await;
+    }
+    assert_eq!(allowed(&nodes, 1, 10).await, 0);
+}
+
+#[tokio::test]
+async fn an_invalid_file_keeps_the_old_rules() {
+    let nodes = [Node::start(&rules(&["3/day"]), "").await];
+    let files = [
+        (rules(&["9/dya"]), "invalid period `dya`"),
+        ("[[rules".into(), "line 1"),
+        // An editor may have just emptied the file.
+        (String::new(), "missing field `rules`"),
+    ];
+    for (client, (file, error)) in (1..).zip(files) {
+        nodes[0].reload(&file, error).await;
+        assert_eq!(allowed(&nodes, client, 10).await, 3);
+    }
+    nodes[0].reload(&rules(&["4/day"]), "\"error\":null").await;
+    assert_eq!(allowed(&nodes, 1, 10).await, 1);
+
+    let start = Command::new(PROGRAM).args(["--rules", "missing.toml"]).output().unwrap();
+    assert!(!start.status.success());
+    assert!(String::from_utf8_lossy(&start.stderr).contains("cannot read missing.toml"));
+}

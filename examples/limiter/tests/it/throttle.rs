@@ -1,0 +1,109 @@
+//! `CL.THROTTLE`, and clients that send something else.
+
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::time::Duration;
+
+use service_testing::until;
+
+use crate::node::{EXAMPLE_RULES, Node};
+use crate::servers::Server;
+
+type Figures = [i64; 5];
+
+/// Checks single commands, and returns the remaining tokens after each command of a pipeline for two keys.
+fn check_figures(node: &Node) -> Vec<i64> {
+    let throttle = |arguments| node.throttle::<Figures>(arguments).unwrap();
+    assert_eq!(throttle("ada 4 1 1000 0"), [0, 5, 5, -1, 0]);
+    assert_eq!(throttle("ada 4 1 1000 6"), [1, 5, 5, -1, 0]);
+    assert_eq!(throttle("ada 4 1 1000 4"), [0, 5, 1, -1, 4000]);
+    assert!(matches!(throttle("ada 4 1 1000 2"), [1, 5, 1, 900..=1000, 3900..=4000]));
+    assert_eq!(throttle("ada 4 1 2000"), [0, 5, 4, -1, 2000]);
+    assert_eq!(throttle("ada 4294967294 1 864000000 4294967295")[..3], [0, 4_294_967_295, 0]);
+
+    let mut pipeline = redis::pipe();
+    for key in [b"\xfe", b"\xff"].repeat(500) {
+        pipeline.cmd("cl.throttle").arg((&key[..], 499, 1, 1000));
+    }
+    let replies: Vec<Figures> = pipeline.query(&mut node.connection()).unwrap();
+    replies.iter().map(|it| it[2]).collect()
+}
+
+#[tokio::test]
+async fn the_figures_are_the_same_with_and_without_redis() {
+    let expected: Vec<_> = (0..1000).rev().map(|index| index / 2).collect();
+    assert_eq!(check_figures(&Node::start(EXAMPLE_RULES, "").await), expected);
+    let Some(redis) = Server::redis().await else { return };
+    let mut remaining = check_figures(&Node::start(EXAMPLE_RULES, &redis.options()).await);
+    // Commands that wait for Redis together can pass each other.
+    remaining.sort_by_key(|tokens| -tokens);
+    assert_eq!(remaining, expected);
+}
+
+#[tokio::test]
+async fn a_new_limit_replaces_only_an_idle_one() {
+    let node = Node::start(EXAMPLE_RULES, "").await;
+    let mut busy = redis::pipe();
+    for period in 10_001..11_000 {
+        // The key that was used last is idle, but the other one is not.
+        busy.cmd("CL.THROTTLE").arg(("ada", 0, 1, period));
+        busy.cmd("CL.THROTTLE").arg(("bob", 0, 1, period, 0)).ignore();
+    }
+    busy.exec(&mut node.connection()).unwrap();
+    node.throttle::<()>("ada 0 1 1").unwrap();
+    until("a limit is idle", || async { node.throttle::<()>("ada 0 1 20000").is_ok() }).await;
+
+    let error = node.throttle::<()>("ada 0 1 30000").unwrap_err();
+    assert_eq!(error.detail(), Some("too many different limits: 1000 are in use"));
+    let replies: Vec<Figures> = busy.query(&mut node.connection()).unwrap();
+    assert_eq!(replies.iter().filter(|it| it[0] == 1).count(), 999);
+}
+
+#[tokio::test]
+async fn malformed_commands_get_an_error_and_count_nothing() {
+    let node = Node::start(EXAMPLE_RULES, "").await;
+    for (arguments, expected) in [
+        ("ada 0 1", "expected CL.THROTTLE key max_burst"),
+        ("ada 0 1 60 1 1", "expected CL.THROTTLE key max_burst"),
+        ("ada 4294967295 1 60", "invalid max_burst `4294967295`: expected 0 to 4294967294"),
+        ("ada 0 0 60", "invalid count"),
+        ("ada 0 1 0.5", "invalid period"),
+        ("ada 0 1 60 -1", "invalid quantity"),
+    ] {
+        let error = node.throttle::<()>(arguments).unwrap_err().to_string();
+        assert!(error.contains(expected), "{error}");
+    }
+    let valid = "*5\r\n$11\r\nCL.THROTTLE\r\n$3\r\nada\r\n$1\r\n0\r\n$1\r\n1\r\n$2\r\n60\r\n";
+    for (input, expected) in [
+        (format!("POST / HTTP/1.1\r\n\r\n{valid}"), "-ERR Protocol error"),
+        (format!("*1\r\n$5\r\nMULTI\r\n{valid}"), "-ERR MULTI"),
+        (format!("{:x<16384}", "*1\r\n$99999\r\n"), "-ERR Protocol error"),
+        ("*0\r\n".into(), "-ERR Protocol error"),
+        ("*1\r\n$4\r\nPINGxx".into(), "-ERR Protocol error"),
+        ("*1\r\n$3\r\nGET\r\n*1\r\n$4\r\nQUIT\r\n".into(), "-ERR unknown command `GET`"),
+    ] {
+        let (mut stream, mut reply) = (connect(&node), String::new());
+        stream.write_all(input.as_bytes()).unwrap();
+        stream.read_to_string(&mut reply).unwrap();
+        assert!(reply.starts_with(expected), "{reply}");
+    }
+    assert_eq!(node.throttle::<Figures>("ada 0 1 60").unwrap()[0], 0);
+}
+
+#[tokio::test]
+async fn clients_that_neither_read_nor_finish_block_only_themselves() {
+    let node = Node::start(EXAMPLE_RULES, "").await;
+    let (mut silent, mut deaf) = (connect(&node), connect(&node));
+    silent.write_all(b"*5\r\n$11\r\nCL.").unwrap();
+    deaf.set_write_timeout(Some(Duration::from_millis(500))).unwrap();
+    let echo = redis::cmd("ECHO").arg("x".repeat(10_000)).get_packed_command();
+    assert!((0..20_000).any(|_| deaf.write_all(&echo).is_err()), "the node has taken 200 MB");
+    node.throttle::<()>("ada 0 1 60").unwrap();
+    node.program.stop();
+}
+
+fn connect(node: &Node) -> TcpStream {
+    let stream = TcpStream::connect(format!("127.0.0.1:{}", node.resp)).unwrap();
+    stream.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
+    stream
+}
