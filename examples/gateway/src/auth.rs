@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use aws_lc_rs::digest::{SHA256, digest};
-use futures_util::future::{BoxFuture, FutureExt};
+use futures_util::future::BoxFuture;
 use http::header::AUTHORIZATION;
 use http::{HeaderMap, HeaderValue, Request};
 use http_body::Body;
@@ -19,7 +19,7 @@ use crate::invalid::Invalid;
 use crate::issuer::Issuer;
 use crate::problem::Problem;
 use crate::router::preflight;
-use crate::token::Identity;
+use crate::token::{Identity, names_issuer};
 
 /// The number of different wrong keys that an address may try.
 const GUESSES_PER_MINUTE: u32 = 20;
@@ -68,8 +68,10 @@ impl Authenticator {
         route: &Route,
         headers: &HeaderMap,
     ) -> Option<BoxFuture<'static, ()>> {
-        let renewal = self.issuer.as_ref()?.renewal(bearer(headers)?)?;
-        route.needs_identity().then(|| renewal.boxed())
+        let (issuer, token) = (self.issuer.as_ref()?, bearer(headers)?);
+        // A webhook with its own token must not wait for our provider.
+        let is_ours = || route.needs_identity() || names_issuer(token, &self.issuer_config);
+        issuer.renewal(token, is_ours)
     }
 
     /// Returns the client that sends a request from an `address`, or `None` if it is anonymous. Adds its

@@ -1,5 +1,6 @@
 //! A cluster: upstreams that provide the same service.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use http::HeaderMap;
@@ -97,6 +98,18 @@ impl Cluster {
         });
         let ring = ring.transpose().map_err(|error| Invalid::option("balance", &error))?;
         Ok(Arc::new(Self { options, balancer, upstreams, ring, affinity }))
+    }
+
+    /// Returns the cluster with this name. `path` is the option with the name.
+    pub(crate) fn find<'a>(
+        all: &'a BTreeMap<String, Arc<Self>>,
+        path: &str,
+        name: &str,
+    ) -> Result<&'a Arc<Self>, Invalid> {
+        all.get(name).ok_or_else(|| {
+            let known = all.keys().map(String::as_str).collect::<Vec<_>>().join(", ");
+            Invalid::new(path, format!("unknown cluster `{name}`: expected one of {known}"))
+        })
     }
 
     /// Picks an upstream for a request, preferably one that earlier attempts have not used.

@@ -15,7 +15,7 @@ use crate::tls;
 
 /// The options that need a restart.
 const FIXED: &str = "listen tls.listen console.listen console.token console.hosts \
-    timeouts.request_head timeouts.send timeouts.shutdown";
+    timeouts.request_head timeouts.send timeouts.shutdown timeouts.shutdown_delay";
 
 impl Default for Config {
     /// Returns the defaults, without upstreams.

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::{BoxFuture, FutureExt};
 use http::header::{HOST, USER_AGENT};
 use http::uri::PathAndQuery;
 use http::{Request, Uri};
@@ -55,13 +56,17 @@ impl Issuer {
     }
 
     /// Asks for a download if the key of a token is unknown. The future waits for its end.
-    pub(crate) fn renewal(&self, token: &str) -> Option<impl Future<Output = ()> + use<>> {
+    pub(crate) fn renewal(
+        &self,
+        token: &str,
+        is_ours: impl Fn() -> bool,
+    ) -> Option<BoxFuture<'static, ()>> {
         let mut keys = self.keys.clone();
         let is_needed = keys.borrow_and_update().as_ref().is_none_or(|it| it.lacks_key(token));
-        is_needed.then(|| {
+        (is_needed && is_ours()).then(|| {
             self.renew.notify_one();
             // With a file, the channel is closed, and there is nothing to wait for.
-            async move { keys.changed().await.unwrap_or_default() }
+            async move { keys.changed().await.unwrap_or_default() }.boxed()
         })
     }
 

@@ -23,6 +23,10 @@ pub(crate) fn prepare(
     if request.method() == Method::CONNECT {
         return Err(Problem::Unsupported);
     }
+    // Only some servers read `get` as `GET`, so no route could be right for all.
+    if request.method().as_str().bytes().any(|byte| byte.is_ascii_lowercase()) {
+        return Err(Problem::BadRequest("The method is not in upper case."));
+    }
     if request.uri().authority().is_some() && request.uri().scheme().is_none() {
         return Err(Problem::BadRequest("The request target is neither a path nor a URL."));
     }

@@ -58,11 +58,17 @@ impl Plan {
                 clusters.insert(name.clone(), Cluster::new(name, config, old, metrics)?);
             }
         }
-        if let Some(name) = config.clusters.keys().find(|name| !clusters.contains_key(*name)) {
-            return Err(unknown_cluster(&format!("cluster.{name}"), name, &clusters));
+        for name in config.clusters.keys() {
+            Cluster::find(&clusters, &format!("cluster.{name}"), name)?;
         }
 
-        let mut plan = Self {
+        let routes = config.routes.iter().enumerate().map(|(index, route)| {
+            let old = old.and_then(|old| old.routes.iter().find(|o| o.config.name == route.name));
+            let (path, old) = (format!("route.{index}"), old.map(AsRef::as_ref));
+            Route::new(&path, route, config, &clusters, &limits, old, metrics).map(Arc::new)
+        });
+        Ok(Self {
+            routes: routes.collect::<Result<_, _>>()?,
             addresses,
             auth: Authenticator::new(&config.auth, old.map(|old| &old.auth))?,
             tls: tls::server_config(&config.tls)?,
@@ -70,16 +76,8 @@ impl Plan {
             clusters,
             own_answers: OwnAnswers::new(config),
             router: Router::new(&config.routes),
-            routes: Vec::new(),
             limits,
-        };
-        for (index, route) in config.routes.iter().enumerate() {
-            let path = format!("route.{index}");
-            let old = old.and_then(|old| old.routes.iter().find(|o| o.config.name == route.name));
-            let route = Route::new(&path, route, config, &plan, old.map(AsRef::as_ref), metrics)?;
-            plan.routes.push(Arc::new(route));
-        }
-        Ok(plan)
+        })
     }
 
     /// Returns the first route that matches a request.
@@ -92,14 +90,4 @@ impl Plan {
         let own = self.routes.iter().filter(|route| route.config.limit.is_some());
         self.limits.clients() + own.map(|route| route.limits.clients()).sum::<usize>()
     }
-
-    /// Returns the cluster with this name. `path` is the option with the name.
-    pub(crate) fn cluster(&self, path: &str, name: &str) -> Result<&Arc<Cluster>, Invalid> {
-        self.clusters.get(name).ok_or_else(|| unknown_cluster(path, name, &self.clusters))
-    }
-}
-
-fn unknown_cluster(path: &str, name: &str, known: &BTreeMap<String, Arc<Cluster>>) -> Invalid {
-    let known = known.keys().map(String::as_str).collect::<Vec<_>>().join(", ");
-    Invalid::new(path, format!("unknown cluster `{name}`: expected that of an upstream: {known}"))
 }

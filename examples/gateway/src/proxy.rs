@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use futures_util::future::{BoxFuture, ok};
 use http::header::CONNECTION;
 use http::{HeaderValue, Method, Request, Response, StatusCode, Version};
 use hyper::body::Incoming;
@@ -21,18 +22,28 @@ use crate::record::Record;
 use crate::request_body::RequestBody;
 use crate::request_id::REQUEST_ID;
 use crate::response::ResponseBody;
-use crate::route::{Route, RouteBody};
+use crate::route::{Answer, Route, RouteBody};
 use crate::state::State;
 use crate::{auth, grpc, headers, outbound, router, trace_context, websocket};
 
+/// What a request waits for.
+enum Next {
+    Response(Answer),
+    /// The newest keys of the identity provider. After that, the request can be sent.
+    Keys(BoxFuture<'static, ()>, Arc<Plan>, Arc<Route>, Box<Request<RequestBody>>),
+}
+
 /// Answers a client's request.
+///
+/// What needs no waiting happens before the future exists. So the future does not contain the request and
+/// stays small.
 pub(crate) fn answer(
     state: &Arc<State>,
     peer: &Peer,
     slot: &Arc<Slot>,
     request: Request<Incoming>,
 ) -> impl Future<Output = Response<ResponseBody>> + use<> {
-    let plan = state.plan.load_full();
+    let plan = state.plan.load();
     let (version, is_grpc) = (request.version(), grpc::is_call(&request));
     let mut request = RequestBody::from_client(request, plan.bounds.body);
     let number = state.request_ids.next();
@@ -43,33 +54,38 @@ pub(crate) fn answer(
     let address = plan.addresses.find(peer, request.headers());
     let is_head = request.method() == Method::HEAD;
     let mut record = Record::new(Arc::clone(state), Texts::of(&request), address);
-    let websocket = slot.begin_request().and_then(|running| {
+    let mut finish = None;
+    let next = slot.begin_request().and_then(|running| {
         record.running = Some(running);
         check_head(&request, plan.bounds.head)?;
-        outbound::prepare(&state.own_host, peer, plan.addresses.trusts(peer), &mut request)
+        let is_trusted = plan.addresses.trusts(peer);
+        let websocket = outbound::prepare(&state.own_host, peer, is_trusted, &mut request)?;
+        if let Some(response) = plan.own_answers.find(&request) {
+            return Ok((Next::Response(Box::pin(ok(response))), None));
+        }
+        let route = plan.route(&request)?;
+        record.note_route(&route.metrics);
+        finish = Finish::new(&route.config, &request).map(|finish| (finish, Arc::clone(route)));
+        let next = if route.config.cors.is_some() && router::preflight(&request).is_some() {
+            Next::Response(Box::pin(ok(Response::default())))
+        } else if let Some(renewal) = plan.auth.renewal(&route.config, request.headers()) {
+            Next::Keys(renewal, Arc::clone(&plan), Arc::clone(route), Box::new(request))
+        } else {
+            Next::Response(send(&plan, route, address, request, &mut record)?)
+        };
+        Ok((next, websocket))
     });
     async move {
-        let mut finish = None;
         let forward = async {
-            let websocket = websocket?;
-            if let Some(response) = plan.own_answers.find(&request) {
-                return Ok((response, None));
-            }
-            let route = plan.route(&request)?;
-            record.note_route(&route.metrics);
-            finish = Finish::new(&route.config, &request).map(|finish| (finish, route));
-            if route.config.cors.is_some() && router::preflight(&request).is_some() {
-                return Ok((Response::default(), None));
-            }
-            if request.body().is_too_large() {
-                return Err(Problem::TooLarge);
-            }
-            if let Some(renewal) = plan.auth.renewal(&route.config, request.headers()) {
-                renewal.await;
-            }
-            let call = Arc::new(identify(&plan, route, address, &mut request, &mut record)?);
-            record.call = Some(Arc::clone(&call));
-            accept(route.send(request, call)?.await?, websocket)
+            let (next, websocket) = next?;
+            let response = match next {
+                Next::Response(response) => response,
+                Next::Keys(renewal, plan, route, request) => {
+                    renewal.await;
+                    send(&plan, &route, address, *request, &mut record)?
+                }
+            };
+            accept(response.await?, websocket)
         };
         // If the client leaves here, the attempts are dropped before the record, so the record contains them.
         let (mut response, tunnel, problem) = match forward.await {
@@ -105,19 +121,22 @@ fn check_head<B>(request: &Request<B>, largest: usize) -> Result<(), Problem> {
     if fits { Ok(()) } else { Err(Problem::HeadTooLarge) }
 }
 
-/// Checks who the client is, and describes the request for the layers of its route.
-fn identify(
+/// Checks who the client is, and passes the request to the layers of its route.
+fn send(
     plan: &Plan,
     route: &Route,
     address: IpAddr,
-    request: &mut Request<RequestBody>,
+    mut request: Request<RequestBody>,
     record: &mut Record,
-) -> Result<Call, Problem> {
+) -> Result<Answer, Problem> {
+    if request.body().is_too_large() {
+        return Err(Problem::TooLarge);
+    }
     let network = plan.addresses.key(address);
     let identity = plan.auth.identify(&route.config, &network, request.headers_mut())?;
     record.entry.user = identity.as_ref().map(|identity| Arc::clone(&identity.name));
-    auth::authorize(&route.config, identity.as_deref(), request)?;
-    Ok(Call {
+    auth::authorize(&route.config, identity.as_deref(), &request)?;
+    let call = Arc::new(Call {
         address,
         client: match &identity {
             Some(identity) => ClientKey::Name(Arc::clone(&identity.name)),
@@ -125,7 +144,9 @@ fn identify(
         },
         plan: identity.and_then(|identity| identity.plan.clone()),
         attempts: Mutex::default(),
-    })
+    });
+    record.call = Some(Arc::clone(&call));
+    route.send(request, call)
 }
 
 /// Prepares the response of an upstream for the client. Returns `websocket` again if the upstream agrees to it.

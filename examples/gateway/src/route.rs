@@ -1,5 +1,6 @@
 //! A route: a stack of layers that limits, repeats, and distributes the requests that match it.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -26,7 +27,6 @@ use crate::invalid::Invalid;
 use crate::limits::Limits;
 use crate::metrics::Metrics;
 use crate::outbound;
-use crate::plan::Plan;
 use crate::problem::{Classifier, Problem};
 use crate::request_body::{RequestBody, discard};
 use crate::upstream::Upstream;
@@ -61,7 +61,8 @@ impl Route {
         path: &str,
         route: &config::Route,
         config: &Config,
-        plan: &Plan,
+        all_clusters: &BTreeMap<String, Arc<Cluster>>,
+        common_limits: &Arc<Limits>,
         old: Option<&Self>,
         metrics: &Metrics,
     ) -> Result<Self, Invalid> {
@@ -71,7 +72,7 @@ impl Route {
                 .map_err(|error| Invalid::option(&format!("{path}.limit"), &error))
         };
         let limits = route.limit.as_ref().map(own_limits).transpose()?;
-        let limits = limits.unwrap_or_else(|| Arc::clone(&plan.limits));
+        let limits = limits.unwrap_or_else(|| Arc::clone(common_limits));
 
         let section = if route.policy.is_some() { &format!("{path}.policy") } else { "policy" };
         let options = route.policy.as_ref().unwrap_or(&config.policy);
@@ -91,12 +92,14 @@ impl Route {
 
         let mut clusters = Vec::new();
         for name in route.to.keys() {
-            clusters.push(Arc::clone(plan.cluster(&format!("{path}.to"), name)?));
+            clusters.push(Arc::clone(Cluster::find(all_clusters, &format!("{path}.to"), name)?));
         }
         let intake = Intake::new(route, config)
             .map_err(|error| Invalid::option(&format!("{path}.faults"), &error))?;
-        let mirror =
-            route.mirror.as_ref().map(|name| plan.cluster(&format!("{path}.mirror"), name));
+        let mirror = route
+            .mirror
+            .as_ref()
+            .map(|name| Cluster::find(all_clusters, &format!("{path}.mirror"), name));
         let mirror = mirror.transpose()?.map(balanced);
         Ok(Self {
             stack: stack(

@@ -69,6 +69,13 @@ impl TokenKeys {
     }
 }
 
+/// Returns whether a token says that it comes from our issuer, which proves nothing.
+pub(crate) fn names_issuer(token: &str, config: &Auth) -> bool {
+    let claims: Value = jsonwebtoken::dangerous::insecure_decode_claims(token).unwrap_or_default();
+    let names = config.issuer().zip(claims["iss"].as_str());
+    names.is_some_and(|(ours, named)| ours.ends_with(named.trim_end_matches('/')))
+}
+
 fn read_key(json: &Value, config: &Auth) -> Option<(DecodingKey, Validation)> {
     let jwk = Jwk::deserialize(json).ok().filter(|_| json["use"] != "enc")?;
     // Everybody can sign with a secret that an issuer publishes.

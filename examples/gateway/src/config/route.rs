@@ -87,7 +87,7 @@ impl Route {
     /// `GET` includes `HEAD`, because servers answer both with the same code.
     pub(crate) fn has_method(&self, method: &str) -> bool {
         let has = |method| self.methods.iter().any(|it| it.eq_ignore_ascii_case(method));
-        self.methods.is_empty() || has(method) || method.eq_ignore_ascii_case("HEAD") && has("GET")
+        self.methods.is_empty() || has(method) || method == "HEAD" && has("GET")
     }
 
     pub(crate) fn lowercase_path(&self) -> PathPattern {

@@ -11,6 +11,7 @@ use tokio::net::TcpStream;
 use crate::support::{KEY, ONLY_CALLS, free_address};
 use crate::tls::{certificate, config};
 
+const BINARY: &str = "Content-Type: application/octet-stream";
 const SITES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../clients/sites");
 
 #[tokio::test(flavor = "multi_thread")]
@@ -112,9 +113,13 @@ fn transfers_files(curl: impl Fn(&str, &[&str]) -> String, folder: &Path) {
     for numbers in [10, 200_000] {
         let text: String = (0..numbers).map(|number| number.to_string()).collect();
         fs::write(folder.join("file"), &text).unwrap();
-        let options = ["--data-binary", "@file", "-H", "Content-Type: application/octet-stream"];
+        let options = ["--data-binary", "@file", "-H", BINARY];
         assert!(curl("/upload", &options) == text, "the upload of {} bytes differs", text.len());
     }
+    assert_eq!(
+        curl("/upload", &["-d", "chunk", "-H", BINARY, "-H", "Transfer-Encoding: chunked"]),
+        "chunk"
+    );
     for options in [&[][..], &["--compressed"]] {
         assert!(curl("/download", options) == "0123456789".repeat(300_000), "{options:?}");
     }

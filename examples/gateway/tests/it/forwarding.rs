@@ -48,6 +48,7 @@ async fn no_spelling_of_a_path_evades_authentication() {
             }
         }
         assert_eq!(ask(&gateway, "HEAD /admin", &[]).await.status, 401);
+        assert_eq!(ask(&gateway, "get /", &[]).await.status, 400);
         assert_eq!(server.requests(), 0);
         let package = get(&gateway, "/@shop%2fcart").await;
         assert!(if option.is_empty() {

@@ -159,4 +159,8 @@ async fn a_webhook_can_send_its_own_token_to_a_public_route() {
     let site = Site::start("", "").await;
     let answer = ask(&site.configured.gateway, "POST /", &[("authorization", "Bearer own")]).await;
     assert_eq!(answer.body, "-");
+    site.publish(&[json!({ "kid": "k" })]);
+    assert_eq!(site.call("k", &json!({ "iss": "https://hooks.test" })).await.body, "-");
+    assert_eq!(site.provider.requests(), 0);
+    assert_eq!(site.call("k", &json!({})).await.body, "token:ada", "the first user has a name");
 }
