@@ -43,7 +43,7 @@ pub(crate) struct CallMetrics {
     pub(crate) last_failure: Mutex<String>,
     /// The responses by status, which has three digits.
     responses: [AtomicU64; 1000],
-    /// The requests without a complete response.
+    /// The requests without a complete response, or with a failure of gRPC in its place.
     unanswered: Counter,
     latencies: [AtomicU64; BUCKETS.len() + 1],
     total_micros: AtomicU64,
@@ -109,15 +109,17 @@ impl CallMetrics {
             self.responses[usize::from(status)].fetch_add(1, Relaxed);
         }
         if status.is_none_or(|status| status == CLIENT_LEFT) {
-            self.count_incomplete();
+            self.unanswered.inc();
         }
         let bucket = BUCKETS.partition_point(|limit| *limit < latency.as_secs_f64());
         self.latencies[bucket].fetch_add(1, Relaxed);
         self.total_micros.fetch_add(latency.as_micros().try_into().unwrap_or(u64::MAX), Relaxed);
     }
 
-    pub(crate) fn count_incomplete(&self) {
+    /// Counts a response that failed after a good status.
+    pub(crate) fn count_late_failure(&self, cause: String) {
         self.unanswered.inc();
+        *self.last_failure.lock() = cause;
     }
 
     /// Returns the counters for the dashboard. Failures are requests without a complete response, or with a

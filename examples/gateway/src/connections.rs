@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use futures_util::future::AbortHandle;
 use parking_lot::Mutex;
 
@@ -129,6 +130,12 @@ impl Drop for Slot {
 }
 
 impl Running {
+    /// Keeps the permit until this data is dropped. With HTTP/2, the end of a response waits in the memory of the
+    /// connection for as long as the client likes.
+    pub(crate) fn until_sent(self: &Arc<Self>, data: Bytes) -> Bytes {
+        Bytes::from_owner(Unsent { data, _permit: Arc::clone(self) })
+    }
+
     pub(crate) fn note_end(&self, now: Instant) {
         *self.0.activity.last_use.lock() = now;
     }
@@ -138,5 +145,16 @@ impl Drop for Running {
     fn drop(&mut self) {
         self.0.activity.requests.fetch_sub(1, Relaxed);
         self.0.requests_of_client.fetch_sub(1, Relaxed);
+    }
+}
+
+struct Unsent {
+    data: Bytes,
+    _permit: Arc<Running>,
+}
+
+impl AsRef<[u8]> for Unsent {
+    fn as_ref(&self) -> &[u8] {
+        &self.data
     }
 }

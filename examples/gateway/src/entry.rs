@@ -32,6 +32,9 @@ pub(crate) struct Entry {
     /// The name of the problem, if the gateway answered itself or the response is incomplete.
     pub(crate) problem: Option<&'static str>,
     pub(crate) reason: Option<String>,
+    /// Whether the gateway has refused the request because of its client.
+    #[serde(skip)]
+    pub(crate) is_refused: bool,
     pub(crate) end: End,
     /// The number of bytes in the body of the response.
     pub(crate) bytes: u64,

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, Version};
+use voussoir::tower::{Classify, DefaultClassifier};
 
 use crate::problem::Problem;
 
@@ -20,6 +21,12 @@ pub(crate) fn is_call<B>(request: &Request<B>) -> bool {
 /// Returns the status in the head or the trailers of a response.
 pub(crate) fn status(headers: &HeaderMap) -> Option<u8> {
     headers.get(STATUS)?.to_str().ok()?.parse().ok()
+}
+
+/// Describes the status in the head or the trailers, if it means that the server has failed.
+pub(crate) fn failure(headers: &HeaderMap) -> Option<String> {
+    let (code, class) = (status(headers)?, DefaultClassifier.response(StatusCode::OK, headers)?);
+    class.outcome().is_failure().then(|| format!("gRPC status {code}"))
 }
 
 /// Turns the response for a problem into a status, because clients of gRPC cannot read JSON.

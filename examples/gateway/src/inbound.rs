@@ -125,6 +125,7 @@ impl Inbound {
             .timer(TokioTimer::new())
             // hyper refuses larger heads without a trace, so `proxy` checks the exact limit.
             .max_header_list_size(self.head.saturating_mul(2).try_into().unwrap_or(u32::MAX))
+            .initial_stream_window_size(4 * BUFFER)
             .max_send_buf_size(BUFFER as usize)
             // Closes connections whose client has vanished.
             .keep_alive_interval(request_head)

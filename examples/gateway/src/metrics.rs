@@ -12,7 +12,9 @@ use prometheus_client::registry::Registry;
 use service::signals::register;
 
 use crate::call_metrics::CallFamilies;
+use crate::config::Tls;
 use crate::entry::unix_time;
+use crate::tls;
 use crate::upstream::{STATES, UpstreamStatus};
 
 /// The names and values of `N` labels.
@@ -31,6 +33,7 @@ pub(crate) struct Metrics {
     pub(crate) reload_failed: Gauge,
     problems: Family<[(&'static str, &'static str); 1], Counter>,
     states: Family<Labels<2>, Gauge>,
+    expiry: Gauge<f64, AtomicU64>,
     clients: Gauge,
     connections: Gauge,
     registry: Registry,
@@ -54,12 +57,18 @@ impl Metrics {
             lost_lines: register(all, "log_lost_lines", "Lines that the log of requests dropped"),
             reloaded_at: register(all, "reload_time_seconds", "Last successful reload since 1970"),
             reload_failed: register(all, "reload_failed", "1 if the last reload failed"),
+            expiry: register(all, "certificate_expiry_time_seconds", "First end since 1970"),
             registry,
         }
     }
 
     pub(crate) fn count_problem(&self, name: &'static str) {
         self.problems.get_or_create(&[("type", name)]).inc();
+    }
+
+    pub(crate) fn note_certificates(&self, config: &Tls) {
+        self.expiry
+            .set(tls::first_expiry(config).map_or(f64::NAN, |(end, _)| end.as_secs() as f64));
     }
 
     pub(crate) fn note_reload(&self) {

@@ -56,7 +56,7 @@ pub(crate) fn answer(
     let mut record = Record::new(Arc::clone(state), Texts::of(&request), address);
     let mut finish = None;
     let next = slot.begin_request().and_then(|running| {
-        record.running = Some(running);
+        record.running = Some(Arc::new(running));
         check_head(&request, plan.bounds.head)?;
         let is_trusted = plan.addresses.trusts(peer);
         let websocket = outbound::prepare(&state.own_host, peer, is_trusted, &mut request)?;
@@ -98,7 +98,7 @@ pub(crate) fn answer(
             if let Some(problem) = problem {
                 grpc::translate(&mut response, problem);
             }
-            record.entry.grpc_status = grpc::status(response.headers());
+            record.note_grpc(response.headers());
         }
         response.headers_mut().insert(REQUEST_ID, id);
         if let Some((finish, route)) = finish {

@@ -6,8 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
-use crate::call_metrics::CLIENT_LEFT;
-use crate::entry::{End, Entry, unix_time};
+use crate::entry::{Entry, unix_time};
 
 /// The number of requests of each kind that are kept.
 const KEPT: usize = 5000;
@@ -25,10 +24,10 @@ pub(crate) struct Recent {
 
 impl Recent {
     pub(crate) fn push(&self, entry: Entry) {
-        let mut list = if entry.status >= CLIENT_LEFT || entry.end == End::Upstream {
-            self.failed.lock()
-        } else if entry.problem.is_some() {
+        let mut list = if entry.is_refused {
             self.refused.lock()
+        } else if entry.status >= 500 || entry.problem.is_some() {
+            self.failed.lock()
         } else {
             self.served.lock()
         };

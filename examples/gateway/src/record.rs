@@ -7,13 +7,14 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Instant;
 
-use http::{HeaderName, Response};
+use http::{HeaderMap, HeaderName, Response};
 
 use crate::call::Call;
 use crate::call_metrics::{CLIENT_LEFT, CallMetrics};
 use crate::connections::Running;
 use crate::entry::{End, Entry, Texts, millis, unix_time};
 use crate::failure::with_sources;
+use crate::grpc;
 use crate::problem::Problem;
 use crate::state::State;
 
@@ -26,7 +27,7 @@ pub(crate) struct Record {
     /// Collects the attempts.
     pub(crate) call: Option<Arc<Call>>,
     /// Keeps the connection from counting as idle.
-    pub(crate) running: Option<Running>,
+    pub(crate) running: Option<Arc<Running>>,
     route: Option<Arc<CallMetrics>>,
     started: Instant,
 }
@@ -60,10 +61,21 @@ impl Record {
     /// Notes that the body of the response broke off.
     pub(crate) fn note_broken_body(&mut self, error: &dyn Error) {
         self.entry.end = End::Upstream;
-        self.entry.problem = Some("incomplete-response");
-        self.entry.reason = Some(with_sources(error));
+        self.note_late_failure("incomplete-response", with_sources(error));
+    }
+
+    /// Notes the status of gRPC in the head or the trailers.
+    pub(crate) fn note_grpc(&mut self, headers: &HeaderMap) {
+        self.entry.grpc_status = grpc::status(headers);
+        if let Some(cause) = grpc::failure(headers).filter(|_| self.entry.problem.is_none()) {
+            self.note_late_failure("grpc-failure", cause);
+        }
+    }
+
+    fn note_late_failure(&mut self, problem: &'static str, cause: String) {
+        (self.entry.problem, self.entry.reason) = (Some(problem), Some(cause.clone()));
         if let Some(route) = &self.route {
-            route.count_incomplete();
+            route.count_late_failure(cause);
         }
     }
 
@@ -79,6 +91,7 @@ impl Record {
             entry.upstream = Some(Arc::clone(&attempt.upstream));
             entry.reason = attempt.error.clone().filter(|_| !is_refused);
         }
+        entry.is_refused = is_refused;
         if is_refused { &metrics.denied } else { &metrics.allowed }.inc();
         if let Some(route) = &self.route {
             route.count(Some(status), time);
@@ -103,7 +116,7 @@ impl Drop for Record {
         }
         if let Some(problem) = entry.problem {
             state.metrics.count_problem(problem);
-            if entry.status >= 500 || entry.end == End::Upstream {
+            if !entry.is_refused && entry.status != CLIENT_LEFT {
                 state.warnings.request_failed(problem, &entry);
             }
         }

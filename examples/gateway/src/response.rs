@@ -12,7 +12,7 @@ use tower::BoxError;
 use crate::entry::End;
 use crate::record::Record;
 use crate::route::RouteBody;
-use crate::{grpc, send_timeout};
+use crate::send_timeout;
 
 /// The body of a response to a client.
 #[derive(Debug)]
@@ -63,13 +63,13 @@ impl Body for ResponseBody {
     ) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
         let Self { source, record } = self.get_mut();
         let polled = Pin::new(&mut *source).poll_frame(cx);
-        send_timeout::note_poll(polled.is_ready());
+        let is_http2 = send_timeout::note_poll(polled.is_ready());
         let (Some(record), Poll::Ready(frame)) = (record, &polled) else { return polled };
         match frame {
             Some(Ok(frame)) => {
                 record.entry.bytes += frame.data_ref().map_or(0, Bytes::len) as u64;
                 if let Some(trailers) = frame.trailers_ref() {
-                    record.entry.grpc_status = grpc::status(trailers);
+                    record.note_grpc(trailers);
                 }
                 if frame.is_trailers() || source.is_end_stream() {
                     record.entry.end = End::Complete;
@@ -78,7 +78,10 @@ impl Body for ResponseBody {
             Some(Err(error)) => record.note_broken_body(&**error),
             None => record.entry.end = End::Complete,
         }
-        polled
+        match record.running.as_ref().filter(|_| is_http2) {
+            Some(running) => polled.map_ok(|frame| frame.map_data(|data| running.until_sent(data))),
+            None => polled,
+        }
     }
 
     fn is_end_stream(&self) -> bool {

@@ -46,11 +46,12 @@ impl<F: Future<Output = ()> + Send + 'static> Executor<F> for SendTimeout {
     }
 }
 
-/// Notes that hyper has asked for the next frame of the response. Does nothing with HTTP/1.1.
-pub(crate) fn note_poll(has_frame: bool) {
-    let _ = READER.try_with(|reader| {
+/// Notes that hyper has asked for the next frame of the response. Returns whether the client uses HTTP/2.
+pub(crate) fn note_poll(has_frame: bool) -> bool {
+    let noted = READER.try_with(|reader| {
         let mut reader = reader.borrow_mut();
         reader.pace.note_bytes(1);
         reader.is_behind = has_frame;
     });
+    noted.is_ok()
 }

@@ -52,6 +52,7 @@ impl State {
         let (metrics, shutdown) = (Metrics::new(), Shutdown::default());
         let plan = Plan::new(&config, None, &metrics)?;
         plan.clusters.values().for_each(|cluster| health::start(cluster, &shutdown));
+        metrics.note_certificates(&config.tls);
         Ok(Self {
             plan: ArcSwap::from_pointee(plan),
             log: ArcSwapOption::new(RequestLog::open(&config.log)?),
@@ -95,6 +96,7 @@ impl State {
             }
         }
         self.metrics.note_reload();
+        self.metrics.note_certificates(&config.tls);
         self.plan.store(Arc::new(plan));
         self.log.store(log);
         first.log = config.log;

@@ -3,11 +3,15 @@
 use std::collections::HashMap;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use http::uri::Scheme;
+use rustls::CertificateError::ExpiredContext;
+use rustls::Error::InvalidCertificate;
+use rustls::client::verify_server_cert_signed_by_trust_anchor;
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
@@ -85,26 +89,26 @@ pub(crate) fn trusting(file: Option<&Path>) -> Result<ClientConfig, String> {
         .with_no_client_auth())
 }
 
-/// Returns the error for the first certificate that has expired.
+/// Returns the error for the certificate that expires first, if it has expired.
 pub(crate) fn find_expired(config: &Tls) -> Option<Invalid> {
-    config.certificates.iter().enumerate().find_map(|(index, certificate)| {
+    let (_, index) = first_expiry(config).filter(|(end, _)| *end < UnixTime::now())?;
+    let message = "the certificate has expired: expected a new one";
+    Some(Invalid::new(format!("tls.certificate.{index}.chain"), message))
+}
+
+/// Returns the end and the index of the certificate that expires first.
+pub(crate) fn first_expiry(config: &Tls) -> Option<(UnixTime, usize)> {
+    let ends = config.certificates.iter().enumerate().filter_map(|(index, certificate)| {
         let chain = read_certificates(&certificate.chain).ok()?;
         let (own, nobody) = (chain.first()?.try_into().ok()?, RootCertStore::empty());
-        // rustls checks the dates before it looks for an issuer.
-        let result = rustls::client::verify_server_cert_signed_by_trust_anchor(
-            &own,
-            &nobody,
-            &[],
-            rustls::pki_types::UnixTime::now(),
-            &[],
-        );
-        let message = "the certificate has expired: expected a new one";
-        matches!(
-            result,
-            Err(rustls::Error::InvalidCertificate(rustls::CertificateError::ExpiredContext { .. }))
-        )
-        .then(|| Invalid::new(format!("tls.certificate.{index}.chain"), message))
-    })
+        // rustls tells the date only in this error. It checks the dates before it looks for an issuer.
+        let too_late = UnixTime::since_unix_epoch(Duration::MAX);
+        match verify_server_cert_signed_by_trust_anchor(&own, &nobody, &[], too_late, &[]) {
+            Err(InvalidCertificate(ExpiredContext { not_after, .. })) => Some((not_after, index)),
+            _ => None,
+        }
+    });
+    ends.min()
 }
 
 fn certified_key(config: &Certificate, provider: &CryptoProvider) -> Result<CertifiedKey, String> {

@@ -88,10 +88,7 @@ impl Upstream {
     }
 
     pub(crate) fn ejection_reason(&self) -> String {
-        match self.0.metrics.last_failure.lock().as_str() {
-            "" => "too many requests failed".to_owned(),
-            last => format!("too many requests failed, the last one: {last}"),
-        }
+        format!("too many requests failed, the last one: {}", self.0.metrics.last_failure.lock())
     }
 
     /// Describes the state. `backend` is the balancer's view.

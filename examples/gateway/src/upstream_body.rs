@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::header::CONTENT_TYPE;
-use http::{HeaderValue, Response, StatusCode};
+use http::{HeaderValue, Response, StatusCode, Version};
 use http_body::{Body, Frame, SizeHint};
 use hyper::body::Incoming;
 use tower::BoxError;
@@ -43,6 +43,11 @@ impl UpstreamBody {
         longest_pause: Duration,
         metrics: Arc<CallMetrics>,
     ) -> Response<Self> {
+        if response.version() == Version::HTTP_2
+            && let Some(cause) = grpc::failure(response.headers())
+        {
+            metrics.count_late_failure(cause);
+        }
         if response.is_end_stream() && response.status() != StatusCode::SWITCHING_PROTOCOLS {
             connection.release();
             return response.map(|_| Self(None));
@@ -72,11 +77,13 @@ impl Body for UpstreamBody {
             }
             Poll::Pending => return Poll::Pending,
         };
+        if let Some(Ok(frame)) = &frame
+            && let Some(cause) = frame.trailers_ref().and_then(grpc::failure)
+        {
+            metrics.count_late_failure(cause);
+        }
         match &frame {
-            Some(Err(error)) => {
-                metrics.count_incomplete();
-                *metrics.last_failure.lock() = with_sources(&**error);
-            }
+            Some(Err(error)) => metrics.count_late_failure(with_sources(&**error)),
             // hyper does not poll a body again after `is_end_stream`.
             Some(Ok(frame)) if !body.is_end_stream() => {
                 if let Some(pace) = pace {

@@ -17,6 +17,7 @@ pub struct Health {
     #[serde(rename = "type")]
     pub kind: CheckType,
     /// The `Host` of the checks. By default, that of the upstream's URL.
+    #[serde(default, deserialize_with = "value::authority")]
     pub host: Option<String>,
     /// The path of the checks.
     #[serde(deserialize_with = "value::path")]

@@ -74,3 +74,9 @@ pub(super) fn algorithm<'de, D: Deserializer<'de>>(from: D) -> Result<Algorithm,
     };
     Err(D::Error::custom(format!("invalid algorithm {name}: expected `hash = \"{key}\"` instead")))
 }
+
+pub(super) fn authority<'de, D: Deserializer<'de>>(from: D) -> Result<Option<String>, D::Error> {
+    let text = String::deserialize(from)?;
+    let error = format!("invalid host `{text}`: expected a name such as shop.example");
+    text.parse::<http::uri::Authority>().map(|_| Some(text)).map_err(|_| D::Error::custom(error))
+}

@@ -1,5 +1,6 @@
 //! How requests are distributed, whatever happens to the upstreams.
 
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -10,7 +11,10 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use tokio::net::TcpListener;
 
-use crate::support::{ONLY_CALLS, Upstream, full, gateway, get, status, text, until};
+use crate::observe::until_metric;
+use crate::support::{
+    ONLY_CALLS, Upstream, full, gateway, get, read, request, send, status, text, until,
+};
 
 /// An upstream that fails 60 % of its requests.
 async fn failing() -> Upstream {
@@ -97,4 +101,42 @@ async fn round_robin_honors_weights() {
     let gateway = gateway(&options, &[light.address]).await;
     join_all((0..20).map(|_| get(&gateway, "/"))).await;
     assert_eq!((heavy.requests(), light.requests()), (15, 5));
+}
+
+#[tokio::test]
+async fn injected_faults_reach_clients_and_eject_no_upstream() {
+    let server = Upstream::named("a").await;
+    let options = "[[route]]\nname = 'test'\nfaults = { error_rate = 0.5 }\n";
+    let gateway = gateway(options, &[server.address]).await;
+    for _ in 0..100 {
+        get(&gateway, "/").await;
+    }
+    assert!((10..90).contains(&server.requests()));
+    until_metric(&gateway, "gateway_retries_total 0").await;
+    until(&gateway, "a", "state", "healthy").await;
+}
+
+#[tokio::test]
+async fn a_browser_stays_at_one_upstream_of_each_cluster() {
+    let (one, two) = (Upstream::named("one").await, Upstream::named("two").await);
+    let options = format!(
+        "[balance]\nalgorithm = 'round_robin'\ncookie = 'server'\n[client]\ntrusted_proxies = ['127.0.0.1/32']\n\
+         [[route]]\nname = 'api'\npath = '/api'\nto = 'api'\n[[route]]\nname = 'pages'\n\
+         [[upstream]]\nid = 'c'\ncluster = 'api'\nurl = 'http://{}'\n\
+         [[upstream]]\nid = 'd'\ncluster = 'api'\nurl = 'http://{}'\n",
+        one.address, two.address
+    );
+    let gateway = gateway(&options, &[one.address, two.address]).await;
+    let (mut jar, mut servers) = (BTreeMap::new(), BTreeMap::new());
+    for path in ["/", "/api"].repeat(4) {
+        let cookies = jar.values().fold("name=Zoë".to_owned(), |all, it| format!("{all}; {it}"));
+        let request = request(path).header("cookie", cookies).header("x-forwarded-proto", "https");
+        let answer = read(send(&gateway, request.body(full("")).unwrap()).await).await;
+        if let Some(cookie) = answer.header("set-cookie") {
+            assert!(cookie.ends_with("; Secure"), "{cookie}");
+            let before = |end| cookie.split(end).next().unwrap().to_owned();
+            jar.insert(before('='), before(';'));
+        }
+        assert_eq!(*servers.entry(path).or_insert(answer.body.clone()), answer.body);
+    }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use gateway::{Config, Demo, Gateway, Traffic};
 use tokio::process::Command;
 
-use crate::support::get;
+use crate::support::{Upstream, closed_port, get};
 
 /// The names of Chromium on Debian and on other systems.
 const NAMES: [&str; 4] = ["chromium", "chromium-browser", "google-chrome", "google-chrome-stable"];
@@ -55,7 +55,7 @@ async fn a_browser_shows_live_figures_of_every_upstream() {
         let card = dom.split("<article").find(|card| card.contains(&format!("data-id=\"{id}\"")));
         let card = card.unwrap_or_else(|| panic!("no card for {id}:\n{dom}"));
         for field in ["rate", "p50", "p99"] {
-            let figure = figure(card, field);
+            let figure = figure(card, field).replace(',', "");
             assert!(figure.parse::<f64>().is_ok(), "{id} shows {field} as {figure:?}");
         }
         assert!(card.contains("GET /healthz → 200"), "{card}");
@@ -64,6 +64,34 @@ async fn a_browser_shows_live_figures_of_every_upstream() {
     let total: u64 = total.unwrap().replace(',', "").parse().unwrap();
     assert!(total >= 30, "{total} requests were counted");
     assert!(gateway.stop().await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_browser_shows_the_reasons_with_40_upstreams() {
+    let server = Upstream::named("a").await;
+    let upstreams = (0..40).map(|n| {
+        let (cluster, address) = match n {
+            0 => ("orders", closed_port()),
+            _ => (["default", "search", "users"][n % 3], server.address),
+        };
+        format!("{{ id = '{cluster}-{n}', cluster = '{cluster}', url = 'http://{address}' }}")
+    });
+    let config = format!(
+        "listen = '127.0.0.1:0'\nconsole.listen = '127.0.0.1:0'\nlimit.rate = '1/h'\n\
+         health.timeout = '1m'\ntimeouts.connect = '1m'\n\
+         route = [{{ name = 'orders', to = 'orders' }}]\nupstream = [{}]",
+        upstreams.collect::<Vec<_>>().join(",")
+    );
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, config).unwrap();
+    let gateway = Gateway::start(Config::load(file.path()).unwrap()).await.unwrap();
+    let [console, clients] =
+        [gateway.console_address(), gateway.address()].map(|it| format!("http://{it}"));
+    let file = file.path().to_str().unwrap();
+    service_testing::client(
+        "gateway-page.mjs",
+        &[&console, gateway.console_token(), &clients, file],
+    );
 }
 
 /// Returns the text of a figure without its unit.

@@ -45,6 +45,18 @@ async fn stopping_lets_running_requests_end() {
 }
 
 #[tokio::test]
+async fn new_connections_are_served_during_the_shutdown_delay() {
+    let server = Upstream::named("a").await;
+    let gateway = gateway("[timeouts]\nshutdown_delay = '1h'\n", &[server.address]).await;
+    let address = gateway.address();
+    assert!(tokio::time::timeout(Duration::from_millis(200), gateway.stop()).await.is_err());
+    assert_eq!(
+        send_from(CLIENT, address, request("/").body(full("")).unwrap()).await.status(),
+        200
+    );
+}
+
+#[tokio::test]
 async fn stopping_cancels_requests_that_do_not_end_in_time() {
     let server = Upstream::start(|_| async { std::future::pending().await }).await;
     let gateway = gateway("[timeouts]\nshutdown = \"200ms\"\n", &[server.address]).await;
@@ -145,6 +157,8 @@ fn configuration_errors_show_the_line_and_what_is_expected() {
         ("health", "interval = \"0s\"", "more than 0s"),
         ("health", "interval = \"5 parsecs\"", "ms"),
         ("health", "path = \"healthz\"", "/healthz"),
+        ("health", "type = 'grpc'", "http2 = true"),
+        ("health", "host = 'http://a/'", "shop.example"),
         ("health", "unhealthy_after = 0", "a whole number, 1 or more"),
         ("balance", "algorithm = \"best\"", "least_connections"),
         ("balance", "algorithm = \"ip_hash\"", "hash = \"client\""),

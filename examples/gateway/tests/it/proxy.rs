@@ -10,6 +10,7 @@ use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::{Mutex, mpsc};
 
+use crate::observe::{assert_fields, why};
 use crate::support::{
     Body, Upstream, console, full, gateway, get, read, request, send, send_raw, text, until,
     upstream,
@@ -242,6 +243,7 @@ async fn websockets_carry_bytes_in_both_directions() {
     let request = request("/")
         .header("connection", "Upgrade")
         .header("upgrade", "WebSocket")
+        .header("x-request-id", "socket")
         .body(full(""))
         .unwrap();
     let mut response = send(&gateway, request).await;
@@ -257,6 +259,9 @@ async fn websockets_carry_bytes_in_both_directions() {
     assert_eq!(received, "HELLO");
     drop(stream);
     until(&gateway, "a", "in_flight", 0).await;
+    let expected =
+        serde_json::json!({ "status": 101, "upstream": "a", "bytes": 5, "end": "complete" });
+    assert_fields(&why(&gateway, "socket").await, &expected);
 }
 
 /// With `h2c`, a client could send any number of requests past the limit.

@@ -13,6 +13,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
+use crate::observe::until_metric;
 use crate::slow_readers;
 use crate::support::{ONLY_CALLS, Upstream, free_address, full, get, request, text, until};
 
@@ -156,6 +157,9 @@ async fn a_reload_replaces_certificates() {
     gateway.reload().unwrap();
     assert!(connect(&gateway, "a.test", &new, "h2").await.is_ok());
     assert!(connect(&gateway, "a.test", &old, "h2").await.is_err());
+    // The certificates of rcgen end in the year 4096.
+    until_metric(&gateway, "gateway_certificate_expiry_time_seconds 67090118400.0").await;
+    until_metric(&gateway, "gateway_problems_total{type=\"tls-failed\"} 1").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

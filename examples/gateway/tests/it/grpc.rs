@@ -1,0 +1,176 @@
+//! A client of tonic, the gateway, and a server of tonic.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use bytes::{Buf, BufMut, Bytes};
+use futures_util::future::join_all;
+use futures_util::stream;
+use gateway::Gateway;
+use http::uri::PathAndQuery;
+use serde_json::json;
+use tokio::net::TcpListener;
+use tonic::body::Body;
+use tonic::client::Grpc;
+use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
+use tonic::transport::server::TcpIncoming;
+use tonic::transport::{Channel, Server};
+use tonic::{Code, Request, Response, Status, Streaming};
+use tower::service_fn;
+
+use crate::observe::{assert_fields, why};
+use crate::support::{command, gateway, until};
+
+/// Sends bytes as they are, instead of a protobuf message.
+#[derive(Clone, Copy, Default)]
+struct Raw;
+
+impl Codec for Raw {
+    type Encode = Bytes;
+    type Decode = Bytes;
+    type Encoder = Self;
+    type Decoder = Self;
+
+    fn encoder(&mut self) -> Self {
+        Self
+    }
+
+    fn decoder(&mut self) -> Self {
+        Self
+    }
+}
+
+impl Encoder for Raw {
+    type Item = Bytes;
+    type Error = Status;
+
+    fn encode(&mut self, item: Bytes, to: &mut EncodeBuf<'_>) -> Result<(), Status> {
+        to.put(item);
+        Ok(())
+    }
+}
+
+impl Decoder for Raw {
+    type Item = Bytes;
+    type Error = Status;
+
+    fn decode(&mut self, from: &mut DecodeBuf<'_>) -> Result<Option<Bytes>, Status> {
+        Ok(Some(from.copy_to_bytes(from.remaining())))
+    }
+}
+
+/// Echoes each message. Only the host `well` is healthy.
+async fn serve(request: http::Request<Body>) -> Result<http::Response<Body>, Infallible> {
+    let mut grpc = tonic::server::Grpc::new(Raw);
+    Ok(match request.uri().path() {
+        "/test/Echo" => {
+            let echo =
+                async |request: Request<Streaming<Bytes>>| Ok(Response::new(request.into_inner()));
+            grpc.streaming(service_fn(echo), request).await
+        }
+        "/grpc.health.v1.Health/Check" => {
+            let status = if request.uri().host() == Some("well") { 1 } else { 2 };
+            let check = move |_| async move { Ok(Response::new(Bytes::from(vec![8, status]))) };
+            grpc.unary(service_fn(check), request).await
+        }
+        "/test/Broken" => Status::internal("no database").into_http(),
+        _ => Status::not_found("no such order").into_http(),
+    })
+}
+
+async fn start(server: Server, options: &str) -> (Gateway, Channel) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
+    tokio::spawn(server.serve_with_incoming(service_fn(serve), incoming));
+    let options =
+        format!("{options}\n[[upstream]]\nid = 'a'\nhttp2 = true\nurl = 'http://{address}'\n");
+    let gateway = gateway(&options, &[]).await;
+    let endpoint = Channel::from_shared(format!("http://{}", gateway.address())).unwrap();
+    (gateway, endpoint.connect().await.unwrap())
+}
+
+/// Calls a method, with its name as the id of the request.
+async fn call(channel: &Channel, method: &str, message: Bytes) -> Result<Bytes, Status> {
+    let (mut client, mut request) = (Grpc::new(channel.clone()), Request::new(message));
+    request.metadata_mut().insert("x-request-id", method.parse().unwrap());
+    client.ready().await.unwrap();
+    Ok(client.unary(request, format!("/test/{method}").parse().unwrap(), Raw).await?.into_inner())
+}
+
+#[tokio::test]
+async fn single_calls_return_messages_and_statuses() {
+    let (gateway, channel) = start(Server::builder(), "[ejection]\nwindow = 1").await;
+    let large = Bytes::from(vec![7; 1 << 20]);
+    assert_eq!(call(&channel, "Echo", large.clone()).await.unwrap(), large);
+    assert_fields(&why(&gateway, "Echo").await, &json!({ "grpc_status": 0, "end": "complete" }));
+    let status = call(&channel, "Order", "7".into()).await.unwrap_err();
+    assert_eq!((status.code(), status.message()), (Code::NotFound, "no such order"));
+    until(&gateway, "a", "state", "healthy").await;
+    call(&channel, "Broken", "7".into()).await.unwrap_err();
+    until(&gateway, "a", "reason", "too many requests failed, the last one: gRPC status 13").await;
+    assert_eq!(why(&gateway, "Broken").await["reason"], "gRPC status 13");
+}
+
+#[tokio::test]
+async fn streams_run_in_both_directions_and_may_pause() {
+    let options = "[timeouts]\nrequest_body = '50ms'\nresponse_body = '50ms'";
+    let (_gateway, channel) = start(Server::builder(), options).await;
+    let (sender, mut receiver) = tokio::sync::mpsc::channel(1);
+    let messages = Request::new(stream::poll_fn(move |cx| receiver.poll_recv(cx)));
+    let mut client = Grpc::new(channel);
+    client.ready().await.unwrap();
+    let answers = client.streaming(messages, PathAndQuery::from_static("/test/Echo"), Raw).await;
+    let mut answers = answers.unwrap().into_inner();
+    for message in ["one", "two", "three"] {
+        tokio::time::sleep(Duration::from_millis(200)).await;
+        sender.send(message.into()).await.unwrap();
+        assert_eq!(answers.message().await.unwrap().unwrap(), message);
+    }
+    drop(sender);
+    assert_eq!(answers.message().await.unwrap(), None);
+}
+
+#[tokio::test]
+async fn refusals_of_the_gateway_are_statuses() {
+    let (gateway, channel) = start(Server::builder(), "[limit]\nrate = '1/h'").await;
+    command(&gateway, "/upstreams/a/drain").await;
+    let status = call(&channel, "Echo", "a".into()).await.unwrap_err();
+    assert_eq!(
+        (status.code(), status.message()),
+        (Code::Unavailable, "All upstreams are draining.")
+    );
+    assert_eq!(
+        call(&channel, "Echo", "a".into()).await.unwrap_err().code(),
+        Code::ResourceExhausted
+    );
+}
+
+#[tokio::test]
+async fn no_call_is_lost_if_the_server_renews_its_connections() {
+    let server = Server::builder().max_connection_age(Duration::from_millis(300));
+    let (gateway, channel) = start(server, "[timeouts]\nconnect = '20s'").await;
+    join_all((0..8).map(|_| async {
+        for _ in 0..100 {
+            assert!(
+                call(&channel, "Echo", "a".into()).await.is_ok(),
+                "{}",
+                why(&gateway, "Echo").await
+            );
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    }))
+    .await;
+}
+
+#[tokio::test]
+async fn health_checks_can_use_the_protocol_of_grpc() {
+    for (host, state, answer) in
+        [("well", "healthy", "SERVING"), ("ill", "unhealthy", "NOT_SERVING")]
+    {
+        let options = format!("[health]\ntype = 'grpc'\nunhealthy_after = 1\nhost = '{host}'");
+        let (gateway, _) = start(Server::builder(), &options).await;
+        until(&gateway, "a", "reason", format!("/grpc.health.v1.Health/Check → {answer}")).await;
+        until(&gateway, "a", "state", state).await;
+    }
+}
