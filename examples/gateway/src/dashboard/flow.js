@@ -6,7 +6,7 @@ const shine = {};
 let hits = 0;
 
 function place(width, height, count) {
-  const radius = Math.min(height * 0.36, (width - 150) * 0.24), arch = { x: Math.min(width * 0.4, (width - 150) * 0.55), y: height * 0.74, radius, inner: radius * 0.64 };
+  const radius = Math.min(height * 0.36, Math.max(width - 150, 0) * 0.24), arch = { x: Math.min(width * 0.4, (width - 150) * 0.55), y: height * 0.74, radius, inner: radius * 0.64 };
   const gap = Math.min(88, (height - 40) / Math.max(count, 1)), first = height / 2 - gap * (count - 1) / 2;
   return { arch, ends: Array.from({ length: count }, (_, i) => ({ x: width - 150, y: first + gap * i })), left: 8 };
 }
