@@ -35,7 +35,7 @@ impl Drop for RunningAttempt {
         let (metrics, time) = (&self.metrics, self.started.elapsed());
         let (status, problem, error) = match self.result.take() {
             Some(Ok(status)) => {
-                let error = status.is_server_error().then(|| format!("status {status}"));
+                let error = status.is_server_error().then(|| format!("status {}", status.as_u16()));
                 (Some(status.as_u16()), None, error)
             }
             Some(Err(Failure { problem, cause })) => (None, Some(problem), Some(cause)),

@@ -26,9 +26,9 @@ function take(sample) {
   }
   sample.allowed = (sample.requests.allowed - last.requests.allowed) / seconds;
   sample.denied = (sample.requests.denied - last.requests.denied) / seconds;
-  // The totals show what clients experience, after all retries.
+  // Failures count after all retries. Latencies are those of upstreams, because quick refusals would hide them.
   sample.failed = total(sample.routes, route => route.failed);
-  measure(sample, sample.limits.concat(0).map((_, i) => total(sample.routes, route => route.recent[i])));
+  measure(sample, sample.limits.concat(0).map((_, i) => total(sample.upstreams, upstream => upstream.recent[i])));
   samples.push(sample);
   while (sample.at - samples[0].at > SPAN + 2000) samples.shift();
   arrived = performance.now();
