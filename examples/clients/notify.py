@@ -1,0 +1,131 @@
+"""Starts notify, sends with apprise and curl, and receives with aiosmtpd and standardwebhooks."""
+
+import asyncio
+import atexit
+import email
+import email.policy
+import json
+import queue
+import secrets
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+from datetime import datetime, timedelta, timezone
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+from aiosmtpd.smtp import SMTP
+from apprise import Apprise
+from standardwebhooks import Webhook
+
+SECRET, MAIL_SECRET = ("whsec_" + secrets.token_hex(16) for _ in range(2))
+hooks, mails = queue.Queue(), queue.Queue()
+
+
+class Hooks(BaseHTTPRequestHandler):
+    def do_POST(self):
+        body = self.rfile.read(int(self.headers["content-length"]))
+        hooks.put(Webhook(SECRET).verify(body, dict(self.headers)) | {"trace": self.headers["traceparent"]})
+        self.send_response(204)
+        self.end_headers()
+
+
+class Mails:
+    refusals = ["451 4.3.0 Try again", "550 5.7.1 Relaying denied"]
+
+    async def handle_RCPT(self, server, session, envelope, address, options):
+        envelope.rcpt_tos.append(address)
+        return "550 5.1.1 No such user" if address.startswith("nobody") else "250 OK"
+
+    async def handle_DATA(self, server, session, envelope):
+        mails.put((envelope.rcpt_tos, email.message_from_bytes(envelope.content, policy=email.policy.default)))
+        return self.refusals.pop() if self.refusals else "250 OK"
+
+
+web, loop = ThreadingHTTPServer(("127.0.0.1", 0), Hooks), asyncio.new_event_loop()
+smtp = loop.run_until_complete(loop.create_server(lambda: SMTP(Mails(), hostname="test"), "127.0.0.1", 0))
+for serve in web.serve_forever, loop.run_forever:
+    threading.Thread(target=serve, daemon=True).start()
+
+providers = tempfile.NamedTemporaryFile("w")
+providers.write(f"""
+backoff = "1ms"
+[[provider]]
+name = "push"
+channel = "push"
+url = "http://127.0.0.1:{web.server_port}"
+secret = "{SECRET}"
+timeout = "60s"
+[[provider]]
+name = "mail"
+channel = "mail"
+url = "smtp://127.0.0.1:{smtp.sockets[0].getsockname()[1]}"
+from = "Shop <shop@example.com>"
+secret = "{MAIL_SECRET}"
+timeout = "60s"
+""")
+providers.flush()
+options = ["--listen", "127.0.0.1:0", "--demo-password", "secret", "--providers", providers.name]
+node = subprocess.Popen(sys.argv[1:] + options, stdout=subprocess.PIPE, text=True)
+atexit.register(node.kill)
+host = next(line for line in node.stdout if line.startswith("ready on")).split("//")[1].strip()
+
+
+def curl(path, *arguments):
+    return subprocess.check_output(["curl", "-sS", "-u", "ada:secret", *arguments, host + path], text=True)
+
+
+def wait_for(delivery, state):
+    end = time.monotonic() + 60
+    while (delivery, state) not in [(it["id"], it["state"]) for it in json.loads(curl("/people/bob/deliveries"))]:
+        assert time.monotonic() < end, f"{delivery} is not {state}"
+        time.sleep(0.1)
+
+
+def ship(address, order):
+    curl("/people/bob/addresses", "-XPUT", "-d", json.dumps({"email": address}))
+    event = {"type": "shipped", "person": "bob", "data": {"order": order}}
+    return json.loads(curl("/events", "-d", json.dumps(event)))["id"] + "-mail"
+
+
+def report(delivery, state, provider="mail", secret=MAIL_SECRET, age=0):
+    body, at = json.dumps({"id": delivery, "state": state}), datetime.now(timezone.utc) - timedelta(seconds=age)
+    headers = {"id": "7", "timestamp": int(at.timestamp()), "signature": Webhook(secret).sign("7", at, body)}
+    headers = [f"-Hwebhook-{name}: {value}" for name, value in headers.items()]
+    return int(curl(f"/callbacks/{provider}", *headers, "-d", body, "-w", "%{http_code}")[-3:])
+
+
+# The protocol of ntfy.
+assert not Apprise(f"ntfy://ada:wrong@{host}/bob").notify("no")
+assert Apprise(f"ntfy://ada:secret@{host}/bob?priority=max&xtags=disk,warning&rto=60").notify("Grüße", "Backup")
+push = hooks.get(timeout=60)
+assert [push[it] for it in ("to", "title", "text", "priority", "tags")] == ["bob", "Backup", "Grüße", 5, ["disk", "warning"]], push
+trace = f"00-{'a' * 32}-{'b' * 16}-01"
+sent = json.loads(curl("/bob", "-H", "Title: Café", "-H", f"traceparent: {trace}", "-d", "Ready"))
+assert hooks.get(timeout=60)["trace"] == trace
+wait_for(sent["id"] + "-app", "sent")
+assert ("Café", "Ready") in [(it["title"], it["message"]) for it in map(json.loads, curl("/bob/json?poll=1").splitlines())]
+
+# All three attempts have one id, and the data adds no header, recipient, or mail.
+delivery = ship("bob@example.com", "7 ü\r\nBcc: eve@example.com\r\n\r\n.\r\nRCPT TO:<eve@example.com>\n.\nend")
+for _ in range(3):
+    recipients, mail = mails.get(timeout=60)
+    assert recipients == ["bob@example.com"] and "bcc" not in mail, mail
+    assert mail["message-id"] == f"<{delivery}@example.com>", mail
+    assert mail["subject"].startswith("Your order 7 ü  Bcc:"), mail
+    assert mail.get_content().strip().endswith("end is on its way to you."), mail
+wait_for(ship("nobody@example.com", 8), "unreachable")
+
+# Callbacks.
+assert report(delivery, "opened", secret=SECRET) == 403
+assert report(delivery, "opened", age=600) == 403
+assert report(delivery, "opened", "push", SECRET) == 404
+assert report(delivery, "queued") == 422
+wait_for(delivery, "sent")
+for state in "delivered", "opened", "clicked", "unsubscribed":
+    assert report(delivery, state) == report(delivery, "delivered") == 200
+    wait_for(delivery, state)
+wait_for(ship("bob@example.com", 9), "stopped")
+assert mails.empty()
+print("passed")

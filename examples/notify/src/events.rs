@@ -1,0 +1,116 @@
+//! Accepts an event: checks it, fills in its templates, and stores one delivery for each channel.
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use axum::Json;
+use base64::prelude::{BASE64_STANDARD, Engine};
+use http::{HeaderMap, StatusCode};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use service::accounts::Account;
+use service::jobs::{Key, now};
+use service::{JsonBody, Problem, trace};
+use sha2::{Digest, Sha256};
+
+use crate::app::{App, Shared};
+use crate::delivery::{Delivery, NORMAL, URGENT, new_event_id};
+use crate::problems::{check_text, invalid};
+use crate::tables::deliveries::{self, Once};
+use crate::templates::{self, Content, Data};
+
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Event {
+    #[serde(rename = "type")]
+    pub(crate) kind: String,
+    pub(crate) person: String,
+    #[serde(default)]
+    pub(crate) data: Data,
+    pub(crate) priority: Option<i64>,
+    #[serde(default)]
+    pub(crate) tags: Vec<String>,
+}
+
+pub(crate) async fn post(
+    app: Shared,
+    account: Account,
+    headers: HeaderMap,
+    JsonBody(event): JsonBody<Event>,
+) -> Result<(StatusCode, Json<Value>), Problem> {
+    let id = accept(&app, account, &headers, &event).await?;
+    Ok((StatusCode::ACCEPTED, Json(json!({ "id": id }))))
+}
+
+/// Returns the id of the event when it is on the disk.
+pub(crate) async fn accept(
+    app: &App,
+    account: Account,
+    headers: &HeaderMap,
+    event: &Event,
+) -> Result<String, Problem> {
+    app.authorize(&account, &event.person).await?;
+    app.count_request(&account)?;
+    let id = new_event_id();
+    let deliveries = deliveries_of(app, &id, event).await?;
+    check_room(app, event)?;
+
+    let queues: Vec<_> = deliveries.iter().map(Delivery::queue).collect();
+    let fingerprint = BASE64_STANDARD.encode(&Sha256::digest(json!(event).to_string())[..12]);
+    let result = format!("{id}{fingerprint}");
+    let once = idempotency_key(headers)?.map(|key| Once { account: account.name, key, result });
+    if let Key::Used(first) = deliveries::add(&app.store, deliveries, once).await? {
+        let first = first.strip_suffix(&fingerprint).map(str::to_owned);
+        return first.ok_or_else(|| invalid("Idempotency-Key", "a new key for a different event"));
+    }
+    for queue in queues {
+        app.jobs.wake_queue(queue);
+    }
+    if trace::current().is_some() {
+        tracing::info!(event = id, "accepted an event");
+    }
+    Ok(id)
+}
+
+async fn deliveries_of(app: &App, id: &str, event: &Event) -> Result<Vec<Delivery>, Problem> {
+    let priority = event.priority.unwrap_or(NORMAL);
+    if !(1..=URGENT).contains(&priority) {
+        return Err(invalid("priority", "1 to 5"));
+    }
+    check_text("tags", &event.tags.join(","), 250)?;
+    if event.tags.iter().any(|tag| tag.is_empty() || tag.contains(',')) {
+        return Err(invalid("tags", "texts that are not empty and have no comma"));
+    }
+    let templates = app.templates(&event.kind).await?;
+    let contents = templates::render(&templates, &event.person, event.data.clone())?;
+    let deliveries = contents.into_iter().map(|(channel, Content { title, text })| Delivery {
+        id: channel.delivery_id(id),
+        channel,
+        person: event.person.clone(),
+        kind: event.kind.clone(),
+        priority,
+        title,
+        text,
+        tags: event.tags.clone(),
+        at: now(),
+        trace: trace::current(),
+    });
+    Ok(deliveries.collect())
+}
+
+fn check_room(app: &App, event: &Event) -> Result<(), Problem> {
+    let max =
+        i64::from(app.options.max_queued) * if event.priority == Some(URGENT) { 2 } else { 1 };
+    if app.queued.load(Relaxed) >= max {
+        let detail = format!("At least {max} messages are waiting. Try again later.");
+        return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, "notify:queue-full", detail));
+    }
+    Ok(())
+}
+
+fn idempotency_key(headers: &HeaderMap) -> Result<Option<String>, Problem> {
+    match headers.get("idempotency-key").map(|key| key.to_str()) {
+        None => Ok(None),
+        Some(Ok(key)) if (1..=255).contains(&key.len()) => Ok(Some(key.to_owned())),
+        Some(_) => Err(invalid("Idempotency-Key", "1 to 255 ASCII characters")),
+    }
+}

@@ -1,0 +1,47 @@
+//! The file of `--providers`. `providers.toml` explains its fields.
+
+use std::num::{NonZeroU16, NonZeroU32};
+use std::time::Duration;
+
+use serde::Deserialize;
+use voussoir::breaker::{Backoff, CircuitBreakerBuilder};
+use voussoir::ratelimit::Limit;
+
+use super::signature::Secret;
+use crate::delivery::Channel;
+
+#[derive(Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct Config {
+    pub(super) backoff: Backoff,
+    pub(super) attempts: NonZeroU32,
+    pub(super) provider: Vec<ProviderConfig>,
+}
+
+impl Default for Config {
+    fn default() -> Self {
+        Self {
+            backoff: Backoff::exponential(Duration::from_secs(1))
+                .cap(Duration::from_secs(600))
+                .jitter(),
+            attempts: const { NonZeroU32::new(20).unwrap() },
+            provider: Vec::new(),
+        }
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct ProviderConfig {
+    pub(super) name: String,
+    pub(super) channel: Channel,
+    pub(super) url: String,
+    pub(super) from: Option<String>,
+    pub(super) secret: Option<Secret>,
+    pub(super) pace: Option<Limit>,
+    pub(super) concurrency: Option<NonZeroU16>,
+    #[serde(default, with = "voussoir::duration::optional")]
+    pub(super) timeout: Option<Duration>,
+    #[serde(default)]
+    pub(super) breaker: CircuitBreakerBuilder,
+}

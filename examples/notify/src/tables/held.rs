@@ -1,0 +1,47 @@
+//! Deliveries that wait for the end of quiet hours. They have no job of their own, so that new quiet
+//! hours can release them earlier.
+
+use service::Store;
+use service::jobs::{self, Job};
+
+use super::columns::{Stored, delivery};
+use super::deliveries;
+use super::people::RELEASES;
+use crate::delivery::{Delivery, State};
+
+pub(crate) async fn hold(store: &Store, job: Job, delivery: Delivery, until: i64) -> Stored<()> {
+    let write = store.write(move |connection| {
+        Box::pin(async move {
+            deliveries::settle(connection, &job, &delivery.id, State::Held, None).await?;
+            jobs::add_at(connection, RELEASES, &delivery.person, until).await
+        })
+    });
+    write.await
+}
+
+/// Queues the held deliveries of a person again, or plans that for `later`.
+pub(crate) async fn release(
+    store: &Store,
+    job: Job,
+    person: String,
+    later: Option<i64>,
+) -> Stored<()> {
+    let update = "update deliveries set state = 'queued' where state = 'held' and id in \
+                  (select id from deliveries where person = $1 and state = 'held' limit 100) returning *";
+    let write = store.write(move |connection| {
+        Box::pin(async move {
+            job.finish(connection).await?;
+            if let Some(due) = later {
+                return jobs::add_at(connection, RELEASES, &person, due).await;
+            }
+            let update = sqlx::query(update).bind(&person);
+            let rows = update.fetch_all(&mut *connection).await?;
+            for row in &rows {
+                let delivery = delivery(row)?;
+                jobs::add(connection, delivery.queue(), &delivery.id).await?;
+            }
+            if rows.is_empty() { Ok(()) } else { jobs::add(connection, RELEASES, &person).await }
+        })
+    });
+    write.await
+}

@@ -1,0 +1,98 @@
+//! The addresses, quiet hours, and preferences of people.
+
+use jiff::tz::TimeZone;
+use serde::{Deserialize, Serialize};
+use service::store::Statement;
+use service::{Store, jobs};
+use sqlx::{Row, any::AnyRow};
+
+use super::columns::{Stored, name, parse};
+use crate::delivery::{Channel, Mode};
+use crate::quiet::QuietHours;
+
+/// The queue with the names of people whose quiet hours may have ended.
+pub(crate) const RELEASES: &str = "releases";
+
+#[derive(Debug, Default, Serialize)]
+pub(crate) struct Person {
+    pub(crate) addresses: Addresses,
+    pub(crate) quiet: Option<QuietHours>,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Addresses {
+    pub(crate) email: Option<String>,
+    pub(crate) phone: Option<String>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Preference {
+    #[serde(rename = "type")]
+    pub(crate) kind: String,
+    pub(crate) channel: Channel,
+    pub(crate) mode: Mode,
+}
+
+pub(crate) async fn find(store: &Store, person: &str) -> Stored<Person> {
+    let select = sqlx::query("select * from people where name = $1").bind(person);
+    let Some(row) = select.fetch_optional(store.pool()).await? else {
+        return Ok(Person::default());
+    };
+    let addresses = Addresses { email: row.try_get("email")?, phone: row.try_get("phone")? };
+    let quiet = match row.try_get::<Option<String>, _>("zone")? {
+        Some(zone) => Some(QuietHours {
+            zone: TimeZone::get(&zone).map_err(sqlx::Error::decode)?,
+            from: parse(&row, "quiet_from")?,
+            to: parse(&row, "quiet_to")?,
+        }),
+        None => None,
+    };
+    Ok(Person { addresses, quiet })
+}
+
+pub(crate) async fn set_addresses(store: &Store, person: &str, addresses: Addresses) -> Stored<()> {
+    let upsert = "insert into people(name, email, phone) values ($1, $2, $3) \
+                  on conflict(name) do update set email = $2, phone = $3";
+    let upsert = sqlx::query(upsert).bind(person).bind(addresses.email).bind(addresses.phone);
+    store.execute(upsert).await.map(drop)
+}
+
+pub(crate) async fn set_quiet(
+    store: &Store,
+    person: String,
+    quiet: Option<&QuietHours>,
+) -> Stored<()> {
+    let upsert = "insert into people(name, zone, quiet_from, quiet_to) values ($1, $2, $3, $4) \
+                  on conflict(name) do update set zone = $2, quiet_from = $3, quiet_to = $4";
+    let zone = quiet.and_then(|quiet| quiet.zone.iana_name()).map(str::to_owned);
+    let (from, to) = quiet.map(|quiet| (name(quiet.from), name(quiet.to))).unzip();
+    let upsert = sqlx::query(upsert).bind(&person).bind(zone).bind(from).bind(to);
+    let write = store.write(|connection| {
+        Box::pin(async move {
+            upsert.execute(&mut *connection).await?;
+            jobs::add(connection, RELEASES, &person).await
+        })
+    });
+    write.await
+}
+
+pub(crate) async fn preferences(store: &Store, person: &str) -> Stored<Vec<Preference>> {
+    let select = sqlx::query("select * from preferences where person = $1 order by type, channel");
+    let preference = |row: &AnyRow| {
+        Ok(Preference {
+            kind: row.try_get("type")?,
+            channel: parse(row, "channel")?,
+            mode: parse(row, "mode")?,
+        })
+    };
+    select.bind(person).fetch_all(store.pool()).await?.iter().map(preference).collect()
+}
+
+/// Returns the statement that sets a preference.
+pub(crate) fn prefer(person: &str, kind: &str, channel: Channel, mode: Mode) -> Statement {
+    let upsert = "insert into preferences(person, type, channel, mode) values ($1, $2, $3, $4) \
+                  on conflict(person, type, channel) do update set mode = $4";
+    sqlx::query(upsert).bind(person).bind(kind).bind(name(channel)).bind(name(mode))
+}

@@ -1,0 +1,20 @@
+//! Programs that others wrote send and receive, unchanged.
+
+use service_testing::{Data, client, installed, python};
+
+use crate::system::PROGRAM;
+
+#[test]
+fn apprise_and_curl_send_while_aiosmtpd_and_standardwebhooks_receive() {
+    let data = Data::new();
+    let options = data.options().iter().map(String::as_str);
+    let command: Vec<_> = [PROGRAM].into_iter().chain(options).collect();
+    if installed("curl") {
+        python("notify.py", &["aiosmtpd", "apprise", "standardwebhooks"], &command);
+    }
+}
+
+#[test]
+fn the_page_shows_a_failover_and_a_replay() {
+    client("notify.mjs", &[PROGRAM, Data::local().folder().to_str().unwrap()]);
+}

@@ -1,0 +1,124 @@
+//! Providers that fail, hang, or are slow.
+
+use std::process::Command;
+use std::time::Instant;
+
+use serde_json::json;
+use service_testing::{Data, Program};
+
+use crate::receiver::{Behavior, Receiver};
+use crate::system::{PROGRAM, System, eventually, is_long};
+
+#[tokio::test]
+async fn the_second_provider_takes_over() {
+    let count = if is_long() { 2000 } else { 150 };
+    for behavior in [Behavior::FailsSixOfTen, Behavior::Hangs, Behavior::LosesConnection] {
+        let (first, second) =
+            (Receiver::start(behavior).await, Receiver::start(Behavior::Works).await);
+        // With one attempt, no message can wait for a retry.
+        let providers = first.provider("sms", "timeout = '5s'") + &second.provider("sms", "");
+        let system = System::start(&format!("attempts = 1\n{providers}"), &[]).await;
+        let start = Instant::now();
+        system.send("sms", 3, 0..count).await;
+        system.settle().await;
+        println!("{behavior:?}: {count} messages in {:.1?}", start.elapsed());
+        assert!(system.list("GET /dead-letters").await.is_empty());
+        assert_eq!(first.log().ids.union(&second.log().ids).count(), count, "{behavior:?}");
+        assert!(first.log().calls.len() < count, "{behavior:?} got all calls");
+    }
+}
+
+#[tokio::test]
+async fn a_provider_gets_no_more_than_its_concurrency_and_its_pace() {
+    let (hanging, paced) =
+        (Receiver::start(Behavior::Hangs).await, Receiver::start(Behavior::Works).await);
+    let providers = hanging.provider("sms", "concurrency = 3")
+        + &paced.provider("sms", "pace = '10/s burst 1'");
+    let (system, start) = (System::start(&providers, &[]).await, Instant::now());
+    system.send("sms", 3, 0..50).await;
+    eventually("all are sent", async || hanging.log().calls.len() + paced.log().calls.len() == 50)
+        .await;
+    let nodes = system.nodes.len();
+    assert!(hanging.log().calls.len() <= 3 * nodes);
+    for (before, call) in paced.log().calls.iter().enumerate() {
+        assert!(before / nodes <= (*call - start).as_millis() as usize / 100);
+    }
+}
+
+#[tokio::test]
+async fn dead_letters_are_replayed_without_the_other_channels() {
+    let (sms, well) =
+        (Receiver::start(Behavior::Status(429)).await, Receiver::start(Behavior::Works).await);
+    let providers = sms.provider("sms", "") + &well.provider("mail", "");
+    let system = System::start(&format!("attempts = 2\nbackoff = '1ms'\n{providers}"), &[]).await;
+    for order in 0..3 {
+        system.ok("POST /events", system.shipped(order)).await;
+    }
+    system.settle().await;
+    system.wait_for(3, "failed").await;
+    assert_eq!(sms.log().calls.len(), 6);
+    sms.log().behavior = Behavior::Works;
+    let dead = system.list("GET /dead-letters").await.remove(0);
+    assert!(dead["error"].as_str().unwrap().contains("429"));
+    system
+        .ok(&format!("POST /dead-letters/{}/replay", dead["id"].as_str().unwrap()), json!(null))
+        .await;
+    assert_eq!(system.ok("POST /dead-letters/replay", json!(null)).await["replayed"], 2);
+    system.settle().await;
+    assert_eq!((sms.texts("sms").len(), well.texts("mail").len()), (3, 3));
+}
+
+#[tokio::test]
+async fn unknown_numbers_end_the_delivery_and_leave_the_breaker_closed() {
+    let (first, second) =
+        (Receiver::start(Behavior::Status(422)).await, Receiver::start(Behavior::Works).await);
+    let providers = first.provider("sms", "concurrency = 1\nbreaker.consecutive_failures = 1")
+        + &second.provider("sms", "pace = '0/s'");
+    let system = System::start(&providers, &[]).await;
+    system.send("sms", 3, 0..20).await;
+    system.wait_for(20, "unreachable").await;
+    assert_eq!(first.log().calls.len(), 20);
+    assert_eq!(system.list("GET /providers").await[0]["breaker"], "closed");
+}
+
+#[tokio::test]
+async fn a_backlog_of_mails_does_not_delay_urgent_messages() {
+    let receiver = Receiver::start(Behavior::Works).await;
+    let providers =
+        receiver.provider("mail", "pace = '2/s burst 1'") + &receiver.provider("push", "");
+    let system = System::start(&providers, &[]).await;
+    let backlog = if is_long() { 20_000 } else { 600 };
+    system.send("mail", 3, 0..backlog).await;
+    for channel in ["push", "mail"] {
+        let (before, start) = (receiver.texts("mail").len(), Instant::now());
+        system.send(channel, 5, backlog..backlog + 1).await;
+        eventually("it arrives", async || {
+            receiver.texts(channel).contains(&format!("<{backlog}>"))
+        })
+        .await;
+        let log = receiver.log();
+        let urgent = log.messages.iter().rposition(|message| message["priority"] == 5).unwrap();
+        println!("urgent {channel} behind {backlog} mails: {:.1?}", log.calls[urgent] - start);
+        assert!(urgent - before < 32, "{} mails came first", urgent - before);
+    }
+}
+
+#[test]
+fn the_example_file_is_valid_and_mistakes_are_named() {
+    let data = Data::local();
+    Program::start(PROGRAM, &data, &["--providers", "providers.toml", "--no-demo"]).stop();
+    let file = data.folder().join("wrong.toml");
+    for (right, wrong, expected) in [
+        ("pace =", "speed =", "unknown field `speed`"),
+        ("second-sms", "first-sms", "two providers"),
+        ("\"whsec_", "\"", "invalid secret"),
+        ("https:", "smtp:", "\"first-sms\": invalid url"),
+        ("0.5", "5.0", "failure_rate"),
+    ] {
+        std::fs::write(&file, include_str!("../../providers.toml").replace(right, wrong)).unwrap();
+        let output =
+            Command::new(PROGRAM).args(data.options()).arg("--providers").arg(&file).output();
+        let errors = String::from_utf8(output.unwrap().stderr).unwrap();
+        assert!(errors.contains(expected), "{errors}");
+    }
+}
