@@ -79,9 +79,18 @@ impl Store {
                     connection.execute("pragma synchronous = full").await?;
                     // Otherwise, deleted rows stay readable in the file.
                     connection.execute("pragma secure_delete = on").await?;
+                } else {
+                    // Otherwise, a statement that was planned for an empty queue reads all rows of a full one.
+                    // A scan that has no index now looks expensive, which must not start the compiler.
+                    connection.execute("set enable_seqscan = off; set jit = off").await?;
                 }
                 Ok(())
             })
+        });
+        // A connection that has just worked needs no test, which would cost a round trip for each statement.
+        let options = options.test_before_acquire(false).before_acquire(|connection, state| {
+            let is_fresh = state.idle_for < Duration::from_millis(50);
+            Box::pin(async move { Ok(is_fresh || connection.ping().await.is_ok()) })
         });
         let pool = options.connect(url).await?;
         let writes = if sqlite {
