@@ -5,9 +5,9 @@ use service::jobs::{Job, now};
 
 use crate::app::App;
 use crate::delivery::{Channel, DIGEST, Delivery, Mode, NORMAL, new_event_id};
+use crate::person::Preference;
 use crate::plan;
-use crate::tables::digests;
-use crate::tables::people::{self, Preference};
+use crate::tables::{digests, people};
 
 /// Moves a delivery into the next digest of its person.
 pub(crate) async fn join(
@@ -57,6 +57,6 @@ async fn gets_mail(app: &App, person: &str) -> Result<bool, Error> {
     let opts_out = |Preference { kind, channel, mode }: &Preference| {
         matches!((kind.as_str(), channel, mode), ("*" | DIGEST, Channel::Mail, Mode::Off))
     };
-    Ok(plan::address(app, Channel::Mail, person, addresses).is_some()
+    Ok(plan::address(app, Channel::Mail, person, &addresses).is_some()
         && !people::preferences(&app.store, person).await?.iter().any(opts_out))
 }

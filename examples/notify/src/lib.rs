@@ -19,6 +19,7 @@ mod ntfy;
 mod operators;
 mod options;
 mod people;
+mod person;
 mod plan;
 mod problems;
 mod providers;

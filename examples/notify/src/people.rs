@@ -12,9 +12,10 @@ use service::{JsonBody, Problem};
 
 use crate::app::{App, Shared};
 use crate::delivery::DIGEST;
+use crate::person::{Addresses, Preference};
 use crate::problems::{check_text, forbidden, invalid};
 use crate::quiet::QuietHours;
-use crate::tables::people::{self, Addresses, Preference, RELEASES};
+use crate::tables::people::{self, RELEASES};
 use crate::tables::{Record, deliveries};
 
 pub(crate) fn routes() -> Router<Arc<App>> {

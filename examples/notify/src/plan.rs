@@ -6,7 +6,7 @@ use service::jobs::now;
 
 use crate::app::App;
 use crate::delivery::{Channel, DIGEST, Delivery, Mode, State};
-use crate::tables::people::{self, Addresses};
+use crate::person::Addresses;
 use crate::tables::{Record, deliveries};
 
 pub(crate) enum Plan {
@@ -18,7 +18,7 @@ pub(crate) enum Plan {
 }
 
 pub(crate) async fn decide(app: &App, record: &Record) -> Result<Plan, Error> {
-    let Record { delivery, mode, counted, .. } = record;
+    let Record { delivery, recipient, mode, counted, .. } = record;
     let can_wait = !delivery.is_urgent();
     match mode {
         Mode::Off => return Ok(Plan::End(State::Stopped)),
@@ -26,11 +26,10 @@ pub(crate) async fn decide(app: &App, record: &Record) -> Result<Plan, Error> {
         _ if delivery.channel == Channel::App => return Ok(Plan::Inbox),
         _ => {}
     }
-    let person = people::find(&app.store, &delivery.person).await?;
-    let Some(to) = address(app, delivery.channel, &delivery.person, person.addresses) else {
+    let Some(to) = address(app, delivery.channel, &delivery.person, &recipient.addresses) else {
         return Ok(Plan::End(State::Unreachable));
     };
-    if can_wait && let Some(until) = person.quiet.and_then(|quiet| quiet.end(now())) {
+    if can_wait && let Some(until) = recipient.quiet.as_ref().and_then(|quiet| quiet.end(now())) {
         return Ok(Plan::Hold { until });
     }
     // Old counts have expired. Otherwise, five messages for each hour of an outage would arrive at its end.
@@ -47,13 +46,13 @@ pub(crate) fn address(
     app: &App,
     channel: Channel,
     person: &str,
-    addresses: Addresses,
+    addresses: &Addresses,
 ) -> Option<String> {
     app.providers.of(channel).next()?;
     let is_demo = app.options.providers.is_none();
     let address = match channel {
-        Channel::Mail => addresses.email,
-        Channel::Sms => addresses.phone,
+        Channel::Mail => addresses.email.clone(),
+        Channel::Sms => addresses.phone.clone(),
         // The provider knows the devices of a person.
         Channel::Push | Channel::App => Some(person.to_owned()),
     };

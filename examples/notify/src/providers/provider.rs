@@ -148,3 +148,23 @@ impl Provider {
         json!({ "name": self.name, "channel": self.channel, "breaker": breaker, "broken": broken })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn an_urgent_message_passes_all_but_one_normal_message() {
+        let config = "name = 'one'\nchannel = 'sms'\nurl = 'demo:'\nconcurrency = 1";
+        let provider = Provider::new(toml::from_str(config).unwrap()).unwrap();
+        let running = provider.room(false).await;
+        let mut waiting = [false, false, false, true].map(|urgent| Box::pin(provider.room(urgent)));
+        assert!(waiting.iter_mut().all(|room| room.now_or_never().is_none()));
+        drop(running);
+        drop(waiting[0].as_mut().await);
+        assert!(waiting[1].as_mut().now_or_never().is_none());
+        assert!(waiting[3].as_mut().now_or_never().is_some());
+    }
+}

@@ -1,5 +1,6 @@
 //! Converts between rows and values.
 
+use jiff::tz::TimeZone;
 use serde::{Serialize, de::DeserializeOwned};
 use service::Store;
 use service::store::{Statement, StoreError};
@@ -7,6 +8,8 @@ use sqlx::any::AnyRow;
 use sqlx::{AssertSqlSafe, Row};
 
 use crate::delivery::{Delivery, Mode, State};
+use crate::person::{Addresses, Person};
+use crate::quiet::QuietHours;
 
 pub(super) type Stored<T> = Result<T, StoreError>;
 
@@ -17,6 +20,8 @@ pub(crate) struct Record {
     pub(crate) delivery: Delivery,
     pub(crate) state: State,
     pub(crate) provider: Option<String>,
+    #[serde(skip)]
+    pub(crate) recipient: Person,
     /// The current preference of the person.
     #[serde(skip)]
     pub(crate) mode: Mode,
@@ -30,10 +35,10 @@ pub(crate) struct Record {
 /// Creates a query for [`records`]. An opt-out from all types wins. Otherwise, the preference for the type does.
 pub(super) fn select(condition: &'static str) -> Statement {
     sqlx::query(AssertSqlSafe(format!(
-        "select d.*, coalesce((select mode from preferences p \
+        "select d.*, people.*, coalesce((select mode from preferences p \
              where p.person = d.person and p.channel = d.channel and p.type in (d.type, '*') \
              order by p.mode <> 'off', p.type = '*' limit 1), 'now') as mode \
-         from deliveries d where {condition}"
+         from deliveries d left join people on name = d.person where {condition}"
     )))
 }
 
@@ -43,6 +48,7 @@ pub(super) async fn records(store: &Store, select: Statement) -> Stored<Vec<Reco
             delivery: delivery(row)?,
             state: parse(row, "state")?,
             provider: row.try_get("provider")?,
+            recipient: person(row)?,
             mode: parse(row, "mode")?,
             counted: row.try_get("counted")?,
             seq: row.try_get("seq")?,
@@ -64,6 +70,19 @@ pub(super) fn delivery(row: &AnyRow) -> sqlx::Result<Delivery> {
         at: row.try_get("at")?,
         trace: row.try_get("trace")?,
     })
+}
+
+pub(super) fn person(row: &AnyRow) -> sqlx::Result<Person> {
+    let addresses = Addresses { email: row.try_get("email")?, phone: row.try_get("phone")? };
+    let quiet = match row.try_get::<Option<String>, _>("zone")? {
+        Some(zone) => Some(QuietHours {
+            zone: TimeZone::get(&zone).map_err(sqlx::Error::decode)?,
+            from: parse(row, "quiet_from")?,
+            to: parse(row, "quiet_to")?,
+        }),
+        None => None,
+    };
+    Ok(Person { addresses, quiet })
 }
 
 /// Returns the name of a variant, which is the same in tables as in JSON.

@@ -1,55 +1,21 @@
 //! The addresses, quiet hours, and preferences of people.
 
-use jiff::tz::TimeZone;
-use serde::{Deserialize, Serialize};
 use service::store::Statement;
 use service::{Store, jobs};
 use sqlx::{Row, any::AnyRow};
 
-use super::columns::{Stored, name, parse};
+use super::columns::{self, Stored, name, parse};
 use crate::delivery::{Channel, Mode};
+use crate::person::{Addresses, Person, Preference};
 use crate::quiet::QuietHours;
 
 /// The queue with the names of people whose quiet hours may have ended.
 pub(crate) const RELEASES: &str = "releases";
 
-#[derive(Debug, Default, Serialize)]
-pub(crate) struct Person {
-    pub(crate) addresses: Addresses,
-    pub(crate) quiet: Option<QuietHours>,
-}
-
-#[derive(Debug, Default, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct Addresses {
-    pub(crate) email: Option<String>,
-    pub(crate) phone: Option<String>,
-}
-
-#[derive(Debug, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct Preference {
-    #[serde(rename = "type")]
-    pub(crate) kind: String,
-    pub(crate) channel: Channel,
-    pub(crate) mode: Mode,
-}
-
 pub(crate) async fn find(store: &Store, person: &str) -> Stored<Person> {
     let select = sqlx::query("select * from people where name = $1").bind(person);
-    let Some(row) = select.fetch_optional(store.pool()).await? else {
-        return Ok(Person::default());
-    };
-    let addresses = Addresses { email: row.try_get("email")?, phone: row.try_get("phone")? };
-    let quiet = match row.try_get::<Option<String>, _>("zone")? {
-        Some(zone) => Some(QuietHours {
-            zone: TimeZone::get(&zone).map_err(sqlx::Error::decode)?,
-            from: parse(&row, "quiet_from")?,
-            to: parse(&row, "quiet_to")?,
-        }),
-        None => None,
-    };
-    Ok(Person { addresses, quiet })
+    let row = select.fetch_optional(store.pool()).await?;
+    Ok(row.as_ref().map(columns::person).transpose()?.unwrap_or_default())
 }
 
 pub(crate) async fn set_addresses(store: &Store, person: &str, addresses: Addresses) -> Stored<()> {

@@ -16,7 +16,8 @@ async fn the_second_provider_takes_over() {
         let (first, second) =
             (Receiver::start(behavior).await, Receiver::start(Behavior::Works).await);
         // With one attempt, no message can wait for a retry.
-        let providers = first.provider("sms", "timeout = '5s'") + &second.provider("sms", "");
+        let providers = first.provider("sms", "timeout = '5s'\nbreaker.window = '5m'")
+            + &second.provider("sms", "");
         let system = System::start(&format!("attempts = 1\n{providers}"), &[]).await;
         let start = Instant::now();
         system.send("sms", 3, 0..count).await;
@@ -99,7 +100,8 @@ async fn a_backlog_of_mails_does_not_delay_urgent_messages() {
         let log = receiver.log();
         let urgent = log.messages.iter().rposition(|message| message["priority"] == 5).unwrap();
         println!("urgent {channel} behind {backlog} mails: {:.1?}", log.calls[urgent] - start);
-        assert!(urgent - before < 32, "{} mails came first", urgent - before);
+        // In one queue, the rest of the backlog would come first.
+        assert!(2 * (urgent - before) < backlog - before, "{} mails came first", urgent - before);
     }
 }
 
