@@ -4,7 +4,7 @@ use std::pin::pin;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use redis::aio::{ConnectionLike, ConnectionManagerConfig};
+use redis::aio::{ConnectionLike, ConnectionManager, ConnectionManagerConfig};
 use redis::{Client, Cmd, ErrorKind, FromRedisValue, ServerErrorKind, ToRedisArgs, Value};
 use sha1_smol::Sha1;
 use voussoir_breaker::{BreakerState, CircuitBreaker};
@@ -54,20 +54,9 @@ impl Redis {
     /// cluster.
     pub async fn connect(url: &str) -> Result<Self, RedisError> {
         let failed = |error: redis::RedisError| RedisError::Failed(error.into());
-        // Give up soon: the next call can try again, and its caller has other things to do.
-        let config = ConnectionManagerConfig::new()
-            .set_connection_timeout(Some(CONNECT_TIMEOUT))
-            .set_response_timeout(None)
-            .set_min_delay(Duration::from_millis(20))
-            .set_max_delay(Duration::from_millis(200))
-            .set_number_of_retries(1);
-        let client = Client::open(url).map_err(|error| {
-            // Without the address, which may contain a password.
-            let expected =
-                "redis://host:port, or rediss:// with a TLS feature of the `redis` crate";
-            RedisError::Failed(format!("{error}: expected {expected}").into())
-        })?;
-        let connection = Reconnecting::connect(client, config).await.map_err(failed)?;
+        let (client, config) = settings(url)?;
+        let connection = ConnectionManager::new_with_config(client.clone(), config.clone()).await;
+        let connection = Reconnecting::new(client, config, connection.map_err(failed)?);
         let redis = Self::with_connection(Arc::new(connection));
         // Shows now that a password is missing, and not with the first request.
         let patient = redis.clone().with_timeout(CONNECT_TIMEOUT);
@@ -81,6 +70,24 @@ impl Redis {
             tracing::warn!(target: "voussoir::redis", "Redis has replicas, but min-replicas-to-write is 0: a failover can repeat ids and locks");
         }
         Ok(redis)
+    }
+
+    /// Connects with the first call, so that a service can start while Redis is down. Unlike
+    /// [`connect`](Self::connect), it does not check the server: only the [observer](Self::with_observer) learns
+    /// of a wrong password.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the address is invalid.
+    ///
+    /// # Panics
+    ///
+    /// Panics outside a tokio runtime.
+    pub fn connect_lazy(url: &str) -> Result<Self, RedisError> {
+        let (client, config) = settings(url)?;
+        let connection = ConnectionManager::new_lazy_with_config(client.clone(), config.clone())
+            .map_err(|error| RedisError::Failed(error.into()))?;
+        Ok(Self::with_connection(Arc::new(Reconnecting::new(client, config, connection))))
     }
 
     /// Uses a connection of the `redis` crate, for example one to a cluster.
@@ -205,6 +212,22 @@ impl Script {
     pub(crate) const fn new(code: &'static str) -> Self {
         Self { code, hash: OnceLock::new() }
     }
+}
+
+fn settings(url: &str) -> Result<(Client, ConnectionManagerConfig), RedisError> {
+    // Give up soon: the next call can try again, and its caller has other things to do.
+    let config = ConnectionManagerConfig::new()
+        .set_connection_timeout(Some(CONNECT_TIMEOUT))
+        .set_response_timeout(None)
+        .set_min_delay(Duration::from_millis(20))
+        .set_max_delay(Duration::from_millis(200))
+        .set_number_of_retries(1);
+    let client = Client::open(url).map_err(|error| {
+        // Without the address, which may contain a password.
+        let expected = "redis://host:port, or rediss:// with a TLS feature of the `redis` crate";
+        RedisError::Failed(format!("{error}: expected {expected}").into())
+    })?;
+    Ok((client, config))
 }
 
 fn new_breaker() -> CircuitBreaker {

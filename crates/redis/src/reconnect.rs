@@ -39,13 +39,13 @@ pub(crate) struct Reconnecting {
 }
 
 impl Reconnecting {
-    pub(crate) async fn connect(
+    pub(crate) fn new(
         client: Client,
         config: ConnectionManagerConfig,
-    ) -> Result<Self, redis::RedisError> {
-        let connection = ConnectionManager::new_with_config(client.clone(), config.clone()).await?;
-        let current = Arc::new(ArcSwap::from_pointee(connection));
-        Ok(Self { client, config, current, connecting: Arc::default() })
+        first: ConnectionManager,
+    ) -> Self {
+        let current = Arc::new(ArcSwap::from_pointee(first));
+        Self { client, config, current, connecting: Arc::default() }
     }
 }
 

@@ -18,7 +18,10 @@ impl Backend {
     pub(crate) async fn open(options: &Options) -> Result<Self, Error> {
         let Some(url) = &options.redis else { return Ok(Self::Memory) };
         let warnings = RateLimiter::new(TokenBucket::per_second(1));
-        let redis = Redis::connect(url).await?.with_observer(move |error| {
+        let redis = Redis::connect(url).await.or_else(|error| {
+            Redis::connect_lazy(url).inspect(|_| tracing::error!(%error, "starting without Redis"))
+        });
+        let redis = redis?.with_observer(move |error| {
             if warnings.check("all").is_allowed() {
                 tracing::warn!(%error, "deciding without Redis");
             }

@@ -41,7 +41,7 @@ const OBJECTIVE: Objective = Objective { share: 0.99, within: Duration::from_mil
 ///
 /// # Errors
 ///
-/// Returns an error if the rules are invalid, or if an address or Redis is not available.
+/// Returns an error if the rules are invalid, or if an address is invalid or not available.
 pub async fn start(options: Options) -> Result<Running, Error> {
     let backend = Backend::open(&options).await?;
     let file = Arc::new(RuleFile::open(options.rules.clone(), backend.clone())?);

@@ -117,3 +117,19 @@ async fn all_features_can_use_one_connection_and_one_name() {
         assert!(decision.is_allowed() && locked.unwrap().is_ok());
     }
 }
+
+#[tokio::test]
+async fn a_lazy_connection_finds_a_server_that_starts_later() {
+    let Some(mut server) = Server::start(&[]) else { return };
+    server.kill();
+    let limiter =
+        crate::options("100/s").build(&Redis::connect_lazy(&server.url()).unwrap()).unwrap();
+    assert!(!limiter.check("ada").await.is_allowed());
+    server.restart();
+    let connected = async {
+        while !limiter.check("ada").await.is_allowed() {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(20), connected).await.unwrap();
+}

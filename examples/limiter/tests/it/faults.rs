@@ -109,3 +109,9 @@ async fn callers_that_share_a_connection_wait_for_a_slow_redis_together() {
     assert!(start.elapsed() < 2 * DELAY);
     assert!(replies.iter().map(|it| 100 - it[2]).eq(0..100));
 }
+
+#[tokio::test]
+async fn a_node_starts_while_redis_is_down() {
+    let nodes = [Node::start(&rules(&["10/day"]), "--redis redis://127.0.0.1:1").await];
+    assert_eq!(allowed(&nodes, 1, 30).await, 10);
+}
