@@ -36,7 +36,7 @@ const RETRIES: u32 = 10;
 /// The responses of an `IdempotencyLayer`, which several processes share for 24 hours.
 ///
 /// ```no_run
-/// # mod voussoir { pub use voussoir_redis as redis; pub use voussoir_tower as tower; }
+/// # mod voussoir { pub mod redis { pub use voussoir_redis::*; } pub use voussoir_tower as tower; }
 /// # #[tokio::main]
 /// # async fn main() -> Result<(), voussoir_redis::RedisError> {
 /// use voussoir::redis::{Redis, SharedIdempotencyTable};
