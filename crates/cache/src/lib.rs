@@ -26,6 +26,7 @@
 //! | You want to | Use |
 //! |---|---|
 //! | load a missing value once for all callers | [`Cache::get_or_load_async`], [`Cache::get_or_load`] |
+//! | load many missing values with one query | [`Cache::get_many_or_load_async`] |
 //! | keep callers from waiting for reloads | [`CacheBuilder::refresh_ahead`] |
 //! | survive an outage of the database | [`Cache::get_stale`] |
 //! | remember that a key has no value | an `Option` as the value, and [`CacheBuilder::ttl_by`] |
@@ -99,6 +100,7 @@ mod index;
 mod list;
 mod load;
 mod load_blocking;
+mod load_many;
 mod load_table;
 mod maintenance;
 pub mod observe;

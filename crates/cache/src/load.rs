@@ -146,7 +146,7 @@ impl<K: Hash + Eq, V: Clone> Cache<K, V> {
         result.or_else(|error| self.lock(hash).peek(hash, key).cloned().ok_or(error))
     }
 
-    fn add_load<Q>(
+    pub(crate) fn add_load<Q>(
         &self,
         loads: &mut LoadTable<K, V>,
         hash: u64,
@@ -211,6 +211,11 @@ pub(crate) struct RunningLoad<K: Eq, V> {
 }
 
 impl<K: Eq, V: Clone> RunningLoad<K, V> {
+    /// Ends the load with an error that several keys share.
+    pub(crate) fn fail(mut self, error: Arc<AnyError>) {
+        self.result = Err(Some(error));
+    }
+
     /// Stores the loaded value, unless the key was written or removed meanwhile.
     pub(crate) fn finish<E: Send + Sync + 'static>(
         mut self,

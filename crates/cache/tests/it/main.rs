@@ -7,6 +7,7 @@ mod composition;
 mod config;
 mod expiry;
 mod ledger;
+mod load_many;
 mod loads;
 mod oracle;
 mod overlaps;
