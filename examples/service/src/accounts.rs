@@ -26,7 +26,7 @@
 //! | know who sends a request or opens a WebSocket | the extractors [`Account`], `Option<Account>`, and [`Operator`] |
 //! | check a token or a password that arrives inside a protocol | [`Accounts::by_token`], [`Accounts::by_password`] |
 //! | end a long connection when its token is revoked | [`Accounts::revoked`] |
-//! | be an OAuth server | [`Accounts::issue_code`], [`Accounts::redeem`], [`Accounts::issue`], [`Accounts::revoke`] |
+//! | be an OAuth server | [`Accounts::issue_code`], [`Accounts::redeem`], [`Accounts::issue_to_app`], [`Accounts::revoke`] |
 //! | let people sign in on a page | [`SIGN_IN`] |
 //! | add accounts and tokens from outside | [`AccountOptions`], and the routes of [`Accounts::serve`] |
 

@@ -50,7 +50,20 @@ impl Accounts {
 
     /// Returns the account of a token, or [`AccountError::Unauthorized`].
     pub async fn by_token(&self, token: &str) -> Result<Account, AccountError> {
-        self.by_hash(hash(token)).await
+        self.by_hash(hash(token), ACCESS).await
+    }
+
+    /// Returns a new token for an app of a third party. Only [`by_app_token`](Self::by_app_token) with the
+    /// same `scope` accepts it, so the app cannot create other tokens.
+    pub async fn issue_to_app(&self, name: &str, scope: &str) -> Result<String, AccountError> {
+        self.insert(random_token(), name, format!("app {scope}"), None).await
+    }
+
+    /// Returns the account of an app's token. It has only the rights of a person, and cannot keep a
+    /// connection open with [`revoked`](Self::revoked).
+    pub async fn by_app_token(&self, token: &str, scope: &str) -> Result<Account, AccountError> {
+        let account = self.by_hash(hash(token), &format!("app {scope}")).await?;
+        Ok(Account { role: Role::Person, ..account })
     }
 
     /// Revokes a token on all nodes.
@@ -92,7 +105,7 @@ impl Accounts {
     async fn is_revoked(&self, account: &Account) -> bool {
         match &account.proof {
             Proof::Token(hash) => {
-                self.by_hash(hash.clone()).await == Err(AccountError::Unauthorized)
+                self.by_hash(hash.clone(), ACCESS).await == Err(AccountError::Unauthorized)
             }
             Proof::Password(hash) => {
                 let row = self.row(&account.name).await;
@@ -101,10 +114,10 @@ impl Accounts {
         }
     }
 
-    async fn by_hash(&self, hash: String) -> Result<Account, AccountError> {
+    async fn by_hash(&self, hash: String, purpose: &str) -> Result<Account, AccountError> {
         let select = "select name, role from account_tokens join accounts on name = account \
                       where hash = $1 and purpose = $2 and (expires is null or expires > $3)";
-        let select = sqlx::query_as(select).bind(&hash).bind(ACCESS).bind(now());
+        let select = sqlx::query_as(select).bind(&hash).bind(purpose).bind(now());
         let row: Option<(String, String)> = select.fetch_optional(self.0.store.pool()).await?;
         let (name, role) = row.ok_or(AccountError::Unauthorized)?;
         Ok(Account { name, role: Role::from_name(&role), proof: Proof::Token(hash) })
