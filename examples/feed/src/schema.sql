@@ -1,0 +1,84 @@
+-- One row. Timelines contain only the posts after `horizon`.
+create table settings(pull_from bigint not null, last_post bigint not null, horizon bigint not null);
+insert into settings values (10000, 0, 0);
+
+create table people(
+    id bigint primary key,
+    name text not null unique,
+    created bigint not null,
+    followers bigint not null default 0,
+    following bigint not null default 0,
+    posts bigint not null default 0
+);
+
+create table follows(follower bigint not null, followed bigint not null, primary key(follower, followed));
+create index follows_followed on follows(followed, follower);
+
+create table posts(
+    id bigint primary key,
+    author bigint not null,
+    created bigint not null,
+    -- JSON, which never changes.
+    content text not null,
+    reply_to bigint,
+    boost_of bigint,
+    -- 'pulled', or first 'pushing' and then 'pushed'. Readers pull all posts that are not 'pushed'.
+    delivery text not null,
+    likes bigint not null default 0,
+    boosts bigint not null default 0,
+    replies bigint not null default 0,
+    -- The reactions, as a weight of `Decay`.
+    weight bigint
+);
+create index posts_author on posts(author, id);
+create index posts_pulled on posts(author, id) where delivery <> 'pushed';
+create index posts_pushed on posts(author, id) where delivery <> 'pulled';
+create index posts_created on posts(created, id);
+create index posts_replies on posts(reply_to) where reply_to is not null;
+create unique index posts_boosts on posts(boost_of, author) where boost_of is not null;
+
+-- The boosts of a deleted post are hidden until a job has deleted them.
+create view visible as select * from posts
+where boost_of is null or (select 1 from posts original where original.id = posts.boost_of) = 1;
+
+create table timelines(
+    person bigint not null,
+    post bigint not null,
+    author bigint not null,
+    primary key(person, post)
+);
+
+-- A reaction that is taken back keeps its row, so that repeating it does not raise the post again.
+create table reactions(
+    person bigint not null,
+    post bigint not null,
+    kind text not null,
+    author bigint not null,
+    active bigint not null,
+    primary key(person, post, kind)
+);
+create index reactions_post on reactions(post, kind, person);
+
+create table notifications(
+    id bigint not null,
+    person bigint not null,
+    kind text not null,
+    sender bigint not null,
+    -- 0 for a new follower.
+    post bigint not null,
+    created bigint not null,
+    primary key(person, id),
+    unique(post, person, sender, kind)
+);
+
+create table media(
+    id bigint primary key,
+    owner bigint not null,
+    name text not null unique,
+    -- Null during the upload and during the deletion.
+    content_type text,
+    description text not null default '',
+    -- Null if the file belongs to a post.
+    expires bigint
+);
+create index media_expires on media(expires) where expires is not null;
