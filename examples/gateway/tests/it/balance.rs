@@ -135,7 +135,7 @@ async fn a_browser_stays_at_one_upstream_of_each_cluster() {
         if let Some(cookie) = answer.header("set-cookie") {
             assert!(cookie.ends_with("; Secure"), "{cookie}");
             let before = |end| cookie.split(end).next().unwrap().to_owned();
-            jar.insert(before('='), before(';'));
+            assert_eq!(jar.insert(before('='), before(';')), None, "a cookie was replaced");
         }
         assert_eq!(*servers.entry(path).or_insert(answer.body.clone()), answer.body);
     }
