@@ -8,8 +8,8 @@ const files = names.flatMap(name => process.env.PATH.split(delimiter).map(folder
 const exists = file => { try { accessSync(file); return true; } catch { return false; } };
 
 // Opens a page, and fails if the page logs an error.
-export async function open(url) {
-  const browser = await chromium.launch({ executablePath: files.find(exists) });
+export async function open(url, args = []) {
+  const browser = await chromium.launch({ executablePath: files.find(exists), args });
   const page = await browser.newPage({ viewport: { width: 1100, height: 760 } });
   page.on("pageerror", error => { throw error; });
   page.on("console", message => { if (message.type() === "error") console.log(`the page logged: ${message.text()}`); });

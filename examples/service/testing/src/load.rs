@@ -20,9 +20,9 @@ pub struct Load {
     pub duration: Duration,
     /// The time that the program used of all cores together.
     pub cpu: Duration,
-    /// Half of the responses to GET were faster.
+    /// Half of the responses were faster. If there were any to GET, only those count.
     pub p50: Duration,
-    /// 99% of the responses to GET were faster.
+    /// 99% of these responses were faster.
     pub p99: Duration,
 }
 
@@ -62,9 +62,7 @@ pub async fn load(
             let sent = Instant::now();
             let status = exchange(&mut connection, program, method, &path, &body).await;
             requests += 1;
-            if method == "GET" {
-                latencies.push(sent.elapsed());
-            }
+            latencies.push((method == "GET", sent.elapsed()));
             if !matches!(status, Ok(..400)) {
                 failures += 1;
                 connection = None;
@@ -76,14 +74,16 @@ pub async fn load(
     let failures = clients.iter().map(|(.., failures)| failures).sum();
     let responses = clients.iter().map(|(_, requests, _)| requests).sum();
     let mut latencies: Vec<_> = clients.into_iter().flat_map(|(latencies, ..)| latencies).collect();
+    let has_reads = latencies.iter().any(|&(is_read, _)| is_read);
+    latencies.retain(|&(is_read, _)| is_read || !has_reads);
     latencies.sort_unstable();
     Load {
         responses,
         failures,
         duration: start.elapsed(),
         cpu: program.cpu().saturating_sub(cpu),
-        p50: latencies[latencies.len() / 2],
-        p99: latencies[latencies.len() * 99 / 100],
+        p50: latencies[latencies.len() / 2].1,
+        p99: latencies[latencies.len() * 99 / 100].1,
     }
 }
 

@@ -68,6 +68,12 @@ impl Data {
         self.folder.path()
     }
 
+    /// Returns the URL of the database that a system with this name uses.
+    pub fn store(&self, name: &str) -> String {
+        let given = self.options.iter().skip_while(|option| *option != "--store").nth(1).cloned();
+        given.unwrap_or_else(|| format!("sqlite://{}/{name}.db?mode=rwc", self.folder().display()))
+    }
+
     /// Returns the options `--data`, `--store`, and `--redis` of a program.
     pub fn options(&self) -> &[String] {
         &self.options
