@@ -1,20 +1,28 @@
-//! What happens to a search, and how the nodes stay up to date.
+//! A node: what happens to a search, and how the suggestions in memory follow the database.
 
-use std::path::PathBuf;
+use std::collections::HashSet;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use service::Error;
-use service::channel::{Channel, Message};
-use service::store::StoreError;
-use tokio::sync::Mutex;
+use service::{Error, Store};
+use tokio::sync::{Mutex, RwLock};
 use tokio::task::spawn_blocking;
+use tokio::time::{Instant, sleep};
 use voussoir::tower::{ClientSource, TrustedProxies};
 
-use crate::Options;
+use crate::blocks::{Blocks, block};
 use crate::key::Key;
-use crate::store::{PICKED, TYPED, Tables};
-use crate::suggestions::{FOLD, Suggestions, build};
+use crate::options::Options;
+use crate::suggestions::Suggestions;
+use crate::tables::searches::{self, Search};
+use crate::tables::{self, commands, phrases};
+use crate::{index, text};
+
+/// The time between two looks at the database.
+const PERIOD: Duration = Duration::from_millis(250);
+
+/// The pause after a failure.
+const PAUSE: Duration = Duration::from_secs(2);
 
 /// The time after which a node builds its index again.
 const REBUILD: Duration = Duration::from_secs(15 * 60);
@@ -22,142 +30,142 @@ const REBUILD: Duration = Duration::from_secs(15 * 60);
 /// The number of new or changed phrases after which a node does not wait, because they slow down answers.
 const MAX_CHANGES: usize = 10_000;
 
-/// The longest phrase that is stored, in characters.
-const MAX_LEN: usize = 100;
-
-/// The message about a change of the blocked phrases. All others ask for a new index.
-const BLOCKED: &str = "blocked";
+/// The two signs by which people are told apart.
+pub(crate) struct Person {
+    /// Empty for all clients without a cookie, so they count as one person.
+    pub(crate) cookie: String,
+    pub(crate) address: String,
+}
 
 /// A node of the system.
 pub(crate) struct App {
+    pub(crate) options: Options,
     pub(crate) key: Key,
+    pub(crate) store: Store,
     pub(crate) suggestions: Suggestions,
     pub(crate) clients: ClientSource,
-    tables: Tables,
-    channel: Channel,
-    /// The message with which this node, and no other, asks for new indexes.
-    rebuild: String,
-    people: u32,
-    words: Option<PathBuf>,
-    /// Held during a rebuild. Otherwise, an older index could replace a newer one.
-    rebuilding: Mutex<()>,
-    /// Held while the blocked phrases are read, for the same reason.
-    blocking: Mutex<()>,
+    /// The version of the blocks in memory. Locked while they are read, so that older ones cannot replace them.
+    blocked: Mutex<Option<i64>>,
+    /// The version of the index, and the time of its build. Locked during a build.
+    built: Mutex<Option<(i64, Instant)>>,
+    /// Shared while phrases travel from the database to memory, and exclusive while the index is replaced.
+    /// Otherwise, a phrase that was read just before its erasure could enter the new index.
+    learning: RwLock<()>,
 }
 
 impl App {
     /// Opens the database, and builds the first index.
-    pub(crate) async fn open(options: &Options) -> Result<Arc<Self>, Error> {
-        let key = Key::open(options)?;
-        let proxies = TrustedProxies::networks(options.trust.iter().copied());
-        let redis = options.service.redis.as_deref();
+    pub(crate) async fn open(options: Options) -> Result<Arc<Self>, Error> {
+        let key = Key::open(&options)?;
         let app = Self {
-            tables: Tables::open(&options.service.store("suggest")?, key.hash("key")).await?,
+            store: tables::open(&options.service.store("suggest")?, &key).await?,
+            suggestions: Suggestions::new(Blocks::new(key.clone(), Vec::new()))?,
+            clients: ClientSource::new(TrustedProxies::networks(options.trust.iter().copied())),
+            blocked: Mutex::default(),
+            built: Mutex::default(),
+            learning: RwLock::default(),
+            options,
             key,
-            suggestions: Suggestions::new()?,
-            clients: ClientSource::new(proxies),
-            channel: Channel::open(redis, "suggest")?,
-            rebuild: format!("rebuild {:016x}", getrandom::u64()?),
-            people: options.people,
-            words: options.words.clone(),
-            rebuilding: Mutex::default(),
-            blocking: Mutex::default(),
         };
-        app.read_blocked().await?;
-        app.rebuild().await?;
+        app.update_index().await?;
         Ok(Arc::new(app))
     }
 
     /// Stores what a person has searched for, and returns when it is on the disk.
-    pub(crate) async fn add(
-        &self,
-        text: &str,
-        person: &str,
-        picked: bool,
-    ) -> Result<(), StoreError> {
-        let text = text.to_lowercase().replace(char::is_control, " ");
-        let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
-        if text.is_empty() || text.chars().count() > MAX_LEN {
+    pub(crate) async fn add(&self, text: &str, person: &Person, picked: bool) -> Result<(), Error> {
+        let text = text::clean(text);
+        if !(1..=text::MAX_LEN).contains(&text.chars().count()) || self.is_hidden(&text) {
             return Ok(());
         }
-        let suggester = &self.suggestions.suggester;
-        // A phrase that is already suggested is not a secret.
-        let is_known = suggester.reader().get(&text).is_some();
-        let people = if is_known { 0 } else { self.people.into() };
-        // Together with the phrase, so that nobody can connect the searches of a person.
-        let person = self.key.hash(&format!("{person} {text}"));
+        // A phrase from the operator's list is not a secret.
+        let people = if self.suggestions.is_only_listed(&text) { 0 } else { self.options.people };
         let phrase = self.key.hash(&text);
-        if self.tables.add(text.clone(), phrase, person, picked, people).await? {
-            // The next index contains the exact weight.
-            let weight = if picked { PICKED } else { TYPED };
-            // Fails only if the text is too long.
-            let _ = suggester.increase(&text, weight.cast_unsigned());
-        }
-        Ok(())
+        let search = Search {
+            text: text.clone(),
+            phrase,
+            form: block(&self.key, &text).0,
+            cookie: self.key.person(&person.cookie, phrase),
+            address: self.key.person(&person.address, phrase),
+            picked,
+        };
+        let _learning = self.learning.read().await;
+        let total = searches::add(&self.store, search, people.into()).await?;
+        self.suggestions.learn(total.map(|total| (text, total)))
     }
 
-    /// Blocks a phrase on all nodes, or allows it again.
-    pub(crate) async fn block(&self, phrase: &str, blocked: bool) -> Result<(), Error> {
-        self.tables.block(FOLD.fold(phrase.trim()), blocked).await?;
-        self.read_blocked().await?;
-        self.channel.send(BLOCKED).await
-    }
-
-    async fn read_blocked(&self) -> Result<(), Error> {
-        let _reading = self.blocking.lock().await;
-        self.suggestions.set_blocked(self.tables.blocked().await?);
-        Ok(())
-    }
-
-    /// Builds a new index on all nodes, and returns when this node uses it.
-    pub(crate) async fn rebuild_all(&self) -> Result<(), Error> {
-        self.rebuild().await?;
-        self.channel.send(&self.rebuild).await
-    }
-
-    /// Builds a new index from all searches, and replaces the current one. Requests do not wait for it.
-    async fn rebuild(&self) -> Result<(), Error> {
-        let _rebuilding = self.rebuilding.lock().await;
-        let suggester = &self.suggestions.suggester;
-        // Searches that are stored from now on may not be in the new index.
-        let epoch = suggester.reader().epoch();
-        let searches = self.tables.popularity().await?;
-        let words = self.words.clone();
-        let index = spawn_blocking(move || build(words.as_deref(), searches)).await??;
-        tracing::info!(phrases = index.len(), "built the index");
-        Ok(suggester.swap(index, epoch)?)
-    }
-
-    /// Rebuilds the index regularly, and follows the other nodes. Never returns.
-    pub(crate) async fn follow(self: Arc<Self>) {
-        let listen = self.channel.listen(|message| {
-            let app = Arc::clone(&self);
-            tokio::spawn(async move {
-                let result = match message {
-                    Message::Text(text) if text == app.rebuild => Ok(()),
-                    Message::Text(text) if text != BLOCKED => app.rebuild().await,
-                    _ => app.read_blocked().await,
-                };
-                warn(result);
-            });
-        });
-        let rebuild = async {
-            let mut built = Instant::now();
+    /// Follows the searches and commands of all nodes. Never returns.
+    pub(crate) async fn follow(self: Arc<Self>, mut since: i64) {
+        let phrases = async {
             loop {
-                tokio::time::sleep(Duration::from_secs(1)).await;
-                let changes = self.suggestions.suggester.reader().changes();
-                if built.elapsed() > REBUILD || changes > MAX_CHANGES {
-                    warn(self.rebuild().await.and(self.read_blocked().await));
-                    built = Instant::now();
-                }
+                pause(self.update_phrases(&mut since).await).await;
             }
         };
-        tokio::join!(listen, rebuild);
+        // In a loop of its own, so that new phrases and blocks do not wait for a build.
+        let index = async {
+            loop {
+                pause(self.update_index().await).await;
+            }
+        };
+        tokio::join!(phrases, index);
+    }
+
+    async fn update_phrases(&self, since: &mut i64) -> Result<(), Error> {
+        self.update_blocks().await?;
+        let (now, _learning) = (self.store.now().await?, self.learning.read().await);
+        self.suggestions.learn(phrases::changed(&self.store, now.min(*since)).await?)?;
+        *since = now;
+        Ok(())
+    }
+
+    /// Reads the blocks if there was a command, and returns the version.
+    async fn update_blocks(&self) -> Result<i64, Error> {
+        let mut blocked = self.blocked.lock().await;
+        let version = commands::version(&self.store).await?;
+        if *blocked != Some(version) {
+            let blocks = commands::blocks(&self.store).await?;
+            self.suggestions.set_blocks(Blocks::new(self.key.clone(), blocks));
+            *blocked = Some(version);
+        }
+        Ok(version)
+    }
+
+    /// Builds a new index if there was a command, or if the index is old. Answers do not wait for it.
+    pub(crate) async fn update_index(&self) -> Result<(), Error> {
+        let mut built = self.built.lock().await;
+        let version = self.update_blocks().await?;
+        let is_current =
+            built.is_some_and(|(built, at)| built == version && at.elapsed() < REBUILD);
+        if is_current && self.suggestions.changes() <= MAX_CHANGES {
+            return Ok(());
+        }
+        searches::expire(&self.store).await?;
+        let now = self.store.now().await?;
+        let mut searches = phrases::popularity(&self.store).await?;
+        let hidden = searches.extract_if(.., |(text, ..)| self.is_hidden(text));
+        for phrase in hidden.map(|(text, ..)| self.key.hash(&text)).collect::<HashSet<_>>() {
+            phrases::withdraw(&self.store, phrase).await?;
+        }
+        let (list, blocks) = (self.options.words.clone(), self.suggestions.blocks());
+        let task = move || index::build(list.as_deref(), searches, &blocks, now);
+        let indexes = spawn_blocking(task).await??;
+        tracing::info!(phrases = indexes.phrases.len(), "built the index");
+
+        let _replacing = self.learning.write().await;
+        let meanwhile = phrases::changed(&self.store, now).await?;
+        self.suggestions.replace(indexes)?;
+        *built = Some((version, Instant::now()));
+        self.suggestions.learn(meanwhile)
+    }
+
+    fn is_hidden(&self, text: &str) -> bool {
+        text::is_private(text) || self.suggestions.blocks().hides(text)
     }
 }
 
-fn warn(result: Result<(), Error>) {
-    if let Err(error) = result {
+/// Waits until the next update.
+async fn pause(result: Result<(), Error>) {
+    if let Err(error) = &result {
         tracing::warn!(%error, "the suggestions are out of date");
     }
+    sleep(if result.is_ok() { PERIOD } else { PAUSE }).await;
 }

@@ -10,12 +10,13 @@ use service::Error;
 use sha2::{Digest, Sha256};
 use tempfile::NamedTempFile;
 
-use crate::Options;
+use crate::options::Options;
 
 /// The shortest secret, in bytes.
 const MIN_LEN: usize = 16;
 
 /// The secret of the system.
+#[derive(Clone)]
 pub(crate) struct Key(String);
 
 impl Key {
@@ -49,6 +50,12 @@ impl Key {
         let hash =
             Sha256::new().chain_update(&self.0).chain_update([0]).chain_update(text).finalize();
         i64::from_be_bytes(std::array::from_fn(|at| hash[at]))
+    }
+
+    /// Returns the hash of a cookie or an address. It differs for each phrase, so the database does not show which
+    /// searches come from the same person.
+    pub(crate) fn person(&self, sign: &str, phrase: i64) -> i64 {
+        self.hash(&format!("{phrase}\0{sign}"))
     }
 
     /// Returns whether a request contains the key.

@@ -2,24 +2,31 @@
 //!
 //! | module | task |
 //! |---|---|
-//! | `routes` | the requests |
-//! | `suggestions` | the answers, from memory |
+//! | `routes`, `moderation` | the requests of visitors and of the operator |
+//! | `suggestions`, `spelling` | the answers, from memory |
 //! | `app` | what happens to a search, and how the nodes stay up to date |
-//! | `store` | the tables |
+//! | `index` | the weights of the phrases |
+//! | `text`, `blocks` | the texts that are never suggested |
+//! | `tables` | the database |
 //! | `key` | the secret that turns people and phrases into numbers |
 
 #![forbid(unsafe_code)]
 
 mod app;
+mod blocks;
+mod index;
 mod key;
+mod moderation;
 mod options;
 mod routes;
-mod store;
+mod spelling;
 mod suggestions;
+mod tables;
+mod text;
 
 use std::time::Duration;
 
-use service::{Error, Objective, Running, Shutdown, Signals};
+use service::{Error, Objective, Running, Shutdown, Signals, guard};
 
 use crate::app::App;
 pub use options::Options;
@@ -31,13 +38,18 @@ const OBJECTIVE: Objective = Objective { share: 0.99, within: Duration::from_mil
 ///
 /// # Errors
 ///
-/// Returns an error if the database, Redis, or the address is not available, or if a file is invalid.
+/// Returns an error if the database or the address is not available, or if a file is invalid.
 pub async fn start(options: Options) -> Result<Running, Error> {
-    let app = App::open(&options).await?;
+    if options.service.redis.is_some() {
+        tracing::info!("ignored `--redis`: the nodes only need their shared database");
+    }
+    let app = App::open(options).await?;
     let shutdown = Shutdown::default();
-    shutdown.spawn(app.clone().follow());
+    shutdown.spawn(app.clone().follow(app.store.now().await?));
+    let (address, clients) = (app.options.service.listen(7200), app.clients.clone());
+    let routes = routes::routes(&app).merge(moderation::routes(&app)).with_state(app);
     let signals = Signals::new("suggest", OBJECTIVE);
-    let routes = signals.watch(routes::routes(app));
-    let running = Running::start(options.service.listen(7200), routes, shutdown).await?;
+    let routes = guard::warn_of_proxies(signals.watch(routes), move |peer| clients.trusts(peer));
+    let running = Running::start(address, routes, shutdown).await?;
     Ok(running.at_stop(async move { tracing::info!("{signals}") }))
 }

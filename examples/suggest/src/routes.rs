@@ -1,30 +1,43 @@
-//! The requests.
+//! The requests of visitors.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, LazyLock};
-use std::time::Instant;
+use std::time::Duration;
 
-use axum::extract::{ConnectInfo, Query, State};
+use axum::body::Bytes;
+use axum::extract::{ConnectInfo, DefaultBodyLimit, Query, State};
 use axum::response::IntoResponse;
 use axum::routing::{get, post};
 use axum::{Json, Router};
-use http::header::{CONTENT_TYPE, HOST};
-use http::{HeaderMap, StatusCode, Uri};
+use http::header::{CACHE_CONTROL, CONTENT_TYPE, COOKIE, ORIGIN};
+use http::{HeaderMap, Method, StatusCode};
 use serde::Deserialize;
 use serde_json::json;
-use service::{Page, Problem};
+use service::{Error, Page, Problem, origin, robots};
+use tokio::time::timeout;
+use tower_http::cors::CorsLayer;
 
-use crate::app::App;
+use crate::app::{App, Person};
 use crate::suggestions::with_spans;
+
+/// The script that adds suggestions to a search box.
+const WIDGET: &str = include_str!("page/widget.js");
 
 static PAGE: LazyLock<Page> = LazyLock::new(|| {
     let (style, body) = (include_str!("page/style.css"), include_str!("page/body.html"));
-    let page = Page::new("suggest", style, body, include_str!("page/script.js"));
+    let page =
+        Page::new("suggest", style, body, &[include_str!("page/script.js"), WIDGET].concat());
     page.with_head(include_str!("page/head.html"))
 });
 
 /// The number of earlier searches that count.
 const MAX_RECENT: usize = 20;
+
+/// The longest body: enough for this many searches in any script.
+const MAX_BODY: usize = 16 << 10;
+
+/// The time for which the page of a search waits for the database.
+const PATIENCE: Duration = Duration::from_millis(200);
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
@@ -33,97 +46,105 @@ struct Parameters {
     q: String,
     /// Whether the person has picked a suggestion.
     picked: bool,
-    /// Earlier searches of this person, separated by `|`.
-    recent: String,
+    /// Earlier searches of this person.
+    recent: Vec<String>,
+    /// The cookie of this person. It belongs to the website, so browsers do not send it to another host.
+    person: String,
 }
 
-/// Creates the routes.
-pub(crate) fn routes(app: Arc<App>) -> Router {
+impl Parameters {
+    /// Reads JSON with any content type, because `text/plain` saves browsers a preflight request.
+    fn parse(body: &[u8]) -> Result<Self, Problem> {
+        let invalid =
+            |error| Problem::new(StatusCode::BAD_REQUEST, "invalid-json", format!("{error}"));
+        serde_json::from_slice(body).map_err(invalid)
+    }
+}
+
+pub(crate) fn routes(app: &App) -> Router<Arc<App>> {
+    let script =
+        [(CONTENT_TYPE, "text/javascript; charset=utf-8"), (CACHE_CONTROL, "max-age=3600")];
     Router::new()
         .route("/", get(async || PAGE.clone()))
-        .route("/complete", get(complete))
+        .route("/suggest.js", get((script, WIDGET)))
+        .route("/complete", post(complete))
         .route("/suggest", get(suggest))
         .route("/opensearch.xml", get(description))
-        .route("/search", get(search))
-        .route("/block", post(command))
-        .route("/unblock", post(command))
-        .route("/rebuild", post(command))
-        .with_state(app)
+        .route("/search", get(results).post(search))
+        .layer(DefaultBodyLimit::max(MAX_BODY))
+        .layer(
+            CorsLayer::new().allow_origin(app.options.origin.clone()).allow_headers([CONTENT_TYPE]),
+        )
 }
 
-/// Answers the page.
-async fn complete(
-    State(app): State<Arc<App>>,
-    Query(typed): Query<Parameters>,
-) -> impl IntoResponse {
-    let start = Instant::now();
-    let recent: Vec<_> = typed.recent.split_terminator('|').take(MAX_RECENT).collect();
-    let suggestions = app.suggestions.complete(&typed.q, &recent, with_spans);
-    let micros = start.elapsed().as_micros() as u64;
-    Json(json!({ "query": typed.q, "suggestions": suggestions, "micros": micros }))
+/// Answers the script. The earlier searches are in the body, so that proxies do not log them.
+async fn complete(app: State<Arc<App>>, body: Bytes) -> Result<impl IntoResponse, Problem> {
+    let Parameters { q, mut recent, .. } = Parameters::parse(&body)?;
+    recent.truncate(MAX_RECENT);
+    Ok(Json(json!({ "suggestions": app.suggestions.complete(&q, &recent, with_spans) })))
 }
 
 /// Answers browsers and other clients, as the suggestions extension of OpenSearch defines it.
-async fn suggest(
-    State(app): State<Arc<App>>,
-    Query(typed): Query<Parameters>,
-) -> impl IntoResponse {
+async fn suggest(app: State<Arc<App>>, Query(typed): Query<Parameters>) -> impl IntoResponse {
     let suggestions = app.suggestions.complete(&typed.q, &[], |hit| hit.display());
     ([(CONTENT_TYPE, "application/x-suggestions+json")], Json((typed.q, suggestions)))
 }
 
 /// Describes the system to browsers, with the address that they use.
 async fn description(headers: HeaderMap) -> Result<impl IntoResponse, Problem> {
-    let is_safe = |c: char| c.is_ascii_alphanumeric() || ".-:[]".contains(c);
-    let host = headers.get(HOST).and_then(|host| host.to_str().ok());
-    let Some(host) = host.filter(|host| host.chars().all(is_safe)) else {
+    let Some(origin) = origin::own(&headers) else {
         let detail = "The header `Host` is missing or invalid.";
         return Err(Problem::new(StatusCode::BAD_REQUEST, "suggest:invalid-host", detail));
     };
-    let is_secure = headers.get("x-forwarded-proto").is_some_and(|scheme| scheme == "https");
-    let origin = format!("{}://{host}", if is_secure { "https" } else { "http" });
     let description = include_str!("page/opensearch.xml").replace("ORIGIN", &origin);
     Ok(([(CONTENT_TYPE, "application/opensearchdescription+xml")], description))
 }
 
-/// Stores a search. A real system would also answer it.
+/// Stores a search that the script reports. The visitor does not wait for the answer.
 async fn search(
-    State(app): State<Arc<App>>,
-    ConnectInfo(client): ConnectInfo<SocketAddr>,
+    app: State<Arc<App>>,
+    ConnectInfo(peer): ConnectInfo<SocketAddr>,
     headers: HeaderMap,
-    Query(search): Query<Parameters>,
-) -> Result<Page, Problem> {
-    // Other pages could make their visitors search.
-    if headers.get("sec-fetch-site").is_none_or(|site| site != "cross-site") {
-        let address = app.clients.address(Some(client.ip()), &headers);
-        let person = address.map(|address| app.clients.network(address));
-        let person = person.map(|person| person.to_string()).unwrap_or_default();
-        app.add(&search.q, &person, search.picked).await?;
+    body: Bytes,
+) -> Result<StatusCode, Problem> {
+    let is_allowed = headers.get(ORIGIN).is_some_and(|origin| app.options.origin.contains(origin));
+    if origin::is_foreign(&headers) && !is_allowed {
+        return Err(Problem::cross_site());
     }
-    Ok(PAGE.clone())
+    count(&app, peer, &headers, Parameters::parse(&body)?).await.map_err(Problem::unavailable)?;
+    Ok(StatusCode::NO_CONTENT)
 }
 
-/// Runs a command of the operator. The body contains the phrase.
-async fn command(
-    State(app): State<Arc<App>>,
-    uri: Uri,
-    headers: HeaderMap,
-    phrase: String,
-) -> Result<&'static str, Problem> {
-    if !app.key.allows(&headers) {
-        let detail = "Send the header `Authorization: Bearer KEY`. The key is in the data folder.";
-        return Err(Problem::new(StatusCode::FORBIDDEN, "suggest:wrong-key", detail));
-    }
-    let done = match uri.path() {
-        "/block" => app.block(&phrase, true).await,
-        "/unblock" => app.block(&phrase, false).await,
-        _ => app.rebuild_all().await,
-    };
-    match done {
-        Ok(()) => Ok("done\n"),
-        Err(error) => {
-            let status = StatusCode::SERVICE_UNAVAILABLE;
-            Err(Problem::new(status, "suggest:incomplete", error.to_string()))
+/// Shows the page of a search. A real system would show results.
+async fn results(
+    app: State<Arc<App>>,
+    ConnectInfo(peer): ConnectInfo<SocketAddr>,
+    (method, headers): (Method, HeaderMap),
+    Query(search): Query<Parameters>,
+) -> Page {
+    // Any page can make its visitors send a `GET`, so only searches from the address bar count here.
+    if method == Method::GET && headers.get("sec-fetch-site").is_some_and(|site| site == "none") {
+        let cookies = headers.get(COOKIE).and_then(|value| value.to_str().ok()).unwrap_or_default();
+        let person = cookies.split("; ").find_map(|cookie| cookie.strip_prefix("suggest="));
+        let search = Parameters { person: person.unwrap_or_default().to_owned(), ..search };
+        if let Ok(Err(error)) = timeout(PATIENCE, count(&app, peer, &headers, search)).await {
+            tracing::warn!(%error, "cannot count a search");
         }
     }
+    PAGE.clone()
+}
+
+async fn count(
+    app: &App,
+    peer: SocketAddr,
+    headers: &HeaderMap,
+    search: Parameters,
+) -> Result<(), Error> {
+    if robots::is_automatic(headers) {
+        return Ok(());
+    }
+    let address = app.clients.address(Some(peer.ip()), headers).unwrap_or(peer.ip());
+    let person =
+        Person { cookie: search.person, address: app.clients.network(address).to_string() };
+    app.add(&search.q, &person, search.picked).await
 }

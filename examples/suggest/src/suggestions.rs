@@ -1,18 +1,17 @@
 //! The suggestions in memory, from which all answers come.
 
-use std::fs;
 use std::ops::Range;
-use std::path::Path;
-use std::time::Duration;
+use std::sync::Arc;
 
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use serde_json::{Value, json};
-use service::{Error, jobs};
-use voussoir::trie::{
-    Blocklist, Decay, Duplicates, Fold, Fuzzy, Hit, Hits, Index, Nanos, Suggester,
-};
+use service::Error;
+use voussoir::trie::{Fuzzy, Hit, Hits, Index, Suggester};
 
-use crate::store::{Popularity, TYPED};
+use crate::blocks::Blocks;
+use crate::index::Indexes;
+use crate::spelling::correct;
+use crate::text::{self, FOLD, MAX_LEN};
 
 /// The number of suggestions in an answer.
 const SUGGESTIONS: usize = 8;
@@ -20,34 +19,30 @@ const SUGGESTIONS: usize = 8;
 /// If there are fewer suggestions, the person may have made a typing error.
 const FEW: usize = 3;
 
-/// The time after which a search counts half.
-const HALF_LIFE: Duration = Duration::from_secs(24 * 3600);
+/// The most phrases that an answer looks at. Until the next index, a blocked word may hide thousands.
+const MAX_READ: usize = 200;
 
 /// How much more popular the phrases are that this person has searched for, in percent.
 const RECENT: u32 = 500;
 
-/// The differences between strings that do not matter: case, accents, and width.
-pub(crate) const FOLD: Fold = Fold::ALL;
-
-/// The phrases that come with the program.
-const WORDS: &str = include_str!("../words/words.tsv");
-
 /// The suggestions in memory.
 pub(crate) struct Suggestions {
-    pub(crate) suggester: Suggester,
-    blocked: RwLock<Blocklist>,
+    phrases: Suggester,
+    words: Suggester,
+    blocks: RwLock<Arc<Blocks>>,
+    /// Held between reading and writing the weight of a phrase.
+    writing: Mutex<()>,
 }
 
 impl Suggestions {
     /// Creates an empty list.
-    pub(crate) fn new() -> Result<Self, Error> {
-        let suggester = Suggester::new(Index::builder().fold(FOLD).build()?).fuzzy(Fuzzy::auto());
-        Ok(Self { suggester, blocked: RwLock::default() })
-    }
-
-    /// Replaces the blocked phrases.
-    pub(crate) fn set_blocked(&self, phrases: Vec<String>) {
-        *self.blocked.write() = Blocklist::new(FOLD, phrases);
+    pub(crate) fn new(blocks: Blocks) -> Result<Self, Error> {
+        Ok(Self {
+            phrases: Suggester::new(Index::builder().fold(FOLD).build()?),
+            words: Suggester::new(Index::builder().build()?),
+            blocks: RwLock::new(Arc::new(blocks)),
+            writing: Mutex::default(),
+        })
     }
 
     /// Returns the best suggestions for what somebody has typed: phrases that begin with it, then phrases
@@ -56,23 +51,82 @@ impl Suggestions {
     pub(crate) fn complete<T>(
         &self,
         typed: &str,
-        recent: &[&str],
-        create: impl Fn(Hit<'_>) -> T,
+        recent: &[String],
+        create: fn(Hit<'_>) -> T,
     ) -> Vec<T> {
-        let recent: Vec<_> = recent.iter().map(|&phrase| (phrase, RECENT)).collect();
-        let typed = typed.trim_start();
-        let (reader, blocked) = (self.suggester.reader(), self.blocked.read());
-        let exact = reader.complete(typed).fuzzy(Fuzzy::OFF).boost(&recent);
+        if typed.chars().count() > MAX_LEN {
+            return Vec::new();
+        }
+        let recent: Vec<_> = recent.iter().map(|phrase| (phrase.as_str(), RECENT)).collect();
+        let (typed, phrases, blocks) = (typed.trim_start(), self.phrases.reader(), self.blocks());
         // `flat_map` starts a search only if it is necessary.
         let words = typed.contains(char::is_alphanumeric).then_some(typed).into_iter();
-        let words = words.flat_map(|typed| reader.search(typed).boost(&recent));
-        let found = exact.chain(words).without(&blocked).dedup().take(SUGGESTIONS);
-        let found: Vec<_> = found.collect();
-        let similar = (found.len() < FEW).then_some(typed).into_iter();
-        let similar = similar.flat_map(|typed| reader.complete(typed).boost(&recent));
-        let all = found.into_iter().chain(similar.without(&blocked)).dedup();
-        all.take(SUGGESTIONS).map(create).collect()
+        let words = words.flat_map(|typed| phrases.search(typed).boost(&recent));
+        let found = best(phrases.complete(typed).boost(&recent).chain(words), &blocks);
+        if found.len() >= FEW {
+            return found.into_iter().map(create).collect();
+        }
+        let query = found.is_empty().then(|| correct(typed, &phrases, &self.words.reader()));
+        let corrected =
+            query.iter().flatten().flat_map(|query| phrases.search(query).boost(&recent));
+        let similar = phrases.complete(typed).fuzzy(Fuzzy::auto()).boost(&recent);
+        let all = found.into_iter().chain(corrected).chain(similar);
+        best(all, &blocks).into_iter().map(create).collect()
     }
+
+    /// Adds the part of each total that is new to the weight of its phrase. So no search counts twice.
+    pub(crate) fn learn(
+        &self,
+        totals: impl IntoIterator<Item = (String, i64)>,
+    ) -> Result<(), Error> {
+        for (text, total) in totals {
+            let (_writing, total) = (self.writing.lock(), total.cast_unsigned());
+            let old = self.phrases.reader().get(&text).map(|hit| (hit.weight(), hit.payload()));
+            let (weight, known) = old.unwrap_or_default();
+            if total > known {
+                self.phrases.upsert_with_payload(
+                    &text,
+                    weight.saturating_add(total - known),
+                    total,
+                )?;
+            }
+            if old.is_none() {
+                for word in text::words(&FOLD.fold(&text)) {
+                    self.words.increase(word, total)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Replaces all phrases, including those that were learned.
+    pub(crate) fn replace(&self, Indexes { phrases, words }: Indexes) -> Result<(), Error> {
+        self.words.swap(words, self.words.reader().epoch())?;
+        Ok(self.phrases.swap(phrases, self.phrases.reader().epoch())?)
+    }
+
+    /// Returns the number of phrases that have changed since the last index.
+    pub(crate) fn changes(&self) -> usize {
+        self.phrases.reader().changes()
+    }
+
+    /// Returns whether a phrase is in the operator's list and has no searches yet.
+    pub(crate) fn is_only_listed(&self, text: &str) -> bool {
+        self.phrases.reader().get(text).is_some_and(|hit| hit.payload() == 0)
+    }
+
+    pub(crate) fn blocks(&self) -> Arc<Blocks> {
+        Arc::clone(&self.blocks.read())
+    }
+
+    pub(crate) fn set_blocks(&self, blocks: Blocks) {
+        *self.blocks.write() = Arc::new(blocks);
+    }
+}
+
+/// Returns the first hits that may be shown.
+fn best<'a>(hits: impl Iterator<Item = Hit<'a>>, blocks: &Blocks) -> Vec<Hit<'a>> {
+    hits.take(MAX_READ).dedup().filter(|hit| !blocks.hides(&hit.key())).take(SUGGESTIONS).collect()
 }
 
 /// Returns a suggestion for the page, with the parts that match in the units of JavaScript's strings.
@@ -81,27 +135,4 @@ pub(crate) fn with_spans(hit: Hit<'_>) -> Value {
     let units = |at: usize| text[..at].encode_utf16().count();
     let spans = hit.spans().into_iter().map(|Range { start, end }| [units(start), units(end)]);
     json!({ "text": text, "spans": spans.collect::<Vec<_>>() })
-}
-
-/// Builds an index from a list of phrases and from what people have searched for.
-pub(crate) fn build(words: Option<&Path>, searches: Vec<Popularity>) -> Result<Index, Error> {
-    let mut builder = Index::builder().fold(FOLD).terms(true).duplicates(Duplicates::Sum);
-    let file = words.map(fs::read_to_string).transpose();
-    let file = file.map_err(|error| format!("cannot read the file of `--words`: {error}"))?;
-    for (number, line) in (1..).zip(file.as_deref().unwrap_or(WORDS).lines()) {
-        let parts = line.rsplit_once('\t');
-        let Some((phrase, Ok(popularity))) = parts.map(|(a, b)| (a, b.parse::<u64>())) else {
-            let expected = "expected a phrase, a tab, and a number";
-            return Err(format!("line {number} of `--words` is {line:?}: {expected}").into());
-        };
-        builder.add(phrase, popularity.saturating_mul(TYPED.cast_unsigned()))?;
-    }
-    let decay = Decay::half_life(HALF_LIFE)?;
-    let now = Nanos::from_millis(jobs::now().cast_unsigned());
-    for (text, at, weight) in searches {
-        let weight = decay.weight_at(Nanos::from_secs(at), weight as f64);
-        #[expect(clippy::cast_sign_loss, reason = "scores are not negative")]
-        builder.add(&text, decay.score_at(now, weight) as u64)?;
-    }
-    Ok(builder.build()?)
 }

@@ -2,7 +2,7 @@ use reqwest::Client;
 use serde_json::{Value, json};
 use service_testing::Data;
 
-use crate::{people_search, start, suggest};
+use crate::{command, people_search, start, suggest};
 
 #[tokio::test]
 async fn typing_errors_and_the_order_of_words_do_not_matter() {
@@ -18,8 +18,8 @@ async fn typing_errors_and_the_order_of_words_do_not_matter() {
 async fn own_searches_come_earlier() {
     let node = start(&Data::new(), &[]);
     assert_eq!(suggest(&node, "sym").await[..2], ["symbol", "symphony"]);
-    let query = [("q", "sym"), ("recent", "tea|Symphony")];
-    let request = Client::new().get(node.url("/complete")).query(&query);
+    let query = json!({ "q": "sym", "recent": ["tea", "Symphony"] });
+    let request = Client::new().post(node.url("/complete")).json(&query);
     let answer: Value = request.send().await.unwrap().json().await.unwrap();
     assert_eq!(answer["suggestions"][0], json!({ "text": "symphony", "spans": [[0, 3]] }));
     assert_eq!(answer["suggestions"][1]["text"], "symbol");
@@ -61,4 +61,24 @@ async fn any_text_can_be_searched() {
         suggest(&node, text).await;
     }
     assert_eq!(suggest(&node, "🦀").await, ["🦀 crab"]);
+}
+
+#[tokio::test]
+async fn typing_errors_are_corrected_in_every_word() {
+    let node = start(&Data::new(), &["--people", "1"]);
+    for phrase in ["weather amsterdam", "weather in rome", "cheap carpets İstanbul"] {
+        people_search(&node, 0..1, phrase).await;
+    }
+    // First as new phrases, then from the index.
+    for _ in 0..2 {
+        for (typed, expected) in [
+            ("weather in amstredam", "weather amsterdam"),
+            ("chaep carptes istnabul", "cheap carpets istanbul"),
+            ("istambul carpts", "cheap carpets istanbul"),
+            ("desing", "system design"),
+        ] {
+            assert_eq!(suggest(&node, typed).await.first().map(String::as_str), Some(expected));
+        }
+        assert_eq!(command(&node, "/rebuild", "").await, 200);
+    }
 }

@@ -2,7 +2,7 @@ use std::process::Command;
 
 use service_testing::{Data, client};
 
-use crate::start;
+use crate::{KEY, PROGRAM, start};
 
 #[tokio::test]
 async fn a_browser_completes_as_you_type() {
@@ -17,16 +17,17 @@ async fn the_description_and_the_answers_follow_opensearch() {
 }
 
 #[test]
+fn two_lines_add_suggestions_to_a_shop_and_an_operator_moderates_them() {
+    let node = start(&Data::new(), &["--origin", "http://Shop.test/", "--people", "2"]);
+    client("suggest-site.mjs", &[&node.url(""), KEY]);
+}
+
+#[test]
 fn an_operator_learns_which_feature_is_missing() {
-    for (option, value, feature) in [
-        ("--store", "postgres://127.0.0.1:1/none", cfg!(feature = "postgres")),
-        ("--redis", "invalid", cfg!(feature = "redis")),
-    ] {
-        let data = tempfile::tempdir().unwrap();
-        let mut command = Command::new(env!("CARGO_BIN_EXE_suggest"));
-        let output = command.args([option, value, "--data"]).arg(data.path()).output().unwrap();
-        let error = String::from_utf8(output.stderr).unwrap();
-        assert!(!output.status.success());
-        assert_eq!(error.contains("feature"), !feature, "{error}");
-    }
+    let (data, mut command) = (Data::local(), Command::new(PROGRAM));
+    command.args(data.options()).args(["--store", "postgres://127.0.0.1:1/none"]);
+    let output = command.output().unwrap();
+    let error = String::from_utf8(output.stderr).unwrap();
+    assert!(!output.status.success());
+    assert_eq!(error.contains("feature"), cfg!(not(feature = "postgres")), "{error}");
 }

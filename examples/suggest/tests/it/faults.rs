@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use reqwest::Client;
+use serde_json::json;
 use service_testing::Data;
 
-use crate::{command, start, suggest};
+use crate::{command, search, start, status, suggest};
 
 /// Clients search until each search is acknowledged, while the node is killed again and again.
 #[tokio::test(flavor = "multi_thread")]
@@ -22,11 +23,8 @@ async fn kill_9_loses_no_acknowledged_search() {
             let phrase = format!("quokka {number} {}", phrases.len());
             // Four of the five searches may be older than the next crash.
             for person in 0..5 {
-                let request = || {
-                    let request = client.get(&url).query(&[("q", &phrase)]);
-                    request.header("x-forwarded-for", format!("10.0.0.{person}")).send()
-                };
-                while !request().await.is_ok_and(|response| response.status() == 200) {
+                let request = || search(&client, &url, person, json!({ "q": phrase })).send();
+                while !request().await.is_ok_and(|response| response.status() == 204) {
                     tokio::time::sleep(Duration::from_millis(20)).await;
                 }
             }
@@ -100,4 +98,15 @@ async fn new_indexes_and_blocks_cause_no_failed_and_no_old_answer() {
     };
     let (answers, ()) = tokio::join!(join_all(clients), changes);
     println!("{} answers during 40 new indexes and 40 blocks", answers.iter().sum::<usize>());
+}
+
+#[tokio::test]
+async fn visitors_do_not_notice_a_locked_database() {
+    let data = Data::local();
+    let node = start(&data, &[]);
+    let store = service::Store::open(&data.store("suggest"), &[]).await.unwrap();
+    let _lock = store.pool().begin_with("begin immediate").await.unwrap();
+    let search = Client::new().get(node.url("/search?q=quokka")).header("sec-fetch-site", "none");
+    assert_eq!(status(search).await, 200);
+    assert_eq!(suggest(&node, "syst").await[0], "system design");
 }

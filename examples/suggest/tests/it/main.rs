@@ -2,35 +2,44 @@
 
 mod answers;
 mod clients;
+mod clocks;
 mod faults;
+mod moderation;
 mod privacy;
 mod scale;
 
-use reqwest::Client;
-use serde_json::Value;
+use reqwest::{Client, RequestBuilder};
+use serde_json::{Value, json};
 use service_testing::{Data, Program};
 
 /// The key of all nodes.
 const KEY: &str = "a key for all tests";
 
-/// Starts a node. It believes the header `X-Forwarded-For`, so that a test can be many people.
+const PROGRAM: &str = env!("CARGO_BIN_EXE_suggest");
+
+/// Nodes believe the header `X-Forwarded-For`, so that a test can be many people.
+const OPTIONS: [&str; 4] = ["--key", KEY, "--trust", "127.0.0.0/8"];
+
 fn start(data: &Data, options: &[&str]) -> Program {
-    let common = ["--key", KEY, "--trust", "127.0.0.0/8"];
-    Program::start(env!("CARGO_BIN_EXE_suggest"), data, &[&common, options].concat())
+    Program::start(PROGRAM, data, &[&OPTIONS, options].concat())
 }
 
-/// Searches as a person with this number, and returns whether the search was stored.
-async fn search(client: &Client, node: &Program, person: usize, query: &[(&str, &str)]) -> bool {
-    let address = format!("10.0.{}.{}", person / 256, person % 256);
-    let request = client.get(node.url("/search")).query(query).header("x-forwarded-for", address);
-    request.send().await.is_ok_and(|response| response.status() == 200)
+/// Prepares a search from the address with this number. By default, the cookie has the same number.
+fn search(client: &Client, url: &str, person: usize, mut search: Value) -> RequestBuilder {
+    search.as_object_mut().unwrap().entry("person").or_insert(format!("cookie{person}").into());
+    client.post(url).json(&search).header("x-forwarded-for", format!("10.0.0.{person}"))
+}
+
+async fn status(request: RequestBuilder) -> u16 {
+    request.send().await.unwrap().status().as_u16()
 }
 
 /// Lets several people search for a phrase.
 async fn people_search(node: &Program, people: std::ops::Range<usize>, phrase: &str) {
     let client = Client::new();
     for person in people {
-        assert!(search(&client, node, person, &[("q", phrase)]).await);
+        let search = search(&client, &node.url("/search"), person, json!({ "q": phrase }));
+        assert_eq!(status(search).await, 204);
     }
 }
 
@@ -44,6 +53,21 @@ async fn suggest(node: &Program, typed: &str) -> Vec<String> {
 
 /// Sends a command, and returns the status.
 async fn command(node: &Program, path: &str, phrase: &str) -> u16 {
-    let request = Client::new().post(node.url(path)).bearer_auth(KEY).body(phrase.to_owned());
-    request.send().await.unwrap().status().as_u16()
+    status(Client::new().post(node.url(path)).bearer_auth(KEY).body(phrase.to_owned())).await
+}
+
+/// Returns the number of stored searches.
+async fn searches(data: &Data) -> i64 {
+    let store = service::Store::open(&data.store("suggest"), &[]).await.unwrap();
+    sqlx::query_scalar("select count(*) from searches").fetch_one(store.pool()).await.unwrap()
+}
+
+/// Returns whether a text is in the files of SQLite, or in the rows of PostgreSQL.
+fn files_contain(data: &Data, text: &str) -> bool {
+    if data.store("").starts_with("postgres") {
+        return service_testing::program("pg_dump", &[&data.store("")]).unwrap().contains(text);
+    }
+    std::fs::read_dir(data.folder()).unwrap().any(|file| {
+        String::from_utf8_lossy(&std::fs::read(file.unwrap().path()).unwrap()).contains(text)
+    })
 }

@@ -1,9 +1,13 @@
 use std::fs;
 
 use reqwest::Client;
-use service_testing::{Data, until};
+use serde_json::json;
+use service_testing::{Data, FakeClock, until};
 
-use crate::{KEY, command, people_search, search, start, suggest};
+use crate::{
+    KEY, OPTIONS, PROGRAM, command, files_contain, people_search, search, searches, start, status,
+    suggest,
+};
 
 #[tokio::test]
 async fn only_what_five_people_asked_for_is_suggested() {
@@ -22,18 +26,13 @@ async fn only_what_five_people_asked_for_is_suggested() {
 async fn rare_searches_and_people_are_stored_only_as_hashes() {
     let data = Data::new();
     let node = start(&data, &[]);
-    if data.options().contains(&"--store".to_owned()) {
-        println!("only with SQLite, which stores everything in the data folder");
-        return;
-    }
     people_search(&node, 0..4, "my password is quokka").await;
     people_search(&node, 0..5, "quokka photos").await;
-    let files = fs::read_dir(data.folder()).unwrap().map(|file| fs::read(file.unwrap().path()));
-    let bytes = files.collect::<Result<Vec<_>, _>>().unwrap().concat();
-    let contains = |text: &str| bytes.windows(text.len()).any(|part| part == text.as_bytes());
+    let contains = |text| files_contain(&data, text);
     assert!(contains("quokka photos"));
     assert!(!contains("password"));
     assert!(!contains("10.0.0."));
+    assert!(!contains("cookie0"));
 }
 
 #[tokio::test]
@@ -54,8 +53,8 @@ async fn a_suggestion_does_not_stay_popular_because_it_is_suggested() {
     let node = start(&Data::new(), &[]);
     people_search(&node, 0..5, "quokka photos").await;
     for person in 100..150 {
-        let query = [("q", "quokka photos"), ("picked", "true")];
-        assert!(search(&Client::new(), &node, person, &query).await);
+        let picked = json!({ "q": "quokka photos", "picked": true });
+        assert_eq!(status(search(&Client::new(), &node.url("/search"), person, picked)).await, 204);
     }
     people_search(&node, 0..20, "quokka news").await;
     assert_eq!(suggest(&node, "quokka").await, ["quokka news", "quokka photos"]);
@@ -64,14 +63,53 @@ async fn a_suggestion_does_not_stay_popular_because_it_is_suggested() {
 }
 
 #[tokio::test]
-async fn other_pages_cannot_make_their_visitors_search() {
+async fn neither_many_addresses_nor_many_cookies_make_many_people() {
+    let Some(clock) = FakeClock::new("+0") else { return };
+    let node = clock.start(PROGRAM, &Data::new(), &OPTIONS);
+    let (client, url) = (Client::new(), node.url("/search"));
+    for day in 0..6 {
+        clock.set(&format!("+{day}d"));
+        for (address, body) in [
+            (day, json!({ "q": "quokka phone", "person": "same" })),
+            (day, json!({ "q": "quokka without cookies", "person": "" })),
+            (0, json!({ "q": "quokka private windows", "person": day.to_string() })),
+            (day, json!({ "q": "quokka people" })),
+        ] {
+            assert_eq!(status(search(&client, &url, address, body)).await, 204);
+        }
+    }
+    assert_eq!(suggest(&node, "quokka").await, ["quokka people"]);
+}
+
+#[tokio::test]
+async fn addresses_and_long_numbers_are_never_published() {
     let node = start(&Data::new(), &["--people", "1"]);
-    let request = Client::new().get(node.url("/search?q=quokka"));
-    let request = request.header("sec-fetch-site", "cross-site");
-    assert_eq!(request.send().await.unwrap().status(), 200);
-    assert_eq!(suggest(&node, "quokka").await, Vec::<String>::new());
-    people_search(&node, 0..1, "quokka").await;
-    assert_eq!(suggest(&node, "quokka").await, ["quokka"]);
+    for text in
+        ["555 010", "٥٥٥-٠١٠", "jane@corp", "jane＠example.com", "jane @ example.com", "12345"]
+    {
+        people_search(&node, 0..1, &format!("quokka {text}")).await;
+    }
+    assert_eq!(suggest(&node, "quokka").await, ["quokka 12345"]);
+}
+
+#[tokio::test]
+async fn robots_prefetches_and_other_pages_do_not_count() {
+    let data = Data::new();
+    let node = start(&data, &["--people", "1"]);
+    let (client, url) = (Client::new(), node.url("/search?q=quokka"));
+    let from = |site| client.get(&url).header("sec-fetch-site", site);
+    for request in [
+        client.get(&url),
+        from("cross-site"),
+        from("none").header("sec-purpose", "prefetch"),
+        from("none").header("user-agent", "Googlebot/2.1"),
+        client.head(&url).header("sec-fetch-site", "none"),
+    ] {
+        assert_eq!(status(request).await, 200);
+    }
+    assert_eq!(searches(&data).await, 0);
+    let counts = async || status(from("none")).await == 200 && searches(&data).await == 1;
+    until("a search from the address bar counts", counts).await;
 }
 
 #[tokio::test]
@@ -94,17 +132,13 @@ async fn a_blocked_phrase_disappears_at_once() {
 }
 
 #[tokio::test]
-async fn all_nodes_follow_a_command() {
+async fn all_nodes_follow_searches_and_blocks() {
     let data = Data::new();
-    if !data.options().contains(&"--redis".to_owned()) {
-        println!("not without Redis");
-        return;
-    }
     let nodes = [(); 2].map(|()| start(&data, &[]));
-    people_search(&nodes[0], 0..5, "quokka").await;
+    people_search(&nodes[1], 0..2, "quokka").await;
+    people_search(&nodes[0], 2..5, "quokka").await;
     assert_eq!(suggest(&nodes[0], "quokka").await, ["quokka"]);
-    assert_eq!(command(&nodes[0], "/rebuild", "").await, 200);
-    until("the other node has a new index", async || {
+    until("the other node has the phrase", async || {
         suggest(&nodes[1], "quokka").await == ["quokka"]
     })
     .await;

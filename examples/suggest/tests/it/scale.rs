@@ -1,11 +1,12 @@
 use std::fmt::Write;
 use std::fs;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use service_testing::{Data, load};
+use serde_json::json;
+use service_testing::{Data, Load, Program, load, until};
 
-use crate::{command, start};
+use crate::{command, people_search, start, suggest};
 
 /// The phrases that come with the program.
 const WORDS: &str = include_str!("../../words/words.tsv");
@@ -39,7 +40,7 @@ fn typed(text: &str) -> impl Fn(usize) -> String + use<> {
 /// Prints the numbers of the README. `WORDS` may name another file with phrases:
 ///
 /// ```sh
-/// VOUSSOIR_LONG=1 cargo test --release -p suggest --test suggest scale -- --nocapture
+/// VOUSSOIR_LONG=1 cargo test --release -p suggest --test suggest scale -- --nocapture --test-threads 1
 /// ```
 #[tokio::test(flavor = "multi_thread")]
 async fn completions_do_not_wait_for_new_indexes() {
@@ -67,8 +68,74 @@ async fn completions_do_not_wait_for_new_indexes() {
     };
     let (swapped, ()) = tokio::join!(completions, changes);
     println!("completions with a new index each second: {swapped}");
-    let search = |number| ("GET", format!("/search?q=quokka+{number}"), String::new());
+    // Searches with six digits would not be stored.
+    let phrase = |number: usize| {
+        number.to_string().bytes().map(|digit| char::from(digit - b'0' + b'a')).collect()
+    };
+    let body = |phrase: String| json!({ "q": phrase }).to_string();
+    let search = |number| ("POST", "/search".to_owned(), body(phrase(number)));
     let searches = load(&node, 64, time, search).await;
     println!("searches: {searches}");
     assert_eq!(alone.failures + swapped.failures + searches.failures, 0);
+}
+
+/// Starts a node with phrases of three words and equal popularity, like the names of products.
+fn catalog(data: &Data, size: usize) -> (Program, Vec<String>) {
+    let words = WORDS.lines().filter_map(|line| line.split('\t').next());
+    let words: Vec<_> = words.filter(|word| word.bytes().all(|c| c.is_ascii_lowercase())).collect();
+    let phrase =
+        |n: usize| [n, 17 * (n / words.len()), n * n % 99_991].map(|n| words[n % words.len()]);
+    let phrases: Vec<_> = (0..size).map(|n| phrase(n).join(" ")).collect();
+    let file = data.folder().join("words");
+    fs::write(&file, phrases.join("\t1\n") + "\t1").unwrap();
+    (start(data, &["--words", file.to_str().unwrap()]), phrases)
+}
+
+/// Sends the first 0 to 15 letters of phrases, every eleventh time with an error, and with 20 earlier searches.
+async fn type_phrases(size: usize, seconds: u64) -> Load {
+    let (node, phrases) = catalog(&Data::local(), size);
+    assert_eq!(command(&node, "/block", "quokka").await, 200);
+    let request = |number: usize| {
+        let recent: Vec<_> = (0..20).map(|n| &phrases[(number + n) * 7_919 % size]).collect();
+        let mut letters: Vec<_> = recent[0].chars().take(number % 16).collect();
+        if let (0, [_, .., a, b, _]) = (number % 11, &mut letters[..]) {
+            std::mem::swap(a, b);
+        }
+        let body = json!({ "q": String::from_iter(letters), "recent": recent });
+        ("POST", "/complete".to_owned(), body.to_string())
+    };
+    let load = load(&node, 31, Duration::from_secs(seconds), request).await;
+    println!("{size} phrases of equal popularity: {load}, {} MB", node.peak_memory() >> 20);
+    assert_eq!(load.failures, 0);
+    load
+}
+
+/// Compares processor times, which do not depend on other programs.
+#[tokio::test(flavor = "multi_thread")]
+async fn answers_do_not_read_all_phrases_of_equal_popularity() {
+    let (few, many) = (type_phrases(200, 2).await, type_phrases(40_000, 2).await);
+    assert!(many.per_core() > few.per_core() / 4.0, "{few}, but {many}");
+    if std::env::var_os("VOUSSOIR_LONG").is_some() {
+        let all = type_phrases(500_000, 20).await;
+        assert!(all.p99 < Duration::from_millis(100) && all.per_core() >= 5_000.0, "{all}");
+    }
+}
+
+#[tokio::test]
+async fn new_phrases_reach_another_node_within_a_second() {
+    if std::env::var_os("VOUSSOIR_LONG").is_none() {
+        return println!("only with VOUSSOIR_LONG, because it needs a quiet machine");
+    }
+    let data = Data::new();
+    let nodes = [(); 2].map(|()| start(&data, &[]));
+    let mut slowest = Duration::ZERO;
+    for phrase in (0..20).map(|number| format!("quokka {number}")) {
+        people_search(&nodes[0], 0..5, &phrase).await;
+        let start = Instant::now();
+        until("the phrase arrives", async || suggest(&nodes[1], &phrase).await.contains(&phrase))
+            .await;
+        slowest = slowest.max(start.elapsed());
+    }
+    println!("the slowest of 20 new phrases reached another node after {slowest:.0?}");
+    assert!(slowest < Duration::from_secs(1));
 }

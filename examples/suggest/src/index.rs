@@ -1,0 +1,62 @@
+//! Builds the indexes from the operator's list and from what people have searched for.
+
+use std::fs;
+use std::path::Path;
+use std::time::Duration;
+
+use service::Error;
+use voussoir::trie::{Decay, Duplicates, Index, Nanos};
+
+use crate::blocks::Blocks;
+use crate::tables::phrases::Popularity;
+use crate::tables::searches::TYPED;
+use crate::text::{self, FOLD};
+
+/// The time after which a search counts half.
+const HALF_LIFE: Duration = Duration::from_secs(24 * 3600);
+
+/// The phrases that come with the program.
+const WORDS: &str = include_str!("../words/words.tsv");
+
+pub(crate) struct Indexes {
+    /// The payload of a phrase is the part of its total that its weight includes.
+    pub(crate) phrases: Index,
+    /// The words of all phrases.
+    pub(crate) words: Index,
+}
+
+pub(crate) fn build(
+    list: Option<&Path>,
+    searches: Vec<Popularity>,
+    blocks: &Blocks,
+    now: i64,
+) -> Result<Indexes, Error> {
+    let mut phrases = Index::builder().fold(FOLD).terms(true).duplicates(Duplicates::Sum);
+    let file = list.map(fs::read_to_string).transpose();
+    let file = file.map_err(|error| format!("cannot read the file of `--words`: {error}"))?;
+    for (number, line) in (1..).zip(file.as_deref().unwrap_or(WORDS).lines()) {
+        let parts = line.rsplit_once('\t');
+        let Some((phrase, Ok(popularity))) = parts.map(|(a, b)| (a, b.parse::<u64>())) else {
+            let expected = "expected a phrase, a tab, and a number";
+            return Err(format!("line {number} of `--words` is {line:?}: {expected}").into());
+        };
+        if !blocks.hides(phrase) {
+            phrases.add(phrase, popularity.saturating_mul(TYPED.cast_unsigned()))?;
+        }
+    }
+    let decay = Decay::half_life(HALF_LIFE)?;
+    // A time in the future counts as now.
+    let time = |at: i64| Nanos::from_millis(at.min(now).cast_unsigned());
+    for (text, total, at, weight) in searches {
+        #[expect(clippy::cast_sign_loss, reason = "scores are not negative")]
+        let weight = decay.score_at(time(now), decay.weight_at(time(at), weight as f64)) as u64;
+        phrases.add_with_payload(&text, weight, total.cast_unsigned())?;
+    }
+    let phrases = phrases.build()?;
+
+    let mut words = Index::builder().duplicates(Duplicates::Sum);
+    for phrase in phrases.iter() {
+        text::words(&phrase.key()).try_for_each(|word| words.add(word, phrase.weight()))?;
+    }
+    Ok(Indexes { phrases, words: words.build()? })
+}
