@@ -1,8 +1,9 @@
 // Shortens a link in a browser, follows it, and reads its statistics.
 import assert from "node:assert/strict";
 import { open } from "./browser.mjs";
+import { pictures } from "./site.mjs";
 
-const [url, picture] = process.argv.slice(2);
+const [url] = process.argv.slice(2);
 const { browser, page } = await open(url);
 await page.fill("#url", "https://example.com/a/very/long/address?with=parameters");
 await page.click("form button");
@@ -12,7 +13,6 @@ const short = await link.getAttribute("href");
 assert.match(short, /\/[0-9A-Za-z]{7}$/);
 const code = await page.locator("article img").evaluate(async image => { await image.decode(); return image.naturalWidth; });
 assert.ok(code > 100, "the QR code has no size");
-if (picture) await page.screenshot({ path: `${picture}/home.png` });
 
 await page.fill("#url", url);
 await page.click("form button");
@@ -28,6 +28,6 @@ await page.click("a.clicks");
 await page.getByText("60", { exact: true }).waitFor();
 assert.deepEqual(await page.locator("#referrers tr").allTextContents(), ["news.example40", "chat.example20"]);
 assert.deepEqual(await page.locator("#agents tr").allTextContents(), ["Firefox24", "Chrome12", "Edge12", "Safari12"]);
-if (picture) await page.screenshot({ path: `${picture}/statistics.png` });
+await pictures(page, "statistics");
 await browser.close();
 console.log("passed");

@@ -1,87 +1,107 @@
 //! Counts clicks without delaying redirects: they are stored later, many at once. If the process is
 //! killed, the clicks of the last second may be lost.
 
-use std::net::{IpAddr, Ipv6Addr};
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
-use http::HeaderMap;
+use http::Method;
 use http::header::{REFERER, USER_AGENT};
-use service::jobs::now;
+use service::jobs::{self, Jobs, now};
+use service::store::{Store, StoreError};
+use service::{origin, robots};
 use tokio::time::timeout;
 use voussoir::cache::write_behind::WriteBehind;
-use voussoir::tower::ClientSource;
+use voussoir::tower::Network;
 
-use crate::tables::{Row, Tables};
+use crate::link::Link;
+use crate::tables::clicks::{self, Click, DELETED, PORTION, Table};
+use crate::tables::links;
+use crate::visit::Visit;
 
 /// The time to store the last clicks when the node stops.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Parts of the names of crawlers, and of programs that show a preview of a link.
-const ROBOTS: &str = "bot crawl spider preview facebookexternalhit whatsapp slack embedly headless";
-
-/// A click on a link.
-#[derive(Clone, Debug)]
-pub(crate) struct Click {
-    pub(crate) code: String,
-    pub(crate) at: i64,
-    pub(crate) agent: String,
-    /// The first 24 bits of the address, or 48 of an IPv6 address.
-    pub(crate) network: String,
-    pub(crate) referrer: String,
-}
+/// The number of bytes that are stored of each text of a click.
+const MAX_TEXT: usize = 512;
 
 /// The clicks that are not in the database yet.
 pub(crate) struct Clicks {
     queue: WriteBehind<i64, Click>,
     next_id: AtomicI64,
-    clients: ClientSource,
+    store: Store,
+    jobs: Jobs,
 }
 
 impl Clicks {
-    pub(crate) fn new(tables: Tables, clients: ClientSource) -> Result<Self, service::Error> {
+    pub(crate) fn new(store: Store, jobs: Jobs) -> Result<Self, service::Error> {
         let queue = WriteBehind::builder()
             .batch_size(1_000)
             .interval(Duration::from_millis(500))
             .capacity(100_000)
             .max_attempts(u32::MAX)
-            .build(tables)?;
+            .build(Table(store.clone()))?;
         // Nodes do not share a counter, but one of 2^63 starts.
         let start = (getrandom::u64()? >> 1).cast_signed();
-        Ok(Self { queue, next_id: AtomicI64::new(start), clients })
+        Ok(Self { queue, next_id: AtomicI64::new(start), store, jobs })
+    }
+
+    /// Counts a click on a link. Returns false if the link has had all the clicks that it allows.
+    pub(crate) async fn admit(&self, link: &Link, visit: &Visit) -> Result<bool, StoreError> {
+        let Some(max) = link.max_clicks else {
+            self.count(&link.id, &link.domain, visit);
+            return Ok(true);
+        };
+        // A limit must hold for all nodes together, and also for visitors who claim to be robots.
+        let (name, (id, click)) = (link.name(), self.click(&link.id, &link.domain, visit));
+        let write = self.store.write(move |db| {
+            Box::pin(async move {
+                let exists =
+                    links::lock(db, &name).await?.is_some_and(|link| link.id == click.link);
+                if !exists || clicks::total(db, &click.link).await? >= max {
+                    return Ok(false);
+                }
+                clicks::insert(db, vec![(id, click)]).await.map(|()| true)
+            })
+        });
+        write.await
     }
 
     /// Counts a click, unless the request comes from a program that only looks at the link.
-    pub(crate) fn count(&self, link: &Row, client: IpAddr, headers: &HeaderMap) {
-        let text = |name, max| {
-            let value = headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes()));
-            value.unwrap_or_default().chars().take(max).collect::<String>()
-        };
-        let agent = text(USER_AGENT, 256);
-        let name = agent.to_ascii_lowercase();
-        // Browsers load pages in advance that the user may never open.
-        let is_prefetch = headers.contains_key("purpose") || headers.contains_key("sec-purpose");
-        if is_prefetch || ROBOTS.split(' ').any(|robot| name.contains(robot)) {
-            return;
-        }
-        let client = self.clients.address(Some(client), headers).unwrap_or(client);
-        let click = Click {
-            code: link.code.clone(),
-            // Clocks differ, but a link is older than its clicks.
-            at: now().max(link.created_at),
-            agent,
-            network: network(client),
-            referrer: text(REFERER, 512),
-        };
-        let id = self.next_id.fetch_add(1, Ordering::Relaxed) & i64::MAX;
-        if self.queue.put(id, click).is_err() {
-            tracing::debug!("lost a click, because the database is too slow");
+    pub(crate) fn count(&self, link: &str, domain: &str, visit: &Visit) {
+        if visit.method == Method::GET && !robots::is_automatic(&visit.headers) {
+            let (id, click) = self.click(link, domain, visit);
+            if self.queue.put(id, click).is_err() {
+                tracing::debug!("lost a click, because the database is too slow");
+            }
         }
     }
 
-    /// Stores the clicks that wait. Never returns.
-    pub(crate) async fn store(&self) {
-        self.queue.run().await;
+    /// Deletes the clicks of links, and returns their number.
+    pub(crate) async fn delete(&self, links: &[&str]) -> Result<u64, StoreError> {
+        let mut all = 0;
+        for &link in links {
+            let mut deleted = PORTION;
+            while deleted == PORTION {
+                let link = link.to_owned();
+                deleted = self.store.write(|db| Box::pin(clicks::delete(db, link))).await?;
+                all += deleted;
+            }
+        }
+        Ok(all)
+    }
+
+    /// Stores the clicks that wait, and deletes the clicks of deleted links. Never returns.
+    pub(crate) async fn run(&self) {
+        // Each portion is a job of its own, because the time of a job is limited.
+        let delete = |link: String| {
+            self.store.write(|db| {
+                Box::pin(async move {
+                    let is_done = clicks::delete(db, link.clone()).await? < PORTION;
+                    if is_done { Ok(()) } else { jobs::add(db, DELETED, &link).await }
+                })
+            })
+        };
+        tokio::join!(self.queue.run(), self.jobs.run(DELETED, delete));
     }
 
     /// Stores all clicks, unless the database does not answer.
@@ -90,18 +110,24 @@ impl Clicks {
             tracing::warn!("some clicks are lost");
         }
     }
-}
 
-/// Returns the first 24 bits of an address, or 48 of an IPv6 address.
-fn network(address: IpAddr) -> String {
-    match address.to_canonical() {
-        IpAddr::V4(address) => {
-            let [a, b, c, _] = address.octets();
-            format!("{a}.{b}.{c}.0/24")
-        }
-        IpAddr::V6(address) => {
-            let [a, b, c, ..] = address.segments();
-            format!("{}/48", Ipv6Addr::new(a, b, c, 0, 0, 0, 0, 0))
-        }
+    /// Creates a click with its id.
+    fn click(&self, link: &str, domain: &str, visit: &Visit) -> (i64, Click) {
+        let short = |text: &str| text[..text.floor_char_boundary(MAX_TEXT)].to_owned();
+        let network = Network::new(visit.address, if visit.address.is_ipv4() { 24 } else { 48 });
+        let click = Click {
+            link: link.to_owned(),
+            domain: domain.to_owned(),
+            at: now(),
+            url: short(&format!(
+                "{}{}",
+                origin::own(&visit.headers).unwrap_or_default(),
+                visit.uri
+            )),
+            agent: short(visit.header(USER_AGENT)),
+            network: network.map(|network| network.to_string()).unwrap_or_default(),
+            referrer: short(visit.header(REFERER)),
+        };
+        (self.next_id.fetch_add(1, Ordering::Relaxed) & i64::MAX, click)
     }
 }

@@ -21,7 +21,11 @@ pub struct Options {
     /// Networks of proxies whose header X-Forwarded-For counts, such as 10.0.0.0/8
     #[arg(long, value_name = "NETWORK")]
     pub trust: Vec<Network>,
-    /// Key for the API of Shlink under `/rest`, which is closed without one
+    /// Key for the team page and the API of Shlink, which are closed without one
     #[arg(long, value_name = "KEY", env = "API_KEY", hide_env_values = true)]
+    #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub api_key: Option<String>,
+    /// Allow only clients with the key to create links and read statistics
+    #[arg(long, requires = "api_key")]
+    pub private: bool,
 }

@@ -1,19 +1,21 @@
 //! `GET /{code}`: the redirect, and what belongs to it: `/{code}+` (statistics), `/{code}.json` (the same
-//! for programs), and `/{code}.svg` (a QR code).
+//! for programs), and `/{code}.svg` (a QR code). Also answers the visits that reach no link.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 
-use axum::extract::{ConnectInfo, Path, Request, State};
-use axum::middleware::Next;
+use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
+use http::StatusCode;
 use http::header::{ACCEPT, CACHE_CONTROL, LOCATION};
-use http::{HeaderMap, Method, StatusCode};
+use service::Problem;
 use service::jobs::now;
-use service::{Page, Problem};
 
-use crate::shorten::short_url;
-use crate::{App, statistics};
+use crate::app::{App, Context};
+use crate::link::{Link, name};
+use crate::orphan::{self, Orphan};
+use crate::tables::reports::Filter;
+use crate::visit::Visit;
+use crate::{check, page, statistics};
 
 /// The longest time for which browsers remember a permanent redirect, in seconds. They do not count
 /// clicks meanwhile, and do not notice that the link was changed.
@@ -21,51 +23,81 @@ const REMEMBERED: i64 = 24 * 60 * 60;
 
 pub(crate) async fn answer(
     State(app): State<Arc<App>>,
-    Path(name): Path<String>,
-    ConnectInfo(client): ConnectInfo<SocketAddr>,
-    method: Method,
-    headers: HeaderMap,
+    Path(path): Path<String>,
+    visit: Visit,
 ) -> Result<Response, Problem> {
-    let (code, kind) = name.split_at(name.find(['+', '.']).unwrap_or(name.len()));
-    let link = app.find(code).await?;
-    match kind {
-        "" => {}
-        "+" => return Ok(app.statistics_page.clone().into_response()),
-        ".json" => return statistics::answer(&app, code, &headers).await,
-        ".svg" => return statistics::qr_code(&short_url(&app, &headers, code)),
-        _ => return Err(unknown()),
+    // People and programs often add a slash.
+    let path = path.trim_end_matches('/');
+    let (code, kind) = path.split_at(path.find(['+', '.']).unwrap_or(path.len()));
+    if !check::is_code(code) || !["", "+", ".json", ".svg"].contains(&kind) {
+        return Ok(missing(&app, &visit, &orphan::PATH, StatusCode::NOT_FOUND));
     }
-    let left = link.expires_at.map_or(i64::MAX, |end| end.saturating_sub(now()));
-    if left <= 0 {
-        let detail = "This link has expired.";
-        return Err(Problem::new(StatusCode::GONE, "shortener:expired", detail));
-    }
-    if method == Method::GET {
-        app.clicks.count(&link, client.ip(), &headers);
-    }
-    let location = [(LOCATION, link.url.clone())];
-    Ok(if link.permanent {
-        let cache = format!("private, max-age={}", (left / 1_000).min(REMEMBERED));
-        (StatusCode::MOVED_PERMANENTLY, [(CACHE_CONTROL, cache)], location).into_response()
-    } else {
-        (StatusCode::FOUND, location).into_response()
-    })
-}
-
-/// Answers visitors of missing links with a page, because browsers would show them the problem as JSON.
-pub(crate) async fn explain(request: Request, next: Next) -> Response {
-    let accept = request.headers().get(ACCEPT).and_then(|accept| accept.to_str().ok());
-    let is_browser = accept.is_some_and(|accept| accept.contains("text/html"));
-    let response = next.run(request).await;
-    let title = match response.status() {
-        StatusCode::NOT_FOUND if is_browser => "This link does not exist",
-        StatusCode::GONE if is_browser => "This link has expired",
-        _ => return response,
+    let link = match app.links.find(&name(code, &visit.domain)).await? {
+        // The links of the default domain work on all domains.
+        None if !visit.domain.is_empty() => app.links.find(code).await?,
+        link => link,
     };
-    let body = format!("<main><h1>{title}</h1><a href=\"/\">Shorten a link</a></main>");
-    (response.status(), Page::new(title, include_str!("page/home.css"), &body, "")).into_response()
+    let Some(link) = link else {
+        return Ok(missing(&app, &visit, &orphan::CODE, StatusCode::NOT_FOUND));
+    };
+    match kind {
+        "+" => Ok(page::STATISTICS.clone().into_response()),
+        ".json" => statistics::answer(&Context::new(app, &visit.headers)?, &link).await,
+        ".svg" => statistics::qr_code(&Context::new(app, &visit.headers)?.short_url(&link)),
+        _ => redirect(&app, &link, &visit).await,
+    }
 }
 
-pub(crate) fn unknown() -> Problem {
-    Problem::new(StatusCode::NOT_FOUND, "shortener:unknown-code", "No link has this code.")
+async fn redirect(app: &App, link: &Link, visit: &Visit) -> Result<Response, Problem> {
+    let now = now();
+    if link.starts_at.is_some_and(|start| now < start) {
+        return Ok(missing(app, visit, &orphan::CODE, StatusCode::NOT_FOUND));
+    }
+    if !link.is_valid_at(now) || !app.clicks.admit(link, visit).await? {
+        return Ok(missing(app, visit, &orphan::CODE, StatusCode::GONE));
+    }
+    let location = [(LOCATION, link.target(visit))];
+    if !link.permanent {
+        return Ok((StatusCode::FOUND, location).into_response());
+    }
+    let left = link.expires_at.map_or(REMEMBERED, |end| REMEMBERED.min((end - now) / 1_000));
+    let cache = [(CACHE_CONTROL, format!("private, max-age={left}"))];
+    Ok((StatusCode::MOVED_PERMANENTLY, cache, location).into_response())
+}
+
+pub(crate) async fn home(State(app): State<Arc<App>>, visit: Visit) -> Response {
+    let page = if app.options.private { &page::TEAM } else { &page::HOME };
+    elsewhere(&app, &visit, &orphan::HOME).unwrap_or_else(|| (*page).clone().into_response())
+}
+
+/// Allows search engines to follow the links that are marked as crawlable.
+pub(crate) async fn robots(State(app): State<Arc<App>>, visit: Visit) -> Result<String, Problem> {
+    let filter = Filter::new("crawlable = 1 and domain in (?, '')", &visit.domain);
+    let links = app.reports.links(&filter, "limit 10000").await?;
+    let allowed: Vec<_> =
+        links.iter().map(|(link, _)| format!("Allow: /{}$\n", link.code)).collect();
+    Ok(format!("User-agent: *\n{}Disallow: /\n", allowed.concat()))
+}
+
+/// Answers a visit of a missing link. Browsers get a page, because they would show a problem as JSON.
+fn missing(app: &App, visit: &Visit, orphan: &Orphan, status: StatusCode) -> Response {
+    let (name, title) = match status {
+        StatusCode::GONE => ("shortener:expired", "This link has expired"),
+        _ => ("shortener:unknown-code", "This link does not exist"),
+    };
+    let is_browser = visit.header(ACCEPT).contains("text/html");
+    match elsewhere(app, visit, orphan) {
+        Some(redirect) => redirect,
+        None if is_browser => (status, page::notice(title)).into_response(),
+        None => Problem::new(status, name, format!("{title}.")).into_response(),
+    }
+}
+
+/// Counts a visit without a link, and returns the redirect that its domain has for it.
+fn elsewhere(app: &App, visit: &Visit, orphan: &Orphan) -> Option<Response> {
+    app.clicks.count(orphan.id, &visit.domain, visit);
+    let domains = app.domains.all();
+    let target = |domain: &str| domains.get(domain)?.get(orphan.setting)?.clone();
+    let target = target(&visit.domain).or_else(|| target(""))?;
+    Some((StatusCode::FOUND, [(LOCATION, target)]).into_response())
 }

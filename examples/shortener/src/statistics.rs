@@ -2,44 +2,52 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashSet};
+use std::sync::Arc;
 
 use axum::Json;
 use axum::response::{IntoResponse, Response};
-use http::HeaderMap;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use qrcode::QrCode;
 use qrcode::render::svg::Color;
-use serde_json::json;
+use serde_json::{Value, json};
 use service::Problem;
+use service::jobs::now;
+use service::store::StoreError;
 use url::Url;
 
-use crate::App;
-use crate::redirect::unknown;
-use crate::shorten::{invalid, short_url};
+use crate::app::{App, Context};
+use crate::check::invalid;
+use crate::link::Link;
+use crate::tables::reports::Filter;
+use crate::visit::browser;
 
-/// Answers with the statistics of a link: its clicks in each of the last 24 hours, and where the last
-/// 1,000 came from.
-pub(crate) async fn answer(
-    app: &App,
-    code: &str,
-    headers: &HeaderMap,
-) -> Result<Response, Problem> {
-    let row = app.tables().details(code).await?.ok_or_else(unknown)?;
-    let hours = app.tables().clicks_by_hour(code).await?;
-    let clicks = app.tables().clicks(code, 0, 1_000).await?;
-    let networks: HashSet<_> = clicks.iter().map(|click| &click.network).collect();
+/// Answers with the statistics of a link. However many clients ask, one of them reads the database.
+pub(crate) async fn answer(context: &Context, link: &Link) -> Result<Response, Problem> {
+    context.admit()?;
+    let app = &context.app;
+    let clicks = app.statistics.get_or_load_async(&link.id, |id| clicks(Arc::clone(app), id)).await;
+    // The statistics must not reveal a target that the redirect would refuse.
+    let is_open = link.is_valid_at(now()) && link.max_clicks.is_none();
     let answer = json!({
-        "short_url": short_url(app, headers, code),
-        "url": row.url,
-        "clicks": {
-            "total": row.clicks,
-            "hours": hours,
-            "referrers": top(clicks.iter().map(|click| site(&click.referrer))),
-            "agents": top(clicks.iter().map(|click| browser(&click.agent).to_owned())),
-            "networks": networks.len(),
-        },
+        "short_url": context.short_url(link),
+        "url": (is_open || context.has_key).then_some(&link.url),
+        "clicks": clicks.map_err(Problem::unavailable)?,
     });
-    Ok(Json(answer).into_response())
+    Ok(([(CACHE_CONTROL, "no-store")], Json(answer)).into_response())
+}
+
+/// Returns the clicks of a link in each of the last 24 hours, and where the last 1,000 came from.
+async fn clicks(app: Arc<App>, link: String) -> Result<Value, StoreError> {
+    let filter = Filter::new("link = ?", link);
+    let hours = BTreeMap::from_iter(app.reports.hours(&filter).await?);
+    let clicks = app.reports.clicks(&filter, "limit 1000").await?;
+    Ok(json!({
+        "total": hours.values().sum::<i64>(),
+        "hours": (0..24).rev().map(|ago| *hours.get(&ago).unwrap_or(&0)).collect::<Value>(),
+        "referrers": top(clicks.iter().map(|click| site(&click.referrer))),
+        "agents": top(clicks.iter().map(|click| browser(&click.agent).to_owned())),
+        "networks": clicks.iter().map(|click| &click.network).collect::<HashSet<_>>().len(),
+    }))
 }
 
 /// Answers with a QR code.
@@ -47,7 +55,8 @@ pub(crate) fn qr_code(text: &str) -> Result<Response, Problem> {
     let code =
         QrCode::new(text).map_err(|error| invalid(format!("No QR code for {text}: {error}.")))?;
     let svg = code.render::<Color<'_>>().min_dimensions(240, 240).build();
-    let headers = [(CONTENT_TYPE, "image/svg+xml"), (CACHE_CONTROL, "public, max-age=86400")];
+    // Not for shared caches, because the text depends on headers of the request.
+    let headers = [(CONTENT_TYPE, "image/svg+xml"), (CACHE_CONTROL, "private, max-age=86400")];
     Ok((headers, svg).into_response())
 }
 
@@ -66,16 +75,5 @@ fn top(names: impl Iterator<Item = String>) -> Vec<(String, i64)> {
 /// Returns the host of a referrer.
 fn site(referrer: &str) -> String {
     let url = Url::parse(referrer).ok();
-    url.as_ref().and_then(Url::host_str).unwrap_or("unknown").to_owned()
-}
-
-/// Returns the name of a browser. Most browsers also name others, so the order matters.
-fn browser(agent: &str) -> &str {
-    let known = ["Firefox", "Edge", "Edg", "Opera", "OPR", "SamsungBrowser", "Chrome", "Safari"];
-    let other = || agent.split(['/', ' ']).next().filter(|name| !name.is_empty());
-    match known.into_iter().find(|name| agent.contains(name)).or_else(other) {
-        Some("Edg") => "Edge",
-        Some("OPR") => "Opera",
-        name => name.unwrap_or("unknown"),
-    }
+    url.as_ref().and_then(Url::host_str).unwrap_or("direct").to_owned()
 }

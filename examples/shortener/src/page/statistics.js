@@ -1,4 +1,3 @@
-const $ = id => document.getElementById(id);
 const path = location.pathname.replace(/\+$/, "");
 
 function table(id, rows) {
@@ -10,17 +9,16 @@ function table(id, rows) {
 }
 
 async function update() {
-  const response = await fetch(`${path}.json`).catch(() => null);
-  if (!response?.ok) return;
-  const { short_url, url, clicks } = await response.json();
-  $("short").textContent = short_url.replace(/^https?:\/\//, "");
+  const { short_url, url, clicks } = await call("GET", `${path}.json`);
+  $("short").textContent = withoutScheme(short_url);
   $("url").textContent = url;
   $("total").textContent = clicks.total.toLocaleString("en");
   $("networks").textContent = clicks.networks.toLocaleString("en");
-  const most = Math.max(1, ...clicks.hours);
+  const most = Math.max(...clicks.hours);
+  $("most").textContent = `at most ${most.toLocaleString("en")}`;
   $("hours").replaceChildren(...clicks.hours.map((count, hour) => {
     const bar = document.createElement("i");
-    bar.style.height = `${100 * count / most}%`;
+    bar.style.height = `${100 * count / (most || 1)}%`;
     bar.title = `${count} clicks, ${23 - hour} hours ago`;
     return bar;
   }));
@@ -28,6 +26,6 @@ async function update() {
   table("referrers", clicks.referrers); table("agents", clicks.agents);
 }
 
-$("qr").src = `${path}.svg`;
-update();
-setInterval(update, 2000);
+$("qr").src = $("download").href = `${path}.svg`;
+reporting("error", update)();
+setInterval(reporting("error", async () => document.hidden || update()), 5000);

@@ -1,14 +1,26 @@
 use std::process::Command;
 
 use gateway::{Config, Gateway};
-use service_testing::{Data, client};
+use service_testing::{Data, Program, client};
 
-use crate::start;
+use crate::{PROGRAM, start};
 
 #[tokio::test]
-async fn the_client_of_shlink_creates_lists_changes_and_deletes_links() {
+async fn every_call_of_the_sdk_of_shlink_works() {
     let node = start(&Data::new(), &["--api-key", "secret"]);
     client("shlink.mjs", &[&node.url(""), "secret"]);
+}
+
+#[test]
+fn the_web_interface_of_shlink_creates_edits_and_deletes_a_link() {
+    let node = start(&Data::new(), &["--api-key", "secret"]);
+    client("shlink-web.mjs", &[&node.url(""), "secret"]);
+}
+
+#[test]
+fn on_plain_http_the_team_manages_links_and_other_sites_cannot() {
+    let node = Program::start(PROGRAM, &Data::new(), &["--api-key", "secret", "--limit", "2/h"]);
+    client("shortener-team.mjs", &[&node.url(""), "secret"]);
 }
 
 #[tokio::test]

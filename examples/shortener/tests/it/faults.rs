@@ -138,3 +138,11 @@ async fn lose_links(data: &Data) {
     let mut database = sqlx::AnyConnection::connect(&file).await.unwrap();
     sqlx::query("alter table urls rename to lost").execute(&mut database).await.unwrap();
 }
+
+#[cfg(feature = "redis")]
+#[tokio::test]
+async fn a_node_works_while_redis_is_down() {
+    let node = start(&Data::local(), &["--redis", "redis://127.0.0.1:1"]);
+    code(&node, json!({ "url": "https://example.com/", "alias": "sale" })).await;
+    assert_eq!(open(&node, "sale").await.0, 302);
+}

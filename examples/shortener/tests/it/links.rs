@@ -32,7 +32,7 @@ async fn a_new_alias_works_at_once_and_only_once() {
 }
 
 #[tokio::test]
-async fn an_expired_link_is_gone() {
+async fn an_expired_link_is_gone_and_its_code_is_free() {
     let node = start(&Data::new(), &[]);
     let url = "https://example.com/";
     let start = Instant::now();
@@ -45,6 +45,16 @@ async fn an_expired_link_is_gone() {
     }
     until("the link has expired", async || open(&node, &code).await.0 == 410).await;
     assert!(start.elapsed() >= Duration::from_secs(2));
+    assert_eq!(shorten(&node, json!({ "url": url, "alias": code })).await.status(), 201);
+    assert_eq!(open(&node, &code).await.0, 302);
+}
+
+#[tokio::test]
+async fn parameters_are_passed_on() {
+    let node = start(&Data::new(), &[]);
+    let code = code(&node, example("?sign=a%20b&from=web#top")).await;
+    let target = open(&node, &format!("{code}/?from=mail&x=%0d%0a")).await.1;
+    assert_eq!(target, "https://example.com/?sign=a%20b&from=mail&x=%0d%0a#top");
 }
 
 #[tokio::test]
@@ -54,6 +64,11 @@ async fn invalid_links_are_refused_with_a_reason() {
         (json!({ "url": "javascript:alert(1)" }), "expected http or https"),
         (json!({ "url": "example.com" }), "Invalid URL"),
         (json!({ "url": node.url("/abc") }), "itself a short URL"),
+        (
+            json!({ "url": node.url("/abc").replace("127.0.0.1", "localhost") }),
+            "itself a short URL",
+        ),
+        (json!({ "url": "https://bank.example@evil.example/" }), "user name"),
         (json!({ "url": format!("https://example.com/{}", "a".repeat(9_000)) }), "at most 8000"),
         (json!({ "url": "https://example.com", "alias": "a b" }), "Invalid alias"),
         (json!({ "url": "https://example.com", "alias": "metrics" }), "path of this service"),
@@ -82,9 +97,12 @@ async fn only_people_count_as_clicks() {
     let node = start(&Data::new(), &[]);
     let code = code(&node, example("")).await;
     let url = node.url(&format!("/{code}"));
-    for agent in
-        ["Slackbot-LinkExpanding 1.0", "WhatsApp/2.23", "Mozilla/5.0 (compatible; Googlebot/2.1)"]
-    {
+    for agent in [
+        "Slackbot-LinkExpanding 1.0",
+        "WhatsApp/2.23",
+        "curl/8.5",
+        "Mozilla/5.0 (compatible; Googlebot/2.1)",
+    ] {
         assert_eq!(
             client().get(&url).header(USER_AGENT, agent).send().await.unwrap().status(),
             302
@@ -94,7 +112,7 @@ async fn only_people_count_as_clicks() {
     client().get(&url).header("sec-purpose", "prefetch").send().await.unwrap();
     for _ in 0..3 {
         let visit = client().get(&url).header("referer", "https://news.example/today?id=1");
-        visit.header(USER_AGENT, "Mozilla/5.0 Firefox/140.0").send().await.unwrap();
+        visit.header(USER_AGENT, "Mozilla/5.0 (CUBOT X30) Firefox/140.0").send().await.unwrap();
     }
     until("the clicks are stored", async || clicks(&node, &code).await >= 3).await;
     let statistics = client().get(node.url(&format!("/{code}.json"))).send().await.unwrap();

@@ -2,21 +2,21 @@
 
 mod clients;
 mod faults;
+mod files;
 mod links;
 mod scale;
+mod team;
 
 use reqwest::redirect::Policy;
 use reqwest::{Client, Response};
 use serde_json::{Value, json};
 use service_testing::{Data, Program};
 
+const PROGRAM: &str = env!("CARGO_BIN_EXE_shortener");
+
 /// Starts a node.
 fn start(data: &Data, options: &[&str]) -> Program {
-    Program::start(
-        env!("CARGO_BIN_EXE_shortener"),
-        data,
-        &[&["--limit", "unlimited"], options].concat(),
-    )
+    Program::start(PROGRAM, data, &[&["--limit", "unlimited"], options].concat())
 }
 
 /// Returns a client that does not follow redirects.
@@ -48,6 +48,13 @@ async fn open(node: &Program, code: &str) -> (u16, String) {
 async fn clicks(node: &Program, code: &str) -> i64 {
     let response = client().get(node.url(&format!("/{code}.json"))).send().await.unwrap();
     response.json::<Value>().await.unwrap()["clicks"]["total"].as_i64().unwrap()
+}
+
+/// Calls the API of Shlink with the key `secret`, and returns the status and the JSON.
+async fn api(node: &Program, method: &str, path: &str, body: Value) -> (u16, Value) {
+    let request = client().request(method.parse().unwrap(), node.url(&format!("/rest/v3/{path}")));
+    let response = request.header("x-api-key", "secret").json(&body).send().await.unwrap();
+    (response.status().as_u16(), response.json().await.unwrap_or_default())
 }
 
 fn example(path: &str) -> Value {

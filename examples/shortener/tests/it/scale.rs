@@ -7,7 +7,7 @@ use crate::{code, example, start};
 /// Ten redirects for each new link, as the requirements say. Prints the numbers of the README:
 ///
 /// ```sh
-/// VOUSSOIR_LONG=1 cargo test --release -p shortener --test shortener scale -- --nocapture
+/// VOUSSOIR_LONG=1 cargo test --release -p shortener --test shortener scale -- --nocapture --test-threads 1
 /// ```
 #[tokio::test(flavor = "multi_thread")]
 async fn redirects_take_less_than_100_ms_while_links_are_created() {
@@ -29,6 +29,20 @@ async fn redirects_take_less_than_100_ms_while_links_are_created() {
     println!("ten redirects per new link: {mixed}");
     assert_eq!(reads.failures + mixed.failures, 0);
     assert!(mixed.p99 < Duration::from_millis(100), "{mixed}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn many_clients_create_links_in_one_file() {
+    let data = Data::local();
+    let node = start(&data, &[]);
+    let create =
+        |number| ("POST", "/shorten".to_owned(), example(&format!("{number:095}")).to_string());
+    let links = measure(&node, create).await;
+    node.stop();
+    let bytes =
+        data.folder().join("shortener.db").metadata().unwrap().len() / links.responses as u64;
+    println!("new links of 115 characters: {links}, {bytes} bytes each");
+    assert_eq!(links.failures, 0);
 }
 
 /// Measures a load, including the processor time for clicks that the node stores later.

@@ -1,0 +1,85 @@
+//! Rules that send some visitors of a link to another target. They have the JSON form of Shlink.
+
+use http::header::{ACCEPT_LANGUAGE, USER_AGENT};
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+use url::form_urlencoded;
+use voussoir::tower::Network;
+
+use crate::visit::{BROWSERS, DEVICES, Visit, browser, device};
+
+/// A target for the visits that meet all conditions.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Rule {
+    pub(crate) long_url: String,
+    pub(crate) conditions: Vec<Condition>,
+    /// The position among the rules of the link, from 1.
+    #[serde(default)]
+    pub(crate) priority: usize,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Condition {
+    r#type: Kind,
+    match_key: Option<String>,
+    match_value: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+enum Kind {
+    Device,
+    Browser,
+    Language,
+    QueryParam,
+    AnyValueQueryParam,
+    ValuelessQueryParam,
+    IpAddress,
+    BeforeDate,
+    AfterDate,
+}
+
+impl Rule {
+    pub(crate) fn matches(&self, visit: &Visit) -> bool {
+        self.conditions.iter().all(|condition| condition.matches(visit))
+    }
+}
+
+impl Condition {
+    /// Returns whether any visit could meet the condition.
+    pub(crate) fn is_valid(&self) -> bool {
+        let value = self.match_value.as_deref().unwrap_or_default();
+        match self.r#type {
+            Kind::Device => DEVICES.iter().any(|(_, names)| names.contains(&value)),
+            Kind::Browser => BROWSERS.iter().any(|(_, name)| name.eq_ignore_ascii_case(value)),
+            Kind::Language => !value.is_empty(),
+            Kind::IpAddress => value.parse::<Network>().is_ok(),
+            Kind::BeforeDate | Kind::AfterDate => value.parse::<Timestamp>().is_ok(),
+            _ => self.match_key.is_some(),
+        }
+    }
+
+    fn matches(&self, visit: &Visit) -> bool {
+        let value = self.match_value.as_deref().unwrap_or_default();
+        let agent = visit.header(USER_AGENT);
+        let mut parameters = form_urlencoded::parse(visit.query().as_bytes())
+            .filter(|(key, _)| self.match_key.as_deref() == Some(key));
+        match self.r#type {
+            Kind::Device => device(agent).is_some_and(|names| names.contains(&value)),
+            Kind::Browser => browser(agent).eq_ignore_ascii_case(value),
+            // Only the first language counts, because most browsers also accept English.
+            Kind::Language => {
+                let parts = |tag: &str| tag.to_lowercase().replace(['_', ',', ';'], "-") + "-";
+                parts(visit.header(ACCEPT_LANGUAGE)).starts_with(&parts(value))
+            }
+            Kind::QueryParam => parameters.any(|(_, given)| given == value),
+            Kind::AnyValueQueryParam => parameters.next().is_some(),
+            Kind::ValuelessQueryParam => parameters.any(|(_, given)| given.is_empty()),
+            Kind::IpAddress => value.parse().is_ok_and(|all: Network| all.contains(visit.address)),
+            Kind::BeforeDate => value.parse().is_ok_and(|date| Timestamp::now() < date),
+            Kind::AfterDate => value.parse().is_ok_and(|date| Timestamp::now() > date),
+        }
+    }
+}
