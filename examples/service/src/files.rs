@@ -58,6 +58,9 @@ async fn copy_all(data: &Path, store: Option<&str>, target: &Path) -> Result<(),
         let copy = target.join(database.get_filename().file_name().unwrap_or_default());
         let vacuum = sqlx::query("vacuum into $1").bind(copy.to_str().ok_or("invalid path")?);
         vacuum.execute(&mut database.connect().await?).await?;
+        let mut copy = SqliteConnectOptions::new().filename(copy).connect().await?;
+        crate::epoch::remove(&mut copy).await?;
+        copy.close().await?;
     }
     // After the database, because systems store a file before the row that refers to it.
     for path in entries(data)? {
@@ -69,7 +72,8 @@ async fn copy_all(data: &Path, store: Option<&str>, target: &Path) -> Result<(),
 }
 
 fn dump(url: &str, file: &Path) -> Result<(), Error> {
-    let dump = Command::new("pg_dump").args(["--no-owner", "--file"]).arg(file).arg(url).status();
+    let options = ["--no-owner", "--exclude-table-data=epoch", "--file"];
+    let dump = Command::new("pg_dump").args(options).arg(file).arg(url).status();
     let status = dump.map_err(|error| format!("cannot run `pg_dump`: {error}"))?;
     if status.success() { Ok(()) } else { Err(format!("`pg_dump` failed ({status})").into()) }
 }

@@ -14,6 +14,7 @@
 //! | [`channel`] | messages to all nodes, through Redis |
 //! | `objects` (a feature) | uploads in a folder or in S3, and safe downloads |
 //! | `store` (a feature) | tables in SQLite or PostgreSQL, their versions, and one commit for many writes |
+//! | `epoch` (feature `store`) | a name that tells clients that a backup was restored |
 //! | `jobs` (feature `store`) | work that survives a crash, is repeated after failures, and is never lost |
 //! | `accounts` (a feature) | people, services, and operators, with passwords, tokens, and a form to sign in |
 //!
@@ -49,6 +50,8 @@
 pub mod accounts;
 pub mod channel;
 mod deadline;
+#[cfg(feature = "store")]
+pub mod epoch;
 pub mod events;
 #[cfg(feature = "store")]
 mod files;
