@@ -1,0 +1,131 @@
+//! The state that all requests and sockets share, and its background tasks.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::extract::State;
+use service::accounts::{self, Account, Accounts};
+use service::objects::Objects;
+use service::{Error, Problem, Shutdown, Store, epoch, jobs};
+use tokio::sync::watch;
+use tokio::time::Instant;
+use voussoir::breaker::{Bulkhead, Permit};
+use voussoir::cache::Cache;
+use voussoir::ratelimit::{RateLimiter, TokenBucket};
+
+use crate::history::History;
+use crate::hub::Hub;
+use crate::id::Id;
+use crate::options::Options;
+use crate::peers::{News, Peers};
+use crate::presence::Presence;
+use crate::problems::within_limit;
+use crate::push::Push;
+use crate::receipts::{self, Receipts};
+use crate::tables;
+
+pub(crate) type Shared = State<Arc<App>>;
+
+pub(crate) struct App {
+    pub(crate) options: Options,
+    pub(crate) shutdown: Shutdown,
+    pub(crate) store: Store,
+    pub(crate) epoch: String,
+    pub(crate) accounts: Accounts,
+    pub(crate) objects: Objects,
+    pub(crate) hub: Arc<Hub>,
+    pub(crate) presence: Arc<Presence>,
+    pub(crate) history: History,
+    pub(crate) receipts: Receipts,
+    pub(crate) push: Option<Push>,
+    pub(crate) limits: Limits,
+    /// The end of the outage that the demo has asked for.
+    pub(crate) cut_until: watch::Sender<Instant>,
+    peers: Arc<Peers>,
+    writers: Cache<Id, Bulkhead>,
+}
+
+/// The limiters count by person, so that more sockets give nobody a larger share.
+pub(crate) struct Limits {
+    pub(crate) messages: RateLimiter,
+    /// Everything else that a person asks for. The burst lets several devices subscribe to all their channels.
+    pub(crate) commands: RateLimiter,
+    /// People who are added to conversations.
+    pub(crate) invitations: RateLimiter,
+    pub(crate) uploads: RateLimiter,
+    /// Bounds the memory of all running uploads.
+    pub(crate) running_uploads: Bulkhead,
+}
+
+impl App {
+    pub(crate) async fn open(options: Options) -> Result<Self, Error> {
+        let schemas = [tables::SCHEMA, accounts::SCHEMA, jobs::SCHEMA, epoch::SCHEMA];
+        let store = Store::open(&options.service.store("chat")?, &schemas).await?;
+        let epoch = epoch::current(&store, options.new_epoch).await?;
+        let peers = Arc::new(Peers::new(options.service.redis.as_deref(), &epoch)?);
+        let presence = Arc::new(Presence::new(Arc::clone(&peers))?);
+        let hub = Arc::new(Hub::new(store.clone(), Arc::clone(&peers), Arc::clone(&presence)));
+        Ok(Self {
+            shutdown: Shutdown::default(),
+            accounts: Accounts::new(store.clone(), "chat", &options.accounts)?,
+            objects: options.objects.open(&options.service, "chat").await?,
+            history: History::new(store.clone())?,
+            receipts: receipts::new(store.clone(), Arc::clone(&hub))?,
+            push: Push::new(&options, &store)?,
+            limits: Limits {
+                messages: RateLimiter::new(options.limit),
+                commands: RateLimiter::new(TokenBucket::per_second(20).burst(2000)),
+                invitations: RateLimiter::new(TokenBucket::per_hour(2000)),
+                uploads: RateLimiter::new(TokenBucket::per_hour(60).burst(20)),
+                running_uploads: Bulkhead::builder(64).build(),
+            },
+            writers: Cache::new(10_000),
+            cut_until: watch::Sender::new(Instant::now()),
+            options,
+            store,
+            epoch,
+            hub,
+            presence,
+            peers,
+        })
+    }
+
+    pub(crate) fn spawn_tasks(self: &Arc<Self>) {
+        self.shutdown.spawn(self.receipts.run());
+        if let Some(push) = self.push.clone() {
+            self.shutdown.spawn(push.run());
+        }
+        let app = Arc::clone(self);
+        self.shutdown.spawn(async move {
+            let peers = app.peers.run(|node, news| app.hear(node, news));
+            tokio::join!(app.hub.follow(), app.hub.poll(), app.presence.announce(), peers);
+        });
+    }
+
+    /// Counts an HTTP request, and refuses everybody but members.
+    pub(crate) async fn authorize(&self, account: &Account, id: &Id) -> Result<(), Problem> {
+        within_limit(self.limits.commands.check(&account.name), "requests")?;
+        tables::members::check(&self.store, id, &account.name).await.map(drop)
+    }
+
+    /// Waits until a conversation has room for another write. In PostgreSQL, each write holds a connection
+    /// while it waits for the conversation's row, so one busy group could take all connections.
+    pub(crate) async fn write_permit(&self, id: &Id) -> Result<Permit, Problem> {
+        let writers = self.writers.get_or_insert_with(id, |_| {
+            Bulkhead::builder(self.store.pick(64, 2))
+                .queue(1000)
+                .max_wait(Duration::from_secs(10))
+                .build()
+        });
+        writers.acquire_async().await.map_err(Problem::unavailable)
+    }
+
+    fn hear(&self, node: &str, news: News) {
+        match news {
+            News::Changed(id) => self.hub.mark_stale(id),
+            News::Online(people) => self.presence.add_remote(node, people),
+            News::Offline(person) => self.presence.remove_remote(node, person),
+            News::Connected => self.presence.announce_now(),
+        }
+    }
+}
