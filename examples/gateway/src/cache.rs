@@ -3,7 +3,7 @@
 use std::task::{Context, Poll};
 
 use futures_util::future::{Either, MapOk, TryFutureExt};
-use http::header::COOKIE;
+use http::header::{AGE, COOKIE};
 use http::{Request, Response};
 use tower::{Layer, Service};
 use voussoir::tower::{CacheLayer, CachedBody, Layered};
@@ -64,6 +64,11 @@ where
             ),
         }
     }
+}
+
+/// Returns whether the cache has answered in place of an upstream. The gateway's own responses have no `Age`.
+pub(crate) fn is_stored<B>(response: &Response<CachedBody<B>>) -> bool {
+    response.body().get_ref().is_none() && response.headers().contains_key(AGE)
 }
 
 /// The layer knows only `Authorization`. A key is still in the request if the upstream checks it instead of us.

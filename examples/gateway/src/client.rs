@@ -3,7 +3,6 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use http::{HeaderMap, HeaderValue};
 use voussoir::ConfigError;
 use voussoir::tower::{ClientSource, Network, TrustedProxies};
@@ -23,8 +22,7 @@ pub(crate) struct Peer {
 impl Peer {
     pub(crate) fn new(address: IpAddr, scheme: &'static str) -> Self {
         let address = address.to_canonical();
-        let text = HeaderValue::from_maybe_shared(Bytes::from(address.to_string()))
-            .unwrap_or_else(|_| HeaderValue::from_static("unknown"));
+        let text = address.to_string().try_into().expect("an address");
         Self { address, text, scheme }
     }
 }

@@ -80,10 +80,12 @@ impl Cluster {
                 return Ok(kept.clone());
             }
             let metrics = metrics.upstreams.get(&upstream.id);
-            Upstream::new(upstream, &options.timeouts, affinity.clone(), metrics)
+            Upstream::new(upstream, &options.timeouts, affinity.clone(), metrics).map_err(|error| {
+                let index = config.upstreams.iter().take_while(|it| *it != upstream).count();
+                Invalid::new(format!("upstream.{index}.issuers"), error)
+            })
         });
-        let upstreams: Vec<_> =
-            upstreams.collect::<Result<_, _>>().map_err(|error| Invalid::new("upstream", error))?;
+        let upstreams: Vec<_> = upstreams.collect::<Result<_, _>>()?;
         let balancer = balancer(&options, &upstreams).map_err(|error| {
             let section = if error.option() == "load_bound" { "balance" } else { "ejection" };
             Invalid::option(section, &error)

@@ -192,7 +192,7 @@ pub struct Cluster {
 }
 
 /// `[[upstream]]`: a server that answers requests.
-#[derive(Clone, Debug, PartialEq, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Upstream {
     /// The name in the dashboard, the metrics, and the commands.

@@ -92,7 +92,7 @@ fn reword(message: &str) -> String {
         "u8" => "a whole number from 0 to 255",
         "u16" | "u32" | "u64" | "usize" => "a whole number, 0 or more",
         "a nonzero u16" => "a whole number from 1 to 65535",
-        "a nonzero u32" => "a whole number, 1 or more",
+        "a nonzero u32" | "a nonzero usize" => "a whole number, 1 or more",
         "f64" => "a number",
         "a sequence" => "a list in [brackets]",
         other if other == "a map" || other.starts_with("struct ") => "options in {braces}",

@@ -8,10 +8,10 @@ use http::header::{HOST, USER_AGENT};
 use http::uri::PathAndQuery;
 use http::{HeaderValue, Request, Version};
 use serde::{Serialize, Serializer};
+use service::trace::TRACEPARENT;
 
 use crate::problem::Problem;
 use crate::request_id::REQUEST_ID;
-use crate::trace_context::TRACEPARENT;
 
 #[derive(Clone, Debug, Default, Serialize)]
 pub(crate) struct Entry {
@@ -26,6 +26,8 @@ pub(crate) struct Entry {
     /// The upstream that answered, or else the last one that was tried.
     pub(crate) upstream: Option<Arc<str>>,
     pub(crate) attempts: Vec<Attempt>,
+    /// Whether the response comes from the cache.
+    pub(crate) cached: bool,
     pub(crate) status: u16,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) grpc_status: Option<u8>,

@@ -6,7 +6,7 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use http::header::{CACHE_CONTROL, CONTENT_ENCODING, CONTENT_TYPE, ETAG};
+use http::header::{CACHE_CONTROL, CONTENT_ENCODING, CONTENT_TYPE, ETAG, VARY};
 use http::{Extensions, HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Version};
 use http_body::Body;
 use tower::{Layer, ServiceExt, service_fn};
@@ -83,6 +83,10 @@ async fn compress(request: Request<()>, response: Answer) -> Answer {
     let Ok(mut response) = service.oneshot(request).await;
     // The layer says 406 if the client accepts none of its encodings, but the upstream has done the work.
     *response.status_mut() = status;
+    // Caches replace their stored headers with these, and would then send gzip to all clients.
+    if status == StatusCode::NOT_MODIFIED {
+        response.headers_mut().append(VARY, HeaderValue::from_static("accept-encoding"));
+    }
     // A strong tag promises the same bytes, on which clients rely to continue a download.
     if was_plain
         && response.headers().contains_key(CONTENT_ENCODING)

@@ -2,17 +2,16 @@
 
 use std::net::{IpAddr, Ipv6Addr};
 
-use bytes::Bytes;
 use http::header::{
     CONNECTION, CONTENT_LENGTH, COOKIE, Entry, FORWARDED, HOST, PROXY_AUTHENTICATE,
     PROXY_AUTHORIZATION, TE, TRANSFER_ENCODING, UPGRADE, VIA,
 };
 use http::uri::Authority;
 use http::{HeaderMap, HeaderName, HeaderValue, Version};
+use service::trace::TRACEPARENT;
 
 use crate::client::Peer;
 use crate::request_id::REQUEST_ID;
-use crate::trace_context::TRACEPARENT;
 
 const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 pub(crate) const FORWARDED_PREFIX: HeaderName = HeaderName::from_static("x-forwarded-prefix");
@@ -55,6 +54,12 @@ pub(crate) fn is_forged(name: &str, is_from_proxy: bool) -> bool {
 /// Returns the other name under which WSGI and PHP read a header: `x_user` and `x.user` become `x-user`.
 fn imitated(name: &str) -> Option<String> {
     name.bytes().any(|byte| matches!(byte, b'_' | b'.')).then(|| name.replace(['_', '.'], "-"))
+}
+
+/// Returns whether a server could read another value of a header than its first line.
+pub(crate) fn is_ambiguous(headers: &HeaderMap, name: &HeaderName) -> bool {
+    headers.get_all(name).iter().nth(1).is_some()
+        || headers.keys().any(|other| imitated(other.as_str()).is_some_and(|it| name == &*it))
 }
 
 /// Sets the headers in `changes`, and removes those whose value is empty there. Also removes imitations.
@@ -225,6 +230,5 @@ fn forwarded_element(peer: &Peer) -> HeaderValue {
         IpAddr::V4(address) => format!("for={address};proto={}", peer.scheme),
         IpAddr::V6(address) => format!("for=\"[{address}]\";proto={}", peer.scheme),
     };
-    HeaderValue::from_maybe_shared(Bytes::from(element))
-        .unwrap_or_else(|_| HeaderValue::from_static("for=unknown"))
+    element.try_into().expect("an address and a scheme")
 }

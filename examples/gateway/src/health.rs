@@ -2,11 +2,8 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
+use http::Request;
 use http::header::{CONTENT_TYPE, HOST, TE, USER_AGENT};
-use http::request::Builder;
-use http::{Request, Response};
-use http_body_util::{BodyExt, Collected, Limited};
 use service::{Error, Shutdown};
 use tokio::time::{MissedTickBehavior, interval, timeout};
 use voussoir::{Outcome, duration};
@@ -14,11 +11,7 @@ use voussoir::{Outcome, duration};
 use crate::cluster::Cluster;
 use crate::config::{CheckType, Health};
 use crate::grpc;
-use crate::pool::Body;
 use crate::upstream::Upstream;
-
-/// The largest response to a check, in bytes.
-const MAX_BODY: usize = 4 << 20;
 
 /// The method of gRPC's health protocol, its question about the whole server, and the good answer.
 const GRPC_CHECK: &str = "/grpc.health.v1.Health/Check";
@@ -66,17 +59,18 @@ async fn ask(upstream: &Upstream, config: &Health) -> Result<String, Error> {
     let host = config.host.as_deref().unwrap_or(upstream.config().host());
     let request =
         Request::builder().header(HOST, host).header(USER_AGENT, "voussoir-gateway-health");
+    let pool = Arc::clone(upstream.pool());
     match config.kind {
         CheckType::Off => Ok("not checked".into()),
-        CheckType::Tcp => Ok(upstream.pool().probe().await.map(|()| "accepted".into())?),
-        CheckType::Http => match send(upstream, request.uri(&config.path), &[]).await?.status() {
+        CheckType::Tcp => Ok(pool.probe().await.map(|()| "accepted".into())?),
+        CheckType::Http => match pool.fetch(request.uri(&config.path), &[]).await?.status() {
             status if status.is_server_error() => Err(status.as_str().into()),
             status => Ok(status.as_str().into()),
         },
         CheckType::Grpc => {
             let request = request.method("POST").uri(GRPC_CHECK);
             let request = request.header(CONTENT_TYPE, grpc::MEDIA_TYPE).header(TE, "trailers");
-            let (head, body) = send(upstream, request, WHOLE_SERVER).await?.into_parts();
+            let (head, body) = pool.fetch(request, WHOLE_SERVER).await?.into_parts();
             match (grpc::status(body.trailers().unwrap_or(&head.headers)), body.to_bytes()) {
                 (Some(0), answer) if answer == SERVING => Ok("SERVING".into()),
                 (Some(0), _) => Err("NOT_SERVING".into()),
@@ -86,17 +80,4 @@ async fn ask(upstream: &Upstream, config: &Health) -> Result<String, Error> {
             }
         }
     }
-}
-
-async fn send(
-    upstream: &Upstream,
-    request: Builder,
-    body: &'static [u8],
-) -> Result<Response<Collected<Bytes>>, Error> {
-    let request = request.body(Body::Right(body.into()))?;
-    let (response, connection) = Arc::clone(upstream.pool()).send(request).await?;
-    let (head, body) = response.into_parts();
-    let body = Limited::new(body, MAX_BODY).collect().await?;
-    connection.release();
-    Ok(Response::from_parts(head, body))
 }

@@ -8,26 +8,20 @@ use futures_util::future::{BoxFuture, FutureExt};
 use http::header::{HOST, USER_AGENT};
 use http::uri::PathAndQuery;
 use http::{Request, Uri};
-use http_body_util::{BodyExt, Limited};
-use hyper_util::rt::TokioIo;
 use serde_json::Value;
 use service::Error;
-use tokio::net::TcpStream;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
-use tokio_rustls::TlsConnector;
-use tokio_util::either::Either;
 
-use crate::config::Auth;
+use crate::config::{Auth, Config, Timeouts, Upstream};
+use crate::pool::Pool;
 use crate::problem::Problem;
-use crate::tls::{self, Stream};
 use crate::token::{Identity, TokenKeys};
 
 /// The least time between two downloads, because every client can invent the id of a key.
 const PAUSE: Duration = Duration::from_secs(2);
 const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(5);
-const MAX_DOCUMENT: usize = 1 << 20;
 
 /// The keys of an issuer. Their renewal ends with the last clone.
 #[derive(Clone, Debug)]
@@ -103,27 +97,16 @@ async fn download(config: &Auth) -> Result<TokenKeys, Error> {
 }
 
 async fn get(url: Uri) -> Result<Value, Error> {
-    let (server, uses_tls) = (url.authority().ok_or("no host")?, url.scheme_str() == Some("https"));
-    let host = server.host().trim_matches(['[', ']']);
-    let port = server.port_u16().unwrap_or(if uses_tls { 443 } else { 80 });
-    let stream = TcpStream::connect((host, port)).await?;
-    let stream: Stream = if uses_tls {
-        // Reads the certificates of the system.
-        let tls = tokio::task::spawn_blocking(|| tls::trusting(None)).await??;
-        let stream = TlsConnector::from(Arc::new(tls)).connect(host.to_owned().try_into()?, stream);
-        Either::Right(Box::new(stream.await?.into()))
-    } else {
-        Either::Left(stream)
-    };
-    let (mut sender, connection) =
-        hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-    tokio::spawn(connection);
+    let server = Upstream { url: url.clone(), ..Upstream::default() };
     let request = Request::get(url.path_and_query().map_or("/", PathAndQuery::as_str))
-        .header(HOST, server.as_str())
+        .header(HOST, server.host())
         .header(USER_AGENT, "voussoir-gateway");
-    let response = sender.send_request(request.body(String::new())?).await?;
+    let timeouts = Timeouts { connect: DOWNLOAD_TIMEOUT, ..Config::default().timeouts };
+    // Reads the certificates of the system.
+    let pool = tokio::task::spawn_blocking(move || Pool::new(&server, &timeouts)).await??;
+    let response = Arc::new(pool).fetch(request, &[]).await?;
     if !response.status().is_success() {
         return Err(format!("GET {url} → {}", response.status()).into());
     }
-    Ok(serde_json::from_slice(&Limited::new(response, MAX_DOCUMENT).collect().await?.to_bytes())?)
+    Ok(serde_json::from_slice(&response.into_body().to_bytes())?)
 }

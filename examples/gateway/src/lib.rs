@@ -80,7 +80,6 @@ mod socket;
 mod state;
 mod tls;
 mod token;
-mod trace_context;
 mod upload;
 mod upstream;
 mod upstream_body;

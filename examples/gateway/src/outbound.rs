@@ -66,7 +66,11 @@ pub(crate) fn rewrite<B>(route: &Route, request: &mut Request<B>) -> Result<(), 
     if let Some(new) = &route.replace_prefix {
         let pattern = route.path.to_string();
         let old = pattern.split(['*', '{']).next().unwrap_or_default().trim_end_matches('/');
-        path::replace_prefix(request.uri_mut(), old, new)?;
+        if pattern.contains(['*', '{']) {
+            path::replace_prefix(request.uri_mut(), old, new)?;
+        } else {
+            path::replace(request.uri_mut(), new.clone())?;
+        }
         // A trusted proxy may have removed another prefix before.
         let outer = request.headers().get(FORWARDED_PREFIX).map_or(&[][..], HeaderValue::as_bytes);
         if let Ok(prefix) = [outer, old.as_bytes()].concat().try_into() {

@@ -55,7 +55,7 @@ pub(crate) fn replace_prefix(uri: &mut Uri, old: &str, new: &str) -> Result<(), 
 }
 
 /// Replaces the path, and keeps the query.
-fn replace(uri: &mut Uri, mut path: String) -> Result<(), Problem> {
+pub(crate) fn replace(uri: &mut Uri, mut path: String) -> Result<(), Problem> {
     path.extend(uri.query().into_iter().flat_map(|query| ["?", query]));
     *uri = path.try_into().map_err(|_| Problem::BadRequest("The path is too long."))?;
     Ok(())

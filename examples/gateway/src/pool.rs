@@ -13,8 +13,12 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use bytes::Bytes;
+use http::request::Builder;
 use http::{Request, Response, Version};
+use http_body_util::{BodyExt, Collected, Limited};
 use hyper::body::Incoming;
+use service::Error;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
@@ -27,6 +31,9 @@ use crate::config::{self, Timeouts};
 use crate::failure::Failure;
 use crate::problem::Problem;
 use crate::upload::Upload;
+
+/// The largest response to a request of the gateway itself, in bytes.
+const MAX_FETCHED: usize = 4 << 20;
 
 /// The connections to all addresses of one upstream.
 #[derive(Debug)]
@@ -83,6 +90,19 @@ impl Pool {
                 return Err(Failure::new(problem, error.error()));
             }
         }
+    }
+
+    /// Sends a request of the gateway itself, and reads the whole response.
+    pub(crate) async fn fetch(
+        self: Arc<Self>,
+        request: Builder,
+        body: &'static [u8],
+    ) -> Result<Response<Collected<Bytes>>, Error> {
+        let (response, connection) = self.send(request.body(Body::Right(body.into()))?).await?;
+        let (head, body) = response.into_parts();
+        let body = Limited::new(body, MAX_FETCHED).collect().await?;
+        connection.release();
+        Ok(Response::from_parts(head, body))
     }
 
     /// Checks that one of the addresses accepts a new connection.

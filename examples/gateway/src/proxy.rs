@@ -4,9 +4,9 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use futures_util::future::{BoxFuture, ok};
-use http::header::CONNECTION;
+use http::header::{CACHE_CONTROL, CONNECTION};
 use http::{HeaderValue, Method, Request, Response, StatusCode, Version};
-use hyper::body::Incoming;
+use hyper::body::{Body, Incoming};
 use hyper::upgrade::OnUpgrade;
 use parking_lot::Mutex;
 use voussoir::tower::{Refusal, RefusalReason};
@@ -24,7 +24,7 @@ use crate::request_id::REQUEST_ID;
 use crate::response::ResponseBody;
 use crate::route::{Answer, Route, RouteBody};
 use crate::state::State;
-use crate::{auth, grpc, headers, outbound, router, trace_context, websocket};
+use crate::{auth, cache, grpc, headers, outbound, router, websocket};
 
 /// What a request waits for.
 enum Next {
@@ -49,7 +49,7 @@ pub(crate) fn answer(
     let number = state.request_ids.next();
     let id = number.get_or_insert(request.headers_mut());
     if state.log.load().is_some() {
-        trace_context::start_trace(number, request.headers_mut());
+        number.start_trace(request.headers_mut());
     }
     let address = plan.addresses.find(peer, request.headers());
     let is_head = request.method() == Method::HEAD;
@@ -85,7 +85,9 @@ pub(crate) fn answer(
                     send(&plan, &route, address, *request, &mut record)?
                 }
             };
-            accept(response.await?, websocket)
+            let response = response.await?;
+            record.entry.cached = cache::is_stored(&response);
+            accept(response, websocket)
         };
         // If the client leaves here, the attempts are dropped before the record, so the record contains them.
         let (mut response, tunnel, problem) = match forward.await {
@@ -104,13 +106,21 @@ pub(crate) fn answer(
         if let Some((finish, route)) = finish {
             response = Box::pin(finish.apply(&route.config, response)).await;
         }
+        if problem.is_some() {
+            // `response_headers` could let browsers keep a refusal for a year.
+            response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+        }
         if let Some(client) = tunnel {
             return websocket::start(client, response, record);
         }
         if record.state.shutdown.connections.is_closed() && version != Version::HTTP_2 {
             response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
         }
-        response.map(|body| body.with_record(record, is_head))
+        // With HTTP/2, hyper would send the body, and the client would see a protocol error instead of the status.
+        if is_head && !response.is_end_stream() {
+            *response.body_mut() = ResponseBody::default();
+        }
+        response.map(|body| body.with_record(record))
     }
 }
 

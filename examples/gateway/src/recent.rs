@@ -67,7 +67,12 @@ impl Recent {
         }
         let mut clients: Vec<(u32, &Entry)> = clients.into_values().collect();
         clients.sort_by_key(|(count, _)| Reverse(*count));
-        let row = |(count, Entry { texts, client, user, problem, .. }): (u32, &Entry)| json!({ "id": texts.id(), "client": client, "user": user, "problem": problem, "count": count });
+        let row = |(count, Entry { texts, client, user, problem, .. }): (u32, &Entry)| {
+            json!({
+                "id": texts.id(), "client": client, "user": user, "problem": problem,
+                "count": count,
+            })
+        };
         clients.into_iter().take(ROWS).map(row).collect()
     }
 }

@@ -16,6 +16,7 @@ use hyper::body::Incoming;
 use tokio::runtime::Handle;
 use tokio::time::{Instant, timeout_at};
 
+use crate::headers;
 use crate::pace::Pace;
 use crate::problem::Problem;
 use crate::upload::Upload;
@@ -104,7 +105,12 @@ impl Rest {
     }
 
     fn accept(&mut self, frame: hyper::Result<Frame<Bytes>>) -> Result<Frame<Bytes>, Problem> {
-        let frame = frame.map_err(|_| Problem::BadRequest("The body of the request broke off."))?;
+        let mut frame =
+            frame.map_err(|_| Problem::BadRequest("The body of the request broke off."))?;
+        // Some servers add trailers to the headers.
+        if let Some(trailers) = frame.trailers_mut() {
+            headers::remove_if(trailers, |name| headers::is_forged(name, false));
+        }
         let size = frame.data_ref().map_or(0, Bytes::len);
         self.room = self.room.checked_sub(size as u64).ok_or(Problem::TooLarge)?;
         if let Some(pace) = &mut self.pace {

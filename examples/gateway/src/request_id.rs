@@ -1,11 +1,11 @@
 //! Numbers the requests. The number is in two headers, which name a request in the logs of all servers that
-//! it passes: `X-Request-Id`, and [`traceparent`](crate::trace_context) for tracing tools.
+//! it passes: `X-Request-Id`, and `traceparent` for tracing tools.
 
-use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue};
+use service::trace::{TRACEPARENT, is_valid};
 use voussoir::ConfigError;
 use voussoir::idgen::{Base62, ClockPolicy, Layout, Snowflake, SnowflakeId};
 
@@ -23,8 +23,8 @@ pub(crate) struct RequestIds {
 /// The number of a request.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RequestNumber {
-    pub(crate) gateway: u64,
-    pub(crate) id: u64,
+    gateway: u64,
+    id: u64,
 }
 
 impl RequestIds {
@@ -36,7 +36,7 @@ impl RequestIds {
             .when_exhausted(borrow)
             .when_clock_behind(borrow)
             .build()?;
-        Ok(Self { ids, gateway: RandomState::new().hash_one(0) })
+        Ok(Self { ids, gateway: rand::random() })
     }
 
     pub(crate) fn next(&self) -> RequestNumber {
@@ -61,6 +61,16 @@ impl RequestNumber {
         let id = HeaderValue::from_maybe_shared(Bytes::from(id)).expect("letters and digits");
         headers.insert(REQUEST_ID, id.clone());
         id
+    }
+
+    /// Starts a trace for a request that belongs to none, so that the log and the traces of the upstreams have
+    /// the same id. Other traces pass through unchanged, because the gateway exports no spans.
+    pub(crate) fn start_trace(self, headers: &mut HeaderMap) {
+        if !headers.get(TRACEPARENT).is_some_and(|given| is_valid(given.as_bytes())) {
+            let header = format!("00-{:016x}{id:016x}-{id:016x}-01", self.gateway, id = self.id);
+            headers.insert(TRACEPARENT, header.try_into().expect("letters and digits"));
+            headers.remove("tracestate");
+        }
     }
 }
 

@@ -26,9 +26,9 @@ impl ResponseBody {
         Self { source: Either::Left(body.boxed_unsync()), record: None }
     }
 
-    /// Completes the record, and keeps it until the body is dropped. The body for `HEAD` is never read.
-    pub(crate) fn with_record(self, mut record: Box<Record>, is_head: bool) -> Self {
-        if is_head || self.is_end_stream() {
+    /// Completes the record, and keeps it until the body is dropped.
+    pub(crate) fn with_record(self, mut record: Box<Record>) -> Self {
+        if self.is_end_stream() {
             record.entry.end = End::Complete;
         }
         Self { record: Some(record), ..self }

@@ -94,6 +94,11 @@ impl Route {
         for name in route.to.keys() {
             clusters.push(Arc::clone(Cluster::find(all_clusters, &format!("{path}.to"), name)?));
         }
+        // Responses with a new cookie are not stored, and requests with a cookie bypass the cache.
+        if route.cache && clusters.iter().any(|cluster| cluster.options.balance.cookie.is_some()) {
+            let message = "nothing would be stored: expected a cluster without `balance.cookie`";
+            return Err(Invalid::new(format!("{path}.cache"), message));
+        }
         let intake = Intake::new(route, config)
             .map_err(|error| Invalid::option(&format!("{path}.faults"), &error))?;
         let mirror = route
@@ -101,15 +106,9 @@ impl Route {
             .as_ref()
             .map(|name| Cluster::find(all_clusters, &format!("{path}.mirror"), name));
         let mirror = mirror.transpose()?.map(balanced);
+        let split = split(route, &clusters, path)?;
         Ok(Self {
-            stack: stack(
-                &limits,
-                intake,
-                &policy,
-                split(route, &clusters, path)?,
-                mirror,
-                route.cache,
-            ),
+            stack: stack(&limits, intake, &policy, split, mirror, route.cache),
             config: route.clone(),
             limits,
             metrics: metrics.routes.get(&route.name),

@@ -25,13 +25,20 @@ impl Router {
         if !self.0[index].0.encoded_slashes && path::has_encoded_slash(path) {
             return Err(Problem::BadRequest("This route does not allow encoded slashes."));
         }
-        // Express answers `/ADMIN` like `/admin`, and Tomcat does so for `/admin;x`.
         let is_guarded = |route: &Route| route.needs_identity() || route.limit.is_some();
+        if !self.0.iter().any(|(route, _)| is_guarded(route)) {
+            return Ok(index);
+        }
+        let mut conditions = self.0.iter().flat_map(|(route, _)| route.headers.keys());
+        if conditions.any(|name| headers::is_ambiguous(request.headers(), name)) {
+            return Err(Problem::BadRequest("A header that chooses the route is ambiguous."));
+        }
+        // Express answers `/ADMIN` like `/admin`, and Tomcat does so for `/admin;x`.
         let evades = |reading: &String| {
             let others = [false, true].map(|any_case| self.first(request, reading, any_case));
             others.into_iter().flatten().any(|other| other != index && is_guarded(&self.0[other].0))
         };
-        if self.0.iter().any(|it| is_guarded(&it.0)) && path::readings(path).iter().any(evades) {
+        if path::readings(path).iter().any(evades) {
             return Err(Problem::BadRequest("The path is another spelling of a protected path."));
         }
         Ok(index)

@@ -70,23 +70,18 @@ pub(crate) fn client_config(upstream: &Upstream) -> Result<Option<Arc<ClientConf
     if upstream.url.scheme() != Some(&Scheme::HTTPS) {
         return Ok(None);
     }
-    let mut config = trusting(upstream.issuers.as_deref())?;
-    config.alpn_protocols = vec![if upstream.http2 { "h2" } else { "http/1.1" }.into()];
-    Ok(Some(Arc::new(config)))
-}
-
-/// Returns the options of a client that trusts the issuers in a file, or those that the system trusts.
-pub(crate) fn trusting(file: Option<&Path>) -> Result<ClientConfig, String> {
     let mut issuers = RootCertStore::empty();
-    issuers.add_parsable_certificates(match file {
+    issuers.add_parsable_certificates(match &upstream.issuers {
         Some(file) => read_certificates(file)?,
         None => rustls_native_certs::load_native_certs().certs,
     });
-    Ok(ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
+    let mut config = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
         .with_safe_default_protocol_versions()
         .map_err(|error| error.to_string())?
         .with_root_certificates(issuers)
-        .with_no_client_auth())
+        .with_no_client_auth();
+    config.alpn_protocols = vec![if upstream.http2 { "h2" } else { "http/1.1" }.into()];
+    Ok(Some(Arc::new(config)))
 }
 
 /// Returns the error for the certificate that expires first, if it has expired.

@@ -1,14 +1,17 @@
 //! A body that comes from the cache, or from the service and is then copied into the cache while it is sent.
 
+use std::fmt;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
-use std::{fmt, mem};
 
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
 use pin_project_lite::pin_project;
 
 use super::store::Insertion;
+
+/// The largest frame of a stored body. A server may copy a frame and keep it for as long as its client reads nothing.
+const FRAME_BYTES: usize = 64 << 10;
 
 pin_project! {
     /// The body of a response through a [`CacheLayer`](crate::CacheLayer).
@@ -81,7 +84,7 @@ impl<B: Body<Data = Bytes>> Body for CachedBody<B> {
     ) -> Poll<Option<Result<Frame<Bytes>, B::Error>>> {
         let this = self.project();
         let Some(mut inner) = this.inner.as_pin_mut() else {
-            let data = mem::take(this.stored);
+            let data = this.stored.split_to(this.stored.len().min(FRAME_BYTES));
             return Poll::Ready((!data.is_empty()).then(|| Ok(Frame::data(data))));
         };
         let frame = ready!(inner.as_mut().poll_frame(context));

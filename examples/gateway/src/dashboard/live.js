@@ -47,7 +47,9 @@ function render() {
   if (!sample) return;
   const { requests, clients, upstreams, routes, traffic } = sample;
   fill($("figures"), sample);
-  $("since").textContent = `${(requests.allowed + requests.denied).toLocaleString("en")} requests · ${clients.toLocaleString("en")} client${clients === 1 ? "" : "s"}`;
+  $("since").textContent = `${(requests.allowed + requests.denied).toLocaleString("en")} requests`;
+  // With Redis or without a limit, the gateway does not count its clients.
+  if (clients) $("since").append(` · ${clients.toLocaleString("en")} client${clients === 1 ? "" : "s"}`);
   $("mark").style.stroke = upstreams.every(takes) ? "" : upstreams.some(takes) ? "var(--deny)" : "var(--fail)";
   $("traffic").hidden = !traffic;
   for (const button of $("traffic").querySelectorAll("button")) button.setAttribute("aria-pressed", button.textContent === traffic);

@@ -11,6 +11,7 @@ function story(request) {
     ["route", request.route ?? "none"],
     ["limit", limit ? `${limit[1]}, ${limit[2]} left` : request.limit],
     ...request.attempts.map((it, i) => [`attempt ${i + 1}`, `${it.upstream}, ${show(it.ms)} ms: ${it.error ?? `status ${it.status}`}`, it.error && "error"]),
+    ["cache", request.cached && "sent a stored response"],
     ["response", `${status}${problem ? ` (${plain(problem)})` : ""}, ${bytes} bytes in ${show(request.total_ms)} ms, ${ENDS[request.end]}`],
     ["gRPC status", request.grpc_status],
     ["reason", request.reason],

@@ -7,13 +7,12 @@ use std::time::{Duration, Instant};
 
 use http::Request;
 use http::header::HOST;
-use http_body_util::BodyExt;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
 use super::Traffic;
 use crate::config::Upstream;
-use crate::pool::{Body, Pool};
+use crate::pool::Pool;
 use crate::state::State;
 
 /// The mean requests per second of each client, and its API key. The last two exceed the default limit,
@@ -25,10 +24,9 @@ const PATHS: [&str; 4] = ["/hello", "/orders", "/orders/42", "/search"];
 
 /// Starts all clients, which send their requests to `gateway`.
 pub(crate) fn start(gateway: SocketAddr, traffic: &watch::Sender<Traffic>, state: &State) {
-    let server = state.plan.load().clusters["default"].upstreams[0].config().clone();
     let url = format!("http://{gateway}").parse().expect("a valid URL");
-    let gateway =
-        Arc::new(Pool::new(&Upstream { url, ..server }, &state.timeouts).expect("no TLS"));
+    let server = Upstream { url, ..Upstream::default() };
+    let gateway = Arc::new(Pool::new(&server, &state.timeouts).expect("no TLS"));
     for (number, (rate, key)) in (1..).zip(CLIENTS) {
         state.shutdown.spawn(run(Arc::clone(&gateway), traffic.subscribe(), number, rate, key));
     }
@@ -59,13 +57,6 @@ async fn run(
         if let Some(key) = key {
             request = request.header("x-api-key", key);
         }
-        let (gateway, request) = (Arc::clone(&gateway), request.body(Body::Right("".into())));
-        tokio::spawn(async move {
-            let answer = gateway.send(request.expect("a valid request")).await;
-            let Ok((response, connection)) = answer else { return };
-            if response.into_body().collect().await.is_ok() {
-                connection.release();
-            }
-        });
+        tokio::spawn(Arc::clone(&gateway).fetch(request, &[]));
     }
 }

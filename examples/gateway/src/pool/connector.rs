@@ -19,7 +19,7 @@ use crate::request_body::RequestBody;
 use crate::socket;
 use crate::tls::{self, Stream};
 
-/// The body of a request to an upstream: that of a client, or that of a health check.
+/// The body of a request to an upstream: that of a client, or that of the gateway itself.
 pub(crate) type Body = http_body_util::Either<ReplayBody<RequestBody>, Full<Bytes>>;
 
 /// The options for the connections to one upstream.

@@ -2,7 +2,9 @@
 
 use http::Response;
 
-use crate::support::{KEY, Upstream, ask, full, gateway};
+use crate::fairness::{http2, target};
+use crate::observe::why;
+use crate::support::{KEY, Upstream, ask, full, gateway, read};
 
 const SHOP: (&str, &str) = ("origin", "https://shop.test");
 const GZIP: (&str, &str) = ("accept-encoding", "gzip");
@@ -64,7 +66,31 @@ async fn a_stored_response_gets_the_origin_and_the_encoding_of_each_client() {
     let second = ask(&gateway, "GET /text/html", &[("origin", "https://evil.test")]).await;
     assert_eq!(names.map(|it| second.header(it)), [None, None, Some("\"1\"")]);
     assert_eq!((second.body.len(), server.requests()), (5000, 1));
+    for (answer, cached) in [(first, false), (second, true)] {
+        assert_eq!(why(&gateway, answer.header("x-request-id").unwrap()).await["cached"], cached);
+    }
+    let same = ask(&gateway, "GET /text/html", &[GZIP, ("if-none-match", "W/\"1\"")]).await;
+    assert_eq!((same.status.as_u16(), same.header("vary")), (304, Some("accept-encoding")));
     for line in ["GET /text/event-stream", "GET /video/mp4"] {
         assert_eq!(ask(&gateway, line, &[GZIP]).await.body.len(), 5000, "{line}");
     }
+}
+
+#[tokio::test]
+async fn browsers_do_not_store_refusals() {
+    let server = files().await;
+    let route = "[[route]]\nlimit.rate = '1/h'\nresponse_headers.cache-control = 'max-age=9'";
+    let gateway = gateway(route, &[server.address]).await;
+    for expected in ["max-age=9", "no-store"] {
+        assert_eq!(ask(&gateway, "GET /", &[]).await.header("cache-control"), Some(expected));
+    }
+}
+
+#[tokio::test]
+async fn a_refusal_of_head_has_no_body_with_http2() {
+    let gateway = gateway("[[route]]\npath = '/other'", &[files().await.address]).await;
+    let (mut client, mut request) = (http2(gateway.address()).await, target("/"));
+    *request.method_mut() = http::Method::HEAD;
+    let answer = read(client.send_request(request).await.unwrap()).await;
+    assert_eq!((answer.status.as_u16(), &*answer.body), (404, ""));
 }

@@ -35,6 +35,9 @@ fn options_that_cannot_work_are_refused_with_their_line() {
         ("[auth]\nissuer = 'login.example'", "expected a URL"),
         ("[tls]\ncertificate = [{ chain = 'a', key = 'b' }]", "expected `tls.listen`"),
         ("[log]\nrequests = 'missing/requests.log'", "a folder that exists"),
+        ("[balance]\ncookie = 'up'\n[[route]]\ncache = true", "without `balance.cookie`"),
+        ("[[upstream]]\nid = 'z'\nurl = 'https://z.test'\nissuers = 'none.pem'", "cannot read"),
+        ("[bounds]\nper_client = 0", "1 or more"),
         ("[bounds]\nhead = '64k'", "a whole number"),
     ] {
         let text = format!("{UPSTREAM}{text}");

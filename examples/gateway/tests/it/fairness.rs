@@ -201,3 +201,27 @@ async fn an_unread_response_needs_little_memory() {
     println!("{each} bytes for each response");
     assert!(each < 500_000.0);
 }
+
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn a_stored_response_is_not_copied_for_each_client_that_reads_nothing() {
+    let server = Upstream::start(async |_| {
+        let response = Response::builder().header("cache-control", "max-age=600");
+        response.body(full(vec![0; 4_000_000])).unwrap()
+    })
+    .await;
+    let folder = tempfile::tempdir().unwrap();
+    let process = Process::start(&[], folder.path(), "all_routes.cache = true", server.address);
+    process.get("/").await;
+    let memory = || process.metric("process_resident_memory_bytes");
+    let (before, mut unread) = (memory().await, Vec::new());
+    for _ in 0..50 {
+        let mut client = TcpStream::connect(process.address).await.unwrap();
+        client.write_all(b"GET / HTTP/1.1\r\nhost: gateway.test\r\n\r\n").await.unwrap();
+        client.read_u8().await.unwrap();
+        unread.push(client);
+    }
+    assert_eq!(server.requests(), 1);
+    let each = (memory().await - before) / 50.0;
+    assert!(each < 1_000_000.0, "{each} bytes for each client");
+}

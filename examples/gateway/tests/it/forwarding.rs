@@ -150,3 +150,33 @@ async fn requests_without_tls_are_redirected_except_for_the_health_page_and_acme
     let behind = Configured::start(&config(&options, &[&server])).await;
     assert_eq!(ask(&behind.gateway, "GET /", &[("x-forwarded-proto", "https")]).await.body, "a");
 }
+
+#[tokio::test]
+async fn no_spelling_of_a_header_evades_authentication() {
+    let routes = "[[route]]\nname = 'staff'\nheaders.x-site = 'staff'\nauth = true\n[[route]]";
+    let (gateway, _server) = echo(routes).await;
+    let (shop, staff) = (("x-site", "shop"), ("x-site", "staff"));
+    assert_eq!(ask(&gateway, "GET /", &[shop]).await.status, 200);
+    assert_eq!(ask(&gateway, "GET /", &[staff]).await.status, 401);
+    assert_eq!(ask(&gateway, "GET /", &[shop, staff]).await.status, 400);
+    assert_eq!(ask(&gateway, "GET /", &[("x_site", "staff")]).await.status, 400);
+}
+
+#[tokio::test]
+async fn trailers_cannot_name_the_client() {
+    let server = Upstream::start(async |request| {
+        Response::new(full(format!("{:?}", request.collect().await.unwrap().trailers())))
+    })
+    .await;
+    let request = "POST / HTTP/1.1\r\nhost: a\r\nconnection: close\r\n\
+        trailer: x-sum, x-authenticated-client\r\ntransfer-encoding: chunked\r\n\r\n\
+        1\r\na\r\n0\r\nx-sum: 7\r\nx-authenticated-client: ada\r\n\r\n";
+    let answer = send_raw(&gateway("", &[server.address]).await, request).await;
+    assert!(answer.ends_with(r#"Some({"x-sum": "7"})"#), "{answer}");
+}
+
+#[tokio::test]
+async fn a_path_without_a_wildcard_is_replaced_as_a_whole() {
+    let (gateway, _server) = echo("[[route]]\npath = '/feed'\nreplace_prefix = '/feed.xml'").await;
+    assert_eq!(get(&gateway, "/feed?a").await.body, "/feed.xml?a");
+}
