@@ -132,7 +132,7 @@ fn safeguards(clock: &Hlc) -> Result<(), Box<dyn Error>> {
     let day = |days: u64| Nanos::from_secs(days * 24 * 3600);
     let mut tombstones = TombstoneGc::default();
     tombstones.on_repaired("b", day(29));
-    if let Err(reason) = tombstones.check_at(day(30), day(0), &["b", "c"]) {
+    if let Err(reason) = tombstones.check(day(30), day(0), &["b", "c"]) {
         println!("  kept: {reason}");
     }
     Ok(())

@@ -18,8 +18,8 @@ use voussoir_core::Nanos;
 /// use voussoir::quorum::{HintStore, Nanos};
 ///
 /// let mut hints = HintStore::new();
-/// hints.push_at(Nanos::ZERO, "b", "x = 1", 5)?;
-/// hints.push_at(Nanos::ZERO, "b", "x = 2", 5)?;
+/// hints.push(Nanos::ZERO, "b", "x = 1", 5)?;
+/// hints.push(Nanos::ZERO, "b", "x = 2", 5)?;
 /// let (last, _) = hints.pending(&"b").last().expect("two hints wait");
 /// assert_eq!(hints.acknowledge(&"b", last), 2); // after `b` has stored them
 /// assert!(hints.is_empty());
@@ -108,7 +108,7 @@ impl<N: Ord + Clone, T> HintStore<N, T> {
     /// # Errors
     ///
     /// Returns the hint if it does not fit.
-    pub fn push_at(
+    pub fn push(
         &mut self,
         now: Nanos,
         target: N,
@@ -146,7 +146,7 @@ impl<N: Ord + Clone, T> HintStore<N, T> {
     }
 
     /// Removes the hints that are older than the window and returns how many there were.
-    pub fn expire_at(&mut self, now: Nanos) -> usize {
+    pub fn expire(&mut self, now: Nanos) -> usize {
         let window = self.window;
         let targets: Vec<_> = self.targets.keys().cloned().collect();
         let expired = |hint: &Hint<T>| now.saturating_duration_since(hint.since) > window;

@@ -29,9 +29,9 @@ use crate::ConfigError;
 /// let day = |days: u64| Nanos::from_secs(days * 24 * 3600);
 /// let mut gc = TombstoneGc::default(); // on node "a", which stores a tombstone on day 1
 /// gc.on_repaired("b", day(2));
-/// assert!(gc.check_at(day(30), day(1), &["b", "c"]).is_err()); // "c" may have the value
+/// assert!(gc.check(day(30), day(1), &["b", "c"]).is_err()); // "c" may have the value
 /// gc.on_repaired("c", day(30));
-/// assert!(gc.check_at(day(31), day(1), &["b", "c"]).is_ok());
+/// assert!(gc.check(day(31), day(1), &["b", "c"]).is_ok());
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TombstoneGc<N> {
@@ -88,7 +88,7 @@ impl<N: Ord + Clone> TombstoneGc<N> {
     /// # Errors
     ///
     /// Returns the reason if the tombstone must be kept.
-    pub fn check_at(
+    pub fn check(
         &self,
         now: Nanos,
         stored: Nanos,

@@ -200,7 +200,7 @@ impl Node {
             let (now, bytes) = (Nanos::from_millis(millis()), key.len() + HINT);
             for &target in plan.nodes_of(write.missing()) {
                 // If there is no room, the nodes find the difference when they compare their data.
-                let _ = node.hints.lock().push_at(now, target, key.clone(), bytes);
+                let _ = node.hints.lock().push(now, target, key.clone(), bytes);
             }
         });
         outcome.await.map_err(|_| Failure::Indeterminate("the node is stopping".to_owned()))

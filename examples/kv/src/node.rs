@@ -136,7 +136,7 @@ impl Node {
     pub(crate) fn is_obsolete(&self, record: &Record) -> bool {
         let now = millis();
         // Only the age counts: a node that was down for longer refuses to start.
-        let is_old = |since| self.tombstones.check_at(Nanos::from_millis(now), since, &[]).is_ok();
+        let is_old = |since| self.tombstones.check(Nanos::from_millis(now), since, &[]).is_ok();
         record.0.values().all(|item| item.dead_since(now).is_some_and(is_old))
     }
 

@@ -60,7 +60,7 @@ impl Node {
     async fn hand_over_hints(self: &Arc<Self>) {
         let targets: Vec<_> = {
             let mut hints = self.hints.lock();
-            hints.expire_at(Nanos::from_millis(millis()));
+            hints.expire(Nanos::from_millis(millis()));
             hints.targets().copied().filter(|target| self.cluster.is_up(target)).collect()
         };
         for target in targets {

@@ -9,7 +9,7 @@ use voussoir_quorum::{HintStore, MerkleTree, Nanos, TombstoneGc};
 /// The memory that the store adds to each hint.
 fn overhead() -> usize {
     let mut hints = HintStore::new();
-    hints.push_at(Nanos::ZERO, 0_u8, 0_usize, 0).unwrap();
+    hints.push(Nanos::ZERO, 0_u8, 0_usize, 0).unwrap();
     hints.memory_bytes()
 }
 
@@ -76,7 +76,7 @@ proptest! {
             if action < 3 {
                 let needed = bytes + overhead;
                 let fits = used + needed <= max_bytes && size(waiting) + needed <= max_bytes_per_target;
-                match hints.push_at(Nanos::ZERO, target, bytes, bytes) {
+                match hints.push(Nanos::ZERO, target, bytes, bytes) {
                     Ok(()) => {
                         prop_assert!(fits);
                         waiting.push(bytes);
@@ -100,10 +100,10 @@ proptest! {
 fn hints_expire_before_tombstones() {
     let hour = |hours: u64| Nanos::from_secs(3600 * hours);
     let mut hints = HintStore::new();
-    hints.push_at(hour(0), "a", (), 1).unwrap();
-    hints.push_at(hour(2), "a", (), 1).unwrap();
-    assert_eq!(hints.expire_at(hour(3)), 0);
-    assert_eq!(hints.expire_at(hour(4)), 1);
+    hints.push(hour(0), "a", (), 1).unwrap();
+    hints.push(hour(2), "a", (), 1).unwrap();
+    assert_eq!(hints.expire(hour(3)), 0);
+    assert_eq!(hints.expire(hour(4)), 1);
     assert_eq!(hints.forget(&"a"), 1);
     assert!(hints.is_empty() && hints.memory_bytes() == 0);
     assert!(
@@ -116,17 +116,17 @@ fn hints_expire_before_tombstones() {
 #[test]
 fn messages_show_whole_seconds() {
     let now = Nanos::from_nanos(1_234_567_891);
-    let error = TombstoneGc::<u8>::default().check_at(now, Nanos::ZERO, &[]).unwrap_err();
+    let error = TombstoneGc::<u8>::default().check(now, Nanos::ZERO, &[]).unwrap_err();
     assert_eq!(error.to_string(), "tombstone too young: it can be removed in 9d23h59m59s");
 }
 
 #[test]
 fn hints_without_heap_memory_are_bounded_too() {
     let mut hints = HintStore::new().max_bytes(10_000);
-    let stored = (0..10_000).take_while(|_| hints.push_at(Nanos::ZERO, 0_u8, 0_usize, 0).is_ok());
+    let stored = (0..10_000).take_while(|_| hints.push(Nanos::ZERO, 0_u8, 0_usize, 0).is_ok());
     assert_eq!(stored.count(), 10_000 / overhead());
     assert!(hints.memory_bytes() <= 10_000);
-    let error = hints.push_at(Nanos::ZERO, 0, 0, usize::MAX).unwrap_err();
+    let error = hints.push(Nanos::ZERO, 0, 0, usize::MAX).unwrap_err();
     assert_eq!((error.needed, error.max), (usize::MAX, 10_000));
 }
 

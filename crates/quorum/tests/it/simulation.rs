@@ -286,7 +286,7 @@ impl Cluster {
                 Body::Stored
             }
             Body::Hint(..) if self.flaw == Flaw::HintsDropped => Body::Stored,
-            Body::Hint(intended, set) => match node.hints.push_at(Nanos::ZERO, intended, set, 1) {
+            Body::Hint(intended, set) => match node.hints.push(Nanos::ZERO, intended, set, 1) {
                 Ok(()) => Body::Stored,
                 Err(_) => return,
             },

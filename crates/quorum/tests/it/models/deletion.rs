@@ -94,7 +94,7 @@ impl Model for World {
                     Collect::WhenAllHaveIt => vec![(at + 1) % 3, (at + 2) % 3],
                     Collect::ByAge => Vec::new(),
                 };
-                gc.check_at(now, deleted, &others).ok()?;
+                gc.check(now, deleted, &others).ok()?;
                 state.replicas[at] = Key::new();
             }
             Action::Hour => state.hours += 1,

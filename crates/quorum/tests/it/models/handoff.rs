@@ -54,7 +54,7 @@ enum Action {
 /// Returns whether a real `HintStore` still has a hint, depending on whether the target acknowledged it.
 fn still_stored(acknowledged: bool) -> bool {
     let mut hints = HintStore::new();
-    hints.push_at(Nanos::ZERO, "replica", (), 1).expect("it fits");
+    hints.push(Nanos::ZERO, "replica", (), 1).expect("it fits");
     let (id, ()) = hints.pending(&"replica").next().expect("just added");
     if acknowledged {
         assert_eq!(hints.acknowledge(&"replica", id), 1);
