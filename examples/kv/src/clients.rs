@@ -4,17 +4,27 @@
 use std::collections::HashSet;
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
-use bytes::BytesMut;
-use futures_util::{Stream, StreamExt, stream};
+use bytes::{Buf, BytesMut};
+use futures_util::future::join_all;
 use service::resp::{Reply, next_command};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
+use tokio::time::timeout;
 
-use crate::commands::{Command, Session};
+use crate::commands::Command;
 use crate::node::Node;
+use crate::session::Session;
 
-/// The number of commands of one connection that run at the same time, and of keys of one command.
+/// How long a client may read nothing while replies wait for it.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Health checks and `redis-benchmark` send this. Other commands must be arrays, so that no web page can send
+/// them in the body of a request.
+const INLINE_PING: &[u8] = b"PING\r\n";
+
+/// The number of commands of one connection that run at the same time.
 const MAX_CONCURRENT: usize = 64;
 
 /// The number of bytes that a connection tries to read at once, to see many commands.
@@ -28,41 +38,31 @@ pub(crate) async fn serve(node: Arc<Node>, mut stream: TcpStream) -> io::Result<
     let (mut input, mut output) = (BytesMut::new(), BytesMut::new());
     let mut session = Session::default();
     loop {
-        let (mut commands, mut error) = (Vec::new(), None);
-        while commands.len() < MAX_CONCURRENT {
-            match next_command(&mut input) {
-                Ok(Some(request)) => commands.push(Command::new(request)),
-                Ok(None) => break,
-                Err(text) => {
-                    error = Some(Reply::Error(text.to_owned()));
-                    break;
-                }
-            }
-        }
+        let mut commands = Vec::new();
+        let error = parse(&mut input, &mut commands).err();
         let mut rest = &commands[..];
-        while let [first, ..] = rest {
-            if let Some(reply) = first.configure(&mut session) {
-                reply.encode(session.resp3, &mut output);
-                rest = &rest[1..];
-                continue;
-            }
-            let (batch, later) = rest.split_at(independent(rest));
-            let replies = batch.iter().map(|command| command.run(&node, session));
-            let mut replies = in_order(replies.collect());
-            while let Some(reply) = replies.next().await {
+        while !rest.is_empty() && !session.has_quit {
+            let replies = if let Some(reply) = session.answer(&rest[0]) {
+                vec![reply]
+            } else {
+                // All of them end before the first reply is sent, so none holds a permit while the client reads.
+                let batch = rest[..independent(rest)].iter();
+                join_all(batch.map(|command| command.run(&node, session.consistency))).await
+            };
+            rest = &rest[replies.len()..];
+            for reply in replies {
+                let reply = reply.unwrap_or_else(|failure| Reply::Error(failure.to_string()));
                 reply.encode(session.resp3, &mut output);
                 if output.len() > MAX_OUTPUT {
-                    stream.write_all_buf(&mut output).await?;
+                    send(&mut stream, &mut output).await?;
                 }
             }
-            rest = later;
         }
-        if let Some(error) = &error {
-            error.encode(session.resp3, &mut output);
+        if let Some(error) = error {
+            Reply::Error(error.to_owned()).encode(session.resp3, &mut output);
         }
-        stream.write_all_buf(&mut output).await?;
-        let quit = commands.last().is_some_and(|command| command.name == "QUIT");
-        if error.is_some() || quit {
+        send(&mut stream, &mut output).await?;
+        if error.is_some() || session.has_quit {
             return Ok(());
         }
         input.reserve(input.len().max(MIN_INPUT));
@@ -72,9 +72,25 @@ pub(crate) async fn serve(node: Arc<Node>, mut stream: TcpStream) -> io::Result<
     }
 }
 
-/// Runs some of the futures at the same time, and returns their results in order.
-pub(crate) fn in_order<F: Future>(futures: Vec<F>) -> impl Stream<Item = F::Output> + Unpin {
-    stream::iter(futures).buffered(MAX_CONCURRENT)
+/// Moves the next complete commands from `input` to `commands`.
+fn parse(input: &mut BytesMut, commands: &mut Vec<Command>) -> Result<(), &'static str> {
+    while commands.len() < MAX_CONCURRENT {
+        if input.starts_with(INLINE_PING) {
+            input.advance(INLINE_PING.len());
+            commands.push(Command::new(vec!["PING".into()]));
+        } else {
+            let Some(request) = next_command(input)? else { break };
+            commands.push(Command::new(request));
+        }
+    }
+    Ok(())
+}
+
+async fn send(stream: &mut TcpStream, output: &mut BytesMut) -> io::Result<()> {
+    while !output.is_empty() {
+        timeout(WRITE_TIMEOUT, stream.write_buf(output)).await??;
+    }
+    Ok(())
 }
 
 /// Returns how many of the commands can run at the same time: none of them writes a key of another one.

@@ -1,34 +1,26 @@
 //! The commands of Redis that a store without consensus can offer, and a few of its own.
 
-use std::collections::BTreeSet;
-use std::num::NonZeroU64;
+mod arguments;
+mod many;
+mod pattern;
+mod scan;
+
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::time::Instant;
 
 use bytes::Bytes;
-use futures_util::TryStreamExt;
-use futures_util::future::join_all;
 use service::resp::Reply;
-use voussoir::quorum::ConsistencyLevel::{self, All, One, Quorum, Two};
-use voussoir::quorum::DvvSet;
-use wildmatch::WildMatch;
 
-use crate::clients::in_order;
-use crate::item::Record;
-use crate::message::{Consistency, Failure, Outcome, Request, Response, Status, Write};
-use crate::node::{Node, millis};
+use crate::item::{Item, Record};
+use crate::message::{Consistency, Outcome, Status, Write, invalid};
+use crate::node::Node;
+use arguments::{expiry, limited, number};
+pub(crate) use arguments::{level, needs_consensus};
 
 /// Commands that read and write in one step, which two nodes could do at the same time.
-const NEED_CONSENSUS: &str = "APPEND BITFIELD DECR DECRBY DISCARD EVAL EVALSHA EXEC EXPIRE FCALL GETDEL \
-    GETEX GETSET INCR INCRBY INCRBYFLOAT MSETNX MULTI PERSIST PEXPIRE RENAME RENAMENX SETBIT SETNX SETRANGE \
-    UNWATCH WATCH";
-
-/// The settings of a connection.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Session {
-    pub(crate) resp3: bool,
-    pub(crate) consistency: Consistency,
-}
+const NEED_CONSENSUS: &str = "APPEND BITFIELD COPY DECR DECRBY EVAL EVALSHA EXPIRE EXPIREAT FCALL GETDEL \
+    GETEX GETSET INCR INCRBY INCRBYFLOAT MSETNX PERSIST PEXPIRE PEXPIREAT RENAME RENAMENX SETBIT SETNX \
+    SETRANGE UNWATCH WATCH";
 
 /// A command and its arguments.
 #[derive(Clone, Debug)]
@@ -57,179 +49,110 @@ impl Command {
     /// command must run alone.
     pub(crate) fn keys(&self) -> Option<(&[Bytes], bool)> {
         match &*self.name {
-            "GET" | "EXISTS" | "MGET" | "VGET" => Some((&self.arguments, false)),
-            "SET" | "VSET" => Some((self.arguments.get(..1)?, true)),
-            "DEL" => Some((&self.arguments, true)),
+            "GET" | "GETRANGE" | "EXISTS" | "STRLEN" | "TYPE" | "TTL" | "PTTL" | "EXPIRETIME" | "PEXPIRETIME" => Some((&self.arguments, false)),
+            "SET" | "SETEX" | "PSETEX" | "VSET" => Some((self.arguments.get(..1)?, true)),
+            "DEL" | "UNLINK" => Some((&self.arguments, true)),
             "PING" | "ECHO" => Some((&[], false)),
+            // Also `MGET` and `VGET`, because many of their replies together could fill the memory.
             _ => None,
         }
     }
 
-    /// Runs a command that changes the connection. Returns `None` for other commands.
-    pub(crate) fn configure(&self, session: &mut Session) -> Option<Reply> {
-        match &*self.name {
-            "HELLO" => {
-                session.resp3 = match self.arguments.first().map(|version| &**version) {
-                    None => session.resp3,
-                    Some(b"2") => false,
-                    Some(b"3") => true,
-                    Some(_) => return Some(Reply::Error("NOPROTO expected version 2 or 3".into())),
-                };
-                Some(Reply::Map(vec![
-                    ("server", Reply::text("voussoir-kv")),
-                    ("version", Reply::text(env!("CARGO_PKG_VERSION"))),
-                    ("proto", Reply::Integer(if session.resp3 { 3 } else { 2 })),
-                ]))
-            }
-            "CONSISTENCY" => {
-                let levels: Option<Vec<_>> =
-                    self.arguments.iter().map(|name| level(name)).collect();
-                session.consistency = match levels.as_deref() {
-                    Some([]) => session.consistency,
-                    Some([both]) => Consistency { read: *both, write: *both },
-                    Some([read, write]) => Consistency { read: *read, write: *write },
-                    _ => return Some(Reply::Error("ERR expected ONE, TWO, QUORUM, or ALL".into())),
-                };
-                let Consistency { read, write } = session.consistency;
-                Some(Reply::Array(vec![Reply::text(&read), Reply::text(&write)]))
-            }
-            _ => None,
-        }
+    /// Runs the command, and counts it.
+    pub(crate) async fn run(&self, node: &Arc<Node>, levels: Consistency) -> Outcome<Reply> {
+        let start = Instant::now();
+        let result = self.result(node, self.consistency.unwrap_or(levels)).await;
+        node.metrics.on_command(start.elapsed(), result.as_ref().err());
+        result
     }
 
-    /// Runs the command.
-    pub(crate) async fn run(&self, node: &Arc<Node>, session: Session) -> Reply {
-        let _running = node.running.acquire().await;
-        node.commands.fetch_add(1, Ordering::Relaxed);
-        let consistency = self.consistency.unwrap_or(session.consistency);
-        self.result(node, consistency)
-            .await
-            .unwrap_or_else(|failure| Reply::Error(failure.to_string()))
-    }
-
-    async fn result(&self, node: &Arc<Node>, consistency: Consistency) -> Outcome<Reply> {
-        let deletion = Write { value: None, expires: 0, context: None, consistency };
-        let write = |value: &Bytes| Write { value: Some(value.clone()), ..deletion.clone() };
-        let value = |value: Option<Bytes>| value.map_or(Reply::Null, Reply::Bulk);
-        let values = async || {
-            let values = self.arguments.iter().map(|key| get(node, key, consistency));
-            in_order(values.collect()).try_collect::<Vec<_>>().await
+    async fn result(&self, node: &Arc<Node>, levels: Consistency) -> Outcome<Reply> {
+        let (name, now) = (&*self.name, node.time.now());
+        let bulk = |value: Option<Bytes>| value.map_or(Reply::Null, Reply::Bulk);
+        let get = |key| async move { Outcome::Ok(node.read(key, levels).await?.value(now)) };
+        let write = |key, write| async move { node.write(key, write, levels).await.map(|_| Reply::OK) };
+        let set = |value, options: &[Bytes]| {
+            Outcome::Ok(Write::Set { value: limited("value", value)?, expires: expiry(options, now)? })
         };
-        Ok(match (&*self.name, &*self.arguments) {
-            ("GET", [key]) => value(get(node, key, consistency).await?),
-            ("MGET", [_, ..]) => Reply::Array(values().await?.into_iter().map(value).collect()),
-            ("EXISTS", [_, ..]) => Reply::count(values().await?.iter().flatten().count()),
-            ("SET", [key, value, options @ ..]) => {
-                let expires = expiry(options)?;
-                node.write(key.clone(), Write { expires, ..write(value) }).await?;
+        Ok(match (name, &*self.arguments) {
+            ("GET", [key]) => bulk(get(key).await?),
+            ("GETRANGE", [key, first, last]) => {
+                part(&get(key).await?.unwrap_or_default(), number(first)?, number(last)?)
+            }
+            ("STRLEN", [key]) => Reply::count(get(key).await?.unwrap_or_default().len()),
+            ("TYPE", [key]) => Reply::Simple(get(key).await?.map_or("none", |_| "string")),
+            ("TTL" | "PTTL" | "EXPIRETIME" | "PEXPIRETIME", [key]) => {
+                lifetime(name, &node.read(key, levels).await?, now)
+            }
+            ("MGET", keys @ [_, ..]) => {
+                let values = many::read(node, keys, levels, |value| value).await?;
+                Reply::Array(values.into_iter().map(bulk).collect())
+            }
+            ("EXISTS", keys @ [_, ..]) => {
+                let values = many::read(node, keys, levels, |_| Bytes::new()).await?;
+                Reply::count(values.iter().flatten().count())
+            }
+            ("SET", [key, value, options @ ..]) => write(key, set(value, options)?).await?,
+            ("SETEX" | "PSETEX", [key, time, value]) => {
+                let unit = if name == "SETEX" { "EX" } else { "PX" };
+                write(key, set(value, &[unit.into(), time.clone()])?).await?
+            }
+            ("MSET", pairs @ [_, ..]) if pairs.len() % 2 == 0 => {
+                let writes = pairs.chunks(2).map(|pair| Ok((pair[0].clone(), set(&pair[1], &[])?)));
+                many::write(node, writes.collect::<Outcome<_>>()?, levels).await?;
                 Reply::OK
             }
-            ("DEL", keys @ [_, ..]) => {
-                let keys = BTreeSet::from_iter(keys).into_iter();
-                let deleted = keys.map(|key| node.write(key.clone(), deletion.clone()));
-                let deleted: Vec<_> = in_order(deleted.collect()).try_collect().await?;
-                Reply::count(deleted.into_iter().filter(|existed| *existed).count())
+            ("DEL" | "UNLINK" | "REPAIR", keys @ [_, ..]) => {
+                let write = if name == "REPAIR" { Write::Repair } else { Write::Delete };
+                let writes = keys.iter().map(|key| (key.clone(), write.clone())).collect();
+                Reply::count(many::write(node, writes, levels).await?)
             }
             ("VGET", [key]) => {
-                let record = node.read(key.clone(), consistency).await?;
-                let record = record.unwrap_or_else(|| Record(DvvSet::new()));
-                let (now, token) = (millis(), Reply::text(record.0.context()));
-                let values = record.0.values().filter_map(|item| item.value(now)).map(Reply::Bulk);
-                Reply::Array([token].into_iter().chain(values).collect())
+                let Record(set) = node.read(key, levels).await?;
+                let values = set.values().filter_map(|item| item.value(now)).map(Reply::Bulk);
+                Reply::Array([Reply::text(set.context())].into_iter().chain(values).collect())
             }
             ("VSET", [key, value, token]) => {
-                let token = String::from_utf8_lossy(token).parse();
-                let context =
-                    Some(token.map_err(|error| invalid(format!("invalid token: {error}")))?);
-                node.write(key.clone(), Write { context, ..write(value) }).await?;
-                Reply::OK
+                let seen = String::from_utf8_lossy(&limited("token", token)?).parse();
+                let seen = seen.map_err(|error| invalid(format!("invalid token: {error}")))?;
+                write(key, Write::Replace { value: limited("value", value)?, seen }).await?
             }
-            ("SCAN", [cursor, options @ ..]) => scan(node, cursor, options).await?,
+            ("SCAN", [cursor, options @ ..]) => scan::scan(node, cursor, options).await?,
+            ("DBSIZE", []) => scan::count(node).await?,
+            ("TIME", []) => Reply::Array([now / 1000, now % 1000 * 1000].iter().map(Reply::text).collect()),
             ("PING", []) => Reply::Simple("PONG"),
             ("PING" | "ECHO", [text]) => Reply::Bulk(text.clone()),
             ("INFO", _) => Reply::text(&info(node)),
             ("COMMAND", _) => Reply::Array(Vec::new()),
-            ("CLIENT" | "SELECT" | "QUIT", _) => Reply::OK,
+            // Clients send their names when they connect. `TRACKING` and the like must not seem to work.
+            ("CLIENT", [what, ..]) if what.to_ascii_uppercase().starts_with(b"SET") => Reply::OK,
             ("CONFIG", [get, name]) if get.eq_ignore_ascii_case(b"GET") => match &**name {
                 b"save" => Reply::Map(vec![("save", Reply::text(""))]),
                 b"appendonly" => Reply::Map(vec![("appendonly", Reply::text("yes"))]),
                 _ => Reply::Map(Vec::new()),
             },
-            (name, _) if NEED_CONSENSUS.split(' ').any(|other| other == name) => {
-                return Err(needs_consensus(name));
-            }
-            (name, _) if self.keys().is_some() => {
-                return Err(invalid(format!("wrong number of arguments for '{name}'")));
-            }
-            (name, _) => return Err(invalid(format!("unknown command '{name}'"))),
+            _ if NEED_CONSENSUS.split(' ').any(|it| it == name) => return Err(needs_consensus(name)),
+            _ => return Err(invalid(format!("unknown command '{name:.64}', or wrong arguments"))),
         })
     }
 }
 
-/// Parses a level that does not depend on zones.
-fn level(name: &[u8]) -> Option<ConsistencyLevel> {
-    let level = std::str::from_utf8(name).ok()?.parse().ok()?;
-    matches!(level, One | Two | Quorum | All).then_some(level)
+/// Answers `TTL` and its relatives: -2 if the key does not exist, and -1 if it never expires.
+fn lifetime(command: &str, record: &Record, now: u64) -> Reply {
+    let start = if command.ends_with("TTL") { now } else { 0 };
+    let unit = if command.starts_with('P') { 1 } else { 1000 };
+    Reply::Integer(match record.value(now).and(record.latest()).map(Item::expires) {
+        None => -2,
+        Some(0) => -1,
+        Some(expires) => ((expires - start + unit / 2) / unit).cast_signed(),
+    })
 }
 
-fn invalid(problem: impl Into<String>) -> Failure {
-    Failure::Invalid(problem.into())
-}
-
-fn needs_consensus(what: &str) -> Failure {
-    invalid(format!(
-        "{what} needs consensus: it reads and writes in one step, and another node could write in between. \
-         Use VGET and VSET, which keep both values"
-    ))
-}
-
-async fn get(node: &Arc<Node>, key: &Bytes, consistency: Consistency) -> Outcome<Option<Bytes>> {
-    let record = node.read(key.clone(), consistency).await?;
-    Ok(record.and_then(|record| record.value(millis())))
-}
-
-/// Returns when a value expires, in milliseconds since 1970, or 0 for never.
-fn expiry(options: &[Bytes]) -> Outcome<u64> {
-    let options = options.iter().map(|option| String::from_utf8_lossy(option).to_uppercase());
-    let options: Vec<_> = options.collect();
-    let (unit, number) = match &options[..] {
-        [] => return Ok(0),
-        [unit, number] if unit == "EX" => (1000, number),
-        [unit, number] if unit == "PX" => (1, number),
-        other => return Err(needs_consensus(&format!("SET with {}", other.join(" ")))),
-    };
-    let number: NonZeroU64 = number.parse().map_err(|_| invalid("invalid expire time"))?;
-    Ok(number.get().saturating_mul(unit).saturating_add(millis()))
-}
-
-/// Returns the next keys in the order of the ring. The cursor is a position.
-async fn scan(node: &Arc<Node>, cursor: &[u8], options: &[Bytes]) -> Outcome<Reply> {
-    let from = String::from_utf8_lossy(cursor).parse().map_err(|_| invalid("invalid cursor"))?;
-    let (mut limit, mut pattern) = (10, None);
-    for option in options.chunks(2) {
-        let value = option.get(1).map(|value| String::from_utf8_lossy(value).into_owned());
-        match (option[0].to_ascii_uppercase().as_slice(), value) {
-            (b"COUNT", Some(count)) => limit = count.parse().unwrap_or(limit).clamp(1, 10_000),
-            (b"MATCH", Some(text)) => pattern = Some(WildMatch::new(&text)),
-            _ => return Err(invalid("syntax error: expected MATCH or COUNT")),
-        }
-    }
-    let members = node.cluster.others().into_iter().chain([node.cluster.me]);
-    let members = members.filter(|member| node.cluster.is_up(member));
-    let answers = members.map(|member| node.ask(member, Request::Keys { from, limit }));
-    let (mut found, mut next) = (BTreeSet::new(), None);
-    for answer in join_all(answers).await {
-        // The replicas of a missing node have its keys, too.
-        let Ok(Response::Keys(keys, after)) = answer else { continue };
-        found.extend(keys);
-        next = [next, after].into_iter().flatten().min();
-    }
-    found.retain(|(at, key)| {
-        let matches = |pattern: &WildMatch| pattern.matches(&String::from_utf8_lossy(key));
-        next.is_none_or(|next| *at < next) && pattern.as_ref().is_none_or(matches)
-    });
-    let keys = found.into_iter().map(|(_, key)| Reply::Bulk(key)).collect();
-    Ok(Reply::Array(vec![Reply::text(&next.unwrap_or(0_u64)), Reply::Array(keys)]))
+/// Answers `GETRANGE`. Negative positions count from the end.
+fn part(value: &Bytes, first: isize, last: isize) -> Reply {
+    let index = |at| usize::try_from(at).unwrap_or(value.len().saturating_add_signed(at));
+    let end = (index(last) + 1).min(value.len());
+    Reply::Bulk(value.slice(index(first).min(end)..end))
 }
 
 fn info(node: &Node) -> String {

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
-use voussoir::quorum::{ActorId, DvvSet, HlcTime, Nanos, Stamp};
+use voussoir::quorum::{ActorId, DvvSet, HlcTime, Stamp};
 
 /// The bytes before the value: the time of the write, the actor, and the time of expiry.
 const HEADER: usize = 24;
@@ -39,9 +39,16 @@ impl Item {
         (!self.is_dead(now)).then(|| self.0.slice(HEADER.min(self.0.len())..))
     }
 
-    /// Returns since when the value does not exist.
-    pub(crate) fn dead_since(&self, now: u64) -> Option<Nanos> {
-        self.is_dead(now).then(|| Nanos::from_millis(self.word(2)).max(self.stamp().time.wall()))
+    /// Returns when the value expires, or 0 for never.
+    pub(crate) fn expires(&self) -> u64 {
+        self.word(2)
+    }
+
+    /// Returns the item with a time in 1970, so that every other write wins. Such items keep their order.
+    pub(crate) fn backdated(&self) -> Self {
+        let Stamp { time, actor, .. } = self.stamp();
+        let stamp = Stamp::new(HlcTime::from_bits(time.millis()), actor);
+        Self::new(stamp, self.expires(), self.0.get(HEADER..))
     }
 
     /// Returns the item without its value.
@@ -50,7 +57,7 @@ impl Item {
     }
 
     fn is_dead(&self, now: u64) -> bool {
-        (1..=now).contains(&self.word(2))
+        (1..=now).contains(&self.expires())
     }
 
     fn word(&self, index: usize) -> u64 {
@@ -71,12 +78,15 @@ impl AsRef<[u8]> for Item {
 }
 
 /// Everything that a replica knows about a key: the values that no later write has seen, and the clock.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Record(pub DvvSet<Item>);
+
+/// Keys and their records.
+pub(crate) type Records = Vec<(Bytes, Record)>;
 
 impl Record {
     /// Returns the last item written.
-    fn latest(&self) -> Option<&Item> {
+    pub(crate) fn latest(&self) -> Option<&Item> {
         self.0.values().max_by_key(|item| item.stamp())
     }
 
@@ -93,6 +103,17 @@ impl Record {
     /// Returns whether the key was not deleted. It may have expired.
     pub(crate) fn exists(&self) -> bool {
         self.latest().is_some_and(|item| !item.is_dead(DELETED))
+    }
+
+    /// Returns when the last value expired, if all values have expired or were deleted.
+    pub(crate) fn dead_since(&self, now: u64) -> Option<u64> {
+        let mut items = self.0.values();
+        items.try_fold(0, |last, item| item.is_dead(now).then(|| item.expires().max(last)))
+    }
+
+    /// Returns the approximate size in bytes.
+    pub(crate) fn size(&self) -> usize {
+        self.0.values().map(|item| item.0.len()).sum::<usize>() + 16 * self.0.context().len()
     }
 
     /// Returns the record without the values, which is enough to compare versions.

@@ -1,47 +1,69 @@
 //! A key-value store without a leader, in the family of Dynamo, Riak, and Cassandra.
 //!
-//! A write goes through these modules, from the client to the disk:
+//! A command goes through these modules, from the client to the disk:
 //!
 //! | module | task |
 //! |---|---|
-//! | `clients` | connections of Redis clients |
+//! | `clients`, `session` | connections of Redis clients, and their settings |
 //! | `commands` | what each command does |
-//! | `coordinator` | reads and writes on a quorum of replicas |
-//! | `cluster` | members, the ring, and who stores a key |
+//! | `read`, `write` | operations on a quorum of replicas |
+//! | `topology` | members, the ring, and the replicas of a key |
 //! | `peers`, `message` | connections and messages between nodes |
-//! | `node` | how a node answers the others |
+//! | `replica` | how a replica answers |
 //! | `store`, `item` | the disk, and what is on it |
 //!
-//! In the background, `gossip` detects failures and `repair` keeps the replicas equal. `launcher`
-//! starts five nodes and shows them on a page.
+//! `server` starts a `node` and these tasks:
+//!
+//! | module | task |
+//! |---|---|
+//! | `heartbeat`, `links`, `time` | find out which nodes answer, and whether the clock is right |
+//! | `repair` | keep the replicas equal |
+//! | `membership` | recover, join, and leave |
+//! | `sweep` | remove records that the node no longer needs |
+//!
+//! For operators, there are `metrics` and `admin`. `launcher` starts five nodes and shows them on a page.
 
 #![forbid(unsafe_code)]
 
+mod admin;
 mod clients;
-mod cluster;
 mod commands;
-mod coordinator;
-mod gossip;
+mod heartbeat;
 mod item;
 mod launcher;
+mod links;
+mod membership;
 mod message;
+mod metrics;
 mod node;
 mod options;
 mod peers;
+mod read;
 mod repair;
+mod replica;
+mod server;
+mod session;
 mod store;
+mod sweep;
+mod time;
+mod topology;
+mod write;
 
 pub use options::Kv;
 pub use service::{Error, Running};
 
-/// Starts one node if the options name it, and otherwise a cluster of processes.
+/// Starts one node if the options name it, and otherwise a cluster of processes. With `--backup` or
+/// `--remove`, ends the process when that task is done.
 ///
 /// # Errors
 ///
 /// Returns an error if an address or the data folder is not available.
 pub async fn start(options: Kv) -> Result<Running, Error> {
-    match options.node {
-        Some(node) => node::start(node, options).await,
-        None => launcher::start(options).await,
+    let Some(node) = options.node.clone() else { return launcher::start(options).await };
+    match (&options.backup, &options.remove) {
+        (Some(folder), _) => admin::backup(&node, folder).await?,
+        (_, Some(member)) => admin::remove(&node, member, options.force).await?,
+        _ => return server::start(node, options).await,
     }
+    std::process::exit(0)
 }

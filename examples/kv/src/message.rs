@@ -1,53 +1,67 @@
 //! The messages between nodes.
 
+use std::fmt::Display;
 use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use voussoir::quorum::{ConsistencyLevel, MerkleNode, VectorClock, View};
 
-use crate::cluster::NodeId;
-use crate::item::Record;
+use crate::item::{Record, Records};
+use crate::topology::{Members, NodeId};
 
-/// A request to another node.
+/// A request to a node.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Request {
-    /// Asks for the record of a key, with or without its values. Answered with [`Response::Record`].
-    Read { key: Bytes, values: bool },
-    /// Merges these records into those of the node. Answered with [`Response::Stored`].
-    Store(Vec<(Bytes, Record)>),
+    /// A task, with the version of the sender's topology if the sender is a node. A replica with another
+    /// version answers with [`Response::Members`].
+    Replica(Option<u64>, Task),
     /// Asks a replica to coordinate a write. Answered with [`Response::Written`].
-    Write { key: Bytes, write: Write },
-    /// Sends the members that the sender knows. Answered with [`Response::View`].
-    View(View<NodeId>),
-    /// Asks for the hashes of the keys that the nodes share. Answered with [`Response::Hashes`].
-    Hashes { with: NodeId, topology: u64, of: Option<MerkleNode> },
-    /// Asks for the records in a range of the ring that `with` stores, too. Answered with
-    /// [`Response::Range`].
-    Range { with: NodeId, range: RangeInclusive<u64>, after: Option<Bytes> },
-    /// Asks for up to `limit` keys from a position of the ring. Answered with [`Response::Keys`].
-    Keys { from: u64, limit: usize },
-    /// Asks how the node is. Answered with [`Response::Status`].
-    Status,
-    /// Cuts the connections between these nodes and the others, and restores the rest.
+    Write(Bytes, Write, Consistency),
+    /// Sends the members that the sender knows. Answered with [`Response::Members`].
+    Members(Members),
+    /// Begins to remove a member.
+    Remove { node: NodeId, force: bool },
+    /// Cuts the connections to these nodes, and restores the rest.
     CutOff(Vec<NodeId>),
-    /// Asks the node to copy all shared keys that it lacks. Answered with [`Response::Stored`].
-    CopyFrom(NodeId),
-    /// Asks the node to hand over its data and leave.
-    Leave,
+}
+
+/// A request that a replica answers without other nodes. It is safe to repeat.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum Task {
+    /// Asks for the record of a key, with or without its values.
+    Read { key: Bytes, values: bool },
+    /// Merges a record into that of the replica.
+    Store(Bytes, Record),
+    /// Merges many records. Answered with [`Response::Refused`].
+    HandOver(Records),
+    /// Asks for the hashes of the keys that the nodes share.
+    Hashes { with: NodeId, of: Option<MerkleNode> },
+    /// Asks for the records in a range of the ring: all, or those that `with` stores, too.
+    Range { with: Option<NodeId>, range: RangeInclusive<u64>, after: Option<Bytes> },
+    /// Asks for up to `limit` keys from a position of the ring.
+    Keys { from: u64, limit: usize },
+    /// Asks for how long the replica has had nothing but these tombstones.
+    Ages(Records),
+    /// Removes these records, unless they have changed.
+    Forget(Records),
+    /// Asks for a sign of life.
+    Heartbeat,
+    /// Asks for the figures that operators see.
+    Status,
 }
 
 /// A write of a client.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Write {
-    /// The value, or `None` to delete the key.
-    pub(crate) value: Option<Bytes>,
-    /// The time at which the value expires, in milliseconds since 1970, or 0 for never.
-    pub(crate) expires: u64,
-    /// The clock of the values that the client has seen. `None` replaces all values.
-    pub(crate) context: Option<VectorClock>,
-    /// The number of replicas that must answer.
-    pub(crate) consistency: Consistency,
+pub(crate) enum Write {
+    /// Replaces all values. `expires` is in milliseconds since 1970, or 0 for never.
+    Set { value: Bytes, expires: u64 },
+    /// Replaces the values that the client has seen.
+    Replace { value: Bytes, seen: VectorClock },
+    /// Deletes all values.
+    Delete,
+    /// Backdates the values from the future.
+    Repair,
 }
 
 /// How many replicas must answer a read and acknowledge a write.
@@ -61,19 +75,41 @@ pub(crate) struct Consistency {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Response {
     Record(Option<Record>),
-    Stored,
-    /// Whether the key had a value before the write.
-    Written(Outcome<bool>),
-    View(View<NodeId>),
+    Done,
+    /// The number of records that were not stored because they are from the future.
+    Refused(usize),
+    /// Whether the key had a value before the write, or whether it needed the repair.
+    Written(bool),
+    Members(Members),
     /// The hashes of the children, or the hash of the whole tree.
     Hashes(Vec<u128>),
     /// The records, and the last key up to which the node has searched if there may be more.
-    Range(Vec<(Bytes, Record)>, Option<Bytes>),
+    Range(Records, Option<Bytes>),
     /// Keys that exist, sorted by position, and where to search next if there may be more.
     Keys(Vec<(u64, Bytes)>, Option<u64>),
     Status(Box<Status>),
-    /// The node cannot do this now.
-    Refused(String),
+    /// Milliseconds for each record.
+    Ages(Vec<u64>),
+    Heartbeat(Heartbeat),
+}
+
+/// The facts that a node tells all others several times per second.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Heartbeat {
+    /// The node's own clock, in milliseconds since 1970.
+    pub(crate) time: u64,
+    pub(crate) progress: Progress,
+}
+
+/// How complete the data of a node is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Progress {
+    /// The node may lack writes that it has acknowledged, and answers no reads.
+    Recovering,
+    /// The node has all writes that it has acknowledged.
+    Recovered,
+    /// The node has also copied all keys that it owns in this version of the topology.
+    Synced(u64),
 }
 
 /// The result of a client's operation.
@@ -93,12 +129,31 @@ pub(crate) enum Failure {
     Invalid(String),
 }
 
+impl Failure {
+    /// Returns the message without the kind of failure.
+    pub(crate) fn reason(&self) -> &str {
+        let (Self::Unavailable(text) | Self::Indeterminate(text) | Self::Invalid(text)) = self;
+        text
+    }
+}
+
+/// The error for a response that does not fit its request.
+pub(crate) const UNEXPECTED: &str = "unexpected answer: all nodes must run the same version";
+
+pub(crate) fn unavailable(reason: impl Display) -> Failure {
+    Failure::Unavailable(reason.to_string())
+}
+
+pub(crate) fn invalid(reason: impl Display) -> Failure {
+    Failure::Invalid(reason.to_string())
+}
+
 /// How a node is.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Status {
     /// The number of keys, including those that have expired.
     pub(crate) keys: usize,
-    /// Whether the node still compares itself with the others after a crash.
+    /// Whether the node still compares itself with the others after its start.
     pub(crate) recovering: bool,
     /// The number of hints that wait for each node.
     pub(crate) hints: Vec<(NodeId, usize)>,
@@ -106,6 +161,16 @@ pub(crate) struct Status {
     pub(crate) repairs: u64,
     /// The number of commands since the start.
     pub(crate) commands: u64,
+    /// The time that all these commands took.
+    pub(crate) seconds: f64,
+    /// The number of valid commands that failed.
+    pub(crate) failures: u64,
+    /// The error of the last of them.
+    pub(crate) last_failure: Option<String>,
+    /// The time of the cluster, in milliseconds since 1970.
+    pub(crate) time: u64,
+    /// A warning if the clock disagrees with most others.
+    pub(crate) wrong_clock: Option<String>,
     /// The members that this node knows.
     pub(crate) view: View<NodeId>,
     /// The members that do not answer.

@@ -1,163 +1,174 @@
-//! Connections between nodes: one for each direction, on which many requests wait at the same time.
+//! Connections between nodes, on which many requests wait at the same time.
 //!
 //! A frame is its length in 4 bytes, followed by a request number and a message in `postcard`.
 
 use std::collections::HashMap;
 use std::io;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::{FutureExt, SinkExt, StreamExt};
+use futures_util::{SinkExt, StreamExt, TryStreamExt};
 use parking_lot::Mutex;
 use serde::Serialize;
-use serde::de::DeserializeOwned;
 use tokio::net::TcpStream;
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 use tokio_util::codec::{FramedRead, FramedWrite, LengthDelimitedCodec};
+use tokio_util::sync::CancellationToken;
 
-use crate::cluster::{Cluster, NodeId};
-use crate::message::{Failure, Outcome, Request, Response};
-use crate::node::Node;
+use crate::message::{Failure, Outcome, Request, Response, Task, unavailable};
+use crate::topology::NodeId;
 
-/// How long a node waits for the answer of another one.
+/// How long a node waits for the answer of a replica.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long a node may take to copy data.
-const COPY_TIMEOUT: Duration = Duration::from_secs(3600);
+/// How long a page of records may take. If heartbeats fail, the wait ends earlier.
+const BULK_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The maximum length of a frame. A record can hold up to 100 siblings.
 const MAX_FRAME: usize = 128 << 20;
 
+/// The number of requests of one connection that wait to be sent, and that a node works on.
+const MAX_REQUESTS: usize = 4096;
+
 /// The connections to other nodes, opened when they are needed.
+#[derive(Default)]
 pub(crate) struct Peers {
-    cluster: Arc<Cluster>,
-    connections: Mutex<HashMap<NodeId, Connection>>,
+    connections: Mutex<HashMap<(NodeId, Traffic), Connection>>,
+    /// Nodes that this one pretends not to reach, to try out partitions.
+    pub(crate) cut_off: Mutex<Vec<NodeId>>,
+}
+
+/// Repairs have a connection of their own, so that commands do not wait behind them.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+enum Traffic {
+    Commands,
+    Bulk,
 }
 
 #[derive(Clone)]
 struct Connection {
-    requests: mpsc::UnboundedSender<(u64, Request)>,
-    waiting: Arc<Mutex<Waiting>>,
+    calls: mpsc::Sender<Call>,
+    closed: CancellationToken,
 }
 
-/// The number of the last request, and the requests that wait for an answer.
-type Waiting = (u64, HashMap<u64, oneshot::Sender<Response>>);
+type Call = (Request, oneshot::Sender<Outcome<Response>>);
 
 impl Peers {
-    /// Creates a node's connections.
-    pub(crate) fn new(cluster: Arc<Cluster>) -> Self {
-        Self { cluster, connections: Mutex::default() }
-    }
-
     /// Sends a request and waits for the answer.
     ///
     /// # Errors
     ///
-    /// Returns [`Failure::Unavailable`] if the node did not receive the request, and
-    /// [`Failure::Indeterminate`] if there is no answer in time.
-    pub(crate) async fn call(&self, to: NodeId, request: Request) -> Outcome<Response> {
-        let unavailable = || Failure::Unavailable(format!("{to} cannot be reached"));
-        if !self.cluster.reaches(&to) {
-            tokio::time::sleep(TIMEOUT).await;
-            return Err(unavailable());
+    /// Returns [`Failure::Unavailable`] if the request was not sent, [`Failure::Indeterminate`] if there is no
+    /// answer in time, or the error of the other node.
+    pub(crate) async fn call(&self, to: &NodeId, request: Request) -> Outcome<Response> {
+        use Task::{Ages, Forget, HandOver, Hashes, Range};
+
+        if self.cut_off.lock().contains(to) {
+            return Err(unavailable(format!("{to} is cut off")));
         }
-        let limit = if matches!(request, Request::CopyFrom(_)) { COPY_TIMEOUT } else { TIMEOUT };
-        let connection = self.connection(to).await.map_err(|_| unavailable())?;
-        let (answer, answered) = oneshot::channel();
-        let number = {
-            let (last, waiting) = &mut *connection.waiting.lock();
-            *last += 1;
-            waiting.insert(*last, answer);
-            *last
+        let (traffic, limit) = match request {
+            Request::Replica(_, HandOver(_) | Hashes { .. } | Range { .. } | Ages(_) | Forget(_)) => {
+                (Traffic::Bulk, BULK_TIMEOUT)
+            }
+            // The other node waits for the replicas twice.
+            Request::Write(..) => (Traffic::Commands, 3 * TIMEOUT),
+            _ => (Traffic::Commands, TIMEOUT),
         };
-        connection.requests.send((number, request)).map_err(|_| unavailable())?;
-        let response = timeout(limit, answered).await;
-        // Otherwise, a node that hangs would keep an entry for each request.
-        connection.waiting.lock().1.remove(&number);
-        let silent = || Failure::Indeterminate(format!("{to} does not answer"));
-        response.ok().and_then(Result::ok).ok_or_else(silent)
+        let Connection { calls, closed } = self.connection(to, traffic);
+        let (answer, answered) = oneshot::channel();
+        let queued = calls.try_send((request, answer));
+        queued.map_err(|_| unavailable(format!("{to} accepts no more requests")))?;
+        if let Ok(Ok(response)) = timeout(limit, answered).await {
+            return response;
+        }
+        // After a partition, TCP would wait for up to two minutes before it tries this connection again.
+        closed.cancel();
+        Err(Failure::Indeterminate(format!("{to} does not answer")))
     }
 
-    async fn connection(&self, to: NodeId) -> io::Result<Connection> {
-        let open = self.connections.lock().get(&to).cloned();
-        if let Some(open) = open.filter(|open| !open.requests.is_closed()) {
-            return Ok(open);
+    /// Ends the repairs that wait for a node.
+    pub(crate) fn cancel_bulk(&self, to: &NodeId) {
+        if let Some(connection) = self.connections.lock().remove(&(to.clone(), Traffic::Bulk)) {
+            connection.closed.cancel();
         }
-        let stream = timeout(TIMEOUT, TcpStream::connect(to)).await??;
-        stream.set_nodelay(true)?;
-        let (reader, writer) = stream.into_split();
-        let (requests, queue) = mpsc::unbounded_channel();
-        let connection = Connection { requests, waiting: Arc::default() };
-        let waiting = Arc::clone(&connection.waiting);
+    }
+
+    fn connection(&self, to: &NodeId, traffic: Traffic) -> Connection {
+        let (mut connections, key) = (self.connections.lock(), (to.clone(), traffic));
+        if let Some(open) = connections.get(&key).filter(|open| !open.closed.is_cancelled()) {
+            return open.clone();
+        }
+        let (calls, mut queue) = mpsc::channel(MAX_REQUESTS);
+        let connection = Connection { calls, closed: CancellationToken::new() };
+        let (to, closed) = (to.clone(), connection.closed.clone());
         tokio::spawn(async move {
-            let receive = receive(reader, |(number, response)| {
-                if let Some(answer) = waiting.lock().1.remove(&number) {
-                    // The caller may have stopped waiting.
-                    let _ = answer.send(response);
-                }
-            });
-            tokio::select! {
-                _ = send(writer, queue) => {}
-                _ = receive => {}
+            let result = closed.run_until_cancelled(exchange(&to, &mut queue)).await;
+            tracing::debug!(node = to, ?result, "connection ended");
+            closed.cancel();
+            queue.close();
+            while let Some((_, answer)) = queue.recv().await {
+                let _ = answer.send(Err(unavailable(format!("{to} cannot be reached"))));
             }
-            // Requests without an answer fail now.
-            waiting.lock().1.clear();
         });
-        // If two requests have connected at the same time, both connections work.
-        self.connections.lock().insert(to, connection.clone());
-        Ok(connection)
+        connections.insert(key, connection.clone());
+        connection
     }
 }
 
-/// Answers the requests of another node until it closes the connection.
-pub(crate) async fn serve(node: Arc<Node>, stream: TcpStream) -> io::Result<()> {
-    let (reader, writer) = stream.into_split();
-    let (frames, queue) = mpsc::unbounded_channel();
-    let receive = receive(reader, move |(number, request)| {
-        let node = Arc::clone(&node);
-        let mut response = Box::pin(async move { node.answer(request).await });
-        // Most reads need no task of their own, because they never wait.
-        if let Some(response) = (&mut response).now_or_never() {
-            return drop(frames.send((number, response)));
+/// Connects to a node, sends it the requests, and hands out its answers.
+async fn exchange(to: &str, queue: &mut mpsc::Receiver<Call>) -> io::Result<()> {
+    let mut stream = timeout(TIMEOUT, TcpStream::connect(to)).await??;
+    stream.set_nodelay(true)?;
+    // Closing discards unsent bytes. Otherwise, they would share a slow link with their own repetition.
+    socket2::SockRef::from(&stream).set_linger(Some(Duration::ZERO))?;
+    let (reader, writer) = stream.split();
+    let waiting = Mutex::new(HashMap::new());
+    let send = async {
+        let (mut writer, mut number) = (FramedWrite::new(writer, frames()), 0_u64);
+        while let Some((request, answer)) = queue.recv().await {
+            number += 1;
+            waiting.lock().insert(number, answer);
+            writer.feed(encode(number, &request)?).await?;
+            if queue.is_empty() {
+                SinkExt::<Bytes>::flush(&mut writer).await?;
+            }
         }
-        let frames = frames.clone();
-        // The connection may be closed before the answer is ready.
-        tokio::spawn(async move { frames.send((number, response.await)) });
-    });
+        Ok(())
+    };
+    let receive = async {
+        let mut reader = FramedRead::new(reader, frames());
+        while let Some(frame) = reader.try_next().await? {
+            let (number, response) = postcard::from_bytes(&frame).map_err(io::Error::other)?;
+            if let Some(answer) = waiting.lock().remove::<u64>(&number) {
+                // The caller may have stopped waiting.
+                let _ = answer.send(response);
+            }
+        }
+        Ok(())
+    };
     tokio::select! {
-        sent = send(writer, queue) => sent,
+        sent = send => sent,
         received = receive => received,
     }
 }
 
-/// Writes frames, and as many as possible at once.
-async fn send<T: Serialize>(
-    writer: OwnedWriteHalf,
-    mut queue: mpsc::UnboundedReceiver<(u64, T)>,
+/// Answers the requests of another node until it closes the connection. While that node does not read, its
+/// requests wait.
+pub(crate) async fn serve<F: Future<Output = Outcome<Response>>>(
+    stream: TcpStream,
+    answer: impl Fn(Request) -> F,
 ) -> io::Result<()> {
-    let mut writer = FramedWrite::new(writer, frames());
-    while let Some(frame) = queue.recv().await {
-        let frame = postcard::to_allocvec(&frame).map_err(io::Error::other)?;
-        writer.feed(Bytes::from(frame)).await?;
-        if queue.is_empty() {
-            SinkExt::<Bytes>::flush(&mut writer).await?;
-        }
-    }
-    Ok(())
+    let ((reader, writer), answer) = (stream.into_split(), &answer);
+    let responses = FramedRead::new(reader, frames()).map(|frame| async move {
+        let (number, request) = postcard::from_bytes(&frame?).map_err(io::Error::other)?;
+        encode(number, &answer(request).await)
+    });
+    responses.buffer_unordered(MAX_REQUESTS).forward(FramedWrite::new(writer, frames())).await
 }
 
-async fn receive<T: DeserializeOwned>(
-    reader: OwnedReadHalf,
-    handle: impl Fn((u64, T)),
-) -> io::Result<()> {
-    let mut reader = FramedRead::with_capacity(reader, frames(), 1 << 16);
-    while let Some(frame) = reader.next().await {
-        handle(postcard::from_bytes(&frame?).map_err(io::Error::other)?);
-    }
-    Ok(())
+fn encode(number: u64, message: &impl Serialize) -> io::Result<Bytes> {
+    postcard::to_allocvec(&(number, message)).map(Bytes::from).map_err(io::Error::other)
 }
 
 fn frames() -> LengthDelimitedCodec {

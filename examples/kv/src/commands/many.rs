@@ -1,0 +1,51 @@
+//! The commands for several keys. Each key is an operation of its own, so they are not atomic.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::future::{join_all, try_join_all};
+
+use crate::message::{Consistency, Failure, Outcome, Write, invalid};
+use crate::node::Node;
+use crate::read::check_key;
+
+/// The number of keys of one command that are read or written at the same time.
+const MAX_CONCURRENT: usize = 64;
+
+/// The size of all values in one reply.
+const MAX_REPLY: usize = 64 << 20;
+
+/// Reads keys, and returns the part of each value that `keep` selects.
+pub(super) async fn read(node: &Arc<Node>, keys: &[Bytes], levels: Consistency, keep: fn(Bytes) -> Bytes) -> Outcome<Vec<Option<Bytes>>> {
+    let (mut values, mut bytes) = (Vec::new(), 0);
+    for keys in keys.chunks(MAX_CONCURRENT) {
+        for record in try_join_all(keys.iter().map(|key| node.read(key, levels))).await? {
+            let value = record.value(node.time.now()).map(keep);
+            bytes += value.as_ref().map_or(0, Bytes::len);
+            values.push(value);
+        }
+        if bytes > MAX_REPLY {
+            return Err(invalid("reply too long: at most 64 MiB"));
+        }
+    }
+    Ok(values)
+}
+
+/// Writes keys, and returns how many of them had a value.
+pub(super) async fn write(node: &Arc<Node>, writes: BTreeMap<Bytes, Write>, levels: Consistency) -> Outcome<usize> {
+    writes.keys().try_for_each(|key| check_key(key))?;
+    let mut results = Vec::new();
+    for writes in Vec::from_iter(writes).chunks(MAX_CONCURRENT) {
+        let writes = writes.iter().map(|(key, write)| node.write(key, write.clone(), levels));
+        let written = join_all(writes).await;
+        results.extend_from_slice(&written);
+        let Some(failure) = written.into_iter().find_map(Result::err) else { continue };
+        // The other errors promise that nothing has changed.
+        if results.iter().any(|result| matches!(result, Ok(_) | Err(Failure::Indeterminate(_)))) {
+            return Err(Failure::Indeterminate(failure.reason().into()));
+        }
+        return Err(failure);
+    }
+    Ok(results.iter().filter(|result| **result == Ok(true)).count())
+}

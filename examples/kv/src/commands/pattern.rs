@@ -1,0 +1,39 @@
+//! The patterns of Redis: `*`, `?`, `[abc]`, `[^a-c]`, and `\` before a special character. Libraries for file
+//! names have other rules, and do not take bytes.
+
+/// Returns whether the whole key matches the pattern.
+pub(super) fn matches(mut pattern: &[u8], mut key: &[u8]) -> bool {
+    // Only the last `*` ever has to take more bytes, so no pattern takes exponential time.
+    let mut retry = None;
+    while let [byte, later @ ..] = key {
+        if let [b'*', rest @ ..] = pattern {
+            (pattern, retry) = (rest, Some((pattern, later)));
+        } else if let Some(next) = take(pattern, *byte).map(|rest| (rest, later)).or(retry) {
+            (pattern, key) = next;
+        } else {
+            return false;
+        }
+    }
+    pattern.iter().all(|byte| *byte == b'*')
+}
+
+/// Returns the rest of the pattern if its first element matches the byte.
+fn take(pattern: &[u8], byte: u8) -> Option<&[u8]> {
+    let (mut class, wanted) = match pattern {
+        [] => return None,
+        [b'?', rest @ ..] => return Some(rest),
+        [b'[', b'^', rest @ ..] => (rest, false),
+        [b'[', rest @ ..] => (rest, true),
+        [b'\\', one, rest @ ..] | [one, rest @ ..] => return (*one == byte).then_some(rest),
+    };
+    let mut found = false;
+    loop {
+        let (from, to, rest) = match class {
+            [b']', rest @ ..] | rest @ [] => return (found == wanted).then_some(rest),
+            [from, b'-', to, rest @ ..] if *from != b'\\' => (from.min(to), from.max(to), rest),
+            [b'\\', one, rest @ ..] | [one, rest @ ..] => (one, one, rest),
+        };
+        found |= (*from..=*to).contains(&byte);
+        class = rest;
+    }
+}

@@ -1,0 +1,91 @@
+//! What this node has last heard from each other node. A link can break while both of its nodes are fine, so
+//! the reports of third nodes do not count.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use parking_lot::RwLock;
+
+use crate::message::{Heartbeat, Progress};
+use crate::topology::NodeId;
+
+/// The pause between two heartbeats.
+pub(crate) const INTERVAL: Duration = Duration::from_millis(250);
+
+/// The difference in milliseconds up to which two clocks agree: half of what replicas accept.
+const MAX_OFFSET: u64 = 250;
+
+/// How long a reading of another clock is used. Clocks drift apart by about 60 ms in this time.
+const MAX_AGE: Duration = Duration::from_secs(600);
+
+/// The links to the other members.
+#[derive(Default)]
+pub(crate) struct Links(RwLock<BTreeMap<NodeId, Link>>);
+
+#[derive(Default)]
+struct Link {
+    is_down: bool,
+    last: Option<Answer>,
+}
+
+#[derive(Clone, Copy)]
+struct Answer {
+    heartbeat: Heartbeat,
+    asked: Instant,
+    received: Instant,
+}
+
+impl Links {
+    /// Records the answer to a heartbeat, or that there was none. Returns whether the link has changed
+    /// between up and down.
+    pub(crate) fn record(&self, node: &str, asked: Instant, answer: Option<Heartbeat>) -> bool {
+        let (mut links, received) = (self.0.write(), Instant::now());
+        let link = links.entry(node.to_owned()).or_default();
+        link.last = answer.map(|heartbeat| Answer { heartbeat, asked, received }).or(link.last);
+        std::mem::replace(&mut link.is_down, answer.is_none()) != link.is_down
+    }
+
+    /// Forgets all nodes except these.
+    pub(crate) fn retain(&self, nodes: &[NodeId]) {
+        self.0.write().retain(|node, _| nodes.contains(node));
+    }
+
+    /// Returns `false` if the last heartbeat to a node has failed.
+    pub(crate) fn is_up(&self, node: &str) -> bool {
+        self.0.read().get(node).is_none_or(|link| !link.is_down)
+    }
+
+    /// Returns whether a heartbeat is overdue. This shows a broken link before the timeout does.
+    pub(crate) fn is_late(&self, node: &str) -> bool {
+        self.last(node).is_none_or(|last| last.received.elapsed() > 2 * INTERVAL)
+    }
+
+    /// Returns the progress that a node has last reported.
+    pub(crate) fn progress(&self, node: &str) -> Progress {
+        self.last(node).map_or(Progress::Recovering, |last| last.heartbeat.progress)
+    }
+
+    /// Returns the median of the other clocks, if most clocks disagree with the time `ours`.
+    ///
+    /// The monotonic clock carries their last readings forward. So a jump of this node's clock shows at
+    /// once, even during a partition.
+    pub(crate) fn outvote(&self, ours: u64) -> Option<u64> {
+        let (links, now) = (self.0.read(), Instant::now());
+        let (mut times, mut against) = (Vec::new(), 0);
+        let answers = links.values().filter_map(|link| link.last);
+        for answer in answers.filter(|answer| now - answer.asked < MAX_AGE) {
+            // The node has read its clock at some moment between the question and the answer.
+            let [earliest, latest] = [answer.received, answer.asked]
+                .map(|read| answer.heartbeat.time.saturating_add((now - read).as_millis() as u64));
+            against += usize::from(ours.clamp(earliest, latest).abs_diff(ours) > MAX_OFFSET);
+            times.push(earliest);
+        }
+        times.sort_unstable();
+        // This node has a vote, too.
+        (2 * against > times.len() + 1).then(|| times[times.len() / 2])
+    }
+
+    fn last(&self, node: &str) -> Option<Answer> {
+        self.0.read().get(node)?.last
+    }
+}

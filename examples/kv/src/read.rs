@@ -1,0 +1,130 @@
+//! Reads on a quorum of replicas, which any node coordinates. Writes use the same [`Operation`].
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use tokio::sync::oneshot;
+use voussoir::quorum::{
+    ConfigError, ConsistencyLevel, DvvSet, Quorum, ReadMode, ReadOutcome, ReadReply, ReplicaPlan, ReplicaSet,
+};
+
+use crate::item::{Item, Record};
+use crate::message::{Consistency, Failure, Outcome, Response, Task, invalid, unavailable};
+use crate::node::Node;
+use crate::topology::{NodeId, REPLICAS, Topology};
+
+/// The maximum length of a key. The store adds 8 bytes and allows 65,535.
+const MAX_KEY: usize = 65_527;
+
+impl Node {
+    /// Reads a key from enough replicas and repairs those that are behind.
+    pub(crate) async fn read(self: &Arc<Self>, key: &Bytes, levels: Consistency) -> Outcome<Record> {
+        check_key(key)?;
+        let _running = self.running.acquire().await;
+        let read = |topology| async move {
+            Operation::new(self, topology, key, levels)?.read(levels.read).await
+        };
+        self.with_topology(read).await
+    }
+}
+
+/// One attempt to read or write a key, with one version of the members.
+pub(crate) struct Operation {
+    pub(crate) node: Arc<Node>,
+    pub(crate) key: Bytes,
+    pub(crate) plan: ReplicaPlan<NodeId>,
+    pub(crate) quorum: Quorum,
+    pub(crate) up: ReplicaSet,
+    topology: Arc<Topology>,
+    /// Why replicas have failed, for the error message.
+    problems: Mutex<Vec<String>>,
+}
+
+impl Operation {
+    pub(crate) fn new(node: &Arc<Node>, topology: Arc<Topology>, key: &Bytes, levels: Consistency) -> Outcome<Self> {
+        let zones = [""; REPLICAS as usize];
+        let quorum = Quorum::builder(REPLICAS)
+            .read_rule(levels.read.read_rule(&zones, "")?)
+            .write_rule(levels.write.write_rule(&zones, "")?)
+            .reads_may_miss_writes()
+            .build()?;
+        let plan = topology.plan(key).map_err(unavailable)?;
+        let up = plan.up(|replica| node.links.is_up(replica));
+        let down = plan.nodes_of(plan.up(|_| true) - up);
+        let problems = Mutex::new(down.map(|node| format!("{node} does not answer")).collect());
+        Ok(Self { node: Arc::clone(node), key: key.clone(), plan, quorum, up, topology, problems })
+    }
+
+    /// Returns whether an operation at this level takes the extra step that makes it linearizable. At `ONE`,
+    /// that step would need all replicas.
+    pub(crate) fn is_strong(&self, level: ConsistencyLevel) -> bool {
+        self.quorum.reads_see_writes() && level != ConsistencyLevel::One
+    }
+
+    /// Gives a task to a replica, and notes why it failed.
+    pub(crate) async fn ask(&self, replica: u8, task: Task) -> Option<Response> {
+        let response = self.node.ask(&self.topology, &self.plan[replica], task).await;
+        response.inspect_err(|failure| self.problems.lock().push(failure.reason().into())).ok()
+    }
+
+    /// Like [`ask`](Self::ask), but refuses a record from the future.
+    pub(crate) async fn ask_to_read(&self, replica: u8, task: Task) -> ReadReply<DvvSet<Item>> {
+        match self.ask(replica, task).await {
+            Some(Response::Record(Some(record))) if self.node.time.is_future(record.time()) => {
+                self.problems.lock().push(needs_repair(&self.plan[replica]));
+                ReadReply::Failed
+            }
+            Some(Response::Record(record)) => ReadReply::Found(record.map(|record| record.0)),
+            Some(Response::Done) => ReadReply::Stored,
+            _ => ReadReply::Failed,
+        }
+    }
+
+    /// Returns the error that names the replicas that have failed.
+    pub(crate) fn too_few(&self) -> Failure {
+        unavailable(format!("too few replicas: {}", self.problems.lock().join("; ")))
+    }
+
+    async fn read(self, level: ConsistencyLevel) -> Outcome<Record> {
+        let mode = if self.is_strong(level) { ReadMode::Linearizable } else { ReadMode::RepairAsync };
+        let mut read = self.plan.read_op(&self.quorum, mode)?;
+        let (result, outcome) = oneshot::channel();
+        // A task of its own, because repairs continue after the answer.
+        tokio::spawn(async move {
+            let send = |replica, repair: Option<&DvvSet<Item>>| {
+                self.node.metrics.repairs.inc_by(repair.is_some().into());
+                let task = match repair {
+                    Some(newest) => Task::Store(self.key.clone(), Record(newest.clone())),
+                    None => Task::Read { key: self.key.clone(), values: true },
+                };
+                self.ask_to_read(replica, task)
+            };
+            let done = |outcome, newest: Option<&DvvSet<Item>>| {
+                let is_certain = matches!(outcome, ReadOutcome::Found { .. } | ReadOutcome::Absent);
+                let record = Record(newest.cloned().unwrap_or_default());
+                // The client may have left.
+                let _ = result.send(if is_certain { Ok(record) } else { Err(self.too_few()) });
+            };
+            read.run(self.up, send, done).await;
+        });
+        outcome.await.map_err(|_| unavailable("the node is stopping"))?
+    }
+}
+
+impl From<ConfigError> for Failure {
+    fn from(error: ConfigError) -> Self {
+        invalid(error)
+    }
+}
+
+pub(crate) fn check_key(key: &[u8]) -> Outcome<()> {
+    if key.len() > MAX_KEY {
+        return Err(invalid(format!("key too long: at most {MAX_KEY} bytes")));
+    }
+    Ok(())
+}
+
+pub(crate) fn needs_repair(node: &str) -> String {
+    format!("{node} has a value from the future (check the clocks, then use REPAIR on the key)")
+}

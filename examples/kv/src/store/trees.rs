@@ -1,0 +1,38 @@
+//! For each other node, the hashes of the keys that both nodes store. Two nodes agree if their trees do.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use voussoir::quorum::{ConfigError, MerkleTree, VectorClock};
+
+use crate::topology::{NodeId, Topology, position};
+
+/// 4,096 leaves for each pair of nodes.
+const DEPTH: u8 = 3;
+
+/// The trees for one topology, which says what keys are shared.
+pub(super) struct Trees {
+    topology: Arc<Topology>,
+    me: NodeId,
+    pub(super) by_node: HashMap<NodeId, MerkleTree>,
+}
+
+impl Trees {
+    pub(super) fn new(topology: Arc<Topology>, me: NodeId) -> Result<Self, ConfigError> {
+        let empty = MerkleTree::new(DEPTH, topology.members.secret.to_le_bytes())?;
+        let by_node = topology.others(&me).into_iter().map(|node| (node, empty.clone())).collect();
+        Ok(Self { topology, me, by_node })
+    }
+
+    /// Replaces the version of a key. The trees hold sums, so the order of the calls does not matter.
+    pub(super) fn update(&mut self, key: &[u8], old: &VectorClock, new: &VectorClock) {
+        let owners = self.topology.owners(key);
+        if !owners.contains(&self.me) {
+            return;
+        }
+        for (_, tree) in self.by_node.iter_mut().filter(|(node, _)| owners.contains(node)) {
+            let hash = |of: &VectorClock| (!of.is_empty()).then(|| tree.hash(key, &of.to_bytes()));
+            tree.update(position(key), hash(old), hash(new));
+        }
+    }
+}

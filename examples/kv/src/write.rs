@@ -1,0 +1,161 @@
+//! Writes on a quorum of replicas. A replica of the key coordinates them: it creates the new version, and sends
+//! it to the others.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use tokio::sync::oneshot;
+use voussoir::quorum::{
+    Clock, ConsistencyLevel, Dot, Hints, HlcTime, QueryStep, Stamp, VectorClock, WriteOutcome, WriteReply,
+};
+
+use crate::item::{Item, Record};
+use crate::message::{Consistency, Failure, Outcome, Request, Response, Task, Write};
+use crate::message::{UNEXPECTED, invalid, unavailable};
+use crate::node::Node;
+use crate::read::{Operation, check_key, needs_repair};
+
+impl Node {
+    /// Writes a key through the first replica that can coordinate. Returns whether it had a value before.
+    pub(crate) async fn write(self: &Arc<Self>, key: &Bytes, write: Write, levels: Consistency) -> Outcome<bool> {
+        check_key(key)?;
+        let _running = self.running.acquire().await;
+        let plan = self.topology().plan(key).map_err(unavailable)?;
+        let mut replicas: Vec<_> = plan.nodes().iter().take(plan.replicas().into()).collect();
+        replicas.retain(|node| self.links.is_up(node));
+        replicas.sort_by_cached_key(|node| (**node != self.me, self.links.is_late(node)));
+        let mut refusal = None;
+        for replica in replicas {
+            let response = if *replica == self.me {
+                self.coordinate(key, &write, levels).await.map(Response::Written)
+            } else {
+                self.call(replica, Request::Write(key.clone(), write.clone(), levels)).await
+            };
+            match response {
+                Ok(Response::Written(existed)) => return Ok(existed),
+                Err(failure @ Failure::Unavailable(_)) => refusal = refusal.or(Some(failure)),
+                // Do not try another one: the write could happen twice, with other writes in between.
+                Err(failure) => return Err(failure),
+                Ok(_) => return Err(Failure::Indeterminate(UNEXPECTED.into())),
+            }
+        }
+        let silent = || unavailable(format!("{} do not answer", plan.nodes().join(", ")));
+        Err(refusal.unwrap_or_else(silent))
+    }
+
+    /// Coordinates a write as a replica of the key.
+    pub(crate) async fn coordinate(self: &Arc<Self>, key: &Bytes, write: &Write, levels: Consistency) -> Outcome<bool> {
+        if let Some(warning) = self.time.warning() {
+            return Err(unavailable(format!("{}: {warning}", self.me)));
+        }
+        let operation = |topology| Operation::new(self, topology, key, levels);
+        let create = |topology| async move { operation(topology)?.create(write, levels.write).await };
+        let Some((record, existed)) = &self.with_topology(create).await? else { return Ok(false) };
+        // If the members change now, the same version goes to the new replicas.
+        let replicate = |topology| async move { operation(topology)?.replicate(record.clone()).await };
+        let result = self.with_topology(replicate).await;
+        result.map(|()| *existed).map_err(|failure| Failure::Indeterminate(failure.reason().into()))
+    }
+}
+
+impl Operation {
+    /// Creates the new version on this replica, unless there is nothing to do. Returns it with the answer for
+    /// the client. After an error, nothing has changed.
+    async fn create(&self, write: &Write, level: ConsistencyLevel) -> Outcome<Option<(Record, bool)>> {
+        let Node { me, time, .. } = &*self.node;
+        if !self.plan.nodes().contains(me) {
+            return Err(unavailable(format!("{me} is no longer a replica of the key")));
+        }
+        if !self.plan.write_op(&self.quorum, Hints::Off)?.rule().is_met(self.up) {
+            return Err(self.too_few());
+        }
+        let (value, expires, seen) = match write {
+            Write::Set { value, expires } => (Some(&**value), *expires, None),
+            Write::Replace { value, seen } => (Some(&**value), 0, Some(seen)),
+            Write::Delete => (None, 0, None),
+            Write::Repair => return Ok(self.repair().await?.map(|record| (record, true))),
+        };
+        let known = self.known(level).await?;
+        let stamp = time.stamp(known.time())?;
+        // A forged token could otherwise add any number of actors, or cover writes that are still to come.
+        let context = known.0.context().common(seen.unwrap_or(known.0.context()));
+        let record = self.put(stamp, &context, vec![Item::new(stamp, expires, value)])?;
+        Ok(Some((record, known.value(time.now()).is_some())))
+    }
+
+    /// Returns the versions that the write must follow: those of a quorum, or those of this replica.
+    async fn known(&self, level: ConsistencyLevel) -> Outcome<Record> {
+        if !self.is_strong(level) {
+            let ours = self.node.store.disk.get(&self.key).map_err(unavailable)?;
+            return Ok(ours.unwrap_or_default());
+        }
+        let mut query = self.plan.query_op(&self.quorum)?;
+        let send = |to| self.ask_to_read(to, Task::Read { key: self.key.clone(), values: false });
+        match query.run(self.up, send).await {
+            QueryStep::Write => Ok(Record(query.newest().cloned().unwrap_or_default())),
+            _ => Err(self.too_few()),
+        }
+    }
+
+    /// Writes the values of all replicas again, and backdates those from the future, if there are any.
+    async fn repair(&self) -> Outcome<Option<Record>> {
+        let (mut all, mut is_needed, time) = (Record::default(), false, &self.node.time);
+        for replica in self.plan.up(|_| true).iter() {
+            let answer = self.ask(replica, Task::Read { key: self.key.clone(), values: true }).await;
+            let Some(Response::Record(record)) = answer else { return Err(self.too_few()) };
+            let record = record.unwrap_or_default();
+            is_needed |= time.is_future(record.time());
+            all.0.sync(&record.0);
+        }
+        let items = all.0.values().map(|item| {
+            if time.is_future(item.stamp().time) { item.backdated() } else { item.clone() }
+        });
+        let stamp = time.stamp(HlcTime::ZERO)?;
+        is_needed.then(|| self.put(stamp, all.0.context(), items.collect())).transpose()
+    }
+
+    /// Replaces the values of this replica that `context` has seen.
+    fn put(&self, stamp: Stamp, context: &VectorClock, items: Vec<Item>) -> Outcome<Record> {
+        let change = |ours: &mut Record| {
+            let mut record = ours.clone();
+            // Clients may hold clocks from before the key was deleted and its record removed.
+            record.0.count_from(&Dot::new(stamp.actor, stamp.time.to_bits()));
+            for item in items {
+                record.0.put(context, &stamp.actor, item).map_err(invalid)?;
+            }
+            if self.node.time.is_future(record.time()) {
+                return Err(unavailable(needs_repair(&self.node.me)));
+            }
+            ours.clone_from(&record);
+            Ok(record)
+        };
+        self.node.store.update(&self.key, stamp.time.millis(), change).map_err(unavailable)?.0
+    }
+
+    /// Sends a record to all replicas, and keeps hints for those that do not store it.
+    async fn replicate(self, record: Record) -> Outcome<()> {
+        let mut write = self.plan.write_op(&self.quorum, Hints::Off)?;
+        let (result, outcome) = oneshot::channel();
+        // A task of its own, because the slowest replica answers after the client has its result.
+        tokio::spawn(async move {
+            let send = |replica, _| {
+                let answer = self.ask(replica, Task::Store(self.key.clone(), record.clone()));
+                async { answer.await.map_or(WriteReply::Failed, |_| WriteReply::Stored) }
+            };
+            let done = |outcome| {
+                let is_committed = matches!(outcome, WriteOutcome::Committed { .. });
+                // The client may have left.
+                let _ = result.send(if is_committed { Ok(()) } else { Err(self.too_few()) });
+            };
+            write.run(self.up, send, done).await;
+            let (Self { node, key, plan, .. }, now) = (&self, Clock::system().now());
+            for target in plan.nodes_of(write.missing()) {
+                if *target != node.me && node.topology().nodes.contains(target) {
+                    // If there is no room, the nodes find the difference when they compare their data.
+                    let _ = node.hints.lock().push(now, target.clone(), key.clone(), key.len());
+                }
+            }
+        });
+        outcome.await.map_err(|_| unavailable("the node is stopping"))?
+    }
+}
