@@ -66,8 +66,8 @@ impl<N: Ord + Clone> ReplicaPlan<N> {
     /// `preference` lists the nodes for the key in the order of the hash ring, including joining ones. If a
     /// node occurs twice, the first occurrence counts.
     ///
-    /// The first `n` nodes that are up or leaving are the replicas. Nodes that will be among the first `n`
-    /// after all changes are complete count as joining.
+    /// The first `n` nodes that are up or leaving are the replicas. Nodes that can become replicas count as
+    /// joining, in whatever order the current joins and leaves end.
     ///
     /// # Errors
     ///
@@ -80,20 +80,19 @@ impl<N: Ord + Clone> ReplicaPlan<N> {
         fallbacks: u8,
     ) -> Result<Self, ReplicaPlanError> {
         let (mut replicas, mut joining, mut others) = (Vec::new(), Vec::new(), Vec::new());
-        // The number of nodes found that will be replicas after all changes.
-        let mut future = 0;
+        // The number of nodes found that are neither joining nor leaving.
+        let mut stable = 0;
         for node in preference {
             let Some(state) = view.state(node) else { continue };
             if [&replicas, &joining, &others].into_iter().any(|nodes| nodes.contains(node)) {
                 continue;
             }
-            let stays = matches!(state, MemberState::Joining | MemberState::Up);
-            let will_be_replica = stays && future < n;
-            future += u8::from(will_be_replica);
+            let can_be_replica = state != MemberState::Gone && stable < n;
+            stable += u8::from(can_be_replica && state == MemberState::Up);
             let serves = matches!(state, MemberState::Up | MemberState::Leaving);
             if serves && replicas.len() < usize::from(n) {
                 replicas.push(node.clone());
-            } else if will_be_replica {
+            } else if can_be_replica {
                 joining.push(node.clone());
             } else if serves && others.len() < usize::from(fallbacks) {
                 others.push(node.clone());

@@ -85,15 +85,13 @@ impl<N: Ord + Clone> TombstoneGc<N> {
     /// `stored` is when this replica stored it, which can be long after the deletion. `others` are the other
     /// replicas of the key, including those that are joining or leaving.
     ///
+    /// If replicas can be restored from backups, pass the time at which the last replica stored the tombstone.
+    /// Every backup within the grace period then has it.
+    ///
     /// # Errors
     ///
     /// Returns the reason if the tombstone must be kept.
-    pub fn check(
-        &self,
-        now: Nanos,
-        stored: Nanos,
-        others: &[N],
-    ) -> Result<(), TombstoneKept<N>> {
+    pub fn check(&self, now: Nanos, stored: Nanos, others: &[N]) -> Result<(), TombstoneKept<N>> {
         if let Some(remaining) = self.grace.checked_sub(now.saturating_duration_since(stored)) {
             return Err(TombstoneKept::TooYoung { remaining });
         }

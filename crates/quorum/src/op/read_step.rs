@@ -24,6 +24,9 @@ pub enum ReadMode {
     RepairAsync,
     /// Returns a version only when no later read can miss it. If too few replicas have that version, the
     /// read first writes it back. Reads can still miss a write if R + W ≤ N.
+    ///
+    /// The version must be on N − R + 1 replicas. So with R = 1, **a read needs all replicas**. Use
+    /// `RepairAsync` to read from any one.
     Monotonic,
     /// Like `Monotonic`, but accepts only quorums whose reads see all acknowledged writes.
     ///

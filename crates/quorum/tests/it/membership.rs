@@ -125,6 +125,29 @@ fn reads_see_writes_of_coordinators_whose_view_is_one_state_ahead_or_behind() {
     }
 }
 
+/// If several nodes join or leave, any of them can finish first.
+#[test]
+fn no_node_becomes_a_replica_unless_it_was_in_the_plan_before() {
+    use MemberState::{Gone, Joining, Leaving, Up};
+
+    let ring = [0, 1, 2, 3, 4, 5];
+    for number in 0..3_usize.pow(6) {
+        let state = |node| [Joining, Up, Leaving][number / 3_usize.pow(node) % 3];
+        let mut view = View::new();
+        for node in ring {
+            view.set(node, 1, state(node));
+        }
+        let Ok(before) = ReplicaPlan::new(&view, &ring, 3, 0) else { continue };
+        for node in ring {
+            let mut view = view.clone();
+            view.set(node, 1, if state(node) == Leaving { Gone } else { Up });
+            let Ok(after) = ReplicaPlan::new(&view, &ring, 3, 0) else { continue };
+            let has_data = after.nodes().iter().all(|node| before.nodes().contains(node));
+            assert!(has_data, "{before:?} became {after:?}");
+        }
+    }
+}
+
 /// Nodes with different releases or platforms must agree.
 #[test]
 fn the_version_of_a_view_never_changes() {
