@@ -1,5 +1,6 @@
 // Kills a node on the page of the key-value store, finds a key, and starts the node again.
 import assert from "node:assert/strict";
+import Redis from "ioredis";
 import { open } from "./browser.mjs";
 
 const [url, picture] = process.argv.slice(2);
@@ -17,8 +18,22 @@ if (picture) await page.screenshot({ path: `${picture}/ring.png` });
 
 await button(2, "kill -9").click();
 await state(2).getByText("killed").waitFor();
+await button(3, "kill -9").click();
+await state(3).getByText("killed").waitFor();
+
+// The page shows a failed command, and names the nodes as the error does.
+const redis = new Redis(Number(await page.textContent("#port")), "127.0.0.1");
+await assert.rejects(redis.scan(0), /UNAVAILABLE/);
+redis.disconnect();
+const address = await page.locator("#nodes tr").nth(2).locator("td").first().textContent();
+await page.locator("#warnings").getByText(new RegExp(`last error: UNAVAILABLE.*${address}`)).waitFor();
+assert.equal(await page.textContent("#nodes .error"), "1");
+if (picture) await page.screenshot({ path: `${picture}/killed.png` });
+
 await button(2, "start").click();
 await state(2).getByText("up").waitFor();
-if (picture) await page.screenshot({ path: `${picture}/killed.png` });
+await page.setViewportSize({ width: 390, height: 800 });
+if (picture) await page.screenshot({ path: `${picture}/phone.png`, fullPage: true });
+assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth), "too wide for a phone");
 await browser.close();
 console.log("passed");

@@ -36,7 +36,12 @@ pub(crate) async fn backup(node: &NodeId, folder: &Path) -> Result<(), Error> {
         return Err("the members have changed during the backup: delete it and try again".into());
     }
     // Last, so that no node starts with half a backup.
-    disk.save(&Saved { node: node.clone(), members: before, ran: status.time, is_complete: false })?;
+    disk.save(&Saved {
+        node: node.clone(),
+        members: before,
+        ran: status.time,
+        is_complete: false,
+    })?;
     println!("copied {count} records of {node} to {}", folder.display());
     Ok(())
 }

@@ -49,7 +49,8 @@ impl Command {
     /// command must run alone.
     pub(crate) fn keys(&self) -> Option<(&[Bytes], bool)> {
         match &*self.name {
-            "GET" | "GETRANGE" | "EXISTS" | "STRLEN" | "TYPE" | "TTL" | "PTTL" | "EXPIRETIME" | "PEXPIRETIME" => Some((&self.arguments, false)),
+            "GET" | "GETRANGE" | "EXISTS" | "STRLEN" | "TYPE" | "TTL" | "PTTL" | "EXPIRETIME"
+            | "PEXPIRETIME" => Some((&self.arguments, false)),
             "SET" | "SETEX" | "PSETEX" | "VSET" => Some((self.arguments.get(..1)?, true)),
             "DEL" | "UNLINK" => Some((&self.arguments, true)),
             "PING" | "ECHO" => Some((&[], false)),
@@ -70,9 +71,13 @@ impl Command {
         let (name, now) = (&*self.name, node.time.now());
         let bulk = |value: Option<Bytes>| value.map_or(Reply::Null, Reply::Bulk);
         let get = |key| async move { Outcome::Ok(node.read(key, levels).await?.value(now)) };
-        let write = |key, write| async move { node.write(key, write, levels).await.map(|_| Reply::OK) };
+        let write =
+            |key, write| async move { node.write(key, write, levels).await.map(|_| Reply::OK) };
         let set = |value, options: &[Bytes]| {
-            Outcome::Ok(Write::Set { value: limited("value", value)?, expires: expiry(options, now)? })
+            Outcome::Ok(Write::Set {
+                value: limited("value", value)?,
+                expires: expiry(options, now)?,
+            })
         };
         Ok(match (name, &*self.arguments) {
             ("GET", [key]) => bulk(get(key).await?),
@@ -119,7 +124,9 @@ impl Command {
             }
             ("SCAN", [cursor, options @ ..]) => scan::scan(node, cursor, options).await?,
             ("DBSIZE", []) => scan::count(node).await?,
-            ("TIME", []) => Reply::Array([now / 1000, now % 1000 * 1000].iter().map(Reply::text).collect()),
+            ("TIME", []) => {
+                Reply::Array([now / 1000, now % 1000 * 1000].iter().map(Reply::text).collect())
+            }
             ("PING", []) => Reply::Simple("PONG"),
             ("PING" | "ECHO", [text]) => Reply::Bulk(text.clone()),
             ("INFO", _) => Reply::text(&info(node)),
@@ -131,7 +138,9 @@ impl Command {
                 b"appendonly" => Reply::Map(vec![("appendonly", Reply::text("yes"))]),
                 _ => Reply::Map(Vec::new()),
             },
-            _ if NEED_CONSENSUS.split(' ').any(|it| it == name) => return Err(needs_consensus(name)),
+            _ if NEED_CONSENSUS.split(' ').any(|it| it == name) => {
+                return Err(needs_consensus(name));
+            }
             _ => return Err(invalid(format!("unknown command '{name:.64}', or wrong arguments"))),
         })
     }

@@ -69,7 +69,9 @@ async fn watch(launcher: Arc<Launcher>) {
         let nodes: Vec<_> = local.iter().chain(remote).cloned().collect();
         let statuses = join_all(nodes.iter().map(|it| admin::status(&processes.peers, it))).await;
         for status in statuses.iter().flatten() {
-            if members.view.merge(&status.view) && let Ok(topology) = Topology::new(members.clone()) {
+            if members.view.merge(&status.view)
+                && let Ok(topology) = Topology::new(members.clone())
+            {
                 *launcher.topology.lock() = topology;
             }
         }
@@ -104,7 +106,8 @@ async fn key(State(launcher): State<Arc<Launcher>>, Path(key): Path<String>) -> 
     let owners = launcher.topology.lock().owners(key.as_bytes());
     let replicas = owners.into_iter().map(async |node| {
         let request = Request::Replica(None, Task::Read { key: key.clone().into(), values: true });
-        let Ok(Response::Record(record)) = launcher.processes.peers.call(&node, request).await else {
+        let Ok(Response::Record(record)) = launcher.processes.peers.call(&node, request).await
+        else {
             return json!({ "node": node, "answers": false, "values": [] });
         };
         let values = record.iter().flat_map(|record| record.0.values()).filter_map(|item| {

@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use service::Error;
 use tokio::time::sleep;
-use voussoir::quorum::MemberState::{Gone, Joining, Leaving};
 use voussoir::quorum::MemberState;
+use voussoir::quorum::MemberState::{Gone, Joining, Leaving};
 
 use crate::links::INTERVAL;
 use crate::message::{Outcome, Progress, invalid, unavailable};
@@ -36,7 +36,9 @@ impl Node {
 
     /// Follows the changes of the members until this node has left.
     pub(crate) async fn follow_members(&self) {
-        while let topology = self.topology() && topology.members.state(&self.me) != Gone {
+        while let topology = self.topology()
+            && topology.members.state(&self.me) != Gone
+        {
             let mut missing = topology.others(&self.me);
             while self.topology().version == topology.version {
                 for other in std::mem::take(&mut missing) {

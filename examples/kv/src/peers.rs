@@ -68,9 +68,10 @@ impl Peers {
             return Err(unavailable(format!("{to} is cut off")));
         }
         let (traffic, limit) = match request {
-            Request::Replica(_, HandOver(_) | Hashes { .. } | Range { .. } | Ages(_) | Forget(_)) => {
-                (Traffic::Bulk, BULK_TIMEOUT)
-            }
+            Request::Replica(
+                _,
+                HandOver(_) | Hashes { .. } | Range { .. } | Ages(_) | Forget(_),
+            ) => (Traffic::Bulk, BULK_TIMEOUT),
             // The other node waits for the replicas twice.
             Request::Write(..) => (Traffic::Commands, 3 * TIMEOUT),
             _ => (Traffic::Commands, TIMEOUT),
@@ -148,8 +149,8 @@ async fn exchange(to: &str, queue: &mut mpsc::Receiver<Call>) -> io::Result<()> 
         Ok(())
     };
     tokio::select! {
-        sent = send => sent,
-        received = receive => received,
+        result = send => result,
+        result = receive => result,
     }
 }
 

@@ -6,7 +6,8 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use voussoir::quorum::{
-    ConfigError, ConsistencyLevel, DvvSet, Quorum, ReadMode, ReadOutcome, ReadReply, ReplicaPlan, ReplicaSet,
+    ConfigError, ConsistencyLevel, DvvSet, Quorum, ReadMode, ReadOutcome, ReadReply, ReplicaPlan,
+    ReplicaSet,
 };
 
 use crate::item::{Item, Record};
@@ -19,7 +20,11 @@ const MAX_KEY: usize = 65_527;
 
 impl Node {
     /// Reads a key from enough replicas and repairs those that are behind.
-    pub(crate) async fn read(self: &Arc<Self>, key: &Bytes, levels: Consistency) -> Outcome<Record> {
+    pub(crate) async fn read(
+        self: &Arc<Self>,
+        key: &Bytes,
+        levels: Consistency,
+    ) -> Outcome<Record> {
         check_key(key)?;
         let _running = self.running.acquire().await;
         let read = |topology| async move {
@@ -42,7 +47,12 @@ pub(crate) struct Operation {
 }
 
 impl Operation {
-    pub(crate) fn new(node: &Arc<Node>, topology: Arc<Topology>, key: &Bytes, levels: Consistency) -> Outcome<Self> {
+    pub(crate) fn new(
+        node: &Arc<Node>,
+        topology: Arc<Topology>,
+        key: &Bytes,
+        levels: Consistency,
+    ) -> Outcome<Self> {
         let zones = [""; REPLICAS as usize];
         let quorum = Quorum::builder(REPLICAS)
             .read_rule(levels.read.read_rule(&zones, "")?)
@@ -87,7 +97,8 @@ impl Operation {
     }
 
     async fn read(self, level: ConsistencyLevel) -> Outcome<Record> {
-        let mode = if self.is_strong(level) { ReadMode::Linearizable } else { ReadMode::RepairAsync };
+        let mode =
+            if self.is_strong(level) { ReadMode::Linearizable } else { ReadMode::RepairAsync };
         let mut read = self.plan.read_op(&self.quorum, mode)?;
         let (result, outcome) = oneshot::channel();
         // A task of its own, because repairs continue after the answer.

@@ -27,7 +27,9 @@ impl Node {
         loop {
             sleep(HINT_INTERVAL).await;
             self.hints.lock().expire(Clock::system().now());
-            if self.links.is_up(to) && let Err(error) = self.send_hints(to).await {
+            if self.links.is_up(to)
+                && let Err(error) = self.send_hints(to).await
+            {
                 tracing::debug!(%error, node = to, "cannot hand over the hints");
             }
         }
@@ -39,7 +41,9 @@ impl Node {
         let hints: Vec<_> = self.hints.lock().pending(to).map(copy).collect();
         let (mut seen, mut page, mut bytes) = (HashSet::new(), Vec::new(), 0);
         for (index, (id, key)) in hints.iter().enumerate() {
-            if seen.insert(key) && let Some(record) = self.store.disk.get(key)? {
+            if seen.insert(key)
+                && let Some(record) = self.store.disk.get(key)?
+            {
                 bytes += key.len() + record.size();
                 page.push((key.clone(), record));
             }
@@ -97,7 +101,12 @@ impl Node {
     }
 
     /// Merges the records of another node in a range of the ring into those of this node.
-    async fn copy(&self, topology: &Arc<Topology>, from: &NodeId, range: RangeInclusive<u64>) -> Result<(), Error> {
+    async fn copy(
+        &self,
+        topology: &Arc<Topology>,
+        from: &NodeId,
+        range: RangeInclusive<u64>,
+    ) -> Result<(), Error> {
         let mut after = None;
         loop {
             let task = Task::Range { with: Some(self.me.clone()), range: range.clone(), after };

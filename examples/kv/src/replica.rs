@@ -13,7 +13,12 @@ use crate::topology::{NodeId, Topology, position};
 
 impl Node {
     /// Gives a task to a replica, which can be this node. Fails if `topology` turns out to be outdated.
-    pub(crate) async fn ask(&self, topology: &Arc<Topology>, to: &NodeId, task: Task) -> Outcome<Response> {
+    pub(crate) async fn ask(
+        &self,
+        topology: &Arc<Topology>,
+        to: &NodeId,
+        task: Task,
+    ) -> Outcome<Response> {
         let version = Some(topology.version);
         loop {
             let response = if *to == self.me {
@@ -52,7 +57,9 @@ impl Node {
                 return Err("the node is recovering".into());
             }
             Task::Read { key, values: true } => Response::Record(disk.get(&key)?),
-            Task::Read { key, .. } => Response::Record(disk.get(&key)?.as_ref().map(Record::header)),
+            Task::Read { key, .. } => {
+                Response::Record(disk.get(&key)?.as_ref().map(Record::header))
+            }
             Task::Store(key, record) => match self.merge(vec![(key, record)]).await?.refused {
                 0 => Response::Done,
                 _ => return Err("the record is from the future".into()),

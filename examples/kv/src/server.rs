@@ -48,7 +48,8 @@ pub(crate) async fn start(me: NodeId, options: Kv) -> Result<Running, Error> {
     // All addresses must be free before the cluster hears of this node.
     let (others, clients) = (listen(&me).await?, listen(&options.resp.to_string()).await?);
     let http = ([127, 0, 0, 1], options.resp.port().saturating_add(HTTP_PORTS)).into();
-    let running = Running::start(options.listen.unwrap_or(http), routes(&node), shutdown.clone()).await?;
+    let running =
+        Running::start(options.listen.unwrap_or(http), routes(&node), shutdown.clone()).await?;
 
     accept(&shutdown, &node, others, |node, stream| {
         Box::pin(peers::serve(stream, move |request| answer(Arc::clone(&node), request)))
@@ -146,7 +147,9 @@ async fn answer(node: Arc<Node>, request: Request) -> Outcome<Response> {
             node.learn(&members).map_err(unavailable)?;
             Ok(Response::Members(node.topology().members.clone()))
         }
-        Request::Remove { node: member, force } => node.remove(&member, force).map(|()| Response::Done),
+        Request::Remove { node: member, force } => {
+            node.remove(&member, force).map(|()| Response::Done)
+        }
         Request::CutOff(nodes) => {
             *node.peers.cut_off.lock() = nodes;
             Ok(Response::Done)

@@ -87,7 +87,12 @@ impl Store {
 
     /// Changes the record of a key. Returns the result of `change`, and the number of the batch that writes
     /// the record, or 0 if it is on the disk already.
-    pub(crate) fn update<T>(&self, key: &Bytes, now: u64, change: impl FnOnce(&mut Record) -> T) -> Result<(T, u64), Error> {
+    pub(crate) fn update<T>(
+        &self,
+        key: &Bytes,
+        now: u64,
+        change: impl FnOnce(&mut Record) -> T,
+    ) -> Result<(T, u64), Error> {
         let Queue { next, current, number, keys } = &mut *self.queue.lock();
         if next.bytes > MAX_QUEUED {
             return Err("too many writes wait for the disk".into());
@@ -117,7 +122,12 @@ impl Store {
     }
 
     /// Returns the hashes of the keys that `me` shares with another node.
-    pub(crate) async fn tree(self: &Arc<Self>, topology: Arc<Topology>, me: &str, other: &str) -> Result<MerkleTree, Error> {
+    pub(crate) async fn tree(
+        self: &Arc<Self>,
+        topology: Arc<Topology>,
+        me: &str,
+        other: &str,
+    ) -> Result<MerkleTree, Error> {
         let (store, me, other) = (Arc::clone(self), me.to_owned(), other.to_owned());
         let tree = move || {
             let (mut built, version) = (store.built.lock(), Some(topology.version));

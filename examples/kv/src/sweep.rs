@@ -57,8 +57,10 @@ impl Node {
         for owner in &topology.nodes {
             let owns = |key: &[u8]| topology.owners(key).contains(owner);
             let theirs: Records = records.iter().filter(|(key, _)| owns(key)).cloned().collect();
-            if !theirs.is_empty() && self.links.is_up(owner)
-                && let Response::Refused(0) = self.ask(topology, owner, Task::HandOver(theirs)).await?
+            if !theirs.is_empty()
+                && self.links.is_up(owner)
+                && let Response::Refused(0) =
+                    self.ask(topology, owner, Task::HandOver(theirs)).await?
             {
                 continue;
             }
@@ -70,7 +72,11 @@ impl Node {
 
     /// Removes a tombstone when no node has had another version of its key for the grace period. No message
     /// and no valid backup can then bring the key back.
-    async fn remove_tombstones(&self, topology: &Arc<Topology>, records: Records) -> Result<(), Error> {
+    async fn remove_tombstones(
+        &self,
+        topology: &Arc<Topology>,
+        records: Records,
+    ) -> Result<(), Error> {
         let (mut collector, millis) = (self.tombstones.clone(), self.time.now());
         let ago = |age| Nanos::from_millis(millis.saturating_sub(age));
         let (now, mut old) = (ago(0), Records::new());
@@ -87,7 +93,8 @@ impl Node {
         let (nodes, mut stored) = (&topology.nodes, vec![Nanos::ZERO; old.len()]);
         for node in nodes {
             if self.links.is_up(node)
-                && let Response::Ages(ages) = self.ask(topology, node, Task::Ages(old.clone())).await?
+                && let Response::Ages(ages) =
+                    self.ask(topology, node, Task::Ages(old.clone())).await?
             {
                 stored = stored.into_iter().zip(ages).map(|(at, age)| at.max(ago(age))).collect();
                 collector.on_repaired(node.clone(), now);

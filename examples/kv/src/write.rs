@@ -6,7 +6,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tokio::sync::oneshot;
 use voussoir::quorum::{
-    Clock, ConsistencyLevel, Dot, Hints, HlcTime, QueryStep, Stamp, VectorClock, WriteOutcome, WriteReply,
+    Clock, ConsistencyLevel, Dot, Hints, HlcTime, QueryStep, Stamp, VectorClock, WriteOutcome,
+    WriteReply,
 };
 
 use crate::item::{Item, Record};
@@ -17,7 +18,12 @@ use crate::read::{Operation, check_key, needs_repair};
 
 impl Node {
     /// Writes a key through the first replica that can coordinate. Returns whether it had a value before.
-    pub(crate) async fn write(self: &Arc<Self>, key: &Bytes, write: Write, levels: Consistency) -> Outcome<bool> {
+    pub(crate) async fn write(
+        self: &Arc<Self>,
+        key: &Bytes,
+        write: Write,
+        levels: Consistency,
+    ) -> Outcome<bool> {
         check_key(key)?;
         let _running = self.running.acquire().await;
         let plan = self.topology().plan(key).map_err(unavailable)?;
@@ -44,15 +50,22 @@ impl Node {
     }
 
     /// Coordinates a write as a replica of the key.
-    pub(crate) async fn coordinate(self: &Arc<Self>, key: &Bytes, write: &Write, levels: Consistency) -> Outcome<bool> {
+    pub(crate) async fn coordinate(
+        self: &Arc<Self>,
+        key: &Bytes,
+        write: &Write,
+        levels: Consistency,
+    ) -> Outcome<bool> {
         if let Some(warning) = self.time.warning() {
             return Err(unavailable(format!("{}: {warning}", self.me)));
         }
         let operation = |topology| Operation::new(self, topology, key, levels);
-        let create = |topology| async move { operation(topology)?.create(write, levels.write).await };
+        let create =
+            |topology| async move { operation(topology)?.create(write, levels.write).await };
         let Some((record, existed)) = &self.with_topology(create).await? else { return Ok(false) };
         // If the members change now, the same version goes to the new replicas.
-        let replicate = |topology| async move { operation(topology)?.replicate(record.clone()).await };
+        let replicate =
+            |topology| async move { operation(topology)?.replicate(record.clone()).await };
         let result = self.with_topology(replicate).await;
         result.map(|()| *existed).map_err(|failure| Failure::Indeterminate(failure.reason().into()))
     }
@@ -61,7 +74,11 @@ impl Node {
 impl Operation {
     /// Creates the new version on this replica, unless there is nothing to do. Returns it with the answer for
     /// the client. After an error, nothing has changed.
-    async fn create(&self, write: &Write, level: ConsistencyLevel) -> Outcome<Option<(Record, bool)>> {
+    async fn create(
+        &self,
+        write: &Write,
+        level: ConsistencyLevel,
+    ) -> Outcome<Option<(Record, bool)>> {
         let Node { me, time, .. } = &*self.node;
         if !self.plan.nodes().contains(me) {
             return Err(unavailable(format!("{me} is no longer a replica of the key")));
@@ -101,7 +118,8 @@ impl Operation {
     async fn repair(&self) -> Outcome<Option<Record>> {
         let (mut all, mut is_needed, time) = (Record::default(), false, &self.node.time);
         for replica in self.plan.up(|_| true).iter() {
-            let answer = self.ask(replica, Task::Read { key: self.key.clone(), values: true }).await;
+            let answer =
+                self.ask(replica, Task::Read { key: self.key.clone(), values: true }).await;
             let Some(Response::Record(record)) = answer else { return Err(self.too_few()) };
             let record = record.unwrap_or_default();
             is_needed |= time.is_future(record.time());

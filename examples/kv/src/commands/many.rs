@@ -17,7 +17,12 @@ const MAX_CONCURRENT: usize = 64;
 const MAX_REPLY: usize = 64 << 20;
 
 /// Reads keys, and returns the part of each value that `keep` selects.
-pub(super) async fn read(node: &Arc<Node>, keys: &[Bytes], levels: Consistency, keep: fn(Bytes) -> Bytes) -> Outcome<Vec<Option<Bytes>>> {
+pub(super) async fn read(
+    node: &Arc<Node>,
+    keys: &[Bytes],
+    levels: Consistency,
+    keep: fn(Bytes) -> Bytes,
+) -> Outcome<Vec<Option<Bytes>>> {
     let (mut values, mut bytes) = (Vec::new(), 0);
     for keys in keys.chunks(MAX_CONCURRENT) {
         for record in try_join_all(keys.iter().map(|key| node.read(key, levels))).await? {
@@ -33,7 +38,11 @@ pub(super) async fn read(node: &Arc<Node>, keys: &[Bytes], levels: Consistency, 
 }
 
 /// Writes keys, and returns how many of them had a value.
-pub(super) async fn write(node: &Arc<Node>, writes: BTreeMap<Bytes, Write>, levels: Consistency) -> Outcome<usize> {
+pub(super) async fn write(
+    node: &Arc<Node>,
+    writes: BTreeMap<Bytes, Write>,
+    levels: Consistency,
+) -> Outcome<usize> {
     writes.keys().try_for_each(|key| check_key(key))?;
     let mut results = Vec::new();
     for writes in Vec::from_iter(writes).chunks(MAX_CONCURRENT) {

@@ -20,7 +20,9 @@ pub(super) async fn scan(node: &Node, cursor: &[u8], options: &[Bytes]) -> Outco
         match (&*option[0].to_ascii_uppercase(), option.get(1)) {
             (b"COUNT", Some(count)) => limit = number::<usize>(count)?.clamp(1, 10_000),
             (b"MATCH", Some(text)) if text.len() <= 256 => pattern = text,
-            _ => return Err(invalid("syntax error: expected COUNT, or MATCH with up to 256 bytes")),
+            _ => {
+                return Err(invalid("syntax error: expected COUNT, or MATCH with up to 256 bytes"));
+            }
         }
     }
     let (mut found, mut next) = (BTreeSet::new(), None);
@@ -46,7 +48,8 @@ pub(super) async fn count(node: &Node) -> Outcome<Reply> {
 /// Returns the answers of all nodes but at most one. Two nodes may have the only copies of a key.
 async fn ask_all(node: &Node, topology: Arc<Topology>, task: Task) -> Outcome<Vec<Response>> {
     let _running = node.running.acquire().await;
-    let (up, mut missing): (Vec<_>, Vec<_>) = topology.nodes.iter().cloned().partition(|to| node.links.is_up(to));
+    let (up, mut missing): (Vec<_>, Vec<_>) =
+        topology.nodes.iter().cloned().partition(|to| node.links.is_up(to));
     let answers = join_all(up.iter().map(|to| node.ask(&topology, to, task.clone()))).await;
     missing.extend(up.into_iter().zip(&answers).filter_map(|(to, it)| it.is_err().then_some(to)));
     if missing.len() > 1 {

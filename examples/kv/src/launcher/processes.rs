@@ -144,7 +144,8 @@ impl Processes {
         command.args(["--supervised", "--data"]).arg(folder);
         command.args(["--node", node, "--resp", &clients.to_string()]);
         command.args(["--grace", &self.options.grace.to_string(), option, &nodes.join(",")]);
-        let child = command.stdin(Stdio::piped()).stdout(Stdio::null()).kill_on_drop(true).spawn()?;
+        let child =
+            command.stdin(Stdio::piped()).stdout(Stdio::null()).kill_on_drop(true).spawn()?;
         let mut children = self.children.lock();
         match children.iter_mut().find(|(known, _)| known == node) {
             Some((_, earlier)) => *earlier = child,

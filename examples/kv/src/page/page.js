@@ -11,8 +11,9 @@ const point = (share, radius) => {
   return [Math.sin(angle) * radius, -Math.cos(angle) * radius].map(at => at.toFixed(2));
 };
 
-let nodes = [], before = new Map(), ranges = [], version = "", found = null, cut = false;
-const name = index => String(index + 1);
+let nodes = [], time = 0, seconds = 1, before = new Map(), ranges = [], version = "", found = null, cut = false;
+// The ring has room for the part of the address in which the nodes of one machine differ.
+const port = address => address.split(":").pop();
 const indexOf = address => nodes.findIndex(node => node.node === address);
 
 async function act(action) {
@@ -53,8 +54,8 @@ function draw() {
     if (node.state === "gone") continue;
     const [x, y] = place(index);
     const state = (node.runs ? "" : "faded ") + (holders.includes(node.node) ? "holder" : "");
-    parts.push(svg("circle", { cx: x, cy: y, r: 21, fill: color(index), class: state }));
-    parts.push(svg("text", { x, y }, name(index)));
+    parts.push(svg("circle", { cx: x, cy: y, r: 24, fill: color(index), class: state }));
+    parts.push(svg("text", { x, y }, port(node.node)));
   }
   $("ring").replaceChildren(...parts);
 }
@@ -62,12 +63,15 @@ function draw() {
 function row(node, index) {
   const { status } = node;
   const last = before.get(node.node);
-  const rate = last && status ? Math.max(0, (status.commands - last.commands) / (last.seconds || 1)) : 0;
+  const more = field => last && status ? Math.max(0, status[field] - last[field]) : 0;
+  const rate = field => Math.round(more(field) / seconds);
+  const latency = more("commands") ? `${(1000 * more("seconds") / more("commands")).toFixed(1)} ms` : "–";
   const seenBy = nodes.filter(other => other.status?.down.includes(node.node)).length;
   const state = node.state === "gone" ? "left" : !node.runs ? "killed" : !status ? "no answer"
-    : node.state !== "up" ? node.state ?? "starting" : status.recovering ? "recovering" : seenBy ? "cut off" : "up";
-  const cells = [name(index), state, Math.round(rate), status?.keys ?? "–",
-    status?.hints.reduce((sum, [, count]) => sum + count, 0) ?? "–", status?.repairs ?? "–"];
+    : node.state !== "up" ? node.state ?? "starting" : status.recovering ? "recovering"
+    : status.wrong_clock ? "wrong clock" : seenBy ? "cut off" : "up";
+  const cells = [node.node, state, rate("commands"), latency, status?.failures ?? "–", status?.keys ?? "–",
+    status?.hints.reduce((sum, [, count]) => sum + count, 0) ?? "–", rate("repairs")];
   const tr = document.createElement("tr");
   tr.append(...cells.map(cell => Object.assign(document.createElement("td"), { textContent: cell })));
   const mark = document.createElement("b");
@@ -75,17 +79,32 @@ function row(node, index) {
   tr.firstChild.prepend(mark);
   tr.children[1].className = "state";
   tr.children[1].dataset.s = state;
+  tr.children[4].className = status?.failures ? "error" : "";
   const buttons = document.createElement("td");
   const button = (text, action) => buttons.append(" ", Object.assign(document.createElement("button"), { textContent: text, onclick: () => act(action) }));
-  if (state !== "left") {
+  if (state !== "left" && node.clients) {
     if (node.runs) button("kill -9", { kill: index }); else button("start", { start: index });
-    if (state === "up") button("leave", { leave: index });
+    if (node.state === "up") button(node.runs ? "leave" : "remove", { leave: index });
   }
   tr.append(buttons);
   return tr;
 }
 
+function warnings({ node, status }) {
+  const texts = [
+    status?.wrong_clock,
+    status?.down.length && `does not reach ${status.down.join(", ")}`,
+    status?.last_failure && `last error: ${status.last_failure}`,
+  ].filter(Boolean);
+  if (!texts.length) return [];
+  const item = document.createElement("li");
+  item.append(Object.assign(document.createElement("strong"), { textContent: node }), " ", texts.join(" · "));
+  return [item];
+}
+
 async function show(news) {
+  before = new Map(nodes.map(({ node, status }) => [node, status]));
+  [seconds, time] = [(news.time - time) / 1000 || 1, news.time];
   nodes = news.nodes;
   if (news.ring !== version) {
     version = news.ring;
@@ -93,13 +112,8 @@ async function show(news) {
   }
   // A new row would swallow a click that has begun.
   if (!document.querySelector("#nodes button:active")) $("nodes").replaceChildren(...nodes.map(row));
-  for (const node of nodes) {
-    if (!node.status) { before.delete(node.node); continue; }
-    const last = before.get(node.node);
-    const seconds = last ? (news.time - last.time) / 1000 : 0;
-    before.set(node.node, { commands: node.status.commands, time: news.time, seconds });
-  }
-  $("port").textContent = nodes[0].clients.split(":").pop();
+  $("warnings").replaceChildren(...nodes.flatMap(warnings));
+  $("port").textContent = port(nodes[0].clients);
   draw();
 }
 
@@ -109,7 +123,7 @@ async function find() {
   $("holders").replaceChildren(...(found?.replicas ?? []).map(replica => {
     const values = replica.values.map(({ value, written }) => `“${value}”, written ${new Date(written).toLocaleTimeString()}`);
     const text = !replica.answers ? "does not answer" : values.join(" and ") || "has no value";
-    return Object.assign(document.createElement("p"), { textContent: `node ${name(indexOf(replica.node))}: ${text}` });
+    return Object.assign(document.createElement("p"), { textContent: `${replica.node}: ${text}` });
   }));
   draw();
 }

@@ -56,10 +56,13 @@ impl Disk {
         })?;
         // Values above 1 KiB are stored apart, so that compactions do not copy them.
         let apart = Some(KvSeparationOptions::default());
-        let data = db.keyspace("data", || KeyspaceCreateOptions::default().with_kv_separation(apart))?;
+        let data =
+            db.keyspace("data", || KeyspaceCreateOptions::default().with_kv_separation(apart))?;
         let meta = db.keyspace("meta", KeyspaceCreateOptions::default)?;
         let problem = match meta.get(FORMAT)? {
-            Some(saved) => return Ok((Self { db, data, meta }, Some(postcard::from_bytes(&saved)?))),
+            Some(saved) => {
+                return Ok((Self { db, data, meta }, Some(postcard::from_bytes(&saved)?)));
+            }
             None if !meta.is_empty()? => "another version of kv wrote it, in another format",
             None if !data.is_empty()? => "it is a backup that was not completed",
             None => return Ok((Self { db, data, meta }, None)),
@@ -84,11 +87,17 @@ impl Disk {
 
     /// Returns up to `limit` keys and records of a range of the ring, beginning after the key `after`. Also
     /// returns the last key if there may be more.
-    pub(crate) fn range(&self, range: &RangeInclusive<u64>, after: Option<&[u8]>, limit: usize) -> Result<(Records, Option<Bytes>), Error> {
+    pub(crate) fn range(
+        &self,
+        range: &RangeInclusive<u64>,
+        after: Option<&[u8]>,
+        limit: usize,
+    ) -> Result<(Records, Option<Bytes>), Error> {
         use std::ops::Bound::{Excluded, Included, Unbounded};
 
         let bytes_of = |position: u64| position.to_be_bytes().to_vec();
-        let start = after.map_or(Included(bytes_of(*range.start())), |key| Excluded(stored_key(key)));
+        let start =
+            after.map_or(Included(bytes_of(*range.start())), |key| Excluded(stored_key(key)));
         let end = range.end().checked_add(1).map_or(Unbounded, |next| Excluded(bytes_of(next)));
         let (mut found, mut bytes) = (Vec::new(), 0);
         for entry in self.data.range::<Vec<u8>, _>((start, end)) {
@@ -103,7 +112,11 @@ impl Disk {
     }
 
     /// Writes records with one `fsync`. An empty record removes its key.
-    pub(crate) fn write<'a>(&self, now: u64, records: impl Iterator<Item = (&'a Bytes, &'a Record)>) -> Result<(), Error> {
+    pub(crate) fn write<'a>(
+        &self,
+        now: u64,
+        records: impl Iterator<Item = (&'a Bytes, &'a Record)>,
+    ) -> Result<(), Error> {
         let mut batch = self.db.batch().durability(Some(PersistMode::SyncData));
         for (key, record) in records {
             if record.0.context().is_empty() {

@@ -47,7 +47,7 @@ async fn redis_cli_and_redis_benchmark_work() {
     assert_eq!(answer, "OK\n");
     assert_eq!(program("redis-cli", &["-3", "GET", "a"]).unwrap(), "1\n");
     assert_eq!(program("redis-cli", &["--scan"]).unwrap(), "a\n");
-    let load = ["-n", "2000", "-r", "1000", "-P", "8", "-t", "set,get", "--csv"];
+    let load = ["-n", "2000", "-r", "1000", "-P", "8", "-t", "ping,set,get,mset", "--csv"];
     if let Some(table) = program("redis-benchmark", &load) {
         assert!(table.contains("\"SET\"") && table.contains("\"GET\""), "{table}");
     }

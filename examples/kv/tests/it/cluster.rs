@@ -23,7 +23,7 @@ impl Cluster {
 
     /// Starts a cluster with more options.
     pub(crate) async fn start_with(options: &[&str]) -> Self {
-        let data = Data::new();
+        let data = Data::local();
         let resp = format!("127.0.0.1:{}", free_ports());
         let program = Program::start(
             env!("CARGO_BIN_EXE_kv"),
@@ -147,7 +147,7 @@ fn free_ports() -> u16 {
     loop {
         let port = 10_000 + (first + NEXT.fetch_add(1, Ordering::Relaxed)) % 100 * 200;
         let is_free = |port| std::net::TcpListener::bind(("127.0.0.1", port)).is_ok();
-        if (port..port + 6).chain(port + 100..port + 106).all(is_free) {
+        if [port, port + 50, port + 100].into_iter().flat_map(|port| port..port + 6).all(is_free) {
             return port;
         }
     }

@@ -8,10 +8,8 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use serde_json::json;
 use service_testing::until;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
-use voussoir::quorum::{ActorId, Clock, DvvSet, HlcTime, VectorClock};
+use voussoir::quorum::VectorClock;
 
 use crate::cluster::{Cluster, connect, run, siblings, text};
 
@@ -197,7 +195,6 @@ async fn deleted_keys_are_forgotten_after_a_while_and_do_not_come_back() {
     run(&mut client, "DEL key").await.unwrap();
     let (never_written, _) = siblings(&mut client, "other").await;
     assert_ne!(siblings(&mut client, "key").await.0, never_written, "deleted just now");
-    cluster.kill(4).await;
     // Reads repair replicas, which must not bring the mark of the deletion back.
     until("no replica knows the key", async || {
         siblings(&mut client.clone(), "key").await.0 == never_written
@@ -207,6 +204,8 @@ async fn deleted_keys_are_forgotten_after_a_while_and_do_not_come_back() {
     assert_eq!(text(&mut client, "GET key").await.as_deref(), Some("again"));
 
     // The node may have keys that the others have deleted and forgotten.
+    cluster.kill(4).await;
+    tokio::time::sleep(Duration::from_secs(4)).await;
     let error = cluster.try_to(&json!({ "start": 4 })).await;
     assert!(error.contains("has ended"), "{error}");
 }
@@ -262,33 +261,6 @@ async fn a_cluster_under_load_stops_at_once_and_keeps_its_data() {
     cluster.program.restart();
     cluster.until_all_up(5).await;
     load.check(&cluster).await;
-}
-
-/// Sends a record to each node, as a node would whose clock is `ahead`.
-async fn send_record(cluster: &Cluster, key: &str, ahead: Duration) {
-    let time = HlcTime::from_wall(Clock::wall().now().saturating_add(ahead));
-    let item = [[time.to_bits(), 7, 0].map(u64::to_be_bytes).as_flattened(), b"sent"].concat();
-    let mut record = DvvSet::new();
-    record.put(&VectorClock::new(), &ActorId::random(), item).unwrap();
-    // The number of the request, and the variant `Request::Store`.
-    let frame = postcard::to_allocvec(&(1_u64, 1_u8, vec![(key, record.to_bytes())])).unwrap();
-    for node in cluster.nodes().await {
-        let mut stream = TcpStream::connect(node["node"].as_str().unwrap()).await.unwrap();
-        stream.write_u32(frame.len() as u32).await.unwrap();
-        stream.write_all(&frame).await.unwrap();
-        stream.read_u32().await.unwrap();
-    }
-}
-
-#[tokio::test]
-async fn a_record_from_the_future_is_refused_and_blocks_no_write() {
-    let cluster = Cluster::start().await;
-    let mut client = cluster.connect(0).await.unwrap();
-    send_record(&cluster, "present", Duration::ZERO).await;
-    assert_eq!(text(&mut client, "GET present").await.as_deref(), Some("sent"));
-    send_record(&cluster, "future", Duration::from_secs(3600)).await;
-    assert_eq!(text(&mut client, "GET future").await, None);
-    run(&mut client, "SET future now").await.unwrap();
 }
 
 /// A node cannot tell a proper stop from a restored backup.

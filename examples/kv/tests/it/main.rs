@@ -1,9 +1,17 @@
 //! The integration tests of the key-value store. All of them use real processes and real connections.
 
+mod chaos;
 mod clients;
+mod clocks;
 mod cluster;
 mod commands;
 mod faults;
+mod history;
+mod lab;
 mod linearizability;
 mod membership;
+mod networks;
+mod operators;
+mod protocol;
+mod records;
 mod speed;

@@ -40,15 +40,20 @@ impl FakeClock {
 
     /// Like [`Program::start`], but the program reads this clock.
     pub fn start(&self, path: &str, data: &Data, options: &[&str]) -> Program {
-        let command = [
-            "env",
-            &format!("LD_PRELOAD={}", self.library.display()),
-            &format!("FAKETIME_TIMESTAMP_FILE={}/offset", self.folder.path().display()),
-            "FAKETIME_NO_CACHE=1",
-            "FAKETIME_DONT_FAKE_MONOTONIC=1",
-            path,
-        ];
+        let words = self.command();
+        let command: Vec<_> = words.iter().map(String::as_str).chain([path]).collect();
         Program::start_command(&command, data, options)
+    }
+
+    /// Returns the words to put before a program, so that it reads this clock.
+    pub fn command(&self) -> Vec<String> {
+        vec![
+            "env".into(),
+            format!("LD_PRELOAD={}", self.library.display()),
+            format!("FAKETIME_TIMESTAMP_FILE={}/offset", self.folder.path().display()),
+            "FAKETIME_NO_CACHE=1".into(),
+            "FAKETIME_DONT_FAKE_MONOTONIC=1".into(),
+        ]
     }
 }
 

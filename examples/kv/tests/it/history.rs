@@ -1,0 +1,122 @@
+//! Checks that a long history of one key is linearizable. The checker of `stateright` takes exponential time.
+
+use std::collections::{BTreeSet, HashSet};
+use std::time::Duration;
+
+/// The value of a key that does not exist. Every other value is written at most once.
+pub(crate) const NIL: u64 = 0;
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Call {
+    pub(crate) writes: bool,
+    pub(crate) value: u64,
+    pub(crate) start: Duration,
+    /// `None` for a write that may take effect at any later time, or never.
+    pub(crate) end: Option<Duration>,
+}
+
+/// One way to explain the history so far.
+#[derive(Clone, Default, PartialEq, Eq, Hash)]
+struct State {
+    value: u64,
+    /// The running calls that have taken effect.
+    done: BTreeSet<usize>,
+    /// The number of deletions without an end that have taken effect.
+    deletions: usize,
+}
+
+/// Follows all possible states through time. Returns the first call that none of them explains.
+pub(crate) fn check(calls: &[Call]) -> Result<(), Call> {
+    let mut events = Vec::new();
+    for (index, call) in calls.iter().enumerate() {
+        // A value without an end matters only if it was read, and it took effect before that read ended.
+        let reads =
+            calls.iter().filter(|it| !it.writes && it.value == call.value && it.value != NIL);
+        let end = call.end.or_else(|| reads.filter_map(|read| read.end).min());
+        events.extend((end.is_some() || call.value == NIL).then_some((call.start, false, index)));
+        events.extend(end.map(|end| (end.max(call.start), true, index)));
+    }
+    events.sort_unstable();
+    let (mut states, mut running, mut deletions) = (vec![State::default()], BTreeSet::new(), 0);
+    for (_, ends, index) in events {
+        if calls[index].end.is_none() && calls[index].value == NIL {
+            deletions += 1;
+        } else if ends {
+            states = finish(index, calls, &running, deletions, states);
+            running.remove(&index);
+        } else {
+            running.insert(index);
+        }
+        if states.is_empty() {
+            return Err(calls[index]);
+        }
+    }
+    Ok(())
+}
+
+/// Lets running calls take effect in every order, until the call `last` has.
+fn finish(
+    last: usize,
+    calls: &[Call],
+    running: &BTreeSet<usize>,
+    deletions: usize,
+    mut open: Vec<State>,
+) -> Vec<State> {
+    let (mut seen, mut finished) = (HashSet::new(), Vec::new());
+    while let Some(mut state) = open.pop() {
+        if !seen.insert(state.clone()) {
+            continue;
+        }
+        if state.done.remove(&last) {
+            finished.push(state);
+            continue;
+        }
+        for &index in running.difference(&state.done) {
+            let Call { writes, value, .. } = calls[index];
+            let fits = writes || value == state.value;
+            if fits || (value == NIL && state.deletions < deletions) {
+                let done = &state.done | &[index].into();
+                open.push(State { value, done, deletions: state.deletions + usize::from(!fits) });
+            }
+        }
+    }
+    finished
+}
+
+#[test]
+fn the_check_agrees_with_stateright_on_short_histories() {
+    use rand::{RngExt, SeedableRng};
+    use stateright::semantics::register::{Register, RegisterOp, RegisterRet};
+    use stateright::semantics::{ConsistencyTester, LinearizabilityTester};
+
+    let mut valid = 0;
+    for seed in 0..2_000 {
+        let mut random = rand::rngs::SmallRng::seed_from_u64(seed);
+        let (mut calls, mut events) = (Vec::new(), Vec::new());
+        for index in 0..6 {
+            let (writes, is_nil) = (index < 3, random.random_bool(0.3));
+            let value = if writes { index as u64 + 1 } else { random.random_range(1..=3) };
+            let start = Duration::from_secs(random.random_range(0..20));
+            let end = start + Duration::from_secs(random.random_range(0..10));
+            let end = (!writes || random.random_bool(0.7)).then_some(end);
+            calls.push(Call { writes, value: if is_nil { NIL } else { value }, start, end });
+            events.push((start, false, index));
+            events.extend(end.map(|end| (end, true, index)));
+        }
+        events.sort_unstable();
+        let mut oracle = LinearizabilityTester::new(Register(NIL));
+        for (_, ends, index) in events {
+            let Call { writes, value, .. } = calls[index];
+            match (ends, writes) {
+                (false, true) => oracle.on_invoke(index, RegisterOp::Write(value)),
+                (false, false) => oracle.on_invoke(index, RegisterOp::Read),
+                (true, true) => oracle.on_return(index, RegisterRet::WriteOk),
+                (true, false) => oracle.on_return(index, RegisterRet::ReadOk(value)),
+            }
+            .unwrap();
+        }
+        assert_eq!(check(&calls).is_ok(), oracle.is_consistent(), "seed {seed}: {calls:?}");
+        valid += usize::from(oracle.is_consistent());
+    }
+    assert!((100..1_900).contains(&valid), "{valid}");
+}
