@@ -7,7 +7,7 @@ use crate::ConfigError;
 
 /// Compares a local [`MerkleTree`] with the tree of another replica over the network.
 ///
-/// Send each [`question`](Self::question) to the other replica, which answers with
+/// Send the [`questions`](Self::questions) to the other replica, which answers each with
 /// [`MerkleTree::children`]. Both trees may change during the exchange. It then finds too many ranges or
 /// misses a new difference, which the next exchange finds.
 ///
@@ -28,22 +28,28 @@ use crate::ConfigError;
 /// ```
 #[derive(Clone, Debug)]
 pub struct MerkleExchange {
-    /// Nodes that differ. The last one is asked about next.
-    open: Vec<MerkleNode>,
+    /// Nodes that differ. They are sorted by level, and then by position.
+    open: VecDeque<MerkleNode>,
     found: VecDeque<RangeInclusive<u64>>,
 }
 
 impl MerkleExchange {
     /// Starts an exchange with a replica whose tree has the root `root_there`.
     pub fn new(here: &MerkleTree, root_there: u128) -> Self {
-        let open = if here.root() == root_there { Vec::new() } else { vec![MerkleNode::ROOT] };
+        let open = (here.root() != root_there).then_some(MerkleNode::ROOT).into_iter().collect();
         Self { open, found: VecDeque::new() }
     }
 
     /// Returns the node whose [children](MerkleTree::children) to ask for, or `None` if the exchange is
     /// complete. The question stays the same until it is answered.
     pub fn question(&self) -> Option<MerkleNode> {
-        self.open.last().copied()
+        self.open.front().copied()
+    }
+
+    /// Iterates over all open questions. Send them in one message, and report the answers in this order. The
+    /// exchange then takes one round trip per level of the tree, however many keys differ.
+    pub fn questions(&self) -> impl Iterator<Item = MerkleNode> {
+        self.open.iter().copied()
     }
 
     /// Reports the hashes of a node's children on the other replica. Answers to other questions are ignored.
@@ -51,14 +57,13 @@ impl MerkleExchange {
         if self.question() != Some(node) {
             return;
         }
-        self.open.pop();
+        self.open.pop_front();
         let Some(ours) = here.children(node) else { return };
         let differing = (0..CHILDREN).filter(|&at| ours[at] != there[at]).map(|at| node.child(at));
         if node.level + 1 == here.depth {
             differing.for_each(|leaf| self.add(leaf.range()));
         } else {
-            // The last node is asked about next, so push them in reverse to find the ranges in order.
-            self.open.extend(differing.rev());
+            self.open.extend(differing);
         }
     }
 

@@ -137,3 +137,18 @@ fn trees_of_different_depth_or_secret_are_not_compared() {
     assert!(tree.diff(&MerkleTree::new(2, [8; 16]).unwrap()).is_err());
     assert!(MerkleTree::new(0, [7; 16]).is_err() && MerkleTree::new(6, [7; 16]).is_err());
 }
+
+#[test]
+fn an_exchange_takes_one_round_trip_per_level() {
+    let here = MerkleTree::new(3, [7; 16]).unwrap();
+    let mut there = here.clone();
+    let leaves = (0..4096_u64).step_by(3).map(|leaf| leaf << 52);
+    leaves.clone().for_each(|position| there.update(position, None, Some(1)));
+    let mut exchange = voussoir_quorum::MerkleExchange::new(&here, there.root());
+    for _ in 0..3 {
+        for node in exchange.questions().collect::<Vec<_>>() {
+            exchange.on_answer(&here, node, there.children(node).unwrap());
+        }
+    }
+    assert!(std::iter::from_fn(|| exchange.next_range()).map(|range| *range.start()).eq(leaves));
+}
