@@ -52,7 +52,7 @@ impl Node {
     /// Asks a node for a sign of life, and records the result.
     pub(crate) async fn heartbeat(&self, other: &NodeId) {
         let asked = Instant::now();
-        let ask = |topology| async move { self.ask(&topology, other, Task::Heartbeat).await };
+        let ask = |known: Arc<_>| async move { self.ask(&known, other, Task::Heartbeat).await };
         let answer = if let Ok(Response::Heartbeat(answer)) = self.with_topology(ask).await {
             Some(answer)
         } else {

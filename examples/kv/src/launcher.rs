@@ -36,7 +36,7 @@ struct Launcher {
 pub(crate) async fn start(options: Kv) -> Result<Running, Error> {
     let address = options.listen.unwrap_or(([127, 0, 0, 1], 7500).into());
     let launcher = Arc::new(Launcher {
-        processes: Processes::start(options).await?,
+        processes: Processes::start(options.clone()).await?,
         topology: Mutex::new(Topology::new(Members::default())?),
         history: History::new(1),
     });
@@ -56,6 +56,7 @@ pub(crate) async fn start(options: Kv) -> Result<Running, Error> {
         .route("/keys/{key}", get(key))
         .route("/actions", post(act))
         .with_state(Arc::clone(&launcher));
+    let app = service::guard::console(app, &options.host);
     let running = Running::start(address, app, shutdown).await?;
     Ok(running.at_stop(async move { launcher.processes.stop().await }))
 }

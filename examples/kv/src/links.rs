@@ -1,4 +1,4 @@
-//! What this node has last heard from each other node. A link can break while both of its nodes are fine, so
+//! The last heartbeat of each other node. A link can break while both of its nodes are fine, so
 //! the reports of third nodes do not count.
 
 use std::collections::BTreeMap;

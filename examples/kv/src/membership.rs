@@ -4,12 +4,9 @@
 //! A replica that took part in a comparison refuses older topologies. So if at most one node was left out, no
 //! quorum of an older topology exists any more, and the comparisons have found all its writes.
 
-use std::sync::Arc;
-
 use service::Error;
 use tokio::time::sleep;
-use voussoir::quorum::MemberState;
-use voussoir::quorum::MemberState::{Gone, Joining, Leaving};
+use voussoir::quorum::MemberState::{Gone, Joining, Leaving, Up};
 
 use crate::links::INTERVAL;
 use crate::message::{Outcome, Progress, invalid, unavailable};
@@ -55,7 +52,7 @@ impl Node {
     }
 
     /// Takes the steps that are safe after comparisons with all nodes except `missing`.
-    fn advance(&self, topology: &Arc<Topology>, missing: &[NodeId]) -> Result<(), Error> {
+    fn advance(&self, topology: &Topology, missing: &[NodeId]) -> Result<(), Error> {
         let (members, synced) = (&topology.members, Progress::Synced(topology.version));
         if missing.iter().any(|node| self.links.is_up(node)) {
             return Ok(());
@@ -77,7 +74,7 @@ impl Node {
         }
         *self.progress.lock() = synced;
         if members.state(&self.me) == Joining {
-            return self.learn(&members.clone().with(&self.me, MemberState::Up));
+            return self.learn(&members.clone().with(&self.me, Up));
         }
         // All nodes have the same view here, so nodes that leave at the same time know of each other.
         let can_go = |node: &&NodeId| {

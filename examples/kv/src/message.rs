@@ -36,7 +36,7 @@ pub(crate) enum Task {
     /// Merges many records. Answered with [`Response::Refused`].
     HandOver(Records),
     /// Asks for the hashes of the keys that the nodes share.
-    Hashes { with: NodeId, of: Option<MerkleNode> },
+    Hashes { with: NodeId, of: Vec<MerkleNode> },
     /// Asks for the records in a range of the ring: all, or those that `with` stores, too.
     Range { with: Option<NodeId>, range: RangeInclusive<u64>, after: Option<Bytes> },
     /// Asks for up to `limit` keys from a position of the ring.
@@ -81,8 +81,8 @@ pub(crate) enum Response {
     /// Whether the key had a value before the write, or whether it needed the repair.
     Written(bool),
     Members(Members),
-    /// The hashes of the children, or the hash of the whole tree.
-    Hashes(Vec<u128>),
+    /// The hash of the whole tree, and the hashes of the children of each node that was asked for.
+    Hashes(u128, Vec<[u128; 16]>),
     /// The records, and the last key up to which the node has searched if there may be more.
     Range(Records, Option<Bytes>),
     /// Keys that exist, sorted by position, and where to search next if there may be more.

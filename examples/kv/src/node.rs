@@ -13,7 +13,7 @@ use crate::links::Links;
 use crate::message::{Failure, Outcome, Progress, Request, Response, Status};
 use crate::metrics::Metrics;
 use crate::peers::Peers;
-use crate::store::{Saved, Store};
+use crate::store::{Disk, Saved, Store};
 use crate::time::Time;
 use crate::topology::{Members, NodeId, Topology};
 
@@ -44,11 +44,11 @@ pub(crate) struct Node {
 
 impl Node {
     /// Creates a node that remembers deleted keys for the time `grace`.
-    pub(crate) fn new(store: Arc<Store>, saved: Saved, grace: Duration) -> Result<Self, Error> {
+    pub(crate) fn new(disk: Disk, saved: Saved, grace: Duration) -> Result<Self, Error> {
         let (links, window) = (Arc::default(), HINT_WINDOW.min(grace / 2));
         Ok(Self {
             me: saved.node.clone(),
-            store,
+            store: Store::start(disk, saved.node.clone())?,
             peers: Peers::default(),
             time: Time::new(Arc::clone(&links))?,
             links,

@@ -27,9 +27,8 @@ impl Node {
     ) -> Outcome<Record> {
         check_key(key)?;
         let _running = self.running.acquire().await;
-        let read = |topology| async move {
-            Operation::new(self, topology, key, levels)?.read(levels.read).await
-        };
+        let read =
+            |topology| async move { Operation::new(self, topology, key, levels)?.read().await };
         self.with_topology(read).await
     }
 }
@@ -39,6 +38,7 @@ pub(crate) struct Operation {
     pub(crate) node: Arc<Node>,
     pub(crate) key: Bytes,
     pub(crate) plan: ReplicaPlan<NodeId>,
+    pub(crate) levels: Consistency,
     pub(crate) quorum: Quorum,
     pub(crate) up: ReplicaSet,
     topology: Arc<Topology>,
@@ -63,7 +63,8 @@ impl Operation {
         let up = plan.up(|replica| node.links.is_up(replica));
         let down = plan.nodes_of(plan.up(|_| true) - up);
         let problems = Mutex::new(down.map(|node| format!("{node} does not answer")).collect());
-        Ok(Self { node: Arc::clone(node), key: key.clone(), plan, quorum, up, topology, problems })
+        let (node, key) = (Arc::clone(node), key.clone());
+        Ok(Self { node, key, plan, levels, quorum, up, topology, problems })
     }
 
     /// Returns whether an operation at this level takes the extra step that makes it linearizable. At `ONE`,
@@ -96,9 +97,12 @@ impl Operation {
         unavailable(format!("too few replicas: {}", self.problems.lock().join("; ")))
     }
 
-    async fn read(self, level: ConsistencyLevel) -> Outcome<Record> {
-        let mode =
-            if self.is_strong(level) { ReadMode::Linearizable } else { ReadMode::RepairAsync };
+    async fn read(self) -> Outcome<Record> {
+        let mode = if self.is_strong(self.levels.read) {
+            ReadMode::Linearizable
+        } else {
+            ReadMode::RepairAsync
+        };
         let mut read = self.plan.read_op(&self.quorum, mode)?;
         let (result, outcome) = oneshot::channel();
         // A task of its own, because repairs continue after the answer.

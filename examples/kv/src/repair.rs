@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::{TryStreamExt, stream};
 use service::Error;
 use tokio::time::sleep;
 use voussoir::quorum::{Clock, MerkleExchange};
@@ -20,6 +21,9 @@ const HINT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How often a node compares itself with the next other node.
 const COMPARE_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The number of ranges that a node copies at the same time, so that small ones share an `fsync`.
+const RANGES: usize = 16;
 
 impl Node {
     /// Sends a node the records that it has missed, whenever it is up.
@@ -81,29 +85,28 @@ impl Node {
     async fn walk_tree(&self, topology: &Arc<Topology>, other: &NodeId) -> Result<(), Error> {
         let hashes = |of| async move {
             match self.ask(topology, other, Task::Hashes { with: self.me.clone(), of }).await? {
-                Response::Hashes(hashes) => Ok(hashes),
+                Response::Hashes(root, children) => Ok((root, children)),
                 _ => Err(Error::from(UNEXPECTED)),
             }
         };
-        let root = hashes(None).await?.first().copied().ok_or(UNEXPECTED)?;
-        let tree = self.store.tree(Arc::clone(topology), &self.me, other).await?;
+        let (root, _) = hashes(Vec::new()).await?;
+        let tree = self.store.tree(Arc::clone(topology), other).await?;
         let mut exchange = MerkleExchange::new(&tree, root);
-        loop {
-            if let Some(range) = exchange.next_range() {
-                self.copy(topology, other, range).await?;
-            } else if let Some(node) = exchange.question() {
-                let hashes = hashes(Some(node)).await?;
-                exchange.on_answer(&tree, node, hashes.as_slice().try_into()?);
-            } else {
-                return Ok(());
+        while exchange.question().is_some() {
+            let questions: Vec<_> = exchange.questions().collect();
+            let (_, answers) = hashes(questions.clone()).await?;
+            for (node, children) in questions.into_iter().zip(answers) {
+                exchange.on_answer(&tree, node, &children);
             }
         }
+        let ranges = stream::iter(std::iter::from_fn(|| exchange.next_range().map(Ok)));
+        ranges.try_for_each_concurrent(RANGES, |range| self.copy(topology, other, range)).await
     }
 
     /// Merges the records of another node in a range of the ring into those of this node.
     async fn copy(
         &self,
-        topology: &Arc<Topology>,
+        topology: &Topology,
         from: &NodeId,
         range: RangeInclusive<u64>,
     ) -> Result<(), Error> {

@@ -15,7 +15,7 @@ impl Node {
     /// Gives a task to a replica, which can be this node. Fails if `topology` turns out to be outdated.
     pub(crate) async fn ask(
         &self,
-        topology: &Arc<Topology>,
+        topology: &Topology,
         to: &NodeId,
         task: Task,
     ) -> Outcome<Response> {
@@ -66,11 +66,9 @@ impl Node {
             },
             Task::HandOver(records) => Response::Refused(self.merge(records).await?.refused),
             Task::Hashes { with, of } => {
-                let tree = self.store.tree(topology, &self.me, &with).await?;
-                Response::Hashes(match of {
-                    None => vec![tree.root()],
-                    Some(node) => tree.children(node).ok_or("unknown tree node")?.to_vec(),
-                })
+                let tree = self.store.tree(topology, &with).await?;
+                let children: Option<_> = of.iter().map(|it| tree.children(*it).copied()).collect();
+                Response::Hashes(tree.root(), children.ok_or("unknown tree node")?)
             }
             Task::Range { with, range, after } => {
                 let (mut records, last) = disk.range(&range, after.as_deref(), PAGE)?;

@@ -21,7 +21,7 @@ use crate::message::{Outcome, Progress, Request, Response, unavailable};
 use crate::node::Node;
 use crate::options::{HTTP_PORTS, Kv};
 use crate::peers::{self, Peers, TIMEOUT};
-use crate::store::{Disk, START_EMPTY, Saved, Store};
+use crate::store::{Disk, START_EMPTY, Saved};
 use crate::topology::{Members, NodeId, REPLICAS};
 use crate::{admin, clients, links, time};
 
@@ -48,8 +48,8 @@ pub(crate) async fn start(me: NodeId, options: Kv) -> Result<Running, Error> {
     // All addresses must be free before the cluster hears of this node.
     let (others, clients) = (listen(&me).await?, listen(&options.resp.to_string()).await?);
     let http = ([127, 0, 0, 1], options.resp.port().saturating_add(HTTP_PORTS)).into();
-    let running =
-        Running::start(options.listen.unwrap_or(http), routes(&node), shutdown.clone()).await?;
+    let app = service::guard::console(routes(&node), &options.host);
+    let running = Running::start(options.listen.unwrap_or(http), app, shutdown.clone()).await?;
 
     accept(&shutdown, &node, others, |node, stream| {
         Box::pin(peers::serve(stream, move |request| answer(Arc::clone(&node), request)))
@@ -81,7 +81,7 @@ async fn open(me: &NodeId, options: &Kv, grace: Duration) -> Result<Node, Error>
         let members = if is_new { members.with(me, Joining) } else { members };
         let saved = Saved { node: me.clone(), members, ran: time::wall(), is_complete: is_new };
         disk.save(&saved)?;
-        let node = Node::new(Store::start(disk)?, saved, grace)?;
+        let node = Node::new(disk, saved, grace)?;
         *node.progress.lock() = if is_new { Progress::Recovered } else { Progress::Recovering };
         return Ok(node);
     };
@@ -90,7 +90,7 @@ async fn open(me: &NodeId, options: &Kv, grace: Duration) -> Result<Node, Error>
     } else if Duration::from_millis(time::wall().saturating_sub(saved.ran)) >= grace {
         "is older than --grace, so deleted keys could come back; check the clock, or".into()
     } else {
-        return Node::new(Store::start(disk)?, saved, grace);
+        return Node::new(disk, saved, grace);
     };
     Err(format!("the folder {} {problem} {START_EMPTY}", options.data.display()).into())
 }

@@ -18,7 +18,7 @@ use tokio::sync::watch;
 use voussoir::quorum::{MerkleTree, VectorClock};
 
 use crate::item::Record;
-use crate::topology::Topology;
+use crate::topology::{NodeId, Topology};
 pub(crate) use disk::{Disk, PAGE, PAGE_BYTES, START_EMPTY, Saved};
 use trees::Trees;
 
@@ -32,6 +32,7 @@ const MAX_QUEUED: usize = 256 << 20;
 /// The store of one node.
 pub(crate) struct Store {
     pub(crate) disk: Disk,
+    me: NodeId,
     queue: Mutex<Queue>,
     more: Condvar,
     /// The number of the last batch on the disk.
@@ -63,11 +64,12 @@ struct Batch {
 
 impl Store {
     /// Counts the keys, and starts the thread that writes.
-    pub(crate) fn start(disk: Disk) -> Result<Arc<Self>, Error> {
+    pub(crate) fn start(disk: Disk, me: NodeId) -> Result<Arc<Self>, Error> {
         let keys = disk.snapshot().map(|entry| Ok(usize::from(entry?.1.exists())));
         let keys = keys.sum::<Result<_, Error>>()?;
         let store = Arc::new(Self {
             disk,
+            me,
             queue: Mutex::new(Queue { keys, ..Queue::default() }),
             more: Condvar::new(),
             written: watch::Sender::new(0),
@@ -121,18 +123,17 @@ impl Store {
         let _ = self.written.subscribe().wait_for(|written| *written >= batch).await;
     }
 
-    /// Returns the hashes of the keys that `me` shares with another node.
+    /// Returns the hashes of the keys that this node shares with another one.
     pub(crate) async fn tree(
         self: &Arc<Self>,
         topology: Arc<Topology>,
-        me: &str,
         other: &str,
     ) -> Result<MerkleTree, Error> {
-        let (store, me, other) = (Arc::clone(self), me.to_owned(), other.to_owned());
+        let (store, other) = (Arc::clone(self), other.to_owned());
         let tree = move || {
             let (mut built, version) = (store.built.lock(), Some(topology.version));
             if built.take() != version {
-                store.build(Trees::new(topology, me)?)?;
+                store.build(Trees::new(topology, store.me.clone())?)?;
             }
             *built = version;
             let _writing = store.writing.lock();

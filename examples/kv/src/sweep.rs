@@ -35,7 +35,7 @@ impl Node {
         }
     }
 
-    async fn sweep(&self, topology: &Arc<Topology>) -> Result<(), Error> {
+    async fn sweep(&self, topology: &Topology) -> Result<(), Error> {
         self.save(|saved| saved.ran = self.time.now())?;
         let mut after = None;
         loop {
@@ -52,7 +52,7 @@ impl Node {
     }
 
     /// Sends records to their replicas, and removes those that all their replicas have stored.
-    async fn give_away(&self, topology: &Arc<Topology>, mut records: Records) -> Result<(), Error> {
+    async fn give_away(&self, topology: &Topology, mut records: Records) -> Result<(), Error> {
         records.retain(|(_, record)| !self.time.is_future(record.time()));
         for owner in &topology.nodes {
             let owns = |key: &[u8]| topology.owners(key).contains(owner);
@@ -72,11 +72,7 @@ impl Node {
 
     /// Removes a tombstone when no node has had another version of its key for the grace period. No message
     /// and no valid backup can then bring the key back.
-    async fn remove_tombstones(
-        &self,
-        topology: &Arc<Topology>,
-        records: Records,
-    ) -> Result<(), Error> {
+    async fn remove_tombstones(&self, topology: &Topology, records: Records) -> Result<(), Error> {
         let (mut collector, millis) = (self.tombstones.clone(), self.time.now());
         let ago = |age| Nanos::from_millis(millis.saturating_sub(age));
         let (now, mut old) = (ago(0), Records::new());

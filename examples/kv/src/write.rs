@@ -6,8 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tokio::sync::oneshot;
 use voussoir::quorum::{
-    Clock, ConsistencyLevel, Dot, Hints, HlcTime, QueryStep, Stamp, VectorClock, WriteOutcome,
-    WriteReply,
+    Clock, Dot, Hints, HlcTime, QueryStep, Stamp, VectorClock, WriteOutcome, WriteReply,
 };
 
 use crate::item::{Item, Record};
@@ -60,8 +59,7 @@ impl Node {
             return Err(unavailable(format!("{}: {warning}", self.me)));
         }
         let operation = |topology| Operation::new(self, topology, key, levels);
-        let create =
-            |topology| async move { operation(topology)?.create(write, levels.write).await };
+        let create = |topology| async move { operation(topology)?.create(write).await };
         let Some((record, existed)) = &self.with_topology(create).await? else { return Ok(false) };
         // If the members change now, the same version goes to the new replicas.
         let replicate =
@@ -74,11 +72,7 @@ impl Node {
 impl Operation {
     /// Creates the new version on this replica, unless there is nothing to do. Returns it with the answer for
     /// the client. After an error, nothing has changed.
-    async fn create(
-        &self,
-        write: &Write,
-        level: ConsistencyLevel,
-    ) -> Outcome<Option<(Record, bool)>> {
+    async fn create(&self, write: &Write) -> Outcome<Option<(Record, bool)>> {
         let Node { me, time, .. } = &*self.node;
         if !self.plan.nodes().contains(me) {
             return Err(unavailable(format!("{me} is no longer a replica of the key")));
@@ -92,7 +86,7 @@ impl Operation {
             Write::Delete => (None, 0, None),
             Write::Repair => return Ok(self.repair().await?.map(|record| (record, true))),
         };
-        let known = self.known(level).await?;
+        let known = self.known().await?;
         let stamp = time.stamp(known.time())?;
         // A forged token could otherwise add any number of actors, or cover writes that are still to come.
         let context = known.0.context().common(seen.unwrap_or(known.0.context()));
@@ -101,8 +95,8 @@ impl Operation {
     }
 
     /// Returns the versions that the write must follow: those of a quorum, or those of this replica.
-    async fn known(&self, level: ConsistencyLevel) -> Outcome<Record> {
-        if !self.is_strong(level) {
+    async fn known(&self) -> Outcome<Record> {
+        if !self.is_strong(self.levels.write) {
             let ours = self.node.store.disk.get(&self.key).map_err(unavailable)?;
             return Ok(ours.unwrap_or_default());
         }

@@ -37,7 +37,7 @@ enum Fault {
     Leave,
 }
 
-/// What the clients have seen.
+/// The commands of all clients, and their results.
 struct Log {
     began: Instant,
     /// The nodes that clients use. The clients stop when there are none.

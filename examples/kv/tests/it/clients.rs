@@ -47,7 +47,7 @@ async fn redis_cli_and_redis_benchmark_work() {
     assert_eq!(answer, "OK\n");
     assert_eq!(program("redis-cli", &["-3", "GET", "a"]).unwrap(), "1\n");
     assert_eq!(program("redis-cli", &["--scan"]).unwrap(), "a\n");
-    let load = ["-n", "2000", "-r", "1000", "-P", "8", "-t", "ping,set,get,mset", "--csv"];
+    let load = ["-n", "2000", "-r", "1000", "-P", "8", "-t", "ping,set,get", "--csv"];
     if let Some(table) = program("redis-benchmark", &load) {
         assert!(table.contains("\"SET\"") && table.contains("\"GET\""), "{table}");
     }
@@ -60,4 +60,13 @@ async fn the_page_kills_a_node_and_starts_it_again() {
     // Set this to a folder to get pictures of the page.
     let pictures = std::env::var("PICTURES").unwrap_or_default();
     service_testing::client("kv-page.mjs", &[&cluster.program.url("/"), &pictures]);
+}
+
+#[tokio::test]
+async fn another_site_cannot_press_the_buttons() {
+    let cluster = Cluster::start_with(&["--nodes", "3"]).await;
+    for (name, value) in [("host", "evil.example.com"), ("origin", "http://evil.example.com")] {
+        let request = reqwest::Client::new().post(cluster.program.url("/actions")).json("join");
+        assert_eq!(request.header(name, value).send().await.unwrap().status(), 403);
+    }
 }

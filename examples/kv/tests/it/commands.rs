@@ -41,7 +41,7 @@ async fn every_node_offers_the_commands_of_redis() {
     let error = run(&mut one, &format!("SET {longest}k 1")).await.unwrap_err();
     assert!(error.to_string().contains("key too long"), "{error}");
 
-    for command in ["INCR a", "SET a 1 NX", "SET a 1 PX 100 GET", "MULTI", "SETNX a 1"] {
+    for command in ["INCR a", "SET a 1 NX", "SET a 1 PX 100 GET", "SETNX a 1", "MULTI"] {
         let error = run(&mut one, command).await.unwrap_err().to_string();
         assert!(error.contains("needs consensus"), "{command}: {error}");
     }

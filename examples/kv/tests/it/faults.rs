@@ -120,6 +120,7 @@ async fn a_node_that_was_down_gets_the_writes_that_it_missed() {
     assert!(hints().await > 50, "about 120 of the 200 keys have a replica on each node");
     cluster.restart(4).await;
     until("the hints are handed over", async || hints().await == 0).await;
+    cluster.until_recovered().await;
     for index in 0..200 {
         for replica in cluster.replicas(&format!("key:{index}")).await {
             assert_eq!(replica["values"][0]["value"], index.to_string(), "{replica}");

@@ -7,8 +7,12 @@ use serde_json::json;
 use service_testing::until;
 
 use crate::cluster::{Cluster, connect, run, text};
+use crate::lab::eventually;
 
-const KEYS: usize = 2_000;
+/// With many keys, writes would time out if they had to wait while a node builds its hash trees.
+fn key_count() -> usize {
+    if std::env::var_os("VOUSSOIR_LONG").is_some() { 250_000 } else { 2_000 }
+}
 
 /// Reads all keys again and again, and writes some of them. Panics if one is not available. Returns the
 /// number of operations.
@@ -16,7 +20,7 @@ async fn use_all_keys(address: String, stop: Arc<AtomicBool>) -> usize {
     let mut client = connect(&address).await.unwrap();
     let mut operations = 0;
     while !stop.load(Ordering::Relaxed) {
-        let index = operations * 7 % KEYS;
+        let index = operations * 7 % key_count();
         if operations % 5 == 0 {
             run(&mut client, &format!("SET key:{index} {index}")).await.unwrap();
         }
@@ -31,7 +35,7 @@ async fn use_all_keys(address: String, stop: Arc<AtomicBool>) -> usize {
 async fn every_key_stays_available_while_nodes_join_and_leave() {
     let cluster = Cluster::start().await;
     let mut client = cluster.connect(0).await.unwrap();
-    for first in (0..KEYS).step_by(100) {
+    for first in (0..key_count()).step_by(100) {
         let mut pipe = redis::pipe();
         for index in first..first + 100 {
             pipe.cmd("SET").arg(format!("key:{index}")).arg(index).ignore();
@@ -46,14 +50,14 @@ async fn every_key_stays_available_while_nodes_join_and_leave() {
         users.push(tokio::spawn(use_all_keys(address, Arc::clone(&stop))));
     }
     cluster.act(json!("join")).await;
-    until("the new node has joined", async || cluster.nodes().await[5]["state"] == "up").await;
+    eventually("the new node has joined", async || cluster.nodes().await[5]["state"] == "up").await;
     let keys = async |node: usize| cluster.nodes().await[node]["status"]["keys"].as_u64().unwrap();
-    let share = keys(5).await as f64 / KEYS as f64;
+    let share = keys(5).await as f64 / key_count() as f64;
     // The number is approximate: it includes old versions.
     assert!(share > 0.3, "3 of 6 nodes have each key, but the new one has {share}");
 
     cluster.act(json!({ "leave": 1 })).await;
-    until("the node has left", async || cluster.nodes().await[1]["state"] == "gone").await;
+    eventually("the node has left", async || cluster.nodes().await[1]["state"] == "gone").await;
     stop.store(true, Ordering::Relaxed);
     let mut operations = 0;
     for user in users {
@@ -61,7 +65,7 @@ async fn every_key_stays_available_while_nodes_join_and_leave() {
     }
     eprintln!("{operations} operations while a node joined and another left, none failed");
 
-    for index in (0..KEYS).step_by(50) {
+    for index in (0..key_count()).step_by(50) {
         let value = index.to_string();
         until("each key has three equal replicas", async || {
             let replicas = cluster.replicas(&format!("key:{index}")).await;

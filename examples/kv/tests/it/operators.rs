@@ -1,4 +1,4 @@
-//! What operators do: remove nodes, make backups, restore them, and make mistakes.
+//! Operators remove nodes, make backups, restore them, and make mistakes.
 
 use std::fs;
 use std::time::Duration;
