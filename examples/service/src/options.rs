@@ -63,7 +63,7 @@ impl Options {
     #[cfg(feature = "store")]
     fn within<O: Parser>() -> Option<Self> {
         let command = O::command();
-        command.get_arguments().find(|argument| argument.get_id() == "backup")?;
+        command.get_arguments().find(|argument| argument.get_id() == "store")?;
         clap::FromArgMatches::from_arg_matches(&command.get_matches()).ok()
     }
 }
