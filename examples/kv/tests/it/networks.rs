@@ -1,6 +1,6 @@
 //! Broken and slow links between nodes.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use redis::Value;
 use service_testing::until;
@@ -38,8 +38,14 @@ async fn one_broken_link_fails_no_command() {
     let Some(lab) = Lab::start(5, &[]).await else { return };
     cut(&[1], &[2]);
     let failures = format!("kv_peer_failures_total{{peer=\"{}\"}}", name(2));
-    let before = lab.metric(&[1], &failures).await;
-    until("a request has failed", async || lab.metric(&[1], &failures).await > before).await;
+    lab.until_down(&[1], &[2]).await;
+    lab.until_down(&[2], &[1]).await;
+    let (start, before) = (Instant::now(), lab.metric(&[1], &failures).await);
+    for round in 0..4 {
+        each_key(1, &format!("SET {round}:@ value")).await;
+    }
+    let failed = lab.metric(&[1], &failures).await - before;
+    assert!(failed <= 2 + start.elapsed().as_secs() / 2, "not only heartbeats tried: {failed}");
     for node in 1..=3 {
         each_key(node, "SET @ value").await;
         expect_keys(node, Some("value")).await;
@@ -81,6 +87,9 @@ async fn a_node_that_was_cut_off_while_others_joined_reads_and_writes_the_new_re
     lab.until_ready(&others).await;
     lab.until_down(&others, &[1]).await;
     each_key(2, "SET @ new").await;
+    // No other node can connect to node 1 and tell it the news before it asks.
+    let rule = format!("priority 8 to {} ipproto tcp dport 7700 blackhole", ip(1));
+    shell(&format!("ip rule add {rule}"));
     heal();
     eventually("all reads succeed", async || {
         let replies = try_each_key(1, "GET @").await;
@@ -92,6 +101,7 @@ async fn a_node_that_was_cut_off_while_others_joined_reads_and_writes_the_new_re
     })
     .await;
     each_key(1, "SET @ newest").await;
+    shell(&format!("ip rule delete {rule}"));
     lab.until_ready(&[1, 2]).await;
     expect_keys(2, Some("newest")).await;
 }
