@@ -110,8 +110,13 @@ async function show(news) {
     version = news.ring;
     ranges = await (await fetch("/ring")).json();
   }
-  // A new row would swallow a click that has begun.
-  if (!document.querySelector("#nodes button:active")) $("nodes").replaceChildren(...nodes.map(row));
+  // Replace only the cells that have changed. A new button would lose the focus and a click that has begun.
+  const [table, rows] = [$("nodes"), nodes.map(row)];
+  if (table.rows.length !== rows.length) table.replaceChildren(...rows);
+  rows.forEach((tr, index) => [...tr.cells].forEach((cell, column) => {
+    const old = table.rows[index].cells[column];
+    if (!old.isEqualNode(cell)) old.replaceWith(cell);
+  }));
   $("warnings").replaceChildren(...nodes.flatMap(warnings));
   $("port").textContent = port(nodes[0].clients);
   draw();
