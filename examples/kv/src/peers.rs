@@ -11,7 +11,7 @@ use futures_util::{SinkExt, StreamExt, TryStreamExt};
 use parking_lot::Mutex;
 use serde::Serialize;
 use tokio::net::TcpStream;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::timeout;
 use tokio_util::codec::{FramedRead, FramedWrite, LengthDelimitedCodec};
 use tokio_util::sync::CancellationToken;
@@ -21,6 +21,10 @@ use crate::topology::NodeId;
 
 /// How long a node waits for the answer of a replica.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How many timeouts a request waits while the node answers others. Closing the connection to a node that is
+/// only busy would fail all its requests.
+const BUSY_TIMEOUTS: u8 = 3;
 
 /// How long a page of records may take. If heartbeats fail, the wait ends earlier.
 const BULK_TIMEOUT: Duration = Duration::from_secs(60);
@@ -50,6 +54,8 @@ enum Traffic {
 struct Connection {
     calls: mpsc::Sender<Call>,
     closed: CancellationToken,
+    /// Changes with each answer.
+    heard: watch::Receiver<()>,
 }
 
 type Call = (Request, oneshot::Sender<Outcome<Response>>);
@@ -76,12 +82,17 @@ impl Peers {
             Request::Write(..) => (Traffic::Commands, 3 * TIMEOUT),
             _ => (Traffic::Commands, TIMEOUT),
         };
-        let Connection { calls, closed } = self.connection(to, traffic);
-        let (answer, answered) = oneshot::channel();
+        let Connection { calls, closed, mut heard } = self.connection(to, traffic);
+        let (answer, mut answered) = oneshot::channel();
         let queued = calls.try_send((request, answer));
         queued.map_err(|_| unavailable(format!("{to} accepts no more requests")))?;
-        if let Ok(Ok(response)) = timeout(limit, answered).await {
-            return response;
+        for _ in 0..BUSY_TIMEOUTS {
+            heard.mark_unchanged();
+            match timeout(limit, &mut answered).await {
+                Ok(Ok(response)) => return response,
+                Err(_) if heard.has_changed().unwrap_or(false) => {}
+                _ => break,
+            }
         }
         // After a partition, TCP would wait for up to two minutes before it tries this connection again.
         closed.cancel();
@@ -101,10 +112,11 @@ impl Peers {
             return open.clone();
         }
         let (calls, mut queue) = mpsc::channel(MAX_REQUESTS);
-        let connection = Connection { calls, closed: CancellationToken::new() };
+        let (hears, heard) = watch::channel(());
+        let connection = Connection { calls, closed: CancellationToken::new(), heard };
         let (to, closed) = (to.clone(), connection.closed.clone());
         tokio::spawn(async move {
-            let result = closed.run_until_cancelled(exchange(&to, &mut queue)).await;
+            let result = closed.run_until_cancelled(exchange(&to, &mut queue, hears)).await;
             tracing::debug!(node = to, ?result, "connection ended");
             closed.cancel();
             queue.close();
@@ -118,7 +130,11 @@ impl Peers {
 }
 
 /// Connects to a node, sends it the requests, and hands out its answers.
-async fn exchange(to: &str, queue: &mut mpsc::Receiver<Call>) -> io::Result<()> {
+async fn exchange(
+    to: &str,
+    queue: &mut mpsc::Receiver<Call>,
+    hears: watch::Sender<()>,
+) -> io::Result<()> {
     let mut stream = timeout(TIMEOUT, TcpStream::connect(to)).await??;
     stream.set_nodelay(true)?;
     // Closing discards unsent bytes. Otherwise, they would share a slow link with their own repetition.
@@ -141,6 +157,7 @@ async fn exchange(to: &str, queue: &mut mpsc::Receiver<Call>) -> io::Result<()> 
         let mut reader = FramedRead::new(reader, frames());
         while let Some(frame) = reader.try_next().await? {
             let (number, response) = postcard::from_bytes(&frame).map_err(io::Error::other)?;
+            hears.send_replace(());
             if let Some(answer) = waiting.lock().remove::<u64>(&number) {
                 // The caller may have stopped waiting.
                 let _ = answer.send(response);
