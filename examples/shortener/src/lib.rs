@@ -9,7 +9,7 @@
 //! A new link takes this way:
 //!
 //! 1. `shorten` reads the request, and `check` its texts. `shlink` does the same for the team page and
-//!    for clients of Shlink.
+//!    for clients of Shlink. `repeats` answers a `POST /shorten` that has arrived before.
 //! 2. `links` takes the next of the `codes`, and returns when the link is on the disk.
 
 #![forbid(unsafe_code)]
@@ -26,6 +26,7 @@ mod options;
 mod orphan;
 mod page;
 mod redirect;
+mod repeats;
 mod rules;
 mod shlink;
 mod shorten;
@@ -37,6 +38,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
+use axum::middleware::map_response;
 use axum::routing::{get, post};
 use service::{Error, Objective, Running, Shutdown, Signals, guard};
 use voussoir::ratelimit::RateLimiter;
@@ -60,8 +62,10 @@ pub async fn start(options: Options) -> Result<Running, Error> {
 
     let clients = app.clients.clone();
     let limits = RateLimitLayer::new(RateLimiter::new(app.options.limit)).clients(clients.clone());
+    let once = post(shorten::shorten).layer(repeats::layer(Arc::clone(&app))?);
     // The origin is checked first, so that other sites cannot use up the limit of their visitors.
-    let shorten = Router::new().route("/shorten", post(shorten::shorten).layer(limits));
+    let shorten =
+        Router::new().route("/shorten", once.layer((limits, map_response(repeats::explain))));
     let router = guard::same_origin(shorten)
         .route("/", get(redirect::home))
         .route("/team", get(async || page::TEAM.clone()))

@@ -4,6 +4,7 @@ mod clients;
 mod faults;
 mod files;
 mod links;
+mod repeats;
 mod scale;
 mod team;
 
