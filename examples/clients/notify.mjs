@@ -36,6 +36,7 @@ await sees("#phone", "via sms-2");
 await press("sms-2", "Break", "Repair");
 await page.click("#code");
 await sees("#dead", "4 attempts");
+await sees("#dead", "sms-2: broken");
 await press("sms-2", "Repair", "Break");
 if (pictures) {
   await page.screenshot({ path: `${pictures}/notify.png`, fullPage: true, animations: "disabled" });
@@ -45,6 +46,10 @@ if (pictures) {
 }
 await page.click("#dead button");
 await sees("#phone", "Your sign-in code");
+
+await page.route(/\/sse/, route => route.fulfill({ status: 502 }), { times: 1 });
+await page.reload();
+await sees("#app", "is on its way");
 
 await page.locator("#preferences .row", { hasText: "Push" }).getByText("off").click();
 await sees('#preferences [aria-pressed="true"]', "off");

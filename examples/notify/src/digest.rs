@@ -1,13 +1,13 @@
 //! Collects messages that can wait, and writes them into one mail.
 
+use std::collections::HashSet;
+
 use service::Error;
 use service::jobs::{Job, now};
 
 use crate::app::App;
 use crate::delivery::{Channel, DIGEST, Delivery, Mode, NORMAL, new_event_id};
-use crate::person::Preference;
-use crate::plan;
-use crate::tables::{digests, people};
+use crate::tables::digests;
 
 /// Moves a delivery into the next digest of its person.
 pub(crate) async fn join(
@@ -15,10 +15,9 @@ pub(crate) async fn join(
     job: Job,
     Delivery { id, person, .. }: Delivery,
 ) -> Result<(), Error> {
-    let channel = if gets_mail(app, &person).await? { Channel::Mail } else { Channel::App };
     let new = Delivery {
-        id: channel.delivery_id(&new_event_id()),
-        channel,
+        id: Channel::Mail.delivery_id(&new_event_id()),
+        channel: Channel::Mail,
         person,
         kind: DIGEST.to_owned(),
         priority: NORMAL,
@@ -28,7 +27,7 @@ pub(crate) async fn join(
         at: now(),
         trace: None,
     };
-    let due = now().saturating_add(app.options.digest_millis());
+    let due = now() + app.options.digest_millis();
     Ok(digests::join(&app.store, job, id, new, due).await?)
 }
 
@@ -37,8 +36,9 @@ pub(crate) async fn write(app: &App, digest: &mut Delivery) -> Result<bool, Erro
     let records = digests::close(&app.store, digest).await?.into_iter();
     let wanted = records.filter(|record| record.mode != Mode::Off);
     let mut messages: Vec<_> = wanted.map(|record| record.delivery).collect();
-    // An event can join through several channels.
-    messages.dedup_by(|a, b| a.event() == b.event());
+    // An event can join through several channels, and their texts may differ.
+    let mut seen = HashSet::new();
+    messages.retain(|it| seen.insert((it.event().to_owned(), it.title.clone(), it.text.clone())));
     let line = |Delivery { title, text, .. }: &Delivery| match title.as_str() {
         "" => format!("* {text}\n"),
         _ => format!("* {title}: {text}\n"),
@@ -50,13 +50,4 @@ pub(crate) async fn write(app: &App, digest: &mut Delivery) -> Result<bool, Erro
     };
     digests::set_content(&app.store, digest).await?;
     Ok(!messages.is_empty())
-}
-
-async fn gets_mail(app: &App, person: &str) -> Result<bool, Error> {
-    let addresses = people::find(&app.store, person).await?.addresses;
-    let opts_out = |Preference { kind, channel, mode }: &Preference| {
-        matches!((kind.as_str(), channel, mode), ("*" | DIGEST, Channel::Mail, Mode::Off))
-    };
-    Ok(plan::address(app, Channel::Mail, person, &addresses).is_some()
-        && !people::preferences(&app.store, person).await?.iter().any(opts_out))
 }

@@ -49,26 +49,41 @@ pub(crate) async fn accept(
     event: &Event,
 ) -> Result<String, Problem> {
     app.authorize(&account, &event.person).await?;
-    app.count_request(&account)?;
     let id = new_event_id();
-    let deliveries = deliveries_of(app, &id, event).await?;
-    check_room(app, event)?;
-
-    let queues: Vec<_> = deliveries.iter().map(Delivery::queue).collect();
     let fingerprint = BASE64_STANDARD.encode(&Sha256::digest(json!(event).to_string())[..12]);
     let result = format!("{id}{fingerprint}");
-    let once = idempotency_key(headers)?.map(|key| Once { account: account.name, key, result });
-    if let Key::Used(first) = deliveries::add(&app.store, deliveries, once).await? {
-        let first = first.strip_suffix(&fingerprint).map(str::to_owned);
-        return first.ok_or_else(|| invalid("Idempotency-Key", "a new key for a different event"));
-    }
+    let once =
+        idempotency_key(headers)?.map(|key| Once { account: account.name.clone(), key, result });
+    let first = match (add(app, &account, &id, event, once.clone()).await, once) {
+        (Ok(Key::New), _) => return Ok(id),
+        (Ok(Key::Used(first)), _) => first,
+        // The first copy may have arrived before the template changed or the queue filled up.
+        (Err(problem), Some(once)) => once.first_result(&app.store).await?.ok_or(problem)?,
+        (Err(problem), None) => return Err(problem),
+    };
+    let first_id = first.strip_suffix(&fingerprint).map(str::to_owned);
+    first_id.ok_or_else(|| invalid("Idempotency-Key", "a new key for a different event"))
+}
+
+async fn add(
+    app: &App,
+    account: &Account,
+    id: &str,
+    event: &Event,
+    once: Option<Once>,
+) -> Result<Key, Problem> {
+    app.count_request(account)?;
+    let deliveries = deliveries_of(app, id, event).await?;
+    check_room(app, event)?;
+    let queues: Vec<_> = deliveries.iter().map(Delivery::queue).collect();
+    let key = deliveries::add(&app.store, deliveries, once).await?;
     for queue in queues {
         app.jobs.wake_queue(queue);
     }
-    if trace::current().is_some() {
+    if key == Key::New && trace::current().is_some() {
         tracing::info!(event = id, "accepted an event");
     }
-    Ok(id)
+    Ok(key)
 }
 
 async fn deliveries_of(app: &App, id: &str, event: &Event) -> Result<Vec<Delivery>, Problem> {

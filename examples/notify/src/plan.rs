@@ -13,7 +13,7 @@ pub(crate) enum Plan {
     End(State),
     Digest,
     Inbox,
-    Hold { until: i64 },
+    Hold,
     Send { to: String },
 }
 
@@ -29,8 +29,8 @@ pub(crate) async fn decide(app: &App, record: &Record) -> Result<Plan, Error> {
     let Some(to) = address(app, delivery.channel, &delivery.person, &recipient.addresses) else {
         return Ok(Plan::End(State::Unreachable));
     };
-    if can_wait && let Some(until) = recipient.quiet.as_ref().and_then(|quiet| quiet.end(now())) {
-        return Ok(Plan::Hold { until });
+    if can_wait && recipient.quiet.as_ref().is_some_and(|quiet| quiet.contains(now())) {
+        return Ok(Plan::Hold);
     }
     // Old counts have expired. Otherwise, five messages for each hour of an outage would arrive at its end.
     let is_counted = counted.is_some_and(|at| now() - at < 3_600_000);
@@ -42,12 +42,7 @@ pub(crate) async fn decide(app: &App, record: &Record) -> Result<Plan, Error> {
 }
 
 /// Returns the address of a person on a channel, if the channel has a provider.
-pub(crate) fn address(
-    app: &App,
-    channel: Channel,
-    person: &str,
-    addresses: &Addresses,
-) -> Option<String> {
+fn address(app: &App, channel: Channel, person: &str, addresses: &Addresses) -> Option<String> {
     app.providers.of(channel).next()?;
     let is_demo = app.options.providers.is_none();
     let address = match channel {

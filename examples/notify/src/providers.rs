@@ -7,7 +7,9 @@ mod signature;
 mod smtp;
 mod webhook;
 
+use std::collections::BTreeMap;
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 use service::Error;
 use service::jobs::Work;
@@ -22,6 +24,17 @@ pub(crate) struct Providers {
     pub(crate) all: Vec<Provider>,
     backoff: Backoff,
     attempts: u32,
+}
+
+/// The providers that have failed for one message, by name. While the message waits for a busy provider, it
+/// calls them again only after the pauses of the backoff.
+pub(crate) type Failures = BTreeMap<String, Failure>;
+
+pub(crate) struct Failure {
+    error: SendError,
+    count: u32,
+    at: Instant,
+    pause: Duration,
 }
 
 impl Providers {
@@ -64,7 +77,7 @@ impl Providers {
         // Providers that hang cannot occupy all workers.
         let workers = 32 + self.of(channel).map(|provider| provider.concurrency).sum::<usize>();
         // Each call has a timeout, and waiting for a slow pace is not a failure.
-        let timeout = std::time::Duration::from_secs(3600);
+        let timeout = Duration::from_secs(3600);
         Work {
             workers,
             timeout,
@@ -75,16 +88,34 @@ impl Providers {
     }
 
     /// Returns the name of the first provider that takes the message.
-    pub(crate) async fn send(&self, delivery: &Delivery, to: &str) -> Result<String, SendError> {
-        let (mut errors, mut is_busy) = (Vec::new(), false);
+    pub(crate) async fn send(
+        &self,
+        delivery: &Delivery,
+        to: &str,
+        failures: &mut Failures,
+    ) -> Result<String, SendError> {
+        let mut is_busy = false;
         for provider in self.of(delivery.channel) {
+            let last = failures.get(&provider.name);
+            if last.is_some_and(|last| last.at.elapsed() < last.pause) {
+                continue;
+            }
             match provider.send(delivery, to).await {
                 Ok(()) => return Ok(provider.name.clone()),
                 Err(SendError::UnknownAddress) => return Err(SendError::UnknownAddress),
                 Err(SendError::Busy) => is_busy = true,
-                Err(error) => errors.push(format!("{}: {error}", provider.name)),
+                Err(error) => {
+                    let count = last.map_or(1, |last| last.count + 1);
+                    let (at, pause) = (Instant::now(), self.backoff.delay(count));
+                    failures.insert(provider.name.clone(), Failure { error, count, at, pause });
+                }
             }
         }
-        Err(if is_busy { SendError::Busy } else { SendError::Failed(errors.join("; ")) })
+        if is_busy {
+            return Err(SendError::Busy);
+        }
+        let errors =
+            failures.iter().map(|(name, Failure { error, .. })| format!("{name}: {error}"));
+        Err(SendError::Failed(errors.collect::<Vec<_>>().join("; ")))
     }
 }

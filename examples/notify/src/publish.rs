@@ -19,7 +19,10 @@ use crate::problems::invalid;
 use crate::templates::Data;
 
 /// The features of ntfy without which a message would arrive incomplete, too early, or in the wrong place.
-const UNSUPPORTED: [&str; 7] = ["attach", "filename", "delay", "at", "in", "email", "call"];
+const UNSUPPORTED: [&str; 13] = [
+    "attach", "a", "filename", "file", "f", "delay", "at", "in", "email", "e-mail", "mail", "e",
+    "call",
+];
 
 #[derive(Default, Deserialize)]
 pub(crate) struct Publication {
@@ -60,7 +63,11 @@ async fn publish(
     publication: Publication,
 ) -> Result<Json<Message>, Problem> {
     let Publication { topic, title, message, priority, tags, others } = publication;
-    let is_used = |name: &&str| others.contains_key(*name) || parameters.get(&[name]).is_some();
+    // Some clients send all fields, with null, "", or 0 in the unused ones.
+    let is_set = |value: &Value| !value.is_null() && value != "";
+    let priority = priority.filter(|&priority| priority != 0);
+    let is_used =
+        |name: &&str| others.get(*name).is_some_and(is_set) || parameters.get(&[name]).is_some();
     if let Some(name) = UNSUPPORTED.into_iter().find(is_used) {
         return Err(invalid(name, "no value, because this service lacks that feature of ntfy"));
     }
@@ -70,7 +77,7 @@ async fn publish(
     let priority = priority.map_or_else(|| priority_of(parameters), Ok)?;
     let tags = tags.unwrap_or_else(|| {
         let tags = parameters.get(&["tags", "tag", "ta"]).unwrap_or_default();
-        tags.split_terminator(',').map(|tag| tag.trim().to_owned()).collect()
+        tags.split(',').map(str::trim).filter(|tag| !tag.is_empty()).map(str::to_owned).collect()
     });
     let data = [("title", &title), ("message", &message)];
     let data = Data::from_iter(data.map(|(field, text)| (field.into(), text.as_str().into())));

@@ -27,7 +27,7 @@ impl QuietHours {
         minutes.find(|&time| !self.contains(time))
     }
 
-    fn contains(&self, time: i64) -> bool {
+    pub(crate) fn contains(&self, time: i64) -> bool {
         let Ok(time) = Timestamp::from_millisecond(time) else { return false };
         let time = self.zone.to_datetime(time).time();
         if self.from <= self.to {

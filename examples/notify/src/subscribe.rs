@@ -12,7 +12,7 @@ use http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use serde_json::{Value, json};
 use service::Problem;
 use service::accounts::{Account, is_name};
-use service::jobs::now;
+use service::jobs::{millis, now};
 use service::store::StoreError;
 use tokio::sync::Notify;
 use voussoir::breaker::{Bulkhead, Permit};
@@ -83,7 +83,7 @@ pub(crate) async fn stream(
 
 /// Returns the number after which a stream starts.
 async fn first_seq(App { store, .. }: &App, topic: &str, since: &str) -> Result<i64, Problem> {
-    let ago = || voussoir::duration::parse(since).ok().map(|ago| now() - ago.as_millis() as i64);
+    let ago = || voussoir::duration::parse(since).ok().map(|ago| now() - millis(ago));
     let time = since.parse::<i64>().ok().map(|seconds| seconds.saturating_mul(1000)).or_else(ago);
     Ok(match (since, time) {
         (_, Some(time)) => inbox::seq_before(store, topic, time).await?,

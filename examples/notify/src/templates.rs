@@ -58,6 +58,8 @@ pub(crate) fn render(
     if let Some(field) = data.keys().find(|field| !fields.contains(*field)) {
         return Err(invalid(&format!("data.{field:.64}"), format!("only the fields {fields:?}")));
     }
+    // Otherwise, a person would read "Your code is None".
+    data.retain(|_, value| !value.is_null());
     data.insert("person".to_owned(), person.into());
     let data = Value::from(Serde(data));
     let fill = |part, source, max| {

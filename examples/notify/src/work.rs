@@ -9,12 +9,12 @@ use service::Error;
 use service::jobs::{Job, Work, now};
 
 use crate::app::App;
-use crate::delivery::{Channel, DIGEST, State};
+use crate::delivery::{Channel, DIGEST, Delivery, State};
 use crate::digest;
 use crate::plan::{self, Plan};
-use crate::providers::SendError;
+use crate::providers::{Failures, SendError};
 use crate::tables::people::{self, RELEASES};
-use crate::tables::{deliveries, held, inbox, upkeep};
+use crate::tables::{deliveries, digests, held, inbox, upkeep};
 
 pub(crate) fn start(app: &Arc<App>) {
     for channel in Channel::ALL {
@@ -34,6 +34,7 @@ async fn run_queue(app: Arc<App>, channel: Channel, queue: &'static str) {
 /// Makes one attempt of a delivery.
 async fn deliver(app: &App, id: String, job: Job) -> Result<(), Error> {
     let store = &app.store;
+    let mut failures = Failures::default();
     let (state, provider) = loop {
         let record = deliveries::find(store, &id).await?;
         // A callback may have confirmed an attempt whose answer was lost.
@@ -45,18 +46,20 @@ async fn deliver(app: &App, id: String, job: Job) -> Result<(), Error> {
         }
         let (plan, delivery) = (plan::decide(app, &record).await?, record.delivery);
         match plan {
-            Plan::End(state) => break (state, None),
+            Plan::End(state) => return give_up(app, job, delivery, state).await,
             Plan::Digest => return digest::join(app, job, delivery).await,
-            Plan::Hold { until } => return Ok(held::hold(store, job, delivery, until).await?),
+            Plan::Hold => return Ok(held::hold(store, job, delivery).await?),
             Plan::Inbox => {
                 let readers = app.readers.get(&delivery.person);
                 inbox::add(store, job, delivery).await?;
                 readers.inspect(|readers| readers.added.notify_waiters());
                 return Ok(());
             }
-            Plan::Send { to } => match app.providers.send(&delivery, &to).await {
+            Plan::Send { to } => match app.providers.send(&delivery, &to, &mut failures).await {
                 Ok(provider) => break (State::Sent, Some(provider)),
-                Err(SendError::UnknownAddress) => break (State::Unreachable, None),
+                Err(SendError::UnknownAddress) => {
+                    return give_up(app, job, delivery, State::Unreachable).await;
+                }
                 // Decide again, because the person may have opted out during the wait.
                 Err(SendError::Busy) => {}
                 Err(error) => {
@@ -69,6 +72,15 @@ async fn deliver(app: &App, id: String, job: Job) -> Result<(), Error> {
         }
     };
     Ok(deliveries::end(store, job, id, state, provider).await?)
+}
+
+/// Ends a delivery that cannot take its channel.
+async fn give_up(app: &App, job: Job, delivery: Delivery, state: State) -> Result<(), Error> {
+    // A digest also contains messages of other channels, which the person still wants.
+    if delivery.kind == DIGEST && delivery.channel == Channel::Mail {
+        return Ok(digests::move_to_app(&app.store, job, delivery).await?);
+    }
+    Ok(deliveries::end(&app.store, job, delivery.id, state, None).await?)
 }
 
 async fn run_releases(app: Arc<App>) {

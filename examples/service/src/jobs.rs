@@ -61,9 +61,9 @@ use parking_lot::Mutex;
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::sync::Notify;
 
-pub use self::clock::now;
+pub use self::clock::{millis, now};
 pub use self::job::{Job, add, add_at};
-pub use self::keys::{Key, first_time};
+pub use self::keys::{Key, first_result, first_time};
 pub use self::work::{Failed, Work};
 use self::worker::Worker;
 use crate::store::{Schema, Store, StoreError};

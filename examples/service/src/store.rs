@@ -24,6 +24,10 @@ const MAX_BATCH: usize = 256;
 /// The time after which a database that does not answer is not available.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
+pub(crate) const SQLITE_NOW: &str = "cast(round(unixepoch('subsec') * 1000) as bigint)";
+pub(crate) const POSTGRES_NOW: &str =
+    "cast(extract(epoch from statement_timestamp()) * 1000 as bigint)";
+
 /// The error of a read or a write.
 #[derive(Debug, Error)]
 #[non_exhaustive]
@@ -143,10 +147,7 @@ impl Store {
 
     /// Returns the SQL expression for [`now`](Self::now), for use within a statement.
     pub fn now_sql(&self) -> &'static str {
-        self.pick(
-            "cast(unixepoch('subsec') * 1000 as bigint)",
-            "cast(extract(epoch from statement_timestamp()) * 1000 as bigint)",
-        )
+        self.pick(SQLITE_NOW, POSTGRES_NOW)
     }
 
     /// Runs one statement, and returns how many rows it has changed when they are on the disk.

@@ -87,11 +87,18 @@ const zone = $("zone").textContent = quiet?.zone ?? Intl.DateTimeFormat().resolv
 if (quiet) [on.checked, from.value, to.value] = [true, quiet.from.slice(0, 5), quiet.to.slice(0, 5)];
 $("quiet").onchange = () => change("PUT", `/people/${name}/quiet`, on.checked ? { zone, from: from.value, to: to.value } : null);
 
-new EventSource(`/${name}/sse?since=24h`).onmessage = ({ data }) => {
-  const it = JSON.parse(data);
-  $("app").prepend(message(it.title ?? "Message", it.message, time(1000 * it.time)));
-  $("app").children[100]?.remove();
-};
+function listen(since) {
+  const stream = new EventSource(`/${name}/sse?since=${since}`);
+  stream.onmessage = ({ data }) => {
+    const it = JSON.parse(data);
+    since = it.id;
+    $("app").prepend(message(it.title ?? "Message", it.message, time(1000 * it.time)));
+    $("app").children[100]?.remove();
+  };
+  // Browsers reconnect by themselves, but not after an answer such as the 502 of a proxy.
+  stream.onerror = () => stream.readyState === EventSource.CLOSED && setTimeout(listen, 2000, since);
+}
+listen("24h");
 
 for (;;) {
   const isLive = await refresh().then(() => true, () => false);

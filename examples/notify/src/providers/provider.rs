@@ -32,6 +32,8 @@ pub(crate) struct Provider {
     bulkhead: Bulkhead,
     pace: Option<RateLimiter>,
     policy: Policy,
+    /// Tells operators why calls fail, although the next provider or the open breaker hides the cause.
+    last_error: parking_lot::Mutex<Option<String>>,
 }
 
 enum Transport {
@@ -81,6 +83,7 @@ impl Provider {
             secret,
             concurrency: concurrency.into(),
             transport,
+            last_error: None.into(),
             normal: Mutex::default(),
             // The number of workers bounds the queue.
             bulkhead: Bulkhead::builder(concurrency.into()).queue(u32::MAX).build(),
@@ -96,16 +99,25 @@ impl Provider {
     pub(super) async fn send(&self, delivery: &Delivery, to: &str) -> Result<(), SendError> {
         // Ask first, so that no message waits for the pace of a provider that is down.
         if self.policy.breaker().is_some_and(|breaker| !breaker.would_admit()) {
-            return Err(SendError::Failed("circuit breaker open".to_owned()));
+            return Err(self.breaker_open());
         }
         let room = tokio::time::timeout(MAX_WAIT, self.room(delivery.is_urgent())).await;
         let _permit = room.ok().flatten().ok_or(SendError::Busy)?;
         let call = |_| Box::pin(self.call(delivery, to));
         let result = self.policy.call_async_with(call, SendError::class, |_, _| {}).await;
-        result.map_err(|error| match error.cause {
+        let Err(error) = result else { return Ok(()) };
+        let error = match error.cause {
             AttemptError::Inner(error) => error,
+            AttemptError::Open(_) => return Err(self.breaker_open()),
             cause => SendError::Failed(cause.to_string()),
-        })
+        };
+        *self.last_error.lock() = Some(error.to_string());
+        Err(error)
+    }
+
+    fn breaker_open(&self) -> SendError {
+        let cause = self.last_error.lock().clone().unwrap_or_else(|| "no error".to_owned());
+        SendError::Failed(format!("{cause} (breaker open)"))
     }
 
     /// Waits for the bulkhead, and then for the pace. In the other order, calls would leave in bursts.
@@ -145,7 +157,13 @@ impl Provider {
             _ => None,
         };
         let breaker = self.policy.breaker().map(|breaker| breaker.state().name());
-        json!({ "name": self.name, "channel": self.channel, "breaker": breaker, "broken": broken })
+        json!({
+            "name": self.name,
+            "channel": self.channel,
+            "breaker": breaker,
+            "broken": broken,
+            "last_error": *self.last_error.lock(),
+        })
     }
 }
 

@@ -9,10 +9,18 @@ use super::people;
 use crate::delivery::{Channel, Delivery, Mode, State};
 
 /// The idempotency key of a request, and the result to remember for it.
+#[derive(Clone)]
 pub(crate) struct Once {
     pub(crate) account: String,
     pub(crate) key: String,
     pub(crate) result: String,
+}
+
+impl Once {
+    pub(crate) async fn first_result(&self, store: &Store) -> Stored<Option<String>> {
+        let mut connection = store.pool().acquire().await?;
+        Ok(jobs::first_result(&mut connection, &self.account, &self.key).await?)
+    }
 }
 
 /// Adds the deliveries of an event with their jobs, unless the key has been used.

@@ -1,11 +1,11 @@
 //! A digest is a delivery that is due later. Until then, other deliveries can join it.
 
 use service::Store;
-use service::jobs::Job;
+use service::jobs::{Job, now};
 
 use super::columns::{Record, Stored, records, select};
 use super::deliveries;
-use crate::delivery::{Delivery, State};
+use crate::delivery::{Channel, Delivery, State};
 
 /// The number of messages after which the next digest begins.
 const MAX_SIZE: i64 = 100;
@@ -53,4 +53,22 @@ pub(crate) async fn close(store: &Store, digest: &Delivery) -> Stored<Vec<Record
 pub(crate) async fn set_content(store: &Store, digest: &Delivery) -> Stored<()> {
     let update = sqlx::query("update deliveries set title = $2, text = $3 where id = $1");
     store.execute(update.bind(&digest.id).bind(&digest.title).bind(&digest.text)).await.map(drop)
+}
+
+/// Replaces a closed digest with one for the in-app messages.
+pub(crate) async fn move_to_app(store: &Store, job: Job, mail: Delivery) -> Stored<()> {
+    let id = Channel::App.delivery_id(mail.event());
+    let delete = sqlx::query("delete from deliveries where id = $1").bind(&mail.id);
+    let update = sqlx::query("update deliveries set digest = $2 where digest = $1");
+    let update = update.bind(&mail.id).bind(&id);
+    let digest = Delivery { id, channel: Channel::App, at: now(), ..mail };
+    let write = store.write(move |connection| {
+        Box::pin(async move {
+            job.finish(connection).await?;
+            delete.execute(&mut *connection).await?;
+            update.execute(&mut *connection).await?;
+            deliveries::insert(connection, &digest, 0).await
+        })
+    });
+    write.await
 }

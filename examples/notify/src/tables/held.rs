@@ -1,18 +1,23 @@
-//! Deliveries that wait for the end of quiet hours. They have no job of their own, so that new quiet
+//! Deliveries that wait for the end of quiet hours. Their jobs name only the person, so that new quiet
 //! hours can release them earlier.
 
 use service::Store;
-use service::jobs::{self, Job};
+use service::jobs::{self, Job, now};
 
-use super::columns::{Stored, delivery};
+use super::columns::{Stored, delivery, person};
 use super::deliveries;
 use super::people::RELEASES;
 use crate::delivery::{Delivery, State};
 
-pub(crate) async fn hold(store: &Store, job: Job, delivery: Delivery, until: i64) -> Stored<()> {
+pub(crate) async fn hold(store: &Store, job: Job, delivery: Delivery) -> Stored<()> {
+    // The quiet hours may have changed since the decision. The update locks them until the commit.
+    let lock = sqlx::query("update people set zone = zone where name = $1 returning *");
+    let lock = lock.bind(&delivery.person);
     let write = store.write(move |connection| {
         Box::pin(async move {
             deliveries::settle(connection, &job, &delivery.id, State::Held, None).await?;
+            let quiet = person(&lock.fetch_one(&mut *connection).await?)?.quiet;
+            let until = quiet.and_then(|quiet| quiet.end(now())).unwrap_or_else(now);
             jobs::add_at(connection, RELEASES, &delivery.person, until).await
         })
     });

@@ -30,7 +30,9 @@ async fn a_reader_that_reconnects_gets_each_message_once_and_in_order() {
     let (read, ()) =
         tokio::join!(timeout(Duration::from_secs(90), read), system.send("app", 3, 0..100));
     assert_eq!(read.unwrap(), system.inbox("all").await);
-    for (since, count) in [("1h", 100), ("1", 100), ("99999999999", 0), ("latest", 1)] {
+    for (since, count) in
+        [("1h", 100), ("9223372036854776s", 100), ("1", 100), ("99999999999", 0), ("latest", 1)]
+    {
         assert_eq!(system.inbox(since).await.len(), count, "since {since}");
     }
 }
@@ -84,4 +86,12 @@ async fn old_messages_are_deleted_except_for_the_newest_and_the_unsent() {
     sqlx::query(old).bind(&system.person).execute(&system.database().await).await.unwrap();
     system.crash();
     eventually("99 are deleted", async || system.inbox("all").await.len() == 1001).await;
+}
+
+#[tokio::test]
+async fn empty_fields_of_ntfy_count_as_missing() {
+    let system = System::start("", &[]).await;
+    let message = json!({ "topic": system.person, "priority": 0, "delay": "", "attach": null });
+    let sent = system.ok("POST /?tags=a,,b", message).await;
+    assert_eq!((&sent["priority"], &sent["tags"]), (&json!(3), &json!(["a", "b"])));
 }

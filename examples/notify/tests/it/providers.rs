@@ -1,13 +1,16 @@
 //! Providers that fail, hang, or are slow.
 
 use std::process::Command;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use serde_json::json;
 use service_testing::{Data, Program};
 
 use crate::receiver::{Behavior, Receiver};
 use crate::system::{PROGRAM, System, eventually, is_long};
+
+/// Only long runs check this time, because they have the machine to themselves.
+const REQUIRED: Duration = Duration::from_secs(30);
 
 #[tokio::test]
 async fn the_second_provider_takes_over() {
@@ -23,6 +26,7 @@ async fn the_second_provider_takes_over() {
         system.send("sms", 3, 0..count).await;
         system.settle().await;
         println!("{behavior:?}: {count} messages in {:.1?}", start.elapsed());
+        assert!(!is_long() || start.elapsed() < REQUIRED);
         assert!(system.list("GET /dead-letters").await.is_empty());
         assert_eq!(first.log().ids.union(&second.log().ids).count(), count, "{behavior:?}");
         assert!(first.log().calls.len() < count, "{behavior:?} got all calls");
@@ -44,6 +48,17 @@ async fn a_provider_gets_no_more_than_its_concurrency_and_its_pace() {
     for (before, call) in paced.log().calls.iter().enumerate() {
         assert!(before / nodes <= (*call - start).as_millis() as usize / 100);
     }
+}
+
+#[tokio::test]
+async fn waiting_for_a_slow_provider_does_not_flood_the_one_that_declined() {
+    let (first, slow) =
+        (Receiver::start(Behavior::Status(429)).await, Receiver::start(Behavior::Works).await);
+    let providers = first.provider("sms", "") + &slow.provider("sms", "pace = '30/min burst 1'");
+    let system = System::start(&format!("backoff = '1h'\n{providers}"), &[]).await;
+    system.send("sms", 3, 0..4).await;
+    slow.wait_for(4).await;
+    assert_eq!(first.log().calls.len(), 4);
 }
 
 #[tokio::test]
@@ -100,6 +115,7 @@ async fn a_backlog_of_mails_does_not_delay_urgent_messages() {
         let log = receiver.log();
         let urgent = log.messages.iter().rposition(|message| message["priority"] == 5).unwrap();
         println!("urgent {channel} behind {backlog} mails: {:.1?}", log.calls[urgent] - start);
+        assert!(!is_long() || log.calls[urgent] - start < REQUIRED);
         // In one queue, the rest of the backlog would come first.
         assert!(2 * (urgent - before) < backlog - before, "{} mails came first", urgent - before);
     }

@@ -2,7 +2,7 @@
 
 use jiff::{Timestamp, ToSpan};
 use serde_json::json;
-use service_testing::{Data, FakeClock};
+use service_testing::{Data, FakeClock, Program};
 
 use crate::receiver::{Behavior, Receiver};
 use crate::system::{PATIENT, PROGRAM, System, answer, eventually};
@@ -17,6 +17,12 @@ async fn end_digests(system: &System) {
     let update = sqlx::query("update jobs set due = 0 where attempts = 0");
     update.execute(&system.database().await).await.unwrap();
     system.settle().await;
+}
+
+async fn begin_quiet_hours(system: &System) {
+    let now = Timestamp::now().in_tz("Asia/Kathmandu").unwrap().time();
+    let [from, to] = [-1, 1].map(|hours| (now + hours.hours()).strftime("%H:%M").to_string());
+    system.set("quiet", json!({ "zone": "Asia/Kathmandu", "from": from, "to": to })).await;
 }
 
 #[tokio::test]
@@ -35,6 +41,8 @@ async fn an_event_takes_each_channel_once_per_key() {
     assert_eq!(receiver.texts("sms"), ["Your order 7 has left our warehouse."]);
     assert_eq!((receiver.texts("mail").len(), system.inbox("all").await.len()), (1, 1));
     assert_eq!(post(&system.operator_token, 8).await.0, 202, "each account has its own keys");
+    system.ok("PUT /templates/shipped", json!({ "sms": { "text": "{{ parcel }}" } })).await;
+    assert_eq!(post(&shop, 7).await, answers[0], "a repeat does not depend on the template");
 }
 
 #[tokio::test]
@@ -65,6 +73,34 @@ async fn digests_that_close_while_messages_join_lose_nothing() {
     system.settle().await;
     let all = receiver.texts("mail").concat();
     assert!((0..250).all(|n| all.matches(&format!("<{n}>")).count() == 1), "{all}");
+}
+
+#[tokio::test]
+async fn a_digest_that_cannot_be_mailed_becomes_an_in_app_message() {
+    let (system, receiver) = start(&["--push-per-hour", "0"]).await;
+    // The first digest meets an unknown address, and the second one an opt-out.
+    receiver.log().behavior = Behavior::Status(422);
+    for (n, mode) in [(0, "now"), (1, "off")] {
+        system.send("push", 3, n..n + 1).await;
+        system.wait_for(n + 1, "digested").await;
+        system.prefer("*", "mail", mode).await;
+        end_digests(&system).await;
+        assert_eq!(system.inbox("all").await[n]["message"], format!("* <{n}>\n"));
+    }
+    assert_eq!(receiver.log().calls.len(), 1);
+}
+
+#[tokio::test]
+async fn a_digest_has_each_text_of_an_event_once() {
+    let (system, receiver) = start(&[]).await;
+    for channel in ["push", "mail", "app"] {
+        system.prefer("*", channel, "digest").await;
+    }
+    system.ok("POST /events", system.shipped(7)).await;
+    system.wait_for(3, "digested").await;
+    end_digests(&system).await;
+    let digest = receiver.texts("mail").concat();
+    assert!(digest.lines().count() == 2 && digest.contains("on its way to you"), "{digest}");
 }
 
 #[tokio::test]
@@ -112,9 +148,7 @@ async fn an_opt_out_stops_queued_messages() {
 #[tokio::test]
 async fn quiet_hours_hold_all_but_urgent_and_in_app_messages() {
     let (system, receiver) = start(&[]).await;
-    let now = Timestamp::now().in_tz("Asia/Kathmandu").unwrap().time();
-    let [from, to] = [-1, 1].map(|hours| (now + hours.hours()).strftime("%H:%M").to_string());
-    system.set("quiet", json!({ "zone": "Asia/Kathmandu", "from": from, "to": to })).await;
+    begin_quiet_hours(&system).await;
     system.ok("POST /events", system.shipped(7)).await;
     system.send("sms", 5, 0..1).await;
     system.wait_for(3, "held").await;
@@ -151,4 +185,19 @@ async fn quiet_hours_end_on_time_when_the_clocks_change() {
         system.settle().await;
     }
     assert_eq!(receiver.texts("sms").len(), 4);
+}
+
+#[tokio::test]
+async fn quiet_hours_that_are_removed_right_after_the_decision_hold_nothing() {
+    let receiver = Receiver::start(Behavior::Works).await;
+    let start = |data: &Data, options: &[&str]| Some(vec![Program::start(PROGRAM, data, options)]);
+    let system =
+        System::start_with(Data::local(), &receiver.for_all_channels(), &[], start).await.unwrap();
+    begin_quiet_hours(&system).await;
+    // The trigger stands for a request between the decision and its write, whose release finds nothing.
+    let race = "delete from jobs; create trigger race before update on deliveries \
+                when new.state = 'held' begin update people set zone = null; end";
+    sqlx::raw_sql(race).execute(&system.database().await).await.unwrap();
+    system.send("sms", 3, 0..1).await;
+    system.wait_for(1, "sent").await;
 }

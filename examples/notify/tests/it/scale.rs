@@ -41,7 +41,8 @@ async fn deliveries_per_second_and_memory() {
     };
     stream::iter(0..events).for_each_concurrent(64, send).await;
     receiver.wait_for(3 * events).await;
-    report("from the event to the receiver", 3 * events, start.elapsed(), &system.nodes[0]);
+    let fresh =
+        report("from the event to the receiver", 3 * events, start.elapsed(), &system.nodes[0]);
     system.settle().await;
 
     system.nodes[0].kill();
@@ -52,14 +53,18 @@ async fn deliveries_per_second_and_memory() {
     system.nodes[0].restart();
     let start = Instant::now();
     receiver.wait_for(6 * events).await;
-    report(&format!("with {backlog} queued"), 3 * events, start.elapsed(), &system.nodes[0]);
+    let queued =
+        report(&format!("with {backlog} queued"), 3 * events, start.elapsed(), &system.nodes[0]);
+    assert!(!is_long() || fresh.min(queued) >= 1000.0);
 }
 
-fn report(case: &str, count: usize, time: Duration, node: &Program) {
+/// Prints the figures, and returns the deliveries per second.
+fn report(case: &str, count: usize, time: Duration, node: &Program) -> f64 {
     let [rate, per_core] = [time, node.cpu()].map(|time| count as f64 / time.as_secs_f64());
     let (megabytes, nodes) = (node.peak_memory() / 1_000_000, (1e10 / 86_400.0 / rate).ceil());
     println!(
         "{case}: {rate:.0} deliveries/s, {per_core:.0} per core, {megabytes} MB, {nodes} nodes for 10 billion per day"
     );
     assert!(megabytes < 200);
+    rate
 }

@@ -9,7 +9,7 @@ use sqlx::Row;
 use super::account::{Account, Proof, Role};
 use super::directory::Accounts;
 use super::error::AccountError;
-use crate::jobs::now;
+use crate::jobs::{millis, now};
 
 /// The purpose of tokens. The purposes of codes are hashes, so a code is never a token.
 pub(super) const ACCESS: &str = "access";
@@ -137,7 +137,7 @@ impl Accounts {
     ) -> Result<String, AccountError> {
         // Otherwise, the token would open an account that gets this name later.
         self.role(name).await?.ok_or(AccountError::Unauthorized)?;
-        let expires = lifetime.map(|time| now().saturating_add(time.as_millis() as i64));
+        let expires = lifetime.map(|time| now() + millis(time));
         let trim = "delete from account_tokens where hash in (select hash from account_tokens \
                     where account = $1 and (expires is null) = (cast($2 as bigint) is null) \
                     order by issued desc limit 100 offset 999)";

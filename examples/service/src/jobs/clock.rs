@@ -4,24 +4,21 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use sqlx::{AnyConnection, AssertSqlSafe};
 
-use crate::store::{Statement, Store};
-
-const SQLITE: &str = "cast(round(unixepoch('subsec') * 1000) as bigint)";
-const POSTGRES: &str = "cast(extract(epoch from statement_timestamp()) * 1000 as bigint)";
+use crate::store::{POSTGRES_NOW, SQLITE_NOW, Statement, Store};
 
 /// Creates a statement in which `NOW` stands for the milliseconds since 1970.
 pub(super) fn timed(store: &Store, statement: &str) -> Statement {
-    sqlx::query(AssertSqlSafe(statement.replace("NOW", store.pick(SQLITE, POSTGRES))))
+    sqlx::query(AssertSqlSafe(statement.replace("NOW", store.now_sql())))
 }
 
 /// Like [`timed`], but within a write.
 pub(super) fn timed_in(connection: &AnyConnection, statement: &str) -> Statement {
-    let clock = if connection.backend_name() == "SQLite" { SQLITE } else { POSTGRES };
+    let clock = if connection.backend_name() == "SQLite" { SQLITE_NOW } else { POSTGRES_NOW };
     sqlx::query(AssertSqlSafe(statement.replace("NOW", clock)))
 }
 
-/// Returns milliseconds that can be added to `NOW` without an overflow.
-pub(super) fn millis(time: Duration) -> i64 {
+/// Returns milliseconds that can be added to [`now`] or subtracted from it without an overflow.
+pub fn millis(time: Duration) -> i64 {
     time.as_millis().min(1 << 62) as i64
 }
 

@@ -38,9 +38,8 @@ pub async fn first_time(
                   on conflict do nothing";
     let insert = timed_in(connection, insert).bind(account).bind(key).bind(result);
     if insert.execute(&mut *connection).await?.rows_affected() == 0 {
-        let select = "select result from idempotency_keys where account = $1 and key = $2";
-        let select = sqlx::query_scalar(select).bind(account).bind(key);
-        return select.fetch_one(connection).await.map(Key::Used);
+        let first = first_result(connection, account, key).await?;
+        return first.map(Key::Used).ok_or(sqlx::Error::RowNotFound);
     }
     if ADDED.fetch_add(1, Ordering::Relaxed) == u8::MAX {
         // Only the oldest keys, so that a clock that jumps ahead does not remove all keys at once.
@@ -49,4 +48,19 @@ pub async fn first_time(
         timed_in(connection, delete).bind(MEMORY).execute(connection).await?;
     }
     Ok(Key::New)
+}
+
+/// Returns the result that [`first_time`] has remembered. Ask before you refuse a request, because its first
+/// copy may have succeeded.
+///
+/// # Errors
+///
+/// Returns an error if the database is not available.
+pub async fn first_result(
+    connection: &mut AnyConnection,
+    account: &str,
+    key: &str,
+) -> sqlx::Result<Option<String>> {
+    let select = "select result from idempotency_keys where account = $1 and key = $2";
+    sqlx::query_scalar(select).bind(account).bind(key).fetch_optional(connection).await
 }
