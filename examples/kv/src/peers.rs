@@ -112,11 +112,11 @@ impl Peers {
             return open.clone();
         }
         let (calls, mut queue) = mpsc::channel(MAX_REQUESTS);
-        let (hears, heard) = watch::channel(());
+        let (on_answer, heard) = watch::channel(());
         let connection = Connection { calls, closed: CancellationToken::new(), heard };
         let (to, closed) = (to.clone(), connection.closed.clone());
         tokio::spawn(async move {
-            let result = closed.run_until_cancelled(exchange(&to, &mut queue, hears)).await;
+            let result = closed.run_until_cancelled(exchange(&to, &mut queue, on_answer)).await;
             tracing::debug!(node = to, ?result, "connection ended");
             closed.cancel();
             queue.close();
@@ -133,7 +133,7 @@ impl Peers {
 async fn exchange(
     to: &str,
     queue: &mut mpsc::Receiver<Call>,
-    hears: watch::Sender<()>,
+    on_answer: watch::Sender<()>,
 ) -> io::Result<()> {
     let mut stream = timeout(TIMEOUT, TcpStream::connect(to)).await??;
     stream.set_nodelay(true)?;
@@ -157,7 +157,7 @@ async fn exchange(
         let mut reader = FramedRead::new(reader, frames());
         while let Some(frame) = reader.try_next().await? {
             let (number, response) = postcard::from_bytes(&frame).map_err(io::Error::other)?;
-            hears.send_replace(());
+            on_answer.send_replace(());
             if let Some(answer) = waiting.lock().remove::<u64>(&number) {
                 // The caller may have stopped waiting.
                 let _ = answer.send(response);
