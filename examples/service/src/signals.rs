@@ -87,6 +87,31 @@ impl Signals {
             .route("/healthz", get(async || "ok"))
     }
 
+    /// Counts `work` as a request, such as a command on a WebSocket. Each `route` stays in memory, so
+    /// clients must not choose it.
+    pub async fn measure<T>(
+        &self,
+        route: &str,
+        work: impl Future<Output = T>,
+        status: impl FnOnce(&T) -> StatusCode,
+    ) -> T {
+        let metrics = &*self.0;
+        metrics.in_flight.inc();
+        let running = InFlight(metrics);
+        let started = Instant::now();
+        let output = work.await;
+        let passed = started.elapsed();
+        drop(running);
+        let (route, status) = (route.to_owned(), status(&output));
+        if !status.is_server_error() && passed <= metrics.objective.within {
+            metrics.met.inc();
+        }
+        let class = format!("{}xx", status.as_u16() / 100);
+        metrics.latency.get_or_create(&[("route", route.clone())]).observe(passed.as_secs_f64());
+        metrics.responses.get_or_create(&[("route", route), ("class", class)]).inc();
+        output
+    }
+
     fn text(&self) -> Result<impl IntoResponse + use<>, StatusCode> {
         let mut text = String::new();
         encode(&mut text, &self.0.registry).map_err(|_| StatusCode::INTERNAL_SERVER_ERROR)?;
@@ -124,23 +149,10 @@ impl Drop for InFlight<'_> {
 }
 
 async fn measure(
-    State(Signals(metrics)): State<Signals>,
+    signals: State<Signals>,
     route: MatchedPath,
     request: Request,
     next: Next,
 ) -> Response {
-    metrics.in_flight.inc();
-    let running = InFlight(&metrics);
-    let started = Instant::now();
-    let response = next.run(request).await;
-    let passed = started.elapsed();
-    drop(running);
-    let (route, status) = (route.as_str().to_owned(), response.status());
-    if !status.is_server_error() && passed <= metrics.objective.within {
-        metrics.met.inc();
-    }
-    let class = format!("{}xx", status.as_u16() / 100);
-    metrics.latency.get_or_create(&[("route", route.clone())]).observe(passed.as_secs_f64());
-    metrics.responses.get_or_create(&[("route", route), ("class", class)]).inc();
-    response
+    signals.measure(route.as_str(), next.run(request), Response::status).await
 }
