@@ -6,7 +6,7 @@ use std::time::Duration;
 use axum::extract::State;
 use service::accounts::{self, Account, Accounts};
 use service::objects::Objects;
-use service::{Error, Problem, Shutdown, Store, epoch, jobs};
+use service::{Error, Objective, Problem, Shutdown, Signals, Store, epoch, jobs};
 use tokio::sync::watch;
 use tokio::time::Instant;
 use voussoir::breaker::{Bulkhead, Permit};
@@ -24,11 +24,14 @@ use crate::push::Push;
 use crate::receipts::{self, Receipts};
 use crate::tables;
 
+const OBJECTIVE: Objective = Objective { share: 0.999, within: Duration::from_millis(300) };
+
 pub(crate) type Shared = State<Arc<App>>;
 
 pub(crate) struct App {
     pub(crate) options: Options,
     pub(crate) shutdown: Shutdown,
+    pub(crate) signals: Signals,
     pub(crate) store: Store,
     pub(crate) epoch: String,
     pub(crate) accounts: Accounts,
@@ -55,6 +58,8 @@ pub(crate) struct Limits {
     pub(crate) uploads: RateLimiter,
     /// Bounds the memory of all running uploads.
     pub(crate) running_uploads: Bulkhead,
+    /// Keeps the slow uploads of one person from filling `running_uploads`.
+    pub(crate) uploaders: Cache<String, Bulkhead>,
 }
 
 impl App {
@@ -67,6 +72,7 @@ impl App {
         let hub = Arc::new(Hub::new(store.clone(), Arc::clone(&peers), Arc::clone(&presence)));
         Ok(Self {
             shutdown: Shutdown::default(),
+            signals: Signals::new("chat", OBJECTIVE),
             accounts: Accounts::new(store.clone(), "chat", &options.accounts)?,
             objects: options.objects.open(&options.service, "chat").await?,
             history: History::new(store.clone())?,
@@ -78,6 +84,7 @@ impl App {
                 invitations: RateLimiter::new(TokenBucket::per_hour(2000)),
                 uploads: RateLimiter::new(TokenBucket::per_hour(60).burst(20)),
                 running_uploads: Bulkhead::builder(64).build(),
+                uploaders: Cache::new(10_000),
             },
             writers: Cache::new(10_000),
             cut_until: watch::Sender::new(Instant::now()),

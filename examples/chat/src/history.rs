@@ -56,6 +56,9 @@ pub(crate) async fn publications(
     id: &Id,
     numbers: RangeInclusive<i64>,
 ) -> Result<Vec<Value>, StoreError> {
-    let publication = |Message { seq, sender, data, at }| json!({ "offset": seq, "data": data, "info": { "user": sender }, "tags": { "at": at.to_string() } });
+    let publication = |Message { seq, sender, data, at }| {
+        let tags = json!({ "at": at.to_string() });
+        json!({ "offset": seq, "data": data, "info": { "user": sender }, "tags": tags })
+    };
     Ok(messages::range(store, id, numbers).await?.into_iter().map(publication).collect())
 }

@@ -36,12 +36,10 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::routing::{get, post, put};
-use service::{Error, Objective, Page, Running, Signals, accounts};
+use service::{Error, Page, Running, accounts};
 
 use app::App;
 pub use options::Options;
-
-const OBJECTIVE: Objective = Objective { share: 0.999, within: Duration::from_millis(300) };
 
 /// The time that the last receipts get at a stop. Without them, apps only get some messages again.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
@@ -69,8 +67,7 @@ pub async fn start(options: Options) -> Result<Running, Error> {
     if !app.options.accounts.no_demo {
         router = router.route("/demo/bob", post(demo::bob)).route("/demo/cut", post(demo::cut));
     }
-    let signals = Signals::new("chat", OBJECTIVE);
-    let router = signals.watch(app.accounts.serve(router.with_state(Arc::clone(&app))));
+    let router = app.signals.watch(app.accounts.serve(router.with_state(Arc::clone(&app))));
 
     let running =
         Running::start(app.options.service.listen(7800), router, app.shutdown.clone()).await?;
@@ -78,7 +75,7 @@ pub async fn start(options: Options) -> Result<Running, Error> {
     welcome.print(running.address());
     Ok(running.at_stop(async move {
         let _ = tokio::time::timeout(FLUSH_TIMEOUT, app.receipts.flush()).await;
-        tracing::info!("{signals}");
+        tracing::info!("{}", app.signals);
     }))
 }
 

@@ -24,9 +24,12 @@ pub(crate) fn within_limit(decision: Decision, what: &str) -> Result<(), Problem
     if decision.is_allowed() {
         return Ok(());
     }
-    let seconds = decision.retry_after().unwrap_or_default().as_secs() + 1;
+    Err(too_many(what, decision.retry_after().unwrap_or_default().as_secs() + 1))
+}
+
+pub(crate) fn too_many(what: &str, seconds: u64) -> Problem {
     let detail = format!("There were too many {what}. Try again in {seconds} s.");
-    Err(Problem::new(StatusCode::TOO_MANY_REQUESTS, "chat:too-many", detail))
+    Problem::new(StatusCode::TOO_MANY_REQUESTS, "chat:too-many", detail)
 }
 
 /// Checks that a text is one short line. PostgreSQL cannot store the character 0.

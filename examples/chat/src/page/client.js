@@ -134,10 +134,21 @@ class Client {
       for (let page = all; page.length === 100; all.push(...page)) page = await this.json(`/conversations?after=${all.at(-1).id}`);
       this.conversations = new Map(all.map(listed =>
         [listed.id, Object.assign(this.conversations.get(listed.id) ?? { messages: [], receipts: {} }, listed)]));
-      // A socket has at most 512 channels.
-      const followed = [...this.conversations.values()].filter(({ id }, index) => index < 200 || id === this.openId);
-      await Promise.all(followed.map(conversation => this.#subscribe(conversation)));
-    })).catch(this.failed).then(this.changed);
+      // A socket has at most 512 channels. The groups of a stranger must not displace other conversations.
+      const rank = ({ id, title, socket }) => id === this.openId ? 0 : !title ? 1 : socket ? 2 : 3;
+      const ranked = [...this.conversations.values()].sort((a, b) => rank(a) - rank(b));
+      await Promise.all(ranked.slice(200).map(conversation => this.#unsubscribe(conversation)));
+      await Promise.all(ranked.slice(0, 200).map(conversation => this.#subscribe(conversation)));
+    })).catch(this.failed).then(this.changed).then(() => {
+      // Each invitation causes a new list. Without a pause, a stranger could use up this person's requests.
+      return pause(this.conversations.size);
+    });
+  }
+
+  async #unsubscribe(conversation) {
+    if (conversation.socket !== this.socket) return;
+    conversation.socket = null;
+    for (const kind of ["chat", "receipts"]) await this.call("unsubscribe", { channel: `${kind}:${conversation.id}` });
   }
 
   async #subscribe(conversation) {

@@ -34,7 +34,7 @@ function showPhone(name, token, openId) {
     if (conversation) return drawMessages(conversation);
     $("nav").replaceChildren(...[...client.conversations.values()].map(listed =>
       element("button", { onclick: () => open(listed.id) },
-        element("strong", {}, titleOf(listed)), element("b", {}, Math.max(0, (listed.offset ?? listed.last) - listed.read) || ""))));
+        element("strong", {}, titleOf(listed)), element("b", {}, Math.max(listed.offset ?? 0, listed.last, listed.read) - listed.read || ""))));
   }
 
   function drawMessages(conversation) {
@@ -95,7 +95,7 @@ function showPhone(name, token, openId) {
     const answer = conversation && await client.call("presence", { channel: `chat:${openId}` }).catch(() => null);
     if (!answer || conversation !== current()) return $(".presence").textContent = "";
     const people = Object.keys(answer.presence).length;
-    $(".presence").textContent = conversation.title ? `${people} online` : people > 1 ? "online" : "offline";
+    $(".presence").textContent = conversation.title ? `${people} online` : people > 1 ? "online" : "";
   }
 
   async function attach(id, file) {

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 
+use http::StatusCode;
 use serde::Deserialize;
 use serde_json::json;
 use service::accounts::random_token;
@@ -46,9 +47,18 @@ impl<'a> Client<'a> {
 
     /// Runs a command, and returns the line with its reply.
     pub(super) async fn answer(&mut self, command: &Command) -> Result<String, Close> {
-        let reads_many_rows = ["history", "presence", "presence_stats"].contains(&&*command.method);
-        self.count(if reads_many_rows { 5 } else { 1 })?;
-        Ok(command.reply(self.run(command).await))
+        let (route, cost) = match command.method.as_str() {
+            // These commands read many rows.
+            method @ ("history" | "presence" | "presence_stats") => (method, 5),
+            method @ ("subscribe" | "unsubscribe" | "publish" | "rpc") => (method, 1),
+            _ => ("unknown", 1),
+        };
+        self.count(cost)?;
+        let status = |answer: &Answer| {
+            answer.as_ref().err().map_or(StatusCode::OK, |problem| problem.status)
+        };
+        let signals = &self.app.signals;
+        Ok(command.reply(signals.measure(route, self.run(command), status).await))
     }
 
     /// Stores the receipts for all messages before the last ping.

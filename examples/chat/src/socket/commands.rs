@@ -112,8 +112,8 @@ async fn online(
     Target { channel }: Target,
 ) -> Result<serde_json::Map<String, Value>, Problem> {
     members::check(&app.store, channel.id(), person).await?;
-    let members = members::all(&app.store, channel.id()).await?;
-    let online = members.keys().filter(|name| app.presence.is_online(name));
+    let members = members::visible_to(&app.store, channel.id(), person).await?;
+    let online = members.iter().filter(|name| app.presence.is_online(name));
     Ok(online.map(|name| (name.clone(), json!({ "client": name, "user": name }))).collect())
 }
 

@@ -47,6 +47,20 @@ pub(crate) async fn all(store: &Store, id: &Id) -> Result<Members, StoreError> {
         .collect())
 }
 
+/// Returns the members whose presence a person may see. Anybody can add others to a conversation, so they
+/// stay hidden until they write in it.
+pub(crate) async fn visible_to(
+    store: &Store,
+    id: &Id,
+    person: &str,
+) -> Result<Vec<String>, StoreError> {
+    // The order makes the database use the index of senders, and not read the whole history.
+    let select = "select person from members where conversation = $1 and (person = $2 or \
+                  (select 1 from messages where conversation = $1 and sender = person \
+                  order by client_id limit 1) = 1)";
+    Ok(sqlx::query_scalar(select).bind(id.as_str()).bind(person).fetch_all(store.pool()).await?)
+}
+
 pub(crate) async fn set_delivered(
     store: &Store,
     id: &Id,

@@ -2,11 +2,12 @@
 
 use serde_json::json;
 use service_testing::{Data, Program};
-use tokio::io::AsyncWriteExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
 use tokio_tungstenite::tungstenite::Message;
 
 use crate::socket::Socket;
-use crate::support::{CHAT, new_group, start};
+use crate::support::{CHAT, http, new_group, start, status};
 
 #[tokio::test]
 async fn a_client_that_never_reads_is_closed_and_loses_nothing() {
@@ -103,4 +104,40 @@ async fn an_invalid_command_names_its_field_and_changes_nothing() {
         assert!(error["code"] == 107 && error.to_string().contains(expected), "{error}");
     }
     assert_eq!(socket.say(&id, "valid").await["offset"], 1);
+}
+
+#[tokio::test]
+async fn slow_uploads_of_one_person_leave_room_for_others() {
+    let node = start(&Data::new(), &[]);
+    let (id, [ada, eve]) = new_group(&node).await;
+    let (host, token) = (node.url("").replace("http://", ""), &eve.token);
+    let head = format!(
+        "POST /conversations/{id}/attachments HTTP/1.1\r\nhost: {host}\r\n\
+         authorization: Bearer {token}\r\ncontent-type: image/png\r\n\
+         content-length: 9\r\nexpect: 100-continue\r\n\r\n"
+    );
+    let mut running = Vec::new();
+    for expected in [100, 100, 100, 100, 429] {
+        let (mut stream, mut line) = (TcpStream::connect(&host).await.unwrap(), [0; 12]);
+        stream.write_all(head.as_bytes()).await.unwrap();
+        stream.read_exact(&mut line).await.unwrap();
+        assert_eq!(String::from_utf8_lossy(&line), format!("HTTP/1.1 {expected}"));
+        running.push(stream);
+    }
+    assert_eq!(status(ada.upload(&node, &id, "image/png", b"picture")).await, 201);
+}
+
+#[tokio::test]
+async fn metrics_count_commands_but_take_no_names_from_clients() {
+    let node = start(&Data::new(), &[]);
+    let (id, [eve]) = new_group(&node).await;
+    let mut socket = Socket::of(&node, &eve).await;
+    socket.say(&id, "hello").await;
+    socket.say("ada.bob", "hello").await;
+    socket.call("invented", &id, json!({})).await;
+    let metrics = http().get(node.url("/metrics")).send().await.unwrap().text().await.unwrap();
+    for (route, class) in [("publish", "2xx"), ("publish", "4xx"), ("unknown", "4xx")] {
+        let line = format!("chat_responses_total{{route=\"{route}\",class=\"{class}\"}} 1\n");
+        assert!(metrics.contains(&line), "{metrics}");
+    }
 }

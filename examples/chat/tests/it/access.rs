@@ -133,3 +133,19 @@ async fn only_operators_of_a_demo_use_its_buttons() {
         assert_eq!(status(ada.request(&real, line)).await, 404);
     }
 }
+
+#[tokio::test]
+async fn a_stranger_sees_no_presence_before_an_answer() {
+    let node = start(&Data::new(), &[]);
+    let (group, [eve, bob]) = new_group(&node).await;
+    answer(eve.request(&node, "POST /conversations").json(&json!({ "members": ["p1"] }))).await;
+    let (mut eve, mut bob) = (Socket::of(&node, &eve).await, Socket::of(&node, &bob).await);
+    for id in [&group, "p0.p1"] {
+        eve.say(id, "Are you there?").await;
+        bob.mark_read(id, 1).await;
+        assert!(eve.call("presence", id, json!({})).await["presence"]["p1"].is_null());
+        assert_eq!(eve.call("presence_stats", id, json!({})).await["num_users"], 1);
+        bob.say(id, "Yes.").await;
+        assert_eq!(eve.call("presence", id, json!({})).await["presence"]["p1"]["user"], "p1");
+    }
+}

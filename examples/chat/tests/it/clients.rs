@@ -87,3 +87,9 @@ async fn the_commands_of_the_readme_work() {
         assert!(output.starts_with(r#"{"id":"ada.bob"}{"token":"#), "{output}");
     }
 }
+
+#[tokio::test]
+async fn the_page_opens_more_conversations_than_a_socket_has_channels() {
+    let node = start(&Data::new(), &[]);
+    client("chat-many.mjs", &[&node.url(""), &Person::operator(&node).await.token]);
+}

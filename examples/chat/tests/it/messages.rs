@@ -148,7 +148,8 @@ async fn a_person_is_online_until_the_last_socket_ends() {
     let data = Data::new();
     let node = start(&data, &[]);
     let (id, [ada, bob]) = new_group(&node).await;
-    let (phone, tablet) = (Socket::of(&node, &bob).await, Socket::of(&node, &bob).await);
+    let (mut phone, tablet) = (Socket::of(&node, &bob).await, Socket::of(&node, &bob).await);
+    phone.say(&id, "hello").await;
     // A node that starts later must ask for the people of the others.
     let second = data.options().iter().any(|option| option == "--redis").then(|| start(&data, &[]));
     let socket = tokio::sync::Mutex::new(Socket::of(second.as_ref().unwrap_or(&node), &ada).await);

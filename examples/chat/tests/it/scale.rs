@@ -126,7 +126,12 @@ async fn hints_of_other_nodes() {
         return eprintln!("skipped: run it with .ci/with-servers");
     };
     let (node, hints) = (start(&Data::new(), &[]), size(100_000, 100));
-    let (id, [ada, _]) = crate::support::new_group(&node).await;
+    let (id, [ada, bob]) = crate::support::new_group(&node).await;
+    // Bob's presence marks the end of the hints. It is only visible after he has written.
+    let mut writer = Socket::of(&node, &bob).await;
+    writer.say(&id, "hello").await;
+    writer.send("leave").await;
+    writer.closed().await;
     let mut socket = Socket::of(&node, &ada).await;
     let epoch = socket.call("history", &id, json!({})).await["epoch"].take();
     let channel = service::channel::Channel::open(Some(&redis), "chat").unwrap();
