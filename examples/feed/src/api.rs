@@ -2,6 +2,7 @@
 
 mod caller;
 mod entities;
+mod form;
 mod instance;
 mod media;
 mod oauth;

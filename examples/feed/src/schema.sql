@@ -78,7 +78,10 @@ create table media(
     -- Null during the upload and during the deletion.
     content_type text,
     description text not null default '',
+    -- The bytes that count against the quota of the owner.
+    size bigint not null default 0,
     -- Null if the file belongs to a post.
     expires bigint
 );
+create index media_owner on media(owner, size);
 create index media_expires on media(expires) where expires is not null;

@@ -3,7 +3,7 @@
 mod database;
 pub(crate) mod demo;
 mod lists;
-mod media;
+pub(crate) mod media;
 mod notifications;
 pub(crate) mod people;
 mod posts;

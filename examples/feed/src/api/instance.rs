@@ -6,9 +6,9 @@ use axum::{Json, Router, routing::get};
 use http::{HeaderMap, header::CONTENT_TYPE};
 use serde_json::json;
 
-use super::media::{MAX_UPLOAD, TYPES};
 use super::publish::{MAX_CHARACTERS, MAX_MEDIA};
 use super::{caller::origin, entities::Answer};
+use super::{form::MAX_UPLOAD, media::TYPES};
 use crate::app::App;
 
 pub(super) fn routes() -> Router<Arc<App>> {

@@ -1,10 +1,12 @@
 //! Uploads and downloads of pictures and videos.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
-use axum::extract::multipart::{Field, MultipartError};
-use axum::extract::{DefaultBodyLimit, Multipart, Path};
+use axum::body::Bytes;
+use axum::extract::multipart::Field;
+use axum::extract::{DefaultBodyLimit, Path, Request};
 use axum::response::IntoResponse;
 use axum::routing::{get, post};
 use axum::{Json, Router};
@@ -15,12 +17,12 @@ use voussoir::breaker::Bulkhead;
 
 use super::caller::Caller;
 use super::entities::{Answer, attachment};
+use super::form::{Backlog, MAX_UPLOAD, read_start};
 use super::params::{Params, check_text};
 use crate::app::{App, Shared};
 use crate::error::{FeedError, Result};
-use crate::tables::Media;
+use crate::tables::{Media, media::reserve};
 
-pub(super) const MAX_UPLOAD: usize = 40 << 20;
 const MAX_DESCRIPTION: usize = 1500;
 
 /// The accepted types, each with the position and the bytes that mark it. The first match counts.
@@ -46,7 +48,7 @@ pub(super) fn routes() -> Router<Arc<App>> {
         .route("/media/{name}", get(download))
 }
 
-async fn upload(caller: Caller, mut form: Multipart) -> Answer {
+async fn upload(caller: Caller, request: Request) -> Answer {
     let app = &caller.app;
     // Each upload needs memory, and one person with slow uploads must not block all others.
     let own =
@@ -56,11 +58,13 @@ async fn upload(caller: Caller, mut form: Multipart) -> Answer {
     // `Caller` has counted the first of ten.
     app.count_changes(caller.id, 9)?;
 
+    let backlog = Backlog::default();
+    let mut form = backlog.clone().watch(request).await?;
     let (mut media, mut description) = (None, String::new());
     while let Some(mut field) = form.next_field().await? {
         match field.name() {
             Some("file") if media.is_some() => return Err(FeedError::invalid("file", "only one")),
-            Some("file") => media = Some(store(&caller, field).await?),
+            Some("file") => media = Some(store(&caller, field, &backlog).await?),
             Some("description") => {
                 let text = read_start(&mut field, 4 * MAX_DESCRIPTION + 1).await?;
                 description = String::from_utf8_lossy(&text).into_owned();
@@ -75,26 +79,27 @@ async fn upload(caller: Caller, mut form: Multipart) -> Answer {
 }
 
 /// Takes the type from the content. `toot` names no type, and an attacker names a wrong one.
-async fn store(caller: &Caller, mut file: Field<'_>) -> Result<Media> {
+async fn store(caller: &Caller, mut file: Field<'_>, backlog: &Backlog) -> Result<Media> {
     let start = read_start(&mut file, 12).await?;
     let known = TYPES.iter().find(|(_, at, mark)| start.get(*at..at + mark.len()) == Some(mark));
     let content_type = known.ok_or_else(unknown_type)?.0.to_owned();
     let (id, name) = (caller.app.ids.next().await?, random_token());
     caller.app.tables.begin_upload(id, caller.id, &name).await?;
-    let content = stream::iter([Ok(start.into())]).chain(file).err_into::<FeedError>();
-    caller.app.objects.put_stream(&name, content).await?;
-    Ok(Media { id, name, content_type, description: String::new() })
-}
 
-/// Reads at least `length` bytes, or the whole field if it is shorter.
-async fn read_start(field: &mut Field<'_>, length: usize) -> Result<Vec<u8>> {
-    let mut start = Vec::new();
-    while start.len() < length
-        && let Some(chunk) = field.chunk().await?
-    {
-        start.extend_from_slice(&chunk);
-    }
-    Ok(start)
+    let size = AtomicUsize::new(0);
+    let content = stream::iter([Ok(Bytes::from(start))]).chain(file).inspect_ok(|piece| {
+        backlog.clear();
+        size.fetch_add(piece.len(), Relaxed);
+    });
+    // As the end of the stream, so that no file is stored before it counts, even if the client leaves.
+    let count = stream::once(async {
+        let (owner, quota) = (caller.id, caller.app.quota_mib);
+        let size = size.load(Relaxed).try_into().unwrap_or(u32::MAX);
+        caller.app.write(move |write| Box::pin(reserve(write, id, owner, size, quota))).await?;
+        Ok::<_, FeedError>(Bytes::new())
+    });
+    caller.app.objects.put_stream(&name, content.err_into::<FeedError>().chain(count)).await?;
+    Ok(Media { id, name, content_type, description: String::new() })
 }
 
 async fn show(caller: Caller, Path(id): Path<i64>) -> Answer {
@@ -125,15 +130,4 @@ async fn download(
 
 fn unknown_type() -> FeedError {
     FeedError::invalid("file", format!("one of {}", TYPES.map(|(name, ..)| name).join(", ")))
-}
-
-impl From<MultipartError> for FeedError {
-    fn from(error: MultipartError) -> Self {
-        let expected = format!("a form with a `file` of at most {} MiB", MAX_UPLOAD >> 20);
-        let reason = error.body_text();
-        Self::Unreadable(
-            error.status(),
-            format!("The upload is not valid ({reason}): expected {expected}."),
-        )
-    }
 }

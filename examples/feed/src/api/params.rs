@@ -9,6 +9,8 @@ use url::form_urlencoded;
 use crate::error::{FeedError, Result};
 
 pub(super) const MAX_BODY: usize = 64 << 10;
+const MAX_VALUES: usize = 200;
+const MAX_NAME: usize = 100;
 
 pub(super) struct Params(pub(super) Vec<(String, String)>);
 
@@ -53,9 +55,11 @@ fn flatten(fields: Map<String, Value>) -> Result<Vec<(String, String)>> {
     let mut pairs = Vec::new();
     for (name, value) in fields {
         let values = if let Value::Array(values) = value { values } else { vec![value] };
-        // Each value gets a copy of the name.
-        if values.len() > 100 {
-            return Err(FeedError::invalid(&name, "at most 100 values"));
+        // Each value gets a copy of the name, so a small body could need much memory.
+        if name.len() > MAX_NAME || pairs.len() + values.len() > MAX_VALUES {
+            return Err(FeedError::Invalid(format!(
+                "The body can have at most {MAX_VALUES} values, with names of at most {MAX_NAME} bytes."
+            )));
         }
         for value in values.iter().filter(|value| !value.is_null()) {
             pairs.push((

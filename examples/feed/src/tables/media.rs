@@ -77,6 +77,26 @@ impl Tables {
     }
 }
 
+/// Counts an upload against the quota of its owner.
+pub(crate) async fn reserve(
+    mut write: Write<'_>,
+    id: i64,
+    owner: i64,
+    size: u32,
+    quota_mib: u32,
+) -> Result<()> {
+    write.lock_person(owner).await?;
+    let update = "update media set size = $3
+                  where id = $1 and $3 + (select sum(size) from media where owner = $2) <= $4";
+    if write.run(sql(update, &[id, owner, size.into(), i64::from(quota_mib) << 20])).await? {
+        return Ok(());
+    }
+    Err(FeedError::Invalid(format!(
+        "Your files can have at most {quota_mib} MiB together. Delete posts with files to make room. \
+         Uploads without a post count for one day."
+    )))
+}
+
 pub(super) async fn attach(write: &mut Write<'_>, id: i64, owner: i64) -> Result<Media> {
     let update = format!("update media set expires = null where {UNUSED} returning {COLUMNS}");
     let media = write.row(sql(&update, &[id, owner])).await?;
@@ -84,6 +104,6 @@ pub(super) async fn attach(write: &mut Write<'_>, id: i64, owner: i64) -> Result
 }
 
 pub(super) async fn discard(write: &mut Write<'_>, id: i64) -> Result<()> {
-    let update = "update media set content_type = null, expires = 0 where id = $1";
+    let update = "update media set content_type = null, expires = 0, size = 0 where id = $1";
     write.run(sql(update, &[id])).await.map(drop)
 }

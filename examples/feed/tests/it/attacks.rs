@@ -1,6 +1,6 @@
 //! Other people, other sites, and invalid input change nothing.
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::site::{EMPTY, HTTP, PICTURE, Site, id, ok, send};
 
@@ -63,6 +63,7 @@ async fn an_error_names_the_field_or_the_limit() {
     let site = Site::start(EMPTY).await;
     let ada = site.person("ada").await;
     let form = |body: &str| ada.request("POST", "statuses").body(body.to_owned());
+    let page = |body: Value| ada.request("GET", "timelines/home").json(&body);
     for (request, expected, hint) in [
         (form("status=+"), 422, "`status`"),
         (form(&format!("status={}", "ä".repeat(501))), 422, "500 characters"),
@@ -75,6 +76,9 @@ async fn an_error_names_the_field_or_the_limit() {
         (form("status=x&in_reply_to_id=7"), 404, "post"),
         (form("status=x").header("idempotency-key", "k".repeat(256)), 422, "255"),
         (form(&"media_ids[]=1&".repeat(5)), 422, "at most 4"),
+        (page(json!({ "!".repeat(60_000): vec![1; 100] })), 422, "100 bytes"),
+        (page(json!({ "a": vec![1; 100], "b": vec![1; 100], "c": 1 })), 422, "200 values"),
+        (ada.request("POST", "media").body("no form"), 400, "`file`"),
         (form("{"), 400, "JSON"),
         (ada.request("GET", "timelines/home?max_id=9223372036854775808"), 422, "max_id"),
         (ada.request("GET", "/api/v2/search?q=%00"), 422, "`q`"),
