@@ -68,6 +68,8 @@ impl App {
             key,
         };
         app.update_index().await?;
+        // A migration deletes texts, and a crash may have interrupted an erasure.
+        commands::clear_log(&app.store).await?;
         Ok(Arc::new(app))
     }
 

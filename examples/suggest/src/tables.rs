@@ -21,11 +21,35 @@ pub(crate) async fn open(url: &str, key: &Key) -> Result<Store, Error> {
     if first != key.hash("key") {
         return Err("`--key` is not the key with which this database was created".into());
     }
-    // The first version stored blocked phrases as text.
-    let select = sqlx::query_scalar::<_, String>("select text from blocked");
-    for text in select.fetch_all(store.pool()).await? {
-        commands::block(&store, block(key, &text)).await?;
+    migrate(&store, key).await?;
+    Ok(store)
+}
+
+/// Adds the hashes that the first version did not have. The schema cannot, because that needs the key.
+async fn migrate(store: &Store, key: &Key) -> Result<(), Error> {
+    const WITHOUT_FORM: &str = "select phrase, text from phrases where phrase in \
+                                (select phrase from searches group by phrase having count(form) = 0)";
+    let pool = store.pool();
+    let phrases: Vec<(i64, String)> = sqlx::query_as(WITHOUT_FORM).fetch_all(pool).await?;
+    let blocked: Vec<String> =
+        sqlx::query_scalar("select text from blocked").fetch_all(pool).await?;
+    if phrases.is_empty() && blocked.is_empty() {
+        return Ok(());
+    }
+    // That version left copies of texts in unused parts of the file, where no erasure reaches them.
+    if let Some(vacuum) = store.pick(Some("vacuum"), None) {
+        sqlx::query(vacuum).execute(pool).await?;
+    }
+    for portion in phrases.chunks(100) {
+        let updates = portion.iter().map(|(phrase, text)| {
+            let update = sqlx::query("update searches set form = $2 where phrase = $1");
+            update.bind(*phrase).bind(block(key, text).0)
+        });
+        commands::run(store, updates.collect()).await?;
+    }
+    for text in blocked {
+        commands::block(store, block(key, &text)).await?;
     }
     store.execute(sqlx::query("delete from blocked")).await?;
-    Ok(store)
+    Ok(())
 }

@@ -65,6 +65,20 @@ async fn the_phrases_and_blocks_of_the_first_version_are_migrated() {
     let node = start(&data, &[]);
     assert_eq!(suggest(&node, "quokka").await, ["quokka"]);
     assert!(!suggest(&node, "symp").await.contains(&"symphony".to_owned()));
-    node.stop();
     assert!(!files_contain(&data, "symphony"));
+    assert_eq!(command(&node, "/erase", "Quokka?").await, 200);
+    assert!(suggest(&node, "quokka").await.is_empty());
+}
+
+#[tokio::test]
+async fn texts_that_the_first_version_has_deleted_leave_the_file() {
+    const ROWS: &str = "pragma secure_delete = off;
+        insert into searches values (1, 1, 1, false);
+        insert into phrases values (1, 'quokka'), (2, 'a secret');
+        delete from phrases where phrase = 2";
+    let data = Data::local();
+    let first = Schema::new("first", &[include_str!("../../src/schema/1.sql"), ROWS]);
+    let _store = Store::open(&data.store("suggest"), &[first]).await.unwrap();
+    let _node = start(&data, &[]);
+    assert!(files_contain(&data, "quokka") && !files_contain(&data, "secret"));
 }
