@@ -39,16 +39,22 @@ await page.getByLabel("Alias").fill("sale");
 await page.getByLabel("Title").fill("Spring sale");
 await page.getByLabel("Tags").fill("Campaign, newsletter");
 await pictures(page, "edit");
-await press("Save");
+let posts = 0;
+page.on("request", request => posts += request.method() === "POST");
+await page.getByRole("button", { name: "Save" }).evaluate(save => { save.click(); save.click(); });
 await lists("2 links");
+assert.equal(posts, 1, "requests after a double click");
 await pictures(page, "team");
 
 await press("campaign");
 await lists("1 link");
 await press("Edit");
 await page.getByLabel("Long URL").fill("https://example.com/summer");
+// Meanwhile, a colleague changes the title.
+const headers = { "x-api-key": key, "content-type": "application/json" };
+await fetch(`${url}/rest/v3/short-urls/sale`, { method: "PATCH", headers, body: JSON.stringify({ title: "Summer sale" }) });
 await press("Save");
-await lists("Spring sale · https://example.com/summer");
+await lists("Summer sale · https://example.com/summer");
 assert.equal(await target("sale"), "https://example.com/summer");
 
 page.on("dialog", dialog => dialog.accept());

@@ -38,7 +38,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
-use axum::middleware::map_response;
+use axum::middleware::{map_request_with_state, map_response};
 use axum::routing::{get, post};
 use service::{Error, Objective, Running, Shutdown, Signals, guard};
 use voussoir::ratelimit::RateLimiter;
@@ -63,9 +63,10 @@ pub async fn start(options: Options) -> Result<Running, Error> {
     let clients = app.clients.clone();
     let limits = RateLimitLayer::new(RateLimiter::new(app.options.limit)).clients(clients.clone());
     let once = post(shorten::shorten).layer(repeats::layer(Arc::clone(&app))?);
-    // The origin is checked first, so that other sites cannot use up the limit of their visitors.
-    let shorten =
-        Router::new().route("/shorten", once.layer((limits, map_response(repeats::explain))));
+    // Origin and key are checked first, so that other sites and strangers cannot use up the limit of an address.
+    let admit = map_request_with_state(Arc::clone(&app), shorten::admit);
+    let shorten = Router::new()
+        .route("/shorten", once.layer((admit, limits, map_response(repeats::explain))));
     let router = guard::same_origin(shorten)
         .route("/", get(redirect::home))
         .route("/team", get(async || page::TEAM.clone()))

@@ -27,7 +27,7 @@ pub(crate) struct Link {
     pub(crate) permanent: bool,
     pub(crate) forward_query: bool,
     pub(crate) crawlable: bool,
-    /// Whether the link was created with the key. Strangers cannot take its code when it has expired.
+    /// Whether the link was created or edited with the key. Strangers cannot take its code when it has expired.
     pub(crate) by_team: bool,
 }
 

@@ -3,6 +3,7 @@
 use std::num::NonZero;
 
 use axum::Json;
+use axum::extract::Request;
 use axum::response::IntoResponse;
 use http::StatusCode;
 use http::header::LOCATION;
@@ -26,11 +27,15 @@ pub(crate) struct NewLink {
     permanent: bool,
 }
 
+/// Refuses strangers if the service is private.
+pub(crate) async fn admit(context: Context, request: Request) -> Result<Request, Problem> {
+    context.admit().map(|()| request)
+}
+
 pub(crate) async fn shorten(
     context: Context,
     JsonBody(new): JsonBody<NewLink>,
 ) -> Result<impl IntoResponse, Problem> {
-    context.admit()?;
     let link = Link {
         url: context.target(&new.url)?,
         code: new.alias.map(check::alias).transpose()?.unwrap_or_default(),

@@ -27,7 +27,7 @@ pub(crate) async fn answer(context: &Context, link: &Link) -> Result<Response, P
     let app = &context.app;
     let clicks = app.statistics.get_or_load_async(&link.id, |id| clicks(Arc::clone(app), id)).await;
     // The statistics must not reveal a target that the redirect would refuse.
-    let is_open = link.is_valid_at(now()) && link.max_clicks.is_none();
+    let is_open = link.is_valid_at(now()) && link.max_clicks.is_none() && link.rules.is_empty();
     let answer = json!({
         "short_url": context.short_url(link),
         "url": (is_open || context.has_key).then_some(&link.url),

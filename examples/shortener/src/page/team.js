@@ -52,18 +52,26 @@ function edit(link) {
   $("delete").hidden = !link;
   $("refused").textContent = "";
   async function send(method, body) {
-    await call(method, link ? `${LINKS}/${link.shortCode}?domain=${link.domain ?? ""}` : LINKS, body);
+    const path = link ? `${LINKS}/${link.shortCode}?domain=${link.domain ?? ""}` : LINKS;
+    // A double click must not create two links.
+    $("save").disabled = true;
+    await call(method, path, body).finally(() => $("save").disabled = false);
     $("dialog").close();
     if (!link) $("search").value = "";
     reporting("error", () => list(link && page))();
   }
-  $("form").onsubmit = reporting("refused", () => send(link ? "PATCH" : "POST", {
+  const fields = () => ({
     longUrl: withScheme(longUrl.value),
     customSlug: customSlug.value || null,
     title: title.value,
     tags: tags.value.match(/[^\s,]+/g) ?? [],
     validUntil: validUntil.value ? new Date(validUntil.value) : null,
-  }));
+  });
+  // Only changes are sent, because a colleague may have edited the link since the list was loaded.
+  const before = fields();
+  const isChanged = ([name, value]) => String(value) !== String(before[name]);
+  const changes = () => Object.fromEntries(Object.entries(fields()).filter(isChanged));
+  $("form").onsubmit = reporting("refused", () => link ? send("PATCH", changes()) : send("POST", fields()));
   $("delete").onclick = reporting("refused", async () => confirm(`Delete ${link.shortUrl} and its clicks?`) && send("DELETE"));
   $("dialog").showModal();
 }

@@ -13,7 +13,8 @@ alter table urls add column starts_at bigint;
 alter table urls add column max_clicks bigint;
 alter table urls add column forward_query bigint not null default 1;
 alter table urls add column crawlable bigint not null default 0;
-alter table urls add column by_team bigint not null default 0;
+-- Nobody knows who created the earlier links, so strangers must not take their codes.
+alter table urls add column by_team bigint not null default 1;
 -- JSON.
 alter table urls add column rules text not null default '[]';
 create index urls_crawlable on urls(domain) where crawlable = 1;

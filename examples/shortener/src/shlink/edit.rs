@@ -47,7 +47,7 @@ pub(super) struct Changes {
 }
 
 impl Changes {
-    /// Checks the changes, and returns a function that applies them.
+    /// Checks the changes, and returns a function that applies them. The link then belongs to the team.
     fn check(self, context: &Context) -> Answer<impl Fn(Link) -> Link + use<>> {
         let url = self.long_url.map(|url| context.target(&url)).transpose()?;
         let title = self.title.map(|title| check::text(&title.unwrap_or_default())).transpose()?;
@@ -64,6 +64,7 @@ impl Changes {
             starts_at: self.valid_since.map_or(link.starts_at, time),
             expires_at: self.valid_until.map_or(link.expires_at, time),
             max_clicks: self.max_visits.map_or(link.max_clicks, |max| Some(max?.get().into())),
+            by_team: true,
             ..link
         })
     }
@@ -104,7 +105,6 @@ pub(super) async fn create(context: Context, Json(new): Json<NewLink>) -> Answer
         code: new.custom_slug.map(check::alias).transpose()?.unwrap_or_default(),
         domain: context.domain(&new.domain.unwrap_or_default())?,
         forward_query: true,
-        by_team: true,
         ..Link::default()
     });
     if new.find_if_exists == Some(true) {
@@ -112,6 +112,7 @@ pub(super) async fn create(context: Context, Json(new): Json<NewLink>) -> Answer
         for (old, clicks) in
             app.reports.links(&filter, "order by created_at desc limit 1000").await?
         {
+            // Never true for the link of a stranger, who could let it expire and then give it another target.
             if ["", &old.code].contains(&&*link.code) && apply(old.clone()) == old {
                 return Ok(Json(describe(&context, &old, clicks)));
             }

@@ -72,7 +72,8 @@ pub(super) async fn set_rules(context: Context, Named(link, _): Named, new: Json
     for (priority, rule) in (1..).zip(&mut new) {
         (rule.priority, rule.long_url) = (priority, context.target(&rule.long_url)?);
     }
-    context.app.links.change(link.name(), |link| Some(Link { rules: new, ..link? })).await?;
+    let apply = |link| Link { rules: new, by_team: true, ..link };
+    context.app.links.change(link.name(), |link| link.map(apply)).await?;
     Ok(rules(Named::find(&context.app, &link.name()).await?).await)
 }
 

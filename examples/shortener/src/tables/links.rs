@@ -55,7 +55,8 @@ pub(crate) async fn save(db: &mut AnyConnection, link: &Link) -> Result<bool> {
             expires_at, max_clicks, forward_query, crawlable, permanent, by_team) \
         values ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14) \
         on conflict(name) do update set url = $5, title = $6, rules = $7, starts_at = $8, \
-            expires_at = $9, max_clicks = $10, forward_query = $11, crawlable = $12 where urls.id = $1";
+            expires_at = $9, max_clicks = $10, forward_query = $11, crawlable = $12, by_team = $14 \
+        where urls.id = $1";
     let mut save = sqlx::query(SAVE).bind(&link.id).bind(link.name()).bind(&link.domain);
     save = save.bind(link.created_at).bind(&link.url).bind(&link.title);
     save = save.bind(json!(link.rules).to_string());

@@ -5,7 +5,7 @@ use serde_json::json;
 use service::{Schema, Store};
 use service_testing::{Data, program, until};
 
-use crate::{PROGRAM, api, clicks, client, code, example, open, start};
+use crate::{PROGRAM, api, clicks, client, code, example, open, shorten, start};
 
 #[tokio::test]
 async fn after_a_stop_one_file_contains_all_links() {
@@ -47,6 +47,7 @@ async fn a_backup_of_a_running_node_can_be_restored() {
 #[tokio::test]
 async fn a_popular_link_of_the_first_version_is_migrated_and_deleted_in_portions() {
     const ROWS: &str = "insert into urls values ('old', 'https://example.com/old', 1, null, 0);
+        insert into urls values ('ended', 'https://example.com/', 1, 2, 0);
         with recursive n(id) as (select 1 union all select id + 1 from n where id < 5000)
         insert into clicks select id, 'old', 2, '', '', '' from n;
         insert into clicks_by_minute values ('old', 0, 5000)";
@@ -56,6 +57,8 @@ async fn a_popular_link_of_the_first_version_is_migrated_and_deleted_in_portions
     store.execute(sqlx::query("drop table schemas")).await.unwrap();
 
     let node = start(&data, &["--api-key", "secret"]);
+    let takeover = json!({ "url": "https://evil.test/", "alias": "ended" });
+    assert_eq!(shorten(&node, takeover).await.status(), 409);
     assert_eq!(clicks(&node, "old").await, 5_000);
     assert_eq!(open(&node, "old").await, (302, "https://example.com/old".to_owned()));
     assert_eq!(api(&node, "DELETE", "short-urls/old", json!({})).await.0, 204);

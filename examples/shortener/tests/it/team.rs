@@ -1,12 +1,14 @@
 use futures_util::future::join_all;
 use serde_json::{Value, json};
-use service_testing::Data;
+use service_testing::{Data, Program};
 
-use crate::{api, client, example, open, shorten, start};
+use crate::{PROGRAM, api, client, example, open, shorten, start};
 
 #[tokio::test]
 async fn a_private_node_only_redirects_strangers() {
-    let node = start(&Data::new(), &["--private", "--api-key", "secret"]);
+    // The stranger has the address of the team, and must not use up its limit.
+    let options = ["--private", "--api-key", "secret", "--limit", "1/h"];
+    let node = Program::start(PROGRAM, &Data::new(), &options);
     assert_eq!(shorten(&node, example("")).await.status(), 401);
     let link = json!({ "url": "https://example.com/", "alias": "sale" });
     let create = client().post(node.url("/shorten")).header("x-api-key", "secret").json(&link);
@@ -68,4 +70,31 @@ async fn every_answer_under_rest_is_json() {
         let is_problem = answer["type"].to_string().contains("https://shlink.io/api/error/");
         assert!(answer.is_object() && is_problem == (status != 200), "{path}: {answer}");
     }
+}
+
+#[tokio::test]
+async fn a_stranger_cannot_plant_a_link_for_the_team_or_restore_one_that_it_has_ended() {
+    let node = start(&Data::new(), &["--api-key", "secret"]);
+    let bait = json!({ "url": "https://example.com/", "alias": "bait", "expires_in": 3600 });
+    assert_eq!(shorten(&node, bait.clone()).await.status(), 201);
+    let link = json!({ "longUrl": bait["url"], "findIfExists": true });
+    let own = api(&node, "POST", "short-urls", link.clone()).await.1;
+    assert_ne!(own["shortCode"].as_str().unwrap(), "bait");
+    assert_eq!(api(&node, "POST", "short-urls", link).await.1, own);
+
+    let end = json!({ "validUntil": "2001-01-01T00:00:00Z" });
+    assert_eq!(api(&node, "PATCH", "short-urls/bait", end).await.0, 200);
+    assert_eq!(shorten(&node, bait).await.status(), 409);
+}
+
+#[tokio::test]
+async fn the_statistics_do_not_reveal_a_target_that_a_rule_hides() {
+    let node = start(&Data::new(), &["--api-key", "secret"]);
+    shorten(&node, json!({ "url": "https://example.com/secret", "alias": "new" })).await;
+    let early = json!({ "type": "before-date", "matchValue": "2999-01-01T00:00:00Z" });
+    let rule = json!({ "longUrl": "https://example.com/soon", "conditions": [early] });
+    api(&node, "POST", "short-urls/new/redirect-rules", json!({ "redirectRules": [rule] })).await;
+    assert_eq!(open(&node, "new").await.1, "https://example.com/soon");
+    let statistics = client().get(node.url("/new.json")).send().await.unwrap();
+    assert_eq!(statistics.json::<Value>().await.unwrap().get("url"), Some(&Value::Null));
 }
