@@ -36,14 +36,20 @@ impl Node {
         while let topology = self.topology()
             && topology.members.state(&self.me) != Gone
         {
-            let mut missing = topology.others(&self.me);
+            let (mut missing, mut partial) = (topology.others(&self.me), Vec::new());
+            let is_recovering = |node: &NodeId| self.links.progress(node) == Progress::Recovering;
             while self.topology().version == topology.version {
+                // A node gets its lost writes back while it recovers, so compare again afterwards.
+                missing.extend(partial.extract_if(.., |node| !is_recovering(node)));
                 for other in std::mem::take(&mut missing) {
+                    let was_recovering = is_recovering(&other);
                     if !self.compare(&topology, &other).await {
                         missing.push(other);
+                    } else if was_recovering {
+                        partial.push(other);
                     }
                 }
-                if let Err(error) = self.advance(&topology, &missing) {
+                if let Err(error) = self.advance(&topology, &missing, &partial) {
                     tracing::error!(%error, "cannot store the state of the node");
                 }
                 sleep(INTERVAL).await;
@@ -51,8 +57,14 @@ impl Node {
         }
     }
 
-    /// Takes the steps that are safe after comparisons with all nodes except `missing`.
-    fn advance(&self, topology: &Topology, missing: &[NodeId]) -> Result<(), Error> {
+    /// Takes the steps that are safe after comparisons with all nodes except `missing`. The nodes in
+    /// `partial` were recovering during their comparison.
+    fn advance(
+        &self,
+        topology: &Topology,
+        missing: &[NodeId],
+        partial: &[NodeId],
+    ) -> Result<(), Error> {
         let (members, synced) = (&topology.members, Progress::Synced(topology.version));
         if missing.iter().any(|node| self.links.is_up(node)) {
             return Ok(());
@@ -68,8 +80,12 @@ impl Node {
         }
 
         let others = topology.others(&self.me);
-        let is_recovering = |node| self.links.progress(node) == Progress::Recovering;
-        if others.iter().filter(|node| missing.contains(node) || is_recovering(node)).count() > 1 {
+        let is_left_out = |node: &&NodeId| {
+            missing.contains(node)
+                || partial.contains(node)
+                || self.links.progress(node) == Progress::Recovering
+        };
+        if others.iter().filter(is_left_out).count() > 1 {
             return Ok(());
         }
         *self.progress.lock() = synced;

@@ -87,6 +87,30 @@ async fn a_node_with_a_backup_or_an_empty_folder_hides_no_acknowledged_write() {
 }
 
 #[tokio::test]
+async fn a_node_that_joins_while_a_disk_is_replaced_gets_its_keys() {
+    let Some(mut lab) = Lab::start(3, &[]).await else { return };
+    lab.kill(2);
+    each_key(1, "SET @ value").await;
+    lab.kill(1);
+    lab.kill(3);
+    fs::remove_dir_all(lab.folder(1)).unwrap();
+    // Only node 3 has the writes now, and only node 1 can copy them from there.
+    cut(&[3], &[2, 4]);
+    lab.spawn(1, "--members", &[1, 2, 3]);
+    lab.join(2);
+    lab.join(4);
+    lab.until_ready(&[2]).await;
+    lab.until_down(&[1, 2, 4], &[3]).await;
+    // Node 4 compares itself with the empty node 1.
+    tokio::time::sleep(Duration::from_secs(4)).await;
+    lab.join(3);
+    lab.until_ready(&[4]).await;
+    let copies = lab.metric(&[4], "kv_copies").await;
+    assert!(copies > KEYS / 2, "a full member has {copies} of {KEYS} keys");
+    expect_keys(4, Some("value")).await;
+}
+
+#[tokio::test]
 async fn backups_of_busy_nodes_restore_a_whole_cluster() {
     let Some(mut lab) = Lab::start(3, &[]).await else { return };
     // More than one page.
