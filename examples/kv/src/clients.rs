@@ -6,7 +6,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::{Buf, BytesMut};
+use bytes::BytesMut;
 use futures_util::future::join_all;
 use service::resp::{Reply, next_command};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -19,10 +19,6 @@ use crate::session::Session;
 
 /// How long a client may read nothing while replies wait for it.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// Health checks and `redis-benchmark` send this. Other commands must be arrays, so that no web page can send
-/// them in the body of a request.
-const INLINE_PING: &[u8] = b"PING\r\n";
 
 /// The number of commands of one connection that run at the same time.
 const MAX_CONCURRENT: usize = 64;
@@ -74,14 +70,10 @@ pub(crate) async fn serve(node: Arc<Node>, mut stream: TcpStream) -> io::Result<
 
 /// Moves the next complete commands from `input` to `commands`.
 fn parse(input: &mut BytesMut, commands: &mut Vec<Command>) -> Result<(), &'static str> {
-    while commands.len() < MAX_CONCURRENT {
-        if input.starts_with(INLINE_PING) {
-            input.advance(INLINE_PING.len());
-            commands.push(Command::new(vec!["PING".into()]));
-        } else {
-            let Some(request) = next_command(input)? else { break };
-            commands.push(Command::new(request));
-        }
+    while commands.len() < MAX_CONCURRENT
+        && let Some(request) = next_command(input)?
+    {
+        commands.push(Command::new(request));
     }
     Ok(())
 }
