@@ -87,10 +87,20 @@ impl Operation {
             Write::Repair => return Ok(self.repair().await?.map(|record| (record, true))),
         };
         let known = self.known().await?;
-        let stamp = time.stamp(known.time())?;
-        // A forged token could otherwise add any number of actors, or cover writes that are still to come.
-        let context = known.0.context().common(seen.unwrap_or(known.0.context()));
-        let record = self.put(stamp, &context, vec![Item::new(stamp, expires, value)])?;
+        let record = self.update(|ours| {
+            if time.is_future(ours.time()) {
+                return Err(unavailable(needs_repair(me)));
+            }
+            let mut context = known.0.context().clone();
+            match seen {
+                // A forged token could otherwise add any number of actors, or cover later writes.
+                Some(seen) => context = context.common(seen),
+                // Also replace the writes since the query, or a busy key would get too many siblings.
+                None => context.merge(ours.0.context()),
+            }
+            let stamp = time.stamp(known.time().max(ours.time()))?;
+            put(ours, stamp, &context, [Item::new(stamp, expires, value)])
+        })?;
         Ok(Some((record, known.value(time.now()).is_some())))
     }
 
@@ -123,25 +133,13 @@ impl Operation {
             if time.is_future(item.stamp().time) { item.backdated() } else { item.clone() }
         });
         let stamp = time.stamp(HlcTime::ZERO)?;
-        is_needed.then(|| self.put(stamp, all.0.context(), items.collect())).transpose()
+        is_needed.then(|| self.update(|ours| put(ours, stamp, all.0.context(), items))).transpose()
     }
 
-    /// Replaces the values of this replica that `context` has seen.
-    fn put(&self, stamp: Stamp, context: &VectorClock, items: Vec<Item>) -> Outcome<Record> {
-        let change = |ours: &mut Record| {
-            let mut record = ours.clone();
-            // Clients may hold clocks from before the key was deleted and its record removed.
-            record.0.count_from(&Dot::new(stamp.actor, stamp.time.to_bits()));
-            for item in items {
-                record.0.put(context, &stamp.actor, item).map_err(invalid)?;
-            }
-            if self.node.time.is_future(record.time()) {
-                return Err(unavailable(needs_repair(&self.node.me)));
-            }
-            ours.clone_from(&record);
-            Ok(record)
-        };
-        self.node.store.update(&self.key, stamp.time.millis(), change).map_err(unavailable)?.0
+    /// Replaces the record of this replica, unless `change` fails. Returns the new record.
+    fn update(&self, change: impl FnOnce(&Record) -> Outcome<Record>) -> Outcome<Record> {
+        let replace = |ours: &mut Record| change(ours).inspect(|new| ours.clone_from(new));
+        self.node.store.update(&self.key, self.node.time.now(), replace).map_err(unavailable)?.0
     }
 
     /// Sends a record to all replicas, and keeps hints for those that do not store it.
@@ -170,4 +168,20 @@ impl Operation {
         });
         outcome.await.map_err(|_| unavailable("the node is stopping"))?
     }
+}
+
+/// Returns a record with `items` instead of the values that `context` has seen.
+fn put(
+    old: &Record,
+    stamp: Stamp,
+    context: &VectorClock,
+    items: impl IntoIterator<Item = Item>,
+) -> Outcome<Record> {
+    let mut record = old.clone();
+    // Clients may hold clocks from before the key was deleted and its record removed.
+    record.0.count_from(&Dot::new(stamp.actor, stamp.time.to_bits()));
+    for item in items {
+        record.0.put(context, &stamp.actor, item).map_err(invalid)?;
+    }
+    Ok(record)
 }

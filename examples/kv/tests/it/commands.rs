@@ -2,10 +2,11 @@
 
 use std::time::{Duration, Instant};
 
+use futures_util::future::try_join_all;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use crate::cluster::{Cluster, run, siblings, text};
+use crate::cluster::{Cluster, connect, run, siblings, text};
 
 #[tokio::test]
 async fn every_node_offers_the_commands_of_redis() {
@@ -93,6 +94,18 @@ async fn writes_without_a_token_become_siblings_and_writes_with_one_merge_them()
 
     run(&mut other, &format!("VSET cart milk+eggs {token}")).await.unwrap();
     assert_eq!(siblings(&mut one, "cart").await.1, ["milk+eggs"]);
+}
+
+#[tokio::test]
+async fn many_clients_can_set_one_key_at_the_same_time() {
+    let cluster = Cluster::start_with(&["--nodes", "3"]).await;
+    let address = cluster.address(0).await;
+    let mut clients = Vec::new();
+    for _ in 0..200 {
+        clients.push(connect(&address).await.unwrap());
+    }
+    try_join_all(clients.iter_mut().map(|client| run(client, "SET busy value"))).await.unwrap();
+    assert_eq!(siblings(&mut clients[0], "busy").await.1, ["value"]);
 }
 
 #[tokio::test]
