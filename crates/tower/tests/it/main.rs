@@ -7,7 +7,6 @@ mod cache;
 mod client;
 mod client_source;
 mod combinations;
-mod from_governor;
 mod grpc;
 mod headers;
 mod idempotency;

@@ -1,6 +1,4 @@
-//! Runs both sides of most rows for retries and circuit breakers in `docs/COMING_FROM.md`.
-//!
-//! These tests are here because only this package depends on the other crates.
+//! backon, tokio-retry, failsafe, and recloser.
 
 use std::cell::Cell;
 use std::future::ready;
@@ -11,7 +9,7 @@ use std::time::Duration;
 
 use backon::{
     BackoffBuilder as _, BlockingRetryable as _, ConstantBuilder, ExponentialBuilder,
-    FibonacciBuilder,
+    FibonacciBuilder, Retryable as _,
 };
 use failsafe::{CircuitBreaker as _, FailurePolicy as _, backoff, failure_policy};
 use recloser::{AsyncRecloser, Recloser};
@@ -81,7 +79,15 @@ fn calls_end_as_in_backon() {
     assert_eq!(theirs(twice, false), delays(3, Permanent));
     let timed = twice.without_max_times().with_total_delay(Some(20 * SECOND));
     assert_eq!(theirs(timed, true), delays(u32::MAX, Transient));
-    assert_eq!(delays(2, Refused { retry_after: Some(5 * SECOND) }), [6 * SECOND]);
+}
+
+#[tokio::test]
+async fn a_refusal_extends_the_delay_as_adjust_does() {
+    let mut theirs = Vec::new();
+    let call = (async || FAILURE).retry(ExponentialBuilder::new()).sleep(|_| ready(()));
+    let call = call.adjust(|(), delay| Some(delay? + 2 * SECOND));
+    let _ = call.notify(|(), delay| theirs.push(delay)).await;
+    assert_eq!(theirs, delays(4, Refused { retry_after: Some(2 * SECOND) }));
 }
 
 #[tokio::test]
@@ -148,12 +154,24 @@ fn the_failure_rate_counts_before_the_first_window_of_failsafe_has_passed() {
     }
 }
 
+struct Closings(Arc<AtomicU32>);
+
+impl failsafe::Instrument for Closings {
+    fn on_call_rejected(&self) {}
+    fn on_open(&self) {}
+    fn on_half_open(&self) {}
+    fn on_closed(&self) {
+        self.0.fetch_add(1, Relaxed);
+    }
+}
+
 #[test]
 fn one_call_closes_as_in_failsafe() {
     let rule = failure_policy::consecutive_failures(5, backoff::constant(SECOND));
-    let theirs = failsafe::Config::new().failure_policy(rule).build();
-    let closings = Arc::new(AtomicU32::new(0));
-    let counter = Arc::clone(&closings);
+    let closings: [Arc<AtomicU32>; 2] = Default::default();
+    let [instrument, counter] = closings.clone();
+    let theirs =
+        failsafe::Config::new().failure_policy(rule).instrument(Closings(instrument)).build();
     let ours = CircuitBreaker::builder().consecutive_failures(5).half_open_calls(1);
     let ours = protect(ours.open_for(SECOND).observer(move |event| {
         if matches!(event, BreakerEvent::StateChanged { to: BreakerState::Closed, .. }) {
@@ -165,7 +183,11 @@ fn one_call_closes_as_in_failsafe() {
         assert_eq!(admitted(".xxxxx", |work| ours.call(|_| work())), 6);
         sleep(pause);
     }
-    assert_eq!(closings.load(Relaxed), 1);
+    assert_eq!(
+        closings.map(|count| count.load(Relaxed)),
+        [2, 1],
+        "failsafe also reports its start"
+    );
 }
 
 #[tokio::test]
@@ -189,5 +211,19 @@ async fn recloser_opens_one_call_later() {
         let success = || ready(Ok::<(), ()>(()));
         let is_closed = AsyncRecloser::from(theirs).call(success()).await.is_ok();
         assert_eq!(ours.call_async(|_| success()).await.is_ok(), is_closed);
+    }
+}
+
+#[test]
+fn failed_trials_double_the_open_time_as_in_recloser() {
+    let theirs = Recloser::custom().closed_len(4).half_open_len(10).open_wait(2 * SECOND);
+    let theirs = theirs.open_wait_strategy(|failures, first| first * 2_u32.pow(failures)).build();
+    let ours = CircuitBreaker::builder().min_calls(4).half_open_calls(10);
+    let ours = protect(ours.open_for(Backoff::exponential(2 * SECOND)));
+    for (pause, expected) in [(0, (5, 4)), (2100, (11, 5)), (2100, (0, 0)), (2100, (11, 5))] {
+        sleep(pause * MS);
+        let counts =
+            (admitted("x", |work| theirs.call(work)), admitted("x", |work| ours.call(|_| work())));
+        assert_eq!(counts, expected);
     }
 }

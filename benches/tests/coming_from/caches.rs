@@ -1,0 +1,239 @@
+//! moka, `quick_cache`, and `cached`.
+
+use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+use std::sync::mpsc;
+use std::thread::{self, sleep};
+use std::time::{Duration, Instant};
+
+use cached::macros::{cached, once};
+use moka::ops::compute::Op;
+use moka::sync::Cache as Moka;
+use quick_cache::sync::Cache as Quick;
+use voussoir::cache::{Cache, CacheEvent, EvictionPolicy, RemovalCause};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+fn sorted(entries: impl Iterator<Item = (u32, u32)>) -> BTreeMap<u32, u32> {
+    entries.collect()
+}
+
+#[tokio::test]
+async fn calls_have_the_effects_of_moka() {
+    let theirs = moka::future::Cache::builder().weigher(|_, value| *value);
+    let theirs = theirs.support_invalidation_closures().build();
+    let ours = Cache::builder(u64::MAX).weigher(|_, value: &u32| (*value).into()).build().unwrap();
+    for key in 1..=5 {
+        theirs.insert(key, key).await;
+        ours.insert(key, key);
+    }
+    assert_eq!(ours.get_or_insert_with(&1, |_| 9), theirs.get_with(1, async { 9 }).await);
+    let loaded = ours.get_or_load_async(&6, async |_| Ok::<_, Infallible>(9)).await;
+    assert_eq!(loaded.unwrap(), theirs.get_with(6, async { 9 }).await);
+    for (key, result) in [(7, Ok(7)), (7, Err(())), (8, Err(()))] {
+        let expected = theirs.try_get_with(key, async { result }).await;
+        assert_eq!(ours.get_or_load(&key, |_| result).ok(), expected.ok());
+    }
+    assert_eq!(ours.remove(&2), theirs.remove(&2).await);
+    theirs.entry(3).and_compute_with(async |old| Op::Put(old.unwrap().value() + 10)).await;
+    assert_eq!(ours.update(3, |old| Some(old? + 10)), Some(3));
+    theirs.invalidate_entries_if(|key, _| *key == 4).unwrap();
+    ours.retain(|key, _| *key != 4);
+
+    theirs.run_pending_tasks().await;
+    assert_eq!(sorted(ours.iter()), sorted(theirs.iter().map(|(key, value)| (*key, value))));
+    assert_eq!((ours.len() as u64, ours.weight()), (theirs.entry_count(), theirs.weighted_size()));
+    theirs.invalidate_all();
+    ours.clear();
+    assert_eq!((ours.get(&1), theirs.get(&1).await), (None, None));
+}
+
+#[test]
+fn zero_switches_the_cache_off_as_in_moka() {
+    for (capacity, ttl) in [(0, SECOND), (9, Duration::ZERO)] {
+        let theirs = Moka::builder().max_capacity(capacity).time_to_live(ttl).build();
+        let ours = Cache::builder(capacity).ttl(ttl).build().unwrap();
+        assert_eq!(ours.get_or_insert_with(&1, |_| 1), theirs.get_with(1, || 1));
+        assert_eq!((ours.get(&1), theirs.get(&1)), (None, None));
+    }
+}
+
+#[tokio::test]
+async fn calls_have_the_effects_of_quick_cache() {
+    let (theirs, ours) = (Quick::new(100), Cache::new(100));
+    for key in 1..=3 {
+        theirs.insert(key, key);
+        ours.clone().insert(key, key);
+    }
+    for (key, result) in [(1, Ok(9)), (4, Ok(4)), (5, Err(()))] {
+        let expected = theirs.get_or_insert_with(&key, || result);
+        assert_eq!(ours.get_or_load(&key, |_| result).ok(), expected.ok());
+        assert_eq!(ours.get(&key), theirs.get(&key));
+        assert_eq!(ours.get_stale(&key), theirs.peek(&key));
+        assert_eq!(ours.contains_key(&key), theirs.contains_key(&key));
+        let expected = theirs.get_or_insert_async(&(key + 10), async { result }).await;
+        assert_eq!(
+            ours.get_or_load_async(&(key + 10), async move |_| result).await.ok(),
+            expected.ok()
+        );
+    }
+    assert_eq!(ours.remove(&2), theirs.remove(&2).map(|(_, value)| value));
+    theirs.retain(|key, _| *key != 3);
+    ours.retain(|key, _| *key != 3);
+    assert_eq!(sorted(ours.iter()), sorted(theirs.iter()));
+    theirs.clear();
+    ours.clear();
+    assert!(ours.is_empty() && theirs.is_empty());
+    // Only our side: the feature `stats` would make `quick_cache` slower in the benchmarks.
+    assert_eq!((ours.stats().hits, ours.stats().misses), (3, 6));
+}
+
+#[derive(Clone)]
+struct Hooks(mpsc::Sender<&'static str>);
+
+impl quick_cache::Weighter<u32, u32> for Hooks {
+    fn weight(&self, _: &u32, value: &u32) -> u64 {
+        u64::from(*value)
+    }
+}
+
+impl quick_cache::Lifecycle<u32, u32> for Hooks {
+    type RequestState = ();
+
+    fn on_evict(&self, (): &mut (), _: u32, _: u32) {
+        self.0.send("quick_cache").unwrap();
+    }
+}
+
+#[test]
+fn all_report_the_same_number_of_evictions() {
+    let (report, reported) = mpsc::channel();
+    let (hooks, listener) = (Hooks(report.clone()), report.clone());
+    let quick = Quick::with(10, 20, hooks.clone(), std::hash::RandomState::new(), hooks);
+    let moka = Moka::builder().max_capacity(20).weigher(|_, value| *value);
+    let moka = moka.eviction_listener(move |_, _, _| listener.send("moka").unwrap()).build();
+    let ours =
+        Cache::builder(20).weigher(|_, value: &u32| (*value).into()).observer(move |event| {
+            if matches!(event, CacheEvent::Removed { cause: RemovalCause::Capacity, .. }) {
+                report.send("voussoir").unwrap();
+            }
+        });
+    let ours = ours.build().unwrap();
+    for key in 0..11 {
+        quick.insert(key, 2);
+        moka.insert(key, 2);
+        moka.run_pending_tasks();
+        ours.insert(key, 2);
+    }
+    assert_eq!(Vec::from_iter(reported.try_iter()), ["quick_cache", "moka", "voussoir"]);
+}
+
+thread_local! {
+    /// The value that a load returns now. It shows when an entry was loaded.
+    static VERSION: Cell<u32> = const { Cell::new(0) };
+}
+
+struct ThreeSeconds;
+
+impl moka::Expiry<(), u32> for ThreeSeconds {
+    fn expire_after_create(&self, (): &(), _: &u32, _: Instant) -> Option<Duration> {
+        Some(3 * SECOND)
+    }
+}
+
+#[test]
+fn entries_expire_as_in_moka_and_cached() {
+    #[cached(ttl_secs = 3)]
+    fn with_ttl() -> u32 {
+        VERSION.get()
+    }
+    #[cached(ttl_secs = 3, refresh = true)]
+    fn with_tti() -> u32 {
+        VERSION.get()
+    }
+    let time = 3 * SECOND;
+    let moka = [
+        Moka::builder().time_to_live(time).build(),
+        Moka::builder().time_to_idle(time).build(),
+        Moka::builder().expire_after(ThreeSeconds).build(),
+    ];
+    let ours = [
+        Cache::builder(1).ttl(time).build().unwrap(),
+        Cache::builder(1).tti(time).build().unwrap(),
+        Cache::builder(1).ttl_by(move |(), _| Some(time)).build().unwrap(),
+    ];
+    for (version, expected) in (0..).zip([[0, 0, 0], [0, 0, 0], [2, 0, 2]]) {
+        VERSION.set(version);
+        assert_eq!(
+            ours.each_ref().map(|ours| ours.get_or_insert_with(&(), |()| version)),
+            expected
+        );
+        assert_eq!(moka.each_ref().map(|moka| moka.get_with((), || version)), expected);
+        assert_eq!([with_ttl(), with_tti()], expected[..2]);
+        sleep(time * 6 / 10);
+    }
+}
+
+#[test]
+fn the_same_entries_stay_as_in_cached() {
+    #[cached(max_size = 3)]
+    fn bounded(key: u32) -> (u32, u32) {
+        (key, VERSION.get())
+    }
+    #[cached]
+    fn unbounded(key: u32) -> (u32, u32) {
+        (key, VERSION.get())
+    }
+    #[once]
+    fn single() -> u32 {
+        VERSION.get()
+    }
+    let lru = Cache::builder(3).policy(EvictionPolicy::Lru).build().unwrap();
+    let (all, one) = (Cache::new(u64::MAX), Cache::new(1));
+    for (version, key) in (0..).zip([1, 2, 3, 1, 4, 2, 1, 3, 4, 1]) {
+        VERSION.set(version);
+        assert_eq!(lru.get_or_insert_with(&key, |key| (key, version)), bounded(key));
+        assert_eq!(all.get_or_insert_with(&key, |key| (key, version)), unbounded(key));
+        assert_eq!(one.get_or_insert_with(&(), |()| version), single());
+    }
+}
+
+#[test]
+fn errors_are_not_stored_and_fall_back_as_in_cached() {
+    fn load() -> Result<u32, ()> {
+        if VERSION.get() == 1 { Ok(1) } else { Err(()) }
+    }
+    #[cached(ttl_secs = 1, result_fallback = true)]
+    fn theirs() -> Result<u32, ()> {
+        load()
+    }
+    let cache = Cache::builder(1).ttl(SECOND).keep_stale(60 * SECOND).build().unwrap();
+    let ours = || cache.get_or_load(&(), |()| load()).or_else(|_| cache.get_stale(&()).ok_or(()));
+    for (version, pause, expected) in [(0, 0, Err(())), (1, 0, Ok(1)), (2, 2, Ok(1))] {
+        sleep(pause * SECOND);
+        VERSION.set(version);
+        assert_eq!((ours(), theirs()), (expected, expected));
+    }
+}
+
+#[test]
+fn threads_share_a_load_as_in_cached() {
+    static LOADS: [AtomicU32; 2] = [const { AtomicU32::new(0) }; 2];
+    fn load(side: usize) -> u32 {
+        sleep(SECOND / 10);
+        LOADS[side].fetch_add(1, Relaxed)
+    }
+    #[cached(sync_writes = "by_key")]
+    fn theirs(side: usize) -> u32 {
+        load(side)
+    }
+    let ours = Cache::new(1);
+    thread::scope(|scope| {
+        for _ in 0..4 {
+            scope.spawn(|| (theirs(0), ours.get_or_insert_with(&1, load)));
+        }
+    });
+    assert_eq!(LOADS.each_ref().map(|loads| loads.load(Relaxed)), [1, 1]);
+}
