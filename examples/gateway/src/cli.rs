@@ -9,7 +9,6 @@ use std::time::Duration;
 use clap::Parser;
 use service::server::{self, Signal};
 use tokio::runtime::Builder;
-use voussoir::redis::Redis;
 
 use crate::config::Config;
 use crate::demo::{Demo, Traffic};
@@ -95,8 +94,7 @@ fn run_with(options: &Options) -> Result<(), service::Error> {
 async fn serve(mut config: Config, options: &Options) -> Result<(), service::Error> {
     config.expired.iter().for_each(|error| tracing::error!("{error}"));
     if let Some(url) = &options.redis {
-        let redis = Redis::connect(url).await.map_err(|error| format!("--redis: {error}"))?;
-        config.redis = Some(redis.with_observer(|error| tracing::warn!("limits alone: {error}")));
+        config.redis = Some(service::limits::connect(url).await?);
     }
     let mut signal = server::signals()?;
     #[cfg(unix)]

@@ -3,7 +3,7 @@
 use service::Error;
 use voussoir::ConfigError;
 use voussoir::ratelimit::observe::LimiterEvent;
-use voussoir::ratelimit::{Plan, RateLimit, RateLimiter, TokenBucket};
+use voussoir::ratelimit::{Plan, RateLimit, RateLimiter};
 use voussoir::redis::{Redis, SharedLimiter, WhenDown};
 
 use crate::options::Options;
@@ -17,15 +17,7 @@ pub(crate) enum Backend {
 impl Backend {
     pub(crate) async fn open(options: &Options) -> Result<Self, Error> {
         let Some(url) = &options.redis else { return Ok(Self::Memory) };
-        let warnings = RateLimiter::new(TokenBucket::per_second(1));
-        let redis = Redis::connect(url).await.or_else(|error| {
-            Redis::connect_lazy(url).inspect(|_| tracing::error!(%error, "starting without Redis"))
-        });
-        let redis = redis?.with_observer(move |error| {
-            if warnings.check("all").is_allowed() {
-                tracing::warn!(%error, "deciding without Redis");
-            }
-        });
+        let redis = service::limits::connect(url).await?;
         Ok(Self::Redis(redis.with_timeout(options.redis_timeout), options.when_down))
     }
 

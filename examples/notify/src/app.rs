@@ -97,9 +97,11 @@ async fn push_limit(options: &Options, store: &Store) -> Result<Box<dyn RateLimi
     match &options.service.redis {
         #[cfg(feature = "redis")]
         Some(url) => {
-            use voussoir::redis::{Redis, SharedLimiter};
+            use voussoir::redis::SharedLimiter;
             // No client waits for a job, so an exact answer is worth more than a fast one.
-            let redis = Redis::connect(url).await?.with_timeout(std::time::Duration::from_secs(2));
+            let redis = service::limits::connect(url)
+                .await?
+                .with_timeout(std::time::Duration::from_secs(2));
             Ok(Box::new(SharedLimiter::builder("notify-push", limit).build(&redis)?))
         }
         #[cfg(not(feature = "redis"))]

@@ -13,6 +13,7 @@
 //! | [`resp`] | the protocol of Redis, for servers that speak it |
 //! | [`channel`] | messages to all nodes, through Redis |
 //! | `objects` (a feature) | uploads in a folder or in S3, and safe downloads |
+//! | `limits` (feature `redis`) | the connection for shared limits, which also starts while Redis is down |
 //! | `store` (a feature) | tables in SQLite or PostgreSQL, their versions, and one commit for many writes |
 //! | `epoch` (feature `store`) | a name that tells clients that a backup was restored |
 //! | `jobs` (feature `store`) | work that survives a crash, is repeated after failures, and is never lost |
@@ -58,6 +59,8 @@ mod files;
 pub mod guard;
 #[cfg(feature = "store")]
 pub mod jobs;
+#[cfg(feature = "redis")]
+pub mod limits;
 mod log;
 #[cfg(feature = "objects")]
 pub mod objects;

@@ -87,6 +87,8 @@ impl Store {
                     // Otherwise, a statement that was planned for an empty queue reads all rows of a full one.
                     // A scan that has no index now looks expensive, which must not start the compiler.
                     connection.execute("set enable_seqscan = off; set jit = off").await?;
+                    // A node that freezes within a write must not keep its rows locked.
+                    connection.execute("set idle_in_transaction_session_timeout = '30s'").await?;
                 }
                 Ok(())
             })
