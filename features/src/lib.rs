@@ -1,1 +1,0 @@
-//! Enables the features that the new systems need, so that adding them rebuilds nothing. Temporary.
