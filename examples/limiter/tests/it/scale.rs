@@ -10,9 +10,8 @@ use crate::servers::Server;
 
 const THROTTLE: &str = "-r 100000 CL.THROTTLE key:__rand_int__ 99 100 60";
 
-/// A debug build only shows that the benchmark works.
-const REQUESTS: u32 = if cfg!(debug_assertions) { 500 } else { 100_000 };
-const TIME: Duration = Duration::from_millis(if cfg!(debug_assertions) { 500 } else { 4000 });
+const REQUESTS: u32 = 100_000;
+const TIME: Duration = Duration::from_secs(4);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn speed() {
