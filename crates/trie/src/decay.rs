@@ -16,15 +16,15 @@ use voussoir_core::{ConfigError, Nanos};
 ///
 /// let decay = Decay::half_life(Duration::from_secs(3600))?;
 /// let hour = |hours: u64| Nanos::from_secs(3600 * hours);
-/// let suggest = Suggester::new(Index::build([("old hit", decay.weight_at(hour(0), 100.0))])?);
+/// let suggest = Suggester::new(Index::build([("old hit", decay.weight(hour(0), 100.0))])?);
 /// for now in [hour(5), hour(6), hour(7)] {
-///     suggest.update("old news", |weight| Some(decay.add_at(now, weight, 10.0)))?;
+///     suggest.update("old news", |weight| Some(decay.add(now, weight, 10.0)))?;
 /// }
 ///
 /// let reader = suggest.reader();
 /// let best = reader.complete("old").next().unwrap();
 /// assert_eq!(best.key(), "old news");
-/// assert!((decay.score_at(hour(7), best.weight()) - 17.5).abs() < 1e-9);
+/// assert!((decay.score(hour(7), best.weight()) - 17.5).abs() < 1e-9);
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 ///
@@ -53,7 +53,7 @@ impl Decay {
     ///
     /// The weight is 0, the lowest, unless `amount` is greater than 0. An infinite amount counts as
     /// the greatest finite one.
-    pub fn weight_at(self, now: Nanos, amount: f64) -> u64 {
+    pub fn weight(self, now: Nanos, amount: f64) -> u64 {
         if amount > 0.0 {
             to_weight(self.exponent(now) + libm::log2(amount.min(f64::MAX)))
         } else {
@@ -65,8 +65,8 @@ impl Decay {
     ///
     /// Events may come in any order of time. A weight that was not computed by a `Decay` counts as
     /// almost nothing or as more than any score.
-    pub fn add_at(self, now: Nanos, weight: Option<u64>, amount: f64) -> u64 {
-        let event = self.weight_at(now, amount);
+    pub fn add(self, now: Nanos, weight: Option<u64>, amount: f64) -> u64 {
+        let event = self.weight(now, amount);
         let Some(weight) = weight.filter(|&weight| weight > 0) else { return event };
         if event == 0 {
             return weight;
@@ -79,7 +79,7 @@ impl Decay {
 
     /// Returns the score at `now` of a string with this weight, or infinity if no `f64` can hold
     /// it.
-    pub fn score_at(self, now: Nanos, weight: u64) -> f64 {
+    pub fn score(self, now: Nanos, weight: u64) -> f64 {
         if weight == 0 { 0.0 } else { libm::exp2(from_weight(weight) - self.exponent(now)) }
     }
 

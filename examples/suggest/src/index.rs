@@ -49,7 +49,7 @@ pub(crate) fn build(
     let time = |at: i64| Nanos::from_millis(at.min(now).cast_unsigned());
     for (text, total, at, weight) in searches {
         #[expect(clippy::cast_sign_loss, reason = "scores are not negative")]
-        let weight = decay.score_at(time(now), decay.weight_at(time(at), weight as f64)) as u64;
+        let weight = decay.score(time(now), decay.weight(time(at), weight as f64)) as u64;
         phrases.add_with_payload(&text, weight, total.cast_unsigned())?;
     }
     let phrases = phrases.build()?;

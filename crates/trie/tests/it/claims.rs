@@ -127,7 +127,7 @@ fn decayed_weights_sort_like_scores_at_any_time() {
         let at = Nanos::from_secs(1_000_000 + next(60_000));
         events[string].push((weight, at));
         let text = format!("{string:03}");
-        suggest.update(&text, |old| Some(decay.add_at(at, old, weight))).unwrap();
+        suggest.update(&text, |old| Some(decay.add(at, old, weight))).unwrap();
     }
     let reader = suggest.reader();
     for now in [1_060_000, 1_100_000, 1_400_000] {
@@ -146,15 +146,15 @@ fn decayed_weights_sort_like_scores_at_any_time() {
         }
         for hit in reader.complete("") {
             let (found, expected) = (
-                decay.score_at(Nanos::from_secs(now), hit.weight()),
+                decay.score(Nanos::from_secs(now), hit.weight()),
                 score(hit.key().parse().unwrap()),
             );
             assert!((found / expected - 1.0).abs() < 1e-6, "{found} {expected}");
         }
     }
     assert!(Decay::half_life(Duration::ZERO).is_err());
-    assert_eq!(decay.weight_at(Nanos::ZERO, 0.0), 0);
-    assert_eq!(decay.add_at(Nanos::MAX, Some(0), f64::NAN), 0);
+    assert_eq!(decay.weight(Nanos::ZERO, 0.0), 0);
+    assert_eq!(decay.add(Nanos::MAX, Some(0), f64::NAN), 0);
 }
 
 /// With extreme arguments, weights stay in order, and events never lower them.
@@ -167,19 +167,19 @@ fn decay_keeps_its_order_with_extreme_arguments() {
         let decay = Decay::half_life(half_life).unwrap();
         let mut seen = Vec::from(plain);
         for at in nanos {
-            let of_time = weights.map(|weight| decay.weight_at(at, weight));
+            let of_time = weights.map(|weight| decay.weight(at, weight));
             assert!(of_time.is_sorted() && of_time[0] > 0, "{of_time:?}");
-            assert_eq!(decay.weight_at(at, -1.0), 0);
+            assert_eq!(decay.weight(at, -1.0), 0);
             seen.extend(of_time);
         }
         for &old in &seen {
             for at in nanos {
-                assert!(!decay.score_at(at, old).is_nan());
+                assert!(!decay.score(at, old).is_nan());
                 for weight in weights {
-                    let sum = decay.add_at(at, Some(old), weight);
-                    assert!(sum >= decay.weight_at(at, weight), "{old} {weight} {at:?}");
+                    let sum = decay.add(at, Some(old), weight);
+                    assert!(sum >= decay.weight(at, weight), "{old} {weight} {at:?}");
                     assert!(sum >= old || plain.contains(&old), "{old} {weight} {at:?}");
-                    assert!(!decay.score_at(at, sum).is_nan());
+                    assert!(!decay.score(at, sum).is_nan());
                 }
             }
         }

@@ -173,7 +173,7 @@ proptest! {
         dedup in any::<bool>(),
     ) {
         let decay = Decay::half_life(Duration::from_secs(10 * 60)).unwrap();
-        let at = |weight: u64| decay.weight_at(Nanos::from_secs(weight % 3600), weight as f64);
+        let at = |weight: u64| decay.weight(Nanos::from_secs(weight % 3600), weight as f64);
         let mut brute = Brute::new(fold);
         let strings: Vec<_> =
             strings.into_iter().map(|(text, weight, payload)| (text, at(weight), payload)).collect();
@@ -190,7 +190,7 @@ proptest! {
         for (pick, other, event) in events {
             let text = query_of(&strings, pick, usize::MAX, &other);
             if let Some((weight, seconds)) = event {
-                let add = |was| decay.add_at(Nanos::from_secs(seconds), was, weight.into());
+                let add = |was| decay.add(Nanos::from_secs(seconds), was, weight.into());
                 suggest.update(&text, |was| Some(add(was))).unwrap();
                 let entry = brute.strings.entry(text).or_insert((0, 0));
                 entry.0 = add(Some(entry.0));

@@ -42,7 +42,7 @@ pub(crate) async fn add_posts(write: &mut Write<'_>, posts: Vec<DemoPost>) -> Re
     for DemoPost { id, author, created, text, liked_by } in posts {
         let (content, likes) = (quote(&json!({ "text": text }).to_string()), liked_by.len());
         let weight =
-            to_column(decay().weight_at(nanos(created), likes as f64 * Reaction::Like.points()));
+            to_column(decay().weight(nanos(created), likes as f64 * Reaction::Like.points()));
         rows.push(format!("({id}, {author}, {created}, {content}, 'pushed', {likes}, {weight})"));
         reactions.extend(
             liked_by.iter().map(|person| format!("({person}, {id}, 'likes', {author}, 1)")),

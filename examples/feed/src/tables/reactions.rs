@@ -91,7 +91,7 @@ pub(super) async fn add(
             "insert into reactions(person, post, author, kind, active) values ($1, $2, $3, $4, 1)";
         write.run(sql(insert, &[person, post.id, post.author]).bind(name)).await?;
         if person != post.author {
-            weight = Some(decay().add_at(nanos(now()), weight, reaction.points()));
+            weight = Some(decay().add(nanos(now()), weight, reaction.points()));
         }
     }
     let update = format!("update posts set {name} = {name} + 1, weight = $2 where id = $1");
