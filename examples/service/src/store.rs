@@ -88,7 +88,7 @@ impl Store {
                     // A scan that has no index now looks expensive, which must not start the compiler.
                     connection.execute("set enable_seqscan = off; set jit = off").await?;
                     // A node that freezes within a write must not keep its rows locked.
-                    connection.execute("set idle_in_transaction_session_timeout = '30s'").await?;
+                    connection.execute("set idle_in_transaction_session_timeout = '10s'").await?;
                 }
                 Ok(())
             })

@@ -54,11 +54,6 @@ impl Tables {
         let is_postgres = self.0.pick(false, true);
         let result = self.0.write(move |connection| {
             Box::pin(async move {
-                if is_postgres {
-                    // A node that freezes must not keep its locks.
-                    let limit = "set local idle_in_transaction_session_timeout = '10s'";
-                    sql(limit, &[]).execute(&mut *connection).await?;
-                }
                 let mut changed = Changed::default();
                 let result = change(Write { connection, is_postgres, changed: &mut changed }).await;
                 Ok((result.map_err(|error| sqlx::Error::AnyDriverError(error.into()))?, changed))
