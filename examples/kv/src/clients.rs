@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use futures_util::future::join_all;
-use service::resp::{Reply, next_command};
+use service::resp::{Parser, Reply};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -32,10 +32,10 @@ const MAX_OUTPUT: usize = 1 << 20;
 /// Answers the commands of a client until it leaves.
 pub(crate) async fn serve(node: Arc<Node>, mut stream: TcpStream) -> io::Result<()> {
     let (mut input, mut output) = (BytesMut::new(), BytesMut::new());
-    let mut session = Session::default();
+    let (mut parser, mut session) = (Parser::default(), Session::default());
     loop {
         let mut commands = Vec::new();
-        let error = parse(&mut input, &mut commands).err();
+        let error = parse(&mut parser, &mut input, &mut commands).err();
         let mut rest = &commands[..];
         while !rest.is_empty() && !session.has_quit {
             let replies = if let Some(reply) = session.answer(&rest[0]) {
@@ -69,9 +69,13 @@ pub(crate) async fn serve(node: Arc<Node>, mut stream: TcpStream) -> io::Result<
 }
 
 /// Moves the next complete commands from `input` to `commands`.
-fn parse(input: &mut BytesMut, commands: &mut Vec<Command>) -> Result<(), &'static str> {
+fn parse(
+    parser: &mut Parser,
+    input: &mut BytesMut,
+    commands: &mut Vec<Command>,
+) -> Result<(), &'static str> {
     while commands.len() < MAX_CONCURRENT
-        && let Some(request) = next_command(input)?
+        && let Some(request) = parser.next_command(input)?
     {
         commands.push(Command::new(request));
     }

@@ -5,7 +5,7 @@ use std::io;
 use bytes::{Bytes, BytesMut};
 use futures_util::{StreamExt, stream};
 use service::Shutdown;
-use service::resp::{Reply, next_command};
+use service::resp::{Parser, Reply};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, tcp::ReadHalf};
 
@@ -55,8 +55,9 @@ pub(crate) async fn serve(
 
 /// Waits for the next command. Returns `None` if the client has left.
 async fn receive(reader: &mut ReadHalf<'_>, input: &mut BytesMut) -> Option<Received> {
+    let mut parser = Parser::default();
     let last_reply = loop {
-        match next_command(input) {
+        match parser.next_command(input) {
             Ok(Some(command)) if command[0].eq_ignore_ascii_case(b"QUIT") => break Reply::OK,
             // The following commands must not count, because the client takes them for failed.
             Ok(Some(command)) if command[0].eq_ignore_ascii_case(b"MULTI") => {

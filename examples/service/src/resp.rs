@@ -2,6 +2,8 @@
 
 use std::fmt::Display;
 use std::io::Write;
+use std::mem::take;
+use std::ops::Range;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
@@ -81,35 +83,47 @@ impl Reply {
     }
 }
 
-/// Takes the next command from `input`: its name and arguments. Returns `None` if it is incomplete.
-///
-/// # Errors
-///
-/// Returns an error if the input is not an array of strings, or if it is too long.
-pub fn next_command(input: &mut BytesMut) -> Result<Option<Vec<Bytes>>, &'static str> {
-    // Health checks and `redis-benchmark` send it. Other lines of text are refused, because a page of any site
-    // could send them as the body of an HTTP request.
-    if input.starts_with(b"PING\r\n") {
-        return Ok(Some(vec![input.split_to(6).freeze().slice(..4)]));
-    }
-    let Some((count, mut end)) = header(input, 0, b'*')? else { return Ok(None) };
-    let mut arguments = Vec::new();
-    for _ in 0..count {
-        let Some((length, start)) = header(input, end, b'$')? else { return Ok(None) };
-        end = start + length + 2;
-        if input.get(end - 2..end).is_some_and(|rest| rest != b"\r\n") {
-            return Err(INVALID);
+/// The parser of one connection. It keeps its place in an incomplete command, so that a client that sends
+/// single bytes cannot make it read megabytes again for each of them.
+#[derive(Debug, Default)]
+pub struct Parser {
+    /// The places of the complete arguments in the input.
+    arguments: Vec<Range<usize>>,
+}
+
+impl Parser {
+    /// Takes the next command from `input`: its name and arguments. Returns `None` if it is incomplete.
+    /// Between two calls, only append to `input`.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the input is not an array of strings, or if it is too long.
+    pub fn next_command(
+        &mut self,
+        input: &mut BytesMut,
+    ) -> Result<Option<Vec<Bytes>>, &'static str> {
+        // Health checks and `redis-benchmark` send it. Other lines of text are refused, because a page of any site
+        // could send them as the body of an HTTP request.
+        if input.starts_with(b"PING\r\n") {
+            return Ok(Some(vec![input.split_to(6).freeze().slice(..4)]));
         }
-        arguments.push(start..start + length);
+        let Some((count, first)) = header(input, 0, b'*')? else { return Ok(None) };
+        let mut end = self.arguments.last().map_or(first, |last| last.end + 2);
+        while self.arguments.len() < count {
+            let Some((length, start)) = header(input, end, b'$')? else { return Ok(None) };
+            end = start + length + 2;
+            match input.get(end - 2..end) {
+                Some(b"\r\n") => self.arguments.push(start..start + length),
+                Some(_) => return Err(INVALID),
+                None => return Ok(None),
+            }
+        }
+        // Copy the arguments, because a stored one would otherwise keep the whole input in memory.
+        let copy = |range| Bytes::copy_from_slice(&input[range]);
+        let arguments = take(&mut self.arguments).into_iter().map(copy).collect();
+        input.advance(end);
+        Ok(Some(arguments))
     }
-    if end > input.len() {
-        return Ok(None);
-    }
-    // Copy the arguments, because a stored one would otherwise keep the whole input in memory.
-    let copy = |range| Bytes::copy_from_slice(&input[range]);
-    let arguments = arguments.into_iter().map(copy).collect();
-    input.advance(end);
-    Ok(Some(arguments))
 }
 
 /// Reads a line such as `$5`. Returns the number and the start of the next line, or `None` if the line is

@@ -5,6 +5,7 @@ mod channel;
 mod guard;
 mod jobs;
 mod objects;
+mod resp;
 mod server;
 mod signals;
 mod store;
