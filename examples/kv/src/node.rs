@@ -37,6 +37,8 @@ pub(crate) struct Node {
     /// Limits the reads and writes of clients that run at the same time. Under more load, they wait here and
     /// not for other nodes, which would be reported as failures.
     pub(crate) running: Semaphore,
+    /// Held during a comparison, because two at once would copy the same records.
+    pub(crate) comparing: tokio::sync::Mutex<()>,
     pub(crate) tombstones: TombstoneGc<NodeId>,
     pub(crate) saved: Mutex<Saved>,
     topology: RwLock<Arc<Topology>>,
@@ -57,6 +59,7 @@ impl Node {
             progress: Mutex::new(Progress::Recovering),
             hints: Mutex::new(HintStore::new().window(window).max_bytes_per_target(HINT_BYTES)),
             running: Semaphore::new(256),
+            comparing: tokio::sync::Mutex::default(),
             tombstones: TombstoneGc::new(grace, window)?,
             topology: RwLock::new(Arc::new(Topology::new(saved.members.clone())?)),
             saved: Mutex::new(saved),

@@ -79,6 +79,7 @@ impl Node {
     /// whether the comparison was complete.
     pub(crate) async fn compare(&self, topology: &Arc<Topology>, other: &NodeId) -> bool {
         let log = |error: &Error| tracing::debug!(%error, node = other, "cannot compare the data");
+        let _turn = self.comparing.lock().await;
         self.links.is_up(other) && self.walk_tree(topology, other).await.inspect_err(log).is_ok()
     }
 
