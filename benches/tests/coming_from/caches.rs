@@ -127,7 +127,7 @@ fn all_report_the_same_number_of_evictions() {
         moka.run_pending_tasks();
         ours.insert(key, 2);
     }
-    assert_eq!(Vec::from_iter(reported.try_iter()), ["quick_cache", "moka", "voussoir"]);
+    assert_eq!(reported.try_iter().collect::<Vec<_>>(), ["quick_cache", "moka", "voussoir"]);
 }
 
 thread_local! {
