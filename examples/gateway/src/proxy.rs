@@ -26,7 +26,7 @@ use crate::route::{Answer, Route, RouteBody};
 use crate::state::State;
 use crate::{auth, cache, grpc, headers, outbound, router, websocket};
 
-/// What a request waits for.
+/// The next result that a request waits for.
 enum Next {
     Response(Answer),
     /// The newest keys of the identity provider. After that, the request can be sent.
@@ -35,7 +35,7 @@ enum Next {
 
 /// Answers a client's request.
 ///
-/// What needs no waiting happens before the future exists. So the future does not contain the request and
+/// Steps that do not wait run before the future exists. So the future does not contain the request and
 /// stays small.
 pub(crate) fn answer(
     state: &Arc<State>,
