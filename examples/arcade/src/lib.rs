@@ -1,0 +1,1 @@
+//! All example systems behind one gateway.

@@ -1,0 +1,1 @@
+//! A file storage built with voussoir.

@@ -1,0 +1,1 @@
+//! A video service built with voussoir.
