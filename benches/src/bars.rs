@@ -12,9 +12,11 @@ enum Bar {
     /// 1.5 times the best peer's time, or this many nanoseconds more. No service notices less, and more
     /// points to a wrong data structure.
     Near(f64),
+    /// The row only informs, for example because no peer does the same work.
+    NoGoal,
 }
 
-use Bar::{Figure, Near, Times};
+use Bar::{Figure, Near, NoGoal, Times};
 
 /// The area, the name of the row, and its bar. In names, `*` stands for any text. The first match counts.
 #[rustfmt::skip]
@@ -23,6 +25,7 @@ const GOALS: &[(&str, &str, Bar)] = &[
     ("tasks", "whole service, outgoing calls",  Times(0.97)),
     ("tasks", "gateway and nginx",              Times(0.7)),
     ("tasks", "gateway and Pingora",            Times(1.3)),
+    ("tasks", "gateway and *",                  NoGoal),
     ("tasks", "*",                              Times(1.0)),
 
     ("growth", "*10^7 keys, longest insertion", Times(1.0 / 3.0)),
@@ -31,6 +34,9 @@ const GOALS: &[(&str, &str, Bar)] = &[
     ("growth", "*10^7 keys, memory",            Times(1.5)),
 
     ("ratelimit", "keyed allow *defaults",      Times(1.0)),
+    // These rows compare our algorithms with each other, and a check in Redis with a plain command.
+    ("ratelimit", "algorithm *",                NoGoal),
+    ("redis", "*",                              NoGoal),
     ("cache", "misses on recorded traces",      Figure(54.6)),
     ("cache", "misses of W-TinyLFU on recorded traces", Figure(54.0)),
     ("cache", "misses on traces of services",   Figure(34.0)),
@@ -49,6 +55,7 @@ pub fn judge(row: &mut Row) {
         (None, _) => return,
     };
     let (limit, text) = match bar {
+        NoGoal => return,
         Figure(limit) => (limit, limit.to_string()),
         Times(times) => (row.best * times, format!("{times:.2}× best")),
         Near(nanos) => {

@@ -122,7 +122,9 @@ fn algorithms() -> Vec<Case> {
     ]
     .map(|(name, plan)| {
         let bucket = checking("our token bucket", limit("").into());
-        Timed::new(name, checking("voussoir", plan), vec![bucket]).single().into()
+        Timed::new(format!("algorithm {name}"), checking("voussoir", plan), vec![bucket])
+            .single()
+            .into()
     })
     .into()
 }

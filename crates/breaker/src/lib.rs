@@ -84,6 +84,8 @@
 #![forbid(unsafe_code)]
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
+// How to read this crate: a call goes from `policy` to `policy::call`, which repeats it, and to `policy::attempt`,
+// which asks `circuit_breaker` and `bulkhead` for a `permit`. Both keep their rules in a file `state`, without locks.
 mod backoff;
 mod budget;
 mod bulkhead;

@@ -91,6 +91,12 @@
 #![forbid(unsafe_code)]
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
+// How to read this crate:
+// * A key goes from `cache` to its `shard`. The shard finds it in `index`, stores it in `list`, and asks `expiry` and
+//   `policy` when it leaves.
+// * A missing key goes on to `load`, which notes the load in the shard's `load_table`. Tasks wait for it in
+//   `shared_load`, and threads in `load_blocking`.
+// * `write_behind` is independent of the cache.
 mod builder;
 mod cache;
 mod error;

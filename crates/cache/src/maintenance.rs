@@ -80,6 +80,7 @@ impl<K, V> Cache<K, V> {
     }
 
     /// Returns one hash of each shard.
+    /// Returns the number of each shard, which is also a hash that selects the shard.
     fn shards(&self) -> Range<u64> {
         0..self.0.shards.len() as u64
     }

@@ -80,6 +80,9 @@
 #![forbid(unsafe_code)]
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
+// How to read this crate: a key goes from `limiter` to a `table`, which finds its `state`. The `plan` passes the state
+// to the algorithm of each `limit`, such as `gcra`, and returns the strictest `decision`.
+
 // First, so that the page of `RateLimiter` begins with its common methods.
 mod limiter;
 

@@ -140,7 +140,7 @@ fn position(tables: &[Table], name: &str) -> Option<usize> {
     tables.iter().position(|table| table.plan.name() == name)
 }
 
-/// Returns the tables of a shard for new plans, which `empty` has the tables of.
+/// Returns the new tables of a shard: a clone of `empty`, which has one table for each new plan, with the counts of `old`.
 pub(crate) fn reconfigured(old: &mut [Table], empty: &[Table], now: u64) -> Vec<Table> {
     let mut tables = empty.to_vec();
     for (index, table) in tables.iter_mut().enumerate() {

@@ -22,9 +22,7 @@ use voussoir_core::{Clock, Nanos};
 
 /// The lines of futures that wait for a limiter.
 #[derive(Debug, Default)]
-pub(crate) struct WaitLines {
-    lines: Mutex<Lines>,
-}
+pub(crate) struct WaitLines(Mutex<Lines>);
 
 #[derive(Debug, Default)]
 struct Lines {
@@ -48,7 +46,7 @@ struct Waiter {
 impl WaitLines {
     /// Lets the first future in line ask the limiter again, because tokens were returned.
     pub(crate) fn retry_first(&self, key: u64) {
-        let waker = self.lines.lock().call_first(key);
+        let waker = self.0.lock().make_first_due(key);
         if let Some(waker) = waker {
             waker.wake();
         }
@@ -57,7 +55,7 @@ impl WaitLines {
     /// Lets all futures ask the limiter again, because the limits have changed.
     pub(crate) fn retry_all(&self) {
         let wakers: Vec<_> =
-            self.lines.lock().waiters.values_mut().filter_map(Waiter::call).collect();
+            self.0.lock().waiters.values_mut().filter_map(Waiter::make_due).collect();
         wakers.into_iter().for_each(Waker::wake);
     }
 
@@ -70,20 +68,20 @@ impl WaitLines {
         attempt: impl Fn(bool) -> Result<R, Duration>,
     ) -> R {
         let now = || clock.now();
-        let mut place = Place::new(self, key, now());
+        let mut entry = LineEntry::new(&self.0, key, now());
         loop {
-            let turn = poll_fn(|context| place.poll_turn(context, now())).await;
+            let turn = poll_fn(|context| entry.poll_turn(context, now())).await;
             let wait = match (attempt(matches!(turn, Turn::Now)), turn) {
                 (Ok(result), _) => return result,
                 (Err(_), Turn::After(wait)) => wait,
                 (Err(wait), Turn::Now) => {
-                    place.set_ready_at(now().saturating_add(wait));
+                    entry.set_ready_at(now().saturating_add(wait));
                     wait
                 }
             };
             let mut timer = pin!(clock.sleep(wait));
             poll_fn(|context| {
-                if place.is_called(context, now()) {
+                if entry.is_due(context, now()) {
                     return Poll::Ready(());
                 }
                 timer.as_mut().poll(context)
@@ -99,15 +97,14 @@ impl Lines {
         line.next().map(|(position, waiter)| (*position, waiter))
     }
 
-    /// Makes the first future in line ask the limiter: returns its waker, to be used after the lock
-    /// is free.
-    fn call_first(&mut self, key: u64) -> Option<Waker> {
-        self.first(key)?.1.call()
+    fn make_first_due(&mut self, key: u64) -> Option<Waker> {
+        self.first(key)?.1.make_due()
     }
 }
 
 impl Waiter {
-    fn call(&mut self) -> Option<Waker> {
+    /// Lets the future ask the limiter at its next poll. Returns its waker, for use after the lock is released.
+    fn make_due(&mut self) -> Option<Waker> {
         self.ready_at = Nanos::ZERO;
         self.waker.take()
     }
@@ -119,12 +116,12 @@ enum Turn {
     After(Duration),
 }
 
-/// The shortest time between two looks at a first future whose time is far away.
-const MIN_LOOK: Duration = Duration::from_millis(100);
+/// The shortest time between two checks of a first future whose time is far away.
+const MIN_RECHECK: Duration = Duration::from_millis(100);
 
-/// The place of one future in a line.
-struct Place<'a> {
-    lines: &'a WaitLines,
+/// The entry of one future in a line. Dropping it leaves the line.
+struct LineEntry<'a> {
+    lines: &'a Mutex<Lines>,
     position: Position,
     arrived_at: Nanos,
     /// The future that this one woke because its time had come, and how often it had been polled by
@@ -133,10 +130,10 @@ struct Place<'a> {
 }
 
 // Cloning, dropping, and using a waker can run code of the executor, so it must happen without the
-// lock. Wakers that are no longer needed move to `unused`, which outlives the lock.
-impl<'a> Place<'a> {
-    fn new(lines: &'a WaitLines, key: u64, now: Nanos) -> Self {
-        let mut locked = lines.lines.lock();
+// lock. So variables for old wakers are declared before the guard, and dropped after it.
+impl<'a> LineEntry<'a> {
+    fn new(lines: &'a Mutex<Lines>, key: u64, now: Nanos) -> Self {
+        let mut locked = lines.lock();
         locked.arrivals += 1;
         let position = (key, locked.arrivals);
         drop(locked);
@@ -150,19 +147,19 @@ impl<'a> Place<'a> {
         waiter.waker.replace(waker)
     }
 
-    /// Waits until this future is first in line, or returns how long to sleep before the next look.
+    /// Waits until this future is first in line, or returns how long to sleep before the next check.
     fn poll_turn(&mut self, context: &Context<'_>, now: Nanos) -> Poll<Turn> {
         let waker = context.waker().clone();
-        let mut unused = [None, None];
-        let mut lines = self.lines.lines.lock();
-        unused[0] = self.register(&mut lines, waker);
+        let mut old_wakers = Vec::new();
+        let mut lines = self.lines.lock();
+        old_wakers.extend(self.register(&mut lines, waker));
         while let Some((position, first)) = lines.first(self.position.0) {
             if position == self.position {
                 break;
             }
             if now < first.ready_at {
                 let wait = first.ready_at.saturating_duration_since(now);
-                return Poll::Ready(Turn::After(self.next_look(now, wait)));
+                return Poll::Ready(Turn::After(self.recheck_after(now, wait)));
             }
             if self.woken != Some((position, first.polls)) {
                 self.woken = Some((position, first.polls));
@@ -171,11 +168,11 @@ impl<'a> Place<'a> {
                 if let Some(first) = first {
                     first.wake();
                 }
-                // Let the first future run before looking again.
+                // Let the first future run before the next check.
                 context.waker().wake_by_ref();
                 return Poll::Pending;
             }
-            unused[1] = lines.waiters.remove(&position).and_then(|removed| removed.waker);
+            old_wakers.extend(lines.waiters.remove(&position).and_then(|removed| removed.waker));
         }
         Poll::Ready(Turn::Now)
     }
@@ -184,19 +181,19 @@ impl<'a> Place<'a> {
     ///
     /// The first future wakes this one in time. This timer is only for the case that it does not. It
     /// grows with the time in line, so that long lines do not wake up all at once again and again.
-    fn next_look(&self, now: Nanos, wait: Duration) -> Duration {
+    fn recheck_after(&self, now: Nanos, wait: Duration) -> Duration {
         let patience = now.saturating_duration_since(self.arrived_at) / 4;
-        let look = patience.max(MIN_LOOK);
+        let interval = patience.max(MIN_RECHECK);
         // The first future can leave early, and the next one may not be polled.
-        if wait > look * 3 { look } else { wait.max(patience) }
+        if wait > interval * 3 { interval } else { wait.max(patience) }
     }
 
     /// Returns whether this future is first in line and its time has come.
-    fn is_called(&self, context: &Context<'_>, now: Nanos) -> bool {
+    fn is_due(&self, context: &Context<'_>, now: Nanos) -> bool {
         let waker = context.waker().clone();
-        let mut unused = [None];
-        let mut lines = self.lines.lines.lock();
-        unused[0] = self.register(&mut lines, waker);
+        let _old_waker;
+        let mut lines = self.lines.lock();
+        _old_waker = self.register(&mut lines, waker);
         let first = lines.first(self.position.0);
         first.is_some_and(|(position, first)| position == self.position && first.ready_at <= now)
     }
@@ -204,7 +201,7 @@ impl<'a> Place<'a> {
     /// Sets when to ask the limiter again, unless this future was woken since it asked: then tokens
     /// may have been returned.
     fn set_ready_at(&self, ready_at: Nanos) {
-        if let Some(waiter) = self.lines.lines.lock().waiters.get_mut(&self.position)
+        if let Some(waiter) = self.lines.lock().waiters.get_mut(&self.position)
             && waiter.waker.is_some()
         {
             waiter.ready_at = ready_at;
@@ -212,13 +209,13 @@ impl<'a> Place<'a> {
     }
 }
 
-impl Drop for Place<'_> {
+impl Drop for LineEntry<'_> {
     fn drop(&mut self) {
-        let mut lines = self.lines.lines.lock();
+        let mut lines = self.lines.lock();
         let key = self.position.0;
         let is_first = lines.first(key).is_some_and(|(position, _)| position == self.position);
         let removed = lines.waiters.remove(&self.position);
-        let next = if is_first { lines.call_first(key) } else { None };
+        let next = if is_first { lines.make_first_due(key) } else { None };
         drop(lines);
         drop(removed);
         if let Some(next) = next {
