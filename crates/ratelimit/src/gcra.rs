@@ -34,6 +34,11 @@ impl Algorithm for Gcra {
         decision
     }
 
+    /// Needs no division, which matters because each new key checks several others.
+    fn is_idle(&self, state: &mut State, now: u64) -> bool {
+        self.missing(state, now) == 0
+    }
+
     #[inline]
     fn consume(&self, state: &mut State, now: u64, cost: u32) {
         *state = self.state(now, self.missing(state, now) + self.ticks(cost));

@@ -76,11 +76,6 @@ impl Plan {
         }
     }
 
-    /// Returns whether the key has its whole limit, so that its state can be dropped.
-    pub(crate) fn is_idle(&self, state: &mut State, now: u64) -> bool {
-        self.each(state).all(|(limit, state)| decide(limit, state, now, 0).reset_after().is_zero())
-    }
-
     /// Returns each limit with its part of `state`.
     pub(crate) fn each<'a>(
         &'a self,
@@ -93,6 +88,12 @@ impl Plan {
 impl Algorithm for Plan {
     fn decide(&self, state: &mut State, now: u64, cost: u32) -> Decision {
         Decision::strictest(self.each(state).map(|(limit, state)| decide(limit, state, now, cost)))
+    }
+
+    fn is_idle(&self, state: &mut State, now: u64) -> bool {
+        self.each(state).all(|(limit, state)| {
+            limit.algorithm().is_none_or(|algorithm| algorithm.is_idle(state, now))
+        })
     }
 
     fn consume(&self, state: &mut State, now: u64, cost: u32) {

@@ -85,6 +85,11 @@ pub(crate) trait Algorithm {
         decision
     }
 
+    /// Returns whether the key has its whole limit.
+    fn is_idle(&self, state: &mut State, now: u64) -> bool {
+        self.decide(state, now, 0).reset_after().is_zero()
+    }
+
     /// Counts `cost` tokens, or as many as fit.
     fn consume(&self, state: &mut State, now: u64, cost: u32);
 
