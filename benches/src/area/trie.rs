@@ -178,15 +178,20 @@ fn texts<'a>(hits: impl Iterator<Item = Hit<'a>>) -> Vec<String> {
 }
 
 /// The mean time for each of the first letters that somebody types.
+///
+/// The strings are created only after the timed rows. Creating them frees millions of blocks, and `malloc` would sort
+/// these during the first row that needs new memory.
 pub(super) fn ten_completions(inputs: &Inputs) -> Case {
-    let strings = Strings::of(inputs);
-    let mean = |(index, contestant): (usize, Measured)| {
-        let strings = Arc::clone(&strings);
-        let time = move |length| (completions(&strings, length)[index].measure)().mean;
-        Figure::new(contestant.name, move || (1..=LONGEST).map(&time).sum::<f64>() / LONGEST as f64)
+    let mean = |name: &'static str| {
+        let inputs = inputs.clone();
+        let time = move |length| {
+            let all = completions(&Strings::of(&inputs), length);
+            all.iter().find(|it| it.name == name).map_or(f64::NAN, |it| (it.measure)().mean)
+        };
+        Figure::new(name, move || (1..=LONGEST).map(&time).sum::<f64>() / LONGEST as f64)
     };
-    let mut figures: Vec<_> = completions(&strings, 1).into_iter().enumerate().map(mean).collect();
-    nanos("ten completions with texts".to_owned(), figures.remove(0), figures)
+    let peers = ["fst", "sorted Vec", "pruning_radix_trie", "weighted_trie"].map(mean);
+    nanos("ten completions with texts".to_owned(), mean("voussoir"), peers.into())
 }
 
 fn prefixes(strings: &Arc<Strings>, length: usize) -> [Case; 2] {
