@@ -1,10 +1,10 @@
 use std::fmt;
 use std::str::FromStr;
 
+use percent_encoding::percent_decode_str;
 use voussoir_core::ConfigError;
 
 use super::request::RuleRequest;
-use super::segments::decoded;
 
 /// The key by which a rule counts: each value has its own limit.
 ///
@@ -107,7 +107,9 @@ impl RuleKey {
                 KeyPart::Attribute(name) => {
                     text.extend(request.attribute(name)?.bytes().map(char::from));
                 }
-                KeyPart::Segment(name) => text.extend(decoded(segment(name)?).map(char::from)),
+                KeyPart::Segment(name) => {
+                    text.extend(percent_decode_str(segment(name)?).map(char::from))
+                }
             }
             // No byte becomes this character, so parts cannot run into each other.
             text.push(char::MAX);

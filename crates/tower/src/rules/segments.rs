@@ -1,5 +1,7 @@
 //! Splits paths into segments and compares them, as servers do.
 
+use percent_encoding::percent_decode_str as decoded;
+
 /// Returns up to `max` segments of `path`, without a query or fragment.
 ///
 /// It skips empty segments and resolves `.` and `..` (RFC 3986 §5.2.4), also if they are escaped.
@@ -35,26 +37,4 @@ pub(super) fn is_dots(segment: &str, dots: &[u8]) -> bool {
 pub(super) fn is_same(one: &str, other: &str) -> bool {
     let is_escaped = |segment: &str| segment.as_bytes().contains(&b'%');
     one == other || ((is_escaped(one) || is_escaped(other)) && decoded(one).eq(decoded(other)))
-}
-
-/// Returns the bytes of `segment` with its percent escapes decoded. Invalid escapes stay as they
-/// are.
-pub(super) fn decoded(segment: &str) -> impl Iterator<Item = u8> {
-    let mut rest = segment.as_bytes();
-    std::iter::from_fn(move || {
-        let (byte, after) = match rest {
-            [b'%', high, low, after @ ..] => {
-                escaped(*high, *low).map_or((b'%', &rest[1..]), |byte| (byte, after))
-            }
-            [byte, after @ ..] => (*byte, after),
-            [] => return None,
-        };
-        rest = after;
-        Some(byte)
-    })
-}
-
-fn escaped(high: u8, low: u8) -> Option<u8> {
-    let digit = |byte: u8| char::from(byte).to_digit(16);
-    Some((digit(high)? * 16 + digit(low)?) as u8)
 }
