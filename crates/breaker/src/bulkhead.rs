@@ -1,6 +1,7 @@
 //! The handle of a bulkhead: a lock around its permits and its queue, and the ways to wait.
 
 pub(crate) mod builder;
+pub(crate) mod registry;
 mod state;
 
 use std::future::poll_fn;
@@ -26,7 +27,7 @@ pub(crate) static BLOCKING_TIMER: Clock = Clock::wall();
 /// A limit for the number of calls that run at the same time. Other calls wait in a queue or are refused.
 ///
 /// Pass its builder to [`PolicyBuilder::bulkhead`](crate::PolicyBuilder::bulkhead), or ask for permits yourself.
-/// Clones share their permits.
+/// Clones share their permits. For a limit per user, see [`BulkheadRegistry`](crate::BulkheadRegistry).
 ///
 /// ```
 /// # mod voussoir { pub mod breaker { pub use voussoir_breaker::*; } }

@@ -49,6 +49,7 @@
 //! | say which errors are worth a retry, or log each retry | [`Policy::call_with`], [`Policy::call_async_with`] |
 //! | obey a `Retry-After` header | [`ErrorClass::Refused`] |
 //! | prevent retries from overloading a service | [`Retry::budget`] |
+//! | limit the running calls of each user | [`BulkheadRegistry`] |
 //! | pass on the deadline of a request | [`Policy::until`] |
 //! | use a default if a call fails | [`Result::unwrap_or`] |
 //! | report an outcome that is known later | [`CircuitBreaker::try_acquire`] returns a [`Permit`] |
@@ -100,7 +101,7 @@ mod retry;
 mod stats;
 
 pub use self::backoff::Backoff;
-pub use self::bulkhead::{Bulkhead, builder::BulkheadBuilder};
+pub use self::bulkhead::{Bulkhead, builder::BulkheadBuilder, registry::BulkheadRegistry};
 pub use self::circuit_breaker::{CircuitBreaker, builder::CircuitBreakerBuilder};
 pub use self::deadline::{Deadline, DeadlineExceeded};
 pub use self::error::{

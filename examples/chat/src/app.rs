@@ -9,8 +9,7 @@ use service::objects::Objects;
 use service::{Error, Objective, Problem, Shutdown, Signals, Store, epoch, jobs};
 use tokio::sync::watch;
 use tokio::time::Instant;
-use voussoir::breaker::{Bulkhead, Permit};
-use voussoir::cache::Cache;
+use voussoir::breaker::{Bulkhead, BulkheadRegistry, Permit};
 use voussoir::ratelimit::{RateLimiter, TokenBucket};
 
 use crate::history::History;
@@ -45,7 +44,7 @@ pub(crate) struct App {
     /// The end of the outage that the demo has asked for.
     pub(crate) cut_until: watch::Sender<Instant>,
     peers: Arc<Peers>,
-    writers: Cache<Id, Bulkhead>,
+    writers: BulkheadRegistry,
 }
 
 /// The limiters count by person, so that more sockets give nobody a larger share.
@@ -59,7 +58,7 @@ pub(crate) struct Limits {
     /// Bounds the memory of all running uploads.
     pub(crate) running_uploads: Bulkhead,
     /// Keeps the slow uploads of one person from filling `running_uploads`.
-    pub(crate) uploaders: Cache<String, Bulkhead>,
+    pub(crate) uploaders: BulkheadRegistry,
 }
 
 impl App {
@@ -70,6 +69,7 @@ impl App {
         let peers = Arc::new(Peers::new(options.service.redis.as_deref(), &epoch)?);
         let presence = Arc::new(Presence::new(Arc::clone(&peers))?);
         let hub = Arc::new(Hub::new(store.clone(), Arc::clone(&peers), Arc::clone(&presence)));
+        let writers = Bulkhead::builder(store.pick(64, 2)).queue(1000);
         Ok(Self {
             shutdown: Shutdown::default(),
             signals: Signals::new("chat", OBJECTIVE),
@@ -84,9 +84,9 @@ impl App {
                 invitations: RateLimiter::new(TokenBucket::per_hour(2000)),
                 uploads: RateLimiter::new(TokenBucket::per_hour(60).burst(20)),
                 running_uploads: Bulkhead::builder(64).build(),
-                uploaders: Cache::new(10_000),
+                uploaders: BulkheadRegistry::new(Bulkhead::builder(4)),
             },
-            writers: Cache::new(10_000),
+            writers: BulkheadRegistry::new(writers.max_wait(Duration::from_secs(10))),
             cut_until: watch::Sender::new(Instant::now()),
             options,
             store,
@@ -118,13 +118,7 @@ impl App {
     /// Waits until a conversation has room for another write. In PostgreSQL, each write holds a connection
     /// while it waits for the conversation's row, so one busy group could take all connections.
     pub(crate) async fn write_permit(&self, id: &Id) -> Result<Permit, Problem> {
-        let writers = self.writers.get_or_insert_with(id, |_| {
-            Bulkhead::builder(self.store.pick(64, 2))
-                .queue(1000)
-                .max_wait(Duration::from_secs(10))
-                .build()
-        });
-        writers.acquire_async().await.map_err(Problem::unavailable)
+        self.writers.get(id).acquire_async().await.map_err(Problem::unavailable)
     }
 
     fn hear(&self, node: &str, news: News) {

@@ -11,7 +11,6 @@ use serde_json::json;
 use service::Problem;
 use service::accounts::{Account, random_token};
 use service::objects::{ObjectError, safe_headers};
-use voussoir::breaker::Bulkhead;
 
 use crate::app::Shared;
 use crate::id::Id;
@@ -19,7 +18,6 @@ use crate::problems::{invalid, too_many, within_limit};
 use crate::tables::attachments;
 
 const MAX_MIB: usize = 25;
-const MAX_RUNNING_PER_PERSON: u32 = 4;
 
 pub(crate) async fn upload(
     app: Shared,
@@ -31,10 +29,7 @@ pub(crate) async fn upload(
     app.authorize(&account, &id).await?;
     let kind = media_type(&headers)
         .ok_or_else(|| invalid("Content-Type", "a picture (not SVG), a video, or sound"))?;
-    let own = app
-        .limits
-        .uploaders
-        .get_or_insert_with(&account.name, |_| Bulkhead::builder(MAX_RUNNING_PER_PERSON).build());
+    let own = app.limits.uploaders.get(&account.name);
     let _own_permit = own.try_acquire().map_err(|_| too_many("uploads at the same time", 1))?;
     let _permit = app.limits.running_uploads.try_acquire().map_err(Problem::unavailable)?;
     within_limit(app.limits.uploads.check(&account.name), "uploads")?;

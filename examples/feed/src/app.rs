@@ -10,7 +10,7 @@ use service::accounts::{self, Accounts};
 use service::channel::{Channel, Message};
 use service::jobs::{self, Jobs};
 use service::{Error, Objects, Store};
-use voussoir::breaker::{Bulkhead, Policy};
+use voussoir::breaker::{Bulkhead, BulkheadRegistry, Policy};
 use voussoir::cache::Cache;
 use voussoir::ratelimit::RateLimiter;
 
@@ -34,7 +34,7 @@ pub(crate) struct App {
     pub(crate) ranking: Policy,
     pub(crate) ranking_fault: Mutex<Fault>,
     pub(crate) uploads: Bulkhead,
-    pub(crate) uploads_by_person: Cache<i64, Bulkhead>,
+    pub(crate) uploads_by_person: BulkheadRegistry,
     pub(crate) quota_mib: u32,
     changes: RateLimiter,
     posts: Cache<i64, Arc<Post>>,
@@ -71,7 +71,7 @@ impl App {
                 .build()?,
             ranking_fault: Mutex::default(),
             uploads: Bulkhead::builder(16).build(),
-            uploads_by_person: Cache::new(1000),
+            uploads_by_person: BulkheadRegistry::new(Bulkhead::builder(4)),
             quota_mib: options.quota,
             changes: RateLimiter::new(options.limit),
             posts: Cache::builder(100_000).ttl(TTL).build()?,

@@ -7,7 +7,7 @@ use service::accounts::{Account, Accounts, Role};
 use service::jobs::Jobs;
 use service::{Error, Problem, Shutdown, Store};
 use tokio::sync::Notify;
-use voussoir::breaker::Bulkhead;
+use voussoir::breaker::{Bulkhead, BulkheadRegistry};
 use voussoir::cache::Cache;
 use voussoir::ratelimit::{RateLimit, RateLimiter, SlidingWindowLog, TokenBucket};
 
@@ -16,6 +16,8 @@ use crate::problems::{forbidden, too_many, unknown};
 use crate::providers::Providers;
 use crate::tables;
 use crate::templates::Contents;
+
+pub(crate) const MAX_STREAMS: u32 = 30;
 
 pub(crate) type Shared = axum::extract::State<Arc<App>>;
 
@@ -29,14 +31,11 @@ pub(crate) struct App {
     pub(crate) push_limit: Box<dyn RateLimit>,
     /// The number of jobs of all nodes, a few seconds ago.
     pub(crate) queued: AtomicI64,
-    pub(crate) readers: Cache<String, Arc<Readers>>,
+    /// Limits the streams of each person on this node.
+    pub(crate) streams: BulkheadRegistry,
+    /// Wakes these streams when the person has a new in-app message.
+    pub(crate) added: Cache<String, Arc<Notify>>,
     requests: RateLimiter,
-}
-
-/// The streams of this node that read the in-app messages of one person.
-pub(crate) struct Readers {
-    pub(crate) streams: Bulkhead,
-    pub(crate) added: Notify,
 }
 
 impl App {
@@ -48,7 +47,8 @@ impl App {
             shutdown: Shutdown::default(),
             push_limit: push_limit(&options, &store).await?,
             queued: AtomicI64::new(0),
-            readers: Cache::new(100_000),
+            streams: BulkheadRegistry::new(Bulkhead::builder(MAX_STREAMS)),
+            added: Cache::new(100_000),
             requests: RateLimiter::new(TokenBucket::per_hour(60)),
             options,
             store,

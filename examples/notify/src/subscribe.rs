@@ -15,9 +15,9 @@ use service::accounts::{Account, is_name};
 use service::jobs::{millis, now};
 use service::store::StoreError;
 use tokio::sync::Notify;
-use voussoir::breaker::{Bulkhead, Permit};
+use voussoir::breaker::Permit;
 
-use crate::app::{App, Readers, Shared};
+use crate::app::{App, MAX_STREAMS, Shared};
 use crate::delivery::{Channel, new_event_id};
 use crate::ntfy::{Message, Parameters};
 use crate::problems::{invalid, too_many, unknown};
@@ -29,8 +29,6 @@ const POLL: Duration = Duration::from_secs(1);
 /// The number of polls without a message until a sign of life, which keeps proxies from closing the stream.
 const KEEPALIVE: u32 = 25;
 
-const MAX_STREAMS: u32 = 30;
-
 struct Reader {
     app: Arc<App>,
     topic: String,
@@ -38,7 +36,7 @@ struct Reader {
     seq: i64,
     is_poll: bool,
     is_sse: bool,
-    readers: Arc<Readers>,
+    added: Arc<Notify>,
     _permit: Permit,
 }
 
@@ -58,13 +56,11 @@ pub(crate) async fn stream(
     let since = parameters.get(&["last-event-id", "since", "si"]);
     let since = since.as_deref().unwrap_or(if is_poll { "all" } else { "none" });
     let seq = first_seq(&app, &topic, since).await?;
-    let readers = app.readers.get_or_insert_with(&topic, |_| {
-        Arc::new(Readers { streams: Bulkhead::builder(MAX_STREAMS).build(), added: Notify::new() })
-    });
+    let added = app.added.get_or_insert_with(&topic, |_| Arc::default());
     let full = |_| too_many(format!("A person can have {MAX_STREAMS} streams."));
-    let permit = readers.streams.try_acquire().map_err(full)?;
+    let permit = app.streams.get(&topic).try_acquire().map_err(full)?;
     let reader =
-        Reader { app: Arc::clone(&app), topic, seq, is_poll, is_sse, readers, _permit: permit };
+        Reader { app: Arc::clone(&app), topic, seq, is_poll, is_sse, added, _permit: permit };
 
     let open = (!is_poll).then(|| Ok(reader.signal("open")));
     let messages = stream::try_unfold(reader, |mut reader| async move {
@@ -103,7 +99,7 @@ impl Reader {
     /// Waits for the next lines. Returns `None` at the end of a poll.
     async fn next(&mut self) -> Result<Option<String>, StoreError> {
         for _ in 0..KEEPALIVE {
-            let added = self.readers.added.notified();
+            let added = self.added.notified();
             let records = inbox::after(&self.app.store, &self.topic, self.seq).await?;
             if let Some(seq) = records.last().and_then(|last| last.seq) {
                 self.seq = seq;

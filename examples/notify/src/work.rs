@@ -50,9 +50,9 @@ async fn deliver(app: &App, id: String, job: Job) -> Result<(), Error> {
             Plan::Digest => return digest::join(app, job, delivery).await,
             Plan::Hold => return Ok(held::hold(store, job, delivery).await?),
             Plan::Inbox => {
-                let readers = app.readers.get(&delivery.person);
+                let added = app.added.get(&delivery.person);
                 inbox::add(store, job, delivery).await?;
-                readers.inspect(|readers| readers.added.notify_waiters());
+                added.inspect(|added| added.notify_waiters());
                 return Ok(());
             }
             Plan::Send { to } => match app.providers.send(&delivery, &to, &mut failures).await {

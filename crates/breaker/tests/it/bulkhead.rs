@@ -10,7 +10,7 @@ use std::thread;
 use std::time::Instant;
 
 use voussoir_breaker::{
-    BreakerEvent, Bulkhead, BulkheadBuilder, BulkheadError, Clock, ManualClock,
+    BreakerEvent, Bulkhead, BulkheadBuilder, BulkheadError, BulkheadRegistry, Clock, ManualClock,
 };
 use voussoir_core::Nanos;
 use voussoir_core::internal::Random;
@@ -279,4 +279,26 @@ fn wakers_may_own_their_futures() {
     drop((waker, task));
     drop(running);
     assert_eq!(pool.waiting(), 0);
+}
+
+#[test]
+fn a_flood_of_keys_does_not_reset_the_count_of_a_key() {
+    let registry = BulkheadRegistry::new(Bulkhead::builder(1));
+    let running = registry.get("ann").try_acquire().unwrap();
+    assert!((0..100_000).all(|key| registry.get(&key).try_acquire().is_ok()));
+    assert!(registry.clone().get(&"ann".to_owned()).try_acquire().is_err());
+    drop(running);
+    assert!(registry.get("ann").try_acquire().is_ok());
+}
+
+#[test]
+fn a_waiting_call_keeps_its_place_in_a_registry() {
+    let clock = Clock::new(|| Nanos::ZERO, |_| pending());
+    let registry = BulkheadRegistry::new(Bulkhead::builder(1).queue(1).clock(clock));
+    let running = registry.get("ann").try_acquire().unwrap();
+    let mut waiting = pin!(async { registry.get("ann").acquire_async().await });
+    assert!(poll(waiting.as_mut()).is_pending());
+    drop(running);
+    assert!(registry.get("ann").try_acquire().is_err());
+    assert!(is_served(&poll(waiting.as_mut())));
 }

@@ -13,7 +13,6 @@ use axum::{Json, Router};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use http::{HeaderMap, header::CACHE_CONTROL};
 use service::accounts::random_token;
-use voussoir::breaker::Bulkhead;
 
 use super::caller::Caller;
 use super::entities::{Answer, attachment};
@@ -51,8 +50,7 @@ pub(super) fn routes() -> Router<Arc<App>> {
 async fn upload(caller: Caller, request: Request) -> Answer {
     let app = &caller.app;
     // Each upload needs memory, and one person with slow uploads must not block all others.
-    let own =
-        app.uploads_by_person.get_or_insert_with(&caller.id, |_| Bulkhead::builder(4).build());
+    let own = app.uploads_by_person.get(&caller.id);
     let _own = own.try_acquire().map_err(|_| FeedError::TooMany(Duration::ZERO))?;
     let _shared = app.uploads.try_acquire().map_err(FeedError::unavailable)?;
     // `Caller` has counted the first of ten.
