@@ -43,7 +43,7 @@ struct Options {
     #[arg(long, value_name = "URL", env = "GATEWAY_REDIS", hide_env_values = true)]
     redis: Option<String>,
     /// Number of threads [default: one per core]
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=1024))]
+    #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u16).range(1..=1024))]
     workers: Option<u16>,
     /// Traffic of the demo
     #[arg(long, value_name = "LEVEL", default_value = "calm")]

@@ -28,7 +28,7 @@ pub struct Options {
     #[arg(long, value_name = "URL")]
     pub redis: Option<String>,
     /// How long a check waits for Redis
-    #[arg(long, value_name = "TIME", default_value = "50ms", value_parser = duration::parse)]
+    #[arg(long, value_name = "DURATION", default_value = "50ms", value_parser = duration::parse)]
     pub redis_timeout: Duration,
     /// Without an answer of Redis: `allow`, `deny`, or `local:N` to allow one Nth of each limit
     #[arg(long, value_name = "CHOICE", default_value = "local:1", value_parser = when_down)]

@@ -80,7 +80,8 @@ impl App {
             return Ok(());
         }
         // A phrase from the operator's list is not a secret.
-        let people = if self.suggestions.is_only_listed(&text) { 0 } else { self.options.people };
+        let people =
+            if self.suggestions.is_only_listed(&text) { 0 } else { self.options.min_people };
         let phrase = self.key.hash(&text);
         let search = Search {
             text: text.clone(),

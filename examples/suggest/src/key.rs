@@ -23,7 +23,7 @@ impl Key {
     /// Returns the key of the options, or that of the data folder, which it creates.
     pub(crate) fn open(options: &Options) -> Result<Self, Error> {
         let path = options.service.data.join("key");
-        let key = if let Some(key) = &options.key {
+        let key = if let Some(key) = &options.api_key {
             key.clone()
         } else {
             if !path.exists() {

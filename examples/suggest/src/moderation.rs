@@ -57,7 +57,7 @@ async fn erase(app: State<Arc<App>>, RawQuery(kind): RawQuery, text: String) -> 
         Some("person") => {
             let network = text.parse().map(|address| app.clients.network(address).to_string());
             let person = |phrase| app.key.person(network.as_deref().unwrap_or(text), phrase);
-            commands::erase_person(&app.store, person, app.options.people.into()).await?
+            commands::erase_person(&app.store, person, app.options.min_people.into()).await?
         }
         Some(_) => return Err(invalid("Expected `/erase` or `/erase?person`.")),
     };

@@ -18,8 +18,8 @@ pub struct Options {
     #[arg(long, value_name = "FILE")]
     pub words: Option<PathBuf>,
     /// How many people must search for a phrase before it is suggested
-    #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
-    pub people: u32,
+    #[arg(long, value_name = "NUMBER", default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
+    pub min_people: u32,
     /// Website that may use the suggestions, such as `https://shop.example`. Can be repeated
     #[arg(long, value_name = "URL", value_parser = origin)]
     pub origin: Vec<HeaderValue>,
@@ -27,8 +27,8 @@ pub struct Options {
     #[arg(long, value_name = "NETWORK")]
     pub trust: Vec<Network>,
     /// Secret for commands and hashes, the same for all nodes [default: the file `key` in the data folder]
-    #[arg(long, value_name = "KEY", env = "SUGGEST_KEY", hide_env_values = true)]
-    pub key: Option<String>,
+    #[arg(long, value_name = "KEY", env = "API_KEY", hide_env_values = true)]
+    pub api_key: Option<String>,
 }
 
 /// Returns the origin of a URL as browsers write it.

@@ -19,7 +19,7 @@ pub(crate) async fn open(url: &str, key: &Key) -> Result<Store, Error> {
     store.execute(sqlx::query(insert).bind(key.hash("key"))).await?;
     let first: i64 = sqlx::query_scalar("select hash from keys").fetch_one(store.pool()).await?;
     if first != key.hash("key") {
-        return Err("`--key` is not the key with which this database was created".into());
+        return Err("`--api-key` is not the key with which this database was created".into());
     }
     migrate(&store, key).await?;
     Ok(store)

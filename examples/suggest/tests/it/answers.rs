@@ -27,7 +27,7 @@ async fn own_searches_come_earlier() {
 
 #[tokio::test]
 async fn new_searches_move_a_phrase_up_at_once() {
-    let node = start(&Data::new(), &["--people", "2"]);
+    let node = start(&Data::new(), &["--min-people", "2"]);
     people_search(&node, 0..1, "quokka news").await;
     assert_eq!(suggest(&node, "quokka").await, Vec::<String>::new());
     people_search(&node, 0..4, "quokka photos").await;
@@ -39,7 +39,7 @@ async fn new_searches_move_a_phrase_up_at_once() {
 
 #[tokio::test]
 async fn invisible_characters_do_not_make_another_phrase() {
-    let node = start(&Data::new(), &["--people", "2"]);
+    let node = start(&Data::new(), &["--min-people", "2"]);
     people_search(&node, 0..1, "quokka photos").await;
     people_search(&node, 1..2, "quokka \0 photos").await;
     assert_eq!(suggest(&node, "quokka").await, ["quokka photos"]);
@@ -47,7 +47,7 @@ async fn invisible_characters_do_not_make_another_phrase() {
 
 #[tokio::test]
 async fn any_text_can_be_searched() {
-    let node = start(&Data::new(), &["--people", "1"]);
+    let node = start(&Data::new(), &["--min-people", "1"]);
     for text in [
         "",
         " ",
@@ -65,7 +65,7 @@ async fn any_text_can_be_searched() {
 
 #[tokio::test]
 async fn typing_errors_are_corrected_in_every_word() {
-    let node = start(&Data::new(), &["--people", "1"]);
+    let node = start(&Data::new(), &["--min-people", "1"]);
     for phrase in ["weather amsterdam", "weather in rome", "cheap carpets İstanbul"] {
         people_search(&node, 0..1, phrase).await;
     }

@@ -18,7 +18,7 @@ const KEY: &str = "a key for all tests";
 const PROGRAM: &str = env!("CARGO_BIN_EXE_suggest");
 
 /// Nodes believe the header `X-Forwarded-For`, so that a test can be many people.
-const OPTIONS: [&str; 4] = ["--key", KEY, "--trust", "127.0.0.0/8"];
+const OPTIONS: [&str; 4] = ["--api-key", KEY, "--trust", "127.0.0.0/8"];
 
 fn start(data: &Data, options: &[&str]) -> Program {
     Program::start(PROGRAM, data, &[&OPTIONS, options].concat())

@@ -6,7 +6,7 @@ use crate::{command, files_contain, people_search, searches, start, suggest};
 #[tokio::test]
 async fn a_block_hides_all_spellings_and_keeps_no_text() {
     let data = Data::new();
-    let node = start(&data, &["--people", "1"]);
+    let node = start(&data, &["--min-people", "1"]);
     people_search(&node, 0..1, "quokka jane doe").await;
     for text in ["Jane Doe", "cat", "天气", "🦀"] {
         assert_eq!(command(&node, "/block", text).await, 200);

@@ -83,7 +83,7 @@ async fn neither_many_addresses_nor_many_cookies_make_many_people() {
 
 #[tokio::test]
 async fn addresses_and_long_numbers_are_never_published() {
-    let node = start(&Data::new(), &["--people", "1"]);
+    let node = start(&Data::new(), &["--min-people", "1"]);
     for text in
         ["555 010", "٥٥٥-٠١٠", "jane@corp", "jane＠example.com", "jane @ example.com", "12345"]
     {
@@ -95,7 +95,7 @@ async fn addresses_and_long_numbers_are_never_published() {
 #[tokio::test]
 async fn robots_prefetches_and_other_pages_do_not_count() {
     let data = Data::new();
-    let node = start(&data, &["--people", "1"]);
+    let node = start(&data, &["--min-people", "1"]);
     let (client, url) = (Client::new(), node.url("/search?q=quokka"));
     let from = |site| client.get(&url).header("sec-fetch-site", site);
     for request in [
