@@ -14,6 +14,7 @@ mod memory;
 mod paths;
 mod rate_limit;
 mod rate_limit_options;
+mod raw_codec;
 mod rules;
 #[cfg(feature = "serde")]
 mod rules_serde;

@@ -18,6 +18,8 @@ mod no_silence;
 mod observe;
 mod pool;
 mod proxy;
+#[path = "../../../../crates/tower/tests/it/raw_codec.rs"]
+mod raw_codec;
 mod redis;
 mod reload;
 mod resilience;
