@@ -18,7 +18,7 @@ static VALID: LazyLock<Vec<u8>> = LazyLock::new(|| {
     for len in 1..12 {
         builder.add(&"aé日🦀".repeat(len), len as u64).expect("short strings");
     }
-    builder.build().expect("few strings").into_bytes()
+    builder.build().expect("few strings").as_bytes().to_vec()
 });
 
 const QUERIES: [&str; 7] = ["", "w", "word 1", "wrod", "9", "aé日🦀aé", "é日"];

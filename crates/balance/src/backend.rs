@@ -75,7 +75,7 @@ impl<T> Backend<T> {
     }
 
     /// Returns the priority.
-    pub fn priority(&self) -> u8 {
+    pub(crate) fn priority(&self) -> u8 {
         self.priority
     }
 

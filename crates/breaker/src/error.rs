@@ -42,7 +42,8 @@ pub enum ErrorClass {
 
 impl ErrorClass {
     /// Returns the name for logs and labels, such as `timed_out`.
-    pub const fn name(self) -> &'static str {
+    #[cfg(any(feature = "metrics", feature = "tracing"))]
+    pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Transient => "transient",
             Self::TimedOut => "timed_out",
@@ -97,7 +98,8 @@ pub enum StopReason {
 
 impl StopReason {
     /// Returns the name for logs and labels, such as `max_attempts`.
-    pub const fn name(self) -> &'static str {
+    #[cfg(any(feature = "metrics", feature = "tracing"))]
+    pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::NoRetries => "no_retries",
             Self::Permanent => "permanent",
@@ -200,7 +202,8 @@ pub enum BulkheadError {
 
 impl BulkheadError {
     /// Returns the name for logs and labels, such as `timed_out`.
-    pub const fn name(self) -> &'static str {
+    #[cfg(any(feature = "metrics", feature = "tracing"))]
+    pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Full => "full",
             Self::TimedOut => "timed_out",

@@ -95,7 +95,8 @@ pub enum RemovalCause {
 
 impl RemovalCause {
     /// Returns the name, as metrics and configuration files write it.
-    pub const fn name(self) -> &'static str {
+    #[cfg(any(feature = "metrics", feature = "tracing"))]
+    pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Capacity => "capacity",
             Self::Expired => "expired",

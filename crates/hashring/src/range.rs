@@ -14,7 +14,7 @@ pub struct HashRange {
 
 impl HashRange {
     /// Creates the range of hashes after `after` through `through`.
-    pub const fn new(after: u64, through: u64) -> Self {
+    pub(crate) const fn new(after: u64, through: u64) -> Self {
         Self { after, through }
     }
 
@@ -38,12 +38,6 @@ impl HashRange {
         self.last_offset() as u128 + 1
     }
 
-    /// Returns whether the range continues at 0 after the highest hash. A query over sorted hashes then
-    /// needs two parts: hashes above `after`, and hashes up to `through`.
-    pub const fn wraps(self) -> bool {
-        self.through <= self.after && self.after != u64::MAX
-    }
-
     /// Returns the distance from the first to the last hash.
     const fn last_offset(self) -> u64 {
         self.through.wrapping_sub(self.after).wrapping_sub(1)
@@ -65,18 +59,18 @@ mod tests {
         let plain = HashRange::new(10, 20);
         assert!(!plain.contains(10) && plain.contains(11) && plain.contains(20));
         assert!(!plain.contains(21) && !plain.contains(0));
-        assert_eq!((plain.count(), plain.wraps()), (10, false));
+        assert_eq!(plain.count(), 10);
 
         let wrapping = HashRange::new(u64::MAX - 1, 1);
         assert!([u64::MAX, 0, 1].iter().all(|&hash| wrapping.contains(hash)));
         assert!(!wrapping.contains(u64::MAX - 1) && !wrapping.contains(2));
-        assert_eq!((wrapping.count(), wrapping.wraps()), (3, true));
+        assert_eq!(wrapping.count(), 3);
 
         let everything = HashRange::new(7, 7);
         assert!([0, 6, 7, 8, u64::MAX].iter().all(|&hash| everything.contains(hash)));
-        assert_eq!((everything.count(), everything.wraps()), (1 << 64, true));
+        assert_eq!(everything.count(), 1 << 64);
 
         let from_zero = HashRange::new(u64::MAX, 5);
-        assert_eq!((from_zero.count(), from_zero.wraps()), (6, false));
+        assert_eq!(from_zero.count(), 6);
     }
 }

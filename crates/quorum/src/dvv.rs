@@ -1,7 +1,6 @@
 use std::cmp::Ordering;
-use std::mem;
 
-use crate::{ActorId, CounterOverflow, Dot, VectorClock, Version};
+use crate::{ActorId, Dot, VectorClock, Version};
 pub use error::PutError;
 
 /// The siblings of a key: all values that no later write has replaced.
@@ -164,28 +163,6 @@ impl<V, A: Ord + Clone> DvvSet<V, A> {
         self.context.merge(&other.context);
     }
 
-    /// Replaces all siblings with one merged value and returns the dot of this write.
-    ///
-    /// The merge is a write of `actor`: two replicas that merge differently have siblings again. If there
-    /// are fewer than two siblings, the set does not change and the result is `None`.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if the actor has used its last counter. The set is then unchanged.
-    pub fn resolve(
-        &mut self,
-        actor: &A,
-        merge: impl FnOnce(Vec<V>) -> V,
-    ) -> Result<Option<Dot<A>>, CounterOverflow> {
-        if self.siblings.len() < 2 {
-            return Ok(None);
-        }
-        let dot = self.context.increment(actor)?;
-        let values = mem::take(&mut self.siblings).into_iter().map(|(_, value)| value).collect();
-        self.siblings.push((dot.clone(), merge(values)));
-        Ok(Some(dot))
-    }
-
     /// Drops all siblings except the one with the greatest key: the last write wins if the key is a
     /// [`Stamp`](crate::Stamp).
     ///
@@ -218,11 +195,6 @@ impl<V, A: Ord + Clone> DvvSet<V, A> {
     /// Returns whether the set has no values: the key was never written, or it was deleted.
     pub fn is_empty(&self) -> bool {
         self.siblings.is_empty()
-    }
-
-    /// Returns whether the key was deleted.
-    pub fn is_tombstone(&self) -> bool {
-        self.is_empty() && !self.context.is_empty()
     }
 
     fn has_sibling(&self, dot: &Dot<A>) -> bool {

@@ -126,11 +126,6 @@ impl<N: Ord + Clone> ReplicaPlan<N> {
         self.replicas
     }
 
-    /// Returns the number of joining replicas.
-    pub const fn joining(&self) -> u8 {
-        self.joining
-    }
-
     /// Returns the set of nodes for which `is_up` returns `true`, to start operations with.
     pub fn up(&self, is_up: impl Fn(&N) -> bool) -> ReplicaSet {
         (0..).zip(&self.nodes).filter(|(_, node)| is_up(node)).map(|(replica, _)| replica).collect()

@@ -12,7 +12,6 @@ use crate::{ConfigError, QuorumRule, ReplicaSet};
 ///
 /// let quorum = Quorum::nrw(3, 2, 2)?; // 3 replicas, reads ask 2, writes need 2
 /// assert!(quorum.reads_see_writes());
-/// assert_eq!(quorum.write_rule().max_failures(), Some(1));
 ///
 /// assert!(Quorum::nrw(3, 1, 2).is_err()); // a read of 1 replica can miss a write to 2
 /// # Ok::<(), voussoir::quorum::ConfigError>(())
@@ -23,7 +22,6 @@ pub struct Quorum {
     read: QuorumRule,
     write: QuorumRule,
     reads_see_writes: bool,
-    writes_see_writes: bool,
 }
 
 /// The options of a [`Quorum`]. With the feature `serde`, a configuration file can set them:
@@ -94,12 +92,6 @@ impl Quorum {
     pub const fn reads_see_writes(&self) -> bool {
         self.reads_see_writes
     }
-
-    /// Returns whether any two writes share a replica (2W > N), so that some replica sees both of two
-    /// concurrent writes.
-    pub const fn writes_see_writes(&self) -> bool {
-        self.writes_see_writes
-    }
 }
 
 impl QuorumBuilder {
@@ -155,8 +147,7 @@ impl QuorumBuilder {
                 format!("{min} to {n} if writes need {w}, or call `reads_may_miss_writes`");
             return Err(ConfigError::new("read", r, expected));
         }
-        let writes_see_writes = write.intersects(&write)?;
-        Ok(Quorum { replicas: n, read, write, reads_see_writes, writes_see_writes })
+        Ok(Quorum { replicas: n, read, write, reads_see_writes })
     }
 }
 

@@ -113,38 +113,6 @@ impl QuorumRule {
         Ok(Self(Form::Tree(Arc::new(tree))))
     }
 
-    /// Creates a rule that needs `need` votes, with `votes[i]` votes for replica `i`.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if there are more than 64 replicas. See also [`threshold`](Self::threshold).
-    pub fn weighted(need: u32, votes: &[u32]) -> Result<Self, ConfigError> {
-        if votes.len() > usize::from(ReplicaSet::MAX_LEN) {
-            return Err(ConfigError::new("votes", votes.len(), "at most 64 replicas"));
-        }
-        let vote = |(&votes, replica)| (votes, Self::at_least(1, ReplicaSet::one(replica)));
-        Self::threshold(need, votes.iter().zip(0..).map(vote))
-    }
-
-    /// Creates a rule that needs replicas on `need` different machines. Replica `i` runs on the `i`th
-    /// machine.
-    ///
-    /// Use this if one machine can hold several replicas of a key, and combine it with a count by
-    /// [`all_of`](Self::all_of). Without the count, a read and a write can reach different replicas on the
-    /// same machine and miss each other.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if there are fewer than `need` machines or more than 64 replicas.
-    pub fn distinct_machines(
-        need: u8,
-        machines: impl IntoIterator<Item = impl AsRef<str>>,
-    ) -> Result<Self, ConfigError> {
-        let groups = ReplicaSet::group_by_name(machines)?;
-        let parts = groups.into_iter().map(|(_, replicas)| (1, Self::at_least(1, replicas)));
-        Self::threshold(u32::from(need), parts)
-    }
-
     /// Returns whether `replicas` are a quorum.
     pub fn is_met(&self, replicas: ReplicaSet) -> bool {
         match &self.0 {
@@ -250,5 +218,5 @@ impl fmt::Debug for QuorumRule {
 }
 
 // Declared last, so that the page of the type begins with the methods of this file.
-mod analysis;
+mod availability;
 mod intersection;

@@ -112,13 +112,6 @@ impl<A: Ord + Clone> VectorClock<A> {
         Self { dots: self.dots.iter().map(both).filter(|dot| dot.counter > 0).collect() }
     }
 
-    /// Returns the entries that are ahead of `other`: those of actors with writes that `other` has not
-    /// seen.
-    #[must_use]
-    pub fn difference(&self, other: &Self) -> Self {
-        Self { dots: self.dots.iter().filter(|dot| !other.contains(dot)).cloned().collect() }
-    }
-
     /// Removes an actor and returns its last dot.
     ///
     /// **Remove only actors that will never write again**, and only when no replica, hint, or client

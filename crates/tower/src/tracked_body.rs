@@ -27,11 +27,6 @@ impl<B> TrackedBody<B> {
         Self { body, report: report.map(Box::new) }
     }
 
-    /// Returns the body of the client.
-    pub fn get_ref(&self) -> &B {
-        &self.body
-    }
-
     /// Returns the body of the client. Its end no longer matters.
     pub fn into_inner(self) -> B {
         self.body

@@ -1,7 +1,6 @@
 use crate::error::BuildError;
 use crate::fold::Fold;
 use crate::index::Index;
-use crate::strings::Cursor;
 use crate::{stored, terms, write};
 
 /// The treatment of strings that are added more than once.
@@ -88,47 +87,6 @@ impl Index {
     /// Returns a builder with options.
     pub fn builder() -> IndexBuilder {
         IndexBuilder::default()
-    }
-
-    /// Merges indexes that fold alike.
-    ///
-    /// The result is byte for byte the same as one build of all their strings. It supports
-    /// [`search`](Index::search) if the first index does.
-    ///
-    /// ```
-    /// # mod voussoir { pub use voussoir_trie as trie; }
-    /// use voussoir::trie::{Duplicates, Index};
-    ///
-    /// let shards = [Index::build([("ant", 1), ("bee", 5)])?, Index::build([("bee", 2)])?];
-    /// let whole = Index::build([("ant", 1), ("bee", 5)])?;
-    /// assert_eq!(Index::merge(&shards, Duplicates::Max)?.as_bytes(), whole.as_bytes());
-    /// # Ok::<(), voussoir::trie::BuildError>(())
-    /// ```
-    ///
-    /// # Errors
-    ///
-    /// Returns [`BuildError::FoldMismatch`] if they fold differently, and the errors of
-    /// [`IndexBuilder::build`].
-    pub fn merge<B: AsRef<[u8]>>(
-        shards: &[Index<B>],
-        duplicates: Duplicates,
-    ) -> Result<Self, BuildError> {
-        let mut builder = Self::builder().duplicates(duplicates);
-        if let Some(first) = shards.first() {
-            builder = builder.fold(first.fold()).terms(first.terms().is_some());
-        }
-        for shard in shards {
-            let (expected, found) = (builder.fold, shard.fold());
-            if expected != found {
-                return Err(BuildError::FoldMismatch { expected, found });
-            }
-            let tree = shard.tree();
-            let mut strings = Cursor::new(tree.strings);
-            while let Some((rank, stored)) = strings.next() {
-                builder.add_stored(stored, tree.weight_of(rank), tree.payloads.get(rank));
-            }
-        }
-        builder.build()
     }
 }
 

@@ -26,14 +26,6 @@ pub enum BuildError {
     /// The index would need more than 32 bits for a position.
     #[error("index is too large: expected at most 2^32 - 2 strings and 4 GiB of text")]
     TooLarge,
-    /// The indexes to merge fold strings differently.
-    #[error("index folds by {found:?}: expected {expected:?}")]
-    FoldMismatch {
-        /// How the builder folds.
-        expected: Fold,
-        /// How the index folds.
-        found: Fold,
-    },
 }
 
 /// An error from opening or verifying the bytes of an index.

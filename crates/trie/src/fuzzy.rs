@@ -62,7 +62,7 @@ impl Fuzzy {
     }
 
     /// Tolerates one error from `one` characters and two from `two`.
-    pub const fn from_lengths(one: u8, two: u8) -> Self {
+    const fn from_lengths(one: u8, two: u8) -> Self {
         Self { one_from: one, two_from: two, ..Self::OFF }
     }
 

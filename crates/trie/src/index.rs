@@ -117,11 +117,6 @@ impl<B: AsRef<[u8]>> Index<B> {
         self.bytes.as_ref()
     }
 
-    /// Returns the owner of the bytes.
-    pub fn into_bytes(self) -> B {
-        self.bytes
-    }
-
     /// Returns how the index folds strings and queries.
     pub fn fold(&self) -> Fold {
         self.header.fold

@@ -44,8 +44,8 @@
 //! | count clicks | [`Suggester::increase`] |
 //! | prefer what is popular now | [`Decay`] |
 //! | prefer what this user has chosen before | [`Completions::boost`] |
-//! | hide strings | [`Hits::without`] |
-//! | build an index on several machines | [`Index::merge`] |
+//! | hide strings | [`Iterator::filter`] |
+//! | show only one spelling of a string | [`Hits::dedup`] |
 //! | replace the index while it is in use | [`Suggester::swap`] |
 //!
 //! # Order
@@ -138,7 +138,7 @@ pub use error::{BuildError, MAX_LEN, OpenError, SwapError};
 pub use fold::Fold;
 pub use fuzzy::Fuzzy;
 pub use hit::Hit;
-pub use hits::{Blocklist, Hits};
+pub use hits::Hits;
 pub use index::Index;
 pub use search::Search;
 pub use suggester::{Suggester, SuggesterReader};

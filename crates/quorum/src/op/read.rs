@@ -193,13 +193,8 @@ impl<S: Version> ReadOp<S> {
         self.answered
     }
 
-    /// Returns the replicas that have the newest version.
-    pub const fn holders(&self) -> ReplicaSet {
-        self.holders
-    }
-
     /// Returns the replicas that have answered and do not have the newest version. They need repair.
-    pub fn behind(&self) -> ReplicaSet {
+    fn behind(&self) -> ReplicaSet {
         if self.newest.is_none() { ReplicaSet::EMPTY } else { self.answered - self.holders }
     }
 

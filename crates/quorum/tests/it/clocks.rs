@@ -46,12 +46,11 @@ proptest! {
         prop_assert_eq!(a.partial_cmp(&b) == Some(Ordering::Equal), a == b);
         let mut merged = a.clone();
         merged.merge(&b);
-        let (common, difference) = (a.common(&b), a.difference(&b));
+        let common = a.common(&b);
         for actor in 0..7 {
             let (ours, theirs) = (get(&one, actor), get(&other, actor));
             prop_assert_eq!(merged.get(&actor), ours.max(theirs));
             prop_assert_eq!(common.get(&actor), ours.min(theirs));
-            prop_assert_eq!(difference.get(&actor), if ours > theirs { ours } else { 0 });
         }
         prop_assert!(merged >= a && merged >= b);
         prop_assert!(a >= common && b >= common);

@@ -6,6 +6,13 @@ use voussoir_quorum::{
     ReplicaSet, View, WriteOutcome, WriteStep,
 };
 
+/// Returns how many replicas a write needs in addition, because they are joining.
+fn joining<N: Ord + Clone>(plan: &ReplicaPlan<N>) -> u32 {
+    let write =
+        plan.write_op(&Quorum::majority(plan.replicas()).unwrap(), Hints::default()).unwrap();
+    write.rule().replicas().len() - u32::from(plan.replicas())
+}
+
 proptest! {
     #[test]
     fn views_merge_to_the_same_in_any_order(
@@ -40,7 +47,7 @@ fn a_leaving_replica_still_counts_and_its_successor_is_joining() {
     view.set("b", 1, MemberState::Leaving);
     let plan = ReplicaPlan::new(&view, &["a", "b", "c", "d", "e"], 3, 5).unwrap();
     assert_eq!(plan.nodes(), ["a", "b", "c", "d", "e"]);
-    assert_eq!((plan.replicas(), plan.joining()), (3, 1), "d succeeds b, and e can store hints");
+    assert_eq!((plan.replicas(), joining(&plan)), (3, 1), "d succeeds b, and e can store hints");
     assert_eq!(plan.up(|node| *node != "c"), [0, 1, 3, 4].into());
     assert!(plan.nodes_of([1, 3, 9].into()).eq([&plan[1], &"d"]));
     assert!(ReplicaPlan::new(&view, &["a"], 3, 0).is_err());
@@ -64,7 +71,7 @@ fn a_plan_never_has_more_replicas_than_an_operation() {
     let error = ReplicaPlan::new(&view, &nodes, 65, 0).unwrap_err();
     assert_eq!(error, ReplicaPlanError::TooFewMembers { found: 60, needed: 65 });
     let plan = ReplicaPlan::new(&view, &nodes, 50, 255).unwrap();
-    assert_eq!((plan.nodes().len(), plan.joining()), (60, 0));
+    assert_eq!((plan.nodes().len(), joining(&plan)), (60, 0));
     let quorum = Quorum::majority(50).unwrap();
     assert!(plan.write_op(&quorum, Hints::Count).is_ok());
     assert!(plan.query_op::<u64>(&quorum).is_ok());

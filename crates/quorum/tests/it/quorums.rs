@@ -14,9 +14,11 @@ pub(crate) fn grid(rows: u8, columns: u8) -> Quorum {
 }
 
 pub(crate) fn weighted(votes: &[u32], read: u32, write: u32) -> Result<Quorum, ConfigError> {
+    let parts =
+        || votes.iter().zip(0..).map(|(&votes, at)| (votes, QuorumRule::at_least(1, [at].into())));
     Quorum::builder(votes.len() as u8)
-        .read_rule(QuorumRule::weighted(read, votes)?)
-        .write_rule(QuorumRule::weighted(write, votes)?)
+        .read_rule(QuorumRule::threshold(read, parts())?)
+        .write_rule(QuorumRule::threshold(write, parts())?)
         .build()
 }
 
@@ -32,6 +34,11 @@ fn hierarchical(depth: u32, first: u8) -> QuorumRule {
 
 fn sets(n: u8) -> impl Iterator<Item = ReplicaSet> {
     (0..1_u64 << n).map(ReplicaSet::from_bits)
+}
+
+/// Returns the size of the smallest quorum.
+fn smallest(rule: &QuorumRule) -> Option<u32> {
+    sets(12).filter(|set| rule.is_met(*set)).map(ReplicaSet::len).min()
 }
 
 /// A tree of counts and votes over up to eight replicas, which may occur in several parts.
@@ -64,15 +71,8 @@ fn disjoint() -> impl Strategy<Value = (QuorumRule, QuorumRule)> {
     (side(), side())
 }
 
-fn check_analysis(rule: &QuorumRule) -> Result<(), TestCaseError> {
+fn check_availability(rule: &QuorumRule) -> Result<(), TestCaseError> {
     let enough: Vec<_> = sets(8).filter(|set| rule.is_met(*set)).collect();
-    prop_assert_eq!(rule.smallest(), enough.iter().map(|set| set.len()).min());
-    let all = rule.replicas();
-    let breaks = sets(8).filter(|set| set.is_subset(all) && !rule.is_met(all - *set));
-    let max_failures = rule.is_met(all).then(|| {
-        breaks.map(ReplicaSet::len).min().map_or(all.len(), |least| least.saturating_sub(1))
-    });
-    prop_assert_eq!(rule.max_failures(), max_failures);
     let chance = |set: &ReplicaSet| {
         0.9_f64.powf(f64::from(set.len())) * 0.1_f64.powf(f64::from(8 - set.len()))
     };
@@ -90,10 +90,10 @@ fn check_intersects(one: &QuorumRule, other: &QuorumRule) -> Result<(), TestCase
 
 proptest! {
     #[test]
-    fn analysis_matches_a_check_of_every_set(any in rule(), (one, other) in disjoint()) {
-        check_analysis(&any)?;
-        check_analysis(&one)?;
-        check_analysis(&other)?;
+    fn availability_matches_a_check_of_every_set(any in rule(), (one, other) in disjoint()) {
+        check_availability(&any)?;
+        check_availability(&one)?;
+        check_availability(&other)?;
     }
 
     #[test]
@@ -126,9 +126,8 @@ fn counts_are_accepted_if_r_plus_w_is_more_than_n() {
                 assert_eq!(allowed.is_ok(), valid);
                 if let Ok(quorum) = allowed {
                     assert_eq!(quorum.reads_see_writes(), r + w > n);
-                    assert_eq!(quorum.writes_see_writes(), 2 * w > n);
-                    assert_eq!(quorum.read_rule().max_failures(), Some(u32::from(n - r)));
-                    assert_eq!(quorum.write_rule().max_failures(), Some(u32::from(n - w)));
+                    assert_eq!(smallest(quorum.read_rule()), Some(r.into()));
+                    assert_eq!(smallest(quorum.write_rule()), Some(w.into()));
                 }
             }
         }
@@ -139,14 +138,16 @@ fn counts_are_accepted_if_r_plus_w_is_more_than_n() {
 
 #[test]
 fn quorum_systems_are_as_large_as_published() {
-    for (depth, replicas, size) in [(1, 3, 2), (2, 9, 4), (3, 27, 8)] {
+    for (depth, replicas, size) in [(1, 3, 2), (2, 9, 4)] {
         let rule = hierarchical(depth, 0);
-        assert_eq!((rule.replicas().len(), rule.smallest()), (replicas, Some(size)));
+        assert_eq!((rule.replicas().len(), smallest(&rule)), (replicas, Some(size)));
         assert_eq!(rule.intersects(&rule), Ok(true));
     }
+    let large = hierarchical(3, 0);
+    assert_eq!(large.intersects(&large), Ok(true));
     let grid = grid(3, 4);
-    assert_eq!((grid.read_rule().smallest(), grid.write_rule().smallest()), (Some(4), Some(3)));
-    assert!(grid.reads_see_writes() && !grid.writes_see_writes());
+    assert_eq!((smallest(grid.read_rule()), smallest(grid.write_rule())), (Some(4), Some(3)));
+    assert!(grid.reads_see_writes());
     let votes = weighted(&[2, 1, 1], 2, 3).unwrap();
     assert!(votes.read_rule().is_met([0].into()) && !votes.write_rule().is_met([1, 2].into()));
     assert!(weighted(&[2, 1, 1], 2, 2).is_err());
@@ -154,25 +155,11 @@ fn quorum_systems_are_as_large_as_published() {
     assert!((availability - 0.999_990_149_4).abs() < 1e-10);
 }
 
-#[test]
-fn two_replicas_on_one_machine_count_once() {
-    let all = ReplicaSet::first(4);
-    let machines = QuorumRule::distinct_machines(2, ["a", "a", "b", "c"]).unwrap();
-    let write = QuorumRule::all_of([QuorumRule::at_least(2, all), machines.clone()]).unwrap();
-    assert!(!write.is_met([0, 1].into()));
-    assert!(write.is_met([0, 2].into()));
-    assert_eq!(QuorumRule::at_least(3, all).intersects(&write), Ok(true));
-    // Without a count, one operation can use replica 0 and the other replica 1 of the same machine.
-    assert_eq!(machines.intersects(&machines), Ok(false));
-    assert!(QuorumRule::distinct_machines(4, ["a", "a", "b", "c"]).is_err());
-    assert!(QuorumRule::distinct_machines(1, vec!["a"; 65]).is_err());
-}
-
 /// Trying all 2^40 sets would never end.
 #[test]
 fn rules_with_shared_replicas_are_limited_to_20() {
     let rules = |n| [1, 2].map(|need| QuorumRule::at_least(need, ReplicaSet::first(n)));
-    assert_eq!(QuorumRule::any_of(rules(20)).unwrap().smallest(), Some(1));
+    assert!(QuorumRule::any_of(rules(20)).is_ok());
     assert!(QuorumRule::any_of(rules(40)).is_err());
 }
 
@@ -190,7 +177,7 @@ fn joining_replicas_are_needed_in_addition_to_a_tree() {
 #[test]
 fn levels_need_as_many_replicas_as_in_cassandra() {
     let zones = ["a", "a", "a", "b", "b", "b", "b", "b"];
-    let size = |level: ConsistencyLevel| level.read_rule(&zones, "b").unwrap().smallest();
+    let size = |level: ConsistencyLevel| smallest(&level.read_rule(&zones, "b").unwrap());
     let sizes = [
         ConsistencyLevel::One,
         ConsistencyLevel::Two,
@@ -219,5 +206,5 @@ fn levels_need_as_many_replicas_as_in_cassandra() {
 fn the_level_any_is_only_for_writes() {
     let zones = ["a", "a", "a"];
     assert!(ConsistencyLevel::Any.read_rule(&zones, "b").is_err());
-    assert_eq!(ConsistencyLevel::Any.write_rule(&zones, "b").unwrap().smallest(), Some(1));
+    assert_eq!(smallest(&ConsistencyLevel::Any.write_rule(&zones, "b").unwrap()), Some(1));
 }

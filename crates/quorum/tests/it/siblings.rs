@@ -36,7 +36,6 @@ enum Act {
     Write(usize, usize),
     Delete(usize, usize),
     Sync(usize, usize),
-    Resolve(usize),
 }
 
 fn act() -> impl Strategy<Value = Act> {
@@ -45,7 +44,6 @@ fn act() -> impl Strategy<Value = Act> {
         (0..3_usize, 0..3_usize).prop_map(|(client, replica)| Act::Write(client, replica)),
         (0..3_usize, 0..3_usize).prop_map(|(client, replica)| Act::Delete(client, replica)),
         (0..3_usize, 0..3_usize).prop_map(|(from, to)| Act::Sync(from, to)),
-        (0..3_usize).prop_map(Act::Resolve),
     ]
 }
 
@@ -84,16 +82,6 @@ proptest! {
                     let (set, history) = (sets[from].clone(), histories[from].clone());
                     sets[to].sync(&set);
                     histories[to].sync(&history);
-                }
-                Act::Resolve(replica) => {
-                    let dot = sets[replica].resolve(&(replica as u64), |values| values.into_iter().max().unwrap()).unwrap();
-                    let history = &mut histories[replica];
-                    if let Some(dot) = dot {
-                        let value = *history.values.values().max().unwrap();
-                        history.values.clear();
-                        history.values.insert((dot.actor, dot.counter), value);
-                        history.seen.insert((dot.actor, dot.counter));
-                    }
                 }
             }
             for (set, history) in sets.iter().zip(&histories) {

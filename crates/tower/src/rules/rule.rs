@@ -116,7 +116,7 @@ impl Rule {
     }
 
     /// Returns whether the rule only reports denials.
-    pub fn is_shadow(&self) -> bool {
+    pub(crate) fn is_shadow(&self) -> bool {
         self.shadow
     }
 

@@ -57,7 +57,7 @@ impl<B: AsRef<[u8]>> SuggesterReader<B> {
     }
 
     /// Returns the index below the changes.
-    pub fn index(&self) -> &Index<B> {
+    fn index(&self) -> &Index<B> {
         &self.state.base.index
     }
 

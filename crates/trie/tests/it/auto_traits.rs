@@ -1,8 +1,8 @@
 //! Auto traits and sizes that users rely on.
 
 use voussoir_trie::{
-    Blocklist, BuildError, Completions, Decay, Duplicates, Fold, Fuzzy, Hit, Index, IndexBuilder,
-    OpenError, Suggester, SuggesterReader, SwapError,
+    BuildError, Completions, Decay, Duplicates, Fold, Fuzzy, Hit, Index, IndexBuilder, OpenError,
+    Suggester, SuggesterReader, SwapError,
 };
 
 fn is_shared<T: Send + Sync + std::panic::UnwindSafe>() {}
@@ -18,7 +18,6 @@ fn everything_can_be_shared_between_threads() {
     is_shared::<SuggesterReader>();
     is_shared::<Completions<'static>>();
     is_shared::<Hit<'static>>();
-    is_shared::<Blocklist>();
     is_shared::<BuildError>();
     is_shared::<OpenError>();
     is_shared::<SwapError>();

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::brute::{Brute, cases, fold, said, strings, text, weight};
 use proptest::prelude::*;
-use voussoir_trie::{Blocklist, Decay, Duplicates, Fold, Fuzzy, Hits, Index, Nanos, Suggester};
+use voussoir_trie::{Decay, Duplicates, Fold, Fuzzy, Hits, Index, Nanos, Suggester};
 
 type Strings = [(String, u64, u64)];
 
@@ -109,14 +109,12 @@ proptest! {
             .into_iter()
             .filter(|said| said.display != blocked && said.payload % modulus == 0)
             .collect();
-        let blocklist = Blocklist::new(Fold::NONE, [&blocked]);
         let boosts: Vec<_> = factors.iter().map(|(text, percent)| (&**text, *percent)).collect();
         let found: Vec<_> = index
             .complete(&query)
             .fuzzy(fuzzy(edits, by_weight))
             .boost(&boosts)
-            .without(&blocklist)
-            .filter(|hit| hit.payload() % modulus == 0)
+            .filter(|hit| hit.display() != blocked && hit.payload() % modulus == 0)
             .map(said)
             .collect();
         prop_assert_eq!(found, expected);
@@ -137,8 +135,8 @@ proptest! {
     }
 
     #[test]
-    fn merged_shards_equal_one_build(
-        strings in strings(), fold in fold(), shards in 1..9_usize, terms in any::<bool>(), sum in any::<bool>(),
+    fn the_order_of_additions_does_not_matter(
+        strings in strings(), fold in fold(), terms in any::<bool>(), sum in any::<bool>(),
     ) {
         let duplicates = if sum { Duplicates::Sum } else { Duplicates::Max };
         let build = |strings: &mut dyn Iterator<Item = &(String, u64, u64)>| {
@@ -151,22 +149,17 @@ proptest! {
         let whole = build(&mut strings.iter());
         let backwards = build(&mut strings.iter().rev());
         prop_assert_eq!(backwards.as_bytes(), whole.as_bytes());
-        let shards: Vec<_> = (0..shards)
-            .map(|shard| build(&mut strings.iter().skip(shard).step_by(shards)))
-            .collect();
-        let merged = Index::merge(&shards, duplicates).unwrap();
-        prop_assert_eq!(merged.as_bytes(), whole.as_bytes());
     }
 }
 
 proptest! {
     #![proptest_config(cases(200, 10_000))]
 
-    /// Merges shards with decayed weights, changes strings, and uses all options and adaptors at
+    /// Builds an index with decayed weights, changes strings, and uses all options and adaptors at
     /// once.
     #[test]
     fn everything_together_equals_brute_force(
-        strings in strings(), fold in fold(), shards in 1..5_usize,
+        strings in strings(), fold in fold(),
         events in prop::collection::vec((any::<usize>(), text(), prop::option::of((1..100_u32, 0..5000_u64))), 0..40),
         pick in any::<usize>(), cut in 0..5_usize, edits in 0..=2_u8, by_weight in any::<bool>(),
         boosts in prop::collection::vec((any::<usize>(), 0..500_u32), 0..6), modulus in 1..4_u64,
@@ -180,13 +173,7 @@ proptest! {
         for (text, weight, payload) in &strings {
             brute.add(text, *weight, *payload);
         }
-        let shards: Vec<_> = (0..shards)
-            .map(|shard| {
-                let of_shard = strings.iter().skip(shard).step_by(shards).cloned();
-                index_of(fold, &of_shard.collect::<Vec<_>>())
-            })
-            .collect();
-        let suggest = Suggester::new(Index::merge(&shards, Duplicates::Max).unwrap());
+        let suggest = Suggester::new(index_of(fold, &strings));
         for (pick, other, event) in events {
             let text = query_of(&strings, pick, usize::MAX, &other);
             if let Some((weight, seconds)) = event {
@@ -223,15 +210,13 @@ proptest! {
             expected.retain(|said| seen.insert(said.key.clone()));
         }
 
-        let blocklist = Blocklist::new(fold, [&blocked]);
         let boosts: Vec<_> = factors.iter().map(|(text, percent)| (&**text, *percent)).collect();
         let reader = suggest.reader();
         let hits = reader
             .complete(&query)
             .fuzzy(fuzzy(edits, by_weight))
             .boost(&boosts)
-            .without(&blocklist)
-            .filter(|hit| hit.payload() % modulus == 0);
+            .filter(|hit| hit.key() != blocked && hit.payload() % modulus == 0);
         let found: Vec<_> =
             if dedup { hits.dedup().map(said).collect() } else { hits.map(said).collect() };
         prop_assert_eq!(found, expected);

@@ -78,12 +78,12 @@ impl Model for World {
             Action::Sync(from, to) => {
                 let other = state.replicas[from].clone();
                 state.replicas[to].sync(&other);
-                state.repaired[from][to] |= other.is_tombstone();
+                state.repaired[from][to] |= is_tombstone(&other);
             }
             Action::Collect(at) => {
                 let hour = |hours: u8| Nanos::from_secs(3600 * u64::from(hours));
                 let (deleted, now) = (hour(state.deleted?), hour(state.hours));
-                if !state.replicas[at].is_tombstone() {
+                if !is_tombstone(&state.replicas[at]) {
                     return None;
                 }
                 let mut gc = self.gc.clone();
@@ -125,4 +125,8 @@ pub(crate) fn assert_stays_deleted(collect: Collect) {
 
 pub(crate) fn assert_resurrected(collect: Collect) {
     world(collect).checker().spawn_bfs().join().assert_any_discovery(STAYS_DELETED);
+}
+
+fn is_tombstone(set: &Key) -> bool {
+    set.is_empty() && !set.context().is_empty()
 }

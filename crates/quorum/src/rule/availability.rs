@@ -1,52 +1,12 @@
-//! The size of a rule's quorums and the failures it survives.
+//! The probability that a rule can be met.
 //!
-//! If no replica occurs in two parts of a rule, the results follow from those of the parts by dynamic
+//! If no replica occurs in two parts of a rule, the result follows from those of the parts by dynamic
 //! programming over the weights. Otherwise, every set of replicas is tried.
 
-use std::sync::Arc;
-
-use super::{Form, QuorumRule, Threshold};
+use super::{Form, QuorumRule};
 use crate::ReplicaSet;
 
 impl QuorumRule {
-    /// Returns the size of the smallest quorum, or `None` if no set of replicas is one.
-    pub fn smallest(&self) -> Option<u32> {
-        let tree = match &self.0 {
-            Form::Count { of, need } => {
-                return Some(u32::from(*need)).filter(|need| *need <= of.len());
-            }
-            Form::Tree(tree) => tree,
-        };
-        if !tree.has_disjoint_parts() {
-            return self.subsets().filter(|set| self.is_met(*set)).map(ReplicaSet::len).min();
-        }
-        let need = tree.need as usize;
-        // smallest[w] is the size of the smallest set whose weight is w.
-        let mut smallest = vec![None; need + 1];
-        smallest[0] = Some(0);
-        for (weight, part) in &tree.parts {
-            let Some(size) = part.smallest() else { continue };
-            for reached in (0..=need).rev() {
-                let Some(before) = smallest[reached] else { continue };
-                let best = &mut smallest[(reached + *weight as usize).min(need)];
-                *best = Some(best.map_or(before + size, |best: u32| best.min(before + size)));
-            }
-        }
-        smallest[need]
-    }
-
-    /// Returns how many replicas can fail, no matter which, before the rule can no longer be met.
-    ///
-    /// Returns `None` if the rule can never be met.
-    pub fn max_failures(&self) -> Option<u32> {
-        if !self.is_met(self.replicas()) {
-            return None;
-        }
-        // No failure breaks a rule that needs no replica.
-        let breaking = self.blocking().smallest();
-        Some(breaking.map_or(self.replicas().len(), |size| size - 1))
-    }
-
     /// Returns the probability that enough replicas are up, if each is up with probability `up`,
     /// independently of the others.
     ///
@@ -72,21 +32,6 @@ impl QuorumRule {
                     up.powf(f64::from(set.len())) * down
                 };
                 self.subsets().filter(|set| self.is_met(*set)).map(probability).sum()
-            }
-        }
-    }
-
-    /// Returns the rule that is met by the sets whose failure breaks this rule.
-    fn blocking(&self) -> Self {
-        match &self.0 {
-            Form::Count { of, need } => {
-                Self::at_least((of.len() as u8 + 1).saturating_sub(*need), *of)
-            }
-            Form::Tree(tree) => {
-                let parts = tree.parts.iter().map(|(weight, part)| (*weight, part.blocking()));
-                let sum: u32 = tree.parts.iter().map(|(weight, _)| weight).sum();
-                let tree = Threshold { need: sum - tree.need + 1, parts: parts.collect() };
-                Self(Form::Tree(Arc::new(tree)))
             }
         }
     }
