@@ -6,11 +6,12 @@ use http::StatusCode;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use service::accounts::Account;
+use service::problem::{invalid, within_limit};
 use service::{JsonBody, Problem};
 
 use crate::app::{App, Shared};
 use crate::id::Id;
-use crate::problems::{check_line, invalid, within_limit};
+use crate::problems::check_line;
 use crate::tables::conversations::{self, Listed, MAX_MEMBERS};
 use crate::tables::members::{self, Members};
 

@@ -3,10 +3,11 @@
 use serde::Deserialize;
 use serde_json::json;
 use service::Problem;
+use service::problem::{forbidden, invalid, within_limit};
 
 use crate::app::App;
 use crate::id::Id;
-use crate::problems::{check_line, forbidden, invalid, not_a_member, within_limit};
+use crate::problems::{check_line, not_a_member};
 use crate::push::Push;
 use crate::tables::messages::{self, NewMessage};
 use crate::tables::{attachments, members};

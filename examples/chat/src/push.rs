@@ -46,7 +46,7 @@ impl Push {
 
     /// Returns the time for the job of a new message.
     pub(crate) fn due(&self) -> i64 {
-        jobs::now().saturating_add(self.delay.as_millis().try_into().unwrap_or(i64::MAX))
+        jobs::now() + jobs::millis(self.delay)
     }
 
     pub(crate) async fn run(self) {

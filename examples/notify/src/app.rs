@@ -5,6 +5,7 @@ use std::sync::atomic::AtomicI64;
 
 use service::accounts::{Account, Accounts, Role};
 use service::jobs::Jobs;
+use service::problem::{forbidden, within_limit};
 use service::{Error, Problem, Shutdown, Store};
 use tokio::sync::Notify;
 use voussoir::breaker::{Bulkhead, BulkheadRegistry};
@@ -12,7 +13,7 @@ use voussoir::cache::Cache;
 use voussoir::ratelimit::{RateLimit, RateLimiter, SlidingWindowLog, TokenBucket};
 
 use crate::options::Options;
-use crate::problems::{forbidden, too_many, unknown};
+use crate::problems::unknown;
 use crate::providers::Providers;
 use crate::tables;
 use crate::templates::Contents;
@@ -77,12 +78,10 @@ impl App {
 
     /// Counts a request that adds jobs, so that a person cannot fill the queues of all.
     pub(crate) fn count_request(&self, account: &Account) -> Result<(), Problem> {
-        if account.role == Role::Person && !self.requests.check(&account.name).is_allowed() {
-            return Err(too_many(
-                "A person can make 60 such requests per hour. Try again in a minute.",
-            ));
+        if account.role != Role::Person {
+            return Ok(());
         }
-        Ok(())
+        within_limit(self.requests.check(&account.name), "requests (a person has 60 per hour)")
     }
 
     pub(crate) async fn templates(&self, kind: &str) -> Result<Contents, Problem> {

@@ -5,10 +5,11 @@ use axum::extract::Path;
 use http::HeaderMap;
 use serde::Deserialize;
 use service::Problem;
+use service::problem::{forbidden, invalid};
 
 use crate::app::Shared;
 use crate::delivery::State;
-use crate::problems::{check_text, forbidden, invalid, unknown};
+use crate::problems::{check_text, unknown};
 use crate::tables::deliveries;
 
 #[derive(Deserialize)]

@@ -9,12 +9,13 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use service::accounts::Account;
 use service::jobs::{Key, now};
+use service::problem::invalid;
 use service::{JsonBody, Problem, trace};
 use sha2::{Digest, Sha256};
 
 use crate::app::{App, Shared};
 use crate::delivery::{Delivery, NORMAL, URGENT, new_event_id};
-use crate::problems::{check_text, invalid};
+use crate::problems::check_text;
 use crate::tables::deliveries::{self, Once};
 use crate::templates::{self, Content, Data};
 

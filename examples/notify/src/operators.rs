@@ -9,11 +9,12 @@ use axum::{Json, Router};
 use serde_json::{Value, json};
 use service::accounts::{Operator, is_name};
 use service::jobs::DeadJob;
+use service::problem::invalid;
 use service::{JsonBody, Problem};
 
 use crate::app::{App, Shared};
 use crate::delivery::DIGEST;
-use crate::problems::{invalid, unknown};
+use crate::problems::unknown;
 use crate::providers::Provider;
 use crate::tables;
 use crate::templates::{self, Contents};

@@ -8,12 +8,13 @@ use axum::{Json, Router};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use service::accounts::{Account, Role};
+use service::problem::{forbidden, invalid};
 use service::{JsonBody, Problem};
 
 use crate::app::{App, Shared};
 use crate::delivery::DIGEST;
 use crate::person::{Addresses, Preference};
-use crate::problems::{check_text, forbidden, invalid};
+use crate::problems::check_text;
 use crate::quiet::QuietHours;
 use crate::tables::people::{self, RELEASES};
 use crate::tables::{Record, deliveries};

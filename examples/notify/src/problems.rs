@@ -3,13 +3,9 @@
 use axum::response::Response;
 use http::StatusCode;
 use service::Problem;
+use service::problem::invalid;
 
 pub(crate) const MAX_BODY: usize = 64 * 1024;
-
-pub(crate) fn invalid(field: &str, expected: impl std::fmt::Display) -> Problem {
-    let detail = format!("Invalid `{field}`: expected {expected}.");
-    Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "notify:invalid-field", detail)
-}
 
 pub(crate) fn unknown(what: &str, name: &str) -> Problem {
     let detail = format!("There is no {what} `{name:.64}`.");
@@ -18,14 +14,6 @@ pub(crate) fn unknown(what: &str, name: &str) -> Problem {
         &format!("notify:unknown-{}", what.replace(' ', "-")),
         detail,
     )
-}
-
-pub(crate) fn forbidden(detail: &str) -> Problem {
-    Problem::new(StatusCode::FORBIDDEN, "notify:forbidden", detail)
-}
-
-pub(crate) fn too_many(detail: impl Into<String>) -> Problem {
-    Problem::new(StatusCode::TOO_MANY_REQUESTS, "notify:too-many", detail)
 }
 
 /// Checks that a text is short enough, and that PostgreSQL can store it.

@@ -9,13 +9,13 @@ use serde::Deserialize;
 use serde_json::Value;
 use service::accounts::Account;
 use service::jobs::now;
+use service::problem::invalid;
 use service::{JsonBody, Problem};
 
 use crate::app::{App, Shared};
 use crate::delivery::NORMAL;
 use crate::events::{self, Event};
 use crate::ntfy::{Message, Parameters};
-use crate::problems::invalid;
 use crate::templates::Data;
 
 /// The features of ntfy without which a message would arrive incomplete, too early, or in the wrong place.

@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 use service::Problem;
 use service::accounts::{Account, is_name};
 use service::jobs::{millis, now};
+use service::problem::{invalid, too_many};
 use service::store::StoreError;
 use tokio::sync::Notify;
 use voussoir::breaker::Permit;
@@ -20,7 +21,7 @@ use voussoir::breaker::Permit;
 use crate::app::{App, MAX_STREAMS, Shared};
 use crate::delivery::{Channel, new_event_id};
 use crate::ntfy::{Message, Parameters};
-use crate::problems::{invalid, too_many, unknown};
+use crate::problems::unknown;
 use crate::tables::{deliveries, inbox};
 
 /// The time after which a stream notices the messages of other nodes.
@@ -57,7 +58,7 @@ pub(crate) async fn stream(
     let since = since.as_deref().unwrap_or(if is_poll { "all" } else { "none" });
     let seq = first_seq(&app, &topic, since).await?;
     let added = app.added.get_or_insert_with(&topic, |_| Arc::default());
-    let full = |_| too_many(format!("A person can have {MAX_STREAMS} streams."));
+    let full = |_| too_many(&format!("streams (a person can have {MAX_STREAMS})"), Duration::ZERO);
     let permit = app.streams.get(&topic).try_acquire().map_err(full)?;
     let reader =
         Reader { app: Arc::clone(&app), topic, seq, is_poll, is_sse, added, _permit: permit };

@@ -7,9 +7,10 @@ use minijinja::value::Serde;
 use minijinja::{Environment, UndefinedBehavior, Value};
 use serde::{Deserialize, Serialize};
 use service::Problem;
+use service::problem::invalid;
 
 use crate::delivery::Channel;
-use crate::problems::{check_text, invalid};
+use crate::problems::check_text;
 
 const MAX_TITLE: usize = 250;
 const MAX_TEXT: usize = 4096;

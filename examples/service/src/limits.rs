@@ -1,4 +1,4 @@
-//! The connection to Redis for limits that several nodes share.
+//! The connection to Redis for limits and idempotency keys that several nodes share.
 
 use voussoir::ratelimit::{RateLimiter, TokenBucket};
 use voussoir::redis::Redis;
@@ -17,7 +17,7 @@ pub async fn connect(url: &str) -> Result<Redis, Error> {
     let warnings = RateLimiter::new(TokenBucket::per_second(1));
     Ok(redis.map_err(|error| format!("invalid --redis: {error}"))?.with_observer(move |error| {
         if warnings.check("all").is_allowed() {
-            tracing::warn!(%error, "deciding without Redis");
+            tracing::warn!(%error, "cannot use Redis");
         }
     }))
 }

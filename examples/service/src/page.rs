@@ -7,6 +7,8 @@ use http::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY};
 /// Colors, cards, buttons, and text in a light and a dark theme.
 pub const STYLE: &str = include_str!("page/style.css");
 
+const HELPERS: &str = include_str!("page/shared.js");
+
 /// Makes browsers refuse to load anything that the page does not need.
 const POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'; script-src 'unsafe-inline'; \
                       connect-src 'self'; img-src 'self' data: blob:; media-src 'self' blob:; \
@@ -18,12 +20,13 @@ pub struct Page(Bytes);
 
 impl Page {
     /// Creates a page from its title, a style that follows [`STYLE`], the content of `<body>`, and a
-    /// script.
+    /// script. The script can use the helpers of `page/shared.js`, such as `$`, `element`, and `fetchJson`.
     pub fn new(title: &str, style: &str, body: &str, script: &str) -> Self {
         let page = format!(
             "<!doctype html>\n<html lang=\"en\">\n<head>\n<meta charset=\"utf-8\">\n\
              <meta name=\"viewport\" content=\"width=device-width\">\n<title>{title}</title>\n\
-             <link rel=\"icon\" href=\"data:,\">\n<style>\n{STYLE}{style}</style>\n</head>\n\
+             <link rel=\"icon\" href=\"data:,\">\n<style>\n{STYLE}{style}</style>\n\
+             <script>\n{HELPERS}</script>\n</head>\n\
              <body>\n{body}<script type=\"module\">\n{script}</script>\n</body>\n</html>\n"
         );
         Self(page.into())

@@ -1,6 +1,7 @@
 //! Error responses as problem details (RFC 9457).
 
 use std::fmt;
+use std::time::Duration;
 
 use axum::body::Bytes;
 use axum::extract::{FromRequest, Request};
@@ -8,6 +9,7 @@ use axum::response::IntoResponse;
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Response, StatusCode};
 use serde::de::DeserializeOwned;
+use voussoir::ratelimit::Decision;
 
 use crate::origin;
 
@@ -61,6 +63,34 @@ impl IntoResponse for Problem {
     fn into_response(self) -> axum::response::Response {
         self.response().map(Into::into)
     }
+}
+
+/// Refuses the value of a field, and says what was expected.
+pub fn invalid(field: &str, expected: impl fmt::Display) -> Problem {
+    let detail = format!("Invalid `{field}`: expected {expected}.");
+    Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "invalid-field", detail)
+}
+
+/// Refuses a request for which the account lacks the right.
+pub fn forbidden(detail: &str) -> Problem {
+    Problem::new(StatusCode::FORBIDDEN, "forbidden", detail)
+}
+
+/// Refuses a request above a limit. `what` is a plural, such as `uploads`.
+pub fn too_many(what: &str, wait: Duration) -> Problem {
+    let seconds = wait.as_secs().saturating_add(1);
+    let detail = format!("There were too many {what}. Try again in {seconds} s.");
+    Problem::new(StatusCode::TOO_MANY_REQUESTS, "too-many", detail)
+}
+
+/// Follows the decision of a rate limiter.
+///
+/// # Errors
+///
+/// Returns [`too_many`] if the request is denied.
+pub fn within_limit(decision: Decision, what: &str) -> Result<(), Problem> {
+    let wait = decision.retry_after().unwrap_or_default();
+    if decision.is_allowed() { Ok(()) } else { Err(too_many(what, wait)) }
 }
 
 /// Extracts a JSON body, whatever its content type is, so that `curl -d` works without more options.

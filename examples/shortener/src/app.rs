@@ -1,10 +1,9 @@
 //! The state that all requests share, and what handlers need to know about a request.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::extract::rejection::ExtensionRejection;
 use axum::extract::{ConnectInfo, FromRequestParts};
 use http::header::HOST;
 use http::request::Parts;
@@ -12,10 +11,12 @@ use http::{HeaderMap, StatusCode};
 use serde_json::Value;
 use service::channel::Channel;
 use service::jobs::{self, Jobs};
+use service::problem::within_limit;
 use service::{Error, Problem, Store, origin};
 use subtle::ConstantTimeEq;
 use url::Url;
 use voussoir::cache::Cache;
+use voussoir::ratelimit::{RateLimiter, TokenBucket};
 use voussoir::tower::{ClientSource, TrustedProxies};
 
 use crate::clicks::Clicks;
@@ -41,6 +42,8 @@ pub(crate) struct App {
     pub(crate) clients: ClientSource,
     /// The statistics by the id of their link.
     pub(crate) statistics: Cache<String, Value>,
+    /// The wrong keys of each network.
+    guesses: RateLimiter,
 }
 
 impl App {
@@ -56,6 +59,7 @@ impl App {
             reports: Reports::new(store.clone()),
             clients: ClientSource::new(TrustedProxies::networks(options.trust.iter().copied())),
             statistics: Cache::builder(1_000).ttl(STATISTICS_FOR).build()?,
+            guesses: RateLimiter::new(TokenBucket::per_minute(30)),
             options,
             store,
         })
@@ -64,6 +68,25 @@ impl App {
     /// Runs the work in the background. Never returns.
     pub(crate) async fn run(self: Arc<Self>) {
         tokio::join!(self.links.follow(), self.domains.follow(), self.clicks.run());
+    }
+
+    /// Returns the address of the client, also behind proxies.
+    pub(crate) fn address(&self, request: &Parts) -> Result<IpAddr, Problem> {
+        let peer = request.extensions.get::<ConnectInfo<SocketAddr>>();
+        let peer = peer.ok_or_else(|| Problem::unavailable("the request has no address"))?.ip();
+        Ok(self.clients.address(Some(peer), &request.headers).unwrap_or(peer))
+    }
+
+    /// Returns whether a request has the key. After too many wrong keys, the right one is refused, too.
+    /// Otherwise, the answer would still tell a client that its guess is right.
+    fn has_key(&self, headers: &HeaderMap, client: IpAddr) -> Result<bool, Problem> {
+        let given = headers.get("x-api-key").filter(|given| !given.is_empty());
+        let Some((given, key)) = given.zip(self.options.api_key.as_ref()) else { return Ok(false) };
+        let is_right: bool = given.as_bytes().ct_eq(key.as_bytes()).into();
+        let network = self.clients.network(client);
+        let decision =
+            if is_right { self.guesses.peek(&network) } else { self.guesses.check(&network) };
+        within_limit(decision, "wrong keys").map(|()| is_right)
     }
 }
 
@@ -76,13 +99,11 @@ pub(crate) struct Context {
 }
 
 impl Context {
-    pub(crate) fn new(app: Arc<App>, headers: &HeaderMap) -> Result<Self, Problem> {
+    pub(crate) fn new(app: Arc<App>, headers: &HeaderMap, client: IpAddr) -> Result<Self, Problem> {
         let base = app.options.public_url.clone().or_else(|| origin::own(headers)?.parse().ok());
         let base =
             base.ok_or_else(|| check::invalid("The header `Host` is missing or invalid."))?;
-        let keys = headers.get("x-api-key").zip(app.options.api_key.as_ref());
-        let has_key =
-            keys.is_some_and(|(given, key)| given.as_bytes().ct_eq(key.as_bytes()).into());
+        let has_key = app.has_key(headers, client)?;
         Ok(Self { app, base, has_key })
     }
 
@@ -122,21 +143,17 @@ impl FromRequestParts<Arc<App>> for Context {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, app: &Arc<App>) -> Result<Self, Problem> {
-        Self::new(Arc::clone(app), &parts.headers)
+        Self::new(Arc::clone(app), &parts.headers, app.address(parts)?)
     }
 }
 
 impl FromRequestParts<Arc<App>> for Visit {
-    type Rejection = ExtensionRejection;
+    type Rejection = Problem;
 
-    async fn from_request_parts(
-        parts: &mut Parts,
-        app: &Arc<App>,
-    ) -> Result<Self, Self::Rejection> {
-        let peer = ConnectInfo::<SocketAddr>::from_request_parts(parts, app).await?.ip();
+    async fn from_request_parts(parts: &mut Parts, app: &Arc<App>) -> Result<Self, Problem> {
+        let address = app.address(parts)?;
         let (method, uri, headers) =
             (parts.method.clone(), parts.uri.clone(), parts.headers.clone());
-        let address = app.clients.address(Some(peer), &headers).unwrap_or(peer);
         let host = headers.get(HOST).and_then(|host| host.to_str().ok()).map(str::to_lowercase);
         let domain = host.filter(|host| app.domains.all().contains_key(host)).unwrap_or_default();
         Ok(Self { method, uri, headers, address, domain })

@@ -62,7 +62,7 @@ pub async fn start(options: Options) -> Result<Running, Error> {
 
     let clients = app.clients.clone();
     let limits = RateLimitLayer::new(RateLimiter::new(app.options.limit)).clients(clients.clone());
-    let once = post(shorten::shorten).layer(repeats::layer(Arc::clone(&app))?);
+    let once = post(shorten::shorten).layer(repeats::layer(Arc::clone(&app)).await?);
     // Origin and key are checked first, so that other sites and strangers cannot use up the limit of an address.
     let admit = map_request_with_state(Arc::clone(&app), shorten::admit);
     let shorten = Router::new()

@@ -18,7 +18,7 @@ pub struct Options {
     /// How many links a client may create
     #[arg(long, value_name = "LIMIT", default_value = "60/min burst 60")]
     pub limit: Limit,
-    /// Networks of proxies whose header X-Forwarded-For counts, such as 10.0.0.0/8
+    /// Proxies whose header X-Forwarded-For names the client, such as 10.0.0.0/8
     #[arg(long, value_name = "NETWORK")]
     pub trust: Vec<Network>,
     /// Key for the team page and the API of Shlink, which are closed without one

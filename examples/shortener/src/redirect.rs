@@ -40,10 +40,11 @@ pub(crate) async fn answer(
     let Some(link) = link else {
         return Ok(missing(&app, &visit, &orphan::CODE, StatusCode::NOT_FOUND));
     };
+    let context = || Context::new(Arc::clone(&app), &visit.headers, visit.address);
     match kind {
         "+" => Ok(page::STATISTICS.clone().into_response()),
-        ".json" => statistics::answer(&Context::new(app, &visit.headers)?, &link).await,
-        ".svg" => statistics::qr_code(&Context::new(app, &visit.headers)?.short_url(&link)),
+        ".json" => statistics::answer(&context()?, &link).await,
+        ".svg" => statistics::qr_code(&context()?.short_url(&link)),
         _ => redirect(&app, &link, &visit).await,
     }
 }

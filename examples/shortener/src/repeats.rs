@@ -1,10 +1,8 @@
 //! Requests with an `Idempotency-Key`: a client that repeats its request gets the same link.
 
 use std::borrow::Cow;
-use std::net::SocketAddr;
 use std::sync::Arc;
 
-use axum::extract::ConnectInfo;
 use axum::response::{IntoResponse, Response};
 use http::request::Parts;
 use service::{Error, Problem};
@@ -13,11 +11,11 @@ use voussoir::tower::{IdempotencyLayer, IdempotencyTable, Refusal};
 use crate::app::{App, Context};
 
 /// Creates a layer that keeps its responses in Redis if the nodes have one, and otherwise in memory.
-#[cfg_attr(not(feature = "redis"), expect(clippy::unnecessary_wraps))]
-pub(crate) fn layer(app: Arc<App>) -> Result<IdempotencyLayer, Error> {
+#[cfg_attr(not(feature = "redis"), allow(clippy::unused_async))]
+pub(crate) async fn layer(app: Arc<App>) -> Result<IdempotencyLayer, Error> {
     #[cfg(feature = "redis")]
     if let Some(url) = &app.options.service.redis {
-        let redis = voussoir::redis::Redis::connect_lazy(url)?;
+        let redis = service::limits::connect(url).await?;
         let responses = voussoir::redis::SharedIdempotencyTable::new(&redis, "shortener", 10_000);
         return Ok(IdempotencyLayer::by_key(responses, move |request| client(&app, request)));
     }
@@ -27,11 +25,11 @@ pub(crate) fn layer(app: Arc<App>) -> Result<IdempotencyLayer, Error> {
 
 /// Returns the owner of a key. Only the team has an account, so all others are known by their address.
 fn client(app: &Arc<App>, request: &Parts) -> Option<Cow<'static, str>> {
-    if Context::new(Arc::clone(app), &request.headers).is_ok_and(|context| context.has_key) {
+    let address = app.address(request).ok()?;
+    if Context::new(Arc::clone(app), &request.headers, address).is_ok_and(|context| context.has_key)
+    {
         return Some("team".into());
     }
-    let peer = request.extensions.get::<ConnectInfo<SocketAddr>>()?.ip();
-    let address = app.clients.address(Some(peer), &request.headers)?;
     Some(app.clients.network(address).to_string().into())
 }
 

@@ -23,7 +23,7 @@ pub struct Options {
     /// Website that may use the suggestions, such as `https://shop.example`. Can be repeated
     #[arg(long, value_name = "URL", value_parser = origin)]
     pub origin: Vec<HeaderValue>,
-    /// Networks of proxies whose header X-Forwarded-For counts, such as 10.0.0.0/8
+    /// Proxies whose header X-Forwarded-For names the client, such as 10.0.0.0/8
     #[arg(long, value_name = "NETWORK")]
     pub trust: Vec<Network>,
     /// Secret for commands and hashes, the same for all nodes [default: the file `key` in the data folder]

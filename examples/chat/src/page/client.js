@@ -1,6 +1,5 @@
 // The connection and the conversations of one person. A real app would use the package `centrifuge`.
 
-const pause = milliseconds => new Promise(resolve => setTimeout(resolve, milliseconds));
 const lost = { temporary: true, message: "There is no connection." };
 
 // Repeats an action until it succeeds or fails for good.

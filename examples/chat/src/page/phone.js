@@ -1,13 +1,7 @@
 // Shows the conversations of one person.
 
-function element(tag, properties, ...children) {
-  const node = Object.assign(document.createElement(tag), properties);
-  node.append(...children);
-  return node;
-}
-
 function showPhone(name, token, openId) {
-  const phone = document.querySelector("#phone").content.firstElementChild.cloneNode(true);
+  const phone = copyOf("phone");
   const $ = selector => phone.querySelector(selector);
   const failed = error => $(".error").textContent = error.message;
   const bubbles = new WeakMap();

@@ -6,12 +6,13 @@ use http::StatusCode;
 use serde::Deserialize;
 use serde_json::json;
 use service::accounts::random_token;
+use service::problem::invalid;
 
 use super::commands::{self, Answer, Target};
 use super::subscription::Subscription;
 use crate::app::App;
 use crate::id::Id;
-use crate::problems::{invalid, not_a_member};
+use crate::problems::not_a_member;
 use crate::protocol::{Channel, Close, Command, Position};
 use crate::receipts::Receiver;
 use crate::tables::{conversations, members};

@@ -4,12 +4,12 @@ use http::StatusCode;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use service::Problem;
+use service::problem::invalid;
 
 use crate::app::App;
 use crate::history::publications;
 use crate::id::Id;
 use crate::message::{self, Draft};
-use crate::problems::invalid;
 use crate::protocol::{Channel, Command, Position};
 use crate::tables::members;
 

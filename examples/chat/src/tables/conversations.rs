@@ -2,13 +2,14 @@
 
 use serde::Serialize;
 use serde_json::json;
+use service::problem::{forbidden, invalid};
 use service::store::{Statement, StoreError};
 use service::{Problem, Store, jobs};
 use sqlx::{AnyConnection, Row};
 
 use super::entries::with_entries;
 use crate::id::Id;
-use crate::problems::{forbidden, invalid, not_a_member};
+use crate::problems::not_a_member;
 
 pub(crate) const MAX_MEMBERS: usize = 500;
 

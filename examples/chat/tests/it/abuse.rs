@@ -1,13 +1,13 @@
 //! Clients that do not read, send too much, or send nonsense.
 
 use serde_json::json;
-use service_testing::{Data, Program};
+use service_testing::{Data, Program, status};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio_tungstenite::tungstenite::Message;
 
 use crate::socket::Socket;
-use crate::support::{CHAT, http, new_group, start, status};
+use crate::support::{CHAT, http, new_group, start};
 
 #[tokio::test]
 async fn a_client_that_never_reads_is_closed_and_loses_nothing() {

@@ -1,16 +1,16 @@
 //! People and pages that ask for more than they may have.
 
 use serde_json::json;
-use service_testing::Data;
+use service_testing::{Data, ok, status};
 
 use crate::socket::Socket;
-use crate::support::{Person, answer, group, http, new_group, people, start, status};
+use crate::support::{Person, group, http, new_group, people, start};
 
 #[tokio::test]
 async fn only_members_use_a_conversation() {
     let node = start(&Data::new(), &[]);
     let (id, [ada, removed]) = new_group(&node).await;
-    let upload = answer(ada.upload(&node, &id, "image/png", b"secret")).await;
+    let upload = ok(ada.upload(&node, &id, "image/png", b"secret")).await;
     let upload = upload["id"].as_str().unwrap();
     assert_eq!(
         status(ada.request(&node, &format!("DELETE /conversations/{id}/members/p1"))).await,
@@ -39,7 +39,7 @@ async fn only_members_use_a_conversation() {
             let line = format!("{method} /conversations/{id}/{path}");
             assert_eq!(status(eve.request(&node, &line)).await, 403, "{line}");
         }
-        assert_eq!(answer(eve.request(&node, "GET /conversations")).await, json!([]));
+        assert_eq!(ok(eve.request(&node, "GET /conversations")).await, json!([]));
 
         let own = group(&node, std::slice::from_ref(&eve)).await;
         assert_eq!(
@@ -138,7 +138,7 @@ async fn only_operators_of_a_demo_use_its_buttons() {
 async fn a_stranger_sees_no_presence_before_an_answer() {
     let node = start(&Data::new(), &[]);
     let (group, [eve, bob]) = new_group(&node).await;
-    answer(eve.request(&node, "POST /conversations").json(&json!({ "members": ["p1"] }))).await;
+    ok(eve.request(&node, "POST /conversations").json(&json!({ "members": ["p1"] }))).await;
     let (mut eve, mut bob) = (Socket::of(&node, &eve).await, Socket::of(&node, &bob).await);
     for id in [&group, "p0.p1"] {
         eve.say(id, "Are you there?").await;

@@ -7,7 +7,7 @@ use service_testing::{Data, Program, client, program, python};
 use tokio::task::spawn_blocking;
 
 use crate::socket::Socket;
-use crate::support::{Person, back_up, group, new_group, people, start};
+use crate::support::{CHAT, Person, group, new_group, people, start};
 
 /// The clients lose their connection to `url`, and a second node takes messages meanwhile.
 async fn run_both_clients(data: &Data, node: &Program, url: &str) {
@@ -53,7 +53,7 @@ async fn a_client_reloads_its_history_once_after_a_restore() {
     let (data, place) = (Data::local(), Data::local());
     let (mut node, backup) = (start(&data, &[]), place.folder().join("backup"));
     let (id, [ada, bob]) = new_group(&node).await;
-    back_up(&data, &backup);
+    assert!(data.back_up(CHAT, &backup));
     let mut socket = Socket::subscribed(&node, &ada, &id).await;
     let arguments = [node.url(""), bob.token, id.clone()];
     let mut script = spawn_blocking(move || {

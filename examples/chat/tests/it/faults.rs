@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use futures_util::future::try_join_all;
 use serde_json::json;
-use service_testing::{Data, FakeClock, Program, SmallDisk, installed, program, until};
+use service_testing::{Data, FakeClock, Program, SmallDisk, installed, is_long, program, until};
 use tokio::task::block_in_place;
 use tokio::time::{sleep, timeout};
 
 use crate::socket::{Closed, Socket, message};
-use crate::support::{CHAT, OPTIONS, Person, back_up, group, new_group, postgres, start};
+use crate::support::{CHAT, OPTIONS, Person, group, new_group, start};
 
 const WRITERS: usize = 20;
 
@@ -76,7 +76,7 @@ impl Writer {
 
 /// Kills a node every 3 s while 20 people write. All must get exactly the acknowledged messages, in their order.
 async fn write_during_crashes(nodes: &mut [Program], mut other_fault: impl FnMut()) {
-    let rounds = if std::env::var_os("VOUSSOIR_LONG").is_some() { 21 } else { 3 };
+    let rounds = if is_long() { 21 } else { 3 };
     let (id, people) = new_group::<WRITERS>(&nodes[0]).await;
     let progress = Arc::new(Progress { rounds_left: rounds.into(), ..Progress::default() });
     let urls: Vec<_> = nodes.iter().map(|node| node.url("")).collect();
@@ -129,7 +129,7 @@ async fn crashes_of_two_nodes_and_redis_lose_and_repeat_nothing() {
     }
 
     let (servers, data) = (Data::new(), Data::local());
-    let Some(store) = postgres(&servers).filter(|_| installed("redis-server")) else {
+    let Some(store) = servers.postgres().filter(|_| installed("redis-server")) else {
         return eprintln!("skipped: run it with .ci/with-servers");
     };
     let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port().to_string();
@@ -151,7 +151,7 @@ async fn each_restore_makes_old_positions_invalid() {
     let (id, [ada]) = new_group(&node).await;
     let mut socket = Socket::of(&node, &ada).await;
     socket.say(&id, "saved").await;
-    back_up(&data, &backup);
+    assert!(data.back_up(CHAT, &backup));
     let mut epoch = socket.call("history", &id, json!({})).await["epoch"].take();
     let mut recovers = async |node: Program, offset| {
         let mut socket = Socket::of(&node, &ada).await;
@@ -165,7 +165,7 @@ async fn each_restore_makes_old_positions_invalid() {
     assert!(recovers(start(&data, &[]), 1).await);
     for last in [false, true] {
         let restored = Data::new();
-        match postgres(&restored) {
+        match restored.postgres() {
             Some(url) => drop(program(
                 "psql",
                 &[url, "--file", backup.join("postgres.sql").to_str().unwrap()],
@@ -222,7 +222,7 @@ async fn a_full_disk_refuses_messages_and_leaves_no_gap() {
 #[tokio::test]
 async fn a_locked_conversation_does_not_delay_others() {
     let data = Data::new();
-    let Some(url) = postgres(&data) else {
+    let Some(url) = data.postgres() else {
         return eprintln!("skipped: run it with .ci/with-servers");
     };
     let node = start(&data, &[]);

@@ -1,10 +1,10 @@
 //! Conversations while everything works.
 
 use serde_json::{Value, json};
-use service_testing::{Data, until};
+use service_testing::{Data, ok, status, until};
 
 use crate::socket::Socket;
-use crate::support::{answer, group, new_group, people, start, status};
+use crate::support::{group, new_group, people, start};
 
 #[tokio::test]
 async fn two_people_have_one_conversation() {
@@ -14,7 +14,7 @@ async fn two_people_have_one_conversation() {
     for (one, other) in [(&ada, &bob), (&bob, &ada)] {
         let request =
             one.request(&node, "POST /conversations").json(&json!({ "members": [other.name] }));
-        assert_eq!(answer(request).await["id"], "p0.p1");
+        assert_eq!(ok(request).await["id"], "p0.p1");
     }
     assert_eq!(reader.push().await["pub"]["data"], json!({ "joined": "p0.p1" }));
     reader.call("subscribe", "p0.p1", json!({})).await;
@@ -101,7 +101,7 @@ async fn an_app_that_opens_gets_everything_undelivered() {
     for number in 0..400 {
         sender.say(&id, &number.to_string()).await;
     }
-    let list = answer(bob.request(&node, "GET /conversations")).await;
+    let list = ok(bob.request(&node, "GET /conversations")).await;
     assert_eq!(
         list,
         json!([{ "id": id, "title": "Group", "owner": "p0", "last": 401, "delivered": 1, "read": 0 }])
@@ -171,7 +171,7 @@ async fn pictures_videos_and_voice_notes_reach_the_members() {
     let (mut sender, mut reader) =
         (Socket::of(&node, &ada).await, Socket::subscribed(&node, &bob, &id).await);
     for kind in ["image/png", "video/mp4", "audio/ogg"] {
-        let upload = answer(ada.upload(&node, &id, kind, b"0123456789")).await;
+        let upload = ok(ada.upload(&node, &id, kind, b"0123456789")).await;
         sender
             .call(
                 "publish",

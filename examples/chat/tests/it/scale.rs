@@ -5,7 +5,7 @@
 use std::time::{Duration, Instant};
 
 use futures_util::future::try_join_all;
-use service_testing::Data;
+use service_testing::{Data, is_long};
 use tokio::time::{sleep, sleep_until, timeout};
 
 use crate::socket::Socket;
@@ -13,7 +13,7 @@ use crate::support::{group, people, start};
 
 fn size<T>(long: T, brief: T) -> T {
     rlimit::increase_nofile_limit(u64::MAX).unwrap();
-    if std::env::var_os("VOUSSOIR_LONG").is_some() { long } else { brief }
+    if is_long() { long } else { brief }
 }
 
 #[tokio::test(flavor = "multi_thread")]

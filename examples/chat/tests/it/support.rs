@@ -1,11 +1,10 @@
 //! Nodes, people, and their requests.
 
 use std::ops::Range;
-use std::process::Command;
 
 use reqwest::{Client, RequestBuilder};
-use serde_json::{Value, json};
-use service_testing::{Data, Program};
+use serde_json::json;
+use service_testing::{Data, Program, ok};
 
 pub(crate) const CHAT: &str = env!("CARGO_BIN_EXE_chat");
 pub(crate) const OPTIONS: [&str; 4] = ["--demo-password", "secret", "--limit", "unlimited"];
@@ -14,29 +13,9 @@ pub(crate) fn start(data: &Data, options: &[&str]) -> Program {
     Program::start(CHAT, data, &[&OPTIONS, options].concat())
 }
 
-/// Returns the address of PostgreSQL, if the tests use it.
-pub(crate) fn postgres(data: &Data) -> Option<&str> {
-    data.options().iter().find(|option| option.starts_with("postgres")).map(String::as_str)
-}
-
-pub(crate) fn back_up(data: &Data, folder: &std::path::Path) {
-    let backup = Command::new(CHAT).args(data.options()).arg("--backup").arg(folder).status();
-    assert!(backup.unwrap().success());
-}
-
 /// Keeps no connection, because nodes restart.
 pub(crate) fn http() -> Client {
     Client::builder().tls_certs_only([]).pool_max_idle_per_host(0).build().unwrap()
-}
-
-pub(crate) async fn answer(request: RequestBuilder) -> Value {
-    let response = request.send().await.unwrap();
-    assert!(response.status().is_success(), "{:?}", response.text().await);
-    response.json().await.unwrap()
-}
-
-pub(crate) async fn status(request: RequestBuilder) -> u16 {
-    request.send().await.unwrap().status().as_u16()
 }
 
 #[derive(Clone, Debug)]
@@ -52,7 +31,7 @@ impl Person {
     }
 
     async fn new(name: String, request: RequestBuilder) -> Self {
-        Self { name, token: answer(request).await["token"].as_str().unwrap().to_owned() }
+        Self { name, token: ok(request).await["token"].as_str().unwrap().to_owned() }
     }
 
     /// Begins a request such as `GET /conversations`.
@@ -74,7 +53,7 @@ impl Person {
 
     /// Returns the last message of a conversation that counts as delivered to this person.
     pub(crate) async fn delivered(&self, node: &Program, id: &str) -> i64 {
-        let members = answer(self.request(node, &format!("GET /conversations/{id}/members"))).await;
+        let members = ok(self.request(node, &format!("GET /conversations/{id}/members"))).await;
         members[&self.name]["delivered"].as_i64().unwrap()
     }
 }
@@ -93,7 +72,7 @@ pub(crate) async fn people(node: &Program, numbers: Range<usize>) -> Vec<Person>
 pub(crate) async fn group(node: &Program, members: &[Person]) -> String {
     let names: Vec<_> = members.iter().map(|person| &person.name).collect();
     let request = members[0].request(node, "POST /conversations");
-    let group = answer(request.json(&json!({ "title": "Group", "members": names }))).await;
+    let group = ok(request.json(&json!({ "title": "Group", "members": names }))).await;
     group["id"].as_str().unwrap().to_owned()
 }
 

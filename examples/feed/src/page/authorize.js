@@ -1,4 +1,3 @@
-const $ = id => document.getElementById(id);
 const { name } = await signedIn;
 
 function say(question, details) {

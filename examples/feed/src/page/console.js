@@ -3,13 +3,13 @@ const DOTS = 120;
 const LINES = [0, 10, 15, 20, 30, 50, 100, 200, 500, 1000, 2000, 5000, 10_000, 20_000, 50_000];
 
 function drawDots(total, classOf) {
-  $("dots").replaceChildren(...Array.from({ length: total }, (_, dot) => create("i", { className: classOf(dot) })));
+  $("dots").replaceChildren(...Array.from({ length: total }, (_, dot) => element("i", { className: classOf(dot) })));
 }
 
 let watched;
 async function watch(post) {
   const start = performance.now();
-  for (watched = post; ; await new Promise(resolve => setTimeout(resolve, 50))) {
+  for (watched = post; ; await pause(50)) {
     const { delivery, followers, timelines } = await (await request("GET", `/reach/${post.id}`)).json();
     if (watched !== post) return;
     const dots = Math.min(DOTS, followers), isPulled = delivery === "pulled";

@@ -1,6 +1,4 @@
 // A small Mastodon client. The fragment of the URL names the view, such as `#top` or `#post=7`.
-const $ = id => document.getElementById(id);
-const create = (tag, properties) => Object.assign(document.createElement(tag), properties);
 const number = value => value.toLocaleString("en", { maximumFractionDigits: 1 });
 const count = (value, noun) => `${number(value)} ${noun}${value === 1 ? "" : "s"}`;
 const press = (group, value) => [...group.children].forEach(button => button.ariaPressed = button.value === value);
@@ -29,7 +27,7 @@ function age(time) {
 
 function draw(entry) {
   const post = entry.reblog ?? entry, { acct, id } = post.account;
-  const article = $("post").content.firstElementChild.cloneNode(true);
+  const article = copyOf("post");
   const set = (selector, properties) => Object.assign(article.querySelector(selector), properties);
   const note = entry.reblog ? ` · boosted by ${entry.account.acct}` : post.in_reply_to_id ? " · reply" : "";
   set(".avatar", { textContent: acct[0].toUpperCase() }).classList.add(["deny", "pass", "slow", "drain"][id.slice(-2) % 4]);
@@ -41,7 +39,7 @@ function draw(entry) {
   // The server has escaped the text, as it must for all clients.
   set(".text", { innerHTML: post.content });
   set(".media").append(...post.media_attachments.map(({ type, url, description }) =>
-    create(type === "video" ? "video" : "img", { src: new URL(url).pathname, alt: description, controls: true })));
+    element(type === "video" ? "video" : "img", { src: new URL(url).pathname, alt: description, controls: true })));
 
   const toggle = (label, total, isOn, action) => ({
     textContent: `${label} ${total || ""}`,

@@ -1,8 +1,9 @@
 //! Other people, other sites, and invalid input change nothing.
 
 use serde_json::{Value, json};
+use service_testing::{answer, ok};
 
-use crate::site::{EMPTY, HTTP, PICTURE, Site, id, ok, send};
+use crate::site::{EMPTY, HTTP, PICTURE, Site, id};
 
 #[tokio::test]
 async fn nobody_acts_as_another_person() {
@@ -28,7 +29,7 @@ async fn nobody_acts_as_another_person() {
         (with_cookie().body("status=x").header("origin", "https://evil.example"), 403),
     ] {
         let name = format!("{request:?}");
-        assert_eq!(send(request).await.0, expected, "{name}");
+        assert_eq!(answer(request).await.0, expected, "{name}");
     }
     assert_eq!(site.sql("select id from posts order by id").await, [post, boost]);
     ok(with_cookie().body("status=x")).await;
@@ -51,7 +52,7 @@ async fn an_unsupported_visibility_never_becomes_a_public_post() {
             ("status=x", r#"{"visibility": false}"#),
         ] {
             let (status, answer) =
-                send(ada.request("POST", &format!("{path}?{query}")).body(body)).await;
+                answer(ada.request("POST", &format!("{path}?{query}")).body(body)).await;
             assert!(status == 422 && answer.to_string().contains("visibility"), "{body}: {answer}");
         }
     }
@@ -85,7 +86,7 @@ async fn an_error_names_the_field_or_the_limit() {
         (ada.request("POST", "accounts/7/follow"), 404, "person"),
         (ada.request("POST", &format!("accounts/{}/follow", ada.id)), 403, "yourself"),
     ] {
-        let (status, answer) = send(request).await;
+        let (status, answer) = answer(request).await;
         assert!(
             status == expected && answer["error"].as_str().unwrap().contains(hint),
             "{hint}: {answer}"

@@ -1,12 +1,10 @@
 //! Crashes, wrong clocks, a full disk, and a backup.
 
-use std::process::Command;
-
 use futures_util::future::join_all;
 use serde_json::json;
-use service_testing::{Data, FakeClock, Program, SmallDisk, until};
+use service_testing::{Data, FakeClock, Program, SmallDisk, answer, until};
 
-use crate::site::{EMPTY, FEED, HTTP, PICTURE, Person, Site, id, ids, send};
+use crate::site::{EMPTY, FEED, HTTP, PICTURE, Person, Site, id, ids};
 
 #[tokio::test]
 async fn after_a_crash_during_a_fan_out_each_follower_has_the_post_once() {
@@ -84,7 +82,7 @@ async fn a_node_with_a_wrong_clock_makes_no_ids_outside_its_lease() {
     let (ada, wrong) = (site.person("ada").await, [clock.start(FEED, &site.data, EMPTY)]);
     let there = Person::new(&wrong, ada.token.clone()).await;
     clock.set("+365d");
-    assert_eq!(send(there.draft(&json!({ "status": "from the future" }))).await.0, 503);
+    assert_eq!(answer(there.draft(&json!({ "status": "from the future" }))).await.0, 503);
     let first = ada.post("first").await;
     clock.set("-365d");
     let second = there.post("second").await;
@@ -99,8 +97,8 @@ async fn a_full_disk_refuses_changes_and_serves_feeds() {
     let bot = Person::new(&nodes, "0123456789abcdef".to_owned()).await;
     let before = bot.post("before").await;
     disk.fill();
-    assert_eq!(send(bot.draft(&json!({ "status": "lost" }))).await.0, 503);
-    assert_eq!(send(bot.upload(PICTURE)).await.0, 503);
+    assert_eq!(answer(bot.draft(&json!({ "status": "lost" }))).await.0, 503);
+    assert_eq!(answer(bot.upload(PICTURE)).await.0, 503);
     assert_eq!(bot.feed().await, [before]);
     disk.free();
     let after = id(&bot.post_file(PICTURE).await);
@@ -114,9 +112,7 @@ async fn a_restored_backup_has_its_pictures_and_repeats_no_id() {
     let ada = site.person("ada").await;
     let saved = id(&ada.post_file(PICTURE).await);
     std::fs::remove_dir(copy.folder()).unwrap();
-    let backup =
-        Command::new(FEED).args(data.options()).arg("--backup").arg(copy.folder()).status();
-    assert!(backup.unwrap().success());
+    assert!(data.back_up(FEED, copy.folder()));
     let lost = ada.post("after the backup").await;
     drop(site);
 

@@ -3,8 +3,9 @@
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use serde_json::{Value, json};
 use service::accounts::Role;
+use service_testing::{answer, ok};
 
-use crate::site::{EMPTY, HTTP, Person, Site, ok, send};
+use crate::site::{EMPTY, HTTP, Person, Site};
 
 /// Returns `client_id`, `client_secret`, and `redirect_uri`.
 async fn register(site: &Site) -> Value {
@@ -14,7 +15,7 @@ async fn register(site: &Site) -> Value {
 
 async fn log_in(site: &Site, app: &Value, query: &str) -> Option<Person> {
     let url = site.nodes.last().unwrap().url(&format!("/oauth/token?{query}"));
-    let (status, answer) = send(HTTP.post(url).json(app)).await;
+    let (status, answer) = answer(HTTP.post(url).json(app)).await;
     assert!([200, 400].contains(&status), "{answer}");
     Some(Person::new(&site.nodes, answer["access_token"].as_str()?.to_owned()).await)
 }
@@ -29,19 +30,19 @@ async fn a_token_needs_the_password_and_has_only_its_scope() {
     assert!(with("password=wrong").await.is_none());
 
     let mut reader = with("password=right&scope=read").await.unwrap();
-    assert_eq!(send(reader.draft(&draft)).await.0, 403);
+    assert_eq!(answer(reader.draft(&draft)).await.0, 403);
     let token = reader.token.clone();
     for forged in ["write.", ""] {
         reader.token = token.replace("read.", forged);
-        assert_eq!(send(reader.draft(&draft)).await.0, 401);
+        assert_eq!(answer(reader.draft(&draft)).await.0, 401);
     }
 
     let writer = with("password=right&scope=read+write").await.unwrap();
     writer.post("allowed").await;
-    assert_eq!(send(writer.draft(&draft).header("act-for", "bob")).await.0, 403);
-    assert_eq!(send(writer.request("POST", "/account/tokens")).await.0, 401);
+    assert_eq!(answer(writer.draft(&draft).header("act-for", "bob")).await.0, 403);
+    assert_eq!(answer(writer.request("POST", "/account/tokens")).await.0, 401);
     ok(writer.request("POST", "/oauth/revoke").json(&json!({ "token": writer.token }))).await;
-    assert_eq!(send(writer.draft(&draft)).await.0, 401);
+    assert_eq!(answer(writer.draft(&draft)).await.0, 401);
 }
 
 #[tokio::test]
@@ -58,13 +59,13 @@ async fn a_code_works_once_and_only_for_its_app() {
         app[name] = value.into();
         app
     };
-    assert_eq!(send(authorize(&app).header("origin", "https://evil.example")).await.0, 403);
-    assert_eq!(send(authorize(&changed("redirect_uri", "https://evil.example"))).await.0, 400);
+    assert_eq!(answer(authorize(&app).header("origin", "https://evil.example")).await.0, 403);
+    assert_eq!(answer(authorize(&changed("redirect_uri", "https://evil.example"))).await.0, 400);
     let script = "Java\tScript:alert(1)//";
     let handmade = json!({ "name": "x", "redirect_uris": [script], "secret_hash": "" }).to_string();
     let handmade =
         json!({ "client_id": BASE64_URL_SAFE_NO_PAD.encode(handmade), "redirect_uri": script });
-    assert_eq!(send(authorize(&handmade)).await.1["error"], "invalid_request");
+    assert_eq!(answer(authorize(&handmade)).await.1["error"], "invalid_request");
 
     let answer = ok(authorize(&app)).await;
     let code = answer["redirect"].as_str().unwrap().strip_prefix("app://back?").unwrap();

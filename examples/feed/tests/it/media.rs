@@ -2,11 +2,11 @@
 
 use futures_util::{StreamExt, future::join_all};
 use serde_json::Value;
-use service_testing::until;
+use service_testing::{answer, ok, until};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use crate::site::{EMPTY, FILE_HEAD, FORM, HTTP, PICTURE, Person, Site, VIDEO, id, ids, ok, send};
+use crate::site::{EMPTY, FILE_HEAD, FORM, HTTP, PICTURE, Person, Site, VIDEO, id, ids};
 
 fn url(post: &Value) -> &str {
     post["media_attachments"][0]["url"].as_str().unwrap()
@@ -17,7 +17,7 @@ async fn the_content_decides_the_type_and_videos_can_seek() {
     let site = Site::start(EMPTY).await;
     let ada = site.person("ada").await;
     for file in ["<svg onload='alert(1)'/>", "<html><script>alert(1)</script>", ""] {
-        assert_eq!(send(ada.upload(file.as_bytes())).await.0, 422);
+        assert_eq!(answer(ada.upload(file.as_bytes())).await.0, 422);
     }
     let post = ada.post_file(&[VIDEO, &vec![0; 6 << 20], b"end"].concat()).await;
     assert_eq!(post["media_attachments"][0]["type"], "video");
@@ -41,7 +41,7 @@ async fn files_without_a_post_are_deleted() {
     site.sql("update media set expires = expires - 86400000").await;
     let recent = ok(ada.upload(PICTURE)).await;
     ada.delete(id(&deleted)).await;
-    assert_eq!(send(HTTP.get(url(&deleted))).await.0, 404);
+    assert_eq!(answer(HTTP.get(url(&deleted))).await.0, 404);
     site.crash();
     until("two files are left", async || site.objects.list("").count().await == 2).await;
     for url in [url(&kept), recent["url"].as_str().unwrap()] {
@@ -55,7 +55,7 @@ async fn one_person_cannot_fill_the_disk() {
     let (ada, bob) = (site.person("ada").await, site.person("bob").await);
     let file = [VIDEO, &vec![0; 400 << 10]].concat();
     let post = bob.post_file(&file).await;
-    let answers = join_all((0..4).map(|_| send(bob.upload(&file)))).await;
+    let answers = join_all((0..4).map(|_| answer(bob.upload(&file)))).await;
     let mut statuses: Vec<_> = answers.iter().map(|(status, _)| *status).collect();
     statuses.sort_unstable();
     assert_eq!(statuses, [200, 422, 422, 422]);
@@ -95,7 +95,7 @@ async fn uploads_that_never_end_harm_only_their_sender() {
     let (ada, bob) = (site.person("ada").await, site.person("bob").await);
     let mut sockets = join_all((0..4).map(|_| begin_upload(&site, &bob, FILE_HEAD))).await;
     until("the uploads run", async || site.sql("select id from media").await.len() == 4).await;
-    assert_eq!(send(bob.upload(PICTURE)).await.0, 429);
+    assert_eq!(answer(bob.upload(PICTURE)).await.0, 429);
     ada.post_file(PICTURE).await;
 
     assert_eq!(status_after(&mut sockets[0], &vec![0; 41 << 20]).await, 413);

@@ -6,9 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use fastrand::Rng;
 use futures_util::future::join_all;
 use serde_json::json;
-use service_testing::{Program, until};
+use service_testing::{Program, answer, ok, until};
 
-use crate::site::{EMPTY, FEED, Person, Site, id, ids, ok, send};
+use crate::site::{EMPTY, FEED, Person, Site, id, ids};
 
 /// The acknowledged changes.
 #[derive(Default)]
@@ -44,12 +44,12 @@ async fn act(me: &Person, people: &[Person], model: &RefCell<Model>, random: &mu
             model.borrow_mut().follows.remove(&(me.id, other.id));
         }
         (6, Some((post, _)), _) => {
-            let (status, _) = send(me.request("DELETE", &format!("statuses/{post}"))).await;
+            let (status, _) = answer(me.request("DELETE", &format!("statuses/{post}"))).await;
             let (_, shown) = model.borrow_mut().posts.remove(post).unwrap();
             assert!(status == 200 || (status == 404 && shown != *post), "{status}");
         }
         (7, _, Some((post, _))) => {
-            match send(me.request("POST", &format!("statuses/{post}/reblog"))).await {
+            match answer(me.request("POST", &format!("statuses/{post}/reblog"))).await {
                 (200, boost) => {
                     model.borrow_mut().posts.insert(id(&boost), (me.id, id(&boost["reblog"])));
                 }

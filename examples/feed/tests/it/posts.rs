@@ -2,9 +2,9 @@
 
 use futures_util::future::join_all;
 use serde_json::json;
-use service_testing::until;
+use service_testing::{answer, ok, until};
 
-use crate::site::{EMPTY, Person, Site, id, ids, ok, send};
+use crate::site::{EMPTY, Person, Site, id, ids};
 
 #[tokio::test]
 async fn reactions_count_once_and_can_be_taken_back() {
@@ -61,7 +61,7 @@ async fn a_repeated_request_posts_once_and_keys_belong_to_people() {
     let (ada, bob) = (site.person("ada").await, site.person("bob").await);
     let post = async |person: &Person, mut fields: serde_json::Value| {
         fields["status"] = "once".into();
-        send(person.draft(&fields).header("idempotency-key", "7")).await
+        answer(person.draft(&fields).header("idempotency-key", "7")).await
     };
     assert_eq!(post(&ada, json!({ "media_ids": [1] })).await.0, 422);
     let upload = ok(ada.upload(crate::site::PICTURE)).await;
@@ -84,6 +84,7 @@ async fn all_nodes_forget_a_deleted_post() {
     join_all(readers.iter().map(|reader| reader.get(&path))).await;
     ada.delete(post).await;
     for reader in readers {
-        until("the post is gone", async || send(reader.request("GET", &path)).await.0 == 404).await;
+        until("the post is gone", async || answer(reader.request("GET", &path)).await.0 == 404)
+            .await;
     }
 }

@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use reqwest::Client;
 use serde_json::json;
-use service_testing::Program;
+use service_testing::{Program, is_long, ok};
 
-use crate::site::{Person, Site, ids, ok};
+use crate::site::{Person, Site, ids};
 
 struct Bench {
     site: Site,
@@ -79,8 +79,7 @@ impl Bench {
 
 #[tokio::test]
 async fn feeds_arrive_while_posts_are_pushed() {
-    let is_long = std::env::var_os("VOUSSOIR_LONG").is_some();
-    let (people, rate, seconds) = if is_long { ("100000", 200, 12) } else { ("300", 10, 1) };
+    let (people, rate, seconds) = if is_long() { ("100000", 200, 12) } else { ("300", 10, 1) };
     let start = Instant::now();
     let site = Site::start(&["--people", people, "--limit", "100000/s"]).await;
     println!("{people} people created in {:.1?}", start.elapsed());

@@ -7,7 +7,7 @@ use reqwest::{Client, RequestBuilder};
 use serde_json::{Value, json};
 use service::accounts::{Accounts, Role};
 use service::{Objects, Store};
-use service_testing::{Data, Program};
+use service_testing::{Data, Program, eventually, ok};
 use sqlx::AssertSqlSafe;
 
 pub(crate) const FEED: &str = env!("CARGO_BIN_EXE_feed");
@@ -30,9 +30,7 @@ pub(crate) struct Site {
 impl Site {
     pub(crate) async fn start(options: &[&str]) -> Self {
         let data = Data::new().with_objects();
-        let count = if std::env::var_os("TEST_STORE").is_some() { 2 } else { 1 };
-        let nodes = (0..count).map(|_| Program::start(FEED, &data, options)).collect();
-        Self::of(nodes, data).await
+        Self::of(Program::start_nodes(FEED, &data, options), data).await
     }
 
     pub(crate) async fn of(nodes: Vec<Program>, data: Data) -> Self {
@@ -59,13 +57,8 @@ impl Site {
 
     /// Waits until the jobs are done. After a crash, their leases must end first.
     pub(crate) async fn settle(&self) {
-        for _ in 0..2400 {
-            if self.sql("select count(*) from jobs").await == [0] {
-                return;
-            }
-            tokio::time::sleep(std::time::Duration::from_millis(50)).await;
-        }
-        panic!("the jobs do not end");
+        eventually("all jobs end", async || self.sql("select count(*) from jobs").await == [0])
+            .await;
     }
 
     pub(crate) fn crash(&mut self) {
@@ -159,17 +152,6 @@ pub(crate) const FORM: &str = "multipart/form-data; boundary=cut";
 /// Calls each file a picture.
 pub(crate) const FILE_HEAD: &str = "--cut\r\ncontent-disposition: form-data; name=\"file\"; \
                                     filename=\"a.png\"\r\ncontent-type: image/png\r\n\r\n";
-
-pub(crate) async fn send(request: RequestBuilder) -> (u16, Value) {
-    let response = request.send().await.unwrap();
-    (response.status().as_u16(), response.json().await.unwrap_or_default())
-}
-
-pub(crate) async fn ok(request: RequestBuilder) -> Value {
-    let (status, answer) = send(request).await;
-    assert_eq!(status, 200, "{answer}");
-    answer
-}
 
 pub(crate) fn id(entity: &Value) -> i64 {
     entity["id"].as_str().unwrap().parse().unwrap()

@@ -1,6 +1,4 @@
 // Helpers that all parts of the page use.
-const $ = id => document.getElementById(id);
-const copyOf = id => $(id).content.firstElementChild.cloneNode(true);
 const element = (tag, textContent, className = "") => Object.assign(document.createElement(tag), { textContent, className });
 const plain = name => name.replaceAll(/[_-]/g, " ");
 const total = (list, of) => list.reduce((sum, item) => sum + of(item), 0);

@@ -20,11 +20,9 @@ fn browser() -> Option<PathBuf> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_browser_shows_live_figures_of_every_upstream() {
-    let Some(browser) = browser() else {
-        assert!(std::env::var_os("CI").is_none(), "CI needs chromium for this test");
-        voussoir_core::internal::report_skipped_test("chromium is missing");
-        return;
-    };
+    let browser = browser();
+    service_testing::require(browser.is_some(), "chromium is not installed");
+    let Some(browser) = browser else { return };
     let mut config = Config { listen: ([127, 0, 0, 1], 0).into(), ..Config::default() };
     config.console.listen = config.listen;
     let demo = Demo::start(Traffic::Calm).await.unwrap();

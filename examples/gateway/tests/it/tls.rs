@@ -164,9 +164,7 @@ async fn a_reload_replaces_certificates() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn curl_can_use_every_version_of_http() {
-    if Command::new("curl").arg("--version").output().is_err() {
-        assert!(std::env::var_os("CI").is_none(), "CI needs curl for this test");
-        voussoir_core::internal::report_skipped_test("curl is missing");
+    if !service_testing::installed("curl") {
         return;
     }
     let folder = tempfile::tempdir().unwrap();

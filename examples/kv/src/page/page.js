@@ -1,9 +1,8 @@
-const $ = id => document.getElementById(id);
 const svg = (name, attributes, text) => {
-  const element = document.createElementNS("http://www.w3.org/2000/svg", name);
-  for (const [key, value] of Object.entries(attributes)) element.setAttribute(key, value);
-  if (text !== undefined) element.textContent = text;
-  return element;
+  const made = document.createElementNS("http://www.w3.org/2000/svg", name);
+  for (const [key, value] of Object.entries(attributes)) made.setAttribute(key, value);
+  if (text !== undefined) made.textContent = text;
+  return made;
 };
 const color = index => `hsl(${(index * 137 + 170) % 360} 55% 52%)`;
 const point = (share, radius) => {
@@ -17,11 +16,9 @@ const port = address => address.split(":").pop();
 const indexOf = address => nodes.findIndex(node => node.node === address);
 
 async function act(action) {
-  const response = await fetch("/actions", {
-    method: "POST", headers: { "content-type": "application/json" }, body: JSON.stringify(action),
-  });
-  $("problem").textContent = response.ok ? "" : (await response.json()).detail;
-  return response.ok;
+  const request = { method: "POST", headers: { "content-type": "application/json" }, body: JSON.stringify(action) };
+  $("problem").textContent = await fetchJson("/actions", request).then(() => "", error => error.message);
+  return !$("problem").textContent;
 }
 
 // The nodes stand inside the ring, in a circle of their own.
@@ -72,16 +69,15 @@ function row(node, index) {
     : status.wrong_clock ? "wrong clock" : seenBy ? "cut off" : "up";
   const cells = [node.node, state, rate("commands"), latency, status?.failures ?? "–", status?.keys ?? "–",
     status?.hints.reduce((sum, [, count]) => sum + count, 0) ?? "–", rate("repairs")];
-  const tr = document.createElement("tr");
-  tr.append(...cells.map(cell => Object.assign(document.createElement("td"), { textContent: cell })));
-  const mark = document.createElement("b");
+  const tr = element("tr", {}, ...cells.map(cell => element("td", { textContent: cell })));
+  const mark = element("b");
   mark.style.background = color(index);
   tr.firstChild.prepend(mark);
   tr.children[1].className = "state";
   tr.children[1].dataset.s = state;
   tr.children[4].className = status?.failures ? "error" : "";
-  const buttons = document.createElement("td");
-  const button = (text, action) => buttons.append(" ", Object.assign(document.createElement("button"), { textContent: text, onclick: () => act(action) }));
+  const buttons = element("td");
+  const button = (text, action) => buttons.append(" ", element("button", { textContent: text, onclick: () => act(action) }));
   if (state !== "left" && node.clients) {
     if (node.runs) button("kill -9", { kill: index }); else button("start", { start: index });
     if (node.state === "up") button(node.runs ? "leave" : "remove", { leave: index });
@@ -97,9 +93,7 @@ function warnings({ node, status }) {
     status?.last_failure && `last error: ${status.last_failure}`,
   ].filter(Boolean);
   if (!texts.length) return [];
-  const item = document.createElement("li");
-  item.append(Object.assign(document.createElement("strong"), { textContent: node }), " ", texts.join(" · "));
-  return [item];
+  return [element("li", {}, element("strong", {}, node), " ", texts.join(" · "))];
 }
 
 async function show(news) {
@@ -108,7 +102,7 @@ async function show(news) {
   nodes = news.nodes;
   if (news.ring !== version) {
     version = news.ring;
-    ranges = await (await fetch("/ring")).json();
+    ranges = await fetchJson("/ring");
   }
   // Replace only the cells that have changed. A new button would lose the focus and a click that has begun.
   const [table, rows] = [$("nodes"), nodes.map(row)];
@@ -124,11 +118,11 @@ async function show(news) {
 
 async function find() {
   const key = $("key").value;
-  found = key ? await (await fetch(`/keys/${encodeURIComponent(key)}`)).json() : null;
+  found = key ? await fetchJson(`/keys/${encodeURIComponent(key)}`) : null;
   $("holders").replaceChildren(...(found?.replicas ?? []).map(replica => {
     const values = replica.values.map(({ value, written }) => `“${value}”, written ${new Date(written).toLocaleTimeString()}`);
     const text = !replica.answers ? "does not answer" : values.join(" and ") || "has no value";
-    return Object.assign(document.createElement("p"), { textContent: `${replica.node}: ${text}` });
+    return element("p", { textContent: `${replica.node}: ${text}` });
   }));
   draw();
 }

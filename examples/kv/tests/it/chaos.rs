@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use rand::prelude::*;
 use rand::rngs::SmallRng;
 use redis::aio::MultiplexedConnection;
+use service_testing::is_long;
 use tokio::time::sleep;
 
 use crate::cluster::{connect, run};
@@ -147,8 +148,7 @@ async fn histories_are_linearizable_and_commands_succeed_soon_after_each_repair(
     use Fault::{ClockAhead, ClockBehind, Freeze, Join, Kill, Leave, OneWayCut, Partition};
 
     let Some(mut lab) = Lab::start(5, &[]).await else { return };
-    let length =
-        Duration::from_secs(if std::env::var_os("VOUSSOIR_LONG").is_some() { 600 } else { 120 });
+    let length = Duration::from_secs(if is_long() { 600 } else { 120 });
     let seed = std::env::var("SEED").map_or_else(|_| rand::random(), |seed| seed.parse().unwrap());
     eprintln!("SEED={seed}");
     let mut random = SmallRng::seed_from_u64(seed);

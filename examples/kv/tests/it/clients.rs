@@ -1,7 +1,6 @@
 //! Clients and a browser that others wrote.
 
-use std::path::Path;
-use std::process::Command;
+use service_testing::{client, program, python};
 
 use crate::cluster::{Cluster, run};
 
@@ -9,23 +8,14 @@ use crate::cluster::{Cluster, run};
 async fn ioredis_works() {
     let cluster = Cluster::start().await;
     let addresses = [cluster.address(0).await, cluster.address(3).await];
-    service_testing::client("kv.mjs", &[&addresses[0], &addresses[1]]);
+    client("kv.mjs", &[&addresses[0], &addresses[1]]);
 }
 
 #[tokio::test]
 async fn redis_py_works_in_both_versions_of_the_protocol() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../clients");
-    let python = std::env::var("PYTHON").unwrap_or_else(|_| "python3".to_owned());
-    let found = Command::new(&python).args(["-c", "import redis"]).output();
-    if !found.is_ok_and(|found| found.status.success()) {
-        assert!(std::env::var_os("CI").is_none(), "CI needs examples/clients/requirements.txt");
-        eprintln!("skipped: install examples/clients/requirements.txt for {python} first");
-        return;
-    }
     let cluster = Cluster::start().await;
     let addresses = [cluster.address(0).await, cluster.address(3).await];
-    let output = Command::new(python).arg(folder.join("kv.py")).args(addresses).output().unwrap();
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    python("kv.py", &["redis"], &[&addresses[0], &addresses[1]]);
 }
 
 #[tokio::test]
@@ -33,16 +23,8 @@ async fn redis_cli_and_redis_benchmark_work() {
     let cluster = Cluster::start().await;
     let address = cluster.address(2).await;
     let (host, port) = address.split_once(':').unwrap();
-    let program = |name: &str, arguments: &[&str]| {
-        let output = Command::new(name).args(["-h", host, "-p", port]).args(arguments).output();
-        let Ok(output) = output else {
-            assert!(std::env::var_os("CI").is_none(), "CI needs {name}");
-            eprintln!("skipped: {name} is not installed");
-            return None;
-        };
-        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-        Some(String::from_utf8_lossy(&output.stdout).into_owned())
-    };
+    let program =
+        |name, arguments: &[&str]| program(name, &[&["-h", host, "-p", port], arguments].concat());
     let Some(answer) = program("redis-cli", &["SET", "a", "1"]) else { return };
     assert_eq!(answer, "OK\n");
     assert_eq!(program("redis-cli", &["-3", "GET", "a"]).unwrap(), "1\n");
@@ -59,7 +41,7 @@ async fn the_page_kills_a_node_and_starts_it_again() {
     run(&mut cluster.connect(0).await.unwrap(), "SET greeting hello").await.unwrap();
     // Set this to a folder to get pictures of the page.
     let pictures = std::env::var("PICTURES").unwrap_or_default();
-    service_testing::client("kv-page.mjs", &[&cluster.program.url("/"), &pictures]);
+    client("kv-page.mjs", &[&cluster.program.url("/"), &pictures]);
 }
 
 #[tokio::test]

@@ -1,9 +1,10 @@
 //! Clocks that jump.
 
 use redis::Value;
+use service_testing::eventually;
 
 use crate::cluster::{run, text};
-use crate::lab::{Lab, client, each_key, eventually, expect_keys};
+use crate::lab::{Lab, client, each_key, expect_keys};
 
 #[tokio::test]
 async fn a_node_with_a_wrong_clock_says_so_and_no_command_fails() {

@@ -6,12 +6,12 @@ use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use redis::aio::MultiplexedConnection;
 use serde_json::{Value as Json, json};
-use service_testing::FakeClock;
+use service_testing::{FakeClock, eventually};
 use tempfile::TempDir;
 
 use crate::cluster::{connect, run, text};
@@ -202,11 +202,3 @@ pub(crate) async fn remove(at: u8, member: u8) -> Result<String, String> {
 
 /// Enough time for nodes to copy their data on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(120);
-
-pub(crate) async fn eventually(what: &str, condition: impl AsyncFn() -> bool) {
-    let start = Instant::now();
-    while !condition().await {
-        assert!(start.elapsed() < PATIENCE, "waited in vain until {what}");
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
-}

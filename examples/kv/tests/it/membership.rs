@@ -4,14 +4,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use serde_json::json;
-use service_testing::until;
+use service_testing::{eventually, is_long, until};
 
 use crate::cluster::{Cluster, connect, run, text};
-use crate::lab::eventually;
 
 /// With many keys, writes would time out if they had to wait while a node builds its hash trees.
 fn key_count() -> usize {
-    if std::env::var_os("VOUSSOIR_LONG").is_some() { 250_000 } else { 2_000 }
+    if is_long() { 250_000 } else { 2_000 }
 }
 
 /// Reads all keys again and again, and writes some of them. Panics if one is not available. Returns the

@@ -3,12 +3,12 @@
 use std::time::{Duration, Instant};
 
 use redis::Value;
-use service_testing::until;
+use service_testing::{eventually, is_long, until};
 use tokio::time::sleep;
 
 use crate::cluster::{run, siblings};
 use crate::lab::network::{cut, heal, ip, received, shell, slow_down};
-use crate::lab::{Lab, client, each_key, eventually, expect_keys, name, try_each_key};
+use crate::lab::{Lab, client, each_key, expect_keys, name, try_each_key};
 
 /// TCP tries a connection less and less often, so one that survived would stay silent after the repair.
 #[tokio::test]
@@ -23,7 +23,7 @@ async fn no_connection_survives_a_partition_and_writes_succeed_after_it() {
     assert!(errors.iter().any(|error| error.contains(&ip(3))), "{errors:?}");
     assert_eq!(lab.metric(&[1], "kv_failures_total").await, errors.len() as u64);
     until("the connections are closed", async || !is_connected()).await;
-    if std::env::var_os("VOUSSOIR_LONG").is_some() {
+    if is_long() {
         sleep(Duration::from_secs(65)).await;
     }
     heal();

@@ -4,12 +4,11 @@ use std::fs;
 use std::time::Duration;
 
 use redis::Value;
+use service_testing::eventually;
 
 use crate::cluster::run;
 use crate::lab::network::{cut, heal, shell};
-use crate::lab::{
-    KEYS, Lab, client, each_key, eventually, expect_keys, kv, name, remove, try_each_key,
-};
+use crate::lab::{KEYS, Lab, client, each_key, expect_keys, kv, name, remove, try_each_key};
 
 #[tokio::test]
 async fn dead_nodes_and_old_addresses_can_be_removed() {

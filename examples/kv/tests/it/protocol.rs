@@ -1,13 +1,12 @@
 //! Clients that expect a real Redis server, that lie, or that do not read.
 
 use redis::Value;
-use service_testing::until;
+use service_testing::{eventually, until};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use voussoir::quorum::{ActorId, Dot, VectorClock};
 
 use crate::cluster::{Cluster, run, siblings, text};
-use crate::lab::eventually;
 
 #[tokio::test]
 async fn commands_and_patterns_give_the_same_answers_as_redis() {

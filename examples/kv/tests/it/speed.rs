@@ -4,7 +4,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use service_testing::until;
+use service_testing::{is_long, until};
 
 use crate::cluster::{Cluster, connect, run};
 
@@ -57,7 +57,7 @@ impl Drop for Redis {
 /// ```
 #[tokio::test(flavor = "multi_thread")]
 async fn the_speed_is_measured_beside_one_redis_server() {
-    if std::env::var_os("VOUSSOIR_LONG").is_none() {
+    if !is_long() {
         println!("only with VOUSSOIR_LONG, because it takes a minute");
         return;
     }

@@ -1,10 +1,7 @@
-const $ = id => document.getElementById(id);
-const element = (tag, properties) => Object.assign(document.createElement(tag), properties);
-
 // In milliseconds. A round begins shortly before the edge of a window, where the algorithms differ most.
 const WINDOW = 3000, FIRST_CLICK = 2150, LAST_CLICK = 7800, LEFT = 1800, RIGHT = 10400;
 const LIMIT = 5;
-const series = (first, count, pause) => Array.from({ length: count }, (_, index) => first + index * pause);
+const series = (first, count, step) => Array.from({ length: count }, (_, index) => first + index * step);
 const EXAMPLES = { bursts: [...series(FIRST_CLICK, 12, 190), ...series(6500, 7, 190)], steady: series(FIRST_CLICK, 15, 400) };
 
 // In the order of the server's lanes.
@@ -15,7 +12,7 @@ const lanes = [
   ["Token bucket", "Lets 5 pass at once, and then one every 0.6 seconds."],
   ["Leaky bucket", "Lets up to 4 clicks wait, so that they pass evenly."],
 ].map(([name, explanation]) => {
-  const lane = $("lane").content.firstElementChild.cloneNode(true);
+  const lane = copyOf("lane");
   lane.querySelector("strong").textContent = name;
   lane.querySelector("small").textContent = explanation;
   return $("lanes").appendChild(lane);
@@ -25,13 +22,6 @@ const percent = time => `${100 * time / (RIGHT - LEFT)}%`;
 const mark = (tag, className, time, textContent = "") =>
   element(tag, { className, textContent, style: `left: ${percent(time - LEFT)}` });
 const edges = label => series(WINDOW, 3, WINDOW).map(time => mark("span", "edge", time, label?.(time)));
-
-async function ask(path, options) {
-  const response = await fetch(path, options).catch(() => { throw Error("The limiter does not answer."); });
-  const answer = await response.json();
-  if (!response.ok) throw Error(answer.detail);
-  return answer;
-}
 
 function report(id, text) {
   Object.assign($(id), { textContent: text, hidden: !text });
@@ -61,7 +51,7 @@ async function show(clicks, example) {
   $("title").textContent = `${example ? "Example" : "You"}: ${clicks.length} ${clicks.length > 1 ? "clicks" : "click"}`;
   $("clicks").querySelector(".track").replaceChildren(...edges(time => `${time / 1000} s`), ...clicks.map(time => mark("i", "", time)));
   try {
-    const judged = await ask("lanes", { method: "POST", body: JSON.stringify(clicks) });
+    const judged = await fetchJson("lanes", { method: "POST", body: JSON.stringify(clicks) });
     // Answers can overtake each other.
     if (number < drawn) return;
     drawn = number;
@@ -106,7 +96,7 @@ function ruleRow(rule, [allowed, denied] = [0, 0]) {
 
 async function showRules() {
   try {
-    const { rules, counts, error } = await ask("rules");
+    const { rules, counts, error } = await fetchJson("rules");
     const byName = new Map(Object.entries(counts));
     $("rules").replaceChildren(...rules.map(rule => ruleRow(rule, byName.get(rule.name))));
     report("problem", error && `The old rules stay in force: ${error}`);
@@ -118,4 +108,4 @@ async function showRules() {
 show(EXAMPLES.bursts, "bursts");
 showRules();
 setInterval(showRules, 2000);
-$("port").textContent = await ask("resp");
+$("port").textContent = await fetchJson("resp");

@@ -4,6 +4,7 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
+use service_testing::is_long;
 
 use crate::node::{Node, rules};
 use crate::servers::Server;
@@ -15,7 +16,7 @@ const TIME: Duration = Duration::from_secs(4);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn speed() {
-    if std::env::var_os("VOUSSOIR_LONG").is_none() {
+    if !is_long() {
         return eprintln!("skipped: set VOUSSOIR_LONG=1");
     }
     let Some(redis) = Server::redis().await else { return };

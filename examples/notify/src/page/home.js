@@ -1,16 +1,9 @@
 const { name, role } = await signedIn;
-const $ = id => document.getElementById(id);
 const CHANNELS = { push: "Push", sms: "SMS", mail: "Mail", app: "In-app" };
 const REASONS = {
   queued: "waiting", held: "quiet hours", digested: "in a digest", stopped: "opted out", failed: "dead letter", unreachable: "no address",
 };
 const time = at => new Date(at).toLocaleTimeString([], { timeStyle: "short" });
-
-function element(tag, properties, ...children) {
-  const made = Object.assign(document.createElement(tag), properties);
-  made.append(...children);
-  return made;
-}
 
 const message = (title, text, note) =>
   element("article", {}, element("small", {}, note), element("b", {}, title), element("p", {}, text));
@@ -25,13 +18,10 @@ function show(id, items, draw) {
   });
 }
 
-async function call(method, path, body) {
-  const response = await fetch(path, { method, body: JSON.stringify(body) });
-  if (response.status === 401) location.reload();
-  const answer = await response.json().catch(() => null);
-  if (!response.ok) throw new Error(answer?.detail ?? response.statusText);
-  return answer;
-}
+const call = (method, path, body) => fetchJson(path, { method, body: JSON.stringify(body) }).catch(error => {
+  if (error.status === 401) location.reload();
+  throw error;
+});
 
 async function change(method, path, body) {
   $("error").textContent = await call(method, path, body).then(refresh).then(() => "", error => error.message);

@@ -1,9 +1,10 @@
 //! Strangers, other sites, and invalid input change nothing.
 
 use serde_json::json;
+use service_testing::{answer, eventually};
 
 use crate::receiver::{Behavior, Receiver};
-use crate::system::{System, answer, eventually};
+use crate::system::System;
 
 #[tokio::test]
 async fn no_route_serves_another_person_or_another_site() {

@@ -2,15 +2,14 @@
 
 use std::cell::RefCell;
 use std::collections::HashSet;
-use std::process::Command;
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
 use serde_json::{Value, json};
-use service_testing::{Data, FakeClock, Program, SmallDisk};
+use service_testing::{Data, FakeClock, Program, SmallDisk, answer, eventually, is_long};
 
 use crate::receiver::{Behavior, Receiver};
-use crate::system::{PATIENT, PROGRAM, System, answer, eventually, is_long};
+use crate::system::{PATIENT, PROGRAM, System};
 
 #[tokio::test]
 async fn five_crashes_leave_one_delivery_for_each_event_and_channel() {
@@ -85,9 +84,7 @@ async fn a_restored_backup_sends_the_same_ids_and_readers_go_on() {
     system.send("sms", 3, 0..3).await;
     let elsewhere = Data::local();
     let backup = elsewhere.folder().join("backup");
-    let copy =
-        Command::new(PROGRAM).args(system.data.options()).arg("--backup").arg(&backup).status();
-    assert!(copy.unwrap().success());
+    assert!(system.data.back_up(PROGRAM, &backup));
     receiver.log().behavior = Behavior::Works;
     let lost = system.ok("POST /NAME", json!("after the backup")).await;
     system.wait_for(4, "sent").await;

@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use serde_json::{Value, json};
+use service_testing::eventually;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpSocket;
 use tokio::time::timeout;
 
-use crate::system::{System, eventually};
+use crate::system::System;
 
 #[tokio::test]
 async fn a_reader_that_reconnects_gets_each_message_once_and_in_order() {

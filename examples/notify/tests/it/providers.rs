@@ -4,10 +4,10 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use serde_json::json;
-use service_testing::{Data, Program};
+use service_testing::{Data, Program, eventually, is_long};
 
 use crate::receiver::{Behavior, Receiver};
-use crate::system::{PROGRAM, System, eventually, is_long};
+use crate::system::{PROGRAM, System};
 
 /// Only long runs check this time, because they have the machine to themselves.
 const REQUIRED: Duration = Duration::from_secs(30);

@@ -6,10 +6,11 @@ use std::time::Instant;
 
 use parking_lot::{Mutex, MutexGuard};
 use serde_json::Value;
+use service_testing::eventually;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::system::{SECRET, eventually};
+use crate::system::SECRET;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) enum Behavior {

@@ -2,10 +2,10 @@
 
 use jiff::{Timestamp, ToSpan};
 use serde_json::json;
-use service_testing::{Data, FakeClock, Program};
+use service_testing::{Data, FakeClock, Program, answer, eventually};
 
 use crate::receiver::{Behavior, Receiver};
-use crate::system::{PATIENT, PROGRAM, System, answer, eventually};
+use crate::system::{PATIENT, PROGRAM, System};
 
 async fn start(options: &[&str]) -> (System, Receiver) {
     let receiver = Receiver::start(Behavior::Works).await;

@@ -3,10 +3,10 @@
 use std::time::{Duration, Instant};
 
 use futures_util::{StreamExt, stream};
-use service_testing::{Data, Program};
+use service_testing::{Data, Program, is_long};
 
 use crate::receiver::{Behavior, Receiver};
-use crate::system::{PROGRAM, System, is_long};
+use crate::system::{PROGRAM, System};
 
 /// Adds a backlog directly to the tables, because a million requests would take minutes.
 const BACKLOG: [&str; 2] = [

@@ -1,13 +1,12 @@
 //! Starts the nodes of a test, and talks to them in turn.
 
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use std::time::{Duration, Instant};
 
 use futures_util::{StreamExt, stream};
 use reqwest::{Client, RequestBuilder};
 use serde_json::{Value, json};
 use service::accounts::random_token;
-use service_testing::{Data, Program};
+use service_testing::{Data, Program, answer, eventually, ok};
 use sqlx::AnyPool;
 
 pub(crate) const PROGRAM: &str = env!("CARGO_BIN_EXE_notify");
@@ -29,10 +28,8 @@ pub(crate) struct System {
 
 impl System {
     pub(crate) async fn start(providers: &str, options: &[&str]) -> Self {
-        let count = if std::env::var_os("TEST_STORE").is_some() { 2 } else { 1 };
-        let start = |data: &Data, options: &[&str]| {
-            Some((0..count).map(|_| Program::start(PROGRAM, data, options)).collect())
-        };
+        let start =
+            |data: &Data, options: &[&str]| Some(Program::start_nodes(PROGRAM, data, options));
         Self::start_with(Data::new(), providers, options, start).await.unwrap()
     }
 
@@ -86,9 +83,7 @@ impl System {
     }
 
     pub(crate) async fn ok(&self, line: &str, body: Value) -> Value {
-        let (status, body) = answer(self.request(line).json(&body)).await;
-        assert!(status < 300, "{line}: {status} {body}");
-        body
+        ok(self.request(line).json(&body)).await
     }
 
     pub(crate) async fn list(&self, line: &str) -> Vec<Value> {
@@ -135,10 +130,8 @@ impl System {
     }
 
     pub(crate) async fn database(&self) -> AnyPool {
-        let line = ["notify"].into_iter().chain(self.data.options().iter().map(String::as_str));
-        let options: notify::Options = clap::Parser::parse_from(line);
         sqlx::any::install_default_drivers();
-        AnyPool::connect(&options.service.store("notify").unwrap()).await.unwrap()
+        AnyPool::connect(&self.data.store("notify")).await.unwrap()
     }
 
     /// Waits until no job is left, so that nothing more can arrive.
@@ -155,23 +148,5 @@ impl System {
         self.nodes.iter_mut().for_each(Program::kill);
         self.nodes.iter_mut().for_each(Program::restart);
         self.client = Client::new();
-    }
-}
-
-pub(crate) async fn answer(request: RequestBuilder) -> (u16, Value) {
-    let response = request.send().await.unwrap();
-    (response.status().as_u16(), response.json().await.unwrap_or_default())
-}
-
-pub(crate) fn is_long() -> bool {
-    std::env::var_os("VOUSSOIR_LONG").is_some()
-}
-
-/// Like `service_testing::until`, but with enough time for the leases of a crashed node to end.
-pub(crate) async fn eventually(what: &str, condition: impl AsyncFn() -> bool) {
-    let end = Instant::now() + Duration::from_secs(if is_long() { 300 } else { 90 });
-    while !condition().await {
-        assert!(Instant::now() < end, "waited in vain until {what}");
-        tokio::time::sleep(Duration::from_millis(100)).await;
     }
 }

@@ -14,11 +14,18 @@ mod clients;
 mod faults;
 mod load;
 mod program;
+mod requests;
 
 pub use clients::{client, has_python, installed, program, python, require};
 pub use faults::{FakeClock, SmallDisk};
 pub use load::{Load, load};
 pub use program::{Data, Program};
+pub use requests::{answer, ok, status};
+
+/// Returns whether `VOUSSOIR_LONG` asks for large runs and benchmarks.
+pub fn is_long() -> bool {
+    std::env::var_os("VOUSSOIR_LONG").is_some()
+}
 
 /// Waits until a condition holds, for at most 20 seconds.
 pub async fn until<F: Future<Output = bool>>(what: &str, condition: impl Fn() -> F) {
@@ -26,5 +33,14 @@ pub async fn until<F: Future<Output = bool>>(what: &str, condition: impl Fn() ->
     while !condition().await {
         assert!(start.elapsed() < Duration::from_secs(20), "waited in vain until {what}");
         tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}
+
+/// Like [`until`], but with enough time for the leases of a crashed node to end, or for nodes to copy their data.
+pub async fn eventually(what: &str, condition: impl AsyncFn() -> bool) {
+    let end = Instant::now() + Duration::from_secs(if is_long() { 300 } else { 120 });
+    while !condition().await {
+        assert!(Instant::now() < end, "waited in vain until {what}");
+        tokio::time::sleep(Duration::from_millis(100)).await;
     }
 }

@@ -68,9 +68,26 @@ impl Data {
         self.folder.path()
     }
 
+    /// Returns the URL of the database, if it is in PostgreSQL.
+    pub fn postgres(&self) -> Option<&str> {
+        self.options.iter().map(String::as_str).skip_while(|word| *word != "--store").nth(1)
+    }
+
+    /// Runs a program with `--backup`, and returns whether it has succeeded.
+    #[must_use]
+    pub fn back_up(&self, path: &str, folder: &Path) -> bool {
+        Command::new(path)
+            .args(&self.options)
+            .arg("--backup")
+            .arg(folder)
+            .status()
+            .unwrap()
+            .success()
+    }
+
     /// Returns the URL of the database that a system with this name uses.
     pub fn store(&self, name: &str) -> String {
-        let given = self.options.iter().skip_while(|option| *option != "--store").nth(1).cloned();
+        let given = self.postgres().map(String::from);
         given.unwrap_or_else(|| format!("sqlite://{}/{name}.db?mode=rwc", self.folder().display()))
     }
 
@@ -101,6 +118,12 @@ impl Program {
     /// Starts a program on a free port, and waits until it is ready.
     pub fn start(path: &str, data: &Data, options: &[&str]) -> Self {
         Self::start_command(&[path], data, options)
+    }
+
+    /// Starts two nodes if the data is in PostgreSQL, and otherwise one.
+    pub fn start_nodes(path: &str, data: &Data, options: &[&str]) -> Vec<Self> {
+        let count = if data.postgres().is_some() { 2 } else { 1 };
+        (0..count).map(|_| Self::start(path, data, options)).collect()
     }
 
     /// Like `start`, but with a command that becomes the program, such as `["env", "TZ=UTC", path]`.

@@ -4,7 +4,7 @@ use axum::{Router, routing::any};
 use reqwest::{Method, RequestBuilder};
 use service::accounts::{self, Account, AccountError, AccountOptions, Accounts, Client, Role};
 use service::{Running, Shutdown, Store};
-use service_testing::Data;
+use service_testing::{Data, status};
 
 use crate::store::open;
 
@@ -42,10 +42,6 @@ impl System {
     fn request(&self, method: Method, path: &str) -> RequestBuilder {
         self.client.request(method, format!("http://{}{path}", self.running.address()))
     }
-}
-
-async fn status(request: RequestBuilder) -> u16 {
-    request.send().await.unwrap().status().as_u16()
 }
 
 #[tokio::test]

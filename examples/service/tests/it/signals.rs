@@ -6,6 +6,7 @@ use axum::http::{Request, StatusCode};
 use axum::routing::{get, post};
 use http_body_util::BodyExt;
 use service::{Objective, Problem, Running, Shutdown, Signals};
+use service_testing::is_long;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tower::ServiceExt;
@@ -69,7 +70,7 @@ async fn a_request_whose_client_gives_up_misses_the_objective() {
 /// Otherwise, a few clients could use up all connections.
 #[tokio::test]
 async fn a_request_that_does_not_end_is_refused() {
-    if std::env::var_os("VOUSSOIR_LONG").is_none() {
+    if !is_long() {
         println!("only with VOUSSOIR_LONG, because it takes 30 seconds");
         return;
     }

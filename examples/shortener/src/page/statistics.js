@@ -2,7 +2,7 @@ const path = location.pathname.replace(/\+$/, "");
 
 function table(id, rows) {
   $(id).replaceChildren(...rows.map(([name, count]) => {
-    const row = document.createElement("tr");
+    const row = element("tr");
     for (const text of [name, count.toLocaleString("en")]) row.insertCell().textContent = text;
     return row;
   }));
@@ -17,7 +17,7 @@ async function update() {
   const most = Math.max(...clicks.hours);
   $("most").textContent = `at most ${most.toLocaleString("en")}`;
   $("hours").replaceChildren(...clicks.hours.map((count, hour) => {
-    const bar = document.createElement("i");
+    const bar = element("i");
     bar.style.height = `${100 * count / (most || 1)}%`;
     bar.title = `${count} clicks, ${23 - hour} hours ago`;
     return bar;

@@ -33,7 +33,7 @@ function show(link) {
   clicks.textContent = count(link.visitsSummary.total, "click");
   if (link.domain) clicks.href = `${link.shortUrl}+`;
   item.querySelector(".edit").onclick = () => edit(link);
-  item.querySelector(".tags").append(...link.tags.map(tag => Object.assign(document.createElement("button"), {
+  item.querySelector(".tags").append(...link.tags.map(tag => element("button", {
     textContent: tag,
     onclick: reporting("error", () => { $("search").value = tag; return list(); }),
   })));

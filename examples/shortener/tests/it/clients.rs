@@ -1,7 +1,5 @@
-use std::process::Command;
-
 use gateway::{Config, Gateway};
-use service_testing::{Data, Program, client};
+use service_testing::{Data, Program, client, installed, program};
 
 use crate::{PROGRAM, start};
 
@@ -49,12 +47,9 @@ async fn the_command_of_the_readme_shortens_a_link() {
     let command = readme.lines().find(|line| line.starts_with("curl -d")).unwrap();
     let node = start(&Data::new(), &[]);
     let command = command.replace("localhost:7100", node.url("").strip_prefix("http://").unwrap());
-    let output = Command::new("sh").args(["-c", &format!("{command} --silent")]).output().unwrap();
-    if output.status.code() == Some(127) {
-        assert!(std::env::var_os("CI").is_none(), "CI needs curl");
-        println!("skipped: no curl");
-        return;
+    if installed("curl") {
+        let output = program("sh", &["-c", &format!("{command} --silent")]).unwrap();
+        let answer: serde_json::Value = serde_json::from_str(&output).unwrap();
+        assert_eq!(answer["code"].as_str().unwrap().len(), 7);
     }
-    let answer: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
-    assert_eq!(answer["code"].as_str().unwrap().len(), 7);
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use serde_json::{Value, json};
-use service_testing::{Data, until};
+use service_testing::{Data, is_long, until};
 use sqlx::Connection;
 
 use crate::{client, code, example, open, start};
@@ -78,7 +78,7 @@ async fn all_nodes_notice_a_change_at_once() {
 async fn an_alias_may_look_like_a_later_code() {
     // The codes of a database depend on its secret, so learn the next ones from a copy of the file.
     let data = Data::new();
-    if data.options().contains(&"--store".to_owned()) {
+    if data.postgres().is_some() {
         println!("only with SQLite");
         return;
     }
@@ -102,8 +102,7 @@ async fn an_alias_may_look_like_a_later_code() {
 #[tokio::test]
 async fn a_popular_link_works_without_the_database() {
     let data = Data::new();
-    if data.options().contains(&"--store".to_owned()) || std::env::var_os("VOUSSOIR_LONG").is_none()
-    {
+    if data.postgres().is_some() || !is_long() {
         println!("only with SQLite and VOUSSOIR_LONG, because it takes more than a minute");
         return;
     }
@@ -121,7 +120,7 @@ async fn a_popular_link_works_without_the_database() {
 #[tokio::test]
 async fn no_link_is_called_unknown_without_the_database() {
     let data = Data::new();
-    if data.options().contains(&"--store".to_owned()) {
+    if data.postgres().is_some() {
         println!("only with SQLite");
         return;
     }

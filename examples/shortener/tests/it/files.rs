@@ -1,5 +1,4 @@
 use std::fs;
-use std::process::Command;
 
 use serde_json::json;
 use service::{Schema, Store};
@@ -26,11 +25,7 @@ async fn a_backup_of_a_running_node_can_be_restored() {
     let node = start(&data, &[]);
     let code = code(&node, example("")).await;
     fs::write(data.folder().join("key"), "other files").unwrap();
-    let backup = |data: &Data| {
-        let mut command = Command::new(PROGRAM);
-        command.args(data.options()).arg("--backup").arg(restored.folder());
-        command.output().unwrap().status.success()
-    };
+    let backup = |data: &Data| data.back_up(PROGRAM, restored.folder());
     fs::remove_dir(restored.folder()).unwrap();
     assert!(!backup(&Data::local()), "an empty folder was backed up");
     assert!(backup(&data));

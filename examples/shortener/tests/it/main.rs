@@ -11,7 +11,7 @@ mod team;
 use reqwest::redirect::Policy;
 use reqwest::{Client, Response};
 use serde_json::{Value, json};
-use service_testing::{Data, Program};
+use service_testing::{Data, Program, answer};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_shortener");
 
@@ -54,8 +54,7 @@ async fn clicks(node: &Program, code: &str) -> i64 {
 /// Calls the API of Shlink with the key `secret`, and returns the status and the JSON.
 async fn api(node: &Program, method: &str, path: &str, body: Value) -> (u16, Value) {
     let request = client().request(method.parse().unwrap(), node.url(&format!("/rest/v3/{path}")));
-    let response = request.header("x-api-key", "secret").json(&body).send().await.unwrap();
-    (response.status().as_u16(), response.json().await.unwrap_or_default())
+    answer(request.header("x-api-key", "secret").json(&body)).await
 }
 
 fn example(path: &str) -> Value {

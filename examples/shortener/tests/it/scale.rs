@@ -1,6 +1,6 @@
 use std::time::Duration;
 
-use service_testing::{Data, Load, Program, load};
+use service_testing::{Data, Load, Program, is_long, load};
 
 use crate::{code, example, start};
 
@@ -50,7 +50,7 @@ async fn measure(
     node: &Program,
     request: impl Fn(usize) -> (&'static str, String, String) + Sync,
 ) -> Load {
-    let seconds = if std::env::var_os("VOUSSOIR_LONG").is_some() { 20 } else { 2 };
+    let seconds = if is_long() { 20 } else { 2 };
     let start = node.cpu();
     let mut load = load(node, 32, Duration::from_secs(seconds), request).await;
     for _ in 0..20 {

@@ -1,6 +1,6 @@
 use futures_util::future::join_all;
 use serde_json::{Value, json};
-use service_testing::{Data, Program};
+use service_testing::{Data, Program, status, until};
 
 use crate::{PROGRAM, api, client, example, open, shorten, start};
 
@@ -15,6 +15,24 @@ async fn a_private_node_only_redirects_strangers() {
     assert_eq!(create.send().await.unwrap().status(), 201);
     assert_eq!(open(&node, "sale").await.0, 302);
     assert_eq!(open(&node, "sale.json").await.0, 401);
+}
+
+#[tokio::test]
+async fn a_client_that_guesses_learns_nothing_more_and_locks_out_no_other() {
+    let node = start(&Data::new(), &["--api-key", "secret", "--trust", "127.0.0.1"]);
+    let ask = |address, key| {
+        let request = client().get(node.url("/rest/v3/tags")).header("x-forwarded-for", address);
+        status(request.header("x-api-key", key))
+    };
+    assert_eq!(ask("10.0.0.1", "guess").await, 401);
+    // On a slow machine, the limit can refill between the two requests.
+    until("the right key is refused", async || {
+        ask("10.0.0.1", "guess").await == 429 && ask("10.0.0.1", "secret").await == 429
+    })
+    .await;
+    for _ in 0..40 {
+        assert_eq!(ask("10.0.0.2", "secret").await, 200);
+    }
 }
 
 #[tokio::test]

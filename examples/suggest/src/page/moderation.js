@@ -1,4 +1,3 @@
-const $ = id => document.getElementById(id);
 // The messages after a command that has changed something, and after one that has not.
 const MESSAGES = {
   block: ["Blocked.", "This text was already blocked."],
@@ -9,13 +8,12 @@ const MESSAGES = {
 const say = (textContent, className = "") => Object.assign($("status"), { textContent, className });
 
 // Returns the answer, or shows why there is none.
-async function call(path, body) {
+function call(path, body) {
   const headers = { authorization: `Bearer ${sessionStorage.secret}` };
-  const response = await fetch(path, { method: "POST", headers, body }).catch(() => null);
-  const answer = await response?.json().catch(() => null);
-  if (response?.ok) return answer;
-  if (answer?.type?.endsWith("wrong-key")) delete sessionStorage.secret;
-  say(sessionStorage.secret ? answer?.detail ?? "The service does not answer." : "The key is wrong.", "error");
+  return fetchJson(path, { method: "POST", headers, body }).catch(({ type, message }) => {
+    if (type?.endsWith("wrong-key")) delete sessionStorage.secret;
+    say(sessionStorage.secret ? message : "The key is wrong.", "error");
+  });
 }
 
 async function list() {
@@ -26,7 +24,7 @@ async function list() {
   if (!answer || filter !== $("filter").value) return;
   $("blocks").textContent = answer.blocks;
   $("phrases").replaceChildren(...answer.phrases.map(([text, searches]) => {
-    const row = $("phrase").content.firstElementChild.cloneNode(true);
+    const row = copyOf("phrase");
     row.cells[0].textContent = text;
     row.cells[1].textContent = `${searches.toLocaleString("en")} ×`;
     for (const button of row.querySelectorAll("button")) button.onclick = () => run(button.value, text);

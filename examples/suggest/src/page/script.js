@@ -1,4 +1,3 @@
-const $ = id => document.getElementById(id);
 const searched = new URLSearchParams(location.search).get("q")?.trim();
 if (searched) {
   $("note").textContent = `You searched for “${searched}”. This example only suggests.`;

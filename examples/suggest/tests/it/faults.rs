@@ -5,9 +5,9 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use reqwest::Client;
 use serde_json::json;
-use service_testing::Data;
+use service_testing::{Data, status};
 
-use crate::{command, search, start, status, suggest};
+use crate::{command, search, start, suggest};
 
 /// Clients search until each search is acknowledged, while the node is killed again and again.
 #[tokio::test(flavor = "multi_thread")]

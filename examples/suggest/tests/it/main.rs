@@ -10,7 +10,7 @@ mod scale;
 
 use reqwest::{Client, RequestBuilder};
 use serde_json::{Value, json};
-use service_testing::{Data, Program};
+use service_testing::{Data, Program, status};
 
 /// The key of all nodes.
 const KEY: &str = "a key for all tests";
@@ -28,10 +28,6 @@ fn start(data: &Data, options: &[&str]) -> Program {
 fn search(client: &Client, url: &str, person: usize, mut search: Value) -> RequestBuilder {
     search.as_object_mut().unwrap().entry("person").or_insert(format!("cookie{person}").into());
     client.post(url).json(&search).header("x-forwarded-for", format!("10.0.0.{person}"))
-}
-
-async fn status(request: RequestBuilder) -> u16 {
-    request.send().await.unwrap().status().as_u16()
 }
 
 /// Lets several people search for a phrase.
@@ -64,8 +60,8 @@ async fn searches(data: &Data) -> i64 {
 
 /// Returns whether a text is in the files of SQLite, or in the rows of PostgreSQL.
 fn files_contain(data: &Data, text: &str) -> bool {
-    if data.store("").starts_with("postgres") {
-        return service_testing::program("pg_dump", &[&data.store("")]).unwrap().contains(text);
+    if let Some(url) = data.postgres() {
+        return service_testing::program("pg_dump", &[url]).unwrap().contains(text);
     }
     std::fs::read_dir(data.folder()).unwrap().any(|file| {
         String::from_utf8_lossy(&std::fs::read(file.unwrap().path()).unwrap()).contains(text)

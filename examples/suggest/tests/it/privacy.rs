@@ -2,11 +2,10 @@ use std::fs;
 
 use reqwest::Client;
 use serde_json::json;
-use service_testing::{Data, FakeClock, until};
+use service_testing::{Data, FakeClock, status, until};
 
 use crate::{
-    KEY, OPTIONS, PROGRAM, command, files_contain, people_search, search, searches, start, status,
-    suggest,
+    KEY, OPTIONS, PROGRAM, command, files_contain, people_search, search, searches, start, suggest,
 };
 
 #[tokio::test]

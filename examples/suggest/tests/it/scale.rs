@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use serde_json::json;
-use service_testing::{Data, Load, Program, load, until};
+use service_testing::{Data, Load, Program, is_long, load, until};
 
 use crate::{command, people_search, start, suggest};
 
@@ -44,8 +44,7 @@ fn typed(text: &str) -> impl Fn(usize) -> String + use<> {
 /// ```
 #[tokio::test(flavor = "multi_thread")]
 async fn completions_do_not_wait_for_new_indexes() {
-    let time =
-        Duration::from_secs(if std::env::var_os("VOUSSOIR_LONG").is_some() { 20 } else { 2 });
+    let time = Duration::from_secs(if is_long() { 20 } else { 2 });
     let file = std::env::var("WORDS").ok();
     let options = file.as_ref().map_or(vec![], |file| vec!["--words", file]);
     let node = start(&Data::new(), &options);
@@ -115,7 +114,7 @@ async fn type_phrases(size: usize, seconds: u64) -> Load {
 async fn answers_do_not_read_all_phrases_of_equal_popularity() {
     let (few, many) = (type_phrases(200, 2).await, type_phrases(40_000, 2).await);
     assert!(many.per_core() > few.per_core() / 4.0, "{few}, but {many}");
-    if std::env::var_os("VOUSSOIR_LONG").is_some() {
+    if is_long() {
         let all = type_phrases(500_000, 20).await;
         assert!(all.p99 < Duration::from_millis(100) && all.per_core() >= 5_000.0, "{all}");
     }
@@ -123,7 +122,7 @@ async fn answers_do_not_read_all_phrases_of_equal_popularity() {
 
 #[tokio::test]
 async fn new_phrases_reach_another_node_within_a_second() {
-    if std::env::var_os("VOUSSOIR_LONG").is_none() {
+    if !is_long() {
         return println!("only with VOUSSOIR_LONG, because it needs a quiet machine");
     }
     let data = Data::new();
