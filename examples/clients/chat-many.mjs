@@ -6,7 +6,8 @@ import { WebSocket } from "ws";
 
 setTimeout(() => assert.fail("the script took too long"), 150_000);
 const [origin, token] = process.argv.slice(2);
-const source = readFileSync(new URL("../chat/src/page/client.js", import.meta.url));
+const files = ["../service/src/page/shared.js", "../chat/src/page/client.js"];
+const source = files.map(file => readFileSync(new URL(file, import.meta.url))).join("");
 const Client = runInNewContext(`${source}; Client`, {
   WebSocket, setTimeout, clearTimeout, location: { origin },
   sessionStorage: { getItem: () => null },
