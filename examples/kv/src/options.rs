@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::num::NonZeroU16;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::{ArgGroup, value_parser};
 
@@ -52,13 +53,18 @@ pub struct Kv {
     /// Remove the node before its keys are copied. Reads can miss writes until they are
     #[arg(long, requires = "remove")]
     pub force: bool,
-    /// Seconds for which all replicas remember a deleted key. Older data folders and backups are refused
-    #[arg(long, value_name = "SECONDS", default_value_t = 864_000)]
-    #[arg(value_parser = value_parser!(u32).range(1..))]
-    pub grace: u32,
+    /// Time for which all replicas remember a deleted key. Older data folders and backups are refused
+    #[arg(long, value_name = "DURATION", default_value = "10d", value_parser = grace)]
+    pub grace: Duration,
     /// End when the standard input is closed, because the cluster has ended
     #[arg(long, hide = true)]
     pub supervised: bool,
+}
+
+fn grace(text: &str) -> Result<Duration, &'static str> {
+    let valid = Duration::from_secs(1)..=Duration::from_secs(36_500 * 86_400);
+    let time = voussoir::duration::parse(text).ok().filter(|time| valid.contains(time));
+    time.ok_or("expected a duration from 1s to 36500d")
 }
 
 fn node(text: &str) -> Result<NodeId, &'static str> {

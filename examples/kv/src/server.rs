@@ -43,7 +43,7 @@ pub(crate) async fn start(me: NodeId, options: Kv) -> Result<Running, Error> {
             std::process::exit(0)
         });
     }
-    let (shutdown, grace) = (Shutdown::default(), Duration::from_secs(options.grace.into()));
+    let (shutdown, grace) = (Shutdown::default(), options.grace);
     let node = Arc::new(open(&me, &options, grace).await?);
     // All addresses must be free before the cluster hears of this node.
     let (others, clients) = (listen(&me).await?, listen(&options.resp.to_string()).await?);

@@ -143,7 +143,8 @@ impl Processes {
         command.env("RUST_LOG", std::env::var("RUST_LOG").unwrap_or_else(|_| "warn".to_owned()));
         command.args(["--supervised", "--data"]).arg(folder);
         command.args(["--node", node, "--resp", &clients.to_string()]);
-        command.args(["--grace", &self.options.grace.to_string(), option, &nodes.join(",")]);
+        let grace = voussoir::duration::text(self.options.grace).to_string();
+        command.args(["--grace", &grace, option, &nodes.join(",")]);
         let child =
             command.stdin(Stdio::piped()).stdout(Stdio::null()).kill_on_drop(true).spawn()?;
         let mut children = self.children.lock();

@@ -190,7 +190,7 @@ async fn a_frozen_node_slows_down_the_others_only_until_it_is_detected() {
 
 #[tokio::test]
 async fn deleted_keys_are_forgotten_after_a_while_and_do_not_come_back() {
-    let cluster = Cluster::start_with(&["--grace", "4"]).await;
+    let cluster = Cluster::start_with(&["--grace", "4s"]).await;
     let mut client = cluster.connect(0).await.unwrap();
     run(&mut client, "SET key value").await.unwrap();
     run(&mut client, "DEL key").await.unwrap();

@@ -108,7 +108,7 @@ async fn a_node_that_was_cut_off_while_others_joined_reads_and_writes_the_new_re
 
 #[tokio::test]
 async fn deleted_keys_stay_deleted_after_a_partition_that_outlasts_the_grace_period() {
-    let Some(mut lab) = Lab::start(4, &["--grace", "1"]).await else { return };
+    let Some(mut lab) = Lab::start(4, &["--grace", "1s"]).await else { return };
     each_key(1, "CONSISTENCY ALL SET @ value").await;
     cut(&[4], &[1, 2, 3, 5]);
     // Node 4 now also has keys that it no longer owns.
