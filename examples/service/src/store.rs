@@ -40,7 +40,7 @@ pub enum StoreError {
     NotCommitted,
 }
 
-/// A statement with its parameters, from [`sqlx::query`].
+/// A statement with its parameters, from [`sqlx::query()`].
 pub type Statement = sqlx::query::Query<'static, sqlx::Any, AnyArguments>;
 
 /// Tells the caller of a write its result, after the transaction has ended.
