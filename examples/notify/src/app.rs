@@ -5,17 +5,20 @@ use std::sync::atomic::AtomicI64;
 
 use service::accounts::{Account, Accounts, Role};
 use service::jobs::Jobs;
+use service::problem::{forbidden, within_limit};
 use service::{Error, Problem, Shutdown, Store};
 use tokio::sync::Notify;
-use voussoir::breaker::Bulkhead;
+use voussoir::breaker::{Bulkhead, BulkheadRegistry};
 use voussoir::cache::Cache;
 use voussoir::ratelimit::{RateLimit, RateLimiter, SlidingWindowLog, TokenBucket};
 
 use crate::options::Options;
-use crate::problems::{forbidden, too_many, unknown};
+use crate::problems::unknown;
 use crate::providers::Providers;
 use crate::tables;
 use crate::templates::Contents;
+
+pub(crate) const MAX_STREAMS: u32 = 30;
 
 pub(crate) type Shared = axum::extract::State<Arc<App>>;
 
@@ -29,14 +32,11 @@ pub(crate) struct App {
     pub(crate) push_limit: Box<dyn RateLimit>,
     /// The number of jobs of all nodes, a few seconds ago.
     pub(crate) queued: AtomicI64,
-    pub(crate) readers: Cache<String, Arc<Readers>>,
+    /// Limits the streams of each person on this node.
+    pub(crate) streams: BulkheadRegistry,
+    /// Wakes these streams when the person has a new in-app message.
+    pub(crate) added: Cache<String, Arc<Notify>>,
     requests: RateLimiter,
-}
-
-/// The streams of this node that read the in-app messages of one person.
-pub(crate) struct Readers {
-    pub(crate) streams: Bulkhead,
-    pub(crate) added: Notify,
 }
 
 impl App {
@@ -48,7 +48,8 @@ impl App {
             shutdown: Shutdown::default(),
             push_limit: push_limit(&options, &store).await?,
             queued: AtomicI64::new(0),
-            readers: Cache::new(100_000),
+            streams: BulkheadRegistry::new(Bulkhead::builder(MAX_STREAMS)),
+            added: Cache::new(100_000),
             requests: RateLimiter::new(TokenBucket::per_hour(60)),
             options,
             store,
@@ -77,12 +78,10 @@ impl App {
 
     /// Counts a request that adds jobs, so that a person cannot fill the queues of all.
     pub(crate) fn count_request(&self, account: &Account) -> Result<(), Problem> {
-        if account.role == Role::Person && !self.requests.check(&account.name).is_allowed() {
-            return Err(too_many(
-                "A person can make 60 such requests per hour. Try again in a minute.",
-            ));
+        if account.role != Role::Person {
+            return Ok(());
         }
-        Ok(())
+        within_limit(self.requests.check(&account.name), "requests (a person has 60 per hour)")
     }
 
     pub(crate) async fn templates(&self, kind: &str) -> Result<Contents, Problem> {
