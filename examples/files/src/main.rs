@@ -3,5 +3,11 @@
 #![forbid(unsafe_code)]
 
 fn main() -> std::process::ExitCode {
-    service::main(files::start)
+    service::main(async |options: files::Options| {
+        if options.verify {
+            files::verify(&options).await?;
+            std::process::exit(0);
+        }
+        files::start(options).await
+    })
 }

@@ -1,0 +1,66 @@
+//! Limits that keep one person from using up the memory, the connections, or the database of all.
+
+use std::time::Duration;
+
+use service::Store;
+use voussoir::breaker::{Bulkhead, BulkheadRegistry, Permit};
+use voussoir::ratelimit::{Limit, RateLimiter};
+
+use crate::error::{Error, Result};
+
+/// Two waits in a row must end before the 30 s after which a request fails anyway.
+const MAX_WAIT: Duration = Duration::from_secs(10);
+
+pub(crate) struct Limits {
+    requests: RateLimiter,
+    /// Each upload and each download holds up to four chunks in memory.
+    pub(crate) uploads: Slots,
+    pub(crate) downloads: Slots,
+    /// Requests that wait for changes.
+    pub(crate) watchers: Slots,
+    /// In PostgreSQL, each write holds a connection while it waits for the row of its owner.
+    pub(crate) writes: Slots,
+}
+
+impl Limits {
+    pub(crate) fn new(requests: Limit, store: &Store) -> Self {
+        Self {
+            requests: RateLimiter::new(requests),
+            uploads: Slots::new("uploads", 8, 64),
+            downloads: Slots::new("downloads", 8, 64),
+            watchers: Slots::new("devices that wait", 32, 10_000),
+            writes: Slots::new("changes", store.pick(32, 2), 1000),
+        }
+    }
+
+    pub(crate) fn count_request(&self, key: &str) -> Result<()> {
+        let decision = self.requests.check(key);
+        if decision.is_allowed() {
+            return Ok(());
+        }
+        let seconds = decision.retry_after().unwrap_or_default().as_secs() + 1;
+        Err(Error::TooMany { what: "requests", seconds })
+    }
+}
+
+/// A limit for work that runs at the same time: one for each key, and one for all keys together.
+pub(crate) struct Slots {
+    what: &'static str,
+    each: BulkheadRegistry,
+    all: Bulkhead,
+}
+
+pub(crate) type Slot = [Permit; 2];
+
+impl Slots {
+    fn new(what: &'static str, each: u32, all: u32) -> Self {
+        let bulkhead = |limit| Bulkhead::builder(limit).queue(128).max_wait(MAX_WAIT);
+        Self { what, each: BulkheadRegistry::new(bulkhead(each)), all: bulkhead(all).build() }
+    }
+
+    pub(crate) async fn acquire(&self, key: &str) -> Result<Slot> {
+        let own = self.each.get(key).acquire_async().await;
+        let own = own.map_err(|_| Error::TooMany { what: self.what, seconds: 1 })?;
+        Ok([own, self.all.acquire_async().await.map_err(Error::unavailable)?])
+    }
+}

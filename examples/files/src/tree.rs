@@ -1,0 +1,70 @@
+//! The files of one person. No route names an owner, so a request can reach only the tree of its account, or the
+//! tree of a link.
+
+use std::sync::Arc;
+
+use axum::extract::FromRequestParts;
+use axum::response::{IntoResponse, Response};
+use futures_util::future::BoxFuture;
+use http::request::Parts;
+use service::Store;
+use service::accounts::Account;
+
+use crate::app::App;
+use crate::error::Result;
+use crate::path::FilePath;
+use crate::tables::entry::Entry;
+use crate::tables::files;
+use crate::tables::write::{self, Write};
+
+#[derive(Clone)]
+pub(crate) struct Tree {
+    pub(crate) app: Arc<App>,
+    pub(crate) owner: String,
+    /// The key for limits. The visitors of all links of a person share one, so they cannot slow the person down.
+    pub(crate) client: String,
+}
+
+impl Tree {
+    pub(crate) fn of(app: &Arc<App>, owner: String) -> Self {
+        Self { app: Arc::clone(app), client: owner.clone(), owner }
+    }
+
+    pub(crate) fn for_visitors(self) -> Self {
+        Self { client: format!("{}/links", self.owner), ..self }
+    }
+
+    pub(crate) fn store(&self) -> &Store {
+        &self.app.store
+    }
+
+    pub(crate) async fn get(&self, path: &FilePath) -> Result<Option<Entry>> {
+        files::get(self.store(), &self.owner, path).await
+    }
+
+    /// Runs `change` in a transaction, and tells the devices. If it fails, nothing is stored.
+    pub(crate) async fn write<T: Send + 'static>(
+        &self,
+        change: impl for<'w> FnOnce(&'w mut Write<'_>) -> BoxFuture<'w, Result<T>> + Send + 'static,
+    ) -> Result<T> {
+        let _slot = self.app.limits.writes.acquire(&self.owner).await?;
+        let written = write::run(self.store(), self.owner.clone(), self.app.terms, change);
+        let (value, has_new_versions) = written.await?;
+        if has_new_versions {
+            self.app.news.tell(&self.owner);
+        }
+        Ok(value)
+    }
+}
+
+/// Extracts the tree of the account, and counts the request.
+impl FromRequestParts<Arc<App>> for Tree {
+    type Rejection = Response;
+
+    async fn from_request_parts(request: &mut Parts, app: &Arc<App>) -> Result<Self, Response> {
+        let account = Account::from_request_parts(request, app).await;
+        let name = account.map_err(IntoResponse::into_response)?.name;
+        app.limits.count_request(&name).map_err(IntoResponse::into_response)?;
+        Ok(Self::of(app, name))
+    }
+}
