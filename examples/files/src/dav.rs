@@ -5,6 +5,7 @@
 
 mod changes;
 mod filesystem;
+mod input;
 mod locks;
 mod mount;
 mod properties;
@@ -12,13 +13,13 @@ mod view;
 
 use std::mem;
 
-use axum::body::{Body, to_bytes};
+use axum::body::Body;
 use axum::extract::Request;
 use axum::response::Response;
 use bytes::Bytes;
 use dav_server::{DavHandler, DavMethodSet};
 use futures_util::StreamExt;
-use http::header::{CONTENT_LENGTH, CONTENT_RANGE};
+use http::header::CONTENT_LENGTH;
 use http::request::Parts;
 use http::{Method, StatusCode};
 
@@ -34,9 +35,6 @@ pub(crate) const PREFIX: &str = "/dav";
 
 const READS: [&str; 4] = ["GET", "HEAD", "OPTIONS", "PROPFIND"];
 const WRITES: [&str; 8] = ["PUT", "DELETE", "MKCOL", "COPY", "MOVE", "PROPPATCH", "LOCK", "UNLOCK"];
-
-const MAX_XML: usize = 16_384;
-const MAX_TAGS: usize = 256;
 
 pub(crate) async fn serve(tree: Tree, request: Request) -> Result<Response> {
     let mount = Mount { prefix: PREFIX.to_owned(), root: FilePath::default(), is_public: false };
@@ -60,14 +58,12 @@ pub(crate) async fn respond(tree: Tree, mount: Mount, request: Request) -> Resul
         )
         .await;
     }
-    if head.headers.contains_key(CONTENT_RANGE) {
-        return Err(Error::invalid("Content-Range", "a whole file, without this header"));
-    }
+    input::check_headers(&mut head.headers)?;
     let change = Change::parse(&mount, &mut head, path.clone(), target.as_ref())?;
     let xml = if head.method == Method::PUT {
         Bytes::new()
     } else {
-        read_xml(mem::take(&mut body)).await?
+        input::read_xml(mem::take(&mut body)).await?
     };
     let view = View::new(tree.clone(), mount, (path, target), change.is_some()).await?;
     let mut response = ask(view, &methods, head, xml).await?;
@@ -100,19 +96,4 @@ async fn ask(view: View, methods: &[&str], mut head: Parts, xml: Bytes) -> Resul
     // `dav-server` skips entries that it cannot read. A sync client would take them as deleted, and delete its own.
     let checked = move |part| view.check().map_err(std::io::Error::other).and(part);
     Ok(response.map(|body| Body::from_stream(body.map(checked))))
-}
-
-/// Reads a body that is safe to parse. The parser recurses for each level, so deep XML would overflow the stack.
-/// Entities and UTF-16 could hide tags from the count.
-async fn read_xml(body: Body) -> Result<Bytes> {
-    let too_large = |limit, unit| Error::TooLarge { field: "body", limit, unit };
-    let xml = to_bytes(body, MAX_XML).await.map_err(|_| too_large(MAX_XML, "bytes"))?;
-    let text = str::from_utf8(&xml)
-        .ok()
-        .filter(|text| !text.contains('\0') && !text.contains("<!DOCTYPE"));
-    let text = text.ok_or_else(|| Error::invalid("body", "XML in UTF-8 without a DOCTYPE"))?;
-    if text.matches('<').count() > MAX_TAGS {
-        return Err(too_large(MAX_TAGS, "tags"));
-    }
-    Ok(xml)
 }

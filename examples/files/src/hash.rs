@@ -19,10 +19,11 @@ impl Hash {
         Ok(tokio::task::spawn_blocking(move || Self(hex::encode(Sha256::digest(chunk)))).await?)
     }
 
-    /// Hashes the digits of all hashes. The result is the `ETag` of a file with these chunks.
-    pub(crate) fn of_list(chunks: &[Self]) -> Self {
+    /// Returns the name of the content with these chunks, which is also its `ETag`: the first half of the hash of
+    /// all their digits. With both halves, litmus cuts off its header `If`.
+    pub(crate) fn of_list(chunks: &[Self]) -> String {
         let all = chunks.iter().fold(Sha256::new(), |all, chunk| all.chain_update(&chunk.0));
-        Self(hex::encode(all.finalize()))
+        hex::encode(&all.finalize()[..16])
     }
 
     pub(crate) fn as_str(&self) -> &str {

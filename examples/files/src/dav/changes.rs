@@ -138,6 +138,10 @@ fn destination(mount: &Mount, headers: &mut HeaderMap) -> Result<FilePath> {
     let url = text(headers, "destination").filter(|url| !url.contains('#'));
     let url: Uri = url.and_then(|url| url.parse().ok()).ok_or_else(invalid)?;
     let path = mount.resolve(url.path())?;
+    // `dav-server` panics when it looks for the parent of the root.
+    if path.is_root() {
+        return Err(Error::Forbidden("The root folder cannot be replaced."));
+    }
     headers.insert("destination", mount.url(&path).parse().map_err(|_| invalid())?);
     Ok(path)
 }

@@ -7,7 +7,7 @@ use dav_server::davpath::DavPath;
 use dav_server::ls::{DavLock, DavLockSystem, LsFuture};
 use futures_util::FutureExt;
 use service::accounts::random_token;
-use xmltree::Element;
+use xmltree::{Element, Namespace};
 
 use super::view::View;
 use crate::error::{Error, Result};
@@ -26,14 +26,12 @@ impl DavLockSystem for View {
         shared: bool,
         deep: bool,
     ) -> LsFuture<'_, Result<DavLock, DavLock>> {
-        let mut xml = Vec::new();
-        holder.inspect(|holder| _ = holder.write(&mut xml));
         let lock = Lock {
             token: format!("urn:voussoir:lock:{}", random_token()),
             path: self.path(path).unwrap_or_default(),
             shared,
             deep,
-            holder: String::from_utf8_lossy(&xml).into_owned(),
+            holder: holder.map(to_xml).unwrap_or_default(),
             timeout: bounded(timeout),
         };
         let shown = self.show(&lock, path);
@@ -131,6 +129,13 @@ impl View {
             deep: lock.deep,
         }
     }
+}
+
+/// `dav-server` has given the element the prefix `D`, but has not declared it.
+fn to_xml(holder: &Element) -> String {
+    let (mut holder, mut xml) = (holder.clone(), Vec::new());
+    holder.namespaces.get_or_insert_with(Namespace::empty).force_put("D", "DAV:");
+    holder.write(&mut xml).map(|()| String::from_utf8_lossy(&xml).into_owned()).unwrap_or_default()
 }
 
 /// No lock lasts forever, because its client may have crashed.

@@ -1,0 +1,32 @@
+// Small parts of the page.
+
+const find = selector => document.querySelector(selector);
+const nameOf = path => path.slice(path.lastIndexOf("/") + 1);
+
+function element(tag, properties, ...children) {
+  const created = Object.assign(document.createElement(tag), properties);
+  created.append(...children.filter(Boolean));
+  return created;
+}
+
+// Wraps a handler, so that its error appears on the page.
+const reporting = handler => async (...parts) => {
+  find("#error").textContent = "";
+  try {
+    await handler(...parts);
+  } catch (error) {
+    find("#error").textContent = error instanceof TypeError ? "The server cannot be reached." : error.message;
+  }
+};
+
+const button = (text, handler) => element("button", { onclick: reporting(handler) }, text);
+
+function formatSize(bytes) {
+  const [unit, name] = [[1e12, "TB"], [1e9, "GB"], [1e6, "MB"], [1e3, "kB"]].find(([unit]) => bytes >= unit) ?? [];
+  return unit ? `${Number((bytes / unit).toFixed(1))} ${name}` : `${bytes} B`;
+}
+
+function formatTime(time) {
+  const date = new Date(time), isToday = date.toDateString() === new Date().toDateString();
+  return date.toLocaleString(undefined, isToday ? { timeStyle: "short" } : { dateStyle: "medium" });
+}

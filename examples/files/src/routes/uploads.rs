@@ -27,7 +27,7 @@ const MAX_COPIES: u32 = 100;
 pub(super) struct NewVersion {
     chunks: Vec<Hash>,
     /// The `etag` of the version that the device has edited. A new file has none.
-    base: Option<Hash>,
+    base: Option<String>,
     modified: Option<i64>,
 }
 
@@ -75,7 +75,7 @@ async fn save_or_copy(write: &mut Write<'_>, path: FilePath, new: NewVersion) ->
     }
     let content = write.add_content(&new.chunks).await?;
     write.add_ancestors(&path).await?;
-    let is_base = |old: &Entry| new.base.as_ref().is_some_and(|base| base.as_str() == old.content);
+    let is_base = |old: &Entry| !old.is_folder() && new.base.as_ref() == Some(&old.content);
     for number in 0..=MAX_COPIES {
         let place = if number == 0 { path.clone() } else { path.conflict_copy(number)? };
         match write.get(&place).await? {

@@ -31,7 +31,7 @@ impl Write<'_> {
             size += sizes.get(chunk.as_str()).ok_or(Error::MissingChunks)?;
             parts.insert(size.to_string(), chunk.as_str().into());
         }
-        let id = Hash::of_list(chunks).to_string();
+        let id = Hash::of_list(chunks);
         let insert = self.query(&format!(
             "insert into parts(owner, content, stop, chunk) select $1, $2, cast(key as bigint), value \
              from {} where true on conflict do nothing",

@@ -1,0 +1,134 @@
+// Drops files on the page of the file storage, and uses their versions and links.
+import assert from "node:assert/strict";
+import { createCipheriv } from "node:crypto";
+import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { createServer } from "node:http";
+import { open } from "./browser.mjs";
+
+const [url, folder, pictures] = process.argv.slice(2);
+const { browser, page } = await open(url, ["--host-resolver-rules=MAP files.test 127.0.0.1", "--no-proxy-server"]);
+page.setDefaultTimeout(120_000);
+async function signIn(page) {
+  await page.getByLabel("Name").fill("ada");
+  await page.getByLabel("Password").fill("secret");
+  await page.getByRole("button", { name: "Sign in" }).click();
+  await page.getByText("in sync").waitFor();
+}
+await signIn(page);
+const devtools = await page.context().newCDPSession(page);
+const entry = name => page.locator(".entries li", { has: page.getByRole("link", { name, exact: true }) });
+const authorization = `Basic ${btoa("ada:secret")}`;
+const otherDevice = (path, options) => fetch(url + path, { headers: { authorization, connection: "close" }, ...options });
+const downloaded = async link => {
+  const [download] = await Promise.all([page.waitForEvent("download"), link.click()]);
+  return readFileSync(await download.path());
+};
+let uploads = 0;
+async function drop(name) {
+  const data = { items: [], files: [`${folder}/${name}`], dragOperationsMask: 1 };
+  for (const type of ["dragEnter", "dragOver", "drop"]) await devtools.send("Input.dispatchDragEvent", { type, x: 300, y: 200, data });
+}
+const finished = count => page.locator("#uploads li.done").nth((uploads += count) - 1).waitFor();
+
+// A folder, while the browser is offline and another device creates the same file.
+mkdirSync(`${folder}/Bridge/plans`, { recursive: true });
+writeFileSync(`${folder}/Bridge/plans/50% #1 橋.txt`, "three arches");
+writeFileSync(`${folder}/Bridge/<b>.txt`, "bold");
+writeFileSync(`${folder}/notes.txt`, "from the laptop");
+await drop("Bridge");
+await finished(2);
+await entry("Bridge").waitFor();
+assert.equal(await (await otherDevice(`/dav/Bridge/plans/${encodeURIComponent("50% #1 橋.txt")}`)).text(), "three arches");
+await page.context().setOffline(true);
+await drop("notes.txt");
+await page.getByText("waiting for the connection").waitFor();
+await otherDevice("/dav/notes.txt", { method: "PUT", body: "from the phone" });
+await page.context().setOffline(false);
+await finished(1);
+assert.equal(`${await downloaded(entry("notes.txt").getByRole("link"))}`, "from the phone");
+assert.equal(`${await downloaded(entry("notes (conflict 1).txt").getByRole("link"))}`, "from the laptop");
+
+// 100 MB, whose fifth chunk breaks off. The upload resumes.
+const first = createCipheriv("aes-128-ctr", Buffer.alloc(16), Buffer.alloc(16)).update(Buffer.alloc(100e6));
+const second = Buffer.from(first).fill(first[60e6] ^ 1, 60e6, 60e6 + 1);
+await page.evaluate(() => {
+  const original = fetch;
+  Object.assign(window, { sent: 0, chunks: 0 });
+  window.fetch = (url, options) => {
+    if (url.startsWith("/chunks") && ++window.chunks === 5) return Promise.reject(new TypeError("broke off"));
+    window.sent += options?.body?.size ?? options?.body?.length ?? 0;
+    return original(url, options);
+  };
+});
+async function send(content) {
+  await page.evaluate(() => window.sent = 0);
+  writeFileSync(`${folder}/survey.mov`, content);
+  await drop("survey.mov");
+  await finished(1);
+  await entry("survey.mov").waitFor();
+  return page.evaluate(() => window.sent);
+}
+const whole = await send(first);
+assert(whole >= 100e6 && whole < 100.1e6, `${whole} bytes`);
+const changed = await send(second);
+console.log(`one changed byte: ${changed} bytes sent`);
+assert(changed <= 16e6, `${changed} bytes`);
+const versions = page.locator("aside li", { hasText: "survey.mov" });
+await versions.nth(1).waitFor();
+assert(second.equals(await downloaded(versions.nth(0).getByText("Download"))));
+assert(first.equals(await downloaded(versions.nth(1).getByText("Download"))));
+
+// The server cuts at the same places as the page.
+const etag = async (...parts) => (await otherDevice(...parts)).headers.get("etag");
+const firstEtag = await etag("/dav/Bridge/survey.mov", { method: "PUT", body: first });
+assert.notEqual(await etag("/dav/survey.mov", { method: "HEAD" }), firstEtag);
+await entry("Bridge").getByRole("button", { name: "Share" }).click();
+const link = await page.locator(".link a").textContent();
+await page.locator("aside li", { hasText: "Bridge/survey.mov" }).waitFor();
+for (const [name, width, height, colorScheme] of pictures ? [["phone", 390, 844, "dark"], ["desktop", 1100, 640, "light"]] : []) {
+  await page.setViewportSize({ width, height });
+  await page.emulateMedia({ colorScheme });
+  await page.screenshot({ path: `${pictures}/${name}.png`, fullPage: true, animations: "disabled" });
+}
+await entry("survey.mov").getByRole("button", { name: "History" }).click();
+await page.getByText("History of survey.mov").waitFor();
+await page.getByRole("button", { name: "Restore" }).click();
+await versions.nth(2).waitFor();
+assert.equal(await etag("/dav/survey.mov", { method: "HEAD" }), firstEtag);
+
+// A visitor follows the link, until it is revoked.
+const visitor = await browser.newPage();
+await visitor.goto(link);
+await visitor.getByRole("link", { name: "<b>.txt" }).waitFor();
+if (pictures) await visitor.screenshot({ path: `${pictures}/link.png` });
+await visitor.getByRole("link", { name: "plans" }).click();
+const [download] = await Promise.all([visitor.waitForEvent("download"), visitor.getByRole("link", { name: "橋" }).click()]);
+assert.equal(readFileSync(await download.path(), "utf8"), "three arches");
+await page.getByRole("button", { name: "Unshare" }).click();
+await page.locator(".link").waitFor({ state: "detached" });
+assert.equal((await visitor.goto(link)).status(), 404);
+
+// Without HTTPS or localhost, the page sends whole files.
+await visitor.goto(url.replace("127.0.0.1", "files.test"));
+await signIn(visitor);
+assert.equal(await visitor.evaluate(() => isSecureContext), false);
+await visitor.locator("#picker").setInputFiles({ name: "plain.txt", mimeType: "text/plain", buffer: Buffer.from("plain") });
+await entry("plain.txt").getByRole("button", { name: "Delete" }).click();
+await entry("plain.txt").waitFor({ state: "detached" });
+page.once("dialog", dialog => dialog.accept());
+await page.getByRole("button", { name: "Purge old versions" }).click();
+await versions.nth(1).waitFor({ state: "detached" });
+
+// A page on another port gets the cookie sent along, but can neither read nor write.
+const site = createServer((_, response) => response.end()).listen(0, "127.0.0.1");
+await new Promise(resolve => site.on("listening", resolve));
+await page.goto(`http://127.0.0.1:${site.address().port}`);
+const attempts = await page.evaluate(url => Promise.allSettled([
+  fetch(`${url}/files/notes.txt`, { credentials: "include" }),
+  fetch(`${url}/files/notes.txt`, { credentials: "include", mode: "no-cors" }),
+  fetch(`${url}/dav/notes.txt`, { credentials: "include", method: "DELETE" }),
+]).then(results => results.map(result => result.status)), url);
+assert.deepEqual(attempts, ["rejected", "rejected", "rejected"]);
+site.close();
+await browser.close();
+console.log("passed");

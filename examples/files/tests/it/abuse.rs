@@ -1,0 +1,134 @@
+//! Invalid input, and clients that take more than their share.
+
+use std::slice;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use serde_json::json;
+use service_testing::{Data, until};
+use tokio::time::timeout;
+
+use crate::support::{Device, Site, bytes, hash, random, read_status, start, status, text};
+
+#[tokio::test]
+async fn invalid_input_names_its_field_and_changes_nothing() {
+    let site = Site::start(&[]);
+    let ada = site.device("ada").await;
+    ada.save("/a/file", "text", None).await;
+    let before = (ada.cursor().await, ada.used().await);
+    let put = |name: &str, value: &str| ada.request("PUT /dav/a/file").header(name, value);
+    let xml = |method: &str, body: String| ada.request(&format!("{method} /dav/a/file")).body(body);
+    let property = format!(
+        r#"<propertyupdate xmlns="DAV:"><set><prop><a xmlns="x">{}</a></prop></set></propertyupdate>"#,
+        "a".repeat(5000)
+    );
+    let utf16 = "<a/>".chars().flat_map(|char| [char, '\0']).collect();
+    let long_path = format!("/{}", "a".repeat(200)).repeat(6);
+    for (request, expected, words) in [
+        (
+            ada.request(&format!("MKCOL /dav/{}", "a".repeat(256))),
+            400,
+            "`path`: expected names of at most 255",
+        ),
+        (ada.list_of(&long_path, &[], None), 400, "`path`: expected at most 1024"),
+        (ada.request("PUT /dav/a%0Ab"), 400, "`path`"),
+        (ada.request("GET /files/%FF"), 400, "`path`"),
+        (ada.request("GET /folders?after=%00"), 400, "`path`"),
+        (ada.request("GET /changes?since=7"), 400, "`since`"),
+        (ada.request("DELETE /versions?versoin=1"), 400, "versoin"),
+        (ada.request("POST /versions/a/file"), 400, "`version`"),
+        (ada.request("PUT /chunks/abc"), 400, "`hash`"),
+        (ada.chunk(""), 400, "`body`"),
+        (ada.chunk(vec![0; 8_000_001]), 413, "8000000 bytes"),
+        (ada.request("POST /missing").body(r#"["'; drop table chunks"]"#), 400, "`hash`"),
+        (ada.list_of("/b", &vec![hash("text"); 25_001], None), 413, "25000 chunks"),
+        (ada.list_of("/a/file/b", &[], None), 409, "`/a/file` is not a folder"),
+        (
+            ada.request("PUT /files/b").json(&json!({ "chunks": [], "modified": -1 })),
+            400,
+            "`modified`",
+        ),
+        (put("x-oc-mtime", "9223372036854775807"), 400, "`X-OC-Mtime`"),
+        (put("content-range", "bytes 0-0/4"), 400, "`Content-Range`"),
+        (put("if", "(<urn:open"), 400, "`If`"),
+        (put("if", "([\"])"), 400, "`If`"),
+        (put("if-match", "\""), 412, ""),
+        (ada.request("MOVE /dav/a"), 400, "`Destination`"),
+        (xml("PROPFIND", "<a>".repeat(5000)), 413, "256 tags"),
+        (xml("PROPFIND", " ".repeat(20_000)), 413, "16384 bytes"),
+        (xml("LOCK", "<!DOCTYPE a [<!ENTITY b 'c'>]><a/>".to_owned()), 400, "DOCTYPE"),
+        (xml("PROPFIND", utf16), 400, "UTF-8"),
+        (xml("PROPPATCH", property), 413, "4096 bytes"),
+    ] {
+        let response = request.send().await.unwrap();
+        let (status, detail) = (response.status(), response.text().await.unwrap());
+        assert!(status == expected && detail.contains(words), "{words}: {status} {detail}");
+    }
+    assert_eq!((ada.cursor().await, ada.used().await), before);
+}
+
+#[tokio::test]
+async fn clients_that_neither_read_nor_finish_only_block_their_own_account() {
+    let node = start(&Data::new().with_objects(), &[]);
+    let device = async |name| Device::of(slice::from_ref(&node), name).await;
+    let (ada, bob, chunk) = (device("ada").await, device("bob").await, random(1, 1_000_000));
+    bytes(bob.chunk(&chunk)).await;
+    bytes(bob.list_of("/huge", &vec![hash(&chunk); 5000], None)).await;
+    bob.put("/small", "text").await;
+    let link = bob.share("/huge").await;
+
+    // Visitors of a link do not even block its owner.
+    let mut stuck = Vec::new();
+    for url in [link.as_str(), "/dav/huge"] {
+        assert_eq!(bob.get("/small").await, b"text");
+        for _ in 0..8 {
+            let mut connection = bob.raw(&format!("GET {url}"), "").await;
+            assert_eq!(read_status(&mut connection).await, 200);
+            stuck.push(connection);
+        }
+    }
+    for _ in 0..8 {
+        stuck.push(bob.begin_put("/never", "content-length: 1000000\r\n").await);
+    }
+    // These are more than all people together may run.
+    let lines = ["GET /dav/huge", "PUT /dav/never"].into_iter().cycle().take(200);
+    let mut queued = join_all(lines.map(|line| bob.raw(line, "content-length: 1\r\n"))).await;
+    ada.put("/file", "text").await;
+    assert_eq!(ada.get("/file").await, b"text");
+    for connection in &mut queued {
+        assert_eq!(read_status(connection).await, 429);
+    }
+    assert!(node.peak_memory() < 200_000_000, "{} bytes", node.peak_memory());
+
+    drop(stuck);
+    until("Bob can download", async || bob.status("GET /dav/small").await == 200).await;
+    assert_eq!(bob.paths("").await, ["/huge", "/small"]);
+}
+
+#[tokio::test]
+async fn the_limit_counts_each_person_and_the_visitors_of_their_links() {
+    let node = [start(&Data::new(), &["--limit", "5/h"])];
+    let (ada, bob) = (Device::of(&node, "ada").await, Device::of(&node, "bob").await);
+    ada.put("/file", "text").await;
+    let visit = format!("GET {}", ada.share("/file").await);
+    for _ in 0..5 {
+        text(ada.anonymous(&visit)).await;
+    }
+    assert_eq!(status(ada.anonymous(&visit)).await, 429);
+    for _ in 0..3 {
+        ada.get("/file").await;
+    }
+    let refused = ada.request("GET /folders").send().await.unwrap();
+    assert!(refused.status() == 429 && refused.headers().contains_key("retry-after"));
+    assert_eq!(bob.status("GET /folders").await, 200);
+}
+
+#[tokio::test]
+async fn a_stop_answers_the_waiting_devices() {
+    let node = start(&Data::new(), &[]);
+    let ada = Device::of(slice::from_ref(&node), "ada").await;
+    let mut waiting = ada.raw(&format!("GET /changes?since={}", ada.cursor().await), "").await;
+    assert!(timeout(Duration::from_secs(1), waiting.readable()).await.is_err());
+    node.stop();
+    assert_eq!(read_status(&mut waiting).await, 200);
+}

@@ -1,0 +1,231 @@
+//! Crashes, a full disk, a wrong clock, damaged chunks, and backups.
+
+use std::cell::{Cell, RefCell};
+use std::time::Duration;
+use std::{fs, slice};
+
+use futures_util::future::join_all;
+use reqwest::RequestBuilder;
+use service_testing::{Data, FakeClock, SmallDisk, until};
+use tokio::time::sleep;
+
+use crate::support::{
+    Device, FILES, OPTIONS, Site, bytes, hash, object_names, objects, random, run, start, status,
+};
+use crate::webdav::LOCK;
+
+async fn succeeds(request: RequestBuilder) -> bool {
+    request.send().await.is_ok_and(|response| response.status().is_success())
+}
+
+fn assert_intact(data: &Data) {
+    let verified = run(data, &["--verify"]);
+    assert!(verified.status.success(), "{verified:?}");
+}
+
+/// Uploads of the same few contents race with the sweep, which deletes these contents after each purge.
+#[tokio::test]
+async fn crashes_during_uploads_and_deletions_lose_nothing() {
+    let mut site = Site::start(&["--keep-uploads", "1s", "--keep-purged", "0s"]);
+    let ada = site.device("ada").await;
+    let (acknowledged, is_over) = (RefCell::new(Vec::new()), Cell::new(false));
+    let content =
+        |seed: u64| random(seed, if seed.is_multiple_of(16) { 9_000_000 } else { 30_000 });
+    let writers = (0..3).map(async |writer| {
+        for step in (0..).take_while(|_| !is_over.get()) {
+            // Contents that stay are unique, so that the others remain free to be deleted.
+            let kept = step % 4 == 0;
+            let seed = if kept { 1000 + 3 * step + writer } else { step % 40 };
+            let path = format!("/{seed}-{writer}-{step}");
+            if !succeeds(ada.request(&format!("PUT /dav{path}")).body(content(seed))).await {
+                sleep(Duration::from_millis(50)).await;
+            } else if kept {
+                acknowledged.borrow_mut().push(path);
+            } else {
+                if let Ok(response) = ada.request(&format!("GET /dav{path}")).send().await {
+                    assert_eq!(response.status(), 200);
+                }
+                succeeds(ada.request(&format!("DELETE /dav{path}"))).await;
+                succeeds(ada.request("DELETE /versions")).await;
+            }
+        }
+    });
+    let crashes = async {
+        for round in 0..6 {
+            let goal = acknowledged.borrow().len() + 5;
+            until("more files are saved", async || acknowledged.borrow().len() >= goal).await;
+            sleep(Duration::from_millis(fastrand::u64(..500))).await;
+            let count = site.nodes.len();
+            site.nodes[round % count].kill();
+            site.nodes[round % count].restart();
+        }
+        is_over.set(true);
+    };
+    tokio::join!(join_all(writers), crashes);
+
+    let versions = ada.all_versions().await;
+    for (path, bytes) in &versions {
+        assert!(*bytes == content(path[1..].split('-').next().unwrap().parse().unwrap()), "{path}");
+    }
+    assert!(
+        acknowledged.take().iter().all(|path| versions.iter().any(|version| version.0 == *path))
+    );
+    assert_intact(&site.data);
+
+    // No crash has left an object or a part of the quota behind.
+    for path in ada.paths("").await {
+        ada.ok(&format!("DELETE /files{path}")).await;
+    }
+    ada.ok("DELETE /versions").await;
+    until("all is gone", async || {
+        ada.used().await == 0 && object_names(&site.data).await.is_empty()
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_crash_between_the_deletion_of_objects_and_rows_is_made_up_for() {
+    let mut site = Site::start(&["--keep-uploads", "3s"]);
+    let ada = site.device("ada").await;
+    ada.put("/file", "text").await;
+    let chunks: Vec<_> = (0..100).map(|number| number.to_string()).collect();
+    join_all(chunks.iter().map(|chunk| succeeds(ada.chunk(chunk)))).await;
+    let (objects, names) = (objects(&site.data).await, object_names(&site.data).await);
+    let first = names.iter().find(|name| !name.contains(&hash("text"))).unwrap();
+    while objects.entry(first).await.is_ok() {}
+    for node in &mut site.nodes {
+        node.kill();
+    }
+    for node in &mut site.nodes {
+        node.restart();
+    }
+    // Each chunk is either reported as missing, or still has its object.
+    let hashes: Vec<_> = chunks.iter().map(hash).collect();
+    let missing = ada.missing(&hashes).await;
+    let left = object_names(&site.data).await.concat();
+    assert!(
+        !missing.is_empty()
+            && hashes.iter().all(|hash| missing.contains(hash) || left.contains(hash))
+    );
+    until("the sweep ends", async || object_names(&site.data).await.len() == 1).await;
+    until("the quota is free", async || ada.used().await == 3 * 512 + 4).await;
+    assert_eq!(ada.get("/file").await, b"text");
+}
+
+#[tokio::test]
+async fn a_full_disk_refuses_uploads_and_keeps_all_versions() {
+    let Some((node, disk)) = SmallDisk::start(FILES, &Data::local(), &OPTIONS) else { return };
+    let ada = Device::of(slice::from_ref(&node), "ada").await;
+    ada.put("/file", random(1, 2_000_000)).await;
+    let before = ada.all_versions().await;
+    // First the disk fills up during an upload, and then it is full from the start.
+    assert!(!succeeds(ada.request("PUT /dav/file").body(random(2, 70_000_000))).await);
+    disk.fill();
+    assert_eq!(status(ada.request("PUT /dav/file").body(random(3, 100_000))).await, 503);
+    assert_eq!(status(ada.chunk(random(3, 100_000))).await, 503);
+    assert!(ada.all_versions().await == before);
+    disk.free();
+    ada.put("/file", "new").await;
+    assert_eq!(ada.all_versions().await.len(), 2);
+}
+
+#[tokio::test]
+async fn a_clock_that_jumps_by_a_year_loses_no_version() {
+    let (Some(clock), data) = (FakeClock::new("+0"), Data::local()) else { return };
+    let node = clock.start(FILES, &data, &[&OPTIONS[..], &["--keep-purged", "0s"]].concat());
+    let ada = Device::of(slice::from_ref(&node), "ada").await;
+    ada.put("/file", "first").await;
+    ada.put("/file", "second").await;
+    bytes(ada.chunk("unfinished")).await;
+
+    clock.set("+365d");
+    until("the unfinished upload expires", async || object_names(&data).await.len() == 2).await;
+    assert_eq!(status(ada.list_of("/other", &[hash("unfinished")], None)).await, 409);
+    ada.put("/file", "third").await;
+    bytes(ada.request("LOCK /dav/file").body(LOCK)).await;
+
+    clock.set("-365d");
+    ada.put("/file", "fourth").await;
+    let contents: Vec<_> = ada.all_versions().await.into_iter().map(|version| version.1).collect();
+    assert_eq!(contents, [&b"fourth"[..], b"third", b"second", b"first"]);
+    assert_intact(&data);
+}
+
+#[tokio::test]
+async fn a_damaged_chunk_gives_an_error_until_it_is_uploaded_again() {
+    let site = Site::start(&[]);
+    let (ada, objects) = (site.device("ada").await, objects(&site.data).await);
+    for chunk in ["good", "flipped", "lost"] {
+        bytes(ada.chunk(chunk)).await;
+    }
+    let files = [
+        ("/good", &["good"][..]),
+        ("/late", &["good", "flipped"]),
+        ("/early", &["flipped"]),
+        ("/lost", &["lost"]),
+    ];
+    for (path, chunks) in files {
+        bytes(ada.list_of(path, &Vec::from_iter(chunks.iter().map(hash)), None)).await;
+    }
+    assert_intact(&site.data);
+    for name in object_names(&site.data).await {
+        if name.contains(&hash("flipped")) {
+            objects.put(&name, "flopped".into()).await.unwrap();
+        } else if name.contains(&hash("lost")) {
+            objects.delete(&name).await.unwrap();
+        }
+    }
+    assert_eq!(ada.status("GET /dav/early").await, 500);
+    assert!(async { ada.request("GET /dav/late").send().await?.bytes().await }.await.is_err());
+    assert_eq!(bytes(ada.request("GET /dav/late").header("range", "bytes=0-3")).await, b"good");
+    let hashes = ["flipped", "lost"].map(hash);
+    assert_eq!(ada.missing(&hashes).await, hashes[..1]);
+
+    let verified = run(&site.data, &["--verify"]);
+    let mut lines: Vec<_> = str::from_utf8(&verified.stdout).unwrap().lines().collect();
+    lines.sort_unstable();
+    let expected = ["/early (version 3)", "/late (version 2)", "/lost (version 4)"];
+    assert_eq!(lines, expected.map(|version| format!("damaged: ada {version}")));
+    assert!(!verified.status.success());
+
+    ada.put("/early", "flipped").await;
+    ada.put("/lost", "lost").await;
+    assert_eq!(ada.get("/late").await, b"goodflipped");
+    assert_intact(&site.data);
+}
+
+#[tokio::test]
+async fn an_old_database_is_complete_and_devices_notice_its_restore() {
+    let (data, place) = (Data::local(), Data::local());
+    let mut node = start(&data, &["--keep-uploads", "4s"]);
+    let (ada, backup) =
+        (Device::of(slice::from_ref(&node), "ada").await, place.folder().join("backup"));
+    ada.put("/file", "saved").await;
+    bytes(ada.chunk("unused")).await;
+    assert!(run(&data, &["--backup", backup.to_str().unwrap()]).status.success());
+    ada.ok("DELETE /files/file").await;
+    let cursor = ada.cursor().await;
+    ada.ok("DELETE /versions").await;
+    until("the unused chunk is deleted", async || object_names(&data).await.len() == 1).await;
+
+    // Only the database returns, as with objects in S3.
+    node.kill();
+    for end in ["", "-wal", "-shm"] {
+        let _ = fs::remove_file(data.folder().join(format!("files.db{end}")));
+    }
+    fs::copy(backup.join("files.db"), data.folder().join("files.db")).unwrap();
+    node.restart();
+    assert_eq!(ada.get("/file").await, b"saved");
+    ada.put("/other", "unused").await;
+    assert_eq!(ada.get("/other").await, b"unused");
+    // The new version has the number in the cursor, so only the epoch reveals the restore.
+    assert_eq!(ada.status(&format!("GET /changes?since={cursor}")).await, 410);
+    assert_eq!(ada.status(&format!("DELETE /files/other?since={cursor}")).await, 410);
+
+    // The whole backup needs nothing from the old folder.
+    node.kill();
+    fs::remove_dir_all(data.folder()).unwrap();
+    fs::rename(backup, data.folder()).unwrap();
+    node.restart();
+    assert_eq!(ada.all_versions().await, [("/file".to_owned(), b"saved".to_vec())]);
+}
