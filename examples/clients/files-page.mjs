@@ -32,13 +32,13 @@ const finished = count => page.locator("#uploads li.done").nth((uploads += count
 
 // A folder, while the browser is offline and another device creates the same file.
 mkdirSync(`${folder}/Bridge/plans`, { recursive: true });
-writeFileSync(`${folder}/Bridge/plans/50% #1 橋.txt`, "three arches");
-writeFileSync(`${folder}/Bridge/<b>.txt`, "bold");
+writeFileSync(`${folder}/Bridge/plans/50% #1 γέφυρα.txt`, "three arches");
+writeFileSync(`${folder}/Bridge/costs.csv`, "stones,1200");
 writeFileSync(`${folder}/notes.txt`, "from the laptop");
 await drop("Bridge");
 await finished(2);
 await entry("Bridge").waitFor();
-assert.equal(await (await otherDevice(`/dav/Bridge/plans/${encodeURIComponent("50% #1 橋.txt")}`)).text(), "three arches");
+assert.equal(await (await otherDevice(`/dav/Bridge/plans/${encodeURIComponent("50% #1 γέφυρα.txt")}`)).text(), "three arches");
 await page.context().setOffline(true);
 await drop("notes.txt");
 await page.getByText("waiting for the connection").waitFor();
@@ -87,6 +87,7 @@ const link = await page.locator(".link a").textContent();
 await page.locator("aside li", { hasText: "Bridge/survey.mov" }).waitFor();
 for (const [name, width, height, colorScheme] of pictures ? [["phone", 390, 844, "dark"], ["desktop", 1100, 640, "light"]] : []) {
   await page.setViewportSize({ width, height });
+  await page.mouse.move(0, 0);
   await page.emulateMedia({ colorScheme });
   await page.screenshot({ path: `${pictures}/${name}.png`, fullPage: true, animations: "disabled" });
 }
@@ -97,12 +98,13 @@ await versions.nth(2).waitFor();
 assert.equal(await etag("/dav/survey.mov", { method: "HEAD" }), firstEtag);
 
 // A visitor follows the link, until it is revoked.
+await otherDevice("/dav/Bridge/<b>.txt", { method: "PUT", body: "bold" });
 const visitor = await browser.newPage();
 await visitor.goto(link);
 await visitor.getByRole("link", { name: "<b>.txt" }).waitFor();
 if (pictures) await visitor.screenshot({ path: `${pictures}/link.png` });
 await visitor.getByRole("link", { name: "plans" }).click();
-const [download] = await Promise.all([visitor.waitForEvent("download"), visitor.getByRole("link", { name: "橋" }).click()]);
+const [download] = await Promise.all([visitor.waitForEvent("download"), visitor.getByRole("link", { name: "γέφυρα" }).click()]);
 assert.equal(readFileSync(await download.path(), "utf8"), "three arches");
 await page.getByRole("button", { name: "Unshare" }).click();
 await page.locator(".link").waitFor({ state: "detached" });

@@ -37,13 +37,13 @@ const READS: [&str; 4] = ["GET", "HEAD", "OPTIONS", "PROPFIND"];
 const WRITES: [&str; 8] = ["PUT", "DELETE", "MKCOL", "COPY", "MOVE", "PROPPATCH", "LOCK", "UNLOCK"];
 
 pub(crate) async fn serve(tree: Tree, request: Request) -> Result<Response> {
-    let mount = Mount { prefix: PREFIX.to_owned(), root: FilePath::default(), is_public: false };
+    let mount = Mount { prefix: PREFIX.to_owned(), root: FilePath::default() };
     respond(tree, mount, request).await
 }
 
 pub(crate) async fn respond(tree: Tree, mount: Mount, request: Request) -> Result<Response> {
     let (mut head, mut body) = request.into_parts();
-    let methods = if mount.is_public { READS.to_vec() } else { [&READS[..], &WRITES].concat() };
+    let methods = if tree.is_visitor { READS.to_vec() } else { [&READS[..], &WRITES].concat() };
     if !methods.contains(&head.method.as_str()) {
         return Err(Error::NotAllowed);
     }

@@ -1,6 +1,7 @@
 //! Sends a version of a file, or a range of it.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
@@ -12,6 +13,7 @@ use service::objects::Download;
 
 use crate::chunks;
 use crate::error::{Error, Result};
+use crate::limits::Slot;
 use crate::path::encode;
 use crate::tables::contents::{self, Part};
 use crate::tables::entry::Entry;
@@ -47,20 +49,34 @@ pub(crate) async fn respond(
 /// Reads the first chunk at once, so that its error becomes the response. A later error ends the connection
 /// before the announced length.
 async fn body(tree: &Tree, content: String, range: Range<u64>) -> Result<Body> {
-    let slot = tree.app.limits.downloads.acquire(&tree.client).await?;
-    let app = tree.app.clone();
+    let app = Arc::clone(&tree.app);
+    let slots = if tree.is_visitor { &app.limits.visits } else { &app.limits.downloads };
+    let slot = Arc::new(slots.acquire(&tree.owner).await?);
     let pieces = parts(tree.clone(), content, range.clone()).map_ok(move |part| {
-        let (app, range) = (app.clone(), range.clone());
+        let (app, range, slot) = (Arc::clone(&app), range.clone(), Arc::clone(&slot));
         // A task goes on while the connection sends the chunk before it.
         let piece = tokio::spawn(async move {
-            chunks::load(&app, &part).await.map(|chunk| overlap(&chunk, &part, &range))
+            let bytes = overlap(&chunks::load(&app, &part).await?, &part, &range);
+            Ok(Bytes::from_owner(Piece { bytes, _slot: slot }))
         });
         async { piece.await? }
     });
     let mut pieces = pieces.try_buffered(PARALLEL).boxed();
     let first = pieces.try_next().await?;
-    let pieces = stream::iter(first.map(Ok)).chain(pieces);
-    Ok(Body::from_stream(pieces.inspect(move |_| _ = &slot)))
+    Ok(Body::from_stream(stream::iter(first.map(Ok)).chain(pieces)))
+}
+
+/// Bytes that keep the slot of their download. The body ends before the client has read its last bytes, and each of
+/// them holds a whole chunk in memory.
+struct Piece {
+    bytes: Bytes,
+    _slot: Arc<Slot>,
+}
+
+impl AsRef<[u8]> for Piece {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
 }
 
 /// Returns the parts that overlap a range, without a gap.

@@ -35,7 +35,9 @@ pub(crate) enum Error {
     MissingChunks,
     #[error("The changes after this cursor are not known. List the files again.")]
     StaleCursor,
-    #[error("The quota of {0} bytes is used up. Purge old versions to free space.")]
+    #[error(
+        "This exceeds the quota of {0} bytes. Purge old versions, or wait until unfinished uploads expire."
+    )]
     Quota(i64),
     #[error("There are too many {what}. Try again in {seconds} s.")]
     TooMany { what: &'static str, seconds: u64 },

@@ -12,10 +12,12 @@ use crate::error::{Error, Result};
 const MAX_WAIT: Duration = Duration::from_secs(10);
 
 pub(crate) struct Limits {
-    requests: RateLimiter,
+    pub(crate) requests: RateLimiter,
     /// Each upload and each download holds up to four chunks in memory.
     pub(crate) uploads: Slots,
     pub(crate) downloads: Slots,
+    /// Downloads through links. They are separate, so that strangers cannot block the owners.
+    pub(crate) visits: Slots,
     /// Requests that wait for changes.
     pub(crate) watchers: Slots,
     /// In PostgreSQL, each write holds a connection while it waits for the row of its owner.
@@ -28,18 +30,10 @@ impl Limits {
             requests: RateLimiter::new(requests),
             uploads: Slots::new("uploads", 8, 64),
             downloads: Slots::new("downloads", 8, 64),
+            visits: Slots::new("visitors", 8, 32),
             watchers: Slots::new("devices that wait", 32, 10_000),
             writes: Slots::new("changes", store.pick(32, 2), 1000),
         }
-    }
-
-    pub(crate) fn count_request(&self, key: &str) -> Result<()> {
-        let decision = self.requests.check(key);
-        if decision.is_allowed() {
-            return Ok(());
-        }
-        let seconds = decision.retry_after().unwrap_or_default().as_secs() + 1;
-        Err(Error::TooMany { what: "requests", seconds })
     }
 }
 

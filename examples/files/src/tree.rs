@@ -11,7 +11,7 @@ use service::Store;
 use service::accounts::Account;
 
 use crate::app::App;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::path::FilePath;
 use crate::tables::entry::Entry;
 use crate::tables::files;
@@ -21,17 +21,24 @@ use crate::tables::write::{self, Write};
 pub(crate) struct Tree {
     pub(crate) app: Arc<App>,
     pub(crate) owner: String,
-    /// The key for limits. The visitors of all links of a person share one, so they cannot slow the person down.
-    pub(crate) client: String,
+    /// Whether the request has come through a link. Visitors cannot write, and see neither locks, nor properties,
+    /// nor the quota.
+    pub(crate) is_visitor: bool,
 }
 
 impl Tree {
     pub(crate) fn of(app: &Arc<App>, owner: String) -> Self {
-        Self { app: Arc::clone(app), client: owner.clone(), owner }
+        Self { app: Arc::clone(app), owner, is_visitor: false }
     }
 
-    pub(crate) fn for_visitors(self) -> Self {
-        Self { client: format!("{}/links", self.owner), ..self }
+    /// Counts a request. The visitors of all links of a person share a limit of their own.
+    pub(crate) fn count_request(&self) -> Result<()> {
+        let decision = self.app.limits.requests.check(&(self.owner.as_str(), self.is_visitor));
+        if decision.is_allowed() {
+            return Ok(());
+        }
+        let seconds = decision.retry_after().unwrap_or_default().as_secs() + 1;
+        Err(Error::TooMany { what: "requests", seconds })
     }
 
     pub(crate) fn store(&self) -> &Store {
@@ -63,8 +70,8 @@ impl FromRequestParts<Arc<App>> for Tree {
 
     async fn from_request_parts(request: &mut Parts, app: &Arc<App>) -> Result<Self, Response> {
         let account = Account::from_request_parts(request, app).await;
-        let name = account.map_err(IntoResponse::into_response)?.name;
-        app.limits.count_request(&name).map_err(IntoResponse::into_response)?;
-        Ok(Self::of(app, name))
+        let tree = Self::of(app, account.map_err(IntoResponse::into_response)?.name);
+        tree.count_request().map_err(IntoResponse::into_response)?;
+        Ok(tree)
     }
 }

@@ -1,8 +1,8 @@
-//! Receives a whole file from a client that knows nothing about chunks.
+//! Receives bodies: a whole file from a client that knows nothing about chunks, or a small body at once.
 
 use std::mem;
 
-use axum::body::Body;
+use axum::body::{Body, HttpBody};
 use bytes::Bytes;
 use futures_util::StreamExt;
 use tokio::task::{JoinSet, spawn_blocking};
@@ -18,8 +18,12 @@ const PARALLEL: usize = 3;
 
 /// Stores the chunks of a body, and returns their list. Fails unless the body is complete.
 pub(crate) async fn receive(tree: &Tree, body: Body, announced: Option<u64>) -> Result<Vec<Hash>> {
-    let _slot = tree.app.limits.uploads.acquire(&tree.client).await?;
-    let incomplete = || Error::invalid("body", "a complete file of the announced size");
+    // Otherwise, the chunks of a hopeless upload would block the quota for a day.
+    let quota = tree.app.terms.quota;
+    if announced.unwrap_or(body.size_hint().lower()) > quota.cast_unsigned() {
+        return Err(Error::Quota(quota));
+    }
+    let _slot = tree.app.limits.uploads.acquire(&tree.owner).await?;
     let mut upload =
         Upload { tree, buffer: Vec::new(), running: JoinSet::new(), stored: Vec::new() };
     let (mut body, mut size) = (body.into_data_stream(), 0);
@@ -32,6 +36,23 @@ pub(crate) async fn receive(tree: &Tree, body: Body, announced: Option<u64>) -> 
         return Err(incomplete());
     }
     upload.finish().await
+}
+
+/// Returns a body of at most `limit` bytes. It is copied, because a body can arrive in millions of tiny frames.
+pub(crate) async fn read_all(body: Body, limit: usize) -> Result<Bytes> {
+    let (mut body, mut all) = (body.into_data_stream(), Vec::new());
+    while let Some(bytes) = body.next().await {
+        let bytes = bytes.map_err(|_| incomplete())?;
+        if all.len() + bytes.len() > limit {
+            return Err(Error::TooLarge { field: "body", limit, unit: "bytes" });
+        }
+        all.extend_from_slice(&bytes);
+    }
+    Ok(all.into())
+}
+
+fn incomplete() -> Error {
+    Error::invalid("body", "all bytes that were announced")
 }
 
 struct Upload<'t> {

@@ -54,6 +54,7 @@ impl Change {
                 size: text(headers, "x-expected-entity-length").and_then(|size| size.parse().ok()),
                 modified: text(headers, MTIME.as_str()).map(parse_time).transpose()?,
             },
+            "MKCOL" if target.is_some() => return Err(Error::NotAllowed),
             "MKCOL" => Action::MakeFolder,
             "DELETE" => Action::Delete,
             method @ ("COPY" | "MOVE") => Action::Copy {

@@ -64,7 +64,7 @@ impl DavFileSystem for View {
     }
 
     fn have_props<'a>(&'a self, _: &'a DavPath) -> BoxFuture<'a, bool> {
-        ready(!self.mount.is_public).boxed()
+        ready(!self.tree.is_visitor).boxed()
     }
 
     fn get_props<'a>(&'a self, path: &'a DavPath, _: bool) -> FsFuture<'a, Vec<DavProp>> {
@@ -96,7 +96,7 @@ impl DavFileSystem for View {
 
     fn get_quota(&self) -> FsFuture<'_, (u64, Option<u64>)> {
         async {
-            if self.mount.is_public {
+            if self.tree.is_visitor {
                 return Err(FsError::NotImplemented);
             }
             let (tree, terms) = (&self.tree, self.tree.app.terms);

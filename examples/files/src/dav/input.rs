@@ -1,11 +1,12 @@
 //! Refuses the input that would make `dav-server` panic, overflow the stack, or ignore a condition.
 
-use axum::body::{Body, to_bytes};
+use axum::body::Body;
 use bytes::Bytes;
 use http::HeaderMap;
 use http::header::{CONTENT_RANGE, IF_MATCH, IF_NONE_MATCH};
 
 use crate::error::{Error, Result};
+use crate::upload::read_all;
 
 const MAX_XML: usize = 16_384;
 const MAX_TAGS: usize = 256;
@@ -58,14 +59,13 @@ fn is_closed(mut text: &str) -> bool {
 /// Reads a body that is safe to parse. The parser recurses for each level, so deep XML would overflow the stack.
 /// Entities and UTF-16 could hide tags from the count.
 pub(super) async fn read_xml(body: Body) -> Result<Bytes> {
-    let too_large = |limit, unit| Error::TooLarge { field: "body", limit, unit };
-    let xml = to_bytes(body, MAX_XML).await.map_err(|_| too_large(MAX_XML, "bytes"))?;
+    let xml = read_all(body, MAX_XML).await?;
     let text = str::from_utf8(&xml)
         .ok()
         .filter(|text| !text.contains('\0') && !text.contains("<!DOCTYPE"));
     let text = text.ok_or_else(|| Error::invalid("body", "XML in UTF-8 without a DOCTYPE"))?;
     if text.matches('<').count() > MAX_TAGS {
-        return Err(too_large(MAX_TAGS, "tags"));
+        return Err(Error::TooLarge { field: "body", limit: MAX_TAGS, unit: "tags" });
     }
     Ok(xml)
 }

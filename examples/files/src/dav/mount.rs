@@ -9,8 +9,6 @@ use crate::path::{FilePath, encode};
 pub(crate) struct Mount {
     pub(crate) prefix: String,
     pub(crate) root: FilePath,
-    /// Visitors of a link cannot write, and see neither locks, nor properties, nor the quota.
-    pub(crate) is_public: bool,
 }
 
 impl Mount {

@@ -39,7 +39,7 @@ impl View {
         target: (FilePath, Option<Entry>),
         is_rehearsal: bool,
     ) -> Result<Self> {
-        let locks = if mount.is_public {
+        let locks = if tree.is_visitor {
             Vec::new()
         } else {
             locks::all(tree.store(), &tree.owner).await?

@@ -13,7 +13,10 @@ async function readFolder(folder) {
     const { entries, more } = await json("GET", `/folders${encode(folder)}?after=${after}`);
     Object.assign(listing, { entries: listing.entries.concat(entries), more });
   }
-  return { ...listing, folder };
+  // A change can come between the cursor and the entries. The person has seen it, too.
+  const version = listing.cursor.split("-")[1];
+  const seen = listing.entries.reduce((newest, entry) => Math.max(newest, entry.version), Number(version));
+  return { ...listing, folder, seen };
 }
 
 async function readHistory(path) {
@@ -128,8 +131,8 @@ const handlers = {
     for (const row of document.querySelectorAll("#uploads :is(.done, .failed)")) row.remove();
     find("#uploads").hidden = !unfinished;
   },
-  "#more": () => refresh(wanted.entries++),
-  "#older": () => refresh(wanted.versions++),
+  "#more": () => { wanted.entries++; return refresh(); },
+  "#older": () => { wanted.versions++; return refresh(); },
   "#all": () => select(null),
   "#purge": async () => {
     const path = selected ?? shown.folder;
@@ -139,7 +142,7 @@ const handlers = {
 };
 for (const [selector, handler] of Object.entries(handlers)) find(selector).onclick = reporting(handler);
 find("#picker").onchange = ({ target }) => {
-  enqueue([...target.files].map(file => [`${shown.folder}/${file.name}`, file]), shown);
+  enqueue([...target.files].map(file => [`${shown.folder}/${file.name}`, file]), shown.seen);
   target.value = "";
 };
 onhashchange = reporting(() => { wanted.entries = 1; return select(null); });
@@ -148,11 +151,11 @@ ondragleave = () => document.body.classList.remove("dragging");
 ondrop = reporting(async event => {
   event.preventDefault();
   ondragleave();
-  const known = shown, items = [...event.dataTransfer.items].filter(item => item.kind === "file");
+  const { folder, seen } = shown, items = [...event.dataTransfer.items].filter(item => item.kind === "file");
   const found = items.map(item => {
     const entry = item.webkitGetAsEntry(), file = item.getAsFile();
-    return entry ? walk(entry, known.folder) : [[`${known.folder}/${file.name}`, file]];
+    return entry ? walk(entry, folder) : [[`${folder}/${file.name}`, file]];
   });
-  enqueue((await Promise.all(found)).flat(), known);
+  enqueue((await Promise.all(found)).flat(), seen);
 });
 follow();

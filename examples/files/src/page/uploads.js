@@ -3,13 +3,13 @@
 let queue = Promise.resolve(), unfinished = 0;
 addEventListener("beforeunload", event => unfinished && event.preventDefault());
 
-// Uploads pairs of a path and a file. `known` has the entries that the person saw when dropping them.
-function enqueue(files, known) {
+// Uploads pairs of a path and a file. `seen` is the newest version that the page showed at the drop.
+function enqueue(files, seen) {
   unfinished += files.length;
-  queue = queue.then(() => inParallel(files, ([path, file]) => upload(path, file, known).finally(() => unfinished--)));
+  queue = queue.then(() => inParallel(files, ([path, file]) => upload(path, file, seen).finally(() => unfinished--)));
 }
 
-async function upload(path, file, known) {
+async function upload(path, file, seen) {
   const status = element("small", {}, "reading"), bar = element("div", { className: "chunks" });
   const title = element("span", { className: "grow" }, path.slice(1));
   const row = element("li", {}, element("div", { className: "row" }, title, status), bar);
@@ -21,7 +21,7 @@ async function upload(path, file, known) {
     say(error.status ? `${error.message} Trying again.` : "waiting for the connection");
   });
   try {
-    const base = await patiently(() => baseOf(path, known));
+    const base = await patiently(() => baseOf(path, seen));
     // Without HTTPS or localhost, browsers offer no SHA-256.
     say(await (crypto.subtle ? sendChunks : sendWhole)({ path, file, base, bar, say, patiently }));
     row.className = "done";
@@ -31,12 +31,9 @@ async function upload(path, file, known) {
   }
 }
 
-// Returns the etag of the version that this upload may replace.
-async function baseOf(path, known) {
-  if (path === `${known.folder}/${nameOf(path)}` && !known.more) {
-    return known.entries.find(entry => entry.path === path)?.etag;
-  }
-  const history = await json("GET", `/versions${encode(path)}`);
+// Returns the etag of the version that the person has seen, and that this upload may replace.
+async function baseOf(path, seen) {
+  const history = await json("GET", `/versions${encode(path)}?before=${seen + 1}`);
   return history.find(version => version.path === path && version.kind !== "kept")?.etag;
 }
 

@@ -43,9 +43,9 @@ pub(super) async fn visit(
 ) -> Result<Response> {
     let token = request.uri().path().split('/').nth(2).unwrap_or_default();
     let (owner, root) = shares::find(&app.store, token).await?;
-    let tree = Tree::of(&app, owner).for_visitors();
-    app.limits.count_request(&tree.client)?;
-    let mount = Mount { prefix: format!("/s/{token}"), root, is_public: true };
+    let tree = Tree { app, owner, is_visitor: true };
+    tree.count_request()?;
+    let mount = Mount { prefix: format!("/s/{token}"), root };
     let path = mount.resolve(request.uri().path())?;
     if matches!(*request.method(), Method::GET | Method::HEAD)
         && tree.get(&path).await?.is_some_and(|entry| entry.is_folder())

@@ -4,7 +4,7 @@
 use std::collections::HashSet;
 
 use axum::Json;
-use axum::body::{Body, to_bytes};
+use axum::body::Body;
 use axum::extract::Path;
 use http::StatusCode;
 use serde::Deserialize;
@@ -19,6 +19,7 @@ use crate::path::FilePath;
 use crate::tables::entry::{Entry, check_time};
 use crate::tables::write::Write;
 use crate::tree::Tree;
+use crate::upload::read_all;
 
 const MAX_COPIES: u32 = 100;
 
@@ -45,9 +46,8 @@ pub(super) async fn missing(
 
 pub(super) async fn chunk(tree: Tree, Path(hash): Path<String>, body: Body) -> Result<StatusCode> {
     let hash = Hash::try_from(hash)?;
-    let _slot = tree.app.limits.uploads.acquire(&tree.client).await?;
-    let too_large = Error::TooLarge { field: "body", limit: MAX_CHUNK, unit: "bytes" };
-    let bytes = to_bytes(body, MAX_CHUNK).await.map_err(|_| too_large)?;
+    let _slot = tree.app.limits.uploads.acquire(&tree.owner).await?;
+    let bytes = read_all(body, MAX_CHUNK).await?;
     if bytes.is_empty() || Hash::of_chunk(bytes.clone()).await? != hash {
         return Err(Error::invalid("body", "at least one byte, with the SHA-256 of the URL"));
     }

@@ -5,10 +5,13 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use serde_json::json;
+use service::Store;
 use service_testing::{Data, until};
+use sqlx::AssertSqlSafe;
 use tokio::time::timeout;
 
 use crate::support::{Device, Site, bytes, hash, random, read_status, start, status, text};
+use crate::webdav::LOCK;
 
 #[tokio::test]
 async fn invalid_input_names_its_field_and_changes_nothing() {
@@ -53,6 +56,7 @@ async fn invalid_input_names_its_field_and_changes_nothing() {
         (put("if", "(<urn:open"), 400, "`If`"),
         (put("if", "([\"])"), 400, "`If`"),
         (put("if-match", "\""), 412, ""),
+        (put("x-expected-entity-length", "20000000001"), 507, "20000000000 bytes"),
         (ada.request("MOVE /dav/a"), 400, "`Destination`"),
         (xml("PROPFIND", "<a>".repeat(5000)), 413, "256 tags"),
         (xml("PROPFIND", " ".repeat(20_000)), 413, "16384 bytes"),
@@ -103,6 +107,36 @@ async fn clients_that_neither_read_nor_finish_only_block_their_own_account() {
     drop(stuck);
     until("Bob can download", async || bob.status("GET /dav/small").await == 200).await;
     assert_eq!(bob.paths("").await, ["/huge", "/small"]);
+}
+
+#[tokio::test]
+async fn locks_links_and_the_work_of_one_request_are_bounded() {
+    let site = Site::start(&[]);
+    let ada = site.device("ada").await;
+    ada.save("/big/file", "text", None).await;
+    let store = Store::open(&site.data.store("files"), &[]).await.unwrap();
+    for (count, insert) in [
+        (99_999, "files select 'ada', 1, '/big/' || n, 'folder', '', 0, 0, 0, '/big', '[]'"),
+        (1000, "shares select 'ada', '/' || n, 't' || n"),
+        (
+            256,
+            &format!(
+                "locks select 'ada', 't' || n, '/' || n, 0, 0, '', {} + 600000",
+                store.now_sql()
+            ),
+        ),
+    ] {
+        let fill = format!(
+            "with recursive numbers(n) as (select 1 union all select n + 1 from numbers where n < {count}) \
+             insert into {insert} from numbers"
+        );
+        store.execute(sqlx::query(AssertSqlSafe(fill))).await.unwrap();
+    }
+    assert_eq!(ada.status("DELETE /dav/big").await, 413);
+    assert_eq!(status(ada.request("COPY /dav/big").header("destination", "/dav/copy")).await, 413);
+    assert_eq!(ada.status("PUT /shares/big").await, 413);
+    assert_eq!(status(ada.request("LOCK /dav/new").body(LOCK)).await, 413);
+    assert_eq!(ada.paths("").await, ["/big"]);
 }
 
 #[tokio::test]

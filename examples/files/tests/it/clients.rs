@@ -3,6 +3,7 @@
 use std::fs::{self, File};
 use std::path::Path;
 use std::process::Command;
+use std::sync::LazyLock;
 use std::time::{Duration, SystemTime};
 
 use gateway::{Config, Gateway};
@@ -26,13 +27,15 @@ async fn gateway(site: &Site) -> (Gateway, String) {
 
 /// Runs rclone, for which `server:` is a WebDAV server. Returns its output.
 pub(crate) fn rclone(url: &str, home: &Path, arguments: &str) -> String {
-    let password = program("rclone", &["obscure", "secret"]).unwrap();
+    // The result is random, and bisync would take another one for another server.
+    static PASSWORD: LazyLock<String> =
+        LazyLock::new(|| program("rclone", &["obscure", "secret"]).unwrap());
     let settings = [
         ("TYPE", "webdav"),
         ("URL", url),
         ("VENDOR", "owncloud"),
         ("USER", "ada"),
-        ("PASS", password.trim()),
+        ("PASS", PASSWORD.trim()),
     ];
     let mut command = Command::new("rclone");
     command.envs(settings.map(|(name, value)| (format!("RCLONE_CONFIG_SERVER_{name}"), value)));

@@ -92,7 +92,7 @@ async fn a_crash_between_the_deletion_of_objects_and_rows_is_made_up_for() {
     join_all(chunks.iter().map(|chunk| succeeds(ada.chunk(chunk)))).await;
     let (objects, names) = (objects(&site.data).await, object_names(&site.data).await);
     let first = names.iter().find(|name| !name.contains(&hash("text"))).unwrap();
-    while objects.entry(first).await.is_ok() {}
+    until("the sweep begins", async || objects.entry(first).await.is_err()).await;
     for node in &mut site.nodes {
         node.kill();
     }
