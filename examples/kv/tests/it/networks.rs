@@ -3,12 +3,12 @@
 use std::time::{Duration, Instant};
 
 use redis::Value;
-use service_testing::until;
+use service_testing::{eventually, is_long, until};
 use tokio::time::sleep;
 
 use crate::cluster::{run, siblings};
 use crate::lab::network::{cut, heal, ip, received, shell, slow_down};
-use crate::lab::{Lab, client, each_key, eventually, expect_keys, name, try_each_key};
+use crate::lab::{Lab, client, each_key, expect_keys, name, try_each_key};
 
 /// TCP tries a connection less and less often, so one that survived would stay silent after the repair.
 #[tokio::test]
@@ -23,7 +23,7 @@ async fn no_connection_survives_a_partition_and_writes_succeed_after_it() {
     assert!(errors.iter().any(|error| error.contains(&ip(3))), "{errors:?}");
     assert_eq!(lab.metric(&[1], "kv_failures_total").await, errors.len() as u64);
     until("the connections are closed", async || !is_connected()).await;
-    if std::env::var_os("VOUSSOIR_LONG").is_some() {
+    if is_long() {
         sleep(Duration::from_secs(65)).await;
     }
     heal();
@@ -108,7 +108,7 @@ async fn a_node_that_was_cut_off_while_others_joined_reads_and_writes_the_new_re
 
 #[tokio::test]
 async fn deleted_keys_stay_deleted_after_a_partition_that_outlasts_the_grace_period() {
-    let Some(mut lab) = Lab::start(4, &["--grace", "1"]).await else { return };
+    let Some(mut lab) = Lab::start(4, &["--grace", "1s"]).await else { return };
     each_key(1, "CONSISTENCY ALL SET @ value").await;
     cut(&[4], &[1, 2, 3, 5]);
     // Node 4 now also has keys that it no longer owns.
