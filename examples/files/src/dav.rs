@@ -58,7 +58,7 @@ pub(crate) async fn respond(tree: Tree, mount: Mount, request: Request) -> Resul
         )
         .await;
     }
-    input::check_headers(&mut head.headers)?;
+    input::check_headers(&mut head)?;
     let change = Change::parse(&mount, &mut head, path.clone(), target.as_ref())?;
     let xml = if head.method == Method::PUT {
         Bytes::new()
@@ -81,10 +81,9 @@ pub(crate) async fn respond(tree: Tree, mount: Mount, request: Request) -> Resul
 
 /// Returns the response of `dav-server`.
 async fn ask(view: View, methods: &[&str], mut head: Parts, xml: Bytes) -> Result<Response> {
-    // The first two describe an upload that `dav-server` does not get. The third allows listings without a limit.
-    for name in [CONTENT_LENGTH.as_str(), "x-expected-entity-length", "x-litmus"] {
-        head.headers.remove(name);
-    }
+    // These describe an upload that `dav-server` does not get.
+    head.headers.remove(CONTENT_LENGTH);
+    head.headers.remove("x-expected-entity-length");
     let handler = DavHandler::builder()
         .strip_prefix(view.mount.prefix.clone())
         .methods(DavMethodSet::from_vec(methods.to_vec()).map_err(Error::unavailable)?)

@@ -1,9 +1,10 @@
 //! Receives bodies: a whole file from a client that knows nothing about chunks, or a small body at once.
 
+use std::collections::BTreeMap;
 use std::mem;
 
 use axum::body::{Body, HttpBody};
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use futures_util::StreamExt;
 use tokio::task::{JoinSet, spawn_blocking};
 
@@ -24,8 +25,7 @@ pub(crate) async fn receive(tree: &Tree, body: Body, announced: Option<u64>) -> 
         return Err(Error::Quota(quota));
     }
     let _slot = tree.app.limits.uploads.acquire(&tree.owner).await?;
-    let mut upload =
-        Upload { tree, buffer: Vec::new(), running: JoinSet::new(), stored: Vec::new() };
+    let mut upload = Upload::new(tree);
     let (mut body, mut size) = (body.into_data_stream(), 0);
     while let Some(bytes) = body.next().await {
         let bytes = bytes.map_err(|_| incomplete())?;
@@ -57,13 +57,23 @@ fn incomplete() -> Error {
 
 struct Upload<'t> {
     tree: &'t Tree,
-    buffer: Vec<u8>,
-    /// The chunks that are being stored, and the finished ones, each with its position.
-    running: JoinSet<Result<(usize, Hash)>>,
-    stored: Vec<(usize, Hash)>,
+    buffer: BytesMut,
+    running: JoinSet<Result<Stored>>,
+    /// The hashes of the stored chunks by their position.
+    hashes: BTreeMap<usize, Hash>,
 }
 
-impl Upload<'_> {
+struct Stored {
+    position: usize,
+    hash: Hash,
+    chunk: Bytes,
+}
+
+impl<'t> Upload<'t> {
+    fn new(tree: &'t Tree) -> Self {
+        Self { tree, buffer: BytesMut::new(), running: JoinSet::new(), hashes: BTreeMap::new() }
+    }
+
     async fn add(&mut self, mut bytes: &[u8]) -> Result<()> {
         while let Some(fitting) = bytes.split_off(..MAX_CHUNK - self.buffer.len()) {
             self.buffer.extend_from_slice(fitting);
@@ -77,43 +87,38 @@ impl Upload<'_> {
         while !self.buffer.is_empty() {
             self.cut().await?;
         }
-        self.wait_until_running(0).await?;
-        self.stored.sort_by_key(|(position, _)| *position);
-        Ok(self.stored.into_iter().map(|(_, hash)| hash).collect())
+        while self.join_next().await?.is_some() {}
+        Ok(self.hashes.into_values().collect())
     }
 
-    /// Begins to store the first chunk of the buffer.
+    /// Begins to store the first chunk of the buffer, and moves the rest to the next buffer.
     async fn cut(&mut self) -> Result<()> {
-        let position = self.stored.len() + self.running.len();
+        let position = self.hashes.len() + self.running.len();
         check_count(position + 1)?;
-        self.wait_until_running(PARALLEL - 1).await?;
-        let buffer = mem::take(&mut self.buffer);
-        let (chunk, rest) = spawn_blocking(|| split(buffer)).await?;
-        self.buffer = rest;
-        let tree = self.tree.clone();
+        let full = mem::take(&mut self.buffer);
+        let (end, mut full) = spawn_blocking(|| (first_chunk(&full), full)).await?;
+        // Buffers are used again. New ones would be spread over the arenas of the allocator, which keep them.
+        let used = if self.running.len() < PARALLEL { None } else { self.join_next().await? };
+        self.buffer = used.and_then(|chunk| chunk.try_into_mut().ok()).unwrap_or_default();
+        self.buffer.clear();
+        self.buffer.reserve(full.len());
+        self.buffer.extend_from_slice(&full[end..]);
+        full.truncate(end);
+
+        let (tree, chunk) = (self.tree.clone(), full.freeze());
         self.running.spawn(async move {
             let hash = Hash::of_chunk(chunk.clone()).await?;
-            chunks::store(&tree, hash.clone(), chunk).await?;
-            Ok((position, hash))
+            chunks::store(&tree, hash.clone(), chunk.clone()).await?;
+            Ok(Stored { position, hash, chunk })
         });
         Ok(())
     }
 
-    async fn wait_until_running(&mut self, most: usize) -> Result<()> {
-        while self.running.len() > most
-            && let Some(stored) = self.running.join_next().await
-        {
-            self.stored.push(stored??);
-        }
-        Ok(())
+    /// Waits until one of the running chunks is stored, and returns it.
+    async fn join_next(&mut self) -> Result<Option<Bytes>> {
+        let Some(stored) = self.running.join_next().await else { return Ok(None) };
+        let Stored { position, hash, chunk } = stored??;
+        self.hashes.insert(position, hash);
+        Ok(Some(chunk))
     }
-}
-
-/// Returns the first chunk, and a buffer with the rest.
-fn split(mut buffer: Vec<u8>) -> (Bytes, Vec<u8>) {
-    let end = first_chunk(&buffer);
-    let mut rest = Vec::with_capacity(buffer.len());
-    rest.extend_from_slice(&buffer[end..]);
-    buffer.truncate(end);
-    (buffer.into(), rest)
 }

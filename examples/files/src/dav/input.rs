@@ -1,9 +1,9 @@
-//! Refuses the input that would make `dav-server` panic, overflow the stack, or ignore a condition.
+//! Refuses the input that would make `dav-server` panic, overflow the stack, ignore a condition, or walk a whole tree.
 
 use axum::body::Body;
 use bytes::Bytes;
-use http::HeaderMap;
 use http::header::{CONTENT_RANGE, IF_MATCH, IF_NONE_MATCH};
+use http::request::Parts;
 
 use crate::error::{Error, Result};
 use crate::upload::read_all;
@@ -14,7 +14,12 @@ const MAX_TAGS: usize = 256;
 /// Each condition in the header `If` can cost a query.
 const MAX_IF: usize = 4096;
 
-pub(super) fn check_headers(headers: &mut HeaderMap) -> Result<()> {
+pub(super) fn check_headers(Parts { method, headers, .. }: &mut Parts) -> Result<()> {
+    if *method == "PROPFIND"
+        && !headers.get_all("depth").iter().all(|depth| depth == "0" || depth == "1")
+    {
+        return Err(Error::Forbidden("A listing has one level: expected `Depth` 0 or 1."));
+    }
     if headers.contains_key(CONTENT_RANGE) {
         return Err(Error::invalid("Content-Range", "a whole file, without this header"));
     }

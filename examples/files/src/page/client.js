@@ -1,7 +1,6 @@
 // Requests to the server.
 
 const encode = path => path.split("/").map(encodeURIComponent).join("/");
-const pause = seconds => new Promise(resolve => setTimeout(resolve, 1000 * seconds));
 
 // Returns the response. An error has the `status` and the `type` of the problem, unless the network has failed.
 async function request(method, url, body, headers) {
@@ -16,14 +15,14 @@ const json = async (...parts) => (await request(...parts)).json();
 
 // Repeats `work` while the network or the server is down.
 async function persist(work, onWait) {
-  for (let seconds = 0.5; ; seconds = Math.min(2 * seconds, 8)) {
+  for (let wait = 500; ; wait = Math.min(2 * wait, 8000)) {
     try {
       return await work();
     } catch (error) {
       const isTransient = error instanceof TypeError || [408, 429, 502, 503, 504].includes(error.status);
       if (!isTransient && !error.type?.endsWith("missing-chunks")) throw error;
       onWait(error);
-      await pause(seconds);
+      await pause(wait);
     }
   }
 }

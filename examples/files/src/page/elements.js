@@ -3,12 +3,6 @@
 const find = selector => document.querySelector(selector);
 const nameOf = path => path.slice(path.lastIndexOf("/") + 1);
 
-function element(tag, properties, ...children) {
-  const created = Object.assign(document.createElement(tag), properties);
-  created.append(...children.filter(Boolean));
-  return created;
-}
-
 // Wraps a handler, so that its error appears on the page.
 const reporting = handler => async (...parts) => {
   find("#error").textContent = "";

@@ -60,12 +60,12 @@ function entryRow({ path, kind, size, modified }, share) {
   const remove = () => change("DELETE", `/files${url}?since=${shown.cursor}`);
   return element("li", { className: kind },
     isFile ? element("a", { href: `/files${url}`, download: "" }, nameOf(path)) : folderLink(path, nameOf(path)),
-    element("small", {}, isFile && `${formatSize(size)} · ${formatTime(modified)}`),
+    element("small", {}, isFile ? `${formatSize(size)} · ${formatTime(modified)}` : ""),
     element("span", { className: "actions" },
       button("History", async () => { await select(path); find("aside").scrollIntoView({ block: "nearest" }); }),
       button(share ? "Unshare" : "Share", () => change(share ? "DELETE" : "PUT", `/shares${url}`)),
       button("Delete", remove)),
-    share && element("span", { className: "link soft" }, "Anyone can read it at ", element("a", { href: link }, link)));
+    share ? element("span", { className: "link soft" }, "Anyone can read it at ", element("a", { href: link }, link)) : "");
 }
 
 function showHistory(versions, path) {
@@ -91,8 +91,8 @@ function versionRow({ path, kind, size, at, version }, isLatest) {
   const url = `${encode(path)}?version=${version}`;
   return element("li", { className },
     element("div", { className: "grow" }, path.slice(1), element("small", {}, `${text} · ${formatTime(at)}`)),
-    kind === "file" && element("span", { className: "actions" },
-      !isLatest && button("Restore", () => change("POST", `/versions${url}`)),
+    kind !== "file" ? "" : element("span", { className: "actions" },
+      isLatest ? "" : button("Restore", () => change("POST", `/versions${url}`)),
       element("a", { href: `/files${url}`, download: "" }, "Download")));
 }
 
@@ -110,11 +110,11 @@ async function follow() {
       showLive(true);
       while (!(await json("GET", `/changes?since=${cursor}`)).changes.length);
       // Many changes in a row need only one refresh.
-      await pause(0.2);
+      await pause(200);
     } catch (error) {
       if (error.status === 401) return location.reload();
       showLive(error.status === 410);
-      await pause(1);
+      await pause(1000);
     }
   }
 }

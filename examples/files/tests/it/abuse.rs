@@ -6,11 +6,11 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use serde_json::json;
 use service::Store;
-use service_testing::{Data, until};
+use service_testing::{Data, status, until};
 use sqlx::AssertSqlSafe;
 use tokio::time::timeout;
 
-use crate::support::{Device, Site, bytes, hash, random, read_status, start, status, text};
+use crate::support::{Device, Site, bytes, hash, random, read_status, start, text};
 use crate::webdav::LOCK;
 
 #[tokio::test]
@@ -57,6 +57,7 @@ async fn invalid_input_names_its_field_and_changes_nothing() {
         (put("if", "([\"])"), 400, "`If`"),
         (put("if-match", "\""), 412, ""),
         (put("x-expected-entity-length", "20000000001"), 507, "20000000000 bytes"),
+        (ada.request("PROPFIND /dav").header("depth", "infinity"), 403, "`Depth`"),
         (ada.request("MOVE /dav/a"), 400, "`Destination`"),
         (xml("PROPFIND", "<a>".repeat(5000)), 413, "256 tags"),
         (xml("PROPFIND", " ".repeat(20_000)), 413, "16384 bytes"),

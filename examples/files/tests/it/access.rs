@@ -1,8 +1,9 @@
 //! Other people, visitors of links, and pages of other sites.
 
 use serde_json::json;
+use service_testing::status;
 
-use crate::support::{Site, bytes, each, hash, read_status, status, text};
+use crate::support::{Site, bytes, each, hash, read_status, text};
 
 #[tokio::test]
 async fn a_second_person_gets_nothing_with_the_names_of_the_first() {

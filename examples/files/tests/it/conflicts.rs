@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use service_testing::status;
 use tokio::io::AsyncWriteExt;
 use tokio::time::timeout;
 
-use crate::support::{Site, each, read_status, status};
+use crate::support::{Site, each, read_status};
 
 #[tokio::test]
 async fn devices_that_edit_or_create_the_same_file_all_keep_their_content() {

@@ -6,11 +6,11 @@ use std::{fs, slice};
 
 use futures_util::future::join_all;
 use reqwest::RequestBuilder;
-use service_testing::{Data, FakeClock, SmallDisk, until};
+use service_testing::{Data, FakeClock, SmallDisk, status, until};
 use tokio::time::sleep;
 
 use crate::support::{
-    Device, FILES, OPTIONS, Site, bytes, hash, object_names, objects, random, run, start, status,
+    Device, FILES, OPTIONS, Site, bytes, hash, object_names, objects, random, run, start,
 };
 use crate::webdav::LOCK;
 
@@ -202,7 +202,7 @@ async fn an_old_database_is_complete_and_devices_notice_its_restore() {
         (Device::of(slice::from_ref(&node), "ada").await, place.folder().join("backup"));
     ada.put("/file", "saved").await;
     bytes(ada.chunk("unused")).await;
-    assert!(run(&data, &["--backup", backup.to_str().unwrap()]).status.success());
+    assert!(data.back_up(FILES, &backup));
     ada.ok("DELETE /files/file").await;
     let cursor = ada.cursor().await;
     ada.ok("DELETE /versions").await;

@@ -10,7 +10,7 @@ use std::process::{Child, Command, Stdio};
 use std::slice;
 use std::time::Instant;
 
-use service_testing::{Data, installed, until};
+use service_testing::{Data, installed, is_long, until};
 use sha2::{Digest, Sha256};
 
 use crate::clients::rclone;
@@ -19,7 +19,7 @@ use crate::support::{Device, folder, random, start};
 const MB: usize = 1_000_000;
 
 fn size<T>(long: T, brief: T) -> T {
-    if std::env::var_os("VOUSSOIR_LONG").is_some() { long } else { brief }
+    if is_long() { long } else { brief }
 }
 
 /// `rclone serve webdav`, which neither hashes nor syncs. It ends with this value.

@@ -1,11 +1,9 @@
 //! Chunks, versions, the quota, and the deletion of unused chunks.
 
 use futures_util::future::join_all;
-use service_testing::until;
+use service_testing::{ok, status, until};
 
-use crate::support::{
-    Device, Site, answer, bytes, each, hash, object_names, random, start, status,
-};
+use crate::support::{Device, Site, bytes, each, hash, object_names, random, start};
 
 #[tokio::test]
 async fn an_upload_resumes_and_sends_its_chunks_in_parallel() {
@@ -20,7 +18,7 @@ async fn an_upload_resumes_and_sends_its_chunks_in_parallel() {
 
     assert_eq!(ada.missing(&hashes).await, hashes[..2]);
     join_all(chunks[..2].iter().map(|chunk| bytes(ada.chunk(chunk)))).await;
-    assert_eq!(answer(ada.list_of("/a/b", &hashes, None)).await["size"], 300_000);
+    assert_eq!(ok(ada.list_of("/a/b", &hashes, None)).await["size"], 300_000);
     assert_eq!(ada.get("/a/b").await, chunks.concat());
 }
 

@@ -10,7 +10,7 @@ use futures_util::TryStreamExt;
 use reqwest::{Client, RequestBuilder};
 use serde_json::{Value, json};
 use service::Objects;
-use service_testing::{Data, Program};
+use service_testing::{Data, Program, ok, status};
 use sha2::{Digest, Sha256};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
@@ -27,8 +27,7 @@ pub(crate) struct Site {
 impl Site {
     pub(crate) fn start(options: &[&str]) -> Self {
         let data = Data::new().with_objects();
-        let count = if data.store("files").starts_with("postgres") { 2 } else { 1 };
-        let nodes = (0..count).map(|_| start(&data, options)).collect();
+        let nodes = Program::start_nodes(FILES, &data, &[&OPTIONS, options].concat());
         Self { data, nodes }
     }
 
@@ -87,14 +86,6 @@ pub(crate) async fn text(request: RequestBuilder) -> String {
     String::from_utf8(bytes(request).await).unwrap()
 }
 
-pub(crate) async fn answer(request: RequestBuilder) -> Value {
-    serde_json::from_slice(&bytes(request).await).unwrap()
-}
-
-pub(crate) async fn status(request: RequestBuilder) -> u16 {
-    request.send().await.unwrap().status().as_u16()
-}
-
 /// Returns one field of each object in a list.
 pub(crate) fn each<'v>(list: &'v Value, field: &str) -> Vec<&'v str> {
     list.as_array().unwrap().iter().map(|item| item[field].as_str().unwrap()).collect()
@@ -119,7 +110,7 @@ pub(crate) struct Device {
 impl Device {
     pub(crate) async fn of(nodes: &[Program], name: &str) -> Self {
         let request = http().post(nodes[0].url("/account/tokens")).basic_auth(name, Some("secret"));
-        let token = answer(request).await["token"].as_str().unwrap().to_owned();
+        let token = ok(request).await["token"].as_str().unwrap().to_owned();
         Self {
             token,
             urls: nodes.iter().map(|node| node.url("")).collect(),
@@ -165,7 +156,7 @@ impl Device {
     }
 
     pub(crate) async fn json(&self, line: &str) -> Value {
-        answer(self.request(line)).await
+        ok(self.request(line)).await
     }
 
     pub(crate) async fn status(&self, line: &str) -> u16 {
@@ -200,11 +191,11 @@ impl Device {
     /// Uploads as the page does, and returns the new entry.
     pub(crate) async fn save(&self, path: &str, content: &str, base: Option<&str>) -> Value {
         bytes(self.chunk(content)).await;
-        answer(self.list_of(path, &[hash(content)], base)).await
+        ok(self.list_of(path, &[hash(content)], base)).await
     }
 
     pub(crate) async fn missing(&self, hashes: &[String]) -> Vec<String> {
-        serde_json::from_value(answer(self.request("POST /missing").json(hashes)).await).unwrap()
+        serde_json::from_value(ok(self.request("POST /missing").json(hashes)).await).unwrap()
     }
 
     pub(crate) async fn paths(&self, folder: &str) -> Vec<String> {

@@ -3,9 +3,10 @@
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::json;
 use service::Store;
+use service_testing::status;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::support::{Device, Site, bytes, each, random, read_status, status, text};
+use crate::support::{Device, Site, bytes, each, random, read_status, text};
 
 pub(crate) const LOCK: &str = r#"<lockinfo xmlns="DAV:"><lockscope><exclusive/></lockscope>
     <locktype><write/></locktype><owner>the laptop</owner></lockinfo>"#;
