@@ -13,7 +13,7 @@ const MAX_WAIT: Duration = Duration::from_secs(10);
 
 pub(crate) struct Limits {
     pub(crate) requests: RateLimiter,
-    /// Each upload and each download holds up to four chunks in memory.
+    /// Each upload and each download holds about four chunks in memory.
     pub(crate) uploads: Slots,
     pub(crate) downloads: Slots,
     /// Downloads through links. They are separate, so that strangers cannot block the owners.

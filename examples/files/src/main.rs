@@ -11,3 +11,7 @@ fn main() -> std::process::ExitCode {
         files::start(options).await
     })
 }
+
+/// The allocator of glibc keeps freed chunks in the arena of each thread, which took 300 MB in a long download.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

@@ -3,7 +3,7 @@
 //! Without `VOUSSOIR_LONG`, they run with little data.
 
 use std::fs::{self, File};
-use std::io::Write;
+use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -60,16 +60,29 @@ fn curl(url: &str) -> Command {
     command
 }
 
-/// Writes a file in which no chunk repeats, and returns its hash.
-fn write_large(path: &Path, megabytes: usize) -> Sha256 {
-    let (mut file, mut hash) = (File::create(path).unwrap(), Sha256::new());
-    for seed in 0..megabytes as u64 {
-        let bytes = random(seed, MB);
-        file.write_all(&bytes).unwrap();
-        hash.update(bytes);
+/// Passes a large file to `send`. Each megabyte begins with its number, so no chunk repeats.
+fn generate(megabytes: usize, mut send: impl FnMut(&[u8])) {
+    let mut pool = random(1, 19 * MB);
+    for number in 0..megabytes {
+        let bytes = &mut pool[number % 19 * MB..][..MB];
+        bytes[..8].copy_from_slice(&(number as u64).to_le_bytes());
+        send(bytes);
     }
-    file.sync_all().unwrap();
-    hash
+}
+
+/// Uploads from memory, so that the disk belongs to the server.
+fn put_large(url: &str, token: &str, megabytes: usize) {
+    let (address, path) = url["http://".len()..].split_once('/').unwrap();
+    let mut connection = TcpStream::connect(address).unwrap();
+    let headers = format!(
+        "host: files\r\nauthorization: Bearer {token}\r\ncontent-length: {}",
+        megabytes * MB
+    );
+    write!(connection, "PUT /{path} HTTP/1.1\r\n{headers}\r\n\r\n").unwrap();
+    generate(megabytes, |bytes| connection.write_all(bytes).unwrap());
+    let mut status = [0; 12];
+    connection.read_exact(&mut status).unwrap();
+    assert_eq!(&status, b"HTTP/1.1 201");
 }
 
 #[tokio::test]
@@ -78,37 +91,37 @@ async fn one_large_file() {
         return;
     }
     let (megabytes, data) = (size(10_000, 20), Data::new().with_objects());
-    let file = folder(&data, "client").join("large");
-    let expected = write_large(&file, megabytes).finalize();
-    let measure = |name: &str, url: &str| {
-        let up = timed(|| {
-            assert!(curl(url).arg("--upload-file").arg(&file).status().unwrap().success())
-        });
-        let down = timed(|| assert!(curl(url).status().unwrap().success()));
-        let [up, down] = [up, down].map(|seconds| megabytes as f64 / seconds);
-        println!("{megabytes} MB with {name}: {up:.0} MB/s up, {down:.0} MB/s down");
-    };
+    let node = start(&data, &["--cache", "128MB"]);
+    let ada = Device::of(slice::from_ref(&node), "ada").await;
+    let rate = |seconds: f64| format!("{:.0} MB/s", megabytes as f64 / seconds);
+    let put = |url: &str| timed(|| put_large(url, &ada.token, megabytes));
+    let get = |url: &str| timed(|| assert!(curl(url).status().unwrap().success()));
+
     let served = folder(&data, "peer");
     let peer = Peer::start(&served).await;
-    measure("rclone serve webdav", &format!("{}/large", peer.url));
-    // Otherwise, the kernel would write these bytes during the next measurement.
+    let url = format!("{}/large", peer.url);
+    let up = put(&url);
     let sync = timed(|| File::open(served.join("large")).unwrap().sync_all().unwrap());
-    println!("its file was on the disk {sync:.1} s later");
+    let [up, durable, down] = [up, up + sync, get(&url)].map(rate);
+    println!(
+        "{megabytes} MB with rclone serve webdav: {up} up ({durable} until on the disk), {down} down"
+    );
     fs::remove_dir_all(served).unwrap();
 
-    let node = start(&data, &["--cache", "128MB"]);
-    measure("files", &node.url("/dav/large"));
+    let url = node.url("/dav/large");
+    let [up, down] = [put(&url), get(&url)].map(rate);
+    println!("{megabytes} MB with files: {up} up, {down} down");
     let beside_cache = (node.peak_memory() as usize / MB).saturating_sub(128);
     println!("{beside_cache} MB of memory beside the cache, {:.1?} of processor time", node.cpu());
     assert!(beside_cache < 200);
 
-    let ada = Device::of(slice::from_ref(&node), "ada").await;
-    let (mut response, mut hash) =
-        (ada.request("GET /dav/large").send().await.unwrap(), Sha256::new());
+    let (mut sent, mut received) = (Sha256::new(), Sha256::new());
+    generate(megabytes, |bytes| sent.update(bytes));
+    let mut response = ada.request("GET /dav/large").send().await.unwrap();
     while let Some(bytes) = response.chunk().await.unwrap() {
-        hash.update(bytes);
+        received.update(bytes);
     }
-    assert_eq!(hash.finalize(), expected);
+    assert_eq!(received.finalize(), sent.finalize());
 }
 
 #[tokio::test]
