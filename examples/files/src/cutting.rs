@@ -1,4 +1,4 @@
-//! Cuts files into chunks with FastCDC. The content decides where a chunk ends, so a byte that is inserted
+//! Cuts files into chunks with `FastCDC`. The content decides where a chunk ends, so a byte that is inserted
 //! changes one chunk, and not all later ones.
 
 use fastcdc::v2020::{FastCDC, Normalization, get_gear_with_seed, select_masks};

@@ -72,7 +72,7 @@ pub(crate) async fn respond(tree: Tree, mount: Mount, request: Request) -> Resul
             response.headers_mut().extend(change.apply(&tree, body).await?);
         }
         Some(change) if response.status() == StatusCode::PRECONDITION_FAILED => {
-            change.refuse(&tree).await?
+            change.refuse(&tree).await?;
         }
         _ => {}
     }

@@ -79,15 +79,16 @@ impl DavFileSystem for View {
     fn patch_props<'a>(
         &'a self,
         path: &'a DavPath,
-        patch: Vec<(bool, DavProp)>,
+        changes: Vec<(bool, DavProp)>,
     ) -> FsFuture<'a, Vec<(StatusCode, DavProp)>> {
         async {
             let path = self.path(path)?;
-            let done =
-                patch.iter().map(|(_, new)| (StatusCode::OK, DavProp { xml: None, ..new.clone() }));
+            let done = changes
+                .iter()
+                .map(|(_, new)| (StatusCode::OK, DavProp { xml: None, ..new.clone() }));
             let done = done.collect();
             self.note(
-                self.tree.write(|write| Box::pin(properties::patch(write, path, patch))).await,
+                self.tree.write(|write| Box::pin(properties::patch(write, path, changes))).await,
             )?;
             Ok(done)
         }

@@ -49,7 +49,7 @@ pub(super) fn check_headers(Parts { method, headers, .. }: &mut Parts) -> Result
     Ok(())
 }
 
-/// Returns whether each token and each ETag of a header `If` has its end.
+/// Returns whether each token and each `ETag` of a header `If` has its end.
 fn is_closed(mut text: &str) -> bool {
     while let Some(start) = text.find(['<', '[']) {
         let (end, quotes) = if text[start..].starts_with('<') { ('>', 0) } else { (']', 2) };

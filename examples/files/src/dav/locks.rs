@@ -70,7 +70,7 @@ impl DavLockSystem for View {
         let path = self.path(url).unwrap_or_default();
         let locks: Vec<_> = self.locks.iter().filter(|lock| lock.touches(&path, deep)).collect();
         let held: Vec<_> = locks.iter().filter(|lock| tokens.contains(&lock.token)).collect();
-        // Only shared locks can overlap, and one of them is enough.
+        // Each lock needs its token. Of shared locks that overlap, one is enough.
         let is_open = |lock: &&Lock| {
             held.iter().any(|own| own.covers(&lock.path) || own.covers(&path) && !deep)
         };

@@ -26,10 +26,10 @@ pub(super) fn all(entry: &Entry) -> Vec<DavProp> {
 pub(super) async fn patch(
     write: &mut Write<'_>,
     path: FilePath,
-    patch: Vec<(bool, DavProp)>,
+    changes: Vec<(bool, DavProp)>,
 ) -> Result<()> {
     let mut all = stored(&write.get(&path).await?.ok_or(Error::NotFound)?);
-    for (is_set, DavProp { namespace, name, xml, .. }) in patch {
+    for (is_set, DavProp { namespace, name, xml, .. }) in changes {
         all.retain(|old| (&old.0, &old.1) != (&namespace, &name));
         if is_set {
             all.push((

@@ -18,7 +18,7 @@ async fn gateway(site: &Site) -> (Gateway, String) {
         .map(|(id, node)| format!("[[upstream]]\nid = \"n{id}\"\nurl = \"{}\"\n", node.url("")));
     let config = format!(
         "listen = \"127.0.0.1:0\"\nconsole.listen = \"127.0.0.1:0\"\nlimit.rate = \"1000/s\"\n{}",
-        Vec::from_iter(upstreams).concat()
+        upstreams.collect::<Vec<_>>().concat()
     );
     let gateway = Gateway::start(Config::parse("gateway.toml", &config).unwrap()).await.unwrap();
     let url = format!("http://{}", gateway.address());
@@ -146,9 +146,8 @@ fn the_commands_of_the_readme_work() {
     let home = folder(&site.data, "home");
     fs::write(folder(&site.data, "home/Documents").join("notes.txt"), "three arches").unwrap();
     let lines = include_str!("../../README.md").lines();
-    let script = Vec::from_iter(
-        lines.filter(|line| line.starts_with("curl ") || line.starts_with("rclone ")),
-    );
+    let script: Vec<_> =
+        lines.filter(|line| line.starts_with("curl ") || line.starts_with("rclone ")).collect();
     let script = script
         .join("\n")
         .replace("http://localhost:8100", &site.nodes[0].url(""))

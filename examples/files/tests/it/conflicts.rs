@@ -118,7 +118,7 @@ async fn a_device_that_follows_parallel_writes_misses_no_change() {
         }
     };
     tokio::join!(write, follow);
-    assert_eq!(seen, Vec::from_iter(1..=120));
+    assert_eq!(seen, (1..=120).collect::<Vec<_>>());
 }
 
 #[tokio::test]

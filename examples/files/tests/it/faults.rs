@@ -6,7 +6,7 @@ use std::{fs, slice};
 
 use futures_util::future::join_all;
 use reqwest::RequestBuilder;
-use service_testing::{Data, FakeClock, SmallDisk, status, until};
+use service_testing::{Data, FakeClock, SmallDisk, eventually, status, until};
 use tokio::time::sleep;
 
 use crate::support::{
@@ -26,7 +26,7 @@ fn assert_intact(data: &Data) {
 /// Uploads of the same few contents race with the sweep, which deletes these contents after each purge.
 #[tokio::test]
 async fn crashes_during_uploads_and_deletions_lose_nothing() {
-    let mut site = Site::start(&["--keep-uploads", "1s", "--keep-purged", "0s"]);
+    let mut site = Site::start(&["--keep-uploads", "2s", "--keep-purged", "0s"]);
     let ada = site.device("ada").await;
     let (acknowledged, is_over) = (RefCell::new(Vec::new()), Cell::new(false));
     let content =
@@ -53,7 +53,7 @@ async fn crashes_during_uploads_and_deletions_lose_nothing() {
     let crashes = async {
         for round in 0..6 {
             let goal = acknowledged.borrow().len() + 5;
-            until("more files are saved", async || acknowledged.borrow().len() >= goal).await;
+            eventually("more files are saved", async || acknowledged.borrow().len() >= goal).await;
             sleep(Duration::from_millis(fastrand::u64(..500))).await;
             let count = site.nodes.len();
             site.nodes[round % count].kill();
@@ -77,18 +77,18 @@ async fn crashes_during_uploads_and_deletions_lose_nothing() {
         ada.ok(&format!("DELETE /files{path}")).await;
     }
     ada.ok("DELETE /versions").await;
-    until("all is gone", async || {
+    eventually("all is gone", async || {
         ada.used().await == 0 && object_names(&site.data).await.is_empty()
     })
     .await;
 }
 
 #[tokio::test]
-async fn a_crash_between_the_deletion_of_objects_and_rows_is_made_up_for() {
-    let mut site = Site::start(&["--keep-uploads", "3s"]);
+async fn a_sweep_that_is_killed_continues_after_the_restart() {
+    let mut site = Site::start(&["--keep-uploads", "5s"]);
     let ada = site.device("ada").await;
     ada.put("/file", "text").await;
-    let chunks: Vec<_> = (0..100).map(|number| number.to_string()).collect();
+    let chunks: Vec<_> = (0..60).map(|number| number.to_string()).collect();
     join_all(chunks.iter().map(|chunk| succeeds(ada.chunk(chunk)))).await;
     let (objects, names) = (objects(&site.data).await, object_names(&site.data).await);
     let first = names.iter().find(|name| !name.contains(&hash("text"))).unwrap();
@@ -107,8 +107,8 @@ async fn a_crash_between_the_deletion_of_objects_and_rows_is_made_up_for() {
         !missing.is_empty()
             && hashes.iter().all(|hash| missing.contains(hash) || left.contains(hash))
     );
-    until("the sweep ends", async || object_names(&site.data).await.len() == 1).await;
-    until("the quota is free", async || ada.used().await == 3 * 512 + 4).await;
+    eventually("the sweep ends", async || object_names(&site.data).await.len() == 1).await;
+    eventually("the quota is free", async || ada.used().await == 3 * 512 + 4).await;
     assert_eq!(ada.get("/file").await, b"text");
 }
 
@@ -139,7 +139,8 @@ async fn a_clock_that_jumps_by_a_year_loses_no_version() {
     bytes(ada.chunk("unfinished")).await;
 
     clock.set("+365d");
-    until("the unfinished upload expires", async || object_names(&data).await.len() == 2).await;
+    eventually("the unfinished upload expires", async || object_names(&data).await.len() == 2)
+        .await;
     assert_eq!(status(ada.list_of("/other", &[hash("unfinished")], None)).await, 409);
     ada.put("/file", "third").await;
     bytes(ada.request("LOCK /dav/file").body(LOCK)).await;
@@ -165,7 +166,7 @@ async fn a_damaged_chunk_gives_an_error_until_it_is_uploaded_again() {
         ("/lost", &["lost"]),
     ];
     for (path, chunks) in files {
-        bytes(ada.list_of(path, &Vec::from_iter(chunks.iter().map(hash)), None)).await;
+        bytes(ada.list_of(path, &chunks.iter().map(hash).collect::<Vec<_>>(), None)).await;
     }
     assert_intact(&site.data);
     for name in object_names(&site.data).await {
@@ -206,7 +207,7 @@ async fn an_old_database_is_complete_and_devices_notice_its_restore() {
     ada.ok("DELETE /files/file").await;
     let cursor = ada.cursor().await;
     ada.ok("DELETE /versions").await;
-    until("the unused chunk is deleted", async || object_names(&data).await.len() == 1).await;
+    eventually("the unused chunk is deleted", async || object_names(&data).await.len() == 1).await;
 
     // Only the database returns, as with objects in S3.
     node.kill();

@@ -1,7 +1,7 @@
 //! Chunks, versions, the quota, and the deletion of unused chunks.
 
 use futures_util::future::join_all;
-use service_testing::{ok, status, until};
+use service_testing::{eventually, ok, status};
 
 use crate::support::{Device, Site, bytes, each, hash, object_names, random, start};
 
@@ -81,14 +81,14 @@ async fn only_chunks_that_nobody_needs_are_deleted() {
     }
     bytes(ada.chunk("abandoned")).await;
     assert_eq!(ada.json("DELETE /versions/a").await["purged"], 2);
-    until("two chunks are gone", async || object_names(&site.data).await.len() == 3).await;
+    eventually("two chunks are gone", async || object_names(&site.data).await.len() == 3).await;
     let contents: Vec<_> = ada.all_versions().await.into_iter().map(|version| version.1).collect();
     assert_eq!(contents, [&b"newer"[..], b"new", b"shared"]);
 
     for line in ["DELETE /files/a", "DELETE /files/b", "DELETE /versions"] {
         ada.ok(line).await;
     }
-    until("all is gone", async || {
+    eventually("all is gone", async || {
         object_names(&site.data).await.is_empty() && ada.used().await == 0
     })
     .await;
@@ -106,7 +106,7 @@ async fn a_chunk_that_an_upload_relies_on_outlives_its_last_version() {
     let hasty = [start(&site.data, &["--keep-uploads", "2s"])];
     bytes(Device::of(&hasty, "ada").await.chunk("marker")).await;
     let has_marker = async || object_names(&site.data).await.concat().contains(&hash("marker"));
-    until("the sweep has run", async || !has_marker().await).await;
+    eventually("the sweep has run", async || !has_marker().await).await;
     bytes(ada.list_of("/new", &[hash("content")], None)).await;
     assert_eq!(ada.get("/new").await, b"content");
 }
