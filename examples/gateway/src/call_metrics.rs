@@ -14,7 +14,7 @@ use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::{ConstCounter, Counter};
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
-use serde_json::{Value, json};
+use serde::Serialize;
 
 /// The status of a request whose client left before the response, as in nginx.
 pub(crate) const CLIENT_LEFT: u16 = 499;
@@ -49,6 +49,22 @@ pub(crate) struct CallMetrics {
     total_micros: AtomicU64,
 }
 
+/// The counters of the requests to one upstream or on one route.
+#[derive(Clone, Copy, Debug, Default, Serialize)]
+pub struct Calls {
+    /// The number of requests.
+    pub requests: u64,
+    /// The number of requests without a complete response, or with a status of 500 or above.
+    pub failures: u64,
+    /// The number of requests in each of the [`BUCKETS`](Self::BUCKETS), and then of slower ones.
+    pub latencies: [u64; BUCKETS.len() + 1],
+}
+
+impl Calls {
+    /// The upper limits of the buckets for latencies, in seconds.
+    pub const BUCKETS: &[f64] = &BUCKETS;
+}
+
 impl CallFamilies {
     pub(crate) fn new(all: &mut Registry, label: &'static str) -> Self {
         let families = Self { label, members: Arc::default() };
@@ -66,7 +82,11 @@ impl CallFamilies {
             latencies: Default::default(),
             total_micros: 0.into(),
         };
-        Arc::clone(self.members.lock().entry(name.to_owned()).or_insert_with(|| Arc::new(new())))
+        let mut members = self.members.lock();
+        if !members.contains_key(name) {
+            forget_unused(&mut members);
+        }
+        Arc::clone(members.entry(name.to_owned()).or_insert_with(|| Arc::new(new())))
     }
 }
 
@@ -74,8 +94,7 @@ impl Collector for CallFamilies {
     fn encode(&self, mut to: DescriptorEncoder<'_>) -> fmt::Result {
         type Encode = fn(&CallMetrics, MetricEncoder<'_>) -> fmt::Result;
         let mut members = self.members.lock();
-        // Forget the upstreams and routes that a reload has removed.
-        members.retain(|_, metrics| Arc::strong_count(metrics) > 1);
+        forget_unused(&mut members);
         let mut encode = |name, help, kind, encode: Encode| {
             let mut family = to.encode_descriptor(name, help, None, kind)?;
             members.values().try_for_each(|metrics| {
@@ -122,14 +141,10 @@ impl CallMetrics {
         *self.last_failure.lock() = cause;
     }
 
-    /// Returns the counters for the dashboard. Failures are requests without a complete response, or with a
-    /// status of 500 or above.
-    pub(crate) fn counts(&self) -> Value {
-        json!({
-            "requests": values(&self.latencies).sum::<u64>(),
-            "failures": values(&self.responses[500..]).sum::<u64>() + self.unanswered.get(),
-            "latencies": values(&self.latencies).collect::<Vec<_>>(),
-        })
+    pub(crate) fn counts(&self) -> Calls {
+        let latencies = self.latencies.each_ref().map(|counter| counter.load(Relaxed));
+        let failures = values(&self.responses[500..]).sum::<u64>() + self.unanswered.get();
+        Calls { requests: latencies.iter().sum(), failures, latencies }
     }
 
     fn encode_latencies(&self, mut to: MetricEncoder<'_>) -> fmt::Result {
@@ -139,6 +154,11 @@ impl CallMetrics {
         let count = buckets.iter().map(|(_, count)| count).sum();
         to.encode_histogram::<NoLabelSet>(total.as_secs_f64(), count, &buckets, None)
     }
+}
+
+/// Forgets the upstreams and routes that are gone.
+fn forget_unused(members: &mut BTreeMap<String, Arc<CallMetrics>>) {
+    members.retain(|_, metrics| Arc::strong_count(metrics) > 1);
 }
 
 fn values(counters: &[AtomicU64]) -> impl Iterator<Item = u64> {

@@ -5,7 +5,7 @@ use std::path::Path;
 use http::Uri;
 use http::uri::Authority;
 
-use crate::config::{Config, Route};
+use crate::config::{Cluster, Config, Route};
 use crate::invalid::Invalid;
 use crate::token::NAME_PREFIX;
 
@@ -30,7 +30,8 @@ macro_rules! require {
 
 pub(crate) fn check(config: &Config) -> Result<(), Invalid> {
     let Config { upstreams, routes, tls, .. } = config;
-    require!(!upstreams.is_empty(), "upstream", "missing `[[upstream]]`: expected one or more");
+    let has_servers = !upstreams.is_empty() || config.open_clusters().next().is_some();
+    require!(has_servers, "upstream", "missing `[[upstream]]`: expected one or more");
     check_unique("upstream", "id", upstreams, |upstream| &upstream.id)?;
     check_unique("route", "name", routes, |route| &route.name)?;
     check_unique("auth.key", "sha256", &config.auth.keys, |key| &key.sha256)?;
@@ -48,10 +49,27 @@ pub(crate) fn check(config: &Config) -> Result<(), Invalid> {
         require!(exists, "log.requests", "cannot create `{file}`: expected a folder that exists");
     }
     check_auth(config)?;
+    check_clusters(config)?;
     routes.iter().enumerate().try_for_each(|(index, route)| {
         check_route(route, &routes[..index], config)
             .map_err(|error| Invalid::new(format!("route.{index}.{}", error.path), error.message))
     })
+}
+
+fn check_clusters(Config { clusters, console, .. }: &Config) -> Result<(), Invalid> {
+    for (name, Cluster { token, lease, .. }) in clusters {
+        let Some(text) = token else {
+            require!(lease.is_none(), "cluster.{name}.lease", "unused lease: expected `token`");
+            continue;
+        };
+        let is_long = text.len() >= 16;
+        require!(is_long, "cluster.{name}.token", "invalid token: expected 16 or more characters");
+        let is_own = *token != console.token;
+        require!(is_own, "cluster.{name}.token", "expected another token than the console's");
+        let is_plain = name.bytes().all(|it| it.is_ascii_alphanumeric() || b"-_".contains(&it));
+        require!(is_plain, "cluster.{name}", "invalid name: expected letters, digits, - and _");
+    }
+    Ok(())
 }
 
 fn check_auth(Config { auth, limit, routes, .. }: &Config) -> Result<(), Invalid> {

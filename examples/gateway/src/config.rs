@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::num::NonZero;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use http::Uri;
 use http::uri::Authority;
@@ -79,6 +80,18 @@ pub struct Config {
     /// The servers that answer the requests.
     #[serde(rename = "upstream")]
     pub upstreams: Vec<Upstream>,
+}
+
+impl Config {
+    /// Returns the token with which servers register in a cluster.
+    pub(crate) fn token(&self, cluster: &str) -> Option<&str> {
+        self.clusters.get(cluster)?.token.as_deref()
+    }
+
+    /// Returns the names of the clusters in which servers can register.
+    pub(crate) fn open_clusters(&self) -> impl Iterator<Item = &String> {
+        self.clusters.keys().filter(|name| self.token(name).is_some())
+    }
 }
 
 /// `[client]`: the addresses of clients.
@@ -189,6 +202,11 @@ pub struct Cluster {
     pub balance: Option<Balance>,
     /// The health checks.
     pub health: Option<Health>,
+    /// The token with which servers register themselves. Without it, none can.
+    pub token: Option<String>,
+    /// The time after which a registration ends unless its server renews it.
+    #[serde(deserialize_with = "value::lease")]
+    pub lease: Option<Duration>,
 }
 
 /// `[[upstream]]`: a server that answers requests.

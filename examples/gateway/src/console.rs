@@ -8,7 +8,7 @@ use axum::Router;
 use axum::extract::{self, Request};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
-use axum::routing::{get, post};
+use axum::routing::{get, post, put};
 use http::header::WWW_AUTHENTICATE;
 use http::{HeaderMap, StatusCode};
 use service::origin;
@@ -16,7 +16,7 @@ use service::origin;
 use crate::auth::bearer;
 use crate::commands::refuse;
 use crate::state::State;
-use crate::{commands, dashboard};
+use crate::{commands, dashboard, discovery};
 
 /// Returns the pages and commands of the console.
 pub(crate) fn app(state: Arc<State>) -> Router {
@@ -28,6 +28,7 @@ pub(crate) fn app(state: Arc<State>) -> Router {
         .route("/healthz", get(async || "ok"))
         .route("/requests/{id}", get(commands::requests))
         .route("/reload", post(commands::reload))
+        .route("/services/{cluster}/{id}", put(discovery::register).delete(discovery::leave))
         .route("/upstreams", get(commands::upstreams))
         .route("/upstreams/{id}/{command}", post(commands::run))
         .route("/traffic/{level}", post(commands::set_traffic))
@@ -35,7 +36,7 @@ pub(crate) fn app(state: Arc<State>) -> Router {
         .with_state(state)
 }
 
-/// Refuses unknown host names, and commands from other sites or without the token.
+/// Refuses unknown host names, and commands from other sites or without their token.
 async fn authorize(state: extract::State<Arc<State>>, request: Request, next: Next) -> Response {
     let console = &state.console;
     if !origin::has_known_host(request.headers(), &console.hosts) {
@@ -47,10 +48,14 @@ async fn authorize(state: extract::State<Arc<State>>, request: Request, next: Ne
         let message = "pages of other sites cannot send commands";
         return refuse(StatusCode::FORBIDDEN, message).into_response();
     }
-    let token = console.token.as_deref().unwrap_or_default();
+    // The token of a cluster only opens that cluster, and the token of the console opens none.
+    let token = match request.uri().path().strip_prefix("/services/") {
+        Some(rest) => rest.split('/').next().and_then(|cluster| state.token(cluster)),
+        None => console.token.clone(),
+    };
     // The paths of requests can contain secrets.
     let is_private = !request.method().is_safe() || request.uri().path().starts_with("/requests/");
-    if is_private && !has_token(request.headers(), token) {
+    if is_private && !token.is_some_and(|token| has_token(request.headers(), &token)) {
         let message = "wrong or missing token: expected the header `Authorization: Bearer TOKEN`";
         let challenge = [(WWW_AUTHENTICATE, "Bearer")];
         return (challenge, refuse(StatusCode::UNAUTHORIZED, message)).into_response();

@@ -20,7 +20,7 @@
 //! 5. `record` reports it to the metrics, the logs, and the console.
 //!
 //! Meanwhile, `health` checks the upstreams, and `console` serves the dashboard, the metrics, and the
-//! commands for operators.
+//! commands for operators. `discovery` lets servers register there.
 
 #![forbid(unsafe_code)]
 
@@ -41,6 +41,7 @@ mod connections;
 mod console;
 mod dashboard;
 mod demo;
+mod discovery;
 mod entry;
 mod explain;
 mod failure;
@@ -53,6 +54,7 @@ mod inbound;
 mod intake;
 mod invalid;
 mod issuer;
+mod leases;
 mod limits;
 mod listener;
 mod metrics;
@@ -86,6 +88,7 @@ mod upstream_body;
 mod warnings;
 mod websocket;
 
+pub use call_metrics::Calls;
 pub use config::Config;
 pub use demo::{Demo, Traffic};
 pub use server::Gateway;

@@ -12,7 +12,7 @@ use crate::auth::Authenticator;
 use crate::check::check;
 use crate::client::ClientAddresses;
 use crate::cluster::Cluster;
-use crate::config::{self, Bounds, Config};
+use crate::config::{Bounds, Config};
 use crate::invalid::Invalid;
 use crate::limits::Limits;
 use crate::metrics::Metrics;
@@ -23,10 +23,10 @@ use crate::router::Router;
 use crate::tls;
 
 /// The way of all requests.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Plan {
     pub(crate) addresses: ClientAddresses,
-    pub(crate) auth: Authenticator,
+    pub(crate) auth: Arc<Authenticator>,
     pub(crate) tls: Option<Arc<ServerConfig>>,
     pub(crate) bounds: Bounds,
     pub(crate) clusters: BTreeMap<String, Arc<Cluster>>,
@@ -52,7 +52,7 @@ impl Plan {
                 .map_err(|error| Invalid::option("limit", &error))?;
 
         let mut clusters = BTreeMap::new();
-        for config::Upstream { cluster: name, .. } in &config.upstreams {
+        for name in config.upstreams.iter().map(|it| &it.cluster).chain(config.open_clusters()) {
             if !clusters.contains_key(name) {
                 let old = old.and_then(|old| old.clusters.get(name));
                 clusters.insert(name.clone(), Cluster::new(name, config, old, metrics)?);
@@ -70,7 +70,7 @@ impl Plan {
         Ok(Self {
             routes: routes.collect::<Result<_, _>>()?,
             addresses,
-            auth: Authenticator::new(&config.auth, old.map(|old| &old.auth))?,
+            auth: Authenticator::new(&config.auth, old.map(|old| &*old.auth))?.into(),
             tls: tls::server_config(&config.tls)?,
             bounds: config.bounds.clone(),
             clusters,
@@ -78,6 +78,29 @@ impl Plan {
             router: Router::new(&config.routes),
             limits,
         })
+    }
+
+    /// Returns a plan in which only the upstreams of one cluster differ. The other clusters and their routes
+    /// stay as they are, and keep their caches.
+    pub(crate) fn with_cluster(
+        &self,
+        name: &str,
+        config: &Config,
+        metrics: &Metrics,
+    ) -> Result<Self, Invalid> {
+        let mut plan = self.clone();
+        let old = Cluster::find(&self.clusters, "cluster", name)?;
+        plan.clusters.insert(name.to_owned(), Cluster::new(name, config, Some(old), metrics)?);
+        for (index, route) in plan.routes.iter_mut().enumerate() {
+            let (path, options) = (format!("route.{index}"), &route.config);
+            if options.to.contains_key(name) || options.mirror.as_deref() == Some(name) {
+                let (clusters, limits) = (&plan.clusters, &plan.limits);
+                let new =
+                    Route::new(&path, options, config, clusters, limits, Some(route), metrics);
+                *route = Arc::new(new?);
+            }
+        }
+        Ok(plan)
     }
 
     /// Returns the first route that matches a request.

@@ -44,7 +44,7 @@ pub(crate) enum Problem {
     BreakerOpen,
     #[error("The gateway is configured to let some requests fail.")]
     InjectedFault,
-    #[error("All upstreams are draining.")]
+    #[error("No upstream is registered, or all are draining.")]
     NoUpstream,
     #[error("Cannot connect to an upstream. The request was not sent.")]
     ConnectFailed,

@@ -10,10 +10,11 @@ use tokio::net::TcpListener;
 use tokio::time::timeout;
 use voussoir::idgen::Base62;
 
+use crate::call_metrics::Calls;
 use crate::config::Config;
 use crate::demo::Demo;
 use crate::state::State;
-use crate::{console, dashboard, demo, inbound, listener};
+use crate::{console, dashboard, demo, discovery, inbound, listener};
 
 /// How long idle connections stay open when the gateway stops, because a request may already be on its
 /// way.
@@ -67,6 +68,7 @@ impl Gateway {
         listener::close_unused();
         let state = Arc::new(State::new(config, demo)?);
         state.shutdown.spawn(dashboard::take_samples(Arc::clone(&state)));
+        state.shutdown.spawn(discovery::expire(Arc::clone(&state)));
         if let Some(demo) = &state.demo {
             demo::clients::start(address, &demo.traffic, &state);
         }
@@ -115,6 +117,12 @@ impl Gateway {
     /// Returns the token that the console requires for commands.
     pub fn console_token(&self) -> &str {
         self.state.console.token.as_deref().unwrap_or_default()
+    }
+
+    /// Returns the name of each route, and the requests that it has answered so far.
+    pub fn routes(&self) -> Vec<(String, Calls)> {
+        let plan = self.state.plan.load();
+        plan.routes.iter().map(|it| (it.config.name.clone(), it.metrics.counts())).collect()
     }
 
     /// Reads the configuration file again, without interrupting a request. The addresses, the console, and

@@ -3,6 +3,7 @@
 use std::fmt::Display;
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Instant;
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use http::HeaderValue;
@@ -14,6 +15,7 @@ use crate::config::{self, Config};
 use crate::connections::Connections;
 use crate::demo::{Demo, Server};
 use crate::health;
+use crate::leases::Leases;
 use crate::metrics::Metrics;
 use crate::plan::Plan;
 use crate::recent::Recent;
@@ -31,8 +33,8 @@ pub(crate) struct State {
     /// The way of all requests, which a reload replaces.
     pub(crate) plan: ArcSwap<Plan>,
     pub(crate) log: ArcSwapOption<RequestLog>,
-    /// The configuration of the start, but with the current `log`. Locked during a reload.
-    config: Mutex<Config>,
+    /// Locked while the plan is replaced.
+    sources: Mutex<Sources>,
     /// The host for clients that name none.
     pub(crate) own_host: HeaderValue,
     pub(crate) console: config::Console,
@@ -47,6 +49,14 @@ pub(crate) struct State {
     pub(crate) shutdown: Shutdown,
 }
 
+/// The origins of the current plan.
+#[derive(Debug)]
+struct Sources {
+    /// The current configuration, but with the `fixed` options of the start.
+    config: Config,
+    leases: Leases,
+}
+
 impl State {
     pub(crate) fn new(config: Config, demo: Option<Demo>) -> Result<Self, Error> {
         let (metrics, shutdown) = (Metrics::new(), Shutdown::default());
@@ -56,7 +66,7 @@ impl State {
         Ok(Self {
             plan: ArcSwap::from_pointee(plan),
             log: ArcSwapOption::new(RequestLog::open(&config.log)?),
-            config: Mutex::new(config.clone()),
+            sources: Mutex::new(Sources { config: config.clone(), leases: Leases::default() }),
             own_host: HeaderValue::try_from(config.listen.to_string())?,
             request_ids: RequestIds::new()?,
             metrics,
@@ -71,37 +81,75 @@ impl State {
         })
     }
 
-    /// Reads the configuration file again. Running requests end as they began. Limits, connections, and
-    /// the health of upstreams are kept. Returns the changed options that need a restart.
+    /// Reads the configuration file again. Running requests end as they began. Limits, connections,
+    /// registrations, and the health of upstreams are kept. Returns the changed options that need a restart.
     pub(crate) fn reload(&self) -> Result<Vec<&'static str>, Error> {
         // Before the file is read. Otherwise, an older version could replace a newer one.
-        let mut first = self.config.lock();
+        let mut sources = self.sources.lock();
+        let current = &sources.config;
         // logrotate expects this, even if the configuration is invalid.
-        match RequestLog::open(&first.log) {
+        match RequestLog::open(&current.log) {
             Ok(log) => self.log.store(log),
             Err(error) => tracing::error!("{error}"),
         }
-        let file = first.file.as_deref().ok_or("no configuration file: start with --config")?;
+        let file = current.file.as_deref().ok_or("no configuration file: start with --config")?;
         self.metrics.reload_failed.set(1);
-        let old = self.plan.load_full();
-        let config = Config { redis: first.redis.clone(), ..Config::load(file)? };
+        let config = Config { redis: current.redis.clone(), ..Config::load(file)? };
         config.expired.iter().for_each(|error| tracing::error!("{error}"));
-        let plan = Plan::new(&config, Some(&old), &self.metrics)?;
+        let leases = sources.leases.after_reload(current, &config);
+        let plan = Plan::new(&leases.add_to(&config), Some(&self.plan.load()), &self.metrics)?;
         let log = RequestLog::open(&config.log)?;
         plan.limits.apply()?;
         plan.routes.iter().try_for_each(|route| route.limits.apply())?;
+        self.metrics.note_reload();
+        self.metrics.note_certificates(&config.tls);
+        self.replace_plan(plan);
+        self.log.store(log);
+        let ignored = config.fixed.iter().filter(|option| !current.fixed.contains(option));
+        let ignored = ignored.map(|(name, _)| *name).collect();
+        *sources = Sources { config: Config { fixed: current.fixed.clone(), ..config }, leases };
+        Ok(ignored)
+    }
+
+    /// Returns the token with which servers register in a cluster.
+    pub(crate) fn token(&self, cluster: &str) -> Option<String> {
+        self.sources.lock().config.token(cluster).map(String::from)
+    }
+
+    /// Extends the lease of a server. Returns `false` if the server has none.
+    pub(crate) fn renew(&self, server: &config::Upstream) -> bool {
+        self.sources.lock().leases.renew(server, Instant::now())
+    }
+
+    /// Returns the servers whose leases have ended.
+    pub(crate) fn expired(&self) -> Vec<config::Upstream> {
+        let sources = self.sources.lock();
+        sources.leases.expired(&sources.config, Instant::now())
+    }
+
+    /// Changes the registered servers of a cluster. After an error, nothing has changed.
+    pub(crate) fn change_leases(
+        &self,
+        cluster: &str,
+        change: impl FnOnce(&mut Leases, &Config) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        let mut sources = self.sources.lock();
+        let mut leases = sources.leases.clone();
+        change(&mut leases, &sources.config)?;
+        let config = leases.add_to(&sources.config);
+        self.replace_plan(self.plan.load().with_cluster(cluster, &config, &self.metrics)?);
+        sources.leases = leases;
+        Ok(())
+    }
+
+    fn replace_plan(&self, plan: Plan) {
+        let old = self.plan.load_full();
         for (name, cluster) in &plan.clusters {
             if old.clusters.get(name).is_none_or(|old| !Arc::ptr_eq(old, cluster)) {
                 health::start(cluster, &self.shutdown);
             }
         }
-        self.metrics.note_reload();
-        self.metrics.note_certificates(&config.tls);
         self.plan.store(Arc::new(plan));
-        self.log.store(log);
-        first.log = config.log;
-        let ignored = config.fixed.iter().filter(|option| !first.fixed.contains(option));
-        Ok(ignored.map(|(name, _)| *name).collect())
     }
 
     /// Returns the state of each upstream, in the order of the configuration.

@@ -9,7 +9,6 @@ use http::header::SET_COOKIE;
 use http::{Request, Response};
 use parking_lot::Mutex;
 use serde::Serialize;
-use serde_json::Value;
 use tower::Service;
 use voussoir::balance::{BackendStatus, Health};
 use voussoir::tower::ReplayBody;
@@ -17,7 +16,7 @@ use voussoir::tower::ReplayBody;
 use crate::affinity::Affinity;
 use crate::attempt::RunningAttempt;
 use crate::call::Call;
-use crate::call_metrics::CallMetrics;
+use crate::call_metrics::{CallMetrics, Calls};
 use crate::config::{self, Timeouts};
 use crate::pool::{Body, Pool};
 use crate::problem::Problem;
@@ -50,7 +49,7 @@ pub(crate) struct UpstreamStatus {
     /// Whether the server of the demo is running.
     #[serde(skip_serializing_if = "Option::is_none")]
     running: Option<bool>,
-    calls: Value,
+    calls: Calls,
 }
 
 /// The possible states of an upstream. If several apply, the first one counts.

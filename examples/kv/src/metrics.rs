@@ -63,7 +63,9 @@ impl Metrics {
 
     /// Returns the text for `/metrics`.
     pub(crate) fn text(&self, status: &Status) -> String {
-        let mut all = Registry::with_prefix("kv");
+        let mut registry = Registry::default();
+        service::process::register_usage(&mut registry);
+        let all = registry.sub_registry_with_prefix("kv");
         all.register("commands", "Commands of clients", self.commands.clone());
         all.register("failures", "Valid commands that failed", self.failures.clone());
         all.register("latency_seconds", "Time of commands", self.latency.clone());
@@ -82,7 +84,7 @@ impl Metrics {
         }
         let mut text = String::new();
         // Writing to memory does not fail.
-        let _ = encode(&mut text, &all);
+        let _ = encode(&mut text, &registry);
         text
     }
 }

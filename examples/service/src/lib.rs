@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`options`] | the command line: `--listen`, `--data`, `--store`, `--redis`, `--backup` |
 //! | [`server`] | start, serve HTTP, and stop without losing a request |
+//! | [`Registration`] | `--register`: join a cluster of the gateway, and leave it before the stop |
 //! | [`signals`] | traffic, errors, latency, saturation, and the service level objective, at `/metrics` |
 //! | [`trace`] | one id for a request in the logs of all systems |
 //! | [`problem`] | error responses (RFC 9457) |
@@ -69,6 +70,7 @@ pub mod origin;
 pub mod page;
 pub mod problem;
 pub mod process;
+mod registration;
 pub mod resp;
 pub mod robots;
 pub mod server;
@@ -83,6 +85,7 @@ pub use objects::Objects;
 pub use options::{Options, main};
 pub use page::Page;
 pub use problem::{JsonBody, Problem};
+pub use registration::Registration;
 pub use server::{Running, Shutdown};
 pub use signals::{Objective, Signals};
 #[cfg(feature = "store")]

@@ -5,10 +5,10 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use clap::Parser;
+use clap::{ArgMatches, Args, Command, FromArgMatches, Parser};
 
 use crate::server::Signal;
-use crate::{Error, Running, server, start_log};
+use crate::{Error, Registration, Running, server, start_log};
 
 /// Options of every system. All of them are optional.
 #[derive(Clone, Debug, Default, clap::Args)]
@@ -61,34 +61,41 @@ impl Options {
 
     /// Returns the shared options in the command line of a system, if it has them.
     #[cfg(feature = "store")]
-    fn within<O: Parser>() -> Option<Self> {
-        let command = O::command();
-        command.get_arguments().find(|argument| argument.get_id() == "store")?;
-        clap::FromArgMatches::from_arg_matches(&command.get_matches()).ok()
+    fn within<O: Parser>(matches: &ArgMatches) -> Option<Self> {
+        O::command().get_arguments().find(|argument| argument.get_id() == "store")?;
+        Self::from_arg_matches(matches).ok()
     }
+}
+
+/// Reads the command line: the options of a system, and those of [`Registration`].
+fn command_line<O: Parser>() -> ArgMatches {
+    // Only the arguments, because `augment_args` would also replace the description of the system.
+    O::command().args(Registration::augment_args(Command::default()).get_arguments()).get_matches()
 }
 
 /// Runs a system as the program of this process, until it receives SIGINT, SIGTERM, or SIGHUP (see
 /// [`Running::at_hangup`]).
 ///
-/// Prints `ready on http://ADDRESS` when the system answers requests. With the feature `store`, it also handles
-/// `--backup`, and leaves each SQLite database as one complete file.
+/// Prints `ready on http://ADDRESS` when the system answers requests. Adds the options of [`Registration`]. With
+/// the feature `store`, it also handles `--backup`, and leaves each SQLite database as one complete file.
 pub fn main<O, F>(start: impl FnOnce(O) -> F) -> ExitCode
 where
     O: Parser,
     F: Future<Output = Result<Running, Error>>,
 {
-    let options = O::parse();
+    let matches = command_line::<O>();
+    let options = O::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     let _log = start_log(stderr());
     #[cfg(feature = "store")]
-    let shared = Options::within::<O>();
+    let shared = Options::within::<O>(&matches);
     let run = async {
         #[cfg(feature = "store")]
         if let Some(Options { data, store, backup: Some(target), .. }) = &shared {
             return crate::files::backup(data, store.as_deref(), target).await;
         }
         let mut signal = server::signals()?;
-        let running = start(options).await?;
+        let registration = Registration::from_arg_matches(&matches)?;
+        let running = start(options).await?.register(registration).await;
         println!("ready on http://{}", running.address());
         while let (Signal::Hangup, Some(reload)) = (signal().await, &running.reload) {
             reload();

@@ -25,14 +25,16 @@ pub fn is_foreign(headers: &HeaderMap) -> bool {
 /// Returns whether `Host` is an IP address, a private name such as `localhost`, or one of these names.
 ///
 /// A foreign website can point its own name to the address of a console (DNS rebinding). For a browser, both
-/// then have the same origin. IP addresses cannot be abused in this way, nor the names of Compose and
-/// Kubernetes, which nobody can register.
+/// then have the same origin. IP addresses cannot be abused in this way, nor `*.localhost` and the names of
+/// Compose and Kubernetes, which nobody can register.
 pub fn has_known_host(headers: &HeaderMap, names: &[String]) -> bool {
     host(headers).is_some_and(|host| {
         let host = host.host().trim_matches(['[', ']']);
         host.parse::<IpAddr>().is_ok()
             || !host.contains('.')
-            || [".svc", ".cluster.local", ".internal"].iter().any(|end| host.ends_with(end))
+            || [".localhost", ".svc", ".cluster.local", ".internal"]
+                .iter()
+                .any(|end| host.ends_with(end))
             || names.iter().any(|name| host.eq_ignore_ascii_case(name))
     })
 }

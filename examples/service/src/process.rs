@@ -8,18 +8,24 @@ use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Registry;
+use tokio::runtime::Handle;
 
 /// The unit of the times in `/proc`.
 const TICKS_PER_SECOND: f64 = 100.0;
 
-/// Returns a registry with the start time and, on Linux, the processor time, memory, and open files.
+/// Returns a registry with the start time and the [usage](register_usage).
 pub fn registry() -> Registry {
     let mut all = Registry::default();
-    let process = all.sub_registry_with_prefix("process");
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    process.register("start_time_seconds", "Start since 1970", ConstGauge::new(now.as_secs_f64()));
-    process.register_collector(Box::new(Usage));
+    let start = ConstGauge::new(now.as_secs_f64());
+    all.register("process_start_time_seconds", "Start since 1970", start);
+    register_usage(&mut all);
     all
+}
+
+/// Adds the tasks and, on Linux, the processor time, memory, and open files.
+pub fn register_usage(all: &mut Registry) {
+    all.sub_registry_with_prefix("process").register_collector(Box::new(Usage));
 }
 
 #[derive(Debug)]
@@ -27,10 +33,14 @@ struct Usage;
 
 impl Collector for Usage {
     fn encode(&self, mut to: DescriptorEncoder<'_>) -> fmt::Result {
-        let Some((seconds, bytes, files)) = read_usage() else { return Ok(()) };
         let mut encode = |name, help, metric: &dyn EncodeMetric| {
             metric.encode(to.encode_descriptor(name, help, None, metric.metric_type())?)
         };
+        if let Ok(runtime) = Handle::try_current() {
+            let tasks = runtime.metrics().num_alive_tasks() as u64;
+            encode("tasks", "Tasks of tokio", &ConstGauge::new(tasks))?;
+        }
+        let Some((seconds, bytes, files)) = read_usage() else { return Ok(()) };
         encode("cpu_seconds", "Processor time", &ConstCounter::new(seconds))?;
         encode("resident_memory_bytes", "Memory in use", &ConstGauge::new(bytes))?;
         encode("open_fds", "Open files and sockets", &ConstGauge::new(files))

@@ -24,7 +24,7 @@ use tokio_util::io::InspectReader;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::{Error, deadline, trace};
+use crate::{Error, Registration, deadline, trace};
 
 /// The time that a client may take to send the head of a request.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(10);
@@ -152,6 +152,8 @@ impl Shutdown {
 pub struct Running {
     address: SocketAddr,
     shutdown: Shutdown,
+    /// Ends the registration at a gateway.
+    leave: Option<BoxFuture<'static, ()>>,
     last: Vec<BoxFuture<'static, ()>>,
     pub(crate) reload: Option<Box<dyn Fn() + Send>>,
 }
@@ -172,7 +174,7 @@ impl Running {
         let listener = listener.map_err(|error| format!("cannot listen on {address}: {error}"))?;
         let address = listener.local_addr()?;
         tokio::spawn(shutdown.clone().serve(listener, app));
-        Ok(Self { address, shutdown, last: Vec::new(), reload: None })
+        Ok(Self { address, shutdown, leave: None, last: Vec::new(), reload: None })
     }
 
     /// Runs `task` when the system stops, after the last request, for example to write changes that
@@ -180,6 +182,12 @@ impl Running {
     pub fn at_stop(mut self, task: impl Future<Output = ()> + Send + 'static) -> Self {
         self.last.push(Box::pin(task));
         self
+    }
+
+    /// Registers the system at a gateway, if the options name one. Returns after the first attempt.
+    pub async fn register(self, options: Registration) -> Self {
+        let leave = options.start(self.address).await.map(FutureExt::boxed);
+        Self { leave, ..self }
     }
 
     /// Lets [`main`](crate::main) call `reload` after SIGHUP, instead of stopping the system.
@@ -195,6 +203,9 @@ impl Running {
     /// Stops the system, and returns whether all running requests ended in time. The others are
     /// canceled.
     pub async fn stop(self) -> bool {
+        if let Some(leave) = self.leave {
+            leave.await;
+        }
         let ended = self.shutdown.run(STOP_TIMEOUT).await;
         for task in self.last {
             task.await;

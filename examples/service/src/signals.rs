@@ -61,20 +61,21 @@ struct Metrics {
 }
 
 impl Signals {
-    /// Creates the signals. The names of all metrics start with the name of the system.
+    /// Creates the signals. Their names start with the name of the system, next to those of the process.
     pub fn new(system: &str, objective: Objective) -> Self {
-        let mut all = Registry::with_prefix(system);
+        let mut registry = crate::process::registry();
+        let all = registry.sub_registry_with_prefix(system);
         let latency = Family::new_with_constructor((|| Histogram::new(BUCKETS)) as fn() -> _);
         let help = "Time to the head of the response";
         all.register_with_unit("latency", help, Unit::Seconds, latency.clone());
         Self(Arc::new(Metrics {
             objective,
-            requests: register(&mut all, "requests", "Requests that count for the objective"),
-            met: register(&mut all, "objective_met", "Requests that succeeded in time"),
-            in_flight: register(&mut all, "in_flight", "Requests in flight"),
-            responses: register(&mut all, "responses", "Responses by route and status class"),
+            requests: register(all, "requests", "Requests that count for the objective"),
+            met: register(all, "objective_met", "Requests that succeeded in time"),
+            in_flight: register(all, "in_flight", "Requests in flight"),
+            responses: register(all, "responses", "Responses by route and status class"),
             latency,
-            registry: all,
+            registry,
         }))
     }
 

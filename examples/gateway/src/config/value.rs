@@ -1,6 +1,7 @@
 //! Reads values whose types accept too much or have no serde support.
 
 use std::collections::{BTreeMap, HashMap};
+use std::time::Duration;
 
 use http::HeaderMap;
 use http::uri::{Scheme, Uri};
@@ -73,6 +74,15 @@ pub(super) fn algorithm<'de, D: Deserializer<'de>>(from: D) -> Result<Algorithm,
         _ => return name.parse().map_err(D::Error::custom),
     };
     Err(D::Error::custom(format!("invalid algorithm {name}: expected `hash = \"{key}\"` instead")))
+}
+
+/// Refuses a lease that could end between two renewals of `--register`, which are a second apart.
+pub(super) fn lease<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Duration>, D::Error> {
+    let lease = voussoir::duration::positive::deserialize(from)?;
+    if lease < Duration::from_secs(2) {
+        return Err(D::Error::custom("invalid lease: expected 2s or more"));
+    }
+    Ok(Some(lease))
 }
 
 pub(super) fn authority<'de, D: Deserializer<'de>>(from: D) -> Result<Option<String>, D::Error> {

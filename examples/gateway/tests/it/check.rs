@@ -102,7 +102,7 @@ fn the_examples_of_the_readme_are_valid() {
 #[test]
 fn each_demand_in_the_readme_names_a_test() {
     let table = README.split("| Demand |").nth(1).unwrap().split("\n\n").next().unwrap();
-    assert_eq!(table.lines().skip(2).count(), 25);
+    assert_eq!(table.lines().skip(2).count(), 26);
     for row in table.lines().skip(2) {
         let (file, test) = row.rsplit('`').nth(1).unwrap().split_once("::").unwrap();
         let code = fs::read_to_string(format!("tests/it/{file}.rs")).unwrap();

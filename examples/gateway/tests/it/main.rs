@@ -8,6 +8,7 @@ mod cache;
 mod check;
 mod console;
 mod dashboard;
+mod discovery;
 mod fairness;
 mod forwarding;
 mod grpc;

@@ -32,7 +32,7 @@ impl Configured {
         Self { gateway, file, _folder: folder }
     }
 
-    fn reload(&self, text: &str) {
+    pub(crate) fn reload(&self, text: &str) {
         fs::write(&self.file, text).unwrap();
         self.gateway.reload().unwrap();
     }

@@ -173,6 +173,8 @@ fn start(words: &[String], options: &[String], listen: &str) -> (Child, SocketAd
     let path = words.join(" ");
     let mut command = Command::new(&words[0]);
     command.args(&words[1..]).args(["--listen", listen]).args(options).stdout(Stdio::piped());
+    // A program that watches its input then ends with the test, even if the test is killed.
+    command.stdin(Stdio::piped());
     let mut process = command.spawn().unwrap_or_else(|error| panic!("{path}: {error}"));
     let mut lines = BufReader::new(process.stdout.take().unwrap()).lines().map(Result::unwrap);
     let address = lines

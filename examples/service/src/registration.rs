@@ -1,0 +1,142 @@
+//! Service discovery: a system tells a gateway where it listens, for as long as it runs.
+
+use std::hash::{BuildHasher, RandomState};
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use axum::body::{Body, to_bytes};
+use http::header::{AUTHORIZATION, HOST};
+use http::uri::{Authority, Scheme};
+use http::{Method, Request, Uri};
+use hyper::client::conn::http1;
+use hyper_util::rt::TokioIo;
+use serde_json::{Value, json};
+use tokio::net::{TcpSocket, TcpStream, lookup_host};
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
+
+use crate::Error;
+
+/// The time between two renewals. It is much shorter than a lease, because a gateway that has restarted only
+/// knows the system after the next one.
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// The time that the gateway has to answer.
+const TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The time for requests that the gateway sent just before the system left.
+const LAST_REQUESTS: Duration = Duration::from_millis(200);
+
+/// The options for service discovery, which [`main`](crate::main) adds to every system.
+#[derive(Clone, Debug, Default, clap::Args)]
+pub struct Registration {
+    /// Cluster of a gateway to join, such as `http://127.0.0.1:9090/services/CLUSTER`
+    #[arg(long, value_name = "URL", value_parser = cluster, requires = "register_token")]
+    pub register: Option<Uri>,
+    /// Token of this cluster
+    #[arg(long, value_name = "TOKEN", env = "REGISTER_TOKEN", hide_env_values = true)]
+    pub register_token: Option<String>,
+}
+
+fn cluster(text: &str) -> Result<Uri, &'static str> {
+    let url = text.parse().ok().filter(|url: &Uri| {
+        let name = url.path().strip_prefix("/services/");
+        let has_cluster = name.is_some_and(|name| !name.is_empty() && !name.contains('/'));
+        url.scheme() == Some(&Scheme::HTTP) && has_cluster
+    });
+    url.ok_or("expected the console of a gateway and a cluster: http://HOST:PORT/services/CLUSTER")
+}
+
+impl Registration {
+    /// Registers the system at `address`, and keeps trying while the gateway is down. Returns a future that
+    /// ends the registration.
+    pub(crate) async fn start(
+        self,
+        address: SocketAddr,
+    ) -> Option<impl Future<Output = ()> + use<>> {
+        // With an id of its own, a new process does not inherit the failures of the one before it.
+        let id = format!("{:08x}", RandomState::new().hash_one(address) as u32);
+        let (cluster, token) = self.register.zip(self.register_token)?;
+        let mut lease = Lease { cluster, token, id, address, last_result: None };
+        lease.renew().await;
+        let stop = CancellationToken::new();
+        let task = tokio::spawn(lease.keep(stop.clone()));
+        Some(async move {
+            stop.cancel();
+            let _ = task.await;
+        })
+    }
+}
+
+struct Lease {
+    cluster: Uri,
+    token: String,
+    id: String,
+    address: SocketAddr,
+    last_result: Option<Result<(), String>>,
+}
+
+impl Lease {
+    async fn keep(mut self, stop: CancellationToken) {
+        // A renewal is never canceled, because it could then arrive after the request to leave.
+        while stop.run_until_cancelled(sleep(INTERVAL)).await.is_some() {
+            self.renew().await;
+        }
+        match self.send(Method::DELETE).await {
+            Ok(()) => sleep(LAST_REQUESTS).await,
+            Err(error) => tracing::warn!("cannot leave {}: {error}", self.cluster),
+        }
+    }
+
+    /// Logs the result if it differs from the last one.
+    async fn renew(&mut self) {
+        let result = self.send(Method::PUT).await.map_err(|error| error.to_string());
+        match &result {
+            _ if self.last_result.as_ref() == Some(&result) => {}
+            Ok(()) => tracing::info!(id = self.id, "registered at {}", self.cluster),
+            Err(error) => tracing::warn!("cannot register at {}: {error}", self.cluster),
+        }
+        self.last_result = Some(result);
+    }
+
+    async fn send(&self, method: Method) -> Result<(), Error> {
+        let request = Request::builder()
+            .method(method)
+            .uri(format!("{}/{}", self.cluster.path(), self.id))
+            .header(HOST, self.cluster.authority().map_or("", Authority::as_str))
+            .header(AUTHORIZATION, format!("Bearer {}", self.token))
+            .body(json!({ "port": self.address.port() }).to_string())?;
+        let exchange = async { exchange(self.connect().await?, request).await };
+        timeout(TIMEOUT, exchange).await.map_err(|_| format!("no answer within {TIMEOUT:?}"))?
+    }
+
+    /// Connects from the address of the system, because the gateway sends its requests there.
+    async fn connect(&self) -> Result<TcpStream, Error> {
+        let (host, own) = (self.cluster.host().unwrap_or_default(), self.address.ip());
+        let name = format!("{host}:{}", self.cluster.port_u16().unwrap_or(80));
+        // A listener on `[::]` also accepts IPv4.
+        let fits = |gateway: &SocketAddr| {
+            gateway.is_ipv4() == own.is_ipv4() || own.is_ipv6() && own.is_unspecified()
+        };
+        let gateway = lookup_host(name).await?.find(fits);
+        let gateway = gateway.ok_or_else(|| format!("{own} cannot reach an address of {host}"))?;
+        let socket = if gateway.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+        if !own.is_unspecified() {
+            socket.bind((own, 0).into())?;
+        }
+        Ok(socket.connect(gateway).await?)
+    }
+}
+
+/// Sends a request, and turns a refusal into an error.
+async fn exchange(stream: TcpStream, request: Request<String>) -> Result<(), Error> {
+    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
+    tokio::spawn(connection);
+    let (head, body) = sender.send_request(request).await?.into_parts();
+    if head.status.is_success() {
+        return Ok(());
+    }
+    let body = to_bytes(Body::new(body), 4096).await.unwrap_or_default();
+    let problem: Value = serde_json::from_slice(&body).unwrap_or_default();
+    Err(format!("{}: {}", head.status, problem["detail"].as_str().unwrap_or("no details")).into())
+}
