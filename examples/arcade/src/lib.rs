@@ -1,1 +1,93 @@
 //! All example systems behind one gateway.
+//!
+//! This program contains all systems. It runs the gateway itself, and starts a copy of itself for each of the
+//! others, so that a system can crash alone.
+//!
+//! | module | task |
+//! |---|---|
+//! | `catalog` | the list of the systems |
+//! | `secrets` | the password and the tokens |
+//! | `routing` | the configuration of the gateway |
+//! | `launch`, `system` | the command line of a system, and its process |
+//! | `child` | what happens inside such a process |
+//! | `page`, `figures` | the page with its buttons, and the numbers that it shows |
+
+#![forbid(unsafe_code)]
+
+mod catalog;
+mod child;
+mod figures;
+mod launch;
+mod options;
+mod page;
+mod routing;
+mod secrets;
+mod system;
+
+use std::process::ExitCode;
+use std::sync::Arc;
+
+use clap::Parser;
+use futures_util::future::{join_all, try_join_all};
+use gateway::Gateway;
+use service::{Error, Running, Shutdown};
+
+use catalog::CATALOG;
+use launch::Launch;
+use options::Options;
+use page::Arcade;
+use secrets::Secrets;
+use system::System;
+
+/// Runs the program of this process: the arcade, or one of its systems.
+pub fn main() -> ExitCode {
+    if let Some(entry) = child::wanted() {
+        return child::run(entry);
+    }
+    let options = Options::parse();
+    let _log = service::start_log(std::io::stderr());
+    let runtime = tokio::runtime::Runtime::new().map_err(Error::from);
+    if let Err(error) = runtime.and_then(|runtime| runtime.block_on(run(&options))) {
+        eprintln!("error: {error}");
+        return ExitCode::FAILURE;
+    }
+    ExitCode::SUCCESS
+}
+
+async fn run(options: &Options) -> Result<(), Error> {
+    let mut signal = service::server::signals()?;
+    let secrets = Secrets::open(&options.folder().join("secrets"))?;
+    let gateway = routing::start(options, &secrets).await?;
+    let mut systems = Vec::new();
+    for entry in CATALOG {
+        systems.push(System::new(entry, Launch::new(entry, options, &secrets, &gateway)?));
+    }
+    let arcade = Arc::new(Arcade::new(systems.clone(), &gateway, &secrets)?);
+    let (address, shutdown) = (([127, 0, 0, 1], 0).into(), Shutdown::default());
+    let page = Running::start(address, arcade.routes(&shutdown), shutdown).await?;
+    let page = page.register(routing::page_registration(&gateway, &secrets)?).await;
+
+    let start = async {
+        try_join_all(systems.iter().map(System::start)).await?;
+        welcome(&gateway, &secrets);
+        std::future::pending().await
+    };
+    let result = tokio::select! {
+        failure = start => failure,
+        () = arcade.watch(&gateway) => Ok(()),
+        _ = signal() => Ok(()),
+    };
+    // First the page, so that nobody starts a system again.
+    page.stop().await;
+    join_all(systems.iter().map(|system| system.stop())).await;
+    gateway.stop().await;
+    result
+}
+
+fn welcome(gateway: &Gateway, secrets: &Secrets) {
+    println!("password of ada and bob: {}", secrets.password);
+    println!("API key of shortener and suggest: {}", secrets.api_key);
+    // Browsers do not send a fragment, so the token stays out of the logs.
+    println!("open http://{}/#token={}", gateway.address(), secrets.operator);
+    println!("ready on http://{}", gateway.address());
+}

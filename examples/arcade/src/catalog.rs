@@ -1,0 +1,78 @@
+//! The systems behind the gateway.
+
+use std::process::ExitCode;
+
+/// What the arcade knows about a system.
+#[derive(Debug)]
+pub(crate) struct Entry {
+    /// Also the name of its host, its cluster, and its folder.
+    pub(crate) name: &'static str,
+    pub(crate) title: &'static str,
+    /// The port that the system also uses when it runs alone.
+    pub(crate) port: u16,
+    /// The path that the traffic of the page asks for. It needs no account and changes nothing.
+    pub(crate) visit: &'static str,
+    pub(crate) main: fn() -> ExitCode,
+}
+
+pub(crate) const CATALOG: &[Entry] = &[
+    Entry {
+        name: "shortener",
+        title: "URL shortener",
+        port: 7100,
+        visit: "/",
+        main: || service::main(shortener::start),
+    },
+    Entry {
+        name: "suggest",
+        title: "Search suggestions",
+        port: 7200,
+        visit: "/suggest?q=sytsem",
+        main: || service::main(suggest::start),
+    },
+    Entry {
+        name: "limiter",
+        title: "Rate limiter",
+        port: 7300,
+        visit: "/rules",
+        main: || service::main(limiter::start),
+    },
+    Entry {
+        name: "notify",
+        title: "Notifications",
+        port: 7400,
+        visit: "/",
+        main: || service::main(notify::start),
+    },
+    Entry {
+        name: "kv",
+        title: "Key-value store",
+        port: 7500,
+        visit: "/keys/greeting",
+        main: || service::main(kv::start),
+    },
+    Entry {
+        name: "chat",
+        title: "Chat",
+        port: 7800,
+        visit: "/",
+        main: || service::main(chat::start),
+    },
+    Entry {
+        name: "feed",
+        title: "News feed",
+        port: 7900,
+        visit: "/api/v1/instance",
+        main: || service::main(feed::start),
+    },
+];
+
+pub(crate) fn find(name: &str) -> Result<&'static Entry, String> {
+    CATALOG.iter().find(|entry| entry.name == name).ok_or_else(|| unknown(name))
+}
+
+/// Returns the error for a name that no system has.
+pub(crate) fn unknown(name: &str) -> String {
+    let names: Vec<_> = CATALOG.iter().map(|entry| entry.name).collect();
+    format!("unknown system `{name}`: expected one of {}", names.join(", "))
+}

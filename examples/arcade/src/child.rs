@@ -1,0 +1,26 @@
+//! Turns a copy of this program into one system.
+
+use std::process::ExitCode;
+use std::{env, io, thread};
+
+use crate::catalog::{self, Entry};
+
+/// Names the system. The nodes of `kv` are further copies of this program, and inherit the variable.
+pub(crate) const VARIABLE: &str = "ARCADE_SYSTEM";
+
+/// Returns the system that this process is, or `None` in the arcade itself.
+pub(crate) fn wanted() -> Option<&'static Entry> {
+    catalog::find(&env::var(VARIABLE).ok()?).ok()
+}
+
+/// Runs the system until its standard input is closed. This also happens if the arcade crashes.
+pub(crate) fn run(entry: &Entry) -> ExitCode {
+    thread::spawn(|| {
+        let _ = io::copy(&mut io::stdin(), &mut io::sink());
+        #[cfg(unix)]
+        let _ = nix::sys::signal::raise(nix::sys::signal::SIGTERM);
+        #[cfg(not(unix))]
+        std::process::exit(0);
+    });
+    (entry.main)()
+}

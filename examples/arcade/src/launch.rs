@@ -1,0 +1,83 @@
+//! The command line and the environment with which a system starts.
+
+use std::env::current_exe;
+use std::path::PathBuf;
+use std::process::Stdio;
+
+use gateway::Gateway;
+use service::Error;
+use tokio::process::Command;
+
+use crate::catalog::Entry;
+use crate::options::Options;
+use crate::secrets::Secrets;
+use crate::{child, routing};
+
+pub(crate) struct Launch {
+    program: PathBuf,
+    /// Each is `OPTION=VALUE` or `OPTION`.
+    options: Vec<String>,
+    /// The secrets are here, because every user of the machine can read a command line.
+    environment: Vec<(&'static str, String)>,
+}
+
+impl Launch {
+    pub(crate) fn new(
+        Entry { name, port, .. }: &Entry,
+        options: &Options,
+        secrets: &Secrets,
+        gateway: &Gateway,
+    ) -> Result<Self, Error> {
+        let mut defaults = vec![
+            format!("listen=127.0.0.1:{port}"),
+            format!("register={}", routing::cluster_url(gateway, name)),
+        ];
+        let mut environment = vec![
+            (child::VARIABLE, (*name).to_owned()),
+            ("REGISTER_TOKEN", secrets.clusters[name].clone()),
+            ("DEMO_PASSWORD", secrets.password.clone()),
+            ("API_KEY", secrets.api_key.clone()),
+        ];
+        // `limiter` has no data, and `kv` does not look at the addresses of clients.
+        if *name != "limiter" {
+            defaults.push(format!("data={}", options.folder().join(name).display()));
+        }
+        if *name != "kv" {
+            defaults.push("trust=127.0.0.1/32".to_owned());
+        }
+        if *name == "chat" {
+            defaults.push(format!("notify={}", routing::notify_url(gateway)));
+            environment.push(("NOTIFY_TOKEN", secrets.chat_to_notify.clone()));
+        }
+        if *name == "notify" {
+            environment.push(("SERVICE_TOKEN", format!("chat={}", secrets.chat_to_notify)));
+        }
+
+        let mut options = options.of(name);
+        defaults.retain(|default| options.iter().all(|given| key(given) != key(default)));
+        options.extend(defaults);
+        Ok(Self { program: current_exe()?, options, environment })
+    }
+
+    pub(crate) fn command(&self) -> Command {
+        let mut command = Command::new(&self.program);
+        command.args(self.options.iter().map(|option| format!("--{option}")));
+        command.envs(self.environment.iter().cloned());
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        // Ctrl-C then only reaches the arcade, which stops the systems before the gateway.
+        #[cfg(unix)]
+        command.process_group(0);
+        command
+    }
+
+    /// Returns the option that moves the address in an error such as `cannot listen on 127.0.0.1:7100: …`.
+    pub(crate) fn option_of(&self, error: &str) -> Option<&'static str> {
+        let (address, _) = error.strip_prefix("cannot listen on ")?.split_once(": ")?;
+        // All other ports belong to Redis clients, or follow from theirs.
+        Some(if self.options.contains(&format!("listen={address}")) { "listen" } else { "resp" })
+    }
+}
+
+fn key(option: &str) -> &str {
+    option.split_once('=').map_or(option, |(key, _)| key)
+}

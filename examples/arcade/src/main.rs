@@ -1,0 +1,7 @@
+//! The command `arcade`.
+
+#![forbid(unsafe_code)]
+
+fn main() -> std::process::ExitCode {
+    arcade::main()
+}

@@ -1,0 +1,51 @@
+//! The command line.
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+
+use crate::catalog;
+
+/// All example systems behind one gateway.
+#[derive(Debug, clap::Parser)]
+#[command(version)]
+pub(crate) struct Options {
+    /// Address of the gateway and the page
+    #[arg(long, value_name = "ADDRESS:PORT", default_value = "127.0.0.1:8080", value_parser = local)]
+    pub(crate) listen: SocketAddr,
+    /// Address of the console of the gateway
+    #[arg(long, value_name = "ADDRESS:PORT", default_value = "127.0.0.1:9090", value_parser = local)]
+    pub(crate) console: SocketAddr,
+    /// Folder for the data
+    #[arg(long, value_name = "FOLDER", default_value = "data")]
+    data: PathBuf,
+    /// Option of one system, such as chat.listen=127.0.0.1:7801 or feed.no-demo. Can be repeated
+    #[arg(long, value_name = "SYSTEM.OPTION=VALUE", value_parser = setting)]
+    set: Vec<(&'static str, String)>,
+    /// File that gets one line of JSON for each request, with the id of its trace
+    #[arg(long, value_name = "FILE")]
+    pub(crate) log_requests: Option<String>,
+}
+
+impl Options {
+    /// Returns the folder of the arcade. It shares no file with systems that run alone.
+    pub(crate) fn folder(&self) -> PathBuf {
+        self.data.join("arcade")
+    }
+
+    /// Returns the options that `--set` gives to a system, as `OPTION=VALUE`.
+    pub(crate) fn of(&self, system: &str) -> Vec<String> {
+        self.set.iter().filter(|(name, _)| *name == system).map(|(_, it)| it.clone()).collect()
+    }
+}
+
+/// Refuses other machines, because the page of the key-value store has no password.
+fn local(text: &str) -> Result<SocketAddr, &'static str> {
+    let address = text.parse().ok().filter(|address: &SocketAddr| address.ip().is_loopback());
+    address.ok_or("expected a loopback address and a port, such as 127.0.0.1:8081")
+}
+
+fn setting(text: &str) -> Result<(&'static str, String), String> {
+    let expected = "expected SYSTEM.OPTION=VALUE, such as chat.listen=127.0.0.1:7801";
+    let (system, option) = text.split_once('.').ok_or(expected)?;
+    Ok((catalog::find(system)?.name, option.to_owned()))
+}

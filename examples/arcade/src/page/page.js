@@ -1,0 +1,101 @@
+// Shows an arch for each system. The arcade prints the address of this page with the token for the buttons.
+const token = new URLSearchParams(location.hash.slice(1)).get("token");
+const [WEDGES, SAMPLES] = [11, 40];
+// The center and the radii of an arch, and the height of the ground, in the units of its picture.
+const [X, Y, INNER, OUTER, GROUND] = [100, 102, 64, 94, 172];
+const arches = new Map();
+let samples = [];
+
+function stone(outline, kind, index) {
+  const path = document.createElementNS("http://www.w3.org/2000/svg", "path");
+  path.setAttribute("d", outline);
+  path.setAttribute("class", `stone ${kind}`);
+  path.style.setProperty("--depth", `${[100, 78, 90, 70][index % 4]}%`);
+  return path;
+}
+
+function wedge(index) {
+  const point = (radius, at) => [X - radius * Math.cos(Math.PI * at / WEDGES), Y - radius * Math.sin(Math.PI * at / WEDGES)];
+  const fromTop = index - (WEDGES - 1) / 2, outer = fromTop ? OUTER : OUTER + 7;
+  const path = stone(`M${point(INNER, index)} L${point(outer, index)} A${outer},${outer} 0 0 1 ${point(outer, index + 1)}
+    L${point(INNER, index + 1)} A${INNER},${INNER} 0 0 0 ${point(INNER, index)}Z`, "wedge", Math.abs(fromTop));
+  // The stones of a stopped system lie in a heap between its piers.
+  const [x, y] = point((INNER + OUTER) / 2, index + 0.5), layer = [0, 1, 0, 1, 0, 2, 0, 1, 0, 1, 2][index];
+  const [left, top] = [X + fromTop * (11 - 3 * layer), GROUND - 14 - 21 * layer];
+  path.style.setProperty("--fallen", `translate(${left - x}px, ${top - y}px) rotate(${index * 67 % 180 - 90}deg) scale(.85)`);
+  return path;
+}
+
+function piers() {
+  const height = (GROUND - Y) / 3, width = OUTER - INNER;
+  return [X - OUTER, X + INNER].flatMap(x => [0, 1, 2].map(row => stone(`M${x},${Y + row * height} h${width} v${height} h${-width}Z`, "pier", row)));
+}
+
+function build(system) {
+  const arch = copyOf("arch"), host = system.console ?? `${system.name}.localhost:${location.port || 80}`;
+  arch.dataset.id = system.name;
+  arch.querySelector("svg").append(...piers(), ...Array.from({ length: WEDGES }, (_, index) => wedge(index)));
+  arch.querySelector("h2").textContent = system.title;
+  arch.querySelector(".host").textContent = system.console ? "console" : `${system.name}.localhost`;
+  arch.querySelector("a").href = `http://${host}/${system.console && token ? `#token=${token}` : ""}`;
+  const button = arch.querySelector("button");
+  button.onclick = () => command(`/systems/${system.name}/${button.textContent.toLowerCase()}`);
+  $("arches").append(arch);
+  arches.set(system.name, arch);
+  return arch;
+}
+
+// Returns the outline of the recent requests per second, on the floor of an arch.
+function history(index) {
+  const rates = samples.map(sample => sample[index].figures.rate), most = Math.max(1, ...rates);
+  const x = at => X + INNER - (rates.length - 1 - at) * 2 * INNER / (SAMPLES - 1);
+  return `M${x(0)},${GROUND} ${rates.map((rate, at) => `L${x(at)},${GROUND - 40 * rate / most}`).join(" ")} V${GROUND}Z`;
+}
+
+function show(system, index) {
+  const { state, reason, figures: { rate, p99, budget } } = system, runs = state === "running";
+  const arch = arches.get(system.name) ?? build(system), part = selector => arch.querySelector(selector);
+  Object.assign(arch.dataset, { state, budget: budget === 0 ? "gone" : budget < 0.5 ? "low" : "fine" });
+  part(".rate b").textContent = runs ? Math.round(rate).toLocaleString("en") : state;
+  part(".rate small").textContent = runs ? "requests/s" : "";
+  part(".p99").textContent = p99 === null || !runs ? "–" : p99 < 1000 ? `${+p99.toFixed(1)} ms` : `${p99 / 1000} s`;
+  part(".budget").textContent = `${Math.floor(100 * budget)}%`;
+  part(".history").setAttribute("d", history(index));
+  Object.assign(part(".reason"), { textContent: reason ?? "", hidden: !reason });
+  arch.querySelectorAll(".wedge").forEach((wedge, at) => wedge.classList.toggle("left", at < budget * WEDGES));
+  const action = system.console ? "Serves this page" : runs || state === "stopping" ? "Stop" : "Start";
+  Object.assign(part("button"), { textContent: action, disabled: !!system.console || state === "starting" || state === "stopping" });
+  part("button").setAttribute("aria-label", system.console ? action : `${action} ${system.name}`);
+}
+
+function add(more) {
+  samples = [...samples, ...more].slice(-SAMPLES);
+  samples.at(-1)?.forEach(show);
+}
+
+function tell(problem) {
+  Object.assign($("problem"), { textContent: problem, hidden: !problem });
+}
+
+const post = path => fetchJson(path, { method: "POST", headers: { authorization: `Bearer ${token}` } });
+const command = path => post(path).then(() => tell(""), error => tell(error.message));
+
+function listen() {
+  const events = new EventSource("/events");
+  const connected = on => Object.assign($("live"), { textContent: on ? "live" : "connecting" }).dataset.on = on;
+  events.addEventListener("history", event => { samples = []; add(JSON.parse(event.data)); connected(true); });
+  events.addEventListener("sample", event => add([JSON.parse(event.data)]));
+  // A browser would give up after the 503 of a gateway that has just started.
+  events.onerror = () => { events.close(); connected(false); setTimeout(listen, 1000); };
+}
+
+listen();
+$("traffic").checked = !!token;
+for (;; await pause(250)) {
+  if (!$("traffic").checked) continue;
+  await post("/traffic").catch(error => {
+    if (error.status !== 403) return;
+    $("traffic").checked = false;
+    tell(error.message);
+  });
+}

@@ -1,0 +1,55 @@
+//! The gateway. It has a host and a cluster for each system, but no upstreams: the systems register themselves.
+
+use std::fmt::Write;
+
+use gateway::{Config, Gateway};
+use service::{Error, Registration};
+
+use crate::catalog::CATALOG;
+use crate::options::Options;
+use crate::secrets::{PAGE, Secrets};
+
+/// The default limit would refuse clients of `WebDAV` and video players.
+const COMMON: &str = "limit.rate = '20000/s'\n";
+
+/// Programs cannot find `notify.localhost`, so `chat` reaches `notify` by a path.
+const NOTIFY_BY_PATH: &str =
+    "[[route]]\nname = 'notify/path'\npath = '/notify/*'\nreplace_prefix = '/'\nto = 'notify'\n";
+
+pub(crate) async fn start(options: &Options, secrets: &Secrets) -> Result<Gateway, Error> {
+    let mut text = COMMON.to_owned();
+    for (name, token) in &secrets.clusters {
+        writeln!(text, "[cluster.{name}]\ntoken = '{token}'")?;
+    }
+    for name in CATALOG.iter().map(|entry| entry.name) {
+        writeln!(text, "[[route]]\nname = '{name}'\nhost = '{name}.localhost'\nto = '{name}'")?;
+    }
+    writeln!(text, "{NOTIFY_BY_PATH}[[route]]\nname = '{PAGE}'\nto = '{PAGE}'")?;
+
+    let mut config = Config::parse("gateway.toml", &text)?;
+    (config.listen, config.console.listen) = (options.listen, options.console);
+    config.console.token = Some(secrets.operator.clone());
+    config.log.requests.clone_from(&options.log_requests);
+    Gateway::start(config).await.map_err(|error| {
+        // The gateway names the options of its file.
+        let error = error.to_string().replace("`console.listen`", "--console");
+        format!("cannot start gateway: {}", error.replace("`listen`", "--listen")).into()
+    })
+}
+
+/// Returns the URL at which the servers of a cluster register.
+pub(crate) fn cluster_url(gateway: &Gateway, name: &str) -> String {
+    format!("http://{}/services/{name}", gateway.console_address())
+}
+
+pub(crate) fn notify_url(gateway: &Gateway) -> String {
+    format!("http://{}/notify", gateway.address())
+}
+
+pub(crate) fn page_registration(
+    gateway: &Gateway,
+    secrets: &Secrets,
+) -> Result<Registration, Error> {
+    let register = Some(cluster_url(gateway, PAGE).parse()?);
+    Ok(Registration { register, register_token: Some(secrets.clusters[PAGE].clone()) })
+}
