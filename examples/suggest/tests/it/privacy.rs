@@ -2,11 +2,10 @@ use std::fs;
 
 use reqwest::Client;
 use serde_json::json;
-use service_testing::{Data, FakeClock, until};
+use service_testing::{Data, FakeClock, status, until};
 
 use crate::{
-    KEY, OPTIONS, PROGRAM, command, files_contain, people_search, search, searches, start, status,
-    suggest,
+    KEY, OPTIONS, PROGRAM, command, files_contain, people_search, search, searches, start, suggest,
 };
 
 #[tokio::test]
@@ -83,7 +82,7 @@ async fn neither_many_addresses_nor_many_cookies_make_many_people() {
 
 #[tokio::test]
 async fn addresses_and_long_numbers_are_never_published() {
-    let node = start(&Data::new(), &["--people", "1"]);
+    let node = start(&Data::new(), &["--min-people", "1"]);
     for text in
         ["555 010", "٥٥٥-٠١٠", "jane@corp", "jane＠example.com", "jane @ example.com", "12345"]
     {
@@ -95,7 +94,7 @@ async fn addresses_and_long_numbers_are_never_published() {
 #[tokio::test]
 async fn robots_prefetches_and_other_pages_do_not_count() {
     let data = Data::new();
-    let node = start(&data, &["--people", "1"]);
+    let node = start(&data, &["--min-people", "1"]);
     let (client, url) = (Client::new(), node.url("/search?q=quokka"));
     let from = |site| client.get(&url).header("sec-fetch-site", site);
     for request in [
