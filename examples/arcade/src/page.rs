@@ -80,7 +80,8 @@ impl Arcade {
             let (now, routes, mut shown) = (Instant::now(), gateway.routes(), self.describe());
             for (system, window) in shown.iter_mut().zip(&mut windows) {
                 // A second route of a system has a name such as `notify/path`.
-                let own = routes.iter().filter(|it| it.0.split('/').next() == system["name"].as_str());
+                let own =
+                    routes.iter().filter(|it| it.0.split('/').next() == system["name"].as_str());
                 system["figures"] = json!(window.push(now, own.map(|(_, calls)| *calls)));
             }
             let all = json!({

@@ -1,8 +1,8 @@
 //! The process of one system: starts it, passes on its log, and stops it.
 
 use std::io::{self, Write};
-use std::process::ExitStatus;
 use std::net::SocketAddr;
+use std::process::ExitStatus;
 use std::sync::Arc;
 use std::time::Duration;
 

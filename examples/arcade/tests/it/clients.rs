@@ -1,0 +1,96 @@
+//! Clients that others wrote pass through a gateway, and a browser uses the page.
+
+use gateway::{Config, Gateway};
+use serde_json::json;
+use service_testing::{client, has_python, ok, program, python, until};
+
+use crate::support::{Arcade, PASSWORD};
+
+/// Starts a gateway with one route for everything, for clients that cannot find `SYSTEM.localhost`. Returns its URL.
+async fn gateway_to(arcade: &Arcade, system: &str) -> String {
+    let config = format!(
+        "listen = '127.0.0.1:0'\nconsole.listen = '127.0.0.1:0'\nlimit.rate = '20000/s'\n\
+         [[upstream]]\nid = '{system}'\nurl = 'http://{}'",
+        arcade.state(system).await["address"].as_str().unwrap()
+    );
+    let gateway = Gateway::start(Config::parse("gateway.toml", &config).unwrap()).await.unwrap();
+    format!("http://{}", gateway.address())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_clients_of_all_systems_pass_through_a_gateway() {
+    let arcade = Arcade::start(&[]).await;
+    client("shlink.mjs", &[&gateway_to(&arcade, "shortener").await, &arcade.secret("api-key")]);
+    client("opensearch.mjs", &[&gateway_to(&arcade, "suggest").await]);
+    python("feed.py", &["mastodon"], &[&gateway_to(&arcade, "feed").await]);
+    centrifuge_recovers(&arcade).await;
+    apprise_notifies(&arcade).await;
+
+    // Browsers find the hosts of the arcade's own gateway.
+    client("limiter-page.mjs", &[&arcade.host("limiter")]);
+    if program("redis-cli", &["-p", &arcade.ports.kv.to_string(), "SET", "greeting", "hello"])
+        .is_some()
+    {
+        client("kv-page.mjs", &[&arcade.host("kv")]);
+    }
+}
+
+async fn centrifuge_recovers(arcade: &Arcade) {
+    let (url, ada) = (gateway_to(arcade, "chat").await, arcade.token("chat").await);
+    let post = |line, body| ok(arcade.request("chat", line).bearer_auth(&ada).json(&body));
+    let other = post("POST /accounts", json!({ "name": "p0" })).await;
+    let group = post("POST /conversations", json!({ "title": "Group", "members": ["p0"] })).await;
+    let [other, group] = [&other["token"], &group["id"]].map(|text| text.as_str().unwrap());
+    client("chat.mjs", &[&url, &url, &ada, other, group]);
+}
+
+async fn apprise_notifies(arcade: &Arcade) {
+    if has_python(&["apprise"]) {
+        let url = gateway_to(arcade, "notify").await + "/ada";
+        let url = url.replace("http://", &format!("ntfy://ada:{PASSWORD}@"));
+        program(
+            "python3",
+            &["-c", "from apprise.cli import main; main()", "-b", "Disk full", &url],
+        );
+        until("the message arrives", async || inbox(arcade, "ada").await.contains("Disk full"))
+            .await;
+    }
+}
+
+async fn inbox(arcade: &Arcade, person: &str) -> String {
+    let request = arcade.request("notify", &format!("GET /{person}/json?poll=1&since=all"));
+    request.basic_auth(person, Some(PASSWORD)).send().await.unwrap().text().await.unwrap()
+}
+
+#[tokio::test]
+async fn a_chat_message_reaches_notify_with_one_trace_in_all_logs() {
+    let arcade = Arcade::start(&["--log-requests", "requests"]).await;
+    arcade.write_to_bob(&arcade.token("chat").await, "Are you there?").await;
+    let deliveries = async || {
+        let request = arcade.request("notify", "GET /people/bob/deliveries");
+        ok(request.basic_auth("bob", Some(PASSWORD))).await.to_string()
+    };
+    until("Bob has a push message", async || deliveries().await.contains("\"sent\"")).await;
+    assert!(deliveries().await.contains("Are you there?"));
+
+    // The client has sent no trace, so the gateway has started it.
+    let trace = |path: &str| {
+        let requests = arcade.read("requests");
+        let line = requests.lines().find(|line| line.contains(path))?;
+        Some(serde_json::from_str::<serde_json::Value>(line).ok()?["trace"].as_str()?.to_owned())
+    };
+    until("the gateway logs the WebSocket", async || trace("/websocket").is_some()).await;
+    let id = trace("/websocket").unwrap();
+    until("the gateway logs the call of notify", async || trace("/events") == Some(id.clone()))
+        .await;
+    for system in ["chat |", "notify |"] {
+        let has_trace = |line: &str| line.trim_start().starts_with(system) && line.contains(&id);
+        until(system, async || arcade.read("log").lines().any(has_trace)).await;
+    }
+}
+
+#[tokio::test]
+async fn the_page_stops_a_system_while_the_others_answer() {
+    let arcade = Arcade::start(&[]).await;
+    client("arcade.mjs", &[&arcade.program.url("/"), &arcade.secret("operator")]);
+}

@@ -1,0 +1,42 @@
+// Opens the arcade, stops a system, starts it again, and follows the links to all systems.
+import assert from "node:assert/strict";
+import { open } from "./browser.mjs";
+
+const [url, token] = process.argv.slice(2);
+const { browser, page } = await open(url);
+const arch = name => page.locator(`[data-id=${name}]`);
+const shows = (name, part, text) => arch(name).locator(part).getByText(text).waitFor();
+const press = name => page.getByRole("button", { name }).click();
+
+// Without the token, the page only watches.
+await press("Stop chat");
+await page.getByRole("alert").getByText("need the token").waitFor();
+await page.goto("about:blank");
+await page.goto(`${url}#token=${token}`);
+await shows("gateway", ".rate b", /^[1-9]/);
+const names = await page.locator("article").evaluateAll(all => all.map(arch => arch.dataset.id));
+assert.equal(names.length, 10);
+
+await press("Stop chat");
+await shows("chat", ".rate b", "stopped");
+await shows("chat", ".budget", /^0%/);
+for (const name of names.filter(name => !["gateway", "chat"].includes(name))) {
+  await shows(name, ".rate b", /^[1-9]/);
+  await shows(name, ".p99", /\d m?s/);
+  await shows(name, ".budget", "100%");
+}
+await press("Start chat");
+await shows("chat", ".rate b", /^[1-9]/);
+
+await page.setViewportSize({ width: 360, height: 740 });
+assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), 360);
+
+const links = await page.locator("article a").evaluateAll(all => all.map(link => link.href));
+const titles = new Set();
+for (const link of links) {
+  assert.equal((await page.goto(link)).status(), 200, link);
+  titles.add(await page.title());
+}
+assert.equal(titles.size, 10);
+await browser.close();
+console.log("passed");
