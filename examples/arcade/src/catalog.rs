@@ -2,6 +2,9 @@
 
 use std::process::ExitCode;
 
+/// The route and the cluster of the arcade's own page.
+pub(crate) const PAGE: &str = "arcade";
+
 /// What the arcade knows about a system.
 #[derive(Debug)]
 pub(crate) struct Entry {
@@ -20,12 +23,12 @@ pub(crate) const CATALOG: &[Entry] = &[
         name: "shortener",
         title: "URL shortener",
         port: 7100,
-        visit: "/",
+        visit: "/robots.txt",
         main: || service::main(shortener::start),
     },
     Entry {
         name: "suggest",
-        title: "Search suggestions",
+        title: "Suggestions",
         port: 7200,
         visit: "/suggest?q=sytsem",
         main: || service::main(suggest::start),
@@ -64,6 +67,13 @@ pub(crate) const CATALOG: &[Entry] = &[
         port: 7900,
         visit: "/api/v1/instance",
         main: || service::main(feed::start),
+    },
+    Entry {
+        name: "files",
+        title: "File storage",
+        port: 8100,
+        visit: "/",
+        main: || service::main(files::start),
     },
 ];
 

@@ -10,7 +10,7 @@
 //! | `routing` | the configuration of the gateway |
 //! | `launch`, `system` | the command line of a system, and its process |
 //! | `child` | what happens inside such a process |
-//! | `page`, `figures` | the page with its buttons, and the numbers that it shows |
+//! | `page`, `figures`, `traffic` | the page with its buttons, the numbers that it shows, and requests to count |
 
 #![forbid(unsafe_code)]
 
@@ -23,9 +23,9 @@ mod page;
 mod routing;
 mod secrets;
 mod system;
+mod traffic;
 
 use std::process::ExitCode;
-use std::sync::Arc;
 
 use clap::Parser;
 use futures_util::future::{join_all, try_join_all};
@@ -38,6 +38,7 @@ use options::Options;
 use page::Arcade;
 use secrets::Secrets;
 use system::System;
+use traffic::Traffic;
 
 /// Runs the program of this process: the arcade, or one of its systems.
 pub fn main() -> ExitCode {
@@ -62,8 +63,9 @@ async fn run(options: &Options) -> Result<(), Error> {
     for entry in CATALOG {
         systems.push(System::new(entry, Launch::new(entry, options, &secrets, &gateway)?));
     }
-    let arcade = Arc::new(Arcade::new(systems.clone(), &gateway, &secrets)?);
     let (address, shutdown) = (([127, 0, 0, 1], 0).into(), Shutdown::default());
+    let traffic = Traffic::start(gateway.address(), &shutdown)?;
+    let arcade = Arcade::new(systems.clone(), traffic, &secrets.operator);
     let page = Running::start(address, arcade.routes(&shutdown), shutdown).await?;
     let page = page.register(routing::page_registration(&gateway, &secrets)?).await;
 

@@ -1,6 +1,5 @@
 //! The page, the events that keep it up to date, and its buttons.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -9,48 +8,35 @@ use axum::extract::{Path, Request, State};
 use axum::middleware::map_request_with_state;
 use axum::routing::{get, post};
 use axum::{Json, Router};
-use futures_util::future::join_all;
 use gateway::Gateway;
 use http::StatusCode;
-use http::header::{AUTHORIZATION, HOST};
-use reqwest::Client;
+use http::header::AUTHORIZATION;
 use serde_json::{Value, json};
 use service::events::History;
-use service::{Error, Page, Problem, Shutdown, guard};
+use service::{Page, Problem, Shutdown, guard};
 
-use crate::catalog;
+use crate::catalog::{self, PAGE};
 use crate::figures::Window;
-use crate::secrets::Secrets;
 use crate::system::System;
+use crate::traffic::Traffic;
 
 /// The number of samples that a new page gets.
 const SAMPLES: usize = 40;
 
 pub(crate) struct Arcade {
     systems: Vec<Arc<System>>,
+    traffic: Traffic,
     history: History,
     /// The header `Authorization` that the buttons need.
     authorization: String,
-    gateway: SocketAddr,
-    client: Client,
 }
 
 type Shared = State<Arc<Arcade>>;
 
 impl Arcade {
-    pub(crate) fn new(
-        systems: Vec<Arc<System>>,
-        gateway: &Gateway,
-        secrets: &Secrets,
-    ) -> Result<Self, Error> {
-        let client = Client::builder().no_proxy().tls_certs_only([]);
-        Ok(Self {
-            systems,
-            history: History::new(SAMPLES),
-            authorization: format!("Bearer {}", secrets.operator),
-            gateway: gateway.address(),
-            client: client.timeout(Duration::from_secs(10)).build()?,
-        })
+    pub(crate) fn new(systems: Vec<Arc<System>>, traffic: Traffic, token: &str) -> Arc<Self> {
+        let (history, authorization) = (History::new(SAMPLES), format!("Bearer {token}"));
+        Arc::new(Self { systems, traffic, history, authorization })
     }
 
     pub(crate) fn routes(self: &Arc<Self>, shutdown: &Shutdown) -> Router {
@@ -64,7 +50,7 @@ impl Arcade {
         let routes = Router::new()
             .route("/systems/{name}/start", post(start))
             .route("/systems/{name}/stop", post(stop))
-            .route("/traffic", post(visit))
+            .route("/traffic", post(send_traffic))
             .route_layer(map_request_with_state(Arc::clone(self), authorize))
             .route("/", get(page))
             .route("/systems", get(async |arcade: Shared| Json(arcade.describe())))
@@ -77,7 +63,8 @@ impl Arcade {
         let mut windows: Vec<_> = self.systems.iter().map(|_| Window::default()).collect();
         let mut of_all = Window::default();
         loop {
-            let (now, routes, mut shown) = (Instant::now(), gateway.routes(), self.describe());
+            let (now, mut routes, mut shown) = (Instant::now(), gateway.routes(), self.describe());
+            routes.retain(|(name, _)| name != PAGE);
             for (system, window) in shown.iter_mut().zip(&mut windows) {
                 // A second route of a system has a name such as `notify/path`.
                 let own =
@@ -133,16 +120,7 @@ async fn stop(arcade: Shared, Path(name): Path<String>) -> Result<StatusCode, Pr
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Sends a few requests through the gateway to each system. Without a page that asks for them, all are idle.
-async fn visit(arcade: Shared) -> StatusCode {
-    let visits = arcade.systems.iter().map(|system| system.entry).map(async |entry| {
-        for _ in 0..rand::random_range(1..=10) {
-            let request = arcade.client.get(format!("http://{}{}", arcade.gateway, entry.visit));
-            // The gateway counts the failures.
-            request.header(HOST, format!("{}.localhost", entry.name)).send().await?.bytes().await?;
-        }
-        reqwest::Result::Ok(())
-    });
-    join_all(visits).await;
+async fn send_traffic(arcade: Shared) -> StatusCode {
+    arcade.traffic.send();
     StatusCode::NO_CONTENT
 }

@@ -5,9 +5,9 @@ use std::fmt::Write;
 use gateway::{Config, Gateway};
 use service::{Error, Registration};
 
-use crate::catalog::CATALOG;
+use crate::catalog::{CATALOG, PAGE};
 use crate::options::Options;
-use crate::secrets::{PAGE, Secrets};
+use crate::secrets::Secrets;
 
 /// The default limit would refuse clients of `WebDAV` and video players.
 const COMMON: &str = "limit.rate = '20000/s'\n";

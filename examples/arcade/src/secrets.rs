@@ -10,10 +10,7 @@ use rand::distr::{Alphanumeric, SampleString};
 use service::Error;
 use tempfile::NamedTempFile;
 
-use crate::catalog::CATALOG;
-
-/// The cluster of the arcade's own page.
-pub(crate) const PAGE: &str = "arcade";
+use crate::catalog::{CATALOG, PAGE};
 
 pub(crate) struct Secrets {
     /// The password of the accounts `ada` and `bob` in all systems.

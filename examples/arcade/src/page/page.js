@@ -20,8 +20,8 @@ function wedge(index) {
   const path = stone(`M${point(INNER, index)} L${point(outer, index)} A${outer},${outer} 0 0 1 ${point(outer, index + 1)}
     L${point(INNER, index + 1)} A${INNER},${INNER} 0 0 0 ${point(INNER, index)}Z`, "wedge", Math.abs(fromTop));
   // The stones of a stopped system lie in a heap between its piers.
-  const [x, y] = point((INNER + OUTER) / 2, index + 0.5), layer = [0, 1, 0, 1, 0, 2, 0, 1, 0, 1, 2][index];
-  const [left, top] = [X + fromTop * (11 - 3 * layer), GROUND - 14 - 21 * layer];
+  const [x, y] = point((INNER + OUTER) / 2, index + 0.5), layer = [0, 1, 0, 1, 2, 0, 2, 1, 0, 1, 0][index];
+  const [left, top] = [X + fromTop * [9.5, 8, 12][layer], GROUND - 14 - 21 * layer];
   path.style.setProperty("--fallen", `translate(${left - x}px, ${top - y}px) rotate(${index * 67 % 180 - 90}deg) scale(.85)`);
   return path;
 }
@@ -46,7 +46,7 @@ function build(system) {
 }
 
 // Returns the outline of the recent requests per second, on the floor of an arch.
-function history(index) {
+function outline(index) {
   const rates = samples.map(sample => sample[index].figures.rate), most = Math.max(1, ...rates);
   const x = at => X + INNER - (rates.length - 1 - at) * 2 * INNER / (SAMPLES - 1);
   return `M${x(0)},${GROUND} ${rates.map((rate, at) => `L${x(at)},${GROUND - 40 * rate / most}`).join(" ")} V${GROUND}Z`;
@@ -55,12 +55,13 @@ function history(index) {
 function show(system, index) {
   const { state, reason, figures: { rate, p99, budget } } = system, runs = state === "running";
   const arch = arches.get(system.name) ?? build(system), part = selector => arch.querySelector(selector);
-  Object.assign(arch.dataset, { state, budget: budget === 0 ? "gone" : budget < 0.5 ? "low" : "fine" });
+  arch.dataset.state = state;
   part(".rate b").textContent = runs ? Math.round(rate).toLocaleString("en") : state;
   part(".rate small").textContent = runs ? "requests/s" : "";
   part(".p99").textContent = p99 === null || !runs ? "–" : p99 < 1000 ? `${+p99.toFixed(1)} ms` : `${p99 / 1000} s`;
   part(".budget").textContent = `${Math.floor(100 * budget)}%`;
-  part(".history").setAttribute("d", history(index));
+  part(".budget").classList.toggle("gone", budget === 0);
+  part(".history").setAttribute("d", outline(index));
   Object.assign(part(".reason"), { textContent: reason ?? "", hidden: !reason });
   arch.querySelectorAll(".wedge").forEach((wedge, at) => wedge.classList.toggle("left", at < budget * WEDGES));
   const action = system.console ? "Serves this page" : runs || state === "stopping" ? "Stop" : "Start";

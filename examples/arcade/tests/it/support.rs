@@ -117,7 +117,9 @@ impl Arcade {
     }
 
     pub(crate) async fn answers(&self, system: &str) -> bool {
-        status(self.request(system, "GET /")).await == 200
+        // The shortener would count a visit of its home page.
+        let line = if system == "shortener" { "GET /robots.txt" } else { "GET /" };
+        status(self.request(system, line)).await == 200
     }
 
     /// Returns a token of `ada`.
