@@ -18,6 +18,9 @@ pub(crate) struct Entry {
     pub(crate) main: fn() -> ExitCode,
 }
 
+/// The systems that call another one, each with the system that it calls.
+pub(crate) const CALLS: &[(&str, &str)] = &[("chat", "notify"), ("video", "feed")];
+
 pub(crate) const CATALOG: &[Entry] = &[
     Entry {
         name: "shortener",

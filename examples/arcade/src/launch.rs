@@ -8,7 +8,7 @@ use gateway::Gateway;
 use service::Error;
 use tokio::process::Command;
 
-use crate::catalog::Entry;
+use crate::catalog::{CALLS, Entry};
 use crate::options::Options;
 use crate::secrets::Secrets;
 use crate::{child, routing};
@@ -18,7 +18,7 @@ pub(crate) struct Launch {
     /// Each is `OPTION=VALUE` or `OPTION`.
     options: Vec<String>,
     /// The secrets are here, because every user of the machine can read a command line.
-    environment: Vec<(&'static str, String)>,
+    environment: Vec<(String, String)>,
 }
 
 impl Launch {
@@ -32,12 +32,13 @@ impl Launch {
             format!("listen=127.0.0.1:{port}"),
             format!("register={}", routing::cluster_url(gateway, name)),
         ];
-        let mut environment = vec![
+        let environment = [
             (child::VARIABLE, (*name).to_owned()),
             ("REGISTER_TOKEN", secrets.clusters[name].clone()),
             ("DEMO_PASSWORD", secrets.password.clone()),
             ("API_KEY", secrets.api_key.clone()),
         ];
+        let mut environment = environment.map(|(name, value)| (name.to_owned(), value)).to_vec();
         // `limiter` has no data, and `kv` does not look at the addresses of clients.
         if *name != "limiter" {
             defaults.push(format!("data={}", options.folder().join(name).display()));
@@ -45,12 +46,14 @@ impl Launch {
         if *name != "kv" {
             defaults.push("trust=127.0.0.1/32".to_owned());
         }
-        if *name == "chat" {
-            defaults.push(format!("notify={}", routing::notify_url(gateway)));
-            environment.push(("NOTIFY_TOKEN", secrets.chat_to_notify.clone()));
-        }
-        if *name == "notify" {
-            environment.push(("SERVICE_TOKEN", format!("chat={}", secrets.chat_to_notify)));
+        for (caller, callee) in CALLS {
+            let token = &secrets.callers[caller];
+            if name == caller {
+                defaults.push(format!("{callee}={}", routing::path_url(gateway, callee)));
+                environment.push((format!("{}_TOKEN", callee.to_uppercase()), token.clone()));
+            } else if name == callee {
+                environment.push(("SERVICE_TOKEN".to_owned(), format!("{caller}={token}")));
+            }
         }
 
         let mut options = options.of(name);

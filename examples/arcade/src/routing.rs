@@ -5,16 +5,12 @@ use std::fmt::Write;
 use gateway::{Config, Gateway};
 use service::{Error, Registration};
 
-use crate::catalog::{CATALOG, PAGE};
+use crate::catalog::{CALLS, CATALOG, PAGE};
 use crate::options::Options;
 use crate::secrets::Secrets;
 
 /// The default limit would refuse clients of `WebDAV` and video players.
 const COMMON: &str = "limit.rate = '20000/s'\n";
-
-/// Programs cannot find `notify.localhost`, so `chat` reaches `notify` by a path.
-const NOTIFY_BY_PATH: &str =
-    "[[route]]\nname = 'notify/path'\npath = '/notify/*'\nreplace_prefix = '/'\nto = 'notify'\n";
 
 pub(crate) async fn start(options: &Options, secrets: &Secrets) -> Result<Gateway, Error> {
     let mut text = COMMON.to_owned();
@@ -24,7 +20,11 @@ pub(crate) async fn start(options: &Options, secrets: &Secrets) -> Result<Gatewa
     for name in CATALOG.iter().map(|entry| entry.name) {
         writeln!(text, "[[route]]\nname = '{name}'\nhost = '{name}.localhost'\nto = '{name}'")?;
     }
-    writeln!(text, "{NOTIFY_BY_PATH}[[route]]\nname = '{PAGE}'\nto = '{PAGE}'")?;
+    for (_, name) in CALLS {
+        writeln!(text, "[[route]]\nname = '{name}/path'\npath = '/{name}/*'\nto = '{name}'")?;
+        writeln!(text, "replace_prefix = '/'")?;
+    }
+    writeln!(text, "[[route]]\nname = '{PAGE}'\nto = '{PAGE}'")?;
 
     let mut config = Config::parse("gateway.toml", &text)?;
     (config.listen, config.console.listen) = (options.listen, options.console);
@@ -42,8 +42,9 @@ pub(crate) fn cluster_url(gateway: &Gateway, name: &str) -> String {
     format!("http://{}/services/{name}", gateway.console_address())
 }
 
-pub(crate) fn notify_url(gateway: &Gateway) -> String {
-    format!("http://{}/notify", gateway.address())
+/// Returns the URL at which other systems call a system, because they cannot find `NAME.localhost`.
+pub(crate) fn path_url(gateway: &Gateway, name: &str) -> String {
+    format!("http://{}/{name}", gateway.address())
 }
 
 pub(crate) fn page_registration(

@@ -10,7 +10,7 @@ use rand::distr::{Alphanumeric, SampleString};
 use service::Error;
 use tempfile::NamedTempFile;
 
-use crate::catalog::{CATALOG, PAGE};
+use crate::catalog::{CALLS, CATALOG, PAGE};
 
 pub(crate) struct Secrets {
     /// The password of the accounts `ada` and `bob` in all systems.
@@ -19,8 +19,8 @@ pub(crate) struct Secrets {
     pub(crate) api_key: String,
     /// The token for the buttons of the page, and for the console of the gateway.
     pub(crate) operator: String,
-    /// The token with which `chat` calls `notify`.
-    pub(crate) chat_to_notify: String,
+    /// The token with which a system calls another one, by the name of the caller.
+    pub(crate) callers: BTreeMap<&'static str, String>,
     /// The token of each cluster. With one for all, a system could take the requests of another.
     pub(crate) clusters: BTreeMap<&'static str, String>,
 }
@@ -34,11 +34,13 @@ impl Secrets {
         };
         let clusters = CATALOG.iter().map(|entry| entry.name).chain([PAGE]);
         let clusters = clusters.map(|name| Ok((name, secret(&format!("register-{name}"))?)));
+        let callers =
+            CALLS.iter().map(|(from, to)| Ok((*from, secret(&format!("{from}-to-{to}"))?)));
         Ok(Self {
             password: secret("password")?,
             api_key: secret("api-key")?,
             operator: secret("operator")?,
-            chat_to_notify: secret("chat-to-notify")?,
+            callers: callers.collect::<Result<_, String>>()?,
             clusters: clusters.collect::<Result<_, String>>()?,
         })
     }

@@ -2,7 +2,7 @@
 
 use gateway::{Config, Gateway};
 use serde_json::json;
-use service_testing::{client, has_python, ok, program, python, until};
+use service_testing::{client, has_python, installed, ok, program, python, until};
 
 use crate::support::{Arcade, PASSWORD};
 
@@ -25,6 +25,7 @@ async fn the_clients_of_all_systems_pass_through_a_gateway() {
     python("feed.py", &["mastodon"], &[&gateway_to(&arcade, "feed").await]);
     centrifuge_recovers(&arcade).await;
     apprise_notifies(&arcade).await;
+    litmus_and_rclone_store_files(&arcade).await;
 
     // Browsers find the hosts of the arcade's own gateway.
     client("limiter-page.mjs", &[&arcade.host("limiter")]);
@@ -54,6 +55,21 @@ async fn apprise_notifies(arcade: &Arcade) {
         );
         until("the message arrives", async || inbox(arcade, "ada").await.contains("Disk full"))
             .await;
+    }
+}
+
+async fn litmus_and_rclone_store_files(arcade: &Arcade) {
+    let (url, home) = (gateway_to(arcade, "files").await + "/dav/", arcade.path(""));
+    let in_home =
+        |command: &[&str]| program("env", &[&["-C", home.to_str().unwrap()], command].concat());
+    // It fails if one of its tests does.
+    if installed("litmus") {
+        in_home(&["litmus", &url, "ada", PASSWORD]);
+    }
+    if let Some(password) = program("rclone", &["obscure", PASSWORD]) {
+        let server = format!(":webdav,url='{url}',user=ada,pass={}:copy", password.trim());
+        in_home(&["rclone", "copy", "arcade/secrets", &server]);
+        in_home(&["rclone", "check", "--download", "arcade/secrets", &server]);
     }
 }
 

@@ -154,6 +154,11 @@ async fn round(arcade: &Arcade, system: &str, token: &str, number: u32) {
             ok(request("POST /api/v1/statuses").json(&json!({ "status": text }))).await;
             ok(request("GET /api/v1/timelines/home")).await;
         }
+        "files" => {
+            let path = format!("/dav/file{}", number % 100);
+            ok(request(&format!("PUT {path}")).body(text.repeat(1000))).await;
+            ok(request(&format!("GET {path}"))).await;
+        }
         other => panic!("no load for {other}"),
     }
 }

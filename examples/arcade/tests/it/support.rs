@@ -15,7 +15,7 @@ use tokio_tungstenite::client_async;
 
 pub(crate) const ARCADE: &str = env!("CARGO_BIN_EXE_arcade");
 pub(crate) const SYSTEMS: &[&str] =
-    &["shortener", "suggest", "limiter", "notify", "kv", "chat", "feed"];
+    &["shortener", "suggest", "limiter", "notify", "kv", "chat", "feed", "files"];
 /// The scripts of the clients know this password.
 pub(crate) const PASSWORD: &str = "secret";
 
