@@ -22,7 +22,7 @@ pub(crate) async fn start(options: &Options, secrets: &Secrets) -> Result<Gatewa
     }
     for (_, name) in CALLS {
         writeln!(text, "[[route]]\nname = '{name}/path'\npath = '/{name}/*'\nto = '{name}'")?;
-        writeln!(text, "replace_prefix = '/'")?;
+        writeln!(text, "methods = ['POST']\nreplace_prefix = '/'")?;
     }
     writeln!(text, "[[route]]\nname = '{PAGE}'\nto = '{PAGE}'")?;
 

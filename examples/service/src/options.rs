@@ -70,7 +70,8 @@ impl Options {
 /// Reads the command line: the options of a system, and those of [`Registration`].
 fn command_line<O: Parser>() -> ArgMatches {
     // Only the arguments, because `augment_args` would also replace the description of the system.
-    O::command().args(Registration::augment_args(Command::default()).get_arguments()).get_matches()
+    let shared = Registration::augment_args(Command::default().next_help_heading("Discovery"));
+    O::command().args(shared.get_arguments()).get_matches()
 }
 
 /// Runs a system as the program of this process, until it receives SIGINT, SIGTERM, or SIGHUP (see

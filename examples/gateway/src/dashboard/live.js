@@ -50,7 +50,7 @@ function render() {
   $("since").textContent = `${(requests.allowed + requests.denied).toLocaleString("en")} requests`;
   // With Redis or without a limit, the gateway does not count its clients.
   if (clients) $("since").append(` · ${clients.toLocaleString("en")} client${clients === 1 ? "" : "s"}`);
-  $("mark").style.stroke = upstreams.every(takes) ? "" : upstreams.some(takes) ? "var(--deny)" : "var(--fail)";
+  $("mark").style.stroke = upstreams.length && upstreams.every(takes) ? "" : upstreams.some(takes) ? "var(--deny)" : "var(--fail)";
   $("traffic").hidden = !traffic;
   for (const button of $("traffic").querySelectorAll("button")) button.setAttribute("aria-pressed", button.textContent === traffic);
   $("routes").replaceChildren(...routes.map(route => fill(copyOf("route"), {

@@ -202,6 +202,16 @@ async fn a_system_waits_for_the_gateway_returns_after_its_restart_and_leaves() {
     assert!(ids(&gateway).await.is_empty());
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_dashboard_follows_a_server_that_comes_and_goes() {
+    let configured = Configured::start(&config(&format!("{OPEN}lease = '1h'"), &[])).await;
+    let (server, gateway) = (Upstream::named("a").await, &configured.gateway);
+    let [console, clients] =
+        [gateway.console_address(), gateway.address()].map(|it| format!("http://{it}"));
+    let port = server.address.port().to_string();
+    service_testing::client("gateway-discovery.mjs", &[&console, &clients, TOKEN, &port]);
+}
+
 #[test]
 fn options_for_discovery_that_cannot_work_are_refused() {
     let shared = format!("console.token = '{TOKEN}'\n[cluster.default]\ntoken = '{TOKEN}'");
