@@ -65,4 +65,6 @@ create index account_tokens_account on account_tokens(account, issued);
 
 /// Tags for [`Page::with_head`](crate::Page::with_head) that ask for name and password if necessary, and add
 /// a button for signing out to `<header>`. In the script of the page, `await signedIn` returns `{ name, role }`.
+///
+/// If the page has a `<button id="ask-sign-in" hidden>`, guests see the page, and the form waits for that button.
 pub const SIGN_IN: &str = include_str!("accounts/sign_in.html");

@@ -154,6 +154,14 @@ impl Objects {
         Ok(self.store.get(&path(name)?).await?.bytes().await?)
     }
 
+    /// Returns a range of an object, and the size of the whole object. The range may end after the object.
+    pub async fn get_range(&self, name: &str, range: Range<u64>) -> Result<(Bytes, u64)> {
+        let options = GetOptions::new().with_range(Some(range));
+        let object = self.store.get_opts(&path(name)?, options).await?;
+        let size = object.meta.size;
+        Ok((object.bytes().await?, size))
+    }
+
     /// Returns the content of an object, or a range of it, piece by piece.
     pub async fn stream(
         &self,

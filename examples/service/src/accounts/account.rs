@@ -63,5 +63,5 @@ pub fn is_name(text: &str) -> bool {
 }
 
 /// An extractor for the network of the client, whose wrong passwords are counted together.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Client(pub(super) String);

@@ -1,0 +1,97 @@
+//! Runs ffmpeg or ffprobe on a file from a stranger.
+
+use std::env;
+use std::path::Path;
+use std::process::Stdio;
+use std::time::Duration;
+
+use tokio::io::{self, AsyncBufReadExt, AsyncRead, AsyncReadExt, BufReader};
+use tokio::process::Command;
+use tokio::time::timeout;
+
+use super::failure::Failure;
+
+/// The name of the original in the folder. It has no extension, so only its content decides the format.
+pub(crate) const ORIGINAL: &str = "original";
+
+/// Containers that cannot name other files or addresses, as playlists and concat files do.
+const FORMATS: &str = "mov,matroska,avi,mpegts,mpeg,flv,ogg,asf";
+
+/// Decoders refuse pictures above 8K, which could take all memory.
+pub(super) const MAX_PIXELS: u64 = 8192 * 4320;
+
+/// Runs a program, and kills it when the input of the shell closes. That also happens after `kill -9` of this
+/// process, which no destructor sees.
+const SUPERVISOR: &str = r#"
+exec 3<&0
+(read -r _ <&3; kill -9 0) >/dev/null 2>&1 &
+exec nice "$@" </dev/null 3<&-
+"#;
+
+/// Messages that blame the machine, and not the file.
+const SHORTAGES: [&str; 4] =
+    ["No space left", "Disk quota exceeded", "Cannot allocate memory", "Too many open files"];
+
+pub(crate) fn is_installed() -> bool {
+    let path = env::var_os("PATH").unwrap_or_default();
+    let exists = |name| env::split_paths(&path).any(|folder| folder.join(name).is_file());
+    exists("ffmpeg") && exists("ffprobe")
+}
+
+pub(super) struct Outcome {
+    pub(super) is_success: bool,
+    /// The start of the error messages. ffmpeg also succeeds with a damaged file.
+    pub(super) errors: String,
+}
+
+/// Runs a program with the original as its input, and passes each line of its output to `read`.
+pub(super) async fn run(
+    program: &str,
+    folder: &Path,
+    arguments: &[&str],
+    time_limit: Duration,
+    mut read: impl FnMut(&str),
+) -> Result<Outcome, Failure> {
+    let mut command = Command::new("sh");
+    command.args(["-c", SUPERVISOR, "sh", program, "-v", "error"]);
+    command.args(["-protocol_whitelist", "file", "-format_whitelist", FORMATS]);
+    command.args(["-max_pixels", &MAX_PIXELS.to_string(), "-i", ORIGINAL]).args(arguments);
+    // The environment contains the keys of S3.
+    command.current_dir(folder).env_clear().envs(env::var_os("PATH").map(|path| ("PATH", path)));
+    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    // `kill -9 0` ends all processes of the group.
+    #[cfg(unix)]
+    command.process_group(0);
+
+    let mut child = command.spawn()?;
+    let pipes = (child.stdin.take(), child.stdout.take(), child.stderr.take());
+    let (Some(_keeps_alive), Some(output), Some(errors)) = pipes else {
+        return Err("the child has no pipes".into());
+    };
+    let output = async {
+        let mut lines = BufReader::new(output).split(b'\n');
+        while let Some(line) = lines.next_segment().await? {
+            read(&String::from_utf8_lossy(&line));
+        }
+        Ok(())
+    };
+    let ended =
+        timeout(time_limit, async { tokio::try_join!(output, start_of(errors), child.wait()) });
+    let ((), errors, status) = ended.await.map_err(|_| {
+        Failure::file(format!("{program} did not finish within its limit of {time_limit:?}."))
+    })??;
+    // The shell uses 126 and 127 for a program that it cannot start.
+    let is_broken = matches!(status.code(), None | Some(126 | 127));
+    if is_broken || SHORTAGES.iter().any(|shortage| errors.contains(shortage)) {
+        return Err(format!("{program} ended with {status}: {errors}").into());
+    }
+    Ok(Outcome { is_success: status.success(), errors })
+}
+
+/// Reads to the end, but keeps only the start. A damaged file can cause a message for each frame.
+async fn start_of(mut pipe: impl AsyncRead + Unpin) -> io::Result<String> {
+    let mut start = Vec::new();
+    (&mut pipe).take(16 << 10).read_to_end(&mut start).await?;
+    io::copy(&mut pipe, &mut io::sink()).await?;
+    Ok(String::from_utf8_lossy(&start).into_owned())
+}

@@ -1,0 +1,44 @@
+//! Chooses the sizes and rates of a video's versions.
+
+use crate::media::Version;
+
+/// The frames into which the versions fit, by their long and short side: 360p, 720p, 1080p, and 4K.
+const FRAMES: [(f64, f64); 4] =
+    [(640.0, 360.0), (1280.0, 720.0), (1920.0, 1080.0), (3840.0, 2160.0)];
+
+/// The rate of 360p. With sound, it leaves room on a line of 1 Mbit/s.
+const KBIT_OF_360P: f64 = 600.0;
+
+/// Returns the versions from 360p up to the size of the original. No version is larger than the original.
+pub(super) fn choose(width: f64, height: f64) -> Vec<Version> {
+    let mut versions: Vec<_> = FRAMES.map(|frame| fit(width, height, frame)).into();
+    versions.dedup_by_key(|version| (version.width, version.height));
+    versions
+}
+
+#[allow(clippy::cast_sign_loss)]
+pub(super) fn fit(width: f64, height: f64, (long, short): (f64, f64)) -> Version {
+    let scale = (long / width.max(height)).min(short / width.min(height)).min(1.0);
+    // H.264 needs even sides.
+    let [width, height] = [width, height].map(|side| ((side * scale).round() as u32 & !1).max(2));
+    // Larger pictures need fewer bits per pixel.
+    let kbit = KBIT_OF_360P * (f64::from(width * height) / (640.0 * 360.0)).powf(0.85);
+    Version { width, height, kbit: (kbit as u32).max(100) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn versions_reach_from_360p_to_the_original_and_end_at_4k() {
+        let sizes = |width, height| -> Vec<_> {
+            choose(width, height).iter().map(|it| (it.width, it.height)).collect()
+        };
+        assert_eq!(sizes(7680.0, 4320.0), [(640, 360), (1280, 720), (1920, 1080), (3840, 2160)]);
+        assert_eq!(sizes(1080.0, 1920.0), [(360, 640), (720, 1280), (1080, 1920)]);
+        assert_eq!(sizes(1920.0, 800.0), [(640, 266), (1280, 532), (1920, 800)]);
+        assert_eq!(sizes(641.0, 481.0), [(480, 360), (640, 480)]);
+        assert_eq!(sizes(8000.0, 2.0), [(640, 2), (1280, 2), (1920, 2), (3840, 2)]);
+    }
+}

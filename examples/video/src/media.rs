@@ -1,0 +1,69 @@
+//! The description of a transcoded video, and the names of its files.
+
+use std::fmt::Display;
+
+use serde::{Deserialize, Serialize};
+
+pub(crate) const HLS: &str = "master.m3u8";
+pub(crate) const DASH: &str = "stream.mpd";
+
+/// The smallest version with the first audio track, for browsers that cannot play HLS.
+pub(crate) const PLAIN: &str = "plain.mp4";
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Media {
+    pub(crate) seconds: f64,
+    /// The smallest version comes first.
+    pub(crate) versions: Vec<Version>,
+    /// The language of each track, such as `eng`, or `und` if it is unknown.
+    pub(crate) audio: Vec<String>,
+    pub(crate) subtitles: Vec<String>,
+    pub(crate) thumbnails: usize,
+}
+
+/// The picture in one size.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Version {
+    pub(crate) width: u32,
+    pub(crate) height: u32,
+    /// The highest rate, in kbit/s.
+    pub(crate) kbit: u32,
+}
+
+impl Media {
+    /// Returns the files that players need for the first seconds.
+    pub(crate) fn first_files(&self) -> impl Iterator<Item = String> {
+        let streams = 0..self.versions.len() + self.audio.len().min(1);
+        let starts = streams.flat_map(|at| [playlist(at), segment(at, 0), segment(at, 1)]);
+        [HLS, DASH].map(String::from).into_iter().chain(starts)
+    }
+}
+
+/// Returns the name of a stream's playlist, which ffmpeg chooses. The audio tracks follow the versions.
+pub(crate) fn playlist(stream: usize) -> String {
+    format!("media_{stream}.m3u8")
+}
+
+/// Returns the name of a segment. Segment 0 contains the header of the stream.
+pub(crate) fn segment(stream: impl Display, number: impl Display) -> String {
+    format!("{stream}-{number}.m4s")
+}
+
+pub(crate) fn subtitles(track: usize) -> String {
+    format!("subtitles-{track}.vtt")
+}
+
+pub(crate) fn thumbnail(number: impl Display) -> String {
+    format!("thumbnail-{number}.jpg")
+}
+
+pub(crate) fn content_type(file: &str) -> Option<&'static str> {
+    Some(match file.rsplit_once('.')?.1 {
+        "m3u8" => "application/vnd.apple.mpegurl",
+        "mpd" => "application/dash+xml",
+        "m4s" | "mp4" => "video/mp4",
+        "vtt" => "text/vtt",
+        "jpg" => "image/jpeg",
+        _ => return None,
+    })
+}

@@ -1,0 +1,55 @@
+
+// The browser's own player. It chooses the version, but it keeps what it has buffered, which can be a whole clip.
+// So a new bandwidth or language prepares a second player, which takes over when it is ready.
+const playsHls = Boolean(create("video").canPlayType("application/vnd.apple.mpegurl"));
+// The seconds that the second player gets to fill its buffer.
+const LEAD = 3;
+let player, nextPlayer;
+
+const chosenKbit = () => status.bandwidths[$("#bandwidth").value];
+
+function createPlayer({ files, media }) {
+  const prefix = chosenKbit() ? `/kbit/${chosenKbit()}` : "";
+  const file = playsHls ? `master-${$("#language").value || 0}.m3u8` : "plain.mp4";
+  const tracks = media.subtitles.map((code, track) =>
+    create("track", { src: `${files}subtitles-${track}.vtt`, srclang: code, label: languageName(code) }));
+  const options = { src: prefix + files + file, controls: true, playsInline: true, preload: "auto", muted: true };
+  const element = create("video", { ...options, loop: media.seconds < 30 }, ...tracks);
+  element.onerror = () => element === player && explain(new Error("The video cannot be played. It may have been deleted."));
+  return element;
+}
+
+function discard(element) {
+  element?.removeAttribute("src");
+  element?.load();
+  element?.remove();
+}
+
+function play(video) {
+  [player, nextPlayer].forEach(discard);
+  [player, nextPlayer] = [video && createPlayer(video), undefined];
+  if (!player) return;
+  // Browsers allow sound only after a click.
+  Object.assign(player, { autoplay: true, muted: !navigator.userActivation?.hasBeenActive });
+  $("#screen").append(player);
+}
+
+async function replacePlayer(video) {
+  discard(nextPlayer);
+  const next = nextPlayer = createPlayer(video);
+  const once = name => new Promise(resolve => next.addEventListener(name, resolve, { once: true }));
+  $("#screen").prepend(next);
+  await once("loadedmetadata");
+  const lead = player.paused ? 0 : LEAD;
+  const position = player.currentTime + lead * player.playbackRate;
+  next.currentTime = next.loop ? position % next.duration : position;
+  await Promise.all([once("seeked"), sleep(lead)]);
+  if (next !== nextPlayer) return;
+  const { muted, volume, playbackRate, paused, textTracks } = player;
+  Object.assign(next, { muted, volume, playbackRate });
+  [...next.textTracks].forEach((track, index) => track.mode = textTracks[index].mode);
+  if (!paused) await next.play().catch(explain);
+  if (next !== nextPlayer) return;
+  discard(player);
+  [player, nextPlayer] = [next, undefined];
+}

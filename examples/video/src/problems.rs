@@ -1,0 +1,37 @@
+//! The reasons for refusing a request.
+
+use std::fmt::Display;
+
+use http::StatusCode;
+use service::Problem;
+
+pub(crate) fn invalid(field: &str, expected: impl Display) -> Problem {
+    let detail = format!("Invalid `{field}`: expected {expected}.");
+    Problem::new(StatusCode::BAD_REQUEST, "video:invalid-field", detail)
+}
+
+/// Also the answer for a video that belongs to another person.
+pub(crate) fn unknown(what: &str) -> Problem {
+    Problem::new(StatusCode::NOT_FOUND, "video:unknown", format!("There is no such {what}."))
+}
+
+pub(crate) fn conflict(detail: impl Into<String>) -> Problem {
+    Problem::new(StatusCode::CONFLICT, "video:conflict", detail)
+}
+
+pub(crate) fn too_large(detail: impl Into<String>) -> Problem {
+    Problem::new(StatusCode::PAYLOAD_TOO_LARGE, "video:too-large", detail)
+}
+
+pub(crate) fn too_many(detail: impl Into<String>) -> Problem {
+    Problem::new(StatusCode::TOO_MANY_REQUESTS, "video:too-many", detail)
+}
+
+/// Returns a text without the blanks around it, if it is one short line. PostgreSQL cannot store the character 0.
+pub(crate) fn line<'a>(field: &str, text: &'a str, max: usize) -> Result<&'a str, Problem> {
+    let text = text.trim();
+    if !(1..=max).contains(&text.chars().count()) || text.contains(char::is_control) {
+        return Err(invalid(field, format!("one line of 1 to {max} characters")));
+    }
+    Ok(text)
+}

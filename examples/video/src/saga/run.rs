@@ -1,0 +1,154 @@
+//! The steps of one attempt.
+
+use std::path::Path;
+use std::time::Duration;
+
+use futures_util::{StreamExt, TryStreamExt, stream};
+use service::objects::ObjectError;
+use tokio::fs::{self, File};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::sync::watch;
+use tokio::time::sleep;
+
+use super::folder::Folder;
+use crate::app::App;
+use crate::ffmpeg::{self, Failure, ORIGINAL};
+use crate::tables::steps::{Attempt, Step};
+use crate::tables::uploads;
+use crate::tables::videos::{self, Video};
+
+type Result<T, E = Failure> = std::result::Result<T, E>;
+
+pub(super) struct Run<'a> {
+    app: &'a App,
+    attempt: Attempt,
+    /// The progress of the running step.
+    percent: watch::Sender<u8>,
+}
+
+impl<'a> Run<'a> {
+    pub(super) async fn all_steps(app: &'a App, video: Video) -> Result<()> {
+        let attempt = match video.attempt.clone().filter(|_| video.is_ready()) {
+            Some(name) => Attempt { video: video.id.clone(), name },
+            None => Attempt::begin(&app.store, video.id.clone()).await?,
+        };
+        let run = Self { app, attempt, percent: watch::Sender::new(0) };
+        if !video.is_ready() {
+            run.publish().await?;
+        }
+        run.step(Step::Announce, run.announce()).await
+    }
+
+    async fn publish(&self) -> Result<()> {
+        let Self { app, attempt, percent } = self;
+        // Files of earlier attempts must not fill the disk.
+        super::cleanup::delete_dead_attempts(app, &attempt.video).await?;
+        let folder = self.step(Step::Fetch, self.fetch()).await?;
+        let source = self.step(Step::Probe, ffmpeg::probe(folder.path())).await?;
+        let transcode = ffmpeg::transcode(folder.path(), &source, app.options.time_limit, percent);
+        let media = self.step(Step::Transcode, transcode).await?;
+        let size = self.step(Step::Store, self.store(folder.path())).await?;
+        let publish = async { Ok(attempt.publish(&app.store, &media, size).await?) };
+        self.step(Step::Publish, publish).await
+    }
+
+    /// Runs a step, and stores its progress each second. Stops it if the video is deleted.
+    async fn step<T>(&self, step: Step, work: impl Future<Output = Result<T>>) -> Result<T> {
+        let result = async {
+            self.percent.send_replace(0);
+            self.mark(step, "running").await?;
+            let report = async {
+                loop {
+                    sleep(Duration::from_secs(1)).await;
+                    let percent = *self.percent.borrow();
+                    // A short outage of the database must not end hours of work.
+                    let marked = self.attempt.mark(&self.app.store, step, "running", percent).await;
+                    if matches!(marked, Ok(false)) {
+                        return Err(replaced());
+                    }
+                }
+            };
+            let output = tokio::select! { result = work => result?, result = report => result? };
+            self.mark(step, "done").await.map(|()| output)
+        };
+        result.await.map_err(|failure| match failure {
+            // The owner sees the error of the last attempt, but must not see our paths and addresses.
+            Failure::Service(error) => {
+                tracing::warn!(%error, video = %self.attempt.video, ?step, "a step failed");
+                format!("The server could not {}.", step.task()).into()
+            }
+            Failure::File(_) => failure,
+        })
+    }
+
+    async fn mark(&self, step: Step, state: &'static str) -> Result<()> {
+        let percent = if state == "done" { 100 } else { 0 };
+        let is_current = self.attempt.mark(&self.app.store, step, state, percent).await?;
+        is_current.then_some(()).ok_or_else(replaced)
+    }
+
+    fn advance(&self, done: usize, all: usize) {
+        self.percent.send_replace((100 * done / all) as u8);
+    }
+
+    /// Joins the parts of the original in a new folder.
+    async fn fetch(&self) -> Result<Folder> {
+        let folder = Folder::create(&self.app.options.service.data).await?;
+        let mut original = File::create(folder.path().join(ORIGINAL)).await?;
+        let parts = uploads::parts(&self.app.store, &self.attempt.video).await?;
+        for (done, name) in parts.iter().enumerate() {
+            self.advance(done, parts.len());
+            match self.app.objects.get(name).await {
+                // A backup of the database can be older than the objects.
+                Err(ObjectError::NotFound(_)) => {
+                    return Err(Failure::file("The original is lost. Upload it again."));
+                }
+                part => original.write_all(&part?).await?,
+            }
+        }
+        original.flush().await?;
+        Ok(folder)
+    }
+
+    /// Stores the files that ffmpeg has written, and returns their size.
+    async fn store(&self, folder: &Path) -> Result<u64> {
+        let (mut entries, mut names) = (fs::read_dir(folder).await?, Vec::new());
+        while let Some(entry) = entries.next_entry().await? {
+            names.extend(entry.file_name().into_string().ok().filter(|name| name != ORIGINAL));
+        }
+        let (all, mut done, mut size) = (names.len(), 0, 0);
+        let mut stored =
+            stream::iter(names).map(|name| self.store_file(folder, name)).buffer_unordered(4);
+        while let Some(bytes) = stored.try_next().await? {
+            (done, size) = (done + 1, size + bytes);
+            self.advance(done, all);
+        }
+        Ok(size)
+    }
+
+    async fn store_file(&self, folder: &Path, name: String) -> Result<u64> {
+        let content =
+            stream::try_unfold(File::open(folder.join(&name)).await?, async |mut file| {
+                let mut piece = Vec::with_capacity(256 << 10);
+                let is_end = file.read_buf(&mut piece).await? == 0;
+                Ok((!is_end).then(|| (piece.into(), file)))
+            });
+        self.app.objects.put_stream(&format!("{}/{name}", self.attempt.files()), content).await
+    }
+
+    /// Tells the cache of this node and the feed.
+    async fn announce(&self) -> Result<()> {
+        let App { store, edge, feed, .. } = self.app;
+        let video = videos::find(store, &self.attempt.video).await?.ok_or_else(replaced)?;
+        let upload = uploads::find(store, &video.id, &video.owner).await?.ok_or_else(replaced)?;
+        edge.preload(&video).await;
+        if let Some(feed) = feed {
+            feed.post(&video, &upload.origin).await?;
+        }
+        Ok(())
+    }
+}
+
+fn replaced() -> Failure {
+    "the video is deleted, or another worker has taken it over".into()
+}

@@ -1,0 +1,71 @@
+create table videos(
+    id text primary key,
+    owner text not null,
+    title text not null,
+    -- uploading, waiting, working, ready, or failed
+    state text not null,
+    error text,
+    -- The bytes that count for the owner's quota.
+    size bigint not null,
+    attempt text,
+    media text,
+    likes bigint not null default 0,
+    comments bigint not null default 0,
+    -- Values of the counter, which order the videos without a clock.
+    number bigint not null,
+    changed bigint not null default 0
+);
+create index videos_owner on videos(owner, number);
+create index videos_newest on videos(number) where state = 'ready';
+create index videos_changed on videos(changed) where state = 'ready';
+create index videos_popular on videos(likes) where state = 'ready';
+create index videos_title on videos(title, likes) where state = 'ready';
+
+create table counter(value bigint not null);
+insert into counter(value) values (0);
+
+create table uploads(
+    video text primary key references videos(id) on delete cascade,
+    length bigint not null,
+    received bigint not null default 0,
+    parts bigint not null default 0,
+    metadata text not null,
+    origin text not null
+);
+
+create table parts(
+    video text not null references videos(id) on delete cascade,
+    start bigint not null,
+    object text not null,
+    primary key(video, start)
+);
+
+create table steps(
+    video text not null references videos(id) on delete cascade,
+    attempt text not null,
+    step bigint not null,
+    -- running, done, or undone
+    state text not null,
+    percent bigint not null,
+    primary key(video, attempt, step)
+);
+
+create table likes(
+    video text not null references videos(id) on delete cascade,
+    person text not null,
+    liked bigint not null,
+    -- The value of `liked` that `videos.likes` contains.
+    counted bigint not null default 0,
+    primary key(video, person)
+);
+create index likes_uncounted on likes(video) where liked <> counted;
+
+create table comments(
+    video text not null references videos(id) on delete cascade,
+    number bigint not null,
+    person text not null,
+    text text not null,
+    primary key(video, number)
+);
+
+create table subscriptions(person text not null, owner text not null, primary key(person, owner));
