@@ -72,6 +72,13 @@ pub(crate) const CATALOG: &[Entry] = &[
         main: || service::main(feed::start),
     },
     Entry {
+        name: "video",
+        title: "Video",
+        port: 8000,
+        visit: "/videos",
+        main: || service::main(video::start),
+    },
+    Entry {
         name: "files",
         title: "File storage",
         port: 8100,

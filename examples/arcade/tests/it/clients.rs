@@ -2,7 +2,9 @@
 
 use gateway::{Config, Gateway};
 use serde_json::json;
-use service_testing::{client, has_python, installed, ok, program, python, until};
+use service_testing::{
+    client, eventually, has_clients, has_python, installed, ok, program, python, until,
+};
 
 use crate::support::{Arcade, PASSWORD};
 
@@ -26,6 +28,7 @@ async fn the_clients_of_all_systems_pass_through_a_gateway() {
     centrifuge_recovers(&arcade).await;
     apprise_notifies(&arcade).await;
     litmus_and_rclone_store_files(&arcade).await;
+    tus_uploads_a_video_that_plays_and_appears_in_the_feed(&arcade).await;
 
     // Browsers find the hosts of the arcade's own gateway.
     client("limiter-page.mjs", &[&arcade.host("limiter")]);
@@ -71,6 +74,24 @@ async fn litmus_and_rclone_store_files(arcade: &Arcade) {
         in_home(&["rclone", "copy", "arcade/secrets", &server]);
         in_home(&["rclone", "check", "--download", "arcade/secrets", &server]);
     }
+}
+
+async fn tus_uploads_a_video_that_plays_and_appears_in_the_feed(arcade: &Arcade) {
+    let Some(mut clip) = arcade.clip().filter(|_| has_clients()) else { return };
+    // A box that players skip makes the file large enough for the script to cut its connection.
+    let (path, size) = (arcade.path("large.mp4"), 10_000_000_u32);
+    clip.extend([&size.to_be_bytes()[..], b"free", &vec![0; size as usize - 8]].concat());
+    std::fs::write(&path, clip).unwrap();
+    let (url, token) = (gateway_to(arcade, "video").await, arcade.token("video").await);
+    client("video-tus.mjs", &[&url, &token, path.to_str().unwrap()]);
+
+    let token = arcade.token("feed").await;
+    let posts = || ok(arcade.request("feed", "GET /api/v1/timelines/home").bearer_auth(&token));
+    eventually("the feed has the video", async || posts().await.to_string().contains("Grüße"))
+        .await;
+    let newest = async || ok(arcade.request("video", "GET /videos")).await[0]["id"].take();
+    until("the video is listed", async || newest().await != "sample").await;
+    client("video-players.mjs", &[&url, newest().await.as_str().unwrap()]);
 }
 
 async fn inbox(arcade: &Arcade, person: &str) -> String {

@@ -28,7 +28,8 @@ async fn memory_files_and_tasks_level_off_under_mixed_load() {
     }
     let seconds = std::env::var("ARCADE_SECONDS").map_or(1200, |text| text.parse().unwrap());
     let duration = Duration::from_secs(seconds);
-    let limits = ["shortener", "chat", "feed"].map(|it| format!("--set={it}.limit=unlimited"));
+    let limits =
+        ["shortener", "chat", "feed", "video"].map(|it| format!("--set={it}.limit=unlimited"));
     let arcade = Arcade::start(&limits.each_ref().map(String::as_str)).await;
     let before = idle(&arcade, duration / 40).await;
 
@@ -158,6 +159,22 @@ async fn round(arcade: &Arcade, system: &str, token: &str, number: u32) {
             ok(request("POST /api/v1/statuses").json(&json!({ "status": text }))).await;
             ok(request("GET /api/v1/timelines/home")).await;
         }
+        "video" => {
+            let video = ok(request("GET /videos/sample")).await;
+            let playlist = video["hls"].as_str().unwrap();
+            let (folder, _) = playlist.rsplit_once('/').unwrap();
+            ok(request(&format!("GET {playlist}"))).await;
+            ok(request(&format!("GET {folder}/0-{}.m4s", number % 5))).await;
+            ok(request(
+                ["PUT /videos/sample/like", "DELETE /videos/sample/like"][number as usize % 2],
+            ))
+            .await;
+            if number.is_multiple_of(200)
+                && let Some(clip) = arcade.clip()
+            {
+                upload(request, clip).await;
+            }
+        }
         "files" => {
             let path = format!("/dav/file{}", number % 100);
             ok(request(&format!("PUT {path}")).body(text.repeat(1000))).await;
@@ -165,6 +182,15 @@ async fn round(arcade: &Arcade, system: &str, token: &str, number: u32) {
         }
         other => panic!("no load for {other}"),
     }
+}
+
+/// Uploads a video with the protocol tus.
+async fn upload(request: impl Fn(&str) -> RequestBuilder, clip: Vec<u8>) {
+    let tus = |line: &str| request(line).header("tus-resumable", "1.0.0");
+    let created = tus("POST /uploads").header("upload-length", clip.len()).send().await.unwrap();
+    let append = tus(&format!("PATCH {}", created.headers()["location"].to_str().unwrap()));
+    let append = append.header("content-type", "application/offset+octet-stream");
+    ok(append.header("upload-offset", 0).body(clip)).await;
 }
 
 /// Sends a command of Redis over a new connection, and checks the first line of the reply.

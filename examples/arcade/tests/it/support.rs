@@ -9,13 +9,13 @@ use futures_util::{SinkExt, StreamExt};
 use reqwest::redirect::Policy;
 use reqwest::{Client, RequestBuilder};
 use serde_json::{Value, json};
-use service_testing::{Data, Program, ok, status, until};
+use service_testing::{Data, Program, ok, program, status, until};
 use tokio::net::TcpStream;
 use tokio_tungstenite::client_async;
 
 pub(crate) const ARCADE: &str = env!("CARGO_BIN_EXE_arcade");
 pub(crate) const SYSTEMS: &[&str] =
-    &["shortener", "suggest", "limiter", "notify", "kv", "chat", "feed", "files"];
+    &["shortener", "suggest", "limiter", "notify", "kv", "chat", "feed", "video", "files"];
 /// The scripts of the clients know this password.
 pub(crate) const PASSWORD: &str = "secret";
 
@@ -138,6 +138,14 @@ impl Arcade {
     pub(crate) async fn state(&self, system: &str) -> Value {
         let all = ok(self.http.get(self.program.url("/systems"))).await;
         all.as_array().unwrap().iter().find(|it| it["name"] == system).unwrap().clone()
+    }
+
+    /// Returns a tiny video without sound, or `None` without ffmpeg.
+    pub(crate) fn clip(&self) -> Option<Vec<u8>> {
+        let path = self.path("clip.mp4");
+        let options = "-v error -y -f lavfi -i testsrc=duration=2:size=64x48:rate=10".split(' ');
+        program("ffmpeg", &options.chain(path.to_str()).collect::<Vec<_>>())?;
+        fs::read(path).ok()
     }
 
     /// Opens a WebSocket through the gateway, sends a message to Bob, and closes it.

@@ -6,10 +6,15 @@ use std::process::Command;
 
 /// Runs a script of `examples/clients` with Node.js. The script must print `passed` at its end.
 pub fn client(script: &str, arguments: &[&str]) {
-    let hint = "run `npm ci` in examples/clients first";
-    if installed("node") && require(folder().join("node_modules").is_dir(), hint) {
+    if has_clients() {
         run_script("node", script, arguments);
     }
+}
+
+/// Returns whether [`client`] can run scripts.
+pub fn has_clients() -> bool {
+    let hint = "run `npm ci` in examples/clients first";
+    installed("node") && require(folder().join("node_modules").is_dir(), hint)
 }
 
 /// Runs a script of `examples/clients` with Python. The script must print `passed` at its end.

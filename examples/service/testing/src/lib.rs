@@ -16,7 +16,7 @@ mod load;
 mod program;
 mod requests;
 
-pub use clients::{client, has_python, installed, program, python, require};
+pub use clients::{client, has_clients, has_python, installed, program, python, require};
 pub use faults::{FakeClock, SmallDisk};
 pub use load::{Load, load};
 pub use program::{Data, Program};
