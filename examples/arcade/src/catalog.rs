@@ -5,7 +5,7 @@ use std::process::ExitCode;
 /// The route and the cluster of the arcade's own page.
 pub(crate) const PAGE: &str = "arcade";
 
-/// What the arcade knows about a system.
+/// The description of a system.
 #[derive(Debug)]
 pub(crate) struct Entry {
     /// Also the name of its host, its cluster, and its folder.

@@ -1,4 +1,4 @@
-//! What processes use, from `/proc`.
+//! The memory, time, and files that processes use, from `/proc`.
 
 use std::fs;
 use std::time::Duration;
