@@ -14,10 +14,10 @@ trap 'kill $!; wait; rm -r "$work"' EXIT
 subtitles() { printf '1\n00:00:00,500 --> 00:00:04,500\n%s\n\n2\n00:00:05,000 --> 00:00:09,500\n%s\n' "$@"; }
 subtitles "Move the slider." "The picture becomes coarser, but does not stop." >eng.srt
 subtitles "Bewege den Regler." "Das Bild wird gröber, bleibt aber nicht stehen." >deu.srt
-beep() { echo "aevalsrc='0.2*sin(2*PI*$1*t)*lt(mod(t,2),0.05)':s=48000"; }
+beep() { echo "aevalsrc='0.2*sin(2*PI*$1*t)*lt(mod(t,5),0.05)':s=48000"; }
 # Small letters show the difference between the versions.
 text="drawtext=font=sans:fontcolor=white:box=1:boxcolor=black:boxborderw=12:x=60"
-ffmpeg -v error -f lavfi -i testsrc=size=1280x720:rate=15 -f lavfi -i "$(beep 660)" -f lavfi -i "$(beep 440)" \
+ffmpeg -v error -f lavfi -i testsrc=size=1280x720:rate=10 -f lavfi -i "$(beep 660)" -f lavfi -i "$(beep 440)" \
     -i eng.srt -i deu.srt -map 0 -map 1 -map 2 -map 3 -map 4 -t 10 \
     -vf "$text:y=60:fontsize=15:text='You can read this in 720p, but hardly in 360p.'" \
     -c:v libx264 -preset ultrafast -qp 0 -c:a flac -c:s srt \

@@ -122,7 +122,7 @@ fn codecs(source: &Source) -> String {
     let frames = (source.frame_rate * SEGMENT_SECONDS).ceil();
     format!(
         "-c:v libx264 -preset veryfast -crf 25 -pix_fmt yuv420p -g {frames} -sc_threshold 0 \
-         -c:a aac -b:a {AUDIO_KBIT}k -ac 2 -ar 48000"
+         -c:a aac -b:a {AUDIO_KBIT}k -ac 2 -af aresample=48000:async=1:first_pts=0"
     )
 }
 

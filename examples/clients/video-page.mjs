@@ -1,0 +1,45 @@
+// Uploads good and bad files on the page, and then searches, likes, comments, subscribes, and deletes.
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { open } from "./browser.mjs";
+
+const [url, path] = process.argv.slice(2);
+const { browser, page } = await open(url);
+page.setDefaultTimeout(90_000);
+const button = name => page.getByRole("button", { name, exact: true });
+
+// A guest's like asks for the password, and then counts.
+await button("Sign in").waitFor();
+await button("Like · 0").click();
+await page.getByLabel("Name").fill("bob");
+await page.getByLabel("Password").fill("secret");
+await page.keyboard.press("Enter");
+await button("Like · 1").waitFor();
+await page.locator("#subscribe").click();
+await page.locator("#subscribe[aria-pressed=true]").waitFor();
+await page.getByLabel("Comment").fill("<b>Sharp</b> colors");
+await button("Send").click();
+await page.getByText("<b>Sharp</b> colors").waitFor();
+
+// The first part gets lost on its way.
+await page.route("**/uploads/*", route => route.abort(), { times: 2 });
+const clip = readFileSync(path);
+const files = { "My cat.mp4": clip, "Half.mp4": clip.subarray(0, clip.length / 2), "Letter.txt": Buffer.from("Dear Ada") };
+await page.locator("#file").setInputFiles(Object.entries(files).map(([name, buffer]) => ({ name, buffer, mimeType: "video/mp4" })));
+await page.locator("#unfinished li", { hasText: "Half" }).getByText("ends too early").waitFor();
+await page.locator("#unfinished li", { hasText: "Letter" }).getByText("is not a video").waitFor();
+await page.getByRole("link", { name: "My cat" }).click();
+await page.waitForFunction(() => document.querySelector("video").videoHeight === 48);
+
+await page.setViewportSize({ width: 360, height: 740 });
+assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth));
+await page.getByLabel("Search titles").fill("pict");
+await page.getByRole("link", { name: "My cat" }).waitFor({ state: "detached" });
+await page.getByRole("link", { name: "Test picture" }).waitFor();
+
+page.on("dialog", dialog => dialog.accept());
+await page.locator("#delete").click();
+await page.locator("#title", { hasText: "Test picture" }).waitFor();
+assert.equal(await page.getByRole("link", { name: "My cat" }).count(), 0);
+await browser.close();
+console.log("passed");
