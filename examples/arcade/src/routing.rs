@@ -9,8 +9,13 @@ use crate::catalog::{CALLS, CATALOG, PAGE};
 use crate::options::Options;
 use crate::secrets::Secrets;
 
-/// The default limit would refuse clients of `WebDAV` and video players.
-const COMMON: &str = "limit.rate = '20000/s'\n";
+/// The options that differ from the defaults.
+const COMMON: &str = "
+    # The default would refuse clients of WebDAV and video players.
+    limit.rate = '20000/s'
+    # The page of the limiter acts as a proxy, whose X-Forwarded-Uri the gateway would drop.
+    client.trusted_proxies = ['127.0.0.1/32', '::1/128']
+";
 
 pub(crate) async fn start(options: &Options, secrets: &Secrets) -> Result<Gateway, Error> {
     let mut text = COMMON.to_owned();

@@ -54,7 +54,8 @@ async fn a_second_node_starts_stops_and_crashes_and_no_get_fails() {
     let token = format!("REGISTER_TOKEN={}", arcade.secret("register-shortener"));
     let (folder, cluster) =
         (arcade.path("arcade/shortener"), arcade.console("/services/shortener"));
-    let options = ["--data", folder.to_str().unwrap(), "--register", &cluster];
+    let options =
+        ["--data", folder.to_str().unwrap(), "--trust", "127.0.0.1", "--register", &cluster];
     let command = ["env", "ARCADE_SYSTEM=shortener", &token, ARCADE];
     let start = || Program::start_command(&command, &Data::without_options(), &options);
 

@@ -135,11 +135,7 @@ async fn round(arcade: &Arcade, system: &str, token: &str, number: u32) {
             assert!(matches!(status(search).await, ..400 | 429));
         }
         "limiter" => {
-            ok(request("GET /rules")).await;
-            // Proxies ask directly, because the gateway drops these headers of a client.
-            let address = arcade.state(system).await["address"].take();
-            let check = arcade.http.get(format!("http://{}/check", address.as_str().unwrap()));
-            let check = check.header("x-forwarded-method", "GET");
+            let check = request("GET /check").header("x-forwarded-method", "GET");
             let check = check.header("x-forwarded-uri", "/").header("x-user", &text);
             assert!(matches!(status(check).await, 200 | 429));
             resp(arcade.ports.limiter, &["CL.THROTTLE", &text, "4", "5", "60"], "*5").await;
