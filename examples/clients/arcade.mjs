@@ -11,7 +11,6 @@ const press = name => page.getByRole("button", { name }).click();
 // Without the token, the page only watches.
 await press("Stop chat");
 await page.getByRole("alert").getByText("need the token").waitFor();
-await page.goto("about:blank");
 await page.goto(`${url}#token=${token}`);
 await shows("gateway", ".rate b", /^[1-9]/);
 const names = await page.locator("article").evaluateAll(all => all.map(arch => arch.dataset.id));

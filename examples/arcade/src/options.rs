@@ -1,6 +1,6 @@
 //! The command line.
 
-use std::net::SocketAddr;
+use std::net::{SocketAddr, SocketAddrV4};
 use std::path::PathBuf;
 
 use crate::catalog;
@@ -40,8 +40,10 @@ impl Options {
 
 /// Refuses other machines, because the page of the key-value store has no password.
 fn local(text: &str) -> Result<SocketAddr, &'static str> {
-    let address = text.parse().ok().filter(|address: &SocketAddr| address.ip().is_loopback());
-    address.ok_or("expected a loopback address and a port, such as 127.0.0.1:8081")
+    let address = text.parse().ok().filter(|address: &SocketAddrV4| address.ip().is_loopback());
+    address
+        .map(Into::into)
+        .ok_or("expected a loopback address of IPv4 and a port, such as 127.0.0.1:8081")
 }
 
 fn setting(text: &str) -> Result<(&'static str, String), String> {

@@ -14,7 +14,7 @@ const COMMON: &str = "
     # The default would refuse clients of WebDAV and video players.
     limit.rate = '20000/s'
     # The page of the limiter acts as a proxy, whose X-Forwarded-Uri the gateway would drop.
-    client.trusted_proxies = ['127.0.0.1/32', '::1/128']
+    client.trusted_proxies = ['127.0.0.1/32']
 ";
 
 pub(crate) async fn start(options: &Options, secrets: &Secrets) -> Result<Gateway, Error> {

@@ -91,6 +91,7 @@ function listen() {
 }
 
 listen();
+onhashchange = () => location.reload();
 $("traffic").checked = !!token;
 for (;; await pause(250)) {
   if (!$("traffic").checked) continue;

@@ -37,14 +37,14 @@ async fn a_second_node_starts_stops_and_crashes_and_no_get_fails() {
     let arcade = Arc::new(Arcade::start(&[]).await);
     let shorten = arcade.request("shortener", "POST /shorten");
     let link = ok(shorten.json(&json!({ "url": "https://example.com/" }))).await;
-    let line = format!("GET /{}", link["code"].as_str().unwrap());
+    let visit = format!("GET /{}", link["code"].as_str().unwrap());
     let is_done = Arc::new(AtomicBool::new(false));
     let clients = [(); 8].map(|()| {
-        let (arcade, is_done, line) = (Arc::clone(&arcade), Arc::clone(&is_done), line.clone());
+        let (arcade, is_done, visit) = (Arc::clone(&arcade), Arc::clone(&is_done), visit.clone());
         tokio::spawn(async move {
             let mut requests = 0;
             while !is_done.load(Relaxed) {
-                assert_eq!(status(arcade.request("shortener", &line)).await, 302);
+                assert_eq!(status(arcade.request("shortener", &visit)).await, 302);
                 requests += 1;
             }
             requests

@@ -50,8 +50,8 @@ async fn a_system_crashes_alone_and_no_process_outlives_the_arcade() {
     eventually("all processes end", async || !processes.iter().copied().any(runs)).await;
     arcade.program.restart();
     arcade.until_all_answer().await;
-    let line = format!("GET /{}", link["code"].as_str().unwrap());
-    assert_eq!(status(arcade.request("shortener", &line)).await, 302);
+    let visit = format!("GET /{}", link["code"].as_str().unwrap());
+    assert_eq!(status(arcade.request("shortener", &visit)).await, 302);
     arcade.token("chat").await;
 }
 

@@ -100,7 +100,7 @@ async fn refusals_of_the_gateway_are_statuses() {
     let status = call(&channel, "Echo", "a".into()).await.unwrap_err();
     assert_eq!(
         (status.code(), status.message()),
-        (Code::Unavailable, "All upstreams are draining.")
+        (Code::Unavailable, "No upstream is registered, or all are draining.")
     );
     assert_eq!(
         call(&channel, "Echo", "a".into()).await.unwrap_err().code(),
