@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { open } from "./browser.mjs";
+import { until } from "./video.mjs";
 
 const [url, path] = process.argv.slice(2);
 const { browser, page } = await open(url);
@@ -29,7 +30,7 @@ await page.locator("#file").setInputFiles(Object.entries(files).map(([name, buff
 await page.locator("#unfinished li", { hasText: "Half" }).getByText("ends too early").waitFor();
 await page.locator("#unfinished li", { hasText: "Letter" }).getByText("is not a video").waitFor();
 await page.getByRole("link", { name: "My cat" }).click();
-await page.waitForFunction(() => document.querySelector("video").videoHeight === 48);
+await until(page, video => video.videoHeight === 48);
 
 await page.setViewportSize({ width: 360, height: 740 });
 assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth));

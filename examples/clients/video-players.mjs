@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer } from "node:http";
 import { open } from "./browser.mjs";
+import { until } from "./video.mjs";
 
 const [url, silentId] = process.argv.slice(2);
 const site = createServer((_, response) => response.setHeader("content-type", "text/html").end("<video muted autoplay loop></video>"));
@@ -33,21 +34,20 @@ const players = {
   },
 };
 
-const until = condition => page.waitForFunction(`(video => ${condition})(document.querySelector("video"))`);
 for (const [format, { script, start, languages, chooseGerman }] of Object.entries(players)) {
   for (const video of [silent, sample]) {
     await page.reload();
     await page.addScriptTag({ path: script });
     await page.evaluate(`({ ${start} }).start(${JSON.stringify(url + video[format])})`);
-    await until("video.currentTime > 1 && video.videoHeight > 0");
+    await until(page, video => video.currentTime > 1 && video.videoHeight > 0);
   }
-  await until("video.webkitAudioDecodedByteCount > 0");
+  await until(page, video => video.webkitAudioDecodedByteCount > 0);
   const canonical = (await page.evaluate(languages)).map(Intl.getCanonicalLocales);
   assert.deepEqual(canonical, [["en", "de"], ["en", "de"]], format);
   const germanSound = page.waitForResponse(/\/3-[1-9]\.m4s$/);
   await page.evaluate(chooseGerman);
   await germanSound;
-  await until(`[...video.textTracks].some(track => [...track.cues ?? []].some(cue => /Regler|gröber/.test(cue.text)))`);
+  await until(page, video => [...video.textTracks].some(track => [...track.cues ?? []].some(cue => /Regler|gröber/.test(cue.text))));
 }
 await browser.close();
 site.close();

@@ -15,11 +15,14 @@ subtitles() { printf '1\n00:00:00,500 --> 00:00:04,500\n%s\n\n2\n00:00:05,000 --
 subtitles "Move the slider." "The picture becomes coarser, but does not stop." >eng.srt
 subtitles "Bewege den Regler." "Das Bild wird gröber, bleibt aber nicht stehen." >deu.srt
 beep() { echo "aevalsrc='0.2*sin(2*PI*$1*t)*lt(mod(t,5),0.05)':s=48000"; }
-# Small letters show the difference between the versions.
-text="drawtext=font=sans:fontcolor=white:box=1:boxcolor=black:boxborderw=12:x=60"
-ffmpeg -v error -f lavfi -i testsrc=size=1280x720:rate=10 -f lavfi -i "$(beep 660)" -f lavfi -i "$(beep 440)" \
+# The rings become finer toward the edge. They need many bits in 720p, and turn gray in 360p.
+rings="color=size=304x304,format=gray,geq='if(lt(hypot(X-152,Y-152),152),128+70*cos(pow(hypot(X-152,Y-152),2)/150),20)'"
+text="drawtext=font=sans:fontcolor=white:x=200"
+picture="color=0x141414:size=1280x720:rate=10[ground]; $rings,trim=end_frame=1[rings]; smptebars=size=1280x64,crop=1280:16:0:0[bars];
+    [ground][rings]overlay=784:208[both]; [both][bars]overlay=0:704,
+    $text:y=260:fontsize=150:text='%{eif\:t\:d} s', $text:y=420:fontsize=30:text='Fine rings fade in 360p.'"
+ffmpeg -v error -f lavfi -i "$picture" -f lavfi -i "$(beep 660)" -f lavfi -i "$(beep 440)" \
     -i eng.srt -i deu.srt -map 0 -map 1 -map 2 -map 3 -map 4 -t 10 \
-    -vf "$text:y=60:fontsize=15:text='You can read this in 720p, but hardly in 360p.'" \
     -c:v libx264 -preset ultrafast -qp 0 -c:a flac -c:s srt \
     -metadata:s:1 language=eng -metadata:s:2 language=deu -metadata:s:3 language=eng -metadata:s:4 language=deu clip.mkv
 

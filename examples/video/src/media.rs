@@ -26,7 +26,7 @@ pub(crate) struct Media {
 pub(crate) struct Version {
     pub(crate) width: u32,
     pub(crate) height: u32,
-    /// The highest rate, in kbit/s.
+    /// The rate that the encoder may use, in kbit/s.
     pub(crate) kbit: u32,
 }
 

@@ -11,7 +11,7 @@ use voussoir::ratelimit::{RateLimiter, TokenBucket};
 use crate::problems::{invalid, too_many};
 
 /// The bandwidths that viewers can choose for themselves, in kbit/s.
-pub(crate) const CHOICES: [u32; 6] = [250, 500, 1000, 2500, 5000, 20_000];
+pub(crate) const CHOICES: [u32; 5] = [80, 300, 1000, 3000, 10_000];
 
 /// Each download keeps a block alive, even if the cache has evicted it.
 const MAX_DOWNLOADS: u32 = 64;

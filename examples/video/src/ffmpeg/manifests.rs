@@ -7,28 +7,41 @@ use tokio::fs;
 
 use crate::media::{self, DASH, HLS, Media, Version};
 
-pub(super) const AUDIO_KBIT: u32 = 96;
+/// The facts about a version that only its segments reveal.
+struct Encoded<'a> {
+    version: Version,
+    codec: &'a str,
+    /// The highest rate with sound, in bit/s.
+    peak: u64,
+}
 
-/// Returns the length of a playlist.
-pub(super) fn seconds(playlist: &str) -> f64 {
+/// Returns the length of each segment of a playlist.
+pub(super) fn lengths(playlist: &str) -> impl Iterator<Item = f64> {
     let segments = playlist.lines().filter_map(|line| line.strip_prefix("#EXTINF:"));
-    segments.filter_map(|seconds| seconds.trim_end_matches(',').parse::<f64>().ok()).sum()
+    segments.filter_map(|seconds| seconds.trim_end_matches(',').parse().ok())
 }
 
 pub(super) async fn write(folder: &Path, media: &Media) -> io::Result<()> {
     let dash = fs::read_to_string(folder.join(DASH)).await?;
-    let codecs: Vec<_> =
-        dash.split(" codecs=\"").skip(1).filter_map(|rest| rest.split('"').next()).collect();
-    let audio: Vec<_> = media.audio.iter().enumerate().collect();
+    let codecs = dash.split(" codecs=\"").skip(1).filter_map(|rest| rest.split('"').next());
+    let (mut sound, mut versions) = (0, Vec::new());
+    for track in 0..media.audio.len() {
+        sound = sound.max(peak(folder, media.versions.len() + track).await?);
+    }
+    for (&version, codec) in media.versions.iter().zip(codecs) {
+        let peak = sound + peak(folder, versions.len()).await?;
+        versions.push(Encoded { version, codec, peak });
+    }
 
+    let audio: Vec<_> = media.audio.iter().enumerate().collect();
     let mut files = vec![
-        (HLS.to_owned(), master(media, &codecs, &audio, &media.subtitles)),
+        (HLS.to_owned(), master(&versions, &audio, &media.subtitles)),
         (DASH.to_owned(), with_subtitles(&dash, media)),
     ];
     // The player of Chromium cannot change the language, so the page loads a playlist with only one.
     for track in 0..audio.len().max(1) {
         let only = audio.get(track..=track).unwrap_or_default();
-        files.push((format!("master-{track}.m3u8"), master(media, &codecs, only, &[])));
+        files.push((format!("master-{track}.m3u8"), master(&versions, only, &[])));
     }
     for track in 0..media.subtitles.len() {
         files
@@ -40,28 +53,36 @@ pub(super) async fn write(folder: &Path, media: &Media) -> io::Result<()> {
     Ok(())
 }
 
+/// Returns the highest rate of a stream's segments. A calm video stays far below the rate that it may use.
+#[allow(clippy::cast_sign_loss)]
+async fn peak(folder: &Path, stream: usize) -> io::Result<u64> {
+    let playlist = fs::read_to_string(folder.join(media::playlist(stream))).await?;
+    let mut peak = 0;
+    for (number, seconds) in (1..).zip(lengths(&playlist)) {
+        let bytes = fs::metadata(folder.join(media::segment(stream, number))).await?.len();
+        // The last segment can consist of one key frame.
+        peak = peak.max((8.0 * bytes as f64 / seconds.max(1.0)) as u64);
+    }
+    Ok(peak)
+}
+
 /// Returns the main playlist of HLS. Players begin with its first version, which is the smallest.
-fn master(media: &Media, codecs: &[&str], audio: &[(usize, &String)], texts: &[String]) -> String {
-    let mut lines =
-        ["#EXTM3U", "#EXT-X-VERSION:7", "#EXT-X-INDEPENDENT-SEGMENTS"].map(String::from).to_vec();
+fn master(versions: &[Encoded<'_>], audio: &[(usize, &String)], texts: &[String]) -> String {
+    let mut lines = vec!["#EXTM3U\n#EXT-X-VERSION:7\n#EXT-X-INDEPENDENT-SEGMENTS".to_owned()];
     for &(track, language) in audio {
-        let playlist = media::playlist(media.versions.len() + track);
+        let playlist = media::playlist(versions.len() + track);
         lines.push(rendition("AUDIO", track, language, track == audio[0].0, &playlist));
     }
     for (track, language) in texts.iter().enumerate() {
         lines.push(rendition("SUBTITLES", track, language, false, &subtitle_playlist(track)));
     }
-    let (audio_kbit, audio_codec, audio_group) = match audio {
-        [] => (0, "", ""),
-        _ => (AUDIO_KBIT, ",mp4a.40.2", r#",AUDIO="AUDIO""#),
-    };
+    let (audio_codec, audio_group) =
+        if audio.is_empty() { ("", "") } else { (",mp4a.40.2", r#",AUDIO="AUDIO""#) };
     let text_group = if texts.is_empty() { "" } else { r#",SUBTITLES="SUBTITLES""# };
-    for (at, (Version { width, height, kbit }, codec)) in
-        media.versions.iter().zip(codecs).enumerate()
-    {
-        let bits = 1000 * (kbit + audio_kbit);
+    for (at, Encoded { version, codec, peak }) in versions.iter().enumerate() {
+        let Version { width, height, .. } = version;
         lines.push(format!(
-            "#EXT-X-STREAM-INF:BANDWIDTH={bits},RESOLUTION={width}x{height},\
+            "#EXT-X-STREAM-INF:BANDWIDTH={peak},RESOLUTION={width}x{height},\
              CODECS=\"{codec}{audio_codec}\"{audio_group}{text_group}"
         ));
         lines.push(media::playlist(at));

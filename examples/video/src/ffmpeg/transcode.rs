@@ -7,9 +7,8 @@ use tokio::fs;
 use tokio::sync::watch;
 
 use super::failure::Failure;
-use super::manifests::{self, AUDIO_KBIT};
 use super::probe::{MAX_SECONDS, Source, Track, incomplete, too_long};
-use super::{process, versions};
+use super::{manifests, process, versions};
 use crate::media::{self, DASH, Media, PLAIN, Version};
 
 /// Players can begin, and change the version, after one segment.
@@ -36,7 +35,7 @@ pub(crate) async fn transcode(
     let outcome = outcome.await?;
 
     let playlist = fs::read_to_string(folder.join(media::playlist(0))).await.unwrap_or_default();
-    let seconds = manifests::seconds(&playlist);
+    let seconds: f64 = manifests::lengths(&playlist).sum();
     // Without an error, a short picture only means that the sound goes on after it.
     let is_short = source.seconds.is_some_and(|stated| seconds < 0.98 * stated - 0.2);
     if outcome.is_success && is_short && !outcome.errors.is_empty() {
@@ -120,12 +119,17 @@ fn plain(source: &Source, version: Version) -> String {
 /// Puts the key frames of all versions at the same times, so that players can change between them.
 fn codecs(source: &Source) -> String {
     let frames = (source.frame_rate * SEGMENT_SECONDS).ceil();
+    // Players wait at gaps in the sound, so silence fills them up to the end. For old versions of
+    // ffmpeg, a length of 0 means endless silence.
+    let seconds = source.seconds.unwrap_or(0.1);
     format!(
         "-c:v libx264 -preset veryfast -crf 25 -pix_fmt yuv420p -g {frames} -sc_threshold 0 \
-         -c:a aac -b:a {AUDIO_KBIT}k -ac 2 -af aresample=48000:async=1:first_pts=0"
+         -c:a aac -b:a 96k -ac 2 -af aresample=48000:async=1:first_pts=0,apad=whole_dur={seconds}"
     )
 }
 
 fn rate(at: usize, Version { kbit, .. }: Version) -> String {
-    format!("-maxrate:v:{at} {kbit}k -bufsize:v:{at} {kbit}k")
+    // For a tiny picture, x264 would choose level 1b, which dash.js cannot play in Chromium.
+    let level = if kbit < 200 { format!("-level:v:{at} 3.0") } else { String::new() };
+    format!("-maxrate:v:{at} {kbit}k -bufsize:v:{at} {kbit}k {level}")
 }

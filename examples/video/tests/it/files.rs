@@ -118,6 +118,15 @@ async fn sound_and_subtitles_keep_their_languages() {
 }
 
 #[tokio::test]
+async fn an_empty_audio_track_becomes_silence() {
+    let sound = "-f lavfi -i sine=duration=1 -af aselect=0 -c:a flac";
+    let Some(file) = clip(&format!("{TINY} {sound} a.mkv")) else { return };
+    let (node, _worker) = start_nodes(&new_data(), &[]);
+    let video = Person::new(&node, "ada").await.publish("Empty", &file).await;
+    assert_eq!(streams(&node.url(text(&video["hls"]))).len(), 2);
+}
+
+#[tokio::test]
 async fn broken_files_end_with_a_reason() {
     let Some(index_last) = tiny_clip() else { return };
     let cut = |file: Vec<u8>| file[..file.len() * 2 / 3].to_vec();

@@ -113,8 +113,8 @@ async fn the_downloads_of_a_viewer_share_one_bandwidth() {
     let data = new_data();
     let node = start(&data, &["--workers", "0", "--bandwidth", "1000"]);
     add_large_file(&data, 31_500).await;
-    // Each choice needs a second. A choice above the limit of the node does not raise it.
-    for (prefix, downloads) in [("", 4), ("/kbit/20000", 4), ("/kbit/250", 1)] {
+    // Each round needs at least a second. A choice above the limit of the node does not raise it.
+    for (prefix, downloads) in [("", 4), ("/kbit/10000", 4), ("/kbit/300", 2)] {
         let (path, start) = (format!("{prefix}{SAMPLE}/large.mp4"), Instant::now());
         join_all((0..downloads).map(|_| download(&node, &path))).await;
         assert!(start.elapsed() > Duration::from_millis(900), "{prefix}");
