@@ -11,6 +11,7 @@ use axum::middleware::{Next, from_fn};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{head, post};
 use base64::prelude::{BASE64_STANDARD, Engine};
+use bytes::{Bytes, BytesMut};
 use futures_util::StreamExt;
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use service::accounts::Account;
@@ -116,22 +117,24 @@ async fn overridden(app: Shared, account: Account, id: Path<Id>, request: Reques
 
 /// Stores a body in parts. If the connection breaks, the bytes that have arrived form the last part.
 async fn receive(app: &App, id: &Id, upload: &mut Upload, body: Body) -> Result<(), Problem> {
-    let (mut body, mut part) = (body.into_data_stream(), Vec::with_capacity(PART));
+    let (mut body, mut part) = (body.into_data_stream(), BytesMut::with_capacity(PART));
     while let Some(Ok(bytes)) = body.next().await {
         check_room(upload, part.len() + bytes.len())?;
         let mut rest = &bytes[..];
         while part.len() + rest.len() > PART {
             let (end, next) = rest.split_at(PART - part.len());
             part.extend_from_slice(end);
-            store_part(app, id, upload, part).await?;
-            (part, rest) = (Vec::with_capacity(PART), next);
+            store_part(app, id, upload, part.split().freeze()).await?;
+            // Takes the buffer back. With a new one each time, the allocator keeps several for each thread.
+            part.reserve(PART);
+            rest = next;
         }
         part.extend_from_slice(rest);
     }
-    if part.is_empty() { Ok(()) } else { store_part(app, id, upload, part).await }
+    if part.is_empty() { Ok(()) } else { store_part(app, id, upload, part.freeze()).await }
 }
 
-async fn store_part(app: &App, id: &Id, upload: &mut Upload, part: Vec<u8>) -> Result<(), Problem> {
+async fn store_part(app: &App, id: &Id, upload: &mut Upload, part: Bytes) -> Result<(), Problem> {
     let (start, end) =
         (upload.received, upload.received.saturating_add_unsigned(part.len() as u64));
     if upload.parts >= MAX_PARTS && part.len() < PART && end < upload.length {
@@ -139,7 +142,7 @@ async fn store_part(app: &App, id: &Id, upload: &mut Upload, part: Vec<u8>) -> R
     }
     // Two requests can write at the same offset, so the offset is not enough for a name.
     let object = format!("{}/{start}-{}", id.original(), Id::random());
-    app.objects.put(&object, part.into()).await?;
+    app.objects.put(&object, part).await?;
     if !uploads::append(&app.store, id.clone(), object.clone(), start, end).await? {
         app.objects.delete(&object).await?;
         return Err(conflict("Another request has continued or deleted this upload."));

@@ -10,6 +10,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
+use super::cleanup::delete_dead_attempts;
 use super::folder::Folder;
 use crate::app::App;
 use crate::ffmpeg::{self, Failure, ORIGINAL};
@@ -41,8 +42,6 @@ impl<'a> Run<'a> {
 
     async fn publish(&self) -> Result<()> {
         let Self { app, attempt, percent } = self;
-        // Files of earlier attempts must not fill the disk.
-        super::cleanup::delete_dead_attempts(app, &attempt.video).await?;
         let folder = self.step(Step::Fetch, self.fetch()).await?;
         let source = self.step(Step::Probe, ffmpeg::probe(folder.path())).await?;
         let transcode = ffmpeg::transcode(folder.path(), &source, app.options.time_limit, percent);
@@ -93,6 +92,8 @@ impl<'a> Run<'a> {
 
     /// Joins the parts of the original in a new folder.
     async fn fetch(&self) -> Result<Folder> {
+        // Files of earlier attempts must not fill the disk.
+        delete_dead_attempts(self.app, &self.attempt.video).await?;
         let folder = Folder::create(&self.app.options.service.data).await?;
         let mut original = File::create(folder.path().join(ORIGINAL)).await?;
         let parts = uploads::parts(&self.app.store, &self.attempt.video).await?;

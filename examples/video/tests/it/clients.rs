@@ -4,7 +4,9 @@ use std::fs;
 
 use service_testing::{Data, client, installed, program};
 
-use crate::support::{NO_WORKER, Person, get, new_data, start, start_nodes, text};
+use crate::support::{
+    NO_WORKER, Person, answer, eventually, get, new_data, start, start_nodes, text,
+};
 use crate::tools::{Tools, padded_clip, tiny_clip};
 use crate::uploads::original;
 
@@ -15,7 +17,7 @@ async fn tus_js_client_continues_after_its_connection_breaks() {
     fs::write(&path, &file).unwrap();
     let ada = Person::new(&node, "ada").await;
     client("video-tus.mjs", &[&node.url(""), &ada.token, path.to_str().unwrap()]);
-    let videos = crate::support::answer(ada.request("GET /unfinished")).await;
+    let videos = answer(ada.request("GET /unfinished")).await;
     // The list is empty if the client is not installed.
     if let Some(id) = videos[0]["id"].as_str() {
         assert!(original(&data, id).await == file);
@@ -63,7 +65,7 @@ async fn the_commands_of_the_readme_work() {
         .replace("http://localhost:8000", &node.url(""))
         .replace("PASSWORD", "secret");
     program("sh", &["-ec", &format!("cd {}\n{script}", folder.folder().display())]);
-    crate::support::eventually("the video is published", async || {
+    eventually("the video is published", async || {
         get(&node, "/videos").await[0]["title"] == "My cat"
     })
     .await;

@@ -62,7 +62,8 @@ async fn crashes_under_load_lose_nothing_that_was_acknowledged() {
 #[tokio::test]
 async fn a_clock_that_jumps_by_a_year_loses_no_upload_and_changes_no_order() {
     let (Some(file), Some(clock)) = (tiny_clip(), FakeClock::new("+0")) else { return };
-    let node = clock.start(VIDEO, &new_data(), &PASSWORD);
+    // The objects are in a folder, because S3 refuses the requests of a node with a wrong clock.
+    let node = clock.start(VIDEO, &Data::new(), &PASSWORD);
     let (ada, offsets) = (Person::new(&node, "ada").await, ["+365d", "-365d", "+0"]);
     for offset in offsets {
         let id = ada.create(offset, file.len()).await;

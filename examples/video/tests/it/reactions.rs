@@ -1,6 +1,7 @@
 //! Search, likes, comments, and subscriptions.
 
 use serde_json::{Value, json};
+use service::Store;
 
 use crate::support::{
     NO_WORKER, Person, answer, eventually, get, new_data, start, start_nodes, status, text,
@@ -29,6 +30,22 @@ async fn the_search_finds_words_of_titles_and_prefers_likes() {
     eventually("the like counts", async || found("cat").await[0] == liked).await;
     assert_eq!(status(ada.request(&format!("DELETE /videos/{liked}"))).await, 204);
     assert_eq!(found("cat").await.len(), 2);
+}
+
+#[tokio::test]
+async fn thousands_of_videos_have_pages_and_can_be_found() {
+    let data = new_data();
+    let node = start(&data, &NO_WORKER);
+    let copies = "with recursive copies(n) as (select 2 union all select n + 1 from copies where n < 6000) \
+        insert into videos(id, owner, title, state, size, attempt, media, number, changed) \
+        select 'v' || n, owner, 'Copy ' || n, state, size, attempt, media, n, n from copies, videos";
+    let store = Store::open(&data.store("video"), &[]).await.unwrap();
+    store.execute(sqlx::query(copies)).await.unwrap();
+    let numbers = async |query| column(&get(&node, &format!("/videos?{query}")).await, "number");
+    assert_eq!(numbers("before=100").await, (76..100).rev().collect::<Vec<_>>());
+    eventually("the last title is found", async || numbers("q=6000+copy").await == [6000]).await;
+    assert_eq!(numbers("q=copy").await.len(), 24);
+    assert_eq!(numbers("q=picture").await, [1]);
 }
 
 #[tokio::test]

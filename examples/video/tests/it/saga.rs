@@ -11,7 +11,7 @@ use sqlx::{AssertSqlSafe, Executor};
 
 use crate::support::{
     NO_WORKER, Person, answer, download, eventually, get, http, is_postgres, names_below, new_data,
-    start, start_nodes, status, text, until_nothing_is_left_over,
+    objects, start, start_nodes, status, text, until_nothing_is_left_over,
 };
 use crate::tools::{Tools, tiny_clip};
 use crate::uploads::original;
@@ -128,7 +128,7 @@ async fn a_lost_original_ends_with_a_reason() {
     let node = start(&data, &NO_WORKER);
     let ada = Person::new(&node, "ada").await;
     let id = ada.upload("Lost", &file).await;
-    crate::support::objects(&data).await.delete_all("uploads").await.unwrap();
+    objects(&data).await.delete_all("uploads").await.unwrap();
     let _worker = start(&data, &[]);
     assert!(text(&ada.until(&id, "failed").await["error"]).contains("original is lost"));
 }

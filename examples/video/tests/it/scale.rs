@@ -100,7 +100,7 @@ async fn cached_segments_against_nginx() {
     fs::write(&config, text).unwrap();
     let mut nginx = Command::new("nginx").arg("-c").arg(config).spawn().unwrap();
     eventually("nginx listens", async || TcpStream::connect(address).is_ok()).await;
-    // The sizes of two seconds in 360p and in 1080p.
+    // About two seconds in 360p and in 1080p.
     for kilobytes in [150, 1000] {
         let path = format!("{SAMPLE}/{kilobytes}.m4s");
         objects(&data).await.put(&path[1..], vec![7; 1000 * kilobytes].into()).await.unwrap();

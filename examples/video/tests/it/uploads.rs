@@ -5,7 +5,8 @@ use service_testing::Data;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::support::{
-    NO_WORKER, Person, eventually, http, names_below, new_data, objects, send_raw, start, status,
+    NO_WORKER, Person, answer, eventually, http, names_below, new_data, objects, send_raw, start,
+    status,
 };
 
 /// Joins the objects of an upload.
@@ -81,7 +82,7 @@ async fn invalid_requests_name_their_field_and_change_nothing() {
     send_raw(&node, &request).await.read_exact(&mut line).await.unwrap();
     assert_eq!(&line, b"HTTP/1.1 413");
     assert_eq!(ada.offset(&id).await, 0);
-    let unfinished = crate::support::answer(ada.request("GET /unfinished")).await;
+    let unfinished = answer(ada.request("GET /unfinished")).await;
     assert_eq!(unfinished.as_array().unwrap().len(), 1);
 }
 
