@@ -7,7 +7,7 @@ use axum::extract::State;
 use service::accounts::{self, Account, Accounts};
 use service::objects::Objects;
 use service::problem::within_limit;
-use service::{Error, Objective, Problem, Shutdown, Signals, Store, epoch, jobs};
+use service::{Error, FairBulkhead, Objective, Problem, Shutdown, Signals, Store, epoch, jobs};
 use tokio::sync::watch;
 use tokio::time::Instant;
 use voussoir::breaker::{Bulkhead, BulkheadRegistry, Permit};
@@ -56,9 +56,7 @@ pub(crate) struct Limits {
     pub(crate) invitations: RateLimiter,
     pub(crate) uploads: RateLimiter,
     /// Bounds the memory of all running uploads.
-    pub(crate) running_uploads: Bulkhead,
-    /// Keeps the slow uploads of one person from filling `running_uploads`.
-    pub(crate) uploaders: BulkheadRegistry,
+    pub(crate) running_uploads: FairBulkhead,
 }
 
 impl App {
@@ -83,8 +81,7 @@ impl App {
                 commands: RateLimiter::new(TokenBucket::per_second(20).burst(2000)),
                 invitations: RateLimiter::new(TokenBucket::per_hour(2000)),
                 uploads: RateLimiter::new(TokenBucket::per_hour(60).burst(20)),
-                running_uploads: Bulkhead::builder(64).build(),
-                uploaders: BulkheadRegistry::new(Bulkhead::builder(4)),
+                running_uploads: FairBulkhead::new("uploads", 4, 64),
             },
             writers: BulkheadRegistry::new(writers.max_wait(Duration::from_secs(10))),
             cut_until: watch::Sender::new(Instant::now()),

@@ -1,7 +1,5 @@
 //! Pictures, videos, and voice notes. They travel over HTTP, so that they do not delay messages.
 
-use std::time::Duration;
-
 use axum::Json;
 use axum::body::Body;
 use axum::extract::Path;
@@ -13,7 +11,7 @@ use serde_json::json;
 use service::Problem;
 use service::accounts::{Account, random_token};
 use service::objects::{ObjectError, safe_headers};
-use service::problem::{invalid, too_many, within_limit};
+use service::problem::{invalid, within_limit};
 
 use crate::app::Shared;
 use crate::id::Id;
@@ -31,10 +29,7 @@ pub(crate) async fn upload(
     app.authorize(&account, &id).await?;
     let kind = media_type(&headers)
         .ok_or_else(|| invalid("Content-Type", "a picture (not SVG), a video, or sound"))?;
-    let own = app.limits.uploaders.get(&account.name);
-    let _own_permit =
-        own.try_acquire().map_err(|_| too_many("uploads at the same time", Duration::ZERO))?;
-    let _permit = app.limits.running_uploads.try_acquire().map_err(Problem::unavailable)?;
+    let _permits = app.limits.running_uploads.acquire(&account.name).await?;
     within_limit(app.limits.uploads.check(&account.name), "uploads")?;
 
     let mut size = 0;

@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 use service::accounts::{self, Accounts};
 use service::channel::{Channel, Message};
 use service::jobs::{self, Jobs};
-use service::{Error, Objects, Store};
-use voussoir::breaker::{Bulkhead, BulkheadRegistry, Policy};
+use service::{Error, FairBulkhead, Objects, Store};
+use voussoir::breaker::{Bulkhead, Policy};
 use voussoir::cache::Cache;
 use voussoir::ratelimit::RateLimiter;
 
@@ -33,9 +33,8 @@ pub(crate) struct App {
     pub(crate) ids: Ids,
     pub(crate) ranking: Policy,
     pub(crate) ranking_fault: Mutex<Fault>,
-    pub(crate) uploads: Bulkhead,
-    pub(crate) uploads_by_person: BulkheadRegistry,
-    pub(crate) quota_mib: u32,
+    pub(crate) uploads: FairBulkhead,
+    pub(crate) quota: u64,
     changes: RateLimiter,
     posts: Cache<i64, Arc<Post>>,
     people: Cache<i64, Arc<Person>>,
@@ -70,9 +69,8 @@ impl App {
                 .bulkhead(rankings)
                 .build()?,
             ranking_fault: Mutex::default(),
-            uploads: Bulkhead::builder(16).build(),
-            uploads_by_person: BulkheadRegistry::new(Bulkhead::builder(4)),
-            quota_mib: options.quota,
+            uploads: FairBulkhead::new("uploads", 4, 16),
+            quota: options.quota,
             changes: RateLimiter::new(options.limit),
             posts: Cache::builder(100_000).ttl(TTL).build()?,
             people: Cache::builder(100_000).ttl(TTL).build()?,

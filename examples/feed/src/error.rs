@@ -8,6 +8,7 @@ use axum::response::{IntoResponse, Response};
 use http::{StatusCode, header::RETRY_AFTER};
 use serde_json::json;
 use service::accounts::AccountError;
+use service::fair_bulkhead::Busy;
 use service::objects::ObjectError;
 use service::{Problem, store::StoreError};
 
@@ -45,6 +46,15 @@ impl FeedError {
 
     pub(crate) fn unavailable(error: impl Display) -> Self {
         Self::Unavailable(format!("{error}"))
+    }
+}
+
+impl From<Busy> for FeedError {
+    fn from(busy: Busy) -> Self {
+        match busy {
+            Busy::Key(_) => Self::TooMany(Duration::ZERO),
+            Busy::Node(error) => Self::unavailable(error),
+        }
     }
 }
 

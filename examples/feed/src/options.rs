@@ -27,9 +27,9 @@ pub struct Options {
     /// Changes per person and node, such as posts and likes. An upload counts as 10
     #[arg(long, value_name = "LIMIT", default_value = "60/min burst 300")]
     pub limit: Limit,
-    /// Space for the pictures and videos of each person, in MiB
-    #[arg(long, value_name = "MIB", default_value_t = 1024)]
-    pub quota: u32,
+    /// Space for the pictures and videos of each person
+    #[arg(long, value_name = "SIZE", default_value = "1GB", value_parser = service::options::size)]
+    pub quota: u64,
     /// Time for the ranking, after which the feed is sent in plain order
     #[arg(long, value_name = "DURATION", default_value = "200ms", value_parser = voussoir::duration::parse)]
     pub ranking_timeout: Duration,

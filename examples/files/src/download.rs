@@ -9,11 +9,11 @@ use bytes::Bytes;
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use http::header::CONTENT_DISPOSITION;
 use http::{HeaderMap, Method};
+use service::fair_bulkhead::Permits;
 use service::objects::Download;
 
 use crate::chunks;
 use crate::error::{Error, Result};
-use crate::limits::Slot;
 use crate::path::encode;
 use crate::tables::contents::{self, Part};
 use crate::tables::entry::Entry;
@@ -50,14 +50,14 @@ pub(crate) async fn respond(
 /// before the announced length.
 async fn body(tree: &Tree, content: String, range: Range<u64>) -> Result<Body> {
     let app = Arc::clone(&tree.app);
-    let slots = if tree.is_visitor { &app.limits.visits } else { &app.limits.downloads };
-    let slot = Arc::new(slots.acquire(&tree.owner).await?);
+    let limit = if tree.is_visitor { &app.limits.visits } else { &app.limits.downloads };
+    let permits = Arc::new(limit.acquire(&tree.owner).await?);
     let pieces = parts(tree.clone(), content, range.clone()).map_ok(move |part| {
-        let (app, range, slot) = (Arc::clone(&app), range.clone(), Arc::clone(&slot));
+        let (app, range, permits) = (Arc::clone(&app), range.clone(), Arc::clone(&permits));
         // A task goes on while the connection sends the chunk before it.
         let piece = tokio::spawn(async move {
             let bytes = overlap(&chunks::load(&app, &part).await?, &part, &range);
-            Ok(Bytes::from_owner(Piece { bytes, _slot: slot }))
+            Ok(Bytes::from_owner(Piece { bytes, _permits: permits }))
         });
         async { piece.await? }
     });
@@ -66,11 +66,11 @@ async fn body(tree: &Tree, content: String, range: Range<u64>) -> Result<Body> {
     Ok(Body::from_stream(stream::iter(first.map(Ok)).chain(pieces)))
 }
 
-/// Bytes that keep the slot of their download. The body ends before the client has read its last bytes, and each of
+/// Bytes that keep the permits of their download. The body ends before the client has read its last bytes, and each of
 /// them holds a whole chunk in memory.
 struct Piece {
     bytes: Bytes,
-    _slot: Arc<Slot>,
+    _permits: Arc<Permits>,
 }
 
 impl AsRef<[u8]> for Piece {

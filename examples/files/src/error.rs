@@ -6,6 +6,7 @@ use axum::response::{IntoResponse, Response};
 use http::StatusCode;
 use http::header::RETRY_AFTER;
 use service::Problem;
+use service::fair_bulkhead::Busy;
 use service::objects::ObjectError;
 use service::store::StoreError;
 
@@ -66,6 +67,15 @@ impl From<sqlx::Error> for Error {
 impl From<StoreError> for Error {
     fn from(error: StoreError) -> Self {
         Self::unavailable(error)
+    }
+}
+
+impl From<Busy> for Error {
+    fn from(busy: Busy) -> Self {
+        match busy {
+            Busy::Key(what) => Self::TooMany { what, seconds: 1 },
+            Busy::Node(error) => Self::unavailable(error),
+        }
     }
 }
 

@@ -2,11 +2,9 @@
 
 use std::time::Duration;
 
-use service::Store;
-use voussoir::breaker::{Bulkhead, BulkheadRegistry, Permit};
+use service::{FairBulkhead, Store};
+use voussoir::breaker::Bulkhead;
 use voussoir::ratelimit::{Limit, RateLimiter};
-
-use crate::error::{Error, Result};
 
 /// Two waits in a row must end before the 30 s after which a request fails anyway.
 const MAX_WAIT: Duration = Duration::from_secs(10);
@@ -14,47 +12,30 @@ const MAX_WAIT: Duration = Duration::from_secs(10);
 pub(crate) struct Limits {
     pub(crate) requests: RateLimiter,
     /// Each upload and each download holds about four chunks in memory.
-    pub(crate) uploads: Slots,
-    pub(crate) downloads: Slots,
+    pub(crate) uploads: FairBulkhead,
+    pub(crate) downloads: FairBulkhead,
     /// Downloads through links. They are separate, so that strangers cannot block the owners.
-    pub(crate) visits: Slots,
+    pub(crate) visits: FairBulkhead,
     /// Requests that wait for changes.
-    pub(crate) watchers: Slots,
+    pub(crate) watchers: FairBulkhead,
     /// In PostgreSQL, each write holds a connection while it waits for the row of its owner.
-    pub(crate) writes: Slots,
+    pub(crate) writes: FairBulkhead,
 }
 
 impl Limits {
     pub(crate) fn new(requests: Limit, store: &Store) -> Self {
         Self {
             requests: RateLimiter::new(requests),
-            uploads: Slots::new("uploads", 8, 64),
-            downloads: Slots::new("downloads", 8, 64),
-            visits: Slots::new("visitors", 8, 32),
-            watchers: Slots::new("devices that wait", 32, 10_000),
-            writes: Slots::new("changes", store.pick(32, 2), 1000),
+            uploads: queued("uploads", 8, 64),
+            downloads: queued("downloads", 8, 64),
+            visits: queued("visitors", 8, 32),
+            watchers: queued("devices that wait", 32, 10_000),
+            writes: queued("changes", store.pick(32, 2), 1000),
         }
     }
 }
 
-/// A limit for work that runs at the same time: one for each key, and one for all keys together.
-pub(crate) struct Slots {
-    what: &'static str,
-    each: BulkheadRegistry,
-    all: Bulkhead,
-}
-
-pub(crate) type Slot = [Permit; 2];
-
-impl Slots {
-    fn new(what: &'static str, each: u32, all: u32) -> Self {
-        let bulkhead = |limit| Bulkhead::builder(limit).queue(128).max_wait(MAX_WAIT);
-        Self { what, each: BulkheadRegistry::new(bulkhead(each)), all: bulkhead(all).build() }
-    }
-
-    pub(crate) async fn acquire(&self, key: &str) -> Result<Slot> {
-        let own = self.each.get(key).acquire_async().await;
-        let own = own.map_err(|_| Error::TooMany { what: self.what, seconds: 1 })?;
-        Ok([own, self.all.acquire_async().await.map_err(Error::unavailable)?])
-    }
+fn queued(what: &'static str, each: u32, all: u32) -> FairBulkhead {
+    let options = |limit| Bulkhead::builder(limit).queue(128).max_wait(MAX_WAIT);
+    FairBulkhead::with_options(what, options(each), options(all))
 }

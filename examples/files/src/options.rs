@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use service::accounts::AccountOptions;
+use service::options::size;
 use voussoir::duration;
 use voussoir::ratelimit::Limit;
 
@@ -40,14 +41,4 @@ pub struct Options {
     /// Make devices list their files again. Use it once after you restore a copy that --backup did not write
     #[arg(long)]
     pub new_epoch: bool,
-}
-
-/// Parses a number of bytes. Twice the result still fits into a column of the database.
-fn size(text: &str) -> Result<u64, &'static str> {
-    let units = [("kB", 3), ("MB", 6), ("GB", 9), ("TB", 12), ("", 0)];
-    let bytes = units.iter().find_map(|&(unit, zeros)| {
-        text.strip_suffix(unit)?.trim().parse::<u64>().ok()?.checked_mul(10_u64.pow(zeros))
-    });
-    let bytes = bytes.filter(|bytes| (1..=10_u64.pow(18)).contains(bytes));
-    bytes.ok_or("expected a size from 1 to 1000000TB, such as 500MB or 20GB")
 }

@@ -54,7 +54,7 @@ impl Tree {
         &self,
         change: impl for<'w> FnOnce(&'w mut Write<'_>) -> BoxFuture<'w, Result<T>> + Send + 'static,
     ) -> Result<T> {
-        let _slot = self.app.limits.writes.acquire(&self.owner).await?;
+        let _permits = self.app.limits.writes.acquire(&self.owner).await?;
         let written = write::run(self.store(), self.owner.clone(), self.app.terms, change);
         let (value, has_new_versions) = written.await?;
         if has_new_versions {

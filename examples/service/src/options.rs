@@ -74,6 +74,20 @@ fn command_line<O: Parser>() -> ArgMatches {
     O::command().args(shared.get_arguments()).get_matches()
 }
 
+/// Parses a number of bytes, for `value_parser`. Twice the result still fits into a column of the database.
+///
+/// # Errors
+///
+/// Returns the expected form if the text is not a size such as `500MB`.
+pub fn size(text: &str) -> Result<u64, &'static str> {
+    let units = [("kB", 3), ("MB", 6), ("GB", 9), ("TB", 12), ("", 0)];
+    let bytes = units.iter().find_map(|&(unit, zeros)| {
+        text.strip_suffix(unit)?.trim().parse::<u64>().ok()?.checked_mul(10_u64.pow(zeros))
+    });
+    let bytes = bytes.filter(|bytes| (1..=10_u64.pow(18)).contains(bytes));
+    bytes.ok_or("expected a size from 1 to 1000000TB, such as 500MB or 20GB")
+}
+
 /// Runs a system as the program of this process, until it receives SIGINT, SIGTERM, or SIGHUP (see
 /// [`Running::at_hangup`]).
 ///

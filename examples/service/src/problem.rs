@@ -11,6 +11,7 @@ use http::{HeaderValue, Response, StatusCode};
 use serde::de::DeserializeOwned;
 use voussoir::ratelimit::Decision;
 
+use crate::fair_bulkhead::Busy;
 use crate::origin;
 
 /// An error response. Each cause has its own type.
@@ -112,6 +113,15 @@ impl<S: Send + Sync, T: DeserializeOwned> FromRequest<S> for JsonBody<T> {
             let detail = format!("The body is not the expected JSON: {error}");
             Problem::new(StatusCode::BAD_REQUEST, "invalid-json", detail)
         })
+    }
+}
+
+impl From<Busy> for Problem {
+    fn from(busy: Busy) -> Self {
+        match busy {
+            Busy::Key(what) => too_many(&format!("{what} at the same time"), Duration::ZERO),
+            Busy::Node(error) => Self::unavailable(error),
+        }
     }
 }
 

@@ -10,7 +10,7 @@ mod schema;
 
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, TryFutureExt};
 use sqlx::any::{AnyArguments, AnyPoolOptions, AnyRow};
 use sqlx::{AnyConnection, AnyPool, Connection, Executor};
 use thiserror::Error;
@@ -198,6 +198,32 @@ impl Store {
         });
         writes.send(write).await.map_err(|_| StoreError::NotCommitted)?;
         Ok(result.await.map_err(|_| StoreError::NotCommitted)??)
+    }
+
+    /// Like [`write`](Self::write), but `change` can also fail with an error of its own, such as a full quota.
+    ///
+    /// # Errors
+    ///
+    /// Returns the error of `change`, or an error if the transaction fails.
+    pub async fn try_write<T, E>(
+        &self,
+        change: impl for<'c> FnOnce(&'c mut AnyConnection) -> BoxFuture<'c, Result<T, E>>
+        + Send
+        + 'static,
+    ) -> Result<T, E>
+    where
+        T: Send + 'static,
+        E: From<StoreError> + std::error::Error + Send + Sync + 'static,
+    {
+        let wrap = |error: E| sqlx::Error::AnyDriverError(error.into());
+        let result = self.write(move |connection| Box::pin(change(connection).map_err(wrap)));
+        result.await.map_err(|error| match error {
+            StoreError::Database(sqlx::Error::AnyDriverError(error)) => match error.downcast() {
+                Ok(own) => *own,
+                Err(other) => StoreError::from(sqlx::Error::AnyDriverError(other)).into(),
+            },
+            error => error.into(),
+        })
     }
 }
 

@@ -6,9 +6,8 @@ use std::time::Duration;
 use axum::extract::State;
 use service::accounts::{self, Account, Accounts};
 use service::jobs::{self, Jobs};
-use service::{Error, Objective, Objects, Problem, Shutdown, Signals, Store};
-use voussoir::breaker::{Bulkhead, Permit};
-use voussoir::cache::Cache;
+use service::problem::within_limit;
+use service::{Error, FairBulkhead, Objective, Objects, Problem, Shutdown, Signals, Store};
 use voussoir::ratelimit::RateLimiter;
 
 use crate::catalog::Catalog;
@@ -17,7 +16,6 @@ use crate::feed::Feed;
 use crate::likes::{self, LikeCounts};
 use crate::options::Options;
 use crate::pace::Pace;
-use crate::problems::too_many;
 use crate::tables;
 
 const OBJECTIVE: Objective = Objective { share: 0.999, within: Duration::from_millis(500) };
@@ -41,9 +39,8 @@ pub(crate) struct App {
     pub(crate) catalog: Catalog,
     pub(crate) like_counts: LikeCounts,
     pub(crate) feed: Option<Feed>,
+    pub(crate) uploads: FairBulkhead,
     changes: RateLimiter,
-    uploads: Bulkhead,
-    uploaders: Cache<String, Bulkhead>,
 }
 
 impl App {
@@ -56,14 +53,13 @@ impl App {
             signals: Signals::new("video", OBJECTIVE),
             jobs: Jobs::new(store.clone()),
             accounts: Accounts::new(store.clone(), "video", &options.accounts)?,
-            edge: Edge::new(store.clone(), objects.clone(), u64::from(options.cache) << 20)?,
+            edge: Edge::new(store.clone(), objects.clone(), options.cache)?,
             pace: Pace::new(options.bandwidth),
             catalog: Catalog::new(store.clone())?,
             like_counts: likes::counts(store.clone()).await?,
             feed: Feed::new(&options)?,
             changes: RateLimiter::new(options.limit),
-            uploads: Bulkhead::builder(MAX_UPLOADS).build(),
-            uploaders: Cache::new(10_000),
+            uploads: FairBulkhead::new("uploads", MAX_UPLOADS_PER_PERSON, MAX_UPLOADS),
             options,
             store,
             objects,
@@ -71,22 +67,6 @@ impl App {
     }
 
     pub(crate) fn count_change(&self, account: &Account) -> Result<(), Problem> {
-        let decision = self.changes.check(&account.name);
-        if decision.is_allowed() {
-            return Ok(());
-        }
-        let seconds = decision.retry_after().unwrap_or_default().as_secs().saturating_add(1);
-        Err(too_many(format!("There were too many changes. Try again in {seconds} s.")))
-    }
-
-    /// Admits a running upload. The slow uploads of one person cannot take all permits of the node.
-    pub(crate) fn admit_upload(&self, account: &Account) -> Result<[Permit; 2], Problem> {
-        let own = self.uploaders.get_or_insert_with(&account.name, |_| {
-            Bulkhead::builder(MAX_UPLOADS_PER_PERSON).build()
-        });
-        let own = own.try_acquire().map_err(|_| {
-            too_many(format!("At most {MAX_UPLOADS_PER_PERSON} of your uploads can run at once."))
-        })?;
-        Ok([own, self.uploads.try_acquire().map_err(Problem::unavailable)?])
+        within_limit(self.changes.check(&account.name), "changes")
     }
 }

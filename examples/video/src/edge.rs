@@ -16,6 +16,9 @@ use crate::tables::videos::{self, Video};
 /// for each download.
 pub(crate) const BLOCK: u64 = 2 << 20;
 
+/// Each shard of the cache must have room for a block.
+const MIN_CAPACITY: u64 = 64_000_000;
+
 /// The memory of an entry without its content, roughly.
 const OVERHEAD: u64 = 256;
 
@@ -40,6 +43,9 @@ pub(crate) struct Edge {
 
 impl Edge {
     pub(crate) fn new(store: Store, objects: Objects, capacity: u64) -> Result<Self, Error> {
+        if capacity < MIN_CAPACITY {
+            return Err(format!("invalid --cache {capacity}: expected at least 64MB").into());
+        }
         let weigh = |_: &_, block: &Block| OVERHEAD + block.bytes.len() as u64;
         Ok(Self {
             store,

@@ -5,6 +5,7 @@ use std::time::Duration;
 use clap::value_parser;
 use reqwest::Url;
 use service::accounts::AccountOptions;
+use service::options::size;
 use voussoir::ratelimit::Limit;
 
 /// A video service: uploads with tus, and playback with HLS and DASH.
@@ -23,15 +24,15 @@ pub struct Options {
     /// Changes per person and node, such as new uploads, likes, and comments
     #[arg(long, value_name = "LIMIT", default_value = "60/min burst 120")]
     pub limit: Limit,
-    /// Space for the videos of each person, in MiB
-    #[arg(long, value_name = "MIB", default_value_t = 20_480)]
-    pub quota: u32,
+    /// Space for the videos of each person
+    #[arg(long, value_name = "SIZE", default_value = "20GB", value_parser = size)]
+    pub quota: u64,
     /// Speed at which a node sends to one viewer, in kbit/s. 0 means no limit
     #[arg(long, value_name = "KBIT", default_value_t = 100_000)]
     pub bandwidth: u32,
-    /// Memory for segments, in MiB
-    #[arg(long, value_name = "MIB", default_value_t = 256, value_parser = value_parser!(u32).range(64..))]
-    pub cache: u32,
+    /// Memory for segments
+    #[arg(long, value_name = "SIZE", default_value = "256MB", value_parser = size)]
+    pub cache: u64,
     /// Number of videos that this node transcodes at once. With 0, it needs no ffmpeg
     #[arg(long, value_name = "NUMBER", default_value_t = 1)]
     pub workers: u8,

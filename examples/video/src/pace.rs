@@ -4,8 +4,7 @@ use std::time::Duration;
 
 use service::Problem;
 use service::accounts::Client;
-use voussoir::breaker::{Bulkhead, Permit};
-use voussoir::cache::Cache;
+use voussoir::breaker::{Bulkhead, BulkheadRegistry, Permit};
 use voussoir::ratelimit::{RateLimiter, TokenBucket};
 
 use crate::problems::{invalid, too_many};
@@ -19,7 +18,7 @@ const MAX_DOWNLOADS: u32 = 64;
 pub(crate) struct Pace {
     all: Option<Rate>,
     choices: [Rate; CHOICES.len()],
-    downloads: Cache<Client, Bulkhead>,
+    downloads: BulkheadRegistry,
 }
 
 #[derive(Clone)]
@@ -42,10 +41,11 @@ impl Rate {
 
 impl Pace {
     pub(crate) fn new(kbit: u32) -> Self {
+        let downloads = Bulkhead::builder(MAX_DOWNLOADS).queue(1000);
         Self {
             all: (kbit > 0).then(|| Rate::new(kbit)),
             choices: CHOICES.map(Rate::new),
-            downloads: Cache::new(100_000),
+            downloads: BulkheadRegistry::new(downloads.max_wait(Duration::from_secs(10))),
         }
     }
 
@@ -60,10 +60,7 @@ impl Pace {
             rate.ok_or_else(|| invalid("kbit", format!("one of {CHOICES:?}")))
         });
         let rates = chosen.transpose()?.into_iter().chain(&self.all).cloned().collect();
-        let downloads = self.downloads.get_or_insert_with(&viewer, |_| {
-            Bulkhead::builder(MAX_DOWNLOADS).queue(1000).max_wait(Duration::from_secs(10)).build()
-        });
-        let permit = downloads.acquire_async().await.map_err(|_| {
+        let permit = self.downloads.get(&viewer).acquire_async().await.map_err(|_| {
             too_many(format!("At most {MAX_DOWNLOADS} of your downloads can run at once."))
         })?;
         Ok(Paced { viewer, rates, _permit: permit })

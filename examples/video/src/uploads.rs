@@ -74,7 +74,7 @@ async fn create(app: Shared, account: Account, headers: HeaderMap) -> Answer {
             Ok((StatusCode::CREATED, [("location", format!("/uploads/{id}"))]).into_response())
         }
         Creation::OverQuota { free } => Err(too_large(format!(
-            "`Upload-Length` is too large: {free} bytes of your {} MiB are free.",
+            "`Upload-Length` is too large: {free} bytes of your {} bytes are free.",
             app.options.quota
         ))),
         Creation::TooManyUnfinished => Err(too_many(format!(
@@ -101,7 +101,7 @@ async fn append(app: Shared, account: Account, Path(id): Path<Id>, request: Requ
         return Err(conflict(format!("Invalid `Upload-Offset`: expected {}.", upload.received)));
     }
     check_room(&upload, header(headers, "content-length").parse().unwrap_or(0))?;
-    let _permits = app.admit_upload(&account)?;
+    let _permits = app.uploads.acquire(&account.name).await?;
     receive(&app, &id, &mut upload, request.into_body()).await?;
     Ok((StatusCode::NO_CONTENT, [("upload-offset", upload.received.to_string())]).into_response())
 }
@@ -166,7 +166,7 @@ async fn own(app: &App, account: &Account, id: &Id) -> Result<Upload, Problem> {
 }
 
 fn quota(app: &App) -> i64 {
-    i64::from(app.options.quota) << 20
+    app.options.quota.cast_signed()
 }
 
 /// Returns the value of `title` or `filename` in a list such as `filename Y2F0Lm1wNA==,private`.

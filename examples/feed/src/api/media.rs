@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use std::time::Duration;
 
 use axum::body::Bytes;
 use axum::extract::multipart::Field;
@@ -49,10 +48,8 @@ pub(super) fn routes() -> Router<Arc<App>> {
 
 async fn upload(caller: Caller, request: Request) -> Answer {
     let app = &caller.app;
-    // Each upload needs memory, and one person with slow uploads must not block all others.
-    let own = app.uploads_by_person.get(&caller.id);
-    let _own = own.try_acquire().map_err(|_| FeedError::TooMany(Duration::ZERO))?;
-    let _shared = app.uploads.try_acquire().map_err(FeedError::unavailable)?;
+    // Each upload needs memory.
+    let _permits = app.uploads.acquire(&caller.id).await?;
     // `Caller` has counted the first of ten.
     app.count_changes(caller.id, 9)?;
 
@@ -91,7 +88,7 @@ async fn store(caller: &Caller, mut file: Field<'_>, backlog: &Backlog) -> Resul
     });
     // As the end of the stream, so that no file is stored before it counts, even if the client leaves.
     let count = stream::once(async {
-        let (owner, quota) = (caller.id, caller.app.quota_mib);
+        let (owner, quota) = (caller.id, caller.app.quota);
         let size = size.load(Relaxed).try_into().unwrap_or(u32::MAX);
         caller.app.write(move |write| Box::pin(reserve(write, id, owner, size, quota))).await?;
         Ok::<_, FeedError>(Bytes::new())

@@ -3,7 +3,7 @@
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use service::Store;
-use service::store::{Statement, StoreError};
+use service::store::Statement;
 use sqlx::any::AnyRow;
 use sqlx::{AnyConnection, AssertSqlSafe, FromRow, Row};
 
@@ -52,19 +52,14 @@ impl Tables {
         change: impl Change<T>,
     ) -> Result<(T, Changed)> {
         let is_postgres = self.0.pick(false, true);
-        let result = self.0.write(move |connection| {
+        let result = self.0.try_write(move |connection| {
             Box::pin(async move {
                 let mut changed = Changed::default();
                 let result = change(Write { connection, is_postgres, changed: &mut changed }).await;
-                Ok((result.map_err(|error| sqlx::Error::AnyDriverError(error.into()))?, changed))
+                Ok((result?, changed))
             })
         });
-        result.await.map_err(|error| match error {
-            StoreError::Database(sqlx::Error::AnyDriverError(error)) => {
-                error.downcast().map_or_else(FeedError::unavailable, |own| *own)
-            }
-            error => error.into(),
-        })
+        result.await
     }
 }
 

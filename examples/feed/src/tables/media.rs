@@ -83,16 +83,16 @@ pub(crate) async fn reserve(
     id: i64,
     owner: i64,
     size: u32,
-    quota_mib: u32,
+    quota: u64,
 ) -> Result<()> {
     write.lock_person(owner).await?;
     let update = "update media set size = $3
                   where id = $1 and $3 + (select sum(size) from media where owner = $2) <= $4";
-    if write.run(sql(update, &[id, owner, size.into(), i64::from(quota_mib) << 20])).await? {
+    if write.run(sql(update, &[id, owner, size.into(), quota.cast_signed()])).await? {
         return Ok(());
     }
     Err(FeedError::Invalid(format!(
-        "Your files can have at most {quota_mib} MiB together. Delete posts with files to make room. \
+        "Your files can have at most {quota} bytes together. Delete posts with files to make room. \
          Uploads without a post count for one day."
     )))
 }

@@ -51,7 +51,7 @@ async fn files_without_a_post_are_deleted() {
 
 #[tokio::test]
 async fn one_person_cannot_fill_the_disk() {
-    let site = Site::start(&["--no-demo", "--quota", "1"]).await;
+    let site = Site::start(&["--no-demo", "--quota", "1MB"]).await;
     let (ada, bob) = (site.person("ada").await, site.person("bob").await);
     let file = [VIDEO, &vec![0; 400 << 10]].concat();
     let post = bob.post_file(&file).await;

@@ -46,7 +46,7 @@ pub(super) async fn missing(
 
 pub(super) async fn chunk(tree: Tree, Path(hash): Path<String>, body: Body) -> Result<StatusCode> {
     let hash = Hash::try_from(hash)?;
-    let _slot = tree.app.limits.uploads.acquire(&tree.owner).await?;
+    let _permits = tree.app.limits.uploads.acquire(&tree.owner).await?;
     let bytes = read_all(body, MAX_CHUNK).await?;
     if bytes.is_empty() || Hash::of_chunk(bytes.clone()).await? != hash {
         return Err(Error::invalid("body", "at least one byte, with the SHA-256 of the URL"));

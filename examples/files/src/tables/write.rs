@@ -2,7 +2,7 @@
 
 use futures_util::future::BoxFuture;
 use serde::Serialize;
-use service::store::{Statement, StoreError};
+use service::store::Statement;
 use service::{Store, jobs};
 use sqlx::any::AnyRow;
 use sqlx::{AnyConnection, AssertSqlSafe, FromRow};
@@ -65,27 +65,18 @@ pub(crate) async fn run<T: Send + 'static>(
          returning seq, floor, used, {}",
         store.now_sql()
     );
-    let done = store.write(move |connection| {
+    let done = store.try_write(move |connection| {
         Box::pin(async move {
             let row = query(&lock, &owner).fetch_one(&mut *connection).await?;
             let (seq, floor, used, now) = FromRow::from_row(&row)?;
             let before = Counters { seq, floor, used };
             let mut write = Write { connection, owner, terms, counters: before, now };
-            let result = async {
-                let value = change(&mut write).await?;
-                write.store_counters(before).await?;
-                Ok((value, write.counters.seq != seq))
-            };
-            // The store rolls back only after an error of its own type.
-            result.await.map_err(|error: Error| sqlx::Error::AnyDriverError(error.into()))
+            let value = change(&mut write).await?;
+            write.store_counters(before).await?;
+            Ok((value, write.counters.seq != seq))
         })
     });
-    done.await.map_err(|error| match error {
-        StoreError::Database(sqlx::Error::AnyDriverError(error)) => {
-            error.downcast().map_or_else(Error::unavailable, |error| *error)
-        }
-        error => error.into(),
-    })
+    done.await
 }
 
 impl Write<'_> {

@@ -52,7 +52,7 @@ async fn only_one_of_several_requests_at_one_offset_counts() {
 
 #[tokio::test]
 async fn invalid_requests_name_their_field_and_change_nothing() {
-    let node = start(&new_data(), &["--workers", "0", "--quota", "1"]);
+    let node = start(&new_data(), &["--workers", "0", "--quota", "1MB"]);
     let ada = Person::new(&node, "ada").await;
     let id = ada.create("Cat", 10).await;
     let create = |length| ada.request("POST /uploads").header("upload-length", length);
@@ -62,7 +62,7 @@ async fn invalid_requests_name_their_field_and_change_nothing() {
         (create("0"), 400, "Upload-Length"),
         (create("-1"), 400, "Upload-Length"),
         (create("99999999999999999999"), 400, "Upload-Length"),
-        (create("9223372036854775807"), 413, "1 MiB"),
+        (create("9223372036854775807"), 413, "1000000 bytes"),
         (create("1").header("upload-metadata", "title ???"), 400, "Upload-Metadata"),
         (create("1").header("upload-metadata", "a".repeat(4097)), 400, "4096"),
         (ada.creation(&"a".repeat(256), 1), 400, "255"),
@@ -88,7 +88,7 @@ async fn invalid_requests_name_their_field_and_change_nothing() {
 
 #[tokio::test]
 async fn simultaneous_uploads_cannot_pass_the_quota_and_a_deletion_frees_it() {
-    let node = start(&new_data(), &["--workers", "0", "--quota", "1"]);
+    let node = start(&new_data(), &["--workers", "0", "--quota", "1MB"]);
     let ada = Person::new(&node, "ada").await;
     let id = ada.create("First", 400_000).await;
     let mut statuses = join_all((0..8).map(|_| status(ada.creation("More", 400_000)))).await;
