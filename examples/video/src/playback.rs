@@ -51,16 +51,33 @@ async fn send(
         return Err(unknown("video"));
     }
     let object: Arc<str> = format!("{}/{file}", id.files(&attempt)).into();
-    let first = app.edge.block(Arc::clone(&object), 0).await?;
+    let mut first = app.edge.block(Arc::clone(&object), 0).await?;
+    if let Some(kbit) = kbit.filter(|_| file.starts_with("master")) {
+        first.bytes = versions_within(&String::from_utf8_lossy(&first.bytes), kbit).into();
+        first.file_size = first.bytes.len() as u64;
+    }
     let download =
         Download::new(&headers, first.file_size, content_type, Some(&attempt.to_string()));
     let range = download.range();
-    let block = if range.start == 0 { first.bytes } else { Bytes::new() };
+    let block = first.bytes.slice(range.start.min(first.bytes.len() as u64) as usize..);
     let reader = Reader { app: app.0, paced, object, range, block };
     let body = Body::from_stream(stream::try_unfold(reader, Reader::next));
     // The cache of the browser would hide a chosen bandwidth from the player.
     let keep = if kbit.is_some() { "no-store" } else { "public, max-age=31536000, immutable" };
     Ok(([(CACHE_CONTROL, keep), (ACCESS_CONTROL_ALLOW_ORIGIN, "*")], download.response(body)))
+}
+
+/// Removes the versions that are too fast for a line from a main playlist, except for the smallest one. Chromium
+/// overestimates a slow line after a few small files, and would stall.
+fn versions_within(playlist: &str, kbit: u32) -> String {
+    const VERSION: &str = "#EXT-X-STREAM-INF:BANDWIDTH=";
+    let fits = |version: &str| {
+        let bits = version.split(',').next().and_then(|bits| bits.parse::<u32>().ok());
+        bits.is_some_and(|bits| bits / 1000 < kbit)
+    };
+    let parts = playlist.split(VERSION).enumerate();
+    let kept: Vec<_> = parts.filter(|&(at, part)| at < 2 || fits(part)).map(|it| it.1).collect();
+    kept.join(VERSION)
 }
 
 struct Reader {

@@ -39,17 +39,24 @@ async function replacePlayer(video) {
   const next = nextPlayer = createPlayer(video);
   const once = name => new Promise(resolve => next.addEventListener(name, resolve, { once: true }));
   $("#screen").prepend(next);
-  await once("loadedmetadata");
-  const lead = player.paused ? 0 : LEAD;
-  const position = player.currentTime + lead * player.playbackRate;
-  next.currentTime = next.loop ? position % next.duration : position;
-  await Promise.all([once("seeked"), sleep(lead)]);
+  await once("canplay");
+  // A short clip starts again, because a jump would leave its start unloaded when it repeats.
+  if (!next.loop && next === nextPlayer) {
+    const lead = player.paused ? 0 : LEAD;
+    next.currentTime = player.currentTime + lead * player.playbackRate;
+    await Promise.all([once("seeked"), sleep(lead)]);
+  }
   if (next !== nextPlayer) return;
   const { muted, volume, playbackRate, paused, textTracks } = player;
-  Object.assign(next, { muted, volume, playbackRate });
+  Object.assign(next, { volume, playbackRate });
   [...next.textTracks].forEach((track, index) => track.mode = textTracks[index].mode);
-  if (!paused) await next.play().catch(explain);
+  if (!paused) {
+    const start = next.currentTime;
+    next.play().catch(() => {});
+    while (next.currentTime === start) await once("timeupdate");
+  }
   if (next !== nextPlayer) return;
+  next.muted = muted;
   discard(player);
   [player, nextPlayer] = [next, undefined];
 }

@@ -19,7 +19,10 @@ async function startUpload(file) {
   }
   if (sending.has(id)) return;
   sending.add(id);
-  queue = queue.then(() => send(file, id)).then(() => localStorage.removeItem(key), explain).finally(() => sending.delete(id));
+  queue = queue.then(() => send(file, id)).then(() => localStorage.removeItem(key), explain).then(() => {
+    sending.delete(id);
+    showUnfinished();
+  });
   await showUnfinished();
 }
 
@@ -63,8 +66,9 @@ function unfinishedItem(entry) {
 
 // Looks again each second, but only while something is on its way.
 async function showUnfinished() {
+  const answer = await get("/unfinished").catch(() => {});
   const before = unfinished;
-  unfinished = await get("/unfinished").catch(() => before);
+  unfinished = answer ?? before;
   const items = unfinished.map(unfinishedItem);
   if (items.map(item => item.outerHTML).join("") !== $("#unfinished").innerHTML) $("#unfinished").replaceChildren(...items);
   if (before.some(({ id }) => !unfinished.some(entry => entry.id === id))) showVideos().catch(explain);
@@ -72,7 +76,7 @@ async function showUnfinished() {
   $("#needs-ffmpeg").hidden = !status.needs_ffmpeg;
   clearTimeout(nextLook);
   const isMoving = ({ id, state }) => state === "uploading" ? sending.has(id) : state !== "failed";
-  if (unfinished.some(isMoving)) nextLook = setTimeout(showUnfinished, 1000);
+  if (!answer || unfinished.some(isMoving)) nextLook = setTimeout(showUnfinished, 1000);
 }
 
 $("#needs-ffmpeg").hidden = !status.needs_ffmpeg;

@@ -64,7 +64,7 @@ pub(crate) enum List<'a> {
     Newest,
     /// The published videos of an owner.
     By(&'a str),
-    /// The published videos of the owners to whom a person has subscribed.
+    /// The published videos from the subscriptions of a person.
     Subscribed(&'a str),
     /// The videos of an owner that are not published.
     Unfinished(&'a str),

@@ -25,7 +25,8 @@ async fn another_node_continues_after_the_last_byte_of_a_broken_connection() {
     let data = new_data();
     let (first, second) = (start(&data, &NO_WORKER), start(&data, &NO_WORKER));
     let ada = Person::new(&first, "ada").await;
-    let (file, sent): (Vec<_>, _) = ((0..9 << 20).map(|at| (at % 251) as u8).collect(), 8_500_000);
+    let (file, sent): (Vec<_>, _) =
+        ((0..9_usize << 20).map(|at| (at % 251) as u8).collect(), 8_500_000);
     let id = ada.create("Large", file.len()).await;
     let head = ada.patch_head(&id, &format!("content-length: {}", file.len()));
     send_raw(&first, &head).await.write_all(&file[..sent]).await.unwrap();
