@@ -8,6 +8,6 @@ mod transcode;
 mod versions;
 
 pub(crate) use failure::Failure;
-pub(crate) use probe::probe;
+pub(crate) use probe::{Source, probe};
 pub(crate) use process::{ORIGINAL, is_installed};
 pub(crate) use transcode::transcode;

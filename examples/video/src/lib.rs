@@ -79,7 +79,7 @@ async fn status(app: Shared) -> Json<Value> {
 
 fn page() -> Page {
     let script = concat!(
-        include_str!("page/shared.js"),
+        include_str!("page/common.js"),
         include_str!("page/player.js"),
         include_str!("page/graph.js"),
         include_str!("page/watch.js"),

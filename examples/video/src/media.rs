@@ -57,8 +57,9 @@ pub(crate) fn thumbnail(number: impl Display) -> String {
     format!("thumbnail-{number}.jpg")
 }
 
+/// Returns `None` for a name that no file of a video can have.
 pub(crate) fn content_type(file: &str) -> Option<&'static str> {
-    Some(match file.rsplit_once('.')?.1 {
+    Some(match file.split_once('.')?.1 {
         "m3u8" => "application/vnd.apple.mpegurl",
         "mpd" => "application/dash+xml",
         "m4s" | "mp4" => "video/mp4",

@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use super::failure::Failure;
-use super::process::{self, MAX_PIXELS};
+use super::process::{self, MAX_PIXELS, ORIGINAL};
 
 pub(super) const MAX_SECONDS: f64 = 4.0 * 3600.0;
 const MAX_TRACKS: usize = 32;
@@ -45,7 +45,7 @@ pub(super) struct Track {
 
 pub(crate) async fn probe(folder: &Path) -> Result<Source, Failure> {
     let (arguments, mut output) = (["-of", "json", "-show_entries", ENTRIES], String::new());
-    let outcome = process::run("ffprobe", folder, &arguments, TIME_LIMIT, |line| {
+    let outcome = process::run("ffprobe", folder, ORIGINAL, &arguments, TIME_LIMIT, |line| {
         if output.len() < MAX_OUTPUT {
             output.push_str(line);
         }

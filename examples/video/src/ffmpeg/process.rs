@@ -44,10 +44,11 @@ pub(super) struct Outcome {
     pub(super) errors: String,
 }
 
-/// Runs a program with the original as its input, and passes each line of its output to `read`.
+/// Runs a program on a file of the folder, and passes each line of its output to `read`.
 pub(super) async fn run(
     program: &str,
     folder: &Path,
+    input: &str,
     arguments: &[&str],
     time_limit: Duration,
     mut read: impl FnMut(&str),
@@ -55,7 +56,7 @@ pub(super) async fn run(
     let mut command = Command::new("sh");
     command.args(["-c", SUPERVISOR, "sh", program, "-v", "error"]);
     command.args(["-protocol_whitelist", "file", "-format_whitelist", FORMATS]);
-    command.args(["-max_pixels", &MAX_PIXELS.to_string(), "-i", ORIGINAL]).args(arguments);
+    command.args(["-max_pixels", &MAX_PIXELS.to_string(), "-i", input]).args(arguments);
     // The environment contains the keys of S3.
     command.current_dir(folder).env_clear().envs(env::var_os("PATH").map(|path| ("PATH", path)));
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());

@@ -1,4 +1,4 @@
-//! One run of ffmpeg, which decodes the original once and writes all versions, tracks, and thumbnails.
+//! Decodes the original once, and writes all versions and tracks. The thumbnails come from the smallest version.
 
 use std::path::Path;
 use std::time::Duration;
@@ -8,6 +8,7 @@ use tokio::sync::watch;
 
 use super::failure::Failure;
 use super::probe::{MAX_SECONDS, Source, Track, incomplete, too_long};
+use super::process::ORIGINAL;
 use super::{manifests, process, versions};
 use crate::media::{self, DASH, Media, PLAIN, Version};
 
@@ -25,7 +26,7 @@ pub(crate) async fn transcode(
     let versions = versions::choose(source.width, source.height);
     let command = command(source, &versions);
     let arguments: Vec<_> = command.iter().map(String::as_str).collect();
-    let outcome = process::run("ffmpeg", folder, &arguments, time_limit, |line| {
+    let outcome = process::run("ffmpeg", folder, ORIGINAL, &arguments, time_limit, |line| {
         let done = line.strip_prefix("out_time_us=").and_then(|done| done.parse::<f64>().ok());
         if let Some((done, seconds)) = done.zip(source.seconds) {
             #[allow(clippy::cast_sign_loss)]
@@ -50,17 +51,36 @@ pub(crate) async fn transcode(
 
     let languages = |tracks: &[Track]| tracks.iter().map(|it| it.language.clone()).collect();
     let (audio, subtitles) = (languages(&source.audio), languages(&source.subtitles));
-    let mut media = Media { seconds, versions, audio, subtitles, thumbnails: 0 };
-    while fs::try_exists(folder.join(media::thumbnail(media.thumbnails))).await? {
-        media.thumbnails += 1;
-    }
+    let thumbnails = thumbnails(folder, source, time_limit).await?;
+    let media = Media { seconds, versions, audio, subtitles, thumbnails };
     manifests::write(folder, &media).await?;
     Ok(media)
 }
 
+/// Writes the thumbnails, and returns their number. If the size of the picture changes within the original, ffmpeg
+/// starts its filters again, and would repeat thumbnails.
+async fn thumbnails(
+    folder: &Path,
+    source: &Source,
+    time_limit: Duration,
+) -> Result<usize, Failure> {
+    let scale = scale(versions::fit(source.width, source.height, THUMBNAIL_FRAME));
+    let (filter, names) =
+        (format!("fps=1/{THUMBNAIL_SECONDS}:round=up,{scale}"), media::thumbnail("%d"));
+    let arguments = ["-nostdin", "-vf", &filter, "-q:v", "6", "-start_number", "0", &names];
+    let outcome = process::run("ffmpeg", folder, PLAIN, &arguments, time_limit, |_| {}).await?;
+    if !outcome.is_success {
+        return Err(format!("ffmpeg cannot write the thumbnails: {}", outcome.errors).into());
+    }
+    let mut count = 0;
+    while fs::try_exists(folder.join(media::thumbnail(count))).await? {
+        count += 1;
+    }
+    Ok(count)
+}
+
 fn command(source: &Source, versions: &[Version]) -> Vec<String> {
     let mut outputs = vec![segments(source, versions), plain(source, versions[0])];
-    outputs.push(format!("-map [thumbnails] -q:v 6 -start_number 0 {}", media::thumbnail("%d")));
     for (number, track) in source.subtitles.iter().enumerate() {
         outputs.push(format!("-map 0:{} {}", track.stream, media::subtitles(number)));
     }
@@ -73,14 +93,9 @@ fn command(source: &Source, versions: &[Version]) -> Vec<String> {
     line.split_whitespace().map(|word| word.replace('|', " ")).collect()
 }
 
-/// Returns a graph with the outputs `[v0]`, `[v1]`, …, `[plain]`, and `[thumbnails]`.
+/// Returns a graph with the outputs `[v0]`, `[v1]`, …, and `[plain]`.
 fn filters(source: &Source, versions: &[Version]) -> String {
-    let scale = |version: Version| format!("scale={}:{},setsar=1", version.width, version.height);
-    let thumbnail = scale(versions::fit(source.width, source.height, THUMBNAIL_FRAME));
-    let mut branches = vec![
-        format!("fps=1/{THUMBNAIL_SECONDS}:round=up,{thumbnail}[thumbnails]"),
-        format!("{}[plain]", scale(versions[0])),
-    ];
+    let mut branches = vec![format!("{}[plain]", scale(versions[0]))];
     branches.extend(versions.iter().enumerate().map(|(at, &it)| format!("{}[v{at}]", scale(it))));
 
     let Source { picture, frame_rate, .. } = source;
@@ -89,6 +104,10 @@ fn filters(source: &Source, versions: &[Version]) -> String {
     let mut chains = vec![format!("[0:{picture}]fps={frame_rate}:start_time=0,{split}")];
     chains.extend(inputs.into_iter().zip(branches).map(|(input, branch)| input + &branch));
     chains.join(";")
+}
+
+fn scale(Version { width, height, .. }: Version) -> String {
+    format!("scale={width}:{height},setsar=1")
 }
 
 /// Returns the output with the segments that HLS and DASH share.
@@ -131,5 +150,7 @@ fn codecs(source: &Source) -> String {
 fn rate(at: usize, Version { kbit, .. }: Version) -> String {
     // For a tiny picture, x264 would choose level 1b, which dash.js cannot play in Chromium.
     let level = if kbit < 200 { format!("-level:v:{at} 3.0") } else { String::new() };
-    format!("-maxrate:v:{at} {kbit}k -bufsize:v:{at} {kbit}k {level}")
+    // Players wait for the whole first segment. With a full buffer at the start, it would be the largest one.
+    let start = format!("-rc_init_occupancy:v:{at} {}k", kbit / 2);
+    format!("-maxrate:v:{at} {kbit}k -bufsize:v:{at} {kbit}k {start} {level}")
 }

@@ -6,7 +6,7 @@ use crate::media::Version;
 const FRAMES: [(f64, f64); 4] =
     [(640.0, 360.0), (1280.0, 720.0), (1920.0, 1080.0), (3840.0, 2160.0)];
 
-/// The rate of 360p. With sound, its first segment takes less than 2 s on a line of 1 Mbit/s.
+/// The rate of 360p. With sound, its first segment takes about 1.3 s on a line of 1 Mbit/s.
 const KBIT_OF_360P: f64 = 500.0;
 
 /// Returns the versions from 360p up to the size of the original. No version is larger than the original.

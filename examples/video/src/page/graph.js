@@ -24,7 +24,7 @@ const graphs = [
   { measure: () => Math.min(player.videoWidth, player.videoHeight), label: lines => `${lines}p`, top: 720 },
   { measure: buffer, label: seconds => `${seconds.toFixed(1)} s`, top: 10 },
   { measure: rate, label: speed, top: 250 },
-].map((graph, index) => ({ ...graph, values: [], figure: $("#graphs").children[index] }));
+].map((graph, index) => ({ ...graph, values: [], figure: $("graphs").children[index] }));
 
 for (const { figure } of graphs) {
   figure.querySelector("svg").setAttribute("viewBox", `0 -4 ${POINTS - 1} 104`);

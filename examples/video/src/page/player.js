@@ -1,28 +1,28 @@
 
 // The browser's own player. It chooses the version, but it keeps what it has buffered, which can be a whole clip.
 // So a new bandwidth or language prepares a second player, which takes over when it is ready.
-const playsHls = Boolean(create("video").canPlayType("application/vnd.apple.mpegurl"));
+const playsHls = Boolean(element("video").canPlayType("application/vnd.apple.mpegurl"));
 // The seconds that the second player gets to fill its buffer.
 const LEAD = 3;
 let player, nextPlayer;
 
-const chosenKbit = () => status.bandwidths[$("#bandwidth").value];
+const chosenKbit = () => status.bandwidths[$("bandwidth").value];
 
 function createPlayer({ files, media }) {
   const prefix = chosenKbit() ? `/kbit/${chosenKbit()}` : "";
-  const file = playsHls ? `master-${$("#language").value || 0}.m3u8` : "plain.mp4";
+  const file = playsHls ? `master-${$("language").value || 0}.m3u8` : "plain.mp4";
   const tracks = media.subtitles.map((code, track) =>
-    create("track", { src: `${files}subtitles-${track}.vtt`, srclang: code, label: languageName(code) }));
+    element("track", { src: `${files}subtitles-${track}.vtt`, srclang: code, label: languageName(code) }));
   const options = { src: prefix + files + file, controls: true, playsInline: true, preload: "auto", muted: true };
-  const element = create("video", { ...options, loop: media.seconds < 30 }, ...tracks);
-  element.onerror = () => element === player && explain(new Error("The video cannot be played. It may have been deleted."));
-  return element;
+  const made = element("video", { ...options, loop: media.seconds < 30 }, ...tracks);
+  made.onerror = () => made === player && explain(new Error("The video cannot be played. It may have been deleted."));
+  return made;
 }
 
-function discard(element) {
-  element?.removeAttribute("src");
-  element?.load();
-  element?.remove();
+function discard(old) {
+  old?.removeAttribute("src");
+  old?.load();
+  old?.remove();
 }
 
 function play(video) {
@@ -31,20 +31,20 @@ function play(video) {
   if (!player) return;
   // Browsers allow sound only after a click.
   Object.assign(player, { autoplay: true, muted: !navigator.userActivation?.hasBeenActive });
-  $("#screen").append(player);
+  $("screen").append(player);
 }
 
 async function replacePlayer(video) {
   discard(nextPlayer);
   const next = nextPlayer = createPlayer(video);
   const once = name => new Promise(resolve => next.addEventListener(name, resolve, { once: true }));
-  $("#screen").prepend(next);
+  $("screen").prepend(next);
   await once("canplay");
   // A short clip starts again, because a jump would leave its start unloaded when it repeats.
   if (!next.loop && next === nextPlayer) {
     const lead = player.paused ? 0 : LEAD;
     next.currentTime = player.currentTime + lead * player.playbackRate;
-    await Promise.all([once("seeked"), sleep(lead)]);
+    await Promise.all([once("seeked"), pause(1000 * lead)]);
   }
   if (next !== nextPlayer) return;
   const { muted, volume, playbackRate, paused, textTracks } = player;

@@ -6,10 +6,14 @@ use std::path::{Path, PathBuf};
 
 use tokio::task::spawn_blocking;
 
+use crate::ffmpeg::ORIGINAL;
 use crate::id::Id;
 
 /// The name of the parent in the data folder.
 const PARENT: &str = "video-work";
+
+/// The space that even a tiny file takes on a disk.
+const MIN_FILE_SIZE: u64 = 4096;
 
 pub(super) struct Folder {
     path: PathBuf,
@@ -26,6 +30,16 @@ impl Folder {
 
     pub(super) fn path(&self) -> &Path {
         &self.path
+    }
+
+    /// Returns the space that the files of ffmpeg take.
+    pub(super) async fn written(&self) -> io::Result<u64> {
+        let entries = fs::read_dir(&self.path)?.flatten();
+        let written = entries.filter(|entry| entry.file_name() != ORIGINAL);
+        // ffmpeg renames files while it runs.
+        let sizes =
+            written.filter_map(|entry| Some(entry.metadata().ok()?.len().max(MIN_FILE_SIZE)));
+        Ok(spawn_blocking(|| sizes.sum()).await?)
     }
 }
 

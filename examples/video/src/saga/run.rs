@@ -13,7 +13,8 @@ use tokio::time::sleep;
 use super::cleanup::delete_dead_attempts;
 use super::folder::Folder;
 use crate::app::App;
-use crate::ffmpeg::{self, Failure, ORIGINAL};
+use crate::ffmpeg::{self, Failure, ORIGINAL, Source};
+use crate::media::Media;
 use crate::tables::steps::{Attempt, Step};
 use crate::tables::uploads;
 use crate::tables::videos::{self, Video};
@@ -41,12 +42,11 @@ impl<'a> Run<'a> {
     }
 
     async fn publish(&self) -> Result<()> {
-        let Self { app, attempt, percent } = self;
+        let Self { app, attempt, .. } = self;
         let folder = self.step(Step::Fetch, self.fetch()).await?;
         let source = self.step(Step::Probe, ffmpeg::probe(folder.path())).await?;
-        let transcode = ffmpeg::transcode(folder.path(), &source, app.options.time_limit, percent);
-        let media = self.step(Step::Transcode, transcode).await?;
-        let size = self.step(Step::Store, self.store(folder.path())).await?;
+        let (media, size) = self.step(Step::Transcode, self.transcode(&folder, &source)).await?;
+        self.step(Step::Store, self.store(folder.path())).await?;
         let publish = async { Ok(attempt.publish(&app.store, &media, size).await?) };
         self.step(Step::Publish, publish).await
     }
@@ -111,20 +111,36 @@ impl<'a> Run<'a> {
         Ok(folder)
     }
 
-    /// Stores the files that ffmpeg has written, and returns their size.
-    async fn store(&self, folder: &Path) -> Result<u64> {
+    /// Also returns the size of the versions. A tiny file can become huge, so ffmpeg ends at the owner's quota.
+    async fn transcode(&self, folder: &Folder, source: &Source) -> Result<(Media, u64)> {
+        let App { options, store, .. } = self.app;
+        let used = videos::size_of_others(store, &self.attempt.video).await?;
+        let free = options.quota.saturating_sub(used);
+        let watch = async {
+            loop {
+                sleep(Duration::from_secs(1)).await;
+                size_within(folder, free).await?;
+            }
+        };
+        let transcode = ffmpeg::transcode(folder.path(), source, options.time_limit, &self.percent);
+        let media = tokio::select! { result = transcode => result, result = watch => result }?;
+        Ok((media, size_within(folder, free).await?))
+    }
+
+    /// Stores the files that ffmpeg has written.
+    async fn store(&self, folder: &Path) -> Result<()> {
         let (mut entries, mut names) = (fs::read_dir(folder).await?, Vec::new());
         while let Some(entry) = entries.next_entry().await? {
             names.extend(entry.file_name().into_string().ok().filter(|name| name != ORIGINAL));
         }
-        let (all, mut done, mut size) = (names.len(), 0, 0);
+        let (all, mut done) = (names.len(), 0);
         let mut stored =
             stream::iter(names).map(|name| self.store_file(folder, name)).buffer_unordered(4);
-        while let Some(bytes) = stored.try_next().await? {
-            (done, size) = (done + 1, size + bytes);
+        while stored.try_next().await?.is_some() {
+            done += 1;
             self.advance(done, all);
         }
-        Ok(size)
+        Ok(())
     }
 
     async fn store_file(&self, folder: &Path, name: String) -> Result<u64> {
@@ -148,6 +164,16 @@ impl<'a> Run<'a> {
         }
         Ok(())
     }
+}
+
+async fn size_within(folder: &Folder, free: u64) -> Result<u64> {
+    let size = folder.written().await?;
+    if size > free {
+        return Err(Failure::file(format!(
+            "The versions of this video need more than the {free} bytes that are free in your quota."
+        )));
+    }
+    Ok(size)
 }
 
 fn replaced() -> Failure {

@@ -115,6 +115,14 @@ pub(crate) async fn changes(store: &Store, after: i64) -> Result<Vec<(i64, Strin
     Ok(sqlx::query_as(select).bind(after).fetch_all(store.pool()).await?)
 }
 
+/// Returns the space that the other videos of a video's owner take.
+pub(crate) async fn size_of_others(store: &Store, id: &Id) -> Result<u64> {
+    let select = "select cast(coalesce(sum(size), 0) as bigint) from videos \
+                  where id <> $1 and owner = (select owner from videos where id = $1)";
+    let select = sqlx::query_scalar::<_, i64>(select).bind(id.to_string());
+    Ok(select.fetch_one(store.pool()).await?.unsigned_abs())
+}
+
 /// Returns whether no video was ever added.
 pub(crate) async fn is_unused(store: &Store) -> Result<bool> {
     let select = sqlx::query_scalar::<_, i64>("select value from counter");

@@ -1,8 +1,9 @@
 //! A second person, a guest, and the page of another site.
 
 use serde_json::json;
+use service_testing::{ok, status};
 
-use crate::support::{NO_WORKER, Person, answer, get, http, new_data, start, status, text};
+use crate::support::{NO_WORKER, Person, get, http, new_data, start, text};
 
 #[tokio::test]
 async fn only_the_owner_sees_continues_or_deletes_a_video() {
@@ -31,7 +32,7 @@ async fn only_the_owner_sees_continues_or_deletes_a_video() {
         assert_eq!(status(request).await, 404, "{line}");
     }
     for path in ["/unfinished", "/videos?owner=bob", "/videos?q=private"] {
-        assert_eq!(answer(ada.request(&format!("GET {path}"))).await, json!([]), "{path}");
+        assert_eq!(ok(ada.request(&format!("GET {path}"))).await, json!([]), "{path}");
     }
     assert_eq!(status(http().get(node.url(&format!("/videos/{id}")))).await, 404);
     assert_eq!(bob.offset(&id).await, 0);

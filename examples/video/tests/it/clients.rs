@@ -2,11 +2,9 @@
 
 use std::fs;
 
-use service_testing::{Data, client, installed, program};
+use service_testing::{Data, client, eventually, installed, ok, program};
 
-use crate::support::{
-    NO_WORKER, Person, answer, eventually, get, new_data, start, start_nodes, text,
-};
+use crate::support::{NO_WORKER, Person, get, new_data, start, start_nodes, text};
 use crate::tools::{Tools, padded_clip, tiny_clip};
 use crate::uploads::original;
 
@@ -17,7 +15,7 @@ async fn tus_js_client_continues_after_its_connection_breaks() {
     fs::write(&path, &file).unwrap();
     let ada = Person::new(&node, "ada").await;
     client("video-tus.mjs", &[&node.url(""), &ada.token, path.to_str().unwrap()]);
-    let videos = answer(ada.request("GET /unfinished")).await;
+    let videos = ok(ada.request("GET /unfinished")).await;
     // The list is empty if the client is not installed.
     if let Some(id) = videos[0]["id"].as_str() {
         assert!(original(&data, id).await == file);

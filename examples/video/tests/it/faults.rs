@@ -4,11 +4,11 @@ use std::fs;
 use std::process::Command;
 
 use serde_json::json;
-use service_testing::{Data, FakeClock, Program, SmallDisk, program};
+use service_testing::{Data, FakeClock, Program, SmallDisk, eventually, program, status};
 
 use crate::support::{
-    NO_WORKER, PASSWORD, Person, SAMPLE, VIDEO, download, eventually, get, is_postgres, new_data,
-    start, status, text, until_nothing_is_left_over,
+    NO_WORKER, PASSWORD, Person, SAMPLE, VIDEO, download, get, is_postgres, new_data, start, text,
+    until_nothing_is_left_over,
 };
 use crate::tools::{Tools, padded_clip, tiny_clip};
 
@@ -99,7 +99,8 @@ async fn a_full_disk_stops_uploads_and_ffmpeg_only_for_a_while() {
 
     disk.free();
     ada.until(&first, "ready").await;
-    assert!(fs::read(tools.path("runs")).unwrap().len() > 1);
+    // One run has failed, and a video needs two.
+    assert!(fs::read(tools.path("runs")).unwrap().len() > 2);
     assert_eq!(status(ada.patch(&second, 0, &file)).await, 204);
     ada.until(&second, "ready").await;
 }

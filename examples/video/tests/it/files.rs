@@ -4,7 +4,7 @@ use std::fs;
 use std::net::TcpListener;
 
 use serde_json::{Value, json};
-use service_testing::{Data, Program, program};
+use service_testing::{Data, Program, eventually, program};
 
 use crate::support::{Person, download, new_data, start_nodes, text, until_nothing_is_left_over};
 use crate::tools::{TINY, Tools, clip, clip_in, streams, tiny_clip};
@@ -88,6 +88,52 @@ async fn a_variable_frame_rate_gets_even_segments_and_a_thumbnail_every_10_s() {
     assert_eq!(lengths[..lengths.len() - 1], ["2.000000,"; 11]);
     assert_eq!(video["media"]["thumbnails"], 3);
     assert!(download(&node, &format!("{files}thumbnail-2.jpg")).await.starts_with(b"\xff\xd8"));
+}
+
+#[tokio::test]
+async fn a_picture_that_changes_its_size_gets_a_thumbnail_every_10_s() {
+    let part = |size, start| {
+        let source = format!("-f lavfi -i testsrc=size={size}:rate=5:duration=22");
+        clip(&format!("{source} -c:v libx264 -output_ts_offset {start} a.ts"))
+    };
+    let Some((first, second)) = part("64x48", 0).zip(part("96x48", 23)) else { return };
+    let (node, _worker) = start_nodes(&new_data(), &[]);
+    let video = Person::new(&node, "ada").await.publish("Call", &[first, second].concat()).await;
+    assert_eq!(video["media"]["thumbnails"], 5);
+}
+
+#[tokio::test]
+async fn the_first_segments_of_noise_leave_time_to_start_at_one_megabit() {
+    let noise = "-f lavfi -i testsrc2=size=640x360,noise=alls=30:allf=t -f lavfi -i anoisesrc";
+    let Some(file) = clip(&format!("{noise} -t 2.5 -preset ultrafast a.mp4")) else { return };
+    let (node, _worker) = start_nodes(&new_data(), &[]);
+    let video = Person::new(&node, "ada").await.publish("Noise", &file).await;
+    let mut bytes = 0;
+    for file in ["0-0.m4s", "0-1.m4s", "1-0.m4s", "1-1.m4s"] {
+        bytes += download(&node, &format!("{}{file}", text(&video["files"]))).await.len();
+    }
+    assert!(8 * bytes < 1_350_000, "{bytes} bytes");
+}
+
+#[tokio::test]
+async fn a_tiny_file_cannot_grow_beyond_the_quota() {
+    // Four frames, which would become 5,400 segments or more.
+    let Some(bomb) = clip("-f lavfi -i testsrc=size=640x360:rate=1/3600 -frames 4 a.mkv") else {
+        return;
+    };
+    let data = new_data();
+    let (node, _worker) = start_nodes(&data, &["--quota", "1MB"]);
+    let ada = Person::new(&node, "ada").await;
+    let video = ada.until(&ada.upload("Bomb", &bomb).await, "failed").await;
+    assert!(text(&video["error"]).contains("the 1000000 bytes that are free"), "{video}");
+    let folders = || fs::read_dir(data.folder().join("video-work")).unwrap().count();
+    eventually("the versions are deleted", async || folders() == 0).await;
+
+    // A short video ends before the first look at its size, and other videos count too.
+    let file = tiny_clip().unwrap();
+    ada.create("Large", 1_000_000 - bomb.len() - file.len()).await;
+    let video = ada.until(&ada.upload("Small", &file).await, "failed").await;
+    assert!(text(&video["error"]).contains(&format!("the {} bytes", file.len())), "{video}");
 }
 
 #[tokio::test]

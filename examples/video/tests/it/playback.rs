@@ -4,12 +4,12 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use gateway::{Config, Gateway};
-use service_testing::{Data, Program};
+use service_testing::{Data, Program, eventually, status};
 use tokio::io::AsyncReadExt;
 
 use crate::support::{
-    NO_WORKER, Person, SAMPLE, download, eventually, http, new_data, object_reads, objects,
-    send_raw, start, status, text, until_nothing_is_left_over,
+    NO_WORKER, Person, SAMPLE, download, http, new_data, object_reads, objects, send_raw, start,
+    text, until_nothing_is_left_over,
 };
 use crate::tools::tiny_clip;
 
@@ -120,6 +120,7 @@ async fn the_downloads_of_a_viewer_share_one_bandwidth() {
         assert!(start.elapsed() > Duration::from_millis(900), "{prefix}");
     }
     assert_eq!(status(http().get(node.url(&format!("/kbit/7{SAMPLE}/0-1.m4s")))).await, 400);
+    assert_eq!(status(http().get(node.url(&format!("{SAMPLE}/0-1.m4s%2Fa.jpg")))).await, 404);
 }
 
 #[tokio::test]

@@ -2,10 +2,9 @@
 
 use serde_json::{Value, json};
 use service::Store;
+use service_testing::{eventually, ok, status};
 
-use crate::support::{
-    NO_WORKER, Person, answer, eventually, get, new_data, start, start_nodes, status, text,
-};
+use crate::support::{NO_WORKER, Person, get, new_data, start, start_nodes, text};
 use crate::tools::tiny_clip;
 
 fn column(rows: &Value, field: &str) -> Vec<Value> {
@@ -103,7 +102,7 @@ async fn a_subscription_lists_the_videos_of_its_owner() {
         ("DELETE /subscriptions/ada", 204, 0),
     ] {
         assert_eq!(status(bob.request(line)).await, expected);
-        assert_eq!(column(&answer(bob.request("GET /subscribed")).await, "id").len(), videos);
+        assert_eq!(column(&ok(bob.request("GET /subscribed")).await, "id").len(), videos);
         assert_eq!(bob.video("sample").await["subscribed"], videos == 1);
     }
 }

@@ -6,12 +6,12 @@ use std::time::{Duration, Instant};
 use clap::Parser;
 use futures_util::future::join_all;
 use service::Store;
-use service_testing::Data;
+use service_testing::{Data, eventually, ok, status};
 use sqlx::{AssertSqlSafe, Executor};
 
 use crate::support::{
-    NO_WORKER, Person, answer, download, eventually, get, http, is_postgres, names_below, new_data,
-    objects, start, start_nodes, status, text, until_nothing_is_left_over,
+    NO_WORKER, Person, download, get, http, is_postgres, names_below, new_data, objects, start,
+    start_nodes, text, until_nothing_is_left_over,
 };
 use crate::tools::{Tools, tiny_clip};
 use crate::uploads::original;
@@ -161,8 +161,7 @@ async fn a_failed_publication_is_undone_and_can_be_tried_again() {
     let feed = feed::start(feed::Options::parse_from(line.split_whitespace())).await.unwrap();
     assert_eq!(status(bob.request(&format!("POST /videos/{id}/retry"))).await, 204);
     until_nothing_is_left_over(&data, &bob.until(&id, "ready").await).await;
-    let posts =
-        answer(http().get(format!("{url}/api/v1/timelines/public")).bearer_auth(TOKEN)).await;
+    let posts = ok(http().get(format!("{url}/api/v1/timelines/public")).bearer_auth(TOKEN)).await;
     let [post] = &posts.as_array().unwrap()[..] else { panic!("{posts}") };
     assert_eq!(post["account"]["username"], "bob");
     assert!(text(&post["content"]).contains(&format!("/?watch={id}")), "{post}");

@@ -5,16 +5,14 @@ use std::net::{TcpListener, TcpStream};
 use std::process::Command;
 use std::time::Instant;
 
-use service_testing::{Data, Program, installed, program};
+use service_testing::{Data, Program, eventually, installed, program};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::support::{
-    NO_WORKER, Person, SAMPLE, eventually, new_data, objects, send_raw, start, text,
-};
+use crate::support::{NO_WORKER, Person, SAMPLE, new_data, objects, send_raw, start, text};
 use crate::tools::clip;
 
 fn is_long() -> bool {
-    let is_long = std::env::var_os("VOUSSOIR_LONG").is_some();
+    let is_long = service_testing::is_long();
     if !is_long {
         eprintln!("skipped: set VOUSSOIR_LONG=1");
     }

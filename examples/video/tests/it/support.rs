@@ -1,13 +1,11 @@
 //! Nodes, people, and their requests.
 
-use std::time::{Duration, Instant};
-
 use base64::prelude::{BASE64_STANDARD, Engine};
 use futures_util::TryStreamExt;
 use reqwest::{Client, RequestBuilder};
 use serde_json::Value;
 use service::{Objects, objects};
-use service_testing::{Data, Program};
+use service_testing::{Data, Program, eventually, ok, status};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 
@@ -42,19 +40,9 @@ pub(crate) fn http() -> Client {
     Client::builder().tls_certs_only([]).pool_max_idle_per_host(0).build().unwrap()
 }
 
-pub(crate) async fn answer(request: RequestBuilder) -> Value {
-    let response = request.send().await.unwrap();
-    assert!(response.status().is_success(), "{:?}", response.text().await);
-    response.json().await.unwrap()
-}
-
-pub(crate) async fn status(request: RequestBuilder) -> u16 {
-    request.send().await.unwrap().status().as_u16()
-}
-
 /// Sends a `GET` as a guest.
 pub(crate) async fn get(node: &Program, path: &str) -> Value {
-    answer(http().get(node.url(path))).await
+    ok(http().get(node.url(path))).await
 }
 
 pub(crate) async fn download(node: &Program, path: &str) -> Vec<u8> {
@@ -75,15 +63,6 @@ pub(crate) async fn send_raw(node: &Program, text: &str) -> TcpStream {
     let mut stream = TcpStream::connect(node.url("").trim_start_matches("http://")).await.unwrap();
     stream.write_all(text.as_bytes()).await.unwrap();
     stream
-}
-
-/// Like `service_testing::until`, but with enough time for ffmpeg and for a lease on a busy machine.
-pub(crate) async fn eventually(what: &str, mut condition: impl AsyncFnMut() -> bool) {
-    let start = Instant::now();
-    while !condition().await {
-        assert!(start.elapsed() < Duration::from_secs(120), "waited in vain until {what}");
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
 }
 
 pub(crate) async fn objects(data: &Data) -> Objects {
@@ -120,7 +99,7 @@ pub(crate) struct Person {
 impl Person {
     pub(crate) async fn new(node: &Program, name: &str) -> Self {
         let request = http().post(node.url("/account/tokens")).basic_auth(name, Some("secret"));
-        Self { token: text(&answer(request).await["token"]).to_owned(), url: node.url("") }
+        Self { token: text(&ok(request).await["token"]).to_owned(), url: node.url("") }
     }
 
     pub(crate) fn at(&self, node: &Program) -> Self {
@@ -174,19 +153,18 @@ impl Person {
     }
 
     pub(crate) async fn video(&self, id: &str) -> Value {
-        answer(self.request(&format!("GET /videos/{id}"))).await
+        ok(self.request(&format!("GET /videos/{id}"))).await
     }
 
     /// Waits until a video has a state, and returns it.
     pub(crate) async fn until(&self, id: &str, state: &str) -> Value {
-        let mut video = Value::Null;
         eventually(&format!("the video is {state}"), async || {
-            video = self.video(id).await;
+            let video = self.video(id).await;
             assert!(video["state"] != "failed" || state == "failed", "{video}");
             video["state"] == state
         })
         .await;
-        video
+        self.video(id).await
     }
 
     pub(crate) async fn publish(&self, title: &str, file: &[u8]) -> Value {

@@ -5,9 +5,9 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 
 use serde_json::Value;
-use service_testing::{Data, Program, installed, program};
+use service_testing::{Data, Program, eventually, installed, program};
 
-use crate::support::{PASSWORD, VIDEO, eventually};
+use crate::support::{PASSWORD, VIDEO};
 
 /// The start of a command for a clip that costs next to nothing.
 pub(crate) const TINY: &str = "-f lavfi -i testsrc=size=64x48:rate=5:duration=3";

@@ -1,13 +1,10 @@
 //! The rules of tus, and the limits of uploads.
 
 use futures_util::future::join_all;
-use service_testing::Data;
+use service_testing::{Data, eventually, ok, status};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::support::{
-    NO_WORKER, Person, answer, eventually, http, names_below, new_data, objects, send_raw, start,
-    status,
-};
+use crate::support::{NO_WORKER, Person, http, names_below, new_data, objects, send_raw, start};
 
 /// Joins the objects of an upload.
 pub(crate) async fn original(data: &Data, id: &str) -> Vec<u8> {
@@ -83,7 +80,7 @@ async fn invalid_requests_name_their_field_and_change_nothing() {
     send_raw(&node, &request).await.read_exact(&mut line).await.unwrap();
     assert_eq!(&line, b"HTTP/1.1 413");
     assert_eq!(ada.offset(&id).await, 0);
-    let unfinished = answer(ada.request("GET /unfinished")).await;
+    let unfinished = ok(ada.request("GET /unfinished")).await;
     assert_eq!(unfinished.as_array().unwrap().len(), 1);
 }
 

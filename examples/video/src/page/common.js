@@ -1,0 +1,29 @@
+const time = seconds => new Date(1000 * Math.round(seconds)).toISOString().slice(seconds < 3600 ? 14 : 12, 19);
+const speed = kbit => kbit < 1000 ? `${Math.round(kbit)} kbit/s` : `${+(kbit / 1000).toFixed(1)} Mbit/s`;
+
+// The person who is signed in, if any.
+let me;
+
+function explain(error) {
+  Object.assign($("problem"), { hidden: false, textContent: error.message });
+  clearTimeout(explain.timer);
+  explain.timer = setTimeout(() => $("problem").hidden = true, 8000);
+}
+
+// Wraps the handler of something that only people with an account can do.
+const action = work => async event => {
+  event.preventDefault();
+  if (!me) $("ask-sign-in")?.click();
+  await signedIn;
+  await work(event).catch(explain);
+};
+
+function languageName(code) {
+  try {
+    return code === "und" ? "Unknown language" : new Intl.DisplayNames("en", { type: "language" }).of(code);
+  } catch {
+    return code;
+  }
+}
+
+const status = await fetchJson("/status");
