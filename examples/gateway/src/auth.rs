@@ -4,6 +4,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use aws_lc_rs::constant_time::verify_slices_are_equal;
 use aws_lc_rs::digest::{SHA256, digest};
 use futures_util::future::BoxFuture;
 use http::header::AUTHORIZATION;
@@ -142,4 +143,11 @@ pub(crate) fn bearer(headers: &HeaderMap) -> Option<&str> {
     let mut lines = headers.get_all(AUTHORIZATION).iter();
     let (scheme, token) = lines.next()?.to_str().ok()?.split_once(' ')?;
     (scheme.eq_ignore_ascii_case("bearer") && lines.next().is_none()).then(|| token.trim())
+}
+
+/// Compares the token in constant time, so that the time of an answer reveals nothing.
+pub(crate) fn has_token(headers: &HeaderMap, token: &str) -> bool {
+    let is_equal =
+        |given: &str| verify_slices_are_equal(given.as_bytes(), token.as_bytes()).is_ok();
+    bearer(headers).is_some_and(is_equal)
 }

@@ -46,7 +46,7 @@ impl ClientKey {
 }
 
 /// Finds the addresses of clients by the options in `[client]`.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub(crate) struct ClientAddresses {
     source: ClientSource,
 }

@@ -3,18 +3,21 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use arc_swap::ArcSwap;
 use http::HeaderMap;
 use http::request::Parts;
+use service::Error;
 use voussoir::ConfigError;
 use voussoir::balance::{
     Backend, Balancer, BalancerEvent, EjectionPolicy, Health, HealthPolicy, NoBackend, Pick,
 };
-use voussoir::hashring::{Node, Ring};
+use voussoir::hashring::Node;
 
 use crate::affinity::Affinity;
 use crate::call::Call;
 use crate::config::{self, Balance, Config, HashKey, Timeouts};
 use crate::invalid::Invalid;
+use crate::members::Members;
 use crate::metrics::Metrics;
 use crate::upstream::Upstream;
 
@@ -23,9 +26,8 @@ use crate::upstream::Upstream;
 pub(crate) struct Cluster {
     pub(crate) options: Options,
     pub(crate) balancer: Balancer<Upstream>,
-    /// In the order of the configuration, as in the balancer.
-    pub(crate) upstreams: Vec<Upstream>,
-    ring: Option<Ring>,
+    /// Replaced when a server registers or leaves. The balancer stays, with all that it has learned.
+    pub(crate) members: Arc<ArcSwap<Members>>,
     affinity: Option<Affinity>,
 }
 
@@ -36,7 +38,6 @@ pub(crate) struct Options {
     pub(crate) health: config::Health,
     ejection: EjectionPolicy,
     timeouts: Timeouts,
-    upstreams: Vec<config::Upstream>,
 }
 
 impl Cluster {
@@ -48,35 +49,38 @@ impl Cluster {
         metrics: &Metrics,
     ) -> Result<Arc<Self>, Invalid> {
         let own = config.clusters.get(name).cloned().unwrap_or_default();
-        let upstreams = config.upstreams.iter().filter(|upstream| upstream.cluster == name);
+        let wanted = config.upstreams.iter().filter(|upstream| upstream.cluster == name);
         let options = Options {
             balance: own.balance.unwrap_or_else(|| config.balance.clone()),
             health: own.health.unwrap_or_else(|| config.health.clone()),
             ejection: config.ejection,
             timeouts: config.timeouts.clone(),
-            upstreams: upstreams.cloned().collect(),
         };
-        if let Some(old) = old
-            && old.options == options
-        {
-            return Ok(Arc::clone(old));
-        }
+        // Servers that register themselves speak HTTP/1.1.
         if options.health.kind == config::CheckType::Grpc
-            && options.upstreams.iter().any(|it| !it.http2)
+            && (own.token.is_some() || wanted.clone().any(|it| !it.http2))
         {
             let has_own = config.clusters.get(name).is_some_and(|own| own.health.is_some());
             let section = if has_own { &format!("cluster.{name}.health") } else { "health" };
-            let message =
-                format!("invalid type grpc: expected `http2 = true` in all upstreams of `{name}`");
+            let message = format!(
+                "invalid type grpc: expected `http2 = true` in all upstreams of `{name}`, and no `token`"
+            );
             return Err(Invalid::new(format!("{section}.type"), message));
+        }
+        if let Some(old) = old
+            && old.options == options
+            && old.members.load().upstreams.iter().map(Upstream::config).eq(wanted.clone())
+        {
+            return Ok(Arc::clone(old));
         }
         let affinity = options.balance.cookie.as_ref().map(|cookie| Affinity::new(cookie, name));
         // Keep the connections.
         let kept =
             old.filter(|old| old.options.timeouts == options.timeouts && old.affinity == affinity);
-        let upstreams = options.upstreams.iter().map(|upstream| {
-            let kept = kept.and_then(|old| old.upstreams.iter().find(|it| it.config() == upstream));
-            if let Some(kept) = kept {
+        let kept = kept.map(|old| old.members.load_full());
+        let upstreams = wanted.map(|upstream| {
+            let kept = kept.as_ref().and_then(|old| old.find(&upstream.id));
+            if let Some(kept) = kept.filter(|kept| kept.config() == upstream) {
                 return Ok(kept.clone());
             }
             let metrics = metrics.upstreams.get(&upstream.id);
@@ -85,21 +89,46 @@ impl Cluster {
                 Invalid::new(format!("upstream.{index}.issuers"), error)
             })
         });
-        let upstreams: Vec<_> = upstreams.collect::<Result<_, _>>()?;
-        let balancer = balancer(&options, &upstreams).map_err(|error| {
+        let members = Members::new(upstreams.collect::<Result<_, _>>()?, &options.balance)?;
+        let members = Arc::new(ArcSwap::from_pointee(members));
+        let balancer = balancer(&options, Arc::clone(&members)).map_err(|error| {
             let section = if error.option() == "load_bound" { "balance" } else { "ejection" };
             Invalid::option(section, &error)
         })?;
         if let Some(old) = old {
             balancer.inherit(&old.balancer);
         }
-        let ring = options.balance.hash.map(|_| {
-            let nodes = options.upstreams.iter();
-            let nodes = nodes.map(|node| Node::new(node.id.as_str()).with_weight(node.weight));
-            Ring::builder().nodes(nodes).build()
-        });
-        let ring = ring.transpose().map_err(|error| Invalid::option("balance", &error))?;
-        Ok(Arc::new(Self { options, balancer, upstreams, ring, affinity }))
+        Ok(Arc::new(Self { options, balancer, members, affinity }))
+    }
+
+    /// Adds a server that has registered.
+    pub(crate) fn add(
+        &self,
+        server: &config::Upstream,
+        metrics: &Metrics,
+    ) -> Result<Upstream, Error> {
+        let (timeouts, metrics) = (&self.options.timeouts, metrics.upstreams.get(&server.id));
+        let upstream = Upstream::new(server, timeouts, self.affinity.clone(), metrics)?;
+        self.change(|upstreams| upstreams.push(upstream.clone()))?;
+        self.balancer.insert(backend(&upstream));
+        Ok(upstream)
+    }
+
+    /// Removes a server that has registered. Its running requests continue.
+    pub(crate) fn remove(&self, id: &str) -> Result<(), Error> {
+        self.balancer.remove(id)?;
+        if let Some(upstream) = self.members.load().find(id) {
+            upstream.removed().cancel();
+        }
+        Ok(self.change(|upstreams| upstreams.retain(|upstream| upstream.id() != id))?)
+    }
+
+    /// The lock of the leases allows only one change at a time.
+    fn change(&self, change: impl FnOnce(&mut Vec<Upstream>)) -> Result<(), Invalid> {
+        let mut upstreams = self.members.load().upstreams.clone();
+        change(&mut upstreams);
+        self.members.store(Arc::new(Members::new(upstreams, &self.options.balance)?));
+        Ok(())
     }
 
     /// Returns the cluster with this name. `path` is the option with the name.
@@ -135,7 +164,8 @@ impl Cluster {
         {
             return Ok(pick);
         }
-        if let (Some(ring), Some(key)) = (&self.ring, self.options.balance.hash)
+        if let Some(key) = self.options.balance.hash
+            && let Some(ring) = &self.members.load().ring
             && let Some(call) = Call::of(request)
         {
             let key = match key {
@@ -151,24 +181,25 @@ impl Cluster {
     /// Returns whether the client has a cookie for an upstream of this cluster.
     pub(crate) fn keeps(&self, request: &HeaderMap) -> bool {
         let id = self.affinity.as_ref().and_then(|affinity| affinity.upstream(request));
-        id.is_some_and(|id| self.upstreams.iter().any(|upstream| upstream.id() == id))
+        id.is_some_and(|id| self.members.load().find(id).is_some())
+    }
+}
+
+fn backend(upstream: &Upstream) -> Backend<Upstream> {
+    let config = upstream.config();
+    let backend = Backend::new(config.id.as_str(), upstream.clone())
+        .with_weight(config.weight)
+        .with_priority(config.priority);
+    match &config.zone {
+        Some(zone) => backend.with_zone(zone.as_str()),
+        None => backend,
     }
 }
 
 fn balancer(
     Options { balance, health, ejection, .. }: &Options,
-    upstreams: &[Upstream],
+    members: Arc<ArcSwap<Members>>,
 ) -> Result<Balancer<Upstream>, ConfigError> {
-    let backends = upstreams.iter().map(|upstream| {
-        let config = upstream.config();
-        let backend = Backend::new(config.id.as_str(), upstream.clone())
-            .with_weight(config.weight)
-            .with_priority(config.priority);
-        match &config.zone {
-            Some(zone) => backend.with_zone(zone.as_str()),
-            None => backend,
-        }
-    });
     let health = HealthPolicy::default()
         .unhealthy_after(health.unhealthy_after.get())
         .healthy_after(health.healthy_after.get());
@@ -179,18 +210,17 @@ fn balancer(
     if let Some(factor) = balance.load_bound {
         builder = builder.load_bound(factor);
     }
-    let upstreams = upstreams.to_vec();
-    builder.observer(move |event| log(event, &upstreams)).backends(backends).build()
+    builder = builder.backends(members.load().upstreams.iter().map(backend));
+    builder.observer(move |event| log(event, &members.load())).build()
 }
 
 /// Logs an event, with the reason why an upstream gets no more requests.
-fn log(event: &BalancerEvent, upstreams: &[Upstream]) {
-    let find = |id: &str| upstreams.iter().find(|upstream| upstream.id() == id);
+fn log(event: &BalancerEvent, members: &Members) {
     let reason = match event {
         BalancerEvent::HealthChanged { id, health: Health::Unhealthy } => {
-            find(id).map(Upstream::health_reason)
+            members.find(id).map(Upstream::health_reason)
         }
-        BalancerEvent::Ejected { id, .. } => find(id).map(Upstream::ejection_reason),
+        BalancerEvent::Ejected { id, .. } => members.find(id).map(Upstream::ejection_reason),
         _ => None,
     };
     if let Some(reason) = reason {

@@ -16,7 +16,7 @@ use crate::cluster::Cluster;
 use crate::demo::Traffic;
 use crate::entry::Entry;
 use crate::state::State;
-use crate::upstream::{Upstream, UpstreamStatus};
+use crate::upstream::UpstreamStatus;
 
 pub(crate) async fn metrics(
     state: extract::State<Arc<State>>,
@@ -47,10 +47,9 @@ pub(crate) async fn run(
     Path((id, command)): Path<(String, String)>,
 ) -> Result<Json<Value>, Problem> {
     let plan = state.plan.load_full();
-    let has_upstream = |cluster: &&Arc<Cluster>| cluster.upstreams.iter().any(|it| it.id() == id);
+    let has_upstream = |cluster: &&Arc<Cluster>| cluster.members.load().find(&id).is_some();
     let Some(cluster) = plan.clusters.values().find(has_upstream) else {
-        let known = plan.clusters.values().flat_map(|cluster| &cluster.upstreams);
-        let known: Vec<&str> = known.map(Upstream::id).collect();
+        let known: Vec<_> = state.statuses().into_iter().map(|status| status.id).collect();
         return Err(unknown("upstream", &id, &known.join(", ")));
     };
     let server = state.demo.as_ref().and_then(|demo| demo.server(&id));

@@ -3,17 +3,16 @@
 
 use std::sync::Arc;
 
-use aws_lc_rs::constant_time::verify_slices_are_equal;
 use axum::Router;
 use axum::extract::{self, Request};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post, put};
+use http::StatusCode;
 use http::header::WWW_AUTHENTICATE;
-use http::{HeaderMap, StatusCode};
 use service::origin;
 
-use crate::auth::bearer;
+use crate::auth::has_token;
 use crate::commands::refuse;
 use crate::state::State;
 use crate::{commands, dashboard, discovery};
@@ -61,11 +60,4 @@ async fn authorize(state: extract::State<Arc<State>>, request: Request, next: Ne
         return (challenge, refuse(StatusCode::UNAUTHORIZED, message)).into_response();
     }
     next.run(request).await
-}
-
-/// Compares the token in constant time, so that the time of an answer reveals nothing.
-fn has_token(headers: &HeaderMap, token: &str) -> bool {
-    let is_equal =
-        |given: &str| verify_slices_are_equal(given.as_bytes(), token.as_bytes()).is_ok();
-    bearer(headers).is_some_and(is_equal)
 }

@@ -6,13 +6,14 @@
 use std::net::SocketAddr;
 use std::num::NonZero;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use axum::extract::{self, ConnectInfo, Path};
-use http::StatusCode;
+use http::{HeaderMap, StatusCode};
 use serde::Deserialize;
 use service::{JsonBody, Problem};
 
+use crate::auth::has_token;
 use crate::commands::refuse;
 use crate::config::Upstream;
 use crate::state::State;
@@ -34,19 +35,20 @@ pub(crate) async fn register(
     state: extract::State<Arc<State>>,
     Path((cluster, id)): Path<(String, String)>,
     ConnectInfo(peer): ConnectInfo<SocketAddr>,
+    headers: HeaderMap,
     JsonBody(Server { port }): JsonBody<Server>,
 ) -> Result<StatusCode, Problem> {
+    // The console has checked the token, but a client can hold its body back until after a reload.
+    if !state.token(&cluster).is_some_and(|token| has_token(&headers, &token)) {
+        return Err(refuse(StatusCode::UNAUTHORIZED, "the cluster has a new token"));
+    }
     let address = SocketAddr::new(peer.ip().to_canonical(), port.get());
     let url = format!("http://{address}").parse().map_err(Problem::unavailable)?;
     let id = upstream_id(&cluster, &id)?;
     let server = Upstream { id, url, cluster, weight: 1, ..Upstream::default() };
-    if state.renew(&server) {
+    if !state.register(&server).map_err(|error| refuse(StatusCode::CONFLICT, error.to_string()))? {
         return Ok(StatusCode::NO_CONTENT);
     }
-    let result = state.change_leases(&server.cluster, |leases, config| {
-        Ok(leases.insert(server.clone(), config, Instant::now())?)
-    });
-    result.map_err(|error| refuse(StatusCode::CONFLICT, error.to_string()))?;
     tracing::info!("`{}` has registered at {address}", server.id);
     Ok(StatusCode::CREATED)
 }
@@ -56,9 +58,7 @@ pub(crate) async fn leave(
     state: extract::State<Arc<State>>,
     Path((cluster, id)): Path<(String, String)>,
 ) -> Result<StatusCode, Problem> {
-    let id = upstream_id(&cluster, &id)?;
-    remove(&state, &cluster, &id).map_err(Problem::unavailable)?;
-    tracing::info!("`{id}` has left");
+    state.leave(&upstream_id(&cluster, &id)?).map_err(Problem::unavailable)?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -66,20 +66,10 @@ pub(crate) async fn leave(
 pub(crate) async fn expire(state: Arc<State>) {
     loop {
         tokio::time::sleep(INTERVAL).await;
-        for Upstream { cluster, id, .. } in state.expired() {
-            match remove(&state, &cluster, &id) {
-                Ok(()) => tracing::warn!("`{id}` is gone: its lease has ended"),
-                Err(error) => tracing::error!("cannot remove `{id}`: {error}"),
-            }
+        if let Err(error) = state.expire() {
+            tracing::error!("cannot remove a server: {error}");
         }
     }
-}
-
-fn remove(state: &State, cluster: &str, id: &str) -> Result<(), service::Error> {
-    state.change_leases(cluster, |leases, _| {
-        leases.remove(id);
-        Ok(())
-    })
 }
 
 /// Returns the id in the dashboard and the metrics. `id` has no dot, so clusters cannot take each other's ids.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use futures_util::FutureExt;
 use http::Request;
 use http::header::{CONTENT_TYPE, HOST, TE, USER_AGENT};
 use service::{Error, Shutdown};
@@ -20,20 +21,26 @@ const SERVING: &[u8] = &[0, 0, 0, 0, 2, 8, 1];
 
 /// Starts to check all upstreams of a cluster, until the cluster is gone.
 pub(crate) fn start(cluster: &Arc<Cluster>, shutdown: &Shutdown) {
-    for upstream in &cluster.upstreams {
-        let mut checks = interval(cluster.options.health.interval);
-        let (cluster, upstream) = (Arc::downgrade(cluster), upstream.clone());
-        checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        shutdown.spawn(async move {
-            loop {
-                checks.tick().await;
-                let Some(cluster) = cluster.upgrade() else { return };
-                let outcome = check(&upstream, &cluster.options.health).await;
-                // The balancer knows all upstreams.
-                let _ = cluster.balancer.report(upstream.id(), outcome);
-            }
-        });
+    for upstream in &cluster.members.load().upstreams {
+        watch(cluster, upstream.clone(), shutdown);
     }
+}
+
+/// Starts to check one upstream, until it or its cluster is gone.
+pub(crate) fn watch(cluster: &Arc<Cluster>, upstream: Upstream, shutdown: &Shutdown) {
+    let mut checks = interval(cluster.options.health.interval);
+    checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let (cluster, removed) = (Arc::downgrade(cluster), upstream.removed().clone());
+    let task = removed.run_until_cancelled_owned(async move {
+        loop {
+            checks.tick().await;
+            let Some(cluster) = cluster.upgrade() else { return };
+            let outcome = check(&upstream, &cluster.options.health).await;
+            // Fails if the upstream has just left.
+            let _ = cluster.balancer.report(upstream.id(), outcome);
+        }
+    });
+    shutdown.spawn(task.map(drop));
 }
 
 /// Checks an upstream once, and notes the question and the answer for operators.

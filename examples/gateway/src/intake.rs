@@ -31,12 +31,14 @@ pub(crate) struct Intake {
 impl Intake {
     pub(crate) fn new(route: &config::Route, config: &Config) -> Result<Self, ConfigError> {
         let mut upstreams = config.upstreams.iter().filter(|it| route.to.contains_key(&it.cluster));
+        // Servers that register themselves speak HTTP/1.1.
+        let is_open = config.open_clusters().any(|name| route.to.contains_key(name));
         Ok(Self {
             faults: route.faults.map(Faults::checked).transpose()?,
             buffer: route.buffer,
             longest_pause: config.timeouts.request_body,
             upload_rate: config.bounds.upload_rate,
-            has_grpc: upstreams.all(|upstream| upstream.http2),
+            has_grpc: !is_open && upstreams.all(|upstream| upstream.http2),
         })
     }
 

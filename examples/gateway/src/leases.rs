@@ -13,7 +13,7 @@ const MAX_SERVERS: usize = 256;
 const DEFAULT_LEASE: Duration = Duration::from_secs(15);
 
 /// The registered servers of all clusters, each with the time of its last renewal.
-#[derive(Clone, Debug, Default)]
+#[derive(Debug, Default)]
 pub(crate) struct Leases(Vec<(Upstream, Instant)>);
 
 /// The reason why a server cannot register.
@@ -32,36 +32,43 @@ impl Leases {
         lease.map(|(_, renewed)| *renewed = now).is_some()
     }
 
-    /// Adds a server. It replaces one with the same id, and an earlier process at the same address.
+    /// Adds a server. It replaces one with the same id, and an earlier process at the same address. Returns
+    /// the servers that it has replaced.
     pub(crate) fn insert(
         &mut self,
-        server: Upstream,
+        server: &Upstream,
         config: &Config,
         now: Instant,
-    ) -> Result<(), Refusal> {
-        if is_configured(&server, config) {
-            return Err(Refusal::Configured(server.id));
+    ) -> Result<Vec<Upstream>, Refusal> {
+        if is_configured(server, config) {
+            return Err(Refusal::Configured(server.id.clone()));
         }
         let is_peer = |known: &Upstream| known.cluster == server.cluster;
-        self.0.retain(|(it, _)| !(is_peer(it) && (it.id == server.id || it.url == server.url)));
+        let replaced =
+            self.take(|it, _| is_peer(it) && (it.id == server.id || it.url == server.url));
         if self.0.iter().filter(|(known, _)| is_peer(known)).count() >= MAX_SERVERS {
             return Err(Refusal::Full);
         }
-        self.0.push((server, now));
-        Ok(())
+        self.0.push((server.clone(), now));
+        Ok(replaced)
     }
 
-    pub(crate) fn remove(&mut self, id: &str) {
-        self.0.retain(|(known, _)| known.id != id);
+    /// Removes the server with this id, and returns it.
+    pub(crate) fn remove(&mut self, id: &str) -> Option<Upstream> {
+        self.take(|known, _| known.id == id).pop()
     }
 
-    /// Returns the servers whose leases have ended.
-    pub(crate) fn expired(&self, config: &Config, now: Instant) -> Vec<Upstream> {
-        let has_ended = |(server, renewed): &&(Upstream, Instant)| {
+    /// Removes the servers whose leases have ended, and returns them.
+    pub(crate) fn expire(&mut self, config: &Config, now: Instant) -> Vec<Upstream> {
+        self.take(|server, renewed| {
             let lease = config.clusters.get(&server.cluster).and_then(|cluster| cluster.lease);
-            now.duration_since(*renewed) >= lease.unwrap_or(DEFAULT_LEASE)
-        };
-        self.0.iter().filter(has_ended).map(|(server, _)| server.clone()).collect()
+            now.duration_since(renewed) >= lease.unwrap_or(DEFAULT_LEASE)
+        })
+    }
+
+    fn take(&mut self, condition: impl Fn(&Upstream, Instant) -> bool) -> Vec<Upstream> {
+        let taken = self.0.extract_if(.., |(server, renewed)| condition(server, *renewed));
+        taken.map(|(server, _)| server).collect()
     }
 
     /// Returns the leases that stay valid if the configuration `new` replaces `old`. A new token ends the

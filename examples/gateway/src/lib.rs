@@ -57,6 +57,7 @@ mod issuer;
 mod leases;
 mod limits;
 mod listener;
+mod members;
 mod metrics;
 mod outbound;
 mod own_answer;

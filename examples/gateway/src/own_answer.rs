@@ -11,7 +11,7 @@ use crate::headers::{self, FORWARDED_PROTO};
 /// Certbot and others prove with these paths that they own a host, before it has a certificate.
 const ACME: &str = "/.well-known/acme-challenge/";
 
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub(crate) struct OwnAnswers {
     health_page: Option<String>,
     redirect_to_port: Option<NonZero<u16>>,

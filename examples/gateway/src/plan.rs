@@ -23,10 +23,10 @@ use crate::router::Router;
 use crate::tls;
 
 /// The way of all requests.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub(crate) struct Plan {
     pub(crate) addresses: ClientAddresses,
-    pub(crate) auth: Arc<Authenticator>,
+    pub(crate) auth: Authenticator,
     pub(crate) tls: Option<Arc<ServerConfig>>,
     pub(crate) bounds: Bounds,
     pub(crate) clusters: BTreeMap<String, Arc<Cluster>>,
@@ -70,7 +70,7 @@ impl Plan {
         Ok(Self {
             routes: routes.collect::<Result<_, _>>()?,
             addresses,
-            auth: Authenticator::new(&config.auth, old.map(|old| &*old.auth))?.into(),
+            auth: Authenticator::new(&config.auth, old.map(|old| &old.auth))?,
             tls: tls::server_config(&config.tls)?,
             bounds: config.bounds.clone(),
             clusters,
@@ -78,29 +78,6 @@ impl Plan {
             router: Router::new(&config.routes),
             limits,
         })
-    }
-
-    /// Returns a plan in which only the upstreams of one cluster differ. The other clusters and their routes
-    /// stay as they are, and keep their caches.
-    pub(crate) fn with_cluster(
-        &self,
-        name: &str,
-        config: &Config,
-        metrics: &Metrics,
-    ) -> Result<Self, Invalid> {
-        let mut plan = self.clone();
-        let old = Cluster::find(&self.clusters, "cluster", name)?;
-        plan.clusters.insert(name.to_owned(), Cluster::new(name, config, Some(old), metrics)?);
-        for (index, route) in plan.routes.iter_mut().enumerate() {
-            let (path, options) = (format!("route.{index}"), &route.config);
-            if options.to.contains_key(name) || options.mirror.as_deref() == Some(name) {
-                let (clusters, limits) = (&plan.clusters, &plan.limits);
-                let new =
-                    Route::new(&path, options, config, clusters, limits, Some(route), metrics);
-                *route = Arc::new(new?);
-            }
-        }
-        Ok(plan)
     }
 
     /// Returns the first route that matches a request.

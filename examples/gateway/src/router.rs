@@ -10,7 +10,7 @@ use crate::problem::Problem;
 use crate::{headers, path};
 
 /// Each route, with its path in lower case.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub(crate) struct Router(Vec<(Route, PathPattern)>);
 
 impl Router {

@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use service::events::History;
 use service::{Error, Shutdown};
 
+use crate::cluster::Cluster;
 use crate::config::{self, Config};
 use crate::connections::Connections;
 use crate::demo::{Demo, Server};
@@ -33,7 +34,7 @@ pub(crate) struct State {
     /// The way of all requests, which a reload replaces.
     pub(crate) plan: ArcSwap<Plan>,
     pub(crate) log: ArcSwapOption<RequestLog>,
-    /// Locked while the plan is replaced.
+    /// Locked while the plan is replaced, or the members of a cluster change.
     sources: Mutex<Sources>,
     /// The host for clients that name none.
     pub(crate) own_host: HeaderValue,
@@ -116,30 +117,38 @@ impl State {
         self.sources.lock().config.token(cluster).map(String::from)
     }
 
-    /// Extends the lease of a server. Returns `false` if the server has none.
-    pub(crate) fn renew(&self, server: &config::Upstream) -> bool {
-        self.sources.lock().leases.renew(server, Instant::now())
+    /// Adds a server to its cluster, or renews its lease. Returns whether it is new.
+    pub(crate) fn register(&self, server: &config::Upstream) -> Result<bool, Error> {
+        let Sources { config, leases } = &mut *self.sources.lock();
+        if leases.renew(server, Instant::now()) {
+            return Ok(false);
+        }
+        let cluster = self.cluster_of(server)?;
+        let replaced = leases.insert(server, config, Instant::now())?;
+        replaced.iter().try_for_each(|old| cluster.remove(&old.id))?;
+        health::watch(&cluster, cluster.add(server, &self.metrics)?, &self.shutdown);
+        Ok(true)
     }
 
-    /// Returns the servers whose leases have ended.
-    pub(crate) fn expired(&self) -> Vec<config::Upstream> {
-        let sources = self.sources.lock();
-        sources.leases.expired(&sources.config, Instant::now())
-    }
-
-    /// Changes the registered servers of a cluster. After an error, nothing has changed.
-    pub(crate) fn change_leases(
-        &self,
-        cluster: &str,
-        change: impl FnOnce(&mut Leases, &Config) -> Result<(), Error>,
-    ) -> Result<(), Error> {
+    /// Removes a server if it has registered.
+    pub(crate) fn leave(&self, id: &str) -> Result<(), Error> {
         let mut sources = self.sources.lock();
-        let mut leases = sources.leases.clone();
-        change(&mut leases, &sources.config)?;
-        let config = leases.add_to(&sources.config);
-        self.replace_plan(self.plan.load().with_cluster(cluster, &config, &self.metrics)?);
-        sources.leases = leases;
-        Ok(())
+        let Some(server) = sources.leases.remove(id) else { return Ok(()) };
+        tracing::info!("`{id}` has left");
+        self.cluster_of(&server)?.remove(id)
+    }
+
+    /// Removes the servers whose leases have ended.
+    pub(crate) fn expire(&self) -> Result<(), Error> {
+        let Sources { config, leases } = &mut *self.sources.lock();
+        leases.expire(config, Instant::now()).iter().try_for_each(|server| {
+            tracing::warn!("`{}` is gone: its lease has ended", server.id);
+            self.cluster_of(server)?.remove(&server.id)
+        })
+    }
+
+    fn cluster_of(&self, server: &config::Upstream) -> Result<Arc<Cluster>, Error> {
+        Ok(Arc::clone(Cluster::find(&self.plan.load().clusters, "cluster", &server.cluster)?))
     }
 
     fn replace_plan(&self, plan: Plan) {
@@ -157,8 +166,9 @@ impl State {
         let plan = self.plan.load();
         let mut statuses = Vec::new();
         for cluster in plan.clusters.values() {
-            let backends = cluster.balancer.backends();
-            for (upstream, backend) in cluster.upstreams.iter().zip(&backends) {
+            let members = cluster.members.load();
+            for backend in &cluster.balancer.backends() {
+                let Some(upstream) = members.find(&backend.id) else { continue };
                 let server = self.demo.as_ref().and_then(|demo| demo.server(upstream.id()));
                 statuses.push(upstream.status(backend, server.map(Server::is_running)));
             }

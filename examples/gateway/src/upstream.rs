@@ -9,6 +9,7 @@ use http::header::SET_COOKIE;
 use http::{Request, Response};
 use parking_lot::Mutex;
 use serde::Serialize;
+use tokio_util::sync::CancellationToken;
 use tower::Service;
 use voussoir::balance::{BackendStatus, Health};
 use voussoir::tower::ReplayBody;
@@ -34,6 +35,7 @@ struct Server {
     pool: Arc<Pool>,
     metrics: Arc<CallMetrics>,
     last_check: Mutex<String>,
+    removed: CancellationToken,
 }
 
 /// The state of an upstream, for operators.
@@ -62,8 +64,14 @@ impl Upstream {
         affinity: Option<Affinity>,
         metrics: Arc<CallMetrics>,
     ) -> Result<Self, String> {
-        let (pool, last_check) = (Arc::new(Pool::new(config, timeouts)?), Mutex::default());
-        Ok(Self(Arc::new(Server { config: config.clone(), affinity, pool, metrics, last_check })))
+        Ok(Self(Arc::new(Server {
+            config: config.clone(),
+            affinity,
+            pool: Arc::new(Pool::new(config, timeouts)?),
+            metrics,
+            last_check: Mutex::default(),
+            removed: CancellationToken::new(),
+        })))
     }
 
     pub(crate) fn id(&self) -> &str {
@@ -76,6 +84,11 @@ impl Upstream {
 
     pub(crate) fn pool(&self) -> &Arc<Pool> {
         &self.0.pool
+    }
+
+    /// Canceled when a server that has registered is gone.
+    pub(crate) fn removed(&self) -> &CancellationToken {
+        &self.0.removed
     }
 
     pub(crate) fn note_check(&self, result: String) {

@@ -4,36 +4,42 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
 use axum::Router;
+use futures_util::FutureExt;
 use gateway::{Config, Gateway};
-use http::StatusCode;
+use http::{Request, StatusCode};
+use http_body_util::{BodyExt, StreamBody};
 use serde_json::Value;
 use service::{Registration, Running, Shutdown};
 use service_testing::until;
+use tokio::io::AsyncReadExt;
+use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 
+use crate::fairness::http2;
 use crate::lifecycle::refuses;
 use crate::reload::{Configured, config};
 use crate::support::{
-    Answer, Upstream, console, console_request, free_address, full, get, read, send_from,
-    send_to_console, text, upstream,
+    Answer, Upstream, console, console_request, free_address, full, get, read, send_from, text,
+    upstream,
 };
 
-const TOKEN: &str = "the-token-of-default";
-const OPEN: &str = "limit.enabled = false\n[cluster.default]\ntoken = 'the-token-of-default'\n";
+pub(crate) const TOKEN: &str = "the-token-of-default";
+pub(crate) const OPEN: &str =
+    "limit.enabled = false\n[cluster.default]\ntoken = 'the-token-of-default'\n";
 
 /// Sends a request such as `PUT default/a`.
-async fn call(gateway: &Gateway, line: &str, token: &str, body: String) -> Answer {
+pub(crate) async fn call(gateway: &Gateway, line: &str, token: &str, body: String) -> Answer {
     let (method, path) = line.split_once(' ').unwrap();
     let request = console_request(method, &format!("/services/{path}"));
     let request = request.header("authorization", format!("Bearer {token}")).body(full(body));
     read(send_from([127, 0, 0, 1], gateway.console_address(), request.unwrap()).await).await
 }
 
-async fn register(gateway: &Gateway, id: &str, port: u16) -> StatusCode {
+pub(crate) async fn register(gateway: &Gateway, id: &str, port: u16) -> StatusCode {
     call(gateway, &format!("PUT default/{id}"), TOKEN, format!("{{\"port\":{port}}}")).await.status
 }
 
-async fn ids(gateway: &Gateway) -> Vec<String> {
+pub(crate) async fn ids(gateway: &Gateway) -> Vec<String> {
     let all: Vec<Value> = serde_json::from_str(&console(gateway, "/upstreams").await.body).unwrap();
     all.iter().map(|upstream| upstream["id"].as_str().unwrap().to_owned()).collect()
 }
@@ -61,47 +67,15 @@ async fn a_server_registers_and_leaves_without_losing_a_request() {
 
     let (running, ()) = tokio::join!(get(gateway, "/"), async {
         until("the request arrives", async || server.requests() == 1).await;
+        // An operator who has drained a server waits for this number.
+        register(gateway, "b", 1).await;
+        call(gateway, "DELETE default/b", TOKEN, String::new()).await;
+        assert_eq!(upstream(gateway, "default.a").await["in_flight"], 1);
         assert_eq!(call(gateway, "DELETE default/a", TOKEN, String::new()).await.status, 204);
         assert!(get(gateway, "/").await.body.contains("no-upstream"));
         release.add_permits(1);
     });
     assert_eq!(running.body, "late");
-}
-
-#[tokio::test]
-async fn only_the_token_of_a_cluster_changes_it() {
-    let others = "[cluster.other]\ntoken = 'the-token-of-the-other'\n[cluster.closed]\n\
-        [[upstream]]\nid = 'closed.a'\nurl = 'http://127.0.0.1:1'\ncluster = 'closed'";
-    let configured = Configured::start(&config(&format!("{OPEN}{others}"), &[])).await;
-    let gateway = &configured.gateway;
-    register(gateway, "a", 1).await;
-    let (other, of_console) = ("the-token-of-the-other", gateway.console_token());
-    for (path, token) in [
-        ("default/a", ""),
-        ("default/a", other),
-        ("default/a", of_console),
-        ("%64efault/a", other),
-        ("other/../default/a", other),
-        ("other/..%2Fdefault%2Fa", other),
-        ("closed/a", ""),
-        ("closed/a", TOKEN),
-        ("closed/a", of_console),
-        ("unknown/a", TOKEN),
-    ] {
-        for method in ["PUT", "DELETE"] {
-            let line = format!("{method} {path}");
-            let answer = call(gateway, &line, token, r#"{"port":2}"#.into()).await;
-            assert!(answer.status.is_client_error(), "{line} with {token:?}: {answer:?}");
-        }
-    }
-    // The same id and address in another cluster replace nothing.
-    assert_eq!(call(gateway, "PUT other/a", other, r#"{"port":1}"#.into()).await.status, 201);
-    assert_eq!(ids(gateway).await, ["closed.a", "default.a", "other.a"]);
-    assert_eq!(upstream(gateway, "default.a").await["address"], "127.0.0.1:1");
-
-    let drain = console_request("POST", "/upstreams/default.a/drain");
-    let drain = drain.header("authorization", format!("Bearer {TOKEN}"));
-    assert_eq!(send_to_console(gateway, drain).await.status, 401);
 }
 
 #[tokio::test]
@@ -137,6 +111,28 @@ async fn a_full_cluster_only_takes_a_new_process_at_a_known_address() {
 }
 
 #[tokio::test]
+async fn servers_that_come_and_go_disturb_no_other_and_leave_nothing_behind() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let checks = "health = { interval = '1h', timeout = '30m' }\nbalance.hash = 'path'";
+    let options = format!("{checks}\n{OPEN}lease = '1h'");
+    let configured = Configured::start(&config(&options, &[])).await;
+    let gateway = &configured.gateway;
+    register(gateway, "hangs", listener.local_addr().unwrap().port()).await;
+    let (mut check, _) = listener.accept().await.unwrap();
+    for id in 0..10 {
+        register(gateway, &format!("brief{id}"), 1).await;
+    }
+    assert!(listener.accept().now_or_never().is_none(), "a second check");
+
+    for id in ["brief9", "hangs"] {
+        call(gateway, &format!("DELETE default/{id}"), TOKEN, String::new()).await;
+    }
+    let has_metrics = async || console(gateway, "/metrics").await.body.contains("\"default.");
+    until("the metrics are gone", async || !has_metrics().await).await;
+    check.read_to_end(&mut Vec::new()).await.unwrap();
+}
+
+#[tokio::test]
 async fn a_lease_ends_unless_it_is_renewed() {
     let configured = Configured::start(&config(&format!("{OPEN}lease = '2s'"), &[])).await;
     let gateway = &configured.gateway;
@@ -165,7 +161,20 @@ async fn registrations_survive_a_reload_but_not_a_new_token() {
 }
 
 #[tokio::test]
-async fn a_registration_keeps_the_limits_and_the_caches_of_other_clusters() {
+async fn a_slow_client_cannot_claim_grpc_to_occupy_a_registered_server() {
+    let options = format!("timeouts.request_body = '200ms'\n{OPEN}lease = '1h'");
+    let (server, configured) =
+        (Upstream::named("a").await, Configured::start(&config(&options, &[])).await);
+    register(&configured.gateway, "a", server.address.port()).await;
+    let silent = StreamBody::new(futures_util::stream::pending());
+    let liar = Request::post("http://a/").header("content-type", "application/grpc");
+    let mut client = http2(configured.gateway.address()).await;
+    client.send_request(liar.body(BodyExt::boxed(silent)).unwrap()).await.unwrap();
+    assert_eq!(server.requests(), 0);
+}
+
+#[tokio::test]
+async fn a_registration_keeps_the_limits_and_the_caches() {
     let calls = Arc::new(AtomicU32::new(0));
     let count =
         async move || ([("cache-control", "max-age=600")], calls.fetch_add(1, Relaxed).to_string());
@@ -179,6 +188,7 @@ async fn a_registration_keeps_the_limits_and_the_caches_of_other_clusters() {
     assert_eq!(get(gateway, "/").await.body, "0");
     assert_eq!(get(gateway, "/other").await.status, 503);
     call(gateway, "PUT other/a", "the-token-of-the-other", r#"{"port":1}"#.into()).await;
+    register(gateway, "a", 1).await;
     assert_eq!(get(gateway, "/").await.body, "0");
     assert_eq!(get(gateway, "/other").await.status, 429);
 }
@@ -219,6 +229,7 @@ fn options_for_discovery_that_cannot_work_are_refused() {
         ("[cluster.default]\ntoken = 'short'", "16 or more characters"),
         (&format!("{OPEN}lease = '1s'"), "2s or more"),
         (&format!("{OPEN}[cluster.other]\nlease = '5s'"), "expected `token`"),
+        (&format!("{OPEN}health.type = 'grpc'"), "and no `token`"),
         (&shared, "another token than the console's"),
     ] {
         refuses(text, text.lines().count(), text.lines().last().unwrap(), hint);

@@ -9,6 +9,7 @@ mod check;
 mod console;
 mod dashboard;
 mod discovery;
+mod discovery_tokens;
 mod fairness;
 mod forwarding;
 mod grpc;
