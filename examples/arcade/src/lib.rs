@@ -25,6 +25,8 @@ mod secrets;
 mod system;
 mod traffic;
 
+use std::fs::{self, File, TryLockError};
+use std::path::Path;
 use std::process::ExitCode;
 
 use clap::Parser;
@@ -57,6 +59,7 @@ pub fn main() -> ExitCode {
 
 async fn run(options: &Options) -> Result<(), Error> {
     let mut signal = service::server::signals()?;
+    let _lock = lock(&options.folder())?;
     let secrets = Secrets::open(&options.folder().join("secrets"))?;
     let gateway = routing::start(options, &secrets).await?;
     let mut systems = Vec::new();
@@ -84,6 +87,18 @@ async fn run(options: &Options) -> Result<(), Error> {
     join_all(systems.iter().map(|system| system.stop())).await;
     gateway.stop().await;
     result
+}
+
+/// Keeps other arcades away from the folder, until the file is dropped or the process ends.
+fn lock(folder: &Path) -> Result<File, Error> {
+    let file = fs::create_dir_all(folder).and_then(|()| File::create(folder.join("lock")));
+    let reason = match file.map(|file| file.try_lock().map(|()| file)) {
+        Ok(Ok(file)) => return Ok(file),
+        Ok(Err(TryLockError::WouldBlock)) => "another arcade runs in it".to_owned(),
+        Ok(Err(TryLockError::Error(error))) | Err(error) => error.to_string(),
+    };
+    Err(format!("cannot use {}: {reason}. Choose another folder with --data", folder.display())
+        .into())
 }
 
 fn welcome(gateway: &Gateway, secrets: &Secrets) {

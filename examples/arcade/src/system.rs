@@ -22,6 +22,9 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(40);
 /// The time for the rest of the log after a process has ended.
 const LAST_LINES: Duration = Duration::from_secs(5);
 
+/// The address of a node of `kv` is its name in the ring.
+const KV_KEEPS_PORTS: &str = "A store that has run before keeps its ports, so also start a new one with --set kv.data=FOLDER";
+
 pub(crate) struct System {
     pub(crate) entry: &'static Entry,
     launch: Launch,
@@ -134,7 +137,12 @@ impl System {
     fn with_hint(&self, error: String) -> String {
         let Some(option) = self.launch.option_of(&error) else { return error };
         let name = self.entry.name;
-        format!("{error}. Choose another port with --set {name}.{option}=127.0.0.1:PORT")
+        let hint =
+            format!("{error}. Choose another port with --set {name}.{option}=127.0.0.1:PORT");
+        match (name, option) {
+            ("kv", "resp") => format!("{hint}. {KV_KEEPS_PORTS}"),
+            _ => hint,
+        }
     }
 }
 

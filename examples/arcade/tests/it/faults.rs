@@ -37,6 +37,9 @@ async fn a_system_crashes_alone_and_no_process_outlives_the_arcade() {
     let mut arcade = Arcade::start(&[]).await;
     let shorten = arcade.request("shortener", "POST /shorten");
     let link = ok(shorten.json(&json!({ "url": "https://example.com/" }))).await;
+    let second = Command::new(ARCADE).arg("--data").arg(arcade.path("")).output().unwrap();
+    assert!(String::from_utf8_lossy(&second.stderr).contains("another arcade runs in it"));
+
     let process = arcade.state("shortener").await["process"].to_string();
     assert!(Command::new("kill").args(["-KILL", &process]).status().unwrap().success());
     until("the crash is shown", async || arcade.state("shortener").await["state"] == "failed")
@@ -116,6 +119,14 @@ fn a_port_in_use_names_the_system_and_the_option() {
         assert!(error.contains(&format!("start {system}: cannot listen on {address}")), "{error}");
         assert!(error.contains(&option.replace('=', " ")), "{error}");
     }
+}
+
+#[test]
+fn a_port_of_a_node_of_kv_in_use_names_both_options() {
+    let first = Ports::free().kv;
+    let _used = TcpListener::bind(("127.0.0.1", first + 2)).unwrap();
+    let error = error_with("--set=kv.resp", &format!("127.0.0.1:{first}"));
+    assert!(error.contains("--set kv.resp") && error.contains("--set kv.data"), "{error}");
 }
 
 #[test]
