@@ -12,7 +12,7 @@ const AVERAGE_CHUNK: usize = 4 << 20;
 /// A sixteenth of the default of `--cache`, which is the heaviest entry that a cache always accepts.
 pub(crate) const MAX_CHUNK: usize = 8_000_000;
 
-/// About 100 GB. The list still fits into the 2 MB that axum accepts as a body.
+/// About 100 GB. The list still fits into the 2 MB of a JSON body.
 const MAX_CHUNKS: usize = 25_000;
 
 /// Returns the size of the first chunk. `bytes` is the rest of a file, or its next [`MAX_CHUNK`] bytes.

@@ -23,10 +23,10 @@ use http::header::CONTENT_LENGTH;
 use http::request::Parts;
 use http::{Method, StatusCode};
 
-use crate::download;
 use crate::error::{Error, Result};
 use crate::path::FilePath;
 use crate::tree::Tree;
+use crate::{download, held};
 use changes::Change;
 pub(crate) use mount::Mount;
 use view::View;
@@ -66,6 +66,10 @@ pub(crate) async fn respond(tree: Tree, mount: Mount, request: Request) -> Resul
         input::read_xml(mem::take(&mut body)).await?
     };
     let view = View::new(tree.clone(), mount, (path, target), change.is_some()).await?;
+    if head.method == "PROPFIND" {
+        let slot = tree.slot(&tree.app.limits.listings).await?;
+        return Ok(held::response(ask(view, &methods, head, xml).await?, slot));
+    }
     let mut response = ask(view, &methods, head, xml).await?;
     match change {
         Some(change) if response.status().is_success() => {

@@ -13,7 +13,7 @@ use service::objects::Download;
 
 use crate::chunks;
 use crate::error::{Error, Result};
-use crate::limits::Slot;
+use crate::held;
 use crate::path::encode;
 use crate::tables::contents::{self, Part};
 use crate::tables::entry::Entry;
@@ -50,33 +50,19 @@ pub(crate) async fn respond(
 /// before the announced length.
 async fn body(tree: &Tree, content: String, range: Range<u64>) -> Result<Body> {
     let app = Arc::clone(&tree.app);
-    let slots = if tree.is_visitor { &app.limits.visits } else { &app.limits.downloads };
-    let slot = Arc::new(slots.acquire(&tree.owner).await?);
+    let slot = Arc::new(tree.slot(&app.limits.downloads).await?);
     let pieces = parts(tree.clone(), content, range.clone()).map_ok(move |part| {
         let (app, range, slot) = (Arc::clone(&app), range.clone(), Arc::clone(&slot));
         // A task goes on while the connection sends the chunk before it.
         let piece = tokio::spawn(async move {
             let bytes = overlap(&chunks::load(&app, &part).await?, &part, &range);
-            Ok(Bytes::from_owner(Piece { bytes, _slot: slot }))
+            Ok(held::bytes(bytes, slot))
         });
         async { piece.await? }
     });
     let mut pieces = pieces.try_buffered(PARALLEL).boxed();
     let first = pieces.try_next().await?;
     Ok(Body::from_stream(stream::iter(first.map(Ok)).chain(pieces)))
-}
-
-/// Bytes that keep the slot of their download. The body ends before the client has read its last bytes, and each of
-/// them holds a whole chunk in memory.
-struct Piece {
-    bytes: Bytes,
-    _slot: Arc<Slot>,
-}
-
-impl AsRef<[u8]> for Piece {
-    fn as_ref(&self) -> &[u8] {
-        &self.bytes
-    }
 }
 
 /// Returns the parts that overlap a range, without a gap.

@@ -18,6 +18,7 @@ mod dav;
 mod download;
 mod error;
 mod hash;
+mod held;
 mod limits;
 mod news;
 mod options;

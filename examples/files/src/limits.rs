@@ -12,12 +12,16 @@ use crate::error::{Error, Result};
 const MAX_WAIT: Duration = Duration::from_secs(10);
 
 pub(crate) struct Limits {
-    pub(crate) requests: RateLimiter,
+    requests: RateLimiter,
     /// Each upload and each download holds about four chunks in memory.
     pub(crate) uploads: Slots,
     pub(crate) downloads: Slots,
-    /// Downloads through links. They are separate, so that strangers cannot block the owners.
+    /// Each listing reads hundreds of rows, so many of them would take all connections to the database.
+    pub(crate) listings: Slots,
+    /// Downloads and listings through links. They are separate, so that strangers cannot block the owners.
     pub(crate) visits: Slots,
+    /// The requests of one address through links. They cannot take all `visits` of an owner.
+    pub(crate) visitors: Slots,
     /// Requests that wait for changes.
     pub(crate) watchers: Slots,
     /// In PostgreSQL, each write holds a connection while it waits for the row of its owner.
@@ -30,10 +34,22 @@ impl Limits {
             requests: RateLimiter::new(requests),
             uploads: Slots::new("uploads", 8, 64),
             downloads: Slots::new("downloads", 8, 64),
+            listings: Slots::new("listings", 8, 256),
             visits: Slots::new("visitors", 8, 32),
+            visitors: Slots::new("requests from this address", 6, 10_000),
             watchers: Slots::new("devices that wait", 32, 10_000),
             writes: Slots::new("changes", store.pick(32, 2), 1000),
         }
+    }
+
+    /// Counts a request of a person, or of the address of a visitor.
+    pub(crate) fn count_request(&self, sender: &str) -> Result<()> {
+        let decision = self.requests.check(sender);
+        if decision.is_allowed() {
+            return Ok(());
+        }
+        let seconds = decision.retry_after().unwrap_or_default().as_secs() + 1;
+        Err(Error::TooMany { what: "requests", seconds })
     }
 }
 

@@ -22,7 +22,7 @@ pub struct Options {
     /// Space for the files and versions of each person
     #[arg(long, value_name = "SIZE", default_value = "20GB", value_parser = size)]
     pub quota: u64,
-    /// Requests that a person may send to one node
+    /// Requests that a person or a visitor of links may send to one node
     #[arg(long, value_name = "LIMIT", default_value = "2000/s burst 10000")]
     pub limit: Limit,
     /// Memory for chunks that were downloaded

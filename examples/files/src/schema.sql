@@ -4,7 +4,7 @@ create table owners(
     seq bigint not null default 0,
     -- The number of the last deletion that was purged. Devices that have not seen it must list their files again.
     floor bigint not null default 0,
-    -- The bytes of all chunks, and a fee for each row.
+    -- The bytes of all chunks and properties, and a fee for each row.
     used bigint not null default 0
 );
 -- Each change of a path. This table is also the list of changes for devices.

@@ -11,7 +11,8 @@ use service::Store;
 use service::accounts::Account;
 
 use crate::app::App;
-use crate::error::{Error, Result};
+use crate::error::Result;
+use crate::limits::{Slot, Slots};
 use crate::path::FilePath;
 use crate::tables::entry::Entry;
 use crate::tables::files;
@@ -31,14 +32,10 @@ impl Tree {
         Self { app: Arc::clone(app), owner, is_visitor: false }
     }
 
-    /// Counts a request. The visitors of all links of a person share a limit of their own.
-    pub(crate) fn count_request(&self) -> Result<()> {
-        let decision = self.app.limits.requests.check(&(self.owner.as_str(), self.is_visitor));
-        if decision.is_allowed() {
-            return Ok(());
-        }
-        let seconds = decision.retry_after().unwrap_or_default().as_secs() + 1;
-        Err(Error::TooMany { what: "requests", seconds })
+    /// Waits for one of these slots of the owner. Visitors have their own instead.
+    pub(crate) async fn slot(&self, own: &Slots) -> Result<Slot> {
+        let slots = if self.is_visitor { &self.app.limits.visits } else { own };
+        slots.acquire(&self.owner).await
     }
 
     pub(crate) fn store(&self) -> &Store {
@@ -71,7 +68,7 @@ impl FromRequestParts<Arc<App>> for Tree {
     async fn from_request_parts(request: &mut Parts, app: &Arc<App>) -> Result<Self, Response> {
         let account = Account::from_request_parts(request, app).await;
         let tree = Self::of(app, account.map_err(IntoResponse::into_response)?.name);
-        tree.count_request().map_err(IntoResponse::into_response)?;
+        app.limits.count_request(&tree.owner).map_err(IntoResponse::into_response)?;
         Ok(tree)
     }
 }

@@ -12,7 +12,7 @@ use crate::tables::{chunks, contents};
 ///
 /// # Errors
 ///
-/// Returns an error if a version is damaged, or if the database or the objects are not available.
+/// Returns an error if a version is damaged or unreadable, or if the database is not available.
 pub async fn verify(options: &Options) -> Result<(), service::Error> {
     let app = App::open(options).await?;
     let (mut last, mut checked, mut damaged) = (String::new(), 0_u64, BTreeSet::new());
@@ -20,11 +20,12 @@ pub async fn verify(options: &Options) -> Result<(), service::Error> {
         && !page.is_empty()
     {
         for (object, owner, hash, state) in page {
-            let is_damaged = match read(&app.objects, &object, &hash).await {
-                Ok(_) => false,
-                Err(Error::Damaged) => true,
-                Err(error) => return Err(error.into()),
-            };
+            // A bad sector gives an error instead of wrong bytes. If the error passes, the next run clears the mark.
+            let chunk = read(&app.objects, &object, &hash).await;
+            if let Err(Error::Unavailable(error)) = &chunk {
+                eprintln!("cannot read {object}: {error}");
+            }
+            let is_damaged = chunk.is_err();
             if is_damaged != (state == "damaged") {
                 chunks::set_damaged(&app.store, &object, is_damaged).await?;
             }

@@ -8,11 +8,13 @@ use axum::extract::{Query, Request, State};
 use axum::response::{IntoResponse, Response};
 use http::{Method, StatusCode};
 use service::Page;
+use service::accounts::Client;
 
 use super::files::After;
 use crate::app::App;
 use crate::dav::{self, Mount};
 use crate::error::{Error, Result};
+use crate::held;
 use crate::path::{FilePath, encode};
 use crate::tables::entry::Entry;
 use crate::tables::files;
@@ -20,6 +22,7 @@ use crate::tables::shares::{self, Share};
 use crate::tree::Tree;
 
 pub(super) async fn list(tree: Tree) -> Result<Json<Vec<Share>>> {
+    let _slot = tree.slot(&tree.app.limits.listings).await?;
     shares::all(tree.store(), &tree.owner).await.map(Json)
 }
 
@@ -35,23 +38,31 @@ pub(super) async fn revoke(tree: Tree, path: FilePath) -> Result<StatusCode> {
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Serves a link as WebDAV that cannot write. Browsers get a page for each folder.
+/// Visitors have no account, so their limits count by address.
 pub(super) async fn visit(
     State(app): State<Arc<App>>,
+    client: Client,
     Query(page): Query<After>,
     request: Request,
 ) -> Result<Response> {
+    app.limits.count_request(client.as_str())?;
+    let slot = app.limits.visitors.acquire(client.as_str()).await?;
+    Ok(held::response(serve(app, page, request).await?, slot))
+}
+
+/// Serves a link as WebDAV that cannot write. Browsers get a page for each folder.
+async fn serve(app: Arc<App>, page: After, request: Request) -> Result<Response> {
     let token = request.uri().path().split('/').nth(2).unwrap_or_default();
     let (owner, root) = shares::find(&app.store, token).await?;
     let tree = Tree { app, owner, is_visitor: true };
-    tree.count_request()?;
     let mount = Mount { prefix: format!("/s/{token}"), root };
     let path = mount.resolve(request.uri().path())?;
     if matches!(*request.method(), Method::GET | Method::HEAD)
         && tree.get(&path).await?.is_some_and(|entry| entry.is_folder())
     {
+        let slot = tree.slot(&tree.app.limits.listings).await?;
         let entries = files::children(tree.store(), &tree.owner, &path, &page.after).await?;
-        return Ok(folder_page(&mount, &path, &entries).into_response());
+        return Ok(held::response(folder_page(&mount, &path, &entries).into_response(), slot));
     }
     dav::respond(tree, mount, request).await
 }

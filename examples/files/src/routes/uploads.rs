@@ -8,7 +8,7 @@ use axum::body::Body;
 use axum::extract::Path;
 use http::StatusCode;
 use serde::Deserialize;
-use service::JsonBody;
+use serde::de::DeserializeOwned;
 
 use super::files::require_unlocked;
 use crate::chunks;
@@ -22,6 +22,7 @@ use crate::tree::Tree;
 use crate::upload::read_all;
 
 const MAX_COPIES: u32 = 100;
+const MAX_JSON: usize = 2_000_000;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -32,10 +33,9 @@ pub(super) struct NewVersion {
     modified: Option<i64>,
 }
 
-pub(super) async fn missing(
-    tree: Tree,
-    JsonBody(mut hashes): JsonBody<Vec<Hash>>,
-) -> Result<Json<Vec<Hash>>> {
+pub(super) async fn missing(tree: Tree, body: Body) -> Result<Json<Vec<Hash>>> {
+    let _slot = tree.app.limits.uploads.acquire(&tree.owner).await?;
+    let mut hashes: Vec<Hash> = read_json(body).await?;
     check_count(hashes.len())?;
     let asked = hashes.clone();
     let present = tree.write(|write| Box::pin(async move { write.claim(&asked).await })).await?;
@@ -55,15 +55,19 @@ pub(super) async fn chunk(tree: Tree, Path(hash): Path<String>, body: Body) -> R
     Ok(StatusCode::NO_CONTENT)
 }
 
-pub(super) async fn save(
-    tree: Tree,
-    path: FilePath,
-    JsonBody(new): JsonBody<NewVersion>,
-) -> Result<Json<Entry>> {
+pub(super) async fn save(tree: Tree, path: FilePath, body: Body) -> Result<Json<Entry>> {
+    let _slot = tree.app.limits.uploads.acquire(&tree.owner).await?;
+    let new: NewVersion = read_json(body).await?;
     check_count(new.chunks.len())?;
     new.modified.map(|time| check_time("modified", time)).transpose()?;
     require_unlocked(&tree, &path).await?;
     tree.write(|write| Box::pin(save_or_copy(write, path, new))).await.map(Json)
+}
+
+/// A list of chunks can be large. An extractor would read it before the request has a slot.
+async fn read_json<T: DeserializeOwned>(body: Body) -> Result<T> {
+    serde_json::from_slice(&read_all(body, MAX_JSON).await?)
+        .map_err(|error| Error::invalid("body", format!("other JSON ({error})")))
 }
 
 /// Replaces the version that the device has edited. If another version is there, saves a copy next to it.

@@ -5,7 +5,7 @@ use service::store::Statement;
 
 use super::contents::Content;
 use super::entry::{COLUMNS, Entry, Kind};
-use super::write::{ROW, Write, query, rows};
+use super::write::{Write, length, query, rows, version_fee};
 use crate::error::{Error, Result};
 use crate::path::FilePath;
 
@@ -56,11 +56,13 @@ impl Write<'_> {
     }
 
     pub(crate) async fn set_properties(&mut self, path: &FilePath, properties: &str) -> Result<()> {
-        let update = self.query("update files set properties = $3 where owner = $1 and path = $2");
-        match self.execute(update.bind(path.as_str()).bind(properties)).await? {
-            0 => Err(Error::Forbidden("The root folder has no properties.")),
-            _ => Ok(()),
+        if path.is_root() {
+            return Err(Error::Forbidden("The root folder has no properties."));
         }
+        let old = self.get(path).await?.ok_or(Error::NotFound)?;
+        self.charge(length(properties) - length(&old.properties)).await?;
+        let update = self.query("update files set properties = $3 where owner = $1 and path = $2");
+        self.execute(update.bind(path.as_str()).bind(properties)).await.map(drop)
     }
 
     pub(super) async fn require_folder(&mut self, path: &FilePath) -> Result<()> {
@@ -75,7 +77,7 @@ impl Write<'_> {
         content: Content,
         modified: i64,
     ) -> Result<Entry> {
-        self.charge(ROW).await?;
+        self.charge(version_fee(path)).await?;
         self.counters.seq += 1;
         let insert = self.query(&format!(
             "insert into files(owner, {COLUMNS}, parent) values ($1, $2, $3, $4, $5, $6, $7, $8, $9) \

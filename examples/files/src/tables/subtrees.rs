@@ -1,7 +1,7 @@
 //! Copies and deletes a file, or a folder with everything in it. No chunk is read or written for that.
 
 use super::entry::{COLUMNS, Kind};
-use super::write::{ROW, SUBTREE, Write};
+use super::write::{PATH_STEP, ROW, SUBTREE, Write, length, version_fee};
 use crate::error::{Error, Result};
 use crate::path::{FilePath, MAX_PATH};
 
@@ -9,9 +9,12 @@ use crate::path::{FilePath, MAX_PATH};
 const MAX_ENTRIES: usize = 100_000;
 
 struct Extent {
-    entries: i64,
     longest_path: usize,
     newest: i64,
+    /// The cost of one more version of each entry.
+    fees: i64,
+    /// The bytes of all properties.
+    properties: i64,
 }
 
 impl Write<'_> {
@@ -22,14 +25,14 @@ impl Write<'_> {
         path: &FilePath,
         seen: i64,
     ) -> Result<bool> {
-        if self.measure(path).await?.newest > seen {
+        let Extent { newest, fees, properties, .. } = self.measure(path, path).await?;
+        if newest > seen {
             self.log_kept(path).await?;
             return Ok(false);
         }
         // A deletion also works if the quota is used up.
-        let deleted = self.log_deleted(path).await?;
-        self.counters.seq += deleted;
-        self.counters.used += deleted * ROW;
+        self.counters.seq += self.log_deleted(path).await?;
+        self.counters.used += fees - properties;
         // A later file with the same name must not inherit links or locks.
         for table in ["files", "shares", "locks"] {
             let delete = self.query(&format!("delete from {table} where {SUBTREE}"));
@@ -50,17 +53,19 @@ impl Write<'_> {
         let source = self.get(from).await?.ok_or(Error::NotFound)?;
         self.require_folder(&to.parent()).await?;
         // Editors save by moving a new file onto the old one. That is a new version, and keeps the links.
-        if self.get(to).await?.is_some_and(|old| old.is_folder() || source.is_folder()) {
-            self.delete(to).await?;
+        match self.get(to).await? {
+            Some(old) if old.is_folder() || source.is_folder() => self.delete(to).await?,
+            Some(_) => self.set_properties(to, "[]").await?,
+            None => {}
         }
         if source.is_folder() && !deep {
             return self.add_folder(to).await;
         }
-        let Extent { entries, longest_path, .. } = self.measure(from).await?;
-        if longest_path - from.as_str().len() + to.as_str().len() > MAX_PATH {
+        let Extent { longest_path, fees, properties, .. } = self.measure(from, to).await?;
+        if longest_path > MAX_PATH {
             return Err(FilePath::too_long());
         }
-        self.charge(entries * ROW).await?;
+        self.charge(fees + properties).await?;
         let insert = self.query(&format!(
             "insert into files(owner, {COLUMNS}, parent, properties) \
              select owner, $3 + row_number() over (order by path), $4 || substr(path, length($2) + 1), \
@@ -88,7 +93,7 @@ impl Write<'_> {
             return Ok(());
         }
         self.counters.seq += 1;
-        self.counters.used += ROW;
+        self.counters.used += version_fee(path);
         let insert = self.query(&format!(
             "insert into versions(owner, {COLUMNS}) values ($1, $2, $3, 'kept', '', 0, $4, $4)"
         ));
@@ -107,19 +112,25 @@ impl Write<'_> {
         self.execute(insert.bind(path.as_str()).bind(self.counters.seq).bind(self.now)).await
     }
 
-    async fn measure(&mut self, path: &FilePath) -> Result<Extent> {
+    /// Measures a path and everything below it, as if it had the name `to`.
+    async fn measure(&mut self, path: &FilePath, to: &FilePath) -> Result<Extent> {
         if path.is_root() {
             return Err(Error::Forbidden("The root folder cannot be deleted."));
         }
         let select = self.query(&format!(
-            "select count(*), cast(coalesce(max(octet_length(path)), 0) as bigint), coalesce(max(seq), 0) \
-             from (select path, seq from files where {SUBTREE} limit {MAX_ENTRIES} + 1) as subtree"
+            "select count(*), max(bytes), max(seq), \
+                cast(sum(1 + bytes / {PATH_STEP}) * {ROW} as bigint), cast(sum(properties) as bigint) \
+             from (select octet_length(path) + $3 as bytes, seq, \
+                    octet_length(properties) - length('[]') as properties \
+                from files where {SUBTREE} limit {MAX_ENTRIES} + 1) as subtree \
+             having count(*) > 0"
         ));
-        let row = self.rows::<(i64, i64, i64)>(select.bind(path.as_str())).await?.pop();
-        let (entries, longest, newest) = row.filter(|row| row.0 > 0).ok_or(Error::NotFound)?;
+        let select = select.bind(path.as_str()).bind(length(to.as_str()) - length(path.as_str()));
+        let row: Option<(i64, i64, _, _, _)> = self.rows(select).await?.pop();
+        let (entries, longest, newest, fees, properties) = row.ok_or(Error::NotFound)?;
         if entries.cast_unsigned() > MAX_ENTRIES as u64 {
             return Err(Error::TooLarge { field: "folder", limit: MAX_ENTRIES, unit: "entries" });
         }
-        Ok(Extent { entries, longest_path: longest.cast_unsigned() as usize, newest })
+        Ok(Extent { longest_path: longest.cast_unsigned() as usize, newest, fees, properties })
     }
 }

@@ -5,7 +5,7 @@ use service::store::Statement;
 
 use super::contents::Content;
 use super::entry::{COLUMNS, Entry, Kind};
-use super::write::{ROW, SUBTREE, Write, query, rows};
+use super::write::{SUBTREE, Write, query, rows, version_fee};
 use crate::error::{Error, Result};
 use crate::path::FilePath;
 
@@ -35,7 +35,7 @@ impl Write<'_> {
             delete.bind(path.as_str()).bind(only.unwrap_or(0)).bind(only.unwrap_or(i64::MAX));
         let purged: Vec<Entry> = self.rows(delete).await?;
         for old in &purged {
-            self.counters.used -= ROW;
+            self.counters.used -= version_fee(&old.path);
             if old.kind == Kind::Deleted {
                 self.counters.floor = self.counters.floor.max(old.version);
             }

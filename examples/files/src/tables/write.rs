@@ -9,10 +9,22 @@ use sqlx::{AnyConnection, AssertSqlSafe, FromRow};
 
 use crate::error::{Error, Result};
 use crate::options::Options;
+use crate::path::FilePath;
 
 /// The bytes that each version, each part, and each chunk count toward the quota. Without this fee, empty files
 /// could fill the database.
 pub(super) const ROW: i64 = 512;
+
+/// The tables and their indexes store a path seven times, so a version pays [`ROW`] again for each 64 bytes of it.
+pub(super) const PATH_STEP: i64 = 64;
+
+pub(super) fn version_fee(path: &FilePath) -> i64 {
+    ROW * (1 + length(path.as_str()) / PATH_STEP)
+}
+
+pub(super) fn length(text: &str) -> i64 {
+    (text.len() as u64).cast_signed()
+}
 
 /// Selects the path `$2` and everything below it. `0` is the character after `/`.
 pub(super) const SUBTREE: &str =
@@ -119,7 +131,7 @@ impl Write<'_> {
     pub(super) async fn charge(&mut self, bytes: i64) -> Result<()> {
         let quota = self.terms.quota;
         self.counters.used += bytes;
-        if self.counters.used <= quota {
+        if bytes < 0 || self.counters.used <= quota {
             return Ok(());
         }
         let purged = self.rows(self.query(PURGED)).await?;

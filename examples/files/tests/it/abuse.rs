@@ -74,7 +74,7 @@ async fn invalid_input_names_its_field_and_changes_nothing() {
 
 #[tokio::test]
 async fn clients_that_neither_read_nor_finish_only_block_their_own_account() {
-    let node = start(&Data::new().with_objects(), &[]);
+    let node = start(&Data::new().with_objects(), &["--trust", "127.0.0.1"]);
     let device = async |name| Device::of(slice::from_ref(&node), name).await;
     let (ada, bob, chunk) = (device("ada").await, device("bob").await, random(1, 1_000_000));
     bytes(bob.chunk(&chunk)).await;
@@ -86,8 +86,9 @@ async fn clients_that_neither_read_nor_finish_only_block_their_own_account() {
     let mut stuck = Vec::new();
     for url in [link.as_str(), "/dav/huge"] {
         assert_eq!(bob.get("/small").await, b"text");
-        for _ in 0..8 {
-            let mut connection = bob.raw(&format!("GET {url}"), "").await;
+        for visitor in 0..8 {
+            let address = format!("x-forwarded-for: 192.0.2.{visitor}\r\n");
+            let mut connection = bob.raw(&format!("GET {url}"), &address).await;
             assert_eq!(read_status(&mut connection).await, 200);
             stuck.push(connection);
         }
@@ -96,7 +97,8 @@ async fn clients_that_neither_read_nor_finish_only_block_their_own_account() {
         stuck.push(bob.begin_put("/never", "content-length: 1000000\r\n").await);
     }
     // These are more than all people together may run.
-    let lines = ["GET /dav/huge", "PUT /dav/never"].into_iter().cycle().take(200);
+    let lines = ["GET /dav/huge", "PUT /dav/never", "POST /missing", "PUT /files/never"];
+    let lines = lines.into_iter().cycle().take(200);
     let mut queued = join_all(lines.map(|line| bob.raw(line, "content-length: 1\r\n"))).await;
     ada.put("/file", "text").await;
     assert_eq!(ada.get("/file").await, b"text");
@@ -108,6 +110,41 @@ async fn clients_that_neither_read_nor_finish_only_block_their_own_account() {
     drop(stuck);
     until("Bob can download", async || bob.status("GET /dav/small").await == 200).await;
     assert_eq!(bob.paths("").await, ["/huge", "/small"]);
+}
+
+#[tokio::test]
+async fn listings_that_nobody_reads_block_neither_other_visitors_nor_other_people() {
+    let data = Data::new().with_objects();
+    let node = [start(&data, &["--trust", "127.0.0.1"])];
+    let (ada, bob) = (Device::of(&node, "ada").await, Device::of(&node, "bob").await);
+    bob.save("/big/file", "text", None).await;
+    // A listing of this folder does not fit into the buffers of a connection.
+    let fill = format!(
+        "with recursive numbers(n) as (select 1 union all select n + 1 from numbers where n < 20000) \
+         insert into files select 'bob', 1, '/big/{}' || n, 'folder', '', 0, 0, 0, '/big', '[]' from numbers",
+        "#".repeat(240)
+    );
+    let store = Store::open(&data.store("files"), &[]).await.unwrap();
+    store.execute(sqlx::query(AssertSqlSafe(fill))).await.unwrap();
+    let link = bob.share("/big").await;
+
+    let (mut stuck, mut queued) = (Vec::new(), Vec::new());
+    for (url, limit) in [(link.as_str(), 6), ("/dav/big", 8)] {
+        let list = async || bob.raw(&format!("PROPFIND {url}"), "depth: 1\r\n").await;
+        for _ in 0..limit {
+            let mut connection = list().await;
+            assert_eq!(read_status(&mut connection).await, 207);
+            stuck.push(connection);
+        }
+        queued.push(list().await);
+    }
+    queued.push(bob.raw("GET /folders/big", "").await);
+    let other = ada.anonymous(&format!("GET {link}/file")).header("x-forwarded-for", "192.0.2.1");
+    assert_eq!(text(other).await, "text");
+    ada.ok("PROPFIND /dav").await;
+    for connection in &mut queued {
+        assert_eq!(read_status(connection).await, 429);
+    }
 }
 
 #[tokio::test]
@@ -141,8 +178,8 @@ async fn locks_links_and_the_work_of_one_request_are_bounded() {
 }
 
 #[tokio::test]
-async fn the_limit_counts_each_person_and_the_visitors_of_their_links() {
-    let node = [start(&Data::new(), &["--limit", "5/h"])];
+async fn the_limit_counts_each_person_and_each_visitor() {
+    let node = [start(&Data::new(), &["--limit", "5/h", "--trust", "127.0.0.1"])];
     let (ada, bob) = (Device::of(&node, "ada").await, Device::of(&node, "bob").await);
     ada.put("/file", "text").await;
     let visit = format!("GET {}", ada.share("/file").await);
@@ -150,6 +187,8 @@ async fn the_limit_counts_each_person_and_the_visitors_of_their_links() {
         text(ada.anonymous(&visit)).await;
     }
     assert_eq!(status(ada.anonymous(&visit)).await, 429);
+    assert_eq!(status(ada.anonymous("GET /s/guessed")).await, 429);
+    text(ada.anonymous(&visit).header("x-forwarded-for", "192.0.2.1")).await;
     for _ in 0..3 {
         ada.get("/file").await;
     }

@@ -195,6 +195,27 @@ async fn a_damaged_chunk_gives_an_error_until_it_is_uploaded_again() {
     assert_intact(&site.data);
 }
 
+#[cfg(unix)]
+#[tokio::test]
+async fn verify_names_all_files_that_the_disk_cannot_read() {
+    let data = Data::local();
+    let node = [start(&data, &[])];
+    let ada = Device::of(&node, "ada").await;
+    for path in ["/a", "/b"] {
+        ada.put(path, path).await;
+    }
+    // Like a bad sector, a link to itself gives an error.
+    for name in object_names(&data).await {
+        let path = data.folder().join("files-objects").join(name);
+        fs::remove_file(&path).unwrap();
+        std::os::unix::fs::symlink(&path, &path).unwrap();
+    }
+    let named = String::from_utf8(run(&data, &["--verify"]).stdout).unwrap();
+    assert!(named.contains("ada /a (") && named.contains("ada /b ("), "{named}");
+    ada.put("/a", "/a").await;
+    assert_eq!(ada.get("/a").await, b"/a");
+}
+
 #[tokio::test]
 async fn an_old_database_is_complete_and_devices_notice_its_restore() {
     let (data, place) = (Data::local(), Data::local());

@@ -141,3 +141,32 @@ async fn folders_and_empty_files_also_use_the_quota() {
     assert_eq!(ada.paths("").await, ["/a"]);
     ada.ok("DELETE /dav/a").await;
 }
+
+#[tokio::test]
+async fn long_paths_and_properties_use_the_quota_until_they_are_purged() {
+    let site = Site::start(&["--quota", "30kB"]);
+    let (ada, long) = (site.device("ada").await, format!("/dav/{}", "n".repeat(250)));
+    let send = |line: &str, to: &str| ada.request(line).header("destination", to);
+    let property = format!(
+        r#"<propertyupdate xmlns="DAV:"><set><prop><a xmlns="x">{}</a></prop></set></propertyupdate>"#,
+        "a".repeat(3500)
+    );
+    for line in ["MKCOL /dav/a", "PUT /dav/a/b", "PUT /dav/c"] {
+        ada.ok(line).await;
+    }
+    bytes(ada.request("PROPPATCH /dav/a/b").body(property)).await;
+    let before = ada.used().await;
+    assert!(before > 3 * 512 + 3500, "{before}");
+    bytes(send("COPY /dav/a", &long)).await;
+    assert_eq!(ada.used().await, before + 2 * 2048 + (before - 3 * 512));
+
+    ada.ok(&format!("PUT {long}/new")).await;
+    bytes(send("COPY /dav/c", &format!("{long}/b"))).await;
+    bytes(send("MOVE /dav/a/b", "/dav/c")).await;
+    assert_eq!(status(ada.request(&format!("DELETE {long}/b")).header("if-match", "x")).await, 412);
+    for url in [&long, "/dav/a", "/dav/c", "/versions"] {
+        ada.ok(&format!("DELETE {url}")).await;
+    }
+    ada.ok("MKCOL /dav/last").await;
+    assert_eq!(ada.used().await, 512);
+}

@@ -65,3 +65,10 @@ pub fn is_name(text: &str) -> bool {
 /// An extractor for the network of the client, whose wrong passwords are counted together.
 #[derive(Clone, Debug, Default)]
 pub struct Client(pub(super) String);
+
+impl Client {
+    /// Returns the network as a key for other limits.
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+}
