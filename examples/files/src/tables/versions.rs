@@ -12,6 +12,9 @@ use crate::path::FilePath;
 /// The number of versions that one read returns, and that one write purges.
 const PAGE: usize = 100;
 
+/// A version with more chunks ends a write of a purge. A whole page of them could have millions of rows.
+const MANY_CHUNKS: usize = 250;
+
 impl Write<'_> {
     /// Adds a version with the content of an earlier one.
     pub(crate) async fn restore(&mut self, path: &FilePath, version: i64) -> Result<Entry> {
@@ -24,16 +27,25 @@ impl Write<'_> {
 
     /// Removes some versions of a path and of everything below it, but no current ones. Returns their number.
     pub(crate) async fn purge(&mut self, path: &FilePath, only: Option<i64>) -> Result<usize> {
-        let delete = self.query(&format!(
-            "delete from versions where owner = $1 and seq in ( \
-                select seq from versions as old where {SUBTREE} and seq between $3 and $4 and not exists( \
-                    select 1 from files where files.owner = $1 and files.path = old.path and files.seq = old.seq) \
-                limit {PAGE}) \
-             returning {COLUMNS}, ''"
+        let old = format!(
+            "from versions as old where {SUBTREE} and seq between $3 and $4 and not exists( \
+                select 1 from files where files.owner = $1 and files.path = old.path and files.seq = old.seq) \
+             order by path, seq limit $5"
+        );
+        let bind = |statement: Statement, limit: usize| {
+            let (first, last) = (only.unwrap_or(0), only.unwrap_or(i64::MAX));
+            statement.bind(path.as_str()).bind(first).bind(last).bind((limit as u64).cast_signed())
+        };
+        let select = self.query(&format!(
+            "select coalesce((select 1 from parts where parts.owner = $1 and parts.content = old.content \
+                limit 1 offset {MANY_CHUNKS}), 0) {old}"
         ));
-        let delete =
-            delete.bind(path.as_str()).bind(only.unwrap_or(0)).bind(only.unwrap_or(i64::MAX));
-        let purged: Vec<Entry> = self.rows(delete).await?;
+        let is_large: Vec<(i32,)> = self.rows(bind(select, PAGE)).await?;
+        let count = is_large.iter().position(|&row| row == (1,)).map_or(PAGE, |index| index + 1);
+        let delete = self.query(&format!(
+            "delete from versions where owner = $1 and seq in (select seq {old}) returning {COLUMNS}, ''"
+        ));
+        let purged: Vec<Entry> = self.rows(bind(delete, count)).await?;
         for old in &purged {
             self.counters.used -= version_fee(&old.path);
             if old.kind == Kind::Deleted {

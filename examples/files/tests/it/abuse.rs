@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use serde_json::json;
 use service::Store;
-use service_testing::{Data, status, until};
+use service_testing::{Data, ok, status, until};
 use sqlx::AssertSqlSafe;
 use tokio::time::timeout;
 
@@ -175,6 +175,23 @@ async fn locks_links_and_the_work_of_one_request_are_bounded() {
     assert_eq!(ada.status("PUT /shares/big").await, 413);
     assert_eq!(status(ada.request("LOCK /dav/new").body(LOCK)).await, 413);
     assert_eq!(ada.paths("").await, ["/big"]);
+}
+
+#[tokio::test]
+async fn a_purge_of_many_long_files_needs_little_memory() {
+    let node = [start(&Data::new().with_objects(), &[])];
+    let ada = Device::of(&node, "ada").await;
+    bytes(ada.chunk("a")).await;
+    let mut etag = None;
+    for count in 20_000..20_016 {
+        let saved = ok(ada.list_of("/file", &vec![hash("a"); count], etag.as_deref())).await;
+        etag = saved["etag"].as_str().map(String::from);
+    }
+    let before = node[0].peak_memory();
+    until("all are purged", async || ada.status("DELETE /versions").await == 200).await;
+    assert_eq!(ada.all_versions().await, [("/file".to_owned(), vec![b'a'; 20_015])]);
+    let growth = node[0].peak_memory() - before;
+    assert!(growth < 50_000_000, "{growth} bytes");
 }
 
 #[tokio::test]
