@@ -118,15 +118,18 @@ async fn a_full_disk_refuses_uploads_and_keeps_all_versions() {
     let ada = Device::of(slice::from_ref(&node), "ada").await;
     ada.put("/file", random(1, 2_000_000)).await;
     let before = ada.all_versions().await;
-    // First the disk fills up during an upload, and then it is full from the start.
-    assert!(!succeeds(ada.request("PUT /dav/file").body(random(2, 70_000_000))).await);
     disk.fill();
     assert_eq!(status(ada.request("PUT /dav/file").body(random(3, 100_000))).await, 503);
     assert_eq!(status(ada.chunk(random(3, 100_000))).await, 503);
     assert!(ada.all_versions().await == before);
     disk.free();
     ada.put("/file", "new").await;
-    assert_eq!(ada.all_versions().await.len(), 2);
+    let before = ada.all_versions().await;
+    assert_eq!(before.len(), 2);
+
+    // This upload fills the disk itself. It comes last, because its chunks stay for a day.
+    assert!(!succeeds(ada.request("PUT /dav/file").body(random(2, 70_000_000))).await);
+    assert!(ada.all_versions().await == before);
 }
 
 #[tokio::test]
