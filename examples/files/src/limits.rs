@@ -6,16 +6,22 @@ use service::{FairBulkhead, Store};
 use voussoir::breaker::Bulkhead;
 use voussoir::ratelimit::{Limit, RateLimiter};
 
+use crate::error::{Error, Result};
+
 /// Two waits in a row must end before the 30 s after which a request fails anyway.
 const MAX_WAIT: Duration = Duration::from_secs(10);
 
 pub(crate) struct Limits {
-    pub(crate) requests: RateLimiter,
+    requests: RateLimiter,
     /// Each upload and each download holds about four chunks in memory.
     pub(crate) uploads: FairBulkhead,
     pub(crate) downloads: FairBulkhead,
-    /// Downloads through links. They are separate, so that strangers cannot block the owners.
+    /// Each listing reads hundreds of rows, so many of them would take all connections to the database.
+    pub(crate) listings: FairBulkhead,
+    /// Downloads and listings through links. They are separate, so that strangers cannot block the owners.
     pub(crate) visits: FairBulkhead,
+    /// The requests of one address through links. They cannot take all `visits` of an owner.
+    pub(crate) visitors: FairBulkhead,
     /// Requests that wait for changes.
     pub(crate) watchers: FairBulkhead,
     /// In PostgreSQL, each write holds a connection while it waits for the row of its owner.
@@ -28,10 +34,22 @@ impl Limits {
             requests: RateLimiter::new(requests),
             uploads: queued("uploads", 8, 64),
             downloads: queued("downloads", 8, 64),
+            listings: queued("listings", 8, 256),
             visits: queued("visitors", 8, 32),
+            visitors: queued("requests from this address", 6, 10_000),
             watchers: queued("devices that wait", 32, 10_000),
             writes: queued("changes", store.pick(32, 2), 1000),
         }
+    }
+
+    /// Counts a request of a person, or of the address of a visitor.
+    pub(crate) fn count_request(&self, sender: &str) -> Result<()> {
+        let decision = self.requests.check(sender);
+        if decision.is_allowed() {
+            return Ok(());
+        }
+        let seconds = decision.retry_after().unwrap_or_default().as_secs() + 1;
+        Err(Error::TooMany { what: "requests", seconds })
     }
 }
 

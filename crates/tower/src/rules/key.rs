@@ -108,7 +108,7 @@ impl RuleKey {
                     text.extend(request.attribute(name)?.bytes().map(char::from));
                 }
                 KeyPart::Segment(name) => {
-                    text.extend(percent_decode_str(segment(name)?).map(char::from))
+                    text.extend(percent_decode_str(segment(name)?).map(char::from));
                 }
             }
             // No byte becomes this character, so parts cannot run into each other.

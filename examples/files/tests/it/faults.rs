@@ -118,15 +118,18 @@ async fn a_full_disk_refuses_uploads_and_keeps_all_versions() {
     let ada = Device::of(slice::from_ref(&node), "ada").await;
     ada.put("/file", random(1, 2_000_000)).await;
     let before = ada.all_versions().await;
-    // First the disk fills up during an upload, and then it is full from the start.
-    assert!(!succeeds(ada.request("PUT /dav/file").body(random(2, 70_000_000))).await);
     disk.fill();
     assert_eq!(status(ada.request("PUT /dav/file").body(random(3, 100_000))).await, 503);
     assert_eq!(status(ada.chunk(random(3, 100_000))).await, 503);
     assert!(ada.all_versions().await == before);
     disk.free();
     ada.put("/file", "new").await;
-    assert_eq!(ada.all_versions().await.len(), 2);
+    let before = ada.all_versions().await;
+    assert_eq!(before.len(), 2);
+
+    // This upload fills the disk itself. It comes last, because its chunks stay for a day.
+    assert!(!succeeds(ada.request("PUT /dav/file").body(random(2, 70_000_000))).await);
+    assert!(ada.all_versions().await == before);
 }
 
 #[tokio::test]
@@ -193,6 +196,27 @@ async fn a_damaged_chunk_gives_an_error_until_it_is_uploaded_again() {
     ada.put("/lost", "lost").await;
     assert_eq!(ada.get("/late").await, b"goodflipped");
     assert_intact(&site.data);
+}
+
+#[cfg(unix)]
+#[tokio::test]
+async fn verify_names_all_files_that_the_disk_cannot_read() {
+    let data = Data::local();
+    let node = [start(&data, &[])];
+    let ada = Device::of(&node, "ada").await;
+    for path in ["/a", "/b"] {
+        ada.put(path, path).await;
+    }
+    // Like a bad sector, a link to itself gives an error.
+    for name in object_names(&data).await {
+        let path = data.folder().join("files-objects").join(name);
+        fs::remove_file(&path).unwrap();
+        std::os::unix::fs::symlink(&path, &path).unwrap();
+    }
+    let named = String::from_utf8(run(&data, &["--verify"]).stdout).unwrap();
+    assert!(named.contains("ada /a (") && named.contains("ada /b ("), "{named}");
+    ada.put("/a", "/a").await;
+    assert_eq!(ada.get("/a").await, b"/a");
 }
 
 #[tokio::test]
