@@ -22,7 +22,7 @@ fn size<T>(long: T, brief: T) -> T {
     if is_long() { long } else { brief }
 }
 
-/// `rclone serve webdav`, which neither hashes nor syncs. It ends with this value.
+/// A running `rclone serve webdav`. It ends with this value.
 struct Peer {
     process: Child,
     url: String,
