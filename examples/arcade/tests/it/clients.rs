@@ -102,7 +102,9 @@ async fn inbox(arcade: &Arcade, person: &str) -> String {
 #[tokio::test]
 async fn a_chat_message_reaches_notify_with_one_trace_in_all_logs() {
     let arcade = Arcade::start(&["--log-requests", "requests"]).await;
-    arcade.write_to_bob(&arcade.token("chat").await, "Are you there?").await;
+    let token = arcade.token("chat").await;
+    arcade.create_chat_with_bob(&token).await;
+    arcade.write_to_bob(&token, "Are you there?").await;
     let deliveries = async || {
         let request = arcade.request("notify", "GET /people/bob/deliveries");
         ok(request.basic_auth("bob", Some(PASSWORD))).await.to_string()

@@ -150,7 +150,12 @@ async fn round(arcade: &Arcade, system: &str, token: &str, number: u32) {
             resp(arcade.ports.kv, &["SET", &key, &text], "+OK").await;
             ok(request(&format!("GET /keys/{key}"))).await;
         }
-        "chat" => arcade.write_to_bob(token, &text).await,
+        "chat" if number == 0 => arcade.create_chat_with_bob(token).await,
+        "chat" => {
+            arcade.write_to_bob(token, &text).await;
+            // A person may send 20 commands per second.
+            sleep(PAUSE).await;
+        }
         "feed" => {
             ok(request("POST /api/v1/statuses").json(&json!({ "status": text }))).await;
             ok(request("GET /api/v1/timelines/home")).await;

@@ -148,10 +148,13 @@ impl Arcade {
         fs::read(path).ok()
     }
 
-    /// Opens a WebSocket through the gateway, sends a message to Bob, and closes it.
-    pub(crate) async fn write_to_bob(&self, token: &str, text: &str) {
+    pub(crate) async fn create_chat_with_bob(&self, token: &str) {
         let create = self.request("chat", "POST /conversations").bearer_auth(token);
         ok(create.json(&json!({ "members": ["bob"] }))).await;
+    }
+
+    /// Opens a WebSocket through the gateway, sends a message to Bob, and closes it.
+    pub(crate) async fn write_to_bob(&self, token: &str, text: &str) {
         let gateway = TcpStream::connect(self.program.url("").replace("http://", "")).await;
         let url = "ws://chat.localhost/connection/websocket";
         let (mut socket, _) = client_async(url, gateway.unwrap()).await.unwrap();
