@@ -30,7 +30,10 @@ async fn memory_files_and_tasks_level_off_under_mixed_load() {
     let duration = Duration::from_secs(seconds);
     let limits =
         ["shortener", "chat", "feed", "video"].map(|it| format!("--set={it}.limit=unlimited"));
-    let arcade = Arcade::start(&limits.each_ref().map(String::as_str)).await;
+    let mut options: Vec<_> = limits.iter().map(String::as_str).collect();
+    // This load would fill the default of 128 MB only in the last quarter.
+    options.push("--set=files.cache=16MB");
+    let arcade = Arcade::start(&options).await;
     let before = idle(&arcade, duration / 40).await;
 
     let end = Instant::now() + duration;
@@ -87,7 +90,9 @@ async fn sample(arcade: &Arcade) -> Sample {
             }
             _ => vec![format!("http://{}", state["address"].as_str().unwrap())],
         };
-        places.push((name, family(state["process"].as_u64().unwrap() as u32), urls));
+        let process = state["process"].as_u64().unwrap() as u32;
+        // The children of `video` are runs of ffmpeg, which only some samples meet.
+        places.push((name, if *name == "video" { vec![process] } else { family(process) }, urls));
     }
     let mut sample = Sample::new();
     for (name, processes, urls) in places {
