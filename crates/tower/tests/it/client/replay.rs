@@ -113,9 +113,15 @@ async fn check(
     let request = Request::put("/").body(body(frames, trailers.as_ref(), is_slow)).unwrap();
     let response = layer.layer(service).oneshot(request).await.unwrap();
 
-    // The first attempt that read more than the limit is the last one.
+    // The first attempt that read more than the limit is the last one. Empty frames are not
+    // recorded, so the next attempt gets further with the same number of frames.
+    let mut sizes: Vec<usize> = frames.iter().map(Vec::len).collect();
     let is_long = |failure: &FailedAttempt| {
-        frames.iter().take(failure.frames).map(Vec::len).sum::<usize>() > limit
+        let unread = sizes.split_off(failure.frames.min(sizes.len()));
+        let read: usize = sizes.iter().sum();
+        sizes.retain(|&size| size > 0);
+        sizes.extend(unread);
+        read > limit
     };
     let unrepeatable = failures.iter().take(MAX_ATTEMPTS - 1).position(is_long);
     let (attempts, stop) = match unrepeatable {
@@ -138,6 +144,12 @@ async fn check(
             Err(error) => assert!(!is_last, "attempt {index}: {error}"),
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_empty_frame_is_not_sent_again() {
+    let failure = FailedAttempt { frames: 1, continues: false };
+    check(&[vec![], vec![7]], (false, false), &[failure, failure], 0).await;
 }
 
 proptest! {
