@@ -137,6 +137,17 @@ impl Clock {
         }
     }
 
+    /// Waits until this clock shows `end`.
+    pub(crate) async fn sleep_until(&self, end: Nanos) {
+        #[cfg(feature = "tokio")]
+        if matches!(self.0, Source::System)
+            && let Some(timer) = system::tokio_timer(end)
+        {
+            return timer.await;
+        }
+        self.sleep(end.saturating_duration_since(self.now())).await;
+    }
+
     /// Returns the nanoseconds from this clock's time to the time of day. A manual clock is its own time of day.
     #[doc(hidden)]
     pub fn offset_to_time_of_day(&self) -> i64 {

@@ -116,14 +116,14 @@ where
         start: &mut Nanos,
         mut work: Pin<&mut F>,
     ) -> Result<F::Output, Outcome> {
-        let (clock, mut now) = (&self.parts.clock, *start);
+        let clock = &self.parts.clock;
         loop {
-            let left = self.end_of_attempt(*start).saturating_duration_since(now);
-            let result = timeout(clock, left, work.as_mut()).await;
+            let time = self.end_of_attempt(*start).saturating_duration_since(*start);
+            let result = timeout(clock, *start, time, work.as_mut()).await;
             let (Err(_), Some(since_upload)) = (&result, self.caller.since_upload()) else {
                 return result;
             };
-            now = clock.now();
+            let now = clock.now();
             *start = now.saturating_sub(since_upload).max(*start);
             if now >= self.end_of_attempt(*start) {
                 return result;

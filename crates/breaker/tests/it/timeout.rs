@@ -1,8 +1,10 @@
 //! Which timeouts count against a service.
 
 use std::future::{pending, ready};
+use std::pin::pin;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use futures_util::future::join_all;
 use tokio::time::{Instant, advance, sleep};
 use voussoir_breaker::{
@@ -114,6 +116,21 @@ async fn a_large_step_of_a_manual_clock_is_an_ordinary_timeout() {
     assert_eq!(policy.call(|attempt| attempt.deadline.check()), Ok(10 * SECOND));
     tokio::join!(biased; hang(&policy), async { clock.advance(3_600 * SECOND) });
     assert_eq!(breaker.stats().failures, 1);
+}
+
+#[test]
+fn work_before_the_first_wait_counts_for_the_timeout() {
+    let clock = ManualClock::new();
+    let policy = Policy::builder().timeout(100 * MS).clock(&clock).build().unwrap();
+    let mut call = pin!(policy.call_async(|_| async {
+        clock.advance(80 * MS);
+        pending::<Result<(), ()>>().await
+    }));
+    assert!(call.as_mut().now_or_never().is_none());
+    clock.advance(19 * MS);
+    assert!(call.as_mut().now_or_never().is_none());
+    clock.advance(MS);
+    assert!(call.now_or_never().is_some());
 }
 
 #[test]

@@ -11,6 +11,9 @@ const YEAR: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 /// Timers panic if their end does not fit into an `Instant`. tokio also uses 30 years for "never".
 const LONGEST_SLEEP: Duration = YEAR.saturating_mul(30);
 
+/// Some platforms have no `Instant` before the start of the machine, so the origin is not stored.
+static FIRST_READING: LazyLock<Instant> = LazyLock::new(Instant::now);
+
 #[inline]
 pub(crate) fn now() -> Nanos {
     #[cfg(feature = "tokio")]
@@ -26,8 +29,6 @@ pub(crate) fn now() -> Nanos {
 /// would show 0 until it has caught up.
 #[inline]
 fn since_origin(instant: Instant) -> Nanos {
-    static FIRST_READING: LazyLock<Instant> = LazyLock::new(Instant::now);
-    // Some platforms have no `Instant` before the start of the machine, so the origin is not stored.
     let first = Nanos::from_duration(YEAR);
     match instant.checked_duration_since(*FIRST_READING) {
         Some(later) => first.saturating_add(later),
@@ -48,6 +49,14 @@ pub(crate) async fn sleep(time: Duration) {
         return tokio::time::sleep(time.min(LONGEST_SLEEP)).await;
     }
     sleep_without_runtime(time).await;
+}
+
+/// Creates a timer without reading the clock. Returns `None` outside a runtime, and if `end` is very early or late.
+#[cfg(feature = "tokio")]
+pub(crate) fn tokio_timer(end: Nanos) -> Option<tokio::time::Sleep> {
+    tokio::runtime::Handle::try_current().ok()?;
+    let since_first = end.as_duration().checked_sub(YEAR).filter(|&time| time <= LONGEST_SLEEP)?;
+    Some(tokio::time::sleep_until((*FIRST_READING + since_first).into()))
 }
 
 pub(crate) async fn sleep_without_runtime(time: Duration) {

@@ -5,7 +5,7 @@ use std::pin::{Pin, pin};
 use std::task::Poll;
 use std::time::Duration;
 
-use crate::{Clock, Outcome};
+use crate::{Clock, Nanos, Outcome};
 
 /// The precision of tokio's timers.
 const TICK: Duration = Duration::from_millis(1);
@@ -17,7 +17,9 @@ const CLEARLY_LATE: Duration = Duration::from_millis(20);
 /// caller sees the response.
 const EXTRA_TURNS: u32 = 3;
 
-/// Waits at most `time` for `call`. If the timer fires late, other tasks get a few turns to deliver the result.
+/// Waits for `call` until `time` has passed since `start`.
+///
+/// If the timer fires late, other tasks get a few turns to deliver the result.
 ///
 /// # Errors
 ///
@@ -25,10 +27,11 @@ const EXTRA_TURNS: u32 = 3;
 /// than a quarter of `time`, and by more than 20 ms.
 pub async fn timeout<F: Future>(
     clock: &Clock,
+    start: Nanos,
     time: Duration,
     mut call: Pin<&mut F>,
 ) -> Result<F::Output, Outcome> {
-    let mut late = match race(clock, time, call.as_mut()).await {
+    let mut late = match race(clock, start.saturating_add(time), call.as_mut()).await {
         Ok(result) => return Ok(result),
         Err(late) => late,
     };
@@ -38,7 +41,7 @@ pub async fn timeout<F: Future>(
             break;
         }
         // Unlike a yield, a sleep also lets the runtime look at its sockets.
-        late = match race(clock, TICK, call.as_mut()).await {
+        late = match race(clock, clock.now().saturating_add(TICK), call.as_mut()).await {
             Ok(result) => return Ok(result),
             Err(late) => late,
         };
@@ -49,12 +52,11 @@ pub async fn timeout<F: Future>(
 /// Returns the result of `call`, or how late the timer fired. A call that is ready at once needs no timer.
 async fn race<F: Future>(
     clock: &Clock,
-    time: Duration,
+    end: Nanos,
     mut call: Pin<&mut F>,
 ) -> Result<F::Output, Duration> {
     let mut timer = pin!(async {
-        let end = clock.now().saturating_add(time);
-        clock.sleep(time).await;
+        clock.sleep_until(end).await;
         // Tests move a manual clock in large steps.
         if clock.as_manual().is_some() {
             Duration::ZERO
