@@ -162,6 +162,8 @@ fn no_thread_makes_an_id_after_the_mark_of_a_closed_generator() {
         for _ in 0..20 {
             let ids = Snowflake::builder(layout).worker(1).build().unwrap();
             let mark = Mutex::new(Nanos::MAX);
+            // On a busy machine, the generator can be closed before another thread has begun.
+            let first = ids.next().unwrap();
             let made = on_all_threads(|thread| {
                 if thread == 0 {
                     thread::sleep(Duration::from_millis(2));
@@ -170,7 +172,7 @@ fn no_thread_makes_an_id_after_the_mark_of_a_closed_generator() {
                 iter::from_fn(|| ids.next().ok()).collect()
             });
             assert_increasing_and_unique(&made);
-            let last = made.concat().into_iter().max().unwrap();
+            let last = made.concat().into_iter().fold(first, Ord::max);
             assert!(layout.time(last) < mark.into_inner().unwrap());
         }
     }
