@@ -4,8 +4,8 @@ use std::pin::pin;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use redis::aio::{ConnectionLike, ConnectionManager, ConnectionManagerConfig};
-use redis::{Client, Cmd, ErrorKind, FromRedisValue, ServerErrorKind, ToRedisArgs, Value};
+use redis::aio::ConnectionLike;
+use redis::{Cmd, ErrorKind, FromRedisValue, ServerErrorKind, ToRedisArgs, Value};
 use sha1_smol::Sha1;
 use voussoir_breaker::{BreakerState, CircuitBreaker};
 use voussoir_core::internal::{time_left, timeout};
@@ -35,7 +35,8 @@ type Observer = voussoir_core::internal::Observer<dyn Fn(&RedisError) + Send + S
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_millis(50);
 const LEASE_TIMEOUT: Duration = Duration::from_secs(1);
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// Enough for two attempts to connect, and the first answer.
+const START_TIMEOUT: Duration = Duration::from_secs(3);
 const FAILURES_UNTIL_DOWN: u32 = 5;
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -53,13 +54,10 @@ impl Redis {
     /// Returns an error if the address is invalid, if the server does not answer, or if it is a node of a
     /// cluster.
     pub async fn connect(url: &str) -> Result<Self, RedisError> {
-        let failed = |error: redis::RedisError| RedisError::Failed(error.into());
-        let (client, config) = settings(url)?;
-        let connection = ConnectionManager::new_with_config(client.clone(), config.clone()).await;
-        let connection = Reconnecting::new(client, config, connection.map_err(failed)?);
-        let redis = Self::with_connection(Arc::new(connection));
-        // Shows now that a password is missing, and not with the first request.
-        let patient = redis.clone().with_timeout(CONNECT_TIMEOUT);
+        let redis = Self::connect_lazy(url)?;
+        // The breaker of limits must not take the time of connecting for a usual response time.
+        let patient = redis.for_leases().with_timeout(START_TIMEOUT);
+        // Shows now that the server is down or a password is missing, and not with the first request.
         patient.call::<()>(&redis::cmd("PING")).await?;
         if patient.is_cluster().await {
             // Most keys are on other nodes, so most calls would fail.
@@ -84,10 +82,7 @@ impl Redis {
     ///
     /// Panics outside a tokio runtime.
     pub fn connect_lazy(url: &str) -> Result<Self, RedisError> {
-        let (client, config) = settings(url)?;
-        let connection = ConnectionManager::new_lazy_with_config(client.clone(), config.clone())
-            .map_err(|error| RedisError::Failed(error.into()))?;
-        Ok(Self::with_connection(Arc::new(Reconnecting::new(client, config, connection))))
+        Ok(Self::with_connection(Arc::new(Reconnecting::open(url)?)))
     }
 
     /// Uses a connection of the `redis` crate, for example one to a cluster.
@@ -212,22 +207,6 @@ impl Script {
     pub(crate) const fn new(code: &'static str) -> Self {
         Self { code, hash: OnceLock::new() }
     }
-}
-
-fn settings(url: &str) -> Result<(Client, ConnectionManagerConfig), RedisError> {
-    // Give up soon: the next call can try again, and its caller has other things to do.
-    let config = ConnectionManagerConfig::new()
-        .set_connection_timeout(Some(CONNECT_TIMEOUT))
-        .set_response_timeout(None)
-        .set_min_delay(Duration::from_millis(20))
-        .set_max_delay(Duration::from_millis(200))
-        .set_number_of_retries(1);
-    let client = Client::open(url).map_err(|error| {
-        // Without the address, which may contain a password.
-        let expected = "redis://host:port, or rediss:// with a TLS feature of the `redis` crate";
-        RedisError::Failed(format!("{error}: expected {expected}").into())
-    })?;
-    Ok((client, config))
 }
 
 fn new_breaker() -> CircuitBreaker {
