@@ -1,14 +1,12 @@
-use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};
 use voussoir_idgen::{NextError, Snowflake, SnowflakeBuilder, SnowflakeId, WorkerLease};
 
 use crate::connection::Redis;
-use crate::error::{RedisError, WorkerError};
+use crate::error::WorkerError;
 use crate::lease::validate_ttl;
 use crate::workers::Workers;
 
@@ -26,14 +24,15 @@ use crate::workers::Workers;
 /// let ttl = Duration::from_secs(30);
 /// let ids = LeasedSnowflake::start(&redis, "workers", SnowflakeBuilder::default(), ttl).await?;
 /// let id = ids.next().await?;
-/// // When the process shuts down:
-/// ids.release().await?;
 /// # Ok(())
 /// # }
 /// ```
 ///
-/// A task renews the lease until the last clone is dropped. Redis is not asked for single ids. The Redis
-/// user needs the permission to call `INFO`, which tells whether the server was replaced.
+/// A task renews the lease until the last clone is dropped. The worker is free one ttl later, so choose a layout
+/// with spare workers for the processes that start meanwhile.
+///
+/// Redis is not asked for single ids. The Redis user needs the permission to call `INFO`, which tells whether the
+/// server was replaced.
 ///
 /// # Failures
 ///
@@ -51,21 +50,15 @@ use crate::workers::Workers;
 /// **With replicas, set `min-replicas-to-write 1`**, and a `min-replicas-max-lag` below the time until a failover.
 /// Otherwise, a primary that the network has cut off still renews leases while the new primary gives the same
 /// workers to other processes, and ids repeat. With several replicas, require a majority of all servers.
-#[derive(Clone)]
+#[derive(Clone, Debug)]
 pub struct LeasedSnowflake {
-    shared: Arc<Shared>,
+    generator: Arc<ArcSwap<Snowflake>>,
 }
 
-struct Shared {
+/// The state of the task that keeps a generator supplied with a lease.
+struct Renewal {
     workers: Workers,
     config: SnowflakeBuilder,
-    generator: ArcSwap<Snowflake>,
-    /// `None` after the release.
-    held: Mutex<Option<Held>>,
-}
-
-#[derive(Clone, Copy)]
-struct Held {
     lease: WorkerLease,
     /// When Redis was asked for the lease or its last renewal.
     since: Instant,
@@ -107,26 +100,16 @@ impl LeasedSnowflake {
         let count = layout.max_worker().saturating_add(1).min(MAX_WORKERS);
         let workers =
             Workers { redis: redis.for_leases(), key: format!("workers:{key}"), ttl, count };
-        let held = loop {
+        let (lease, since) = loop {
             let since = Instant::now();
             match workers.lease().await? {
-                Ok(lease) => break Held { lease, since },
+                Ok(lease) => break (lease, since),
                 Err(wait) => sleep(wait).await,
             }
         };
-        let generator = ArcSwap::from_pointee(config.clone().lease(&held.lease).build()?);
-        let shared = Shared { workers, config, generator, held: Mutex::new(Some(held)) };
-        let shared = Arc::new(shared);
-        let weak = Arc::downgrade(&shared);
-        tokio::spawn(async move {
-            loop {
-                sleep(ttl / RENEWALS).await;
-                let Some(shared) = weak.upgrade() else { break };
-                // After an error, the next attempt follows soon.
-                let _ = shared.renew().await;
-            }
-        });
-        Ok(Self { shared })
+        let generator = Arc::new(ArcSwap::from_pointee(config.clone().lease(&lease).build()?));
+        tokio::spawn(Renewal { workers, config, lease, since }.run(Arc::downgrade(&generator)));
+        Ok(Self { generator })
     }
 
     /// Returns the next id. Waits for the clock if the settings allow it, but never for Redis.
@@ -142,52 +125,36 @@ impl LeasedSnowflake {
     ///
     /// Do not keep it: if the lease ends, another generator takes its place.
     pub fn generator(&self) -> Snowflake {
-        Snowflake::clone(&self.shared.generator.load())
-    }
-
-    /// Ends all clones of this generator, and lets another process lease the worker.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if Redis does not answer. The worker is then free after one ttl at most.
-    pub async fn release(&self) -> Result<(), RedisError> {
-        let held = self.shared.held.lock().await.take();
-        let Some(Held { lease, .. }) = held else { return Ok(()) };
-        let high_water = self.shared.generator.load().close();
-        self.shared.workers.release(&lease, high_water).await
+        Snowflake::clone(&self.generator.load())
     }
 }
 
-impl Shared {
+impl Renewal {
+    /// Renews the lease until the generator is dropped.
+    async fn run(mut self, generator: Weak<ArcSwap<Snowflake>>) {
+        loop {
+            sleep(self.workers.ttl / RENEWALS).await;
+            let Some(generator) = generator.upgrade() else { break };
+            // After an error, the next attempt follows soon.
+            let _ = self.renew(&generator).await;
+        }
+    }
+
     /// Renews the lease, or leases another worker if it has ended.
-    async fn renew(&self) -> Result<(), WorkerError> {
-        let mut held = self.held.lock().await;
-        let Some(Held { lease, since }) = *held else { return Ok(()) };
+    async fn renew(&mut self, generator: &ArcSwap<Snowflake>) -> Result<(), WorkerError> {
         let now = Instant::now();
         // After its end, a lease may belong to another process, even if Redis has lost that fact.
-        let renewed = if now.duration_since(since) < self.workers.ttl {
-            self.workers.renew(&lease).await?
-        } else {
-            None
-        };
-        let lease = if let Some(lease) = renewed {
-            self.generator.load().extend_lease(&lease)?;
-            lease
-        } else {
-            let Ok(lease) = self.workers.lease().await? else { return Ok(()) };
-            let high_water = self.generator.load().close();
+        if now.duration_since(self.since) < self.workers.ttl
+            && let Some(lease) = self.workers.renew(&self.lease).await?
+        {
+            generator.load().extend_lease(&lease)?;
+            (self.lease, self.since) = (lease, now);
+        } else if let Ok(lease) = self.workers.lease().await? {
+            let high_water = generator.load().close();
             let builder = self.config.clone().lease(&lease).resume_from(high_water);
-            self.generator.store(Arc::new(builder.build()?));
-            lease
-        };
-        *held = Some(Held { lease, since: now });
+            generator.store(Arc::new(builder.build()?));
+            (self.lease, self.since) = (lease, now);
+        }
         Ok(())
-    }
-}
-
-impl fmt::Debug for LeasedSnowflake {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let generator = self.shared.generator.load();
-        f.debug_struct("LeasedSnowflake").field("generator", &*generator).finish_non_exhaustive()
     }
 }

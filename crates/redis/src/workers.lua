@@ -1,4 +1,4 @@
--- Leases, renews, or releases a worker. `workers.rs` describes the arguments and the replies.
+-- Leases a worker, or renews a lease. `workers.rs` describes the arguments and the replies.
 --
 -- The field of a worker holds its last fence and the end of its lease. All times are in microseconds.
 local call, key = redis.call, KEYS[1]
@@ -28,10 +28,6 @@ if ARGV[3] then
   local worker, fence, ends = ARGV[3], tonumber(ARGV[4]), tonumber(ARGV[5])
   -- A lower fence means that the lease was lost. Nobody else has got the worker since.
   if read(worker) > fence or ends <= now then return {} end
-  if ARGV[6] then
-    write(worker, fence + 1, tonumber(ARGV[6]))
-    return {}
-  end
   ends = math.max(ends, now + ttl)
   write(worker, fence, ends)
   return { worker, fence, 0, ends }

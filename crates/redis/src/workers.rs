@@ -32,18 +32,9 @@ impl Workers {
         &self,
         lease: &WorkerLease,
     ) -> Result<Option<WorkerLease>, RedisError> {
-        let reply = self.run(&[lease.worker(), lease.fence(), micros(lease.until())]).await?;
+        let until = lease.until().as_nanos().div_ceil(1000);
+        let reply = self.run(&[lease.worker(), lease.fence(), until]).await?;
         Ok(read_lease(&reply))
-    }
-
-    /// Ends a lease whose ids carry times before `high_water`.
-    pub(crate) async fn release(
-        &self,
-        lease: &WorkerLease,
-        high_water: Nanos,
-    ) -> Result<(), RedisError> {
-        let until = micros(lease.until());
-        self.run(&[lease.worker(), lease.fence(), until, micros(high_water)]).await.map(drop)
     }
 
     async fn run(&self, lease: &[u64]) -> Result<Vec<u64>, RedisError> {
@@ -56,8 +47,4 @@ fn read_lease(reply: &[u64]) -> Option<WorkerLease> {
     let &[worker, fence, from, until] = reply else { return None };
     let time = |micros: u64| Nanos::from_nanos(micros.saturating_mul(1000));
     Some(WorkerLease::new(worker, fence, time(from), time(until)))
-}
-
-fn micros(time: Nanos) -> u64 {
-    time.as_nanos().div_ceil(1000)
 }

@@ -66,20 +66,23 @@ fn retry_after(refused: Result<LeasedSnowflake, WorkerError>) -> Duration {
 async fn eight_processes_have_eight_workers_for_longer_than_a_lease() {
     let Some(server) = Server::start(&[]) else { return };
     skip_first_wait(&server, KEY);
-    let generators = start_all(&server, 8, 3, SECOND).await;
+    let mut generators = start_all(&server, 8, 3, SECOND).await;
     assert_eq!(workers(&generators).await.len(), 8);
     sleep(SECOND * 3 / 2).await;
     assert_eq!(workers(&generators).await.len(), 8);
 
     let redis = connect(&server).await;
     assert!(retry_after(start(&redis, 3, SECOND).await) <= SECOND);
-    let released = workers(&generators[..1]).await;
-    generators[0].release().await.unwrap();
-    assert!(matches!(generators[0].next().await, Err(NextError::LeaseExpired { .. })));
-    // The last id carries the current millisecond.
-    sleep(Duration::from_millis(2)).await;
-    let successor = start(&redis, 3, SECOND).await.unwrap();
-    assert_eq!(workers(&[successor]).await, released);
+    let dropped = workers(&[generators.remove(0)]).await;
+    let deadline = Instant::now() + SECOND * 20;
+    let successor = loop {
+        assert!(Instant::now() < deadline, "the lease of a dropped generator is still renewed");
+        match start(&redis, 3, SECOND).await {
+            Ok(successor) => break successor,
+            refused => sleep(retry_after(refused)).await,
+        }
+    };
+    assert_eq!(workers(&[successor]).await, dropped);
 }
 
 /// There is only one worker. The first process makes ids as fast as it can, but does not renew its lease.
@@ -209,9 +212,7 @@ async fn dropped_start_leaves_the_worker_free_after_one_lease() {
     skip_first_wait(&server, KEY);
     let redis = connect(&server).await;
     for times in 1..5 {
-        if let Some(Ok(ids)) = poll_times(times, start(&redis, 0, SECOND)).await {
-            ids.release().await.unwrap();
-        }
+        drop(poll_times(times, start(&redis, 0, SECOND)).await);
     }
     if let Err(WorkerError::NoneFree { retry_after }) = start(&redis, 0, SECOND).await {
         assert!(retry_after <= SECOND);
