@@ -161,7 +161,7 @@ impl Redis {
     }
 
     /// Sends a command.
-    pub(crate) async fn call<T: FromRedisValue>(&self, command: &Cmd) -> Result<T, RedisError> {
+    async fn call<T: FromRedisValue>(&self, command: &Cmd) -> Result<T, RedisError> {
         self.guard(self.connection.send(command)).await
     }
 

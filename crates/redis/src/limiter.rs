@@ -111,22 +111,6 @@ impl SharedLimiter {
         current.with_upgraded(|current| *current = stored);
         Ok(())
     }
-
-    /// Forgets the requests of `key` in all plans. Other processes can deny the key for one more second.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if Redis does not answer.
-    pub async fn remove(&self, key: &str) -> Result<(), RedisError> {
-        let hash = Sha1::from(key).digest();
-        let keys: Vec<_> = self.0.plans.read().iter().flat_map(|plan| plan.keys(hash)).collect();
-        self.0.local.remove(key);
-        if !keys.is_empty() {
-            self.0.redis.call::<()>(&redis::Cmd::del(keys)).await?;
-        }
-        self.0.denials.lock().remove(hash);
-        Ok(())
-    }
 }
 
 impl Shared {

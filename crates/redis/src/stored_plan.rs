@@ -103,11 +103,9 @@ impl StoredPlan {
         cost: i64,
     ) -> Result<Vec<(u64, u32, u64, u64)>, RedisError> {
         let limits: Vec<_> = self.stored.iter().map(|limit| &limit.arguments).collect();
-        redis.run(&SCRIPT, &self.keys(key), (cost, limits)).await
-    }
-
-    pub(crate) fn keys(&self, key: Digest) -> Vec<String> {
         // The braces put all limits of a key on the same node of a cluster.
-        self.stored.iter().map(|limit| format!("limit:{{{key}}}:{}", limit.suffix)).collect()
+        let name = |limit: &StoredLimit| format!("limit:{{{key}}}:{}", limit.suffix);
+        let keys: Vec<_> = self.stored.iter().map(name).collect();
+        redis.run(&SCRIPT, &keys, (cost, limits)).await
     }
 }

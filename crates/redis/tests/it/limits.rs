@@ -181,13 +181,13 @@ async fn a_remembered_denial_asks_for_the_whole_wait_and_ends_within_a_second() 
 }
 
 #[tokio::test]
-async fn a_reply_from_before_a_removal_does_not_deny_the_key_after_it() {
+async fn a_reply_from_before_a_refund_does_not_deny_the_key_after_it() {
     let Some(server) = Server::start(&[]) else { return };
     let limiter = options("1/h").clock(&ManualClock::new()).build(&connect(&server).await).unwrap();
     assert!(limiter.check("ada").await.is_allowed());
     let mut early = std::pin::pin!(limiter.check("ada"));
     assert!(futures_util::poll!(&mut early).is_pending());
-    limiter.remove("ada").await.unwrap();
+    limiter.refund("ada", None, 1).await;
     assert!(!early.await.is_allowed());
     assert!(limiter.check("ada").await.is_allowed());
 }
