@@ -210,13 +210,12 @@ impl Script {
 }
 
 fn new_breaker() -> CircuitBreaker {
-    let breaker = CircuitBreaker::builder()
+    CircuitBreaker::builder()
         .consecutive_failures(FAILURES_UNTIL_DOWN)
         .open_for(RETRY_INTERVAL)
         .half_open_calls(1)
-        .build();
-    let Ok(breaker) = breaker else { unreachable!("these options are valid") };
-    breaker
+        .build()
+        .expect("these options are valid")
 }
 
 /// Returns whether the right server has answered. An error is an answer, too: it keeps nobody waiting. But a

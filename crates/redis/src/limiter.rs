@@ -84,8 +84,7 @@ impl SharedLimiter {
     /// tokens stay used there.
     pub async fn refund(&self, key: &str, plan: Option<&str>, n: u32) {
         let (stored, hash) = (self.0.plan(plan), Sha1::from(key).digest());
-        let is_counted =
-            stored.needs_redis(0) && stored.run(&self.0.redis, hash, -i64::from(n)).await.is_ok();
+        let is_counted = stored.needs_redis(0) && stored.run(hash, -i64::from(n)).await.is_ok();
         self.0.denials.lock().remove(hash);
         let n = if is_counted { n } else { self.0.local_cost(&stored, n) };
         self.0.local.for_plan(stored.plan.name()).refund(key, n);
@@ -103,8 +102,8 @@ impl SharedLimiter {
     /// Returns an error for plans that [`build`](crate::SharedLimiterBuilder::build) rejects. The limiter then
     /// keeps its plans.
     pub fn reconfigure(&self, plans: Vec<Plan>) -> Result<(), ConfigError> {
-        let stored = plans.iter().map(|plan| StoredPlan::new(&self.0.name, plan).map(Arc::new));
-        let stored = stored.collect::<Result<_, _>>()?;
+        let store = |plan| StoredPlan::new(&self.0.redis, &self.0.name, plan).map(Arc::new);
+        let stored = plans.iter().map(store).collect::<Result<_, _>>()?;
         // Excludes other calls of `reconfigure`, but no checks.
         let mut current = self.0.plans.upgradable_read();
         self.0.local.reconfigure(plans)?;
@@ -143,7 +142,7 @@ impl Shared {
             }
             denials.epoch
         };
-        let decision = stored.check(&self.redis, hash, n).await?;
+        let decision = stored.check(hash, n).await?;
         if !decision.is_allowed() {
             let denial =
                 Denial { plan: stored.plan.clone(), decision, asked, answered: self.clock.now() };

@@ -11,7 +11,11 @@ use crate::error::RedisError;
 
 static SCRIPT: Script = Script::new(include_str!("limits.lua"));
 
+/// The wait, the remaining tokens, the reset, and the delay of one limit. Times are in microseconds.
+type Reply = (u64, u32, u64, u64);
+
 pub(crate) struct StoredPlan {
+    redis: Redis,
     pub(crate) plan: Plan,
     /// The limits that count requests.
     stored: Vec<StoredLimit>,
@@ -28,7 +32,7 @@ struct StoredLimit {
 }
 
 impl StoredPlan {
-    pub(crate) fn new(name: &str, plan: &Plan) -> Result<Self, ConfigError> {
+    pub(crate) fn new(redis: &Redis, name: &str, plan: &Plan) -> Result<Self, ConfigError> {
         let mut limits: Vec<_> = plan.limits().iter().enumerate().collect();
         limits.retain(|(_, limit)| !limit.refill_time().is_zero());
         limits.sort_by_key(|(_, limit)| (limit.rate(), limit.capacity()));
@@ -52,7 +56,7 @@ impl StoredPlan {
             let number = stored.iter().filter(|other| other.suffix.starts_with(&kind)).count();
             stored.push(StoredLimit { index, suffix: format!("{kind}{number}"), arguments });
         }
-        Ok(Self { plan: plan.clone(), stored })
+        Ok(Self { redis: redis.clone(), plan: plan.clone(), stored })
     }
 
     /// Returns whether the decision on a request depends on earlier requests.
@@ -73,13 +77,8 @@ impl StoredPlan {
         })
     }
 
-    pub(crate) async fn check(
-        &self,
-        redis: &Redis,
-        key: Digest,
-        cost: u32,
-    ) -> Result<Decision, RedisError> {
-        let reply = self.run(redis, key, cost.into()).await?;
+    pub(crate) async fn check(&self, key: Digest, cost: u32) -> Result<Decision, RedisError> {
+        let reply = self.run(key, cost.into()).await?;
         let mut decisions: Vec<_> = self.uncounted(cost).collect();
         for (stored, (wait, remaining, reset, delay)) in self.stored.iter().zip(reply) {
             let limit = self.plan.limits()[stored.index];
@@ -96,16 +95,11 @@ impl StoredPlan {
     }
 
     /// Runs the script. A negative cost is a refund.
-    pub(crate) async fn run(
-        &self,
-        redis: &Redis,
-        key: Digest,
-        cost: i64,
-    ) -> Result<Vec<(u64, u32, u64, u64)>, RedisError> {
+    pub(crate) async fn run(&self, key: Digest, cost: i64) -> Result<Vec<Reply>, RedisError> {
         let limits: Vec<_> = self.stored.iter().map(|limit| &limit.arguments).collect();
         // The braces put all limits of a key on the same node of a cluster.
         let name = |limit: &StoredLimit| format!("limit:{{{key}}}:{}", limit.suffix);
         let keys: Vec<_> = self.stored.iter().map(name).collect();
-        redis.run(&SCRIPT, &keys, (cost, limits)).await
+        self.redis.run(&SCRIPT, &keys, (cost, limits)).await
     }
 }
