@@ -6,12 +6,11 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
-use tokio::time::sleep;
 use voussoir_core::{Claim, ConfigError, IdempotencyStore};
 
 use crate::connection::{Redis, Script};
 use crate::error::RedisError;
-use crate::lease::{Lease, validate_ttl};
+use crate::lease::{Lease, retry_for, validate_ttl};
 
 /// Returns the entry, which is the caller's token if the key was free. Returns nothing if the client has no room.
 const CLAIM: &str = "
@@ -29,9 +28,6 @@ redis.call('ZREMRANGEBYSCORE', KEYS[2], 0, now)
 redis.call('SET', KEYS[1], '=' .. ARGV[1], 'EX', day)
 redis.call('ZADD', KEYS[2], now + day, KEYS[1])
 redis.call('EXPIRE', KEYS[2], day)";
-
-/// How often a record is sent again during one lease if Redis does not answer.
-const RETRIES: u32 = 10;
 
 /// The responses of an `IdempotencyLayer`, which several processes share for 24 hours.
 ///
@@ -116,12 +112,7 @@ impl SharedIdempotencyTable {
         static SCRIPT: Script = Script::new(KEEP);
         if self.redis.run::<()>(&SCRIPT, &keys, &record).await.is_err() {
             tokio::spawn(async move {
-                for _ in 0..RETRIES {
-                    sleep(self.lease / RETRIES).await;
-                    if self.redis.run::<()>(&SCRIPT, &keys, &record).await.is_ok() {
-                        break;
-                    }
-                }
+                retry_for(self.lease, || self.redis.run::<()>(&SCRIPT, &keys, &record)).await;
                 drop(held);
             });
         }

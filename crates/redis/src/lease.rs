@@ -12,7 +12,7 @@ use voussoir_core::internal::Random;
 use crate::connection::{Redis, Script};
 use crate::error::RedisError;
 
-/// The pause after an attempt to remove an entry that failed.
+/// The longest pause before a failed call is repeated.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Takes the lock, and returns its fence or 0. Fences are times, so that they increase even if Redis loses
@@ -99,15 +99,22 @@ impl Drop for Lease {
         // Without a runtime, the entry stays until it expires.
         if let Some(runtime) = Handle::try_current().ok().filter(|_| !self.is_released) {
             let (redis, key, token) = (self.redis.clone(), self.key.clone(), self.token.clone());
-            let expiry = Instant::now() + self.ttl;
+            let ttl = self.ttl;
             runtime.spawn(async move {
-                while expire(&redis, &key, &token, Duration::ZERO).await.is_err()
-                    && Instant::now() < expiry
-                {
-                    sleep(RETRY_INTERVAL).await;
-                }
+                retry_for(ttl, || expire(&redis, &key, &token, Duration::ZERO)).await;
             });
         }
+    }
+}
+
+/// Repeats a call until it succeeds, or until a lease with this `ttl` has ended anyway.
+pub(crate) async fn retry_for<T, E, F: Future<Output = Result<T, E>>>(
+    ttl: Duration,
+    call: impl Fn() -> F,
+) {
+    let end = Instant::now() + ttl;
+    while call().await.is_err() && Instant::now() < end {
+        sleep(RETRY_INTERVAL.min(ttl / 10)).await;
     }
 }
 
