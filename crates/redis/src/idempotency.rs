@@ -12,22 +12,8 @@ use crate::connection::{Redis, Script};
 use crate::error::RedisError;
 use crate::lease::{Lease, retry_for, validate_ttl};
 
-/// Returns the entry, which is the caller's token if the key was free. Returns nothing if the client has no room.
-const CLAIM: &str = "
-local entry = redis.call('GET', KEYS[1])
-if entry or redis.call('ZCOUNT', KEYS[2], redis.call('TIME')[1], '+inf') >= tonumber(ARGV[3]) then return entry end
-redis.call('SET', KEYS[1], ARGV[1], 'PX', ARGV[2])
-return ARGV[1]";
-
-/// Stores the first record of a key, even after its lease. The removal comes first, because a full Redis
-/// lets a script continue once it has written.
-const KEEP: &str = "
-if redis.call('GETRANGE', KEYS[1], 0, 0) == '=' then return end
-local now, day = redis.call('TIME')[1], 86400
-redis.call('ZREMRANGEBYSCORE', KEYS[2], 0, now)
-redis.call('SET', KEYS[1], '=' .. ARGV[1], 'EX', day)
-redis.call('ZADD', KEYS[2], now + day, KEYS[1])
-redis.call('EXPIRE', KEYS[2], day)";
+static CLAIM: Script = Script::new(include_str!("idempotency_claim.lua"));
+static KEEP: Script = Script::new(include_str!("idempotency_keep.lua"));
 
 /// The responses of an `IdempotencyLayer`, which several processes share for 24 hours.
 ///
@@ -89,10 +75,9 @@ impl SharedIdempotencyTable {
     }
 
     async fn claim_entry(self, keys: [String; 2]) -> Claim {
-        static SCRIPT: Script = Script::new(CLAIM);
         let mut lease = Lease::new(&self.redis, keys[0].clone(), self.lease);
         let arguments = (&lease.token, self.lease.as_millis() as u64, self.keys_per_client);
-        let entry: Result<Vec<u8>, _> = self.redis.run(&SCRIPT, &keys, arguments).await;
+        let entry: Result<Vec<u8>, _> = self.redis.run(&CLAIM, &keys, arguments).await;
         if entry.as_ref().is_ok_and(|entry| entry == lease.token.as_bytes()) {
             // The lease is renewed until `held` is dropped.
             let (held, dropped) = oneshot::channel();
@@ -109,10 +94,9 @@ impl SharedIdempotencyTable {
 
     /// Stores a record. The client waits only for the first attempt.
     async fn keep(self, keys: [String; 2], record: Vec<u8>, held: oneshot::Sender<()>) {
-        static SCRIPT: Script = Script::new(KEEP);
-        if self.redis.run::<()>(&SCRIPT, &keys, &record).await.is_err() {
+        if self.redis.run::<()>(&KEEP, &keys, &record).await.is_err() {
             tokio::spawn(async move {
-                retry_for(self.lease, || self.redis.run::<()>(&SCRIPT, &keys, &record)).await;
+                retry_for(self.lease, || self.redis.run::<()>(&KEEP, &keys, &record)).await;
                 drop(held);
             });
         }

@@ -15,15 +15,7 @@ use crate::error::RedisError;
 /// The longest pause before a failed call is repeated.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Takes the lock, and returns its fence or 0. Fences are times, so that they increase even if Redis loses
-/// its data. The last fence is kept for 8 days, longer than the pause of a daily or weekly job, in case the
-/// clock is set back.
-const ACQUIRE: &str = "
-if not redis.call('SET', KEYS[1], ARGV[1], 'NX', 'PX', ARGV[2]) then return 0 end
-local time = redis.call('TIME')
-local fence = math.max(time[1] * 1000000 + time[2], (redis.call('GET', KEYS[2]) or 0) + 1)
-redis.call('SET', KEYS[2], string.format('%.0f', fence), 'PX', 8 * 86400000)
-return fence";
+static ACQUIRE: Script = Script::new(include_str!("lock.lua"));
 
 /// The right to an entry that has the content `token`. Dropping the lease removes the entry in the
 /// background.
@@ -53,12 +45,11 @@ impl Lease {
         key: &str,
         ttl: Duration,
     ) -> Result<Option<(Self, u64)>, RedisError> {
-        static SCRIPT: Script = Script::new(ACQUIRE);
         // The braces place both entries on the same node of a cluster, which ignores empty braces.
         let key = format!("lock:{{:{key}}}");
         let keys = [key.clone(), format!("{key}:fence")];
         let mut lease = Self::new(redis, key, ttl);
-        let fence = redis.run(&SCRIPT, &keys, (&lease.token, ttl.as_millis() as u64)).await;
+        let fence = redis.run(&ACQUIRE, &keys, (&lease.token, ttl.as_millis() as u64)).await;
         lease.is_released = matches!(fence, Ok(0) | Err(RedisError::Open(_)));
         fence.map(|fence| (fence > 0).then_some((lease, fence)))
     }
