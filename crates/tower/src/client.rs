@@ -98,15 +98,10 @@ impl ClientSource {
         let lines =
             headers.get_all(&self.header).into_iter().rev().map(http::HeaderValue::as_bytes);
         if self.header == FORWARDED {
-            self.follow(
-                peer,
-                lines.flat_map(forwarded::elements_from_the_right).map(forwarded::hop),
-            )
+            self.follow(peer, lines.flat_map(forwarded::hops))
         } else {
-            self.follow(
-                peer,
-                lines.flat_map(|line| line.rsplit(|byte| *byte == b',')).map(plain_hop),
-            )
+            let entries = lines.flat_map(|line| line.rsplit(|byte| *byte == b','));
+            self.follow(peer, entries.map(Hop::parse))
         }
     }
 
@@ -146,10 +141,6 @@ impl Default for ClientSource {
     fn default() -> Self {
         Self::new(TrustedProxies::None)
     }
-}
-
-fn plain_hop(entry: &[u8]) -> Hop {
-    std::str::from_utf8(entry.trim_ascii()).map_or(Hop::Unknown, Hop::parse)
 }
 
 /// Returns the address of the connection, if the server stored it in the extensions of the request.

@@ -6,31 +6,48 @@
 
 use super::hop::Hop;
 
-/// No address with a port is longer, even if all its characters are escaped.
-const LONGEST_NODE: usize = 64;
-
-/// Returns the elements of a line, last one first, with the blanks around them.
-pub(super) fn elements_from_the_right(line: &[u8]) -> impl Iterator<Item = &[u8]> {
-    let mut rest = Some(line);
-    std::iter::from_fn(move || {
-        let line = rest?;
-        let (before, element) = split_last(line);
-        rest = before;
-        Some(element)
-    })
+/// Returns the hops of a line, last one first.
+pub(super) fn hops(line: &[u8]) -> impl Iterator<Item = Hop> {
+    rsplit_outside_quotes(line, b',').map(|element| hop(element).unwrap_or(Hop::Unknown))
 }
 
-/// Splits `line` at its last comma outside of quotes.
-fn split_last(line: &[u8]) -> (Option<&[u8]>, &[u8]) {
-    let mut quoted = false;
-    for (at, byte) in line.iter().enumerate().rev() {
-        match byte {
-            b'"' if !is_escaped(&line[..at]) => quoted = !quoted,
-            b',' if !quoted => return (Some(&line[..at]), &line[at + 1..]),
-            _ => {}
+/// Reads an element such as `for=192.0.2.1;proto=https`. Returns `None` if any part of it is malformed.
+fn hop(element: &[u8]) -> Option<Hop> {
+    let mut node = None;
+    // The grammar forbids blanks around the semicolon, but they are common.
+    let pairs = rsplit_outside_quotes(element, b';').map(<[u8]>::trim_ascii);
+    for pair in pairs.filter(|pair| !pair.is_empty()) {
+        let (name, value) = parameter(pair)?;
+        // Each parameter may occur at most once (RFC 7239 §4).
+        if name.eq_ignore_ascii_case(b"for") && node.replace(value).is_some() {
+            return None;
         }
     }
-    (None, line)
+    Some(Hop::parse(&node?))
+}
+
+/// Reads `name=value` or `name="value"`.
+fn parameter(pair: &[u8]) -> Option<(&[u8], Vec<u8>)> {
+    let (name, rest) = pair.split_at(pair.iter().position(|byte| !is_token(*byte))?);
+    // Values with `:`, `[`, or `]` need quotes, but many proxies leave them out.
+    let is_plain = |byte: &u8| is_token(*byte) || b":[]".contains(byte);
+    let value = match rest.strip_prefix(b"=")? {
+        [b'"', quoted @ .., b'"'] => unescape(quoted)?,
+        plain @ [_, ..] if plain.iter().all(is_plain) => plain.to_vec(),
+        _ => return None,
+    };
+    (!name.is_empty()).then_some((name, value))
+}
+
+/// Splits `text` at each separator that is not in quotes, and returns the last part first.
+fn rsplit_outside_quotes(text: &[u8], separator: u8) -> impl Iterator<Item = &[u8]> {
+    let (mut before, mut is_quoted) = (text, false);
+    // `rsplit` asks about each byte once, from the right.
+    text.rsplit(move |byte| {
+        before.split_off_last();
+        is_quoted ^= *byte == b'"' && !is_escaped(before);
+        *byte == separator && !is_quoted
+    })
 }
 
 /// Returns whether the character after `before` is escaped: an odd number of backslashes precedes
@@ -39,79 +56,20 @@ fn is_escaped(before: &[u8]) -> bool {
     before.iter().rev().take_while(|byte| **byte == b'\\').count() % 2 == 1
 }
 
-/// Reads the hop from an element such as `for=192.0.2.1;proto=https`. If any part of the element is
-/// malformed, the hop is unknown.
-pub(super) fn hop(element: &[u8]) -> Hop {
-    let mut rest = element.trim_ascii();
-    let mut hop = None;
-    while !rest.is_empty() {
-        let Some((name, value, after)) = pair(rest) else { return Hop::Unknown };
-        if name.eq_ignore_ascii_case(b"for") {
-            // Each parameter may occur at most once (RFC 7239 §4).
-            if hop.is_some() {
-                return Hop::Unknown;
-            }
-            hop = Some(value.hop());
-        }
-        rest = match after.trim_ascii_start() {
-            [] => break,
-            // The grammar forbids blanks around the semicolon, but they are common.
-            [b';', after @ ..] => after.trim_ascii_start(),
-            _ => return Hop::Unknown,
-        };
-    }
-    hop.unwrap_or(Hop::Unknown)
-}
-
-/// The value of a parameter.
-enum Value<'a> {
-    Plain(&'a [u8]),
-    /// The text between the quotes, with its escapes.
-    Quoted(&'a [u8]),
-}
-
-impl Value<'_> {
-    fn hop(&self) -> Hop {
-        let mut room = [0; LONGEST_NODE];
-        let plain = match self {
-            Self::Plain(plain) => Some(*plain),
-            Self::Quoted(quoted) => unescape(quoted, &mut room),
-        };
-        plain.and_then(|plain| std::str::from_utf8(plain).ok()).map_or(Hop::Unknown, Hop::parse)
-    }
-}
-
-/// Reads the first `name=value`, and returns the rest of the text as well.
-fn pair(text: &[u8]) -> Option<(&[u8], Value<'_>, &[u8])> {
-    let equals = text.iter().position(|byte| *byte == b'=')?;
-    let (name, value) = (&text[..equals], &text[equals + 1..]);
-    if name.is_empty() || !name.iter().copied().all(is_token) {
-        return None;
-    }
-    if let [b'"', quoted @ ..] = value {
-        let end =
-            (0..quoted.len()).find(|at| quoted[*at] == b'"' && !is_escaped(&quoted[..*at]))?;
-        return Some((name, Value::Quoted(&quoted[..end]), &quoted[end + 1..]));
-    }
-    // Values with `:`, `[`, or `]` need quotes, but many proxies leave them out.
-    let in_value = |byte: &u8| is_token(*byte) || b":[]".contains(byte);
-    let end = value.iter().position(|byte| !in_value(byte)).unwrap_or(value.len());
-    (end > 0).then(|| (name, Value::Plain(&value[..end]), &value[end..]))
-}
-
 /// Returns whether the byte is a `tchar` (RFC 9110 §5.6.2).
 fn is_token(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte)
 }
 
-/// Removes the backslashes from `quoted`. Returns `None` if the result does not fit into `room`.
-fn unescape<'a>(quoted: &[u8], room: &'a mut [u8; LONGEST_NODE]) -> Option<&'a [u8]> {
-    let mut length = 0;
-    let mut bytes = quoted.iter();
+/// Removes the backslashes from the text between two quotes. Returns `None` if it contains a quote without one.
+fn unescape(quoted: &[u8]) -> Option<Vec<u8>> {
+    let (mut bytes, mut plain) = (quoted.iter(), Vec::new());
     while let Some(byte) = bytes.next() {
-        let plain = if *byte == b'\\' { bytes.next()? } else { byte };
-        *room.get_mut(length)? = *plain;
-        length += 1;
+        match byte {
+            b'"' => return None,
+            b'\\' => plain.push(*bytes.next()?),
+            _ => plain.push(*byte),
+        }
     }
-    Some(&room[..length])
+    Some(plain)
 }

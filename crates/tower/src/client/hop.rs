@@ -14,34 +14,25 @@ impl Hop {
     /// Reads `node [ ":" port ]` (RFC 7239 §6), for example `192.0.2.1:4711`, `[2001:db8::1]`, or
     /// `_7`. It also accepts an IPv6 address without brackets, which is common in
     /// `X-Forwarded-For`.
-    pub(super) fn parse(text: &str) -> Self {
-        if let Ok(address) = text.parse() {
-            return Self::address(address);
-        }
-        if let Ok(address) = text.parse::<SocketAddr>() {
-            return Self::address(address.ip());
-        }
-        let (node, port) = match text.rsplit_once(':') {
+    pub(super) fn parse(entry: &[u8]) -> Self {
+        let Ok(text) = str::from_utf8(entry.trim_ascii()) else { return Self::Unknown };
+        let node = match text.rsplit_once(':') {
             // A port can also be hidden, as in `[::1]:_7`.
-            Some((node, port)) if is_hidden(port) || is_port(port) => (node, Some(port)),
-            _ => (text, None),
+            Some((node, port)) if is_hidden(port) || is_port(port) => node,
+            _ => text,
         };
-        if is_hidden(node) {
-            return Self::Hidden;
-        }
-        let bare = node.strip_prefix('[').and_then(|node| node.strip_suffix(']'));
-        match (bare, port) {
-            (Some(v6), _) => v6.parse().map_or(Self::Unknown, |v6| Self::address(IpAddr::V6(v6))),
-            (None, Some(_)) => {
-                node.parse().map_or(Self::Unknown, |v4| Self::address(IpAddr::V4(v4)))
-            }
-            (None, None) => Self::Unknown,
+        // The end of an IPv6 address without brackets looks like a port, so the whole text comes first.
+        match text.parse().ok().or_else(|| address(node)) {
+            Some(address) => Self::Address(address.to_canonical()),
+            None if is_hidden(node) => Self::Hidden,
+            None => Self::Unknown,
         }
     }
+}
 
-    fn address(address: IpAddr) -> Self {
-        Self::Address(address.to_canonical())
-    }
+/// Reads an IPv4 address, or an IPv6 address in brackets. The standard library reads these only with a port.
+fn address(node: &str) -> Option<IpAddr> {
+    format!("{node}:0").parse().ok().as_ref().map(SocketAddr::ip)
 }
 
 fn is_hidden(text: &str) -> bool {
