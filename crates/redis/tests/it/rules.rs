@@ -16,7 +16,7 @@ use crate::server::Server;
 
 fn set(everybody: &str, user: &str) -> RuleSet {
     let everybody = Rule::new("everybody", everybody.parse().unwrap(), RuleKey::all());
-    let user = Rule::new("each: user", user.parse().unwrap(), RuleKey::header("user"));
+    let user = Rule::new("each: user", user.parse().unwrap(), "header:user".parse().unwrap());
     RuleSet::new(RuleOrder::AllMatch, [everybody, user]).unwrap()
 }
 

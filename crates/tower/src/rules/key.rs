@@ -22,7 +22,7 @@ use super::request::RuleRequest;
 /// use voussoir::tower::RuleKey;
 ///
 /// let key: RuleKey = "client+segment:id".parse()?;
-/// assert_eq!(key, RuleKey::client().and(RuleKey::segment("id")));
+/// assert_eq!("client".parse(), Ok(RuleKey::client()));
 /// # Ok::<(), voussoir_ratelimit::ConfigError>(())
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -49,27 +49,6 @@ impl RuleKey {
     /// Counts each client separately.
     pub fn client() -> Self {
         Self { parts: [KeyPart::Client].into() }
-    }
-
-    /// Counts each value of a header separately.
-    pub fn header(name: impl Into<String>) -> Self {
-        Self { parts: [KeyPart::Header(name.into())].into() }
-    }
-
-    /// Counts each value of an attribute separately.
-    pub fn attribute(name: impl Into<String>) -> Self {
-        Self { parts: [KeyPart::Attribute(name.into())].into() }
-    }
-
-    /// Counts each value of a named segment of the rule's path separately.
-    pub fn segment(name: impl Into<String>) -> Self {
-        Self { parts: [KeyPart::Segment(name.into())].into() }
-    }
-
-    /// Counts each combination of this key and `other` separately.
-    pub fn and(mut self, other: Self) -> Self {
-        self.parts.extend(other.parts);
-        self
     }
 
     /// Returns whether this is [`all`](Self::all), which no request lacks.
@@ -116,30 +95,14 @@ impl RuleKey {
         }
         Some(text)
     }
-
-    /// Checks the names, which the constructors accept unchecked.
-    pub(super) fn validate(&self) -> Result<(), ConfigError> {
-        let is_valid = |part: &&KeyPart| part.name().is_none_or(is_name);
-        match self.parts.iter().find(|part| !is_valid(part)) {
-            Some(part) => Err(ConfigError::new("key", part, "visible ASCII characters except +")),
-            None => Ok(()),
-        }
-    }
 }
 
 impl KeyPart {
-    fn name(&self) -> Option<&str> {
-        match self {
-            Self::Client => None,
-            Self::Header(name) | Self::Attribute(name) | Self::Segment(name) => Some(name),
-        }
-    }
-
     fn parse(text: &str) -> Option<Self> {
         if text == "client" {
             return Some(Self::Client);
         }
-        let (kind, name) = text.split_once(':').filter(|(_, name)| is_name(name))?;
+        let (kind, name) = text.split_once(':').filter(|(_, name)| is_word(name))?;
         let name = name.to_owned();
         match kind {
             "header" => Some(Self::Header(name)),
@@ -150,8 +113,9 @@ impl KeyPart {
     }
 }
 
-fn is_name(text: &str) -> bool {
-    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'+')
+/// Returns whether a text can be the name of a header, an attribute, a segment, or a method.
+pub(super) fn is_word(text: &str) -> bool {
+    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_graphic())
 }
 
 impl FromStr for RuleKey {
@@ -176,14 +140,8 @@ impl FromStr for RuleKey {
 /// Writes the text from which the key can be read.
 impl fmt::Display for RuleKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.parts.is_empty() {
-            return f.write_str("all");
-        }
-        for (index, part) in self.parts.iter().enumerate() {
-            let plus = if index == 0 { "" } else { "+" };
-            write!(f, "{plus}{part}")?;
-        }
-        Ok(())
+        let parts: Vec<_> = self.parts.iter().map(KeyPart::to_string).collect();
+        if self.is_all() { f.write_str("all") } else { f.write_str(&parts.join("+")) }
     }
 }
 

@@ -16,7 +16,7 @@ use super::segments::{is_dots, is_same, split};
 /// | `/api/*` | `/api`, `/api/`, `/api/users/7` | `/apis` |
 /// | `/*` | every path | |
 ///
-/// `{name}` stands for one segment, which a [`RuleKey`](crate::RuleKey::segment) can use. `*`
+/// `{name}` stands for one segment, which a [`RuleKey`](crate::RuleKey) can use. `*`
 /// stands for any number of segments at the end.
 ///
 /// Servers accept many spellings of a path, so a pattern matches them too. Otherwise, clients could

@@ -3,7 +3,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use voussoir_core::ConfigError;
 use voussoir_ratelimit::{Limit, Plan};
 
-use super::key::RuleKey;
+use super::key::{RuleKey, is_word};
 use super::path::PathPattern;
 use super::request::RuleRequest;
 use crate::refusal::RefusalReason;
@@ -198,7 +198,6 @@ impl Rule {
             return Err(ConfigError::new("methods", format!("{method:?}"), "a method such as GET"));
         }
         self.validate_headers()?;
-        self.key.validate()?;
         let has_segment =
             |name: &&str| self.path.as_ref().is_some_and(|path| path.has_segment(name));
         match self.key.segments().find(|name| !has_segment(name)) {
@@ -223,8 +222,4 @@ impl Rule {
         }
         Ok(())
     }
-}
-
-fn is_word(text: &str) -> bool {
-    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_graphic())
 }

@@ -146,7 +146,7 @@ async fn a_request_without_a_key_gets_401() {
     let by_key = RateLimitLayer::by_key(limiter, |request| {
         Some(request.headers.get("x-api-key")?.to_str().ok()?.into())
     });
-    let rule = Rule::new("keys", "5/s".parse().unwrap(), RuleKey::header("x-api-key"));
+    let rule = Rule::new("keys", "5/s".parse().unwrap(), "header:x-api-key".parse().unwrap());
     let rules = RuleSet::new(RuleOrder::FirstMatch, [rule.refuse_without_key()]).unwrap();
     let by_rules = RateLimitLayer::by_rules(
         Rules::new(rules, |rule| {

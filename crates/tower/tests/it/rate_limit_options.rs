@@ -55,7 +55,7 @@ async fn plans_have_their_own_limits_and_names() {
 #[tokio::test]
 async fn rules_see_paths_and_attributes() {
     let login = Rule::new("login", "1/min".parse().unwrap(), RuleKey::all());
-    let trial = Rule::new("trial", "3/min".parse().unwrap(), RuleKey::attribute("tenant"));
+    let trial = Rule::new("trial", "3/min".parse().unwrap(), "attribute:tenant".parse().unwrap());
     let rules = [login.path("/login".parse().unwrap()), trial.attribute("plan", "trial")];
     let rules = RuleSet::new(RuleOrder::FirstMatch, rules).unwrap();
     let limiter = Rules::new(rules, |rule| {

@@ -554,10 +554,6 @@ fn invalid_rules_are_rejected_by_name() {
             vec![rule("a", "1/s", "all").header("x-plan", "free").header("X-Plan", "paid")],
             "invalid headers \"x-plan\" in rule `a`: expected each name once",
         ),
-        (
-            vec![Rule::new("a", "1/s".parse().expect("valid"), RuleKey::header("a b"))],
-            "invalid key header:a b in rule `a`: expected visible ASCII characters",
-        ),
     ] {
         let error = RuleSet::new(RuleOrder::FirstMatch, rules).unwrap_err().to_string();
         assert!(error.starts_with(message), "{error}");
@@ -615,13 +611,14 @@ fn a_key_can_be_read_from_its_text() {
     for text in ["all", "client", "header:x-api-key", "attribute:a:b", "client+segment:id"] {
         assert_eq!(text.parse::<RuleKey>().expect(text).to_string(), text);
     }
-    assert_eq!(" client + header:a ".parse(), Ok(RuleKey::client().and(RuleKey::header("a"))));
+    assert_eq!(" client + header:a ".parse::<RuleKey>().unwrap().to_string(), "client+header:a");
     for (text, given) in [
         ("", "``"),
         ("ip", "`ip`"),
         ("client+", "``"),
         ("client+all", "`all`"),
         ("header:", "`header:`"),
+        ("header:a b", "`header:a b`"),
         ("hedaer:a", "`hedaer:a`"),
     ] {
         let error = text.parse::<RuleKey>().unwrap_err();
