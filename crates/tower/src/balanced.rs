@@ -7,12 +7,12 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use http::request::Parts;
-use http::{Request, Response, StatusCode};
+use http::{Request, Response};
 use tower::discover::{Change, Discover};
 use tower::util::Oneshot;
 use tower::{BoxError, Service};
 use voussoir_balance::{Backend, Balancer, NoBackend, Pick};
-use voussoir_breaker::{ErrorClass, Outcome};
+use voussoir_breaker::Outcome;
 
 use crate::classify::{Classify, DefaultClassifier};
 use crate::error::RequestError;
@@ -194,30 +194,18 @@ where
                 pick.report(outcome, time);
             });
         ResponseFuture::new(async move {
-            match response.await.map_err(Into::into) {
-                Ok(response) => {
-                    let class = attempt.classify_response(
-                        &*classifier,
-                        response.status(),
-                        response.headers(),
-                    );
-                    // No retry can repair this refusal, so only an ejection helps the next requests.
-                    let is_lost = class.is_some()
-                        && response.status() == StatusCode::SERVICE_UNAVAILABLE
-                        && !attempt.request.is_idempotent
-                        && attempt.another_backend_works();
-                    report.on_head(if is_lost {
-                        Outcome::Failure
-                    } else {
-                        class.map_or(Outcome::Success, ErrorClass::outcome)
-                    });
-                    Ok(response.map(|body| TrackedBody::new(body, Some(report))))
+            let (outcome, result) = match attempt.classify(&*classifier, response.await) {
+                Ok(response) => (Outcome::Success, Ok(response)),
+                // No retry can repair this refusal, so only an ejection helps the next requests.
+                Err(failure)
+                    if attempt.request.is_lost(&failure) && attempt.another_backend_works() =>
+                {
+                    (Outcome::Failure, failure.result)
                 }
-                Err(error) => {
-                    report.on_head(attempt.classify_error(&*classifier, &*error).outcome());
-                    Err(RequestError::from_inner(error))
-                }
-            }
+                Err(failure) => (failure.class.outcome(), failure.result),
+            };
+            report.on_head(outcome);
+            Ok(result?.map(|body| TrackedBody::new(body, Some(report))))
         })
     }
 }

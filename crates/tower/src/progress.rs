@@ -1,17 +1,18 @@
 //! The facts that the policy, the request body, and the balancer share about one request, so that all of them
 //! draw the same conclusion from a failure.
 
-use std::error::Error;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use http::{HeaderMap, StatusCode};
+use http::{HeaderMap, Response, StatusCode};
 use parking_lot::Mutex;
 use tokio::time::Instant;
+use tower::BoxError;
 use voussoir_balance::BackendStatus;
 use voussoir_breaker::{Deadline, ErrorClass, Outcome};
 
 use crate::classify::Classify;
+use crate::error::RequestError;
 
 /// An upload that takes longer uses up a noticeable part of the timeout of its server.
 const SLOW_UPLOAD: Duration = Duration::from_millis(100);
@@ -25,6 +26,15 @@ pub(crate) struct RequestProgress {
     pub(crate) upload: Mutex<Upload>,
     /// The ids of the backends that attempts have used.
     pub(crate) tried: Mutex<Vec<String>>,
+}
+
+impl RequestProgress {
+    /// Returns whether the request got status 503 and must not be repeated. Varnish also sends this status, with
+    /// `Retry-After`, if a server got the request and did not answer.
+    pub(crate) fn is_lost<B>(&self, failure: &Failure<B>) -> bool {
+        let status = failure.result.as_ref().ok().map(Response::status);
+        status == Some(StatusCode::SERVICE_UNAVAILABLE) && !self.is_idempotent
+    }
 }
 
 /// The state of the request body.
@@ -52,6 +62,12 @@ pub(crate) struct AttemptProgress {
     pub(crate) outcome: OnceLock<Outcome>,
     /// The id of the backend, and its balancer.
     pub(crate) backend: OnceLock<(String, Backends)>,
+}
+
+/// A failed attempt.
+pub(crate) struct Failure<B> {
+    pub(crate) result: Result<Response<B>, RequestError>,
+    pub(crate) class: ErrorClass,
 }
 
 /// The probable cause of a failure.
@@ -98,17 +114,26 @@ impl AttemptProgress {
         Some(class)
     }
 
-    pub(crate) fn classify_error(
+    /// Returns the response of a service if it is a success.
+    pub(crate) fn classify<B>(
         &self,
         classifier: &dyn Classify,
-        error: &(dyn Error + 'static),
-    ) -> ErrorClass {
-        let class = classifier.error(error);
+        result: Result<Response<B>, impl Into<BoxError>>,
+    ) -> Result<Response<B>, Failure<B>> {
+        let response = result.map_err(|error| self.failure(classifier, error.into()))?;
+        match self.classify_response(classifier, response.status(), response.headers()) {
+            None => Ok(response),
+            Some(class) => Err(Failure { result: Ok(response), class }),
+        }
+    }
+
+    fn failure<B>(&self, classifier: &dyn Classify, error: BoxError) -> Failure<B> {
+        let class = classifier.error(&*error);
         // Servers close the connection if they reject a long upload, and their response is often lost.
         if class == ErrorClass::Transient && self.request.upload.lock().is_long {
             _ = self.cause.set(Cause::Upload);
         }
-        class
+        Failure { result: Err(RequestError::from_inner(error)), class }
     }
 
     /// Returns the outcome that counts for the server. A failure that the client may have caused does not.

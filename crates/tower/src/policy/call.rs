@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::request::Parts;
-use http::{HeaderName, Request, Response, StatusCode};
+use http::{HeaderName, Request, Response};
 use http_body::Body;
 use parking_lot::Mutex;
 use tower::util::Oneshot;
@@ -17,7 +17,7 @@ use voussoir_breaker::{
 use crate::classify::Classify;
 use crate::error::{FailureCause, RequestError};
 use crate::grpc;
-use crate::progress::{AttemptProgress, RequestProgress};
+use crate::progress::{AttemptProgress, Failure, RequestProgress};
 use crate::replay_body::{Recorder, ReplayBody};
 use crate::report::Report;
 use crate::tracked_body::TrackedBody;
@@ -44,12 +44,6 @@ pub(super) struct PolicyCall<S, A> {
     /// The report to the circuit breaker, which the body of a successful response takes over.
     report: Mutex<Option<Report>>,
     options: Arc<Options>,
-}
-
-/// A failed attempt.
-struct Failure<B> {
-    result: Result<Response<B>, RequestError>,
-    class: ErrorClass,
 }
 
 impl<S, A, B> PolicyCall<S, A>
@@ -106,23 +100,7 @@ where
     async fn send(&self, attempt: Attempt) -> Result<Response<B>, Failure<B>> {
         let (request, progress) = self.start(&attempt);
         let service = self.service.lock().clone();
-        let classifier = &*self.options.classifier;
-        match Oneshot::new(service, request).await {
-            Ok(response) => {
-                match progress.classify_response(classifier, response.status(), response.headers())
-                {
-                    None => Ok(response),
-                    Some(class) => Err(Failure { result: Ok(response), class }),
-                }
-            }
-            Err(error) => {
-                let error = error.into();
-                Err(Failure {
-                    class: progress.classify_error(classifier, &*error),
-                    result: Err(RequestError::from_inner(error)),
-                })
-            }
-        }
+        progress.classify(&*self.options.classifier, Oneshot::new(service, request).await)
     }
 
     /// Returns the request for an attempt, which tells the server how long it waits.
@@ -165,13 +143,7 @@ impl<S, A, B> Caller<Failure<B>> for PolicyCall<S, A> {
         match error {
             // The next server would wait for the client, too.
             AttemptError::TimedOut(_) if self.progress.upload.lock().is_stalled => false,
-            // Varnish also sends 503 with `Retry-After` if a server got the request and did not answer.
-            AttemptError::Inner(Failure { result: Ok(response), .. })
-                if response.status() == StatusCode::SERVICE_UNAVAILABLE
-                    && !self.progress.is_idempotent =>
-            {
-                false
-            }
+            AttemptError::Inner(failure) if self.progress.is_lost(failure) => false,
             _ => self.body.pause_for_retry(),
         }
     }
