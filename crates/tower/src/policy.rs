@@ -19,6 +19,7 @@ use self::call::{Options, PolicyCall};
 use crate::classify::{Classify, DefaultClassifier};
 use crate::error::RequestError;
 use crate::replay_body::ReplayBody;
+use crate::request_fn::RequestFn;
 use crate::response_future::ResponseFuture;
 use crate::service::Layered;
 use crate::tracked_body::TrackedBody;
@@ -130,37 +131,31 @@ use crate::tracked_body::TrackedBody;
 /// policy instead. A slow upload holds its permit until the `timeout`, so give uploads a policy of their own.
 #[derive(Clone)]
 pub struct PolicyLayer {
-    policies: Policies,
+    policy_for: RequestFn<Policy>,
     options: Arc<Options>,
-}
-
-#[derive(Clone)]
-enum Policies {
-    One(Policy),
-    ByHost(PolicyRegistry),
 }
 
 impl PolicyLayer {
     /// Sends all requests with this policy.
     pub fn new(policy: Policy) -> Self {
-        Self::with(Policies::One(policy))
+        Self::with(Arc::new(move |_| policy.clone()))
     }
 
     /// Uses a separate policy for each host, so that a host that fails does not affect others.
     ///
     /// The name of a policy is the host in lower case, with its port if the request names one.
     pub fn by_host(policies: PolicyRegistry) -> Self {
-        Self::with(Policies::ByHost(policies))
+        Self::with(Arc::new(move |request| policies.get(&host(request))))
     }
 
-    fn with(policies: Policies) -> Self {
+    fn with(policy_for: RequestFn<Policy>) -> Self {
         let options = Options {
             classifier: Arc::new(DefaultClassifier),
             idempotent: Arc::new(is_idempotent),
             replay_up_to: 64 * 1024,
             timeout_header: None,
         };
-        Self { policies, options: Arc::new(options) }
+        Self { policy_for, options: Arc::new(options) }
     }
 
     fn set(mut self, change: impl FnOnce(&mut Options)) -> Self {
@@ -189,13 +184,6 @@ impl PolicyLayer {
     /// A request with a body gets only the time until its own deadline, if it has one.
     pub fn timeout_header(self, name: HeaderName) -> Self {
         self.set(|options| options.timeout_header = Some(name))
-    }
-
-    fn policy_for(&self, request: &Parts) -> Policy {
-        match &self.policies {
-            Policies::One(policy) => policy.clone(),
-            Policies::ByHost(policies) => policies.get(&host(request)),
-        }
     }
 }
 
@@ -233,7 +221,7 @@ where
 
     fn call(&mut self, request: Request<A>) -> Self::Future {
         let (parts, body) = request.into_parts();
-        let policy = self.layer.policy_for(&parts);
+        let policy = (self.layer.policy_for)(&parts);
         let options = Arc::clone(&self.layer.options);
         let call = PolicyCall::new(self.inner.clone(), parts, body, options);
         ResponseFuture::new(async move { call.run(policy).await })
