@@ -76,6 +76,7 @@ use crate::tracked_body::TrackedBody;
 ///
 /// A request counts as running until the body of its response has ended. The balancer does not check whether a
 /// service is ready. If it is not, the request waits for it.
+#[derive(Clone)]
 pub struct Balanced<S> {
     balancer: Balancer<S>,
     backends: Backends,
@@ -207,17 +208,6 @@ where
             report.on_head(outcome);
             Ok(result?.map(|body| TrackedBody::new(body, Some(report))))
         })
-    }
-}
-
-impl<S> Clone for Balanced<S> {
-    fn clone(&self) -> Self {
-        Self {
-            balancer: self.balancer.clone(),
-            backends: self.backends.clone(),
-            classifier: self.classifier.clone(),
-            pick: self.pick.clone(),
-        }
     }
 }
 

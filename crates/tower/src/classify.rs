@@ -1,6 +1,6 @@
 use std::error::Error;
-use std::io;
 use std::time::{Duration, SystemTime};
+use std::{io, iter};
 
 use http::header::RETRY_AFTER;
 use http::{HeaderMap, StatusCode};
@@ -79,14 +79,8 @@ impl Classify for DefaultClassifier {
     }
 
     fn error(&self, error: &(dyn Error + 'static)) -> ErrorClass {
-        let mut next = Some(error);
-        while let Some(error) = next {
-            if let Some(class) = known_error(error) {
-                return class;
-            }
-            next = error.source();
-        }
-        ErrorClass::Transient
+        let mut causes = iter::successors(Some(error), |&error| error.source());
+        causes.find_map(known_error).unwrap_or(ErrorClass::Transient)
     }
 }
 

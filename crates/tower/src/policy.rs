@@ -10,7 +10,7 @@ use bytes::Bytes;
 use http::header::HOST;
 use http::request::Parts;
 use http::uri::Authority;
-use http::{HeaderName, Method, Request, Response};
+use http::{HeaderName, Request, Response};
 use http_body::Body;
 use tower::{BoxError, Layer, Service};
 use voussoir_breaker::{Policy, PolicyRegistry};
@@ -188,9 +188,7 @@ impl PolicyLayer {
 }
 
 fn is_idempotent(request: &Parts) -> bool {
-    const METHODS: [Method; 6] =
-        [Method::GET, Method::HEAD, Method::OPTIONS, Method::TRACE, Method::PUT, Method::DELETE];
-    METHODS.contains(&request.method) || request.headers.contains_key("idempotency-key")
+    request.method.is_idempotent() || request.headers.contains_key("idempotency-key")
 }
 
 impl<S> Layer<S> for PolicyLayer {

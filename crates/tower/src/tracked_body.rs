@@ -15,6 +15,7 @@ pin_project! {
     ///
     /// A body that breaks off, or whose trailers report an error, is a failure of its server. If you drop the body,
     /// or still read it after 5 s, the request counts as a success.
+    #[derive(Default)]
     pub struct TrackedBody<B> {
         #[pin]
         body: B,
@@ -68,12 +69,6 @@ impl<B: Body> Body for TrackedBody<B> {
 
     fn size_hint(&self) -> SizeHint {
         self.body.size_hint()
-    }
-}
-
-impl<B: Default> Default for TrackedBody<B> {
-    fn default() -> Self {
-        Self { body: B::default(), report: None }
     }
 }
 
