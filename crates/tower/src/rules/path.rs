@@ -31,7 +31,6 @@ use super::segments::{is_dots, is_same, split};
 ///
 /// let posts: PathPattern = "/users/{id}/posts".parse()?;
 /// assert!(posts.matches("/users/7/posts/"));
-/// assert_eq!(posts.segment("/users/7/posts", "id"), Some("7"));
 ///
 /// let error = "/users/{id".parse::<PathPattern>().unwrap_err();
 /// assert_eq!(error.to_string(), "invalid path `/users/{id` at column 8: expected {name} as a whole segment, or %7B");
@@ -56,16 +55,7 @@ impl PathPattern {
     /// Returns whether the pattern matches `path`.
     pub fn matches(&self, path: &str) -> bool {
         let matches_all = self.is_open && self.segments.is_empty();
-        matches_all || self.matches_segments(&self.split(path))
-    }
-
-    /// Returns the value of `{name}` in `path`, with its escapes.
-    pub fn segment<'p>(&self, path: &'p str, name: &str) -> Option<&'p str> {
-        self.named_segment(&self.split(path), name)
-    }
-
-    fn split<'p>(&self, path: &'p str) -> Vec<&'p str> {
-        split(path, self.len() + 1)
+        matches_all || self.matches_segments(&split(path))
     }
 
     pub(super) fn matches_segments(&self, path: &[&str]) -> bool {
@@ -94,7 +84,7 @@ impl PathPattern {
     }
 
     /// Returns the number of segments.
-    pub(super) fn len(&self) -> usize {
+    fn len(&self) -> usize {
         self.segments.len()
     }
 

@@ -120,11 +120,6 @@ impl Rule {
         self.shadow
     }
 
-    /// Returns the number of segments in the path pattern.
-    pub(super) fn path_len(&self) -> Option<usize> {
-        self.path.as_ref().map(PathPattern::len)
-    }
-
     /// Returns whether the rule applies to a request whose path has the segments `path`.
     pub(super) fn applies_to(&self, request: &RuleRequest<'_>, path: &[&str]) -> bool {
         self.path.as_ref().is_none_or(|pattern| pattern.matches_segments(path))

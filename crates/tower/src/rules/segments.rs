@@ -2,28 +2,19 @@
 
 use percent_encoding::percent_decode_str as decoded;
 
-/// Returns up to `max` segments of `path`, without a query or fragment.
+/// Returns the segments of `path`, without a query or fragment.
 ///
 /// It skips empty segments and resolves `.` and `..` (RFC 3986 §5.2.4), also if they are escaped.
 /// Otherwise, `/./login` and `/x/../login` would evade a limit on `/login`.
-pub(super) fn split(path: &str, max: usize) -> Vec<&str> {
+pub(super) fn split(path: &str) -> Vec<&str> {
     let end = path.bytes().position(|byte| matches!(byte, b'?' | b'#')).unwrap_or(path.len());
     let mut segments = Vec::new();
-    // The number of segments so far. `segments` holds the first `max` of them.
-    let mut depth = 0_usize;
     for segment in path[..end].split('/') {
-        if segment.is_empty() || is_dots(segment, b".") {
-            continue;
-        }
         if is_dots(segment, b"..") {
-            depth = depth.saturating_sub(1);
-            segments.truncate(depth);
-            continue;
-        }
-        if depth < max {
+            segments.pop();
+        } else if !segment.is_empty() && !is_dots(segment, b".") {
             segments.push(segment);
         }
-        depth += 1;
     }
     segments
 }

@@ -62,9 +62,6 @@ use crate::refusal::RefusalReason;
 pub struct RuleSet {
     order: RuleOrder,
     rules: Vec<Rule>,
-    /// The number of segments in the longest path pattern. `None` if no rule has a path.
-    #[cfg_attr(feature = "serde", serde(skip_serializing))]
-    longest_path: Option<usize>,
 }
 
 /// Which of the rules that apply to a request decide.
@@ -110,13 +107,7 @@ impl RuleSet {
                 return Err(error(ConfigError::new("position", index + 1, expected)));
             }
         }
-        let longest_path = rules.iter().filter_map(Rule::path_len).max();
-        Ok(Self { order, rules, longest_path })
-    }
-
-    /// Returns which rules decide.
-    pub fn order(&self) -> RuleOrder {
-        self.order
+        Ok(Self { order, rules })
     }
 
     /// Returns the rules.
@@ -129,9 +120,7 @@ impl RuleSet {
         &self,
         request: &RuleRequest<'_>,
     ) -> Result<Vec<(usize, String)>, RefusalReason> {
-        // One more segment, to recognize longer paths.
-        let path = self.longest_path.map(|longest| split(request.parts.uri.path(), longest + 1));
-        let path = path.unwrap_or_default();
+        let path = split(request.parts.uri.path());
         let mut keys = Vec::new();
         for (index, rule) in self.rules.iter().enumerate() {
             if !rule.applies_to(request, &path) {

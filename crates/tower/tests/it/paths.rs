@@ -39,16 +39,6 @@ fn patterns_match_whole_segments() {
 }
 
 #[test]
-fn segments_are_found_by_their_names() {
-    let pattern: PathPattern = "/users/{id}/posts/{post}".parse().expect("valid");
-    let path = "//users/7/posts/a%20b?x";
-    assert_eq!(pattern.segment(path, "id"), Some("7"));
-    assert_eq!(pattern.segment(path, "post"), Some("a%20b"));
-    assert_eq!(pattern.segment(path, "users"), None);
-    assert_eq!(pattern.segment("/x/../users/./7/posts/8", "id"), Some("7"));
-}
-
-#[test]
 fn errors_name_the_column_and_what_is_expected() {
     for (text, column, message) in [
         ("", 1, "a path such"),

@@ -221,6 +221,20 @@ fn each_kind_of_key_separates_its_values() {
 }
 
 #[test]
+fn segments_are_found_by_their_names() {
+    for (key, same, other) in [
+        ("segment:id", "/x/../users/./7/posts/8", "/users/8/posts/a%20b"),
+        ("segment:post", "/users/8/posts/a%20b", "/users/7/posts/8"),
+    ] {
+        let posts = rule("r", "1/h", key).path(path("/users/{id}/posts/{post}"));
+        let limiter = limiter(RuleOrder::FirstMatch, [posts]);
+        assert!(limiter.check(&to("//users/7/posts/a%20b?x")).is_allowed(), "{key}");
+        assert!(!limiter.check(&to(same)).is_allowed(), "{key}");
+        assert!(limiter.check(&to(other)).is_allowed(), "{key}");
+    }
+}
+
+#[test]
 fn parts_of_a_key_do_not_run_into_each_other() {
     let limiter = limiter(RuleOrder::FirstMatch, [rule("r", "1/h", "header:a+header:b")]);
     for headers in [[("a", "xy"), ("b", "z")], [("a", "x"), ("b", "yz")], [("a", "xyz"), ("b", "")]]

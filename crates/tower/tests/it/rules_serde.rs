@@ -44,9 +44,9 @@ fn sets_are_read_back_from_toml_and_json() {
 #[test]
 fn the_order_is_optional() {
     let set: RuleSet = toml::from_str("rules = []").expect("no rules");
-    assert_eq!((set.order(), set.rules().len()), (RuleOrder::FirstMatch, 0));
+    assert_eq!(Ok(set), RuleSet::new(RuleOrder::FirstMatch, []));
     let set: RuleSet = toml::from_str("order = \"all_match\"\nrules = []").expect("no rules");
-    assert_eq!(set.order(), RuleOrder::AllMatch);
+    assert_eq!(Ok(set), RuleSet::new(RuleOrder::AllMatch, []));
 }
 
 #[test]
