@@ -4,7 +4,7 @@ use std::task::{Context, Poll};
 
 use http::Response;
 
-type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
+pub(crate) type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
 /// The response future of all layers and services of this crate.
 // With a plain `Pin<Box<dyn Future>>`, a `tower::buffer::Buffer` around the service could not be used

@@ -3,12 +3,13 @@
 use std::collections::{HashMap, VecDeque};
 use std::fmt;
 use std::future::ready;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use voussoir_core::{Claim, Clock, IdempotencyStore, Nanos};
+
+use crate::response_future::BoxFuture;
 
 const LIFETIME: Duration = Duration::from_secs(24 * 3600);
 
@@ -88,12 +89,7 @@ impl IdempotencyTable {
 }
 
 impl IdempotencyStore for IdempotencyTable {
-    fn claim(
-        &self,
-        client: &str,
-        key: &str,
-        size: usize,
-    ) -> Pin<Box<dyn Future<Output = Claim> + Send>> {
+    fn claim(&self, client: &str, key: &str, size: usize) -> BoxFuture<Claim> {
         let weight = OVERHEAD.saturating_add(size as u64);
         Box::pin(ready(self.reserve((client.into(), key.into()), weight)))
     }
