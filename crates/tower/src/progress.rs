@@ -115,6 +115,7 @@ impl AttemptProgress {
     }
 
     /// Returns the response of a service if it is a success.
+    #[allow(clippy::result_large_err, reason = "both variants can hold a response")]
     pub(crate) fn classify<B>(
         &self,
         classifier: &dyn Classify,

@@ -1,5 +1,3 @@
-use std::collections::BTreeSet;
-
 use voussoir_core::ConfigError;
 
 use super::request::RuleRequest;
@@ -89,14 +87,13 @@ impl RuleSet {
         rules: impl IntoIterator<Item = Rule>,
     ) -> Result<Self, ConfigError> {
         let rules: Vec<_> = rules.into_iter().collect();
-        let mut names = BTreeSet::new();
         for (index, rule) in rules.iter().enumerate() {
             let error = |error: ConfigError| {
                 let given = format!("{} in rule `{}`", error.given(), rule.name());
                 ConfigError::new(error.option(), given, error.expected().to_owned())
             };
             rule.validate().map_err(error)?;
-            if !names.insert(rule.name()) {
+            if rules[..index].iter().any(|earlier| earlier.name() == rule.name()) {
                 let reason = ConfigError::new("name", format!("{:?}", rule.name()), "unique names");
                 return Err(error(reason));
             }
