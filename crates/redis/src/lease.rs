@@ -12,18 +12,10 @@ use voussoir_core::internal::Random;
 use crate::connection::{Redis, Script};
 use crate::error::RedisError;
 
-/// The pause after an attempt to remove an entry that failed.
+/// The longest pause before a failed call is repeated.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Takes the lock, and returns its fence or 0. Fences are times, so that they increase even if Redis loses
-/// its data. The last fence is kept for 8 days, longer than the pause of a daily or weekly job, in case the
-/// clock is set back.
-const ACQUIRE: &str = "
-if not redis.call('SET', KEYS[1], ARGV[1], 'NX', 'PX', ARGV[2]) then return 0 end
-local time = redis.call('TIME')
-local fence = math.max(time[1] * 1000000 + time[2], (redis.call('GET', KEYS[2]) or 0) + 1)
-redis.call('SET', KEYS[2], string.format('%.0f', fence), 'PX', 8 * 86400000)
-return fence";
+static ACQUIRE: Script = Script::new(include_str!("lock.lua"));
 
 /// The right to an entry that has the content `token`. Dropping the lease removes the entry in the
 /// background.
@@ -53,12 +45,11 @@ impl Lease {
         key: &str,
         ttl: Duration,
     ) -> Result<Option<(Self, u64)>, RedisError> {
-        static SCRIPT: Script = Script::new(ACQUIRE);
         // The braces place both entries on the same node of a cluster, which ignores empty braces.
         let key = format!("lock:{{:{key}}}");
         let keys = [key.clone(), format!("{key}:fence")];
         let mut lease = Self::new(redis, key, ttl);
-        let fence = redis.run(&SCRIPT, &keys, (&lease.token, ttl.as_millis() as u64)).await;
+        let fence = redis.run(&ACQUIRE, &keys, (&lease.token, ttl.as_millis() as u64)).await;
         lease.is_released = matches!(fence, Ok(0) | Err(RedisError::Open(_)));
         fence.map(|fence| (fence > 0).then_some((lease, fence)))
     }
@@ -99,15 +90,22 @@ impl Drop for Lease {
         // Without a runtime, the entry stays until it expires.
         if let Some(runtime) = Handle::try_current().ok().filter(|_| !self.is_released) {
             let (redis, key, token) = (self.redis.clone(), self.key.clone(), self.token.clone());
-            let expiry = Instant::now() + self.ttl;
+            let ttl = self.ttl;
             runtime.spawn(async move {
-                while expire(&redis, &key, &token, Duration::ZERO).await.is_err()
-                    && Instant::now() < expiry
-                {
-                    sleep(RETRY_INTERVAL).await;
-                }
+                retry_for(ttl, || expire(&redis, &key, &token, Duration::ZERO)).await;
             });
         }
+    }
+}
+
+/// Repeats a call until it succeeds, or until a lease with this `ttl` has ended anyway.
+pub(crate) async fn retry_for<T, E, F: Future<Output = Result<T, E>>>(
+    ttl: Duration,
+    call: impl Fn() -> F,
+) {
+    let end = Instant::now() + ttl;
+    while call().await.is_err() && Instant::now() < end {
+        sleep(RETRY_INTERVAL.min(ttl / 10)).await;
     }
 }
 

@@ -1,5 +1,3 @@
-use std::collections::BTreeSet;
-
 use voussoir_core::ConfigError;
 
 use super::request::RuleRequest;
@@ -62,9 +60,6 @@ use crate::refusal::RefusalReason;
 pub struct RuleSet {
     order: RuleOrder,
     rules: Vec<Rule>,
-    /// The number of segments in the longest path pattern. `None` if no rule has a path.
-    #[cfg_attr(feature = "serde", serde(skip_serializing))]
-    longest_path: Option<usize>,
 }
 
 /// Which of the rules that apply to a request decide.
@@ -92,14 +87,13 @@ impl RuleSet {
         rules: impl IntoIterator<Item = Rule>,
     ) -> Result<Self, ConfigError> {
         let rules: Vec<_> = rules.into_iter().collect();
-        let mut names = BTreeSet::new();
         for (index, rule) in rules.iter().enumerate() {
             let error = |error: ConfigError| {
                 let given = format!("{} in rule `{}`", error.given(), rule.name());
                 ConfigError::new(error.option(), given, error.expected().to_owned())
             };
             rule.validate().map_err(error)?;
-            if !names.insert(rule.name()) {
+            if rules[..index].iter().any(|earlier| earlier.name() == rule.name()) {
                 let reason = ConfigError::new("name", format!("{:?}", rule.name()), "unique names");
                 return Err(error(reason));
             }
@@ -110,13 +104,7 @@ impl RuleSet {
                 return Err(error(ConfigError::new("position", index + 1, expected)));
             }
         }
-        let longest_path = rules.iter().filter_map(Rule::path_len).max();
-        Ok(Self { order, rules, longest_path })
-    }
-
-    /// Returns which rules decide.
-    pub fn order(&self) -> RuleOrder {
-        self.order
+        Ok(Self { order, rules })
     }
 
     /// Returns the rules.
@@ -129,9 +117,7 @@ impl RuleSet {
         &self,
         request: &RuleRequest<'_>,
     ) -> Result<Vec<(usize, String)>, RefusalReason> {
-        // One more segment, to recognize longer paths.
-        let path = self.longest_path.map(|longest| split(request.parts.uri.path(), longest + 1));
-        let path = path.unwrap_or_default();
+        let path = split(request.parts.uri.path());
         let mut keys = Vec::new();
         for (index, rule) in self.rules.iter().enumerate() {
             if !rule.applies_to(request, &path) {

@@ -221,6 +221,20 @@ fn each_kind_of_key_separates_its_values() {
 }
 
 #[test]
+fn segments_are_found_by_their_names() {
+    for (key, same, other) in [
+        ("segment:id", "/x/../users/./7/posts/8", "/users/8/posts/a%20b"),
+        ("segment:post", "/users/8/posts/a%20b", "/users/7/posts/8"),
+    ] {
+        let posts = rule("r", "1/h", key).path(path("/users/{id}/posts/{post}"));
+        let limiter = limiter(RuleOrder::FirstMatch, [posts]);
+        assert!(limiter.check(&to("//users/7/posts/a%20b?x")).is_allowed(), "{key}");
+        assert!(!limiter.check(&to(same)).is_allowed(), "{key}");
+        assert!(limiter.check(&to(other)).is_allowed(), "{key}");
+    }
+}
+
+#[test]
 fn parts_of_a_key_do_not_run_into_each_other() {
     let limiter = limiter(RuleOrder::FirstMatch, [rule("r", "1/h", "header:a+header:b")]);
     for headers in [[("a", "xy"), ("b", "z")], [("a", "x"), ("b", "yz")], [("a", "xyz"), ("b", "")]]
@@ -554,10 +568,6 @@ fn invalid_rules_are_rejected_by_name() {
             vec![rule("a", "1/s", "all").header("x-plan", "free").header("X-Plan", "paid")],
             "invalid headers \"x-plan\" in rule `a`: expected each name once",
         ),
-        (
-            vec![Rule::new("a", "1/s".parse().expect("valid"), RuleKey::header("a b"))],
-            "invalid key header:a b in rule `a`: expected visible ASCII characters",
-        ),
     ] {
         let error = RuleSet::new(RuleOrder::FirstMatch, rules).unwrap_err().to_string();
         assert!(error.starts_with(message), "{error}");
@@ -615,13 +625,14 @@ fn a_key_can_be_read_from_its_text() {
     for text in ["all", "client", "header:x-api-key", "attribute:a:b", "client+segment:id"] {
         assert_eq!(text.parse::<RuleKey>().expect(text).to_string(), text);
     }
-    assert_eq!(" client + header:a ".parse(), Ok(RuleKey::client().and(RuleKey::header("a"))));
+    assert_eq!(" client + header:a ".parse::<RuleKey>().unwrap().to_string(), "client+header:a");
     for (text, given) in [
         ("", "``"),
         ("ip", "`ip`"),
         ("client+", "``"),
         ("client+all", "`all`"),
         ("header:", "`header:`"),
+        ("header:a b", "`header:a b`"),
         ("hedaer:a", "`hedaer:a`"),
     ] {
         let error = text.parse::<RuleKey>().unwrap_err();
