@@ -45,6 +45,7 @@ await page.getByText("waiting for the connection").waitFor();
 await otherDevice("/dav/notes.txt", { method: "PUT", body: "from the phone" });
 await page.context().setOffline(false);
 await finished(1);
+await entry("notes (conflict 1).txt").waitFor();
 assert.equal(`${await downloaded(entry("notes.txt").getByRole("link"))}`, "from the phone");
 assert.equal(`${await downloaded(entry("notes (conflict 1).txt").getByRole("link"))}`, "from the laptop");
 
@@ -78,13 +79,15 @@ await versions.nth(1).waitFor();
 assert(second.equals(await downloaded(versions.nth(0).getByText("Download"))));
 assert(first.equals(await downloaded(versions.nth(1).getByText("Download"))));
 
-// The server cuts at the same places as the page.
+// The server cuts at the same places as the page. A click lasts while the page shows this change.
+await entry("Bridge").getByRole("button", { name: "Share" }).hover();
+await page.mouse.down();
 const etag = async (...parts) => (await otherDevice(...parts)).headers.get("etag");
 const firstEtag = await etag("/dav/Bridge/survey.mov", { method: "PUT", body: first });
 assert.notEqual(await etag("/dav/survey.mov", { method: "HEAD" }), firstEtag);
-await entry("Bridge").getByRole("button", { name: "Share" }).click();
-const link = await page.locator(".link a").textContent();
 await page.locator("aside li", { hasText: "Bridge/survey.mov" }).waitFor();
+await page.mouse.up();
+const link = await page.locator(".link a").textContent();
 for (const [name, width, height, colorScheme] of pictures ? [["phone", 390, 844, "dark"], ["desktop", 1100, 640, "light"]] : []) {
   await page.setViewportSize({ width, height });
   await page.mouse.move(0, 0);
@@ -100,6 +103,7 @@ assert.equal(await etag("/dav/survey.mov", { method: "HEAD" }), firstEtag);
 // A visitor follows the link, until it is revoked.
 await otherDevice("/dav/Bridge/<b>.txt", { method: "PUT", body: "bold" });
 const visitor = await browser.newPage();
+visitor.setDefaultTimeout(120_000);
 await visitor.goto(link);
 await visitor.getByRole("link", { name: "<b>.txt" }).waitFor();
 if (pictures) await visitor.screenshot({ path: `${pictures}/link.png` });

@@ -38,7 +38,7 @@ const WRITES: [&str; 8] = ["PUT", "DELETE", "MKCOL", "COPY", "MOVE", "PROPPATCH"
 
 pub(crate) async fn serve(tree: Tree, request: Request) -> Result<Response> {
     let mount = Mount { prefix: PREFIX.to_owned(), root: FilePath::default() };
-    respond(tree, mount, request).await
+    respond(tree, mount, request).await.map_err(Error::for_webdav)
 }
 
 pub(crate) async fn respond(tree: Tree, mount: Mount, request: Request) -> Result<Response> {

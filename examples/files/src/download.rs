@@ -2,12 +2,13 @@
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
-use http::header::CONTENT_DISPOSITION;
+use http::header::{CONTENT_DISPOSITION, IF_MATCH, IF_UNMODIFIED_SINCE};
 use http::{HeaderMap, Method};
 use service::objects::Download;
 
@@ -19,7 +20,8 @@ use crate::tables::contents::{self, Part};
 use crate::tables::entry::Entry;
 use crate::tree::Tree;
 
-/// The number of chunks that are read and checked at the same time.
+/// The number of chunks that are read and checked at the same time. Visitors of links get one, so that many
+/// more of them fit into the memory.
 const PARALLEL: usize = 3;
 
 pub(crate) async fn respond(
@@ -30,6 +32,9 @@ pub(crate) async fn respond(
 ) -> Result<Response> {
     if file.is_folder() {
         return Err(Error::IsAFolder(format!("{}/", file.path.as_str())));
+    }
+    if is_newer_than_expected(&file, headers) {
+        return Err(Error::Changed);
     }
     let name = file.path.name();
     let media_type = mime_guess::from_path(name).first_raw().unwrap_or_default();
@@ -46,6 +51,13 @@ pub(crate) async fn respond(
     Ok(([(CONTENT_DISPOSITION, disposition)], response).into_response())
 }
 
+/// Compares `If-Unmodified-Since` with the time that listings show, in whole seconds. `If-Match` takes precedence.
+fn is_newer_than_expected(file: &Entry, headers: &HeaderMap) -> bool {
+    let date = headers.get(IF_UNMODIFIED_SINCE).filter(|_| !headers.contains_key(IF_MATCH));
+    let date = date.and_then(|date| httpdate::parse_http_date(date.to_str().ok()?).ok());
+    date.is_some_and(|date| file.modified_time() >= date + Duration::from_secs(1))
+}
+
 /// Reads the first chunk at once, so that its error becomes the response. A later error ends the connection
 /// before the announced length.
 async fn body(tree: &Tree, content: String, range: Range<u64>) -> Result<Body> {
@@ -60,7 +72,7 @@ async fn body(tree: &Tree, content: String, range: Range<u64>) -> Result<Body> {
         });
         async { piece.await? }
     });
-    let mut pieces = pieces.try_buffered(PARALLEL).boxed();
+    let mut pieces = pieces.try_buffered(if tree.is_visitor { 1 } else { PARALLEL }).boxed();
     let first = pieces.try_next().await?;
     Ok(Body::from_stream(stream::iter(first.map(Ok)).chain(pieces)))
 }

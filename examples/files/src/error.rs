@@ -1,21 +1,22 @@
 //! The reasons why a request fails, and their responses.
 
 use std::fmt::Display;
+use std::time::Duration;
 
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;
 use http::header::RETRY_AFTER;
-use service::Problem;
 use service::fair_bulkhead::Busy;
 use service::objects::ObjectError;
 use service::store::StoreError;
+use service::{Problem, problem};
 
 pub(crate) type Result<T, E = Error> = std::result::Result<T, E>;
 
 #[derive(Clone, Debug, thiserror::Error)]
 pub(crate) enum Error {
-    #[error("Invalid `{field}`: expected {expected}.")]
-    Invalid { field: &'static str, expected: String },
+    #[error("{}", .0.detail)]
+    Invalid(Problem),
     #[error("`{field}` is too large: expected at most {limit} {unit}.")]
     TooLarge { field: &'static str, limit: usize, unit: &'static str },
     #[error("{0}")]
@@ -40,8 +41,8 @@ pub(crate) enum Error {
         "This exceeds the quota of {0} bytes. Purge old versions, or wait until unfinished uploads expire."
     )]
     Quota(i64),
-    #[error("There are too many {what}. Try again in {seconds} s.")]
-    TooMany { what: &'static str, seconds: u64 },
+    #[error("There were too many {what}.")]
+    TooMany { what: &'static str, wait: Duration },
     #[error("A chunk of this file is damaged. Upload the file again to repair it.")]
     Damaged,
     #[error("{0}")]
@@ -50,7 +51,17 @@ pub(crate) enum Error {
 
 impl Error {
     pub(crate) fn invalid(field: &'static str, expected: impl Display) -> Self {
-        Self::Invalid { field, expected: format!("{expected}") }
+        Self::Invalid(problem::invalid(field, expected))
+    }
+
+    /// HTTP and WebDAV prescribe 400 for an invalid header or body.
+    pub(crate) fn for_webdav(self) -> Self {
+        match self {
+            Self::Invalid(problem) => {
+                Self::Invalid(Problem { status: StatusCode::BAD_REQUEST, ..problem })
+            }
+            other => other,
+        }
     }
 
     pub(crate) fn unavailable(error: impl Display) -> Self {
@@ -73,7 +84,7 @@ impl From<StoreError> for Error {
 impl From<Busy> for Error {
     fn from(busy: Busy) -> Self {
         match busy {
-            Busy::Key(what) => Self::TooMany { what, seconds: 1 },
+            Busy::Key(what) => Self::TooMany { what, wait: Duration::ZERO },
             Busy::Node(error) => Self::unavailable(error),
         }
     }
@@ -94,9 +105,14 @@ impl From<tokio::task::JoinError> for Error {
 impl IntoResponse for Error {
     fn into_response(self) -> Response {
         let (status, name) = match self {
-            Self::Invalid { .. } => (StatusCode::BAD_REQUEST, "invalid-field"),
+            Self::Invalid(problem) => return problem.into_response(),
+            Self::Forbidden(detail) => return problem::forbidden(detail).into_response(),
+            Self::Unavailable(error) => return Problem::unavailable(error).into_response(),
+            Self::TooMany { what, wait } => {
+                let seconds = wait.as_secs().saturating_add(1).to_string();
+                return ([(RETRY_AFTER, seconds)], problem::too_many(what, wait)).into_response();
+            }
             Self::TooLarge { .. } => (StatusCode::PAYLOAD_TOO_LARGE, "too-large"),
-            Self::Forbidden(_) => (StatusCode::FORBIDDEN, "forbidden"),
             Self::NotFound => (StatusCode::NOT_FOUND, "not-found"),
             Self::NotAllowed => (StatusCode::METHOD_NOT_ALLOWED, "not-allowed"),
             Self::NotAFolder(_) => (StatusCode::CONFLICT, "not-a-folder"),
@@ -106,14 +122,8 @@ impl IntoResponse for Error {
             Self::MissingChunks => (StatusCode::CONFLICT, "missing-chunks"),
             Self::StaleCursor => (StatusCode::GONE, "stale-cursor"),
             Self::Quota(_) => (StatusCode::INSUFFICIENT_STORAGE, "quota"),
-            Self::TooMany { .. } => (StatusCode::TOO_MANY_REQUESTS, "too-many"),
             Self::Damaged => (StatusCode::INTERNAL_SERVER_ERROR, "damaged"),
-            Self::Unavailable(error) => return Problem::unavailable(error).into_response(),
         };
-        let wait = match self {
-            Self::TooMany { seconds, .. } => Some([(RETRY_AFTER, seconds.to_string())]),
-            _ => None,
-        };
-        (wait, Problem::new(status, &format!("files:{name}"), self.to_string())).into_response()
+        Problem::new(status, &format!("files:{name}"), self.to_string()).into_response()
     }
 }

@@ -20,7 +20,7 @@ pub(crate) struct Limits {
     pub(crate) listings: FairBulkhead,
     /// Downloads and listings through links. They are separate, so that strangers cannot block the owners.
     pub(crate) visits: FairBulkhead,
-    /// The requests of one address through links. They cannot take all `visits` of an owner.
+    /// The requests of one address through links. Ten addresses cannot take all `visits` of an owner.
     pub(crate) visitors: FairBulkhead,
     /// Requests that wait for changes.
     pub(crate) watchers: FairBulkhead,
@@ -35,7 +35,7 @@ impl Limits {
             uploads: queued("uploads", 8, 64),
             downloads: queued("downloads", 8, 64),
             listings: queued("listings", 8, 256),
-            visits: queued("visitors", 8, 32),
+            visits: queued("visitors", 64, 128),
             visitors: queued("requests from this address", 6, 10_000),
             watchers: queued("devices that wait", 32, 10_000),
             writes: queued("changes", store.pick(32, 2), 1000),
@@ -48,8 +48,7 @@ impl Limits {
         if decision.is_allowed() {
             return Ok(());
         }
-        let seconds = decision.retry_after().unwrap_or_default().as_secs() + 1;
-        Err(Error::TooMany { what: "requests", seconds })
+        Err(Error::TooMany { what: "requests", wait: decision.retry_after().unwrap_or_default() })
     }
 }
 

@@ -72,6 +72,12 @@ pub fn invalid(field: &str, expected: impl fmt::Display) -> Problem {
     Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "invalid-field", detail)
 }
 
+/// Refuses a body that is not JSON, or that has the wrong form.
+pub fn invalid_json(error: &serde_json::Error) -> Problem {
+    let detail = format!("The body is not the expected JSON: {error}");
+    Problem::new(StatusCode::BAD_REQUEST, "invalid-json", detail)
+}
+
 /// Refuses a request for which the account lacks the right.
 pub fn forbidden(detail: &str) -> Problem {
     Problem::new(StatusCode::FORBIDDEN, "forbidden", detail)
@@ -109,10 +115,7 @@ impl<S: Send + Sync, T: DeserializeOwned> FromRequest<S> for JsonBody<T> {
         let body = Bytes::from_request(request, state)
             .await
             .map_err(|error| Problem::new(error.status(), "unreadable-body", error.body_text()))?;
-        serde_json::from_slice(&body).map(Self).map_err(|error| {
-            let detail = format!("The body is not the expected JSON: {error}");
-            Problem::new(StatusCode::BAD_REQUEST, "invalid-json", detail)
-        })
+        serde_json::from_slice(&body).map(Self).map_err(|error| invalid_json(&error))
     }
 }
 

@@ -3,7 +3,7 @@
 
 use std::future::ready;
 use std::io::SeekFrom;
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use bytes::{Buf, Bytes};
 use dav_server::davpath::DavPath;
@@ -144,7 +144,7 @@ impl DavMetaData for Entry {
     }
 
     fn modified(&self) -> FsResult<SystemTime> {
-        Ok(SystemTime::UNIX_EPOCH + Duration::from_millis(self.modified.cast_unsigned()))
+        Ok(self.modified_time())
     }
 
     fn is_dir(&self) -> bool {

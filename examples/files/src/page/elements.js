@@ -15,6 +15,12 @@ const reporting = handler => async (...parts) => {
 
 const button = (text, handler) => element("button", { onclick: reporting(handler) }, text);
 
+// Leaves an unchanged list alone. A click would be lost if its button were replaced before the release.
+function showRows(list, rows) {
+  const isSame = rows.length === list.children.length && rows.every((row, index) => row.isEqualNode(list.children[index]));
+  if (!isSame) list.replaceChildren(...rows);
+}
+
 function formatSize(bytes) {
   const [unit, name] = [[1e12, "TB"], [1e9, "GB"], [1e6, "MB"], [1e3, "kB"]].find(([unit]) => bytes >= unit) ?? [];
   return unit ? `${Number((bytes / unit).toFixed(1))} ${name}` : `${bytes} B`;

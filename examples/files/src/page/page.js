@@ -49,7 +49,7 @@ function showFolder({ folder, entries, more, used, quota }, shares) {
   const links = names.map((name, depth) => folderLink(names.slice(0, depth + 1).join("/"), name || "My files"));
   find("nav").replaceChildren(...links.flatMap(link => [" / ", link]).slice(1));
   const sorted = entries.toSorted((a, b) => b.kind.localeCompare(a.kind) || a.path.localeCompare(b.path));
-  find(".entries").replaceChildren(...sorted.map(entry => entryRow(entry, shares.find(share => share.path === entry.path))));
+  showRows(find(".entries"), sorted.map(entry => entryRow(entry, shares.find(share => share.path === entry.path))));
   find("#more").hidden = !more;
   find("#meter").value = used / quota;
   find("#usage").textContent = `${formatSize(used)} of ${formatSize(quota)}`;
@@ -70,7 +70,7 @@ function entryRow({ path, kind, size, modified }, share) {
 
 function showHistory(versions, path) {
   const seen = new Set();
-  find("aside ol").replaceChildren(...versions.map(version => {
+  showRows(find("aside ol"), versions.map(version => {
     const isLatest = !seen.has(version.path);
     if (version.kind !== "kept") seen.add(version.path);
     return versionRow(version, isLatest);

@@ -47,7 +47,8 @@ pub(super) async fn visit(
 ) -> Result<Response> {
     app.limits.count_request(client.as_str())?;
     let permits = app.limits.visitors.acquire(client.as_str()).await?;
-    Ok(held::response(serve(app, page, request).await?, permits))
+    let response = serve(app, page, request).await.map_err(Error::for_webdav)?;
+    Ok(held::response(response, permits))
 }
 
 /// Serves a link as WebDAV that cannot write. Browsers get a page for each folder.

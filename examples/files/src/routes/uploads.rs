@@ -9,6 +9,7 @@ use axum::extract::Path;
 use http::StatusCode;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use service::problem;
 
 use super::files::require_unlocked;
 use crate::chunks;
@@ -67,7 +68,7 @@ pub(super) async fn save(tree: Tree, path: FilePath, body: Body) -> Result<Json<
 /// A list of chunks can be large. An extractor would read it before the request has its permits.
 async fn read_json<T: DeserializeOwned>(body: Body) -> Result<T> {
     serde_json::from_slice(&read_all(body, MAX_JSON).await?)
-        .map_err(|error| Error::invalid("body", format!("other JSON ({error})")))
+        .map_err(|error| Error::Invalid(problem::invalid_json(&error)))
 }
 
 /// Replaces the version that the device has edited. If another version is there, saves a copy next to it.

@@ -1,5 +1,7 @@
 //! A row of `files` or `versions`.
 
+use std::time::{Duration, SystemTime};
+
 use serde::Serialize;
 use sqlx::FromRow;
 use sqlx::any::AnyRow;
@@ -55,6 +57,10 @@ impl Entry {
 
     pub(crate) fn is_folder(&self) -> bool {
         self.kind == Kind::Folder
+    }
+
+    pub(crate) fn modified_time(&self) -> SystemTime {
+        SystemTime::UNIX_EPOCH + Duration::from_millis(self.modified.cast_unsigned())
     }
 }
 

@@ -1,14 +1,13 @@
 //! Invalid input, and clients that take more than their share.
 
 use std::slice;
-use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{join_all, select_all};
 use serde_json::json;
 use service::Store;
-use service_testing::{Data, ok, status, until};
+use service_testing::{Data, eventually, ok, status};
 use sqlx::AssertSqlSafe;
-use tokio::time::timeout;
+use tokio::net::TcpStream;
 
 use crate::support::{Device, Site, bytes, hash, random, read_status, start, text};
 use crate::webdav::LOCK;
@@ -33,22 +32,22 @@ async fn invalid_input_names_its_field_and_changes_nothing() {
             400,
             "`path`: expected names of at most 255",
         ),
-        (ada.list_of(&long_path, &[], None), 400, "`path`: expected at most 1024"),
+        (ada.list_of(&long_path, &[], None), 422, "`path`: expected at most 1024"),
         (ada.request("PUT /dav/a%0Ab"), 400, "`path`"),
-        (ada.request("GET /files/%FF"), 400, "`path`"),
-        (ada.request("GET /folders?after=%00"), 400, "`path`"),
-        (ada.request("GET /changes?since=7"), 400, "`since`"),
+        (ada.request("GET /files/%FF"), 422, "`path`"),
+        (ada.request("GET /folders?after=%00"), 422, "`path`"),
+        (ada.request("GET /changes?since=7"), 422, "`since`"),
         (ada.request("DELETE /versions?versoin=1"), 400, "versoin"),
-        (ada.request("POST /versions/a/file"), 400, "`version`"),
-        (ada.request("PUT /chunks/abc"), 400, "`hash`"),
-        (ada.chunk(""), 400, "`body`"),
+        (ada.request("POST /versions/a/file"), 422, "`version`"),
+        (ada.request("PUT /chunks/abc"), 422, "`hash`"),
+        (ada.chunk(""), 422, "`body`"),
         (ada.chunk(vec![0; 8_000_001]), 413, "8000000 bytes"),
         (ada.request("POST /missing").body(r#"["'; drop table chunks"]"#), 400, "`hash`"),
         (ada.list_of("/b", &vec![hash("text"); 25_001], None), 413, "25000 chunks"),
         (ada.list_of("/a/file/b", &[], None), 409, "`/a/file` is not a folder"),
         (
             ada.request("PUT /files/b").json(&json!({ "chunks": [], "modified": -1 })),
-            400,
+            422,
             "`modified`",
         ),
         (put("x-oc-mtime", "9223372036854775807"), 400, "`X-OC-Mtime`"),
@@ -80,18 +79,10 @@ async fn clients_that_neither_read_nor_finish_only_block_their_own_account() {
     bytes(bob.chunk(&chunk)).await;
     bytes(bob.list_of("/huge", &vec![hash(&chunk); 5000], None)).await;
     bob.put("/small", "text").await;
-    let link = bob.share("/huge").await;
 
-    // Visitors of a link do not even block its owner.
     let mut stuck = Vec::new();
-    for url in [link.as_str(), "/dav/huge"] {
-        assert_eq!(bob.get("/small").await, b"text");
-        for visitor in 0..8 {
-            let address = format!("x-forwarded-for: 192.0.2.{visitor}\r\n");
-            let mut connection = bob.raw(&format!("GET {url}"), &address).await;
-            assert_eq!(read_status(&mut connection).await, 200);
-            stuck.push(connection);
-        }
+    for _ in 0..8 {
+        stuck.push(begin_download(&bob, "/dav/huge", "").await);
     }
     for _ in 0..8 {
         stuck.push(bob.begin_put("/never", "content-length: 1000000\r\n").await);
@@ -108,8 +99,36 @@ async fn clients_that_neither_read_nor_finish_only_block_their_own_account() {
     assert!(node.peak_memory() < 200_000_000, "{} bytes", node.peak_memory());
 
     drop(stuck);
-    until("Bob can download", async || bob.status("GET /dav/small").await == 200).await;
+    eventually("Bob can download", async || bob.status("GET /dav/small").await == 200).await;
     assert_eq!(bob.paths("").await, ["/huge", "/small"]);
+}
+
+#[tokio::test]
+async fn ten_strangers_block_neither_a_link_nor_its_owner() {
+    let node = [start(&Data::new().with_objects(), &["--trust", "127.0.0.1"])];
+    let (bob, chunk) = (Device::of(&node, "bob").await, random(1, 1_000_000));
+    bytes(bob.chunk(&chunk)).await;
+    bytes(bob.list_of("/huge", &vec![hash(&chunk); 100], None)).await;
+    bob.put("/small", "text").await;
+    let (link, other) = (bob.share("/huge").await, bob.share("/small").await);
+
+    let mut stuck = Vec::new();
+    for stranger in 0..10 {
+        let address = format!("x-forwarded-for: 192.0.2.{stranger}\r\n");
+        for _ in 0..6 {
+            stuck.push(begin_download(&bob, &link, &address).await);
+        }
+    }
+    begin_download(&bob, &link, "").await;
+    assert_eq!(text(bob.anonymous(&format!("GET {other}"))).await, "text");
+    assert_eq!(bob.get("/small").await, b"text");
+}
+
+/// Reads only the head of the response.
+async fn begin_download(device: &Device, url: &str, headers: &str) -> TcpStream {
+    let mut connection = device.raw(&format!("GET {url}"), headers).await;
+    assert_eq!(read_status(&mut connection).await, 200);
+    connection
 }
 
 #[tokio::test]
@@ -130,21 +149,26 @@ async fn listings_that_nobody_reads_block_neither_other_visitors_nor_other_peopl
 
     let (mut stuck, mut queued) = (Vec::new(), Vec::new());
     for (url, limit) in [(link.as_str(), 6), ("/dav/big", 8)] {
-        let list = async || bob.raw(&format!("PROPFIND {url}"), "depth: 1\r\n").await;
         for _ in 0..limit {
-            let mut connection = list().await;
+            let mut connection = bob.raw(&format!("PROPFIND {url}"), "depth: 1\r\n").await;
             assert_eq!(read_status(&mut connection).await, 207);
             stuck.push(connection);
         }
-        queued.push(list().await);
     }
-    queued.push(bob.raw("GET /folders/big", "").await);
+    for line in [&format!("PROPFIND {link}"), "PROPFIND /dav", "GET /folders"] {
+        queued.push(assert_queue_overflows(&bob, line).await);
+    }
     let other = ada.anonymous(&format!("GET {link}/file")).header("x-forwarded-for", "192.0.2.1");
     assert_eq!(text(other).await, "text");
     ada.ok("PROPFIND /dav").await;
-    for connection in &mut queued {
-        assert_eq!(read_status(connection).await, 429);
-    }
+}
+
+/// Sends one request more than a queue takes, and checks that the first response is a refusal.
+async fn assert_queue_overflows(device: &Device, line: &str) -> Vec<TcpStream> {
+    let mut connections = join_all((0..129).map(|_| device.raw(line, ""))).await;
+    let responses = connections.iter_mut().map(|connection| Box::pin(read_status(connection)));
+    assert_eq!(select_all(responses).await.0, 429, "{line}");
+    connections
 }
 
 #[tokio::test]
@@ -188,7 +212,7 @@ async fn a_purge_of_many_long_files_needs_little_memory() {
         etag = saved["etag"].as_str().map(String::from);
     }
     let before = node[0].peak_memory();
-    until("all are purged", async || ada.status("DELETE /versions").await == 200).await;
+    eventually("all are purged", async || ada.status("DELETE /versions").await == 200).await;
     assert_eq!(ada.all_versions().await, [("/file".to_owned(), vec![b'a'; 20_015])]);
     let growth = node[0].peak_memory() - before;
     assert!(growth < 50_000_000, "{growth} bytes");
@@ -218,8 +242,10 @@ async fn the_limit_counts_each_person_and_each_visitor() {
 async fn a_stop_answers_the_waiting_devices() {
     let node = start(&Data::new(), &[]);
     let ada = Device::of(slice::from_ref(&node), "ada").await;
-    let mut waiting = ada.raw(&format!("GET /changes?since={}", ada.cursor().await), "").await;
-    assert!(timeout(Duration::from_secs(1), waiting.readable()).await.is_err());
+    // Two requests arrive together, so the response to the first shows that the server has the second.
+    let wait = ada.head(&format!("GET /changes?since={}", ada.cursor().await), "");
+    let mut waiting = ada.send(&(ada.head("HEAD /changes", "") + &wait)).await;
+    assert_eq!(read_status(&mut waiting).await, 200);
     node.stop();
     assert_eq!(read_status(&mut waiting).await, 200);
 }

@@ -54,7 +54,7 @@ async fn a_hash_gives_away_neither_a_chunk_nor_its_existence() {
         assert_eq!(status(bob.list_of("/file", &hashes, None)).await, 409);
         assert_eq!(
             status(bob.request(&format!("PUT /chunks/{}", hashes[0])).body("forged")).await,
-            400
+            422
         );
         assert_eq!(bob.missing(&hashes).await, hashes);
         bytes(bob.chunk(content)).await;
@@ -103,7 +103,7 @@ async fn no_path_and_no_destination_leaves_a_tree_or_a_shared_folder() {
             "{to}"
         );
     }
-    assert_eq!(read_status(&mut ada.raw("GET /files/open/../secret", "").await).await, 400);
+    assert_eq!(read_status(&mut ada.raw("GET /files/open/../secret", "").await).await, 422);
     for method in ["PUT", "DELETE", "MKCOL", "COPY", "MOVE", "PROPPATCH", "LOCK", "PATCH", "POST"] {
         let request = ada
             .request(&format!("{method} {link}/file"))

@@ -131,6 +131,28 @@ async fn litmus_and_rclone_also_work_through_the_gateway() {
     sync_two_folders(&url);
 }
 
+/// rclone sends no condition, so the server cannot tell a conflict from an edit.
+#[tokio::test]
+async fn a_content_that_rclone_overwrites_stays_in_the_history() {
+    if !installed("rclone") {
+        return;
+    }
+    let site = Site::start(&[]);
+    let ada = site.device("ada").await;
+    ada.put("/edited", "base").await;
+    for (device, node) in ["laptop", "phone"].into_iter().zip(site.nodes.iter().cycle()) {
+        for name in ["edited", "created"] {
+            fs::write(folder(&site.data, device).join(name), device).unwrap();
+        }
+        rclone(&node.url("/dav"), site.data.folder(), &format!("copy {device} server:"));
+    }
+    for path in ["/edited", "/created"] {
+        assert_eq!(ada.get(path).await, b"phone");
+        let overwritten = &ada.json(&format!("GET /versions{path}")).await[1]["version"];
+        assert_eq!(ada.ok(&format!("GET /files{path}?version={overwritten}")).await, "laptop");
+    }
+}
+
 #[test]
 fn the_page_sends_only_the_changed_chunk_of_100_mb() {
     let site = Site::start(&[]);

@@ -10,7 +10,8 @@ use service_testing::{Data, FakeClock, SmallDisk, eventually, status, until};
 use tokio::time::sleep;
 
 use crate::support::{
-    Device, FILES, OPTIONS, Site, bytes, hash, object_names, objects, random, run, start,
+    Device, FILES, OPTIONS, SWEEP_OFTEN, Site, bytes, expire_chunks, hash, object_names, objects,
+    random, run, start,
 };
 use crate::webdav::LOCK;
 
@@ -26,7 +27,7 @@ fn assert_intact(data: &Data) {
 /// Uploads of the same few contents race with the sweep, which deletes these contents after each purge.
 #[tokio::test]
 async fn crashes_during_uploads_and_deletions_lose_nothing() {
-    let mut site = Site::start(&["--keep-uploads", "2s", "--keep-purged", "0s"]);
+    let mut site = Site::start(&SWEEP_OFTEN);
     let ada = site.device("ada").await;
     let (acknowledged, is_over) = (RefCell::new(Vec::new()), Cell::new(false));
     let content =
@@ -53,7 +54,12 @@ async fn crashes_during_uploads_and_deletions_lose_nothing() {
     let crashes = async {
         for round in 0..6 {
             let goal = acknowledged.borrow().len() + 5;
-            eventually("more files are saved", async || acknowledged.borrow().len() >= goal).await;
+            eventually("more files are saved, and purged chunks expire", async || {
+                // The statement can lose a lock against the writers.
+                expire_chunks(&site.data, "state = 'purged'").await.is_ok()
+                    && acknowledged.borrow().len() >= goal
+            })
+            .await;
             sleep(Duration::from_millis(fastrand::u64(..500))).await;
             let count = site.nodes.len();
             site.nodes[round % count].kill();
@@ -77,6 +83,7 @@ async fn crashes_during_uploads_and_deletions_lose_nothing() {
         ada.ok(&format!("DELETE /files{path}")).await;
     }
     ada.ok("DELETE /versions").await;
+    expire_chunks(&site.data, "keep_until > 0").await.unwrap();
     eventually("all is gone", async || {
         ada.used().await == 0 && object_names(&site.data).await.is_empty()
     })
@@ -85,13 +92,14 @@ async fn crashes_during_uploads_and_deletions_lose_nothing() {
 
 #[tokio::test]
 async fn a_sweep_that_is_killed_continues_after_the_restart() {
-    let mut site = Site::start(&["--keep-uploads", "5s"]);
+    let mut site = Site::start(&SWEEP_OFTEN);
     let ada = site.device("ada").await;
     ada.put("/file", "text").await;
     let chunks: Vec<_> = (0..60).map(|number| number.to_string()).collect();
-    join_all(chunks.iter().map(|chunk| succeeds(ada.chunk(chunk)))).await;
+    join_all(chunks.iter().map(|chunk| bytes(ada.chunk(chunk)))).await;
     let (objects, names) = (objects(&site.data).await, object_names(&site.data).await);
     let first = names.iter().find(|name| !name.contains(&hash("text"))).unwrap();
+    expire_chunks(&site.data, "true").await.unwrap();
     until("the sweep begins", async || objects.entry(first).await.is_err()).await;
     for node in &mut site.nodes {
         node.kill();
@@ -99,14 +107,9 @@ async fn a_sweep_that_is_killed_continues_after_the_restart() {
     for node in &mut site.nodes {
         node.restart();
     }
-    // Each chunk is either reported as missing, or still has its object.
+    // No upload may rely on a chunk whose object is gone or about to go.
     let hashes: Vec<_> = chunks.iter().map(hash).collect();
-    let missing = ada.missing(&hashes).await;
-    let left = object_names(&site.data).await.concat();
-    assert!(
-        !missing.is_empty()
-            && hashes.iter().all(|hash| missing.contains(hash) || left.contains(hash))
-    );
+    assert_eq!(ada.missing(&hashes).await, hashes);
     eventually("the sweep ends", async || object_names(&site.data).await.len() == 1).await;
     eventually("the quota is free", async || ada.used().await == 3 * 512 + 4).await;
     assert_eq!(ada.get("/file").await, b"text");
@@ -135,7 +138,7 @@ async fn a_full_disk_refuses_uploads_and_keeps_all_versions() {
 #[tokio::test]
 async fn a_clock_that_jumps_by_a_year_loses_no_version() {
     let (Some(clock), data) = (FakeClock::new("+0"), Data::local()) else { return };
-    let node = clock.start(FILES, &data, &[&OPTIONS[..], &["--keep-purged", "0s"]].concat());
+    let node = clock.start(FILES, &data, &[&OPTIONS[..], &SWEEP_OFTEN].concat());
     let ada = Device::of(slice::from_ref(&node), "ada").await;
     ada.put("/file", "first").await;
     ada.put("/file", "second").await;
@@ -222,15 +225,19 @@ async fn verify_names_all_files_that_the_disk_cannot_read() {
 #[tokio::test]
 async fn an_old_database_is_complete_and_devices_notice_its_restore() {
     let (data, place) = (Data::local(), Data::local());
-    let mut node = start(&data, &["--keep-uploads", "4s"]);
+    let mut node = start(&data, &[]);
     let (ada, backup) =
         (Device::of(slice::from_ref(&node), "ada").await, place.folder().join("backup"));
     ada.put("/file", "saved").await;
     bytes(ada.chunk("unused")).await;
+    expire_chunks(&data, "true").await.unwrap();
     assert!(data.back_up(FILES, &backup));
     ada.ok("DELETE /files/file").await;
     let cursor = ada.cursor().await;
     ada.ok("DELETE /versions").await;
+    // A node sweeps when it starts.
+    node.kill();
+    node.restart();
     eventually("the unused chunk is deleted", async || object_names(&data).await.len() == 1).await;
 
     // Only the database returns, as with objects in S3.

@@ -3,14 +3,14 @@
 //! Without `VOUSSOIR_LONG`, they run with little data.
 
 use std::fs::{self, File};
-use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::slice;
 use std::time::Instant;
 
-use service_testing::{Data, installed, is_long, until};
+use service_testing::{Data, installed, is_long};
 use sha2::{Digest, Sha256};
 
 use crate::clients::rclone;
@@ -29,13 +29,14 @@ struct Peer {
 }
 
 impl Peer {
-    async fn start(folder: &Path) -> Self {
-        let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    fn start(folder: &Path) -> Self {
         let mut command = Command::new("rclone");
-        command.args(["serve", "webdav", "--quiet", &format!("--addr={address}")]).arg(folder);
-        let peer = Self { process: command.spawn().unwrap(), url: format!("http://{address}") };
-        until("rclone listens", async || TcpStream::connect(address).is_ok()).await;
-        peer
+        command.args(["serve", "webdav", "--addr=127.0.0.1:0"]).arg(folder);
+        let mut process = command.stderr(Stdio::piped()).spawn().unwrap();
+        let mut log = BufReader::new(process.stderr.as_mut().unwrap()).lines().map(Result::unwrap);
+        let url =
+            log.find_map(|line| Some(line[line.find("http://")?..line.rfind('/')?].to_owned()));
+        Self { process, url: url.expect("rclone names its address") }
     }
 }
 
@@ -98,7 +99,7 @@ async fn one_large_file() {
     let get = |url: &str| timed(|| assert!(curl(url).status().unwrap().success()));
 
     let served = folder(&data, "peer");
-    let peer = Peer::start(&served).await;
+    let peer = Peer::start(&served);
     let url = format!("{}/large", peer.url);
     let up = put(&url);
     let sync = timed(|| File::open(served.join("large")).unwrap().sync_all().unwrap());
@@ -135,7 +136,7 @@ async fn many_small_files() {
         fs::write(client.join(seed.to_string()), random(seed, 4000)).unwrap();
     }
     let (peer, node) =
-        (Peer::start(&folder(&data, "peer")).await, start(&data, &["--limit", "unlimited"]));
+        (Peer::start(&folder(&data, "peer")), start(&data, &["--limit", "unlimited"]));
     for (name, url) in [("rclone serve webdav", peer.url.clone()), ("files", node.url("/dav"))] {
         // rclone as the client would measure its own pause of 10 ms between requests.
         let (names, parallel) =

@@ -3,7 +3,7 @@
 use futures_util::future::join_all;
 use service_testing::{eventually, ok, status};
 
-use crate::support::{Device, Site, bytes, each, hash, object_names, random, start};
+use crate::support::{SWEEP_OFTEN, Site, bytes, each, expire_chunks, hash, object_names, random};
 
 #[tokio::test]
 async fn an_upload_resumes_and_sends_its_chunks_in_parallel() {
@@ -43,6 +43,38 @@ async fn ranges_cross_chunks_and_pages_of_their_list() {
 }
 
 #[tokio::test]
+async fn a_download_that_resumes_never_mixes_two_versions() {
+    let site = Site::start(&[]);
+    let ada = site.device("ada").await;
+    let old = format!("\"{}\"", ada.put("/file", "old old").await);
+    bytes(ada.request("PUT /dav/file").header("x-oc-mtime", "60").body("new new")).await;
+    let new = ada.json("GET /folders").await["entries"][0]["etag"].as_str().unwrap().to_owned();
+    let (before, since) = ("Thu, 01 Jan 1970 00:00:59 GMT", "Thu, 01 Jan 1970 00:01:00 GMT");
+    for url in ["/dav/file", "/files/file", &ada.share("/file").await] {
+        for (conditions, expected) in [
+            (&[("if-match", old.as_str())][..], 412),
+            (&[("if-match", &format!("W/\"{new}\""))], 412),
+            (&[("if-match", &old), ("if-none-match", "*")], 412),
+            (&[("if-match", &old), ("if-match", &format!("\"x\", \"{new}\""))], 206),
+            (&[("if-match", &new)], 206),
+            (&[("if-match", "*"), ("if-unmodified-since", before)], 206),
+            (&[("if-unmodified-since", before)], 412),
+            (&[("if-unmodified-since", since)], 206),
+            (&[("if-unmodified-since", "yesterday")], 206),
+            (&[("if-range", &old)], 200),
+            (&[("if-range", since)], 200),
+            (&[("if-range", &format!("\"{new}\""))], 206),
+        ] {
+            let mut request = ada.request(&format!("GET {url}")).header("range", "bytes=4-");
+            for &(name, value) in conditions {
+                request = request.header(name, value);
+            }
+            assert_eq!(status(request).await, expected, "{url} {conditions:?}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn an_inserted_byte_stores_one_chunk_and_a_copy_none() {
     let site = Site::start(&[]);
     let (ada, old) = (site.device("ada").await, random(1, 30_000_000));
@@ -72,7 +104,7 @@ async fn versions_of_a_deleted_folder_can_be_restored() {
 
 #[tokio::test]
 async fn only_chunks_that_nobody_needs_are_deleted() {
-    let site = Site::start(&["--keep-uploads", "5s", "--keep-purged", "0s"]);
+    let site = Site::start(&SWEEP_OFTEN);
     let ada = site.device("ada").await;
     for (path, content) in
         [("/a", "shared"), ("/b", "shared"), ("/a", "old"), ("/a", "new"), ("/b", "newer")]
@@ -80,6 +112,7 @@ async fn only_chunks_that_nobody_needs_are_deleted() {
         ada.put(path, content).await;
     }
     bytes(ada.chunk("abandoned")).await;
+    expire_chunks(&site.data, "true").await.unwrap();
     assert_eq!(ada.json("DELETE /versions/a").await["purged"], 2);
     eventually("two chunks are gone", async || object_names(&site.data).await.len() == 3).await;
     let contents: Vec<_> = ada.all_versions().await.into_iter().map(|version| version.1).collect();
@@ -96,15 +129,16 @@ async fn only_chunks_that_nobody_needs_are_deleted() {
 
 #[tokio::test]
 async fn a_chunk_that_an_upload_relies_on_outlives_its_last_version() {
-    let site = Site::start(&["--keep-uploads", "1h", "--keep-purged", "0s"]);
+    let site = Site::start(&SWEEP_OFTEN);
     let ada = site.device("ada").await;
     ada.put("/old", "content").await;
+    expire_chunks(&site.data, "true").await.unwrap();
     assert!(ada.missing(&[hash("content")]).await.is_empty());
     ada.ok("DELETE /files/old").await;
     ada.ok("DELETE /versions").await;
-    // A node whose uploads expire at once leaves a chunk that shows when the sweep has run.
-    let hasty = [start(&site.data, &["--keep-uploads", "2s"])];
-    bytes(Device::of(&hasty, "ada").await.chunk("marker")).await;
+    // This chunk shows when the sweep has run.
+    bytes(ada.chunk("marker")).await;
+    expire_chunks(&site.data, &format!("hash = '{}'", hash("marker"))).await.unwrap();
     let has_marker = async || object_names(&site.data).await.concat().contains(&hash("marker"));
     eventually("the sweep has run", async || !has_marker().await).await;
     bytes(ada.list_of("/new", &[hash("content")], None)).await;

@@ -12,11 +12,15 @@ use serde_json::{Value, json};
 use service::Objects;
 use service_testing::{Data, Program, ok, status};
 use sha2::{Digest, Sha256};
+use sqlx::{AnyConnection, AssertSqlSafe, Connection};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 
 pub(crate) const FILES: &str = env!("CARGO_BIN_EXE_files");
 pub(crate) const OPTIONS: [&str; 2] = ["--demo-password", "secret"];
+
+/// Makes each node sweep ten times per second.
+pub(crate) const SWEEP_OFTEN: [&str; 2] = ["--keep-purged", "0s"];
 
 /// One node with SQLite and a folder, or two nodes with the servers of the environment.
 pub(crate) struct Site {
@@ -52,6 +56,15 @@ pub(crate) async fn objects(data: &Data) -> Objects {
 
 pub(crate) async fn object_names(data: &Data) -> Vec<String> {
     objects(data).await.list("").map_ok(|object| object.name).try_collect().await.unwrap()
+}
+
+/// Ends the time for which some chunks are kept. With a short `--keep-uploads`, a slow upload would expire too.
+pub(crate) async fn expire_chunks(data: &Data, condition: &str) -> sqlx::Result<()> {
+    sqlx::any::install_default_drivers();
+    let mut connection = AnyConnection::connect(&data.store("files")).await?;
+    let update = format!("update chunks set keep_until = 0 where {condition}");
+    sqlx::query(AssertSqlSafe(update)).execute(&mut connection).await?;
+    connection.close().await
 }
 
 /// Returns a new folder that ends with the data.
@@ -134,12 +147,17 @@ impl Device {
 
     /// Sends the head of a request as it is. reqwest would remove `..` from the path.
     pub(crate) async fn raw(&self, line: &str, headers: &str) -> TcpStream {
+        self.send(&self.head(line, headers)).await
+    }
+
+    pub(crate) fn head(&self, line: &str, headers: &str) -> String {
+        let token = &self.token;
+        format!("{line} HTTP/1.1\r\nhost: files\r\nauthorization: Bearer {token}\r\n{headers}\r\n")
+    }
+
+    pub(crate) async fn send(&self, text: &str) -> TcpStream {
         let mut connection = TcpStream::connect(&self.next_url()["http://".len()..]).await.unwrap();
-        let head = format!(
-            "{line} HTTP/1.1\r\nhost: files\r\nauthorization: Bearer {}\r\n{headers}\r\n",
-            self.token
-        );
-        connection.write_all(head.as_bytes()).await.unwrap();
+        connection.write_all(text.as_bytes()).await.unwrap();
         connection
     }
 

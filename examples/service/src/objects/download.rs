@@ -7,7 +7,7 @@ use axum::body::Body;
 use axum::response::{IntoResponse, Response};
 use http::{HeaderMap, HeaderValue, StatusCode, header};
 
-/// The answer to a `GET` with `Range`, `If-Range`, and `If-None-Match`, with the [`safe_headers`].
+/// The answer to a `GET` with `Range`, `If-Range`, `If-Match`, and `If-None-Match`, with the [`safe_headers`].
 ///
 /// The content can come from anywhere: pass the bytes of [`range`](Self::range) to
 /// [`response`](Self::response). The caller adds `Cache-Control`.
@@ -21,16 +21,22 @@ pub struct Download {
 impl Download {
     /// Plans the answer to a request. The `version` of the content becomes its `ETag`.
     pub fn new(request: &HeaderMap, size: u64, content_type: &str, version: Option<&str>) -> Self {
-        let get = |name| request.get(name).and_then(|value| value.to_str().ok());
-        let etag = version.map(|version| format!("\"{}\"", version.trim_matches('"')));
+        let get = |name| request.get(name).map(text);
+        let etag = version.map(quoted);
         let is_current = |tag: &str| Some(tag) == etag.as_deref();
-        let is_known = get(header::IF_NONE_MATCH).is_some_and(|tags| {
-            tags == "*"
-                || tags.split(',').any(|tag| is_current(tag.trim().trim_start_matches("W/")))
-        });
+        let tags = |name| {
+            request.get_all(name).iter().flat_map(|line| text(line).split(',')).map(str::trim)
+        };
+        // Clients of WebDAV find tags without quotes in listings.
+        let is_expected = |tag: &str| tag == "*" || is_current(&quoted(tag));
+        let has_changed =
+            request.contains_key(header::IF_MATCH) && !tags(header::IF_MATCH).any(is_expected);
+        let is_known = tags(header::IF_NONE_MATCH)
+            .any(|tag| tag == "*" || is_current(tag.trim_start_matches("W/")));
         let wanted = get(header::RANGE).filter(|_| get(header::IF_RANGE).is_none_or(is_current));
 
         let (status, range, part) = match wanted.and_then(|text| parse_range(text, size)) {
+            _ if has_changed => (StatusCode::PRECONDITION_FAILED, 0..0, None),
             _ if is_known => (StatusCode::NOT_MODIFIED, 0..0, None),
             None => (StatusCode::OK, 0..size, None),
             Some(range) if range.is_empty() => {
@@ -40,9 +46,10 @@ impl Download {
                 (StatusCode::PARTIAL_CONTENT, start..end, Some(format!("{start}-{}", end - 1)))
             }
         };
+        let length = (status != StatusCode::NOT_MODIFIED).then_some(range.end - range.start);
         let more = [
             (header::ACCEPT_RANGES, Some("bytes".to_owned())),
-            (header::CONTENT_LENGTH, (!is_known).then(|| (range.end - range.start).to_string())),
+            (header::CONTENT_LENGTH, length.map(|length| length.to_string())),
             (header::CONTENT_RANGE, part.map(|part| format!("bytes {part}/{size}"))),
             (header::ETAG, etag),
         ];
@@ -86,6 +93,15 @@ pub fn safe_headers(content_type: &str) -> HeaderMap {
         (header::X_CONTENT_TYPE_OPTIONS, text("nosniff")),
         (header::CONTENT_SECURITY_POLICY, text(policy)),
     ])
+}
+
+/// A header that is not ASCII counts as empty, so that it matches no tag.
+fn text(header: &HeaderValue) -> &str {
+    header.to_str().unwrap_or_default()
+}
+
+fn quoted(tag: &str) -> String {
+    format!("\"{}\"", tag.trim_matches('"'))
 }
 
 /// Returns `None` for invalid headers and for several ranges, which a server may ignore.
