@@ -8,6 +8,8 @@ import { open } from "./browser.mjs";
 const [url, folder, pictures] = process.argv.slice(2);
 const { browser, page } = await open(url, ["--host-resolver-rules=MAP files.test 127.0.0.1", "--no-proxy-server"]);
 page.setDefaultTimeout(120_000);
+// Without a graphics card, the endless animation of the status would keep a core busy.
+await page.emulateMedia({ reducedMotion: "reduce" });
 async function signIn(page) {
   await page.getByLabel("Name").fill("ada");
   await page.getByLabel("Password").fill("secret");
@@ -102,7 +104,7 @@ assert.equal(await etag("/dav/survey.mov", { method: "HEAD" }), firstEtag);
 
 // A visitor follows the link, until it is revoked.
 await otherDevice("/dav/Bridge/<b>.txt", { method: "PUT", body: "bold" });
-const visitor = await browser.newPage();
+const visitor = await browser.newPage({ reducedMotion: "reduce" });
 visitor.setDefaultTimeout(120_000);
 await visitor.goto(link);
 await visitor.getByRole("link", { name: "<b>.txt" }).waitFor();

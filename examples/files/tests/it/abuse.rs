@@ -9,7 +9,7 @@ use service_testing::{Data, eventually, ok, status};
 use sqlx::AssertSqlSafe;
 use tokio::net::TcpStream;
 
-use crate::support::{Device, Site, bytes, hash, random, read_status, start, text};
+use crate::support::{Device, Site, bytes, each, hash, random, read_status, start, text};
 use crate::webdav::LOCK;
 
 #[tokio::test]
@@ -88,17 +88,18 @@ async fn clients_that_neither_read_nor_finish_only_block_their_own_account() {
         stuck.push(bob.begin_put("/never", "content-length: 1000000\r\n").await);
     }
     // These are more than all people together may run.
-    let lines = ["GET /dav/huge", "PUT /dav/never", "POST /missing", "PUT /files/never"];
-    let lines = lines.into_iter().cycle().take(200);
-    let mut queued = join_all(lines.map(|line| bob.raw(line, "content-length: 1\r\n"))).await;
+    let queued = [
+        fill_queue(&bob, "PUT /dav/never", "content-length: 1\r\n").await,
+        fill_queue(&bob, "GET /dav/huge", "").await,
+    ];
+    for line in ["POST /missing", "PUT /files/never"] {
+        assert_eq!(bob.status(line).await, 429);
+    }
     ada.put("/file", "text").await;
     assert_eq!(ada.get("/file").await, b"text");
-    for connection in &mut queued {
-        assert_eq!(read_status(connection).await, 429);
-    }
     assert!(node.peak_memory() < 200_000_000, "{} bytes", node.peak_memory());
 
-    drop(stuck);
+    drop((queued, stuck));
     eventually("Bob can download", async || bob.status("GET /dav/small").await == 200).await;
     assert_eq!(bob.paths("").await, ["/huge", "/small"]);
 }
@@ -147,7 +148,7 @@ async fn listings_that_nobody_reads_block_neither_other_visitors_nor_other_peopl
     store.execute(sqlx::query(AssertSqlSafe(fill))).await.unwrap();
     let link = bob.share("/big").await;
 
-    let (mut stuck, mut queued) = (Vec::new(), Vec::new());
+    let mut stuck = Vec::new();
     for (url, limit) in [(link.as_str(), 6), ("/dav/big", 8)] {
         for _ in 0..limit {
             let mut connection = bob.raw(&format!("PROPFIND {url}"), "depth: 1\r\n").await;
@@ -155,17 +156,19 @@ async fn listings_that_nobody_reads_block_neither_other_visitors_nor_other_peopl
             stuck.push(connection);
         }
     }
-    for line in [&format!("PROPFIND {link}"), "PROPFIND /dav", "GET /folders"] {
-        queued.push(assert_queue_overflows(&bob, line).await);
-    }
+    let _queued = [
+        fill_queue(&bob, &format!("PROPFIND {link}"), "").await,
+        fill_queue(&bob, "PROPFIND /dav", "").await,
+    ];
+    assert_eq!(bob.status("GET /folders").await, 429);
     let other = ada.anonymous(&format!("GET {link}/file")).header("x-forwarded-for", "192.0.2.1");
     assert_eq!(text(other).await, "text");
     ada.ok("PROPFIND /dav").await;
 }
 
 /// Sends one request more than a queue takes, and checks that the first response is a refusal.
-async fn assert_queue_overflows(device: &Device, line: &str) -> Vec<TcpStream> {
-    let mut connections = join_all((0..129).map(|_| device.raw(line, ""))).await;
+async fn fill_queue(device: &Device, line: &str, headers: &str) -> Vec<TcpStream> {
+    let mut connections = join_all((0..129).map(|_| device.raw(line, headers))).await;
     let responses = connections.iter_mut().map(|connection| Box::pin(read_status(connection)));
     assert_eq!(select_all(responses).await.0, 429, "{line}");
     connections
@@ -213,7 +216,8 @@ async fn a_purge_of_many_long_files_needs_little_memory() {
     }
     let before = node[0].peak_memory();
     eventually("all are purged", async || ada.status("DELETE /versions").await == 200).await;
-    assert_eq!(ada.all_versions().await, [("/file".to_owned(), vec![b'a'; 20_015])]);
+    assert_eq!(each(&ada.json("GET /versions").await, "etag"), [etag.unwrap()]);
+    assert_eq!(text(ada.request("GET /dav/file").header("range", "bytes=20012-")).await, "aaa");
     let growth = node[0].peak_memory() - before;
     assert!(growth < 50_000_000, "{growth} bytes");
 }

@@ -167,7 +167,8 @@ fn the_commands_of_the_readme_work() {
     let site = Site::start(&[]);
     let home = folder(&site.data, "home");
     fs::write(folder(&site.data, "home/Documents").join("notes.txt"), "three arches").unwrap();
-    let lines = include_str!("../../README.md").lines();
+    let lines =
+        include_str!("../../README.md").split("```").skip(1).step_by(2).flat_map(str::lines);
     let script: Vec<_> =
         lines.filter(|line| line.starts_with("curl ") || line.starts_with("rclone ")).collect();
     let script = script

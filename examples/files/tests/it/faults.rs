@@ -55,7 +55,7 @@ async fn crashes_during_uploads_and_deletions_lose_nothing() {
         for round in 0..6 {
             let goal = acknowledged.borrow().len() + 5;
             eventually("more files are saved, and purged chunks expire", async || {
-                // The statement can lose a lock against the writers.
+                // SQLite does not queue other processes, so the writers can keep this one out.
                 expire_chunks(&site.data, "state = 'purged'").await.is_ok()
                     && acknowledged.borrow().len() >= goal
             })
@@ -83,7 +83,7 @@ async fn crashes_during_uploads_and_deletions_lose_nothing() {
         ada.ok(&format!("DELETE /files{path}")).await;
     }
     ada.ok("DELETE /versions").await;
-    expire_chunks(&site.data, "keep_until > 0").await.unwrap();
+    expire_chunks(&site.data, "true").await.unwrap();
     eventually("all is gone", async || {
         ada.used().await == 0 && object_names(&site.data).await.is_empty()
     })
@@ -96,11 +96,11 @@ async fn a_sweep_that_is_killed_continues_after_the_restart() {
     let ada = site.device("ada").await;
     ada.put("/file", "text").await;
     let chunks: Vec<_> = (0..60).map(|number| number.to_string()).collect();
-    join_all(chunks.iter().map(|chunk| bytes(ada.chunk(chunk)))).await;
-    let (objects, names) = (objects(&site.data).await, object_names(&site.data).await);
-    let first = names.iter().find(|name| !name.contains(&hash("text"))).unwrap();
+    for some in chunks.chunks(6) {
+        join_all(some.iter().map(|chunk| bytes(ada.chunk(chunk)))).await;
+    }
     expire_chunks(&site.data, "true").await.unwrap();
-    until("the sweep begins", async || objects.entry(first).await.is_err()).await;
+    until("the sweep begins", async || object_names(&site.data).await.len() <= chunks.len()).await;
     for node in &mut site.nodes {
         node.kill();
     }

@@ -62,8 +62,11 @@ pub(crate) async fn object_names(data: &Data) -> Vec<String> {
 pub(crate) async fn expire_chunks(data: &Data, condition: &str) -> sqlx::Result<()> {
     sqlx::any::install_default_drivers();
     let mut connection = AnyConnection::connect(&data.store("files")).await?;
-    let update = format!("update chunks set keep_until = 0 where {condition}");
-    sqlx::query(AssertSqlSafe(update)).execute(&mut connection).await?;
+    // Like each write of a node, this one locks the owners first.
+    let update = format!(
+        "begin; update owners set seq = seq; update chunks set keep_until = 0 where {condition}; commit"
+    );
+    sqlx::raw_sql(AssertSqlSafe(update)).execute(&mut connection).await?;
     connection.close().await
 }
 
