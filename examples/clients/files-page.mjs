@@ -8,8 +8,6 @@ import { open } from "./browser.mjs";
 const [url, folder, pictures] = process.argv.slice(2);
 const { browser, page } = await open(url, ["--host-resolver-rules=MAP files.test 127.0.0.1", "--no-proxy-server"]);
 page.setDefaultTimeout(120_000);
-// Without a graphics card, the endless animation of the status would keep a core busy.
-await page.emulateMedia({ reducedMotion: "reduce" });
 async function signIn(page) {
   await page.getByLabel("Name").fill("ada");
   await page.getByLabel("Password").fill("secret");

@@ -173,8 +173,7 @@ impl Redis {
         // Also before the call, because its caller may leave before it fails.
         self.replace_if_down();
         let time = time_left(self.timeout);
-        let clock = Clock::system();
-        let (outcome, reply) = match timeout(&clock, clock.now(), time, pin!(call)).await {
+        let (outcome, reply) = match timeout(&Clock::system(), time, pin!(call)).await {
             Ok(reply) => {
                 let outcome = if is_answer(&reply) { Outcome::Success } else { Outcome::Failure };
                 (outcome, reply.map_err(|it| RedisError::Failed(it.into())))

@@ -247,7 +247,7 @@ where
             let (answer, clock) =
                 (layer.clone().fetch(inner.clone(), request, lookup), layer.clock.clone());
             runtime.spawn(async move {
-                let _ = timeout(&clock, now, REFRESH_TIME, pin!(read_into_cache(answer))).await;
+                let _ = timeout(&clock, REFRESH_TIME, pin!(read_into_cache(answer))).await;
                 drop(refresh);
             });
         }

@@ -3,7 +3,7 @@
 use std::marker::PhantomData;
 use std::pin::{Pin, pin};
 
-use voussoir_core::internal::timeout;
+use voussoir_core::internal::timeout_since;
 use voussoir_core::{Nanos, Outcome};
 
 use super::builder::Parts;
@@ -119,7 +119,7 @@ where
         let clock = &self.parts.clock;
         loop {
             let time = self.end_of_attempt(*start).saturating_duration_since(*start);
-            let result = timeout(clock, *start, time, work.as_mut()).await;
+            let result = timeout_since(clock, *start, time, work.as_mut()).await;
             let (Err(_), Some(since_upload)) = (&result, self.caller.since_upload()) else {
                 return result;
             };

@@ -17,15 +17,26 @@ const CLEARLY_LATE: Duration = Duration::from_millis(20);
 /// caller sees the response.
 const EXTRA_TURNS: u32 = 3;
 
-/// Waits for `call` until `time` has passed since `start`.
-///
-/// If the timer fires late, other tasks get a few turns to deliver the result.
+/// Waits at most `time` for `call`. If the timer fires late, other tasks get a few turns to deliver the result.
 ///
 /// # Errors
 ///
 /// Returns [`Outcome::TimedOut`] if the time is over. Returns [`Outcome::Ignored`] if the timer was late by more
 /// than a quarter of `time`, and by more than 20 ms.
 pub async fn timeout<F: Future>(
+    clock: &Clock,
+    time: Duration,
+    call: Pin<&mut F>,
+) -> Result<F::Output, Outcome> {
+    timeout_since(clock, clock.now(), time, call).await
+}
+
+/// Waits for `call` until `time` has passed since `start`.
+///
+/// # Errors
+///
+/// Returns the same errors as [`timeout`].
+pub async fn timeout_since<F: Future>(
     clock: &Clock,
     start: Nanos,
     time: Duration,

@@ -22,6 +22,7 @@ use super::request::RuleRequest;
 /// use voussoir::tower::RuleKey;
 ///
 /// let key: RuleKey = "client+segment:id".parse()?;
+/// assert_eq!(key.to_string(), "client+segment:id");
 /// assert_eq!("client".parse(), Ok(RuleKey::client()));
 /// # Ok::<(), voussoir_ratelimit::ConfigError>(())
 /// ```
