@@ -14,7 +14,12 @@ await button("Sign in").waitFor();
 await button("Like · 0").click();
 await page.getByLabel("Name").fill("bob");
 await page.getByLabel("Password").fill("secret");
+// The page asks for the video again while it sends the like. A late answer must not hide the like.
+const unliked = await (await fetch(new URL("/videos/sample", url))).json();
+await page.route("**/videos/sample", route => setTimeout(() => route.fulfill({ json: unliked }), 500), { times: 1 });
+const lateAnswer = page.waitForResponse(async response => response.url().endsWith("/videos/sample") && (await response.json()).likes === 0);
 await page.keyboard.press("Enter");
+await lateAnswer;
 await button("Like · 1").waitFor();
 await page.locator("#subscribe").click();
 await page.locator("#subscribe[aria-pressed=true]").waitFor();

@@ -9,5 +9,5 @@ mod versions;
 
 pub(crate) use failure::Failure;
 pub(crate) use probe::{Source, probe};
-pub(crate) use process::{ORIGINAL, is_installed};
+pub(crate) use process::{Limits, ORIGINAL, is_installed};
 pub(crate) use transcode::transcode;

@@ -2,7 +2,7 @@
 //!
 //! A video takes this way through the code:
 //!
-//! 1. `uploads` stores the original in parts. The last part adds a job.
+//! 1. `uploads` stores the original in parts. The last part adds a job, as soon as `tables::turns` allows it.
 //! 2. `saga` runs the job in steps, and `ffmpeg` does the work of two of them.
 //! 3. `saga::cleanup` deletes the original, or undoes the steps after a failure.
 //! 4. `catalog` sees the new video on each node, and adds its title to the search.

@@ -39,6 +39,9 @@ pub struct Options {
     /// Time that ffmpeg may take for one video
     #[arg(long, value_name = "DURATION", default_value = "4h", value_parser = voussoir::duration::parse)]
     pub time_limit: Duration,
+    /// Memory that ffmpeg may take for one video. The default is enough for 4K
+    #[arg(long, value_name = "SIZE", default_value = "4GB", value_parser = size)]
+    pub memory_limit: u64,
     /// Number of attempts before a publication is undone. The default covers half an hour
     #[arg(long, value_name = "NUMBER", default_value_t = 10, value_parser = value_parser!(u32).range(1..))]
     pub attempts: u32,

@@ -4,10 +4,9 @@ use std::time::Duration;
 
 use service::Problem;
 use service::accounts::Client;
+use service::problem::{invalid, too_many};
 use voussoir::breaker::{Bulkhead, BulkheadRegistry, Permit};
 use voussoir::ratelimit::{RateLimiter, TokenBucket};
-
-use crate::problems::{invalid, too_many};
 
 /// The bandwidths that viewers can choose for themselves, in kbit/s.
 pub(crate) const CHOICES: [u32; 5] = [80, 300, 1000, 3000, 10_000];
@@ -61,7 +60,10 @@ impl Pace {
         });
         let rates = chosen.transpose()?.into_iter().chain(&self.all).cloned().collect();
         let permit = self.downloads.get(&viewer).acquire_async().await.map_err(|_| {
-            too_many(format!("At most {MAX_DOWNLOADS} of your downloads can run at once."))
+            too_many(
+                &format!("downloads at the same time (at most {MAX_DOWNLOADS})"),
+                Duration::ZERO,
+            )
         })?;
         Ok(Paced { viewer, rates, _permit: permit })
     }

@@ -1,14 +1,8 @@
-//! The reasons for refusing a request.
-
-use std::fmt::Display;
+//! The reasons for refusing a request that `service::problem` does not have.
 
 use http::StatusCode;
 use service::Problem;
-
-pub(crate) fn invalid(field: &str, expected: impl Display) -> Problem {
-    let detail = format!("Invalid `{field}`: expected {expected}.");
-    Problem::new(StatusCode::BAD_REQUEST, "video:invalid-field", detail)
-}
+use service::problem::invalid;
 
 /// Also the answer for a video that belongs to another person.
 pub(crate) fn unknown(what: &str) -> Problem {
@@ -21,10 +15,6 @@ pub(crate) fn conflict(detail: impl Into<String>) -> Problem {
 
 pub(crate) fn too_large(detail: impl Into<String>) -> Problem {
     Problem::new(StatusCode::PAYLOAD_TOO_LARGE, "video:too-large", detail)
-}
-
-pub(crate) fn too_many(detail: impl Into<String>) -> Problem {
-    Problem::new(StatusCode::TOO_MANY_REQUESTS, "video:too-many", detail)
 }
 
 /// Returns a text without the blanks around it, if it is one short line. PostgreSQL cannot store the character 0.

@@ -67,6 +67,6 @@ async fn attempt(app: &App, id: Id, job: Job) -> Result<(), Error> {
         }
         Err(Failure::Service(error)) => return Err(error),
     }
-    app.jobs.wake_queue(CLEANUP);
+    app.jobs.wake();
     Ok(())
 }

@@ -15,11 +15,12 @@ use bytes::{Bytes, BytesMut};
 use futures_util::StreamExt;
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use service::accounts::Account;
+use service::problem::invalid;
 use service::{Problem, origin};
 
 use crate::app::{App, Shared};
 use crate::id::Id;
-use crate::problems::{conflict, invalid, line, too_large, too_many, unknown};
+use crate::problems::{conflict, line, too_large, unknown};
 use crate::tables::queues::SAGA;
 use crate::tables::uploads::{self, Creation, MAX_UNFINISHED, Upload};
 use crate::videos;
@@ -77,7 +78,7 @@ async fn create(app: Shared, account: Account, headers: HeaderMap) -> Answer {
             "`Upload-Length` is too large: {free} bytes of your {} bytes are free.",
             app.options.quota
         ))),
-        Creation::TooManyUnfinished => Err(too_many(format!(
+        Creation::TooManyUnfinished => Err(conflict(format!(
             "You have {MAX_UNFINISHED} unfinished videos. Wait for them, or delete one."
         ))),
     }

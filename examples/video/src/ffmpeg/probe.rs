@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use super::failure::Failure;
-use super::process::{self, MAX_PIXELS, ORIGINAL};
+use super::process::{self, Limits, MAX_PIXELS, ORIGINAL};
 
 pub(super) const MAX_SECONDS: f64 = 4.0 * 3600.0;
 const MAX_TRACKS: usize = 32;
@@ -43,9 +43,10 @@ pub(super) struct Track {
     pub(super) language: String,
 }
 
-pub(crate) async fn probe(folder: &Path) -> Result<Source, Failure> {
+pub(crate) async fn probe(folder: &Path, memory: u64) -> Result<Source, Failure> {
+    let limits = Limits { time: TIME_LIMIT, memory };
     let (arguments, mut output) = (["-of", "json", "-show_entries", ENTRIES], String::new());
-    let outcome = process::run("ffprobe", folder, ORIGINAL, &arguments, TIME_LIMIT, |line| {
+    let outcome = process::run("ffprobe", folder, ORIGINAL, &arguments, limits, |line| {
         if output.len() < MAX_OUTPUT {
             output.push_str(line);
         }

@@ -20,17 +20,35 @@ const FORMATS: &str = "mov,matroska,avi,mpegts,mpeg,flv,ogg,asf";
 /// Decoders refuse pictures above 8K, which could take all memory.
 pub(super) const MAX_PIXELS: u64 = 8192 * 4320;
 
+/// The threads of each decoder, filter, and encoder. Each thread holds its own pictures, so with one thread per core, a
+/// video would need more memory on a larger machine.
+pub(super) const THREADS: &str = "4";
+
 /// Runs a program, and kills it when the input of the shell closes. That also happens after `kill -9` of this
 /// process, which no destructor sees.
+///
+/// `$0` is the limit of its memory in KiB. On Linux, `-d` counts all memory that the program can write, but not the
+/// addresses that it only reserves. Other systems may refuse the limit.
 const SUPERVISOR: &str = r#"
 exec 3<&0
 (read -r _ <&3; kill -9 0) >/dev/null 2>&1 &
+ulimit -d "$0" 2>/dev/null
 exec nice "$@" </dev/null 3<&-
 "#;
 
 /// Messages that blame the machine, and not the file.
-const SHORTAGES: [&str; 4] =
-    ["No space left", "Disk quota exceeded", "Cannot allocate memory", "Too many open files"];
+const SHORTAGES: [&str; 3] = ["No space left", "Disk quota exceeded", "Too many open files"];
+
+/// Messages about the limit of memory: from the system and decoders, from x264, and about a gap in the sound.
+const OUT_OF_MEMORY: [&str; 3] = ["allocate memory", "malloc of size", "Failed to compensate"];
+
+/// The limits of one run of a program.
+#[derive(Clone, Copy)]
+pub(crate) struct Limits {
+    pub(crate) time: Duration,
+    /// In bytes.
+    pub(crate) memory: u64,
+}
 
 pub(crate) fn is_installed() -> bool {
     let path = env::var_os("PATH").unwrap_or_default();
@@ -50,11 +68,12 @@ pub(super) async fn run(
     folder: &Path,
     input: &str,
     arguments: &[&str],
-    time_limit: Duration,
+    Limits { time, memory }: Limits,
     mut read: impl FnMut(&str),
 ) -> Result<Outcome, Failure> {
     let mut command = Command::new("sh");
-    command.args(["-c", SUPERVISOR, "sh", program, "-v", "error"]);
+    command.args(["-c", SUPERVISOR, &(memory / 1024).to_string()]);
+    command.args([program, "-v", "error", "-threads", THREADS]);
     command.args(["-protocol_whitelist", "file", "-format_whitelist", FORMATS]);
     command.args(["-max_pixels", &MAX_PIXELS.to_string(), "-i", input]).args(arguments);
     // The environment contains the keys of S3.
@@ -76,11 +95,17 @@ pub(super) async fn run(
         }
         Ok(())
     };
-    let ended =
-        timeout(time_limit, async { tokio::try_join!(output, start_of(errors), child.wait()) });
+    let ended = timeout(time, async { tokio::try_join!(output, start_of(errors), child.wait()) });
     let ((), errors, status) = ended.await.map_err(|_| {
-        Failure::file(format!("{program} did not finish within its limit of {time_limit:?}."))
+        Failure::file(format!("{program} did not finish within its limit of {time:?}."))
     })??;
+    // Without memory, ffmpeg may also skip a part of the file and succeed.
+    if OUT_OF_MEMORY.iter().any(|message| errors.contains(message)) {
+        let limit = memory / 1_000_000;
+        return Err(Failure::file(format!(
+            "The file needs more memory than the limit of {limit} MB."
+        )));
+    }
     // The shell uses 126 and 127 for a program that it cannot start.
     let is_broken = matches!(status.code(), None | Some(126 | 127));
     if is_broken || SHORTAGES.iter().any(|shortage| errors.contains(shortage)) {

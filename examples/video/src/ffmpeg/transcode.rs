@@ -1,14 +1,13 @@
 //! Decodes the original once, and writes all versions and tracks. The thumbnails come from the smallest version.
 
 use std::path::Path;
-use std::time::Duration;
 
 use tokio::fs;
 use tokio::sync::watch;
 
 use super::failure::Failure;
 use super::probe::{MAX_SECONDS, Source, Track, incomplete, too_long};
-use super::process::ORIGINAL;
+use super::process::{Limits, ORIGINAL, THREADS};
 use super::{manifests, process, versions};
 use crate::media::{self, DASH, Media, PLAIN, Version};
 
@@ -20,13 +19,13 @@ const THUMBNAIL_FRAME: (f64, f64) = (320.0, 180.0);
 pub(crate) async fn transcode(
     folder: &Path,
     source: &Source,
-    time_limit: Duration,
+    limits: Limits,
     percent: &watch::Sender<u8>,
 ) -> Result<Media, Failure> {
     let versions = versions::choose(source.width, source.height);
     let command = command(source, &versions);
     let arguments: Vec<_> = command.iter().map(String::as_str).collect();
-    let outcome = process::run("ffmpeg", folder, ORIGINAL, &arguments, time_limit, |line| {
+    let outcome = process::run("ffmpeg", folder, ORIGINAL, &arguments, limits, |line| {
         let done = line.strip_prefix("out_time_us=").and_then(|done| done.parse::<f64>().ok());
         if let Some((done, seconds)) = done.zip(source.seconds) {
             #[allow(clippy::cast_sign_loss)]
@@ -51,7 +50,7 @@ pub(crate) async fn transcode(
 
     let languages = |tracks: &[Track]| tracks.iter().map(|it| it.language.clone()).collect();
     let (audio, subtitles) = (languages(&source.audio), languages(&source.subtitles));
-    let thumbnails = thumbnails(folder, source, time_limit).await?;
+    let thumbnails = thumbnails(folder, source, limits).await?;
     let media = Media { seconds, versions, audio, subtitles, thumbnails };
     manifests::write(folder, &media).await?;
     Ok(media)
@@ -59,16 +58,15 @@ pub(crate) async fn transcode(
 
 /// Writes the thumbnails, and returns their number. If the size of the picture changes within the original, ffmpeg
 /// starts its filters again, and would repeat thumbnails.
-async fn thumbnails(
-    folder: &Path,
-    source: &Source,
-    time_limit: Duration,
-) -> Result<usize, Failure> {
+async fn thumbnails(folder: &Path, source: &Source, limits: Limits) -> Result<usize, Failure> {
     let scale = scale(versions::fit(source.width, source.height, THUMBNAIL_FRAME));
     let (filter, names) =
         (format!("fps=1/{THUMBNAIL_SECONDS}:round=up,{scale}"), media::thumbnail("%d"));
-    let arguments = ["-nostdin", "-vf", &filter, "-q:v", "6", "-start_number", "0", &names];
-    let outcome = process::run("ffmpeg", folder, PLAIN, &arguments, time_limit, |_| {}).await?;
+    let line = format!(
+        "-nostdin -filter_threads 1 -vf {filter} -threads 1 -q:v 6 -start_number 0 {names}"
+    );
+    let arguments: Vec<_> = line.split(' ').collect();
+    let outcome = process::run("ffmpeg", folder, PLAIN, &arguments, limits, |_| {}).await?;
     if !outcome.is_success {
         return Err(format!("ffmpeg cannot write the thumbnails: {}", outcome.errors).into());
     }
@@ -88,7 +86,9 @@ fn command(source: &Source, versions: &[Version]) -> Vec<String> {
     let each = format!("-map_metadata -1 -map_chapters -1 -t {}", MAX_SECONDS + 1.0);
     let outputs = outputs.join(&format!(" {each} "));
     let graph = filters(source, versions);
-    let line = format!("-nostdin -progress pipe:1 -filter_complex {graph} {each} {outputs}");
+    let threads = format!("-filter_threads 1 -filter_complex_threads {THREADS}");
+    let line =
+        format!("-nostdin -progress pipe:1 {threads} -filter_complex {graph} {each} {outputs}");
     // Only the list of adaptation sets contains blanks, which it writes as `|`.
     line.split_whitespace().map(|word| word.replace('|', " ")).collect()
 }
@@ -142,7 +142,7 @@ fn codecs(source: &Source) -> String {
     // ffmpeg, a length of 0 means endless silence.
     let seconds = source.seconds.unwrap_or(0.1);
     format!(
-        "-c:v libx264 -preset veryfast -crf 25 -pix_fmt yuv420p -g {frames} -sc_threshold 0 \
+        "-threads {THREADS} -c:v libx264 -preset veryfast -crf 25 -pix_fmt yuv420p -g {frames} -sc_threshold 0 \
          -c:a aac -b:a 96k -ac 2 -af aresample=48000:async=1:first_pts=0,apad=whole_dur={seconds}"
     )
 }

@@ -18,6 +18,12 @@ const action = work => async event => {
   await work(event).catch(explain);
 };
 
+// Returns a `fetchJson` that sends one request at a time, so that an old answer never replaces a newer one.
+function inOrder() {
+  let last;
+  return path => last = Promise.allSettled([last]).then(() => fetchJson(path));
+}
+
 function languageName(code) {
   try {
     return code === "und" ? "Unknown language" : new Intl.DisplayNames("en", { type: "language" }).of(code);

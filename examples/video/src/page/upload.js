@@ -3,6 +3,7 @@
 const CHUNK = 8 << 20;
 const STEPS = { fetch: "Fetching", probe: "Examining", transcode: "Transcoding", store: "Storing", publish: "Publishing", announce: "Publishing" };
 const sending = new Set();
+const fetchUnfinished = inOrder();
 let unfinished = [], nextLook, queue = Promise.resolve();
 
 // Returns a header of the response. tus has no bodies, which are all that `fetchJson` returns.
@@ -54,7 +55,7 @@ function progress({ id, state, error, upload, steps }) {
   const step = steps?.at(-1);
   if (state === "failed") return [error];
   if (state === "uploading") return [sending.has(id) ? "Uploading" : "Paused. Choose the file again to continue.", 100 * upload.offset / upload.length];
-  return step ? [STEPS[step.step], step.percent] : ["Waiting for a worker", 0];
+  return step ? [STEPS[step.step], step.percent] : ["Waiting for its turn", 0];
 }
 
 function unfinishedItem(entry) {
@@ -72,7 +73,7 @@ function unfinishedItem(entry) {
 
 // Looks again each second, but only while something is on its way.
 async function showUnfinished() {
-  const answer = await fetchJson("/unfinished").catch(() => {});
+  const answer = await fetchUnfinished("/unfinished").catch(() => {});
   const before = unfinished;
   unfinished = answer ?? before;
   const items = unfinished.map(unfinishedItem);

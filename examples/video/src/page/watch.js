@@ -1,9 +1,10 @@
 
 // The open video, with everything below it.
 let video;
+const [fetchVideo, fetchComments] = [inOrder(), inOrder()];
 
 async function watch(id) {
-  video = id && await fetchJson(`/videos/${encodeURIComponent(id)}`).catch(explain);
+  video = id && await fetchVideo(`/videos/${encodeURIComponent(id)}`).catch(explain);
   if (!video?.files) video = undefined;
   $("watch").hidden = !video;
   if (!video) return play();
@@ -30,14 +31,14 @@ function showAbout() {
 }
 
 async function refreshAbout() {
-  const fresh = await fetchJson(`/videos/${video.id}`);
+  const fresh = await fetchVideo(`/videos/${video.id}`);
   if (fresh.id === video?.id) video = fresh;
   showAbout();
 }
 
 async function showComments(before) {
   const path = `/videos/${video.id}/comments`;
-  const comments = await fetchJson(before ? `${path}?before=${before}` : path);
+  const comments = await fetchComments(before ? `${path}?before=${before}` : path);
   const items = comments.map(({ number, person, text }) => {
     const onclick = action(() => fetchJson(`${path}/${number}`, { method: "DELETE" }).then(() => item.remove()));
     const item = element("li", {}, element("p", { className: "grow" }, element("b", {}, person), text));

@@ -5,7 +5,7 @@ use service::jobs::{Failed, Job};
 
 use crate::app::App;
 use crate::id::Id;
-use crate::tables::queues::{CLEANUP, Cleanup};
+use crate::tables::queues::Cleanup;
 use crate::tables::steps::{self, Attempt, Step};
 use crate::tables::{uploads, videos};
 
@@ -35,7 +35,7 @@ async fn undo(app: &App, failed: Failed<Id>, job: Job) -> Result<(), Error> {
         }
     }
     steps::fail(&app.store, failed, job).await?;
-    app.jobs.wake_queue(CLEANUP);
+    app.jobs.wake();
     Ok(())
 }
 

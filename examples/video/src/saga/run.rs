@@ -13,7 +13,7 @@ use tokio::time::sleep;
 use super::cleanup::delete_dead_attempts;
 use super::folder::Folder;
 use crate::app::App;
-use crate::ffmpeg::{self, Failure, ORIGINAL, Source};
+use crate::ffmpeg::{self, Failure, Limits, ORIGINAL, Source};
 use crate::media::Media;
 use crate::tables::steps::{Attempt, Step};
 use crate::tables::uploads;
@@ -44,7 +44,8 @@ impl<'a> Run<'a> {
     async fn publish(&self) -> Result<()> {
         let Self { app, attempt, .. } = self;
         let folder = self.step(Step::Fetch, self.fetch()).await?;
-        let source = self.step(Step::Probe, ffmpeg::probe(folder.path())).await?;
+        let probe = ffmpeg::probe(folder.path(), app.options.memory_limit);
+        let source = self.step(Step::Probe, probe).await?;
         let (media, size) = self.step(Step::Transcode, self.transcode(&folder, &source)).await?;
         self.step(Step::Store, self.store(folder.path())).await?;
         let publish = async { Ok(attempt.publish(&app.store, &media, size).await?) };
@@ -122,7 +123,8 @@ impl<'a> Run<'a> {
                 size_within(folder, free).await?;
             }
         };
-        let transcode = ffmpeg::transcode(folder.path(), source, options.time_limit, &self.percent);
+        let limits = Limits { time: options.time_limit, memory: options.memory_limit };
+        let transcode = ffmpeg::transcode(folder.path(), source, limits, &self.percent);
         let media = tokio::select! { result = transcode => result, result = watch => result }?;
         Ok((media, size_within(folder, free).await?))
     }

@@ -7,6 +7,7 @@ use service::store::Statement;
 
 use super::common::{Result, next_number};
 use super::queues::{self, CLEANUP, Cleanup};
+use super::turns;
 use crate::id::Id;
 use crate::media::Media;
 
@@ -145,6 +146,7 @@ async fn finish_with(store: &Store, statement: Statement, id: Id, job: Job) -> R
         Box::pin(async move {
             job.finish(db).await?;
             statement.execute(&mut *db).await?;
+            turns::end(db, &id).await?;
             queues::sweep(db, &id).await
         })
     });

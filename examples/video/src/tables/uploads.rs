@@ -1,9 +1,9 @@
 //! The rows of uploads. The rows of their parts exist as long as the original is needed.
 
-use service::{Store, jobs};
+use service::Store;
 
 use super::common::{Result, lock_person, next_number};
-use super::queues::SAGA;
+use super::turns;
 use crate::id::Id;
 
 /// The number of a person's videos that may be on their way to publication.
@@ -76,7 +76,7 @@ pub(crate) async fn find(store: &Store, id: &Id, owner: &str) -> Result<Option<U
     }))
 }
 
-/// Appends a part, and adds the job after the last one. Returns false if the upload no longer ends at `start`.
+/// Appends a part. After the last one, the video waits for its turn. Returns false if the upload no longer ends at `start`.
 pub(crate) async fn append(
     store: &Store,
     id: Id,
@@ -88,7 +88,7 @@ pub(crate) async fn append(
     const MOVE: &str = "update uploads set received = $3, parts = parts + 1 \
                         where video = $1 and received = $2 returning length";
     const PART: &str = "insert into parts(video, start, object) values ($1, $2, $3)";
-    const WAIT: &str = "update videos set state = 'waiting' where id = $1";
+    const WAIT: &str = "update videos set state = 'waiting' where id = $1 returning owner";
     let write = store.write(move |db| {
         Box::pin(async move {
             // A deletion also locks the video before the upload.
@@ -100,8 +100,9 @@ pub(crate) async fn append(
             let insert = sqlx::query(PART).bind(id.to_string()).bind(start).bind(object);
             insert.execute(&mut *db).await?;
             if end == length {
-                sqlx::query(WAIT).bind(id.to_string()).execute(&mut *db).await?;
-                jobs::add(db, SAGA, &id).await?;
+                let update = sqlx::query_scalar(WAIT).bind(id.to_string());
+                let owner: String = update.fetch_one(&mut *db).await?;
+                turns::begin(db, &owner).await?;
             }
             Ok(true)
         })

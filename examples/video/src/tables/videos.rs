@@ -1,12 +1,12 @@
 //! The rows of videos.
 
 use serde::Serialize;
-use service::{Store, jobs};
+use service::Store;
 use sqlx::any::AnyRow;
 use sqlx::{AssertSqlSafe, Row};
 
 use super::common::{Result, next_number};
-use super::queues::{self, SAGA};
+use super::{queues, turns};
 use crate::id::Id;
 use crate::media::Media;
 
@@ -148,15 +148,14 @@ pub(crate) async fn add_ready(
 /// Starts the saga of a failed video again. Returns whether the video had failed.
 pub(crate) async fn retry(store: &Store, id: Id) -> Result<bool> {
     let update = "update videos set state = 'waiting', error = null, attempt = null \
-                  where id = $1 and state = 'failed'";
+                  where id = $1 and state = 'failed' returning owner";
     let write = store.write(move |db| {
         Box::pin(async move {
-            let update = sqlx::query(update).bind(id.to_string());
-            let had_failed = update.execute(&mut *db).await?.rows_affected() == 1;
-            if had_failed {
-                jobs::add(db, SAGA, &id).await?;
+            let update = sqlx::query_scalar(update).bind(id.to_string());
+            match update.fetch_optional(&mut *db).await? {
+                Some::<String>(owner) => turns::begin(db, &owner).await.map(|()| true),
+                None => Ok(false),
             }
-            Ok(had_failed)
         })
     });
     write.await
@@ -168,6 +167,7 @@ pub(crate) async fn delete(store: &Store, id: Id) -> Result<()> {
         Box::pin(async move {
             let delete = sqlx::query("delete from videos where id = $1").bind(id.to_string());
             delete.execute(&mut *db).await?;
+            turns::end(db, &id).await?;
             queues::sweep(db, &id).await
         })
     });

@@ -18,7 +18,7 @@ async fn tus_js_client_continues_after_its_connection_breaks() {
     let videos = ok(ada.request("GET /unfinished")).await;
     // The list is empty if the client is not installed.
     if let Some(id) = videos[0]["id"].as_str() {
-        assert!(original(&data, id).await == file);
+        eventually("only the file is stored", async || original(&data, id).await == file).await;
         let _worker = start(&data, &[]);
         assert_eq!(ada.until(id, "ready").await["title"], "Grüße.mp4");
     }

@@ -84,7 +84,8 @@ async fn a_full_disk_stops_uploads_and_ffmpeg_only_for_a_while() {
     let wait = "echo >>$here/runs; while [ ! -e $here/go ]; do sleep 0.1; done";
     let Some(tools) = Tools::with_ffmpeg(wait) else { return };
     let video = tools.path("video").display().to_string();
-    let Some((node, disk)) = SmallDisk::start(&video, &Data::local(), &PASSWORD) else { return };
+    // The objects are in a folder, so that they share the disk with ffmpeg.
+    let Some((node, disk)) = SmallDisk::start(&video, &Data::new(), &PASSWORD) else { return };
     let (ada, file) = (Person::new(&node, "ada").await, tiny_clip().unwrap());
     let (first, second) =
         (ada.upload("First", &file).await, ada.create("Second", file.len()).await);

@@ -119,7 +119,7 @@ async fn the_downloads_of_a_viewer_share_one_bandwidth() {
         join_all((0..downloads).map(|_| download(&node, &path))).await;
         assert!(start.elapsed() > Duration::from_millis(900), "{prefix}");
     }
-    assert_eq!(status(http().get(node.url(&format!("/kbit/7{SAMPLE}/0-1.m4s")))).await, 400);
+    assert_eq!(status(http().get(node.url(&format!("/kbit/7{SAMPLE}/0-1.m4s")))).await, 422);
     assert_eq!(status(http().get(node.url(&format!("{SAMPLE}/0-1.m4s%2Fa.jpg")))).await, 404);
 }
 

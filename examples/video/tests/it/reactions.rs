@@ -74,7 +74,7 @@ async fn comments_have_pages_and_only_their_author_or_the_owner_removes_them() {
     };
     assert_eq!(comment(&ada, "First").await, 201);
     for text in [" ", "a\0b", &"a".repeat(2001)] {
-        assert_eq!(comment(&bob, text).await, 400);
+        assert_eq!(comment(&bob, text).await, 422);
     }
     for _ in 2..=53 {
         assert_eq!(comment(&bob, "Again").await, 201);

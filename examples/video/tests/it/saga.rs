@@ -1,6 +1,5 @@
 //! Workers that crash, ffmpeg that does not end, and publications that are undone.
 
-use std::net::TcpListener;
 use std::time::{Duration, Instant};
 
 use clap::Parser;
@@ -8,12 +7,13 @@ use futures_util::future::join_all;
 use service::Store;
 use service_testing::{Data, eventually, ok, status};
 use sqlx::{AssertSqlSafe, Executor};
+use tokio::net::TcpSocket;
 
 use crate::support::{
     NO_WORKER, Person, download, get, http, is_postgres, names_below, new_data, objects, start,
     start_nodes, text, until_nothing_is_left_over,
 };
-use crate::tools::{Tools, tiny_clip};
+use crate::tools::{Tools, is_running, tiny_clip};
 use crate::uploads::original;
 
 const STEPS: [&str; 6] = ["fetch", "probe", "transcode", "store", "publish", "announce"];
@@ -63,9 +63,14 @@ async fn crash_in(step: usize, file: &[u8], one_at_a_time: &tokio::sync::Mutex<(
     let next = start(&data, &[]);
     drop(turn);
 
+    eventually("another worker continues", async || {
+        let first_attempt = sqlx::query("select 1 from jobs where queue = 'saga' and attempts = 1");
+        first_attempt.fetch_optional(store.pool()).await.unwrap().is_none()
+    })
+    .await;
+    assert!(killed.elapsed() < Duration::from_secs(60));
     let video = ada.at(&next).until(&id, "ready").await;
     until_nothing_is_left_over(&data, &video).await;
-    assert!(killed.elapsed() < Duration::from_secs(60));
     download(&next, &format!("{}0-1.m4s", text(&video["files"]))).await;
 }
 
@@ -93,9 +98,8 @@ async fn ffmpeg_ends_at_its_time_limit() {
     let node = tools.start(&new_data(), &["--time-limit", "2s"]);
     let ada = Person::new(&node, "ada").await;
     let id = ada.upload("Endless", &tiny_clip().unwrap()).await;
-    let is_running = tools.until_ffmpeg_runs().await;
     assert!(text(&ada.until(&id, "failed").await["error"]).contains("limit of 2s"));
-    eventually("ffmpeg has ended", async || !is_running()).await;
+    eventually("ffmpeg has ended", async || !tools.last_ffmpeg().is_some_and(is_running)).await;
 }
 
 #[tokio::test]
@@ -137,7 +141,11 @@ async fn a_lost_original_ends_with_a_reason() {
 async fn a_failed_publication_is_undone_and_can_be_tried_again() {
     const TOKEN: &str = "a-token-for-the-video-service";
     let (Some(file), data) = (tiny_clip(), new_data()) else { return };
-    let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    // This socket refuses connections, and keeps other tests from getting the port of the feed.
+    let reserved = TcpSocket::new_v4().unwrap();
+    reserved.set_reuseaddr(true).unwrap();
+    reserved.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let address = reserved.local_addr().unwrap();
     let url = format!("http://{address}");
     let options = ["--feed", &url, "--feed-token", TOKEN, "--attempts", "2"];
     let (node, _worker) = start_nodes(&data, &options);

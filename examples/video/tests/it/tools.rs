@@ -99,17 +99,25 @@ impl Tools {
 
     /// Waits until ffmpeg has begun, and returns a check of whether it still runs.
     pub(crate) async fn until_ffmpeg_runs(&self) -> impl Fn() -> bool + use<> {
-        let pid = || fs::read_to_string(self.path("pid")).unwrap_or_default();
-        eventually("ffmpeg runs", async || !pid().is_empty()).await;
-        // A process that has ended has no command line, even before its parent asks for it.
-        let command_line = format!("/proc/{}/cmdline", pid().trim());
-        move || fs::read(&command_line).is_ok_and(|line| !line.is_empty())
+        eventually("ffmpeg runs", async || self.last_ffmpeg().is_some()).await;
+        let pid = self.last_ffmpeg().unwrap();
+        move || is_running(pid)
+    }
+
+    /// Returns the id of the last process of ffmpeg.
+    pub(crate) fn last_ffmpeg(&self) -> Option<u32> {
+        fs::read_to_string(self.path("pid")).ok()?.trim().parse().ok()
     }
 
     fn script(&self, name: &str, lines: &str) {
         fs::write(self.path(name), format!("#!/bin/sh\n{lines}\n")).unwrap();
         fs::set_permissions(self.path(name), fs::Permissions::from_mode(0o755)).unwrap();
     }
+}
+
+/// A process that has ended has the state `Z` until its parent asks for it.
+pub(crate) fn is_running(pid: u32) -> bool {
+    fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|stat| !stat.contains(") Z "))
 }
 
 fn find(name: &str) -> PathBuf {

@@ -12,7 +12,8 @@ pub(crate) async fn original(data: &Data, id: &str) -> Vec<u8> {
     names.sort_by_key(|name| name.split(['/', '-']).nth(2).unwrap().parse::<u64>().unwrap());
     let (objects, mut original) = (objects(data).await, Vec::new());
     for name in names {
-        original.extend_from_slice(&objects.get(&name).await.unwrap());
+        // A request that has lost a race deletes its object.
+        original.extend_from_slice(&objects.get(&name).await.unwrap_or_default());
     }
     original
 }
@@ -57,14 +58,14 @@ async fn invalid_requests_name_their_field_and_change_nothing() {
     let patch = format!("PATCH /uploads/{id}");
     for (request, expected, field) in [
         (http().post(node.url("/uploads")), 412, "Tus-Resumable"),
-        (create("0"), 400, "Upload-Length"),
-        (create("-1"), 400, "Upload-Length"),
-        (create("99999999999999999999"), 400, "Upload-Length"),
+        (create("0"), 422, "Upload-Length"),
+        (create("-1"), 422, "Upload-Length"),
+        (create("99999999999999999999"), 422, "Upload-Length"),
         (create("9223372036854775807"), 413, "1000000 bytes"),
-        (create("1").header("upload-metadata", "title ???"), 400, "Upload-Metadata"),
-        (create("1").header("upload-metadata", "a".repeat(4097)), 400, "4096"),
-        (ada.creation(&"a".repeat(256), 1), 400, "255"),
-        (ada.creation("a\0b", 1), 400, "title"),
+        (create("1").header("upload-metadata", "title ???"), 422, "Upload-Metadata"),
+        (create("1").header("upload-metadata", "a".repeat(4097)), 422, "4096"),
+        (ada.creation(&"a".repeat(256), 1), 422, "255"),
+        (ada.creation("a\0b", 1), 422, "title"),
         (ada.request(&patch).header("upload-offset", 0).body("a"), 415, "Content-Type"),
         (ada.patch(&id, 3, b"a"), 409, "Upload-Offset"),
         (ada.patch(&id, 0, &[0; 11]), 413, "Upload-Length"),
@@ -103,7 +104,7 @@ async fn a_person_has_at_most_20_unfinished_videos() {
     for _ in 0..20 {
         ada.create("One", 1).await;
     }
-    assert_eq!(status(ada.creation("More", 1)).await, 429);
+    assert_eq!(status(ada.creation("More", 1)).await, 409);
     Person::new(&node, "bob").await.create("Other", 1).await;
 }
 

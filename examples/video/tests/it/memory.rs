@@ -1,0 +1,38 @@
+//! The limit of ffmpeg's memory.
+
+use std::fs;
+
+use crate::support::{Person, new_data, start_nodes};
+use crate::tools::{TINY, Tools, clip};
+
+#[tokio::test]
+async fn a_tiny_file_cannot_take_more_memory_than_the_limit() {
+    // Silence for a gap of an hour takes more than 1 GB.
+    let gap = "-f lavfi -i sine=duration=1 -af asetpts=PTS+floor(2*T)*3600/TB -c:a flac";
+    let Some(gap) = clip(&format!("{TINY} {gap} a.mkv")) else { return };
+    let large = clip("-f lavfi -i color=size=3840x2160:rate=1 -frames 1 -c:v mjpeg a.avi").unwrap();
+    let (node, _worker) = start_nodes(&new_data(), &["--memory-limit", "600MB"]);
+    let ada = Person::new(&node, "ada").await;
+    for file in [gap, large] {
+        let video = ada.until(&ada.upload("Bomb", &file).await, "failed").await;
+        assert_eq!(video["error"], "The file needs more memory than the limit of 600 MB.");
+    }
+}
+
+#[tokio::test]
+async fn ffprobe_has_the_same_limit_of_memory() {
+    let Some(tools) = Tools::with_ffmpeg("") else { return };
+    tools.wrap("ffprobe", "ulimit -d >$here/limit");
+    let node = tools.start(&new_data(), &["--memory-limit", "1024MB"]);
+    let ada = Person::new(&node, "ada").await;
+    ada.until(&ada.upload("Letter", b"Dear Ada").await, "failed").await;
+    assert_eq!(fs::read_to_string(tools.path("limit")).unwrap(), "1000000\n");
+}
+
+#[tokio::test]
+async fn many_cores_need_no_more_memory() {
+    let Some(tools) = Tools::with_ffmpeg(r#"set -- -cpucount 256 "$@""#) else { return };
+    let file = clip(&format!("{TINY} -f lavfi -i sine=duration=3 a.mp4")).unwrap();
+    let node = tools.start(&new_data(), &["--memory-limit", "600MB", "--attempts", "1"]);
+    Person::new(&node, "ada").await.publish("Small", &file).await;
+}
