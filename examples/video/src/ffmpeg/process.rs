@@ -5,8 +5,8 @@ use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
-use tokio::io::{self, AsyncBufReadExt, AsyncRead, AsyncReadExt, BufReader};
-use tokio::process::Command;
+use tokio::io::{AsyncBufReadExt, AsyncRead, BufReader};
+use tokio::process::{ChildStderr, Command};
 use tokio::time::timeout;
 
 use super::failure::Failure;
@@ -39,8 +39,13 @@ exec nice "$@" </dev/null 3<&-
 /// Messages that blame the machine, and not the file.
 const SHORTAGES: [&str; 3] = ["No space left", "Disk quota exceeded", "Too many open files"];
 
-/// Messages about the limit of memory: from the system and decoders, from x264, and about a gap in the sound.
-const OUT_OF_MEMORY: [&str; 3] = ["allocate memory", "malloc of size", "Failed to compensate"];
+/// Messages about the limit of memory.
+const OUT_OF_MEMORY: [&str; 4] = [
+    "allocate memory",
+    "malloc of size",          // x264
+    "temporarily unavailable", // the stack of a thread
+    "Failed to compensate",    // the silence for a gap in the sound
+];
 
 /// The limits of one run of a program.
 #[derive(Clone, Copy)]
@@ -88,24 +93,15 @@ pub(super) async fn run(
     let (Some(_keeps_alive), Some(output), Some(errors)) = pipes else {
         return Err("the child has no pipes".into());
     };
-    let output = async {
-        let mut lines = BufReader::new(output).split(b'\n');
-        while let Some(line) = lines.next_segment().await? {
-            read(&String::from_utf8_lossy(&line));
-        }
+    let output = each_line(output, |line| {
+        read(line);
         Ok(())
-    };
-    let ended = timeout(time, async { tokio::try_join!(output, start_of(errors), child.wait()) });
+    });
+    let status = async { Ok(child.wait().await?) };
+    let ended = timeout(time, async { tokio::try_join!(output, messages(errors, memory), status) });
     let ((), errors, status) = ended.await.map_err(|_| {
         Failure::file(format!("{program} did not finish within its limit of {time:?}."))
     })??;
-    // Without memory, ffmpeg may also skip a part of the file and succeed.
-    if OUT_OF_MEMORY.iter().any(|message| errors.contains(message)) {
-        let limit = memory / 1_000_000;
-        return Err(Failure::file(format!(
-            "The file needs more memory than the limit of {limit} MB."
-        )));
-    }
     // The shell uses 126 and 127 for a program that it cannot start.
     let is_broken = matches!(status.code(), None | Some(126 | 127));
     if is_broken || SHORTAGES.iter().any(|shortage| errors.contains(shortage)) {
@@ -114,10 +110,34 @@ pub(super) async fn run(
     Ok(Outcome { is_success: status.success(), errors })
 }
 
-/// Reads to the end, but keeps only the start. A damaged file can cause a message for each frame.
-async fn start_of(mut pipe: impl AsyncRead + Unpin) -> io::Result<String> {
-    let mut start = Vec::new();
-    (&mut pipe).take(16 << 10).read_to_end(&mut start).await?;
-    io::copy(&mut pipe, &mut io::sink()).await?;
-    Ok(String::from_utf8_lossy(&start).into_owned())
+/// Returns the start of the error messages. A damaged file can cause a message for each frame.
+async fn messages(pipe: ChildStderr, memory: u64) -> Result<String, Failure> {
+    let mut start = String::new();
+    let lines = each_line(pipe, |line| {
+        // x264 explains each refusal, unless it has no memory for a thread.
+        let is_unexplained = start.is_empty() && line.contains("while opening encoder");
+        // ffmpeg itself may go on for hours, skip a part of the file, and succeed.
+        if is_unexplained || OUT_OF_MEMORY.iter().any(|message| line.contains(message)) {
+            let limit = memory / 1_000_000;
+            return Err(Failure::file(format!(
+                "The file needs more memory than the limit of {limit} MB."
+            )));
+        }
+        if start.len() < 16 << 10 {
+            start.extend([line, "\n"]);
+        }
+        Ok(())
+    });
+    lines.await.map(|()| start)
+}
+
+async fn each_line(
+    pipe: impl AsyncRead + Unpin,
+    mut read: impl FnMut(&str) -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    let mut lines = BufReader::new(pipe).split(b'\n');
+    while let Some(line) = lines.next_segment().await? {
+        read(&String::from_utf8_lossy(&line))?;
+    }
+    Ok(())
 }

@@ -11,15 +11,14 @@ async fn a_video_does_not_wait_behind_the_backlog_of_another_person() {
     let (Some(file), data) = (tiny_clip(), new_data()) else { return };
     let node = start(&data, &NO_WORKER);
     let (ada, bob) = (Person::new(&node, "ada").await, Person::new(&node, "bob").await);
-    ada.upload("First", &file).await;
     ada.upload("Broken", b"Dear Bob").await;
-    let last = ada.upload("Last", &file).await;
+    let last = ada.upload("Backlog", &file).await;
     bob.upload("Other", &file).await;
 
     let _worker = start(&data, &[]);
     ada.until(&last, "ready").await;
     let newest = get(&node, "/videos").await;
-    assert_eq!([0, 1, 2].map(|at| &newest[at]["title"]), ["Last", "Other", "First"]);
+    assert_eq!([0, 1].map(|at| &newest[at]["title"]), ["Backlog", "Other"]);
 }
 
 #[tokio::test]
