@@ -5,8 +5,8 @@ use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
-use tokio::io::{self, AsyncBufReadExt, AsyncRead, AsyncReadExt, BufReader};
-use tokio::process::Command;
+use tokio::io::{AsyncBufReadExt, AsyncRead, BufReader};
+use tokio::process::{ChildStderr, Command};
 use tokio::time::timeout;
 
 use super::failure::Failure;
@@ -20,17 +20,40 @@ const FORMATS: &str = "mov,matroska,avi,mpegts,mpeg,flv,ogg,asf";
 /// Decoders refuse pictures above 8K, which could take all memory.
 pub(super) const MAX_PIXELS: u64 = 8192 * 4320;
 
+/// The threads of each decoder, filter, and encoder. Each thread holds its own pictures, so with one thread per core, a
+/// video would need more memory on a larger machine.
+pub(super) const THREADS: &str = "4";
+
 /// Runs a program, and kills it when the input of the shell closes. That also happens after `kill -9` of this
 /// process, which no destructor sees.
+///
+/// `$0` is the limit of its memory in KiB. On Linux, `-d` counts all memory that the program can write, but not the
+/// addresses that it only reserves. Other systems may refuse the limit.
 const SUPERVISOR: &str = r#"
 exec 3<&0
 (read -r _ <&3; kill -9 0) >/dev/null 2>&1 &
+ulimit -d "$0" 2>/dev/null
 exec nice "$@" </dev/null 3<&-
 "#;
 
 /// Messages that blame the machine, and not the file.
-const SHORTAGES: [&str; 4] =
-    ["No space left", "Disk quota exceeded", "Cannot allocate memory", "Too many open files"];
+const SHORTAGES: [&str; 3] = ["No space left", "Disk quota exceeded", "Too many open files"];
+
+/// Messages about the limit of memory.
+const OUT_OF_MEMORY: [&str; 4] = [
+    "allocate memory",
+    "malloc of size",          // x264
+    "temporarily unavailable", // the stack of a thread
+    "Failed to compensate",    // the silence for a gap in the sound
+];
+
+/// The limits of one run of a program.
+#[derive(Clone, Copy)]
+pub(crate) struct Limits {
+    pub(crate) time: Duration,
+    /// In bytes.
+    pub(crate) memory: u64,
+}
 
 pub(crate) fn is_installed() -> bool {
     let path = env::var_os("PATH").unwrap_or_default();
@@ -50,11 +73,12 @@ pub(super) async fn run(
     folder: &Path,
     input: &str,
     arguments: &[&str],
-    time_limit: Duration,
+    Limits { time, memory }: Limits,
     mut read: impl FnMut(&str),
 ) -> Result<Outcome, Failure> {
     let mut command = Command::new("sh");
-    command.args(["-c", SUPERVISOR, "sh", program, "-v", "error"]);
+    command.args(["-c", SUPERVISOR, &(memory / 1024).to_string()]);
+    command.args([program, "-v", "error", "-threads", THREADS]);
     command.args(["-protocol_whitelist", "file", "-format_whitelist", FORMATS]);
     command.args(["-max_pixels", &MAX_PIXELS.to_string(), "-i", input]).args(arguments);
     // The environment contains the keys of S3.
@@ -69,17 +93,14 @@ pub(super) async fn run(
     let (Some(_keeps_alive), Some(output), Some(errors)) = pipes else {
         return Err("the child has no pipes".into());
     };
-    let output = async {
-        let mut lines = BufReader::new(output).split(b'\n');
-        while let Some(line) = lines.next_segment().await? {
-            read(&String::from_utf8_lossy(&line));
-        }
+    let output = each_line(output, |line| {
+        read(line);
         Ok(())
-    };
-    let ended =
-        timeout(time_limit, async { tokio::try_join!(output, start_of(errors), child.wait()) });
+    });
+    let status = async { Ok(child.wait().await?) };
+    let ended = timeout(time, async { tokio::try_join!(output, messages(errors, memory), status) });
     let ((), errors, status) = ended.await.map_err(|_| {
-        Failure::file(format!("{program} did not finish within its limit of {time_limit:?}."))
+        Failure::file(format!("{program} did not finish within its limit of {time:?}."))
     })??;
     // The shell uses 126 and 127 for a program that it cannot start.
     let is_broken = matches!(status.code(), None | Some(126 | 127));
@@ -89,10 +110,34 @@ pub(super) async fn run(
     Ok(Outcome { is_success: status.success(), errors })
 }
 
-/// Reads to the end, but keeps only the start. A damaged file can cause a message for each frame.
-async fn start_of(mut pipe: impl AsyncRead + Unpin) -> io::Result<String> {
-    let mut start = Vec::new();
-    (&mut pipe).take(16 << 10).read_to_end(&mut start).await?;
-    io::copy(&mut pipe, &mut io::sink()).await?;
-    Ok(String::from_utf8_lossy(&start).into_owned())
+/// Returns the start of the error messages. A damaged file can cause a message for each frame.
+async fn messages(pipe: ChildStderr, memory: u64) -> Result<String, Failure> {
+    let mut start = String::new();
+    let lines = each_line(pipe, |line| {
+        // x264 explains each refusal, unless it has no memory for a thread.
+        let is_unexplained = start.is_empty() && line.contains("while opening encoder");
+        // ffmpeg itself may go on for hours, skip a part of the file, and succeed.
+        if is_unexplained || OUT_OF_MEMORY.iter().any(|message| line.contains(message)) {
+            let limit = memory / 1_000_000;
+            return Err(Failure::file(format!(
+                "The file needs more memory than the limit of {limit} MB."
+            )));
+        }
+        if start.len() < 16 << 10 {
+            start.extend([line, "\n"]);
+        }
+        Ok(())
+    });
+    lines.await.map(|()| start)
+}
+
+async fn each_line(
+    pipe: impl AsyncRead + Unpin,
+    mut read: impl FnMut(&str) -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    let mut lines = BufReader::new(pipe).split(b'\n');
+    while let Some(line) = lines.next_segment().await? {
+        read(&String::from_utf8_lossy(&line))?;
+    }
+    Ok(())
 }
