@@ -233,7 +233,8 @@ mod tests {
 
     #[test]
     fn wrong_answers_are_noticed_with_any_number_of_threads() {
-        let contestant = Contestant::each("wrong once", |index| index != 7);
+        // The thread that finishes first stops the others, so each one must meet a wrong answer.
+        let contestant = Contestant::each("rarely wrong", |index| index % PIECES != 7);
         for threads in [1, 2] {
             let mut lanes = [Lane::new(&contestant, threads, true, LENGTH)];
             measure(&mut lanes, 1);
