@@ -95,51 +95,41 @@
 #![forbid(unsafe_code)]
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
-mod balanced;
-mod bulkhead;
-#[cfg(feature = "cache")]
-mod cache;
-mod classify;
+// How to read this crate:
+// * `server` has one module for each layer. A layer that refuses a request answers with a `refusal`. `rate_limit`
+//   finds its key with `client_ip` or `rules`, and describes the limit in `headers`.
+// * In `client`, a request goes from `policy` to `balanced`, and then to the HTTP client. `classify` says what a
+//   response or an error means, `replay_body` repeats the request body, and `tracked_body` follows the response body.
+// * Both sides share `grpc`, the one service type of all layers (`service`), and its future (`response_future`).
 mod client;
-mod error;
 mod grpc;
-mod headers;
-mod idempotency;
-mod policy;
-mod progress;
-mod rate_limit;
-mod refusal;
-mod replay_body;
-mod report;
 mod request_fn;
-#[cfg(feature = "reqwest")]
-mod reqwest_service;
 mod response_future;
-mod rules;
+mod server;
 mod service;
-mod timeout;
-mod tracked_body;
 
 pub use voussoir_core::{Claim, IdempotencyStore};
 
-pub use self::balanced::Balanced;
-pub use self::bulkhead::BulkheadLayer;
-#[cfg(feature = "cache")]
-pub use self::cache::{CacheLayer, CachedBody};
-pub use self::classify::{Classify, DefaultClassifier};
-pub use self::client::{ClientSource, network::Network, trust::TrustedProxies};
-pub use self::error::{FailureCause, RequestError};
-pub use self::headers::HeaderStyle;
-pub use self::idempotency::{IdempotencyLayer, body::BufferedBody, table::IdempotencyTable};
-pub use self::policy::PolicyLayer;
-pub use self::rate_limit::RateLimitLayer;
-pub use self::refusal::{Refusal, RefusalReason};
-pub use self::replay_body::ReplayBody;
+pub use self::client::balanced::Balanced;
+pub use self::client::classify::{Classify, DefaultClassifier};
+pub use self::client::error::{FailureCause, RequestError};
+pub use self::client::policy::PolicyLayer;
+pub use self::client::replay_body::ReplayBody;
 #[cfg(feature = "reqwest")]
-pub use self::reqwest_service::ReqwestService;
+pub use self::client::reqwest_service::ReqwestService;
+pub use self::client::tracked_body::TrackedBody;
 pub use self::response_future::ResponseFuture;
-pub use self::rules::set::{RuleOrder, RuleSet};
-pub use self::rules::{Rules, key::RuleKey, path::PathPattern, rule::Rule};
+pub use self::server::bulkhead::BulkheadLayer;
+#[cfg(feature = "cache")]
+pub use self::server::cache::{CacheLayer, CachedBody};
+pub use self::server::client_ip::{ClientSource, network::Network, trust::TrustedProxies};
+pub use self::server::headers::HeaderStyle;
+pub use self::server::idempotency::{
+    IdempotencyLayer, body::BufferedBody, table::IdempotencyTable,
+};
+pub use self::server::rate_limit::RateLimitLayer;
+pub use self::server::refusal::{Refusal, RefusalReason};
+pub use self::server::rules::set::{RuleOrder, RuleSet};
+pub use self::server::rules::{Rules, key::RuleKey, path::PathPattern, rule::Rule};
+pub use self::server::timeout::TimeoutLayer;
 pub use self::service::Layered;
-pub use self::timeout::TimeoutLayer;
-pub use self::tracked_body::TrackedBody;

@@ -14,13 +14,13 @@ use voussoir_breaker::{
     Attempt, AttemptError, CallError, Caller, Deadline, ErrorClass, Outcome, Permit, Policy,
 };
 
-use crate::classify::Classify;
-use crate::error::{FailureCause, RequestError};
+use crate::client::classify::Classify;
+use crate::client::error::{FailureCause, RequestError};
+use crate::client::progress::{AttemptProgress, Failure, RequestProgress};
+use crate::client::replay_body::{Recorder, ReplayBody};
+use crate::client::report::Report;
+use crate::client::tracked_body::TrackedBody;
 use crate::grpc;
-use crate::progress::{AttemptProgress, Failure, RequestProgress};
-use crate::replay_body::{Recorder, ReplayBody};
-use crate::report::Report;
-use crate::tracked_body::TrackedBody;
 
 /// The options of a [`PolicyLayer`](crate::PolicyLayer), except for the policy.
 #[derive(Clone)]

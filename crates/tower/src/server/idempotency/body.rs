@@ -8,7 +8,7 @@ use bytes::{Bytes, BytesMut};
 use http_body::{Body, Frame, SizeHint};
 use tower::BoxError;
 
-use crate::refusal::RefusalReason;
+use crate::server::refusal::RefusalReason;
 
 type NextFrame = Option<Result<Frame<Bytes>, BoxError>>;
 

@@ -6,7 +6,7 @@ use voussoir_ratelimit::{Limit, Plan};
 use super::key::{RuleKey, is_word};
 use super::path::PathPattern;
 use super::request::RuleRequest;
-use crate::refusal::RefusalReason;
+use crate::server::refusal::RefusalReason;
 
 /// A limit, the requests to which it applies, and the key by which it counts them.
 ///

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use tower::BoxError;
 
-use crate::progress::RequestProgress;
+use crate::client::progress::RequestProgress;
 
 /// The body of a request that may be sent several times.
 ///

@@ -14,12 +14,12 @@ use tower::{BoxError, Service};
 use voussoir_balance::{Backend, Balancer, NoBackend, Pick};
 use voussoir_breaker::Outcome;
 
-use crate::classify::{Classify, DefaultClassifier};
-use crate::error::RequestError;
-use crate::progress::{AttemptProgress, Backends};
-use crate::report::Report;
+use crate::client::classify::{Classify, DefaultClassifier};
+use crate::client::error::RequestError;
+use crate::client::progress::{AttemptProgress, Backends};
+use crate::client::report::Report;
+use crate::client::tracked_body::TrackedBody;
 use crate::response_future::ResponseFuture;
-use crate::tracked_body::TrackedBody;
 
 /// A service that distributes requests among several services.
 ///

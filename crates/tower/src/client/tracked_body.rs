@@ -8,7 +8,7 @@ use http_body::{Body, Frame, SizeHint};
 use pin_project_lite::pin_project;
 use voussoir_core::Outcome;
 
-use crate::report::Report;
+use crate::client::report::Report;
 
 pin_project! {
     /// A response body that tells a load balancer or a circuit breaker how it ends.

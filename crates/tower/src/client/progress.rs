@@ -11,8 +11,8 @@ use tower::BoxError;
 use voussoir_balance::BackendStatus;
 use voussoir_breaker::{Deadline, ErrorClass, Outcome};
 
-use crate::classify::Classify;
-use crate::error::RequestError;
+use crate::client::classify::Classify;
+use crate::client::error::RequestError;
 
 /// An upload that takes longer uses up a noticeable part of the timeout of its server.
 const SLOW_UPLOAD: Duration = Duration::from_millis(100);

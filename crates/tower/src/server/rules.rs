@@ -18,7 +18,7 @@ use voussoir_ratelimit::{Answer, Decision, Plan, RateLimit};
 use self::request::RuleRequest;
 use self::rule::Rule;
 use self::set::RuleSet;
-use crate::refusal::RefusalReason;
+use crate::server::refusal::RefusalReason;
 
 /// Limits for requests by method, path, header, or tenant, which you can change while the service runs.
 ///

@@ -8,8 +8,8 @@ use tower::{Layer, Service};
 use voussoir_breaker::Bulkhead;
 
 use crate::grpc;
-use crate::refusal::{Refusal, RefusalReason};
 use crate::response_future::ResponseFuture;
+use crate::server::refusal::{Refusal, RefusalReason};
 use crate::service::Layered;
 
 /// Limits how many requests a service handles at the same time. Answers the others with status 503.

@@ -23,9 +23,9 @@ use voussoir_core::{Claim, IdempotencyStore};
 
 use self::body::BufferedBody;
 use self::request::{IDEMPOTENCY_KEY, fingerprint, hash, unquote_key};
-use crate::refusal::{Refusal, RefusalReason};
 use crate::request_fn::KeyFn;
 use crate::response_future::ResponseFuture;
+use crate::server::refusal::{Refusal, RefusalReason};
 use crate::service::Layered;
 
 /// The longest pause between two questions of a waiting repeat to the store.

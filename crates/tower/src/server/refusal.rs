@@ -6,7 +6,7 @@ use http::{HeaderValue, Response, StatusCode};
 use voussoir_core::internal::RetryHint;
 
 use crate::grpc::{self, code};
-use crate::headers::whole_seconds;
+use crate::server::headers::whole_seconds;
 
 /// The answer to a request that a server layer refused.
 ///

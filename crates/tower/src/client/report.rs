@@ -9,8 +9,8 @@ use http::{HeaderMap, StatusCode};
 use tokio::time::{Instant, Sleep, sleep};
 use voussoir_breaker::{Deadline, ErrorClass, Outcome};
 
-use crate::classify::Classify;
-use crate::progress::AttemptProgress;
+use crate::client::classify::Classify;
+use crate::client::progress::AttemptProgress;
 
 /// A body that still runs after this time counts as a success, so that streams prove in time that their server works.
 const LONG_BODY: Duration = Duration::from_millis(250);

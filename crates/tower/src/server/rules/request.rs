@@ -1,7 +1,7 @@
 use http::request::Parts;
 
-use crate::client::network::Network;
 use crate::request_fn::RequestText;
+use crate::server::client_ip::network::Network;
 
 /// A request as rules see it.
 pub(crate) struct RuleRequest<'a> {

@@ -6,8 +6,8 @@ use http_body::Body;
 use reqwest::{Client, ResponseBuilderExt};
 use tower::{BoxError, Service};
 
+use crate::client::tracked_body::TrackedBody;
 use crate::response_future::ResponseFuture;
-use crate::tracked_body::TrackedBody;
 
 /// A reqwest client as a service for the layers of this crate.
 ///

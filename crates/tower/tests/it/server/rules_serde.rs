@@ -3,7 +3,7 @@ use voussoir_tower::{Rule, RuleOrder, RuleSet};
 
 /// Returns the example in the documentation of the module.
 fn documented() -> String {
-    let page = include_str!("../../src/rules/set.rs").lines();
+    let page = include_str!("../../../src/server/rules/set.rs").lines();
     let toml = page.skip_while(|line| *line != "/// ```toml").skip(1);
     let lines: Vec<_> = toml
         .take_while(|line| *line != "/// ```")

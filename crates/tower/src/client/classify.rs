@@ -8,7 +8,7 @@ use tower::load_shed::error::Overloaded;
 use tower::timeout::error::Elapsed;
 use voussoir_breaker::ErrorClass;
 
-use crate::error::{FailureCause, RequestError};
+use crate::client::error::{FailureCause, RequestError};
 use crate::grpc::{self, code};
 
 /// Decides which responses and errors are failures, for circuit breakers, retries, and load

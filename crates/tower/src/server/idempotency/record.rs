@@ -9,7 +9,7 @@ use http_body::Body;
 use tower::BoxError;
 
 use super::body::BufferedBody;
-use crate::refusal::RefusalReason;
+use crate::server::refusal::RefusalReason;
 
 /// Returns whether a repeat must not run. The exceptions ask the client to sign in or to try again.
 pub(super) fn is_final(status: StatusCode) -> bool {

@@ -11,13 +11,13 @@ use http::{Request, Response};
 use tower::{Layer, Service, ServiceExt};
 use voussoir_ratelimit::{Answer, Decision, Plan, RateLimit};
 
-use crate::client::{self, ClientSource, network::Network};
 use crate::grpc;
-use crate::headers::{HeaderStyle, has_limit};
-use crate::refusal::{Refusal, RefusalReason};
 use crate::request_fn::{KeyFn, RequestFn, RequestText};
 use crate::response_future::ResponseFuture;
-use crate::rules::{Rules, request::RuleRequest};
+use crate::server::client_ip::{self, ClientSource, network::Network};
+use crate::server::headers::{HeaderStyle, has_limit};
+use crate::server::refusal::{Refusal, RefusalReason};
+use crate::server::rules::{Rules, request::RuleRequest};
 use crate::service::Layered;
 
 /// Limits how often clients may send requests. Answers the others with status 429 and the time after
@@ -137,7 +137,7 @@ impl RateLimitLayer {
             limits,
             headers: HeaderStyle::default(),
             clients: ClientSource::default(),
-            peer: Arc::new(client::peer),
+            peer: Arc::new(client_ip::peer),
             cost: None,
             attributes: Vec::new(),
             plan: None,

@@ -16,13 +16,13 @@ use tower::{BoxError, Layer, Service};
 use voussoir_breaker::{Policy, PolicyRegistry};
 
 use self::call::{Options, PolicyCall};
-use crate::classify::{Classify, DefaultClassifier};
-use crate::error::RequestError;
-use crate::replay_body::ReplayBody;
+use crate::client::classify::{Classify, DefaultClassifier};
+use crate::client::error::RequestError;
+use crate::client::replay_body::ReplayBody;
+use crate::client::tracked_body::TrackedBody;
 use crate::request_fn::RequestFn;
 use crate::response_future::ResponseFuture;
 use crate::service::Layered;
-use crate::tracked_body::TrackedBody;
 
 /// Sends requests with a [`Policy`]: timeouts, retries, hedging, a circuit breaker, and a bulkhead, in
 /// the right order.

@@ -3,7 +3,7 @@ use voussoir_core::ConfigError;
 use super::request::RuleRequest;
 use super::rule::Rule;
 use super::segments::split;
-use crate::refusal::RefusalReason;
+use crate::server::refusal::RefusalReason;
 
 /// A validated list of rules, for use in [`Rules`](crate::Rules).
 ///

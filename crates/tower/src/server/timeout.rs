@@ -8,8 +8,8 @@ use tower::{Layer, Service};
 use voussoir_breaker::Deadline;
 
 use crate::grpc;
-use crate::refusal::{Refusal, RefusalReason};
 use crate::response_future::ResponseFuture;
+use crate::server::refusal::{Refusal, RefusalReason};
 use crate::service::Layered;
 
 /// Limits how long a service may take. Answers with status 504 when the time is over.

@@ -1,0 +1,12 @@
+//! Middleware that protects a service from its clients. It refuses a request with a response, never with an error.
+
+pub(crate) mod bulkhead;
+#[cfg(feature = "cache")]
+pub(crate) mod cache;
+pub(crate) mod client_ip;
+pub(crate) mod headers;
+pub(crate) mod idempotency;
+pub(crate) mod rate_limit;
+pub(crate) mod refusal;
+pub(crate) mod rules;
+pub(crate) mod timeout;

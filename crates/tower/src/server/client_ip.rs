@@ -1,0 +1,153 @@
+//! Finds the client of a request, also behind proxies.
+
+mod forwarded;
+mod hop;
+pub(crate) mod network;
+pub(crate) mod trust;
+
+use std::net::{IpAddr, SocketAddr};
+
+use http::header::FORWARDED;
+use http::request::Parts;
+use http::{HeaderMap, HeaderName};
+use voussoir_core::ConfigError;
+
+use self::hop::Hop;
+use self::network::Network;
+use self::trust::TrustedProxies;
+
+const X_FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
+
+/// The way to find the client of a request behind proxies. By default, it trusts no proxy.
+///
+/// It is easy to limit the wrong address. Clients can write `X-Forwarded-For` themselves, an IPv6
+/// client owns a whole network, and an IPv4 address can arrive as IPv6.
+///
+/// ```
+/// # mod voussoir { pub mod ratelimit { pub use voussoir_ratelimit::*; } pub mod tower { pub use voussoir_tower::*; } }
+/// use voussoir::tower::{ClientSource, TrustedProxies};
+///
+/// let clients = ClientSource::new(TrustedProxies::networks(["10.0.0.0/8".parse()?]));
+///
+/// // The client wrote `6.6.6.6` itself. The load balancer appended the address that it saw.
+/// let mut headers = http::HeaderMap::new();
+/// headers.insert("x-forwarded-for", "6.6.6.6, 203.0.113.7".parse()?);
+/// let proxy = "10.0.0.1".parse()?;
+/// assert_eq!(clients.address(Some(proxy), &headers), Some("203.0.113.7".parse()?));
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+///
+/// # How the client is found
+///
+/// Each proxy appends the address that connected to it. So the search starts with the peer of the
+/// connection and reads the entries **from the right**, while the hop that wrote the entry is
+/// trusted. The first hop that is not trusted is the client. Entries further left were written by
+/// the client and are ignored.
+///
+/// The search also stops at an entry that is empty, malformed, or `unknown`. The request then
+/// counts for the proxy that forwarded it. The same applies to hidden names such as `for=_7`,
+/// unless you trust proxies by their [number](TrustedProxies::Hops). So a malformed entry can only
+/// make a limit stricter.
+///
+/// # Which header?
+///
+/// Choose the header that your proxies write. A proxy that writes `X-Forwarded-For` usually
+/// forwards a `Forwarded` header that the client made up, so a [`ClientSource`] never reads both.
+///
+/// Headers such as `X-Real-IP` and `CF-Connecting-IP` are not supported. If your proxy sets one on
+/// *every* request, read it in [`RateLimitLayer::peer`](crate::RateLimitLayer::peer).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ClientSource {
+    trusted: TrustedProxies,
+    header: HeaderName,
+    ipv6_prefix: u8,
+}
+
+impl ClientSource {
+    /// Creates a source that believes the entries of these proxies in `X-Forwarded-For`.
+    pub fn new(trusted: TrustedProxies) -> Self {
+        Self { trusted, header: X_FORWARDED_FOR, ipv6_prefix: 56 }
+    }
+
+    /// Reads the header `Forwarded` (RFC 7239) instead of `X-Forwarded-For`.
+    pub fn forwarded(self) -> Self {
+        Self { header: FORWARDED, ..self }
+    }
+
+    /// Sets how many bits of an IPv6 address identify a client. The default is 56, because providers usually give
+    /// each customer a network of this size (RIPE-690 §4.2).
+    ///
+    /// # Errors
+    ///
+    /// Returns an error for 0, with which all IPv6 clients would share a limit, and for more than 128.
+    pub fn ipv6_prefix(self, ipv6_prefix: u8) -> Result<Self, ConfigError> {
+        if !(1..=128).contains(&ipv6_prefix) {
+            return Err(ConfigError::new("ipv6_prefix", ipv6_prefix, "1 to 128"));
+        }
+        Ok(Self { ipv6_prefix, ..self })
+    }
+
+    /// Returns the address of the client that sent a request, or `None` if no address is known.
+    ///
+    /// `peer` is the other end of the connection, or `None` for a Unix socket.
+    pub fn address(&self, peer: Option<IpAddr>, headers: &HeaderMap) -> Option<IpAddr> {
+        let peer = peer.map(|peer| peer.to_canonical());
+        if !self.trusted.trusts_hop(0, peer) {
+            return peer;
+        }
+        let lines =
+            headers.get_all(&self.header).into_iter().rev().map(http::HeaderValue::as_bytes);
+        if self.header == FORWARDED {
+            self.follow(peer, lines.flat_map(forwarded::hops))
+        } else {
+            let entries = lines.flat_map(|line| line.rsplit(|byte| *byte == b','));
+            self.follow(peer, entries.map(Hop::parse))
+        }
+    }
+
+    /// Returns the addresses that count as the same client: an IPv4 address, or the network of an IPv6 address.
+    /// Its text is the key of the client in a [`RateLimitLayer`](crate::RateLimitLayer).
+    ///
+    /// IPv4 addresses inside IPv6 addresses, `::ffff:a.b.c.d` and `64:ff9b::a.b.c.d`, count as IPv4. Otherwise, all
+    /// of them would share one limit.
+    pub fn network(&self, address: IpAddr) -> Network {
+        Network::of_client(address, self.ipv6_prefix)
+    }
+
+    /// Returns whether the peer of a connection is a trusted proxy.
+    pub fn trusts(&self, peer: IpAddr) -> bool {
+        self.trusted.trusts_hop(0, Some(peer))
+    }
+
+    /// Follows the hops from a trusted peer to the first one that is not trusted, and returns the last known address.
+    fn follow(&self, peer: Option<IpAddr>, hops: impl Iterator<Item = Hop>) -> Option<IpAddr> {
+        let mut client = peer;
+        for (distance, hop) in (1..).zip(hops) {
+            let address = match hop {
+                Hop::Address(address) => Some(address),
+                Hop::Hidden => None,
+                Hop::Unknown => break,
+            };
+            client = address.or(client);
+            if !self.trusted.trusts_hop(distance, address) {
+                break;
+            }
+        }
+        client
+    }
+}
+
+impl Default for ClientSource {
+    fn default() -> Self {
+        Self::new(TrustedProxies::None)
+    }
+}
+
+/// Returns the address of the connection, if the server stored it in the extensions of the request.
+pub(crate) fn peer(request: &Parts) -> Option<IpAddr> {
+    #[cfg(feature = "axum")]
+    if let Some(info) = request.extensions.get::<axum::extract::ConnectInfo<SocketAddr>>() {
+        return Some(info.0.ip());
+    }
+    request.extensions.get::<SocketAddr>().map(SocketAddr::ip)
+}
