@@ -17,9 +17,10 @@ use voussoir_core::internal::block_on;
 
 use self::builder::BulkheadBuilder;
 use self::state::State;
+use crate::circuit_breaker::Admission;
 use crate::error::BulkheadError;
 use crate::event::BreakerEvent;
-use crate::permit::{Admission, Issuer, Permit};
+use crate::permit::{Issuer, Permit};
 
 /// The timers of tokio stand still while a thread blocks their runtime. This clock has a timer of its own.
 pub(crate) static BLOCKING_TIMER: Clock = Clock::wall();

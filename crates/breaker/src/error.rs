@@ -182,7 +182,8 @@ pub struct CircuitOpen {
 impl CircuitOpen {
     /// Returns how long to wait before the next call, or `None` if the breaker is isolated.
     ///
-    /// An open breaker refuses all calls until then. A half-open breaker may close earlier.
+    /// An open breaker rejects all calls until then. For a half-open breaker, this is an estimate, because it depends
+    /// on the probes that still run.
     pub const fn retry_after(&self) -> Option<Duration> {
         self.retry_after
     }

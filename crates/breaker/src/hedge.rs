@@ -1,10 +1,12 @@
 //! The options of hedging.
 
+pub(crate) mod budget;
+
 use std::time::Duration;
 
 use voussoir_core::ConfigError;
 
-use crate::budget::Budget;
+use self::budget::HedgeBudget;
 
 /// The rules by which a [`Policy`](crate::Policy) starts a second attempt beside a slow one. The first success counts.
 ///
@@ -56,10 +58,13 @@ impl Hedge {
     }
 
     pub(crate) fn check(&self) -> Result<(), ConfigError> {
-        Budget::check(self.budget)
+        if !(0.0..=1000.0).contains(&self.budget) {
+            return Err(ConfigError::new("budget", self.budget, "0 to 1000"));
+        }
+        Ok(())
     }
 
-    pub(crate) fn new_budget(&self) -> Budget {
-        Budget::new(self.budget, 10.0)
+    pub(crate) fn new_budget(&self) -> HedgeBudget {
+        HedgeBudget::new(self.budget)
     }
 }

@@ -88,7 +88,6 @@
 // How to read this crate: a call goes from `policy` to `policy::call`, which repeats it, and to `policy::attempt`,
 // which asks `circuit_breaker` and `bulkhead` for a `permit`. Both keep their rules in a file `state`, without locks.
 mod backoff;
-mod budget;
 mod bulkhead;
 mod circuit_breaker;
 mod deadline;

@@ -1,0 +1,33 @@
+//! A wait that survives a clock that is set back.
+
+use std::time::Duration;
+
+use voussoir_core::Nanos;
+
+#[derive(Debug)]
+pub(super) struct Period {
+    start: Nanos,
+    length: Duration,
+}
+
+impl Period {
+    pub(super) fn new(start: Nanos, length: Duration) -> Self {
+        Self { start, length }
+    }
+
+    pub(super) fn remaining(&mut self, now: Nanos) -> Duration {
+        // If the clock was set back, start again instead of waiting until it has caught up.
+        self.start = self.start.min(now);
+        self.length.saturating_sub(now.saturating_duration_since(self.start))
+    }
+
+    pub(super) fn is_over(&mut self, now: Nanos) -> bool {
+        self.remaining(now).is_zero()
+    }
+
+    /// Moves the period forward by a multiple of its length, so that it contains `now`. The length must not be zero.
+    pub(super) fn repeat_until(&mut self, now: Nanos) {
+        let elapsed = now.saturating_duration_since(self.start).as_nanos() % self.length.as_nanos();
+        self.start = now.saturating_sub(Duration::from_nanos(elapsed as u64));
+    }
+}

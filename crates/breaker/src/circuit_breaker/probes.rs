@@ -1,0 +1,116 @@
+//! Which calls a half-open breaker admits as probes.
+//!
+//! There are `half_open_calls` slots. A probe holds its slot while it runs, so few callers wait for a service that
+//! hangs. It then keeps the slot until the end of the round, so a service that fails immediately gets few calls, too.
+
+use std::time::Duration;
+
+use voussoir_core::{Nanos, Outcome};
+
+use super::period::Period;
+
+/// A service that is down gets `half_open_calls` probes in this time.
+const ROUND: Duration = Duration::from_secs(1);
+
+/// If no probe has taken a slot for this long, the running ones lose theirs. Otherwise, probes that hang or leak would
+/// block the recovery. This is the default `attempt_timeout`, so a probe of a policy usually ends before.
+const LEASE: Duration = Duration::from_secs(10);
+
+/// One in this many calls that find no free slot passes anyway. Otherwise, one busy client whose calls fail could take
+/// all slots, and keep the breaker from closing.
+const SAMPLE: u32 = 10;
+
+#[derive(Debug)]
+pub(super) struct Probes {
+    slots: u32,
+    is_sampling: bool,
+    /// The calls that were rejected since the last sample.
+    rejected: u32,
+    round: Period,
+    /// The probes that ended in this round and keep their slots.
+    ended: u32,
+    lease: Period,
+    /// The probes of the current batch that still run.
+    running: u32,
+    batch: Batch,
+}
+
+/// Names the probes that hold slots. When their lease ends, the next batch begins.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) struct Batch(u64);
+
+impl Probes {
+    pub(super) fn new(slots: u32, is_sampling: bool, now: Nanos) -> Self {
+        Self {
+            slots,
+            is_sampling,
+            rejected: 0,
+            round: Period::new(now, ROUND),
+            ended: 0,
+            lease: Period::new(now, LEASE),
+            running: 0,
+            batch: Batch(0),
+        }
+    }
+
+    /// Returns zero if the next call would pass, and otherwise the time until the next round.
+    pub(super) fn wait(&mut self, now: Nanos) -> Duration {
+        self.free_expired_slots(now);
+
+        if self.has_free_slot() || self.is_sample_due() {
+            Duration::ZERO
+        } else {
+            self.round.remaining(now)
+        }
+    }
+
+    /// Admits a probe, or returns the time until the next round.
+    pub(super) fn admit(&mut self, now: Nanos) -> Result<Batch, Duration> {
+        self.free_expired_slots(now);
+
+        if self.has_free_slot() {
+            self.lease = Period::new(now, LEASE);
+        } else if self.is_sample_due() {
+            self.rejected = 0;
+        } else {
+            self.rejected = self.rejected.saturating_add(1);
+            return Err(self.round.remaining(now));
+        }
+
+        self.running = self.running.saturating_add(1);
+        Ok(self.batch)
+    }
+
+    /// Ends a probe. Call it once for each.
+    pub(super) fn end(&mut self, batch: Batch, outcome: Outcome, now: Nanos) {
+        self.free_expired_slots(now);
+
+        if batch == self.batch {
+            self.running = self.running.saturating_sub(1);
+        }
+        // A probe without an answer makes room for one that may get an answer.
+        if outcome == Outcome::Success || outcome.is_failure() {
+            self.ended = self.ended.saturating_add(1);
+        }
+    }
+
+    fn free_expired_slots(&mut self, now: Nanos) {
+        if self.round.is_over(now) {
+            self.round.repeat_until(now);
+            self.ended = 0;
+        }
+        if self.lease.is_over(now) {
+            self.lease = Period::new(now, LEASE);
+            self.batch = Batch(self.batch.0 + 1);
+            self.running = 0;
+        }
+    }
+
+    fn has_free_slot(&self) -> bool {
+        self.running.saturating_add(self.ended) < self.slots
+    }
+
+    fn is_sample_due(&self) -> bool {
+        self.is_sampling && self.rejected >= SAMPLE - 1
+    }
+}

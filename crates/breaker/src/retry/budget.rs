@@ -1,0 +1,125 @@
+//! The retry budget: a token bucket that stops a retry storm.
+//!
+//! A retry takes a token, and returns it if it succeeds. Each successful call adds a share of a token. So a failover
+//! that works costs nothing, and calls that fail earn no retries.
+
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use voussoir_core::Nanos;
+
+/// The tokens that need no successes, so that a new or quiet client can retry a burst of failures.
+const RESERVE: f64 = 100.0;
+
+/// How fast the reserve refills. This is the rate of retries during a long outage.
+const REFILL_PER_SECOND: f64 = 1.0;
+
+/// Tokens above the reserve fade with this time constant. Otherwise, a good day would pay for a retry storm.
+const FADE_SECONDS: f64 = 10.0;
+
+/// The cost of a retry that times out. It has probably added to an overload, unlike one that fails immediately.
+const TIMEOUT_COST: f64 = 10.0;
+
+/// The lowest balance. Many retries can time out together, and their debt must not outlast the outage by much.
+const MIN_TOKENS: f64 = -10.0;
+
+/// Threads report their times out of order. If a time is older than this, the clock was set back.
+const MAX_DELAY: Duration = Duration::from_secs(1);
+
+#[derive(Debug)]
+pub(crate) struct RetryBudget {
+    /// The tokens that a successful call adds.
+    share: f64,
+    bucket: Mutex<Bucket>,
+}
+
+impl RetryBudget {
+    pub(super) fn new(share: f64) -> Self {
+        Self { share, bucket: Mutex::new(Bucket { tokens: RESERVE, updated: Nanos::ZERO }) }
+    }
+
+    /// Counts a successful call. Its last attempt began at `start`, which saves a reading of the clock.
+    pub(crate) fn count_success(&self, start: Nanos, was_retry: bool) {
+        let refund = if was_retry { 1.0 } else { 0.0 };
+
+        let mut bucket = self.bucket.lock();
+        bucket.advance(start);
+        bucket.add(self.share + refund);
+    }
+
+    /// Counts a retry that timed out. It has already paid one token.
+    pub(crate) fn count_timeout(&self, now: Nanos) {
+        let mut bucket = self.bucket.lock();
+        bucket.advance(now);
+        bucket.add(1.0 - TIMEOUT_COST);
+    }
+
+    /// Returns the token of a retry that was never sent.
+    pub(crate) fn refund(&self) {
+        self.bucket.lock().add(1.0);
+    }
+
+    /// Takes the token for a retry, unless the budget is used up.
+    pub(crate) fn try_reserve(&self, now: Nanos) -> Option<Reservation<'_>> {
+        let mut bucket = self.bucket.lock();
+        bucket.restart_if_set_back(now);
+        bucket.advance(now);
+        if bucket.tokens < 1.0 {
+            return None;
+        }
+
+        bucket.add(-1.0);
+        Some(Reservation(Some(self)))
+    }
+}
+
+/// The token of a retry that waits for its backoff. If the caller cancels the call, the token returns to the budget.
+pub(crate) struct Reservation<'a>(Option<&'a RetryBudget>);
+
+impl Reservation<'_> {
+    pub(crate) fn spend(mut self) {
+        self.0 = None;
+    }
+}
+
+impl Drop for Reservation<'_> {
+    fn drop(&mut self) {
+        if let Some(budget) = self.0 {
+            budget.refund();
+        }
+    }
+}
+
+#[derive(Debug)]
+struct Bucket {
+    tokens: f64,
+    /// The time up to which the tokens have refilled or faded.
+    updated: Nanos,
+}
+
+impl Bucket {
+    fn add(&mut self, tokens: f64) {
+        self.tokens = (self.tokens + tokens).max(MIN_TOKENS);
+    }
+
+    /// Moves the tokens toward the reserve, for the time that has passed.
+    fn advance(&mut self, now: Nanos) {
+        let elapsed = now.saturating_duration_since(self.updated).as_secs_f64();
+        self.updated = self.updated.max(now);
+
+        self.tokens = if self.tokens < RESERVE {
+            (self.tokens + elapsed * REFILL_PER_SECOND).min(RESERVE)
+        } else {
+            // Over many short steps, this is an exponential decay, without the cost of `exp`.
+            RESERVE + (self.tokens - RESERVE) / (1.0 + elapsed / FADE_SECONDS)
+        };
+    }
+
+    /// Without this, tokens would neither refill nor fade until the clock has caught up.
+    fn restart_if_set_back(&mut self, now: Nanos) {
+        if now.saturating_add(MAX_DELAY) < self.updated {
+            self.tokens = self.tokens.min(RESERVE);
+            self.updated = now;
+        }
+    }
+}
