@@ -23,13 +23,15 @@ pub enum Algorithm {
     /// One backend after the other, each as often as its weight says. O(1) with equal weights, otherwise O(n).
     ///
     /// This is the smooth order of nginx, which spreads the turns of a heavy backend: the weights
-    /// `{a: 5, b: 1, c: 1}` give `aabacaa`.
+    /// `{a: 5, b: 1, c: 1}` give `aabacaa`. Each balancer begins at a random turn.
     #[default]
     RoundRobin,
     /// Any backend, with a probability in proportion to its weight. O(log n).
     Random,
-    /// The backend with the fewest calls in flight in relation to its weight. Equal backends take
-    /// turns by weight. O(n).
+    /// The backend with the lowest load in relation to its weight. Equal backends take turns by weight. O(n).
+    ///
+    /// The load is the number of calls that wait for their response. Open [streams](crate::Pick::responded) only break
+    /// ties. Recent failures count as load, so that a backend that fails immediately does not look idle.
     LeastConnections,
     /// The less loaded of two backends that are drawn at random by weight. O(log n).
     ///

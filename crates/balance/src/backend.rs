@@ -22,7 +22,8 @@ use crate::health::Health;
 #[cfg_attr(feature = "serde", serde(deny_unknown_fields))]
 pub struct Backend<T> {
     id: Arc<str>,
-    value: T,
+    /// Shared, so that the balancer can change the weight while calls use the value.
+    value: Arc<T>,
     #[cfg_attr(feature = "serde", serde(default = "one"))]
     weight: u32,
     #[cfg_attr(feature = "serde", serde(default))]
@@ -39,7 +40,7 @@ fn one() -> u32 {
 impl<T> Backend<T> {
     /// Creates a backend with weight 1, priority 0, and no zone.
     pub fn new(id: impl Into<Arc<str>>, value: T) -> Self {
-        Self { id: id.into(), value, weight: 1, priority: 0, zone: None }
+        Self { id: id.into(), value: Arc::new(value), weight: 1, priority: 0, zone: None }
     }
 
     /// Sets the share of calls in relation to the other backends. A backend with weight 0 gets no new
@@ -54,7 +55,8 @@ impl<T> Backend<T> {
         Self { priority, ..self }
     }
 
-    /// Sets the zone. Among backends of the same priority, those in the caller's zone are preferred.
+    /// Sets the zone. Among backends of the same priority, those in the [caller's zone](crate::BalancerBuilder::zone)
+    /// are preferred.
     pub fn with_zone(self, zone: impl Into<Arc<str>>) -> Self {
         Self { zone: Some(zone.into()), ..self }
     }
@@ -87,6 +89,17 @@ impl<T> Backend<T> {
     pub(crate) fn shared_id(&self) -> Arc<str> {
         Arc::clone(&self.id)
     }
+
+    /// Returns a copy that shares the value, even if the value cannot be cloned.
+    pub(crate) fn share(&self) -> Self {
+        Self {
+            id: self.shared_id(),
+            value: Arc::clone(&self.value),
+            weight: self.weight,
+            priority: self.priority,
+            zone: self.zone.clone(),
+        }
+    }
 }
 
 impl<T> fmt::Debug for Backend<T> {
@@ -113,11 +126,9 @@ pub struct BackendStatus {
     pub health: Health,
     /// Whether the backend is draining.
     pub draining: bool,
-    /// Whether the backend is ejected because too many of its calls failed.
+    /// Whether the backend is [ejected](crate::EjectionPolicy), and so gets only probes.
     pub ejected: bool,
-    /// Whether the last call succeeded, if one has ended. Ignored and abandoned calls do not count.
-    pub last_call_succeeded: Option<bool>,
-    /// Whether the backend gets calls, all things considered.
+    /// Whether the backend gets calls, all things considered. Probes do not count.
     pub available: bool,
     /// The number of calls in flight.
     pub in_flight: u64,

@@ -26,7 +26,7 @@ pub struct NoBackend {
 }
 
 impl NoBackend {
-    /// Returns the time until the next ejected backend returns, or `None` if no backend is ejected.
+    /// Returns the time until an ejected backend can be probed, or `None` if no backend is ejected.
     pub fn retry_after(&self) -> Option<Duration> {
         self.retry_after
     }

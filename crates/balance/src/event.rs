@@ -17,14 +17,14 @@ pub enum BalancerEvent {
         /// The new health.
         health: Health,
     },
-    /// A backend was ejected because too many of its calls failed.
+    /// A backend was ejected because its calls failed while those of another one succeeded.
     Ejected {
         /// The id of the backend.
         id: Arc<str>,
-        /// The duration of the ejection.
+        /// The time until the first probe. The ejection lasts until a probe succeeds.
         duration: Duration,
     },
-    /// The ejection of a backend ended.
+    /// The ejection of a backend ended, because a probe succeeded or the other backends do no better.
     Returned {
         /// The id of the backend.
         id: Arc<str>,
@@ -42,7 +42,11 @@ impl fmt::Display for BalancerEvent {
         match self {
             Self::HealthChanged { id, health } => write!(f, "`{id}` is {health}"),
             Self::Ejected { id, duration } => {
-                write!(f, "`{id}` is ejected for {}", voussoir_core::duration::text(*duration))
+                write!(
+                    f,
+                    "`{id}` is ejected for at least {}",
+                    voussoir_core::duration::text(*duration)
+                )
             }
             Self::Returned { id } => write!(f, "`{id}` returned from its ejection"),
             Self::PanicChanged { panicking: true } => {

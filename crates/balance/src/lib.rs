@@ -63,8 +63,9 @@
 //! |---|---|
 //! | retry a failed call at another backend | [`Balancer::pick_if`] |
 //! | add, change, or remove a backend | [`Balancer::insert`], [`Balancer::remove`] |
+//! | change a weight, for example for a canary | [`Balancer::set_weight`] |
 //! | report a health check | [`Balancer::report`] |
-//! | stop using a backend that fails or hangs | nothing: [ejection](EjectionPolicy) is on by default |
+//! | stop using a backend that fails or hangs | nothing: [outlier detection](EjectionPolicy) is on by default |
 //! | stop a backend without losing calls | [`Balancer::drain`] |
 //! | prefer backends in the same zone | [`BalancerBuilder::zone`], [`Backend::with_zone`] |
 //! | have standby backends | [`Backend::with_priority`] |
@@ -91,9 +92,9 @@
 //! | [`unhealthy_after`](HealthPolicy::unhealthy_after) | 3 checks | one lost packet is not an outage |
 //! | [`healthy_after`](HealthPolicy::healthy_after) | 2 checks | one success can be luck |
 //! | [`panic_below`](BalancerBuilder::panic_below) | 0 | with few backends, most calls would go to those that are really down; use 0.5 for large clusters |
-//! | [`failure_rate`](EjectionPolicy::failure_rate), [`window`](EjectionPolicy::window) | half of the newest 20 calls | a rate over 10 s would notice a broken backend only after 5 s |
-//! | [`base_duration`](EjectionPolicy::base_duration), [`max_duration`](EjectionPolicy::max_duration) | 30 s, 5 min | as in Envoy |
-//! | [`max_share`](EjectionPolicy::max_share) | 0.5 | covers two broken backends of five; if more fail, the cause is usually not in the backends |
+//! | [`failures`](EjectionPolicy::failures) | 5 more than successes | a wrong ejection is cheap, because the first successful probe ends it |
+//! | [`base_duration`](EjectionPolicy::base_duration), [`max_duration`](EjectionPolicy::max_duration) | probes after 100 ms, doubling up to 10 s | a backend that has recovered is needed soon, and one that stays broken costs few calls |
+//! | [`max_share`](EjectionPolicy::max_share) | 1 | a backend is only ejected while another one does better, so one always stays |
 //! | [`slow_start`](BalancerBuilder::slow_start), [`load_bound`](BalancerBuilder::load_bound) | off | the right values depend on your traffic |
 //!
 //! If no backend is healthy, all of them get calls. The checks are then often wrong, and trying is better than
@@ -108,6 +109,8 @@
 #![forbid(unsafe_code)]
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
+// How to read this crate: `balancer` changes the `state` of each backend under a lock, and then builds a `plan`, from
+// which picks choose without a lock. A `pick` reports to `shared`, which applies the rules in `outlier`.
 mod algorithm;
 mod backend;
 mod balancer;
@@ -120,10 +123,12 @@ mod health;
 #[cfg(any(feature = "tracing", feature = "metrics"))]
 pub mod observe;
 mod options;
+mod outlier;
 mod pick;
 mod plan;
 mod shared;
 mod state;
+mod stats;
 
 pub use self::algorithm::Algorithm;
 pub use self::backend::{Backend, BackendStatus};

@@ -1,0 +1,130 @@
+//! The rules of outlier detection for one backend, without locks and clocks. `EjectionPolicy` describes them.
+
+use std::time::Duration;
+
+use voussoir_core::Nanos;
+use voussoir_core::internal::Silence;
+
+use crate::ejection::EjectionPolicy;
+
+/// The weight of the newest call in the success rate.
+const NEWEST_CALL: f64 = 1.0 / 8.0;
+
+/// A backend with at least this success rate works, and so is evidence against one that fails.
+pub(crate) const WORKING_RATE: f64 = 0.5;
+
+/// How a backend got a call.
+#[derive(Clone, Copy)]
+pub(crate) struct Route {
+    /// Whether the caller chose the backend, rather than the balancer.
+    pub(crate) is_ordered: bool,
+    /// Whether the backend was ejected when the call began.
+    pub(crate) is_probe: bool,
+}
+
+/// The evidence against one backend, and its ejection.
+#[derive(Clone)]
+pub(crate) struct OutlierState {
+    /// The exponentially weighted share of the calls that succeeded.
+    pub(crate) success_rate: f64,
+    /// From 0 to [`EjectionPolicy::failures`].
+    pub(crate) score: f64,
+    /// The end of the last call that counted.
+    pub(crate) last_call: Nanos,
+    silence: Silence,
+    /// `Some` while the backend is ejected.
+    next_probe: Option<Wait>,
+}
+
+#[derive(Clone, Copy)]
+struct Wait {
+    start: Nanos,
+    length: Duration,
+}
+
+impl OutlierState {
+    pub(crate) fn new() -> Self {
+        Self {
+            success_rate: 1.0,
+            score: 0.0,
+            last_call: Nanos::ZERO,
+            silence: Silence::default(),
+            next_probe: None,
+        }
+    }
+
+    /// Returns whether a call counts. One that began before the ejection is out of date: with many calls in flight, a
+    /// backend would otherwise leave and return with each of them.
+    pub(crate) fn accepts(&self, route: Route) -> bool {
+        route.is_probe || !self.is_ejected()
+    }
+
+    pub(crate) fn count_success(&mut self, now: Nanos) {
+        self.silence.success(now);
+        self.success_rate += (1.0 - self.success_rate) * NEWEST_CALL;
+        self.score = (self.score - 1.0).max(0.0);
+        self.last_call = now;
+    }
+
+    /// Counts a call without success. `best_peer` is the highest success rate among the other backends.
+    pub(crate) fn count_failure(
+        &mut self,
+        route: Route,
+        best_peer: f64,
+        policy: &EjectionPolicy,
+        now: Nanos,
+    ) {
+        // A client that chooses the backend can add failures, but it cannot take away the successes of others. So its
+        // failures count only when successes are overdue, and then all of them do.
+        let calls = if route.is_ordered { self.silence.failure(now) } else { 1 };
+        let evidence = f64::from(calls) * (best_peer - WORKING_RATE) / (1.0 - WORKING_RATE);
+
+        self.success_rate -= self.success_rate * NEWEST_CALL;
+        self.score = (self.score + evidence).clamp(0.0, policy.failures.into());
+        self.last_call = now;
+    }
+
+    pub(crate) fn is_outlier(&self, policy: &EjectionPolicy) -> bool {
+        self.score >= f64::from(policy.failures)
+    }
+
+    pub(crate) fn is_ejected(&self) -> bool {
+        self.next_probe.is_some()
+    }
+
+    /// Ejects the backend, and returns the time until its first probe.
+    pub(crate) fn eject(&mut self, policy: &EjectionPolicy, now: Nanos) -> Duration {
+        let length = policy.base_duration.min(policy.max_duration);
+        self.next_probe = Some(Wait { start: now, length });
+        length
+    }
+
+    pub(crate) fn end_ejection(&mut self) {
+        self.next_probe = None;
+    }
+
+    /// Returns the time until a probe is due, or `None` if the backend is not ejected.
+    pub(crate) fn time_to_probe(&mut self, now: Nanos) -> Option<Duration> {
+        let wait = self.next_probe.as_mut()?;
+        // If the clock was set back, start again instead of waiting until it has caught up.
+        wait.start = wait.start.min(now);
+        Some(wait.length.saturating_sub(now.saturating_duration_since(wait.start)))
+    }
+
+    /// Returns whether a probe is due. If so, the caller sends it, and the wait for the next one begins.
+    pub(crate) fn take_probe(&mut self, policy: &EjectionPolicy, now: Nanos) -> bool {
+        let is_due = self.time_to_probe(now) == Some(Duration::ZERO);
+        if is_due && let Some(wait) = &mut self.next_probe {
+            wait.start = now;
+            wait.length = wait.length.saturating_mul(2).min(policy.max_duration);
+        }
+        is_due
+    }
+
+    /// Takes over the state of a balancer with another policy.
+    pub(crate) fn inherit(&mut self, previous: Self, policy: &EjectionPolicy) {
+        let top = f64::from(policy.failures);
+        let score = if previous.is_ejected() { top } else { previous.score.min(top) };
+        *self = Self { score, ..previous };
+    }
+}

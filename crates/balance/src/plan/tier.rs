@@ -1,0 +1,72 @@
+//! The backends of equal preference, including those that only get probes.
+
+use std::sync::Arc;
+
+use voussoir_core::Nanos;
+use voussoir_core::internal::Random;
+
+use super::group::Group;
+use crate::backend::Backend;
+use crate::ejection::EjectionPolicy;
+use crate::handle::BackendHandle;
+use crate::state::STEPS;
+
+/// An ejected backend gets at most one in this many of its usual calls. Otherwise, a probe would be due for each call
+/// of a quiet service.
+pub(super) const CALLS_PER_PROBE: u32 = 10;
+
+/// The backends that have the same priority, and are either all in the caller's zone or all outside of it.
+pub(super) struct Tier<T> {
+    /// `None` if no backend is available.
+    pub(super) available: Option<Group<T>>,
+    pub(super) ejected: Vec<Arc<BackendHandle<T>>>,
+    /// The share of the calls that go to the next tier first.
+    pub(super) spillover: f64,
+}
+
+impl<T> Tier<T> {
+    /// Returns the weight of the available backends, in steps of slow start.
+    pub(super) fn available_weight(&self) -> u64 {
+        self.available.as_ref().map_or(0, Group::total_weight)
+    }
+
+    /// Returns an ejected backend if the call should be its probe.
+    pub(super) fn draw_probe(
+        &self,
+        policy: &EjectionPolicy,
+        now: Nanos,
+        accepts: impl Fn(&Backend<T>) -> bool,
+    ) -> Option<&Arc<BackendHandle<T>>> {
+        if self.ejected.is_empty() {
+            return None;
+        }
+        let mut random = Random::from_entropy();
+        if random.below(CALLS_PER_PROBE) > 0 {
+            return None;
+        }
+
+        // Draw among all backends, as if none was ejected.
+        let weight_of =
+            |handle: &Arc<BackendHandle<T>>| u64::from(handle.backend.weight()) * u64::from(STEPS);
+        let ejected_weight: u64 = self.ejected.iter().map(weight_of).sum();
+        let position = random.below_u64(ejected_weight + self.available_weight());
+        let mut end = 0;
+        let drawn = self.ejected.iter().find(|handle| {
+            end += weight_of(handle);
+            position < end
+        })?;
+
+        let is_probe = accepts(&drawn.backend) && drawn.take_probe(policy, now);
+        is_probe.then_some(drawn)
+    }
+}
+
+/// Returns the share of the calls that should leave the caller's zone.
+///
+/// The calls of unavailable backends go to other zones, because the rest of the zone may not have the capacity for
+/// them. But a remote backend never gets more calls than a local one of the same weight.
+pub(super) fn spillover(local_total: u64, local_available: u64, remote_available: u64) -> f64 {
+    let missing = local_total.saturating_sub(local_available);
+    let spilled = missing.min(remote_available);
+    if spilled == 0 { 0.0 } else { spilled as f64 / (local_available + spilled) as f64 }
+}

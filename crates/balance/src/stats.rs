@@ -1,0 +1,144 @@
+//! The statistics that the calls to a backend update, and that picks read without a lock.
+
+mod latency;
+
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use voussoir_core::Nanos;
+
+use crate::outlier::OutlierState;
+use latency::Latency;
+
+/// After this time without a call, failures no longer count as load. Otherwise, a backend might never get the calls
+/// that show its recovery.
+const PENALTY_TIME: Duration = Duration::from_secs(5);
+
+pub(crate) struct CallStats {
+    /// The number of calls that began.
+    started: AtomicU64,
+    /// The number of calls that ended.
+    ended: AtomicU64,
+    /// The number of calls in flight whose response has begun.
+    streams: AtomicU64,
+    /// Whether no new call may begin.
+    closed: AtomicBool,
+    /// The current weight in the smooth weighted round robin.
+    pub(crate) current_weight: AtomicI64,
+    /// Only written inside of [`update`](Self::update).
+    pub(crate) latency: Latency,
+
+    outlier: Mutex<OutlierState>,
+    // Copies of fields of `outlier`. The first two are the bits of an `f64`.
+    success_rate: AtomicU64,
+    score: AtomicU64,
+    last_call: AtomicU64,
+    is_ejected: AtomicBool,
+}
+
+impl CallStats {
+    pub(crate) fn new() -> Self {
+        let outlier = OutlierState::new();
+        Self {
+            started: AtomicU64::new(0),
+            ended: AtomicU64::new(0),
+            streams: AtomicU64::new(0),
+            closed: AtomicBool::new(false),
+            current_weight: AtomicI64::new(0),
+            latency: Latency::new(),
+            success_rate: AtomicU64::new(outlier.success_rate.to_bits()),
+            score: AtomicU64::new(outlier.score.to_bits()),
+            last_call: AtomicU64::new(outlier.last_call.as_nanos()),
+            is_ejected: AtomicBool::new(outlier.is_ejected()),
+            outlier: Mutex::new(outlier),
+        }
+    }
+
+    /// Counts a new call, and returns `false` if the backend has been closed.
+    ///
+    /// Counting before looking guarantees that nobody sees a closed backend without calls in flight
+    /// and then a new call: either this sees `closed`, or the other thread sees the call.
+    pub(crate) fn begin_call(&self) -> bool {
+        self.started.fetch_add(1, Ordering::SeqCst);
+        let is_open = !self.closed.load(Ordering::SeqCst);
+        if !is_open {
+            self.started.fetch_sub(1, Ordering::SeqCst);
+        }
+        is_open
+    }
+
+    pub(crate) fn end_call(&self) {
+        self.ended.fetch_add(1, Ordering::Release);
+    }
+
+    pub(crate) fn begin_stream(&self) {
+        self.streams.fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub(crate) fn end_stream(&self) {
+        self.streams.fetch_sub(1, Ordering::Relaxed);
+    }
+
+    pub(crate) fn set_closed(&self, closed: bool) {
+        self.closed.store(closed, Ordering::SeqCst);
+    }
+
+    /// Reads or changes the state of outlier detection under its lock, and publishes the result.
+    pub(crate) fn update<R>(&self, change: impl FnOnce(&mut OutlierState) -> R) -> R {
+        let mut outlier = self.outlier.lock();
+        let result = change(&mut outlier);
+
+        self.success_rate.store(outlier.success_rate.to_bits(), Ordering::Relaxed);
+        self.score.store(outlier.score.to_bits(), Ordering::Relaxed);
+        self.last_call.store(outlier.last_call.as_nanos(), Ordering::Relaxed);
+        self.is_ejected.store(outlier.is_ejected(), Ordering::Relaxed);
+        result
+    }
+
+    /// Returns the number of calls since the backend was added.
+    pub(crate) fn calls(&self) -> u64 {
+        self.started.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn in_flight(&self) -> u64 {
+        // Read `ended` first: it never exceeds a later value of `started`.
+        let ended = self.ended.load(Ordering::Acquire);
+        self.started.load(Ordering::SeqCst) - ended
+    }
+
+    pub(crate) fn success_rate(&self) -> f64 {
+        f64::from_bits(self.success_rate.load(Ordering::Relaxed))
+    }
+
+    /// Returns whether the backend is ejected. This changes only under the lock of the balancer.
+    pub(crate) fn is_ejected(&self) -> bool {
+        self.is_ejected.load(Ordering::Relaxed)
+    }
+
+    /// Returns the number of calls that wait for their response, raised by recent failures.
+    ///
+    /// Without the failures, a backend that fails immediately would look idle and attract all calls.
+    pub(crate) fn load(&self, now: Nanos) -> f64 {
+        let streams = self.streams.load(Ordering::Relaxed);
+        let mut load = self.in_flight().saturating_sub(streams) as f64;
+
+        // All streams together weigh less than one call. They may be idle, and a new backend would otherwise get all
+        // calls until it has as many streams as the others.
+        if streams > 0 {
+            load += streams as f64 / (streams + 1) as f64;
+        }
+
+        let score = f64::from_bits(self.score.load(Ordering::Relaxed));
+        if score > 0.0 && self.had_call_recently(now) {
+            load += (load + 1.0) * score;
+        }
+        load
+    }
+
+    fn had_call_recently(&self, now: Nanos) -> bool {
+        // The distance, because the clock may have been set back.
+        let distance = now.as_nanos().abs_diff(self.last_call.load(Ordering::Relaxed));
+        Duration::from_nanos(distance) < PENALTY_TIME
+    }
+}
