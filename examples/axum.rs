@@ -7,7 +7,7 @@
 
 use axum::{Router, extract::Path, http::StatusCode, routing::get};
 use std::{collections::HashMap, time::Duration};
-use voussoir::breaker::{Backoff, Policy, Retry};
+use voussoir::breaker::{Backoff, CircuitBreaker, Policy, Retry};
 use voussoir::ratelimit::{RateLimiter, TokenBucket};
 use voussoir::{cache::Cache, tower::RateLimitLayer};
 
@@ -21,10 +21,16 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         accounts.get(key).map(|&account| account.into())
     });
 
-    // Requests for the same user share one query, which gets up to 3 attempts.
-    let users = Cache::<u32, String>::builder(10_000).ttl(Duration::from_secs(60)).build()?;
+    // A query gets up to 3 attempts, and fails fast while the database is down.
     let backoff = Backoff::exponential(Duration::from_millis(50)).jitter();
-    let database = Policy::builder().retry(Retry::new(backoff).idempotent()).build()?;
+    let database = Policy::builder()
+        .attempt_timeout(Duration::from_secs(1))
+        .retry(Retry::new(backoff).idempotent())
+        .breaker(CircuitBreaker::builder())
+        .build()?;
+
+    // Concurrent requests for the same user share one query.
+    let users = Cache::<u32, String>::builder(10_000).ttl(Duration::from_secs(60)).build()?;
     let user = move |Path(id): Path<u32>| async move {
         let load = |id| async move { database.call_async(|_attempt| query(id)).await };
         users.get_or_load_async(&id, load).await.or(Err(StatusCode::SERVICE_UNAVAILABLE))

@@ -14,22 +14,20 @@ use voussoir::breaker::{Backoff, CircuitBreaker, Policy, Retry};
 const MS: Duration = Duration::from_millis(1);
 
 fn main() -> Result<(), Box<dyn Error>> {
-    // Opens after 6 failures in a row. Tries again after 500 ms, with 2 calls.
-    let breaker =
-        CircuitBreaker::builder().consecutive_failures(6).open_for(500 * MS).half_open_calls(2);
     let backoff = Backoff::exponential(10 * MS).jitter();
     let policy = Policy::builder()
         .timeout(Duration::from_secs(1))
         // Asking twice does no harm, so every error can be retried.
         .retry(Retry::new(backoff).max_attempts(3).idempotent())
-        .breaker(breaker)
+        // Opens when nothing has succeeded for a second, and closes with the next success.
+        .breaker(CircuitBreaker::builder())
         .build()?;
     let breaker = policy.breaker().ok_or("the policy has no breaker")?;
 
-    println!("The service is down from 300 ms to 900 ms.\n");
+    println!("The service is down from 300 ms to 2500 ms.\n");
     let start = Instant::now();
     let mut last_known = 0;
-    while start.elapsed() < 2000 * MS {
+    while start.elapsed() < 3500 * MS {
         let answer = policy.call(|_attempt| items_in_stock(start.elapsed()));
         let text = match answer {
             Ok(items) => {
@@ -46,6 +44,6 @@ fn main() -> Result<(), Box<dyn Error>> {
 
 /// Stands for a call over the network.
 fn items_in_stock(time: Duration) -> Result<u128, &'static str> {
-    let is_down = (300 * MS..900 * MS).contains(&time);
+    let is_down = (300 * MS..2500 * MS).contains(&time);
     if is_down { Err("connection refused") } else { Ok(100 - time.as_millis() / 100) }
 }

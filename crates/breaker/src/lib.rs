@@ -36,8 +36,8 @@
 //! | You want to | Use | Guarantee |
 //! |---|---|---|
 //! | limit the time of a call | [`timeout`](PolicyBuilder::timeout), [`attempt_timeout`](PolicyBuilder::attempt_timeout) | late futures are dropped |
-//! | repeat calls that fail | [`Retry`] with a [`Backoff`] | nothing is done twice unless you allow it |
-//! | stop calling a service that keeps failing | [`CircuitBreaker`] | only a few calls test whether it is back |
+//! | repeat calls that fail | [`Retry`] with a [`Backoff`] | nothing is done twice unless you allow it, and a budget stops retry storms |
+//! | fail fast while a service is down | [`CircuitBreaker`] | it stays closed while calls succeed regularly |
 //! | limit how many calls run at the same time | [`Bulkhead`] | never more than the limit |
 //! | avoid the slowest of many replicas | [`Hedge`] | about 1.1 times the calls at most, by default |
 //! | do so for each host or tenant | [`PolicyRegistry`] | no name suffers from the failures of another |
@@ -48,7 +48,8 @@
 //! |---|---|
 //! | say which errors are worth a retry, or log each retry | [`Policy::call_with`], [`Policy::call_async_with`] |
 //! | obey a `Retry-After` header | [`ErrorClass::Refused`] |
-//! | prevent retries from overloading a service | [`Retry::budget`] |
+//! | limit a retry storm, or retry until a call succeeds | [`Retry::budget`] |
+//! | open the breaker at a failure rate, as resilience4j does | [thresholds](CircuitBreaker#thresholds) |
 //! | limit the running calls of each user | [`BulkheadRegistry`] |
 //! | pass on the deadline of a request | [`Policy::until`] |
 //! | use a default if a call fails | [`Result::unwrap_or`] |
@@ -59,8 +60,12 @@
 //!
 //! # What it does not do
 //!
-//! * **Know which client caused an error.** If errors depend on the request, one client can open a breaker that
-//!   all share. Classify such errors as [`Permanent`](ErrorClass::Permanent).
+//! * **Open the breaker in a partial outage.** By default, it stays closed while some calls succeed. To shed load from
+//!   a slow service, add a [`Bulkhead`]. To fail fast anyway, set a
+//!   [`failure_rate`](CircuitBreakerBuilder::failure_rate).
+//! * **Know which client caused an error.** One client's failures use up the retry budget of all. They also open the
+//!   breaker if no other call succeeds for longer than usual. Classify errors that depend on the request as
+//!   [`Permanent`](ErrorClass::Permanent), or give each tenant its own policy.
 //! * **Choose among servers.** `voussoir::balance` avoids a broken server. It needs no breaker for each server.
 //! * **Understand HTTP or gRPC.** `voussoir::tower` has a layer for that.
 //! * **Share state between processes.** Each process notices failures of its own calls sooner than others could
@@ -73,11 +78,12 @@
 //! | [`attempt_timeout`](PolicyBuilder::attempt_timeout) | 10 s | without a timeout, a server that hangs is never noticed |
 //! | [`timeout`](PolicyBuilder::timeout) | 30 s | enough for three attempts |
 //! | [`max_attempts`](Retry::max_attempts) | 3 | further attempts rarely help, and multiply the load |
-//! | [`failure_rate`](CircuitBreakerBuilder::failure_rate) | 0.5 | half of the calls rarely fail by chance |
-//! | [`min_calls`](CircuitBreakerBuilder::min_calls), [`window`](CircuitBreakerBuilder::window) | 20 in 10 s | as in Hystrix: fewer calls say little |
-//! | [`consecutive_failures`](CircuitBreakerBuilder::consecutive_failures) | 20 | notices an outage at any rate of calls |
-//! | [`open_for`](CircuitBreakerBuilder::open_for) | 10 s, doubling up to 60 s | a service that stays down is called less often |
-//! | [`half_open_calls`](CircuitBreakerBuilder::half_open_calls) | 5 | a single call would be decided by luck |
+//! | [`budget`](Retry::budget) | 0.1 failed retries per success, and a reserve of 100 | without a budget, retries can keep a service overloaded after the cause has ended |
+//! | [`min_calls`](CircuitBreakerBuilder::min_calls) | 20 without a success, over at least 1 s | fewer calls say little, and a shorter burst can have a single cause |
+//! | [`failure_rate`](CircuitBreakerBuilder::failure_rate), [`consecutive_failures`](CircuitBreakerBuilder::consecutive_failures) | off | [one client or one closed connection](CircuitBreaker#why-the-default-differs-from-that-of-resilience4j) would open the breaker for all |
+//! | [`window`](CircuitBreakerBuilder::window) | 10 s | as in Hystrix; only the failure rate and the statistics use it |
+//! | [`open_for`](CircuitBreakerBuilder::open_for) | 250 ms, doubling up to 5 s | a wrong decision costs little, and calls resume soon after a long outage |
+//! | [`half_open_calls`](CircuitBreakerBuilder::half_open_calls) | 5 | a single probe could be a request that always fails |
 //! | [`queue`](BulkheadBuilder::queue) | 0 | waiting calls hide an overload |
 
 // As a module of `voussoir`, this page would have a dead link "All Items".
@@ -87,6 +93,7 @@
 
 // How to read this crate: a call goes from `policy` to `policy::call`, which repeats it, and to `policy::attempt`,
 // which asks `circuit_breaker` and `bulkhead` for a `permit`. Both keep their rules in a file `state`, without locks.
+// The budgets are beside their options, in `retry` and `hedge`.
 mod backoff;
 mod bulkhead;
 mod circuit_breaker;

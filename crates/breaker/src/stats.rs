@@ -11,7 +11,7 @@ pub enum BreakerState {
     Closed,
     /// All calls are refused. The first call after the open time ends this state.
     Open,
-    /// A few calls test whether the service is back.
+    /// A few probes test whether the service is back.
     HalfOpen,
     /// All calls are refused until you call [`reset`](crate::CircuitBreaker::reset).
     Isolated,

@@ -100,7 +100,7 @@ impl Probes {
             self.ended = 0;
         }
         if self.lease.is_over(now) {
-            self.lease = Period::new(now, LEASE);
+            self.lease.repeat_until(now);
             self.batch = Batch(self.batch.0 + 1);
             self.running = 0;
         }

@@ -1,48 +1,159 @@
-//! Circuit breakers: when they open, and how they close again.
+//! Circuit breakers with the default rule: when they open, and how they close again.
 
 use std::collections::VecDeque;
 use std::thread;
 use std::time::Duration;
 
-use voussoir_breaker::BreakerState::{Closed, Isolated, Open};
-use voussoir_breaker::{CircuitBreaker, CircuitBreakerBuilder, ManualClock, Permit};
+use voussoir_breaker::BreakerState::{Closed, HalfOpen, Isolated, Open};
+use voussoir_breaker::{CircuitBreaker, Outcome, Permit};
 use voussoir_core::Nanos;
+use voussoir_core::internal::Random;
 
-use crate::common::{MS, SECOND, sized};
+use crate::common::{MS, SECOND, build, sized, take_all, trip, trip_and_wait};
 
-fn build(options: CircuitBreakerBuilder) -> (CircuitBreaker, ManualClock) {
-    let clock = ManualClock::new();
-    (options.clock(&clock).build().unwrap(), clock)
+#[test]
+fn an_outage_opens_the_breaker_at_any_rate_of_calls() {
+    for interval in [MS, 100 * MS, 60 * SECOND] {
+        let (breaker, clock) = build(CircuitBreaker::builder().min_calls(20));
+        let mut calls = 0;
+        while breaker.state() == Closed && calls < 10_000 {
+            clock.advance(interval);
+            breaker.try_acquire().unwrap().failure();
+            calls += 1;
+        }
+
+        let calls_in_a_second = SECOND.as_millis() / interval.as_millis() + 1;
+        assert_eq!(calls, calls_in_a_second.max(20), "one call in {interval:?}");
+    }
 }
 
-fn trip(breaker: &CircuitBreaker) {
-    while let Ok(permit) = breaker.try_acquire() {
-        permit.failure();
+/// One closed HTTP/2 connection fails all its calls at the same time.
+#[test]
+fn a_burst_of_failures_does_not_open_the_breaker() {
+    let (breaker, clock) = build(CircuitBreaker::builder());
+    breaker.try_acquire().unwrap().success();
+    clock.advance(60 * SECOND);
+
+    for _ in 0..1_000 {
+        breaker.try_acquire().unwrap().failure();
+    }
+    assert_eq!(breaker.state(), Closed);
+}
+
+#[test]
+fn an_impatient_client_does_not_harm_a_quiet_service() {
+    for calls_per_second in [1, 3, 5, 20] {
+        let (breaker, clock) = build(CircuitBreaker::builder());
+        let mut random = Random::seeded(calls_per_second.into());
+        let mut rejected = 0;
+
+        // In each step of 10 ms, a good call arrives by chance. After a minute, a client also cancels one call.
+        for step in 0..60_000 {
+            clock.advance(10 * MS);
+            if random.below(100) < calls_per_second {
+                rejected += u32::from(breaker.try_acquire().map(Permit::success).is_err());
+            }
+            if step >= 6_000 {
+                drop(breaker.try_acquire());
+            }
+        }
+
+        // Random arrivals have rare long gaps, which look like an outage.
+        let calls = 600 * calls_per_second;
+        assert!(rejected <= calls / 200, "{rejected} of {calls}");
     }
 }
 
 #[test]
-fn either_condition_opens_the_breaker() {
-    let (breaker, clock) = build(CircuitBreaker::builder().consecutive_failures(5));
-    for _ in 0..5 {
-        clock.advance(60 * SECOND);
+fn a_process_that_starts_during_a_hang_notices_it_although_callers_wait_only_briefly() {
+    let (breaker, clock) = build(CircuitBreaker::builder());
+    let wait_in_vain = || {
+        let permit = breaker.try_acquire();
+        clock.advance(100 * MS);
+        permit.is_ok()
+    };
+
+    let calls = (0..100).take_while(|_| wait_in_vain()).count();
+    assert!(calls <= 30, "{calls}");
+}
+
+#[test]
+fn refusals_and_ignored_calls_never_open_the_breaker() {
+    let (breaker, clock) = build(CircuitBreaker::builder());
+    for outcome in [Outcome::Refused, Outcome::Ignored].repeat(100) {
+        clock.advance(SECOND);
+        breaker.try_acquire().unwrap().finish(outcome);
+    }
+    assert_eq!(breaker.state(), Closed);
+}
+
+#[test]
+fn the_first_success_closes_the_breaker() {
+    let (breaker, clock) = build(CircuitBreaker::builder().half_open_calls(5));
+    trip_and_wait(&breaker, &clock);
+
+    for _ in 0..4 {
         breaker.try_acquire().unwrap().failure();
     }
-    assert_eq!(breaker.state(), Open, "few calls, which all fail");
-    breaker.reset();
-    for _ in 0..10 {
-        breaker.try_acquire().unwrap().success();
-        breaker.try_acquire().unwrap().failure();
-    }
-    assert_eq!(breaker.state(), Open, "many calls, of which half fail");
+    assert_eq!(breaker.state(), HalfOpen);
+    breaker.try_acquire().unwrap().success();
+    assert_eq!(breaker.state(), Closed);
+}
+
+#[test]
+fn a_client_that_takes_all_probes_does_not_keep_the_breaker_from_closing() {
+    let (breaker, clock) = build(CircuitBreaker::builder());
+    trip_and_wait(&breaker, &clock);
+    let _hanging = take_all(&breaker);
+
+    let rejected = (0..100).take_while(|_| breaker.try_acquire().map(Permit::success).is_err());
+    assert!(rejected.count() < 20);
+    assert_eq!(breaker.state(), Closed);
+}
+
+#[test]
+fn probes_that_never_end_do_not_block_a_quiet_service() {
+    let (breaker, clock) = build(CircuitBreaker::builder());
+    trip_and_wait(&breaker, &clock);
+    let _hanging = take_all(&breaker);
+
+    clock.advance(60 * SECOND);
+    breaker.try_acquire().expect("the slots are free again").success();
+    assert_eq!(breaker.state(), Closed);
+}
+
+#[test]
+fn a_probe_that_has_lost_its_slot_frees_no_other() {
+    let (breaker, clock) = build(CircuitBreaker::builder().half_open_calls(2));
+    trip_and_wait(&breaker, &clock);
+    let old = take_all(&breaker);
+    clock.advance(60 * SECOND);
+    let new = take_all(&breaker);
+    assert_eq!(new.len(), 2);
+
+    old.into_iter().for_each(Permit::ignore);
+    assert!(!breaker.would_admit());
+}
+
+#[test]
+fn a_probe_that_reports_twice_frees_one_slot() {
+    let (breaker, clock) = build(CircuitBreaker::builder().half_open_calls(3));
+    trip_and_wait(&breaker, &clock);
+    let mut probes = take_all(&breaker);
+
+    probes[0].report(Outcome::Ignored);
+    probes[0].report(Outcome::Ignored);
+    assert_eq!(take_all(&breaker).len(), 1);
 }
 
 /// Polly#217
 #[test]
 fn calls_of_40_seconds_close_the_breaker() {
     let (breaker, clock) = build(CircuitBreaker::builder());
-    trip(&breaker);
-    let (mut running, mut admitted) = (VecDeque::new(), 0);
+    trip(&breaker, &clock);
+    let mut running = VecDeque::new();
+    let mut admitted = 0;
+
     for _ in 0..3_600 {
         running.push_back(breaker.try_acquire().inspect(|_| admitted += 1));
         clock.advance(SECOND);
@@ -50,38 +161,9 @@ fn calls_of_40_seconds_close_the_breaker() {
             let _ = running.pop_front().unwrap().map(Permit::success);
         }
     }
+
     assert!(admitted >= 3_550, "{admitted}");
     assert_eq!(breaker.state(), Closed);
-}
-
-#[test]
-fn abandoned_calls_count_only_if_the_server_is_silent() {
-    let (breaker, clock) = build(CircuitBreaker::builder().consecutive_failures(1));
-    let call = |millis| breaker.try_acquire().inspect(|_| clock.advance(millis * MS)).unwrap();
-
-    (0..100).for_each(|_| drop(call(900)));
-    assert_eq!(breaker.state(), Closed, "nobody knows how long calls take");
-    call(20).success();
-    (0..100).for_each(|_| drop(call(20)));
-    assert_eq!(breaker.state(), Closed, "a success took as long");
-    let slow = call(5_000);
-    call(1).success();
-    drop(slow);
-    assert_eq!(breaker.state(), Closed, "another call has succeeded meanwhile");
-    (0..33).for_each(|_| drop(call(30)));
-    assert_eq!(breaker.state(), Closed, "the server has been silent for 990 ms");
-    drop(call(30));
-    assert_eq!(breaker.state(), Open);
-}
-
-#[test]
-fn one_slow_success_does_not_hide_a_hang_forever() {
-    let (breaker, clock) = build(CircuitBreaker::builder().consecutive_failures(1));
-    let call = |millis| breaker.try_acquire().inspect(|_| clock.advance(millis * MS)).unwrap();
-    call(60_000).success();
-    (0..200).for_each(|_| call(1).success());
-    drop(call(2_000));
-    assert_eq!(breaker.state(), Open);
 }
 
 #[test]
@@ -93,29 +175,54 @@ fn only_a_reset_ends_an_isolation() {
     clock.advance(Duration::MAX);
     assert_eq!(breaker.try_acquire().unwrap_err().to_string(), "circuit breaker isolated");
     assert_eq!(breaker.state(), Isolated);
+
     breaker.reset();
     second.failure();
     assert_eq!((breaker.state(), breaker.stats().calls), (Closed, 0));
 }
 
 #[test]
+fn running_calls_do_not_end_an_isolation() {
+    let (breaker, clock) = build(CircuitBreaker::builder().min_calls(1).half_open_calls(3));
+    trip_and_wait(&breaker, &clock);
+    let probes = take_all(&breaker);
+    breaker.isolate();
+
+    let outcomes = [Outcome::Failure, Outcome::Failure, Outcome::Success];
+    for (probe, outcome) in probes.into_iter().zip(outcomes) {
+        clock.advance(60 * SECOND);
+        probe.finish(outcome);
+        assert_eq!(breaker.state(), Isolated);
+    }
+}
+
+#[test]
 fn a_clock_that_is_set_back_does_not_lock_the_breaker() {
-    let (breaker, clock) = build(CircuitBreaker::builder());
+    let (breaker, clock) = build(CircuitBreaker::builder().open_for(10 * SECOND));
     clock.advance(3_600 * SECOND);
-    trip(&breaker);
-    clock.set(Nanos::ZERO);
+    trip(&breaker, &clock);
+
+    clock.set(Nanos::from_secs(1_800));
     assert_eq!(
         breaker.try_acquire().unwrap_err().to_string(),
         "circuit breaker open; retry after 10s"
     );
     clock.advance(10 * SECOND);
+    let _hanging = take_all(&breaker);
+    assert_eq!(breaker.state(), HalfOpen);
+
+    clock.set(Nanos::ZERO);
+    assert!(!breaker.would_admit());
+    clock.advance(60 * SECOND);
     assert!(breaker.would_admit());
 }
 
 #[test]
 fn threads_get_exactly_the_half_open_calls() {
-    let (breaker, clock) = build(CircuitBreaker::builder().open_for(SECOND));
-    trip(&breaker);
+    let options = CircuitBreaker::builder().consecutive_failures(1).half_open_calls(5);
+    let (breaker, clock) = build(options.open_for(SECOND));
+    trip(&breaker, &clock);
+
     for _ in 0..sized(50, 5_000) {
         clock.advance(SECOND);
         let take = || (0..9).filter_map(|_| breaker.try_acquire().ok()).collect::<Vec<_>>();
@@ -123,6 +230,8 @@ fn threads_get_exactly_the_half_open_calls() {
             [(); 4].map(|()| scope.spawn(take)).map(|thread| thread.join().unwrap())
         });
         assert_eq!(permits.iter().flatten().count(), 5);
+
         permits.into_iter().flatten().for_each(Permit::failure);
+        assert_eq!(breaker.state(), Open);
     }
 }

@@ -5,13 +5,44 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use voussoir_breaker::BreakerEvent;
+use voussoir_breaker::{
+    BreakerEvent, BreakerState, CircuitBreaker, CircuitBreakerBuilder, ManualClock, Permit,
+};
 
 pub(crate) const MS: Duration = Duration::from_millis(1);
 pub(crate) const SECOND: Duration = Duration::from_secs(1);
 
 pub(crate) fn poll<F: Future>(future: Pin<&mut F>) -> Poll<F::Output> {
     future.poll(&mut Context::from_waker(Waker::noop()))
+}
+
+pub(crate) fn build(options: CircuitBreakerBuilder) -> (CircuitBreaker, ManualClock) {
+    let clock = ManualClock::new();
+    (options.clock(&clock).build().expect("valid"), clock)
+}
+
+/// Lets calls fail until the breaker opens.
+pub(crate) fn trip(breaker: &CircuitBreaker, clock: &ManualClock) {
+    for _ in 0..1_000 {
+        clock.advance(100 * MS);
+        breaker.try_acquire().expect("closed").failure();
+        if breaker.state() == BreakerState::Open {
+            return;
+        }
+    }
+    panic!("the breaker does not open");
+}
+
+/// Opens the breaker, and waits until the next call is a probe.
+pub(crate) fn trip_and_wait(breaker: &CircuitBreaker, clock: &ManualClock) {
+    trip(breaker, clock);
+    let open = breaker.try_acquire().expect_err("open");
+    clock.advance(open.retry_after().expect("not isolated"));
+}
+
+/// Takes permits until the first rejection, but at most 100.
+pub(crate) fn take_all(breaker: &CircuitBreaker) -> Vec<Permit> {
+    (0..100).map_while(|_| breaker.try_acquire().ok()).collect()
 }
 
 /// The events that an observer received.

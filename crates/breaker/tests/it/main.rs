@@ -2,6 +2,7 @@
 
 mod backoff;
 mod breaker;
+mod budget;
 mod bulkhead;
 mod common;
 mod composition;
@@ -9,6 +10,8 @@ mod hedge;
 mod observe;
 mod oracle;
 mod policy;
+mod properties;
 mod registry;
 mod retry;
+mod thresholds;
 mod timeout;

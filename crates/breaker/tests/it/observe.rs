@@ -59,7 +59,7 @@ async fn cause_events(observer: impl Fn(&BreakerEvent) + Send + Sync + 'static) 
     let policy = Policy::builder()
         .retry(Retry::new(50 * MS).idempotent())
         .hedge(Hedge::new(SECOND))
-        .breaker(CircuitBreaker::builder().consecutive_failures(3))
+        .breaker(CircuitBreaker::builder().consecutive_failures(3).open_for(10 * SECOND))
         .bulkhead(Bulkhead::builder(2));
     let policy = policy.observer(observer).build().unwrap();
     let hedged = policy.call_async(|attempt| async move {

@@ -1,120 +1,303 @@
-//! The circuit breaker against a model that remembers every call. Times are whole seconds.
+//! The circuit breaker against a model that remembers every call, and whose time passes in ticks.
+//!
+//! The model asks `Silence` whether successes are overdue. That part has its own tests in `voussoir-core`.
 
+use proptest::option;
 use proptest::prelude::*;
+use proptest::sample::{Index, select};
 use voussoir_breaker::BreakerState::{Closed, HalfOpen, Open};
+use voussoir_breaker::Outcome::{Abandoned, Failure, Ignored, Refused, Success, TimedOut};
 use voussoir_breaker::{Backoff, BreakerState, CircuitBreaker, ManualClock, Outcome};
+use voussoir_core::Nanos;
+use voussoir_core::internal::Silence;
 
-use crate::common::{SECOND, sized};
+use crate::common::{MS, sized};
+
+const TICK_MILLIS: u32 = 250;
+
+// In ticks.
+const SECOND: u32 = 4;
+const ROUND: u32 = SECOND;
+const LEASE: u32 = 10 * SECOND;
+const WINDOW: u32 = 10 * SECOND;
+
+const SAMPLE: usize = 10;
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Options {
+    consecutive_failures: Option<usize>,
+    failure_percent: Option<usize>,
+    min_calls: usize,
+    half_open_calls: usize,
+}
+
+impl Options {
+    fn has_threshold(self) -> bool {
+        self.consecutive_failures.is_some() || self.failure_percent.is_some()
+    }
+
+    fn build(self, clock: &ManualClock) -> CircuitBreaker {
+        let tick = TICK_MILLIS * MS;
+        let mut builder = CircuitBreaker::builder()
+            .min_calls(self.min_calls as u32)
+            .half_open_calls(self.half_open_calls as u32)
+            .window(WINDOW * tick)
+            .open_for(Backoff::exponential(2 * tick).cap(8 * tick));
+        if let Some(limit) = self.consecutive_failures {
+            builder = builder.consecutive_failures(limit as u32);
+        }
+        if let Some(percent) = self.failure_percent {
+            builder = builder.failure_rate(percent as f64 / 100.0);
+        }
+        builder.clock(clock).build().unwrap()
+    }
+}
 
 #[derive(Default)]
 struct Model {
-    /// The options `consecutive_failures`, `min_calls`, and `half_open_calls`. The failure rate is 0.5.
-    options: [usize; 3],
+    options: Options,
     now: u32,
-    /// The end of each call in this state, and whether it failed.
-    ended: Vec<(u32, bool)>,
+    /// The times of all successes that counted.
+    successes: Vec<u32>,
+    /// The reports in the current state, with their times.
+    reports: Vec<(u32, Outcome)>,
     /// The calls that were admitted since the last opening.
     counting: Vec<usize>,
     /// The times of the openings since the breaker was closed.
     openings: Vec<u32>,
-    /// The start of the current half-open round, and its calls.
-    round: Option<(u32, Vec<usize>)>,
-    largest_round: usize,
+    probing: Option<Probing>,
+}
+
+#[derive(Default)]
+struct Probing {
+    start: u32,
+    last_slot_taken: u32,
+    /// The probes without a report, and those among them that hold a slot.
+    unreported: Vec<usize>,
+    holding: Vec<usize>,
+    answers_in_round: usize,
+    calls_without_slot: usize,
 }
 
 impl Model {
     fn state(&self) -> BreakerState {
-        match self.round {
+        match self.probing {
             Some(_) => HalfOpen,
             None if self.openings.is_empty() => Closed,
             None => Open,
         }
     }
 
-    /// Admits a call, or returns the time to wait.
-    fn admit(&mut self, id: usize) -> Result<(), u32> {
-        if let Some(opened) = self.openings.last() {
-            let until = match &self.round {
-                None => opened + (1 << self.openings.len().min(3)),
-                Some((start, _)) => start + 5,
-            };
-            match &mut self.round {
-                _ if self.now >= until => {
-                    let last = self.round.replace((self.now, vec![id]));
-                    self.largest_round =
-                        last.map_or(0, |(_, calls)| calls.len().max(self.largest_round));
-                }
-                Some((_, calls)) if calls.len() < self.options[2].max(2 * self.largest_round) => {
-                    calls.push(id);
-                }
-                _ => return Err(until - self.now),
-            }
+    fn tick(&mut self) {
+        self.now += 1;
+        let Some(probing) = &mut self.probing else { return };
+        if (self.now - probing.start).is_multiple_of(ROUND) {
+            probing.answers_in_round = 0;
         }
+        if (self.now - probing.last_slot_taken).is_multiple_of(LEASE) {
+            probing.holding.clear();
+        }
+    }
+
+    /// Admits a call, or returns the ticks to wait.
+    fn admit(&mut self, id: usize) -> Result<(), u32> {
+        if self.state() == Open {
+            let end = self.openings.last().unwrap() + (1 << self.openings.len().min(3));
+            if self.now < end {
+                return Err(end - self.now);
+            }
+            self.probing = Some(Probing { start: self.now, ..Probing::default() });
+        }
+
+        if let Some(probing) = &mut self.probing {
+            if probing.holding.len() + probing.answers_in_round < self.options.half_open_calls {
+                probing.last_slot_taken = self.now;
+            } else {
+                probing.calls_without_slot += 1;
+                let is_sample = probing.calls_without_slot.is_multiple_of(SAMPLE);
+                if self.options.has_threshold() || !is_sample {
+                    return Err(ROUND - (self.now - probing.start) % ROUND);
+                }
+            }
+            probing.unreported.push(id);
+            probing.holding.push(id);
+        }
+
         self.counting.push(id);
         Ok(())
     }
 
-    fn finish(&mut self, id: usize, outcome: Outcome) {
+    fn report(&mut self, id: usize, outcome: Outcome) {
         if !self.counting.contains(&id) {
             return;
         }
-        if matches!(outcome, Outcome::Refused | Outcome::Ignored) {
-            return self.round.iter_mut().for_each(|(_, calls)| calls.retain(|call| *call != id));
+        if let Some(probing) = &mut self.probing
+            && probing.unreported.contains(&id)
+        {
+            probing.unreported.retain(|probe| *probe != id);
+            probing.holding.retain(|probe| *probe != id);
+            probing.answers_in_round += usize::from(outcome == Success || outcome.is_failure());
         }
-        self.ended.push((self.now, outcome != Outcome::Success));
-        let [consecutive, min_calls, half_open_calls] = self.options;
-        let recent =
-            self.ended.iter().filter(|(end, _)| self.round.is_some() || end + 10 > self.now);
-        let (calls, failures) = (recent.clone().count(), recent.filter(|call| call.1).count());
-        let in_a_row = self.ended.iter().rev().take_while(|call| call.1).count();
-        let opens = match self.round {
-            Some(_) => 2 * failures >= half_open_calls,
-            None => {
-                in_a_row >= consecutive
-                    || (in_a_row > 0 && calls >= min_calls && 2 * failures >= calls)
-            }
+        if matches!(outcome, Refused | Ignored) {
+            return;
+        }
+
+        self.reports.push((self.now, outcome));
+        if outcome == Success {
+            self.successes.push(self.now);
+        }
+
+        let next = match self.state() {
+            HalfOpen => self.after_probe(),
+            _ => self.after_call(outcome),
         };
-        if opens {
-            self.openings.push(self.now);
-            (self.round, self.ended, self.counting) = Default::default();
-        } else if self.round.is_some() && 2 * (calls - failures) > half_open_calls {
-            (self.round, self.ended, self.openings) = Default::default();
+        if next == self.state() {
+            return;
         }
+
+        self.reports.clear();
+        self.probing = None;
+        if next == Open {
+            self.openings.push(self.now);
+            self.counting.clear();
+        } else {
+            self.openings.clear();
+        }
+    }
+
+    fn after_call(&self, outcome: Outcome) -> BreakerState {
+        let Options { consecutive_failures, failure_percent, min_calls, .. } = self.options;
+        // A call leaves the window at a whole second.
+        let window =
+            self.reports.iter().filter(|(time, _)| time - time % SECOND + WINDOW > self.now);
+        let (successes, failures) = count(window);
+        let calls = successes + failures;
+        let is_too_high = failure_percent.is_some_and(|percent| 100 * failures >= percent * calls);
+        let is_too_long = |calls| consecutive_failures.is_some_and(|limit| calls >= limit);
+
+        let streak = self.streak();
+        let (_, failures_in_streak) = count(streak.iter());
+        let reaches_threshold = outcome.is_failure()
+            && (is_too_long(failures_in_streak) || (is_too_high && calls >= min_calls));
+        let is_outage = streak.len() >= min_calls
+            && self.is_overdue()
+            && (!self.options.has_threshold() || is_too_long(streak.len()) || is_too_high);
+        if reaches_threshold || is_outage { Open } else { Closed }
+    }
+
+    fn after_probe(&self) -> BreakerState {
+        let planned = self.options.half_open_calls;
+        let (successes, failures) = count(self.reports.iter());
+        let is_too_many =
+            |failures| 100 * failures >= self.options.failure_percent.unwrap_or(100) * planned;
+
+        if !is_too_many(planned.saturating_sub(successes)) {
+            Closed
+        } else if (self.options.has_threshold() && is_too_many(failures))
+            || (self.streak().len() >= planned && self.is_overdue())
+        {
+            Open
+        } else {
+            HalfOpen
+        }
+    }
+
+    /// Returns the reports since the last success.
+    fn streak(&self) -> &[(u32, Outcome)] {
+        self.reports.rsplit(|(_, outcome)| *outcome == Success).next().unwrap()
+    }
+
+    fn is_overdue(&self) -> bool {
+        let at = |ticks: u32| Nanos::from_duration(ticks * TICK_MILLIS * MS);
+        let mut silence = Silence::default();
+        for time in &self.successes {
+            silence.success(at(*time));
+        }
+        self.streak().iter().map(|(time, _)| silence.failure(at(*time))).fold(0, |_, last| last) > 0
     }
 }
 
+/// Returns the numbers of successes and of failures.
+fn count<'a>(reports: impl Iterator<Item = &'a (u32, Outcome)> + Clone) -> (usize, usize) {
+    let successes = reports.clone().filter(|(_, outcome)| *outcome == Success).count();
+    let failures = reports.filter(|(_, outcome)| outcome.is_failure()).count();
+    (successes, failures)
+}
+
+#[derive(Clone, Debug)]
+enum Step {
+    Wait(u32),
+    Acquire(usize),
+    /// A call that continues can report again.
+    Report {
+        call: Index,
+        outcome: Outcome,
+        continues: bool,
+    },
+}
+
+fn options() -> impl Strategy<Value = Options> {
+    let percent = select(vec![25_usize, 50, 90, 100]);
+    (option::of(1..9_usize), option::of(percent), 1..7_usize, 1..5_usize).prop_map(
+        |(consecutive_failures, failure_percent, min_calls, half_open_calls)| Options {
+            consecutive_failures,
+            failure_percent,
+            min_calls,
+            half_open_calls,
+        },
+    )
+}
+
+fn step() -> impl Strategy<Value = Step> {
+    let outcome = select(vec![
+        Success, Failure, Failure, Failure, TimedOut, Abandoned, Abandoned, Refused, Ignored,
+    ]);
+    let report = (any::<Index>(), outcome, prop::bool::weighted(0.2));
+    prop_oneof![
+        8 => (1..8_u32).prop_map(Step::Wait),
+        1 => (30..50_u32).prop_map(Step::Wait),
+        14 => Just(Step::Acquire(1)),
+        1 => (2..25_usize).prop_map(Step::Acquire),
+        20 => report.prop_map(|(call, outcome, continues)| Step::Report { call, outcome, continues }),
+    ]
+}
+
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(sized(300, 10_000) as u32))]
+    #![proptest_config(ProptestConfig::with_cases(sized(1_000, 30_000) as u32))]
 
     #[test]
-    fn breakers_behave_like_the_model(
-        options in [1..7_usize, 1..9_usize, 1..6_usize],
-        steps in prop::collection::vec((0..8, 0..100_usize), 0..300),
-    ) {
-        use Outcome::{Failure, Ignored, Refused, Success, TimedOut};
-
+    fn breakers_behave_like_the_model(options in options(), steps in prop::collection::vec(step(), 0..400)) {
         let clock = ManualClock::new();
-        let breaker = CircuitBreaker::builder()
-            .consecutive_failures(options[0] as u32)
-            .min_calls(options[1] as u32)
-            .half_open_calls(options[2] as u32)
-            .open_for(Backoff::exponential(2 * SECOND).cap(8 * SECOND));
-        let breaker = breaker.clock(&clock).build().unwrap();
-        let (mut model, mut running) = (Model { options, ..Model::default() }, Vec::new());
-        for (id, (kind, number)) in steps.into_iter().enumerate() {
-            if kind == 0 {
-                model.now += number as u32 % 6;
-                clock.advance(number as u32 % 6 * SECOND);
-            } else if kind < 5 || running.is_empty() {
-                let expected = model.admit(id).map_err(|wait| Some(wait * SECOND));
-                prop_assert_eq!(breaker.would_admit(), expected.is_ok());
-                let admitted = breaker.try_acquire().map(|permit| running.push((id, permit)));
-                prop_assert_eq!(admitted.map_err(|open| open.retry_after()), expected);
-            } else {
-                let (id, permit) = running.remove(number % running.len());
-                let outcome = [Success, Success, Success, Failure, TimedOut, Refused, Ignored][number % 7];
-                permit.finish(outcome);
-                model.finish(id, outcome);
+        let breaker = options.build(&clock);
+        let mut model = Model { options, ..Model::default() };
+        let mut running = Vec::new();
+        let mut ids = 0..;
+
+        for step in steps {
+            match step {
+                Step::Wait(ticks) => {
+                    (0..ticks).for_each(|_| model.tick());
+                    clock.advance(ticks * TICK_MILLIS * MS);
+                }
+                Step::Acquire(calls) => {
+                    for id in ids.by_ref().take(calls) {
+                        let expected = model.admit(id).map_err(|ticks| Some(ticks * TICK_MILLIS * MS));
+                        prop_assert_eq!(breaker.would_admit(), expected.is_ok());
+                        let admitted = breaker.try_acquire().map(|permit| running.push((id, permit)));
+                        prop_assert_eq!(admitted.map_err(|open| open.retry_after()), expected);
+                    }
+                }
+                Step::Report { .. } if running.is_empty() => {}
+                Step::Report { call, outcome, continues } => {
+                    // Only the newest calls report, because most of the older ones no longer count.
+                    let index = running.len() - 1 - call.index(running.len().min(6));
+                    let (id, permit) = &mut running[index];
+                    permit.report(outcome);
+                    model.report(*id, outcome);
+                    if !continues {
+                        drop(running.remove(index));
+                    }
+                }
             }
             prop_assert_eq!(breaker.state(), model.state());
         }

@@ -14,7 +14,7 @@ fn with_all_parts() -> (Policy, CircuitBreaker, ManualClock) {
     let clock = ManualClock::new();
     let policy = Policy::builder()
         .retry(Retry::new(SECOND).idempotent())
-        .breaker(CircuitBreaker::builder().consecutive_failures(2))
+        .breaker(CircuitBreaker::builder().consecutive_failures(2).open_for(10 * SECOND))
         .bulkhead(Bulkhead::builder(1));
     let policy = policy.clock(&clock).build().unwrap();
     (policy.clone(), policy.breaker().unwrap().clone(), clock)
@@ -87,6 +87,7 @@ fn an_invalid_part_is_an_error_of_the_policy() {
         (policy().attempt_timeout(Duration::ZERO), "attempt_timeout"),
         (policy().retry(Retry::new(SECOND).max_attempts(0)), "max_attempts"),
         (policy().retry(Retry::new(SECOND).budget(f64::NAN)), "budget"),
+        (policy().retry(Retry::new(SECOND).budget(f64::NEG_INFINITY)), "budget"),
         (policy().hedge(Hedge::new(SECOND).budget(-1.0)), "budget"),
         (policy().breaker(breaker().consecutive_failures(0)), "consecutive_failures"),
         (policy().breaker(breaker().failure_rate(f64::NAN)), "failure_rate"),

@@ -1,12 +1,13 @@
 //! Which errors are retried, when, and how often.
 
+use std::cell::RefCell;
 use std::future::{pending, ready};
 use std::time::Duration;
 
 use tokio::time::Instant;
-use voussoir_breaker::ErrorClass::{Permanent, Refused, TimedOut, Transient, Unsent};
+use voussoir_breaker::ErrorClass::{self, Permanent, Refused, TimedOut, Transient, Unsent};
 use voussoir_breaker::StopReason::{self, Deadline, MaxAttempts, NotIdempotent};
-use voussoir_breaker::{Attempt, Backoff, ManualClock, Policy, Retry};
+use voussoir_breaker::{Attempt, Backoff, Caller, ManualClock, Policy, Retry};
 
 use crate::common::{MS, SECOND};
 
@@ -68,15 +69,29 @@ async fn a_task_can_log_each_error_with_its_delay() {
     assert_eq!(task.await.unwrap().unwrap(), ["reset 1ms", "deadline exceeded 2ms"]);
 }
 
-#[test]
-fn a_budget_limits_the_retries_and_fills_up_again() {
-    let clock = ManualClock::new();
-    let retry = Retry::new(Duration::ZERO).idempotent().budget(0.2);
-    let policy = Policy::builder().retry(retry).clock(&clock).build().unwrap();
-    for _ in 0..2 {
-        let attempts: u32 =
-            (0..1_000).map(|_| policy.call(|_| Err::<(), _>(())).unwrap_err().attempts).sum();
-        assert_eq!(attempts, 1_000 + 200 + 100);
-        clock.advance(10 * SECOND);
+/// The servers behind a balancer, which share a rate limit.
+struct SharedLimit;
+
+impl Caller<()> for SharedLimit {
+    fn classify(&self, (): &()) -> ErrorClass {
+        Refused { retry_after: Some(SECOND) }
     }
+
+    fn has_untried_server(&self) -> bool {
+        true
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn retry_after_counts_from_the_second_refusal_even_if_other_servers_are_left() {
+    let policy = Policy::builder().retry(Retry::new(100 * MS)).build().unwrap();
+    let start = Instant::now();
+    let times = RefCell::new(Vec::new());
+
+    let work = |_| {
+        times.borrow_mut().push(start.elapsed());
+        ready(if start.elapsed() < SECOND { Err(()) } else { Ok(()) })
+    };
+    assert_eq!(policy.call_for(&SharedLimit, work).await, Ok(()));
+    assert_eq!(times.into_inner(), [Duration::ZERO, Duration::ZERO, 1_100 * MS]);
 }

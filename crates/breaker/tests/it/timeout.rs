@@ -19,8 +19,8 @@ async fn hang(policy: &Policy) -> AttemptError<()> {
 }
 
 fn with_breaker(options: PolicyBuilder) -> (Policy, CircuitBreaker) {
-    let policy =
-        options.breaker(CircuitBreaker::builder().consecutive_failures(5)).build().unwrap();
+    let breaker = CircuitBreaker::builder().consecutive_failures(5).open_for(10 * SECOND);
+    let policy = options.breaker(breaker).build().unwrap();
     (policy.clone(), policy.breaker().unwrap().clone())
 }
 
@@ -72,7 +72,8 @@ async fn a_queue_does_not_hide_a_hang() {
 #[tokio::test(start_paused = true)]
 async fn deadlines_of_callers_do_not_hide_a_hang() {
     let (policy, breaker) = with_breaker(Policy::builder().attempt_timeout(5 * SECOND));
-    for _ in 0..5 {
+    // These calls count as abandoned, so they need `min_calls`, not `consecutive_failures`.
+    for _ in 0..20 {
         hang(&policy.until(Deadline::within(4 * SECOND))).await;
     }
     assert_eq!(breaker.state(), BreakerState::Open);
@@ -83,6 +84,8 @@ async fn short_deadlines_do_not_count_whoever_notices_them() {
     let (policy, breaker) = with_breaker(Policy::builder());
     let hurried = || policy.until(Deadline::within(50 * MS));
     for _ in 0..50 {
+        // Without any success, the breaker would take these calls for a hang.
+        breaker.try_acquire().unwrap().success();
         hang(&hurried()).await;
         let _ = hurried()
             .call_async_with(|_| ready(Err::<(), _>(504)), |_| ErrorClass::TimedOut, |_, _| {})
@@ -93,7 +96,7 @@ async fn short_deadlines_do_not_count_whoever_notices_them() {
         };
         assert!(hurried().call_async(obedient).await.is_err());
     }
-    assert_eq!(breaker.stats().calls, 0);
+    assert_eq!((breaker.stats().calls, breaker.stats().failures), (50, 0));
 }
 
 #[tokio::test(start_paused = true)]

@@ -5,3 +5,4 @@ mod clocks;
 mod duration;
 mod failure_window;
 mod observer;
+mod silence;

@@ -17,16 +17,22 @@ use crate::response_future::ResponseFuture;
 /// use http::Request;
 /// use reqwest::{Body, Client};
 /// use tower::{ServiceBuilder, ServiceExt};
-/// use voussoir::breaker::{Backoff, Policy, Retry};
+/// use voussoir::breaker::{Backoff, CircuitBreaker, Policy, Retry};
 /// use voussoir::tower::{PolicyLayer, ReqwestService};
 ///
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// let backoff = Backoff::exponential(Duration::from_millis(50)).jitter();
+/// let policy = Policy::builder()
+///     .attempt_timeout(Duration::from_secs(1))
+///     .retry(Retry::new(backoff))
+///     .breaker(CircuitBreaker::builder())
+///     .build()?;
+///
 /// // The layer retries, so the client must not.
 /// let client = Client::builder().retry(reqwest::retry::never()).build()?;
 /// let client = ServiceBuilder::new()
-///     .layer(PolicyLayer::new(Policy::builder().retry(Retry::new(backoff)).build()?))
+///     .layer(PolicyLayer::new(policy))
 ///     .service(ReqwestService::new(client));
 ///
 /// let request = Request::get("http://api.example/users/7").body(Body::default())?;

@@ -1,0 +1,167 @@
+//! The retry budget: what earns a token, and what costs one.
+
+use std::future::ready;
+use std::pin::pin;
+use std::time::Duration;
+
+use voussoir_breaker::{
+    Attempt, Bulkhead, CircuitBreaker, ErrorClass, ManualClock, Policy, PolicyBuilder, Retry,
+    StopReason,
+};
+use voussoir_core::Nanos;
+
+use crate::common::{SECOND, poll};
+
+/// The tokens of a new policy.
+const RESERVE: u32 = 100;
+
+fn retry() -> Retry {
+    Retry::new(Duration::ZERO).idempotent().max_attempts(2)
+}
+
+fn build(options: PolicyBuilder) -> (Policy, ManualClock) {
+    let clock = ManualClock::new();
+    (options.clock(&clock).build().unwrap(), clock)
+}
+
+fn succeed(policy: &Policy, calls: u32) {
+    for _ in 0..calls {
+        policy.call(|_| Ok::<_, ()>(())).unwrap();
+    }
+}
+
+/// Lets 1,000 calls fail, and returns how many retries they got.
+fn retries_of_outage(policy: &Policy, class: ErrorClass) -> u32 {
+    let fail = |_| policy.call_with(|_| Err::<(), _>(()), |()| class, |_, _| {}).unwrap_err();
+    (0..1_000).map(fail).map(|error| error.attempts - 1).sum()
+}
+
+/// Uses up the budget, and returns the tokens that it had.
+fn drain(policy: &Policy) -> u32 {
+    retries_of_outage(policy, ErrorClass::Transient)
+}
+
+#[test]
+fn the_default_budget_stops_a_retry_storm_and_refills_slowly() {
+    let (policy, clock) = build(Policy::builder().retry(retry()));
+    assert_eq!(drain(&policy), RESERVE);
+    assert_eq!(policy.call(|_| Err::<(), _>(())).unwrap_err().stop, StopReason::Budget);
+
+    clock.advance(7 * SECOND);
+    assert_eq!(drain(&policy), 7);
+    clock.advance(3_600 * SECOND);
+    assert_eq!(drain(&policy), RESERVE);
+}
+
+#[test]
+fn successes_earn_their_share() {
+    for (share, earned) in [(0.0, 0), (0.25, 100), (2.0, 800)] {
+        let (policy, _) = build(Policy::builder().retry(retry().budget(share)));
+        succeed(&policy, 400);
+        assert_eq!(drain(&policy), RESERVE + earned, "share {share}");
+    }
+}
+
+#[test]
+fn a_good_day_does_not_pay_for_a_retry_storm() {
+    let (policy, clock) = build(Policy::builder().retry(retry().budget(0.1)));
+    for _ in 0..3_600 {
+        clock.advance(SECOND);
+        succeed(&policy, 100);
+    }
+
+    // The successes of the last 10 s have earned 100 tokens.
+    let earned = drain(&policy) - RESERVE;
+    assert!((50..=200).contains(&earned), "{earned}");
+}
+
+#[test]
+fn a_failover_that_works_costs_nothing() {
+    let (policy, _) = build(Policy::builder().retry(retry().budget(0.0)));
+    for _ in 0..1_000 {
+        let work = |attempt: Attempt| if attempt.number == 1 { Err(()) } else { Ok(()) };
+        assert_eq!(policy.call(work), Ok(()));
+    }
+    assert_eq!(drain(&policy), RESERVE);
+}
+
+#[test]
+fn a_retry_that_times_out_costs_ten_tokens() {
+    let (policy, _) = build(Policy::builder().retry(retry()));
+    assert_eq!(retries_of_outage(&policy, ErrorClass::TimedOut), RESERVE / 10);
+}
+
+#[test]
+fn retries_of_refusals_need_tokens_too() {
+    let (policy, _) = build(Policy::builder().retry(retry()));
+    assert_eq!(retries_of_outage(&policy, ErrorClass::Refused { retry_after: None }), RESERVE);
+}
+
+#[test]
+fn a_retry_that_the_bulkhead_rejects_costs_nothing() {
+    let options = Policy::builder().retry(retry().budget(0.0)).bulkhead(Bulkhead::builder(1));
+    let (policy, _) = build(options);
+
+    let rejected = policy.call(|_| Ok::<_, ()>(retries_of_outage(&policy, ErrorClass::Transient)));
+    assert_eq!(rejected, Ok(1_000));
+    assert_eq!(drain(&policy), RESERVE);
+}
+
+#[test]
+fn a_retry_that_the_breaker_rejects_costs_nothing() {
+    let (policy, _) = build(Policy::builder().retry(retry()).breaker(CircuitBreaker::builder()));
+    let breaker = policy.breaker().unwrap();
+
+    for _ in 0..10 {
+        let isolate = |_: &_, _| breaker.isolate();
+        let result = policy.call_with(|_| Err::<(), _>(()), |()| ErrorClass::Transient, isolate);
+        assert_eq!(result.unwrap_err().stop, StopReason::BreakerOpen);
+        breaker.reset();
+    }
+    assert_eq!(drain(&policy), RESERVE);
+}
+
+#[test]
+fn a_call_that_is_canceled_during_its_backoff_costs_nothing() {
+    let (policy, _) = build(Policy::builder().retry(Retry::new(SECOND).idempotent()));
+
+    for _ in 0..1_000 {
+        let call = pin!(policy.call_async(|_| ready(Err::<(), _>(()))));
+        assert!(poll(call).is_pending(), "the call waits for its retry");
+    }
+}
+
+#[test]
+fn a_clock_that_is_set_back_does_not_stop_the_refill() {
+    let (policy, clock) = build(Policy::builder().retry(retry()));
+    clock.advance(3_600 * SECOND);
+    drain(&policy);
+
+    clock.set(Nanos::ZERO);
+    assert_eq!(drain(&policy), 0);
+    clock.advance(7 * SECOND);
+    assert_eq!(drain(&policy), 7);
+}
+
+#[test]
+fn without_a_budget_a_call_retries_until_it_succeeds() {
+    let endless = retry().max_attempts(u32::MAX).budget(f64::INFINITY);
+    let (policy, _) = build(Policy::builder().retry(endless));
+
+    let work = |attempt: Attempt| if attempt.number < 10_000 { Err(()) } else { Ok(()) };
+    assert_eq!(policy.call(work), Ok(()));
+}
+
+#[cfg(feature = "serde")]
+#[test]
+fn a_file_can_turn_the_budget_off() {
+    let read = |budget| toml::from_str::<Retry>(&format!("backoff = '1s'\nbudget = {budget}"));
+    let unlimited = Retry::new(SECOND).budget(f64::INFINITY);
+
+    assert_eq!(read("'unlimited'").unwrap(), unlimited);
+    assert_eq!(read("2").unwrap(), Retry::new(SECOND).budget(2.0));
+    assert_eq!(serde_json::from_value::<Retry>(serde_json::json!(unlimited)).unwrap(), unlimited);
+
+    let error = read("'off'").unwrap_err().to_string();
+    assert!(error.contains(r#"expected a share such as 0.1, or "unlimited""#), "{error}");
+}

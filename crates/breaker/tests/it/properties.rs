@@ -1,0 +1,113 @@
+//! The general claims about circuit breakers and retry budgets, for generated sequences of calls.
+
+use std::time::Duration;
+
+use proptest::prelude::*;
+use proptest::sample::select;
+use voussoir_breaker::BreakerState::Closed;
+use voussoir_breaker::{CircuitBreaker, ErrorClass, ManualClock, Outcome, Permit, Policy, Retry};
+
+use crate::common::{MS, SECOND, build, sized, trip};
+
+/// From 200 calls per second to one per minute.
+fn interval() -> impl Strategy<Value = Duration> {
+    prop_oneof![5..100_u32, 100..2_000_u32, 2_000..=60_000_u32].prop_map(|millis| millis * MS)
+}
+
+fn missing_success() -> impl Strategy<Value = Outcome> {
+    select(vec![Outcome::Failure, Outcome::TimedOut, Outcome::Abandoned])
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(sized(200, 10_000) as u32))]
+
+    /// Each gap between two successes is from half of `interval` to all of it. The other client sends up to 200
+    /// calls in each gap, evenly spread.
+    #[test]
+    fn a_client_that_only_adds_failures_cannot_open_the_breaker(
+        interval in interval(),
+        gaps in prop::collection::vec((50..=100_u32, 0..200_u32, missing_success()), 1..50),
+    ) {
+        let (breaker, clock) = build(CircuitBreaker::builder());
+        // The breaker needs one gap to learn the rate.
+        for _ in 0..2 {
+            clock.advance(interval / 2);
+            breaker.try_acquire().unwrap().success();
+        }
+
+        for (percent, failures, outcome) in gaps {
+            let step = interval * percent / 100 / (failures + 1);
+            for _ in 0..failures {
+                clock.advance(step);
+                breaker.try_acquire().unwrap().finish(outcome);
+                prop_assert_eq!(breaker.state(), Closed);
+            }
+            clock.advance(step);
+            breaker.try_acquire().unwrap().success();
+        }
+    }
+
+    /// A call of the outage whose outcome is `None` never ends.
+    #[test]
+    fn the_breaker_closes_soon_after_any_outage(
+        options in select(vec![
+            CircuitBreaker::builder(),
+            CircuitBreaker::builder().consecutive_failures(5),
+            CircuitBreaker::builder().failure_rate(0.5),
+        ]),
+        interval in interval(),
+        outage in prop::collection::vec((1..300_u32, prop::option::of(missing_success())), 0..20),
+    ) {
+        let (breaker, clock) = build(options);
+        trip(&breaker, &clock);
+        let mut hanging = Vec::new();
+        for (calls, outcome) in outage {
+            for _ in 0..calls {
+                clock.advance(interval);
+                match (breaker.try_acquire(), outcome) {
+                    (Ok(permit), Some(outcome)) => permit.finish(outcome),
+                    (Ok(permit), None) => hanging.push(permit),
+                    (Err(_), _) => {}
+                }
+            }
+        }
+
+        // Probes that hang hold their slots for 10 s, and a vote needs three successes.
+        let deadline = clock.now().saturating_add(12 * SECOND + 3 * interval);
+        while breaker.state() != Closed {
+            clock.advance(interval);
+            prop_assert!(clock.now() <= deadline, "still {}", breaker.state());
+            let _ = breaker.try_acquire().map(Permit::success);
+        }
+    }
+
+    /// Each call succeeds after a number of failed attempts, if it gets that far.
+    #[test]
+    fn failed_retries_stay_within_the_budget(
+        share in select(vec![0.0, 0.1, 0.5, 2.0]),
+        calls in prop::collection::vec(
+            (0..200_u32, 0..12_u32, select(vec![ErrorClass::Transient, ErrorClass::TimedOut, ErrorClass::Unsent])),
+            0..500,
+        ),
+    ) {
+        let clock = ManualClock::new();
+        let retry = Retry::new(Duration::ZERO).idempotent().max_attempts(8).budget(share);
+        let policy = Policy::builder().retry(retry).clock(&clock).build().unwrap();
+        let mut successes = 0_u32;
+        let mut failed_retries = 0_u32;
+
+        for (pause, failures, class) in calls {
+            clock.advance(pause * MS);
+            let work = |attempt: voussoir_breaker::Attempt| {
+                let is_failure = attempt.number <= failures;
+                failed_retries += u32::from(is_failure && attempt.number > 1);
+                if is_failure { Err(()) } else { Ok(()) }
+            };
+            successes += u32::from(policy.call_with(work, |()| class, |_, _| {}).is_ok());
+
+            let seconds = clock.now().as_duration().as_secs_f64();
+            let allowed = 100.0 + seconds + share * f64::from(successes);
+            prop_assert!(f64::from(failed_retries) <= allowed.ceil(), "{failed_retries} > {allowed}");
+        }
+    }
+}

@@ -1,0 +1,102 @@
+//! Circuit breakers with `consecutive_failures` or `failure_rate`, and how these combine with the default rule.
+
+use std::time::Duration;
+
+use voussoir_breaker::BreakerState::{Closed, HalfOpen, Open};
+use voussoir_breaker::{CircuitBreaker, CircuitBreakerBuilder, Outcome};
+
+use crate::common::{MS, SECOND, build, take_all, trip_and_wait};
+
+/// Returns after how many calls of an outage the breaker opens. Before it, 1,000 calls succeed in 10 s.
+fn calls_until_open(options: CircuitBreakerBuilder, outcome: Outcome, interval: Duration) -> usize {
+    let (breaker, clock) = build(options);
+    for _ in 0..1_000 {
+        clock.advance(10 * MS);
+        breaker.try_acquire().unwrap().success();
+    }
+
+    let mut calls = 0;
+    while breaker.state() == Closed && calls < 10_000 {
+        clock.advance(interval);
+        breaker.try_acquire().unwrap().finish(outcome);
+        calls += 1;
+    }
+    calls
+}
+
+#[test]
+fn consecutive_failures_open_the_breaker_neither_earlier_nor_later() {
+    for limit in [1, 5, 100] {
+        for interval in [Duration::ZERO, SECOND] {
+            let options = CircuitBreaker::builder().consecutive_failures(limit);
+            assert_eq!(calls_until_open(options, Outcome::Failure, interval), limit as usize);
+        }
+    }
+}
+
+#[test]
+fn a_high_failure_rate_tolerates_a_short_outage() {
+    let options = CircuitBreaker::builder().failure_rate(0.9);
+    let calls = calls_until_open(options, Outcome::Failure, 10 * MS);
+    // The window has a precision of a tenth.
+    assert!((800..=900).contains(&calls), "{calls}");
+}
+
+#[test]
+fn either_threshold_opens_the_breaker() {
+    let options = CircuitBreaker::builder().consecutive_failures(5).failure_rate(0.5).min_calls(20);
+    assert_eq!(calls_until_open(options.clone(), Outcome::Failure, MS), 5);
+
+    let (breaker, _) = build(options);
+    for _ in 0..10 {
+        breaker.try_acquire().unwrap().success();
+        breaker.try_acquire().unwrap().failure();
+    }
+    assert_eq!(breaker.state(), Open);
+}
+
+#[test]
+fn the_default_rule_notices_the_outages_that_thresholds_cannot_see() {
+    let options = || CircuitBreaker::builder().min_calls(20);
+    for (options, outcome, expected) in [
+        (options().failure_rate(0.5), Outcome::Failure, 20),
+        (options().failure_rate(0.5), Outcome::Abandoned, 20),
+        (options().consecutive_failures(5), Outcome::Abandoned, 20),
+        (options().consecutive_failures(100), Outcome::Abandoned, 100),
+    ] {
+        assert_eq!(calls_until_open(options, outcome, 60 * SECOND), expected, "{outcome:?}");
+    }
+}
+
+#[test]
+fn probes_vote_by_the_failure_rate() {
+    let rate = CircuitBreaker::builder().failure_rate(0.5);
+    let consecutive = CircuitBreaker::builder().consecutive_failures(100);
+    for (options, probes, expected) in [
+        (&rate, "..", HalfOpen),
+        (&rate, ".x.x.", Closed),
+        (&rate, "x.x.x", Open),
+        (&consecutive, "xxxx.", Closed),
+        (&consecutive, "xxxxx", Open),
+    ] {
+        let (breaker, clock) = build(options.clone().half_open_calls(5));
+        trip_and_wait(&breaker, &clock);
+
+        for probe in probes.chars() {
+            let outcome = if probe == 'x' { Outcome::Failure } else { Outcome::Success };
+            breaker.try_acquire().unwrap().finish(outcome);
+        }
+        assert_eq!(breaker.state(), expected, "{probes}");
+    }
+}
+
+#[test]
+fn only_the_probes_that_vote_pass() {
+    let (breaker, clock) = build(CircuitBreaker::builder().failure_rate(0.5).half_open_calls(5));
+    trip_and_wait(&breaker, &clock);
+    let mut probes = take_all(&breaker);
+    assert_eq!(probes.len(), 5);
+
+    probes[0].report(Outcome::Success);
+    assert!((0..100).all(|_| breaker.try_acquire().is_err()));
+}

@@ -1,0 +1,105 @@
+//! When the successes of a server are overdue.
+
+use std::time::Duration;
+
+use voussoir_core::Nanos;
+use voussoir_core::internal::Silence;
+
+const MS: Duration = Duration::from_millis(1);
+const SECOND: Duration = Duration::from_secs(1);
+const MINUTE: Duration = Duration::from_secs(60);
+const HOUR: Duration = Duration::from_secs(3_600);
+
+#[derive(Clone)]
+struct Server {
+    silence: Silence,
+    now: Nanos,
+}
+
+impl Server {
+    fn new() -> Self {
+        Self { silence: Silence::default(), now: Nanos::from_secs(1_000_000) }
+    }
+
+    fn succeed(&mut self, calls: u32, gap: Duration) {
+        for _ in 0..calls {
+            self.now = self.now.saturating_add(gap);
+            self.silence.success(self.now);
+        }
+    }
+
+    /// Returns how long an outage that begins now would go unnoticed.
+    fn detection_time(&self) -> Duration {
+        let mut silence = self.silence.clone();
+        let mut times = (0..).map(|step| step * 100 * MS);
+        times.find(|time| silence.failure(self.now.saturating_add(*time)) > 0).unwrap()
+    }
+}
+
+#[test]
+fn successes_are_overdue_after_six_gaps_but_at_least_a_second() {
+    assert_eq!(Server::new().detection_time(), SECOND, "without any success");
+
+    for (gap, expected) in [(MS, SECOND), (500 * MS, 3 * SECOND), (MINUTE, 6 * MINUTE)] {
+        let mut server = Server::new();
+        server.succeed(10, gap);
+        assert_eq!(server.detection_time(), expected, "one success in {gap:?}");
+    }
+}
+
+#[test]
+fn a_success_or_a_restart_ends_the_streak() {
+    let at = Nanos::from_secs;
+    let mut silence = Silence::default();
+    assert_eq!([0, 0, 9].map(|time| silence.failure(at(time))), [0, 0, 3]);
+
+    silence.success(at(10));
+    assert_eq!([20, 29].map(|time| silence.failure(at(time))), [0, 2]);
+
+    silence.restart();
+    assert_eq!([30, 39].map(|time| silence.failure(at(time))), [0, 2]);
+}
+
+#[test]
+fn a_quiet_night_does_not_hide_the_outages_of_the_morning() {
+    let mut server = Server::new();
+    server.succeed(2, 5 * HOUR);
+    assert!(server.detection_time() <= 10 * MINUTE, "{:?}", server.detection_time());
+
+    server.succeed(15 * 60 * 100, 10 * MS);
+    assert!(server.detection_time() <= 2 * SECOND, "after 15 busy minutes");
+}
+
+#[test]
+fn a_busy_server_that_becomes_quiet_is_soon_judged_by_its_new_rate() {
+    let mut server = Server::new();
+    server.succeed(10_000, MS);
+    server.succeed(6, MINUTE);
+    assert!(server.detection_time() > MINUTE, "{:?}", server.detection_time());
+}
+
+#[test]
+fn one_outage_does_not_hide_the_next() {
+    let mut server = Server::new();
+    server.succeed(1_000, 10 * MS);
+    server.succeed(1, HOUR);
+    assert!(server.detection_time() <= 5 * SECOND, "{:?}", server.detection_time());
+}
+
+#[test]
+fn a_burst_of_successes_does_not_make_the_usual_pause_an_outage() {
+    let mut server = Server::new();
+    server.succeed(10, 10 * SECOND);
+    server.succeed(1_000, MS);
+    assert!(server.detection_time() > 30 * SECOND, "{:?}", server.detection_time());
+}
+
+#[test]
+fn a_clock_that_is_set_back_does_not_hide_an_outage() {
+    let mut server = Server::new();
+    server.succeed(10, MS);
+    server.silence.failure(server.now);
+
+    server.now = Nanos::ZERO;
+    assert!(server.detection_time() <= 2 * SECOND, "{:?}", server.detection_time());
+}

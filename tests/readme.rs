@@ -1,0 +1,101 @@
+//! The policy of the README's first program, in front of a database that pauses.
+//!
+//! The database has an unbounded queue, and finishes queries whose callers have left. So a client that keeps retrying
+//! keeps it overloaded for good, which is a metastable failure.
+
+use std::ops::Range;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep_until};
+use voussoir::ConfigError;
+use voussoir::breaker::{Backoff, CircuitBreaker, Policy, Retry};
+
+const MS: Duration = Duration::from_millis(1);
+const SECOND: Duration = Duration::from_secs(1);
+
+/// Defines `policy`, which runs the statements, and `POLICY_SOURCE`, which is their text.
+macro_rules! policy_of_the_example {
+    ($name:ident: $($statements:tt)*) => {
+        const POLICY_SOURCE: &str = stringify!($($statements)*);
+
+        fn policy() -> Result<Policy, ConfigError> {
+            $($statements)*
+            Ok($name)
+        }
+    };
+}
+
+policy_of_the_example! { database:
+    let backoff = Backoff::exponential(Duration::from_millis(50)).jitter();
+    let database = Policy::builder()
+        .attempt_timeout(Duration::from_secs(1))
+        .retry(Retry::new(backoff).idempotent())
+        .breaker(CircuitBreaker::builder())
+        .build()?;
+}
+
+#[test]
+fn the_readme_and_the_example_have_this_policy() {
+    let without_spaces = |text: &str| text.split_whitespace().collect::<String>();
+    for program in [include_str!("../README.md"), include_str!("../examples/axum.rs")] {
+        assert!(without_spaces(program).contains(&without_spaces(POLICY_SOURCE)));
+    }
+}
+
+/// Serves 200 queries per second, in the order of their arrival.
+struct Database {
+    pause: Range<Instant>,
+    busy_until: Mutex<Instant>,
+}
+
+impl Database {
+    async fn query(&self) -> Result<(), ()> {
+        let now = Instant::now();
+        let start = if self.pause.contains(&now) { self.pause.end } else { now };
+        let done = {
+            let mut busy_until = self.busy_until.lock().unwrap();
+            *busy_until = start.max(*busy_until) + 5 * MS;
+            *busy_until
+        };
+
+        sleep_until(done + 15 * MS).await;
+        Ok(())
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_program_recovers_soon_after_a_pause_of_30_seconds() {
+    let policy = policy().unwrap();
+    let start = Instant::now();
+    let pause = start + 10 * SECOND..start + 40 * SECOND;
+    let database = Arc::new(Database { pause: pause.clone(), busy_until: Mutex::new(start) });
+
+    // 100 calls per second, for five minutes.
+    let mut calls = Vec::new();
+    for index in 0..30_000 {
+        let arrival = start + index * 10 * MS;
+        sleep_until(arrival).await;
+        let policy = policy.clone();
+        let database = Arc::clone(&database);
+        calls.push(tokio::spawn(async move {
+            let result = policy.call_async(|_| database.query()).await;
+            let is_good = result.is_ok() && arrival.elapsed() <= SECOND;
+            (!is_good).then_some(arrival)
+        }));
+    }
+
+    let mut bad_calls = Vec::new();
+    for call in calls {
+        bad_calls.extend(call.await.unwrap());
+    }
+
+    // The breaker stays open for up to 5 s, and the database needs some seconds for its backlog.
+    let last = bad_calls.last().expect("calls fail during the pause");
+    let recovery = last.saturating_duration_since(pause.end);
+    println!(
+        "{} calls failed or were slow, the last one {recovery:?} after the pause",
+        bad_calls.len()
+    );
+    assert!(recovery <= 10 * SECOND, "{recovery:?}");
+}
