@@ -39,7 +39,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     println!("The slow server gets fewer calls:");
     run(&balancer);
 
-    println!("\nA broken server joins. It is ejected after 10 failed calls:");
+    println!("\nA broken server joins. It soon gets only probes:");
     balancer.insert(Backend::new("broken", Server { is_broken: true, ..fast }));
     run(&balancer);
 

@@ -13,6 +13,9 @@ const NEWEST_CALL: f64 = 1.0 / 8.0;
 /// A backend with at least this success rate works, and so is evidence against one that fails.
 pub(crate) const WORKING_RATE: f64 = 0.5;
 
+/// Two equal backends rarely differ by more than this in their success rates.
+const CLEAR_LEAD: f64 = 0.25;
+
 /// How a backend got a call.
 #[derive(Clone, Copy)]
 pub(crate) struct Route {
@@ -77,10 +80,13 @@ impl OutlierState {
         // A client that chooses the backend can add failures, but it cannot take away the successes of others. So its
         // failures count only when successes are overdue, and then all of them do.
         let calls = if route.is_ordered { self.silence.failure(now) } else { 1 };
-        let evidence = f64::from(calls) * (best_peer - WORKING_RATE) / (1.0 - WORKING_RATE);
+        let by_peer = (best_peer - WORKING_RATE) / (1.0 - WORKING_RATE);
+        // The best peer may be a standby whose rate is barely working, and stays so because it gets no calls.
+        let by_distance = best_peer - self.success_rate - CLEAR_LEAD;
+        let evidence = if by_peer >= 0.0 { by_peer.max(by_distance) } else { by_peer };
 
         self.success_rate -= self.success_rate * NEWEST_CALL;
-        self.score = (self.score + evidence).clamp(0.0, policy.failures.into());
+        self.score = (self.score + f64::from(calls) * evidence).clamp(0.0, policy.failures.into());
         self.last_call = now;
     }
 

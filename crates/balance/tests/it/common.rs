@@ -1,6 +1,8 @@
 use std::sync::{Arc, Mutex};
 
-use voussoir_balance::{Algorithm, Backend, Balancer, BalancerBuilder, BalancerEvent, Outcome};
+use voussoir_balance::{
+    Algorithm, Backend, Balancer, BalancerBuilder, BalancerEvent, Outcome, Pick,
+};
 use voussoir_core::ManualClock;
 
 /// Returns `short`, or `short` × 20 if `VOUSSOIR_LONG` is set.
@@ -19,9 +21,32 @@ pub(crate) fn builder(algorithm: Algorithm, count: usize) -> BalancerBuilder<usi
     Balancer::builder(algorithm).backends(weighted(&vec![1; count]))
 }
 
-/// Returns the ids of the next picks. Each call ends before the next one begins.
+/// Returns the ids of the next picks. Each call ends without an outcome before the next one begins.
 pub(crate) fn picked<T>(balancer: &Balancer<T>, picks: usize) -> String {
-    (0..picks).map(|_| balancer.pick().expect("a backend is available").id().to_owned()).collect()
+    let next = |_| {
+        let pick = balancer.pick().expect("a backend is available");
+        let id = pick.id().to_owned();
+        pick.ignore();
+        id
+    };
+    (0..picks).map(next).collect()
+}
+
+/// Like [`picked`], but sorted, because a round robin begins at a random turn.
+pub(crate) fn picked_sorted<T>(balancer: &Balancer<T>, picks: usize) -> String {
+    let mut ids: Vec<_> = picked(balancer, picks).chars().collect();
+    ids.sort_unstable();
+    ids.into_iter().collect()
+}
+
+/// Picks this backend as if the balancer had chosen it. If the backend is ejected, a probe must be due.
+pub(crate) fn pick_at<T>(balancer: &Balancer<T>, id: &str) -> Pick<T> {
+    balancer.pick_if(|backend| backend.id() == id).expect("the backend accepts a call")
+}
+
+/// Lets calls to a backend fail until the default policy ejects it.
+pub(crate) fn eject<T>(balancer: &Balancer<T>, id: &str) {
+    (0..5).for_each(|_| pick_at(balancer, id).failure());
 }
 
 /// Returns the ids of the available backends.

@@ -16,9 +16,8 @@ fn options_out_of_range_are_errors() {
     assert_eq!(option(builder().load_bound(0.99)), "load_bound");
     let default = EjectionPolicy::default();
     for (policy, expected) in [
-        (default.window(0), "window"),
-        (default.failure_rate(-0.1), "failure_rate"),
-        (default.window(129), "window"),
+        (default.failures(0), "failures"),
+        (default.max_duration(Duration::ZERO), "max_duration"),
         (default.base_duration(Duration::ZERO), "base_duration"),
         (default.max_share(2.0), "max_share"),
     ] {
@@ -59,7 +58,7 @@ mod files {
         [balancer]
         algorithm = "peak_ewma"
         health = { unhealthy_after = 5 }
-        ejection = { base_duration = "30s", window = 50 }
+        ejection = { base_duration = "30s", failures = 50 }
         slow_start = "1m"
         panic_below = 0.5
         zone = "eu-1"

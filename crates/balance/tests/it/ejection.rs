@@ -1,101 +1,171 @@
-//! Failing calls take a backend out of service for a while.
+//! Outlier detection: a backend is ejected while it does worse than its peers.
 
 use std::time::Duration;
 
+use proptest::prelude::*;
 use voussoir_balance::{Algorithm, Backend, Balancer, EjectionPolicy, Outcome, Pick};
+use voussoir_core::internal::Random;
 use voussoir_core::{ManualClock, Nanos};
 
-use crate::common::{available, builder, observed, picked};
+use crate::common::{available, builder, eject, observed, pick_at, scaled};
 
-fn policy() -> EjectionPolicy {
-    EjectionPolicy::default().window(8).max_share(0.1)
-}
+const MS: Duration = Duration::from_millis(1);
 
-fn call(balancer: &Balancer<usize>, id: &str, outcomes: &[Outcome]) {
-    for outcome in outcomes {
-        balancer.pick_ordered([id]).expect("available").finish(*outcome);
+/// Makes calls with a pause before each, and returns how many failed. `is_broken` gets the index of the backend.
+fn traffic(
+    balancer: &Balancer<usize>,
+    clock: &ManualClock,
+    calls: u32,
+    pause: Duration,
+    mut is_broken: impl FnMut(usize) -> bool,
+) -> u32 {
+    let mut failed = 0;
+    for _ in 0..calls {
+        clock.advance(pause);
+        let pick = balancer.pick().expect("a backend");
+        if is_broken(*pick.value()) {
+            failed += 1;
+            pick.failure();
+        } else {
+            pick.success();
+        }
     }
+    failed
 }
 
-const FAILURES: &[Outcome] =
-    &[Outcome::Failure, Outcome::TimedOut, Outcome::Failure, Outcome::Failure];
-
 #[test]
-fn a_backend_is_ejected_if_half_of_its_calls_fail() {
-    use Outcome::{Failure, Ignored, Refused, Success, TimedOut};
+fn each_outcome_without_success_counts_unless_it_is_ignored() {
+    use Outcome::{Abandoned, Failure, Ignored, Refused, Success, TimedOut};
 
-    let (builder, clock, events) = observed(3);
-    let balancer = builder.ejection(policy()).build().expect("valid");
-    call(&balancer, "1", &[Success, TimedOut, Failure, Failure, Refused, Ignored]);
-    assert_eq!(available(&balancer), "012", "three of eight");
-    call(&balancer, "1", &[Success; 4]);
-    call(&balancer, "1", &[Failure]);
+    let balancer = observed(3).0.build().expect("valid");
+    for outcome in [Failure, Success, Failure, TimedOut, Abandoned, Refused, Ignored] {
+        pick_at(&balancer, "1").finish(outcome);
+    }
+    assert_eq!(available(&balancer), "012");
+
+    pick_at(&balancer, "1").failure();
     assert_eq!(available(&balancer), "02");
-
-    clock.advance(Duration::from_secs(29));
-    assert_eq!(picked(&balancer, 4), "0202");
-    clock.advance(Duration::from_secs(1));
-    assert_eq!(picked(&balancer, 3), "012");
-    assert_eq!(events.take(), ["`1` is ejected for 30s", "`1` returned from its ejection"]);
 }
 
-/// A backend that fails again and again stays away longer each time.
 #[test]
-fn each_ejection_is_longer_until_the_backend_works_for_a_while() {
+fn probes_get_rarer_and_the_first_success_ends_the_ejection() {
     let (builder, clock, events) = observed(2);
-    let balancer = builder.ejection(policy()).build().expect("valid");
-    for (pause, duration) in [(0, "30s"), (0, "1m"), (29, "1m30s"), (30, "1m30s"), (1_000, "30s")] {
-        clock.advance(Duration::from_secs(pause));
-        call(&balancer, "0", FAILURES);
-        assert_eq!(events.take().pop(), Some(format!("`0` is ejected for {duration}")));
-        clock.advance(voussoir_core::duration::parse(duration).expect("a duration"));
+    let balancer = builder.build().expect("valid");
+    eject(&balancer, "0");
+
+    for wait in [100, 200, 400, 800, 1600, 3200, 6400, 10_000, 10_000] {
+        clock.advance((wait - 1) * MS);
+        assert!(balancer.pick_if(|backend| backend.id() == "0").is_err(), "{wait} ms");
+        clock.advance(MS);
+        pick_at(&balancer, "0").failure();
+    }
+
+    clock.advance(10_000 * MS);
+    pick_at(&balancer, "0").success();
+    assert_eq!(available(&balancer), "01");
+    assert_eq!(
+        events.take(),
+        ["`0` is ejected for at least 100ms", "`0` returned from its ejection"]
+    );
+}
+
+#[test]
+fn a_probe_that_never_ends_does_not_hold_back_the_next() {
+    let (builder, clock, _) = observed(2);
+    let balancer = builder.build().expect("valid");
+    eject(&balancer, "0");
+    clock.advance(100 * MS);
+    let _hanging = pick_at(&balancer, "0");
+
+    clock.advance(200 * MS);
+    pick_at(&balancer, "0").success();
+    assert_eq!(available(&balancer), "01");
+}
+
+#[test]
+fn calls_that_began_before_an_ejection_do_not_count() {
+    let (builder, _, events) = observed(2);
+    let balancer = builder.build().expect("valid");
+    let late: Vec<_> = (0..50).map(|_| pick_at(&balancer, "0")).collect();
+    eject(&balancer, "0");
+
+    late.into_iter().for_each(Pick::success);
+    assert_eq!((available(&balancer).as_str(), events.take().len()), ("1", 1));
+}
+
+#[test]
+fn a_backend_whose_streams_all_break_is_ejected() {
+    let balancer = observed(2).0.build().expect("valid");
+    for _ in 0..4 {
+        let mut stream = pick_at(&balancer, "0");
+        stream.report(Outcome::Success, MS);
+        stream.report(Outcome::Failure, MS);
+    }
+    assert_eq!(available(&balancer), "1");
+}
+
+/// The successes of the others show that the backend works.
+#[test]
+fn a_client_that_aims_at_a_backend_cannot_eject_it() {
+    let (builder, clock, _) = observed(3);
+    let balancer = builder.build().expect("valid");
+    let call = |outcome| balancer.pick_ordered(["0", "1"]).expect("available").finish(outcome);
+    for _ in 0..100 {
+        clock.advance(100 * MS);
+        (0..50).for_each(|_| call(Outcome::Failure));
+        assert_eq!(available(&balancer), "012");
+        call(Outcome::Success);
+    }
+
+    for _ in 0..15 {
+        clock.advance(100 * MS);
+        call(Outcome::Failure);
+    }
+    assert_eq!(available(&balancer), "12", "now its successes are overdue");
+}
+
+#[test]
+fn at_most_the_maximal_share_is_ejected() {
+    let policy = EjectionPolicy::default().max_share(0.25);
+    let (builder, clock, _) = observed(10);
+    let balancer = builder.ejection(policy).build().expect("valid");
+    for id in ["0", "1", "2", "3"] {
+        eject(&balancer, id);
+    }
+    assert_eq!(available(&balancer), "23456789");
+
+    clock.advance(100 * MS);
+    pick_at(&balancer, "0").success();
+    pick_at(&balancer, "3").failure();
+    assert_eq!(available(&balancer), "02456789");
+}
+
+/// Otherwise, two backends could never get rid of a bad one.
+#[test]
+fn a_small_share_allows_one_ejection_and_draining_backends_do_not_use_it_up() {
+    let policy = EjectionPolicy::default().max_share(0.1);
+    let balancer = observed(3).0.ejection(policy).build().expect("valid");
+    eject(&balancer, "0");
+    balancer.drain("0").expect("known id");
+    eject(&balancer, "1");
+    assert_eq!(available(&balancer), "2");
+}
+
+#[test]
+fn a_share_of_0_turns_ejection_off() {
+    for algorithm in Algorithm::ALL {
+        let policy = EjectionPolicy::default().max_share(0.0);
+        let balancer = builder(algorithm, 2).ejection(policy).build().expect("valid");
+        eject(&balancer, "0");
         assert_eq!(available(&balancer), "01");
     }
 }
 
 #[test]
-fn at_most_the_maximal_share_is_ejected() {
-    let (builder, clock, _) = observed(10);
-    let policy = policy().max_share(0.25);
-    let balancer = builder.ejection(policy).build().expect("valid");
-    for id in ["0", "1", "2", "3"] {
-        call(&balancer, id, FAILURES);
-    }
-    assert_eq!(available(&balancer), "23456789");
-    // The ejections end and make room for the next one, although nobody picks in the meantime.
-    let late: Vec<_> = (0..4).map(|_| balancer.pick_ordered(["3"]).expect("available")).collect();
-    clock.advance(Duration::from_secs(30));
-    late.into_iter().for_each(Pick::failure);
-    assert_eq!(available(&balancer), "012456789");
-}
-
-/// Otherwise, two backends could never get rid of a bad one.
-#[test]
-fn one_backend_can_always_be_ejected() {
-    let (builder, ..) = observed(2);
-    let balancer = builder.ejection(policy()).build().expect("valid");
-    call(&balancer, "0", FAILURES);
-    call(&balancer, "1", FAILURES);
-    assert_eq!(available(&balancer), "1");
-}
-
-#[test]
-fn calls_that_end_during_an_ejection_do_not_count() {
-    let (builder, clock, events) = observed(2);
-    let balancer = builder.ejection(policy()).build().expect("valid");
-    let late: Vec<_> = (0..50).map(|_| balancer.pick_ordered(["0"]).expect("available")).collect();
-    call(&balancer, "0", FAILURES);
-    late.into_iter().for_each(Pick::failure);
-    clock.advance(Duration::from_secs(30));
-    assert_eq!(available(&balancer), "01");
-    assert_eq!(events.take().len(), 2);
-}
-
-#[test]
 fn calls_to_a_removed_backend_do_not_eject_its_successor() {
     let (builder, _, events) = observed(2);
-    let balancer = builder.ejection(policy()).build().expect("valid");
-    let late: Vec<_> = (0..9).map(|_| balancer.pick_ordered(["0"]).expect("available")).collect();
+    let balancer = builder.build().expect("valid");
+    let late: Vec<_> = (0..9).map(|_| pick_at(&balancer, "0")).collect();
     balancer.remove("0").expect("known id");
     balancer.insert(Backend::new("0", 0));
     late.into_iter().for_each(Pick::failure);
@@ -103,49 +173,82 @@ fn calls_to_a_removed_backend_do_not_eject_its_successor() {
 }
 
 #[test]
-fn a_clock_that_goes_backward_is_harmless() {
-    let clock = ManualClock::new();
-    clock.set(Nanos::from_secs(1_000));
-    let builder = builder(Algorithm::PeakEwma, 3).clock(&clock).ejection(policy());
-    let balancer = builder.slow_start(Duration::from_secs(30)).build().expect("valid");
-    let late = balancer.pick().expect("available");
-    call(&balancer, "1", FAILURES);
-    clock.set(Nanos::ZERO);
-    late.success();
-    assert_eq!(available(&balancer), "02");
-    balancer.insert(Backend::new("3", 3));
-    assert!(balancer.pick().is_ok());
-    clock.set(Nanos::MAX);
-    assert_eq!(available(&balancer), "0123");
-    assert!(balancer.pick().is_ok());
-}
-
-#[test]
-fn by_default_timeouts_around_the_calls_eject_up_to_half_of_the_backends() {
-    let (builder, clock, _) = observed(5);
-    let balancer = builder.build().expect("valid");
-    for _ in 0..50 {
-        let _hanging = balancer.pick().expect("available");
-        clock.advance(Duration::from_secs(1));
-    }
-    assert_eq!(available(&balancer), "234");
-}
-
-#[test]
-fn a_share_of_0_turns_ejection_off() {
+fn a_clock_that_goes_backward_does_not_prolong_an_ejection() {
     for algorithm in Algorithm::ALL {
-        let balancer =
-            builder(algorithm, 2).ejection(policy().max_share(0.0)).build().expect("valid");
-        call(&balancer, "0", FAILURES);
-        assert_eq!(available(&balancer), "01");
+        let clock = ManualClock::new();
+        clock.set(Nanos::from_secs(100_000));
+        let balancer = builder(algorithm, 3).clock(&clock).build().expect("valid");
+        eject(&balancer, "1");
+
+        clock.set(Nanos::ZERO);
+        traffic(&balancer, &clock, 2000, MS, |_| false);
+        assert_eq!(available(&balancer), "012", "{algorithm}");
+
+        clock.set(Nanos::MAX);
+        assert!(balancer.pick().is_ok());
     }
 }
 
+/// A backend that gets no calls keeps its old success rate, which must not decide forever.
 #[test]
-fn a_draining_backend_does_not_use_up_the_share() {
-    let balancer = observed(3).0.ejection(policy()).build().expect("valid");
-    call(&balancer, "0", FAILURES);
-    balancer.drain("0").expect("known id");
-    call(&balancer, "1", FAILURES);
-    assert_eq!(available(&balancer), "2");
+fn a_standby_that_failed_earlier_can_still_take_over() {
+    let (builder, clock, _) = observed(2);
+    let standby = Backend::new("2", 2).with_priority(1);
+    let balancer = builder.backend(standby).build().expect("valid");
+    traffic(&balancer, &clock, 1000, 10 * MS, |_| true);
+    traffic(&balancer, &clock, 1000, 10 * MS, |index| index == 2);
+    assert_eq!(traffic(&balancer, &clock, 1000, 10 * MS, |index| index == 2), 0);
+
+    let failed = traffic(&balancer, &clock, 1000, 10 * MS, |index| index != 2);
+    assert!(failed < 80, "{failed}");
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(scaled(64) as u32))]
+
+    /// Each phase breaks another set of backends, at a rate from 1,000 calls per second to one per minute.
+    #[test]
+    fn whatever_happened_before_broken_backends_are_avoided_and_repaired_ones_return(
+        algorithm in prop::sample::select(&Algorithm::ALL),
+        count in 2..7_usize,
+        phases in prop::collection::vec((any::<u8>(), prop::sample::select(vec![1, 30, 1000, 60_000])), 1..5),
+        seed in any::<u64>(),
+    ) {
+        Random::seed_thread(seed);
+        let clock = ManualClock::new();
+        let balancer = builder(algorithm, count).clock(&clock).build().expect("valid");
+
+        for (bits, pause) in phases {
+            let is_broken = |index: usize| bits >> index & 1 == 1;
+            let broken = (0..count).filter(|index| is_broken(*index)).count();
+            traffic(&balancer, &clock, 300, pause * MS, is_broken);
+
+            let failed = traffic(&balancer, &clock, 2000, pause * MS, is_broken);
+            // Without ejection, the broken backends would get their full share. Probes are a tenth of it.
+            let allowed = 2000 * broken / count / 5 + 20;
+            prop_assert!(broken == count || failed as usize <= allowed, "{failed} failed");
+        }
+
+        traffic(&balancer, &clock, 3000, 10 * MS, |_| false);
+        prop_assert!(balancer.backends().iter().all(|backend| backend.available));
+    }
+
+    /// An overload, or a client with bad requests, makes the same share of the calls fail on each backend.
+    #[test]
+    fn backends_that_fail_alike_keep_their_shares(
+        algorithm in prop::sample::select(vec![Algorithm::RoundRobin, Algorithm::Random]),
+        count in 2..10_usize,
+        percent in prop_oneof![0..=20_u32, 80..=100_u32],
+        seed in any::<u64>(),
+    ) {
+        Random::seed_thread(seed);
+        let mut random = Random::seeded(!seed);
+        let clock = ManualClock::new();
+        let balancer = builder(algorithm, count).clock(&clock).build().expect("valid");
+
+        traffic(&balancer, &clock, 2000 * count as u32, 10 * MS, |_| random.below(100) < percent);
+        for backend in balancer.backends() {
+            prop_assert!(backend.calls.abs_diff(2000) < 400, "{backend:?}");
+        }
+    }
 }

@@ -1,8 +1,13 @@
 //! Which backends get calls: health checks, panic mode, manual control, priorities, and zones.
 
-use voussoir_balance::{Algorithm, Backend, Balancer, EjectionPolicy, Outcome};
+use std::time::Duration;
 
-use crate::common::{available, builder, check, observed, picked, weighted};
+use voussoir_balance::{Algorithm, Backend, Balancer, Outcome};
+use voussoir_core::ManualClock;
+
+use crate::common::{
+    available, builder, check, eject, observed, pick_at, picked, picked_sorted, weighted,
+};
 
 #[test]
 fn only_consecutive_checks_change_the_health() {
@@ -24,21 +29,18 @@ fn only_consecutive_checks_change_the_health() {
     assert_eq!(available(&balancer), "1", "a timeout is the third failure");
 }
 
-/// One client whose requests fail must not turn the service off.
 #[test]
-fn unhealthy_backends_get_calls_if_no_backend_is_healthy() {
+fn unhealthy_and_ejected_backends_get_calls_if_no_backend_is_well() {
     let (builder, _, events) = observed(3);
-    let policy = EjectionPolicy::default().window(1).max_share(1.0);
-    let balancer = builder.ejection(policy).build().expect("valid");
+    let balancer = builder.build().expect("valid");
+    eject(&balancer, "2");
     check(&balancer, "0", "FFF");
-    for _ in 0..2 {
-        balancer.pick().expect("never refuses because of failures").failure();
-    }
-    assert_eq!((available(&balancer).as_str(), !balancer.is_healthy()), ("012", true));
-    assert!(!balancer.is_healthy());
+    check(&balancer, "1", "FFF");
+    assert_eq!((available(&balancer).as_str(), balancer.is_healthy()), ("012", false));
+
     check(&balancer, "0", "SS");
-    assert_eq!((available(&balancer).as_str(), !balancer.is_healthy()), ("0", false));
-    assert!(balancer.is_healthy());
+    assert_eq!((available(&balancer).as_str(), balancer.is_healthy()), ("0", true));
+
     for id in ["0", "1", "2"] {
         balancer.drain(id).expect("known id");
     }
@@ -70,7 +72,7 @@ fn health_is_ignored_below_the_panic_threshold() {
 #[test]
 fn a_draining_backend_gets_no_calls_and_becomes_idle() {
     let balancer = builder(Algorithm::RoundRobin, 2).build().expect("valid");
-    let call = balancer.pick().expect("0 is available");
+    let call = pick_at(&balancer, "0");
     balancer.drain("0").expect("known id");
     check(&balancer, "0", "FFFSS");
     assert_eq!(picked(&balancer, 3), "111");
@@ -117,32 +119,70 @@ fn the_next_priority_takes_over_if_none_is_available() {
         .map(|(index, priority)| Backend::new(index.to_string(), index).with_priority(priority));
     let builder = Balancer::builder(Algorithm::RoundRobin).backends(backends);
     let balancer = builder.build().expect("valid");
-    assert_eq!(picked(&balancer, 4), "0101");
-    assert_eq!(
-        balancer.pick_if(|other| !["0", "1"].contains(&other.id())).expect("priority 1").id(),
-        "2"
-    );
+    assert_eq!(picked_sorted(&balancer, 4), "0011");
+
+    let standby = balancer.pick_if(|other| !["0", "1"].contains(&other.id())).expect("priority 1");
+    assert!(["2", "3"].contains(&standby.id()));
+
     check(&balancer, "0", "FFF");
     assert_eq!(picked(&balancer, 2), "11");
     check(&balancer, "1", "FFF");
-    assert_eq!(picked(&balancer, 4), "2323");
+    assert_eq!(picked_sorted(&balancer, 4), "2233");
+}
+
+/// Returns a balancer in the zone "here". The ids of the backends are their indexes.
+fn zoned(zones: &[&str]) -> Balancer<usize> {
+    let backends = zones.iter().enumerate();
+    let backends =
+        backends.map(|(index, zone)| Backend::new(index.to_string(), index).with_zone(*zone));
+    Balancer::builder(Algorithm::RoundRobin).zone("here").backends(backends).build().expect("valid")
 }
 
 #[test]
 fn other_zones_get_calls_if_none_is_available_in_the_own_zone() {
-    let zones = ["here", "there", "here", "there"].into_iter().enumerate();
-    let backends =
-        zones.map(|(index, zone)| Backend::new(index.to_string(), index).with_zone(zone));
-    let builder = Balancer::builder(Algorithm::RoundRobin).zone("here");
-    let balancer = builder.backends(backends).build().expect("valid");
-    assert_eq!(picked(&balancer, 4), "0202");
-    assert_eq!(
-        balancer.pick_if(|other| !["0", "2"].contains(&other.id())).expect("the other zone").id(),
-        "1"
-    );
+    let balancer = zoned(&["here", "there", "here", "there"]);
+    assert_eq!(picked_sorted(&balancer, 4), "0022");
+
+    let remote = balancer.pick_if(|other| !["0", "2"].contains(&other.id())).expect("another zone");
+    assert!(["1", "3"].contains(&remote.id()));
+
     check(&balancer, "0", "FFF");
     check(&balancer, "2", "FFF");
-    assert_eq!(picked(&balancer, 4), "1313");
+    assert_eq!(picked_sorted(&balancer, 4), "1133");
+}
+
+#[test]
+fn only_the_share_of_unavailable_backends_leaves_the_zone() {
+    // The remote backends, the local ones of 4 that are down, and the calls of 12,000 for each remaining local one.
+    for (remote, down, expected) in [(4, 1, 3000), (4, 3, 3000), (1, 2, 4000)] {
+        let balancer = zoned(&[vec!["here"; 4], vec!["there"; remote]].concat());
+        (0..down).for_each(|index| check(&balancer, &index.to_string(), "FFF"));
+
+        let calls = picked(&balancer, 12_000).matches('3').count();
+        // More than six standard deviations.
+        assert!(calls.abs_diff(expected) < 300, "{remote} remote, {down} down: {calls}");
+    }
+}
+
+/// envoy#35243: service discovery announces a backend again, or changes its weight.
+#[test]
+fn an_update_keeps_health_draining_and_ejection() {
+    let updates: [fn(&Balancer<usize>, &str); 2] = [
+        |balancer, id| balancer.set_weight(id, 2).expect("known id"),
+        |balancer, id| balancer.insert(Backend::new(id, 7).with_weight(2)),
+    ];
+    for update in updates {
+        let balancer = observed(5).0.build().expect("valid");
+        check(&balancer, "0", "FFF");
+        balancer.drain("1").expect("known id");
+        eject(&balancer, "2");
+
+        for id in ["0", "1", "2", "3"] {
+            update(&balancer, id);
+        }
+        assert_eq!(picked_sorted(&balancer, 6), "333344");
+        assert_eq!(pick_at(&balancer, "3").backend().weight(), 2);
+    }
 }
 
 #[test]
@@ -157,14 +197,13 @@ fn standby_backends_serve_before_unhealthy_ones() {
 
 #[test]
 fn a_new_balancer_inherits_what_the_old_one_knows() {
-    let policy = EjectionPolicy::default().window(1);
-    let build = |backends| {
-        builder(Algorithm::RoundRobin, backends).ejection(policy).build().expect("valid")
-    };
+    let clock = ManualClock::new();
+    let build =
+        |backends| builder(Algorithm::RoundRobin, backends).clock(&clock).build().expect("valid");
     let old = build(4);
     check(&old, "0", "FFF");
     old.drain("1").expect("known id");
-    old.pick_if(|other| other.id() != "3").expect("healthy").failure();
+    eject(&old, "2");
     assert_eq!(available(&old), "3");
 
     let new = build(5);
@@ -174,4 +213,8 @@ fn a_new_balancer_inherits_what_the_old_one_knows() {
     check(&new, "0", "SS");
     new.undrain("1").expect("known id");
     assert_eq!(available(&new), "0134");
+
+    clock.advance(Duration::from_millis(100));
+    pick_at(&new, "2").success();
+    assert_eq!(available(&new), "01234");
 }

@@ -4,18 +4,17 @@
 
 use std::time::Duration;
 
-use voussoir_balance::{BalancerEvent, EjectionPolicy};
+use voussoir_balance::BalancerEvent;
 
-use crate::common::{check, observed};
+use crate::common::{check, eject, observed, pick_at};
 
 /// Ejects a backend, lets it return, makes both backends unhealthy, and one healthy again.
 fn cause_events(observer: impl Fn(&BalancerEvent) + Send + Sync + 'static) {
     let (builder, clock, _) = observed(2);
-    let policy = EjectionPolicy::default().window(1);
-    let balancer = builder.ejection(policy).observer(observer).build().expect("valid");
-    balancer.pick().expect("0 is available").failure();
-    clock.advance(Duration::from_secs(30));
-    balancer.pick().expect("0 returned").ignore();
+    let balancer = builder.observer(observer).build().expect("valid");
+    eject(&balancer, "0");
+    clock.advance(Duration::from_secs(1));
+    pick_at(&balancer, "0").success();
     check(&balancer, "0", "FFF");
     check(&balancer, "1", "FFFSS");
 }
@@ -136,7 +135,7 @@ mod tracing_adapter {
         assert_eq!(
             *lines.0.lock().expect("not poisoned"),
             [
-                r#"WARN message=ejected balancer="shop" backend="0" duration=30s"#,
+                r#"WARN message=ejected balancer="shop" backend="0" duration=100ms"#,
                 r#"INFO message=returned balancer="shop" backend="0""#,
                 r#"WARN message=unhealthy balancer="shop" backend="0""#,
                 r#"WARN message=unhealthy balancer="shop" backend="1""#,

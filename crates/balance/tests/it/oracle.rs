@@ -1,16 +1,14 @@
 //! The algorithms and state machines against simple models.
 
-use std::sync::mpsc;
 use std::time::Duration;
 
 use proptest::prelude::*;
 use voussoir_balance::{
-    Algorithm, Backend, Balancer, BalancerEvent, EjectionPolicy, Health, HealthPolicy, Outcome,
-    Pick,
+    Algorithm, Backend, Balancer, EjectionPolicy, Health, HealthPolicy, Outcome, Pick,
 };
 use voussoir_core::{ManualClock, Nanos};
 
-use crate::common::{builder, scaled, weighted};
+use crate::common::{builder, picked, scaled, weighted};
 
 fn cases() -> ProptestConfig {
     ProptestConfig::with_cases(scaled(256) as u32)
@@ -39,6 +37,25 @@ fn nginx_turn(peers: &mut [Peer]) -> Option<String> {
     let best = up.into_iter().find(|peer| peer.current == largest)?;
     best.current -= total;
     Some(best.id.clone())
+}
+
+/// The rules of outlier detection, as the page of `EjectionPolicy` states them. Times are milliseconds.
+struct Outlier {
+    success_rate: f64,
+    score: f64,
+    /// While the backend is ejected: the start and the length of the wait for the next probe.
+    wait: Option<(u64, u64)>,
+}
+
+impl Outlier {
+    fn take_probe(&mut self, now: u64) -> bool {
+        let Some((start, length)) = self.wait else { return true };
+        let is_due = now >= start + length;
+        if is_due {
+            self.wait = Some((now, (2 * length).min(1000)));
+        }
+        is_due
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -73,6 +90,11 @@ proptest! {
         let peer = |id: String, weight: u32| Peer { id, weight: weight.into(), current: 0, up: true };
         let mut peers: Vec<_> =
             (0..).zip(&weights).map(|(index, weight)| peer(index.to_string(), *weight)).collect();
+        // A balancer begins at the first turn if a backend has had a call before the last change.
+        for peer in &peers {
+            balancer.pick_ordered([&peer.id]).expect("available").success();
+        }
+        balancer.undrain("0").expect("known id");
         for (number, step) in (weights.len()..).zip(steps) {
             let weights_up: Vec<_> = peers.iter().filter(|peer| peer.up).map(|peer| peer.weight).collect();
             let can_lose_one = weights_up.len() > 1;
@@ -81,8 +103,7 @@ proptest! {
                 Step::Picks(_) if weights_up.windows(2).all(|pair| pair[0] == pair[1]) => {}
                 Step::Picks(picks) => {
                     for _ in 0..picks {
-                        let picked = balancer.pick().ok().map(|pick| pick.id().to_owned());
-                        prop_assert_eq!(picked, nginx_turn(&mut peers));
+                        prop_assert_eq!(Some(picked(&balancer, 1)), nginx_turn(&mut peers));
                     }
                 }
                 Step::Up(which) => {
@@ -92,6 +113,7 @@ proptest! {
                 }
                 Step::Add(weight) => {
                     balancer.insert(Backend::new(number.to_string(), number).with_weight(weight));
+                    balancer.pick_ordered([number.to_string()]).expect("available").success();
                     peers.push(peer(number.to_string(), weight));
                 }
                 Step::Down(which) if can_lose_one => {
@@ -119,7 +141,7 @@ proptest! {
         let mut held: Vec<Pick<usize>> = Vec::new();
         for (which, accepted, ends) in steps {
             if ends && !held.is_empty() {
-                drop(held.swap_remove(which % held.len()));
+                held.swap_remove(which % held.len()).success();
                 continue;
             }
             let load = |index: usize| {
@@ -194,50 +216,60 @@ proptest! {
         }
     }
 
-    /// The model remembers all calls. The clock can go backward.
+    /// Calls overlap, and updates of the backends in between change nothing.
     #[test]
-    fn ejection_follows_the_recent_calls(
-        calls in prop::collection::vec((-3..40_i64, any::<bool>()), 0..200),
-        window in 1..8_u32,
-        failure_rate in prop::sample::select(vec![0.0, 0.3, 0.5, 0.9]),
+    fn ejection_follows_the_documented_rules(
+        steps in prop::collection::vec((0..150_u64, 0..3_usize, 0..100_u32, 0..8_u32), 0..400),
+        failure_percent in prop::array::uniform3(prop::sample::select(vec![0, 10, 50, 90, 100])),
+        failures in 1..7_u32,
     ) {
-        let policy = EjectionPolicy::default().failure_rate(failure_rate).window(window)
-            .base_duration(Duration::from_millis(300))
-            .max_duration(Duration::from_secs(1));
-        let (clock, (sender, durations)) = (ManualClock::new(), mpsc::channel());
-        let builder = builder(Algorithm::RoundRobin, 1).observer(move |event| {
-            if let BalancerEvent::Ejected { duration, .. } = event {
-                sender.send(*duration).expect("the test is running");
+        let clock = ManualClock::new();
+        let policy = EjectionPolicy::default().failures(failures).max_duration(Duration::from_secs(1));
+        let balancer = builder(Algorithm::Random, 3).ejection(policy).clock(&clock).build().expect("valid");
+        let mut model = [(); 3].map(|()| Outlier { success_rate: 1.0, score: 0.0, wait: None });
+        let mut all_fail = false;
+        let mut running: Vec<(Pick<usize>, bool)> = Vec::new();
+        let mut now = 0;
+
+        for (pause, index, dice, action) in steps {
+            now += pause;
+            clock.set(Nanos::from_millis(now));
+            match action {
+                0 => balancer.set_weight(&index.to_string(), dice + 1).expect("known id"),
+                1 => balancer.insert(Backend::new(index.to_string(), index)),
+                2..5 => {
+                    let is_probe = model[index].wait.is_some();
+                    let pick = balancer.pick_if(|backend| *backend.value() == index);
+                    prop_assert_eq!(pick.is_ok(), all_fail || model[index].take_probe(now));
+                    running.extend(pick.map(|pick| (pick, is_probe)));
+                }
+                _ if running.is_empty() => {}
+                _ => {
+                    let (pick, is_probe) = running.remove(index % running.len());
+                    let index = *pick.value();
+                    let success = dice >= failure_percent[index];
+                    pick.finish(outcome(success));
+
+                    let peers = (0..3).filter(|peer| *peer != index && model[*peer].wait.is_none());
+                    let best_peer = peers.map(|peer| model[peer].success_rate).fold(0.0, f64::max);
+                    let own = &mut model[index];
+                    if is_probe || own.wait.is_none() {
+                        let evidence = match (success, 2.0 * best_peer - 1.0) {
+                            (true, _) => -1.0,
+                            (false, against) if against < 0.0 => against,
+                            (false, against) => against.max(best_peer - own.success_rate - 0.25),
+                        };
+                        own.score = (own.score + evidence).clamp(0.0, failures.into());
+                        own.success_rate += (f64::from(success) - own.success_rate) / 8.0;
+                        own.wait = (own.score >= failures.into()).then(|| own.wait.unwrap_or((now, 100)));
+                        all_fail = own.success_rate < 0.5 && if success { all_fail } else { best_peer < 0.5 };
+                    }
+                }
             }
-        });
-        let balancer = builder.ejection(policy).clock(&clock).build().expect("valid");
-        // All calls begin now, so that some of them end during an ejection.
-        let picks: Vec<_> = calls.iter().map(|_| balancer.pick().expect("available")).collect();
-        let mut is_ejected = false;
-        let mut millis = 0_u64;
-        let mut remembered: Vec<bool> = Vec::new();
-        let (mut until, mut ejections) = (0_u64, 0_u64);
-        for ((step, success), pick) in calls.into_iter().zip(picks) {
-            millis = millis.saturating_add_signed(step);
-            clock.set(Nanos::from_millis(millis));
-            pick.finish(outcome(success));
-            let ejected_for = durations.try_recv().ok();
-            let expected = millis >= until && {
-                remembered.push(success);
-                let newest = remembered.iter().rev().take(window as usize);
-                let failures = newest.filter(|success| !**success).count() as f64;
-                !success && failures >= failure_rate * f64::from(window)
-            };
-            prop_assert_eq!(ejected_for.is_some(), expected);
-            if expected {
-                ejections = ejections.saturating_sub((millis - until) / 300) + 1;
-                let duration = (300 * ejections).min(1_000);
-                until = millis + duration;
-                remembered.clear();
-                prop_assert_eq!(ejected_for, Some(Duration::from_millis(duration)));
-            }
-            is_ejected = (is_ejected || expected) && millis < until;
-            prop_assert_eq!(balancer.backends()[0].ejected, is_ejected);
+
+            let ejected: Vec<_> = balancer.backends().iter().map(|backend| backend.ejected).collect();
+            prop_assert_eq!(&ejected, &model.each_ref().map(|own| own.wait.is_some()));
+            prop_assert!(ejected.contains(&false), "one backend always stays");
         }
     }
 
@@ -253,7 +285,7 @@ proptest! {
         let mut held: Vec<Pick<usize>> = Vec::new();
         for (key, ends) in steps {
             if ends && !held.is_empty() {
-                drop(held.swap_remove(key % held.len()));
+                held.swap_remove(key % held.len()).success();
                 continue;
             }
             let mut candidates: Vec<_> = (0..weights.len()).collect();

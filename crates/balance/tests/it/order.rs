@@ -2,14 +2,42 @@
 
 use std::time::Duration;
 
-use voussoir_balance::{Algorithm, Backend, Balancer, EjectionPolicy, Outcome, Pick};
+use voussoir_balance::{Algorithm, Backend, Balancer, Outcome, Pick};
 use voussoir_core::ManualClock;
 
-use crate::common::{builder, check, picked};
+use crate::common::{builder, check, eject, is_idle, pick_at, picked, weighted};
 
+/// Returns a balancer whose next turn is that of the first backend.
 fn letters(algorithm: Algorithm, ids: &[&str]) -> Balancer<()> {
     let backends = ids.iter().map(|id| Backend::new(*id, ()));
-    Balancer::builder(algorithm).backends(backends).build().expect("valid")
+    let balancer = Balancer::builder(algorithm).backends(backends).build().expect("valid");
+    pick_at(&balancer, ids[ids.len() - 1]).success();
+    balancer
+}
+
+/// micro#1615: processes that start together must not all send their first call to the same backend.
+#[test]
+fn the_first_calls_of_new_balancers_follow_the_weights() {
+    for algorithm in Algorithm::ALL {
+        for weights in [[1, 1, 1, 1], [4, 3, 2, 1]] {
+            let built = || Balancer::builder(algorithm).backends(weighted(&weights)).build();
+            let discovered = || {
+                let balancer = Balancer::builder(algorithm).build();
+                balancer.inspect(|balancer| weighted(&weights).for_each(|it| balancer.insert(it)))
+            };
+
+            let mut counts = [0_u32; 4];
+            for balancer in (0..1000).flat_map(|_| [built(), discovered()]) {
+                counts[*balancer.expect("valid").pick().expect("a backend").value()] += 1;
+            }
+
+            let total: u32 = weights.iter().sum();
+            for (count, weight) in counts.into_iter().zip(weights) {
+                // More than six standard deviations.
+                assert!(count.abs_diff(2000 * weight / total) < 140, "{algorithm}: {counts:?}");
+            }
+        }
+    }
 }
 
 #[test]
@@ -45,11 +73,11 @@ fn least_connections_picks_the_least_loaded_and_equal_ones_in_turn() {
     let held: Vec<_> = (0..3).map(|_| balancer.pick().expect("a backend")).collect();
     assert_eq!(held.iter().map(Pick::id).collect::<String>(), "bca");
     let [b, c, a] = held.try_into().expect("three picks");
-    drop(c);
+    c.success();
     assert_eq!(picked(&balancer, 3), "ccc");
-    drop(b);
+    b.success();
     assert_eq!(picked(&balancer, 4), "bcbc", "`a` is busy, the others share its turns equally");
-    drop(a);
+    a.success();
     assert!(balancer.backends().iter().all(|backend| backend.in_flight == 0));
 }
 
@@ -74,16 +102,18 @@ fn the_error_says_why_there_is_no_backend() {
 }
 
 #[test]
-fn the_error_says_when_an_ejected_backend_returns() {
+fn the_error_says_when_an_ejected_backend_can_be_probed() {
     let clock = ManualClock::new();
-    let policy = EjectionPolicy::default().window(1);
-    let balancer = builder(Algorithm::RoundRobin, 2).ejection(policy).clock(&clock);
-    let balancer = balancer.build().expect("valid");
-    balancer.pick_ordered(["0"]).expect("available").failure();
-    clock.advance(Duration::from_secs(10));
+    let balancer = builder(Algorithm::RoundRobin, 2).clock(&clock).build().expect("valid");
+    eject(&balancer, "0");
+    clock.advance(Duration::from_millis(30));
+
     let error = balancer.pick_if(|other| other.id() != "1").expect_err("0 is ejected");
-    assert_eq!((error.ejected, error.retry_after()), (1, Some(Duration::from_secs(20))));
-    assert!(error.to_string().ends_with("; retry after 20s"), "{error}");
+    assert_eq!((error.ejected, error.retry_after()), (1, Some(Duration::from_millis(70))));
+    assert!(error.to_string().ends_with("; retry after 70ms"), "{error}");
+
+    clock.advance(Duration::from_millis(70));
+    assert!(balancer.pick_if(|other| other.id() != "1").is_ok());
 }
 
 #[test]
@@ -92,6 +122,7 @@ fn unknown_ids_are_errors() {
     let unknown = balancer.report("x", Outcome::Success).expect_err("unknown id");
     assert_eq!(unknown.to_string(), "unknown backend `x`");
     assert!(balancer.drain("x").is_err() && balancer.remove("x").is_err());
+    assert!(balancer.set_weight("x", 1).is_err());
 }
 
 #[test]
@@ -114,5 +145,7 @@ fn a_backend_replaces_the_one_with_its_id() {
     let values: Vec<_> = (0..3).map(|_| *balancer.pick().unwrap().value()).collect();
     assert!([2, 3, 4].iter().all(|value| values.contains(value)), "{values:?}");
     assert_eq!(*running.value(), 1);
-    assert!(crate::common::is_idle(&balancer, "a"));
+    assert!(!is_idle(&balancer, "a"), "an operator must not stop the backend yet");
+    running.success();
+    assert!(is_idle(&balancer, "a"));
 }

@@ -4,9 +4,9 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
-use voussoir_balance::{Algorithm, Backend, Balancer, BalancerEvent, EjectionPolicy};
+use voussoir_balance::{Algorithm, Backend, Balancer, BalancerEvent};
 
-use crate::common::{Events, available, check, observed, picked, weighted};
+use crate::common::{Events, available, check, eject, observed, pick_at, picked, weighted};
 
 #[test]
 fn an_observer_may_use_the_balancer() {
@@ -16,26 +16,23 @@ fn an_observer_may_use_the_balancer() {
     let observer = move |event: &BalancerEvent| {
         let balancer = inside.get().expect("set after the build");
         balancer.undrain("2").expect("known id");
-        let picked = balancer.pick().expect("a backend").id().to_owned();
+        balancer.pick().expect("a backend").ignore();
         // Last: a panic in an observer does not fail the test.
-        seen.push(format!("{event}, {} available, picked {picked}", available(balancer)));
+        seen.push(format!("{event}, {} available", available(balancer)));
     };
-    let policy = EjectionPolicy::default().window(1);
-    let balancer = builder.ejection(policy).observer(observer).build().expect("valid");
+    let balancer = builder.observer(observer).build().expect("valid");
     assert!(cell.set(balancer.clone()).is_ok());
 
-    let late = balancer.pick_ordered(["1"]).expect("available");
-    balancer.pick_ordered(["0"]).expect("available").failure();
-    clock.advance(Duration::from_secs(30));
-    late.failure();
+    eject(&balancer, "0");
+    clock.advance(Duration::from_secs(1));
+    pick_at(&balancer, "0").success();
     check(&balancer, "2", "FFF");
     assert_eq!(
         events.take(),
         [
-            "`0` is ejected for 30s, 12 available, picked 1",
-            "`0` returned from its ejection, 02 available, picked 2",
-            "`1` is ejected for 30s, 02 available, picked 0",
-            "`2` is unhealthy, 0 available, picked 0",
+            "`0` is ejected for at least 100ms, 12 available",
+            "`0` returned from its ejection, 012 available",
+            "`2` is unhealthy, 01 available",
         ]
     );
 }
@@ -44,18 +41,17 @@ struct FailOnDrop<'a>(&'a Balancer<usize>);
 
 impl Drop for FailOnDrop<'_> {
     fn drop(&mut self) {
-        self.0.pick_ordered(["1"]).expect("available").failure();
+        eject(self.0, "1");
     }
 }
 
 #[test]
 fn a_panicking_observer_harms_no_call() {
-    let (builder, ..) = observed(2);
+    let (builder, ..) = observed(3);
     let builder = builder.observer(|_| panic!("in the observer"));
-    let policy = EjectionPolicy::default().window(1);
-    let balancer = builder.ejection(policy).build().expect("valid");
+    let balancer = builder.build().expect("valid");
     check(&balancer, "0", "FFF");
-    assert_eq!(available(&balancer), "1");
+    assert_eq!(available(&balancer), "12");
 
     // A second panic would abort the process if it left the destructor.
     let call = || {
@@ -107,7 +103,8 @@ fn the_destructor_of_a_value_may_use_the_balancer() {
         .build()
         .expect("valid");
     *used.lock().expect("not poisoned") = Some(balancer.clone());
-    let pick = balancer.pick().expect("a backend");
+    let pick = pick_at(&balancer, "goes");
+    balancer.set_weight("goes", 3).expect("known id");
     balancer.remove("goes").expect("known id");
     assert_eq!(Arc::strong_count(&used), 2, "a call is in flight");
     drop(pick);
@@ -117,6 +114,11 @@ fn the_destructor_of_a_value_may_use_the_balancer() {
     balancer.insert(Backend::new("goes", Value(Arc::clone(&used))));
     balancer.remove("goes").expect("known id");
     assert_eq!(Arc::strong_count(&used), 1, "no call is in flight");
+
+    *used.lock().expect("not poisoned") = Some(balancer.clone());
+    balancer.insert(Backend::new("changes", Value(Arc::clone(&used))));
+    balancer.insert(Backend::new("changes", Value(Arc::default())));
+    assert_eq!(Arc::strong_count(&used), 1, "the value was replaced");
 }
 
 #[test]

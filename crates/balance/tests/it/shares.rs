@@ -1,12 +1,13 @@
 //! How many calls each backend gets in the long run: exactly its share with an order, and within six
 //! standard deviations with random choices.
 
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use voussoir_balance::{Algorithm, Backend, Balancer, Pick};
 use voussoir_core::ManualClock;
 
-use crate::common::{builder, check, scaled, weighted};
+use crate::common::{builder, check, eject, pick_at, picked, scaled, weighted};
 
 /// Returns the number of calls to each backend. Each call ends before the next one begins.
 fn counts(algorithm: Algorithm, weights: &[u32], picks: u64) -> Vec<u64> {
@@ -76,7 +77,7 @@ fn power_of_two_never_picks_the_most_loaded_backend() {
     let held: Vec<_> = (0..40).map(|_| balancer.pick_ordered(["2"]).expect("available")).collect();
     (0..10_000).for_each(|_| balancer.pick().expect("a backend").success());
     assert_eq!(balancer.backends()[2].calls, 40);
-    drop(held);
+    held.into_iter().for_each(Pick::success);
     (0..10_000).for_each(|_| balancer.pick().expect("a backend").success());
     assert!(balancer.backends()[2].calls > 2_000);
 }
@@ -168,7 +169,7 @@ fn slow_start_raises_the_share_of_a_new_backend() {
         builder(Algorithm::RoundRobin, 1).clock(&clock).slow_start(Duration::from_secs(10));
     let balancer = balancer.build().expect("valid");
     let assert_share = |expected: f64| {
-        let new = (0..420).filter(|_| balancer.pick().expect("a backend").id() == "new").count();
+        let new = picked(&balancer, 420).matches("new").count();
         let share = new as f64 / (420 - new) as f64;
         assert!((share - expected).abs() < 0.005, "{share}, expected {expected}");
     };
@@ -181,4 +182,68 @@ fn slow_start_raises_the_share_of_a_new_backend() {
     // After it recovers, it starts slowly again.
     check(&balancer, "new", "FFFSS");
     assert_share(0.1);
+}
+
+/// envoy#19437: an idle backend has no load, whatever its weight.
+#[test]
+fn slow_start_holds_with_each_algorithm_at_each_load() {
+    for algorithm in Algorithm::ALL {
+        for in_flight in [1, 4, 8, 100] {
+            let clock = ManualClock::new();
+            let balancer = builder(algorithm, 3).clock(&clock).slow_start(Duration::from_secs(600));
+            let balancer = balancer.build().expect("valid");
+            balancer.insert(Backend::new("new", 3));
+            balancer.insert(Backend::new("newer", 4));
+
+            let mut calls = VecDeque::new();
+            for _ in 0..20_000 {
+                calls.push_back(balancer.pick().expect("a backend"));
+                clock.advance(Duration::from_millis(1));
+                if calls.len() >= in_flight {
+                    calls.pop_front().expect("not empty").success();
+                }
+            }
+
+            // Its share is 625 calls. It gets fewer if it is busy when its turn comes.
+            let new = balancer.backends()[3].calls;
+            assert!((200..800).contains(&new), "{algorithm}, {in_flight} in flight: {new}");
+        }
+    }
+}
+
+#[test]
+fn only_a_long_ejection_is_followed_by_slow_start() {
+    for (ejected_for, expected) in [(100, 110), (1000, 20)] {
+        let (builder, clock, _) = crate::common::observed(2);
+        let balancer = builder.slow_start(Duration::from_secs(60)).build().expect("valid");
+        eject(&balancer, "0");
+        clock.advance(Duration::from_millis(ejected_for));
+        pick_at(&balancer, "0").success();
+
+        assert_eq!(picked(&balancer, 220).matches('0').count(), expected, "{ejected_for} ms");
+    }
+}
+
+#[test]
+fn open_streams_only_break_ties() {
+    for algorithm in [Algorithm::LeastConnections, Algorithm::PowerOfTwo] {
+        let balancer = builder(algorithm, 2).build().expect("valid");
+        let mut streams: Vec<_> = (0..100).map(|_| pick_at(&balancer, "0")).collect();
+        streams.iter_mut().for_each(Pick::responded);
+        assert_eq!(picked(&balancer, 3), "111", "{algorithm}");
+
+        let _waiting = pick_at(&balancer, "1");
+        assert_eq!(picked(&balancer, 3), "000", "{algorithm}");
+    }
+}
+
+#[test]
+fn a_failure_counts_as_load_for_a_short_time() {
+    let clock = ManualClock::new();
+    let balancer = builder(Algorithm::LeastConnections, 2).clock(&clock).build().expect("valid");
+    pick_at(&balancer, "0").failure();
+    assert_eq!(picked(&balancer, 4), "1111");
+
+    clock.advance(Duration::from_secs(5));
+    assert_eq!(picked(&balancer, 4), "0101");
 }

@@ -1,15 +1,16 @@
 //! Many threads: no call is lost or counted twice while backends change.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Barrier};
 use std::thread;
 use std::time::Duration;
 
 use voussoir_balance::{
-    Algorithm, Backend, Balancer, BalancerEvent, EjectionPolicy, Health, Outcome, Pick,
+    Algorithm, Backend, Balancer, BalancerEvent, EjectionPolicy, Health, Outcome,
 };
 use voussoir_core::ManualClock;
 
-use crate::common::{builder, scaled, weighted};
+use crate::common::{builder, eject, scaled, weighted};
 
 const THREADS: usize = 4;
 
@@ -54,7 +55,7 @@ fn make_calls(balancer: &Balancer<AtomicU64>) {
 fn every_call_is_counted_once_while_everything_changes() {
     for algorithm in Algorithm::ALL {
         let clock = ManualClock::new();
-        let policy = EjectionPolicy::default().window(5).failure_rate(0.2).max_share(0.1);
+        let policy = EjectionPolicy::default().failures(2);
         let builder = Balancer::builder(algorithm).ejection(policy).clock(&clock);
         let balancer = builder.backends(counting(5)).build().expect("valid");
         while_changing(
@@ -71,6 +72,7 @@ fn every_call_is_counted_once_while_everything_changes() {
                     .expect("known id");
                     let check = if round % 6 < 3 { Outcome::Failure } else { Outcome::Success };
                     balancer.report("3", check).expect("known id");
+                    balancer.set_weight("2", round % 5 + 1).expect("known id");
                     balancer.remove("new").expect("just added");
                 }
             },
@@ -95,7 +97,7 @@ fn threads_share_one_round() {
         let calls = rounds * shares.iter().sum::<u64>();
         thread::scope(|scope| {
             for _ in 0..THREADS {
-                scope.spawn(|| (0..calls).for_each(|_| drop(balancer.pick())));
+                scope.spawn(|| (0..calls).for_each(|_| balancer.pick().expect("a backend").success()));
             }
         });
         let calls: Vec<_> = balancer.backends().iter().map(|backend| backend.calls).collect();
@@ -181,18 +183,107 @@ fn each_change_of_health_is_one_event() {
 
 #[test]
 fn threads_never_eject_more_than_the_maximal_share() {
-    let policy = EjectionPolicy::default().window(1).max_share(0.3);
+    let policy = EjectionPolicy::default().failures(1).max_share(0.3);
     let balancer = builder(Algorithm::Random, 10).ejection(policy).build().expect("valid");
     let ejected = || balancer.backends().iter().filter(|backend| backend.ejected).count();
     thread::scope(|scope| {
         for _ in 0..THREADS {
             scope.spawn(|| {
                 for _ in 0..500 {
-                    balancer.pick().map(Pick::failure).expect("seven backends stay");
+                    let pick = balancer.pick().expect("seven backends stay");
+                    if pick.id() == "0" {
+                        pick.success()
+                    } else {
+                        pick.failure()
+                    }
                     assert!(ejected() <= 3);
                 }
             });
         }
     });
     assert_eq!(ejected(), 3);
+}
+
+#[test]
+fn only_one_thread_sends_a_probe_that_is_due() {
+    let clock = ManualClock::new();
+    let balancer = builder(Algorithm::RoundRobin, 2).clock(&clock).build().expect("valid");
+    eject(&balancer, "0");
+
+    let rounds = scaled(200);
+    let barrier = Barrier::new(THREADS);
+    thread::scope(|scope| {
+        for _ in 0..THREADS {
+            scope.spawn(|| {
+                for _ in 0..rounds {
+                    if barrier.wait().is_leader() {
+                        clock.advance(Duration::from_secs(10));
+                    }
+                    barrier.wait();
+                    for _ in 0..20 {
+                        // Dropping the probe counts as a failure.
+                        drop(balancer.pick_if(|backend| backend.id() == "0"));
+                    }
+                }
+            });
+        }
+    });
+    assert_eq!(balancer.backends()[0].calls, 5 + rounds);
+}
+
+/// The set of broken backends keeps changing, from none to all, and so do the weights.
+#[test]
+fn ejections_stay_consistent_under_threads_and_end_after_the_fault() {
+    const BACKENDS: usize = 5;
+
+    for algorithm in Algorithm::ALL {
+        // Ejections and returns, for each backend.
+        let events = Arc::new([(); BACKENDS].map(|()| [AtomicU64::new(0), AtomicU64::new(0)]));
+        let counts = Arc::clone(&events);
+        let observer = move |event: &BalancerEvent| {
+            let (id, kind) = match event {
+                BalancerEvent::Ejected { id, .. } => (id, 0),
+                BalancerEvent::Returned { id } => (id, 1),
+                _ => return,
+            };
+            counts[id.parse::<usize>().expect("an index")][kind].fetch_add(1, Ordering::Relaxed);
+        };
+        let clock = ManualClock::new();
+        let balancer = builder(algorithm, BACKENDS).clock(&clock).observer(observer);
+        let balancer = balancer.build().expect("valid");
+
+        let calls = AtomicU64::new(0);
+        let call = |broken: u64| {
+            clock.advance(Duration::from_millis(10));
+            let pick =
+                balancer.pick().expect("failures never leave the balancer without a backend");
+            if broken >> pick.value() & 1 == 1 { pick.failure() } else { pick.success() }
+        };
+        thread::scope(|scope| {
+            for _ in 0..THREADS {
+                scope.spawn(|| {
+                    for _ in 0..scaled(20_000) {
+                        let number = calls.fetch_add(1, Ordering::Relaxed);
+                        if number.is_multiple_of(101) {
+                            let id = (number % BACKENDS as u64).to_string();
+                            balancer.set_weight(&id, number as u32 % 3 + 1).expect("known id");
+                        }
+                        // One bit for each backend.
+                        call(number / 300 * 11 % 32);
+                    }
+                });
+            }
+        });
+
+        for (backend, [ejections, returns]) in balancer.backends().iter().zip(&*events) {
+            let ejections = ejections.load(Ordering::Relaxed);
+            let returns = returns.load(Ordering::Relaxed);
+            assert!(ejections > 0, "{algorithm}: {backend:?}");
+            assert_eq!(ejections, returns + u64::from(backend.ejected), "{algorithm}");
+            assert_eq!(backend.in_flight, 0, "{algorithm}");
+        }
+
+        (0..5000).for_each(|_| call(0));
+        assert!(balancer.backends().iter().all(|backend| !backend.ejected), "{algorithm}");
+    }
 }
