@@ -56,13 +56,13 @@ impl OutlierState {
         }
     }
 
-    /// Returns whether a call counts. One that began before the ejection is out of date: with many calls in flight, a
-    /// backend would otherwise leave and return with each of them.
-    pub(crate) fn accepts(&self, route: Route) -> bool {
-        route.is_probe || !self.is_ejected()
-    }
+    pub(crate) fn count_success(&mut self, route: Route, now: Nanos) {
+        // A success from before the ejection is out of date. With many calls in flight, a backend would otherwise
+        // leave and return with each of them.
+        if self.is_ejected() && !route.is_probe {
+            return;
+        }
 
-    pub(crate) fn count_success(&mut self, now: Nanos) {
         self.silence.success(now);
         self.success_rate += (1.0 - self.success_rate) * NEWEST_CALL;
         self.score = (self.score - 1.0).max(0.0);

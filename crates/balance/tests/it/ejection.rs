@@ -83,7 +83,7 @@ fn a_probe_that_never_ends_does_not_hold_back_the_next() {
 }
 
 #[test]
-fn calls_that_began_before_an_ejection_do_not_count() {
+fn calls_that_began_before_an_ejection_do_not_end_it() {
     let (builder, _, events) = observed(2);
     let balancer = builder.build().expect("valid");
     let late: Vec<_> = (0..50).map(|_| pick_at(&balancer, "0")).collect();

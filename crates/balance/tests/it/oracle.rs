@@ -253,7 +253,7 @@ proptest! {
                     let peers = (0..3).filter(|peer| *peer != index && model[*peer].wait.is_none());
                     let best_peer = peers.map(|peer| model[peer].success_rate).fold(0.0, f64::max);
                     let own = &mut model[index];
-                    if is_probe || own.wait.is_none() {
+                    if !success || is_probe || own.wait.is_none() {
                         let evidence = match (success, 2.0 * best_peer - 1.0) {
                             (true, _) => -1.0,
                             (false, against) if against < 0.0 => against,
