@@ -1,4 +1,4 @@
-// Uses the chat with the client of Centrifugo. Ada loses her connection while Bob writes to another node.
+// Uses the chat with the client of Centrifugo. Ada loses her connection while Bob writes, usually to another node.
 import assert from "node:assert/strict";
 import { Centrifuge } from "centrifuge";
 import { WebSocket } from "ws";
@@ -21,8 +21,11 @@ await say(bob, "early");
 ada.connect();
 await until(() => receipts.delivered === 1);
 
+// The cut drops all sockets of the node. If Bob uses it too, he must notice that before he publishes.
+const victims = url === otherUrl ? [ada, bob] : [ada];
+const noticed = victims.map(client => new Promise(resolve => client.once("connecting", resolve)));
 await fetch(`${url}/demo/cut`, { method: "POST", headers: { authorization: `Bearer ${adaToken}` } });
-await until(() => ada.state === "connecting");
+await Promise.all(noticed);
 for (const text of ["a", "b", "b", "c"]) await say(bob, text);
 await say(ada, "back");
 await until(() => received.length >= 5);

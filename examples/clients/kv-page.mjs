@@ -8,7 +8,7 @@ const { browser, page } = await open(url);
 const state = index => page.locator("#nodes tr").nth(index).locator(".state");
 const button = (index, name) => page.locator("#nodes tr").nth(index).getByRole("button", { name });
 await state(4).getByText("up").waitFor();
-assert.ok(await page.locator("#ring path").count() > 100, "the ring is not drawn");
+await page.locator("#ring path").nth(100).waitFor({ state: "attached" });
 
 await page.fill("#key", "greeting");
 await page.click("#find button");

@@ -51,8 +51,9 @@ await page.route(/\/sse/, route => route.fulfill({ status: 502 }), { times: 1 })
 await page.reload();
 await sees("#app", "is on its way");
 
-await page.locator("#preferences .row", { hasText: "Push" }).getByText("off").click();
-await sees('#preferences [aria-pressed="true"]', "off");
+const push = page.locator("#preferences .row", { hasText: "Push" });
+await push.getByText("off").click();
+await push.getByRole("button", { name: "off", pressed: true }).waitFor();
 await page.evaluate(() => fetch("/ada", { method: "POST", body: "<img src=x>" }));
 await sees("#app", "<img src=x>");
 await sees("#waiting", "opted out");

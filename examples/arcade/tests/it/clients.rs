@@ -1,7 +1,7 @@
 //! Clients that others wrote pass through a gateway, and a browser uses the page.
 
 use gateway::{Config, Gateway};
-use serde_json::json;
+use serde_json::{Value, json};
 use service_testing::{
     client, eventually, has_clients, has_python, installed, ok, program, python, until,
 };
@@ -20,27 +20,63 @@ async fn gateway_to(arcade: &Arcade, system: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_clients_of_all_systems_pass_through_a_gateway() {
+async fn the_sdk_of_shlink_manages_links_through_a_gateway() {
     let arcade = Arcade::start(&[]).await;
     client("shlink.mjs", &[&gateway_to(&arcade, "shortener").await, &arcade.secret("api-key")]);
-    client("opensearch.mjs", &[&gateway_to(&arcade, "suggest").await]);
-    python("feed.py", &["mastodon"], &[&gateway_to(&arcade, "feed").await]);
-    centrifuge_recovers(&arcade).await;
-    apprise_notifies(&arcade).await;
-    litmus_and_rclone_store_files(&arcade).await;
-    tus_uploads_a_video_that_plays_and_appears_in_the_feed(&arcade).await;
+}
 
-    // Browsers find the hosts of the arcade's own gateway.
+#[tokio::test(flavor = "multi_thread")]
+async fn opensearch_gets_suggestions_through_a_gateway() {
+    let arcade = Arcade::start(&[]).await;
+    client("opensearch.mjs", &[&gateway_to(&arcade, "suggest").await]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mastodon_py_uses_the_feed_through_a_gateway() {
+    let arcade = Arcade::start(&[]).await;
+    python("feed.py", &["mastodon"], &[&gateway_to(&arcade, "feed").await]);
+}
+
+#[tokio::test]
+async fn a_browser_uses_the_page_of_the_limiter_under_its_host() {
+    let arcade = Arcade::start(&[]).await;
     client("limiter-page.mjs", &[&arcade.host("limiter")]);
-    if program("redis-cli", &["-p", &arcade.ports.kv.to_string(), "SET", "greeting", "hello"])
-        .is_some()
-    {
+}
+
+#[tokio::test]
+async fn a_browser_uses_the_page_of_kv_under_its_host() {
+    let arcade = Arcade::start(&[]).await;
+    // The page answers before the nodes have found each other, and the script expects that no command has failed.
+    until("all nodes of kv see each other", async || is_kv_ready(&arcade).await).await;
+
+    let port = arcade.ports.kv.to_string();
+    if program("redis-cli", &["-p", &port, "SET", "greeting", "hello"]).is_some() {
         client("kv-page.mjs", &[&arcade.host("kv")]);
     }
 }
 
-async fn centrifuge_recovers(arcade: &Arcade) {
-    let (url, ada) = (gateway_to(arcade, "chat").await, arcade.token("chat").await);
+/// Reads the next sample of the page of `kv`, and returns whether all nodes are up and reach the others.
+async fn is_kv_ready(arcade: &Arcade) -> bool {
+    let mut events = arcade.request("kv", "GET /events").send().await.unwrap();
+    let mut text = String::new();
+    while !text.contains("event: sample") || !text.ends_with("\n\n") {
+        text.push_str(&String::from_utf8_lossy(&events.chunk().await.unwrap().unwrap()));
+    }
+
+    let (_, sample) = text.rsplit_once("data: ").unwrap();
+    let sample: Value = serde_json::from_str(sample.trim()).unwrap();
+    let nodes = sample["nodes"].as_array().unwrap();
+    let is_ready = |node: &Value| {
+        let status = &node["status"];
+        node["state"] == "up" && status["recovering"] == false && status["down"] == json!([])
+    };
+    !nodes.is_empty() && nodes.iter().all(is_ready)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn centrifuge_recovers_through_a_gateway() {
+    let arcade = Arcade::start(&[]).await;
+    let (url, ada) = (gateway_to(&arcade, "chat").await, arcade.token("chat").await);
     let post = |line, body| ok(arcade.request("chat", line).bearer_auth(&ada).json(&body));
     let other = post("POST /accounts", json!({ "name": "p0" })).await;
     let group = post("POST /conversations", json!({ "title": "Group", "members": ["p0"] })).await;
@@ -48,21 +84,25 @@ async fn centrifuge_recovers(arcade: &Arcade) {
     client("chat.mjs", &[&url, &url, &ada, other, group]);
 }
 
-async fn apprise_notifies(arcade: &Arcade) {
+#[tokio::test(flavor = "multi_thread")]
+async fn apprise_notifies_through_a_gateway() {
+    let arcade = Arcade::start(&[]).await;
     if has_python(&["apprise"]) {
-        let url = gateway_to(arcade, "notify").await + "/ada";
+        let url = gateway_to(&arcade, "notify").await + "/ada";
         let url = url.replace("http://", &format!("ntfy://ada:{PASSWORD}@"));
         program(
             "python3",
             &["-c", "from apprise.cli import main; main()", "-b", "Disk full", &url],
         );
-        until("the message arrives", async || inbox(arcade, "ada").await.contains("Disk full"))
+        until("the message arrives", async || inbox(&arcade, "ada").await.contains("Disk full"))
             .await;
     }
 }
 
-async fn litmus_and_rclone_store_files(arcade: &Arcade) {
-    let (url, home) = (gateway_to(arcade, "files").await + "/dav/", arcade.path(""));
+#[tokio::test(flavor = "multi_thread")]
+async fn litmus_and_rclone_store_files_through_a_gateway() {
+    let arcade = Arcade::start(&[]).await;
+    let (url, home) = (gateway_to(&arcade, "files").await + "/dav/", arcade.path(""));
     let in_home =
         |command: &[&str]| program("env", &[&["-C", home.to_str().unwrap()], command].concat());
     // It fails if one of its tests does.
@@ -76,13 +116,15 @@ async fn litmus_and_rclone_store_files(arcade: &Arcade) {
     }
 }
 
-async fn tus_uploads_a_video_that_plays_and_appears_in_the_feed(arcade: &Arcade) {
+#[tokio::test(flavor = "multi_thread")]
+async fn tus_uploads_a_video_that_plays_and_appears_in_the_feed() {
+    let arcade = Arcade::start(&[]).await;
     let Some(mut clip) = arcade.clip().filter(|_| has_clients()) else { return };
     // A box that players skip makes the file large enough for the script to cut its connection.
     let (path, size) = (arcade.path("large.mp4"), 10_000_000_u32);
     clip.extend([&size.to_be_bytes()[..], b"free", &vec![0; size as usize - 8]].concat());
     std::fs::write(&path, clip).unwrap();
-    let (url, token) = (gateway_to(arcade, "video").await, arcade.token("video").await);
+    let (url, token) = (gateway_to(&arcade, "video").await, arcade.token("video").await);
     client("video-tus.mjs", &[&url, &token, path.to_str().unwrap()]);
 
     let token = arcade.token("feed").await;
@@ -116,7 +158,7 @@ async fn a_chat_message_reaches_notify_with_one_trace_in_all_logs() {
     let trace = |path: &str| {
         let requests = arcade.read("requests");
         let line = requests.lines().find(|line| line.contains(path))?;
-        Some(serde_json::from_str::<serde_json::Value>(line).ok()?["trace"].as_str()?.to_owned())
+        Some(serde_json::from_str::<Value>(line).ok()?["trace"].as_str()?.to_owned())
     };
     until("the gateway logs the WebSocket", async || trace("/websocket").is_some()).await;
     let id = trace("/websocket").unwrap();

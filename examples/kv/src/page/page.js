@@ -101,8 +101,9 @@ async function show(news) {
   [seconds, time] = [(news.time - time) / 1000 || 1, news.time];
   nodes = news.nodes;
   if (news.ring !== version) {
-    version = news.ring;
+    // Set the version last. Otherwise, the next sample would draw the old ring, and a failed request would not be repeated.
     ranges = await fetchJson("/ring");
+    version = news.ring;
   }
   // Replace only the cells that have changed. A new button would lose the focus and a click that has begun.
   const [table, rows] = [$("nodes"), nodes.map(row)];

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tempfile::TempDir;
+use tokio::net::TcpSocket;
 
 /// A place for the data of a test. Several nodes can share it.
 #[derive(Clone, Debug)]
@@ -112,6 +113,8 @@ pub struct Program {
     _data: Data,
     process: Child,
     pub(crate) address: SocketAddr,
+    /// Keeps the port while the program is down.
+    _reservation: Option<TcpSocket>,
 }
 
 impl Program {
@@ -131,8 +134,10 @@ impl Program {
         let command: Vec<_> = command.iter().map(ToString::to_string).collect();
         let options = options.iter().map(ToString::to_string);
         let options: Vec<_> = data.options.iter().cloned().chain(options).collect();
-        let (process, address) = start(&command, &options, "127.0.0.1:0");
-        Self { command, options, _data: data.clone(), process, address }
+
+        let (free, reservation) = reserve_port();
+        let (process, address) = start(&command, &options, free);
+        Self { command, options, _data: data.clone(), process, address, _reservation: reservation }
     }
 
     /// Returns the URL of a path, such as `/metrics`.
@@ -169,7 +174,7 @@ impl Program {
 
     /// Starts the program again on the same address, and waits until it is ready.
     pub fn restart(&mut self) {
-        (self.process, _) = start(&self.command, &self.options, &self.address.to_string());
+        (self.process, _) = start(&self.command, &self.options, self.address);
     }
 
     /// Sends a signal, such as `-STOP`.
@@ -192,10 +197,25 @@ impl Drop for Program {
     }
 }
 
-fn start(words: &[String], options: &[String], listen: &str) -> (Child, SocketAddr) {
+/// Returns a free address, and a socket that keeps the system from giving its port to anybody else.
+///
+/// Without it, another test or an outgoing connection could take the port between a kill and a restart. The socket
+/// does not listen, so the program can bind the port, and connections are refused while the program is down. Only
+/// Linux lets two sockets share an address in this way.
+fn reserve_port() -> (SocketAddr, Option<TcpSocket>) {
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.set_reuseaddr(true).unwrap();
+    socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+
+    let address = socket.local_addr().unwrap();
+    (address, cfg!(target_os = "linux").then_some(socket))
+}
+
+fn start(words: &[String], options: &[String], listen: SocketAddr) -> (Child, SocketAddr) {
     let path = words.join(" ");
+    let listen = listen.to_string();
     let mut command = Command::new(&words[0]);
-    command.args(&words[1..]).args(["--listen", listen]).args(options).stdout(Stdio::piped());
+    command.args(&words[1..]).args(["--listen", &listen]).args(options).stdout(Stdio::piped());
     // A program that watches its input then ends with the test, even if the test is killed.
     command.stdin(Stdio::piped());
     let mut process = command.spawn().unwrap_or_else(|error| panic!("{path}: {error}"));
