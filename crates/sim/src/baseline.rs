@@ -1,0 +1,36 @@
+//! The client without protection, with which the properties compare.
+
+use tokio::time::timeout;
+use voussoir_core::internal::Random;
+
+use crate::cluster::Cluster;
+use crate::run::Run;
+use crate::runner;
+use crate::scenario::Scenario;
+use crate::server::Server;
+use crate::time::nearest_tick;
+
+/// Makes one attempt with a timeout, by round robin or at random, whichever fails more.
+///
+/// Both follow the weights and the membership, and use all zones. The worse one counts, because a client that picks
+/// at random has longer queues, which is no harm that its protections cause.
+pub(crate) fn play(scenario: &Scenario) -> Run {
+    let in_turn = play_with(scenario, Cluster::next_server);
+    if scenario.all_servers() == 1 {
+        return in_turn;
+    }
+
+    let at_random =
+        play_with(scenario, |cluster| cluster.server_for(Random::from_entropy().next_u64()));
+    if in_turn.totals().failed > at_random.totals().failed { in_turn } else { at_random }
+}
+
+fn play_with(scenario: &Scenario, pick: fn(&Cluster) -> Server) -> Run {
+    let time = nearest_tick(scenario.timeout);
+    runner::play(scenario, &|cluster| {
+        Box::new(move |call| {
+            let server = pick(&cluster);
+            Box::pin(async move { timeout(time, server.call(call)).await == Ok(Ok(())) })
+        })
+    })
+}

@@ -1,0 +1,82 @@
+//! The calls that the client has to deliver.
+
+use std::fmt;
+
+/// A call that your client has to deliver.
+///
+/// Pass it to [`Cluster::call`](crate::Cluster::call) or [`Server::call`](crate::Server::call), once for each
+/// attempt. For a tower stack, [`send`](Self::send) turns it into an HTTP request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Call {
+    pub(crate) id: usize,
+    pub(crate) kind: CallKind,
+    pub(crate) is_grpc: bool,
+}
+
+impl Call {
+    /// Returns the kind of the call.
+    pub fn kind(self) -> CallKind {
+        self.kind
+    }
+
+    /// Returns whether servers may execute the call more than once.
+    pub fn is_idempotent(self) -> bool {
+        !matches!(self.kind, CallKind::Post | CallKind::Upload | CallKind::Bidi)
+    }
+
+    /// Returns a key for routing by hash. All calls of a noisy neighbor have the same key.
+    pub fn key(self) -> u64 {
+        if self.kind.is_good() { self.id as u64 } else { 0 }
+    }
+}
+
+/// What a [`Call`] asks for.
+///
+/// Good callers send the first five kinds. A noisy [`Neighbor`](crate::Neighbor) sends one of the others, which
+/// never succeed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
+#[non_exhaustive]
+pub enum CallKind {
+    /// A read. It is idempotent.
+    Get,
+    /// A small write. It is not idempotent.
+    Post,
+    /// A write of 100 kB. It is not idempotent.
+    Upload,
+    /// A read whose response body stays open for 2 to 22 s. It is idempotent.
+    Stream,
+    /// A stream in both directions, whose request body stays open. It is not idempotent.
+    Bidi,
+    /// A read that every server answers with status 500.
+    ErrorPage,
+    /// A read that every server answers with status 504, after three timeouts.
+    SlowPage,
+    /// A slow page whose caller cancels the call after a tenth of the timeout.
+    Impatient,
+    /// An idempotent write whose request body never ends.
+    StalledUpload,
+}
+
+impl CallKind {
+    pub(crate) fn is_good(self) -> bool {
+        matches!(self, Self::Get | Self::Post | Self::Upload | Self::Stream | Self::Bidi)
+    }
+}
+
+impl fmt::Display for CallKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(match self {
+            Self::Get => "get",
+            Self::Post => "post",
+            Self::Upload => "upload",
+            Self::Stream => "stream",
+            Self::Bidi => "bidi",
+            Self::ErrorPage => "error page",
+            Self::SlowPage => "slow page",
+            Self::Impatient => "impatient",
+            Self::StalledUpload => "stalled upload",
+        })
+    }
+}

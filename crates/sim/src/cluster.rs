@@ -1,0 +1,191 @@
+//! The servers as a client sees them, with service discovery.
+
+use std::sync::Arc;
+use std::time::Duration;
+use std::{fmt, mem};
+
+use parking_lot::Mutex;
+
+use crate::call::Call;
+use crate::error::ServerError;
+use crate::membership::{Change, ChangeKind, Member};
+use crate::server::Server;
+use crate::world::World;
+
+pub(crate) const LOCAL_ZONE: &str = "local";
+pub(crate) const REMOTE_ZONE: &str = "remote";
+
+type Watcher = Box<dyn FnMut(ServerChange) + Send>;
+
+/// The simulated dependency of your client. Clones share their state.
+///
+/// If your client knows one address, use [`call`](Self::call), or use the cluster as the HTTP service at the bottom of
+/// a tower stack. If your client balances the load itself, give it the [`servers`](Self::servers).
+#[derive(Clone)]
+pub struct Cluster(Arc<Shared>);
+
+struct Shared {
+    world: Arc<World>,
+    rotation: Mutex<Rotation>,
+    watchers: Mutex<Vec<Watcher>>,
+}
+
+/// What service discovery tells a client, through [`Cluster::watch`].
+#[derive(Clone, Debug)]
+pub enum ServerChange {
+    /// A server has joined, or a known server is announced again without a change.
+    Announced(Server),
+    /// A server has a new [weight](Server::weight).
+    Reweighted(Server),
+    /// A server has left. It finishes its calls, and refuses new connections.
+    Removed(Server),
+}
+
+impl Cluster {
+    pub(crate) fn new(world: Arc<World>) -> Self {
+        let rotation = Rotation::new(world.scenario.first_members());
+        Self(Arc::new(Shared { world, rotation: Mutex::new(rotation), watchers: Mutex::default() }))
+    }
+
+    /// Makes one attempt at the next server, like a proxy with weighted round robin and without health checks.
+    ///
+    /// # Errors
+    ///
+    /// Returns the errors of [`Server::call`].
+    pub async fn call(&self, call: Call) -> Result<(), ServerError> {
+        self.next_server().call(call).await
+    }
+
+    /// Returns the servers that are members now, in the order of their ids. There is at least one.
+    pub fn servers(&self) -> Vec<Server> {
+        self.0.rotation.lock().members.iter().map(|&member| self.server(member)).collect()
+    }
+
+    /// Calls `watcher` for each later change of the servers, at the moment of the change.
+    ///
+    /// Only scenarios with [`Ingredient::Membership`](crate::Ingredient::Membership) or
+    /// [`Ingredient::Weights`](crate::Ingredient::Weights) have changes.
+    pub fn watch(&self, watcher: impl FnMut(ServerChange) + Send + 'static) {
+        self.0.watchers.lock().push(Box::new(watcher));
+    }
+
+    /// Returns the timeout for one attempt that the scenario expects your client to have.
+    pub fn timeout(&self) -> Duration {
+        self.0.world.scenario.timeout
+    }
+
+    /// Returns for how long a server is cold after it joins or restarts. This is the time for a balancer's slow start.
+    pub fn warm_up(&self) -> Duration {
+        self.0.world.scenario.warm_up
+    }
+
+    /// Returns the zone of the client, which is `"local"`.
+    pub fn zone(&self) -> &'static str {
+        LOCAL_ZONE
+    }
+
+    /// Returns whether [`Call::send`] uses gRPC.
+    pub fn is_grpc(&self) -> bool {
+        self.0.world.scenario.grpc
+    }
+
+    pub(crate) fn next_server(&self) -> Server {
+        let member = self.0.rotation.lock().next();
+        self.server(member)
+    }
+
+    /// Returns a server for a random number. Its chance is proportional to its weight.
+    pub(crate) fn server_for(&self, number: u64) -> Server {
+        let member = self.0.rotation.lock().by_weight(number);
+        self.server(member)
+    }
+
+    /// Makes a change of the scenario, and tells the watchers.
+    pub(crate) fn apply(&self, change: &Change) {
+        let world = &self.0.world;
+        let mut members = self.0.rotation.lock().members.clone();
+        world.scenario.apply(change, &mut members);
+        *self.0.rotation.lock() = Rotation::new(members);
+
+        let member = world.scenario.member(change.server);
+        self.notify(&match change.kind {
+            ChangeKind::Join => ServerChange::Announced(self.server(member)),
+            ChangeKind::Leave => {
+                world.machines[member.id].leave();
+                ServerChange::Removed(self.server(member))
+            }
+            ChangeKind::Weight(weight) => {
+                world.resize(member.id, weight);
+                ServerChange::Reweighted(self.server(Member { weight, ..member }))
+            }
+        });
+    }
+
+    pub(crate) fn announce_all(&self) {
+        for server in self.servers() {
+            self.notify(&ServerChange::Announced(server));
+        }
+    }
+
+    /// Drops the watchers. They may own a clone of the cluster, which would keep both alive.
+    pub(crate) fn close(&self) {
+        let _watchers = mem::take(&mut *self.0.watchers.lock());
+    }
+
+    fn notify(&self, change: &ServerChange) {
+        // A watcher may use the cluster, so it runs without the lock.
+        let mut watchers = mem::take(&mut *self.0.watchers.lock());
+        for watcher in &mut watchers {
+            watcher(change.clone());
+        }
+        self.0.watchers.lock().splice(..0, watchers);
+    }
+
+    fn server(&self, member: Member) -> Server {
+        Server { world: Arc::clone(&self.0.world), member }
+    }
+}
+
+impl fmt::Debug for Cluster {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Cluster").field("servers", &self.servers()).finish_non_exhaustive()
+    }
+}
+
+/// The smooth weighted round robin of nginx, over at least one member.
+struct Rotation {
+    members: Vec<Member>,
+    total_weight: u32,
+    /// Each member earns its weight in each turn. The richest one gets the call, and pays the total weight.
+    credits: Vec<i64>,
+}
+
+impl Rotation {
+    fn new(members: Vec<Member>) -> Self {
+        let total_weight = members.iter().map(|member| member.weight).sum();
+        Self { credits: vec![0; members.len()], total_weight, members }
+    }
+
+    fn next(&mut self) -> Member {
+        let mut richest = 0;
+        for (index, member) in self.members.iter().enumerate() {
+            self.credits[index] += i64::from(member.weight);
+            if self.credits[index] > self.credits[richest] {
+                richest = index;
+            }
+        }
+
+        self.credits[richest] -= i64::from(self.total_weight);
+        self.members[richest]
+    }
+
+    fn by_weight(&self, number: u64) -> Member {
+        let mut rest = (number % u64::from(self.total_weight)) as u32;
+        let mut index = 0;
+        while rest >= self.members[index].weight {
+            rest -= self.members[index].weight;
+            index += 1;
+        }
+        self.members[index]
+    }
+}

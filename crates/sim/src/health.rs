@@ -1,0 +1,99 @@
+//! What the healthy servers of a scenario could do. The properties ask no more of a client than that.
+
+use std::time::Duration;
+
+use crate::fault::Fault;
+use crate::membership::{Member, total_weight};
+use crate::scenario::Scenario;
+use crate::time::{Period, TICK};
+
+/// The longest time that a breaker may need to notice the end of an outage.
+const LONGEST_GRACE: Duration = Duration::from_secs(5);
+
+/// The members without a fault at one moment.
+pub(crate) struct Healthy {
+    pub(crate) members: Vec<Member>,
+    pub(crate) are_all: bool,
+    /// Their utilization if they got all calls. Cold servers count with the capacity that they have at that moment.
+    pub(crate) utilization: f64,
+}
+
+impl Scenario {
+    /// Returns the healthy servers at the moment of a fault at which they have the least capacity.
+    pub(crate) fn fewest_healthy(&self) -> Option<Healthy> {
+        let moments = self.faults.iter().flat_map(|fault| self.turning_points(fault));
+        let healthy = moments.map(|at| self.healthy_at(at));
+        // The first of equally bad moments, at which the fault has just begun.
+        healthy
+            .reduce(|worst, next| if next.utilization > worst.utilization { next } else { worst })
+    }
+
+    /// Returns whether no server is healthy at any time of a fault.
+    pub(crate) fn is_total(&self, fault: &Fault) -> bool {
+        self.turning_points(fault).all(|at| self.healthy_at(at).members.is_empty())
+    }
+
+    /// Returns the times after faults of all servers in which failures do not count.
+    pub(crate) fn grace_periods(&self) -> Vec<Period> {
+        let ends_outage = |fault: &&Fault| {
+            self.healthy_at(fault.time.end.saturating_sub(TICK)).members.is_empty()
+        };
+        let grace = |fault: &Fault| Period {
+            start: fault.time.end,
+            end: fault.time.end + (fault.time.length() / 2).min(LONGEST_GRACE),
+        };
+        self.faults.iter().filter(ends_outage).map(grace).collect()
+    }
+
+    /// Returns whether overloaded servers refuse calls, and answer the others within half of the time that they have.
+    pub(crate) fn sheds_load(&self) -> bool {
+        let time = self.timeout.min(self.patience.unwrap_or(Duration::MAX));
+        self.queue.is_some_and(|queue| {
+            let turns = queue as f64 / self.workers as f64 + 1.0;
+            turns * self.service_time.as_secs_f64() < time.as_secs_f64() / 2.0
+        })
+    }
+
+    /// Returns the time after which round robin has sent this many calls to each server.
+    pub(crate) fn time_for_calls_per_server(&self, calls: f64, at: Duration) -> Duration {
+        let members = self.members_at(at);
+        let smallest = members.iter().map(|member| member.weight).min().unwrap_or(1);
+        crate::time::seconds(calls * total_weight(&members) / f64::from(smallest) / self.rate)
+    }
+
+    /// Returns the calm scenario in which only these servers exist, and none of them is fast.
+    pub(crate) fn with_only(&self, members: &[Member]) -> Self {
+        Self {
+            servers: members.len(),
+            weights: members.iter().map(|member| member.weight).collect(),
+            remote: (0..members.len()).filter(|&id| members[id].is_remote).collect(),
+            unequal_speeds: false,
+            changes: Vec::new(),
+            announce_every: None,
+            ..self.calm()
+        }
+    }
+
+    fn healthy_at(&self, at: Duration) -> Healthy {
+        let mut members = self.members_at(at);
+        let count = members.len();
+        let faults: Vec<_> = self.faults_at(at).collect();
+        members.retain(|member| !faults.iter().any(|fault| fault.hits(member.id)));
+
+        let capacity = members
+            .iter()
+            .fold(0.0, |sum, member| sum + f64::from(member.weight) / self.slowdown(member.id, at));
+        Healthy {
+            are_all: members.len() == count,
+            utilization: self.utilization(capacity),
+            members,
+        }
+    }
+
+    /// Returns the start of a fault, and the changes of the membership during it.
+    fn turning_points(&self, fault: &Fault) -> impl Iterator<Item = Duration> {
+        let time = fault.time;
+        let changes = self.changes.iter().map(|change| change.at);
+        [time.start].into_iter().chain(changes.filter(move |&at| time.contains(at)))
+    }
+}

@@ -1,0 +1,257 @@
+//! The optional parts of a scenario.
+//!
+//! Each ingredient has its own random stream. So a seed keeps its faults and its traffic, whichever ingredients it has.
+
+use std::fmt;
+use std::str::FromStr;
+use std::time::Duration;
+
+use voussoir_core::ConfigError;
+use voussoir_core::internal::Random;
+
+use crate::generator::longest_service_time;
+use crate::membership::ChangeKind;
+use crate::random::{self, Draw, round_up};
+use crate::scenario::Scenario;
+use crate::simulation::Simulation;
+use crate::time::seconds;
+
+/// An optional part of the scenarios of a [`Simulation`].
+///
+/// All are off by default, because a client that ignores weights, for example, would fail for no fault of its own.
+/// Add those that your deployment has, with [`Simulation::ingredient`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
+#[non_exhaustive]
+pub enum Ingredient {
+    /// Servers differ in capacity, as [`Server::weight`](crate::Server::weight) tells. In half of these scenarios, a
+    /// weight changes at run time. Needs two or more servers.
+    Weights,
+    /// Some servers are in another [zone](crate::Server::zone), and up to 10 ms farther away. While all is well, the
+    /// local zone can carry the traffic alone. Needs two or more servers.
+    Zones,
+    /// Servers that join or restart are cold for 2 to 20 s, as [`Cluster::warm_up`](crate::Cluster::warm_up) tells.
+    SlowStart,
+    /// Servers join, leave, are replaced, or are announced again, as [`Cluster::watch`](crate::Cluster::watch) tells.
+    /// The capacity never falls below that at the start.
+    Membership,
+    /// [`Call::send`](crate::Call::send) uses gRPC.
+    Grpc,
+    /// The client starts during the trouble, so it has never seen a healthy service.
+    StartInOutage,
+    /// Good callers cancel their calls before the timeout, usually in less than 1 s.
+    ShortPatience,
+}
+
+impl Ingredient {
+    /// All ingredients.
+    pub const ALL: &[Self] = &[
+        Self::Weights,
+        Self::Zones,
+        Self::SlowStart,
+        Self::Membership,
+        Self::Grpc,
+        Self::StartInOutage,
+        Self::ShortPatience,
+    ];
+
+    fn name(self) -> &'static str {
+        match self {
+            Self::Weights => "weights",
+            Self::Zones => "zones",
+            Self::SlowStart => "slow_start",
+            Self::Membership => "membership",
+            Self::Grpc => "grpc",
+            Self::StartInOutage => "start_in_outage",
+            Self::ShortPatience => "short_patience",
+        }
+    }
+
+    fn add(self, scenario: &mut Scenario, facts: &Simulation, random: &mut Random) {
+        match self {
+            Self::Weights | Self::Zones if scenario.servers == 1 => {}
+            Self::Weights => keeping_utilization(scenario, facts, |it| add_weights(it, random)),
+            Self::Zones => keeping_utilization(scenario, facts, |it| add_zones(it, random)),
+            Self::SlowStart => scenario.warm_up = seconds(random.log_uniform(2.0, 20.0)),
+            Self::Membership => add_membership(scenario, random),
+            Self::Grpc => scenario.grpc = true,
+            Self::StartInOutage => scenario.client_start = scenario.trouble().start,
+            Self::ShortPatience => add_patience(scenario, random),
+        }
+    }
+
+    /// Takes the ingredient out of a scenario, for shrinking.
+    pub(crate) fn remove(self, scenario: &mut Scenario) {
+        let weight_before = scenario.local_weight();
+        let is_reweight = |kind| matches!(kind, ChangeKind::Weight(_));
+
+        match self {
+            Self::Weights => {
+                scenario.weights.clear();
+                scenario.changes.retain(|change| !is_reweight(change.kind));
+            }
+            Self::Zones => scenario.remote.clear(),
+            Self::SlowStart => scenario.warm_up = Duration::ZERO,
+            Self::Membership => {
+                scenario.changes.retain(|change| is_reweight(change.kind));
+                scenario.announce_every = None;
+            }
+            Self::Grpc => scenario.grpc = false,
+            Self::StartInOutage => scenario.client_start = Duration::ZERO,
+            Self::ShortPatience => scenario.patience = None,
+        }
+        spread_workers(scenario, weight_before);
+    }
+}
+
+impl fmt::Display for Ingredient {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(self.name())
+    }
+}
+
+/// Parses a name such as `slow_start`.
+impl FromStr for Ingredient {
+    type Err = ConfigError;
+
+    fn from_str(text: &str) -> Result<Self, ConfigError> {
+        Self::ALL.iter().copied().find(|ingredient| ingredient.name() == text).ok_or_else(|| {
+            let names: Vec<_> = Self::ALL.iter().map(|ingredient| ingredient.name()).collect();
+            let expected = format!("one of {}", names.join(", "));
+            ConfigError::new("ingredient", format_args!("{text:?}"), expected)
+        })
+    }
+}
+
+/// Adds the ingredients that the seed of the scenario has.
+pub(crate) fn add_all(facts: &Simulation, scenario: &mut Scenario) {
+    let mut seeds = random::stream(!scenario.seed);
+    for &ingredient in Ingredient::ALL {
+        let random = &mut Random::seeded(seeds.next_u64());
+        if random.fraction() < facts.share_of(ingredient) {
+            ingredient.add(scenario, facts, random);
+        }
+    }
+}
+
+/// Changes which servers carry the traffic, and sizes them so that they are as busy as before, if possible.
+fn keeping_utilization(
+    scenario: &mut Scenario,
+    facts: &Simulation,
+    change: impl FnOnce(&mut Scenario),
+) {
+    let weight_before = scenario.local_weight();
+    let utilization = scenario.utilization(weight_before);
+
+    change(scenario);
+    spread_workers(scenario, weight_before);
+
+    // The workers are rounded up, so a longer service time restores the utilization.
+    let stretch = utilization / scenario.utilization(scenario.local_weight());
+    let stretched = seconds(scenario.service_time.as_secs_f64() * stretch);
+    let longest = longest_service_time(facts, scenario.timeout);
+    scenario.service_time = stretched.min(longest).max(scenario.service_time);
+}
+
+/// Gives the local zone at least as many workers and places in queues as it had with another total weight.
+fn spread_workers(scenario: &mut Scenario, weight_before: f64) {
+    let weight = scenario.local_weight();
+    let workers_before = scenario.workers as f64;
+
+    scenario.workers = round_up(workers_before * weight_before / weight);
+    if let Some(queue) = &mut scenario.queue {
+        *queue = round_up(*queue as f64 * scenario.workers as f64 / workers_before);
+    }
+}
+
+fn add_weights(scenario: &mut Scenario, random: &mut Random) {
+    let large = random.one_of(&[2, 3, 5, 10]);
+    scenario.weights = (0..scenario.servers).map(|_| random.one_of(&[1, 1, 2, large])).collect();
+
+    // At least two weights differ.
+    let first = random.index(scenario.servers);
+    scenario.weights[first] = 1;
+    scenario.weights[(first + 1) % scenario.servers] = large;
+
+    if random.one_in(2) {
+        // The server grows, and may shrink back. It can be one with a fault.
+        let server = random.index(scenario.servers);
+        let weight = scenario.weights[server];
+        let grows_at = draw_time(scenario, random);
+        let shrinks_at = draw_time(scenario, random);
+
+        *scenario = scenario.clone().reweight(grows_at, server, 2 * weight);
+        if shrinks_at > grows_at {
+            *scenario = scenario.clone().reweight(shrinks_at, server, weight);
+        }
+    }
+}
+
+fn add_zones(scenario: &mut Scenario, random: &mut Random) {
+    let count = (scenario.servers / random.one_of(&[2, 3])).max(1);
+    let first = random.index(scenario.servers - count + 1);
+
+    // Servers in one zone often fail together.
+    let victims = scenario.faults.first().and_then(|fault| fault.servers.clone());
+    let local = victims.filter(|_| random.one_in(3)).unwrap_or(first..first + count);
+
+    scenario.remote = (0..scenario.servers).filter(|id| !local.contains(id)).collect();
+    scenario.remote_latency = seconds(random.log_uniform(0.001, 0.01));
+}
+
+fn add_membership(scenario: &mut Scenario, random: &mut Random) {
+    let count = random.one_of(&[0, 1, 1, 2, 3, scenario.servers.min(10)]);
+    let mut times: Vec<_> = (0..count).map(|_| draw_time(scenario, random)).collect();
+    times.sort();
+
+    // A server whose weight changes stays, because the change needs it.
+    let is_reweighted = |id: &usize| scenario.changes.iter().any(|change| change.server == *id);
+    let mut replaceable: Vec<_> = (0..scenario.servers).filter(|id| !is_reweighted(id)).collect();
+
+    for at in times {
+        if replaceable.is_empty() {
+            break;
+        }
+        let old = scenario.member(replaceable.swap_remove(random.index(replaceable.len())));
+        let new = scenario.all_servers();
+
+        // The new server is like the old one and joins first, so each zone keeps its capacity.
+        if !scenario.weights.is_empty() {
+            scenario.weights.push(old.weight);
+        }
+        if old.is_remote {
+            scenario.remote.insert(new);
+        }
+        let later = draw_time(scenario, random).max(at);
+        let grown = scenario.clone().join(at, new);
+        *scenario = match random.index(4) {
+            0 => grown,
+            1 => grown.leave(later, new),
+            2 => grown.leave(later, old.id),
+            _ => grown.leave(at, old.id),
+        };
+    }
+
+    if count == 0 || random.one_in(2) {
+        let interval = seconds(random.log_uniform(1.0, 10.0));
+        scenario.announce_every = Some(interval.max(scenario.end() / 100));
+    }
+}
+
+fn add_patience(scenario: &mut Scenario, random: &mut Random) {
+    let drawn = scenario.timeout.min(Duration::from_secs(1)).mul_f64(random.log_uniform(0.3, 0.9));
+    // Most calls to a healthy server still end in time.
+    scenario.patience =
+        Some(drawn.max(4 * scenario.service_time).min(scenario.timeout.mul_f64(0.9)));
+}
+
+/// Draws the time of a change: usually during the trouble, and sometimes before it.
+fn draw_time(scenario: &Scenario, random: &mut Random) -> Duration {
+    let trouble = scenario.trouble.unwrap_or_default();
+    if random.one_in(4) {
+        random.up_to(trouble.start)
+    } else {
+        trouble.start + random.up_to(trouble.length())
+    }
+}

@@ -1,0 +1,202 @@
+//! The properties as functions of the runs of a scenario. The crate page has them as a table.
+//!
+//! Never widen a margin without a stated reason.
+
+use std::time::Duration;
+
+use crate::baseline;
+use crate::fault::{Fault, FaultKind};
+use crate::health::Healthy;
+use crate::property::{Check, Excuse, Property};
+use crate::run::{Answer, Record, Run};
+use crate::scenario::Scenario;
+use crate::time::{Period, seconds};
+
+/// Up to this utilization, the healthy servers can take all calls.
+const SPARE_CAPACITY: f64 = 0.7;
+
+/// Above this utilization, failover overloads the healthy servers.
+const OVERLOAD: f64 = 0.9;
+
+/// The runs of one scenario, all with the same arrivals.
+pub(crate) struct Evidence<'a> {
+    pub(crate) scenario: &'a Scenario,
+    pub(crate) client: &'a Run,
+    pub(crate) baseline: &'a Run,
+    /// The client without faults and without the noisy neighbor.
+    pub(crate) calm: &'a Run,
+}
+
+impl Evidence<'_> {
+    /// Checks each property that applies to the scenario.
+    pub(crate) fn checks(&self) -> Vec<Check> {
+        let healthy = self.scenario.fewest_healthy();
+        let unavoidable = healthy.as_ref().and_then(|it| self.failure_rate_after_failover(it));
+
+        let checks = [
+            Some(self.no_harm(healthy.as_ref())),
+            Some(self.recovery()),
+            self.isolation(),
+            unavoidable.and_then(|rate| self.failover(rate)),
+            unavoidable.and_then(|rate| self.avoidance(rate)),
+            self.fail_fast(),
+            Some(self.amplification()),
+            Some(self.at_most_once()),
+        ];
+        let is_promised = |check: &Check| !self.scenario.allow.contains(&check.property);
+        checks.into_iter().flatten().filter(is_promised).collect()
+    }
+
+    fn no_harm(&self, healthy: Option<&Healthy>) -> Check {
+        let grace = self.scenario.grace_periods();
+        let counts = |record: &Record| !grace.iter().any(|period| period.contains(record.at));
+        let found = self.client.totals_if(counts).failed;
+        let expected =
+            1.1 * self.baseline.totals_if(counts).failed as f64 + 0.01 * self.calls_in_trouble();
+
+        let overloads = healthy.is_some_and(|healthy| {
+            !healthy.members.is_empty() && !healthy.are_all && healthy.utilization > OVERLOAD
+        });
+        let is_cascade = overloads && !self.scenario.sheds_load();
+        excuse(by_chance(Property::NoHarm, found as f64, expected), Excuse::Cascade, is_cascade)
+    }
+
+    fn recovery(&self) -> Check {
+        let missing = self.client.count(Answer::Missing).max(self.calm.count(Answer::Missing));
+        if missing > 0 {
+            return never(Property::Recovery, missing);
+        }
+
+        let late = Period { start: self.scenario.recovered_at(), end: Duration::MAX };
+        let client = self.client.totals_in(late);
+        let calls = client.calls as f64;
+        let usual = f64::max(
+            self.calm.totals().failure_rate() * calls,
+            self.calm.totals_in(late).failed as f64,
+        );
+        let check =
+            by_chance(Property::Recovery, client.failed as f64, 1.5 * usual + 0.005 * calls);
+
+        let is_backlog = self.scenario.finish_canceled
+            && !self.scenario.sheds_load()
+            && client.failed <= self.baseline.totals_in(late).failed;
+        excuse(check, Excuse::Backlog, is_backlog)
+    }
+
+    fn isolation(&self) -> Option<Check> {
+        if self.scenario.neighbor.is_none() || !self.scenario.faults.is_empty() {
+            return None;
+        }
+
+        let usual = self.calm.totals().failed.max(self.baseline.totals().failed);
+        let expected = usual as f64 + 0.002 * self.calls_in_trouble();
+        Some(by_chance(Property::Isolation, self.client.totals().failed as f64, expected))
+    }
+
+    /// Returns the share of calls that fails even if the healthy servers get them all, or `None` if failover is not
+    /// expected.
+    fn failure_rate_after_failover(&self, healthy: &Healthy) -> Option<f64> {
+        let is_expected = self.scenario.neighbor.is_none() && healthy.utilization <= SPARE_CAPACITY;
+        is_expected.then(|| {
+            baseline::play(&self.scenario.with_only(&healthy.members)).totals().failure_rate()
+        })
+    }
+
+    fn failover(&self, unavoidable: f64) -> Option<Check> {
+        let scenario = self.scenario;
+        // A retry comes too late if the response has begun, or if the caller cancels before the attempt times out.
+        let cancels_early = scenario.patience.is_some_and(|time| time <= scenario.timeout);
+        let defeats_retries = |fault: &Fault| {
+            fault.kind == FaultKind::BrokenBody || (cancels_early && fault.kind.delays_calls())
+        };
+
+        let trouble = scenario.trouble();
+        let client = self
+            .client
+            .totals_if(|record| trouble.contains(record.at) && record.call.is_idempotent());
+        if client.calls == 0 || scenario.faults.iter().any(defeats_retries) {
+            return None;
+        }
+
+        let expected = (unavoidable + 0.02) * client.calls as f64;
+        Some(by_chance(Property::Failover, client.failed as f64, expected))
+    }
+
+    fn avoidance(&self, unavoidable: f64) -> Option<Check> {
+        let scenario = self.scenario;
+        let fault = self.only_fault().filter(|fault| fault.kind.fails_all_calls())?;
+        let start = fault.time.start.max(scenario.client_start);
+        let noticed =
+            start + 2 * scenario.timeout + scenario.time_for_calls_per_server(10.0, start);
+        let period = Period { start: noticed, end: fault.time.end };
+
+        let client = self.client.totals_in(period);
+        let baseline = self.baseline.totals_in(period);
+        let expected = 0.15 * baseline.failed as f64 + unavoidable * client.calls as f64;
+        Some(by_chance(Property::Avoidance, client.failed as f64, expected))
+    }
+
+    fn fail_fast(&self) -> Option<Check> {
+        /// This many callers may wait at any time, as probes.
+        const PROBES: f64 = 5.0;
+
+        let scenario = self.scenario;
+        let fault =
+            self.only_fault().filter(|it| it.kind == FaultKind::Hang && scenario.is_total(it))?;
+        let start = fault.time.start.max(scenario.client_start);
+        let noticed = start + 2 * scenario.timeout + seconds(2.0 + 30.0 / scenario.rate);
+        let period = Period { start: noticed, end: fault.time.end };
+
+        let in_timeouts = |time: Duration| time.div_duration_f64(scenario.timeout);
+        let waited = |run: &Run| in_timeouts(run.totals_in(period).waited);
+        let expected = 0.2 * waited(self.baseline) + PROBES * in_timeouts(period.length());
+        Some(by_chance(Property::FailFast, waited(self.client), expected))
+    }
+
+    /// Counts the calls of a noisy neighbor, too, because their retries reach the servers.
+    fn amplification(&self) -> Check {
+        let trouble = self.scenario.trouble();
+        let records = || self.client.0.iter().filter(|record| trouble.contains(record.at));
+        let failed_retries = |record: &Record| {
+            let useful = 1 + u32::from(record.answer == Answer::Success);
+            f64::from(record.attempts.sent.saturating_sub(useful))
+        };
+
+        let found = records().map(failed_retries).fold(0.0, |sum, retries| sum + retries);
+        let expected = 0.2 * records().count() as f64 + 100.0 + trouble.length().as_secs_f64();
+        by_chance(Property::Amplification, found, expected)
+    }
+
+    fn at_most_once(&self) -> Check {
+        let is_repeated =
+            |record: &&Record| !record.call.is_idempotent() && record.attempts.executed > 1;
+        never(Property::AtMostOnce, self.client.0.iter().filter(is_repeated).count())
+    }
+
+    /// Returns the fault if nothing else goes wrong.
+    fn only_fault(&self) -> Option<&Fault> {
+        match &self.scenario.faults[..] {
+            [fault] if self.scenario.neighbor.is_none() => Some(fault),
+            _ => None,
+        }
+    }
+
+    fn calls_in_trouble(&self) -> f64 {
+        self.client.totals_in(self.scenario.trouble()).calls as f64
+    }
+}
+
+/// Allows the expected count, plus three standard deviations of the difference of two such counts, plus 5.
+fn by_chance(property: Property, found: f64, expected: f64) -> Check {
+    let allowed = expected + 3.0 * (2.0 * expected).sqrt() + 5.0;
+    Check { property, found, allowed, excuse: None }
+}
+
+/// Allows not even one case.
+fn never(property: Property, found: usize) -> Check {
+    Check { property, found: found as f64, allowed: 0.0, excuse: None }
+}
+
+fn excuse(check: Check, excuse: Excuse, applies: bool) -> Check {
+    Check { excuse: (applies && check.is_violation()).then_some(excuse), ..check }
+}

@@ -1,0 +1,47 @@
+//! A caller that misbehaves.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use crate::call::CallKind;
+use crate::time::Period;
+
+/// A noisy neighbor: a caller that shares your client with the good callers, and whose calls never succeed.
+///
+/// Its calls take no worker, so they add no load. If good callers fail because of them, the client is the cause.
+///
+/// ```
+/// use std::time::Duration;
+/// use voussoir_sim::{CallKind, Neighbor};
+///
+/// // For a minute, somebody requests a broken page 25 times at once, about every 10 s.
+/// let time = Duration::from_secs(10)..Duration::from_secs(70);
+/// let neighbor = Neighbor::new(CallKind::ErrorPage, time).burst(25).rate(0.1);
+/// ```
+#[derive(Clone, Copy, Debug, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "serde", serde(deny_unknown_fields))]
+#[must_use = "a neighbor has no effect outside a scenario"]
+pub struct Neighbor {
+    pub(crate) kind: CallKind,
+    pub(crate) time: Period,
+    pub(crate) burst: usize,
+    pub(crate) rate: f64,
+}
+
+impl Neighbor {
+    /// Creates a neighbor that sends 10 single calls per second. The times count from the start of the scenario.
+    pub fn new(kind: CallKind, time: Range<Duration>) -> Self {
+        Self { kind, time: time.into(), burst: 1, rate: 10.0 }
+    }
+
+    /// Sets how many calls the neighbor sends concurrently.
+    pub fn burst(self, calls: usize) -> Self {
+        Self { burst: calls, ..self }
+    }
+
+    /// Sets the mean number of bursts per second.
+    pub fn rate(self, per_second: f64) -> Self {
+        Self { rate: per_second, ..self }
+    }
+}

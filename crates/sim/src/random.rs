@@ -1,0 +1,81 @@
+//! The random distributions of the model.
+
+use std::f64::consts::TAU;
+
+use voussoir_core::internal::Random;
+
+/// How service times vary around their mean.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
+#[non_exhaustive]
+pub enum Distribution {
+    /// Uniform, between 80% and 120% of the mean.
+    Even,
+    /// Exponential: 1% of the calls take more than 4.6 times the mean.
+    Exponential,
+    /// Log-normal with σ = 1, which has a long tail: 1% of the calls take more than 6.2 times the mean.
+    LogNormal,
+}
+
+impl Distribution {
+    /// Returns a factor whose mean is 1.
+    pub(crate) fn sample(self, random: &mut Random) -> f64 {
+        match self {
+            Self::Even => 0.8 + 0.4 * random.fraction(),
+            Self::Exponential => random.exponential(),
+            Self::LogNormal => {
+                // The transform of Box and Muller.
+                let normal = (2.0 * random.exponential()).sqrt() * (TAU * random.fraction()).cos();
+                (normal - 0.5).exp()
+            }
+        }
+    }
+}
+
+/// Returns a generator whose numbers are unrelated to those of similar seeds.
+pub(crate) fn stream(seed: u64) -> Random {
+    Random::seeded(Random::seeded(seed).next_u64())
+}
+
+/// Each method takes exactly one number from the generator.
+pub(crate) trait Draw {
+    /// Returns a number in `0..bound`, or 0 if `bound` is 0.
+    fn index(&mut self, bound: usize) -> usize;
+
+    /// Returns a number between `low` and `high`. Each order of magnitude is equally likely.
+    fn log_uniform(&mut self, low: f64, high: f64) -> f64;
+
+    /// Returns an exponentially distributed number whose mean is 1.
+    fn exponential(&mut self) -> f64;
+
+    /// Returns one of `choices`, which is not empty.
+    fn one_of<T: Copy>(&mut self, choices: &[T]) -> T {
+        choices[self.index(choices.len())]
+    }
+
+    /// Returns `true` in one of `cases` cases.
+    fn one_in(&mut self, cases: usize) -> bool {
+        self.index(cases) == 0
+    }
+}
+
+impl Draw for Random {
+    fn index(&mut self, bound: usize) -> usize {
+        self.below_u64(bound as u64) as usize
+    }
+
+    fn log_uniform(&mut self, low: f64, high: f64) -> f64 {
+        low * (high / low).powf(self.fraction())
+    }
+
+    fn exponential(&mut self) -> f64 {
+        -(1.0 - self.fraction()).ln()
+    }
+}
+
+/// Rounds a number that is not negative up to a count.
+#[expect(clippy::cast_sign_loss, reason = "the cast saturates")]
+pub(crate) fn round_up(number: f64) -> usize {
+    number.ceil() as usize
+}

@@ -1,0 +1,158 @@
+//! The result of a scenario, and its table and timeline.
+
+use std::fmt;
+
+use voussoir_core::ConfigError;
+
+use crate::judge::Evidence;
+use crate::property::Check;
+use crate::run::{Answer, Run, Totals, part_of};
+use crate::runner::{self, NewClient};
+use crate::scenario::Scenario;
+use crate::time::Period;
+use crate::{baseline, chart};
+
+/// The characters in a timeline.
+const COLUMNS: usize = 60;
+
+/// What happened in one [`Scenario`], with your client and with the baseline.
+///
+/// `Display` and `Debug` print the scenario, a table, and the violations. In the timeline, each character is the share
+/// of the calls that failed: `.` for none, a digit for tenths, and `#` for all. Below it, `^` marks a fault, and `n`
+/// a noisy neighbor.
+#[derive(Clone, PartialEq)]
+#[must_use = "a violation goes unnoticed unless you look at the report"]
+pub struct Report {
+    pub(crate) scenario: Scenario,
+    pub(crate) client: Run,
+    pub(crate) baseline: Run,
+    checks: Vec<Check>,
+}
+
+impl Report {
+    pub(crate) fn new(scenario: Scenario, new_client: NewClient<'_>) -> Result<Self, ConfigError> {
+        scenario.validate()?;
+
+        let client = runner::play(&scenario, new_client);
+        let calm = runner::play(&scenario.calm(), new_client);
+        let baseline = baseline::play(&scenario);
+
+        let evidence =
+            Evidence { scenario: &scenario, client: &client, baseline: &baseline, calm: &calm };
+        let checks = evidence.checks();
+        Ok(Self { scenario, client, baseline, checks })
+    }
+
+    /// Returns the scenario. After shrinking, it is simpler than that of its seed.
+    pub fn scenario(&self) -> &Scenario {
+        &self.scenario
+    }
+
+    /// Returns a check for each property that applies to the scenario, except those that you allow.
+    pub fn checks(&self) -> &[Check] {
+        &self.checks
+    }
+
+    /// Returns the checks that failed without an excuse.
+    pub fn violations(&self) -> impl Iterator<Item = &Check> {
+        self.checks.iter().filter(|check| check.is_violation())
+    }
+
+    /// Returns the sums for your client.
+    pub fn client(&self) -> Totals {
+        self.client.totals()
+    }
+
+    /// Returns the sums for the baseline, which makes one attempt with a timeout.
+    pub fn baseline(&self) -> Totals {
+        self.baseline.totals()
+    }
+
+    /// Returns an SVG chart of the failures and the attempts over time.
+    ///
+    /// The chart follows the light or dark theme of its viewer, and has a text alternative.
+    pub fn to_svg(&self) -> String {
+        chart::Chart(self).to_string()
+    }
+
+    /// Returns a line for each check that is violated or excused, and for each oddity of the client.
+    pub(crate) fn findings(&self) -> Vec<String> {
+        let exceeded = self.checks.iter().filter(|check| check.found > check.allowed);
+        let mut lines: Vec<_> = exceeded.map(ToString::to_string).collect();
+        if lines.is_empty() {
+            lines.push(format!("all {} properties that apply hold", self.checks.len()));
+        }
+
+        let oddities = [
+            (Answer::Missing, "never ended: they have no timeout, or the client panicked"),
+            (
+                Answer::UnfoundedSuccess,
+                "returned true without a server's success, and count as failed",
+            ),
+        ];
+        for (answer, text) in oddities {
+            let count = self.client.count(answer);
+            if count > 0 {
+                lines.push(format!("note: {count} calls {text}"));
+            }
+        }
+        lines
+    }
+
+    fn write_row(&self, f: &mut fmt::Formatter<'_>, name: &str, run: &Run) -> fmt::Result {
+        let totals = run.totals();
+        let timeline: String =
+            run.timeline(self.scenario.end(), COLUMNS).iter().map(symbol).collect();
+        writeln!(
+            f,
+            "{name:9}{:7}{:8}{:9.2}x{:8.2} s  {timeline}",
+            totals.calls,
+            totals.failed,
+            totals.attempts_per_call(),
+            run.p99_latency().as_secs_f64(),
+        )
+    }
+
+    fn trouble_marks(&self) -> String {
+        let scenario = &self.scenario;
+        let end = scenario.end();
+        let mut marks = [' '; COLUMNS];
+        let mut mark = |time: Period, symbol| {
+            marks[part_of(time.start, end, COLUMNS)..=part_of(time.end, end, COLUMNS)].fill(symbol);
+        };
+
+        scenario.neighbor.iter().for_each(|neighbor| mark(neighbor.time, 'n'));
+        scenario.faults.iter().for_each(|fault| mark(fault.time, '^'));
+        marks.iter().collect()
+    }
+}
+
+impl fmt::Display for Report {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "{:#}\n", self.scenario)?;
+
+        let length = self.scenario.end().as_secs_f64();
+        writeln!(
+            f,
+            "           calls  failed  attempts       p99  failures over {length:.0} s (. none, 0-9 tenths, # all)"
+        )?;
+        self.write_row(f, "client", &self.client)?;
+        self.write_row(f, "baseline", &self.baseline)?;
+        writeln!(f, "{}\n", format!("{:46}{}", "trouble", self.trouble_marks()).trim_end())?;
+
+        f.write_str(&self.findings().join("\n"))
+    }
+}
+
+impl fmt::Debug for Report {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
+
+fn symbol(totals: &Totals) -> char {
+    if totals.failed == 0 {
+        return '.';
+    }
+    char::from_digit((10 * totals.failed / totals.calls) as u32, 10).unwrap_or('#')
+}

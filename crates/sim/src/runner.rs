@@ -1,0 +1,197 @@
+//! Plays a scenario with one client in simulated time.
+
+use std::cell::{Cell, RefCell};
+use std::panic::resume_unwind;
+use std::pin::Pin;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::thread;
+use std::time::Duration;
+
+use tokio::runtime::Builder;
+use tokio::task::{LocalSet, spawn_local};
+use tokio::time::{sleep, timeout};
+use voussoir_core::Clock;
+use voussoir_core::internal::Random;
+
+use crate::arrivals::{self, Arrival};
+use crate::call::{Call, CallKind};
+use crate::cluster::Cluster;
+use crate::fault::FaultKind;
+use crate::run::{Answer, Record, Run};
+use crate::scenario::Scenario;
+use crate::time::{TICK, nearest_tick};
+use crate::world::World;
+
+/// After the last arrival, calls have this long to end, or as long as `PATIENT_TIMEOUTS` timeouts if that is longer.
+const LAST_WAIT: Duration = Duration::from_secs(600);
+const PATIENT_TIMEOUTS: u32 = 60;
+
+/// A client without its type, so that the simulator is compiled only once.
+pub(crate) type Client = Box<dyn Fn(Call) -> Pin<Box<dyn Future<Output = bool>>>>;
+pub(crate) type NewClient<'a> = &'a (dyn Fn(Cluster) -> Client + Sync);
+
+pub(crate) fn boxed(client: impl AsyncFn(Call) -> bool + 'static) -> Client {
+    let client = Rc::new(client);
+    Box::new(move |call| {
+        let client = Rc::clone(&client);
+        Box::pin(async move { client(call).await })
+    })
+}
+
+/// Plays a valid scenario.
+///
+/// Each run has a new thread. The caller may be inside a runtime, where no other can start, and no thread-local
+/// state may pass from one run to the next.
+pub(crate) fn play(scenario: &Scenario, new_client: NewClient<'_>) -> Run {
+    let play_here = || {
+        let runtime = Builder::new_current_thread().enable_time().start_paused(true).build();
+        let runtime =
+            runtime.expect("a runtime without I/O and without threads needs no resources");
+        LocalSet::new().block_on(&runtime, drive(scenario, new_client))
+    };
+    thread::scope(|scope| scope.spawn(play_here).join())
+        .unwrap_or_else(|panic| resume_unwind(panic))
+}
+
+async fn drive(scenario: &Scenario, new_client: NewClient<'_>) -> Run {
+    Random::seed_thread(scenario.seed);
+    wait_for_whole_minute().await;
+
+    let mut arrivals = arrivals::draw(scenario);
+    let world = World::new(scenario, arrivals.len());
+    let cluster = Cluster::new(Arc::clone(&world));
+    schedule_resets(&world);
+    schedule_changes(&world, &cluster);
+
+    if !scenario.client_start.is_zero() {
+        arrivals.retain(|arrival| arrival.at >= scenario.client_start);
+        // Rounds up, so that a fault that begins at the same time has begun.
+        world.wait_until(scenario.client_start + TICK / 2).await;
+    }
+    let callers = Rc::new(Callers {
+        client: new_client(cluster.clone()),
+        answers: RefCell::new(vec![None; arrivals.len()]),
+        waiting: Cell::new(0),
+        world,
+        arrivals,
+    });
+
+    // In a task, because the main future is polled less often than the calls.
+    if let Err(error) = spawn_local(Rc::clone(&callers).send_all()).await {
+        resume_unwind(error.into_panic());
+    }
+    callers.wait_for_answers().await;
+
+    cluster.close();
+    callers.finish()
+}
+
+/// Gives the sliding windows of the client the same phase in each run.
+async fn wait_for_whole_minute() {
+    const MINUTE: u64 = 60_000;
+    let now = Clock::system().now().as_nanos() / 1_000_000;
+    sleep(Duration::from_millis(MINUTE - now % MINUTE)).await;
+}
+
+fn schedule_resets(world: &Arc<World>) {
+    let faults = world.scenario.faults.iter();
+    for fault in faults.filter(|fault| matches!(fault.kind, FaultKind::Down | FaultKind::Reset)) {
+        let fault = fault.clone();
+        let world = Arc::clone(world);
+        spawn_local(async move {
+            world.wait_until(fault.time.start).await;
+            for id in (0..world.machines.len()).filter(|&id| fault.hits(id)) {
+                world.machines[id].reset.notify_waiters();
+            }
+        });
+    }
+}
+
+fn schedule_changes(world: &Arc<World>, cluster: &Cluster) {
+    if let Some(interval) = world.scenario.announce_every {
+        let end = world.scenario.end();
+        let world = Arc::clone(world);
+        let cluster = cluster.clone();
+        spawn_local(async move {
+            while world.now() + interval < end {
+                sleep(interval).await;
+                cluster.announce_all();
+            }
+        });
+    }
+
+    let world = Arc::clone(world);
+    let cluster = cluster.clone();
+    spawn_local(async move {
+        for change in &world.scenario.changes {
+            world.wait_until(change.at).await;
+            cluster.apply(change);
+        }
+    });
+}
+
+/// The code that uses the client.
+struct Callers {
+    world: Arc<World>,
+    client: Client,
+    arrivals: Vec<Arrival>,
+    /// For each arrival: whether the client has claimed a success, and when.
+    answers: RefCell<Vec<Option<(bool, Duration)>>>,
+    waiting: Cell<usize>,
+}
+
+impl Callers {
+    async fn send_all(self: Rc<Self>) {
+        for (index, arrival) in self.arrivals.iter().enumerate() {
+            self.world.wait_until(arrival.at).await;
+            self.waiting.set(self.waiting.get() + 1);
+            spawn_local(Rc::clone(&self).send(index));
+        }
+    }
+
+    async fn send(self: Rc<Self>, index: usize) {
+        let scenario = &self.world.scenario;
+        let call = self.arrivals[index].call;
+        let patience = match call.kind {
+            CallKind::Impatient => Some(scenario.timeout / 10),
+            kind => scenario.patience.filter(|_| kind.is_good()),
+        };
+
+        let result = (self.client)(call);
+        let claims_success = match patience {
+            Some(patience) => timeout(nearest_tick(patience), result).await == Ok(true),
+            None => result.await,
+        };
+
+        self.answers.borrow_mut()[index] = Some((claims_success, self.world.now()));
+        self.waiting.set(self.waiting.get() - 1);
+    }
+
+    async fn wait_for_answers(&self) {
+        let longest = LAST_WAIT.max(PATIENT_TIMEOUTS * self.world.scenario.timeout);
+        let deadline = self.world.now() + longest;
+        while self.waiting.get() > 0 && self.world.now() < deadline {
+            sleep(Duration::from_secs(1)).await;
+        }
+    }
+
+    fn finish(&self) -> Run {
+        let now = self.world.now();
+        let answers = self.answers.borrow();
+
+        let records =
+            self.arrivals.iter().zip(&*answers).map(|(&Arrival { at, call }, &answer)| {
+                let attempts = *self.world.ledger[call.id].lock();
+                let ended_at = answer.map_or(now, |(_, at)| at);
+                let answer = match answer {
+                    Some((true, _)) if attempts.has_succeeded => Answer::Success,
+                    Some((true, _)) => Answer::UnfoundedSuccess,
+                    Some((false, _)) => Answer::Failure,
+                    None => Answer::Missing,
+                };
+                Record { call, at, answer, latency: ended_at.saturating_sub(at), attempts }
+            });
+        Run(records.collect())
+    }
+}

@@ -1,0 +1,354 @@
+//! One outage as plain data.
+
+mod text;
+mod validate;
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use voussoir_core::ConfigError;
+
+use crate::call::{Call, CallKind};
+use crate::cluster::Cluster;
+use crate::error::CheckError;
+use crate::fault::Fault;
+use crate::membership::{Change, ChangeKind};
+use crate::neighbor::Neighbor;
+use crate::property::Property;
+use crate::random::Distribution;
+use crate::report::Report;
+use crate::runner;
+use crate::time::Period;
+
+/// One outage: the servers, the traffic, and what goes wrong.
+///
+/// Write it by hand, or let [`Simulation::scenario`](crate::Simulation::scenario) draw it from a seed. The
+/// [crate page](crate#defaults) lists the defaults.
+///
+/// ```
+/// use std::time::Duration;
+/// use voussoir_sim::{Fault, FaultKind, Property, Scenario};
+///
+/// // One of three servers is down for 30 s.
+/// let time = Duration::from_secs(10)..Duration::from_secs(40);
+/// let outage = Scenario::new().servers(3).fault(Fault::new(FaultKind::Down, time).on(0..1));
+///
+/// // This client makes one attempt, so a third of its calls fail during the outage.
+/// let report = outage.run(|cluster| async move |call| cluster.call(call).await.is_ok())?;
+/// assert!(report.violations().any(|check| check.property == Property::Failover));
+/// println!("{report}");
+/// # Ok::<(), voussoir_sim::ConfigError>(())
+/// ```
+///
+/// A seed names a scenario only within one version of this crate. To keep a scenario as a regression test, write it
+/// by hand, or save it with the feature `serde`.
+#[derive(Clone, Debug, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "serde", serde(default, deny_unknown_fields))]
+#[must_use = "a scenario is played by `run` or `check`"]
+pub struct Scenario {
+    pub(crate) seed: u64,
+
+    pub(crate) servers: usize,
+    pub(crate) workers: usize,
+    pub(crate) queue: Option<usize>,
+    pub(crate) retry_after: bool,
+    pub(crate) finish_canceled: bool,
+    #[cfg_attr(feature = "serde", serde(with = "voussoir_core::duration"))]
+    pub(crate) service_time: Duration,
+    pub(crate) distribution: Distribution,
+    pub(crate) unequal_speeds: bool,
+
+    pub(crate) weights: Vec<u32>,
+    pub(crate) remote: BTreeSet<usize>,
+    #[cfg_attr(feature = "serde", serde(with = "voussoir_core::duration"))]
+    pub(crate) remote_latency: Duration,
+    #[cfg_attr(feature = "serde", serde(with = "voussoir_core::duration"))]
+    pub(crate) warm_up: Duration,
+    /// Sorted by time.
+    pub(crate) changes: Vec<Change>,
+    #[cfg_attr(feature = "serde", serde(with = "voussoir_core::duration::optional"))]
+    pub(crate) announce_every: Option<Duration>,
+
+    pub(crate) rate: f64,
+    pub(crate) calls: Vec<CallKind>,
+    pub(crate) grpc: bool,
+    #[cfg_attr(feature = "serde", serde(with = "voussoir_core::duration"))]
+    pub(crate) timeout: Duration,
+    #[cfg_attr(feature = "serde", serde(with = "voussoir_core::duration::optional"))]
+    pub(crate) patience: Option<Duration>,
+    #[cfg_attr(feature = "serde", serde(with = "voussoir_core::duration"))]
+    pub(crate) client_start: Duration,
+
+    pub(crate) faults: Vec<Fault>,
+    pub(crate) neighbor: Option<Neighbor>,
+    /// A time that counts as trouble even without a fault. So a scenario keeps its length when it loses a fault.
+    pub(crate) trouble: Option<Period>,
+    #[cfg_attr(feature = "serde", serde(with = "voussoir_core::duration"))]
+    pub(crate) observe_for: Duration,
+    pub(crate) allow: BTreeSet<Property>,
+}
+
+impl Default for Scenario {
+    fn default() -> Self {
+        Self {
+            seed: 0,
+            servers: 1,
+            workers: 10,
+            queue: None,
+            retry_after: false,
+            finish_canceled: false,
+            service_time: Duration::from_millis(50),
+            distribution: Distribution::Even,
+            unequal_speeds: false,
+            weights: Vec::new(),
+            remote: BTreeSet::new(),
+            remote_latency: Duration::from_millis(2),
+            warm_up: Duration::ZERO,
+            changes: Vec::new(),
+            announce_every: None,
+            rate: 100.0,
+            calls: vec![CallKind::Get],
+            grpc: false,
+            timeout: Duration::from_secs(1),
+            patience: None,
+            client_start: Duration::ZERO,
+            faults: Vec::new(),
+            neighbor: None,
+            trouble: None,
+            observe_for: Duration::from_secs(20),
+            allow: BTreeSet::new(),
+        }
+    }
+}
+
+/// # Servers and traffic
+impl Scenario {
+    /// Creates a scenario without a fault: one server that is half busy with 100 reads per second.
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Sets the seed of the arrivals, the service times, and the random decisions of voussoir's types.
+    pub fn seed(self, seed: u64) -> Self {
+        Self { seed, ..self }
+    }
+
+    /// Sets the number of servers at the start. Their [ids](crate::Server::id) begin with 0.
+    pub fn servers(self, count: usize) -> Self {
+        Self { servers: count, ..self }
+    }
+
+    /// Sets how many calls a server with weight 1 executes concurrently. Further calls wait in its queue.
+    pub fn workers(self, count: usize) -> Self {
+        Self { workers: count, ..self }
+    }
+
+    /// Bounds the queue of a server with weight 1. A server with a full queue answers with status 503 (load shedding).
+    pub fn queue(self, places: usize) -> Self {
+        Self { queue: Some(places), ..self }
+    }
+
+    /// Sets whether the response of a server with a full queue has the header `Retry-After: 1`.
+    pub fn retry_after(self, enabled: bool) -> Self {
+        Self { retry_after: enabled, ..self }
+    }
+
+    /// Sets whether servers still execute a call that the client has canceled, as most databases do.
+    pub fn finish_canceled(self, enabled: bool) -> Self {
+        Self { finish_canceled: enabled, ..self }
+    }
+
+    /// Sets the mean time for which a call needs a worker.
+    pub fn service_time(self, mean: Duration) -> Self {
+        Self { service_time: mean, ..self }
+    }
+
+    /// Sets how service times vary.
+    pub fn distribution(self, distribution: Distribution) -> Self {
+        Self { distribution, ..self }
+    }
+
+    /// Sets whether the servers with odd ids are three times as fast. The client is not told.
+    pub fn unequal_speeds(self, enabled: bool) -> Self {
+        Self { unequal_speeds: enabled, ..self }
+    }
+
+    /// Sets the mean number of calls per second. They arrive at random, whatever happens to earlier calls (open loop).
+    pub fn rate(self, per_second: f64) -> Self {
+        Self { rate: per_second, ..self }
+    }
+
+    /// Sets the kinds of calls. Each entry is equally likely, so repeat a kind to make it more frequent.
+    pub fn calls(self, mix: impl IntoIterator<Item = CallKind>) -> Self {
+        Self { calls: mix.into_iter().collect(), ..self }
+    }
+
+    /// Sets whether [`Call::send`] uses gRPC.
+    pub fn grpc(self, enabled: bool) -> Self {
+        Self { grpc: enabled, ..self }
+    }
+
+    /// Sets the timeout that your client has for one attempt. The baseline uses it, too.
+    pub fn timeout(self, time: Duration) -> Self {
+        Self { timeout: time, ..self }
+    }
+
+    /// Makes good callers cancel each call that takes longer than `time`.
+    pub fn patience(self, time: Duration) -> Self {
+        Self { patience: Some(time), ..self }
+    }
+
+    /// Creates the client at this time, for example during a fault. There are no earlier calls.
+    pub fn client_start(self, at: Duration) -> Self {
+        Self { client_start: at, ..self }
+    }
+}
+
+/// # Weights, zones, and membership
+impl Scenario {
+    /// Sets the weights of the servers in the order of their ids. Further servers have weight 1.
+    ///
+    /// The workers and the queue of a server are proportional to its weight.
+    pub fn weights(self, weights: impl IntoIterator<Item = u32>) -> Self {
+        Self { weights: weights.into_iter().collect(), ..self }
+    }
+
+    /// Moves the servers with these ids to another [zone](crate::Server::zone) than that of the client.
+    pub fn remote(self, servers: impl IntoIterator<Item = usize>) -> Self {
+        Self { remote: servers.into_iter().collect(), ..self }
+    }
+
+    /// Sets how much longer a call to a remote server takes.
+    pub fn remote_latency(self, time: Duration) -> Self {
+        Self { remote_latency: time, ..self }
+    }
+
+    /// Makes servers cold after they join or restart: their service time begins three times as long, and is back to
+    /// normal after `time`.
+    ///
+    /// A server restarts at the end of the faults `Down`, `Hang`, and `Crash`.
+    pub fn warm_up(self, time: Duration) -> Self {
+        Self { warm_up: time, ..self }
+    }
+
+    /// Adds a server at this time. Its id must be the lowest one that no server has had so far.
+    pub fn join(self, at: Duration, server: usize) -> Self {
+        self.change(Change { at, server, kind: ChangeKind::Join })
+    }
+
+    /// Removes a server at this time. It finishes its calls, and refuses new connections.
+    pub fn leave(self, at: Duration, server: usize) -> Self {
+        self.change(Change { at, server, kind: ChangeKind::Leave })
+    }
+
+    /// Changes the weight of a server at this time, and its capacity with it.
+    pub fn reweight(self, at: Duration, server: usize, weight: u32) -> Self {
+        self.change(Change { at, server, kind: ChangeKind::Weight(weight) })
+    }
+
+    /// Announces all servers again at this interval, as service discovery does.
+    pub fn announce_every(self, interval: Duration) -> Self {
+        Self { announce_every: Some(interval), ..self }
+    }
+
+    fn change(mut self, change: Change) -> Self {
+        let position = self.changes.partition_point(|earlier| earlier.at <= change.at);
+        self.changes.insert(position, change);
+        self
+    }
+}
+
+/// # Faults and the verdict
+impl Scenario {
+    /// Adds a fault. Faults can overlap.
+    pub fn fault(mut self, fault: Fault) -> Self {
+        self.faults.push(fault);
+        self
+    }
+
+    /// Sets the noisy neighbor.
+    pub fn neighbor(self, neighbor: Neighbor) -> Self {
+        Self { neighbor: Some(neighbor), ..self }
+    }
+
+    /// Sets for how long calls continue after the client should have [recovered](Property::Recovery).
+    pub fn observe_for(self, time: Duration) -> Self {
+        Self { observe_for: time, ..self }
+    }
+
+    /// Skips a property that your client does not promise.
+    pub fn allow(mut self, property: Property) -> Self {
+        self.allow.insert(property);
+        self
+    }
+
+    /// Plays the scenario with your client and with the baseline, and checks the properties.
+    ///
+    /// `new_client` must [create a new client](crate#writing-a-client) each time.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if an option is outside its [limits](crate#limits).
+    pub fn run<C>(&self, new_client: impl Fn(Cluster) -> C + Sync) -> Result<Report, ConfigError>
+    where
+        C: AsyncFn(Call) -> bool + 'static,
+    {
+        Report::new(self.clone(), &|cluster| runner::boxed(new_client(cluster)))
+    }
+
+    /// Like [`run`](Self::run), but turns a violation into an error, for use in a test.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the client violates a property, or if an option is outside its [limits](crate#limits).
+    pub fn check<C>(&self, new_client: impl Fn(Cluster) -> C + Sync) -> Result<(), CheckError>
+    where
+        C: AsyncFn(Call) -> bool + 'static,
+    {
+        let report = self.run(new_client)?;
+        if report.violations().next().is_some() {
+            return Err(CheckError::Violation(Box::new(report)));
+        }
+        Ok(())
+    }
+}
+
+impl Scenario {
+    /// Returns the time of the faults and the neighbor. It lasts until all servers are warm.
+    pub(crate) fn trouble(&self) -> Period {
+        let faults = self.faults.iter().map(|fault| fault.time);
+        let neighbor = self.neighbor.map(|neighbor| neighbor.time);
+        let periods = faults.chain(neighbor).chain(self.trouble);
+        let mut trouble = periods.reduce(Period::cover).unwrap_or_default();
+
+        if let Some(last) = self.cold_starts(|_| true).max() {
+            trouble.end = trouble.end.max(last + self.warm_up);
+        }
+        trouble
+    }
+
+    /// Returns the time at which failures must be back at their calm level.
+    pub(crate) fn recovered_at(&self) -> Duration {
+        self.trouble().end + Duration::from_secs(12) + 3 * self.timeout
+    }
+
+    /// Returns the time at which calls stop.
+    pub(crate) fn end(&self) -> Duration {
+        self.recovered_at() + self.observe_for
+    }
+
+    pub(crate) fn faults_at(&self, at: Duration) -> impl Iterator<Item = &Fault> {
+        self.faults.iter().filter(move |fault| fault.time.contains(at))
+    }
+
+    /// Returns the utilization of the slowest servers if servers with this total weight share all calls.
+    pub(crate) fn utilization(&self, weight: f64) -> f64 {
+        self.rate * self.service_time.as_secs_f64() / (self.workers as f64 * weight)
+    }
+
+    /// Returns the same scenario without faults and without the neighbor.
+    pub(crate) fn calm(&self) -> Self {
+        Self { faults: Vec::new(), neighbor: None, trouble: Some(self.trouble()), ..self.clone() }
+    }
+}

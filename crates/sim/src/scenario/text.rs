@@ -1,0 +1,143 @@
+//! Describes a scenario in words.
+
+use std::fmt;
+use std::time::Duration;
+
+use super::Scenario;
+use crate::fault::Fault;
+use crate::membership::ChangeKind;
+use crate::random::Distribution;
+use crate::time::Period;
+
+/// Writes one line, or with `{:#}` one line for each topic.
+impl fmt::Display for Scenario {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Err(error) = self.validate() {
+            return write!(f, "seed {}: {error}", self.seed);
+        }
+
+        let topics = [
+            ("servers", self.describe_servers()),
+            ("traffic", self.describe_traffic()),
+            ("changes", self.describe_changes()),
+            ("trouble", self.describe_trouble()),
+        ];
+        write!(f, "seed {}", self.seed)?;
+        for (topic, facts) in topics.iter().filter(|(_, facts)| !facts.is_empty()) {
+            let separator = if f.alternate() { "\n" } else { "; " };
+            write!(f, "{separator}{topic}: {}", facts.join(", "))?;
+        }
+        Ok(())
+    }
+}
+
+impl Scenario {
+    fn describe_servers(&self) -> Vec<String> {
+        let distribution = match self.distribution {
+            Distribution::Even => "even",
+            Distribution::Exponential => "exponential",
+            Distribution::LogNormal => "log-normal",
+        };
+        let mut facts = vec![
+            format!("{} x {} workers", self.servers, self.workers),
+            format!("{} {distribution}", milliseconds(self.service_time)),
+            match (self.queue, self.retry_after) {
+                (None, _) => "unbounded queue".to_owned(),
+                (Some(places), false) => format!("queue {places}"),
+                (Some(places), true) => format!("queue {places} with Retry-After"),
+            },
+        ];
+
+        if self.unequal_speeds {
+            facts.push("unequal speeds".to_owned());
+        }
+        if self.finish_canceled {
+            facts.push("finish canceled calls".to_owned());
+        }
+        if !self.weights.is_empty() {
+            facts.push(format!("weights {:?}", self.weights));
+        }
+        if !self.remote.is_empty() {
+            let latency = milliseconds(self.remote_latency);
+            facts.push(format!("remote {:?} +{latency}", Vec::from_iter(&self.remote)));
+        }
+        if !self.warm_up.is_zero() {
+            facts.push(format!("warm-up {:.1} s", self.warm_up.as_secs_f64()));
+        }
+        facts
+    }
+
+    fn describe_traffic(&self) -> Vec<String> {
+        let kinds: Vec<_> = self.calls.iter().map(ToString::to_string).collect();
+        let protocol = if self.grpc { " as gRPC" } else { "" };
+        let mut facts = vec![
+            format!("{:.1}/s {}{protocol}", self.rate, kinds.join("+")),
+            format!("utilization {:.0}%", 100.0 * self.utilization(self.local_weight())),
+            format!("timeout {} s", self.timeout.as_secs_f64()),
+        ];
+
+        if let Some(patience) = self.patience {
+            facts.push(format!("patience {}", milliseconds(patience)));
+        }
+        if !self.client_start.is_zero() {
+            facts.push(format!("client starts at {:.1} s", self.client_start.as_secs_f64()));
+        }
+        facts
+    }
+
+    fn describe_changes(&self) -> Vec<String> {
+        let changes = self.changes.iter().map(|change| {
+            let action = match change.kind {
+                ChangeKind::Join => "joins".to_owned(),
+                ChangeKind::Leave => "leaves".to_owned(),
+                ChangeKind::Weight(weight) => format!("gets weight {weight}"),
+            };
+            format!("#{} {action} at {:.1} s", change.server, change.at.as_secs_f64())
+        });
+        let announcements = self
+            .announce_every
+            .map(|interval| format!("announced every {:.1} s", interval.as_secs_f64()));
+        changes.chain(announcements).collect()
+    }
+
+    fn describe_trouble(&self) -> Vec<String> {
+        let faults = self.faults.chunk_by(is_repetition).map(describe_repeated);
+        let neighbor = self.neighbor.map(|neighbor| {
+            let time = period(neighbor.time);
+            let calls = format!("{} x {:.2}/s", neighbor.burst, neighbor.rate);
+            format!("noisy neighbor ({}, {calls}) {time}", neighbor.kind)
+        });
+        faults.chain(neighbor).collect()
+    }
+}
+
+/// Returns whether `next` continues a fault that flaps, or that rolls from server to server.
+fn is_repetition(fault: &Fault, next: &Fault) -> bool {
+    let count = |fault: &Fault| fault.servers.as_ref().map(ExactSizeIterator::len);
+    fault.kind == next.kind && count(fault) == count(next) && fault.time.end <= next.time.start
+}
+
+fn describe_repeated(faults: &[Fault]) -> String {
+    let [first, rest @ ..] = faults else { return String::new() };
+    let time = period(rest.iter().fold(first.time, |time, fault| time.cover(fault.time)));
+
+    let servers = match &first.servers {
+        _ if rest.iter().any(|fault| fault.servers != first.servers) => "rolling".to_owned(),
+        None => "on all".to_owned(),
+        Some(servers) if servers.len() == 1 => format!("on #{}", servers.start),
+        Some(servers) => format!("on #{} to #{}", servers.start, servers.end - 1),
+    };
+    let repetitions = match rest {
+        [] => String::new(),
+        _ => format!(" ({} times {:.1} s)", faults.len(), first.time.length().as_secs_f64()),
+    };
+    format!("{} {servers} {time}{repetitions}", first.kind)
+}
+
+fn period(period: Period) -> String {
+    format!("from {:.1} to {:.1} s", period.start.as_secs_f64(), period.end.as_secs_f64())
+}
+
+fn milliseconds(time: Duration) -> String {
+    format!("{:.0} ms", 1e3 * time.as_secs_f64())
+}

@@ -1,0 +1,306 @@
+//! The model of a server: workers, a queue, and the effects of faults.
+
+use std::fmt;
+use std::future::pending;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use tokio::runtime::Handle;
+use tokio::time::{sleep, timeout};
+use voussoir_core::internal::Random;
+
+use crate::call::{Call, CallKind};
+use crate::cluster::{LOCAL_ZONE, REMOTE_ZONE};
+use crate::error::ServerError;
+use crate::fault::FaultKind;
+use crate::membership::Member;
+use crate::random;
+use crate::time::{TICK, nearest_tick, seconds};
+use crate::world::{Machine, World};
+
+/// Servers ignore further attempts of a call. A client that retries without a delay would otherwise stop the clock.
+const MAX_ATTEMPTS: u32 = 1_000;
+
+/// The time in each `Retry-After`.
+pub(crate) const RETRY_AFTER: Duration = Duration::from_secs(1);
+
+/// With unequal speeds, each second server is this many times as fast.
+const SPEEDUP: f64 = 3.0;
+
+pub(crate) type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
+
+/// One simulated server of a [`Cluster`](crate::Cluster).
+///
+/// A closure uses [`call`](Self::call). For a tower stack, the server is also an HTTP service, which answers the
+/// requests of [`Call::send`].
+#[derive(Clone)]
+pub struct Server {
+    pub(crate) world: Arc<World>,
+    pub(crate) member: Member,
+}
+
+/// What follows the headers of a successful response.
+pub(crate) enum Rest {
+    Complete,
+    Broken,
+    /// Returns whether the stream has ended without a reset.
+    Stream(BoxFuture<bool>),
+}
+
+/// What the faults of a server do to an attempt that they do not fail immediately.
+struct Damage {
+    slowdown: f64,
+    paused_until: Duration,
+    breaks_body: bool,
+}
+
+impl Server {
+    /// Returns the number of the server. The first one has the id 0, and no id is used twice.
+    pub fn id(&self) -> usize {
+        self.member.id
+    }
+
+    /// Returns the capacity of the server in relation to the others, as it was when you got this value.
+    pub fn weight(&self) -> u32 {
+        self.member.weight
+    }
+
+    /// Returns `"local"` if the server is in the [zone of the client](crate::Cluster::zone), or else `"remote"`.
+    pub fn zone(&self) -> &'static str {
+        if self.member.is_remote { REMOTE_ZONE } else { LOCAL_ZONE }
+    }
+
+    /// Makes one attempt. To cancel it, drop the future.
+    ///
+    /// A stream succeeds as soon as it begins. The attempt has no timeout, so it can take forever.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if a fault hits the attempt, or if the queue of the server is full.
+    pub async fn call(&self, call: Call) -> Result<(), ServerError> {
+        match self.respond(call, async {}).await? {
+            Rest::Broken => Err(ServerError::ConnectionReset),
+            Rest::Complete | Rest::Stream(_) => Ok(()),
+        }
+    }
+
+    /// Plays one attempt up to the response headers.
+    pub(crate) async fn respond(
+        &self,
+        call: Call,
+        read_request: impl Future<Output = ()>,
+    ) -> Result<Rest, ServerError> {
+        let scenario = &self.world.scenario;
+        let mut random = self.begin_attempt(call).await?;
+        let variation = scenario.distribution.sample(&mut random);
+
+        if self.member.is_remote {
+            sleep(nearest_tick(scenario.remote_latency)).await;
+        }
+        let now = self.world.now();
+        if self.machine().weight() == 0 || self.faults(now).any(|kind| kind == FaultKind::Down) {
+            return Err(ServerError::ConnectionRefused);
+        }
+        read_request.await;
+
+        let damage = self.suffer_faults(call, now, &mut random).await?;
+        self.admit(call).await?;
+
+        self.count_execution(call);
+        let time = seconds(self.service_time(now) * variation * damage.slowdown);
+        let work = self.clone().work(time, damage.paused_until);
+        if scenario.finish_canceled {
+            Uncancelable(Some(Box::pin(work))).await?;
+        } else {
+            work.await?;
+        }
+
+        if damage.breaks_body {
+            return Ok(Rest::Broken);
+        }
+        self.world.ledger[call.id].lock().has_succeeded = true;
+        Ok(match call.kind {
+            CallKind::Stream | CallKind::Bidi => {
+                self.stream(seconds(2.0 + 20.0 * random.fraction()))
+            }
+            _ => Rest::Complete,
+        })
+    }
+
+    /// Counts an attempt, and returns its random stream. The first attempt of a call has the same luck in each run.
+    async fn begin_attempt(&self, call: Call) -> Result<Random, ServerError> {
+        // The client may have kept a call of another run.
+        let attempts = self.world.ledger.get(call.id).ok_or(ServerError::ConnectionRefused)?;
+        let earlier = attempts.lock().sent;
+        if earlier == MAX_ATTEMPTS {
+            return pending().await;
+        }
+        attempts.lock().sent = earlier + 1;
+
+        let seed = self.world.scenario.seed;
+        Ok(random::stream((seed << 32) ^ ((call.id as u64) << 8) ^ u64::from(earlier)))
+    }
+
+    async fn suffer_faults(
+        &self,
+        call: Call,
+        now: Duration,
+        random: &mut Random,
+    ) -> Result<Damage, ServerError> {
+        let scenario = &self.world.scenario;
+        let mut damage = Damage { slowdown: 1.0, paused_until: Duration::ZERO, breaks_body: false };
+
+        for fault in scenario.faults_at(now).filter(|fault| fault.hits(self.id())) {
+            match fault.kind {
+                FaultKind::Hang => {
+                    self.count_execution(call);
+                    return pending().await;
+                }
+                FaultKind::Crash => {
+                    self.count_execution(call);
+                    sleep(2 * TICK).await;
+                    return Err(ServerError::ConnectionReset);
+                }
+                FaultKind::Status { code, retry_after, share } if random.fraction() < share => {
+                    if code != 429 {
+                        self.count_execution(call);
+                    }
+                    return Err(status(code, retry_after).await);
+                }
+                FaultKind::SharedLimit { share }
+                    if !self.world.take_token(share * scenario.rate) =>
+                {
+                    return Err(status(429, true).await);
+                }
+                FaultKind::Pause => damage.paused_until = fault.time.end,
+                FaultKind::Slow { factor } => damage.slowdown *= factor,
+                FaultKind::BrokenBody => damage.breaks_body = true,
+                _ => {}
+            }
+        }
+        Ok(damage)
+    }
+
+    /// Fails the calls that get no worker: those of a noisy neighbor, and those that find the queue full.
+    async fn admit(&self, call: Call) -> Result<(), ServerError> {
+        let scenario = &self.world.scenario;
+        if call.kind == CallKind::ErrorPage {
+            return Err(status(500, false).await);
+        }
+        if !call.kind.is_good() {
+            sleep(nearest_tick(3 * scenario.timeout)).await;
+            return Err(status(504, false).await);
+        }
+
+        let machine = self.machine();
+        let places = scenario.queue.map(|queue| (scenario.workers + queue) * machine.weight());
+        if places.is_some_and(|places| machine.calls.load(Relaxed) >= places) {
+            return Err(status(503, scenario.retry_after).await);
+        }
+        Ok(())
+    }
+
+    /// Waits for a worker, and occupies it for `time`.
+    async fn work(self, time: Duration, paused_until: Duration) -> Result<(), ServerError> {
+        let machine = self.machine();
+        let _place = Place::take(&machine.calls);
+
+        let work = async {
+            let _worker = machine.workers.acquire().await;
+            if !paused_until.is_zero() {
+                self.world.wait_until(paused_until).await;
+            }
+            sleep(nearest_tick(time)).await;
+        };
+        tokio::select! {
+            biased;
+            () = work => Ok(()),
+            () = machine.reset.notified() => Err(ServerError::ConnectionReset),
+        }
+    }
+
+    fn stream(&self, length: Duration) -> Rest {
+        let server = self.clone();
+        Rest::Stream(Box::pin(async move {
+            timeout(nearest_tick(length), server.machine().reset.notified()).await.is_err()
+        }))
+    }
+
+    /// Returns the mean service time in seconds.
+    fn service_time(&self, now: Duration) -> f64 {
+        let scenario = &self.world.scenario;
+        let speed = if scenario.unequal_speeds && self.id() % 2 == 1 { SPEEDUP } else { 1.0 };
+        scenario.service_time.as_secs_f64() / speed * scenario.slowdown(self.id(), now)
+    }
+
+    fn faults(&self, now: Duration) -> impl Iterator<Item = FaultKind> {
+        let faults = self.world.scenario.faults_at(now);
+        faults.filter(|fault| fault.hits(self.id())).map(|fault| fault.kind)
+    }
+
+    fn count_execution(&self, call: Call) {
+        self.world.ledger[call.id].lock().executed += 1;
+    }
+
+    fn machine(&self) -> &Machine {
+        &self.world.machines[self.id()]
+    }
+}
+
+impl fmt::Debug for Server {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Server")
+            .field("id", &self.id())
+            .field("weight", &self.weight())
+            .field("zone", &self.zone())
+            .finish_non_exhaustive()
+    }
+}
+
+/// Answers with an error, which takes a moment.
+async fn status(code: u16, retry_after: bool) -> ServerError {
+    sleep(TICK).await;
+    ServerError::Status { code, retry_after: retry_after.then_some(RETRY_AFTER) }
+}
+
+/// Counts a call for as long as a server has it.
+struct Place<'a>(&'a AtomicUsize);
+
+impl<'a> Place<'a> {
+    fn take(calls: &'a AtomicUsize) -> Self {
+        calls.fetch_add(1, Relaxed);
+        Self(calls)
+    }
+}
+
+impl Drop for Place<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Relaxed);
+    }
+}
+
+/// Work that continues in a task of its own if the client cancels it. A task for each call would be slower.
+struct Uncancelable(Option<BoxFuture<Result<(), ServerError>>>);
+
+impl Future for Uncancelable {
+    type Output = Result<(), ServerError>;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        let Some(work) = &mut self.0 else { return Poll::Pending };
+        let result = ready!(work.as_mut().poll(context));
+        self.0 = None;
+        Poll::Ready(result)
+    }
+}
+
+impl Drop for Uncancelable {
+    fn drop(&mut self) {
+        if let (Some(work), Ok(runtime)) = (self.0.take(), Handle::try_current()) {
+            runtime.spawn(work);
+        }
+    }
+}

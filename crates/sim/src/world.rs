@@ -1,0 +1,117 @@
+//! The state of one run, which the servers, the cluster, and the runner share.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicU32, AtomicUsize};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::sync::{Notify, Semaphore};
+use tokio::time::{Instant, sleep_until};
+
+use crate::scenario::Scenario;
+use crate::time::nearest_tick;
+
+/// A run has one thread. The state is `Sync` only because tower stacks require that.
+pub(crate) struct World {
+    pub(crate) scenario: Scenario,
+    start: Instant,
+    /// By the id of the call.
+    pub(crate) ledger: Vec<Mutex<Attempts>>,
+    /// By the id of the server.
+    pub(crate) machines: Vec<Machine>,
+    /// The second at which the token bucket of a shared limit is full again.
+    limit_full_at: Mutex<f64>,
+}
+
+/// What the servers know about one call.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(crate) struct Attempts {
+    pub(crate) sent: u32,
+    /// The attempts that a server may have executed.
+    pub(crate) executed: u32,
+    pub(crate) has_succeeded: bool,
+}
+
+pub(crate) struct Machine {
+    pub(crate) workers: Arc<Semaphore>,
+    /// The calls that have a worker or wait for one.
+    pub(crate) calls: AtomicUsize,
+    /// Ends all calls in flight.
+    pub(crate) reset: Notify,
+    /// 0 after the server has left the cluster.
+    weight: AtomicU32,
+}
+
+impl World {
+    /// Creates the world whose scenario starts now.
+    pub(crate) fn new(scenario: &Scenario, calls: usize) -> Arc<Self> {
+        let machine = |id| {
+            let member = scenario.member(id);
+            Machine {
+                workers: Arc::new(Semaphore::new(scenario.workers * member.weight as usize)),
+                calls: AtomicUsize::new(0),
+                reset: Notify::new(),
+                weight: AtomicU32::new(member.weight),
+            }
+        };
+        Arc::new(Self {
+            scenario: scenario.clone(),
+            start: Instant::now(),
+            ledger: (0..calls).map(|_| Mutex::default()).collect(),
+            machines: (0..scenario.all_servers()).map(machine).collect(),
+            limit_full_at: Mutex::new(0.0),
+        })
+    }
+
+    pub(crate) fn now(&self) -> Duration {
+        self.start.elapsed()
+    }
+
+    pub(crate) async fn wait_until(&self, at: Duration) {
+        let at = self.start + nearest_tick(at);
+        if Instant::now() < at {
+            sleep_until(at).await;
+        }
+    }
+
+    /// Takes a token from the bucket that all servers share. It holds the tokens of one second, and one more.
+    pub(crate) fn take_token(&self, per_second: f64) -> bool {
+        let now = self.now().as_secs_f64();
+        let interval = 1.0 / per_second;
+
+        let mut full_at = self.limit_full_at.lock();
+        let next = full_at.max(now) + interval;
+        let has_token = next <= now + interval + 1.0;
+        if has_token {
+            *full_at = next;
+        }
+        has_token
+    }
+
+    /// Gives a server the capacity of this weight.
+    pub(crate) fn resize(&self, server: usize, weight: u32) {
+        let machine = &self.machines[server];
+        let before = machine.weight.swap(weight, Relaxed);
+        let difference = self.scenario.workers * before.abs_diff(weight) as usize;
+
+        if weight >= before {
+            machine.workers.add_permits(difference);
+        } else {
+            // Workers retire after the calls that are already waiting.
+            let retired = Arc::clone(&machine.workers).acquire_many_owned(difference as u32);
+            tokio::spawn(async { retired.await.map(tokio::sync::OwnedSemaphorePermit::forget) });
+        }
+    }
+}
+
+impl Machine {
+    pub(crate) fn weight(&self) -> usize {
+        self.weight.load(Relaxed) as usize
+    }
+
+    /// Refuses new connections from now on. The workers stay for the calls in flight.
+    pub(crate) fn leave(&self) {
+        self.weight.store(0, Relaxed);
+    }
+}

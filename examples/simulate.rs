@@ -1,0 +1,267 @@
+//! Searches for outages in which `PolicyLayer` and `Balanced`, with their defaults, violate a property.
+//!
+//! ```sh
+//! cargo run --release --all-features --example simulate -- search 0 300
+//! cargo run --release --all-features --example simulate -- replay 155 chart.svg
+//! cargo run --release --all-features --example simulate -- shrink 155
+//! ```
+
+#[path = "simulate/stack.rs"]
+mod stack;
+
+use std::collections::BTreeMap;
+use std::error::Error;
+use std::num::NonZero;
+use std::ops::Range;
+use std::process::ExitCode;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::mpsc;
+use std::{env, fs, thread};
+
+use voussoir_sim::{Check, CheckError, ConfigError, Ingredient, Property, Report, Simulation};
+
+use self::stack::Stack;
+
+const USAGE: &str = "\
+usage: simulate search FROM TO [--with INGREDIENTS]          plays the seeds FROM..TO, and counts the violations
+       simulate replay SEED [FILE.svg] [--with INGREDIENTS]  prints the report of one seed, and saves its chart
+       simulate shrink SEED [FILE.svg] [--with INGREDIENTS]  does the same for the simplest scenario with its violation
+       simulate check                                        fails unless exactly the known seeds violate a property
+
+By default, each ingredient is in a sixth of the seeds. With --with, each seed has exactly the given ingredients:
+`none`, or a list such as `weights,zones`.";
+
+/// The seeds that `check` plays.
+const CHECKED_SEEDS: Range<u64> = 0..300;
+
+/// The checked seeds that violate a property, each with the reason.
+const KNOWN_SEEDS: &[(u64, &str)] = &[];
+
+enum Command {
+    Search(Range<u64>),
+    Replay { seed: u64, chart: Option<String> },
+    Shrink { seed: u64, chart: Option<String> },
+    Check,
+}
+
+fn main() -> ExitCode {
+    let arguments: Vec<_> =
+        env::args_os().skip(1).map(|it| it.to_string_lossy().into_owned()).collect();
+    let arguments: Vec<_> = arguments.iter().map(String::as_str).collect();
+    let (command, simulation) = match parse(&arguments) {
+        Ok(parsed) => parsed,
+        Err(error) => {
+            eprintln!("{error}\n\n{USAGE}");
+            return ExitCode::from(2);
+        }
+    };
+
+    let result = match command {
+        Command::Search(seeds) => search(&simulation, seeds).map(drop),
+        Command::Replay { seed, chart } => replay(&simulation, seed, chart),
+        Command::Shrink { seed, chart } => shrink(&simulation, seed, chart),
+        Command::Check => check(&simulation),
+    };
+    if let Err(error) = result {
+        eprintln!("{error}");
+        return ExitCode::FAILURE;
+    }
+    ExitCode::SUCCESS
+}
+
+fn parse(arguments: &[&str]) -> Result<(Command, Simulation), Box<dyn Error>> {
+    let (arguments, simulation) = match arguments {
+        [rest @ .., "--with", names] if rest != ["check"] => (rest, with_ingredients(names)?),
+        _ => (arguments, Simulation::new().all_ingredients()),
+    };
+    let seed =
+        |text: &str| text.parse().map_err(|_| ConfigError::new("seed", text, "a whole number"));
+
+    let command = match *arguments {
+        [] => Command::Replay { seed: 1, chart: None },
+        ["search", from, to] if seed(from)? < seed(to)? => Command::Search(seed(from)?..seed(to)?),
+        ["search", from, to] => {
+            return Err(ConfigError::new("seeds", format!("{from}..{to}"), "FROM below TO").into());
+        }
+        [name @ ("replay" | "shrink"), number, ref chart @ ..] if chart.len() <= 1 => {
+            let seed = seed(number)?;
+            let chart = chart.first().map(ToString::to_string);
+            if name == "replay" {
+                Command::Replay { seed, chart }
+            } else {
+                Command::Shrink { seed, chart }
+            }
+        }
+        ["check"] => Command::Check,
+        _ => return Err(format!("invalid arguments {arguments:?}").into()),
+    };
+    Ok((command, simulation))
+}
+
+fn with_ingredients(names: &str) -> Result<Simulation, ConfigError> {
+    let mut simulation = Simulation::new();
+    for name in names.split(',').filter(|&name| name != "none") {
+        simulation = simulation.ingredient(name.parse::<Ingredient>()?, 1.0);
+    }
+    Ok(simulation)
+}
+
+fn play(simulation: &Simulation, seed: u64) -> Result<Report, ConfigError> {
+    let stack = Stack::of(seed);
+    stack.promises(simulation).scenario(seed)?.run(|cluster| stack.client(&cluster))
+}
+
+fn replay(simulation: &Simulation, seed: u64, chart: Option<String>) -> Result<(), Box<dyn Error>> {
+    show(seed, &play(simulation, seed)?, chart)
+}
+
+fn shrink(simulation: &Simulation, seed: u64, chart: Option<String>) -> Result<(), Box<dyn Error>> {
+    let stack = Stack::of(seed);
+    match stack.promises(simulation).check([seed], |cluster| stack.client(&cluster)) {
+        Ok(()) => replay(simulation, seed, chart),
+        Err(CheckError::Violation(report)) => show(seed, &report, chart),
+        Err(error) => Err(error.into()),
+    }
+}
+
+fn show(seed: u64, report: &Report, chart: Option<String>) -> Result<(), Box<dyn Error>> {
+    println!("client: {}\n{report}", Stack::of(seed));
+    if let Some(path) = chart {
+        fs::write(&path, report.to_svg())
+            .map_err(|error| format!("cannot write {path}: {error}"))?;
+    }
+    Ok(())
+}
+
+fn check(simulation: &Simulation) -> Result<(), Box<dyn Error>> {
+    let violating = search(simulation, CHECKED_SEEDS)?;
+    let known: Vec<_> = KNOWN_SEEDS.iter().map(|&(seed, _)| seed).collect();
+
+    let unknown = violating.iter().filter(|seed| !known.contains(seed));
+    let stale = known.iter().filter(|seed| !violating.contains(seed));
+    let problems: Vec<_> = unknown
+        .map(|seed| format!("seed {seed} violates a property: look at `simulate shrink {seed}`"))
+        .chain(
+            stale.map(|seed| format!("seed {seed} violates nothing: remove it from KNOWN_SEEDS")),
+        )
+        .collect();
+    if problems.is_empty() { Ok(()) } else { Err(problems.join("\n").into()) }
+}
+
+/// Plays the seeds on all cores, prints the results in their order, and returns those that violate a property.
+fn search(simulation: &Simulation, seeds: Range<u64>) -> Result<Vec<u64>, Box<dyn Error>> {
+    let taken = AtomicU64::new(0);
+    let next_seed = || {
+        let seed = seeds.start.checked_add(taken.fetch_add(1, Ordering::Relaxed));
+        seed.filter(|seed| seeds.contains(seed))
+    };
+
+    let mut tally = Tally::default();
+    thread::scope(|scope| {
+        let (sender, reports) = mpsc::channel();
+        for _ in 0..thread::available_parallelism().map_or(1, NonZero::get) {
+            let sender = sender.clone();
+            scope.spawn(move || {
+                while let Some(seed) = next_seed()
+                    && sender.send((seed, play(simulation, seed))).is_ok()
+                {}
+            });
+        }
+        drop(sender);
+
+        let mut early = BTreeMap::new();
+        let mut due = seeds.start;
+        for (seed, report) in reports {
+            early.insert(seed, report?);
+            while let Some(report) = early.remove(&due) {
+                print_findings(due, &report);
+                tally.add(due, &report);
+                due += 1;
+            }
+        }
+        Ok::<(), ConfigError>(())
+    })?;
+
+    tally.print();
+    Ok(tally.violating)
+}
+
+/// Prints one line if a check is violated or excused.
+fn print_findings(seed: u64, report: &Report) {
+    let exceeded = report.checks().iter().filter(|check| check.found > check.allowed);
+    let findings: Vec<_> = exceeded
+        .map(|check| {
+            let excuse = check.excuse.map(|excuse| format!("({excuse})")).unwrap_or_default();
+            format!("{}{excuse} {:.0}/{:.0}", check.property, check.found, check.allowed.floor())
+        })
+        .collect();
+
+    if !findings.is_empty() {
+        println!("{} | {} | {}", findings.join(" "), Stack::of(seed), report.scenario());
+    }
+}
+
+#[derive(Default)]
+struct Tally {
+    properties: BTreeMap<Property, Counts>,
+    /// Counts each seed once, whatever the property.
+    seeds: Counts,
+    violating: Vec<u64>,
+    calls: u64,
+    failed: u64,
+    baseline_failed: u64,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Counts {
+    applies: u64,
+    violated: u64,
+    over_twice: u64,
+    excused: u64,
+}
+
+impl Counts {
+    fn add(&mut self, checks: &[Check]) {
+        let is_over_twice =
+            |check: &Check| check.is_violation() && check.found > 2.0 * check.allowed;
+        self.applies += 1;
+        self.violated += u64::from(checks.iter().any(Check::is_violation));
+        self.over_twice += u64::from(checks.iter().any(is_over_twice));
+        self.excused += u64::from(checks.iter().any(|check| check.excuse.is_some()));
+    }
+}
+
+impl Tally {
+    fn add(&mut self, seed: u64, report: &Report) {
+        for &check in report.checks() {
+            self.properties.entry(check.property).or_default().add(&[check]);
+        }
+        self.seeds.add(report.checks());
+        if report.violations().next().is_some() {
+            self.violating.push(seed);
+        }
+
+        self.calls += report.client().calls;
+        self.failed += report.client().failed;
+        self.baseline_failed += report.baseline().failed;
+    }
+
+    fn print(&self) {
+        println!("property       applies  violated  over 2x  excused");
+        for property in Property::ALL {
+            let Counts { applies, violated, over_twice, excused } =
+                self.properties.get(property).copied().unwrap_or_default();
+            println!("{property:14}{applies:8}{violated:10}{over_twice:9}{excused:9}");
+        }
+
+        let Self { seeds, calls, failed, baseline_failed, .. } = self;
+        println!(
+            "{} seeds exceed twice the allowed count; {} are excused as cascade or backlog",
+            seeds.over_twice, seeds.excused
+        );
+        println!(
+            "{} of {} seeds violate a property; {calls} good calls, {failed} failed, baseline {baseline_failed}",
+            seeds.violated, seeds.applies
+        );
+    }
+}

@@ -1,0 +1,137 @@
+//! The client under test: `PolicyLayer` in front of `Balanced`.
+
+use std::fmt;
+use std::time::Duration;
+
+use tower::Layer;
+use voussoir::balance::{Algorithm, Backend, Balancer};
+use voussoir::breaker::{Backoff, CircuitBreaker, Policy, Retry};
+use voussoir::tower::{Balanced, PolicyLayer};
+use voussoir_core::internal::Random;
+use voussoir_sim::{Call, Cluster, Property, Server, ServerChange, Simulation};
+
+/// The options that a seed chooses. All others have their defaults.
+#[derive(Clone, Copy)]
+pub(crate) struct Stack {
+    pub(crate) algorithm: Algorithm,
+    pub(crate) retry: bool,
+    pub(crate) breaker: bool,
+    pub(crate) by_hash: bool,
+}
+
+impl Stack {
+    pub(crate) fn of(seed: u64) -> Self {
+        let mut random = Random::seeded(seed ^ 0x57AC);
+        Self {
+            algorithm: Algorithm::ALL[random.below(5) as usize],
+            retry: random.below(8) > 0,
+            breaker: random.below(8) > 0,
+            by_hash: random.below(8) == 0,
+        }
+    }
+
+    /// Returns the simulation without the properties of the parts that are left out.
+    pub(crate) fn promises(self, simulation: &Simulation) -> Simulation {
+        let mut simulation = simulation.clone();
+        if !self.retry {
+            simulation = simulation.allow(Property::Failover);
+        }
+        if !self.breaker {
+            simulation = simulation.allow(Property::FailFast);
+        }
+        simulation
+    }
+
+    pub(crate) fn client(self, cluster: &Cluster) -> impl AsyncFn(Call) -> bool + use<> {
+        let mut balanced = Balanced::new(self.balancer(cluster));
+        if self.by_hash {
+            balanced = route_by_hash(balanced, cluster.clone());
+        }
+
+        let mut layer = PolicyLayer::new(self.policy(cluster));
+        if cluster.is_grpc() {
+            // Each call of gRPC is a POST, so only the name of its method tells whether it is idempotent.
+            layer = layer.idempotent(|request| {
+                request.uri.path().contains("/Get") || request.uri.path().contains("/Put")
+            });
+        }
+
+        let service = layer.layer(balanced);
+        async move |call: Call| call.send(service.clone()).await
+    }
+
+    fn policy(self, cluster: &Cluster) -> Policy {
+        let mut policy = Policy::builder().attempt_timeout(cluster.timeout());
+        if self.retry {
+            policy =
+                policy.retry(Retry::new(Backoff::exponential(Duration::from_millis(50)).jitter()));
+        }
+        if self.breaker {
+            policy = policy.breaker(CircuitBreaker::builder());
+        }
+        policy.build().expect("the options are valid")
+    }
+
+    /// Returns a balancer that follows service discovery.
+    fn balancer(self, cluster: &Cluster) -> Balancer<Server> {
+        let balancer = Balancer::builder(self.algorithm)
+            .backends(cluster.servers().iter().map(backend))
+            .zone(cluster.zone())
+            .slow_start(cluster.warm_up())
+            .build()
+            .expect("the options are valid");
+
+        let watched = balancer.clone();
+        cluster.watch(move |change| match change {
+            ServerChange::Announced(server) => watched.insert(backend(&server)),
+            ServerChange::Reweighted(server) => {
+                let id = server.id().to_string();
+                watched.set_weight(&id, server.weight()).expect("the server was announced");
+            }
+            ServerChange::Removed(server) => {
+                watched.remove(&server.id().to_string()).expect("the server was announced");
+            }
+        });
+        balancer
+    }
+}
+
+impl fmt::Display for Stack {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.by_hash {
+            f.write_str("by_hash")?;
+        } else {
+            write!(f, "{}", self.algorithm)?;
+        }
+        if !self.retry {
+            f.write_str(", no retries")?;
+        }
+        if !self.breaker {
+            f.write_str(", no breaker")?;
+        }
+        Ok(())
+    }
+}
+
+fn backend(server: &Server) -> Backend<Server> {
+    Backend::new(server.id().to_string(), server.clone())
+        .with_weight(server.weight())
+        .with_zone(server.zone())
+}
+
+/// Routes by weighted rendezvous hashing. Servers that the request has tried come last.
+fn route_by_hash(balanced: Balanced<Server>, cluster: Cluster) -> Balanced<Server> {
+    balanced.pick_by(move |balancer, request, tried| {
+        let key = request.extensions.get::<Call>().map_or(0, |call| call.key());
+        let rank = |server: &Server| {
+            let hash = Random::seeded((key << 8) | server.id() as u64).fraction();
+            let distance = -(1.0 - hash).ln() / f64::from(server.weight());
+            // The bits of positive numbers have the same order as the numbers.
+            (tried.iter().any(|id| id.parse() == Ok(server.id())), distance.to_bits())
+        };
+
+        let mut servers = cluster.servers();
+        servers.sort_by_cached_key(rank);
+        balancer.pick_ordered(servers.iter().map(|server| server.id().to_string()))
+    })
+}
