@@ -3,6 +3,7 @@
 pub(crate) mod balanced;
 pub(crate) mod classify;
 pub(crate) mod error;
+mod failure;
 pub(crate) mod policy;
 mod progress;
 pub(crate) mod replay_body;

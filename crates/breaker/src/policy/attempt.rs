@@ -1,9 +1,12 @@
-//! One attempt on its way through the circuit breaker, the bulkhead, and the timeout.
+//! One attempt: it passes the circuit breaker and the bulkhead, and runs with a timeout.
+//!
+//! The policy only collects the facts about its end. [`judge`](voussoir_core::internal::judge) decides what they mean.
 
 use std::marker::PhantomData;
 use std::pin::{Pin, pin};
+use std::thread;
 
-use voussoir_core::internal::timeout_since;
+use voussoir_core::internal::{AttemptFacts, Ending, TimeLimit, timeout_since};
 use voussoir_core::{Nanos, Outcome};
 
 use super::builder::Parts;
@@ -12,7 +15,7 @@ use crate::bulkhead::BLOCKING_TIMER;
 use crate::deadline::{Deadline, DeadlineExceeded};
 use crate::error::{AttemptError, ErrorClass};
 use crate::event::BreakerEvent;
-use crate::permit::{Permit, outcome_of_drop};
+use crate::permit::Permit;
 
 /// The data that all attempts of a call share.
 pub(super) struct Call<'a, C, W> {
@@ -58,7 +61,8 @@ where
         now: Nanos,
     ) -> Result<T, Failure<E>> {
         let Parts { bulkhead, clock, observer, .. } = self.parts;
-        let (mut start, mut permit) = (now, self.admit(now)?);
+        let mut start = now;
+        let mut permit = self.admit(now)?;
         let _bulkhead_permit = match bulkhead.as_ref().map(|bulkhead| (bulkhead, bulkhead.take())) {
             Some((bulkhead, None)) => {
                 // The breaker may open during the wait, and the wait is not the fault of the service.
@@ -76,25 +80,30 @@ where
         };
 
         let deadline = Deadline { end: self.end_of_attempt(start), clock: clock.clone() };
-        let attempt = Attempt { number, is_hedge, deadline };
+        let attempt = Attempt { number, is_hedge, deadline, is_hurried: self.is_hurried(start) };
         let mut running =
             Running { caller: self.caller, attempt: Some(&attempt), permit, error: PhantomData };
         let mut work = pin!((self.work)(attempt.clone()));
-        let (cause, class, outcome) = match self.in_time(&mut start, work.as_mut()).await {
+
+        let (cause, class, ending) = match self.in_time(&mut start, work.as_mut()).await {
             Ok(Ok(value)) => {
-                running.end(Outcome::Success);
+                running.end(AttemptFacts::new(Ending::Response));
                 return Ok(value);
             }
             Ok(Err(error)) => {
                 let class = self.caller.classify(&error);
-                (AttemptError::Inner(error), class, class.outcome())
+                let ending = self.caller.ending(&error, class);
+                (AttemptError::Inner(error), class, ending)
             }
             Err(outcome) => {
                 BreakerEvent::TimedOut { attempt: number }.send_to(observer);
-                (DeadlineExceeded.into(), ErrorClass::TimedOut, outcome)
+                let was_late = outcome == Outcome::Ignored;
+                let ending = if was_late { Ending::LateTimer } else { Ending::Timeout };
+                (DeadlineExceeded.into(), ErrorClass::TimedOut, ending)
             }
         };
-        running.end(if self.lacked_time(start, outcome) { Outcome::Abandoned } else { outcome });
+
+        running.end(AttemptFacts { time: self.time_limit(start), ..AttemptFacts::new(ending) });
         Err(Failure { cause, class, is_real: true })
     }
 
@@ -135,15 +144,23 @@ where
         start.saturating_add(self.parts.attempt_timeout).min(self.end)
     }
 
-    /// Returns whether an attempt ran out of time without a fair chance. Work that obeys its deadline then
-    /// returns an error itself.
-    fn lacked_time(&self, start: Nanos, outcome: Outcome) -> bool {
-        let Parts { timeout, attempt_timeout, clock, .. } = self.parts;
+    /// Returns whether an attempt that begins at `start` ends with the caller's deadline, or has less than a fair time.
+    fn is_hurried(&self, start: Nanos) -> bool {
+        let Parts { timeout, attempt_timeout, .. } = self.parts;
         let end = self.end_of_attempt(start);
         let fair_end = start.saturating_add((*timeout / 2).min(*attempt_timeout));
-        let is_callers = end == self.callers_deadline && end != Nanos::MAX;
-        (is_callers || end < fair_end)
-            && (outcome == Outcome::TimedOut || (outcome == Outcome::Failure && clock.now() >= end))
+
+        end < fair_end || (end == self.callers_deadline && end != Nanos::MAX)
+    }
+
+    fn time_limit(&self, start: Nanos) -> TimeLimit {
+        if !self.is_hurried(start) {
+            TimeLimit::Fair
+        } else if self.parts.clock.now() < self.end_of_attempt(start) {
+            TimeLimit::Short
+        } else {
+            TimeLimit::Expired
+        }
     }
 }
 
@@ -166,7 +183,7 @@ impl<E> Failure<E> {
     }
 }
 
-/// Reports the outcome of an attempt once, also if its future is dropped.
+/// Reports the end of an attempt once, even if its future is dropped.
 struct Running<'a, E, C: Caller<E>> {
     caller: &'a C,
     /// `None` after the end.
@@ -176,15 +193,16 @@ struct Running<'a, E, C: Caller<E>> {
 }
 
 impl<E, C: Caller<E>> Running<'_, E, C> {
-    fn end(&mut self, outcome: Outcome) {
+    fn end(&mut self, facts: AttemptFacts) {
         if let Some(attempt) = self.attempt.take() {
-            self.caller.end_attempt(attempt, outcome, self.permit.take());
+            self.caller.end_attempt(attempt, facts, self.permit.take());
         }
     }
 }
 
 impl<E, C: Caller<E>> Drop for Running<'_, E, C> {
     fn drop(&mut self) {
-        self.end(outcome_of_drop());
+        let ending = if thread::panicking() { Ending::Error } else { Ending::Cancellation };
+        self.end(AttemptFacts::new(ending));
     }
 }

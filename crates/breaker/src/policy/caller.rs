@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use voussoir_core::Outcome;
+use voussoir_core::internal::{AttemptFacts, Ending, judge};
 
 use crate::deadline::Deadline;
 use crate::error::{AttemptError, ErrorClass};
@@ -19,6 +19,9 @@ pub struct Attempt {
     pub is_hedge: bool,
     /// The time after which the answer comes too late.
     pub deadline: Deadline,
+    /// Whether the attempt begins with less than a fair time. Not part of the public API.
+    #[doc(hidden)]
+    pub is_hurried: bool,
 }
 
 /// The knowledge of a caller about one call. Not part of the public API.
@@ -28,6 +31,11 @@ pub struct Attempt {
 pub trait Caller<E> {
     /// Returns the class of an error.
     fn classify(&self, error: &E) -> ErrorClass;
+
+    /// Returns how an error of this class has ended its attempt.
+    fn ending(&self, _: &E, class: ErrorClass) -> Ending {
+        class.into()
+    }
 
     /// Hears of a retry before its delay.
     fn notify(&self, _: &AttemptError<E>, _delay: Duration) {}
@@ -62,11 +70,24 @@ pub trait Caller<E> {
         None
     }
 
-    /// Reports the outcome to the `permit` of the circuit breaker. If a timeout has ended the attempt, its future
-    /// still exists.
-    fn end_attempt(&self, _: &Attempt, outcome: Outcome, permit: Option<Permit>) {
+    /// Adds what only the caller knows to the facts, and reports their outcome to the `permit` of the circuit breaker.
+    ///
+    /// If a timeout has ended the attempt, its future still exists.
+    fn end_attempt(&self, _: &Attempt, facts: AttemptFacts, permit: Option<Permit>) {
         if let Some(permit) = permit {
-            permit.finish(outcome);
+            permit.finish(judge(facts));
+        }
+    }
+}
+
+#[doc(hidden)]
+impl From<ErrorClass> for Ending {
+    fn from(class: ErrorClass) -> Self {
+        match class {
+            ErrorClass::Transient | ErrorClass::Unsent => Self::Error,
+            ErrorClass::TimedOut => Self::ReportedTimeout,
+            ErrorClass::Refused { .. } => Self::Refusal,
+            ErrorClass::Permanent => Self::InvalidRequest,
         }
     }
 }

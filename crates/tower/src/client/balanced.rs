@@ -5,6 +5,7 @@ use std::future::{poll_fn, ready};
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use http::request::Parts;
 use http::{Request, Response};
@@ -16,15 +17,17 @@ use voussoir_breaker::Outcome;
 
 use crate::client::classify::{Classify, DefaultClassifier};
 use crate::client::error::RequestError;
-use crate::client::progress::{AttemptProgress, Backends};
-use crate::client::report::Report;
+use crate::client::failure;
+use crate::client::progress::{AttemptProgress, HasUntried, RequestProgress};
+use crate::client::report::{Recipient, Report};
 use crate::client::tracked_body::TrackedBody;
 use crate::response_future::ResponseFuture;
 
-/// A service that distributes requests among several services.
+/// A client-side load balancer: a service that distributes requests among several services.
 ///
-/// Put a [`PolicyLayer`](crate::PolicyLayer) in front of it. With this stack, a server that is dead, hangs, or breaks
-/// off its responses is [ejected](voussoir_balance::EjectionPolicy) after 5 failures:
+/// Put a [`PolicyLayer`](crate::PolicyLayer) in front of it. With this stack, outlier detection
+/// [ejects](voussoir_balance::EjectionPolicy) a server that is dead, hangs, refuses requests, or breaks off its
+/// responses while the others work:
 ///
 /// ```
 /// # mod voussoir { pub use {voussoir_balance as balance, voussoir_breaker as breaker}; pub mod tower { pub use voussoir_tower::*; } }
@@ -65,23 +68,29 @@ use crate::response_future::ResponseFuture;
 /// # Together with a policy
 ///
 /// * Each attempt of a request goes to another backend, if there is one.
-/// * After the first refusal of a request, the next attempt starts at once. After a second one, `Retry-After` counts.
-///   A `POST` that gets status 503 is not repeated.
-/// * The circuit breaker of the policy judges the whole service. It stays closed while any backend works.
-/// * The timeouts of the policy end with the head of a response. To notice a server that hangs within a body, put the
+/// * After the first refusal of a request, the next attempt starts immediately. After a second one, the policy waits
+///   for `Retry-After`. A `POST` that gets status 503 or `UNAVAILABLE` is not repeated.
+/// * The circuit breaker of the policy judges the whole service. By default, it stays closed while any backend works.
+/// * The timeouts of the policy end with the response headers. To notice a server that hangs within a body, put the
 ///   `ResponseBodyTimeoutLayer` of `tower-http` around the service of each backend.
 ///
-/// A request counts as running until the body of its response has ended. The balancer does not check whether a
-/// service is ready. If it is not, the request waits for it.
+/// # What counts against a backend?
+///
+/// Each attempt without a success does, including refusals and attempts that the caller cancels. It does not matter
+/// whose fault that was: all backends get the same kinds of requests, and the balancer compares them with each other.
+/// [`Outcome`] lists the cases.
+///
+/// A request is in flight until its [response body](TrackedBody) has ended, but it hardly counts as load after the
+/// response headers. The balancer does not check whether a service is ready. If it is not, the request waits for it.
 #[derive(Clone)]
 pub struct Balanced<S> {
     balancer: Balancer<S>,
-    backends: Backends,
+    has_untried: HasUntried,
     classifier: Arc<dyn Classify>,
     pick: Arc<PickFn<S>>,
 }
 
-/// Picks a backend for a request. The texts are the ids of the backends that earlier attempts used.
+/// Picks a backend for a request. The strings are the ids of the backends that earlier attempts used.
 type PickFn<S> =
     dyn Fn(&Balancer<S>, &Parts, &[String]) -> Result<Pick<S>, NoBackend> + Send + Sync;
 
@@ -91,7 +100,7 @@ impl<S: Send + Sync + 'static> Balanced<S> {
     pub fn new(balancer: Balancer<S>) -> Self {
         Self {
             balancer: balancer.clone(),
-            backends: Arc::new(move || balancer.backends()),
+            has_untried: Arc::new(move |tried| has_untried(&balancer, tried)),
             classifier: Arc::new(DefaultClassifier),
             pick: Arc::new(pick_untried),
         }
@@ -118,7 +127,8 @@ impl<S: Send + Sync + 'static> Balanced<S> {
 
     /// Adds and removes backends as `changes` says, until it ends. Run the future in a task.
     ///
-    /// The text of a key is the id of its backend.
+    /// The id of a backend is its key as a string. If a key is announced again, its backend gets the new service, but
+    /// stays unhealthy, ejected, or draining.
     ///
     /// # Errors
     ///
@@ -142,13 +152,16 @@ impl<S: Send + Sync + 'static> Balanced<S> {
         Ok(())
     }
 
-    fn pick(&self, request: &Parts, attempt: &AttemptProgress) -> Result<Pick<S>, NoBackend> {
-        let tried = attempt.request.tried.lock().clone();
-        let pick = (self.pick)(&self.balancer, request, &tried)?;
-        attempt.request.tried.lock().push(pick.id().to_owned());
-        attempt.backend.get_or_init(|| (pick.id().to_owned(), Arc::clone(&self.backends)));
+    fn pick(&self, request: &Parts, progress: &RequestProgress) -> Result<Pick<S>, NoBackend> {
+        let pick = (self.pick)(&self.balancer, request, &progress.tried())?;
+        progress.add_tried(pick.id(), &self.has_untried);
         Ok(pick)
     }
+}
+
+fn has_untried<S>(balancer: &Balancer<S>, tried: &[String]) -> bool {
+    let backends = balancer.backends();
+    backends.iter().any(|backend| backend.available && !tried.iter().any(|id| **id == *backend.id))
 }
 
 fn pick_untried<S>(
@@ -181,34 +194,38 @@ where
         let (parts, body) = request.into_parts();
         let attempt = parts.extensions.get().cloned();
         let attempt = attempt.unwrap_or_else(|| AttemptProgress::start(Arc::default(), false));
-        let mut pick = match self.pick(&parts, &attempt) {
+        let pick = match self.pick(&parts, &attempt.request) {
             Ok(pick) => pick,
             Err(none) => return ResponseFuture::new(ready(Err(RequestError::new(none)))),
         };
+
         let response = Oneshot::new(pick.value().clone(), Request::from_parts(parts, body));
-        let classifier = Arc::clone(&self.classifier);
-        let mut has_succeeded = false;
-        let mut report =
-            Report::new(Arc::clone(&attempt), Arc::clone(&classifier), move |outcome, time| {
-                match outcome {
-                    Some(outcome) => {
-                        // The failure of a long body also takes back its success.
-                        for _ in 0..=u8::from(has_succeeded) {
-                            pick.report(outcome, time);
-                        }
-                        has_succeeded = outcome == Outcome::Success;
-                    }
-                    None => pick.responded(),
-                }
-            });
+        let mut report = Report::new(attempt, Arc::clone(&self.classifier), pick);
+
         ResponseFuture::new(async move {
-            let (outcome, result) = match attempt.classify(&*classifier, response.await) {
-                Ok(response) => (Outcome::Success, Ok(response)),
-                Err(failure) => (failure.class.outcome(), failure.result),
+            let result = response.await;
+            let response = match failure::check(report.classifier(), result) {
+                Ok(response) => {
+                    report.on_headers();
+                    response
+                }
+                Err(failure) => {
+                    report.end(failure.ending());
+                    failure.result?
+                }
             };
-            report.on_head(outcome);
-            Ok(result?.map(|body| TrackedBody::new(body, Some(report))))
+            Ok(response.map(|body| TrackedBody::new(body, Some(report))))
         })
+    }
+}
+
+impl<S: Send + Sync> Recipient for Pick<S> {
+    fn responded(&mut self) {
+        Self::responded(self);
+    }
+
+    fn report(&mut self, outcome: Outcome, latency: Duration) {
+        Self::report(self, outcome, latency);
     }
 }
 

@@ -53,9 +53,9 @@ pub trait Classify: Send + Sync + 'static {
 ///
 /// | Response or error | Class |
 /// |---|---|
-/// | 429, 503 with `Retry-After`, `RESOURCE_EXHAUSTED` | [`Refused`](ErrorClass::Refused) |
+/// | 429, 503 with `Retry-After`, `RESOURCE_EXHAUSTED`, `UNAVAILABLE` with `RetryInfo` | [`Refused`](ErrorClass::Refused) |
 /// | 408, 504, `DEADLINE_EXCEEDED` | [`TimedOut`](ErrorClass::TimedOut) |
-/// | other 5xx, `UNAVAILABLE`, `INTERNAL`, `UNKNOWN`, `DATA_LOSS`, `ABORTED`, broken connections | [`Transient`](ErrorClass::Transient) |
+/// | other 5xx, other `UNAVAILABLE`, `INTERNAL`, `UNKNOWN`, `DATA_LOSS`, `ABORTED`, broken connections | [`Transient`](ErrorClass::Transient) |
 /// | refused connections, and with reqwest all errors before there is a connection | [`Unsent`](ErrorClass::Unsent) |
 /// | requests that hyper or reqwest cannot send, endless redirects | [`Permanent`](ErrorClass::Permanent) |
 /// | everything else, including 404 and 501 | success: the server works |
@@ -84,14 +84,16 @@ impl Classify for DefaultClassifier {
     }
 }
 
-/// Returns the class of the gRPC status in the head or the trailers of a response.
+/// Returns the class of the gRPC status in the headers or the trailers of a response.
 fn grpc_class(headers: &HeaderMap) -> Option<ErrorClass> {
     Some(match grpc::status(headers)? {
         code::RESOURCE_EXHAUSTED => ErrorClass::Refused { retry_after: grpc::retry_delay(headers) },
         code::DEADLINE_EXCEEDED => ErrorClass::TimedOut,
-        code::UNAVAILABLE | code::INTERNAL | code::UNKNOWN | code::DATA_LOSS | code::ABORTED => {
-            ErrorClass::Transient
-        }
+        code::UNAVAILABLE => match grpc::retry_delay(headers) {
+            Some(delay) => ErrorClass::Refused { retry_after: Some(delay) },
+            None => ErrorClass::Transient,
+        },
+        code::INTERNAL | code::UNKNOWN | code::DATA_LOSS | code::ABORTED => ErrorClass::Transient,
         _ => return None,
     })
 }

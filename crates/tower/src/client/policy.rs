@@ -1,6 +1,7 @@
 //! The layer that sends requests with a policy, and its options.
 
 mod call;
+mod permit;
 
 use std::fmt;
 use std::sync::Arc;
@@ -65,7 +66,7 @@ use crate::service::Layered;
 /// |---|---|
 /// | `GET`, `HEAD`, `OPTIONS`, `TRACE`, `PUT`, `DELETE` | every failure, and hedged |
 /// | any with the header [`Idempotency-Key`](crate::IdempotencyLayer) | every failure, with the same key, but never hedged |
-/// | others, such as `POST` | refused connections, and responses by which the server refused the request: 429, and `RESOURCE_EXHAUSTED` of gRPC |
+/// | others, such as `POST` | refused connections, and responses by which the server refused the request: 429, and `RESOURCE_EXHAUSTED` of gRPC, but not 503 or `UNAVAILABLE`, which proxies also send after a server got the request |
 ///
 /// To change this rule, use [`idempotent`](Self::idempotent). The layer ignores
 /// [`Retry::idempotent`](voussoir_breaker::Retry::idempotent), because it decides for each request.
@@ -112,7 +113,7 @@ use crate::service::Layered;
 ///
 /// # Deadlines
 ///
-/// The timeouts of the policy end when the head of the response arrives. The `attempt_timeout` starts again with
+/// The timeouts of the policy end when the response headers arrive. The `attempt_timeout` starts again with
 /// each part of the request body, but the `timeout` (30 s by default) does not: raise it for long uploads.
 ///
 /// If the extensions of a request contain a [`Deadline`](voussoir_breaker::Deadline), such as that of a
@@ -121,9 +122,10 @@ use crate::service::Layered;
 ///
 /// # What counts as a failure?
 ///
-/// The circuit breaker judges a response at the end of its [body](TrackedBody). A client that sends slowly, leaves, or
-/// has a short deadline does not count against the server. [`Outcome`](voussoir_breaker::Outcome) has the rules,
-/// with an exception for servers that complete less than one request per second.
+/// The circuit breaker judges a response at the end of its [body](TrackedBody), or after 250 ms. A failure that the
+/// caller may have caused, with a slow upload, a cancellation, or a short deadline, is
+/// [`Abandoned`](voussoir_breaker::Outcome::Abandoned). Such calls never count for a failure rate, and they only open
+/// the breaker while no other call succeeds. [`Outcome`](voussoir_breaker::Outcome) lists all cases.
 ///
 /// # Load shedding
 ///

@@ -1,44 +1,41 @@
-//! The facts that the policy, the request body, and the balancer share about one request, so that all of them
-//! draw the same conclusion from a failure.
+//! What the policy, the request body, and the balancer know about one request.
+//!
+//! They only collect facts here. [`judge`](voussoir_core::internal::judge) draws the conclusion, so the circuit breaker
+//! and the balancer cannot disagree.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use http::{HeaderMap, Response, StatusCode};
 use parking_lot::Mutex;
 use tokio::time::Instant;
-use tower::BoxError;
-use voussoir_balance::BackendStatus;
-use voussoir_breaker::{Deadline, ErrorClass, Outcome};
-
-use crate::client::classify::Classify;
-use crate::client::error::RequestError;
+use voussoir_breaker::Deadline;
+use voussoir_core::internal::{AttemptFacts, TimeLimit, UploadFacts};
 
 /// An upload that takes longer uses up a noticeable part of the timeout of its server.
 const SLOW_UPLOAD: Duration = Duration::from_millis(100);
 
+/// A server may round the deadline of a stream down, and end the stream this much earlier.
+const DEADLINE_ROUNDING: Duration = Duration::from_secs(1);
+
 /// The facts that all attempts of a request share.
 #[derive(Default)]
 pub(crate) struct RequestProgress {
-    /// The deadline of the client.
+    /// The deadline of the caller.
     pub(crate) deadline: Option<Deadline>,
-    pub(crate) is_idempotent: bool,
-    pub(crate) upload: Mutex<Upload>,
-    /// The ids of the backends that attempts have used.
-    pub(crate) tried: Mutex<Vec<String>>,
+    state: Mutex<State>,
 }
 
-impl RequestProgress {
-    /// Returns whether the request got status 503 and must not be repeated. Varnish also sends this status, with
-    /// `Retry-After`, if a server got the request and did not answer.
-    pub(crate) fn is_lost<B>(&self, failure: &Failure<B>) -> bool {
-        let status = failure.result.as_ref().ok().map(Response::status);
-        status == Some(StatusCode::SERVICE_UNAVAILABLE) && !self.is_idempotent
-    }
+#[derive(Default)]
+struct State {
+    upload: Upload,
+    /// The ids of the backends that attempts have used.
+    tried: Vec<String>,
+    /// `None` if the request has passed no balancer.
+    has_untried: Option<HasUntried>,
 }
 
 /// The state of the request body.
-#[derive(Default)]
+#[derive(Clone, Copy, Default)]
 pub(crate) struct Upload {
     pub(crate) last_part: Option<Instant>,
     /// Whether the server lacks data because the body is not ready or has failed.
@@ -47,114 +44,91 @@ pub(crate) struct Upload {
     pub(crate) is_long: bool,
 }
 
-/// Returns the state of all backends of a balancer.
-pub(crate) type Backends = Arc<dyn Fn() -> Vec<BackendStatus> + Send + Sync>;
+/// Returns whether a balancer has an available backend whose id is not in the list.
+pub(crate) type HasUntried = Arc<dyn Fn(&[String]) -> bool + Send + Sync>;
+
+impl RequestProgress {
+    pub(crate) fn new(deadline: Option<Deadline>) -> Self {
+        Self { deadline, state: Mutex::default() }
+    }
+
+    pub(crate) fn upload(&self) -> Upload {
+        self.state.lock().upload
+    }
+
+    pub(crate) fn update_upload(&self, update: impl FnOnce(&mut Upload)) {
+        update(&mut self.state.lock().upload);
+    }
+
+    /// Returns the ids of the backends that attempts have used.
+    pub(crate) fn tried(&self) -> Vec<String> {
+        self.state.lock().tried.clone()
+    }
+
+    /// Notes that a balancer has sent an attempt to this backend.
+    pub(crate) fn add_tried(&self, id: &str, has_untried: &HasUntried) {
+        let mut state = self.state.lock();
+        state.tried.push(id.to_owned());
+        state.has_untried.get_or_insert_with(|| Arc::clone(has_untried));
+    }
+
+    /// Returns whether the balancer has an available backend that no attempt has used.
+    pub(crate) fn has_untried_backend(&self) -> bool {
+        // The balancer may call its observers, so the lock must be free.
+        let has_untried = self.state.lock().has_untried.clone();
+        has_untried.is_some_and(|has_untried| has_untried(&self.tried()))
+    }
+}
 
 /// The facts about one attempt. A policy passes them to the balancer in the extensions of the request.
 pub(crate) struct AttemptProgress {
     pub(crate) request: Arc<RequestProgress>,
     start: Instant,
-    /// Whether the deadline of the client leaves the server less time than the policy does.
+    /// Whether the attempt began with a [short](TimeLimit::Short) time limit.
     is_hurried: bool,
-    /// Set if the response or the error shows it.
-    cause: OnceLock<Cause>,
-    /// Set by the policy before it drops an attempt that has timed out.
-    pub(crate) outcome: OnceLock<Outcome>,
-    /// The id of the backend, and its balancer.
-    pub(crate) backend: OnceLock<(String, Backends)>,
-}
-
-/// A failed attempt.
-pub(crate) struct Failure<B> {
-    pub(crate) result: Result<Response<B>, RequestError>,
-    pub(crate) class: ErrorClass,
-}
-
-/// The probable cause of a failure.
-enum Cause {
-    Server,
-    Upload,
+    /// Set by the policy when its timer fires. The balancer only sees that its future is dropped.
+    pub(crate) timed_out: OnceLock<AttemptFacts>,
 }
 
 impl AttemptProgress {
     pub(crate) fn start(request: Arc<RequestProgress>, is_hurried: bool) -> Arc<Self> {
-        Arc::new(Self {
-            request,
-            start: Instant::now(),
-            is_hurried,
-            cause: OnceLock::new(),
-            outcome: OnceLock::new(),
-            backend: OnceLock::new(),
-        })
+        Arc::new(Self { request, start: Instant::now(), is_hurried, timed_out: OnceLock::new() })
     }
 
     /// Returns how long the server has had the whole request, or the last part of it.
-    pub(crate) fn response_time(&self) -> Duration {
-        let last_part = self.request.upload.lock().last_part;
-        last_part.map_or(self.start, |last_part| last_part.max(self.start)).elapsed()
+    pub(crate) fn latency(&self, now: Instant) -> Duration {
+        let last_part = self.request.upload().last_part;
+        now.saturating_duration_since(last_part.unwrap_or(self.start).max(self.start))
     }
 
-    /// Classifies the head or the trailers of a response.
-    pub(crate) fn classify_response(
-        &self,
-        classifier: &dyn Classify,
-        status: StatusCode,
-        headers: &HeaderMap,
-    ) -> Option<ErrorClass> {
-        let class = classifier.response(status, headers)?;
-        let was_slow = self.request.upload.lock().last_part > Some(self.start + SLOW_UPLOAD);
-        match (class, status) {
-            (ErrorClass::TimedOut, _) if was_slow => _ = self.cause.set(Cause::Upload),
-            // Servers may answer a stalled upload with 500 or 502, but not with 503 or a gRPC error.
-            (ErrorClass::Transient, StatusCode::OK | StatusCode::SERVICE_UNAVAILABLE) => {
-                _ = self.cause.set(Cause::Server);
-            }
-            _ => {}
+    /// Adds what is known about the caller's deadline and the upload.
+    pub(crate) fn complete(&self, facts: AttemptFacts) -> AttemptFacts {
+        if !facts.ending.is_failure() {
+            return facts;
         }
-        Some(class)
+
+        let upload = self.request.upload();
+        let upload = UploadFacts {
+            is_stalled: upload.is_stalled,
+            was_slow: upload.last_part > Some(self.start + SLOW_UPLOAD),
+            is_long: upload.is_long,
+        };
+        let time = self.time_limit(facts.response_has_begun).max(facts.time);
+
+        AttemptFacts { time, upload, ..facts }
     }
 
-    /// Returns the response of a service if it is a success.
-    #[allow(clippy::result_large_err, reason = "both variants can hold a response")]
-    pub(crate) fn classify<B>(
-        &self,
-        classifier: &dyn Classify,
-        result: Result<Response<B>, impl Into<BoxError>>,
-    ) -> Result<Response<B>, Failure<B>> {
-        let response = result.map_err(|error| self.failure(classifier, error.into()))?;
-        match self.classify_response(classifier, response.status(), response.headers()) {
-            None => Ok(response),
-            Some(class) => Err(Failure { result: Ok(response), class }),
+    fn time_limit(&self, response_has_begun: bool) -> TimeLimit {
+        let left = self.request.deadline.as_ref().map_or(Duration::MAX, Deadline::remaining);
+        // The timeouts of the policy end with the response headers. After them, only the caller's deadline is left.
+        let is_short = if response_has_begun { left < DEADLINE_ROUNDING } else { self.is_hurried };
+
+        if left.is_zero() {
+            TimeLimit::Expired
+        } else if is_short {
+            TimeLimit::Short
+        } else {
+            TimeLimit::Fair
         }
-    }
-
-    fn failure<B>(&self, classifier: &dyn Classify, error: BoxError) -> Failure<B> {
-        let class = classifier.error(&*error);
-        // Servers close the connection if they reject a long upload, and their response is often lost.
-        if class == ErrorClass::Transient && self.request.upload.lock().is_long {
-            _ = self.cause.set(Cause::Upload);
-        }
-        Failure { result: Err(RequestError::from_inner(error)), class }
-    }
-
-    /// Returns the outcome that counts for the server. A failure that the client may have caused is `Abandoned`.
-    pub(crate) fn judge(&self, outcome: Outcome) -> Outcome {
-        let is_late =
-            || self.request.deadline.as_ref().is_some_and(|deadline| deadline.check().is_err());
-        match (outcome, self.cause.get()) {
-            (Outcome::Success | Outcome::Refused | Outcome::Ignored, _) => outcome,
-            (_, Some(Cause::Upload)) => Outcome::Abandoned,
-            (_, None) if self.request.upload.lock().is_stalled => Outcome::Abandoned,
-            (Outcome::TimedOut, _) if self.is_hurried => Outcome::Abandoned,
-            _ if is_late() => Outcome::Abandoned,
-            _ => outcome,
-        }
-    }
-
-    /// Returns whether the balancer has another available backend that meets the condition.
-    pub(crate) fn has_other_backend(&self, condition: impl Fn(&BackendStatus) -> bool) -> bool {
-        self.backend.get().is_some_and(|(id, backends)| {
-            backends().iter().any(|other| other.available && *other.id != **id && condition(other))
-        })
     }
 }

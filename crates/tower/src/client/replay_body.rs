@@ -102,7 +102,7 @@ impl<A> Recorder<A> {
         let number = recording.bodies;
         if !is_hedge && recording.room.is_some() {
             recording.reader = (number > 1).then_some(number);
-            recording.progress.upload.lock().is_stalled = false;
+            recording.progress.update_upload(|upload| upload.is_stalled = false);
             recording.resume();
         }
         ReplayBody { recording: Some(Arc::clone(shared)), number, sent: 0 }
@@ -148,12 +148,14 @@ where
             return Poll::Pending;
         }
         let polled = rest.as_mut().poll_frame(context);
-        let mut upload = self.progress.upload.lock();
-        upload.is_stalled = matches!(polled, Poll::Pending | Poll::Ready(Some(Err(_))));
-        if !upload.is_stalled {
-            upload.last_part = Some(Instant::now());
-        }
-        drop(upload);
+        let is_stalled = matches!(polled, Poll::Pending | Poll::Ready(Some(Err(_))));
+        self.progress.update_upload(|upload| {
+            upload.is_stalled = is_stalled;
+            if !is_stalled {
+                upload.last_part = Some(Instant::now());
+            }
+        });
+
         let frame = match std::task::ready!(polled) {
             None => {
                 self.rest = None;
@@ -178,7 +180,7 @@ where
             self.frames.push(recorded);
         } else {
             self.frames = Vec::new();
-            self.progress.upload.lock().is_long = true;
+            self.progress.update_upload(|upload| upload.is_long = true);
         }
         Poll::Ready(Some(Ok(frame)))
     }

@@ -6,28 +6,49 @@ use std::task::Context;
 use std::time::Duration;
 
 use http::{HeaderMap, StatusCode};
-use tokio::time::{Instant, Sleep, sleep};
-use voussoir_breaker::{Deadline, ErrorClass, Outcome};
+use tokio::time::{Instant, Sleep, sleep_until};
+use voussoir_core::Outcome;
+use voussoir_core::internal::{AttemptFacts, Ending, judge};
 
 use crate::client::classify::Classify;
+use crate::client::failure;
 use crate::client::progress::AttemptProgress;
 
-/// A body that still runs after this time counts as a success, so that streams prove in time that their server works.
-const LONG_BODY: Duration = Duration::from_millis(250);
+/// A body that still runs after this time counts as a success. It is well below the second without a success after
+/// which a circuit breaker can open, and most bodies that break off early do so sooner.
+pub(crate) const LONG_BODY: Duration = Duration::from_millis(250);
 
-/// Servers cut off clients that read slowly. A client counts as slow if it has delayed the body by this time in all.
+/// A caller counts as a slow reader if it has delayed the body by this time in all.
 const SLOW_READER: Duration = Duration::from_secs(1);
 
-pub(crate) struct Report {
-    /// Owns the pick or the permit, and gets the outcome and the response time. `None` tells of a good head.
-    receiver: Box<dyn FnMut(Option<Outcome>, Duration) + Send + Sync>,
+/// The pick of a balancer, or the permit of a circuit breaker.
+pub(crate) trait Recipient: Send + Sync {
+    /// Hears that the headers of a successful response have arrived. The outcome depends on the body.
+    fn responded(&mut self) {}
+
+    /// Gets the outcome. If a long body fails after it has counted as a success, gets a second one.
+    fn report(&mut self, outcome: Outcome, latency: Duration);
+}
+
+/// The observer of one attempt. It keeps its recipient until it is dropped, and has always reported by then.
+pub(crate) struct Report<R: Recipient + ?Sized = dyn Recipient> {
     attempt: Arc<AttemptProgress>,
     classifier: Arc<dyn Classify>,
-    /// `None` until the head of the response has arrived.
-    response_time: Option<Duration>,
+    /// `None` until the headers of a successful response have arrived.
+    download: Option<Download>,
     reported: Option<Outcome>,
-    long_body: Option<Pin<Box<Sleep>>>,
-    /// When the client got the head or the last frame, if it has not asked for more since.
+    recipient: R,
+}
+
+/// The progress of a response body.
+struct Download {
+    /// The time that the server took for the headers.
+    latency: Duration,
+    /// When the body begins to count as long.
+    long_at: Instant,
+    /// Wakes the reader at that time. Most bodies never make it wait, and need no timer.
+    timer: Option<Pin<Box<Sleep>>>,
+    /// When the caller got the headers or the last frame, if it has not asked for more since.
     unread_since: Option<Instant>,
     delay_by_reader: Duration,
 }
@@ -36,85 +57,100 @@ impl Report {
     pub(crate) fn new(
         attempt: Arc<AttemptProgress>,
         classifier: Arc<dyn Classify>,
-        receiver: impl FnMut(Option<Outcome>, Duration) + Send + Sync + 'static,
-    ) -> Self {
-        Self {
-            receiver: Box::new(receiver),
-            attempt,
-            classifier,
-            response_time: None,
-            reported: None,
-            long_body: None,
-            unread_since: None,
-            delay_by_reader: Duration::ZERO,
-        }
+        recipient: impl Recipient + 'static,
+    ) -> Box<Self> {
+        Box::new(Report { attempt, classifier, download: None, reported: None, recipient })
+    }
+}
+
+impl<R: Recipient + ?Sized> Report<R> {
+    pub(crate) fn classifier(&self) -> &dyn Classify {
+        &*self.classifier
     }
 
-    /// Notes the head of the response, or an error in its place. A success depends on the body, so it is sent later.
-    pub(crate) fn on_head(&mut self, outcome: Outcome) {
-        self.response_time = Some(self.attempt.response_time());
-        self.unread_since = Some(Instant::now());
-        if outcome == Outcome::Success {
-            (self.receiver)(None, Duration::ZERO);
-        } else {
-            self.send(outcome);
-        }
+    /// Notes the headers of a successful response.
+    pub(crate) fn on_headers(&mut self) {
+        let now = Instant::now();
+        self.download = Some(Download {
+            latency: self.attempt.latency(now),
+            long_at: now + LONG_BODY,
+            timer: None,
+            unread_since: Some(now),
+            delay_by_reader: Duration::ZERO,
+        });
+        self.recipient.responded();
     }
 
     /// Notes a poll of a body that has not ended.
     pub(crate) fn on_poll(&mut self, has_frame: bool, context: &mut Context<'_>) {
-        self.add_delay_by_reader();
-        self.unread_since = has_frame.then(Instant::now);
-        if self.reported.is_none() {
-            let long_body = self.long_body.get_or_insert_with(|| Box::pin(sleep(LONG_BODY)));
-            if long_body.as_mut().poll(context).is_ready() {
-                self.send(Outcome::Success);
-            }
+        let Some(download) = &mut self.download else { return };
+        let now = Instant::now();
+        download.delay_by_reader = download.delay_by_reader(now);
+        download.unread_since = has_frame.then_some(now);
+
+        if self.reported.is_none()
+            && (now >= download.long_at || (!has_frame && download.poll_timer(context)))
+        {
+            self.end(Ending::Response);
         }
     }
 
     pub(crate) fn on_trailers(&mut self, trailers: &HeaderMap) {
-        let left = self.attempt.request.deadline.as_ref().map(Deadline::remaining);
-        match self.attempt.classify_response(&*self.classifier, StatusCode::OK, trailers) {
-            None => {}
-            // The stream has reached the deadline that the client chose. Servers may round it down.
-            Some(ErrorClass::TimedOut)
-                if left.is_some_and(|left| left < Duration::from_secs(1)) => {}
-            Some(class) => self.on_failed_body(class.outcome()),
+        let class = self.classifier.response(StatusCode::OK, trailers);
+        let ending = class.map(|class| failure::ending(class, Some(StatusCode::OK)));
+        self.end(ending.unwrap_or(Ending::Response));
+    }
+
+    /// Collects the facts, and reports their outcome.
+    pub(crate) fn end(&mut self, ending: Ending) {
+        let mut facts = AttemptFacts::new(ending);
+        if let Some(download) = &self.download {
+            facts.response_has_begun = true;
+            facts.reader_is_slow =
+                ending.is_failure() && download.delay_by_reader(Instant::now()) >= SLOW_READER;
         }
+
+        self.send(judge(self.attempt.complete(facts)));
     }
 
-    pub(crate) fn on_failed_body(&mut self, outcome: Outcome) {
-        self.add_delay_by_reader();
-        self.send(if self.delay_by_reader >= SLOW_READER { Outcome::Ignored } else { outcome });
-    }
-
-    fn add_delay_by_reader(&mut self) {
-        self.delay_by_reader +=
-            self.unread_since.take().map_or(Duration::ZERO, |since| since.elapsed());
-    }
-
-    /// Sends the first outcome, and the failure of a long body after its success.
     fn send(&mut self, outcome: Outcome) {
-        let outcome = self.attempt.judge(outcome);
-        if self.reported.is_none_or(|reported| reported == Outcome::Success && outcome.is_failure())
-        {
-            self.reported = Some(outcome);
-            (self.receiver)(
-                Some(outcome),
-                self.response_time.unwrap_or_else(|| self.attempt.response_time()),
-            );
+        let is_news = match self.reported {
+            None => true,
+            // A long body has counted as a success, and can still fail.
+            Some(Outcome::Success) => !matches!(outcome, Outcome::Success | Outcome::Ignored),
+            Some(_) => false,
+        };
+        if !is_news {
+            return;
+        }
+
+        let latency = match &self.download {
+            Some(download) => download.latency,
+            None => self.attempt.latency(Instant::now()),
+        };
+        self.reported = Some(outcome);
+        self.recipient.report(outcome, latency);
+    }
+}
+
+impl<R: Recipient + ?Sized> Drop for Report<R> {
+    fn drop(&mut self) {
+        match self.attempt.timed_out.get() {
+            Some(facts) => self.send(judge(*facts)),
+            None => self.end(Ending::Cancellation),
         }
     }
 }
 
-impl Drop for Report {
-    fn drop(&mut self) {
-        if self.response_time.is_some() {
-            self.send(Outcome::Success);
-        } else {
-            // A timeout between the policy and the balancer drops the attempt without an outcome.
-            self.send(self.attempt.outcome.get().copied().unwrap_or(Outcome::Abandoned));
-        }
+impl Download {
+    fn delay_by_reader(&self, now: Instant) -> Duration {
+        let unread = now.saturating_duration_since(self.unread_since.unwrap_or(now));
+        self.delay_by_reader.saturating_add(unread)
+    }
+
+    /// Returns whether the body has become long. If not, wakes the reader when it does.
+    fn poll_timer(&mut self, context: &mut Context<'_>) -> bool {
+        let timer = self.timer.get_or_insert_with(|| Box::pin(sleep_until(self.long_at)));
+        timer.as_mut().poll(context).is_ready()
     }
 }

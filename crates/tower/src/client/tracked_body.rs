@@ -6,15 +6,22 @@ use std::task::{Context, Poll};
 
 use http_body::{Body, Frame, SizeHint};
 use pin_project_lite::pin_project;
-use voussoir_core::Outcome;
+use voussoir_core::internal::Ending;
 
 use crate::client::report::Report;
 
 pin_project! {
     /// A response body that tells a load balancer or a circuit breaker how it ends.
     ///
-    /// A body that breaks off, or whose trailers report an error, is a failure of its server. If you drop the body,
-    /// or still read it after 250 ms, the request counts as a success.
+    /// A body that breaks off, or whose trailers report an error, is a failure of its server. A body that ends, or
+    /// that you drop, is a success.
+    ///
+    /// A stream must not hide that its server works, so a body that still runs 250 ms after the response headers
+    /// also counts as a success. If it fails later, that counts too, and the load balancer takes the success back.
+    /// A circuit breaker that waits for a success learns of it even if nobody reads the body.
+    ///
+    /// Servers cut off slow readers. If you have delayed the body by a second in all, its failure counts as
+    /// [`Abandoned`](voussoir_core::Outcome::Abandoned).
     #[derive(Default)]
     pub struct TrackedBody<B> {
         #[pin]
@@ -24,8 +31,8 @@ pin_project! {
 }
 
 impl<B> TrackedBody<B> {
-    pub(crate) fn new(body: B, report: Option<Report>) -> Self {
-        Self { body, report: report.map(Box::new) }
+    pub(crate) fn new(body: B, report: Option<Box<Report>>) -> Self {
+        Self { body, report }
     }
 
     /// Returns the body of the client. Its end no longer matters.
@@ -45,20 +52,23 @@ impl<B: Body> Body for TrackedBody<B> {
         let mut this = self.project();
         let polled = this.body.as_mut().poll_frame(context);
         let Some(report) = this.report else { return polled };
+
         match &polled {
-            Poll::Ready(Some(Err(_))) => report.on_failed_body(Outcome::Failure),
-            // Servers and clients may stop reading here.
+            Poll::Ready(None) => report.end(Ending::Response),
+            Poll::Ready(Some(Err(_))) => report.end(Ending::Error),
+            // Readers may stop after the last frame, without polling again.
             Poll::Ready(Some(Ok(frame))) if frame.is_trailers() || this.body.is_end_stream() => {
-                if let Some(trailers) = frame.trailers_ref() {
-                    report.on_trailers(trailers);
+                match frame.trailers_ref() {
+                    Some(trailers) => report.on_trailers(trailers),
+                    None => report.end(Ending::Response),
                 }
             }
-            Poll::Ready(None) => {}
             Poll::Pending | Poll::Ready(Some(Ok(_))) => {
                 report.on_poll(polled.is_ready(), context);
                 return polled;
             }
         }
+
         *this.report = None;
         polled
     }

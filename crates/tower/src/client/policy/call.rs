@@ -1,4 +1,4 @@
-//! One request on its way through a policy: sends its attempts, and tells the policy what HTTP knows about them.
+//! One request in a policy: sends its attempts, and tells the policy what HTTP knows about them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,12 +11,15 @@ use parking_lot::Mutex;
 use tower::util::Oneshot;
 use tower::{BoxError, Service};
 use voussoir_breaker::{
-    Attempt, AttemptError, CallError, Caller, Deadline, ErrorClass, Outcome, Permit, Policy,
+    Attempt, AttemptError, CallError, Caller, Deadline, ErrorClass, Permit, Policy,
 };
+use voussoir_core::internal::{AttemptFacts, Ending, judge};
 
+use super::permit::follow_body;
 use crate::client::classify::Classify;
 use crate::client::error::{FailureCause, RequestError};
-use crate::client::progress::{AttemptProgress, Failure, RequestProgress};
+use crate::client::failure::{self, Failure};
+use crate::client::progress::{AttemptProgress, RequestProgress};
 use crate::client::replay_body::{Recorder, ReplayBody};
 use crate::client::report::Report;
 use crate::client::tracked_body::TrackedBody;
@@ -33,17 +36,22 @@ pub(super) struct Options {
 
 /// The data that all attempts of a request share.
 pub(super) struct PolicyCall<S, A> {
-    /// Behind a lock because it may not be `Sync`.
-    service: Mutex<S>,
     parts: Parts,
     body: Recorder<A>,
     is_grpc: bool,
+    is_idempotent: bool,
     progress: Arc<RequestProgress>,
-    /// The latest attempt, and the latest hedge.
-    attempts: Mutex<[Option<Arc<AttemptProgress>>; 2]>,
-    /// The report to the circuit breaker, which the body of a successful response takes over.
-    report: Mutex<Option<Report>>,
     options: Arc<Options>,
+    /// Only one task uses it, but hedged attempts share it in a future that must be `Send`.
+    state: Mutex<State<S>>,
+}
+
+struct State<S> {
+    service: S,
+    /// The running attempt, and the running hedge.
+    attempts: [Option<Arc<AttemptProgress>>; 2],
+    /// The report to the circuit breaker, which the body of a successful response takes over.
+    report: Option<Box<Report>>,
 }
 
 impl<S, A, B> PolicyCall<S, A>
@@ -58,20 +66,16 @@ where
             is_grpc.then(|| grpc::timeout(&parts.headers)).flatten().map(Deadline::within);
         let in_extensions = parts.extensions.get().cloned();
         let deadline = in_header.into_iter().chain(in_extensions).min_by_key(Deadline::remaining);
-        let progress = Arc::new(RequestProgress {
-            deadline,
-            is_idempotent: (options.idempotent)(&parts),
-            ..RequestProgress::default()
-        });
+        let progress = Arc::new(RequestProgress::new(deadline));
+
         Self {
-            service: Mutex::new(service),
             body: Recorder::new(body, options.replay_up_to, &progress),
             is_grpc,
+            is_idempotent: (options.idempotent)(&parts),
             parts,
             progress,
-            attempts: Mutex::default(),
-            report: Mutex::default(),
             options,
+            state: Mutex::new(State { service, attempts: [None, None], report: None }),
         }
     }
 
@@ -83,6 +87,7 @@ where
         if let Some(deadline) = &self.progress.deadline {
             policy = policy.until(deadline.clone());
         }
+
         let result = policy.call_for(self, |attempt| self.send(attempt)).await;
         let response = result.or_else(|CallError { cause, attempts, stop, .. }| match cause {
             AttemptError::Inner(Failure { result: Ok(mut response), .. }) => {
@@ -94,27 +99,34 @@ where
             }
             cause => Err(RequestError { cause: FailureCause::of_refusal(&cause), attempts, stop }),
         })?;
-        Ok(response.map(|body| TrackedBody::new(body, self.report.lock().take())))
+
+        let report = self.state.lock().report.take();
+        Ok(response.map(|body| TrackedBody::new(body, report)))
     }
 
     async fn send(&self, attempt: Attempt) -> Result<Response<B>, Failure<B>> {
-        let (request, progress) = self.start(&attempt);
-        let service = self.service.lock().clone();
-        progress.classify(&*self.options.classifier, Oneshot::new(service, request).await)
+        let progress = AttemptProgress::start(Arc::clone(&self.progress), attempt.is_hurried);
+        let service = {
+            let mut state = self.state.lock();
+            state.attempts[usize::from(attempt.is_hedge)] = Some(Arc::clone(&progress));
+            state.service.clone()
+        };
+
+        let result = Oneshot::new(service, self.request(&attempt, progress)).await;
+        failure::check(&*self.options.classifier, result)
     }
 
     /// Returns the request for an attempt, which tells the server how long it waits.
-    fn start(&self, attempt: &Attempt) -> (Request<ReplayBody<A>>, Arc<AttemptProgress>) {
-        let (mut parts, deadline) = (self.parts.clone(), self.progress.deadline.as_ref());
-        let is_hurried =
-            deadline.is_some_and(|deadline| attempt.deadline.remaining() >= deadline.remaining());
-        let progress = AttemptProgress::start(Arc::clone(&self.progress), is_hurried);
-        parts.extensions.insert(Arc::clone(&progress));
-        self.attempts.lock()[usize::from(attempt.is_hedge)] = Some(Arc::clone(&progress));
-        // Our own timeouts end with the head of the response, but a gRPC server would end the whole stream.
+    fn request(&self, attempt: &Attempt, progress: Arc<AttemptProgress>) -> Request<ReplayBody<A>> {
+        let deadline = self.progress.deadline.as_ref();
+        let mut parts = self.parts.clone();
+        parts.extensions.insert(progress);
+
+        // Our own timeouts end with the response headers, but a gRPC server would end the whole stream.
         if let Some(deadline) = deadline.filter(|_| self.is_grpc) {
             grpc::write_timeout(&mut parts.headers, deadline.remaining());
         }
+
         let body = self.body.next_body(attempt.is_hedge);
         if let Some(name) = &self.options.timeout_header {
             parts.headers.remove(name);
@@ -126,7 +138,8 @@ where
                 parts.headers.insert(name, millis.into());
             }
         }
-        (Request::from_parts(parts, body), progress)
+
+        Request::from_parts(parts, body)
     }
 }
 
@@ -135,15 +148,21 @@ impl<S, A, B> Caller<Failure<B>> for PolicyCall<S, A> {
         failure.class
     }
 
+    fn ending(&self, failure: &Failure<B>, _: ErrorClass) -> Ending {
+        failure.ending()
+    }
+
     fn is_idempotent(&self) -> Option<bool> {
-        Some(self.progress.is_idempotent)
+        Some(self.is_idempotent)
     }
 
     fn can_retry(&self, error: &AttemptError<Failure<B>>) -> bool {
         match error {
             // The next server would wait for the client, too.
-            AttemptError::TimedOut(_) if self.progress.upload.lock().is_stalled => false,
-            AttemptError::Inner(failure) if self.progress.is_lost(failure) => false,
+            AttemptError::TimedOut(_) if self.progress.upload().is_stalled => false,
+            AttemptError::Inner(failure) if failure.is_unavailable() && !self.is_idempotent => {
+                false
+            }
             _ => self.body.pause_for_retry(),
         }
     }
@@ -167,32 +186,29 @@ impl<S, A, B> Caller<Failure<B>> for PolicyCall<S, A> {
     }
 
     fn has_untried_server(&self) -> bool {
-        let tried = self.progress.tried.lock().clone();
-        let latest = self.attempts.lock()[0].clone();
-        latest.is_some_and(|latest| {
-            latest.has_other_backend(|other| !tried.iter().any(|id| **id == *other.id))
-        })
+        self.progress.has_untried_backend()
     }
 
     fn since_upload(&self) -> Option<Duration> {
-        Some(self.progress.upload.lock().last_part?.elapsed())
+        Some(self.progress.upload().last_part?.elapsed())
     }
 
-    fn end_attempt(&self, attempt: &Attempt, outcome: Outcome, permit: Option<Permit>) {
-        let Some(progress) = self.attempts.lock()[usize::from(attempt.is_hedge)].clone() else {
-            return;
-        };
-        progress.outcome.get_or_init(|| outcome);
-        let Some(mut permit) = permit else { return };
-        let classifier = Arc::clone(&self.options.classifier);
-        let mut report = Report::new(progress, classifier, move |outcome, _| {
-            if let Some(outcome) = outcome {
-                permit.report(outcome);
-            }
-        });
-        report.on_head(outcome);
-        if outcome == Outcome::Success {
-            *self.report.lock() = Some(report);
+    fn end_attempt(&self, attempt: &Attempt, facts: AttemptFacts, permit: Option<Permit>) {
+        let progress = self.state.lock().attempts[usize::from(attempt.is_hedge)].take();
+        let Some(progress) = progress else { return };
+
+        let facts = progress.complete(facts);
+        if matches!(facts.ending, Ending::Timeout | Ending::LateTimer) {
+            progress.timed_out.get_or_init(|| facts);
+        }
+
+        let Some(permit) = permit else { return };
+        if facts.ending == Ending::Response {
+            // Only the headers have arrived, so the body decides.
+            let report = follow_body(permit, progress, Arc::clone(&self.options.classifier));
+            self.state.lock().report = Some(report);
+        } else {
+            permit.finish(judge(facts));
         }
     }
 }

@@ -1,0 +1,63 @@
+//! Sorts the result of an attempt into a success or a failure, with the help of a classifier.
+
+use http::{Response, StatusCode};
+use tower::BoxError;
+use voussoir_breaker::ErrorClass;
+use voussoir_core::internal::Ending;
+
+use crate::client::classify::Classify;
+use crate::client::error::RequestError;
+use crate::grpc::{self, code};
+
+/// A failed attempt.
+pub(crate) struct Failure<B> {
+    pub(crate) result: Result<Response<B>, RequestError>,
+    pub(crate) class: ErrorClass,
+}
+
+/// Returns the response of a service if it is a success.
+#[allow(clippy::result_large_err, reason = "both variants can hold a response")]
+pub(crate) fn check<B>(
+    classifier: &dyn Classify,
+    result: Result<Response<B>, impl Into<BoxError>>,
+) -> Result<Response<B>, Failure<B>> {
+    match result {
+        Ok(response) => match classifier.response(response.status(), response.headers()) {
+            None => Ok(response),
+            Some(class) => Err(Failure { result: Ok(response), class }),
+        },
+        Err(error) => {
+            let error = error.into();
+            let class = classifier.error(&*error);
+            Err(Failure { result: Err(RequestError::from_inner(error)), class })
+        }
+    }
+}
+
+impl<B> Failure<B> {
+    pub(crate) fn ending(&self) -> Ending {
+        ending(self.class, self.result.as_ref().ok().map(Response::status))
+    }
+
+    /// Returns whether the response has status 503 or `UNAVAILABLE`.
+    ///
+    /// Neither proves that the request did not run, even with a time to retry. Proxies such as Varnish also send them
+    /// if a server got the request and did not answer.
+    pub(crate) fn is_unavailable(&self) -> bool {
+        self.result.as_ref().is_ok_and(|response| {
+            response.status() == StatusCode::SERVICE_UNAVAILABLE
+                || grpc::status(response.headers()) == Some(code::UNAVAILABLE)
+        })
+    }
+}
+
+/// Returns the ending of an attempt that failed with this status, or without a response. gRPC errors have status 200.
+pub(crate) fn ending(class: ErrorClass, status: Option<StatusCode>) -> Ending {
+    match (class, status) {
+        (ErrorClass::Transient, None) => Ending::BrokenConnection,
+        (ErrorClass::Transient, Some(StatusCode::OK | StatusCode::SERVICE_UNAVAILABLE)) => {
+            Ending::Unavailable
+        }
+        _ => class.into(),
+    }
+}

@@ -1,0 +1,194 @@
+//! The table "What does the end of a call say about its server?" of the design page is the specification of `judge`.
+
+use voussoir_core::Outcome;
+use voussoir_core::internal::{AttemptFacts, Ending, TimeLimit, UploadFacts, judge};
+
+const DESIGN: &str = include_str!("../docs/DESIGN.md");
+const TABLE_HEADER: &str = "| The attempt ends with | Condition | Outcome | Why |";
+
+const ENDINGS: [Ending; 10] = [
+    Ending::Response,
+    Ending::Refusal,
+    Ending::InvalidRequest,
+    Ending::Cancellation,
+    Ending::LateTimer,
+    Ending::Timeout,
+    Ending::ReportedTimeout,
+    Ending::BrokenConnection,
+    Ending::Unavailable,
+    Ending::Error,
+];
+
+/// A row of the table.
+struct Row {
+    text: &'static str,
+    /// `None` matches all endings.
+    ending: Option<Ending>,
+    condition: fn(AttemptFacts) -> bool,
+    outcome: &'static str,
+}
+
+impl Row {
+    fn parse(text: &'static str) -> Self {
+        let cells: Vec<_> = text.split('|').map(str::trim).collect();
+        let ["", ending, condition, outcome, _why, ""] = cells[..] else {
+            panic!("expected four cells: {text}");
+        };
+
+        Self {
+            text,
+            ending: parse_ending(ending),
+            condition: parse_condition(condition),
+            outcome: outcome.trim_matches('`'),
+        }
+    }
+
+    fn matches(&self, facts: AttemptFacts) -> bool {
+        self.ending.is_none_or(|ending| ending == facts.ending) && (self.condition)(facts)
+    }
+}
+
+fn parse_ending(text: &str) -> Option<Ending> {
+    Some(match text {
+        "a response" => Ending::Response,
+        "a refusal" => Ending::Refusal,
+        "an invalid request" => Ending::InvalidRequest,
+        "a late timer" => Ending::LateTimer,
+        "our timeout" => Ending::Timeout,
+        "a reported timeout" => Ending::ReportedTimeout,
+        "a broken connection" => Ending::BrokenConnection,
+        "status 503 or a gRPC error" => Ending::Unavailable,
+        "anything else" => return None,
+        _ => panic!("unknown ending {text:?}"),
+    })
+}
+
+fn parse_condition(text: &str) -> fn(AttemptFacts) -> bool {
+    match text {
+        "" => |_| true,
+        "the caller gave up" => caller_gave_up,
+        "the caller gave up, and the response had begun" => {
+            |facts| caller_gave_up(facts) && facts.response_has_begun
+        }
+        "the caller read slowly" => |facts| facts.reader_is_slow,
+        "the upload was slow" => |facts| facts.upload.was_slow,
+        "the upload is long" => |facts| facts.upload.is_long,
+        "the upload is stalled" => |facts| facts.upload.is_stalled,
+        _ => panic!("unknown condition {text:?}"),
+    }
+}
+
+/// The definition below the table.
+fn caller_gave_up(facts: AttemptFacts) -> bool {
+    match facts.ending {
+        Ending::Cancellation => true,
+        Ending::Timeout | Ending::ReportedTimeout => facts.time != TimeLimit::Fair,
+        _ => facts.time == TimeLimit::Expired,
+    }
+}
+
+fn table() -> Vec<Row> {
+    let lines = DESIGN.lines().skip_while(|line| *line != TABLE_HEADER).skip(2);
+    let rows: Vec<_> = lines.take_while(|line| line.starts_with('|')).map(Row::parse).collect();
+
+    assert!(!rows.is_empty(), "the design page has no table {TABLE_HEADER}");
+    rows
+}
+
+/// Returns all combinations of facts, including those that cannot occur.
+fn all_facts() -> Vec<AttemptFacts> {
+    let mut all = Vec::new();
+    for ending in ENDINGS {
+        for time in [TimeLimit::Fair, TimeLimit::Short, TimeLimit::Expired] {
+            all.extend((0..32).map(|bits| {
+                let bit = |number: u8| bits >> number & 1 == 1;
+                let upload = UploadFacts { is_stalled: bit(0), was_slow: bit(1), is_long: bit(2) };
+                AttemptFacts {
+                    ending,
+                    time,
+                    upload,
+                    response_has_begun: bit(3),
+                    reader_is_slow: bit(4),
+                }
+            }));
+        }
+    }
+    all
+}
+
+/// Returns the facts without anything that the caller has done to excuse the server.
+fn without_excuses(facts: AttemptFacts) -> AttemptFacts {
+    AttemptFacts { response_has_begun: facts.response_has_begun, ..AttemptFacts::new(facts.ending) }
+}
+
+#[test]
+fn the_first_row_that_matches_names_the_outcome() {
+    let table = table();
+    for facts in all_facts() {
+        let row = table.iter().find(|row| row.matches(facts));
+        let row = row.unwrap_or_else(|| panic!("no row matches {facts:?}"));
+
+        assert_eq!(format!("{:?}", judge(facts)), row.outcome, "{facts:?}\n{}", row.text);
+    }
+}
+
+/// With the test above, this also shows that a missing row would be noticed.
+#[test]
+fn each_row_changes_an_outcome() {
+    let table = table();
+    for removed in &table {
+        let changes = |facts| {
+            let mut others = table.iter().filter(|row| row.text != removed.text);
+            let row = others.find(|row| row.matches(facts));
+            row.is_none_or(|row| row.outcome != format!("{:?}", judge(facts)))
+        };
+
+        assert!(all_facts().into_iter().any(changes), "{}", removed.text);
+    }
+}
+
+#[test]
+fn no_caller_can_take_a_success_away() {
+    for facts in all_facts() {
+        if judge(without_excuses(facts)) == Outcome::Success {
+            assert_eq!(judge(facts), Outcome::Success, "{facts:?}");
+        }
+    }
+}
+
+#[test]
+fn no_caller_can_turn_an_outcome_into_a_failure() {
+    for facts in all_facts().into_iter().filter(|facts| judge(*facts).is_failure()) {
+        assert_eq!(judge(facts), judge(without_excuses(facts)), "{facts:?}");
+    }
+}
+
+/// Otherwise, a server that hangs would look idle, and attract all requests.
+#[test]
+fn no_caller_can_hide_a_server_that_does_not_respond() {
+    for facts in all_facts() {
+        let has_no_answer = facts.ending.is_failure() || facts.ending == Ending::Cancellation;
+        if has_no_answer && !facts.response_has_begun {
+            let outcome = judge(facts);
+            assert!(outcome.is_failure() || outcome == Outcome::Abandoned, "{facts:?}");
+        }
+    }
+}
+
+/// The layers rely on this: they do not read the clock for the facts of other endings.
+#[test]
+fn the_time_the_upload_and_the_reader_only_matter_for_failures() {
+    for facts in all_facts().into_iter().filter(|facts| !facts.ending.is_failure()) {
+        assert_eq!(judge(facts), judge(without_excuses(facts)), "{facts:?}");
+    }
+}
+
+#[test]
+#[cfg(feature = "breaker")]
+fn a_policy_gives_an_error_the_outcome_that_its_class_names() {
+    use voussoir::breaker::ErrorClass::{Permanent, Refused, TimedOut, Transient, Unsent};
+
+    for class in [Transient, TimedOut, Refused { retry_after: None }, Unsent, Permanent] {
+        assert_eq!(judge(AttemptFacts::new(class.into())), class.outcome(), "{class:?}");
+    }
+}
