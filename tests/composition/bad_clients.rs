@@ -9,6 +9,7 @@ use voussoir::breaker::{BreakerState, Deadline};
 
 use crate::network::{Condition, Network, get, trickle};
 use crate::service::{MS, SECOND};
+use crate::traffic::{Phase, get_root};
 
 /// Lets a client misbehave 60 times at once, twice a second, while others send their requests.
 async fn assert_harmless<F>(misbehave: impl Fn(Network) -> F)
@@ -27,7 +28,7 @@ where
             let (times, ()) = tokio::join!(network.load(6), bad_client);
             let case = format!("{algorithm}, {servers} servers, hedges {hedges}");
             assert!(times.await.iter().all(|time| *time <= 15 * MS), "{case}");
-            assert_eq!(network.breaker.stats().failures, 0, "{case}");
+            assert_eq!(network.breaker().stats().failures, 0, "{case}");
             for backend in network.balancer.backends() {
                 assert!(
                     !backend.ejected && backend.response_time < Some(100 * MS),
@@ -46,6 +47,58 @@ fn put(body: Body) -> Request<Body> {
 async fn clients_that_leave_early_are_harmless() {
     for (path, millis) in [("/", 1), ("/slow", 16), ("/stream", 100)] {
         assert_harmless(|network| timeout(millis * MS, network.time(get(path)))).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn bursts_of_requests_that_fail_or_time_out_are_harmless() {
+    for (path, per_second) in [("/bug", 100), ("/stuck", 100), ("/stuck", 1_000)] {
+        let network = Network::new(3, Algorithm::LeastConnections, false);
+        let bad_client = async {
+            sleep(SECOND).await;
+            for _ in 0..6 {
+                (0..25).for_each(|_| drop(tokio::spawn(network.clone().time(get(path)))));
+                sleep(10 * SECOND).await;
+            }
+        };
+
+        let others = network.failed_percent([Phase { seconds: 60, per_second }], get_root);
+        let ([failed], ()) = tokio::join!(biased; others, bad_client);
+
+        println!("bursts for {path} beside {per_second} per second: {failed:.2}% failed");
+        assert!(failed == 0.0);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_impatient_client_is_harmless_even_if_the_service_is_quiet() {
+    for per_second in [3, 5, 20] {
+        let network = Network::new(3, Algorithm::LeastConnections, false);
+        let bad_client = async {
+            sleep(5 * SECOND).await;
+            loop {
+                tokio::spawn(timeout(100 * MS, network.clone().time(get("/slow"))));
+                sleep(8 * MS).await;
+            }
+        };
+
+        let others = network.failed_percent([Phase { seconds: 300, per_second }], get_root);
+        let [failed] =
+            tokio::select! { biased; failed = others => failed, never = bad_client => never };
+
+        println!("an impatient client beside {per_second} per second: {failed:.2}% failed");
+        assert!(failed == 0.0);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn responses_that_nobody_reads_keep_the_breaker_closed() {
+    let network = Network::new(1, Algorithm::RoundRobin, false);
+    let mut unread = Vec::new();
+
+    for _ in 0..300 {
+        tokio::spawn(network.clone().time(get("/bug")));
+        unread.push(network.clone().send(get("/stream")).await.expect("a closed breaker"));
     }
 }
 
@@ -81,8 +134,7 @@ async fn a_server_may_cut_off_a_slow_reader() {
     let response = network.clone().send(get("/")).await.unwrap();
     sleep(60 * SECOND).await;
     assert!(response.into_body().collect().await.is_err());
-    assert_eq!(network.breaker.stats().failures, 0);
-    assert_eq!(network.balancer.backends()[0].last_call_succeeded, None);
+    assert_eq!(network.breaker().stats().failures, 0);
 }
 
 #[tokio::test(start_paused = true)]
@@ -90,21 +142,24 @@ async fn an_upload_may_use_up_the_timeout_of_its_server() {
     let network = Network::new(1, Algorithm::RoundRobin, false);
     let request = Request::post("/slow").body(trickle(10, 900 * MS, false)).unwrap();
     assert_eq!(network.clone().send(request).await.unwrap().status(), 504);
-    assert_eq!(network.breaker.stats().failures, 0);
+    assert_eq!(network.breaker().stats().failures, 0);
 }
 
 #[tokio::test(start_paused = true)]
 async fn slow_uploads_cannot_take_all_calls_of_a_half_open_breaker_for_long() {
     let network = Network::new(1, Algorithm::RoundRobin, false);
-    while let Ok(permit) = network.breaker.try_acquire() {
-        permit.failure();
-    }
+    network.set(1, Condition::Dead);
+    network.load(2).await.await;
+    network.set(1, Condition::Well);
     sleep(10 * SECOND).await;
-    for _ in 0..4 {
-        (0..20).for_each(|_| {
-            drop(tokio::spawn(network.clone().time(put(trickle(100, 900 * MS, false)))));
-        });
-        drop(network.load(5).await);
+
+    for _ in 0..20 {
+        tokio::spawn(network.clone().time(put(trickle(100, 900 * MS, false))));
     }
-    assert_eq!(network.breaker.state(), BreakerState::Closed);
+    sleep(MS).await;
+    assert_eq!(network.breaker().state(), BreakerState::HalfOpen);
+
+    // Each tenth request passes without a slot.
+    let times = network.load(1).await.await;
+    assert!(times[12..].iter().all(|time| *time <= 15 * MS), "{times:?}");
 }

@@ -1,19 +1,25 @@
 //! Servers that fail, in the simulated network. `--nocapture` prints the figures.
 
+use std::future::pending;
+use std::io;
 use std::time::Duration;
 
-use axum::body::Body;
-use axum::http::Request;
+use axum::body::{Body, to_bytes};
+use axum::http::{Request, Response};
 use futures_util::future::join_all;
-use tokio::time::{Instant, sleep, timeout};
+use futures_util::{StreamExt, stream};
+use tokio::time::{sleep, timeout};
+use tower::Layer;
 use voussoir::balance::Algorithm;
-use voussoir::breaker::BreakerState;
+use voussoir::breaker::{BreakerState, Bulkhead, Policy};
+use voussoir::tower::BulkheadLayer;
 
 use crate::network::Condition::{
     self, BreaksBodies, Dead, Fails, FailsInTrailers, Hangs, Refuses, Slow, Well,
 };
-use crate::network::{Network, get};
+use crate::network::{Network, Server, get, server, trickle};
 use crate::service::{MS, SECOND};
+use crate::traffic::{Phase, get_root, grpc};
 
 fn percent_over(limit: Duration, times: &[Duration]) -> f64 {
     100.0 * times.iter().filter(|time| **time > limit).count() as f64 / times.len() as f64
@@ -96,36 +102,85 @@ async fn an_outage_of_all_servers_opens_the_breaker_and_long_streams_close_it() 
         let network = Network::new(3, Algorithm::LeastConnections, false);
         network.set(3, condition);
         network.load(2).await.await;
-        assert_eq!(network.breaker.state(), BreakerState::Open, "{condition:?}");
+        assert_ne!(network.breaker().state(), BreakerState::Closed, "{condition:?}");
         network.set(3, Well);
-        sleep(10 * SECOND).await;
-        (0..5).for_each(|_| drop(tokio::spawn(network.clone().time(get("/stream")))));
-        sleep(6 * SECOND).await;
-        assert_eq!(network.breaker.state(), BreakerState::Closed, "{condition:?}");
+        sleep(5 * SECOND).await;
+        tokio::spawn(network.clone().time(get("/stream")));
+        sleep(300 * MS).await;
+        assert_eq!(network.breaker().state(), BreakerState::Closed, "{condition:?}");
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_broken_body_is_one_failure_and_a_long_one_also_a_success() {
     let network = Network::new(1, Algorithm::RoundRobin, false);
-    let counts = || (network.breaker.stats().calls, network.breaker.stats().failures);
+    let counts = || (network.breaker().stats().calls, network.breaker().stats().failures);
     network.set(1, BreaksBodies);
     network.clone().time(get("/")).await;
     assert_eq!(counts(), (1, 1));
     let stream = tokio::spawn(network.clone().time(get("/stream")));
-    sleep(6 * SECOND).await;
+    sleep(250 * MS).await;
+    assert_eq!(counts(), (1, 1));
+    sleep(20 * MS).await;
     assert_eq!(counts(), (2, 1));
     stream.await.unwrap();
     assert_eq!(counts(), (1, 1), "the others have left the window");
-    assert_eq!(network.balancer.backends()[0].last_call_succeeded, Some(false));
 }
 
 #[tokio::test(start_paused = true)]
-async fn retry_after_counts_once_all_servers_have_refused() {
-    let (network, start) = (Network::new(2, Algorithm::RoundRobin, false), Instant::now());
-    network.set(2, Refuses);
-    assert_eq!(network.send(get("/")).await.unwrap().status(), 503);
-    assert_eq!(start.elapsed().as_secs(), 1, "three attempts with one wait");
+async fn servers_that_refuse_attract_no_requests() {
+    let full = |_| async { unreachable!("the bulkhead has no permits") };
+    let refusing =
+        Server::new(BulkheadLayer::new(Bulkhead::builder(0).build()).layer(server(full)));
+    let working = server(|_| async {
+        sleep(100 * MS).await;
+        Response::default()
+    });
+
+    for algorithm in Algorithm::ALL {
+        let servers = (0..20).map(|id| if id % 7 == 0 { &refusing } else { &working }).cloned();
+        let policy = Policy::builder().attempt_timeout(SECOND);
+        let network = Network::with_servers(servers, algorithm, policy);
+
+        let traffic = Phase { seconds: 10, per_second: 1_000 };
+        let [failed] = network.failed_percent([traffic], get_root).await;
+
+        let asked = network.balancer.backends()[0].calls;
+        println!("3 of 20 refuse, {algorithm}: {failed:.2}% failed, one was asked {asked} times");
+        assert!(failed == 0.0, "{algorithm}");
+        assert!(asked <= 50, "{algorithm}: its share of 10,000 requests would be 500");
+    }
+}
+
+/// Streams in both directions, as in gRPC. Each lasts 30 s, and the request stream stays open.
+#[tokio::test(start_paused = true)]
+async fn open_request_streams_do_not_hide_a_server_that_hangs() {
+    let servers = [true, false, false].map(|hangs| {
+        server(move |request| async move {
+            // As the connection of an HTTP client does.
+            let upload = to_bytes(Body::new(request.into_body()), usize::MAX);
+            tokio::spawn(timeout(30 * SECOND, upload));
+
+            if hangs {
+                pending::<()>().await;
+            }
+            sleep(5 * MS).await;
+            Response::new(trickle(0, 30 * SECOND, false))
+        })
+    });
+    let network = Network::recommended(servers);
+    let open_stream = || {
+        let messages = stream::iter([io::Result::Ok("hello")]).chain(stream::pending());
+        grpc(Body::from_stream(messages))
+    };
+
+    let phases = [60, 540].map(|seconds| Phase { seconds, per_second: 5 });
+    let [first_minute, later] = network.failed_percent(phases, open_stream).await;
+
+    println!("open request streams: {first_minute:.2}%, and then {later:.2}% failed");
+    // Only the five streams that eject the server fail, and then the probes. They end up at one per 10 s, or 2%.
+    assert!(first_minute <= 5.0);
+    assert!(later < 2.5);
 }
 
 #[tokio::test(start_paused = true)]
@@ -176,7 +231,7 @@ async fn a_server_that_refuses_does_not_keep_the_breaker_closed() {
     network.set(3, Refuses);
     network.set(2, Hangs);
     network.load(2).await.await;
-    assert_eq!(network.breaker.state(), BreakerState::Open);
+    assert_ne!(network.breaker().state(), BreakerState::Closed);
 }
 
 #[tokio::test(start_paused = true)]
@@ -184,6 +239,6 @@ async fn the_error_names_the_status_if_the_breaker_opens_before_the_retry() {
     let network = Network::new(1, Algorithm::RoundRobin, false);
     network.set(1, Fails);
     let (result, ()) =
-        tokio::join!(biased; network.clone().send(get("/")), async { network.breaker.isolate() });
+        tokio::join!(biased; network.clone().send(get("/")), async { network.breaker().isolate() });
     assert!(result.unwrap_err().to_string().contains("status 500"));
 }

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use tokio::time::Instant;
+use futures_util::FutureExt;
+use tokio::time::sleep;
 use voussoir::balance::Algorithm;
 use voussoir::breaker::Policy;
 
@@ -10,7 +11,6 @@ use crate::network::{Condition, Network, get};
 use crate::service::{MS, SECOND};
 
 fn network() -> Network {
-    fastrand::seed(1);
     Network::with_policy(3, Algorithm::LeastConnections, Policy::builder())
 }
 
@@ -75,14 +75,24 @@ async fn no_timeout_ends_a_slow_body() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn requests_fail_at_once_after_all_servers_have_hung() {
+async fn most_requests_fail_immediately_after_all_servers_have_hung() {
     let network = network();
     network.set(3, Condition::Hangs);
     drop(network.load(11).await);
-    let start = Instant::now();
-    let error = network.clone().send(get("/")).await.unwrap_err();
-    assert!(
-        start.elapsed().is_zero() && error.retry_after().is_some_and(|wait| wait <= 10 * SECOND),
-        "{error:?}"
-    );
+
+    let mut rejected = 0;
+    for _ in 0..6_000 {
+        let mut request = Box::pin(network.clone().send(get("/")));
+        if let Some(result) = request.as_mut().now_or_never() {
+            assert!(result.unwrap_err().retry_after().is_some_and(|wait| wait <= 5 * SECOND));
+            rejected += 1;
+        } else {
+            tokio::spawn(request);
+        }
+        sleep(10 * MS).await;
+    }
+
+    println!("all servers hang: {rejected} of 6000 requests failed immediately");
+    // A half-open breaker admits each tenth request, and five more every 10 s.
+    assert!(rejected >= 5_400 - 5 * 6);
 }

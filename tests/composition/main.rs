@@ -3,7 +3,7 @@
 //!
 //! Whatever happens to the futures, no permit and no count is lost, no caller blocks the others, and
 //! loads do not multiply. Random tests print their seed. `VOUSSOIR_SEED=7` repeats a run, and
-//! `VOUSSOIR_LONG=1` makes the tests longer.
+//! `VOUSSOIR_LONG=1` makes the tests longer. The simulated network has a fixed seed, unless you set one.
 
 mod bad_clients;
 mod bad_servers;
@@ -13,5 +13,7 @@ mod loads;
 mod network;
 mod observers;
 mod outages;
+mod overload;
 mod service;
+mod traffic;
 mod writes;

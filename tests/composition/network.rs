@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use axum::body::{Body, Bytes, to_bytes};
 use axum::http::{HeaderMap, HeaderName, Request, Response};
-use futures_util::stream;
+use futures_util::{FutureExt, stream};
 use http_body_util::BodyExt;
 use tokio::time::{Instant, sleep};
 use tower::util::BoxCloneSyncService;
@@ -15,8 +15,9 @@ use tower::{Layer, ServiceExt, service_fn};
 use voussoir::balance::{Algorithm, Backend, Balancer};
 use voussoir::breaker::{Backoff, CircuitBreaker, Hedge, Policy, PolicyBuilder, Retry};
 use voussoir::tower::{Balanced, Layered, PolicyLayer, ReplayBody, RequestError};
+use voussoir_core::internal::Random;
 
-use crate::service::{MS, SECOND};
+use crate::service::{MS, SECOND, chosen_seed};
 
 /// The servers obey the time in this header, or else give up after 10 s. It includes the upload.
 const TIMEOUT: HeaderName = HeaderName::from_static("x-timeout-ms");
@@ -24,7 +25,8 @@ const TIMEOUT: HeaderName = HeaderName::from_static("x-timeout-ms");
 /// The behavior of a server.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Condition {
-    /// Answers after 5 to 15 ms. The page `/slow` takes 300 ms, and `/stream` sends a body for a minute.
+    /// Answers after 5 to 15 ms. The page `/slow` takes 300 ms, `/stuck` never answers, `/bug` fails, and `/stream`
+    /// sends a body for a minute.
     Well,
     Dead,
     Fails,
@@ -37,13 +39,13 @@ pub(crate) enum Condition {
     FailsInTrailers,
 }
 
-type Server = BoxCloneSyncService<Request<ReplayBody<Body>>, Response<Body>, io::Error>;
+pub(crate) type Server = BoxCloneSyncService<Request<ReplayBody<Body>>, Response<Body>, io::Error>;
 
 #[derive(Clone)]
 pub(crate) struct Network {
     conditions: Arc<Mutex<Vec<Condition>>>,
     pub(crate) balancer: Balancer<Server>,
-    pub(crate) breaker: CircuitBreaker,
+    policy: Policy,
     client: Layered<PolicyLayer, Balanced<Server>>,
 }
 
@@ -57,19 +59,53 @@ impl Network {
     /// Adds retries and a breaker to the policy.
     pub(crate) fn with_policy(servers: usize, algorithm: Algorithm, policy: PolicyBuilder) -> Self {
         let conditions = Arc::new(Mutex::new(vec![Condition::Well; servers]));
-        let backends = (0..servers).map(|index| {
+        let servers = (0..servers).map(|index| {
             let conditions = Arc::clone(&conditions);
-            let server =
-                service_fn(move |request| serve(conditions.lock().unwrap()[index], request));
-            Backend::new(index.to_string(), Server::new(server))
+            Server::new(service_fn(move |request| {
+                serve(conditions.lock().unwrap()[index], request)
+            }))
         });
+
+        let network = Self::with_servers(servers, algorithm, policy);
+        Self { conditions, ..network }
+    }
+
+    /// Puts the stack of the page of `Balanced` in front of servers of your own.
+    pub(crate) fn recommended(servers: impl IntoIterator<Item = Server>) -> Self {
+        let policy = Policy::builder().attempt_timeout(SECOND);
+        Self::with_servers(servers, Algorithm::LeastConnections, policy)
+    }
+
+    /// Adds retries and a breaker to the policy.
+    pub(crate) fn with_servers(
+        servers: impl IntoIterator<Item = Server>,
+        algorithm: Algorithm,
+        policy: PolicyBuilder,
+    ) -> Self {
+        Self::build(servers, algorithm, policy.retry(retry()).breaker(CircuitBreaker::builder()))
+    }
+
+    /// Uses the policy as it is. Each network begins with the same random numbers.
+    pub(crate) fn build(
+        servers: impl IntoIterator<Item = Server>,
+        algorithm: Algorithm,
+        policy: PolicyBuilder,
+    ) -> Self {
+        let seed = chosen_seed().unwrap_or(1);
+        fastrand::seed(seed);
+        Random::seed_thread(seed);
+
+        let backends = (0..).zip(servers).map(|(id, server)| Backend::new(format!("{id}"), server));
         let balancer = Balancer::builder(algorithm).backends(backends).build().unwrap();
-        let retry = Retry::new(Backoff::exponential(50 * MS).jitter());
-        let policy = policy.retry(retry).breaker(CircuitBreaker::builder()).build().unwrap();
-        let breaker = policy.breaker().unwrap().clone();
-        let client =
-            PolicyLayer::new(policy).timeout_header(TIMEOUT).layer(Balanced::new(balancer.clone()));
-        Self { conditions, balancer, breaker, client }
+        let policy = policy.build().unwrap();
+
+        let layer = PolicyLayer::new(policy.clone()).timeout_header(TIMEOUT);
+        let client = layer.layer(Balanced::new(balancer.clone()));
+        Self { conditions: Arc::default(), balancer, policy, client }
+    }
+
+    pub(crate) fn breaker(&self) -> &CircuitBreaker {
+        self.policy.breaker().unwrap()
     }
 
     /// Changes the condition of the first servers.
@@ -85,7 +121,9 @@ impl Network {
     pub(crate) async fn time(self, request: Request<Body>) -> Duration {
         let start = Instant::now();
         match self.send(request).await {
-            Ok(response) if response.status() == 200 => {
+            Ok(response)
+                if response.status() == 200 && !response.headers().contains_key("grpc-status") =>
+            {
                 match response.into_body().collect().await {
                     Ok(body) if body.trailers().is_none() => start.elapsed(),
                     _ => Duration::MAX,
@@ -104,6 +142,20 @@ impl Network {
         }
         async { futures_util::future::try_join_all(requests).await.unwrap() }
     }
+}
+
+pub(crate) fn retry() -> Retry {
+    Retry::new(Backoff::exponential(50 * MS).jitter())
+}
+
+/// Returns a server that answers with this function.
+pub(crate) fn server<F>(
+    answer: impl Fn(Request<ReplayBody<Body>>) -> F + Clone + Send + Sync + 'static,
+) -> Server
+where
+    F: Future<Output = Response<Body>> + Send + 'static,
+{
+    Server::new(service_fn(move |request| answer(request).map(Ok)))
 }
 
 pub(crate) fn get(path: &str) -> Request<Body> {
@@ -138,7 +190,14 @@ async fn serve(
         Condition::Slow(millis) => sleep(millis * MS).await,
         _ => {}
     }
-    let ((head, body), start) = (request.into_parts(), Instant::now());
+    match request.uri().path() {
+        "/bug" => return status(500),
+        "/stuck" => pending().await,
+        _ => {}
+    }
+
+    let start = Instant::now();
+    let (head, body) = request.into_parts();
     to_bytes(Body::new(body), usize::MAX).await.map_err(io::Error::other)?;
     let needed = if head.uri == "/slow" { 300 } else { fastrand::u32(5..=15) };
     let allowed: u32 =

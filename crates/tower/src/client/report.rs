@@ -126,6 +126,8 @@ impl<R: Recipient + ?Sized> Report<R> {
 
         let latency = match &self.download {
             Some(download) => download.latency,
+            // A wait for the caller's upload must not make the server look slow.
+            None if self.attempt.request.upload().is_stalled => Duration::ZERO,
             None => self.attempt.latency(Instant::now()),
         };
         self.reported = Some(outcome);

@@ -1,6 +1,7 @@
 //! Tests of the client layers, mostly against a server that fails on request.
 
 mod balanced;
+mod bodies;
 mod breaker;
 mod classify;
 mod clients;
@@ -8,6 +9,7 @@ mod compose;
 mod deadline;
 mod grpc;
 mod hedge;
+mod http2;
 mod replay;
 mod retry;
 mod server;

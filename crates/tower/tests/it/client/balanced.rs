@@ -1,6 +1,7 @@
 //! Several servers behind one client.
 
 use std::collections::HashMap;
+use std::future::ready;
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
@@ -11,13 +12,14 @@ use tokio::task::JoinSet;
 use tower::discover::Change;
 use tower::{BoxError, Layer, Service, ServiceExt, service_fn};
 use voussoir_balance::{Algorithm, Backend, Balancer};
+use voussoir_core::Outcome;
 use voussoir_tower::{Balanced, FailureCause, PolicyLayer, TrackedBody};
 
 use super::clients::{HttpClient, clients, get, hyper, retry};
 use super::server::{Reply, TestServer};
 
 /// Returns a client that sends all requests to this server, whatever their address is.
-fn to(server: &TestServer, client: HttpClient) -> HttpClient {
+pub(super) fn to(server: &TestServer, client: HttpClient) -> HttpClient {
     let uri: http::Uri = server.url().parse().unwrap();
     HttpClient::new(client.map_request(move |mut request: Request<_>| {
         *request.uri_mut() = uri.clone();
@@ -194,6 +196,28 @@ async fn a_failing_backend_is_ejected() {
     send_many(&balancer, 400).await;
     assert!(balancer.backends()[0].ejected);
     assert!(broken.count() < 100, "{}", broken.count());
+}
+
+#[tokio::test]
+async fn a_key_that_is_announced_again_stays_out_of_service() {
+    let answer =
+        |name| service_fn(move |_: Request<()>| ready(Ok::<_, BoxError>(Response::new(name))));
+    let backends = ["down", "draining", "up"].map(|id| Backend::new(id, answer("old")));
+    let balancer = Balancer::builder(Algorithm::RoundRobin).backends(backends).build().unwrap();
+    for _ in 0..3 {
+        balancer.report("down", Outcome::Failure).unwrap();
+    }
+    balancer.drain("draining").unwrap();
+
+    let changes =
+        ["down", "draining", "up"].map(|key| Ok::<_, BoxError>(Change::Insert(key, answer(key))));
+    let mut client = Balanced::new(balancer);
+    client.clone().follow(stream::iter(changes)).await.unwrap();
+
+    for _ in 0..6 {
+        let response = client.call(Request::new(())).await.unwrap();
+        assert_eq!(response.into_body().into_inner(), "up");
+    }
 }
 
 /// A stream of changes may replace the only backend.

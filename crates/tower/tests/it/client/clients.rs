@@ -34,6 +34,12 @@ pub(crate) fn hyper() -> HttpClient {
     boxed(Client::builder(TokioExecutor::new()).retry_canceled_requests(false).build_http())
 }
 
+/// Returns a client that sends all requests to a server over one connection.
+pub(crate) fn http2() -> HttpClient {
+    let mut builder = Client::builder(TokioExecutor::new());
+    boxed(builder.http2_only(true).retry_canceled_requests(false).build_http())
+}
+
 pub(crate) fn reqwest() -> HttpClient {
     let client = reqwest::Client::builder().no_proxy().retry(reqwest::retry::never());
     boxed(ReqwestService::new(client.build().unwrap()))

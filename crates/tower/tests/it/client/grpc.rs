@@ -13,8 +13,10 @@ use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt};
 use tower::{Layer, ServiceBuilder, ServiceExt, service_fn};
 use voussoir_balance::{Algorithm, Backend, Balancer};
-use voussoir_breaker::{BreakerState, Policy, StopReason};
-use voussoir_tower::{Balanced, FailureCause, PolicyLayer, ReplayBody, RequestError};
+use voussoir_breaker::{BreakerState, Bulkhead, CircuitBreaker, Policy, StopReason};
+use voussoir_tower::{
+    Balanced, BulkheadLayer, FailureCause, PolicyLayer, ReplayBody, RequestError,
+};
 
 use super::clients::{retry, with_breaker};
 use super::server::{Reply, TestServer};
@@ -221,6 +223,31 @@ async fn the_delay_of_a_refused_call_is_obeyed() {
     let response = client.oneshot(Request::post("/").body(Body::empty()).unwrap()).await.unwrap();
     assert_eq!(response.headers()["grpc-status"], "0");
     assert!((7_500..7_600).contains(&start.elapsed().as_millis()), "{:?}", start.elapsed());
+}
+
+/// A full `BulkheadLayer` answers with `UNAVAILABLE` and `RetryInfo`.
+#[tokio::test(start_paused = true)]
+async fn an_overloaded_server_refuses_calls_but_only_idempotent_ones_are_repeated() {
+    for (is_idempotent, stop, seconds) in
+        [(true, StopReason::MaxAttempts, 2), (false, StopReason::Unrepeatable, 0)]
+    {
+        let handler =
+            service_fn(async |_| Ok::<_, tower::BoxError>(Status::ok("").into_http::<Body>()));
+        let server = BulkheadLayer::new(Bulkhead::builder(0).build()).layer(handler);
+        let policy = retry(3).breaker(CircuitBreaker::builder()).build().unwrap();
+        let client =
+            PolicyLayer::new(policy.clone()).idempotent(move |_| is_idempotent).layer(server);
+        let request = Request::post("/").version(http::Version::HTTP_2);
+        let request = request.header("content-type", "application/grpc").body(Body::empty());
+
+        let start = tokio::time::Instant::now();
+        let response = client.oneshot(request.unwrap()).await.unwrap();
+
+        assert_eq!(response.headers()["grpc-status"], "14");
+        assert_eq!(response.extensions().get(), Some(&stop));
+        assert_eq!(start.elapsed().as_secs(), seconds, "each refusal asks for 1 s");
+        assert_eq!(policy.breaker().unwrap().stats().failures, 0);
+    }
 }
 
 #[tokio::test]

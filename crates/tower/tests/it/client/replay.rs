@@ -233,8 +233,8 @@ async fn uploads_that_race_with_answers_arrive_whole_or_not_at_all() {
                     Some(error.stop)
                 }
             };
-            let expected = [None, Some(StopReason::Unrepeatable), Some(StopReason::MaxAttempts)];
-            assert!(expected.contains(&stop), "{name}: {stop:?}");
+            let expected = [StopReason::Unrepeatable, StopReason::MaxAttempts, StopReason::Budget];
+            assert!(stop.is_none_or(|stop| expected.contains(&stop)), "{name}: {stop:?}");
         }
         let received = server.take();
         assert!(received.iter().any(|one| one.is_complete), "{name}");

@@ -9,6 +9,7 @@ use std::time::Duration;
 use axum::Router;
 use axum::body::Body;
 use bytes::Bytes;
+use futures_util::{StreamExt, stream};
 use http::request::Parts;
 use http::{HeaderMap, Request, Response};
 use http_body::Frame;
@@ -30,6 +31,8 @@ pub(crate) enum Reply {
     RetryAfter(u16, String),
     /// Answers before the body has been read, and reads it later.
     Early(u16),
+    /// Answers with a body that never ends, and reads the request meanwhile.
+    Stream,
     /// A gRPC status in the headers, or after an empty message.
     Grpc {
         code: u32,
@@ -132,7 +135,7 @@ async fn serve(stream: TcpStream, state: Arc<State>) {
 async fn answer(state: &Arc<State>, reset: &Notify, request: Request<Body>) -> Response<Body> {
     let reply = state.script.lock().pop_front().unwrap_or(Reply::Status(200));
     let (head, body) = request.into_parts();
-    if let Reply::Early(_) = reply {
+    if let Reply::Early(_) | Reply::Stream = reply {
         let state = Arc::clone(state);
         tokio::spawn(async move { receive(&state, head, body, usize::MAX).await });
     } else {
@@ -147,6 +150,7 @@ async fn answer(state: &Arc<State>, reset: &Notify, request: Request<Body>) -> R
         Reply::RetryAfter(status, value) => {
             response.status(status).header("retry-after", value).body(Body::empty()).unwrap()
         }
+        Reply::Stream => Response::new(endless()),
         Reply::Grpc { code, in_trailers } => grpc(code, in_trailers),
         Reply::Slow(delay) => {
             tokio::time::sleep(delay).await;
@@ -178,6 +182,12 @@ async fn receive(state: &State, head: Parts, mut body: Body, max_frames: usize) 
     state.received.lock().push(received);
 }
 
+/// Returns a body that sends one part, and then stays open.
+pub(crate) fn endless() -> Body {
+    let first = stream::iter([std::io::Result::Ok("hello")]);
+    Body::from_stream(first.chain(stream::pending()))
+}
+
 /// Returns a gRPC response with this status.
 fn grpc(code: u32, in_trailers: bool) -> Response<Body> {
     let response = Response::builder().header("content-type", "application/grpc");
@@ -189,5 +199,5 @@ fn grpc(code: u32, in_trailers: bool) -> Response<Body> {
     // A message without content.
     let message = Frame::data(Bytes::from_static(&[0; 5]));
     let frames = [message, Frame::trailers(trailers)].map(Ok::<_, std::convert::Infallible>);
-    response.body(Body::new(StreamBody::new(futures_util::stream::iter(frames)))).unwrap()
+    response.body(Body::new(StreamBody::new(stream::iter(frames)))).unwrap()
 }

@@ -1,0 +1,149 @@
+//! What a circuit breaker and a balancer learn from a response body, and when.
+
+use std::future::ready;
+use std::time::Duration;
+
+use axum::body::Body;
+use bytes::Bytes;
+use futures_util::stream;
+use http::{HeaderMap, Request, Response};
+use http_body::Frame;
+use http_body_util::{BodyExt, StreamBody};
+use tokio::time::{Instant, sleep, sleep_until};
+use tower::{BoxError, Layer, ServiceExt, service_fn};
+use voussoir_balance::{Algorithm, Backend, Balancer, EjectionPolicy};
+use voussoir_breaker::{BreakerState, CircuitBreaker, Deadline, Policy};
+use voussoir_tower::{Balanced, PolicyLayer};
+
+use super::clients::get;
+
+const MS: Duration = Duration::from_millis(1);
+
+type LastFrame = fn() -> Result<Frame<Bytes>, BoxError>;
+
+const DATA: LastFrame = || Ok(Frame::data(Bytes::from("end")));
+const RESET: LastFrame = || Err("connection reset".into());
+const DEADLINE_EXCEEDED: LastFrame =
+    || Ok(Frame::trailers(HeaderMap::from_iter([("grpc-status".parse()?, 4.into())])));
+
+/// Returns a response whose body is pending for `time`, and then ends with this frame.
+fn response(time: Duration, last_frame: LastFrame) -> Result<Response<Body>, BoxError> {
+    let end = Instant::now() + time;
+    let frames = stream::once(async move {
+        sleep_until(end).await;
+        last_frame()
+    });
+    Ok(Response::new(Body::new(StreamBody::new(frames))))
+}
+
+fn policy() -> (Policy, CircuitBreaker) {
+    let policy = Policy::builder().breaker(CircuitBreaker::builder()).build().unwrap();
+    let breaker = policy.breaker().unwrap().clone();
+    (policy, breaker)
+}
+
+async fn send(policy: Policy, request: Request<Body>, time: Duration, end: LastFrame) -> Body {
+    let server = service_fn(move |_| ready(response(time, end)));
+    Body::new(PolicyLayer::new(policy).layer(server).oneshot(request).await.unwrap().into_body())
+}
+
+/// Returns the numbers of successes and failures.
+fn counts(breaker: &CircuitBreaker) -> (u64, u64) {
+    let stats = breaker.stats();
+    (stats.calls - stats.failures, stats.failures)
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_outcome_of_a_body_counts_once() {
+    let cases =
+        [(249, DATA, (1, 0)), (251, DATA, (1, 0)), (249, RESET, (0, 1)), (251, RESET, (1, 1))];
+
+    for (millis, end, (successes, failures)) in cases {
+        // After a failure, the breaker waits for a success, and a task reports it too.
+        for earlier_failures in [0, 1] {
+            let (policy, breaker) = policy();
+            (0..earlier_failures).for_each(|_| breaker.try_acquire().unwrap().failure());
+
+            let _ = send(policy, get("/"), millis * MS, end).await.collect().await;
+            sleep(500 * MS).await;
+
+            assert_eq!(counts(&breaker), (successes, failures + earlier_failures), "{millis} ms");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_time_of_a_long_body_begins_with_the_headers() {
+    let (policy, breaker) = policy();
+    let body = send(policy, get("/"), 5_000 * MS, DATA).await;
+
+    sleep(200 * MS).await;
+    tokio::spawn(body.collect());
+    sleep(51 * MS).await;
+
+    assert_eq!(counts(&breaker), (1, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_response_that_nobody_reads_closes_the_breaker() {
+    let (policy, breaker) = policy();
+    while let Ok(permit) = breaker.try_acquire() {
+        permit.failure();
+        sleep(100 * MS).await;
+    }
+    sleep(5_000 * MS).await;
+
+    let _unread = send(policy, get("/"), 5_000 * MS, DATA).await;
+    sleep(249 * MS).await;
+    assert_eq!(breaker.state(), BreakerState::HalfOpen);
+    sleep(2 * MS).await;
+    assert_eq!(breaker.state(), BreakerState::Closed);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stream_may_end_at_the_deadline_of_its_caller() {
+    // The server may round the deadline down. A much earlier timeout is its own.
+    for (millis, failures) in [(5_000, 0), (4_500, 0), (2_000, 1)] {
+        let (policy, breaker) = policy();
+        let mut request = get("/");
+        request.extensions_mut().insert(Deadline::within(5_000 * MS));
+
+        send(policy, request, millis * MS, DEADLINE_EXCEEDED).await.collect().await.unwrap();
+
+        assert_eq!(counts(&breaker), (1, failures), "{millis} ms");
+    }
+}
+
+/// Returns after how many broken streams a backend is ejected. Each lasts 3 s, and its reader begins after `delay`.
+async fn broken_streams_until_ejection(ejection: EjectionPolicy, delay: Duration) -> u32 {
+    let server = |end| service_fn(move |_: Request<Body>| ready(response(3_000 * MS, end)));
+    let balancer = Balancer::builder(Algorithm::RoundRobin)
+        .backends([Backend::new("broken", server(RESET)), Backend::new("well", server(DATA))])
+        .ejection(ejection)
+        .build()
+        .unwrap();
+
+    let mut broken = 0;
+    while !balancer.backends()[0].ejected && broken < 20 {
+        let response = Balanced::new(balancer.clone()).oneshot(get("/")).await.unwrap();
+        sleep(delay).await;
+        broken += u32::from(response.into_body().collect().await.is_err());
+    }
+    broken
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_long_body_that_breaks_is_one_failure_of_its_backend() {
+    let ejection = EjectionPolicy::default().failures(10);
+    let broken = broken_streams_until_ejection(ejection, Duration::ZERO).await;
+
+    // The first stream may count twice: its success is taken back, although it could not lower a score of 0.
+    assert!((9..=10).contains(&broken), "{broken}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_reader_does_not_hide_a_broken_body_from_the_balancer() {
+    let ejection = EjectionPolicy::default().failures(1);
+
+    assert_eq!(broken_streams_until_ejection(ejection, 2_000 * MS).await, 1);
+}

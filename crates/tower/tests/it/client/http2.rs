@@ -1,0 +1,93 @@
+//! Many requests on one HTTP/2 connection, with real sockets and real time. `--nocapture` prints the figures.
+
+use std::iter::repeat_n;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use http::Request;
+use http_body_util::BodyExt;
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+use tower::{Layer, ServiceExt};
+use voussoir_balance::{Algorithm, Backend, Balancer};
+use voussoir_breaker::{Backoff, CircuitBreaker, CircuitBreakerBuilder, Policy, Retry};
+use voussoir_tower::{Balanced, PolicyLayer};
+
+use super::balanced::to;
+use super::clients::{get, http2};
+use super::server::{Reply, TestServer, endless};
+
+fn layer(attempt_timeout: Duration, breaker: CircuitBreakerBuilder) -> PolicyLayer {
+    let retry = Retry::new(Backoff::exponential(Duration::from_millis(50)).jitter());
+    let policy = Policy::builder().attempt_timeout(attempt_timeout).retry(retry).breaker(breaker);
+    PolicyLayer::new(policy.build().unwrap())
+}
+
+/// Sends three waves of concurrent requests, and returns how many failed.
+///
+/// The server closes the connection when the whole second wave has arrived. Otherwise, it works.
+async fn failures_around_a_reset(breaker: CircuitBreakerBuilder) -> usize {
+    const WAVE: usize = 40;
+    let second_wave = repeat_n(Reply::Hang, WAVE - 1).chain([Reply::Reset]);
+    let server = TestServer::start(repeat_n(Reply::Status(200), WAVE).chain(second_wave)).await;
+    let client = layer(Duration::from_secs(60), breaker).layer(http2());
+
+    let mut failures = 0;
+    for _ in 0..3 {
+        let results = join_all((0..WAVE).map(|_| client.clone().oneshot(get(&server.url())))).await;
+        failures += results.iter().filter(|result| result.is_err()).count();
+    }
+    failures
+}
+
+#[tokio::test]
+async fn a_closed_connection_fails_no_request() {
+    assert_eq!(failures_around_a_reset(CircuitBreaker::builder()).await, 0);
+}
+
+/// The reason why this rule is not the default.
+#[tokio::test]
+async fn a_closed_connection_opens_a_breaker_that_counts_consecutive_failures() {
+    let breaker = CircuitBreaker::builder().consecutive_failures(20);
+    let failures = failures_around_a_reset(breaker.open_for(Duration::from_secs(600))).await;
+
+    assert_eq!(failures, 80, "the second and the third wave");
+}
+
+const STREAMS: usize = 200;
+
+/// Opens 40 streams per second in both directions, and returns how many failed. One of three servers hangs.
+async fn failed_streams(reads_responses: bool) -> usize {
+    let replies = [Reply::Hang, Reply::Stream, Reply::Stream];
+    let servers = join_all(replies.map(|reply| TestServer::start(repeat_n(reply, STREAMS)))).await;
+    let backends = servers.iter().map(|server| Backend::new(server.url(), to(server, http2())));
+    let balancer = Balancer::builder(Algorithm::LeastConnections).backends(backends).build();
+    let client = layer(Duration::from_millis(500), CircuitBreaker::builder())
+        .layer(Balanced::new(balancer.unwrap()));
+
+    let mut streams = JoinSet::new();
+    for _ in 0..STREAMS {
+        let response = client.clone().oneshot(Request::post("/").body(endless()).unwrap());
+        streams.spawn(async move {
+            let body = response.await.ok()?.into_body();
+            Some(tokio::spawn(async move {
+                if reads_responses {
+                    let _ = body.collect().await;
+                }
+                std::future::pending::<()>().await;
+            }))
+        });
+        sleep(Duration::from_millis(25)).await;
+    }
+
+    streams.join_all().await.iter().filter(|stream| stream.is_none()).count()
+}
+
+#[tokio::test]
+async fn open_request_streams_do_not_hide_a_server_that_hangs() {
+    let (read, unread) = tokio::join!(failed_streams(true), failed_streams(false));
+
+    println!("of {STREAMS} streams, {read} failed, and {unread} if nobody reads the responses");
+    assert!((1..=STREAMS / 10).contains(&read));
+    assert!((1..=STREAMS / 10).contains(&unread));
+}
