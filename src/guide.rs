@@ -10,6 +10,9 @@ pub mod protect_an_endpoint {}
 #[doc = include_str!("guide/service.md")]
 pub mod call_an_unreliable_service {}
 #[doc = include_str!("rustdoc-links.txt")]
+#[doc = include_str!("guide/simulation.md")]
+pub mod test_your_configuration_against_outages {}
+#[doc = include_str!("rustdoc-links.txt")]
 #[doc = include_str!("guide/payments.md")]
 pub mod make_a_payment_safe_to_retry {}
 #[doc = include_str!("rustdoc-links.txt")]

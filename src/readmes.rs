@@ -20,6 +20,8 @@ mod quorum {}
 mod ratelimit {}
 #[doc = include_str!("../crates/redis/README.md")]
 mod redis {}
+#[doc = include_str!("../crates/sim/README.md")]
+mod sim {}
 #[doc = include_str!("../crates/tower/README.md")]
 mod tower {}
 #[doc = include_str!("../crates/trie/README.md")]

@@ -211,7 +211,7 @@ fn wrap(line: &str) -> Vec<String> {
     let mut lines: Vec<String> = Vec::new();
     for word in line.split(' ') {
         match lines.last_mut() {
-            Some(last) if last.len() + word.len() < LINE_LENGTH => *last += &format!(" {word}"),
+            Some(last) if last.len() + word.len() < LINE_LENGTH => last.extend([" ", word]),
             _ => lines.push(word.to_owned()),
         }
     }

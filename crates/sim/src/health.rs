@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::fault::Fault;
 use crate::membership::{Member, total_weight};
 use crate::scenario::Scenario;
-use crate::time::{Period, TICK};
+use crate::time::{Period, TICK, seconds};
 
 /// The longest time that a breaker may need to notice the end of an outage.
 const LONGEST_GRACE: Duration = Duration::from_secs(5);
@@ -58,7 +58,7 @@ impl Scenario {
     pub(crate) fn time_for_calls_per_server(&self, calls: f64, at: Duration) -> Duration {
         let members = self.members_at(at);
         let smallest = members.iter().map(|member| member.weight).min().unwrap_or(1);
-        crate::time::seconds(calls * total_weight(&members) / f64::from(smallest) / self.rate)
+        seconds(calls * total_weight(&members) / f64::from(smallest) / self.rate)
     }
 
     /// Returns the calm scenario in which only these servers exist, and none of them is fast.

@@ -1,4 +1,217 @@
-//! Deterministic simulation testing for clients.
+//! Deterministic simulation testing for clients: finds the outages in which your timeouts, retries, circuit breaker, or
+//! load balancer make things worse.
+//!
+//! Describe your dependency, and pass your client as a closure. Each seed is another outage, with fault injection in
+//! simulated time, so minutes of traffic take a fraction of a second.
+//!
+//! ```
+//! # mod voussoir { pub mod breaker { pub use voussoir_breaker::*; } }
+//! use std::time::Duration;
+//! use voussoir::breaker::{Backoff, CircuitBreaker, Policy, Retry};
+//! use voussoir_sim::{CallKind, Simulation};
+//!
+//! let timeout = Duration::from_secs(1);
+//! let policy = Policy::builder()
+//!     .attempt_timeout(timeout)
+//!     .retry(Retry::new(Backoff::exponential(Duration::from_millis(50)).jitter()).idempotent())
+//!     .breaker(CircuitBreaker::builder());
+//!
+//! // State what you know. Each seed chooses the rest, and what goes wrong.
+//! let simulation = Simulation::new().servers(1).rate(20.0).utilization(0.3).timeout(timeout).calls([CallKind::Get]);
+//!
+//! simulation.check(0..5, |database| {
+//!     let policy = policy.clone().build().unwrap(); // a new client for each run
+//!     async move |call| policy.call_async(|_| database.call(call)).await.is_ok()
+//! })?;
+//! # Ok::<(), voussoir_sim::CheckError>(())
+//! ```
+//!
+//! The client can use any library that follows tokio's time. If it violates a [property](#properties), the error shows the
+//! simplest outage that was found. This is the report for a loop with three attempts in place of the policy:
+//!
+//! ```text
+//! seed 0
+//! servers: 1 x 2 workers, 30 ms even, unbounded queue
+//! traffic: 20.0/s get, utilization 30%, timeout 1 s
+//! trouble: crash on all from 30.9 to 114.0 s
+//!
+//!            calls  failed  attempts       p99  failures over 211 s (. none, 0-9 tenths, # all)
+//! client      4218    1679     1.80x    0.05 s  ........2#######################3...........................
+//! baseline    4218    1679     1.00x    0.05 s  ........2#######################3...........................
+//! trouble                                               ^^^^^^^^^^^^^^^^^^^^^^^^^
+//!
+//! violated: Amplification, 3358 failed retries, at most 620 allowed
+//! ```
+//!
+//! voussoir is not on crates.io yet. Clone the repository next to your project. This crate enables tokio's feature
+//! `test-util`, so it is not a part of the crate `voussoir`, and belongs among the dev-dependencies:
+//!
+//! ```toml
+//! [dev-dependencies]
+//! voussoir-sim = { path = "../voussoir/crates/sim" }
+//! ```
+//!
+//! # Common tasks
+//!
+//! | You want to | Use |
+//! |---|---|
+//! | search many outages in a test | [`Simulation::check`] |
+//! | replay one seed | [`Simulation::scenario`], then [`Scenario::run`] |
+//! | write one outage by hand | [`Scenario`], [`Fault`], and [`Neighbor`] |
+//! | test a tower stack for HTTP or gRPC | [`Call::send`] |
+//! | test a load balancer | [`Cluster::servers`] and [`Cluster::watch`] |
+//! | add weights, zones, slow start, service discovery, or gRPC | [`Simulation::ingredient`] |
+//! | skip a property that your client does not promise | [`Simulation::allow`] |
+//! | save a chart | [`Report::to_svg`] |
+//! | keep a scenario or a simulation in a file | the feature `serde` |
+//!
+//! # Writing a client
+//!
+//! You pass a function that gets the [`Cluster`] and returns the client. The client is an async closure that gets a [`Call`]
+//! and returns whether it has succeeded.
+//!
+//! * **Create all state inside the function.** Each scenario is played more than once, and each run needs a new client.
+//! * **Use tokio's time.** It is paused, and jumps to the next timer. `std::time::Instant` stands almost still.
+//! * **Seed your jitter.** The random decisions of voussoir's types follow the seed. Those of other crates make a
+//!   replay differ unless you give them a seed, too.
+//! * **Leave out fallbacks and caches.** A call that returns `true` although no server has served it counts as failed.
+//!
+//! Each run has a thread and a runtime of its own, so a check works in `#[test]` and in `#[tokio::test]`. The client may
+//! spawn tasks. If it panics during a call, that call never ends, which violates [`Property::Recovery`].
+//!
+//! A tower stack for HTTP ends in the cluster, or in a balancer with its servers:
+//!
+//! ```
+//! # mod voussoir { pub use voussoir_breaker as breaker; pub use voussoir_tower as tower; }
+//! use tower::ServiceBuilder;
+//! use voussoir::breaker::{CircuitBreaker, Policy};
+//! use voussoir::tower::PolicyLayer;
+//! use voussoir_sim::{Call, Simulation};
+//!
+//! Simulation::new().servers(1).rate(20.0).utilization(0.3).check(0..3, |cluster| {
+//!     let policy = Policy::builder().attempt_timeout(cluster.timeout()).breaker(CircuitBreaker::builder());
+//!     let service = ServiceBuilder::new().layer(PolicyLayer::new(policy.build().unwrap())).service(cluster);
+//!     async move |call: Call| call.send(service.clone()).await
+//! })?;
+//! # Ok::<(), voussoir_sim::CheckError>(())
+//! ```
+//!
+//! Any other tower stack ends in a `service_fn`:
+//!
+//! ```
+//! use tower::{ServiceBuilder, ServiceExt, service_fn};
+//! use voussoir_sim::Scenario;
+//!
+//! Scenario::new().check(|cluster| {
+//!     let service = ServiceBuilder::new().timeout(cluster.timeout()).service(service_fn(move |call| {
+//!         let cluster = cluster.clone();
+//!         async move { cluster.call(call).await }
+//!     }));
+//!     async move |call| service.clone().oneshot(call).await.is_ok()
+//! })?;
+//! # Ok::<(), voussoir_sim::CheckError>(())
+//! ```
+//!
+//! # Properties
+//!
+//! Each scenario is played three ways:
+//!
+//! * with your **client**;
+//! * with your client in **calm**: without faults and without the noisy neighbor;
+//! * with the **baseline**: one attempt with the timeout T, by round robin or at random, whichever fails more. It gets
+//!   the same calls as your client, follows weights and membership, and uses all zones.
+//!
+//! The **trouble** is the time of the faults and the neighbor, until all servers are warm. A count passes if it is at most
+//! `e + 3·√(2e) + 5`, where `e` is the expected count. That margin is for chance. Only the calls of good callers count,
+//! except for `Amplification`.
+//!
+//! | [`Property`] | Applies | Count | Expected count `e` |
+//! |---|---|---|---|
+//! | `NoHarm` | always | failures | 1.1 × the baseline's + 1% of the calls in the trouble |
+//! | `Recovery` | always | failures later than 12 s + 3T after the trouble | 1.5 × the calm run's + 0.5% of these calls. A call that never ends always violates it |
+//! | `Isolation` | a neighbor, and no fault | failures | the calm run's or the baseline's, whichever is more, + 0.2% of the calls in the trouble |
+//! | `Failover` | a fault, and no neighbor; the healthy servers are at most 70% busy with all calls | failed idempotent calls in the trouble | 2% of these calls + what the baseline loses with only those servers |
+//! | `Avoidance` | the same, with one lasting fault that fails all calls to a server | failures, once 2T and the time of 10 calls per server have passed | 15% of the baseline's + the same loss |
+//! | `FailFast` | all servers hang, and nothing else goes wrong | waiting time in T, once 2T + 2 s and the time of 30 calls have passed | 20% of the baseline's + 5 callers at any time |
+//! | `Amplification` | always | retries in the trouble that did not succeed | 20% of the calls + 100 + 1 per second |
+//! | `AtMostOnce` | always | calls that are not idempotent and may have been executed twice | 0, without a margin |
+//!
+//! `Failover`, `Avoidance`, and `FailFast` keep a client that does nothing from passing. If your client has no retries, no
+//! outlier detection, or no breaker on purpose, [`allow`](Simulation::allow) them.
+//!
+//! There are four exceptions. A report shows the last two as an [`Excuse`]:
+//!
+//! | Exception | Property | When | Why |
+//! |---|---|---|---|
+//! | grace | `NoHarm` | after a fault of all servers, for half of its length and at most 5 s | a breaker needs a probe to notice the end |
+//! | too late for a retry | `Failover` | response bodies break; or servers hang, pause, or are slow, and callers cancel before T | no retry can repair these calls |
+//! | cascade | `NoHarm` | the healthy servers would be over 90% busy, and do not shed load within T/2 | any failover overloads them |
+//! | backlog | `Recovery` | servers finish canceled calls from such a queue, and the baseline fails at least as often | no client can take that work back |
+//!
+//! Failing fast while only some calls fail is no exception. It turns 60% failures into 100%, and lets one caller open the
+//! breaker for all.
+//!
+//! # What a seed draws
+//!
+//! | Part | Values |
+//! |---|---|
+//! | servers | 1, 2, 3, 5, 10, or 20, each with a fixed number of workers. The queue is unbounded, or bounded with status 503. Canceled calls are finished or dropped |
+//! | service time | up to a fifth of the timeout, with any [`Distribution`]. In a third of the seeds, each second server is three times as fast |
+//! | traffic | 0.2 to 1,000 calls per second, as an open-loop load with Poisson arrivals. The utilization is 10 to 90%, or less if one worker is too much |
+//! | calls | one good [`CallKind`], or a mix |
+//! | timeout | 250 ms, 1 s, or 10 s |
+//! | faults | 0 to 2 of any [`FaultKind`], on one, some, or all servers; lasting, flapping, or rolling |
+//! | noisy [`Neighbor`] | in each seed without a fault, and in a sixth of the others; steady or in bursts |
+//! | [`Ingredient`] | only those that you add |
+//!
+//! **Shrinking** removes ingredients, the neighbor, and faults, and tries plain calls, even service times, and less load. It
+//! keeps each step after which the same property is still violated, and never changes a fact that you have stated.
+//!
+//! # What it does not do
+//!
+//! It is a model. A client that passes can still fail in production, because the model leaves out:
+//!
+//! * **The network.** There are no sockets, connection pools, DNS, TLS, or lost packets. A server answers or it does not.
+//! * **Threads.** A run has one thread, and your client takes no CPU time. It finds no data races.
+//! * **Other clients.** Your client is the only one, so there is no herd of clients that retry in step.
+//! * **Callers that react.** Calls arrive at the same rate during an outage, and nobody retries above your client.
+//! * **Servers that degrade.** A long queue does not make a server slower or crash it, and an error costs it no work.
+//! * **Health checks, caches, and data.** No call depends on another one, and bodies have no meaning.
+//!
+//! A seed names a scenario only within one version of this crate. Platforms can also differ in the last digits of a
+//! logarithm. Keep a regression as a [`Scenario`].
+//!
+//! # Limits
+//!
+//! | Option | Range |
+//! |---|---|
+//! | `servers`, `weights` | 1 to 1,000 |
+//! | `workers`; `queue` | 1 to 100,000; 0 to 1,000,000 |
+//! | `rate` | 0.001 to 100,000 per second, and at most 1,000,000 calls in a scenario |
+//! | `utilization` | 0.01 to 1 |
+//! | `timeout` | 50 ms to 10 minutes |
+//! | `service_time`, `patience` | 1 ms to 10 minutes |
+//! | other times | up to 24 hours |
+//!
+//! Time moves in steps of 1 ms. A call counts as never ending 10 minutes after the last arrival, or 60T if that is longer.
+//! Servers ignore a call after its 1,000th attempt.
+//!
+//! A seed has about 5,000 calls, and more if you state a high rate. With optimization, it takes about 0.15 s of CPU time.
+//! Set `opt-level = 1` in `[profile.test]` if you play many seeds.
+//!
+//! # Defaults
+//!
+//! A [`Simulation`] states no facts, and has no ingredients. A [`Scenario`] begins with these values:
+//!
+//! | Option | Default | Why |
+//! |---|---|---|
+//! | `servers`, `workers`, `service_time`, `rate` | 1, 10, 50 ms, 100 per second | the server is half busy |
+//! | `calls`, `distribution` | `Get`, `Even` | the simplest traffic, in which nothing fails without a fault |
+//! | `timeout` | 1 s | 20 times the service time |
+//! | `queue`, `finish_canceled` | unbounded, `false` | an async server without load shedding behaves like this |
+//! | `remote_latency` | 2 ms | a round trip between zones of one region |
+//! | `observe_for` | 20 s | long enough to show a metastable failure, which outlasts its cause |
+//! | `seed` | 0 | each run of a test gives the same result |
 
 #![forbid(unsafe_code)]
 #![cfg_attr(docsrs, feature(doc_cfg))]

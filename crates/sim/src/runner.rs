@@ -9,7 +9,7 @@ use std::thread;
 use std::time::Duration;
 
 use tokio::runtime::Builder;
-use tokio::task::{LocalSet, spawn_local};
+use tokio::task::{JoinError, JoinHandle, LocalSet, spawn_local};
 use tokio::time::{sleep, timeout};
 use voussoir_core::Clock;
 use voussoir_core::internal::Random;
@@ -48,7 +48,11 @@ pub(crate) fn play(scenario: &Scenario, new_client: NewClient<'_>) -> Run {
         let runtime = Builder::new_current_thread().enable_time().start_paused(true).build();
         let runtime =
             runtime.expect("a runtime without I/O and without threads needs no resources");
-        LocalSet::new().block_on(&runtime, drive(scenario, new_client))
+
+        // Destructors of the client run when the tasks are dropped. Outside the runtime, they would see real time.
+        let _context = runtime.enter();
+        let tasks = LocalSet::new();
+        tasks.block_on(&runtime, drive(scenario, new_client))
     };
     thread::scope(|scope| scope.spawn(play_here).join())
         .unwrap_or_else(|panic| resume_unwind(panic))
@@ -62,7 +66,7 @@ async fn drive(scenario: &Scenario, new_client: NewClient<'_>) -> Run {
     let world = World::new(scenario, arrivals.len());
     let cluster = Cluster::new(Arc::clone(&world));
     schedule_resets(&world);
-    schedule_changes(&world, &cluster);
+    let discovery = schedule_changes(&world, &cluster);
 
     if !scenario.client_start.is_zero() {
         arrivals.retain(|arrival| arrival.at >= scenario.client_start);
@@ -78,13 +82,15 @@ async fn drive(scenario: &Scenario, new_client: NewClient<'_>) -> Run {
     });
 
     // In a task, because the main future is polled less often than the calls.
-    if let Err(error) = spawn_local(Rc::clone(&callers).send_all()).await {
-        resume_unwind(error.into_panic());
-    }
+    join(spawn_local(Rc::clone(&callers).send_all())).await;
     callers.wait_for_answers().await;
+    let run = callers.finish();
 
+    for task in discovery {
+        join(task).await;
+    }
     cluster.close();
-    callers.finish()
+    run
 }
 
 /// Gives the sliding windows of the client the same phase in each run.
@@ -108,27 +114,33 @@ fn schedule_resets(world: &Arc<World>) {
     }
 }
 
-fn schedule_changes(world: &Arc<World>, cluster: &Cluster) {
-    if let Some(interval) = world.scenario.announce_every {
-        let end = world.scenario.end();
-        let world = Arc::clone(world);
-        let cluster = cluster.clone();
-        spawn_local(async move {
-            while world.now() + interval < end {
-                sleep(interval).await;
-                cluster.announce_all();
-            }
-        });
-    }
-
-    let world = Arc::clone(world);
-    let cluster = cluster.clone();
-    spawn_local(async move {
+/// Starts the tasks that change and announce the servers. Both end with the scenario.
+fn schedule_changes(world: &Arc<World>, cluster: &Cluster) -> [JoinHandle<()>; 2] {
+    let change = async |world: Arc<World>, cluster: Cluster| {
         for change in &world.scenario.changes {
             world.wait_until(change.at).await;
             cluster.apply(change);
         }
-    });
+    };
+    let announce = async |world: Arc<World>, cluster: Cluster| {
+        let Some(interval) = world.scenario.announce_every else { return };
+        let end = world.scenario.end();
+        while world.now() + interval < end {
+            sleep(interval).await;
+            cluster.announce_all();
+        }
+    };
+    [
+        spawn_local(change(Arc::clone(world), cluster.clone())),
+        spawn_local(announce(Arc::clone(world), cluster.clone())),
+    ]
+}
+
+/// Waits for a task, and passes its panic on. A watcher of the client can cause one.
+async fn join(task: JoinHandle<()>) {
+    if let Err(Ok(panic)) = task.await.map_err(JoinError::try_into_panic) {
+        resume_unwind(panic);
+    }
 }
 
 /// The code that uses the client.

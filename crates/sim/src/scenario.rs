@@ -46,6 +46,7 @@ use crate::time::Period;
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(default, deny_unknown_fields))]
 #[must_use = "a scenario is played by `run` or `check`"]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent options")]
 pub struct Scenario {
     pub(crate) seed: u64,
 
@@ -322,7 +323,9 @@ impl Scenario {
         let periods = faults.chain(neighbor).chain(self.trouble);
         let mut trouble = periods.reduce(Period::cover).unwrap_or_default();
 
-        if let Some(last) = self.cold_starts(|_| true).max() {
+        if !self.warm_up.is_zero()
+            && let Some(last) = self.cold_starts(|_| true).max()
+        {
             trouble.end = trouble.end.max(last + self.warm_up);
         }
         trouble

@@ -47,7 +47,9 @@ fn simplifications(scenario: &Scenario, facts: &Simulation) -> Vec<Scenario> {
         step(&|it| ingredient.remove(it));
     }
     step(&|it| it.neighbor = None);
-    step(&|it| it.faults.clear());
+    if facts.fault.is_none() {
+        step(&|it| it.faults.clear());
+    }
     step(&|it| it.faults.truncate(it.faults.len().div_ceil(2)));
     step(&|it| it.faults = it.faults.split_off(it.faults.len() / 2));
     step(&|it| it.changes.truncate(it.changes.len() / 2));

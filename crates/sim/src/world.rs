@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU32, AtomicUsize};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep_until};
 
 use crate::scenario::Scenario;
@@ -100,7 +100,7 @@ impl World {
         } else {
             // Workers retire after the calls that are already waiting.
             let retired = Arc::clone(&machine.workers).acquire_many_owned(difference as u32);
-            tokio::spawn(async { retired.await.map(tokio::sync::OwnedSemaphorePermit::forget) });
+            tokio::spawn(async { retired.await.map(OwnedSemaphorePermit::forget) });
         }
     }
 }

@@ -9,7 +9,7 @@ use crate::fault::{Fault, FaultKind};
 use crate::limits::{self, within};
 use crate::membership::ChangeKind;
 use crate::neighbor::Neighbor;
-use crate::time::Period;
+use crate::time::{Period, TICK};
 
 impl Scenario {
     pub(crate) fn validate(&self) -> Result<(), ConfigError> {
@@ -131,7 +131,7 @@ impl Scenario {
         }
 
         let Some(interval) = self.announce_every else { return Ok(()) };
-        let shortest = self.end().mul_f64(self.all_servers() as f64 / most).max(crate::time::TICK);
+        let shortest = self.end().mul_f64(self.all_servers() as f64 / most).max(TICK);
         within("announce_every", interval, shortest..=*limits::TIME.end())
     }
 }

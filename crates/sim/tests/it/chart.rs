@@ -1,0 +1,37 @@
+//! A report as SVG.
+
+use voussoir_sim::{CallKind, FaultKind, Neighbor, Scenario};
+
+use crate::common::*;
+
+fn assert_well_formed(svg: &str) {
+    let document = roxmltree::Document::parse(svg).unwrap();
+    assert!(document.root_element().has_tag_name(("http://www.w3.org/2000/svg", "svg")));
+    assert!(!svg.contains("NaN") && !svg.contains("inf"), "{svg}");
+}
+
+#[test]
+fn the_chart_is_well_formed_and_has_a_text_alternative() {
+    let neighbor = Neighbor::new(CallKind::SlowPage, secs(1)..secs(10));
+    let scenario = outage(1, all_servers(FaultKind::Crash)).neighbor(neighbor);
+    let report = scenario.run(three_attempts).unwrap();
+    let svg = report.to_svg();
+    assert_well_formed(&svg);
+
+    let document = roxmltree::Document::parse(&svg).unwrap();
+    let description = document.descendants().find(|node| node.has_tag_name("desc")).unwrap();
+    let description = description.text().unwrap();
+    assert!(description.contains(&format!("{} failed with the client", report.client().failed)));
+    assert!(description.contains("violated: Amplification"));
+}
+
+#[test]
+fn a_run_without_calls_has_a_chart_and_a_table() {
+    let scenario: Scenario =
+        outage(1, all_servers(FaultKind::Down)).rate(0.001).client_start(secs(10));
+    let report = scenario.run(one_attempt).unwrap();
+
+    assert_eq!(report.client().calls, 0);
+    assert_well_formed(&report.to_svg());
+    assert!(!report.to_string().contains("NaN"), "{report}");
+}

@@ -1,0 +1,49 @@
+//! A seed gives the same result each time, wherever it is played.
+
+use std::time::Duration;
+
+use voussoir_breaker::{Backoff, CircuitBreaker, Policy, Retry};
+use voussoir_sim::{Report, Simulation};
+
+/// Plays a client with jitter and with a sliding window.
+fn play(seed: u64) -> Report {
+    let scenario = Simulation::new().rate(1.0).all_ingredients().scenario(seed).unwrap();
+    let report = scenario.run(|cluster| {
+        let policy = Policy::builder()
+            .attempt_timeout(cluster.timeout())
+            .retry(
+                Retry::new(Backoff::exponential(Duration::from_millis(50)).jitter()).idempotent(),
+            )
+            .breaker(CircuitBreaker::builder().failure_rate(0.5))
+            .build()
+            .unwrap();
+        async move |call| policy.call_async(|_| cluster.call(call)).await.is_ok()
+    });
+    report.unwrap()
+}
+
+#[test]
+fn a_seed_gives_the_same_report_each_time() {
+    let mut retries = 0;
+    for seed in 0..4 {
+        let report = play(seed);
+        retries += report.client().attempts.saturating_sub(report.client().calls);
+        assert_eq!(report, play(seed));
+    }
+    assert!(retries > 0, "without retries, the jitter is not tested");
+}
+
+#[tokio::test]
+async fn a_runtime_around_the_test_changes_nothing() {
+    assert_eq!(play(1), std::thread::spawn(|| play(1)).join().unwrap());
+}
+
+/// Lists of known seeds rely on this. Change it only together with them.
+#[test]
+fn a_seed_keeps_its_meaning() {
+    assert_eq!(
+        Simulation::new().scenario(166).unwrap().to_string(),
+        "seed 166; servers: 20 x 1 workers, 200 ms exponential, queue 8, finish canceled calls; \
+         traffic: 7.5/s get+stream, utilization 8%, timeout 1 s; trouble: hang on #2 to #10 from 80.9 to 136.0 s"
+    );
+}

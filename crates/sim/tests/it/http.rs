@@ -1,0 +1,109 @@
+//! Calls through a tower stack, as HTTP and as gRPC.
+
+use std::sync::Arc;
+
+use http::{Request, Response};
+use parking_lot::Mutex;
+use tower::{ServiceBuilder, ServiceExt};
+use voussoir_breaker::ErrorClass;
+use voussoir_sim::{Call, CallKind, Cluster, FaultKind, Neighbor, Scenario, SimBody};
+use voussoir_tower::{Classify, DefaultClassifier};
+
+use crate::common::*;
+
+const GOOD_KINDS: [CallKind; 5] =
+    [CallKind::Get, CallKind::Post, CallKind::Upload, CallKind::Stream, CallKind::Bidi];
+
+fn over_http(cluster: Cluster) -> impl AsyncFn(Call) -> bool {
+    let service = ServiceBuilder::new().timeout(cluster.timeout()).service(cluster);
+    async move |call: Call| call.send(service.clone()).await
+}
+
+fn status(code: u16, retry_after: bool) -> FaultKind {
+    FaultKind::Status { code, retry_after, share: 1.0 }
+}
+
+#[test]
+fn http_and_grpc_fail_the_same_calls_as_a_closure() {
+    use FaultKind::{BrokenBody, Crash, Down, Hang};
+
+    for kind in [Down, Hang, Crash, BrokenBody, status(500, false), status(429, true)] {
+        let scenario = outage(2, first_server(kind)).rate(5.0).calls(GOOD_KINDS);
+        let expected = scenario.run(one_attempt).unwrap().client();
+        assert!(expected.failed > 0);
+
+        for is_grpc in [false, true] {
+            let report = scenario.clone().grpc(is_grpc).run(over_http).unwrap();
+            assert_eq!(report.client(), expected, "{report}");
+            assert!(!report.to_string().contains("note:"), "{report}");
+        }
+    }
+}
+
+/// Returns how a real classifier sees the last error response.
+fn class_of(kind: FaultKind, is_grpc: bool) -> Option<ErrorClass> {
+    let class = Arc::new(Mutex::new(None));
+    let report = outage(1, all_servers(kind)).rate(1.0).grpc(is_grpc).run(|cluster| {
+        let class = Arc::clone(&class);
+        let service = ServiceBuilder::new().map_response(move |response: Response<SimBody>| {
+            assert!(!is_grpc || response.status() == 200);
+            if let Some(found) = DefaultClassifier.response(response.status(), response.headers()) {
+                *class.lock() = Some(found);
+            }
+            response
+        });
+        let service = service.service(cluster);
+        async move |call: Call| call.send(service.clone()).await
+    });
+    assert!(report.is_ok());
+    class.lock().take()
+}
+
+#[test]
+fn statuses_mean_the_same_in_http_and_grpc() {
+    let cases = [
+        (status(429, true), ErrorClass::Refused { retry_after: Some(secs(1)) }),
+        (status(429, false), ErrorClass::Refused { retry_after: None }),
+        (status(500, false), ErrorClass::Transient),
+        (status(503, false), ErrorClass::Transient),
+        (status(504, false), ErrorClass::TimedOut),
+    ];
+    for (kind, expected) in cases {
+        assert_eq!(class_of(kind, false), Some(expected), "{kind}");
+        assert_eq!(class_of(kind, true), Some(expected), "{kind} as gRPC");
+    }
+}
+
+#[test]
+fn the_method_or_the_grpc_path_tells_whether_a_call_is_idempotent() {
+    for is_grpc in [false, true] {
+        let neighbor = Neighbor::new(CallKind::StalledUpload, secs(0)..secs(1));
+        let scenario = Scenario::new().rate(5.0).calls(GOOD_KINDS).neighbor(neighbor).grpc(is_grpc);
+
+        // A failed assertion is a call that never ends, which the check reports.
+        let result = scenario.check(|cluster| {
+            async move |call: Call| {
+                let service = cluster.clone().map_request(|request: Request<SimBody>| {
+                    let path = request.uri().path();
+                    let by_path = path.contains("/Get") || path.contains("/Put");
+                    assert_eq!(by_path, is_grpc && call.is_idempotent());
+                    assert_eq!(request.method().is_idempotent(), !is_grpc && call.is_idempotent());
+                    request
+                });
+                call.send(service).await
+            }
+        });
+        result.unwrap();
+    }
+}
+
+#[test]
+fn a_request_without_its_extensions_fails() {
+    let report = Scenario::new().rate(1.0).run(|cluster| {
+        let service =
+            cluster.map_request(|request: Request<SimBody>| Request::new(request.into_body()));
+        async move |call: Call| call.send(service.clone()).await
+    });
+    let totals = report.unwrap().client();
+    assert_eq!(totals.failed, totals.calls);
+}

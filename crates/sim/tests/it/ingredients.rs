@@ -1,0 +1,186 @@
+//! Weights, zones, cold servers, membership, and callers act as documented, and cause no false alarms.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use voussoir_sim::{
+    Call, Cluster, Fault, FaultKind, Ingredient, Property, Scenario, ServerChange, Simulation,
+};
+
+use crate::common::*;
+
+const fn millis(milliseconds: u64) -> Duration {
+    Duration::from_millis(milliseconds)
+}
+
+/// Sends all calls to one of the first servers, whatever happens to it.
+fn only(server: usize, cluster: &Cluster) -> impl AsyncFn(Call) -> bool + use<> {
+    let server = cluster.servers().swap_remove(server);
+    async move |call| tokio::time::timeout(secs(1), server.call(call)).await == Ok(Ok(()))
+}
+
+fn mean_latency(scenario: &Scenario, server: usize) -> Duration {
+    let totals = scenario.run(|cluster| only(server, &cluster)).unwrap().client();
+    totals.waited / u32::try_from(totals.calls).unwrap()
+}
+
+/// Each unit of weight can serve 10 calls per second, and 30 arrive.
+fn busy() -> Scenario {
+    Scenario::new().servers(2).workers(1).service_time(millis(100)).rate(30.0)
+}
+
+#[test]
+fn capacity_follows_the_weight_and_so_does_the_baseline() {
+    let scenario = busy().weights([1, 5]);
+    let large = scenario.run(|cluster| only(1, &cluster)).unwrap();
+    let small = scenario.run(|cluster| only(0, &cluster)).unwrap();
+
+    assert_eq!(large.client().failed, 0, "{large}");
+    assert_eq!(large.baseline().failed, 0, "{large}");
+    assert_violates(&small, Property::NoHarm);
+}
+
+#[test]
+fn capacity_follows_a_change_of_the_weight() {
+    let failed = |scenario: Scenario| scenario.run(|it| only(0, &it)).unwrap().client().failed;
+
+    assert_eq!(failed(busy().reweight(Duration::ZERO, 0, 5)), 0);
+    assert!(failed(busy().weights([5]).reweight(secs(10), 0, 1)) > 300);
+}
+
+#[test]
+fn failover_is_expected_only_if_the_healthy_weight_suffices() {
+    let applies = |scenario: Scenario| {
+        let report = scenario.fault(first_server(FaultKind::Down)).run(one_attempt).unwrap();
+        check_of(&report, Property::Failover).is_some()
+    };
+
+    assert!(applies(busy().weights([1, 5])));
+    assert!(!applies(busy().weights([5, 1])));
+    assert!(applies(busy().weights([5, 1, 4]).join(secs(1), 2)));
+    assert!(!applies(busy().weights([5, 1, 4]).join(secs(1), 2).leave(secs(20), 2)));
+    assert!(!applies(busy().weights([5, 1, 4]).join(secs(4), 2).warm_up(secs(10))));
+}
+
+#[test]
+fn a_remote_server_is_farther_away() {
+    let scenario = Scenario::new().servers(2).rate(5.0).remote([1]).remote_latency(millis(7));
+    assert_eq!(mean_latency(&scenario, 1), mean_latency(&scenario, 0) + millis(7));
+}
+
+#[test]
+fn only_a_server_that_restarts_is_cold() {
+    let restart = Fault::new(FaultKind::Down, Duration::ZERO..millis(1)).on(0..1);
+    let scenario = outage(2, restart).warm_up(secs(35));
+
+    // It is twice as slow on average, during half of the 70 s.
+    let ratio = mean_latency(&scenario, 0).div_duration_f64(mean_latency(&scenario, 1));
+    assert!((1.4..1.6).contains(&ratio), "{ratio}");
+}
+
+#[test]
+fn a_watcher_learns_each_change_when_it_happens() {
+    let scenario = Scenario::new().rate(1.0).remote([1]).join(secs(1), 1).reweight(secs(2), 1, 3);
+    let scenario = scenario.leave(secs(3), 0).announce_every(secs(30));
+
+    let log = Arc::new(Mutex::new(Vec::new()));
+    let report = scenario.run(|cluster| {
+        let log = Arc::clone(&log);
+        log.lock().clear();
+        let start = tokio::time::Instant::now();
+        let watched = cluster.clone();
+        cluster.watch(move |change| {
+            let (name, server) = match change {
+                ServerChange::Announced(server) => ("announced", server),
+                ServerChange::Reweighted(server) => ("reweighted", server),
+                ServerChange::Removed(server) => ("removed", server),
+            };
+            let server = format!("{} {} {}", server.id(), server.zone(), server.weight());
+            log.lock().push(format!(
+                "{:?} {name} {server} of {}",
+                start.elapsed(),
+                watched.servers().len()
+            ));
+        });
+        one_attempt(cluster)
+    });
+
+    assert_eq!(report.unwrap().client().failed, 0);
+    let expected = [
+        "1s announced 1 remote 1 of 2",
+        "2s reweighted 1 remote 3 of 2",
+        "3s removed 0 local 1 of 1",
+        "30s announced 1 remote 3 of 1",
+    ];
+    assert_eq!(*log.lock(), expected);
+    assert_eq!(Arc::strong_count(&log), 1, "a watcher that owns the cluster has leaked");
+}
+
+#[test]
+fn a_client_that_ignores_the_membership_fails_but_the_baseline_does_not() {
+    let scenario = Scenario::new().rate(20.0).join(secs(5), 1).leave(secs(5), 0);
+    let report = scenario.run(|cluster| only(0, &cluster)).unwrap();
+
+    assert_eq!(report.baseline().failed, 0);
+    assert_violates(&report, Property::NoHarm);
+}
+
+#[test]
+fn a_client_that_starts_in_an_outage_sees_no_success_first() {
+    let scenario = outage(1, all_servers(FaultKind::Down)).client_start(TROUBLE.start);
+    let gives_up_at_first_failure = |cluster| breaker(cluster, secs(1000));
+
+    let totals = scenario.run(gives_up_at_first_failure).unwrap().client();
+    assert_eq!(totals.attempts, 1);
+    assert_eq!(totals.failed, totals.calls);
+}
+
+#[test]
+fn a_breaker_that_ignores_canceled_calls_does_not_fail_fast_for_impatient_callers() {
+    let scenario = outage(1, all_servers(FaultKind::Hang)).rate(50.0);
+    let run = |scenario: &Scenario| scenario.run(|cluster| breaker(cluster, secs(5))).unwrap();
+
+    assert_holds(&run(&scenario), Property::FailFast);
+    assert_violates(&run(&scenario.patience(millis(500))), Property::FailFast);
+}
+
+#[test]
+fn an_ingredient_is_off_by_default_and_keeps_the_faults_of_the_seed() {
+    let signs = [
+        (Ingredient::Weights, "weights"),
+        (Ingredient::Zones, "remote"),
+        (Ingredient::SlowStart, "warm-up"),
+        (Ingredient::Membership, "changes"),
+        (Ingredient::Grpc, "gRPC"),
+        (Ingredient::StartInOutage, "client starts"),
+        (Ingredient::ShortPatience, "patience"),
+    ];
+    let plain = Simulation::new().servers(3);
+    let text = |simulation: &Simulation, seed| simulation.scenario(seed).unwrap().to_string();
+
+    for (ingredient, sign) in signs {
+        assert_eq!(ingredient.to_string().parse(), Ok(ingredient));
+        for seed in 0..50 {
+            let without = text(&plain, seed);
+            let with = text(&plain.clone().ingredient(ingredient, 1.0), seed);
+            assert!(with.contains(sign) && !without.contains(sign), "{with}");
+            assert_eq!(
+                with.split_once("trouble").unwrap().1,
+                without.split_once("trouble").unwrap().1
+            );
+        }
+    }
+}
+
+#[test]
+fn weights_and_zones_do_not_raise_the_utilization() {
+    let plain = Simulation::new().utilization(0.8);
+    let changed = plain.ingredient(Ingredient::Weights, 0.7).ingredient(Ingredient::Zones, 0.7);
+
+    for seed in 0..500 {
+        let text = changed.scenario(seed).unwrap().to_string();
+        let percent = text.split_once("utilization ").unwrap().1.split_once('%').unwrap().0;
+        assert!(percent.parse::<u32>().unwrap() <= 80, "{text}");
+    }
+}

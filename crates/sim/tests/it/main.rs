@@ -1,0 +1,11 @@
+//! The integration tests of `voussoir-sim`, in one binary. Each module checks one topic.
+
+mod chart;
+mod common;
+mod config;
+mod determinism;
+mod http;
+mod ingredients;
+mod odd_clients;
+mod properties;
+mod shrinking;

@@ -1,0 +1,158 @@
+//! Each property is violated by a bad client, and held by a good one in the same scenario.
+
+use std::time::Duration;
+
+use voussoir_sim::{
+    Call, CallKind, Cluster, Excuse, Fault, FaultKind, Neighbor, Property, Scenario,
+};
+
+use crate::common::*;
+
+const SOME_ERRORS: FaultKind = FaultKind::Status { code: 500, retry_after: false, share: 0.1 };
+
+#[track_caller]
+fn assert_tells_apart<B, G>(
+    property: Property,
+    scenario: &Scenario,
+    bad: impl Fn(Cluster) -> B + Sync,
+    good: impl Fn(Cluster) -> G + Sync,
+) where
+    B: AsyncFn(Call) -> bool + 'static,
+    G: AsyncFn(Call) -> bool + 'static,
+{
+    assert_violates(&scenario.run(bad).unwrap(), property);
+    assert_holds(&scenario.run(good).unwrap(), property);
+}
+
+/// Asks the servers in the order of their ids, so that the first one takes all calls while it works.
+fn first_that_works(cluster: Cluster) -> impl AsyncFn(Call) -> bool {
+    async move |call| {
+        for server in cluster.servers() {
+            if tokio::time::timeout(cluster.timeout(), server.call(call)).await == Ok(Ok(())) {
+                return true;
+            }
+        }
+        false
+    }
+}
+
+#[test]
+fn a_breaker_that_opens_for_a_few_errors_does_harm() {
+    let scenario = outage(1, all_servers(SOME_ERRORS));
+    assert_tells_apart(Property::NoHarm, &scenario, |it| breaker(it, secs(2)), one_attempt);
+}
+
+#[test]
+fn a_breaker_that_stays_open_does_not_recover() {
+    let scenario = outage(1, all_servers(FaultKind::Down));
+    let stays_open = |cluster| breaker(cluster, secs(60));
+    assert_tells_apart(Property::Recovery, &scenario, stays_open, |it| breaker(it, secs(5)));
+}
+
+#[test]
+fn a_breaker_that_a_neighbor_can_open_does_not_isolate() {
+    let scenario = Scenario::new().rate(20.0).neighbor(Neighbor::new(CallKind::ErrorPage, TROUBLE));
+    assert_tells_apart(Property::Isolation, &scenario, |it| breaker(it, secs(1)), one_attempt);
+}
+
+#[test]
+fn one_attempt_does_not_fail_over() {
+    let scenario = outage(3, first_server(FaultKind::Down));
+    assert_tells_apart(Property::Failover, &scenario, one_attempt, first_that_works);
+}
+
+#[test]
+fn round_robin_does_not_avoid_a_broken_server() {
+    let scenario = outage(3, first_server(FaultKind::Crash));
+    assert_tells_apart(Property::Avoidance, &scenario, one_attempt, first_that_works);
+}
+
+#[test]
+fn a_timeout_alone_does_not_fail_fast() {
+    let scenario = outage(1, all_servers(FaultKind::Hang));
+    assert_tells_apart(Property::FailFast, &scenario, one_attempt, |it| breaker(it, secs(5)));
+}
+
+#[test]
+fn retries_without_a_budget_amplify() {
+    let scenario = outage(1, all_servers(FaultKind::Crash));
+    assert_tells_apart(Property::Amplification, &scenario, three_attempts, one_attempt);
+}
+
+#[test]
+fn a_write_may_only_be_retried_after_a_refusal() {
+    let scenario = outage(3, first_server(FaultKind::Crash))
+        .fault(Fault::new(FaultKind::Down, TROUBLE).on(1..2))
+        .calls([CallKind::Post]);
+    let after_refusals = |cluster: Cluster| {
+        async move |call| loop {
+            match cluster.call(call).await {
+                Err(error) if error.is_refusal() => {}
+                result => return result.is_ok(),
+            }
+        }
+    };
+    assert_tells_apart(Property::AtMostOnce, &scenario, three_attempts, after_refusals);
+}
+
+#[test]
+fn an_allowed_property_is_not_checked() {
+    let scenario = outage(1, all_servers(FaultKind::Crash));
+    assert!(scenario.check(three_attempts).is_err());
+    scenario.allow(Property::Amplification).check(three_attempts).unwrap();
+}
+
+#[test]
+fn failures_just_after_a_total_outage_have_grace() {
+    // The breaker opens at 5 s, and its first probe comes 4 s after the end of the fault.
+    let fault = Fault::new(FaultKind::Down, secs(5)..secs(15));
+    let report = outage(1, fault).rate(100.0).run(|cluster| breaker(cluster, secs(14))).unwrap();
+
+    let check = check_of(&report, Property::NoHarm).unwrap();
+    assert!(report.client().failed as f64 > check.allowed, "{report}");
+    assert_holds(&report, Property::NoHarm);
+}
+
+#[test]
+fn failover_is_not_expected_if_no_retry_could_help() {
+    let applies = |scenario: Scenario| {
+        check_of(&scenario.run(one_attempt).unwrap(), Property::Failover).is_some()
+    };
+    let hang = outage(3, first_server(FaultKind::Hang));
+
+    assert!(applies(hang.clone()));
+    assert!(!applies(hang.clone().patience(Duration::from_millis(500))));
+    assert!(!applies(hang.workers(1).service_time(Duration::from_millis(80))));
+    assert!(!applies(outage(3, first_server(FaultKind::BrokenBody))));
+}
+
+#[test]
+fn overloading_the_last_server_is_excused_as_a_cascade() {
+    let fails_over = |cluster: Cluster| {
+        async move |call| {
+            let result = tokio::time::timeout(cluster.timeout(), cluster.call(call)).await;
+            match result {
+                Ok(Err(_)) => first_that_works(cluster.clone())(call).await,
+                result => result.is_ok(),
+            }
+        }
+    };
+    let scenario = outage(2, first_server(FaultKind::Down))
+        .workers(1)
+        .service_time(Duration::from_millis(80))
+        .finish_canceled(true);
+
+    let check = check_of(&scenario.run(fails_over).unwrap(), Property::NoHarm).unwrap();
+    assert_eq!(check.excuse, Some(Excuse::Cascade));
+    assert!(!check.is_violation());
+}
+
+#[test]
+fn a_queue_of_canceled_calls_is_excused_as_a_backlog() {
+    let scenario = outage(1, all_servers(FaultKind::Pause)).workers(2).finish_canceled(true);
+    let excuse = |report| check_of(&report, Property::Recovery).unwrap().excuse;
+
+    assert_eq!(excuse(scenario.run(one_attempt).unwrap()), Some(Excuse::Backlog));
+    // Retries make the queue longer than that of the baseline.
+    assert_violates(&scenario.run(three_attempts).unwrap(), Property::Recovery);
+}
