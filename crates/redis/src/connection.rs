@@ -19,8 +19,13 @@ use crate::reconnect::{Connection, Reconnecting};
 /// Its clones share one connection, which sends the calls of many tasks together. It reconnects by
 /// itself.
 ///
-/// Each call has a [timeout](Self::with_timeout). After 5 calls in a row got no answer, calls fail at
-/// once. Every 500 ms, one call tries whether Redis is back.
+/// Each call has a [timeout](Self::with_timeout), and a circuit breaker makes calls fail immediately if
+///
+/// * 5 calls in a row have failed,
+/// * half of the calls of the last 10 s have failed, and there were at least 20,
+/// * or nothing has succeeded for at least a second, while 20 calls failed or were canceled.
+///
+/// The connection is then replaced, and every 500 ms one call probes whether Redis is back.
 #[derive(Clone)]
 pub struct Redis {
     connection: Arc<dyn Connection>,
@@ -37,7 +42,11 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_millis(50);
 const LEASE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Enough for two attempts to connect, and the first answer.
 const START_TIMEOUT: Duration = Duration::from_secs(3);
+/// A short row is enough, because a call that fails has usually kept a request waiting for its whole timeout.
 const FAILURES_UNTIL_DOWN: u32 = 5;
+/// A primary that has become a replica refuses each claim of a lock, but answers the release that follows. So half of
+/// the calls succeed, and only a failure rate replaces that connection.
+const FAILURE_RATE_UNTIL_DOWN: f64 = 0.5;
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 impl Redis {
@@ -55,8 +64,7 @@ impl Redis {
     /// cluster.
     pub async fn connect(url: &str) -> Result<Self, RedisError> {
         let redis = Self::connect_lazy(url)?;
-        // The breaker of limits must not take the time of connecting for a usual response time.
-        let patient = redis.for_leases().with_timeout(START_TIMEOUT);
+        let patient = redis.clone().with_timeout(START_TIMEOUT);
         // Shows now that the server is down or a password is missing, and not with the first request.
         patient.call::<()>(&redis::cmd("PING")).await?;
         if patient.is_cluster().await {
@@ -209,9 +217,14 @@ impl Script {
     }
 }
 
+/// Adds the classic rules to the default one, which would keep all requests waiting for the first second of an outage.
+///
+/// Their usual risk is that one client opens the breaker for all. But an error that depends on a key is an answer, and
+/// counts as a success. The default rule still notices an outage if the callers cancel their calls before the timeout.
 fn new_breaker() -> CircuitBreaker {
     CircuitBreaker::builder()
         .consecutive_failures(FAILURES_UNTIL_DOWN)
+        .failure_rate(FAILURE_RATE_UNTIL_DOWN)
         .open_for(RETRY_INTERVAL)
         .half_open_calls(1)
         .build()

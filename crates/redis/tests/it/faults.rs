@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
-use voussoir_redis::{Redis, SharedLimiter, WhenDown};
+use voussoir_redis::{Redis, SharedLimiter, SharedLock, WhenDown};
 
 use crate::server::Server;
 
@@ -239,18 +239,39 @@ async fn a_dead_connection_is_replaced() {
     wait_until_shared(&limiter).await;
 }
 
+/// As after a failover: the name leads to the new primary, and the old one keeps its connections.
+fn fail_over(proxy: &Proxy, old: &Server, new: &Server) {
+    let port = new.url().rsplit(':').next().unwrap().to_owned();
+    let mut replica_of = redis::cmd("REPLICAOF");
+    replica_of.arg("127.0.0.1").arg(port).exec(&mut old.connection()).unwrap();
+    proxy.set_target(new);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_server_that_has_become_a_replica_is_left() {
     let (Some(old), Some(new)) = (Server::start(&[]), Server::start(&[])) else { return };
     let proxy = Proxy::start(&old).await;
     let limiter = limiter(&Redis::connect(&proxy.url).await.unwrap());
     assert!(limiter.check("ada").await.is_allowed());
-    // As after a failover: the name leads to the new primary, and the old one keeps its connections.
-    let port = new.url().rsplit(':').next().unwrap().to_owned();
-    let mut replica_of = redis::cmd("REPLICAOF");
-    replica_of.arg("127.0.0.1").arg(port).exec(&mut old.connection()).unwrap();
-    proxy.set_target(&new);
+    fail_over(&proxy, &old, &new);
     wait_until_shared(&limiter).await;
+}
+
+/// The replica answers the release after each refused claim, so there are never 5 failures in a row.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replica_is_also_left_by_a_process_that_only_takes_locks() {
+    let (Some(old), Some(new)) = (Server::start(&[]), Server::start(&[])) else { return };
+    let proxy = Proxy::start(&old).await;
+    let lock = SharedLock::new(&Redis::connect(&proxy.url).await.unwrap());
+    fail_over(&proxy, &old, &new);
+
+    let start = Instant::now();
+    while lock.try_run("key", async |_| ()).await.is_err() {
+        assert!(start.elapsed() < Duration::from_secs(20), "the old connection is still in use");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    let has_fence = redis::cmd("EXISTS").arg("lock:{:key}:fence").query(&mut new.connection());
+    assert_eq!(has_fence, Ok(true));
 }
 
 #[tokio::test(flavor = "multi_thread")]
