@@ -1,5 +1,6 @@
 //! Providers that fail, hang, or are slow.
 
+use std::cell::Cell;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
@@ -19,8 +20,7 @@ async fn the_second_provider_takes_over() {
         let (first, second) =
             (Receiver::start(behavior).await, Receiver::start(Behavior::Works).await);
         // With one attempt, no message can wait for a retry.
-        let providers = first.provider("sms", "timeout = '5s'\nbreaker.window = '5m'")
-            + &second.provider("sms", "");
+        let providers = first.provider("sms", "timeout = '5s'") + &second.provider("sms", "");
         let system = System::start(&format!("attempts = 1\n{providers}"), &[]).await;
         let start = Instant::now();
         system.send("sms", 3, 0..count).await;
@@ -29,8 +29,70 @@ async fn the_second_provider_takes_over() {
         assert!(!is_long() || start.elapsed() < REQUIRED);
         assert!(system.list("GET /dead-letters").await.is_empty());
         assert_eq!(first.log().ids.union(&second.log().ids).count(), count, "{behavior:?}");
-        assert!(first.log().calls.len() < count, "{behavior:?} got all calls");
     }
+}
+
+/// Returns whether the breaker of the first provider is closed, on the node whose turn it is.
+async fn is_closed(system: &System) -> bool {
+    system.list("GET /providers").await[0]["breaker"] == "closed"
+}
+
+#[tokio::test]
+async fn a_provider_that_is_down_is_skipped_until_it_is_back() {
+    let first = Receiver::start(Behavior::Status(500)).await;
+    let second = Receiver::start(Behavior::Works).await;
+    let providers = first.provider("sms", "") + &second.provider("sms", "");
+    let system = System::start(&format!("attempts = 1\n{providers}"), &[]).await;
+    let sent = Cell::new(0);
+    let send_more = async || {
+        let before = sent.replace(sent.get() + 10);
+        system.send("sms", 3, before..sent.get()).await;
+        system.settle().await;
+    };
+
+    eventually("messages skip the first provider", async || {
+        send_more().await;
+        first.log().calls.len() < sent.get()
+    })
+    .await;
+    assert_eq!(second.log().ids.len(), sent.get());
+
+    first.log().behavior = Behavior::Works;
+    eventually("the first provider takes messages again", async || {
+        send_more().await;
+        !first.log().ids.is_empty()
+    })
+    .await;
+    assert_eq!(first.log().ids.len() + second.log().ids.len(), sent.get());
+}
+
+/// An open breaker costs a message an attempt, so it must not stay open much longer than the outage lasts.
+#[tokio::test]
+async fn a_short_outage_of_the_only_provider_leaves_no_dead_letter() {
+    let only = Receiver::start(Behavior::Status(500)).await;
+    let providers = format!("attempts = 8\nbackoff = '1s'\n{}", only.provider("sms", ""));
+    let system = System::start(&providers, &[]).await;
+    system.send("sms", 3, 0..60).await;
+    eventually("the breaker opens", async || !is_closed(&system).await).await;
+
+    only.log().behavior = Behavior::Works;
+    system.settle().await;
+    assert!(system.list("GET /dead-letters").await.is_empty());
+    assert_eq!(only.log().ids.len(), 60);
+}
+
+#[tokio::test]
+async fn the_only_provider_keeps_its_messages_while_it_takes_some_of_them() {
+    let only = Receiver::start(Behavior::FailsSixOfTen).await;
+    let providers = format!("attempts = 50\nbackoff = '1ms'\n{}", only.provider("sms", ""));
+    let system = System::start(&providers, &[]).await;
+    system.send("sms", 3, 0..60).await;
+    system.settle().await;
+
+    assert_eq!(only.log().ids.len(), 60);
+    // Each attempt has reached the provider, of whose calls the last two of five succeed.
+    assert_eq!(only.log().calls.len(), 150);
+    assert!(is_closed(&system).await);
 }
 
 #[tokio::test]
@@ -94,7 +156,7 @@ async fn unknown_numbers_end_the_delivery_and_leave_the_breaker_closed() {
     system.send("sms", 3, 0..20).await;
     system.wait_for(20, "unreachable").await;
     assert_eq!(first.log().calls.len(), 20);
-    assert_eq!(system.list("GET /providers").await[0]["breaker"], "closed");
+    assert!(is_closed(&system).await);
 }
 
 #[tokio::test]
@@ -131,7 +193,7 @@ fn the_example_file_is_valid_and_mistakes_are_named() {
         ("second-sms", "first-sms", "two providers"),
         ("\"whsec_", "\"", "invalid secret"),
         ("https:", "smtp:", "\"first-sms\": invalid url"),
-        ("0.5", "5.0", "failure_rate"),
+        ("min_calls = 20", "min_calls = 0", "min_calls"),
     ] {
         std::fs::write(&file, include_str!("../../providers.toml").replace(right, wrong)).unwrap();
         let output =
