@@ -8,13 +8,12 @@ use http::HeaderMap;
 use http::request::Parts;
 use service::Error;
 use voussoir::ConfigError;
-use voussoir::balance::{
-    Backend, Balancer, BalancerEvent, EjectionPolicy, Health, HealthPolicy, NoBackend, Pick,
-};
+use voussoir::balance::{Backend, Balancer, EjectionPolicy, HealthPolicy, NoBackend, Pick};
 use voussoir::hashring::Node;
 
 use crate::affinity::Affinity;
 use crate::call::Call;
+use crate::cluster_observer::ClusterObserver;
 use crate::config::{self, Balance, Config, HashKey, Timeouts};
 use crate::invalid::Invalid;
 use crate::members::Members;
@@ -91,7 +90,7 @@ impl Cluster {
         });
         let members = Members::new(upstreams.collect::<Result<_, _>>()?, &options.balance)?;
         let members = Arc::new(ArcSwap::from_pointee(members));
-        let balancer = balancer(&options, Arc::clone(&members)).map_err(|error| {
+        let balancer = balancer(&options, Arc::clone(&members), metrics).map_err(|error| {
             let section = if error.option() == "load_bound" { "balance" } else { "ejection" };
             Invalid::option(section, &error)
         })?;
@@ -160,7 +159,9 @@ impl Cluster {
     ) -> Result<Pick<Upstream>, NoBackend> {
         if let Some(affinity) = &self.affinity
             && let Some(id) = affinity.upstream(&request.headers)
-            && let Ok(pick) = self.balancer.pick_if(|upstream| upstream.id() == id && accepts(id))
+            && accepts(id)
+            // The client has chosen. With `pick_if`, it could eject any upstream by sending bad requests to it.
+            && let Ok(pick) = self.balancer.pick_ordered([id])
         {
             return Ok(pick);
         }
@@ -199,6 +200,7 @@ fn backend(upstream: &Upstream) -> Backend<Upstream> {
 fn balancer(
     Options { balance, health, ejection, .. }: &Options,
     members: Arc<ArcSwap<Members>>,
+    metrics: &Metrics,
 ) -> Result<Balancer<Upstream>, ConfigError> {
     let health = HealthPolicy::default()
         .unhealthy_after(health.unhealthy_after.get())
@@ -211,21 +213,7 @@ fn balancer(
         builder = builder.load_bound(factor);
     }
     builder = builder.backends(members.load().upstreams.iter().map(backend));
-    builder.observer(move |event| log(event, &members.load())).build()
-}
 
-/// Logs an event, with the reason why an upstream gets no more requests.
-fn log(event: &BalancerEvent, members: &Members) {
-    let reason = match event {
-        BalancerEvent::HealthChanged { id, health: Health::Unhealthy } => {
-            members.find(id).map(Upstream::health_reason)
-        }
-        BalancerEvent::Ejected { id, .. } => members.find(id).map(Upstream::ejection_reason),
-        _ => None,
-    };
-    if let Some(reason) = reason {
-        tracing::warn!("{event}: {reason}");
-    } else {
-        tracing::info!("{event}");
-    }
+    let observer = ClusterObserver::new(metrics);
+    builder.observer(move |event| observer.observe(event, &members.load())).build()
 }

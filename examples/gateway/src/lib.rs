@@ -34,6 +34,7 @@ mod check;
 pub mod cli;
 mod client;
 mod cluster;
+mod cluster_observer;
 mod commands;
 pub mod config;
 mod config_file;

@@ -11,8 +11,8 @@ use http_body::Body;
 use prometheus_client::metrics::counter::Counter;
 use tokio::sync::Semaphore;
 use tower::{Service, ServiceBuilder, ServiceExt, service_fn};
-use voussoir::balance::{Algorithm, Backend, Balancer};
-use voussoir::breaker::{BreakerEvent, CircuitBreakerBuilder, Policy, PolicyBuilder};
+use voussoir::balance::{Algorithm, Backend, Balancer, EjectionPolicy};
+use voussoir::breaker::{BreakerEvent, BreakerState, CircuitBreakerBuilder, Policy, PolicyBuilder};
 use voussoir::tower::{
     Balanced, CachedBody, PolicyLayer, ReplayBody, RequestError, ResponseFuture, TrackedBody,
 };
@@ -188,8 +188,13 @@ fn observe(route: &str, retries: &Counter) -> impl Fn(&BreakerEvent) + Send + Sy
     let (route, retries) = (route.to_owned(), retries.clone());
     move |event| match event {
         BreakerEvent::Retrying { .. } => _ = retries.inc(),
-        BreakerEvent::StateChanged { to, .. } => {
+        // During an outage, the breaker changes between open and half-open every few seconds. Log only its beginning
+        // and its end.
+        BreakerEvent::StateChanged { from: BreakerState::Closed, to } => {
             tracing::warn!(route, "the breaker is {}", to.name());
+        }
+        BreakerEvent::StateChanged { to: BreakerState::Closed, .. } => {
+            tracing::info!(route, "the breaker is closed");
         }
         _ => {}
     }
@@ -215,7 +220,9 @@ fn split(route: &config::Route, clusters: &[Arc<Cluster>], path: &str) -> Result
         let shares = route.to.iter().enumerate();
         let shares = shares
             .map(|(index, (name, share))| Backend::new(name.as_str(), index).with_weight(*share));
-        Balancer::builder(Algorithm::RoundRobin).backends(shares).build()
+        // The picks are dropped without an outcome, so outlier detection would eject the cluster with the most requests.
+        let no_ejection = EjectionPolicy::default().max_share(0.0);
+        Balancer::builder(Algorithm::RoundRobin).backends(shares).ejection(no_ejection).build()
     });
     let shares = shares.transpose().map_err(|error| Invalid::option(path, &error))?;
     if route.to.values().all(|share| *share == 0) {

@@ -13,7 +13,8 @@ use tokio::net::TcpListener;
 
 use crate::observe::until_metric;
 use crate::support::{
-    ONLY_CALLS, Upstream, full, gateway, get, read, request, send, status, text, until,
+    NO_PROBES, ONLY_CALLS, Upstream, full, gateway, get, read, request, send, status, text, until,
+    upstream,
 };
 
 /// An upstream that fails 60 % of its requests.
@@ -27,26 +28,35 @@ async fn failing() -> Upstream {
 }
 
 #[tokio::test]
-async fn every_algorithm_soon_ejects_a_failing_upstream() {
-    for balance in [
-        "algorithm = \"round_robin\"",
-        "algorithm = \"random\"",
-        "algorithm = \"least_connections\"",
-        "algorithm = \"power_of_two\"",
-        "algorithm = \"peak_ewma\"",
-        "hash = \"client\"",
-        "hash = \"path\"\nload_bound = 1.25",
-        "cookie = \"server\"",
-    ] {
-        let (a, b, healthy) = (failing().await, Upstream::named("b").await, "b");
-        let gateway = gateway(&format!("[balance]\n{balance}\n"), &[a.address, b.address]).await;
+async fn every_algorithm_soon_avoids_a_failing_upstream() {
+    for algorithm in ["round_robin", "random", "least_connections", "power_of_two", "peak_ewma"] {
+        let (a, b) = (failing().await, Upstream::named("b").await);
+        let options = NO_PROBES.replace("round_robin", algorithm);
+        let gateway = gateway(&options, &[a.address, b.address]).await;
         let mut failures = 0;
-        for number in 0..200 {
-            let answer = get(&gateway, &format!("/{number}")).await;
-            failures += u32::from(answer.status.is_server_error());
-            assert!(number < 150 || answer.body == healthy || a.requests() == 200, "{balance}");
+        for _ in 0..200 {
+            failures += u32::from(get(&gateway, "/").await.status.is_server_error());
         }
-        assert!(failures <= 6, "{balance}: {failures} requests failed");
+        // After 13 calls, of which 9 have failed, the failures are 5 ahead.
+        assert!(failures <= 9, "{algorithm}: {failures} requests failed");
+    }
+}
+
+#[tokio::test]
+async fn an_upstream_that_is_down_is_ejected_even_if_clients_choose_it() {
+    for balance in ["hash = 'path'\nload_bound = 1.25", "cookie = 'server'"] {
+        let a = Upstream::start(|_| async { status(StatusCode::INTERNAL_SERVER_ERROR) }).await;
+        let b = Upstream::named("b").await;
+        let gateway = gateway(&format!("[balance]\n{balance}\n"), &[a.address, b.address]).await;
+        let visit = async |number| {
+            let request = request(&format!("/{number}")).header("cookie", "server=a");
+            read(send(&gateway, request.body(full("")).unwrap()).await).await.body
+        };
+        service_testing::until(balance, async || {
+            join_all((0..20).map(visit)).await.iter().all(|body| body == "b")
+        })
+        .await;
+        assert_eq!(upstream(&gateway, "a").await["state"], "ejected");
     }
 }
 

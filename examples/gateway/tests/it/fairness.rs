@@ -16,9 +16,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::observe::{Process, until_metric, why};
 use crate::slow_readers;
-use crate::support::{
-    Body, Upstream, full, gateway, get, read, request, send_from, text, until, upstream,
-};
+use crate::support::{Body, Upstream, full, gateway, get, read, request, send_from, text, until};
 
 const HANG: &str = "GET /hang HTTP/1.1\r\nhost: a\r\n\r\n";
 
@@ -162,7 +160,7 @@ async fn slow_small_uploads_occupy_neither_an_upstream_nor_a_bulkhead() {
 #[tokio::test]
 async fn uploads_must_keep_the_lowest_speed() {
     let server = counting().await;
-    let options = "[timeouts]\nrequest_body = '2s'\n[ejection]\nwindow = 1\n";
+    let options = "[timeouts]\nrequest_body = '2s'\n";
     let gateway = &gateway(options, &[server.address]).await;
     // A fast start earns no time for later.
     let uploads = [("small", 0, 1, 408), ("large", 200_000, 1, 408), ("steady", 0, 5000, 200)];
@@ -178,7 +176,6 @@ async fn uploads_must_keep_the_lowest_speed() {
         assert_eq!(why(gateway, id).await["status"], status, "{id}");
     }))
     .await;
-    assert_ne!(upstream(gateway, "a").await["state"], "ejected");
 }
 
 #[cfg(target_os = "linux")]

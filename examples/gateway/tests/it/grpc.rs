@@ -19,7 +19,7 @@ use tower::service_fn;
 
 use crate::observe::{assert_fields, why};
 use crate::raw_codec::Raw;
-use crate::support::{command, gateway, until};
+use crate::support::{STRICT, command, gateway, until};
 
 /// Echoes each message. Only the host `well` is healthy.
 async fn serve(request: http::Request<Body>) -> Result<http::Response<Body>, Infallible> {
@@ -62,7 +62,7 @@ async fn call(channel: &Channel, method: &str, message: Bytes) -> Result<Bytes, 
 
 #[tokio::test]
 async fn single_calls_return_messages_and_statuses() {
-    let (gateway, channel) = start(Server::builder(), "[ejection]\nwindow = 1").await;
+    let (gateway, channel) = start(Server::builder(), STRICT).await;
     let large = Bytes::from(vec![7; 1 << 20]);
     assert_eq!(call(&channel, "Echo", large.clone()).await.unwrap(), large);
     assert_fields(&why(&gateway, "Echo").await, &json!({ "grpc_status": 0, "end": "complete" }));

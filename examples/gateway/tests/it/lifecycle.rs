@@ -167,7 +167,13 @@ fn configuration_errors_show_the_line_and_what_is_expected() {
         ("balance", "hash = \"color\"", "path"),
         ("policy.breaker", "consecutive_failures = 0", "1"),
         ("policy.retry", "backoff = \"soon\"", "exponential"),
-        ("ejection", "failure_rate = 1.5", "0 to 1"),
+        ("ejection", "max_share = 1.5", "0 to 1"),
+        (
+            "ejection",
+            "failure_rate = 0.5",
+            "unknown option `failure_rate`, expected one of `failures`",
+        ),
+        ("ejection", "window = 10", "unknown option `window`, expected one of `failures`"),
         ("client", "ipv6_prefix = 0", "128"),
         ("client", "trusted_proxies = [\"10.0.0.0/99\"]", "0 to 32"),
         ("console", "token = \"short\"", "8 or more"),
@@ -185,9 +191,9 @@ fn configuration_errors_show_the_line_and_what_is_expected() {
 
 #[test]
 fn a_partial_section_keeps_the_other_defaults() {
-    let text = format!("{UPSTREAM}[ejection]\nwindow = 50\n");
+    let text = format!("{UPSTREAM}[ejection]\nfailures = 50\n");
     let ejection = Config::parse("gateway.toml", &text).unwrap().ejection;
-    let expected = Config::default().ejection.window(50);
+    let expected = Config::default().ejection.failures(50);
     assert_eq!(ejection, expected);
 }
 

@@ -1,6 +1,7 @@
 //! Every request and every state has its reason in the log, the metrics, and the console.
 
 use std::future::pending;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
@@ -13,8 +14,8 @@ use tokio::time::{sleep, timeout};
 
 use crate::observe::{Process, assert_fields, until_metric, why};
 use crate::support::{
-    Body, ONLY_CALLS, Upstream, closed_port, console, full, gateway, get, read, request, send,
-    send_raw, status, text, until, upstream,
+    Body, ONLY_CALLS, STRICT, Upstream, closed_port, console, full, gateway, get, read, request,
+    send, send_raw, status, text, until, upstream,
 };
 
 fn with_id(path: &str, id: &str) -> Request<Body> {
@@ -107,8 +108,8 @@ async fn a_body_that_hangs_is_cut_but_events_may_pause() {
             .unwrap()
     })
     .await;
-    let options = "[timeouts]\nresponse_body = '1200ms'\n[ejection]\nwindow = 1\n";
-    let gateway = gateway(options, &[server.address]).await;
+    let options = format!("[timeouts]\nresponse_body = '1200ms'\n{STRICT}");
+    let gateway = gateway(&options, &[server.address]).await;
     assert_eq!(get(&gateway, "/events").await.body, "partpart");
     let response = send(&gateway, with_id("/", "cut")).await;
     let expected = json!({ "status": 200, "end": "upstream", "problem": "incomplete-response" });
@@ -178,6 +179,51 @@ async fn the_log_names_each_cause_once_per_second() {
     let log = std::io::read_to_string(process.child.stdout.take().unwrap()).unwrap();
     assert!((1..=seconds + 1).contains(&log.matches("connect-failed").count()), "{log}");
     assert!(log.contains("`a` is unhealthy: GET /healthz → Connection refused"), "{log}");
+}
+
+#[tokio::test]
+async fn the_log_shows_the_opening_of_a_breaker_but_not_its_probes() {
+    let folder = tempfile::tempdir().unwrap();
+    let options =
+        "policy.breaker = { consecutive_failures = 1, half_open_calls = 1, open_for = '1ms' }";
+    let mut process = Process::start(&[], folder.path(), options, closed_port());
+    for _ in 0..10 {
+        assert_eq!(process.get("/").await.status, 502, "each request is a probe");
+        sleep(Duration::from_millis(5)).await;
+    }
+
+    process.terminate();
+    let log = std::io::read_to_string(process.child.stdout.take().unwrap()).unwrap();
+    assert_eq!(log.matches("the breaker is").count(), 1, "{log}");
+}
+
+#[tokio::test]
+async fn an_upstream_that_keeps_leaving_and_returning_does_not_flood_the_log() {
+    let calls = AtomicU32::new(0);
+    let flapping = Upstream::start(move |_| {
+        let fails = calls.fetch_add(1, Ordering::Relaxed) % 2 == 0;
+        async move { if fails { status(StatusCode::INTERNAL_SERVER_ERROR) } else { text("ok") } }
+    })
+    .await;
+    let well = Upstream::named("well").await;
+    let options = format!(
+        "balance.algorithm = 'round_robin'\nejection = {{ failures = 1, base_duration = '1ms' }}\n\
+         [[upstream]]\nid = 'well'\nurl = 'http://{}'",
+        well.address
+    );
+    let folder = tempfile::tempdir().unwrap();
+    let started = Instant::now();
+    let mut process = Process::start(&[], folder.path(), &options, flapping.address);
+    service_testing::eventually("ten ejections", async || {
+        join_all((0..50).map(|_| process.get("/"))).await;
+        process.metric("gateway_ejections_total").await >= 10.0
+    })
+    .await;
+
+    process.terminate();
+    let log = std::io::read_to_string(process.child.stdout.take().unwrap()).unwrap();
+    let allowed = 3 + started.elapsed().as_secs() as usize / 10;
+    assert!((3..=allowed).contains(&log.matches("too many requests failed").count()), "{log}");
 }
 
 #[tokio::test]

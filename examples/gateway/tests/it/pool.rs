@@ -16,7 +16,7 @@ use tokio::time::timeout;
 
 use crate::fairness::{http2, target};
 use crate::observe::{Process, why};
-use crate::support::{full, gateway, get, read, request, send, upstream};
+use crate::support::{full, gateway, get, read, request, send};
 
 /// Serves each connection with a function, which also gets its number.
 async fn server<F: Future<Output = ()> + Send + 'static>(
@@ -52,7 +52,7 @@ async fn echo(stream: &mut TcpStream) {
 
 async fn in_front_of(server: SocketAddr, timeouts: &str) -> Gateway {
     let options = format!(
-        "[health]\ntype = 'off'\n[ejection]\nwindow = 1\n[timeouts]\nconnect = '20s'\n{timeouts}\n\
+        "[health]\ntype = 'off'\n[timeouts]\nconnect = '20s'\n{timeouts}\n\
          [[upstream]]\nid = 'a'\nhttp2 = true\nurl = 'http://{server}'\n"
     );
     gateway(&options, &[]).await
@@ -140,7 +140,6 @@ async fn a_post_is_sent_again_only_if_the_server_has_not_processed_it() {
         assert_eq!(answer.status, status, "{}", why(&gateway, name).await);
         if status == 200 {
             assert_eq!(answer.body, "an order");
-            assert_eq!(upstream(&gateway, "a").await["state"], "healthy");
         }
     }
 }

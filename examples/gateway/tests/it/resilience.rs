@@ -1,14 +1,15 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Incoming;
 
+use crate::observe::until_metric;
 use crate::support::{
-    ONLY_CALLS, Upstream, closed_port, command, console, full, gateway, get, read, request, send,
-    send_from, status, text, until, upstream,
+    NO_PROBES, ONLY_CALLS, Upstream, closed_port, command, console, full, gateway, get, read,
+    request, send, send_from, status, text, until, upstream,
 };
 
 /// An upstream that works, except for one path.
@@ -35,10 +36,22 @@ async fn a_client_whose_requests_fail_does_not_stop_the_service_for_others() {
         let answer = read(send_from([127, 0, 0, 2], gateway.address(), visit).await).await;
         assert_eq!(answer.body, "ok");
     }
-    let states = [upstream(&gateway, "a").await, upstream(&gateway, "b").await];
-    let ejected = states.iter().filter(|upstream| upstream["state"] == "ejected").count();
-    let healthy = states.iter().filter(|upstream| upstream["state"] == "healthy").count();
-    assert_eq!((ejected, healthy), (1, 1), "{states:?}");
+    for id in ["a", "b"] {
+        assert_eq!(upstream(&gateway, id).await["state"], "healthy");
+    }
+}
+
+#[tokio::test]
+async fn a_client_cannot_eject_the_upstream_that_its_cookie_names() {
+    let (a, b) = (with_broken_path().await, with_broken_path().await);
+    let gateway = gateway("[balance]\ncookie = 'server'\n", &[a.address, b.address]).await;
+    let start = Instant::now();
+    for _ in 0..10 {
+        let attack = request("/broken").header("cookie", "server=a").body(full("")).unwrap();
+        read(send(&gateway, attack).await).await;
+    }
+    // An upstream without any success for a second is ejected, whoever sends its requests.
+    assert!(a.requests() == 10 || start.elapsed() >= Duration::from_secs(1), "{}", a.requests());
 }
 
 #[tokio::test]
@@ -58,7 +71,7 @@ async fn requests_are_served_as_soon_as_an_outage_of_all_upstreams_ends() {
         })
     };
     let (a, b) = (start().await, start().await);
-    let options = "[timeouts]\nresponse = \"300ms\"\n[ejection]\nwindow = 2\n";
+    let options = "[timeouts]\nresponse = \"300ms\"\n[ejection]\nfailures = 1\n";
     let gateway = gateway(options, &[a.address, b.address]).await;
     for _ in 0..6 {
         assert_eq!(get(&gateway, "/").await.status, StatusCode::GATEWAY_TIMEOUT);
@@ -73,8 +86,8 @@ async fn requests_are_served_as_soon_as_an_outage_of_all_upstreams_ends() {
 async fn two_dead_upstreams_of_four_are_ejected() {
     let healthy = Upstream::named("healthy").await;
     let upstreams = [closed_port(), closed_port(), healthy.address, healthy.address];
-    let options = "[health]\ntype = \"off\"\n[policy]\n[balance]\nalgorithm = \"round_robin\"\n";
-    let gateway = gateway(options, &upstreams).await;
+    let options = format!("[health]\ntype = 'off'\n[policy]\n{NO_PROBES}");
+    let gateway = gateway(&options, &upstreams).await;
     for _ in 0..30 {
         get(&gateway, "/").await;
     }
@@ -84,24 +97,38 @@ async fn two_dead_upstreams_of_four_are_ejected() {
 }
 
 #[tokio::test]
-async fn an_upstream_with_many_errors_is_ejected() {
-    let failing = Upstream::start(|_| async { status(StatusCode::BAD_GATEWAY) }).await;
+async fn an_upstream_with_many_errors_is_ejected_and_returns_when_it_works() {
+    let is_broken = Arc::new(AtomicBool::new(true));
+    let flag = Arc::clone(&is_broken);
+    let failing = Upstream::start(move |_| {
+        let is_broken = flag.load(Ordering::SeqCst);
+        async move { if is_broken { status(StatusCode::BAD_GATEWAY) } else { text("repaired") } }
+    })
+    .await;
     let healthy = Upstream::named("healthy").await;
-    let gateway = gateway("", &[failing.address, healthy.address]).await;
-    while upstream(&gateway, "a").await["state"] != "ejected" {
-        get(&gateway, "/").await;
+    let options = "[balance]\nalgorithm = 'round_robin'\n";
+    let gateway = gateway(options, &[failing.address, healthy.address]).await;
+
+    for _ in 0..100 {
+        assert_eq!(get(&gateway, "/").await.body, "healthy", "a retry hides each failure");
     }
-    for _ in 0..50 {
-        assert_eq!(get(&gateway, "/").await.body, "healthy");
-    }
+    assert_eq!(upstream(&gateway, "a").await["state"], "ejected");
+    assert!(failing.requests() <= 20, "5 failures and a few probes, not {}", failing.requests());
+    until_metric(&gateway, "gateway_ejections_total 1").await;
+
+    is_broken.store(false, Ordering::SeqCst);
+    service_testing::until("a probe", async || get(&gateway, "/").await.body == "repaired").await;
+    until(&gateway, "a", "state", "healthy").await;
 }
 
 #[tokio::test]
 async fn an_attempt_timeout_reveals_an_upstream_that_hangs() {
     let silent = Upstream::start(|_| async { std::future::pending().await }).await;
     let healthy = Upstream::named("healthy").await;
-    let options = "[health]\ninterval = \"1h\"\n[policy]\nattempt_timeout = \"300ms\"\nretry = { backoff = \"1ms\" }\n";
-    let gateway = gateway(options, &[silent.address, healthy.address]).await;
+    let options = format!(
+        "[health]\ninterval = '1h'\n[policy]\nattempt_timeout = '300ms'\nretry = {{ backoff = '1ms' }}\n{NO_PROBES}"
+    );
+    let gateway = gateway(&options, &[silent.address, healthy.address]).await;
     for _ in 0..60 {
         assert_eq!(get(&gateway, "/").await.body, "healthy");
     }
@@ -191,19 +218,21 @@ async fn least_connections_counts_responses_that_still_stream() {
 }
 
 #[tokio::test]
-async fn a_stalled_upload_does_not_count_against_the_upstream() {
+async fn stalled_uploads_eject_no_upstream() {
     let reader = Upstream::start(|request: Request<Incoming>| async {
         let _ = request.into_body().collect().await;
         text("complete")
     })
     .await;
-    let options = "[[route]]\nname = \"all\"\nbuffer = 0\n[ejection]\nwindow = 1\n\
+    let options = "[[route]]\nname = \"all\"\nbuffer = 0\n\
                    [health]\ntype = \"off\"\n[timeouts]\nresponse = \"100ms\"\n";
-    let gateway = gateway(options, &[reader.address]).await;
-    let stalled = StreamBody::new(futures_util::stream::pending()).boxed();
-    let response = send(&gateway, request("/").method("POST").body(stalled).unwrap()).await;
-    assert_eq!(response.status(), StatusCode::REQUEST_TIMEOUT);
-    assert_eq!(upstream(&gateway, "a").await["state"], "healthy");
+    let gateway = gateway(options, &[reader.address, reader.address]).await;
+    for _ in 0..16 {
+        let stalled = StreamBody::new(futures_util::stream::pending()).boxed();
+        let response = send(&gateway, request("/").method("POST").body(stalled).unwrap()).await;
+        assert_eq!(response.status(), StatusCode::REQUEST_TIMEOUT);
+    }
+    until_metric(&gateway, "gateway_ejections_total 0").await;
 }
 
 #[tokio::test]

@@ -2,7 +2,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::stream;
@@ -230,15 +230,30 @@ async fn a_slow_request_is_hedged() {
 
 #[tokio::test]
 async fn retries_stay_within_their_budget() {
-    let broken = Upstream::start(|_| async { status(StatusCode::BAD_GATEWAY) }).await;
-    let budget = "budget = 0.2";
-    let policy = format!("[policy]\nretry = {{ backoff = \"fixed 1ms\", {budget} }}\n");
-    let gateway = gateway(&policy, &[("default", broken.address)]).await;
-    for _ in 0..100 {
-        assert_eq!(get(&gateway, "/").await.status, StatusCode::BAD_GATEWAY);
-    }
-    // 100 requests, 20 % of them again, and the 100 retries that are always allowed.
-    assert!((205..=221).contains(&broken.requests()), "{} requests", broken.requests());
+    let server = Upstream::start(|request: Request<Incoming>| async move {
+        if request.uri() == "/broken" { status(StatusCode::BAD_GATEWAY) } else { text("ok") }
+    })
+    .await;
+    let policy = "[policy]\nretry = { backoff = 'fixed 1ms', budget = 0.2 }\n";
+    let gateway = gateway(policy, &[("default", server.address)]).await;
+    let start = Instant::now();
+    let count_retries = async |path| {
+        let before = server.requests();
+        for _ in 0..100 {
+            get(&gateway, path).await;
+        }
+        server.requests() - before - 100
+    };
+
+    // Each second adds one more retry.
+    let about = |earned| earned - 1..=earned + 1 + start.elapsed().as_secs();
+
+    let retries = count_retries("/broken").await;
+    assert!(about(100).contains(&retries), "{retries} retries from the reserve of 100");
+
+    assert_eq!(count_retries("/").await, 0);
+    let retries = count_retries("/broken").await;
+    assert!(about(20).contains(&retries), "{retries} retries after 100 successes");
 }
 
 #[tokio::test]

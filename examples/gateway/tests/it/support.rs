@@ -26,6 +26,14 @@ pub(crate) type Body = BoxBody<Bytes, hyper::Error>;
 /// Options that keep health checks and ejection out of a test.
 pub(crate) const ONLY_CALLS: &str = "[health]\ninterval = \"1h\"\n[ejection]\nmax_share = 0\n";
 
+/// Options with which upstreams take turns whatever their failures, and stay ejected.
+pub(crate) const NO_PROBES: &str =
+    "[balance]\nalgorithm = 'round_robin'\n[ejection]\nbase_duration = '1h'\nmax_duration = '1h'\n";
+
+/// Options with which the first failure ejects an upstream. That needs a peer, so they add a standby.
+pub(crate) const STRICT: &str = "[health]\ntype = 'off'\n[ejection]\nfailures = 1\n\
+    [[upstream]]\nid = 'standby'\npriority = 1\nurl = 'http://127.0.0.1:1'\n";
+
 /// An upstream server. Dropping it closes its port and all connections.
 #[derive(Debug)]
 pub(crate) struct Upstream {
