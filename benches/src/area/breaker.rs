@@ -2,7 +2,7 @@
 //! `tokio`.
 //!
 //! Each breaker protects a function that does nothing. It opens if many calls fail, and then stays open for an
-//! hour. Ours also times each call, to notice servers that hang.
+//! hour. Ours has the failure rate of `recloser` in addition to its default rule, for which it reads the clock.
 
 use core::fmt;
 use core::hint::black_box;
@@ -88,7 +88,8 @@ fn calling(
 }
 
 fn ours(calls: Calls) -> Contestant {
-    let breaker = CircuitBreaker::builder().open_for(HOUR).build().expect("the options are valid");
+    let options = CircuitBreaker::builder().failure_rate(0.5).min_calls(60).open_for(HOUR);
+    let breaker = options.build().expect("the options are valid");
     calling("voussoir", calls, move |index, may_fail| {
         breaker
             .try_acquire()

@@ -218,7 +218,7 @@ async fn recloser_opens_one_call_later() {
 fn failed_trials_double_the_open_time_as_in_recloser() {
     let theirs = Recloser::custom().closed_len(4).half_open_len(10).open_wait(2 * SECOND);
     let theirs = theirs.open_wait_strategy(|failures, first| first * 2_u32.pow(failures)).build();
-    let ours = CircuitBreaker::builder().min_calls(4).half_open_calls(10);
+    let ours = CircuitBreaker::builder().failure_rate(0.5).min_calls(4).half_open_calls(10);
     let ours = protect(ours.open_for(Backoff::exponential(2 * SECOND)));
     for (pause, expected) in [(0, (5, 4)), (2100, (11, 5)), (2100, (0, 0)), (2100, (11, 5))] {
         sleep(pause * MS);

@@ -11,7 +11,9 @@ use backon::{ExponentialBuilder, Retryable as _};
 use failsafe::futures::CircuitBreaker as _;
 use recloser::{AsyncRecloser, Recloser};
 use tokio::time::timeout;
-use voussoir::breaker::{Backoff, CircuitBreaker, Policy, Retry};
+use voussoir::breaker::{
+    Backoff, BreakerState, CircuitBreaker, CircuitBreakerBuilder, Policy, Retry,
+};
 
 use crate::harness::case::{Case, Contestant, Span, Timed};
 
@@ -19,24 +21,33 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 const FIRST_DELAY: Duration = Duration::from_millis(1);
 
 pub(super) fn succeeding() -> Case {
-    protected("protected call that succeeds", |_| true).into()
+    protected("protected call that succeeds", policy(CircuitBreaker::builder()), |_| true).into()
 }
 
 /// The breakers stay closed, and a retry repairs each failure.
 pub(super) fn retried() -> Case {
-    protected("call to a server that fails 1 of 10 attempts", |attempt| attempt % 10 != 9).into()
+    let name = "call to a server that fails 1 of 10 attempts";
+    protected(name, policy(CircuitBreaker::builder()), |attempt| attempt % 10 != 9).into()
 }
 
 /// Measures an outage that has lasted long enough to open the breakers.
+///
+/// By default, ours would open only after a second, and soon probe the server. Here, it has the failure rate and the open time
+/// of `recloser`, so that all contestants do the same work.
 pub(super) fn failing() -> Case {
-    let case = protected("call to a server that fails, breaker open", |_| false);
+    let breaker = CircuitBreaker::builder().failure_rate(0.5).open_for(Duration::from_secs(30));
+    let policy = policy(breaker);
+    let case = protected("call to a server that fails, breaker open", policy.clone(), |_| false);
+
     for contestant in case.contestants() {
         contestant.run(Span { first: 0, count: 200 });
     }
+    // The harness cannot tell a refused call from one that has failed.
+    assert_eq!(policy.breaker().map(CircuitBreaker::state), Some(BreakerState::Open));
     case.denied().into()
 }
 
-fn protected(name: &str, succeeds: fn(u64) -> bool) -> Timed {
+fn protected(name: &str, policy: Policy, succeeds: fn(u64) -> bool) -> Timed {
     thread_local!(static ATTEMPTS: Cell<u64> = const { Cell::new(0) });
     let server = move || async move {
         tokio::task::yield_now().await;
@@ -44,7 +55,6 @@ fn protected(name: &str, succeeds: fn(u64) -> bool) -> Timed {
         if succeeds(attempt) { Ok(()) } else { Err(io::Error::from(ErrorKind::ConnectionReset)) }
     };
 
-    let policy = policy().expect("the options are valid");
     let ours = calling("voussoir", async move || policy.call_async(|_| server()).await.is_ok());
 
     let backoff =
@@ -64,13 +74,14 @@ fn protected(name: &str, succeeds: fn(u64) -> bool) -> Timed {
     Timed::new(name, ours, vec![recloser, failsafe]).single()
 }
 
-fn policy() -> Result<Policy, voussoir::ConfigError> {
+fn policy(breaker: CircuitBreakerBuilder) -> Policy {
     let backoff = Backoff::exponential(FIRST_DELAY).jitter();
     Policy::builder()
         .timeout(TIMEOUT)
         .retry(Retry::new(backoff).max_attempts(3).idempotent())
-        .breaker(CircuitBreaker::builder())
+        .breaker(breaker)
         .build()
+        .expect("the options are valid")
 }
 
 /// Makes one call after the other.

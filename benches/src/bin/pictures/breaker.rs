@@ -11,19 +11,20 @@ const CALLS_PER_SECOND: u64 = 20;
 /// The second in which the callee starts to fail, and the one in which it recovers.
 const OUTAGE: (u64, u64) = (15, 40);
 
-/// The number of calls in one second by result, and the state at its end.
+/// The number of calls in one second by result, and the state after each call.
+#[derive(Default)]
 struct Second {
     succeeded: u64,
     failed: u64,
     refused: u64,
-    state: BreakerState,
+    states: Vec<BreakerState>,
 }
 
 fn simulate() -> Vec<Second> {
     let clock = ManualClock::new();
     let breaker = CircuitBreaker::builder().clock(&clock).build().expect("valid options");
     let second = |second| {
-        let mut seen = Second { succeeded: 0, failed: 0, refused: 0, state: breaker.state() };
+        let mut seen = Second::default();
         let fails = (OUTAGE.0..OUTAGE.1).contains(&second);
         for call in 0..CALLS_PER_SECOND {
             let now = Nanos::from_millis(second * 1_000 + call * 1_000 / CALLS_PER_SECOND);
@@ -39,8 +40,8 @@ fn simulate() -> Vec<Second> {
                     seen.succeeded += 1;
                 }
             }
+            seen.states.push(breaker.state());
         }
-        seen.state = breaker.state();
         seen
     };
     (0..SECONDS).map(second).collect()
@@ -51,8 +52,8 @@ pub(super) fn draw() -> Vec<File> {
     let total = |count: fn(&Second) -> u64| seconds.iter().map(count).sum::<u64>();
     let (failed, refused) = (total(|second| second.failed), total(|second| second.refused));
     let label = format!(
-        "A service gets {CALLS_PER_SECOND} calls per second and fails for {} seconds. The breaker opens, tries \
-         a few calls after 10 and 20 seconds, and closes. {failed} calls fail; \
+        "A service gets {CALLS_PER_SECOND} calls per second and fails for {} seconds. The breaker opens, lets \
+         a few probes through at growing intervals, and closes at the first success. {failed} calls fail; \
          {refused} calls are refused.",
         OUTAGE.1 - OUTAGE.0
     );
@@ -78,21 +79,23 @@ pub(super) fn draw() -> Vec<File> {
     }
     picture.rule((left, base), (right, base));
 
-    let mut start = 0;
-    for same in seconds.chunk_by(|one, next| one.state == next.state) {
-        let end = start + same.len() as u64;
-        let (state, width) = (same[0].state, x(end) - x(start) - 1.0);
+    let states: Vec<_> = seconds.iter().flat_map(|second| &second.states).collect();
+    let call_width = (right - left) / states.len() as f64;
+    let mut start = left;
+    for same in states.chunk_by(|one, next| one == next) {
+        let state = *same[0];
+        let width = call_width * same.len() as f64;
         let opacity = match state {
             BreakerState::Open => 0.9,
             BreakerState::Closed => 0.15,
             _ => 0.4,
         };
-        picture.rectangle((x(start), base + 12.0), (width, 10.0), opacity);
+        picture.rectangle((start, base + 12.0), (width, 10.0), opacity);
         let name = state.to_string();
         if width > 7.0 * name.len() as f64 {
-            picture.text(x(start) + width / 2.0, base + 40.0, "middle", &name);
+            picture.text(start + width / 2.0, base + 40.0, "middle", &name);
         }
-        start = end;
+        start += width;
     }
 
     let (from, to) = (x(OUTAGE.0), x(OUTAGE.1));

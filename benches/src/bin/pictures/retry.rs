@@ -68,9 +68,14 @@ fn herd() -> String {
 const SECONDS: u64 = 60;
 
 /// Returns the attempts per second at a server with 100 calls per second that fails from 15 s to 40 s.
-fn simulate(retry: Retry) -> Vec<u32> {
+fn simulate(has_budget: bool) -> Vec<u32> {
     let clock = &ManualClock::new();
-    let policy = Policy::builder().retry(retry).clock(clock).build().expect("valid options");
+    let retry = Retry::new(Backoff::exponential(BASE).jitter()).idempotent().max_attempts(4);
+    let new_policy = || Policy::builder().retry(retry.clone()).clock(clock).build();
+    // Each policy has a budget. But it never limits a call that has a policy of its own.
+    let count = if has_budget { 1 } else { SECONDS * 100 };
+    let policies: Vec<_> = (0..count).map(|_| new_policy().expect("valid options")).collect();
+
     let wake_at = Cell::new(Nanos::ZERO);
     let outage = Nanos::from_secs(15)..Nanos::from_secs(40);
     let work = |_| ready(if outage.contains(&clock.now()) { Err(()) } else { Ok(()) });
@@ -85,7 +90,7 @@ fn simulate(retry: Retry) -> Vec<u32> {
             *count += 1;
         }
         if call == calls.len() {
-            calls.push(Box::pin(policy.call_async_with(
+            calls.push(Box::pin(policies[call % policies.len()].call_async_with(
                 work,
                 |()| ErrorClass::Transient,
                 |_, delay| wake_at.set(clock.now().saturating_add(delay)),
@@ -105,18 +110,17 @@ fn outage() -> String {
     const LEFT: f64 = 60.0;
     const RIGHT: f64 = WIDTH - 110.0;
     const MOST: f64 = 400.0;
-    let builder = || {
-        let backoff = Backoff::exponential(BASE).jitter();
-        Retry::new(backoff).idempotent().max_attempts(4)
-    };
-    let without = simulate(builder());
-    let with = simulate(builder().budget(0.2));
+    let without = simulate(false);
+    let with = simulate(true);
 
-    let mut picture = Picture::new(
-        BOTTOM + 36.0,
+    let mean = |seconds: &[u32]| seconds[15..40].iter().sum::<u32>() / 25;
+    let label = format!(
         "Attempts per second at a server that gets 100 calls per second and fails from second 15 to 40. \
-         Without a budget, it gets about 400; with a budget of 20%, about 130 on average.",
+         Without a retry budget, it gets {} on average; with the default budget, {}.",
+        mean(&without),
+        mean(&with)
     );
+    let mut picture = Picture::new(BOTTOM + 36.0, &label);
     let x = |second: f64| LEFT + (RIGHT - LEFT) * second / SECONDS as f64;
     let y = |count: f64| BOTTOM - (BOTTOM - TOP) * count / MOST;
     picture.text(LEFT, 20.0, "start", "attempts per second at a server with 100 calls per second");
@@ -133,7 +137,7 @@ fn outage() -> String {
         picture.line(points, dashes);
     }
     picture.text(RIGHT + 8.0, y(f64::from(without[38])) + 4.0, "start", "no budget");
-    picture.text(RIGHT + 8.0, y(f64::from(with[38])) - 4.0, "start", "budget of 20%");
+    picture.text(RIGHT + 8.0, y(f64::from(with[38])) - 4.0, "start", "default budget");
     for second in (0..=SECONDS).step_by(10) {
         picture.text(x(second as f64), BOTTOM + 22.0, "middle", &format!("{second} s"));
     }
