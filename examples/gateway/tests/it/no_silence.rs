@@ -201,7 +201,7 @@ async fn the_log_shows_the_opening_of_a_breaker_but_not_its_probes() {
 async fn an_upstream_that_keeps_leaving_and_returning_does_not_flood_the_log() {
     let calls = AtomicU32::new(0);
     let flapping = Upstream::start(move |_| {
-        let fails = calls.fetch_add(1, Ordering::Relaxed) % 2 == 0;
+        let fails = calls.fetch_add(1, Ordering::Relaxed).is_multiple_of(2);
         async move { if fails { status(StatusCode::INTERNAL_SERVER_ERROR) } else { text("ok") } }
     })
     .await;

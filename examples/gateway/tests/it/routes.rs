@@ -246,7 +246,7 @@ async fn retries_stay_within_their_budget() {
     };
 
     // Each second adds one more retry.
-    let about = |earned| earned - 1..=earned + 1 + start.elapsed().as_secs();
+    let about = |earned: u64| earned - 1..=earned + 1 + start.elapsed().as_secs();
 
     let retries = count_retries("/broken").await;
     assert!(about(100).contains(&retries), "{retries} retries from the reserve of 100");
