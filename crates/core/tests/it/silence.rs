@@ -51,6 +51,7 @@ fn successes_are_overdue_after_six_gaps_but_at_least_a_second() {
 fn a_success_or_a_restart_ends_the_streak() {
     let at = Nanos::from_secs;
     let mut silence = Silence::default();
+    (0..100).for_each(|_| silence.success(at(0)));
     assert_eq!([0, 0, 9].map(|time| silence.failure(at(time))), [0, 0, 3]);
 
     silence.success(at(10));
@@ -58,6 +59,18 @@ fn a_success_or_a_restart_ends_the_streak() {
 
     silence.restart();
     assert_eq!([30, 39].map(|time| silence.failure(at(time))), [0, 2]);
+}
+
+/// One client fails all the time, and another one calls rarely.
+#[test]
+fn the_wait_for_the_first_success_counts_as_a_gap_until_there_are_more() {
+    let mut server = Server::new();
+    server.silence.failure(server.now);
+    server.succeed(1, 5 * SECOND);
+    assert_eq!(server.detection_time(), 30 * SECOND);
+
+    server.succeed(100, 10 * MS);
+    assert_eq!(server.detection_time(), SECOND, "the client had started during an outage");
 }
 
 #[test]
