@@ -124,6 +124,7 @@ mod health;
 pub mod observe;
 mod options;
 mod outlier;
+mod overflow;
 mod pick;
 mod plan;
 mod shared;

@@ -1,5 +1,6 @@
 //! The rules of outlier detection for one backend, without locks and clocks. `EjectionPolicy` describes them.
 
+use std::mem;
 use std::time::Duration;
 
 use voussoir_core::Nanos;
@@ -19,10 +20,19 @@ const CLEAR_LEAD: f64 = 0.25;
 /// How a backend got a call.
 #[derive(Clone, Copy)]
 pub(crate) struct Route {
-    /// Whether the caller chose the backend, rather than the balancer.
-    pub(crate) is_ordered: bool,
+    pub(crate) chooser: Chooser,
     /// Whether the backend was ejected when the call began.
     pub(crate) is_probe: bool,
+}
+
+/// Who chose the backend for a call.
+#[derive(Clone, Copy)]
+pub(crate) enum Chooser {
+    Balancer,
+    /// The caller passed a list. `fallback` identifies the next candidate, which is always the same for one key.
+    Caller {
+        fallback: Option<u64>,
+    },
 }
 
 /// The evidence against one backend, and its ejection.
@@ -35,6 +45,8 @@ pub(crate) struct OutlierState {
     /// The end of the last call that counted.
     pub(crate) last_call: Nanos,
     silence: Silence,
+    /// The fallback of the last failed call whose caller chose the backend.
+    last_fallback: Option<u64>,
     /// `Some` while the backend is ejected.
     next_probe: Option<Wait>,
 }
@@ -52,6 +64,7 @@ impl OutlierState {
             score: 0.0,
             last_call: Nanos::ZERO,
             silence: Silence::default(),
+            last_fallback: None,
             next_probe: None,
         }
     }
@@ -77,9 +90,10 @@ impl OutlierState {
         policy: &EjectionPolicy,
         now: Nanos,
     ) {
-        // A client that chooses the backend can add failures, but it cannot take away the successes of others. So its
-        // failures count only when successes are overdue, and then all of them do.
-        let calls = if route.is_ordered { self.silence.failure(now) } else { 1 };
+        let calls = match route.chooser {
+            Chooser::Balancer => 1,
+            Chooser::Caller { fallback } => self.credible_failures(fallback, now),
+        };
         let by_peer = (best_peer - WORKING_RATE) / (1.0 - WORKING_RATE);
         // The best peer may be a standby whose rate is barely working, and stays so because it gets no calls.
         let by_distance = best_peer - self.success_rate - CLEAR_LEAD;
@@ -88,6 +102,18 @@ impl OutlierState {
         self.success_rate -= self.success_rate * NEWEST_CALL;
         self.score = (self.score + f64::from(calls) * evidence).clamp(0.0, policy.failures.into());
         self.last_call = now;
+    }
+
+    /// Returns how many failures count after that of a call whose caller chose the backend.
+    ///
+    /// One client can send any number of bad requests with its key. So a failure counts only if its key differs from
+    /// that of the last one. But that client cannot take away the successes of others: if these are overdue, all
+    /// failures count.
+    fn credible_failures(&mut self, fallback: Option<u64>, now: Nanos) -> u32 {
+        let overdue_failures = self.silence.failure(now);
+        let is_other_key =
+            fallback.is_some() && mem::replace(&mut self.last_fallback, fallback) != fallback;
+        overdue_failures.max(is_other_key.into())
     }
 
     pub(crate) fn is_outlier(&self, policy: &EjectionPolicy) -> bool {

@@ -20,8 +20,8 @@ pub(super) struct Tier<T> {
     /// `None` if no backend is available.
     pub(super) available: Option<Group<T>>,
     pub(super) ejected: Vec<Arc<BackendHandle<T>>>,
-    /// The share of the calls that go to the next tier first.
-    pub(super) spillover: f64,
+    /// `Some` if the next tier has remote backends of the same priority.
+    pub(super) spillover: Option<Spillover>,
 }
 
 impl<T> Tier<T> {
@@ -61,12 +61,33 @@ impl<T> Tier<T> {
     }
 }
 
-/// Returns the share of the calls that should leave the caller's zone.
-///
-/// The calls of unavailable backends go to other zones, because the rest of the zone may not have the capacity for
-/// them. But a remote backend never gets more calls than a local one of the same weight.
-pub(super) fn spillover(local_total: u64, local_available: u64, remote_available: u64) -> f64 {
-    let missing = local_total.saturating_sub(local_available);
-    let spilled = missing.min(remote_available);
-    if spilled == 0 { 0.0 } else { spilled as f64 / (local_available + spilled) as f64 }
+/// The share of the calls that leave the caller's zone.
+#[derive(Clone, Copy)]
+pub(super) struct Spillover {
+    /// The share of the local backends that are unavailable. The rest of the zone may not have the capacity for it.
+    least: f64,
+    /// The share at which a remote backend gets as many calls as a local one of the same weight.
+    most: f64,
+}
+
+impl Spillover {
+    /// Computes the shares from weights. Returns `None` if no remote backend is available.
+    pub(super) fn new(
+        local_total: u64,
+        local_available: u64,
+        remote_available: u64,
+    ) -> Option<Self> {
+        if remote_available == 0 {
+            return None;
+        }
+        let most = remote_available as f64 / (local_available + remote_available) as f64;
+        let missing = 1.0 - local_available as f64 / local_total.max(1) as f64;
+        Some(Self { least: missing.min(most), most })
+    }
+
+    /// Returns whether a call leaves the zone. `overflow` is 0 for the least share, and 1 for the largest.
+    pub(super) fn draw(self, overflow: f64) -> bool {
+        let share = self.least + (self.most - self.least) * overflow;
+        share > 0.0 && Random::from_entropy().fraction() < share
+    }
 }

@@ -125,6 +125,15 @@ fn a_client_that_aims_at_a_backend_cannot_eject_it() {
 }
 
 #[test]
+fn failures_with_different_keys_eject_a_backend_immediately() {
+    let balancer = observed(3).0.build().expect("valid");
+    for fallback in ["1", "2", "1", "2", "1"] {
+        balancer.pick_ordered(["0", fallback]).expect("available").failure();
+    }
+    assert_eq!(available(&balancer), "12");
+}
+
+#[test]
 fn at_most_the_maximal_share_is_ejected() {
     let policy = EjectionPolicy::default().max_share(0.25);
     let (builder, clock, _) = observed(10);

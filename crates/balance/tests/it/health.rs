@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use voussoir_balance::{Algorithm, Backend, Balancer, Outcome};
 use voussoir_core::ManualClock;
+use voussoir_core::internal::Random;
 
 use crate::common::{
     available, builder, check, eject, observed, pick_at, picked, picked_sorted, weighted,
@@ -131,16 +132,21 @@ fn the_next_priority_takes_over_if_none_is_available() {
 }
 
 /// Returns a balancer in the zone "here". The ids of the backends are their indexes.
-fn zoned(zones: &[&str]) -> Balancer<usize> {
+fn zoned(zones: &[&str], clock: &ManualClock) -> Balancer<usize> {
     let backends = zones.iter().enumerate();
     let backends =
         backends.map(|(index, zone)| Backend::new(index.to_string(), index).with_zone(*zone));
-    Balancer::builder(Algorithm::RoundRobin).zone("here").backends(backends).build().expect("valid")
+    Balancer::builder(Algorithm::RoundRobin)
+        .zone("here")
+        .clock(clock)
+        .backends(backends)
+        .build()
+        .expect("valid")
 }
 
 #[test]
 fn other_zones_get_calls_if_none_is_available_in_the_own_zone() {
-    let balancer = zoned(&["here", "there", "here", "there"]);
+    let balancer = zoned(&["here", "there", "here", "there"], &ManualClock::new());
     assert_eq!(picked_sorted(&balancer, 4), "0022");
 
     let remote = balancer.pick_if(|other| !["0", "2"].contains(&other.id())).expect("another zone");
@@ -155,13 +161,56 @@ fn other_zones_get_calls_if_none_is_available_in_the_own_zone() {
 fn only_the_share_of_unavailable_backends_leaves_the_zone() {
     // The remote backends, the local ones of 4 that are down, and the calls of 12,000 for each remaining local one.
     for (remote, down, expected) in [(4, 1, 3000), (4, 3, 3000), (1, 2, 4000)] {
-        let balancer = zoned(&[vec!["here"; 4], vec!["there"; remote]].concat());
+        let balancer =
+            zoned(&[vec!["here"; 4], vec!["there"; remote]].concat(), &ManualClock::new());
         (0..down).for_each(|index| check(&balancer, &index.to_string(), "FFF"));
 
         let calls = picked(&balancer, 12_000).matches('3').count();
         // More than six standard deviations.
         assert!(calls.abs_diff(expected) < 300, "{remote} remote, {down} down: {calls}");
     }
+}
+
+/// The local backend can take 60% of the calls, so it fails too few of them to be ejected.
+#[test]
+fn calls_leave_an_overloaded_zone_and_come_back() {
+    let clock = ManualClock::new();
+    let balancer = zoned(&["here", "there", "there"], &clock);
+    let mut failed = 0;
+    for _ in 0..600 {
+        clock.advance(Duration::from_millis(100));
+        let mut local_calls = 0;
+        for _ in 0..10 {
+            let pick = balancer.pick().expect("a backend");
+            local_calls += u32::from(pick.id() == "0");
+            let is_rejected = pick.id() == "0" && local_calls > 6;
+            failed += u32::from(is_rejected);
+            pick.finish(if is_rejected { Outcome::Refused } else { Outcome::Success });
+        }
+    }
+    assert!(failed < 300, "{failed} of 6,000; 2,400 without spillover");
+
+    for _ in 0..301 {
+        clock.advance(Duration::from_millis(100));
+        balancer.pick().expect("a backend").success();
+    }
+    assert_eq!(picked(&balancer, 100), "0".repeat(100));
+}
+
+#[test]
+fn rare_errors_keep_the_calls_in_the_zone() {
+    let clock = ManualClock::new();
+    let balancer = zoned(&["here", "there"], &clock);
+    let mut random = Random::seeded(1);
+    for _ in 0..100_000 {
+        clock.advance(Duration::from_millis(1));
+        let is_error = random.below(100) == 0;
+        let pick = balancer.pick().expect("a backend");
+        pick.finish(if is_error { Outcome::Failure } else { Outcome::Success });
+    }
+
+    let remote = balancer.backends()[1].calls;
+    assert!(remote < 5000, "{remote}");
 }
 
 /// envoy#35243: service discovery announces a backend again, or changes its weight.

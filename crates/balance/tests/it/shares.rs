@@ -4,10 +4,10 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use voussoir_balance::{Algorithm, Backend, Balancer, Pick};
+use voussoir_balance::{Algorithm, Backend, Balancer, Outcome, Pick};
 use voussoir_core::ManualClock;
 
-use crate::common::{builder, check, eject, pick_at, picked, scaled, weighted};
+use crate::common::{builder, check, eject, observed, pick_at, picked, scaled, weighted};
 
 /// Returns the number of calls to each backend. Each call ends before the next one begins.
 fn counts(algorithm: Algorithm, weights: &[u32], picks: u64) -> Vec<u64> {
@@ -211,16 +211,45 @@ fn slow_start_holds_with_each_algorithm_at_each_load() {
     }
 }
 
+/// An overload that ejects backends would otherwise keep their capacity away after they have recovered.
 #[test]
-fn only_a_long_ejection_is_followed_by_slow_start() {
-    for (ejected_for, expected) in [(100, 110), (1000, 20)] {
-        let (builder, clock, _) = crate::common::observed(2);
-        let balancer = builder.slow_start(Duration::from_secs(60)).build().expect("valid");
-        eject(&balancer, "0");
-        clock.advance(Duration::from_millis(ejected_for));
-        pick_at(&balancer, "0").success();
+fn an_ejection_is_not_followed_by_slow_start() {
+    let (builder, clock, _) = observed(2);
+    let balancer = builder.slow_start(Duration::from_secs(60)).build().expect("valid");
+    eject(&balancer, "0");
+    clock.advance(Duration::from_secs(5));
+    pick_at(&balancer, "0").success();
 
-        assert_eq!(picked(&balancer, 220).matches('0').count(), expected, "{ejected_for} ms");
+    assert_eq!(picked(&balancer, 100).matches('0').count(), 50);
+}
+
+#[test]
+fn a_backend_in_slow_start_helps_out_if_the_others_are_much_busier() {
+    for algorithm in [Algorithm::LeastConnections, Algorithm::PowerOfTwo] {
+        let balancer = builder(algorithm, 1).clock(&ManualClock::new());
+        let balancer = balancer.slow_start(Duration::from_secs(60)).build().expect("valid");
+        balancer.insert(Backend::new("1", 1));
+
+        let _queue: Vec<_> = (0..11).map(|_| pick_at(&balancer, "0")).collect();
+        assert_eq!(picked(&balancer, 5), "11111", "{algorithm}");
+    }
+}
+
+#[test]
+fn a_timeout_raises_the_latency_only_if_no_other_call_has_succeeded_meanwhile() {
+    for (is_overtaken, expected) in [(true, 0..10), (false, 1000..1001)] {
+        let clock = ManualClock::new();
+        let balancer = builder(Algorithm::PeakEwma, 1).clock(&clock).build().expect("valid");
+        let slow = pick_at(&balancer, "0");
+        let other = pick_at(&balancer, "0");
+
+        clock.advance(Duration::from_millis(5));
+        other.finish(if is_overtaken { Outcome::Success } else { Outcome::Ignored });
+        clock.advance(Duration::from_millis(995));
+        slow.finish(Outcome::TimedOut);
+
+        let latency = balancer.backends()[0].response_time.expect("a call has ended");
+        assert!(expected.contains(&latency.as_millis()), "{latency:?}");
     }
 }
 

@@ -97,7 +97,9 @@ fn threads_share_one_round() {
         let calls = rounds * shares.iter().sum::<u64>();
         thread::scope(|scope| {
             for _ in 0..THREADS {
-                scope.spawn(|| (0..calls).for_each(|_| balancer.pick().expect("a backend").success()));
+                scope.spawn(|| {
+                    (0..calls).for_each(|_| balancer.pick().expect("a backend").success())
+                });
             }
         });
         let calls: Vec<_> = balancer.backends().iter().map(|backend| backend.calls).collect();

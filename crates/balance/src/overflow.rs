@@ -1,0 +1,63 @@
+//! Lets calls leave the caller's zone while that zone looks overloaded.
+//!
+//! The balancer does not know the capacity of a zone. So it moves calls out when local calls fail, and slowly brings
+//! them back (additive increase, linear decrease).
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use voussoir_core::Nanos;
+
+/// A failure is a sign of overload if it raises the score of its backend this high. Rare errors hardly ever do.
+pub(crate) const OVERLOAD_SCORE: f64 = 1.5;
+
+/// How much each sign of overload raises the level.
+const STEP: f64 = 0.1;
+
+/// The level needs this time to fall from 1 to 0. It must be longer than the time in which an overload shows.
+const FADE_TIME: Duration = Duration::from_secs(30);
+
+/// It also needs this many calls, so that a quiet service does not forget between two of them.
+const FADE_CALLS: f64 = 300.0;
+
+#[derive(Default)]
+pub(crate) struct ZoneOverflow {
+    /// Whether the level is above 0. Usually it is not, and picks need no lock.
+    is_active: AtomicBool,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    /// 0 keeps the calls in the zone, and 1 spreads them over all zones.
+    level: f64,
+    last_pick: Nanos,
+}
+
+impl ZoneOverflow {
+    /// Counts a sign of overload.
+    pub(crate) fn raise(&self) {
+        let mut state = self.state.lock();
+        state.level = (state.level + STEP).min(1.0);
+        self.is_active.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns the level for a pick at `now`.
+    pub(crate) fn level_for_pick(&self, now: Nanos) -> f64 {
+        if !self.is_active.load(Ordering::Relaxed) {
+            return 0.0;
+        }
+
+        let mut state = self.state.lock();
+        let passed = now.saturating_duration_since(state.last_pick);
+        let fade = passed.div_duration_f64(FADE_TIME).min(1.0 / FADE_CALLS);
+        state.level = (state.level - fade).max(0.0);
+        state.last_pick = now;
+
+        if state.level == 0.0 {
+            self.is_active.store(false, Ordering::Relaxed);
+        }
+        state.level
+    }
+}
