@@ -98,7 +98,6 @@ impl Ending {
 /// A failure that the caller may have caused is `Abandoned`, not `Ignored`: if calls that end in this way were
 /// invisible, a server that hangs would look idle and attract all of them.
 #[inline]
-#[expect(clippy::match_same_arms, reason = "each arm is a row of the table, with its own reason")]
 pub fn judge(facts: AttemptFacts) -> Outcome {
     let AttemptFacts { ending, time, upload, response_has_begun, reader_is_slow } = facts;
     let caller_gave_up = ending == Ending::Cancellation

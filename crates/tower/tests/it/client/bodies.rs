@@ -1,6 +1,6 @@
 //! What a circuit breaker and a balancer learn from a response body, and when.
 
-use std::future::ready;
+use std::future::{Ready, ready};
 use std::time::Duration;
 
 use axum::body::Body;
@@ -27,13 +27,13 @@ const DEADLINE_EXCEEDED: LastFrame =
     || Ok(Frame::trailers(HeaderMap::from_iter([("grpc-status".parse()?, 4.into())])));
 
 /// Returns a response whose body is pending for `time`, and then ends with this frame.
-fn response(time: Duration, last_frame: LastFrame) -> Result<Response<Body>, BoxError> {
+fn response(time: Duration, last_frame: LastFrame) -> Ready<Result<Response<Body>, BoxError>> {
     let end = Instant::now() + time;
     let frames = stream::once(async move {
         sleep_until(end).await;
         last_frame()
     });
-    Ok(Response::new(Body::new(StreamBody::new(frames))))
+    ready(Ok(Response::new(Body::new(StreamBody::new(frames)))))
 }
 
 fn policy() -> (Policy, CircuitBreaker) {
@@ -43,7 +43,7 @@ fn policy() -> (Policy, CircuitBreaker) {
 }
 
 async fn send(policy: Policy, request: Request<Body>, time: Duration, end: LastFrame) -> Body {
-    let server = service_fn(move |_| ready(response(time, end)));
+    let server = service_fn(move |_| response(time, end));
     Body::new(PolicyLayer::new(policy).layer(server).oneshot(request).await.unwrap().into_body())
 }
 
@@ -116,7 +116,7 @@ async fn a_stream_may_end_at_the_deadline_of_its_caller() {
 
 /// Returns after how many broken streams a backend is ejected. Each lasts 3 s, and its reader begins after `delay`.
 async fn broken_streams_until_ejection(ejection: EjectionPolicy, delay: Duration) -> u32 {
-    let server = |end| service_fn(move |_: Request<Body>| ready(response(3_000 * MS, end)));
+    let server = |end| service_fn(move |_: Request<Body>| response(3_000 * MS, end));
     let balancer = Balancer::builder(Algorithm::RoundRobin)
         .backends([Backend::new("broken", server(RESET)), Backend::new("well", server(DATA))])
         .ejection(ejection)
