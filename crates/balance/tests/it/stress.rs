@@ -39,7 +39,8 @@ fn counting(count: u32) -> impl Iterator<Item = Backend<AtomicU64>> {
 fn make_calls(balancer: &Balancer<AtomicU64>) {
     let picks = [
         balancer.pick(),
-        balancer.pick_if(|other| other.id() != "1"),
+        // All the others may be ejected.
+        balancer.pick_if(|other| other.id() != "1").or_else(|_| balancer.pick()),
         balancer.pick(),
         balancer.pick_ordered(["1", "0", "2", "3", "4", "new"]),
     ];

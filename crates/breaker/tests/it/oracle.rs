@@ -57,8 +57,9 @@ impl Options {
 struct Model {
     options: Options,
     now: u32,
-    /// The times of all successes that counted.
-    successes: Vec<u32>,
+    silence: Silence,
+    /// What `silence` said about the last call without success.
+    overdue_streak: usize,
     /// The reports in the current state, with their times.
     reports: Vec<(u32, Outcome)>,
     /// The calls that were admitted since the last opening.
@@ -106,6 +107,7 @@ impl Model {
             if self.now < end {
                 return Err(end - self.now);
             }
+            self.silence.restart();
             self.probing = Some(Probing { start: self.now, ..Probing::default() });
         }
 
@@ -128,6 +130,11 @@ impl Model {
     }
 
     fn report(&mut self, id: usize, outcome: Outcome) {
+        let now = Nanos::from_duration(self.now * TICK_MILLIS * MS);
+        if outcome == Success {
+            self.silence.success(now);
+            self.overdue_streak = 0;
+        }
         if !self.counting.contains(&id) {
             return;
         }
@@ -143,8 +150,8 @@ impl Model {
         }
 
         self.reports.push((self.now, outcome));
-        if outcome == Success {
-            self.successes.push(self.now);
+        if outcome != Success {
+            self.overdue_streak = self.silence.failure(now) as usize;
         }
 
         let next = match self.state() {
@@ -179,9 +186,8 @@ impl Model {
         let (_, failures_in_streak) = count(streak.iter());
         let reaches_threshold = outcome.is_failure()
             && (is_too_long(failures_in_streak) || (is_too_high && calls >= min_calls));
-        let is_outage = streak.len() >= min_calls
-            && self.is_overdue()
-            && (!self.options.has_threshold() || is_too_long(streak.len()) || is_too_high);
+        let is_outage = self.overdue_streak >= min_calls
+            && (!self.options.has_threshold() || is_too_long(self.overdue_streak) || is_too_high);
         if reaches_threshold || is_outage { Open } else { Closed }
     }
 
@@ -194,7 +200,7 @@ impl Model {
         if !is_too_many(planned.saturating_sub(successes)) {
             Closed
         } else if (self.options.has_threshold() && is_too_many(failures))
-            || (self.streak().len() >= planned && self.is_overdue())
+            || self.overdue_streak >= planned
         {
             Open
         } else {
@@ -205,15 +211,6 @@ impl Model {
     /// Returns the reports since the last success.
     fn streak(&self) -> &[(u32, Outcome)] {
         self.reports.rsplit(|(_, outcome)| *outcome == Success).next().unwrap()
-    }
-
-    fn is_overdue(&self) -> bool {
-        let at = |ticks: u32| Nanos::from_duration(ticks * TICK_MILLIS * MS);
-        let mut silence = Silence::default();
-        for time in &self.successes {
-            silence.success(at(*time));
-        }
-        self.streak().iter().map(|(time, _)| silence.failure(at(*time))).fold(0, |_, last| last) > 0
     }
 }
 

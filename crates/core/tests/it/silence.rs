@@ -69,7 +69,7 @@ fn the_wait_for_the_first_success_counts_as_a_gap_until_there_are_more() {
     server.succeed(1, 5 * SECOND);
     assert_eq!(server.detection_time(), 30 * SECOND);
 
-    server.succeed(100, 10 * MS);
+    server.succeed(1, 10 * MS);
     assert_eq!(server.detection_time(), SECOND, "the client had started during an outage");
 }
 
