@@ -14,7 +14,7 @@ use crate::time::Period;
 /// use std::time::Duration;
 /// use voussoir_sim::{CallKind, Neighbor};
 ///
-/// // For a minute, somebody requests a broken page 25 times at once, about every 10 s.
+/// // For a minute, somebody requests a broken page 25 times concurrently, about every 10 s.
 /// let time = Duration::from_secs(10)..Duration::from_secs(70);
 /// let neighbor = Neighbor::new(CallKind::ErrorPage, time).burst(25).rate(0.1);
 /// ```

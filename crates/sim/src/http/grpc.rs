@@ -54,7 +54,7 @@ pub(super) fn response(rest: Rest) -> Response<SimBody> {
     response
 }
 
-/// Returns the response that stands for an HTTP status. It has no body, and its status is in its headers.
+/// Returns the equivalent of an HTTP status. It has no body, and its status is in its headers.
 pub(super) fn error_response(http_status: u16, retry_after: bool) -> Response<SimBody> {
     let (status, details) = match http_status {
         429 => (RESOURCE_EXHAUSTED, Some(RESOURCE_EXHAUSTED_DETAILS)),
