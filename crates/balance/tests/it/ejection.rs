@@ -95,13 +95,15 @@ fn calls_that_began_before_an_ejection_do_not_end_it() {
 
 #[test]
 fn a_backend_whose_streams_all_break_is_ejected() {
-    let balancer = observed(2).0.build().expect("valid");
-    for _ in 0..4 {
-        let mut stream = pick_at(&balancer, "0");
-        stream.report(Outcome::Success, MS);
-        stream.report(Outcome::Failure, MS);
+    for end in [Outcome::Failure, Outcome::TimedOut, Outcome::Abandoned, Outcome::Refused] {
+        let balancer = observed(2).0.build().expect("valid");
+        for _ in 0..4 {
+            let mut stream = pick_at(&balancer, "0");
+            stream.report(Outcome::Success, MS);
+            stream.report(end, MS);
+        }
+        assert_eq!(available(&balancer), "1", "{end:?}");
     }
-    assert_eq!(available(&balancer), "1");
 }
 
 /// The successes of the others show that the backend works.
