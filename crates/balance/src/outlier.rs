@@ -17,13 +17,8 @@ pub(crate) const WORKING_RATE: f64 = 0.5;
 /// Two equal backends rarely differ by more than this in their success rates.
 const CLEAR_LEAD: f64 = 0.25;
 
-/// How a backend got a call.
-#[derive(Clone, Copy)]
-pub(crate) struct Route {
-    pub(crate) chooser: Chooser,
-    /// Whether the backend was ejected when the call began.
-    pub(crate) is_probe: bool,
-}
+/// An ejection that is younger may be a mistake, so its probes need not wait for the backend's turn.
+const YOUNG_EJECTION: Duration = Duration::from_secs(1);
 
 /// Who chose the backend for a call.
 #[derive(Clone, Copy)]
@@ -47,14 +42,15 @@ pub(crate) struct OutlierState {
     silence: Silence,
     /// The fallback of the last failed call whose caller chose the backend.
     last_fallback: Option<u64>,
-    /// `Some` while the backend is ejected.
-    next_probe: Option<Wait>,
+    ejection: Option<Ejection>,
 }
 
 #[derive(Clone, Copy)]
-struct Wait {
+struct Ejection {
     start: Nanos,
-    length: Duration,
+    /// The start and the length of the wait for the next probe.
+    wait_start: Nanos,
+    wait: Duration,
 }
 
 impl OutlierState {
@@ -65,14 +61,13 @@ impl OutlierState {
             last_call: Nanos::ZERO,
             silence: Silence::default(),
             last_fallback: None,
-            next_probe: None,
+            ejection: None,
         }
     }
 
-    pub(crate) fn count_success(&mut self, route: Route, now: Nanos) {
-        // A success from before the ejection is out of date. With many calls in flight, a backend would otherwise
-        // leave and return with each of them.
-        if self.is_ejected() && !route.is_probe {
+    pub(crate) fn count_success(&mut self, policy: &EjectionPolicy, now: Nanos) {
+        // With many calls in flight, a backend would otherwise leave and return with each of them.
+        if self.is_ejection_younger_than(policy.first_wait(), now) {
             return;
         }
 
@@ -85,12 +80,12 @@ impl OutlierState {
     /// Counts a call without success. `best_peer` is the highest success rate among the other backends.
     pub(crate) fn count_failure(
         &mut self,
-        route: Route,
+        chooser: Chooser,
         best_peer: f64,
         policy: &EjectionPolicy,
         now: Nanos,
     ) {
-        let calls = match route.chooser {
+        let calls = match chooser {
             Chooser::Balancer => 1,
             Chooser::Caller { fallback } => self.credible_failures(fallback, now),
         };
@@ -121,34 +116,44 @@ impl OutlierState {
     }
 
     pub(crate) fn is_ejected(&self) -> bool {
-        self.next_probe.is_some()
+        self.ejection.is_some()
     }
 
     /// Ejects the backend, and returns the time until its first probe.
     pub(crate) fn eject(&mut self, policy: &EjectionPolicy, now: Nanos) -> Duration {
-        let length = policy.base_duration.min(policy.max_duration);
-        self.next_probe = Some(Wait { start: now, length });
-        length
+        let wait = policy.first_wait();
+        self.ejection = Some(Ejection { start: now, wait_start: now, wait });
+        wait
     }
 
     pub(crate) fn end_ejection(&mut self) {
-        self.next_probe = None;
+        self.ejection = None;
+    }
+
+    pub(crate) fn is_ejection_young(&self, now: Nanos) -> bool {
+        self.is_ejection_younger_than(YOUNG_EJECTION, now)
+    }
+
+    fn is_ejection_younger_than(&self, age: Duration, now: Nanos) -> bool {
+        // The distance, because the clock may have been set back.
+        let distance = |ejection: Ejection| now.as_nanos().abs_diff(ejection.start.as_nanos());
+        self.ejection.is_some_and(|ejection| Duration::from_nanos(distance(ejection)) < age)
     }
 
     /// Returns the time until a probe is due, or `None` if the backend is not ejected.
     pub(crate) fn time_to_probe(&mut self, now: Nanos) -> Option<Duration> {
-        let wait = self.next_probe.as_mut()?;
+        let ejection = self.ejection.as_mut()?;
         // If the clock was set back, start again instead of waiting until it has caught up.
-        wait.start = wait.start.min(now);
-        Some(wait.length.saturating_sub(now.saturating_duration_since(wait.start)))
+        ejection.wait_start = ejection.wait_start.min(now);
+        Some(ejection.wait.saturating_sub(now.saturating_duration_since(ejection.wait_start)))
     }
 
     /// Returns whether a probe is due. If so, the caller sends it, and the wait for the next one begins.
     pub(crate) fn take_probe(&mut self, policy: &EjectionPolicy, now: Nanos) -> bool {
         let is_due = self.time_to_probe(now) == Some(Duration::ZERO);
-        if is_due && let Some(wait) = &mut self.next_probe {
-            wait.start = now;
-            wait.length = wait.length.saturating_mul(2).min(policy.max_duration);
+        if is_due && let Some(ejection) = &mut self.ejection {
+            ejection.wait_start = now;
+            ejection.wait = ejection.wait.saturating_mul(2).min(policy.max_duration);
         }
         is_due
     }

@@ -11,8 +11,7 @@ use crate::ejection::EjectionPolicy;
 use crate::handle::BackendHandle;
 use crate::state::STEPS;
 
-/// An ejected backend gets at most one in this many of its usual calls. Otherwise, a probe would be due for each call
-/// of a quiet service.
+/// At most one in this many calls is a probe. Otherwise, all calls of a quiet service would be.
 pub(super) const CALLS_PER_PROBE: u32 = 10;
 
 /// The backends that have the same priority, and are either all in the caller's zone or all outside of it.
@@ -45,18 +44,22 @@ impl<T> Tier<T> {
             return None;
         }
 
-        // Draw among all backends, as if none was ejected.
         let weight_of =
             |handle: &Arc<BackendHandle<T>>| u64::from(handle.backend.weight()) * u64::from(STEPS);
         let ejected_weight: u64 = self.ejected.iter().map(weight_of).sum();
-        let position = random.below_u64(ejected_weight + self.available_weight());
+        let position = random.below_u64(ejected_weight);
         let mut end = 0;
         let drawn = self.ejected.iter().find(|handle| {
             end += weight_of(handle);
             position < end
         })?;
 
-        let is_probe = accepts(&drawn.backend) && drawn.take_probe(policy, now);
+        // Whether the call would have gone to an ejected backend if none was ejected.
+        let has_turn = random.below_u64(ejected_weight + self.available_weight()) < ejected_weight;
+        let is_probe = accepts(&drawn.backend)
+            && drawn.stats.update(|outlier| {
+                (has_turn || outlier.is_ejection_young(now)) && outlier.take_probe(policy, now)
+            });
         is_probe.then_some(drawn)
     }
 }

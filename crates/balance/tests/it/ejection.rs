@@ -83,14 +83,31 @@ fn a_probe_that_never_ends_does_not_hold_back_the_next() {
 }
 
 #[test]
-fn calls_that_began_before_an_ejection_do_not_end_it() {
-    let (builder, _, events) = observed(2);
+fn calls_in_flight_end_an_ejection_only_after_its_base_duration() {
+    let (builder, clock, events) = observed(2);
     let balancer = builder.build().expect("valid");
-    let late: Vec<_> = (0..50).map(|_| pick_at(&balancer, "0")).collect();
+    let mut late: Vec<_> = (0..50).map(|_| pick_at(&balancer, "0")).collect();
     eject(&balancer, "0");
 
-    late.into_iter().for_each(Pick::success);
+    clock.advance(99 * MS);
+    late.drain(1..).for_each(Pick::success);
     assert_eq!((available(&balancer).as_str(), events.take().len()), ("1", 1));
+
+    clock.advance(MS);
+    late.into_iter().for_each(Pick::success);
+    assert_eq!(available(&balancer), "01");
+}
+
+/// Its own turn as a probe comes only once in 1,000 calls.
+#[test]
+fn a_mistaken_ejection_in_a_large_cluster_ends_soon() {
+    let (builder, clock, _) = observed(100);
+    let balancer = builder.build().expect("valid");
+    for id in ["0", "1", "2", "3", "4"] {
+        eject(&balancer, id);
+        traffic(&balancer, &clock, 400, MS, |_| false);
+        assert!(balancer.backends().iter().all(|backend| backend.available));
+    }
 }
 
 #[test]

@@ -45,6 +45,7 @@ struct Outlier {
     score: f64,
     /// While the backend is ejected: the start and the length of the wait for the next probe.
     wait: Option<(u64, u64)>,
+    ejected_at: u64,
 }
 
 impl Outlier {
@@ -226,9 +227,9 @@ proptest! {
         let clock = ManualClock::new();
         let policy = EjectionPolicy::default().failures(failures).max_duration(Duration::from_secs(1));
         let balancer = builder(Algorithm::Random, 3).ejection(policy).clock(&clock).build().expect("valid");
-        let mut model = [(); 3].map(|()| Outlier { success_rate: 1.0, score: 0.0, wait: None });
+        let mut model = [(); 3].map(|()| Outlier { success_rate: 1.0, score: 0.0, wait: None, ejected_at: 0 });
         let mut all_fail = false;
-        let mut running: Vec<(Pick<usize>, bool)> = Vec::new();
+        let mut running: Vec<Pick<usize>> = Vec::new();
         let mut now = 0;
 
         for (pause, index, dice, action) in steps {
@@ -238,14 +239,13 @@ proptest! {
                 0 => balancer.set_weight(&index.to_string(), dice + 1).expect("known id"),
                 1 => balancer.insert(Backend::new(index.to_string(), index)),
                 2..5 => {
-                    let is_probe = model[index].wait.is_some();
                     let pick = balancer.pick_if(|backend| *backend.value() == index);
                     prop_assert_eq!(pick.is_ok(), all_fail || model[index].take_probe(now));
-                    running.extend(pick.map(|pick| (pick, is_probe)));
+                    running.extend(pick);
                 }
                 _ if running.is_empty() => {}
                 _ => {
-                    let (pick, is_probe) = running.remove(index % running.len());
+                    let pick = running.remove(index % running.len());
                     let index = *pick.value();
                     let success = dice >= failure_percent[index];
                     pick.finish(outcome(success));
@@ -253,7 +253,10 @@ proptest! {
                     let peers = (0..3).filter(|peer| *peer != index && model[*peer].wait.is_none());
                     let best_peer = peers.map(|peer| model[peer].success_rate).fold(0.0, f64::max);
                     let own = &mut model[index];
-                    if !success || is_probe || own.wait.is_none() {
+                    if own.wait.is_none() {
+                        own.ejected_at = now;
+                    }
+                    if !success || own.wait.is_none() || now >= own.ejected_at + 100 {
                         let evidence = match (success, 2.0 * best_peer - 1.0) {
                             (true, _) => -1.0,
                             (false, against) if against < 0.0 => against,
@@ -262,8 +265,8 @@ proptest! {
                         own.score = (own.score + evidence).clamp(0.0, failures.into());
                         own.success_rate += (f64::from(success) - own.success_rate) / 8.0;
                         own.wait = (own.score >= failures.into()).then(|| own.wait.unwrap_or((now, 100)));
-                        all_fail = own.success_rate < 0.5 && if success { all_fail } else { best_peer < 0.5 };
                     }
+                    all_fail = own.success_rate < 0.5 && if success { all_fail } else { best_peer < 0.5 };
                 }
             }
 

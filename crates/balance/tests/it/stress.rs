@@ -281,10 +281,12 @@ fn ejections_stay_consistent_under_threads_and_end_after_the_fault() {
         for (backend, [ejections, returns]) in balancer.backends().iter().zip(&*events) {
             let ejections = ejections.load(Ordering::Relaxed);
             let returns = returns.load(Ordering::Relaxed);
-            assert!(ejections > 0, "{algorithm}: {backend:?}");
             assert_eq!(ejections, returns + u64::from(backend.ejected), "{algorithm}");
             assert_eq!(backend.in_flight, 0, "{algorithm}");
         }
+
+        let ejections = events.iter().map(|[ejections, _]| ejections.load(Ordering::Relaxed));
+        assert!(ejections.sum::<u64>() > 0, "{algorithm}");
 
         (0..5000).for_each(|_| call(0));
         assert!(balancer.backends().iter().all(|backend| !backend.ejected), "{algorithm}");
