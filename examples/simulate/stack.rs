@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tower::Layer;
 use voussoir::balance::{Algorithm, Backend, Balancer};
-use voussoir::breaker::{Backoff, CircuitBreaker, Policy, Retry};
+use voussoir::breaker::{Backoff, CircuitBreaker, CircuitBreakerBuilder, Policy, Retry};
 use voussoir::tower::{Balanced, PolicyLayer};
 use voussoir_core::internal::Random;
 use voussoir_sim::{Call, Cluster, Property, Server, ServerChange, Simulation};
@@ -43,12 +43,21 @@ impl Stack {
     }
 
     pub(crate) fn client(self, cluster: &Cluster) -> impl AsyncFn(Call) -> bool + use<> {
+        self.client_with(cluster, CircuitBreaker::builder())
+    }
+
+    /// Returns the client with other options for its breaker.
+    pub(crate) fn client_with(
+        self,
+        cluster: &Cluster,
+        breaker: CircuitBreakerBuilder,
+    ) -> impl AsyncFn(Call) -> bool + use<> {
         let mut balanced = Balanced::new(self.balancer(cluster));
         if self.by_hash {
             balanced = route_by_hash(balanced, cluster.clone());
         }
 
-        let mut layer = PolicyLayer::new(self.policy(cluster));
+        let mut layer = PolicyLayer::new(self.policy(cluster, breaker));
         if cluster.is_grpc() {
             // Each call of gRPC is a POST, so only the name of its method tells whether it is idempotent.
             layer = layer.idempotent(|request| {
@@ -60,14 +69,14 @@ impl Stack {
         async move |call: Call| call.send(service.clone()).await
     }
 
-    fn policy(self, cluster: &Cluster) -> Policy {
+    fn policy(self, cluster: &Cluster, breaker: CircuitBreakerBuilder) -> Policy {
         let mut policy = Policy::builder().attempt_timeout(cluster.timeout());
         if self.retry {
             policy =
                 policy.retry(Retry::new(Backoff::exponential(Duration::from_millis(50)).jitter()));
         }
         if self.breaker {
-            policy = policy.breaker(CircuitBreaker::builder());
+            policy = policy.breaker(breaker);
         }
         policy.build().expect("the options are valid")
     }

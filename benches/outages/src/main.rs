@@ -18,6 +18,7 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 use voussoir::balance::Algorithm;
+use voussoir::breaker::CircuitBreaker;
 use voussoir_sim::{ConfigError, Property, Report, Scenario, Simulation};
 
 use self::stack::Stack;
@@ -40,6 +41,10 @@ const CLIENTS: &[(&str, Play)] = &[
     ("backon + recloser", |scenario| scenario.run(with_backon::client)),
     ("tower", |scenario| scenario.run(|cluster| with_tower::client(&cluster))),
     ("voussoir", |scenario| scenario.run(|cluster| VOUSSOIR.client(&cluster))),
+    ("voussoir, classic breaker", |scenario| {
+        let breaker = CircuitBreaker::builder().failure_rate(0.5).open_for(Duration::from_secs(60));
+        scenario.run(|cluster| VOUSSOIR.client_with(&cluster, breaker.clone()))
+    }),
 ];
 
 /// The sums of one client over all seeds.
