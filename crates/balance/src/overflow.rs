@@ -1,7 +1,7 @@
 //! Lets calls leave the caller's zone while that zone looks overloaded.
 //!
 //! The balancer does not know the capacity of a zone. So it moves calls out when local calls fail, and slowly brings
-//! them back (additive increase, linear decrease).
+//! them back.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -9,14 +9,12 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use voussoir_core::Nanos;
 
-/// A failure is a sign of overload if it raises the score of its backend this high. Rare errors hardly ever do.
-pub(crate) const OVERLOAD_SCORE: f64 = 1.5;
-
-/// How much each sign of overload raises the level.
-const STEP: f64 = 0.1;
+/// A failure raises the level by this, times the square of the score that its backend had before. So rare errors hardly
+/// matter, and the five failures that eject a backend reach the highest level.
+const STEP: f64 = 0.04;
 
 /// The level needs this time to fall from 1 to 0. It must be longer than the time in which an overload shows.
-const FADE_TIME: Duration = Duration::from_secs(30);
+const FADE_TIME: Duration = Duration::from_secs(60);
 
 /// It also needs this many calls, so that a quiet service does not forget between two of them.
 const FADE_CALLS: f64 = 300.0;
@@ -36,10 +34,15 @@ struct State {
 }
 
 impl ZoneOverflow {
-    /// Counts a sign of overload.
-    pub(crate) fn raise(&self) {
+    /// Counts the failure of a local backend, whose score it has raised to `score`.
+    pub(crate) fn count_failure(&self, score: f64) {
+        let earlier_score = score - 1.0;
+        if earlier_score <= 0.0 {
+            return;
+        }
+
         let mut state = self.state.lock();
-        state.level = (state.level + STEP).min(1.0);
+        state.level = (state.level + STEP * earlier_score.powi(2)).min(1.0);
         self.is_active.store(true, Ordering::Relaxed);
     }
 

@@ -190,7 +190,7 @@ fn calls_leave_an_overloaded_zone_and_come_back() {
     }
     assert!(failed < 300, "{failed} of 6,000; 2,400 without spillover");
 
-    for _ in 0..301 {
+    for _ in 0..601 {
         clock.advance(Duration::from_millis(100));
         balancer.pick().expect("a backend").success();
     }
