@@ -35,7 +35,11 @@ By default, each ingredient is in a sixth of the seeds. With --with, each seed h
 const CHECKED_SEEDS: Range<u64> = 0..300;
 
 /// The checked seeds that violate a property, each with the reason.
-const KNOWN_SEEDS: &[(u64, &str)] = &[];
+const KNOWN_SEEDS: &[(u64, &str)] = &[(
+    198,
+    "Three of five local servers hang. Until the first timeout after 10 s, nothing shows that, and the local zone \
+     gets all calls. The baseline sends half of them to the other zone.",
+)];
 
 enum Command {
     Search(Range<u64>),

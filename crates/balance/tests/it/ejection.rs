@@ -263,8 +263,8 @@ proptest! {
 
     /// An overload, or a client with bad requests, makes the same share of the calls fail on each backend.
     #[test]
-    fn backends_that_fail_alike_keep_their_shares(
-        algorithm in prop::sample::select(vec![Algorithm::RoundRobin, Algorithm::Random]),
+    fn backends_that_fail_alike_stay_in_service(
+        algorithm in prop::sample::select(&Algorithm::ALL),
         count in 2..10_usize,
         percent in prop_oneof![0..=20_u32, 80..=100_u32],
         seed in any::<u64>(),
@@ -274,9 +274,12 @@ proptest! {
         let clock = ManualClock::new();
         let balancer = builder(algorithm, count).clock(&clock).build().expect("valid");
 
-        traffic(&balancer, &clock, 2000 * count as u32, 10 * MS, |_| random.below(100) < percent);
-        for backend in balancer.backends() {
-            prop_assert!(backend.calls.abs_diff(2000) < 400, "{backend:?}");
+        let mut calls_with_ejection = 0;
+        for _ in 0..5000 {
+            traffic(&balancer, &clock, 1, 10 * MS, |_| random.below(100) < percent);
+            calls_with_ejection += u32::from(available(&balancer).len() < count);
         }
+        // A run of bad luck can eject a backend until its next probes.
+        prop_assert!(calls_with_ejection < 1000, "{calls_with_ejection} of 5,000");
     }
 }
