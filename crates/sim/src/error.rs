@@ -11,6 +11,19 @@ use crate::report::Report;
 /// The error of [`Simulation::check`](crate::Simulation::check) and [`Scenario::check`](crate::Scenario::check).
 ///
 /// `Debug` prints the same text as `Display`, so `unwrap` and `?` in a test show the whole report.
+///
+/// To save the chart of a violation, take its report:
+///
+/// ```no_run
+/// use voussoir_sim::{CheckError, Simulation};
+///
+/// let result = Simulation::new().check(0..50, |cluster| async move |call| cluster.call(call).await.is_ok());
+/// if let Err(CheckError::Violation(report)) = &result {
+///     std::fs::write("violation.svg", report.to_svg())?;
+/// }
+/// result?;
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 #[derive(Clone, PartialEq, Error)]
 #[non_exhaustive]
 pub enum CheckError {
@@ -18,7 +31,7 @@ pub enum CheckError {
     #[error(transparent)]
     Config(#[from] ConfigError),
     /// The client violates a property.
-    #[error("the client violates a property\n{0}")]
+    #[error("the client violates a property\n{0}\n{help}", help = help(.0))]
     Violation(Box<Report>),
 }
 
@@ -26,6 +39,20 @@ impl fmt::Debug for CheckError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
     }
+}
+
+/// Returns the next steps for somebody who sees only the output of a failed test.
+fn help(report: &Report) -> String {
+    const PROPERTIES: &str =
+        "help: the documentation of voussoir-sim explains each property, and `allow` skips one";
+
+    // Only a scenario that a seed has drawn has this time. One that was written by hand needs no replay.
+    if report.scenario.trouble.is_none() {
+        return PROPERTIES.to_owned();
+    }
+
+    let seed = report.scenario.seed;
+    format!("{PROPERTIES}\nhelp: to replay only this seed, pass `[{seed}]` to `Simulation::check`")
 }
 
 /// The error of one attempt at a simulated server.

@@ -56,13 +56,14 @@
 //! | You want to | Use |
 //! |---|---|
 //! | search many outages in a test | [`Simulation::check`] |
-//! | replay one seed | [`Simulation::scenario`], then [`Scenario::run`] |
+//! | replay a seed that failed | [`Simulation::check`] with only that seed, such as `[7]` |
+//! | see the report of any seed, without shrinking | [`Simulation::scenario`], then [`Scenario::run`] |
 //! | write one outage by hand | [`Scenario`], [`Fault`], and [`Neighbor`] |
 //! | test a tower stack for HTTP or gRPC | [`Call::send`] |
 //! | test a load balancer | [`Cluster::servers`] and [`Cluster::watch`] |
 //! | add weights, zones, slow start, service discovery, or gRPC | [`Simulation::ingredient`] |
 //! | skip a property that your client does not promise | [`Simulation::allow`] |
-//! | save a chart | [`Report::to_svg`] |
+//! | save a chart | [`Report::to_svg`], also for a [`CheckError`] |
 //! | keep a scenario or a simulation in a file | the feature `serde` |
 //!
 //! # Writing a client
@@ -185,19 +186,22 @@
 //!
 //! | Option | Range |
 //! |---|---|
-//! | `servers`, `weights` | 1 to 1,000 |
+//! | `servers`, including those that join; `weights` | 1 to 1,000 |
 //! | `workers`; `queue` | 1 to 100,000; 0 to 1,000,000 |
 //! | `rate` | 0.001 to 100,000 per second, and at most 1,000,000 calls in a scenario |
 //! | `utilization` | 0.01 to 1 |
 //! | `timeout` | 50 ms to 10 minutes |
-//! | `service_time`, `patience` | 1 ms to 10 minutes |
+//! | `service_time`, `patience` | 1 ms to 10 minutes. The `service_time` of a [`Simulation`] must be below its `timeout` |
 //! | other times | up to 24 hours |
 //!
 //! Time moves in steps of 1 ms. A call counts as never ending 10 minutes after the last arrival, or 60T if that is longer.
 //! Servers ignore a call after its 1,000th attempt.
 //!
-//! A seed has about 5,000 calls, and more if you state a high rate. With optimization, it takes about 0.15 s of CPU time.
-//! Set `opt-level = 1` in `[profile.test]` if you play many seeds.
+//! A seed has about 5,000 calls. With optimization, it takes about 0.15 s of CPU time. Set `opt-level = 1` in
+//! `[profile.test]` if you play many seeds.
+//!
+//! A seed has more calls if you state a high rate or a long timeout, because it lasts for about 10T or longer. With a
+//! timeout above 10 s, also state the rate. Otherwise a seed can draw one that exceeds the limit for calls.
 //!
 //! # Defaults
 //!

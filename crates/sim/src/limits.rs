@@ -34,11 +34,22 @@ pub(crate) fn within<T: Debug + PartialOrd + Copy>(
     value: T,
     valid: RangeInclusive<T>,
 ) -> Result<(), ConfigError> {
+    part_within(option, "", value, valid)
+}
+
+/// Like [`within`], for an option with several numbers. `label` says which of them is meant.
+pub(crate) fn part_within<T: Debug + PartialOrd + Copy>(
+    option: &'static str,
+    label: &str,
+    value: T,
+    valid: RangeInclusive<T>,
+) -> Result<(), ConfigError> {
     if valid.contains(&value) {
         return Ok(());
     }
+    let given = format!("{label} {value:?}");
     let expected = format!("{:?} to {:?}", valid.start(), valid.end());
-    Err(ConfigError::new(option, format_args!("{value:?}"), expected))
+    Err(ConfigError::new(option, given.trim_start(), expected))
 }
 
 pub(crate) fn check_mix(mix: &[CallKind]) -> Result<(), ConfigError> {
@@ -51,9 +62,11 @@ pub(crate) fn check_mix(mix: &[CallKind]) -> Result<(), ConfigError> {
 
 pub(crate) fn check_fault_kind(kind: FaultKind) -> Result<(), ConfigError> {
     match kind {
-        FaultKind::Slow { factor } | FaultKind::Spike { factor } => within("fault", factor, FACTOR),
+        FaultKind::Slow { factor } | FaultKind::Spike { factor } => {
+            part_within("fault", "factor", factor, FACTOR)
+        }
         FaultKind::Status { code: 429 | 500..=599, share, .. }
-        | FaultKind::SharedLimit { share } => within("fault", share, SHARE),
+        | FaultKind::SharedLimit { share } => part_within("fault", "share", share, SHARE),
         FaultKind::Status { code, .. } => {
             Err(ConfigError::new("fault", code, "the status 429, or 500 to 599"))
         }

@@ -76,6 +76,9 @@ impl Simulation {
     }
 
     /// Sets the mean time for which a call needs a worker.
+    ///
+    /// Also set a longer [`timeout`](Self::timeout). A seed can choose one as short as 250 ms, and a scenario in which
+    /// most calls time out without a fault tests little.
     pub fn service_time(self, mean: Duration) -> Self {
         Self { service_time: Some(mean), ..self }
     }
@@ -176,6 +179,16 @@ impl Simulation {
             .map_or(VALID, |share| within("utilization", share, limits::UTILIZATION))?;
         self.service_time.map_or(VALID, |time| within("service_time", time, limits::SHORT_TIME))?;
         self.timeout.map_or(VALID, |time| within("timeout", time, limits::TIMEOUT))?;
+
+        // Otherwise the baseline fails without a fault, and a client that fails all calls would pass.
+        if let Some(service_time) = self.service_time
+            && let Some(timeout) = self.timeout
+            && service_time >= timeout
+        {
+            let expected = format!("less than the timeout of {timeout:?}");
+            return Err(ConfigError::new("service_time", format!("{service_time:?}"), expected));
+        }
+
         self.calls.as_deref().map_or(VALID, limits::check_mix)?;
         self.fault.map_or(VALID, limits::check_fault_kind)?;
         self.ingredients.values().try_for_each(|&share| within("ingredient", share, 0.0..=1.0))

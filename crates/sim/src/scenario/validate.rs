@@ -6,7 +6,7 @@ use voussoir_core::ConfigError;
 
 use super::Scenario;
 use crate::fault::{Fault, FaultKind};
-use crate::limits::{self, within};
+use crate::limits::{self, part_within, within};
 use crate::membership::ChangeKind;
 use crate::neighbor::Neighbor;
 use crate::time::{Period, TICK};
@@ -27,7 +27,12 @@ impl Scenario {
         self.trouble.map_or(Ok(()), |trouble| validate_period("trouble", trouble))?;
 
         // Only now is it safe to compute the length.
-        within("client_start", self.client_start, Duration::ZERO..=self.trouble().end)?;
+        let latest_start = self.trouble().end;
+        if self.client_start > latest_start {
+            let given = format!("{:?}", self.client_start);
+            let expected = format!("at most {latest_start:?}, when the trouble ends");
+            return Err(ConfigError::new("client_start", given, expected));
+        }
         if let Some(last) = self.changes.last() {
             within(option_of(last.kind), last.at, Duration::ZERO..=self.end())?;
         }
@@ -141,8 +146,8 @@ fn validate_neighbor(neighbor: Neighbor) -> Result<(), ConfigError> {
         let expected = "ErrorPage, SlowPage, Impatient, or StalledUpload";
         return Err(ConfigError::new("neighbor", format_args!("{:?}", neighbor.kind), expected));
     }
-    within("burst", neighbor.burst, 1..=limits::EVENTS)?;
-    within("rate", neighbor.rate, limits::RATE)?;
+    part_within("neighbor", "burst", neighbor.burst, 1..=limits::EVENTS)?;
+    part_within("neighbor", "rate", neighbor.rate, limits::RATE)?;
 
     validate_period("neighbor", neighbor.time)?;
     if neighbor.time.length().is_zero() {

@@ -6,6 +6,7 @@ mod config;
 mod determinism;
 mod http;
 mod ingredients;
+mod messages;
 mod odd_clients;
 mod properties;
 mod shrinking;
