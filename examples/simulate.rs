@@ -2,8 +2,8 @@
 //!
 //! ```sh
 //! cargo run --release --all-features --example simulate -- search 0 300
-//! cargo run --release --all-features --example simulate -- replay 155 chart.svg
-//! cargo run --release --all-features --example simulate -- shrink 155
+//! cargo run --release --all-features --example simulate -- replay 198 chart.svg
+//! cargo run --release --all-features --example simulate -- shrink 198
 //! ```
 
 #[path = "simulate/stack.rs"]
@@ -52,6 +52,11 @@ fn main() -> ExitCode {
     let arguments: Vec<_> =
         env::args_os().skip(1).map(|it| it.to_string_lossy().into_owned()).collect();
     let arguments: Vec<_> = arguments.iter().map(String::as_str).collect();
+    if let ["help" | "--help" | "-h"] = arguments[..] {
+        println!("{USAGE}");
+        return ExitCode::SUCCESS;
+    }
+
     let (command, simulation) = match parse(&arguments) {
         Ok(parsed) => parsed,
         Err(error) => {
@@ -86,6 +91,10 @@ fn parse(arguments: &[&str]) -> Result<(Command, Simulation), Box<dyn Error>> {
         ["search", from, to] if seed(from)? < seed(to)? => Command::Search(seed(from)?..seed(to)?),
         ["search", from, to] => {
             return Err(ConfigError::new("seeds", format!("{from}..{to}"), "FROM below TO").into());
+        }
+        // Otherwise, the chart would be saved in a file with the name of the option.
+        ["replay" | "shrink", _, option] if option.starts_with('-') => {
+            return Err(format!("unknown or incomplete option {option}").into());
         }
         [name @ ("replay" | "shrink"), number, ref chart @ ..] if chart.len() <= 1 => {
             let seed = seed(number)?;
@@ -122,7 +131,10 @@ fn replay(simulation: &Simulation, seed: u64, chart: Option<String>) -> Result<(
 fn shrink(simulation: &Simulation, seed: u64, chart: Option<String>) -> Result<(), Box<dyn Error>> {
     let stack = Stack::of(seed);
     match stack.promises(simulation).check([seed], |cluster| stack.client(&cluster)) {
-        Ok(()) => replay(simulation, seed, chart),
+        Ok(()) => {
+            println!("seed {seed} violates no property, so there is nothing to shrink");
+            replay(simulation, seed, chart)
+        }
         Err(CheckError::Violation(report)) => show(seed, &report, chart),
         Err(error) => Err(error.into()),
     }
