@@ -29,6 +29,11 @@ impl<T> Tier<T> {
         self.available.as_ref().map_or(0, Group::total_weight)
     }
 
+    /// Returns the weight of the ejected backends, in steps of slow start.
+    pub(super) fn ejected_weight(&self) -> u64 {
+        self.ejected.iter().map(|handle| full_weight(handle)).sum()
+    }
+
     /// Returns an ejected backend if the call should be its probe.
     pub(super) fn draw_probe(
         &self,
@@ -44,13 +49,11 @@ impl<T> Tier<T> {
             return None;
         }
 
-        let weight_of =
-            |handle: &Arc<BackendHandle<T>>| u64::from(handle.backend.weight()) * u64::from(STEPS);
-        let ejected_weight: u64 = self.ejected.iter().map(weight_of).sum();
+        let ejected_weight = self.ejected_weight();
         let position = random.below_u64(ejected_weight);
         let mut end = 0;
         let drawn = self.ejected.iter().find(|handle| {
-            end += weight_of(handle);
+            end += full_weight(handle);
             position < end
         })?;
 
@@ -64,6 +67,10 @@ impl<T> Tier<T> {
     }
 }
 
+fn full_weight<T>(handle: &BackendHandle<T>) -> u64 {
+    u64::from(handle.backend.weight()) * u64::from(STEPS)
+}
+
 /// The share of the calls that leave the caller's zone.
 #[derive(Clone, Copy)]
 pub(super) struct Spillover {
@@ -74,16 +81,12 @@ pub(super) struct Spillover {
 }
 
 impl Spillover {
-    /// Computes the shares from weights. Returns `None` if no remote backend is available.
-    pub(super) fn new(
-        local_total: u64,
-        local_available: u64,
-        remote_available: u64,
-    ) -> Option<Self> {
-        if remote_available == 0 {
+    /// Computes the shares from weights. Returns `None` if no remote backend can get calls or probes.
+    pub(super) fn new(local_total: u64, local_available: u64, remote: u64) -> Option<Self> {
+        if remote == 0 {
             return None;
         }
-        let most = remote_available as f64 / (local_available + remote_available) as f64;
+        let most = remote as f64 / (local_available + remote) as f64;
         let missing = 1.0 - local_available as f64 / local_total.max(1) as f64;
         Some(Self { least: missing.min(most), most })
     }

@@ -267,3 +267,18 @@ fn a_new_balancer_inherits_what_the_old_one_knows() {
     pick_at(&new, "2").success();
     assert_eq!(available(&new), "01234");
 }
+
+#[test]
+fn an_ejected_zone_gets_probes_while_the_own_zone_lacks_backends() {
+    let clock = ManualClock::new();
+    let balancer = zoned(&["here", "here", "there"], &clock);
+    check(&balancer, "1", "FFF");
+    eject(&balancer, "2");
+
+    // One call in twenty is a probe.
+    for _ in 0..1000 {
+        clock.advance(Duration::from_millis(100));
+        balancer.pick().expect("a backend").success();
+    }
+    assert_eq!(available(&balancer), "02");
+}
