@@ -163,5 +163,9 @@ impl OutlierState {
         let top = f64::from(policy.failures);
         let score = if previous.is_ejected() { top } else { previous.score.min(top) };
         *self = Self { score, ..previous };
+
+        if let Some(ejection) = &mut self.ejection {
+            ejection.wait = ejection.wait.min(policy.max_duration);
+        }
     }
 }

@@ -283,3 +283,19 @@ proptest! {
         prop_assert!(calls_with_ejection < 1000, "{calls_with_ejection} of 5,000");
     }
 }
+
+#[test]
+fn an_inherited_ejection_follows_the_new_maximal_duration() {
+    let clock = ManualClock::new();
+    let hour = Duration::from_secs(3600);
+    let slow = EjectionPolicy::default().base_duration(hour).max_duration(hour);
+    let builder = || builder(Algorithm::RoundRobin, 2).clock(&clock);
+    let previous = builder().ejection(slow).build().expect("valid");
+    eject(&previous, "0");
+
+    let balancer = builder().build().expect("valid");
+    balancer.inherit(&previous);
+    clock.advance(Duration::from_secs(10));
+    pick_at(&balancer, "0").success();
+    assert_eq!(available(&balancer), "01");
+}
