@@ -276,3 +276,15 @@ fn a_failure_counts_as_load_for_a_short_time() {
     clock.advance(Duration::from_secs(5));
     assert_eq!(picked(&balancer, 4), "0101");
 }
+
+#[test]
+fn a_much_lower_weight_applies_within_a_few_rounds() {
+    let backends = weighted(&[1_000_000, 1]);
+    let balancer = Balancer::builder(Algorithm::RoundRobin).backends(backends).build();
+    let balancer = balancer.expect("valid");
+    picked(&balancer, 1000);
+
+    balancer.set_weight("0", 2).expect("known id");
+    picked(&balancer, 12);
+    assert_eq!(picked(&balancer, 30).matches('0').count(), 20);
+}
