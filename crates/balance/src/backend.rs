@@ -50,7 +50,7 @@ impl<T> Backend<T> {
     }
 
     /// Sets the priority. 0 is the highest: backends with a higher number only get calls if those with
-    /// a lower number are not available.
+    /// a lower number are not available, or if most calls [fail on all backends](crate::EjectionPolicy).
     pub fn with_priority(self, priority: u8) -> Self {
         Self { priority, ..self }
     }

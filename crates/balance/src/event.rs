@@ -44,7 +44,7 @@ impl fmt::Display for BalancerEvent {
             Self::Ejected { id, duration } => {
                 write!(
                     f,
-                    "`{id}` is ejected for at least {}",
+                    "`{id}` is ejected; first probe in {}",
                     voussoir_core::duration::text(*duration)
                 )
             }

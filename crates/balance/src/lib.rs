@@ -62,6 +62,7 @@
 //! | You want to | Use |
 //! |---|---|
 //! | retry a failed call at another backend | [`Balancer::pick_if`] |
+//! | keep a client at one backend (sticky sessions) | [`Balancer::pick_sticky`] |
 //! | add, change, or remove a backend | [`Balancer::insert`], [`Balancer::remove`] |
 //! | change a weight, for example for a canary | [`Balancer::set_weight`] |
 //! | report a health check | [`Balancer::report`] |

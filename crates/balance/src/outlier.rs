@@ -20,6 +20,9 @@ const CLEAR_LEAD: f64 = 0.25;
 /// An ejection that is younger may be a mistake, so its probes need not wait for the backend's turn.
 const YOUNG_EJECTION: Duration = Duration::from_secs(1);
 
+/// A backend is silent if its successes are overdue, and at least this many calls have ended since the last one.
+const SILENT_CALLS: u32 = 20;
+
 /// Who chose the backend for a call.
 #[derive(Clone, Copy)]
 pub(crate) enum Chooser {
@@ -39,6 +42,8 @@ pub(crate) struct OutlierState {
     pub(crate) score: f64,
     /// The end of the last call that counted.
     pub(crate) last_call: Nanos,
+    /// Whether the backend seems to be down, whatever its peers do. One client's bad requests do not cause this.
+    pub(crate) is_silent: bool,
     silence: Silence,
     /// The fallback of the last failed call whose caller chose the backend.
     last_fallback: Option<u64>,
@@ -59,6 +64,7 @@ impl OutlierState {
             success_rate: 1.0,
             score: 0.0,
             last_call: Nanos::ZERO,
+            is_silent: false,
             silence: Silence::default(),
             last_fallback: None,
             ejection: None,
@@ -72,6 +78,7 @@ impl OutlierState {
         }
 
         self.silence.success(now);
+        self.is_silent = false;
         self.success_rate += (1.0 - self.success_rate) * NEWEST_CALL;
         self.score = (self.score - 1.0).max(0.0);
         self.last_call = now;
@@ -85,9 +92,12 @@ impl OutlierState {
         policy: &EjectionPolicy,
         now: Nanos,
     ) {
+        let overdue_failures = self.silence.failure(now);
+        self.is_silent = overdue_failures >= SILENT_CALLS;
+
         let calls = match chooser {
             Chooser::Balancer => 1,
-            Chooser::Caller { fallback } => self.credible_failures(fallback, now),
+            Chooser::Caller { fallback } => self.credible_failures(fallback, overdue_failures),
         };
         let by_peer = (best_peer - WORKING_RATE) / (1.0 - WORKING_RATE);
         // The best peer may be a standby whose rate is barely working, and stays so because it gets no calls.
@@ -104,8 +114,7 @@ impl OutlierState {
     /// One client can send any number of bad requests with its key. So a failure counts only if its key differs from
     /// that of the last one. But that client cannot take away the successes of others: if these are overdue, all
     /// failures count.
-    fn credible_failures(&mut self, fallback: Option<u64>, now: Nanos) -> u32 {
-        let overdue_failures = self.silence.failure(now);
+    fn credible_failures(&mut self, fallback: Option<u64>, overdue_failures: u32) -> u32 {
         let is_other_key =
             fallback.is_some() && mem::replace(&mut self.last_fallback, fallback) != fallback;
         overdue_failures.max(is_other_key.into())

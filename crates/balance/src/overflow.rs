@@ -17,7 +17,7 @@ const STEP: f64 = 0.04;
 const FADE_TIME: Duration = Duration::from_secs(60);
 
 /// It also needs this many calls, so that a quiet service does not forget between two of them.
-const FADE_CALLS: f64 = 300.0;
+const FADE_CALLS: u32 = 300;
 
 #[derive(Default)]
 pub(crate) struct ZoneOverflow {
@@ -30,12 +30,13 @@ pub(crate) struct ZoneOverflow {
 struct State {
     /// 0 keeps the calls in the zone, and 1 spreads them over all zones.
     level: f64,
-    last_pick: Nanos,
+    /// The time up to which the level has faded.
+    faded_until: Nanos,
 }
 
 impl ZoneOverflow {
     /// Counts the failure of a local backend, whose score it has raised to `score`.
-    pub(crate) fn count_failure(&self, score: f64) {
+    pub(crate) fn count_failure(&self, score: f64, now: Nanos) {
         let earlier_score = score - 1.0;
         if earlier_score <= 0.0 {
             return;
@@ -43,6 +44,7 @@ impl ZoneOverflow {
 
         let mut state = self.state.lock();
         state.level = (state.level + STEP * earlier_score.powi(2)).min(1.0);
+        state.faded_until = now;
         self.is_active.store(true, Ordering::Relaxed);
     }
 
@@ -53,10 +55,10 @@ impl ZoneOverflow {
         }
 
         let mut state = self.state.lock();
-        let passed = now.saturating_duration_since(state.last_pick);
-        let fade = passed.div_duration_f64(FADE_TIME).min(1.0 / FADE_CALLS);
-        state.level = (state.level - fade).max(0.0);
-        state.last_pick = now;
+        // The time that one pick cannot use is left for the next ones, which may come in a burst.
+        let passed = now.saturating_duration_since(state.faded_until).min(FADE_TIME / FADE_CALLS);
+        state.level = (state.level - passed.div_duration_f64(FADE_TIME)).max(0.0);
+        state.faded_until = state.faded_until.saturating_add(passed).min(now);
 
         if state.level == 0.0 {
             self.is_active.store(false, Ordering::Relaxed);

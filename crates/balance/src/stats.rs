@@ -35,6 +35,7 @@ pub(crate) struct CallStats {
     score: AtomicU64,
     last_call: AtomicU64,
     is_ejected: AtomicBool,
+    is_silent: AtomicBool,
 }
 
 impl CallStats {
@@ -51,6 +52,7 @@ impl CallStats {
             score: AtomicU64::new(outlier.score.to_bits()),
             last_call: AtomicU64::new(outlier.last_call.as_nanos()),
             is_ejected: AtomicBool::new(outlier.is_ejected()),
+            is_silent: AtomicBool::new(outlier.is_silent),
             outlier: Mutex::new(outlier),
         }
     }
@@ -93,6 +95,7 @@ impl CallStats {
         self.score.store(outlier.score.to_bits(), Ordering::Relaxed);
         self.last_call.store(outlier.last_call.as_nanos(), Ordering::Relaxed);
         self.is_ejected.store(outlier.is_ejected(), Ordering::Relaxed);
+        self.is_silent.store(outlier.is_silent, Ordering::Relaxed);
         result
     }
 
@@ -114,6 +117,10 @@ impl CallStats {
     /// Returns whether the backend is ejected. This changes only under the lock of the balancer.
     pub(crate) fn is_ejected(&self) -> bool {
         self.is_ejected.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn is_silent(&self) -> bool {
+        self.is_silent.load(Ordering::Relaxed)
     }
 
     /// Returns the number of calls that wait for their response, raised by recent failures.

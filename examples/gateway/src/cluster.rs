@@ -160,8 +160,7 @@ impl Cluster {
         if let Some(affinity) = &self.affinity
             && let Some(id) = affinity.upstream(&request.headers)
             && accepts(id)
-            // The client has chosen. With `pick_if`, it could eject any upstream by sending bad requests to it.
-            && let Ok(pick) = self.balancer.pick_ordered([id])
+            && let Ok(pick) = self.balancer.pick_sticky(id)
         {
             return Ok(pick);
         }

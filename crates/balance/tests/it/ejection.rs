@@ -7,7 +7,7 @@ use voussoir_balance::{Algorithm, Backend, Balancer, EjectionPolicy, Outcome, Pi
 use voussoir_core::internal::Random;
 use voussoir_core::{ManualClock, Nanos};
 
-use crate::common::{available, builder, eject, observed, pick_at, scaled};
+use crate::common::{available, builder, check, eject, observed, pick_at, scaled};
 
 const MS: Duration = Duration::from_millis(1);
 
@@ -65,7 +65,7 @@ fn probes_get_rarer_and_the_first_success_ends_the_ejection() {
     assert_eq!(available(&balancer), "01");
     assert_eq!(
         events.take(),
-        ["`0` is ejected for at least 100ms", "`0` returned from its ejection"]
+        ["`0` is ejected; first probe in 100ms", "`0` returned from its ejection"]
     );
 }
 
@@ -152,6 +152,32 @@ fn failures_with_different_keys_eject_a_backend_immediately() {
     assert_eq!(available(&balancer), "12");
 }
 
+/// A rare caller cannot keep the successes of a backend from being overdue.
+#[test]
+fn a_client_that_ejects_all_replicas_of_a_key_does_not_lock_out_others() {
+    let (builder, clock, _) = observed(3);
+    let balancer = builder.build().expect("valid");
+    for _ in 0..500 {
+        clock.advance(10 * MS);
+        balancer.pick_ordered(["0", "1"]).expect("a replica").failure();
+    }
+    assert_eq!(available(&balancer), "2");
+    assert!((0..2).any(|_| balancer.pick_sticky("0").is_err()), "this caller has another choice");
+
+    balancer.pick_ordered(["0", "1"]).expect("a replica").success();
+    assert_eq!(available(&balancer).len(), 2);
+}
+
+#[test]
+fn an_unhealthy_backend_does_not_use_up_the_share() {
+    let policy = EjectionPolicy::default().max_share(0.1);
+    let balancer = observed(3).0.ejection(policy).build().expect("valid");
+    eject(&balancer, "0");
+    check(&balancer, "0", "FFF");
+    eject(&balancer, "1");
+    assert_eq!(available(&balancer), "2");
+}
+
 #[test]
 fn at_most_the_maximal_share_is_ejected() {
     let policy = EjectionPolicy::default().max_share(0.25);
@@ -227,8 +253,9 @@ fn a_standby_that_failed_earlier_can_still_take_over() {
     traffic(&balancer, &clock, 1000, 10 * MS, |index| index == 2);
     assert_eq!(traffic(&balancer, &clock, 1000, 10 * MS, |index| index == 2), 0);
 
-    let failed = traffic(&balancer, &clock, 1000, 10 * MS, |index| index != 2);
-    assert!(failed < 80, "{failed}");
+    // The standby gets few calls until the others have been silent for a second, too.
+    traffic(&balancer, &clock, 300, 10 * MS, |index| index != 2);
+    assert_eq!(available(&balancer), "2");
 }
 
 proptest! {
@@ -259,6 +286,25 @@ proptest! {
 
         traffic(&balancer, &clock, 3000, 10 * MS, |_| false);
         prop_assert!(balancer.backends().iter().all(|backend| backend.available));
+    }
+
+    /// The dead backend is a peer or a standby. Good calls fail only there.
+    #[test]
+    fn bad_requests_do_not_give_a_dead_backend_its_share_back(
+        algorithm in prop::sample::select(&Algorithm::ALL),
+        priority in 0..2_u8,
+        bad_percent in 0..=90_u32,
+        seed in any::<u64>(),
+    ) {
+        Random::seed_thread(seed);
+        let mut random = Random::seeded(!seed);
+        let clock = ManualClock::new();
+        let dead = Backend::new("1", 1).with_priority(priority);
+        let balancer = builder(algorithm, 1).backend(dead).clock(&clock).build().expect("valid");
+
+        traffic(&balancer, &clock, 10_000, 10 * MS, |index| index == 1 || random.below(100) < bad_percent);
+        let calls = balancer.backends()[1].calls;
+        prop_assert!(calls < 1000, "{calls} of 10,000");
     }
 
     /// An overload, or a client with bad requests, makes the same share of the calls fail on each backend.

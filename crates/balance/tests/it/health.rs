@@ -190,9 +190,9 @@ fn calls_leave_an_overloaded_zone_and_come_back() {
     }
     assert!(failed < 300, "{failed} of 6,000; 2,400 without spillover");
 
-    for _ in 0..601 {
-        clock.advance(Duration::from_millis(100));
-        balancer.pick().expect("a backend").success();
+    for _ in 0..61 {
+        clock.advance(Duration::from_secs(1));
+        (0..10).for_each(|_| balancer.pick().expect("a backend").success());
     }
     assert_eq!(picked(&balancer, 100), "0".repeat(100));
 }

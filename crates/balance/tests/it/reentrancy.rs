@@ -30,7 +30,7 @@ fn an_observer_may_use_the_balancer() {
     assert_eq!(
         events.take(),
         [
-            "`0` is ejected for at least 100ms, 12 available",
+            "`0` is ejected; first probe in 100ms, 12 available",
             "`0` returned from its ejection, 012 available",
             "`2` is unhealthy, 01 available",
         ]
