@@ -304,7 +304,8 @@ proptest! {
 
         traffic(&balancer, &clock, 10_000, 10 * MS, |index| index == 1 || random.below(100) < bad_percent);
         let calls = balancer.backends()[1].calls;
-        prop_assert!(calls < 1000, "{calls} of 10,000");
+        // Its share is 5,000. It gets up to about 1,000 if the rate of the other one keeps crossing a half.
+        prop_assert!(calls < 1500, "{calls} of 10,000");
     }
 
     /// An overload, or a client with bad requests, makes the same share of the calls fail on each backend.
