@@ -48,11 +48,14 @@ pub(crate) struct OutlierState {
     /// The fallback of the last failed call whose caller chose the backend.
     last_fallback: Option<u64>,
     ejection: Option<Ejection>,
+    /// The start of the latest ejection, even if it has ended.
+    ejected_at: Option<Nanos>,
 }
 
 #[derive(Clone, Copy)]
 struct Ejection {
-    start: Nanos,
+    /// Whether the previous ejection was only a moment ago.
+    is_repeated: bool,
     /// The start and the length of the wait for the next probe.
     wait_start: Nanos,
     wait: Duration,
@@ -68,12 +71,14 @@ impl OutlierState {
             silence: Silence::default(),
             last_fallback: None,
             ejection: None,
+            ejected_at: None,
         }
     }
 
     pub(crate) fn count_success(&mut self, policy: &EjectionPolicy, now: Nanos) {
         // With many calls in flight, a backend would otherwise leave and return with each of them.
-        if self.is_ejection_younger_than(policy.first_wait(), now) {
+        let is_repeated = self.ejection.is_some_and(|ejection| ejection.is_repeated);
+        if is_repeated && self.was_ejected_within(policy.first_wait(), now) {
             return;
         }
 
@@ -131,7 +136,9 @@ impl OutlierState {
     /// Ejects the backend, and returns the time until its first probe.
     pub(crate) fn eject(&mut self, policy: &EjectionPolicy, now: Nanos) -> Duration {
         let wait = policy.first_wait();
-        self.ejection = Some(Ejection { start: now, wait_start: now, wait });
+        let is_repeated = self.is_ejection_young(now);
+        self.ejection = Some(Ejection { is_repeated, wait_start: now, wait });
+        self.ejected_at = Some(now);
         wait
     }
 
@@ -140,13 +147,14 @@ impl OutlierState {
     }
 
     pub(crate) fn is_ejection_young(&self, now: Nanos) -> bool {
-        self.is_ejection_younger_than(YOUNG_EJECTION, now)
+        self.was_ejected_within(YOUNG_EJECTION, now)
     }
 
-    fn is_ejection_younger_than(&self, age: Duration, now: Nanos) -> bool {
+    fn was_ejected_within(&self, time: Duration, now: Nanos) -> bool {
         // The distance, because the clock may have been set back.
-        let distance = |ejection: Ejection| now.as_nanos().abs_diff(ejection.start.as_nanos());
-        self.ejection.is_some_and(|ejection| Duration::from_nanos(distance(ejection)) < age)
+        let distance =
+            |start: Nanos| Duration::from_nanos(now.as_nanos().abs_diff(start.as_nanos()));
+        self.ejected_at.is_some_and(|start| distance(start) < time)
     }
 
     /// Returns the time until a probe is due, or `None` if the backend is not ejected.

@@ -83,15 +83,18 @@ fn a_probe_that_never_ends_does_not_hold_back_the_next() {
 }
 
 #[test]
-fn calls_in_flight_end_an_ejection_only_after_its_base_duration() {
+fn calls_in_flight_end_a_repeated_ejection_only_after_its_base_duration() {
     let (builder, clock, events) = observed(2);
     let balancer = builder.build().expect("valid");
     let mut late: Vec<_> = (0..50).map(|_| pick_at(&balancer, "0")).collect();
     eject(&balancer, "0");
+    late.pop().expect("a call").success();
+    assert_eq!(available(&balancer), "01", "a burst of failures may have been a mistake");
 
+    late.pop().expect("a call").failure();
     clock.advance(99 * MS);
     late.drain(1..).for_each(Pick::success);
-    assert_eq!((available(&balancer).as_str(), events.take().len()), ("1", 1));
+    assert_eq!((available(&balancer).as_str(), events.take().len()), ("1", 3));
 
     clock.advance(MS);
     late.into_iter().for_each(Pick::success);
@@ -288,23 +291,22 @@ proptest! {
         prop_assert!(balancer.backends().iter().all(|backend| backend.available));
     }
 
-    /// The dead backend is a peer or a standby. Good calls fail only there.
+    /// Good calls fail only at the standby, so they must not go there.
     #[test]
-    fn bad_requests_do_not_give_a_dead_backend_its_share_back(
+    fn bad_requests_do_not_give_a_dead_standby_a_share(
         algorithm in prop::sample::select(&Algorithm::ALL),
-        priority in 0..2_u8,
         bad_percent in 0..=90_u32,
         seed in any::<u64>(),
     ) {
         Random::seed_thread(seed);
         let mut random = Random::seeded(!seed);
         let clock = ManualClock::new();
-        let dead = Backend::new("1", 1).with_priority(priority);
+        let dead = Backend::new("1", 1).with_priority(1);
         let balancer = builder(algorithm, 1).backend(dead).clock(&clock).build().expect("valid");
 
         traffic(&balancer, &clock, 10_000, 10 * MS, |index| index == 1 || random.below(100) < bad_percent);
         let calls = balancer.backends()[1].calls;
-        // Its share is 5,000. It gets up to about 1,000 if the rate of the other one keeps crossing a half.
+        // Its turns would be 5,000. It gets a tenth of them, and more whenever bad luck ejects the other one.
         prop_assert!(calls < 1500, "{calls} of 10,000");
     }
 

@@ -45,7 +45,9 @@ struct Outlier {
     score: f64,
     /// While the backend is ejected: the start and the length of the wait for the next probe.
     wait: Option<(u64, u64)>,
-    ejected_at: u64,
+    ejected_at: Option<u64>,
+    /// Until this time, no success ends the ejection.
+    held_until: u64,
 }
 
 impl Outlier {
@@ -227,7 +229,7 @@ proptest! {
         let clock = ManualClock::new();
         let policy = EjectionPolicy::default().failures(failures).max_duration(Duration::from_secs(1));
         let balancer = builder(Algorithm::Random, 3).ejection(policy).clock(&clock).build().expect("valid");
-        let mut model = [(); 3].map(|()| Outlier { success_rate: 1.0, score: 0.0, wait: None, ejected_at: 0 });
+        let mut model = [(); 3].map(|()| Outlier { success_rate: 1.0, score: 0.0, wait: None, ejected_at: None, held_until: 0 });
         let mut all_fail = false;
         let mut running: Vec<Pick<usize>> = Vec::new();
         let mut now = 0;
@@ -253,10 +255,8 @@ proptest! {
                     let peers = (0..3).filter(|peer| *peer != index && model[*peer].wait.is_none());
                     let best_peer = peers.map(|peer| model[peer].success_rate).fold(0.0, f64::max);
                     let own = &mut model[index];
-                    if own.wait.is_none() {
-                        own.ejected_at = now;
-                    }
-                    if !success || own.wait.is_none() || now >= own.ejected_at + 100 {
+                    let was_ejected = own.wait.is_some();
+                    if !success || !was_ejected || now >= own.held_until {
                         let evidence = match (success, 2.0 * best_peer - 1.0) {
                             (true, _) => -1.0,
                             (false, against) if against < 0.0 => against,
@@ -265,6 +265,10 @@ proptest! {
                         own.score = (own.score + evidence).clamp(0.0, failures.into());
                         own.success_rate += (f64::from(success) - own.success_rate) / 8.0;
                         own.wait = (own.score >= failures.into()).then(|| own.wait.unwrap_or((now, 100)));
+                    }
+                    if !was_ejected && own.wait.is_some() {
+                        let is_repeated = own.ejected_at.replace(now).is_some_and(|last| now < last + 1000);
+                        own.held_until = if is_repeated { now + 100 } else { now };
                     }
                     all_fail = own.success_rate < 0.5 && if success { all_fail } else { best_peer < 0.5 };
                 }
