@@ -35,11 +35,18 @@ By default, each ingredient is in a sixth of the seeds. With --with, each seed h
 const CHECKED_SEEDS: Range<u64> = 0..300;
 
 /// The checked seeds that violate a property, each with the reason.
-const KNOWN_SEEDS: &[(u64, &str)] = &[(
-    198,
-    "Three of five local servers hang. Until the first timeout after 10 s, nothing shows that, and the local zone \
-     gets all calls. The baseline sends half of them to the other zone.",
-)];
+const KNOWN_SEEDS: &[(u64, &str)] = &[
+    (
+        136,
+        "One of five servers keeps going down at 86% utilization. Failover overloads the other four, which finish \
+         canceled calls. Their backlog outlasts the fault, because random picks do not see it.",
+    ),
+    (
+        198,
+        "Three of five local servers hang. Until the first timeout after 10 s, nothing shows that, and the local zone \
+         gets all calls. The baseline sends half of them to the other zone.",
+    ),
+];
 
 enum Command {
     Search(Range<u64>),

@@ -99,7 +99,7 @@ fn threads_share_one_round() {
         thread::scope(|scope| {
             for _ in 0..THREADS {
                 scope.spawn(|| {
-                    (0..calls).for_each(|_| balancer.pick().expect("a backend").success())
+                    (0..calls).for_each(|_| balancer.pick().expect("a backend").success());
                 });
             }
         });
@@ -195,9 +195,9 @@ fn threads_never_eject_more_than_the_maximal_share() {
                 for _ in 0..500 {
                     let pick = balancer.pick().expect("seven backends stay");
                     if pick.id() == "0" {
-                        pick.success()
+                        pick.success();
                     } else {
-                        pick.failure()
+                        pick.failure();
                     }
                     assert!(ejected() <= 3);
                 }

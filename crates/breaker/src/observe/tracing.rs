@@ -12,8 +12,9 @@ const TARGET: &str = "voussoir::breaker";
 ///
 /// | event | level |
 /// |---|---|
-/// | a breaker opens | `WARN` |
+/// | a closed breaker opens | `WARN` |
 /// | another state change of a breaker | `INFO` |
+/// | a change between open and half-open, which happens every few seconds during an outage | `DEBUG` |
 /// | a refusal, a timeout, a retry, the end of all retries, an attempt of a hedge | `DEBUG` |
 /// | a success after retries, a hedge that answered first | `TRACE` |
 ///
@@ -32,13 +33,7 @@ pub fn tracing(name: impl Into<Arc<str>>) -> impl Fn(&BreakerEvent) + Send + Syn
 fn log(name: &str, event: &BreakerEvent) {
     match *event {
         BreakerEvent::StateChanged { from, to } => {
-            let (breaker, from, opens) = (name, from.name(), to == BreakerState::Open);
-            let to = to.name();
-            if opens {
-                event!(target: TARGET, Level::WARN, breaker, from, to);
-            } else {
-                event!(target: TARGET, Level::INFO, breaker, from, to);
-            }
+            log_state_change(name, from, to);
         }
         BreakerEvent::CircuitOpen(open) => {
             let retry_after_ms = open.retry_after().map(millis);
@@ -67,6 +62,20 @@ fn log(name: &str, event: &BreakerEvent) {
         BreakerEvent::HedgeWon => {
             event!(target: TARGET, Level::TRACE, policy = name, hedge = "won");
         }
+    }
+}
+
+fn log_state_change(breaker: &str, old: BreakerState, new: BreakerState) {
+    use BreakerState::{Closed, HalfOpen, Open};
+
+    let from = old.name();
+    let to = new.name();
+    match (old, new) {
+        (Closed, Open) => event!(target: TARGET, Level::WARN, breaker, from, to),
+        (Open, HalfOpen) | (HalfOpen, Open) => {
+            event!(target: TARGET, Level::DEBUG, breaker, from, to)
+        }
+        _ => event!(target: TARGET, Level::INFO, breaker, from, to),
     }
 }
 
