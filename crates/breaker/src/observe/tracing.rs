@@ -73,7 +73,7 @@ fn log_state_change(breaker: &str, old: BreakerState, new: BreakerState) {
     match (old, new) {
         (Closed, Open) => event!(target: TARGET, Level::WARN, breaker, from, to),
         (Open, HalfOpen) | (HalfOpen, Open) => {
-            event!(target: TARGET, Level::DEBUG, breaker, from, to)
+            event!(target: TARGET, Level::DEBUG, breaker, from, to);
         }
         _ => event!(target: TARGET, Level::INFO, breaker, from, to),
     }
