@@ -141,12 +141,12 @@ async fn a_reload_keeps_the_state_of_upstreams_and_running_requests() {
     let (spare, new) = (Upstream::named("spare").await, Upstream::named("new").await);
     let configured = Configured::start(&config(NO_LIMIT, &[&slow, &spare])).await;
     let gateway = &configured.gateway;
+    // Otherwise, the request could go to either upstream.
+    command(gateway, "/upstreams/1/drain").await;
+
     let running = send(gateway, request("/").body(full("")).unwrap());
     let reload = async {
-        while slow.requests() == 0 {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-        command(gateway, "/upstreams/1/drain").await;
+        service_testing::until("the request has arrived", || async { slow.requests() > 0 }).await;
         configured.reload(&config(NO_LIMIT, &[&slow, &spare, &new]));
         assert_eq!(upstream(gateway, "1").await["state"], "draining");
         release.notify_one();
