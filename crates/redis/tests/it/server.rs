@@ -19,13 +19,19 @@ impl Server {
     /// Starts a server. Returns `None` and says why if there is no program for it.
     pub(crate) fn start(options: &[&str]) -> Option<Self> {
         let program = program()?;
-        let port = free_port();
-        let folder = TempDir::new().unwrap();
         let options: Vec<String> = options.iter().map(ToString::to_string).collect();
-        let process = spawn(program, port, &folder, &options);
-        let server = Self { process, port, folder, options };
-        server.wait_until_ready();
-        Some(server)
+
+        // Another socket can take the port before the server does.
+        for _ in 0..5 {
+            let port = free_port();
+            let folder = TempDir::new().unwrap();
+            let process = spawn(program, port, &folder, &options);
+            let mut server = Self { process, port, folder, options: options.clone() };
+            if server.wait_until_ready() {
+                return Some(server);
+            }
+        }
+        panic!("the server exits at its start");
     }
 
     pub(crate) fn url(&self) -> String {
@@ -39,7 +45,7 @@ impl Server {
 
     pub(crate) fn restart(&mut self) {
         self.process = spawn(program().unwrap(), self.port, &self.folder, &self.options);
-        self.wait_until_ready();
+        assert!(self.wait_until_ready(), "the server exits at its restart");
     }
 
     /// Sends a signal such as `-STOP`.
@@ -53,8 +59,8 @@ impl Server {
         redis::Client::open(self.url()).unwrap().get_connection().unwrap()
     }
 
-    /// Waits until the server answers anything but that it is still loading.
-    fn wait_until_ready(&self) {
+    /// Waits until the server answers anything but that it is still loading. Returns `false` if it exits instead.
+    fn wait_until_ready(&mut self) -> bool {
         let start = Instant::now();
         let ping = || {
             let mut stream = TcpStream::connect(("127.0.0.1", self.port))?;
@@ -63,9 +69,13 @@ impl Server {
             stream.read_exact(&mut answer).map(|()| answer != *b"-LOAD")
         };
         while !ping().unwrap_or(false) {
+            if self.process.try_wait().unwrap().is_some() {
+                return false;
+            }
             assert!(start.elapsed() < Duration::from_secs(20), "the server did not start");
             std::thread::sleep(Duration::from_millis(10));
         }
+        true
     }
 }
 
