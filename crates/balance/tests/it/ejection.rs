@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
 use voussoir_balance::{Algorithm, Backend, Balancer, EjectionPolicy, Outcome, Pick};
 use voussoir_core::internal::Random;
 use voussoir_core::{ManualClock, Nanos};
@@ -11,18 +12,18 @@ use crate::common::{available, builder, check, eject, observed, pick_at, scaled}
 
 const MS: Duration = Duration::from_millis(1);
 
-/// Makes calls with a pause before each, and returns how many failed. `is_broken` gets the index of the backend.
+/// Makes one call after the other, each as long as `time`, and returns how many failed. `is_broken` gets the index of the backend.
 fn traffic(
     balancer: &Balancer<usize>,
     clock: &ManualClock,
     calls: u32,
-    pause: Duration,
+    time: Duration,
     mut is_broken: impl FnMut(usize) -> bool,
 ) -> u32 {
     let mut failed = 0;
     for _ in 0..calls {
-        clock.advance(pause);
         let pick = balancer.pick().expect("a backend");
+        clock.advance(time);
         if is_broken(*pick.value()) {
             failed += 1;
             pick.failure();
@@ -262,7 +263,11 @@ fn a_standby_that_failed_earlier_can_still_take_over() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(scaled(64) as u32))]
+    // The bounds are statistical, so the seed is fixed.
+    #![proptest_config(ProptestConfig {
+        rng_seed: RngSeed::Fixed(1),
+        ..ProptestConfig::with_cases(scaled(64) as u32)
+    })]
 
     /// Each phase breaks another set of backends, at a rate from 1,000 calls per second to one per minute.
     #[test]
@@ -322,6 +327,9 @@ proptest! {
         let mut random = Random::seeded(!seed);
         let clock = ManualClock::new();
         let balancer = builder(algorithm, count).clock(&clock).build().expect("valid");
+
+        // `PeakEwma` avoids a backend whose first call has failed. Its unused success rate would count against the others.
+        traffic(&balancer, &clock, 500, 10 * MS, |_| false);
 
         let mut calls_with_ejection = 0;
         for _ in 0..5000 {
