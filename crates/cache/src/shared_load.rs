@@ -91,7 +91,7 @@ impl<V: Clone + Send + Sync + 'static> SharedLoad<V> {
         let Some(runtime) = Runtime::current() else { return false };
         let (load, clock) = (Arc::clone(self), clock.clone());
         runtime.spawn(async move {
-            select(pin!(load.result()), pin!(clock.sleep(time))).await;
+            select(pin!(load.result()), pin!(clock.timer(time))).await;
         });
         true
     }

@@ -5,6 +5,7 @@ pub(crate) mod manual;
 pub(crate) mod system;
 
 use std::fmt;
+use std::future::pending;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,6 +35,7 @@ use manual::ManualClock;
 /// | to measure time in a service, or in a test with tokio's paused time | [`Clock::system`] |
 /// | times that other processes or the next start understand | [`Clock::wall`] |
 /// | to move the time by hand in a test | [`ManualClock`] |
+/// | async retries and other delays that take no real time | [`ManualClock::auto_advance`] |
 /// | the time and the timer of another runtime | [`Clock::new`] |
 ///
 /// # Limits
@@ -137,15 +139,28 @@ impl Clock {
         }
     }
 
-    /// Waits until this clock shows `end`.
-    pub(crate) async fn sleep_until(&self, end: Nanos) {
+    /// Like [`sleep`](Self::sleep), for the time limit of another wait. It never advances a manual clock. Not part of
+    /// the public API.
+    #[doc(hidden)]
+    pub async fn timer(&self, time: Duration) {
+        match self.as_manual() {
+            Some(clock) => clock.timer(time).await,
+            None => self.sleep(time).await,
+        }
+    }
+
+    /// Waits until this clock shows `end`, which is a time limit. [`Nanos::MAX`] means no limit, and needs no timer.
+    pub(crate) async fn timer_until(&self, end: Nanos) {
+        if end == Nanos::MAX {
+            return pending().await;
+        }
         #[cfg(feature = "tokio")]
         if matches!(self.0, Source::System)
             && let Some(timer) = system::tokio_timer(end)
         {
             return timer.await;
         }
-        self.sleep(end.saturating_duration_since(self.now())).await;
+        self.timer(end.saturating_duration_since(self.now())).await;
     }
 
     /// Returns the nanoseconds from this clock's time to the time of day. A manual clock is its own time of day.

@@ -120,7 +120,7 @@ impl<K: Hash + Eq + Clone, V: Clone> WriteBehind<K, V> {
                 Next::Flushed => return,
                 Next::Wait(None) => next_poll().await,
                 Next::Wait(Some(time)) => {
-                    drop(select(pin!(self.0.clock.sleep(time)), next_poll()).await);
+                    drop(select(pin!(self.0.clock.timer(time)), next_poll()).await);
                 }
                 Next::Write(writes) => {
                     Batch { shared: &self.0, writes }.write().await;

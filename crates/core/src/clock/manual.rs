@@ -16,7 +16,8 @@ use crate::Nanos;
 /// All clones show the same time, and so does each [`Clock`](crate::Clock) that was created from one of
 /// them. The clock starts at 0, which counts as midnight UTC.
 ///
-/// Pass it to any builder with `.clock(&manual)`.
+/// Pass it to any builder with `.clock(&manual)`. A task that sleeps waits until you move the clock. To test async
+/// retries without doing so, use [`auto_advance`](Self::auto_advance).
 ///
 /// ```
 /// use std::time::Duration;
@@ -42,6 +43,7 @@ pub struct ManualClock(Arc<Mutex<State>>);
 #[derive(Default)]
 struct State {
     now: Nanos,
+    is_auto_advancing: bool,
     /// The sleeps that have not ended yet.
     sleeps: BTreeMap<SleepKey, Waker>,
     next_id: u64,
@@ -54,6 +56,29 @@ impl ManualClock {
     /// Creates a clock that shows [`Nanos::ZERO`].
     pub fn new() -> Self {
         Self::default()
+    }
+
+    /// Creates a clock that also moves by itself while a task sleeps, so that delays take no real time.
+    ///
+    /// The delay before a retry, the wait for a rate limit, and [`Clock::sleep`](crate::Clock::sleep) advance the
+    /// clock. Concurrent sleeps end in the order of their end times.
+    ///
+    /// Timeouts do not advance it. So unlike tokio's paused time, it lets a call wait for real I/O without timing out.
+    /// To cause a timeout, let the work sleep on this clock, or call [`advance`](Self::advance).
+    ///
+    /// ```
+    /// use std::time::Duration;
+    /// # mod voussoir { pub use voussoir_core::{self as time, *}; }
+    /// use voussoir::time::{Clock, ManualClock, Nanos};
+    ///
+    /// # #[tokio::main(flavor = "current_thread")] async fn main() {
+    /// let clock = Clock::from(&ManualClock::auto_advance());
+    /// clock.sleep(Duration::from_secs(3600)).await;
+    /// assert_eq!(clock.now(), Nanos::from_secs(3600));
+    /// # }
+    /// ```
+    pub fn auto_advance() -> Self {
+        Self(Arc::new(Mutex::new(State { is_auto_advancing: true, ..State::default() })))
     }
 
     /// Returns the current time.
@@ -88,7 +113,37 @@ impl ManualClock {
         ended.into_values().for_each(Waker::wake);
     }
 
+    /// Waits for a delay, and advances the clock if it does so by itself.
     pub(super) async fn sleep(&self, time: Duration) {
+        let Some(sleep) = RunningSleep::begin(&self.0, time) else { return };
+        let (end, _) = sleep.key;
+        let advances = self.0.lock().is_auto_advancing && end != Nanos::MAX;
+
+        let mut time_of_last_poll = None;
+        poll_fn(|context| {
+            let poll = sleep.poll(context.waker());
+            if advances && poll.is_pending() {
+                // The tasks that the last step has woken run first, because they may begin shorter sleeps.
+                if time_of_last_poll == Some(self.now()) {
+                    self.advance_to_next_end();
+                }
+                time_of_last_poll = Some(self.now());
+                context.waker().wake_by_ref();
+            }
+            poll
+        })
+        .await;
+    }
+
+    fn advance_to_next_end(&self) {
+        let next = self.0.lock().sleeps.first_key_value().map(|(&(end, _), _)| end);
+        if let Some(end) = next.filter(|end| *end != Nanos::MAX) {
+            self.change(|now| now.max(end));
+        }
+    }
+
+    /// Waits until something else has advanced the clock by `time`.
+    pub(super) async fn timer(&self, time: Duration) {
         if let Some(sleep) = RunningSleep::begin(&self.0, time) {
             poll_fn(|context| sleep.poll(context.waker())).await;
         }

@@ -67,7 +67,7 @@ async fn race<F: Future>(
     mut call: Pin<&mut F>,
 ) -> Result<F::Output, Duration> {
     let mut timer = pin!(async {
-        clock.sleep_until(end).await;
+        clock.timer_until(end).await;
         // Tests move a manual clock in large steps.
         if clock.as_manual().is_some() {
             Duration::ZERO

@@ -183,3 +183,29 @@ fn a_manual_clock_keeps_only_the_last_waker_of_a_running_sleep() {
     drop(sleep);
     assert_eq!(tasks.each_ref().map(Arc::strong_count), [1, 1]);
 }
+
+proptest! {
+    #[test]
+    fn concurrent_sleeps_on_an_automatic_clock_end_exactly_on_time(
+        tasks in prop::collection::vec(prop::collection::vec(0..50_u32, 1..5), 1..8),
+    ) {
+        let clock = Clock::from(&ManualClock::auto_advance());
+        let run = |delays: Vec<u32>| {
+            let clock = clock.clone();
+            async move {
+                let mut expected = Nanos::ZERO;
+                for delay in delays {
+                    clock.sleep(delay * SECOND).await;
+                    expected = expected.saturating_add(delay * SECOND);
+                    assert_eq!(clock.now(), expected);
+                }
+            }
+        };
+
+        let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+        let tasks: Vec<_> = tasks.into_iter().map(|delays| runtime.spawn(run(delays))).collect();
+        for task in tasks {
+            prop_assert!(runtime.block_on(task).is_ok());
+        }
+    }
+}
