@@ -41,7 +41,12 @@ pub struct DeadlineExceeded;
 impl Deadline {
     /// Creates a deadline that lies `time` from now on [`Clock::system`].
     pub fn within(time: Duration) -> Self {
-        let clock = Clock::system();
+        Self::on_clock(Clock::system(), time)
+    }
+
+    /// Creates a deadline that lies `time` from now on `clock`.
+    pub fn on_clock(clock: impl Into<Clock>, time: Duration) -> Self {
+        let clock = clock.into();
         Self { end: clock.now().saturating_add(time), clock }
     }
 

@@ -1,7 +1,8 @@
 //! Why calls fail, and what an error means for the next attempt.
 
-use std::fmt;
+use std::convert::Infallible;
 use std::time::Duration;
+use std::{fmt, io};
 
 use thiserror::Error;
 use voussoir_core::Outcome;
@@ -50,6 +51,14 @@ impl ErrorClass {
             Self::Refused { .. } => "refused",
             Self::Unsent => "unsent",
             Self::Permanent => "permanent",
+        }
+    }
+
+    /// Returns the wait that the server asked for.
+    pub(crate) const fn retry_after(self) -> Option<Duration> {
+        match self {
+            Self::Refused { retry_after } => retry_after,
+            _ => None,
         }
     }
 
@@ -127,44 +136,114 @@ pub enum AttemptError<E> {
     #[error(transparent)]
     Full(#[from] BulkheadError),
     /// The attempt was made and returned this error.
-    #[error("{0}")]
-    Inner(#[source] E),
+    #[error(transparent)]
+    Inner(E),
+}
+
+impl<E> AttemptError<E> {
+    /// Returns the error of the work, or else the reason of the policy.
+    fn split(self) -> Result<E, AttemptError<Infallible>> {
+        match self {
+            Self::Inner(error) => Ok(error),
+            Self::TimedOut(exceeded) => Err(exceeded.into()),
+            Self::Open(open) => Err(open.into()),
+            Self::Full(full) => Err(full.into()),
+        }
+    }
 }
 
 /// The error of a call through a [`Policy`](crate::Policy).
-#[derive(Clone, Copy, Debug, PartialEq, Error)]
+///
+/// It prints the error of your work, and its [`source`](std::error::Error::source) is the source of that error. So a
+/// report of the whole chain names each cause once.
+///
+/// It implements [`Error`](std::error::Error) if `E` does. `anyhow::Error` and `Box<dyn Error>` do not, so `?` fails
+/// with "the size for values of type `dyn Error` cannot be known" or "the trait `Error` is not implemented". Write
+/// `.map_err(CallError::flatten)?` for them.
+#[derive(Clone, Copy, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct CallError<E> {
     /// The reason why the last attempt failed. If the policy refused a retry, it is the error before that retry.
-    #[source]
     pub cause: AttemptError<E>,
     /// The number of attempts, including those that were refused without a call.
     pub attempts: u32,
     /// The reason why no other attempt followed.
     pub stop: StopReason,
+    pub(crate) retry_after: Option<Duration>,
 }
 
+/// The error of a call whose work returned nothing: it timed out, or the policy rejected it.
+///
+/// If your error type implements `From<NoAnswer>`, [`CallError::flatten`] turns each error of a call into that type.
+pub type NoAnswer = CallError<Infallible>;
+
 impl<E> CallError<E> {
-    /// Returns the error of your work, unless the call timed out or was refused.
-    pub fn into_inner(self) -> Option<E> {
-        match self.cause {
-            AttemptError::Inner(error) => Some(error),
-            _ => None,
-        }
+    /// Returns the error of your work, and converts a timeout or a rejection to the same type.
+    ///
+    /// This works for `anyhow::Error`, `Box<dyn Error>`, `io::Error`, and each type that implements
+    /// `From<`[`NoAnswer`]`>`.
+    ///
+    /// ```
+    /// # mod voussoir { pub mod breaker { pub use voussoir_breaker::*; } }
+    /// use voussoir::breaker::{CallError, NoAnswer, Policy};
+    ///
+    /// #[derive(Debug, thiserror::Error)]
+    /// enum ShopError {
+    ///     #[error("sold out")]
+    ///     SoldOut,
+    ///     #[error("the shop is unavailable")]
+    ///     Unavailable(#[from] NoAnswer),
+    /// }
+    ///
+    /// # fn ask_shop() -> Result<u32, ShopError> { Err(ShopError::SoldOut) }
+    /// fn price(shop: &Policy) -> Result<u32, ShopError> {
+    ///     shop.call(|_| ask_shop()).map_err(CallError::flatten)
+    /// }
+    ///
+    /// assert!(matches!(price(&Policy::builder().build()?), Err(ShopError::SoldOut)));
+    /// # Ok::<(), voussoir::breaker::ConfigError>(())
+    /// ```
+    pub fn flatten(self) -> E
+    where
+        E: From<NoAnswer>,
+    {
+        let Self { cause, attempts, stop, retry_after } = self;
+        cause.split().unwrap_or_else(|cause| NoAnswer { cause, attempts, stop, retry_after }.into())
     }
 
-    /// Returns how long to wait before the next call, if an open circuit breaker refused this one.
+    /// Returns the error of your work, unless the call timed out or was refused.
+    pub fn into_inner(self) -> Option<E> {
+        self.cause.split().ok()
+    }
+
+    /// Returns how long to wait before the next call, or `None` if that is unknown.
+    ///
+    /// It is known if the server [asked for a wait](ErrorClass::Refused) in the last attempt, or if the circuit breaker
+    /// ended the call.
     pub const fn retry_after(&self) -> Option<Duration> {
-        match &self.cause {
-            AttemptError::Open(open) => open.retry_after(),
-            _ => None,
+        self.retry_after
+    }
+}
+
+impl<E: std::error::Error + 'static> std::error::Error for CallError<E> {
+    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        self.cause.source()
+    }
+}
+
+/// A timeout gets the kind `TimedOut`, and a rejection the kind `Other`.
+impl From<NoAnswer> for io::Error {
+    fn from(error: NoAnswer) -> Self {
+        match error.cause {
+            AttemptError::TimedOut(_) => Self::new(io::ErrorKind::TimedOut, error),
+            _ => Self::other(error),
         }
     }
 }
 
 impl<E: fmt::Display> fmt::Display for CallError<E> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { cause, attempts, stop } = self;
+        let Self { cause, attempts, stop, .. } = self;
         match (stop, cause) {
             (StopReason::NoRetries, _) | (_, AttemptError::Open(_)) => cause.fmt(f),
             _ => write!(f, "{cause} (attempt {attempts}, {stop})"),

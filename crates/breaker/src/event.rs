@@ -11,8 +11,10 @@ use crate::stats::BreakerState;
 ///
 /// Pass a closure to the `observer` method of a builder, or use an adapter from [`observe`](crate::observe). The
 /// thread that caused the event calls the closure without holding a lock, so the events of two threads can arrive
-/// in any order. For a gauge, read [`state`](crate::CircuitBreaker::state). A panic in the closure does not affect
-/// the call.
+/// in any order. A panic in the closure does not affect the call.
+///
+/// To learn which policy of a registry an event belongs to, use
+/// [`PolicyRegistryBuilder::observer`](crate::PolicyRegistryBuilder::observer).
 ///
 /// ```
 /// use std::sync::atomic::{AtomicU32, Ordering};
@@ -44,6 +46,13 @@ pub enum BreakerEvent {
         /// The state after the change.
         to: BreakerState,
     },
+    /// The last handle of a circuit breaker was dropped while the breaker was not closed. A gauge of open breakers
+    /// needs this event.
+    #[non_exhaustive]
+    BreakerDropped {
+        /// Its last state.
+        state: BreakerState,
+    },
     /// A circuit breaker refused a call.
     CircuitOpen(CircuitOpen),
     /// A bulkhead refused a call.
@@ -63,16 +72,22 @@ pub enum BreakerEvent {
         delay: Duration,
     },
     /// A call succeeded.
+    #[non_exhaustive]
     Succeeded {
         /// The number of attempts.
         attempts: u32,
+        /// The latency of the call, with all its attempts and waits.
+        took: Duration,
     },
     /// A call failed for good.
+    #[non_exhaustive]
     GaveUp {
         /// The number of attempts.
         attempts: u32,
         /// The reason why no other attempt followed.
         reason: StopReason,
+        /// The latency of the call, with all its attempts and waits.
+        took: Duration,
     },
     /// A second attempt started beside a slow one.
     HedgeStarted,

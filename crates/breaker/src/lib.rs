@@ -47,6 +47,10 @@
 //! | You want to | Use |
 //! |---|---|
 //! | say which errors are worth a retry, or log each retry | [`Policy::call_with`], [`Policy::call_async_with`] |
+//! | retry in a script, without timeouts or a policy | [`Retry::call`], [`Retry::call_async`] |
+//! | use a `&mut` client, or a future that exists only once | [`Policy::retry_loop`], [`Policy::call_once_async`] |
+//! | return your own error type, `anyhow::Error`, or `Box<dyn Error>` | [`CallError::flatten`] |
+//! | let a call take any time | [`PolicyBuilder::no_timeout`] |
 //! | obey a `Retry-After` header | [`ErrorClass::Refused`] |
 //! | limit a retry storm, or retry until a call succeeds | [`Retry::budget`] |
 //! | open the breaker at a failure rate, as resilience4j does | [thresholds](CircuitBreaker#thresholds) |
@@ -55,8 +59,9 @@
 //! | use a default if a call fails | [`Result::unwrap_or`] |
 //! | report an outcome that is known later | [`CircuitBreaker::try_acquire`] returns a [`Permit`] |
 //! | log or count what happens | [`PolicyBuilder::observer`], and the adapters in [`observe`] |
+//! | see which host is down, or give one host its own options | [`PolicyRegistry::iter`], [`PolicyRegistryBuilder`] |
 //! | read the options from a file | the feature `serde`, and [`PolicyBuilder`] |
-//! | test without waiting | tokio's paused time, or [`PolicyBuilder::clock`] with a [`ManualClock`] |
+//! | test without waiting | tokio's paused time, or [`PolicyBuilder::clock`] with [`ManualClock::auto_advance`] |
 //!
 //! # What it does not do
 //!
@@ -113,15 +118,15 @@ pub use self::bulkhead::{Bulkhead, builder::BulkheadBuilder, registry::BulkheadR
 pub use self::circuit_breaker::{CircuitBreaker, builder::CircuitBreakerBuilder};
 pub use self::deadline::{Deadline, DeadlineExceeded};
 pub use self::error::{
-    AttemptError, BulkheadError, CallError, CircuitOpen, ErrorClass, StopReason,
+    AttemptError, BulkheadError, CallError, CircuitOpen, ErrorClass, NoAnswer, StopReason,
 };
 pub use self::event::BreakerEvent;
 pub use self::hedge::Hedge;
 pub use self::permit::Permit;
 #[doc(hidden)]
 pub use self::policy::caller::Caller;
-pub use self::policy::{Policy, builder::PolicyBuilder, caller::Attempt};
-pub use self::registry::PolicyRegistry;
+pub use self::policy::{Policy, builder::PolicyBuilder, caller::Attempt, retry_loop::RetryLoop};
+pub use self::registry::{PolicyRegistry, builder::PolicyRegistryBuilder};
 pub use self::retry::Retry;
 pub use self::stats::{BreakerState, BreakerStats};
 pub use voussoir_core::{Clock, ConfigError, ManualClock, Outcome};

@@ -5,6 +5,9 @@ mod attempt;
 pub(crate) mod builder;
 mod call;
 pub(crate) mod caller;
+pub(crate) mod retry_loop;
+#[cfg(feature = "serde")]
+mod timeout_text;
 
 use std::cell::RefCell;
 use std::future::ready;
@@ -17,6 +20,7 @@ use voussoir_core::{ConfigError, Nanos};
 use self::attempt::{Call, Mode};
 use self::builder::{Parts, PolicyBuilder};
 use self::caller::{Attempt, Caller, Closures};
+use self::retry_loop::RetryLoop;
 use crate::circuit_breaker::CircuitBreaker;
 use crate::deadline::Deadline;
 use crate::error::{AttemptError, CallError, ErrorClass};
@@ -42,6 +46,17 @@ use crate::error::{AttemptError, CallError, ErrorClass};
 /// ```
 ///
 /// Clones share all parts.
+///
+/// # Which method?
+///
+/// | The work is | Use |
+/// |---|---|
+/// | an async function | [`call_async`](Self::call_async) |
+/// | an async method that needs `&mut self` | [`retry_loop`](Self::retry_loop) |
+/// | a future that exists only once | [`call_once_async`](Self::call_once_async) |
+/// | a function that blocks | [`call`](Self::call) |
+///
+/// To return the error type of your work, including `anyhow::Error`, add `.map_err(`[`CallError::flatten`]`)`.
 ///
 /// # Order
 ///
@@ -71,7 +86,8 @@ impl Policy {
     /// Awaits the futures of `work` until one succeeds or the policy gives up.
     ///
     /// Each error counts as [`Transient`](ErrorClass::Transient). `work` is a `Fn`, because hedged attempts run
-    /// side by side. If you drop the future, all attempts are dropped.
+    /// side by side. For a `&mut` client, use [`retry_loop`](Self::retry_loop). If you drop the future, all attempts
+    /// are dropped.
     ///
     /// # Errors
     ///
@@ -141,7 +157,7 @@ impl Policy {
         F: Future<Output = Result<T, E>>,
     {
         let caller = Closures::new(classify, notify);
-        Call::new(&self.parts, self.deadline, Mode::Async, &caller, work).run().await
+        Call::new(self, Mode::Async, &caller).run(&work).await
     }
 
     /// Like [`call_async_with`](Self::call_async_with), but blocks the thread.
@@ -155,9 +171,55 @@ impl Policy {
         classify: impl FnMut(&E) -> ErrorClass,
         notify: impl FnMut(&AttemptError<E>, Duration),
     ) -> Result<T, CallError<E>> {
-        let (caller, work) = (Closures::new(classify, notify), RefCell::new(work));
+        let caller = Closures::new(classify, notify);
+        let work = RefCell::new(work);
         let work = |attempt| ready(work.borrow_mut()(attempt));
-        block_on(Call::new(&self.parts, self.deadline, Mode::Blocking, &caller, work).run())
+        block_on(Call::new(self, Mode::Blocking, &caller).run(&work))
+    }
+
+    /// Awaits a future that exists only once. All parts of the policy apply, except for retries and hedging.
+    ///
+    /// ```
+    /// # mod voussoir { pub mod breaker { pub use voussoir_breaker::*; } }
+    /// use voussoir::breaker::{CircuitBreaker, Policy};
+    ///
+    /// # async fn upload(file: Vec<u8>) -> std::io::Result<usize> { Ok(file.len()) }
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// let policy = Policy::builder().breaker(CircuitBreaker::builder()).build()?;
+    /// let file = vec![0; 1024];
+    /// assert_eq!(policy.call_once_async(upload(file)).await?, 1024);
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// Returns the error of the future, a timeout, or a rejection. A rejected future is never polled.
+    pub fn call_once_async<T, E>(
+        &self,
+        work: impl Future<Output = Result<T, E>>,
+    ) -> impl Future<Output = Result<T, CallError<E>>> {
+        self.call_once_async_with(work, |_| ErrorClass::Transient)
+    }
+
+    /// Like [`call_once_async`](Self::call_once_async), but `classify` decides what an error means.
+    ///
+    /// # Errors
+    ///
+    /// Returns the error of the future, a timeout, or a rejection.
+    pub async fn call_once_async_with<T, E>(
+        &self,
+        work: impl Future<Output = Result<T, E>>,
+        classify: impl FnMut(&E) -> ErrorClass,
+    ) -> Result<T, CallError<E>> {
+        let caller = Closures::new(classify, |_: &AttemptError<E>, _| {});
+        Call::new(self, Mode::Async, &caller).run_once(work).await
+    }
+
+    /// Returns a call whose attempts you make in a loop, so that they can use a `&mut` client. See [`RetryLoop`].
+    #[doc(alias("start", "RetryableWithContext"))]
+    pub fn retry_loop<E>(&self) -> RetryLoop<E> {
+        RetryLoop::new(self.clone())
     }
 
     /// Makes a call for the layers of `voussoir-tower`. Not part of the public API.
@@ -170,7 +232,7 @@ impl Policy {
     where
         F: Future<Output = Result<T, E>>,
     {
-        Call::new(&self.parts, self.deadline, Mode::Async, caller, work).run().await
+        Call::new(self, Mode::Async, caller).run(&work).await
     }
 
     /// Returns the same policy for calls on behalf of a caller that waits until `deadline`.

@@ -1,5 +1,7 @@
 //! Policies by name, in bounded memory.
 
+pub(crate) mod builder;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -7,6 +9,7 @@ use dashmap::DashMap;
 use parking_lot::Mutex;
 use voussoir_core::{ConfigError, Nanos};
 
+use self::builder::{NamedObserver, PolicyRegistryBuilder};
 use crate::policy::Policy;
 use crate::policy::builder::PolicyBuilder;
 
@@ -20,36 +23,58 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 ///
 /// ```
 /// # mod voussoir { pub mod breaker { pub use voussoir_breaker::*; } }
-/// use voussoir::breaker::{CircuitBreaker, Policy, PolicyRegistry};
+/// use std::time::Duration;
+/// use voussoir::breaker::{BreakerState, CircuitBreaker, Policy, PolicyRegistry};
 ///
 /// let policy = Policy::builder().breaker(CircuitBreaker::builder().consecutive_failures(1));
-/// let hosts = PolicyRegistry::new(policy, 10_000)?;
+/// let hosts = PolicyRegistry::builder(policy.clone())
+///     .name("reports.example", policy.timeout(Duration::from_secs(120)))
+///     .observer(|host, event| println!("{host}: {event:?}"))
+///     .build()?;
 ///
 /// assert!(hosts.get("down.example").call(|_| Err::<(), _>("no route")).is_err());
 /// assert!(hosts.get("down.example").call(|_| Ok::<_, &str>(())).is_err()); // its breaker is open
 /// assert!(hosts.get("up.example").call(|_| Ok::<_, &str>(())).is_ok());
+///
+/// let is_down = |policy: &Policy| policy.breaker().is_some_and(|it| it.state() != BreakerState::Closed);
+/// let down: Vec<_> = hosts.iter().filter(|(_, policy)| is_down(policy)).map(|(host, _)| host).collect();
+/// assert_eq!(down, ["down.example"]);
 /// # Ok::<(), voussoir::breaker::ConfigError>(())
 /// ```
 ///
-/// A full registry drops its idle policies. A policy is idle if it was not requested for a minute, has no clones,
-/// and its breaker admits calls. If none is idle, a new name gets a policy that is not stored. Its timeouts and
-/// retries work, but its breaker and its bulkhead know no other calls.
+/// # Memory is bounded
+///
+/// A registry with [`max_names`](PolicyRegistryBuilder::max_names) policies drops its idle ones. A policy is idle if it
+/// was not requested for a minute, has no clones, and admits calls. If none is idle, a new name gets a policy that is
+/// not stored. Its timeouts and retries work, but its breaker and its bulkhead know no other calls.
+///
+/// Names with their own options do not count, and are never dropped.
 #[derive(Clone, Debug)]
 pub struct PolicyRegistry(Arc<Shared>);
 
 #[derive(Debug)]
 struct Shared {
-    options: PolicyBuilder,
+    default: PolicyBuilder,
     max_names: usize,
+    observer: NamedObserver,
     entries: DashMap<Box<str>, Entry>,
-    /// Also held while a name is added, so that threads cannot exceed `max_names` together.
-    last_sweep: Mutex<Nanos>,
+    /// Held while an entry is added or removed, so that threads cannot exceed `max_names` together.
+    usage: Mutex<Usage>,
 }
 
+/// Dropping a policy can call its observers, so no entry is dropped under a lock.
 #[derive(Debug)]
 struct Entry {
     policy: Policy,
     last_used: Nanos,
+    has_own_options: bool,
+}
+
+#[derive(Debug, Default)]
+struct Usage {
+    /// The number of entries with the default options.
+    names: usize,
+    last_sweep: Nanos,
 }
 
 impl PolicyRegistry {
@@ -59,22 +84,86 @@ impl PolicyRegistry {
     ///
     /// Returns an error if `max_names` is 0, or an option is out of range.
     pub fn new(options: PolicyBuilder, max_names: usize) -> Result<Self, ConfigError> {
-        if max_names == 0 {
-            return Err(ConfigError::new("max_names", 0, "1 or more"));
-        }
-        options.check()?;
-        Ok(Self(Arc::new(Shared {
-            options,
-            max_names,
-            entries: DashMap::new(),
-            last_sweep: Mutex::default(),
-        })))
+        Self::builder(options).max_names(max_names).build()
+    }
+
+    /// Creates a builder. `default` has the options of all names that have none of their own.
+    pub fn builder(default: PolicyBuilder) -> PolicyRegistryBuilder {
+        PolicyRegistryBuilder { default, ..PolicyRegistryBuilder::default() }
     }
 
     /// Returns the policy of this name, and creates it if necessary.
     pub fn get(&self, name: &str) -> Policy {
-        let now = self.0.options.clock.now();
+        let now = self.0.default.clock.now();
         self.0.find(name, now).unwrap_or_else(|| self.0.add(name, now))
+    }
+
+    /// Gives `name` a new policy with its own options, and returns it. Running calls keep the old policy.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if an option is out of range. The name then keeps its policy.
+    pub fn insert(&self, name: &str, options: PolicyBuilder) -> Result<Policy, ConfigError> {
+        options.check()?;
+        let policy = self.0.new_policy(name, options);
+        let entry = Entry { policy: policy.clone(), last_used: Nanos::ZERO, has_own_options: true };
+
+        let mut usage = self.0.usage.lock();
+        let old = self.0.entries.insert(name.into(), entry);
+        usage.count_removal(old.as_ref());
+        drop(usage);
+
+        Ok(policy)
+    }
+
+    /// Removes the policy of this name, and returns it. The next [`get`](Self::get) uses the default options.
+    pub fn remove(&self, name: &str) -> Option<Policy> {
+        let mut usage = self.0.usage.lock();
+        let (_, entry) = self.0.entries.remove(name)?;
+        usage.count_removal(Some(&entry));
+        Some(entry.policy)
+    }
+
+    /// Returns the stored policies in the order of their names, for example for a status page.
+    ///
+    /// The iterator is a snapshot and holds no lock. Listing a policy does not count as a use.
+    pub fn iter(&self) -> impl ExactSizeIterator<Item = (String, Policy)> + use<> {
+        let entries = self.0.entries.iter();
+        let mut policies: Vec<_> =
+            entries.map(|entry| (entry.key().to_string(), entry.policy.clone())).collect();
+
+        policies.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
+        policies.into_iter()
+    }
+}
+
+impl PolicyRegistryBuilder {
+    /// Creates the registry.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if `max_names` is 0, or an option is out of range.
+    pub fn build(self) -> Result<PolicyRegistry, ConfigError> {
+        let Self { max_names, default, names, observer } = self;
+        if max_names == 0 {
+            return Err(ConfigError::new("max_names", 0, "1 or more"));
+        }
+        default.check()?;
+
+        let registry = PolicyRegistry(Arc::new(Shared {
+            default,
+            max_names,
+            observer,
+            entries: DashMap::new(),
+            usage: Mutex::default(),
+        }));
+        for (name, options) in names {
+            registry.insert(&name, options).map_err(|error| {
+                let given = format!("{} for {name:?}", error.given());
+                ConfigError::new(error.option(), given, error.expected().to_owned())
+            })?;
+        }
+        Ok(registry)
     }
 }
 
@@ -86,21 +175,70 @@ impl Shared {
     }
 
     fn add(&self, name: &str, now: Nanos) -> Policy {
-        let mut last_sweep = self.last_sweep.lock();
+        // Declared before the guard, so that they are dropped after it.
+        let policy = self.new_policy(name, self.default.clone());
+        let _idle_policies;
+
+        let mut usage = self.usage.lock();
         if let Some(added_meanwhile) = self.find(name, now) {
             return added_meanwhile;
         }
-        // The distance also grows if the clock is set back.
-        let since = |time: Nanos| now.as_duration().abs_diff(time.as_duration());
-        if self.entries.len() >= self.max_names && since(*last_sweep) >= SWEEP_INTERVAL {
-            self.entries
-                .retain(|_, entry| since(entry.last_used) < IDLE_AFTER || entry.policy.is_needed());
-            *last_sweep = now;
+        if usage.names >= self.max_names && distance(usage.last_sweep, now) >= SWEEP_INTERVAL {
+            usage.last_sweep = now;
+            _idle_policies = self.remove_idle(now, &mut usage);
         }
-        let policy = Policy::new(self.options.clone());
-        if self.entries.len() < self.max_names {
-            self.entries.insert(name.into(), Entry { policy: policy.clone(), last_used: now });
+        if usage.names < self.max_names {
+            let entry = Entry { policy: policy.clone(), last_used: now, has_own_options: false };
+            self.entries.insert(name.into(), entry);
+            usage.names += 1;
         }
         policy
     }
+
+    /// Returns the policies that it has removed.
+    fn remove_idle(&self, now: Nanos, usage: &mut Usage) -> Vec<Policy> {
+        let mut removed = Vec::new();
+        self.entries.retain(|_, entry| {
+            let is_idle = entry.is_idle(now);
+            if is_idle {
+                removed.push(entry.policy.clone());
+            }
+            !is_idle
+        });
+
+        usage.names -= removed.len();
+        removed
+    }
+
+    /// Creates a policy from options that have been checked.
+    fn new_policy(&self, name: &str, mut options: PolicyBuilder) -> Policy {
+        if !self.observer.is_empty() {
+            let observer = self.observer.clone();
+            let name = name.to_owned();
+            options =
+                options.observer(move |event| _ = observer.notify(|observe| observe(&name, event)));
+        }
+        Policy::new(options)
+    }
+}
+
+impl Entry {
+    fn is_idle(&self, now: Nanos) -> bool {
+        !self.has_own_options
+            && distance(self.last_used, now) >= IDLE_AFTER
+            && !self.policy.is_needed()
+    }
+}
+
+impl Usage {
+    fn count_removal(&mut self, entry: Option<&Entry>) {
+        if entry.is_some_and(|entry| !entry.has_own_options) {
+            self.names -= 1;
+        }
+    }
+}
+
+/// Returns the time between two readings. It also grows if the clock is set back.
+fn distance(one: Nanos, other: Nanos) -> Duration {
+    one.as_duration().abs_diff(other.as_duration())
 }

@@ -1,19 +1,37 @@
-use std::sync::Arc;
+//! The adapters for the crate `metrics`.
 
-use ::metrics::{SharedString, counter, describe_counter};
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ::metrics::{
+    Label, SharedString, Unit, counter, describe_counter, describe_gauge, describe_histogram,
+    gauge, histogram,
+};
+use parking_lot::RwLock;
 
 use crate::event::BreakerEvent;
+use crate::stats::BreakerState;
 
-/// Returns an observer that counts events with the crate `metrics`.
+/// A recorder never forgets a label, and the names of a registry can come from clients.
+const MAX_NAMES: usize = 1_000;
+
+/// The label of all further names.
+const OTHER: &str = "other";
+
+/// Returns an observer that records events with the crate `metrics`. Install the recorder first.
 ///
-/// | metric | labels |
-/// |---|---|
-/// | `breaker_transitions_total` | `breaker`, `from`, `to` |
-/// | `breaker_refusals_total` | `breaker` |
-/// | `bulkhead_refusals_total` | `bulkhead`, `reason` |
-/// | `policy_retries_total` | `policy`, `class` |
-/// | `policy_calls_total` | `policy`, `outcome`: `success` or the name of a [`StopReason`](crate::StopReason) |
-/// | `policy_timeouts_total`, `policy_hedges_total`, `policy_hedge_wins_total` | `policy` |
+/// | Metric | Labels | Meaning |
+/// |---|---|---|
+/// | `breaker_state` | `breaker`, `state` | a gauge: the number of breakers that are `open`, `half_open`, or `isolated`; all are 0 for a closed breaker |
+/// | `breaker_transitions_total` | `breaker`, `from`, `to` | state changes |
+/// | `breaker_refusals_total` | `breaker` | attempts that the breaker rejected |
+/// | `bulkhead_refusals_total` | `bulkhead`, `reason` | attempts that the bulkhead rejected |
+/// | `policy_calls_total` | `policy`, `outcome` | calls; the outcome is `success` or the name of a [`StopReason`](crate::StopReason) |
+/// | `policy_call_duration_seconds` | `policy`, `outcome` | a histogram: the latency of calls, with all attempts and waits |
+/// | `policy_retries_total` | `policy`, `class` | retries |
+/// | `policy_timeouts_total` | `policy` | attempts that timed out |
+/// | `policy_hedges_total`, `policy_hedge_wins_total` | `policy` | hedges, and those that answered first |
 ///
 /// ```
 /// # mod voussoir { pub mod breaker { pub use voussoir_breaker::*; } }
@@ -23,40 +41,131 @@ use crate::event::BreakerEvent;
 /// # Ok::<(), voussoir_breaker::ConfigError>(())
 /// ```
 pub fn metrics(name: impl Into<Arc<str>>) -> impl Fn(&BreakerEvent) + Send + Sync + 'static {
+    describe();
+    let source = Source { name: name.into().into(), member: None };
+    source.announce_breaker();
+    move |event| source.record(event)
+}
+
+/// Like [`metrics`], for a [registry](crate::PolicyRegistryBuilder::observer). Each metric also has the label `name`,
+/// such as the host.
+///
+/// The first 1,000 names get their own label. Later ones share the label `other`, so the number of series is bounded.
+pub fn metrics_by_name(
+    registry: impl Into<Arc<str>>,
+) -> impl Fn(&str, &BreakerEvent) + Send + Sync + 'static {
+    describe();
+    let registry = SharedString::from(registry.into());
+    let labels = NameLabels::default();
+    move |name, event| {
+        let (label, is_new) = labels.get(name);
+        let source = Source { name: registry.clone(), member: Some(label) };
+        if is_new {
+            source.announce_breaker();
+        }
+        source.record(event);
+    }
+}
+
+fn describe() {
+    describe_gauge!("breaker_state", "Circuit breakers that are not closed, by state.");
     describe_counter!("breaker_transitions_total", "State changes of circuit breakers.");
     describe_counter!("breaker_refusals_total", "Calls refused by circuit breakers.");
     describe_counter!("bulkhead_refusals_total", "Calls refused by bulkheads.");
     describe_counter!("policy_retries_total", "Failed attempts that were retried.");
     describe_counter!("policy_calls_total", "Calls, by outcome.");
+    describe_histogram!("policy_call_duration_seconds", Unit::Seconds, "Latency of calls.");
     describe_counter!("policy_hedges_total", "Additional attempts of slow calls.");
     describe_counter!("policy_hedge_wins_total", "Additional attempts that answered first.");
     describe_counter!("policy_timeouts_total", "Attempts that ran out of time.");
-    let name = SharedString::from(name.into());
-    move |event| {
-        let name = name.clone();
-        let counter = match *event {
-            BreakerEvent::StateChanged { from, to } => counter!(
-                "breaker_transitions_total",
-                "breaker" => name, "from" => from.name(), "to" => to.name(),
-            ),
-            BreakerEvent::CircuitOpen(_) => counter!("breaker_refusals_total", "breaker" => name),
-            BreakerEvent::BulkheadRefused(error) => counter!(
-                "bulkhead_refusals_total",
-                "bulkhead" => name, "reason" => error.name(),
-            ),
-            BreakerEvent::TimedOut { .. } => counter!("policy_timeouts_total", "policy" => name),
+}
+
+/// What an event comes from.
+struct Source {
+    name: SharedString,
+    /// The name of the policy in its registry.
+    member: Option<SharedString>,
+}
+
+impl Source {
+    fn record(&self, event: &BreakerEvent) {
+        match *event {
+            BreakerEvent::BreakerDropped { state } => self.add_breakers(state, -1.0),
+            BreakerEvent::StateChanged { from, to } => {
+                self.add_breakers(from, -1.0);
+                self.add_breakers(to, 1.0);
+                let states = [("from", from.name()), ("to", to.name())];
+                self.count("breaker_transitions_total", "breaker", &states);
+            }
+            BreakerEvent::CircuitOpen(_) => self.count("breaker_refusals_total", "breaker", &[]),
+            BreakerEvent::BulkheadRefused(error) => {
+                self.count("bulkhead_refusals_total", "bulkhead", &[("reason", error.name())]);
+            }
+            BreakerEvent::TimedOut { .. } => self.count("policy_timeouts_total", "policy", &[]),
             BreakerEvent::Retrying { class, .. } => {
-                counter!("policy_retries_total", "policy" => name, "class" => class.name())
+                self.count("policy_retries_total", "policy", &[("class", class.name())]);
             }
-            BreakerEvent::Succeeded { .. } => {
-                counter!("policy_calls_total", "policy" => name, "outcome" => "success")
-            }
-            BreakerEvent::GaveUp { reason, .. } => {
-                counter!("policy_calls_total", "policy" => name, "outcome" => reason.name())
-            }
-            BreakerEvent::HedgeStarted => counter!("policy_hedges_total", "policy" => name),
-            BreakerEvent::HedgeWon => counter!("policy_hedge_wins_total", "policy" => name),
-        };
-        counter.increment(1);
+            BreakerEvent::Succeeded { took, .. } => self.end_call("success", took),
+            BreakerEvent::GaveUp { reason, took, .. } => self.end_call(reason.name(), took),
+            BreakerEvent::HedgeStarted => self.count("policy_hedges_total", "policy", &[]),
+            BreakerEvent::HedgeWon => self.count("policy_hedge_wins_total", "policy", &[]),
+        }
+    }
+
+    /// Creates the gauges, so that a dashboard shows 0 instead of nothing before the first outage.
+    fn announce_breaker(&self) {
+        for state in [BreakerState::Open, BreakerState::HalfOpen, BreakerState::Isolated] {
+            self.add_breakers(state, 0.0);
+        }
+    }
+
+    /// Adds instead of setting, because events can arrive in any order, and several breakers can share a name.
+    fn add_breakers(&self, state: BreakerState, count: f64) {
+        if state != BreakerState::Closed {
+            let labels = self.labels("breaker", &[("state", state.name())]);
+            gauge!("breaker_state", labels).increment(count);
+        }
+    }
+
+    fn end_call(&self, outcome: &'static str, took: Duration) {
+        let labels = self.labels("policy", &[("outcome", outcome)]);
+        counter!("policy_calls_total", labels.clone()).increment(1);
+        histogram!("policy_call_duration_seconds", labels).record(took);
+    }
+
+    fn count(&self, metric: &'static str, part: &'static str, details: &[Detail]) {
+        counter!(metric, self.labels(part, details)).increment(1);
+    }
+
+    /// `part` is the key of the label that has the name of the source.
+    fn labels(&self, part: &'static str, details: &[Detail]) -> Vec<Label> {
+        let mut labels = vec![Label::new(part, self.name.clone())];
+        labels.extend(self.member.clone().map(|member| Label::new("name", member)));
+        labels.extend(details.iter().map(|&(key, value)| Label::new(key, value)));
+        labels
+    }
+}
+
+/// The key and the value of a label.
+type Detail = (&'static str, &'static str);
+
+/// The names that have a label of their own.
+#[derive(Default)]
+struct NameLabels(RwLock<HashSet<Arc<str>>>);
+
+impl NameLabels {
+    /// Returns the label of a name, and whether that label is new.
+    fn get(&self, name: &str) -> (SharedString, bool) {
+        let names = self.0.read();
+        match names.get(name) {
+            Some(known) => return (Arc::clone(known).into(), false),
+            None if names.len() >= MAX_NAMES => return (OTHER.into(), false),
+            None => drop(names),
+        }
+
+        // Threads that add names concurrently can exceed the bound by one name each.
+        let name = Arc::<str>::from(name);
+        self.0.write().insert(Arc::clone(&name));
+        (name.into(), true)
     }
 }

@@ -1,7 +1,9 @@
+//! The adapters for the crate `tracing`.
+
 use std::sync::Arc;
 use std::time::Duration;
 
-use ::tracing::{Level, event};
+use ::tracing::{debug, info, trace, warn};
 
 use crate::event::BreakerEvent;
 use crate::stats::BreakerState;
@@ -27,55 +29,59 @@ const TARGET: &str = "voussoir::breaker";
 /// ```
 pub fn tracing(name: impl Into<Arc<str>>) -> impl Fn(&BreakerEvent) + Send + Sync + 'static {
     let name = name.into();
-    move |event| log(&name, event)
+    move |event| log(&name, None, event)
 }
 
-fn log(name: &str, event: &BreakerEvent) {
+/// Like [`tracing`], for a [registry](crate::PolicyRegistryBuilder::observer). Each event also has the field `name`,
+/// such as the host.
+pub fn tracing_by_name(
+    registry: impl Into<Arc<str>>,
+) -> impl Fn(&str, &BreakerEvent) + Send + Sync + 'static {
+    let registry = registry.into();
+    move |name, event| log(&registry, Some(name), event)
+}
+
+/// `name` is the name of the policy in its registry.
+fn log(source: &str, name: Option<&str>, event: &BreakerEvent) {
     match *event {
-        BreakerEvent::StateChanged { from, to } => {
-            log_state_change(name, from, to);
-        }
+        BreakerEvent::StateChanged { from, to } => log_state_change(source, name, from, to),
         BreakerEvent::CircuitOpen(open) => {
             let retry_after_ms = open.retry_after().map(millis);
-            event!(target: TARGET, Level::DEBUG, breaker = name, refused = "open", retry_after_ms);
+            debug!(target: TARGET, breaker = source, name, refused = "open", retry_after_ms);
         }
         BreakerEvent::TimedOut { attempt } => {
-            event!(target: TARGET, Level::DEBUG, policy = name, timed_out = attempt);
+            debug!(target: TARGET, policy = source, name, timed_out = attempt);
         }
         BreakerEvent::BulkheadRefused(error) => {
-            event!(target: TARGET, Level::DEBUG, bulkhead = name, refused = error.name());
+            debug!(target: TARGET, bulkhead = source, name, refused = error.name());
         }
         BreakerEvent::Retrying { attempt, class, delay } => {
-            let (policy, class, delay_ms) = (name, class.name(), millis(delay));
-            event!(target: TARGET, Level::DEBUG, policy, attempt, class, delay_ms);
+            let delay_ms = millis(delay);
+            debug!(target: TARGET, policy = source, name, attempt, class = class.name(), delay_ms);
         }
-        BreakerEvent::Succeeded { attempts: 1 } => {}
-        BreakerEvent::Succeeded { attempts } => {
-            event!(target: TARGET, Level::TRACE, policy = name, attempts);
+        BreakerEvent::BreakerDropped { .. } | BreakerEvent::Succeeded { attempts: 1, .. } => {}
+        BreakerEvent::Succeeded { attempts, .. } => {
+            trace!(target: TARGET, policy = source, name, attempts);
         }
-        BreakerEvent::GaveUp { attempts, reason } => {
-            event!(target: TARGET, Level::DEBUG, policy = name, attempts, reason = reason.name());
+        BreakerEvent::GaveUp { attempts, reason, .. } => {
+            debug!(target: TARGET, policy = source, name, attempts, reason = reason.name());
         }
         BreakerEvent::HedgeStarted => {
-            event!(target: TARGET, Level::DEBUG, policy = name, hedge = "started");
+            debug!(target: TARGET, policy = source, name, hedge = "started");
         }
-        BreakerEvent::HedgeWon => {
-            event!(target: TARGET, Level::TRACE, policy = name, hedge = "won");
-        }
+        BreakerEvent::HedgeWon => trace!(target: TARGET, policy = source, name, hedge = "won"),
     }
 }
 
-fn log_state_change(breaker: &str, old: BreakerState, new: BreakerState) {
+fn log_state_change(breaker: &str, name: Option<&str>, old: BreakerState, new: BreakerState) {
     use BreakerState::{Closed, HalfOpen, Open};
 
     let from = old.name();
     let to = new.name();
     match (old, new) {
-        (Closed, Open) => event!(target: TARGET, Level::WARN, breaker, from, to),
-        (Open, HalfOpen) | (HalfOpen, Open) => {
-            event!(target: TARGET, Level::DEBUG, breaker, from, to);
-        }
-        _ => event!(target: TARGET, Level::INFO, breaker, from, to),
+        (Closed, Open) => warn!(target: TARGET, breaker, name, from, to),
+        (Open, HalfOpen) | (HalfOpen, Open) => debug!(target: TARGET, breaker, name, from, to),
+        _ => info!(target: TARGET, breaker, name, from, to),
     }
 }
 

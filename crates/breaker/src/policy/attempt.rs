@@ -9,6 +9,7 @@ use std::thread;
 use voussoir_core::internal::{AttemptFacts, Ending, TimeLimit, timeout_since};
 use voussoir_core::{Nanos, Outcome};
 
+use super::Policy;
 use super::builder::Parts;
 use super::caller::{Attempt, Caller};
 use crate::bulkhead::BLOCKING_TIMER;
@@ -16,17 +17,26 @@ use crate::deadline::{Deadline, DeadlineExceeded};
 use crate::error::{AttemptError, ErrorClass};
 use crate::event::BreakerEvent;
 use crate::permit::Permit;
+use crate::retry::budget::Reservation;
 
 /// The data that all attempts of a call share.
-pub(super) struct Call<'a, C, W> {
+pub(super) struct Call<'a, E, C> {
+    policy: &'a Policy,
     pub(super) parts: &'a Parts,
     pub(super) mode: Mode,
     pub(super) caller: &'a C,
-    work: W,
     pub(super) start: Nanos,
     /// The end of the policy's timeout, or the deadline of the caller if that is earlier.
     pub(super) end: Nanos,
-    callers_deadline: Nanos,
+    error: PhantomData<fn(E)>,
+}
+
+/// The data that an attempt shares with its hedge.
+pub(super) struct Round {
+    /// The number of the attempt, from 1.
+    pub(super) number: u32,
+    /// The token of a retry, if the retry budget counts it.
+    pub(super) token: Option<Reservation>,
 }
 
 /// How a call waits.
@@ -36,30 +46,28 @@ pub(super) enum Mode {
     Blocking,
 }
 
-impl<'a, T, E, F, C, W> Call<'a, C, W>
-where
-    C: Caller<E>,
-    W: Fn(Attempt) -> F,
-    F: Future<Output = Result<T, E>>,
-{
-    pub(super) fn new(
-        parts: &'a Parts,
-        callers_deadline: Nanos,
-        mode: Mode,
-        caller: &'a C,
-        work: W,
-    ) -> Self {
-        let start = parts.clock.now();
-        let end = start.saturating_add(parts.timeout).min(callers_deadline);
-        Self { parts, mode, caller, work, start, end, callers_deadline }
+impl<'a, E, C: Caller<E>> Call<'a, E, C> {
+    pub(super) fn new(policy: &'a Policy, mode: Mode, caller: &'a C) -> Self {
+        Self::since(policy.parts.clock.now(), policy, mode, caller)
     }
 
-    pub(super) async fn attempt(
+    /// Continues a call that began at `start`.
+    pub(super) fn since(start: Nanos, policy: &'a Policy, mode: Mode, caller: &'a C) -> Self {
+        let parts = &*policy.parts;
+        let end = start.saturating_add(parts.timeout).min(policy.deadline);
+        Self { policy, parts, mode, caller, start, end, error: PhantomData }
+    }
+
+    pub(super) async fn attempt<T, F>(
         &self,
-        number: u32,
+        round: &Round,
         is_hedge: bool,
         now: Nanos,
-    ) -> Result<T, Failure<E>> {
+        work: impl FnOnce(Attempt) -> F,
+    ) -> Result<T, Failure<E>>
+    where
+        F: Future<Output = Result<T, E>>,
+    {
         let Parts { bulkhead, clock, observer, .. } = self.parts;
         let mut start = now;
         let mut permit = self.admit(now)?;
@@ -79,11 +87,14 @@ where
             None => None,
         };
 
+        round.token.iter().for_each(Reservation::spend);
+
+        let number = round.number;
         let deadline = Deadline { end: self.end_of_attempt(start), clock: clock.clone() };
         let attempt = Attempt { number, is_hedge, deadline, is_hurried: self.is_hurried(start) };
         let mut running =
             Running { caller: self.caller, attempt: Some(&attempt), permit, error: PhantomData };
-        let mut work = pin!((self.work)(attempt.clone()));
+        let mut work = pin!(work(attempt.clone()));
 
         let (cause, class, ending) = match self.in_time(&mut start, work.as_mut()).await {
             Ok(Ok(value)) => {
@@ -120,7 +131,7 @@ where
     }
 
     /// Awaits `work` until the attempt ends. Its time starts again with each part that the client uploads.
-    async fn in_time(
+    async fn in_time<F: Future>(
         &self,
         start: &mut Nanos,
         mut work: Pin<&mut F>,
@@ -150,7 +161,7 @@ where
         let end = self.end_of_attempt(start);
         let fair_end = start.saturating_add((*timeout / 2).min(*attempt_timeout));
 
-        end < fair_end || (end == self.callers_deadline && end != Nanos::MAX)
+        end < fair_end || (end == self.policy.deadline && end != Nanos::MAX)
     }
 
     fn time_limit(&self, start: Nanos) -> TimeLimit {

@@ -3,6 +3,8 @@
 //! A retry takes a token, and returns it if it succeeds. Each successful call adds a share of a token. So a failover
 //! that works costs nothing, and calls that fail earn no retries.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -39,8 +41,8 @@ impl RetryBudget {
     }
 
     /// Counts a successful call. Its last attempt began at `start`, which saves a reading of the clock.
-    pub(crate) fn count_success(&self, start: Nanos, was_retry: bool) {
-        let refund = if was_retry { 1.0 } else { 0.0 };
+    pub(crate) fn count_success(&self, start: Nanos, had_token: bool) {
+        let refund = if had_token { 1.0 } else { 0.0 };
 
         let mut bucket = self.bucket.lock();
         bucket.advance(start);
@@ -54,13 +56,8 @@ impl RetryBudget {
         bucket.add(1.0 - TIMEOUT_COST);
     }
 
-    /// Returns the token of a retry that was never sent.
-    pub(crate) fn refund(&self) {
-        self.bucket.lock().add(1.0);
-    }
-
     /// Takes the token for a retry, unless the budget is used up.
-    pub(crate) fn try_reserve(&self, now: Nanos) -> Option<Reservation<'_>> {
+    pub(crate) fn try_reserve(self: &Arc<Self>, now: Nanos) -> Option<Reservation> {
         let mut bucket = self.bucket.lock();
         bucket.restart_if_set_back(now);
         bucket.advance(now);
@@ -69,23 +66,27 @@ impl RetryBudget {
         }
 
         bucket.add(-1.0);
-        Some(Reservation(Some(self)))
+        Some(Reservation { budget: Arc::clone(self), is_spent: AtomicBool::new(false) })
     }
 }
 
-/// The token of a retry that waits for its backoff. If the caller cancels the call, the token returns to the budget.
-pub(crate) struct Reservation<'a>(Option<&'a RetryBudget>);
+/// The token of a retry. It returns to the budget if the retry is canceled or refused before it is sent.
+pub(crate) struct Reservation {
+    budget: Arc<RetryBudget>,
+    /// A retry and its hedge share the token.
+    is_spent: AtomicBool,
+}
 
-impl Reservation<'_> {
-    pub(crate) fn spend(mut self) {
-        self.0 = None;
+impl Reservation {
+    pub(crate) fn spend(&self) {
+        self.is_spent.store(true, Relaxed);
     }
 }
 
-impl Drop for Reservation<'_> {
+impl Drop for Reservation {
     fn drop(&mut self) {
-        if let Some(budget) = self.0 {
-            budget.refund();
+        if !*self.is_spent.get_mut() {
+            self.budget.bucket.lock().add(1.0);
         }
     }
 }

@@ -132,6 +132,26 @@ fn a_call_that_is_canceled_during_its_backoff_costs_nothing() {
 }
 
 #[test]
+fn a_retry_that_is_canceled_in_the_queue_of_the_bulkhead_costs_nothing() {
+    let options = Policy::builder().retry(Retry::new(SECOND).idempotent().max_attempts(2));
+    let (policy, clock) = build(options.bulkhead(Bulkhead::builder(1).queue(1_000)));
+
+    let fail = |_| Box::pin(policy.call_async(|_| ready(Err::<(), _>(()))));
+    let mut calls: Vec<_> = (0..RESERVE).map(fail).collect();
+    assert!(calls.iter_mut().all(|call| poll(call.as_mut()).is_pending()));
+
+    let mut blocker = Box::pin(policy.call_async(|_| std::future::pending::<Result<(), ()>>()));
+    assert!(poll(blocker.as_mut()).is_pending());
+    clock.advance(SECOND);
+    assert!(calls.iter_mut().all(|call| poll(call.as_mut()).is_pending()));
+    drop((calls, blocker));
+
+    let mut calls: Vec<_> = (0..RESERVE).map(fail).collect();
+    let retries = calls.iter_mut().map(|call| poll(call.as_mut())).filter(|it| it.is_pending());
+    assert_eq!(retries.count(), RESERVE as usize);
+}
+
+#[test]
 fn a_clock_that_is_set_back_does_not_stop_the_refill() {
     let (policy, clock) = build(Policy::builder().retry(retry()));
     clock.advance(3_600 * SECOND);

@@ -49,7 +49,8 @@ fn the_observers_of_a_policy_hear_its_parts_beside_their_own() {
         .observer(heard[1].observer())
         .breaker(breaker)
         .observer(heard[2].observer());
-    policy.build().unwrap().breaker().unwrap().isolate();
+    let policy = policy.build().unwrap();
+    policy.breaker().unwrap().isolate();
     assert_eq!(heard.map(|events| events.take().len()), [1; 3]);
 }
 
@@ -74,26 +75,90 @@ async fn cause_events(observer: impl Fn(&BreakerEvent) + Send + Sync + 'static) 
     let _ = tokio::join!(biased; hang(), hang());
 }
 
+/// Returns a registry in which the breaker of `down` is open, and that of `up` is closed.
+#[cfg(any(feature = "metrics", feature = "tracing"))]
+fn two_hosts(
+    observer: impl Fn(&str, &BreakerEvent) + Send + Sync + 'static,
+) -> voussoir_breaker::PolicyRegistry {
+    let clock = voussoir_breaker::ManualClock::new();
+    let breaker = CircuitBreaker::builder().consecutive_failures(1);
+    let options = Policy::builder().breaker(breaker).clock(&clock);
+    let hosts = voussoir_breaker::PolicyRegistry::builder(options).observer(observer);
+    let hosts = hosts.build().unwrap();
+
+    for (host, result) in [("up", Ok(())), ("down", Err(()))] {
+        let _ = hosts.get(host).call(|_| {
+            clock.advance(250 * MS);
+            result
+        });
+    }
+    hosts
+}
+
 #[cfg(feature = "metrics")]
 mod with_metrics {
     use std::collections::BTreeMap;
     use std::sync::Mutex;
-    use std::sync::atomic::{AtomicU64, Ordering};
 
     use metrics::{
-        Counter, Gauge, Histogram, Key, KeyName, Metadata, Recorder, SharedString, Unit,
+        Counter, CounterFn, Gauge, GaugeFn, Histogram, HistogramFn, Key, KeyName, Metadata,
+        Recorder, SharedString, Unit,
     };
+    use voussoir_breaker::observe;
 
     use super::*;
 
-    /// Stores counters by name and labels.
+    /// Stores the value of each counter and gauge, and the sum of each histogram, by name and labels.
     #[derive(Default)]
-    struct Memory(Mutex<BTreeMap<String, Arc<AtomicU64>>>);
+    struct Memory(Mutex<BTreeMap<String, Arc<Sum>>>);
+
+    #[derive(Default)]
+    struct Sum(Mutex<f64>);
 
     impl Memory {
-        fn value(&self, key: &Key) -> Arc<AtomicU64> {
+        fn value(&self, key: &Key) -> Arc<Sum> {
             let mut values = self.0.lock().expect("no panic");
             Arc::clone(values.entry(key.to_string()).or_default())
+        }
+
+        /// Returns the metrics whose name and labels contain `part`.
+        fn lines(&self, part: &str) -> Vec<String> {
+            let line = |(key, sum): (&String, &Arc<Sum>)| {
+                let key = key.trim_start_matches("Key(").trim_end_matches(')');
+                format!("{key} {}", sum.0.lock().expect("no panic"))
+            };
+            let values = self.0.lock().expect("no panic");
+            values.iter().map(line).filter(|line| line.contains(part)).collect()
+        }
+    }
+
+    impl HistogramFn for Sum {
+        fn record(&self, value: f64) {
+            *self.0.lock().expect("no panic") += value;
+        }
+    }
+
+    impl CounterFn for Sum {
+        fn increment(&self, value: u64) {
+            self.record(value as f64);
+        }
+
+        fn absolute(&self, value: u64) {
+            self.set(value as f64);
+        }
+    }
+
+    impl GaugeFn for Sum {
+        fn increment(&self, value: f64) {
+            self.record(value);
+        }
+
+        fn decrement(&self, value: f64) {
+            self.record(-value);
+        }
+
+        fn set(&self, value: f64) {
+            *self.0.lock().expect("no panic") = value;
         }
     }
 
@@ -106,28 +171,21 @@ mod with_metrics {
             Counter::from_arc(self.value(key))
         }
 
-        fn register_gauge(&self, _: &Key, _: &Metadata<'_>) -> Gauge {
-            Gauge::noop()
+        fn register_gauge(&self, key: &Key, _: &Metadata<'_>) -> Gauge {
+            Gauge::from_arc(self.value(key))
         }
 
-        fn register_histogram(&self, _: &Key, _: &Metadata<'_>) -> Histogram {
-            Histogram::noop()
+        fn register_histogram(&self, key: &Key, _: &Metadata<'_>) -> Histogram {
+            Histogram::from_arc(self.value(key))
         }
     }
 
     #[test]
     fn events_are_counted() {
         let memory = Memory::default();
-        metrics::with_local_recorder(&memory, || {
-            cause_events(voussoir_breaker::observe::metrics("shop"));
-        });
-        let values = memory.0.into_inner().expect("no panic");
-        let text = |(key, value): (&String, &Arc<AtomicU64>)| {
-            let value = value.load(Ordering::Relaxed);
-            format!("{} {value}", key.trim_start_matches("Key(").trim_end_matches(')'))
-        };
+        metrics::with_local_recorder(&memory, || cause_events(observe::metrics("shop")));
         assert_eq!(
-            values.iter().map(text).collect::<Vec<_>>(),
+            memory.lines("_total"),
             [
                 "breaker_refusals_total, [breaker = shop] 1",
                 "breaker_transitions_total, [breaker = shop, from = closed, to = open] 1",
@@ -139,6 +197,48 @@ mod with_metrics {
                 "policy_retries_total, [policy = shop, class = timed_out] 2",
                 "policy_timeouts_total, [policy = shop] 2",
             ]
+        );
+    }
+
+    #[test]
+    fn an_operator_sees_the_state_and_the_latency_of_each_host() {
+        let memory = Memory::default();
+        metrics::with_local_recorder(&memory, || {
+            let hosts = two_hosts(observe::metrics_by_name("hosts"));
+            assert_eq!(
+                memory.lines("state = open"),
+                [
+                    "breaker_state, [breaker = hosts, name = down, state = open] 1",
+                    "breaker_state, [breaker = hosts, name = up, state = open] 0",
+                ]
+            );
+            assert_eq!(
+                memory.lines("duration"),
+                [
+                    "policy_call_duration_seconds, [policy = hosts, name = down, outcome = no_retries] 0.25",
+                    "policy_call_duration_seconds, [policy = hosts, name = up, outcome = success] 0.25",
+                ]
+            );
+
+            hosts.get("up").breaker().unwrap().isolate();
+            hosts.get("up").breaker().unwrap().reset();
+            hosts.remove("down");
+            assert!(memory.lines("breaker_state").iter().all(|line| line.ends_with(" 0")));
+        });
+    }
+
+    #[test]
+    fn a_flood_of_names_creates_a_bounded_number_of_series() {
+        let memory = Memory::default();
+        metrics::with_local_recorder(&memory, || {
+            let observe = observe::metrics_by_name("hosts");
+            (0..1_500).for_each(|name| observe(&name.to_string(), &BreakerEvent::HedgeWon));
+        });
+
+        assert_eq!(memory.lines("hedge").len(), 1_001);
+        assert_eq!(
+            memory.lines("other"),
+            ["policy_hedge_wins_total, [policy = hosts, name = other] 500"]
         );
     }
 }
@@ -187,6 +287,18 @@ mod with_tracing {
             event.record(&mut line);
             self.0.lock().expect("no panic").push(line.0);
         }
+    }
+
+    #[test]
+    fn the_log_names_the_host_that_is_down() {
+        let lines = Lines::default();
+        tracing::subscriber::with_default(lines.clone(), || {
+            two_hosts(voussoir_breaker::observe::tracing_by_name("hosts"));
+        });
+        assert_eq!(
+            lines.0.lock().expect("no panic")[0],
+            r#"WARN breaker="hosts" name="down" from="closed" to="open""#
+        );
     }
 
     #[test]

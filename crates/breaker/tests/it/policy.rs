@@ -124,3 +124,21 @@ fn a_file_gives_the_same_options_as_the_methods() {
         assert!(read(&text.replace(option, "typo")).is_err(), "{option}");
     }
 }
+
+#[cfg(feature = "serde")]
+#[test]
+fn a_file_can_say_no_timeout() {
+    let read = |text: &str| toml::from_str::<voussoir_breaker::PolicyBuilder>(text);
+
+    for (text, options) in [
+        ("timeout = \"none\"\n", Policy::builder().no_timeout()),
+        ("attempt_timeout = \"none\"\n", Policy::builder().attempt_timeout(Duration::MAX)),
+    ] {
+        assert_eq!(read(text).unwrap(), options);
+        assert_eq!(toml::to_string(&options).unwrap(), text);
+        assert_eq!(options, serde_json::from_value(serde_json::json!(options)).unwrap());
+    }
+    for text in ["timeout = \"never\"", "timeout = 5", "attempt_timeout = false"] {
+        assert!(read(text).unwrap_err().message().contains("\"none\""), "{text}");
+    }
+}

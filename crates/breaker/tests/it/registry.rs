@@ -1,8 +1,9 @@
 //! Policies by name.
 
+use std::sync::{Arc, Mutex, OnceLock};
 use std::thread;
 
-use voussoir_breaker::{CircuitBreaker, ManualClock, Policy, PolicyRegistry};
+use voussoir_breaker::{BreakerEvent, CircuitBreaker, ManualClock, Policy, PolicyRegistry};
 
 use crate::common::SECOND;
 
@@ -51,4 +52,101 @@ fn threads_that_ask_at_once_get_the_same_policy() {
         [(); 4].map(|()| scope.spawn(get_all)).map(|thread| thread.join().unwrap())
     });
     assert_eq!(policies.iter().flatten().filter(|policy| fail(policy)).count(), 500);
+}
+
+fn names(hosts: &PolicyRegistry) -> Vec<String> {
+    hosts.iter().map(|(name, _)| name).collect()
+}
+
+/// Returns the whole timeout of a policy with a manual clock, in seconds.
+fn timeout_of(policy: &Policy) -> u64 {
+    policy.call(|attempt| attempt.deadline.check()).unwrap().as_secs()
+}
+
+#[test]
+fn a_name_keeps_its_own_options_in_a_flood_and_takes_no_place_of_others() {
+    let clock = ManualClock::new();
+    let options = |seconds| Policy::builder().timeout(seconds * SECOND).clock(&clock);
+    let hosts = PolicyRegistry::builder(options(1)).max_names(1).name("slow", options(90));
+    let hosts = hosts.build().unwrap();
+
+    for name in ["a", "b", "c"] {
+        assert_eq!(timeout_of(&hosts.get(name)), 1);
+        assert_eq!(names(&hosts), [name, "slow"]);
+        clock.advance(60 * SECOND);
+    }
+    assert_eq!(timeout_of(&hosts.get("slow")), 90);
+}
+
+#[test]
+fn inserting_and_removing_keep_the_count_of_names() {
+    let (hosts, clock) = registry(2);
+    let own = || Policy::builder().timeout(7 * SECOND).clock(&clock);
+    drop([hosts.get("a"), hosts.get("b")]);
+
+    hosts.insert("a", own()).unwrap();
+    hosts.insert("a", own()).unwrap();
+    assert!(hosts.insert("a", own().timeout(0 * SECOND)).is_err());
+    drop([hosts.get("c"), hosts.get("d")]);
+    assert_eq!(names(&hosts), ["a", "b", "c"]);
+
+    assert_eq!(timeout_of(&hosts.remove("a").unwrap()), 7);
+    assert!(hosts.remove("b").is_some() && hosts.remove("b").is_none());
+    drop([hosts.get("d"), hosts.get("e")]);
+    assert_eq!(names(&hosts), ["c", "d"]);
+    assert_eq!(timeout_of(&hosts.get("a")), 10);
+}
+
+#[test]
+fn an_invalid_option_of_a_name_is_reported_with_that_name() {
+    let invalid = Policy::builder().timeout(0 * SECOND);
+    let error = PolicyRegistry::builder(Policy::builder()).name("a", invalid).build().unwrap_err();
+    assert_eq!(error.to_string(), r#"invalid timeout 0s for "a": expected more than 0s"#);
+}
+
+#[test]
+fn events_carry_the_name_and_their_observer_may_use_the_registry() {
+    let clock = ManualClock::new();
+    let breaker = CircuitBreaker::builder().consecutive_failures(1);
+    let options = Policy::builder().breaker(breaker).clock(&clock);
+    let heard = Arc::new(Mutex::new(Vec::new()));
+    let observed = Arc::new(OnceLock::<PolicyRegistry>::new());
+
+    let observer = {
+        let heard = Arc::clone(&heard);
+        let observed = Arc::clone(&observed);
+        move |name: &str, event: &BreakerEvent| {
+            observed.get().unwrap().remove("unknown");
+            match event {
+                BreakerEvent::StateChanged { .. } => heard.lock().unwrap().push(name.to_owned()),
+                BreakerEvent::BreakerDropped { .. } => {
+                    heard.lock().unwrap().push(format!("-{name}"))
+                }
+                _ => {}
+            }
+        }
+    };
+    let hosts = PolicyRegistry::builder(options.clone()).max_names(1).name("own", options.clone());
+    let hosts = observed.get_or_init(|| hosts.observer(observer).build().unwrap());
+
+    for name in ["a", "own", "not stored"] {
+        fail(&hosts.get(name));
+    }
+    clock.advance(60 * SECOND);
+    hosts.get("b");
+    hosts.insert("own", options).unwrap();
+
+    assert_eq!(*heard.lock().unwrap(), ["a", "own", "not stored", "-not stored", "-a", "-own"]);
+}
+
+#[cfg(feature = "serde")]
+#[test]
+fn a_file_gives_the_same_registry_as_the_methods() {
+    let text = "max_names = 5\ndefault.timeout = '1s'\nnames.'a.example'.timeout = 'none'";
+    let options = PolicyRegistry::builder(Policy::builder().timeout(SECOND))
+        .max_names(5)
+        .name("a.example", Policy::builder().no_timeout());
+
+    assert_eq!(options, toml::from_str(text).unwrap());
+    assert_eq!(options, toml::from_str(&toml::to_string(&options).unwrap()).unwrap());
 }

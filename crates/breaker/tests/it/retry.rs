@@ -12,7 +12,7 @@ use voussoir_breaker::{Attempt, Backoff, Caller, ManualClock, Policy, Retry};
 use crate::common::{MS, SECOND};
 
 #[tokio::test(start_paused = true)]
-async fn threads_and_tasks_follow_the_same_rules() {
+async fn threads_tasks_and_retry_loops_follow_the_same_rules() {
     let careful = Retry::new(Backoff::exponential(SECOND));
     let idempotent = careful.clone().idempotent();
     let asks = |time| Refused { retry_after: Some(time) };
@@ -39,10 +39,21 @@ async fn threads_and_tasks_follow_the_same_rules() {
             "{class:?}"
         );
 
-        let policy = options.build().unwrap();
+        let policy = options.clone().build().unwrap();
         let result =
             policy.call_async_with(|_| ready(Err::<(), _>(())), |()| class, |_, _| {}).await;
         assert_eq!((result, start.elapsed().as_secs()), (Err(error), expected.2), "{class:?}");
+
+        let clock = ManualClock::auto_advance();
+        let mut call = options.clock(&clock).build().unwrap().retry_loop();
+        let result = loop {
+            let attempt = call.attempt_with(|_| ready(Err::<(), _>(())), |()| class, |_, _| {});
+            if let Some(result) = attempt.await {
+                break result;
+            }
+        };
+        let elapsed = clock.now().as_duration().as_secs();
+        assert_eq!((result, elapsed), (Err(error), expected.2), "{class:?}");
     }
 }
 

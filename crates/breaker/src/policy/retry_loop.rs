@@ -1,0 +1,130 @@
+//! A call whose loop belongs to the caller, so that each attempt can borrow mutably.
+//!
+//! An `AsyncFnMut` would be shorter, but `tokio::spawn` rejects it with "implementation of `Send` is not general
+//! enough" as soon as it captures a reference.
+
+use std::fmt;
+use std::ops::ControlFlow::{Break, Continue};
+use std::time::Duration;
+
+use voussoir_core::Nanos;
+
+use super::Policy;
+use super::attempt::{Call, Mode};
+use super::call::Progress;
+use super::caller::{Attempt, Closures};
+use crate::error::{AttemptError, CallError, ErrorClass};
+
+/// One call through a [`Policy`], whose attempts you make in a loop. [`Policy::retry_loop`] creates it.
+///
+/// Use it if the work needs a `&mut` client, as with tonic, redis, and the connections of sqlx.
+///
+/// ```
+/// # mod voussoir { pub mod breaker { pub use voussoir_breaker::*; } }
+/// use std::io;
+/// use voussoir::breaker::{CallError, Policy, Retry};
+///
+/// # struct Client(u32);
+/// # impl Client { async fn get(&mut self, key: &str) -> io::Result<String> {
+/// #     self.0 += 1;
+/// #     if self.0 == 1 { Err(io::ErrorKind::ConnectionReset.into()) } else { Ok(key.to_uppercase()) }
+/// # } }
+/// async fn get(policy: &Policy, client: &mut Client, key: &str) -> Result<String, CallError<io::Error>> {
+///     let mut call = policy.retry_loop();
+///     loop {
+///         if let Some(result) = call.attempt(|_| client.get(key)).await {
+///             return result;
+///         }
+///     }
+/// }
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let policy = Policy::builder().retry(Retry::default().idempotent()).build()?;
+/// # assert_eq!(get(&policy, &mut Client(0), "ada").await?, "ADA");
+/// # Ok(()) }
+/// ```
+///
+/// All parts of the policy apply, except for hedging. The timeout begins with the first attempt. After the call has
+/// ended, another attempt begins a new call.
+#[must_use = "a retry loop does nothing until you call `attempt`"]
+pub struct RetryLoop<E> {
+    policy: Policy,
+    running: Option<RunningCall<E>>,
+}
+
+struct RunningCall<E> {
+    start: Nanos,
+    /// The end of the delay before the next attempt.
+    next_attempt: Nanos,
+    progress: Progress<E>,
+}
+
+impl<E> RetryLoop<E> {
+    pub(super) fn new(policy: Policy) -> Self {
+        Self { policy, running: None }
+    }
+
+    /// Waits until the next attempt is due, and makes it. Returns the result of the call, or `None` if you should
+    /// make another attempt.
+    ///
+    /// Each error counts as [`Transient`](ErrorClass::Transient). If the policy rejects the attempt, `work` is not
+    /// called.
+    #[must_use = "the call has not ended until this returns `Some`"]
+    pub async fn attempt<T, F>(
+        &mut self,
+        work: impl FnOnce(Attempt) -> F,
+    ) -> Option<Result<T, CallError<E>>>
+    where
+        F: Future<Output = Result<T, E>>,
+    {
+        self.attempt_with(work, |_| ErrorClass::Transient, |_, _| {}).await
+    }
+
+    /// Like [`attempt`](Self::attempt), with the closures of [`Policy::call_async_with`].
+    #[must_use = "the call has not ended until this returns `Some`"]
+    pub async fn attempt_with<T, F>(
+        &mut self,
+        work: impl FnOnce(Attempt) -> F,
+        classify: impl FnMut(&E) -> ErrorClass,
+        notify: impl FnMut(&AttemptError<E>, Duration),
+    ) -> Option<Result<T, CallError<E>>>
+    where
+        F: Future<Output = Result<T, E>>,
+    {
+        let clock = &self.policy.parts.clock;
+        let mut now = clock.now();
+        let running = self.running.get_or_insert_with(|| RunningCall {
+            start: now,
+            next_attempt: now,
+            progress: Progress::new(),
+        });
+
+        // Even a delay of zero lets other tasks run between the attempts.
+        if running.progress.round.number > 1 {
+            clock.sleep(running.next_attempt.saturating_duration_since(now)).await;
+            now = clock.now();
+        }
+
+        let caller = Closures::new(classify, notify);
+        let call = Call::since(running.start, &self.policy, Mode::Async, &caller);
+        let result = call.attempt(&running.progress.round, false, now, work).await;
+
+        match call.conclude(&mut running.progress, now, result) {
+            Continue(delay) => {
+                running.next_attempt = clock.now().saturating_add(delay);
+                None
+            }
+            Break(result) => {
+                self.running = None;
+                Some(result)
+            }
+        }
+    }
+}
+
+impl<E> fmt::Debug for RetryLoop<E> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let attempt = self.running.as_ref().map_or(1, |running| running.progress.round.number);
+        f.debug_struct("RetryLoop").field("next_attempt", &attempt).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,74 @@
+//! The options of a registry.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use voussoir_core::internal;
+
+use crate::event::BreakerEvent;
+use crate::policy::builder::PolicyBuilder;
+
+pub(super) type NamedObserver = internal::Observer<dyn Fn(&str, &BreakerEvent) + Send + Sync>;
+
+/// The options of a [`PolicyRegistry`](crate::PolicyRegistry). With the feature `serde`, you can read them from a file:
+///
+/// ```
+/// # mod voussoir { pub mod breaker { pub use voussoir_breaker::*; } }
+/// # #[cfg(feature = "serde")] {
+/// let options: voussoir::breaker::PolicyRegistryBuilder = toml::from_str(
+///     r#"
+///     max_names = 500
+///     default = { timeout = "5s", breaker = {} }
+///     names."reports.example" = { timeout = "2m", breaker = {} }
+///     "#,
+/// )?;
+/// let hosts = options.build()?;
+/// # }
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+#[derive(Clone, Debug, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "serde", serde(default, deny_unknown_fields))]
+#[must_use = "a builder does nothing until you call `build`"]
+pub struct PolicyRegistryBuilder {
+    pub(super) max_names: usize,
+    pub(super) default: PolicyBuilder,
+    pub(super) names: BTreeMap<String, PolicyBuilder>,
+    #[cfg_attr(feature = "serde", serde(skip))]
+    pub(super) observer: NamedObserver,
+}
+
+impl Default for PolicyRegistryBuilder {
+    fn default() -> Self {
+        Self {
+            max_names: 10_000,
+            default: PolicyBuilder::default(),
+            names: BTreeMap::new(),
+            observer: NamedObserver::new(),
+        }
+    }
+}
+
+impl PolicyRegistryBuilder {
+    /// Sets how many policies with the default options the registry stores, 10,000 by default.
+    pub fn max_names(self, max_names: usize) -> Self {
+        Self { max_names, ..self }
+    }
+
+    /// Gives one name its own options, which replace all default options.
+    pub fn name(mut self, name: impl Into<String>, options: PolicyBuilder) -> Self {
+        self.names.insert(name.into(), options);
+        self
+    }
+
+    /// Adds a closure that hears the events of all policies, each with the name of its policy.
+    ///
+    /// For logs and metrics, pass `tracing_by_name` or `metrics_by_name` of [`observe`](crate::observe).
+    pub fn observer(
+        mut self,
+        observe: impl Fn(&str, &BreakerEvent) + Send + Sync + 'static,
+    ) -> Self {
+        self.observer.add(Arc::new(observe));
+        self
+    }
+}

@@ -1,0 +1,100 @@
+//! Retries without a policy. Nothing but the work can fail, so the caller gets the error type of the work.
+
+use std::thread;
+use std::time::Duration;
+
+use voussoir_core::Clock;
+
+use super::Retry;
+
+impl Retry {
+    /// Calls `work` until it succeeds or all attempts are made, and blocks the thread in between.
+    ///
+    /// ```
+    /// # mod voussoir { pub mod breaker { pub use voussoir_breaker::*; } }
+    /// use voussoir::breaker::Retry;
+    ///
+    /// # fn download() -> std::io::Result<&'static str> { Ok("page") }
+    /// let page = Retry::default().call(download)?;
+    /// # Ok::<(), std::io::Error>(())
+    /// ```
+    ///
+    /// It retries **every error**, so the work must be safe to repeat. Only the backoff and
+    /// [`max_attempts`](Self::max_attempts) apply: there is no timeout and no [`budget`](Self::budget). That suits
+    /// scripts and batch jobs. A service should use a [`Policy`](crate::Policy), which prevents retry storms.
+    ///
+    /// # Errors
+    ///
+    /// Returns the error of the last attempt.
+    pub fn call<T, E>(&self, work: impl FnMut() -> Result<T, E>) -> Result<T, E> {
+        self.call_if(work, |_, _| true)
+    }
+
+    /// Like [`call`](Self::call), but retries only if `should_retry` returns `true`.
+    ///
+    /// `should_retry` gets the error and the delay before the next attempt, so it can also log them. It is not called
+    /// after the last attempt.
+    ///
+    /// # Errors
+    ///
+    /// Returns the error of the last attempt.
+    #[doc(alias("when", "notify", "RetryIf"))]
+    pub fn call_if<T, E>(
+        &self,
+        mut work: impl FnMut() -> Result<T, E>,
+        mut should_retry: impl FnMut(&E, Duration) -> bool,
+    ) -> Result<T, E> {
+        let mut delays = self.delays();
+        loop {
+            let delay = match work() {
+                Ok(value) => return Ok(value),
+                Err(error) => {
+                    delays.next().filter(|delay| should_retry(&error, *delay)).ok_or(error)?
+                }
+            };
+            thread::sleep(delay);
+        }
+    }
+
+    /// Like [`call`](Self::call), but awaits the futures of `work`, and waits with [`Clock::system`].
+    ///
+    /// # Errors
+    ///
+    /// Returns the error of the last attempt.
+    pub async fn call_async<T, E, F>(&self, work: impl FnMut() -> F) -> Result<T, E>
+    where
+        F: Future<Output = Result<T, E>>,
+    {
+        self.call_async_if(work, |_, _| true).await
+    }
+
+    /// Like [`call_if`](Self::call_if), but awaits the futures of `work`, and waits with [`Clock::system`].
+    ///
+    /// # Errors
+    ///
+    /// Returns the error of the last attempt.
+    pub async fn call_async_if<T, E, F>(
+        &self,
+        mut work: impl FnMut() -> F,
+        mut should_retry: impl FnMut(&E, Duration) -> bool,
+    ) -> Result<T, E>
+    where
+        F: Future<Output = Result<T, E>>,
+    {
+        let mut delays = self.delays();
+        loop {
+            let delay = match work().await {
+                Ok(value) => return Ok(value),
+                Err(error) => {
+                    delays.next().filter(|delay| should_retry(&error, *delay)).ok_or(error)?
+                }
+            };
+            Clock::system().sleep(delay).await;
+        }
+    }
+
+    /// Returns the delay before each retry.
+    fn delays(&self) -> impl Iterator<Item = Duration> {
+        (1..self.max_attempts).map(|failures| self.backoff.delay(failures))
+    }
+}

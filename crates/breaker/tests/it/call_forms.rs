@@ -1,0 +1,258 @@
+//! The calls that real programs make. Each runs inside `tokio::spawn`, which needs a future that is `Send`.
+
+use std::error::Error;
+use std::future::{pending, ready};
+use std::io::{self, ErrorKind};
+use std::pin::pin;
+use std::time::Duration;
+
+use tokio::time::Instant;
+use voussoir_breaker::{
+    AttemptError, Backoff, BreakerState, CallError, CircuitBreaker, Clock, ErrorClass, Hedge,
+    ManualClock, NoAnswer, Policy, Retry, StopReason,
+};
+
+use crate::common::{MS, SECOND, poll};
+
+type BoxError = Box<dyn Error + Send + Sync>;
+
+/// A client whose first two calls fail.
+#[derive(Default)]
+struct Client {
+    calls: u32,
+}
+
+impl Client {
+    async fn get(&mut self, path: &str) -> io::Result<String> {
+        tokio::task::yield_now().await;
+        self.calls += 1;
+        if self.calls < 3 { Err(ErrorKind::ConnectionReset.into()) } else { Ok(path.to_owned()) }
+    }
+
+    async fn get_boxed(&mut self, path: &str) -> Result<String, BoxError> {
+        Ok(self.get(path).await?)
+    }
+}
+
+fn retrying() -> Policy {
+    let policy = Policy::builder().retry(Retry::new(SECOND).idempotent());
+    policy.breaker(CircuitBreaker::builder()).build().unwrap()
+}
+
+fn isolated() -> Policy {
+    let policy = retrying();
+    policy.breaker().unwrap().isolate();
+    policy
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_mutable_client_is_retried_with_borrowed_arguments() {
+    async fn get(policy: &Policy, client: &mut Client, path: &str) -> Result<String, BoxError> {
+        let mut call = policy.retry_loop();
+        loop {
+            if let Some(result) = call.attempt(|_| client.get_boxed(path)).await {
+                return result.map_err(CallError::flatten);
+            }
+        }
+    }
+
+    let task = tokio::spawn(async {
+        let path = String::from("/users");
+        get(&retrying(), &mut Client::default(), &path).await
+    });
+    assert_eq!(task.await.unwrap().unwrap(), "/users");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_retry_loop_takes_a_classifier_and_starts_anew_after_its_end() {
+    let task = tokio::spawn(async {
+        let path = String::from("/");
+        let mut client = Client::default();
+        let mut call = retrying().retry_loop();
+        let mut attempts = Vec::new();
+        for _ in 0..2 {
+            let classify = |_: &BoxError| ErrorClass::Permanent;
+            let result = call.attempt_with(|_| client.get_boxed(&path), classify, |_, _| {}).await;
+            attempts.push(result.unwrap().unwrap_err().attempts);
+        }
+        attempts
+    });
+    assert_eq!(task.await.unwrap(), [1, 1]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_retry_loop_keeps_its_delay_if_the_wait_is_canceled() {
+    let start = Instant::now();
+    let mut call = retrying().retry_loop();
+    assert!(call.attempt(|_| ready(Err::<(), _>(()))).await.is_none());
+    assert!(poll(pin!(call.attempt(|_| ready(Ok(()))))).is_pending());
+
+    let result = call.attempt(|attempt| ready(Ok(attempt.number))).await;
+    assert_eq!((result, start.elapsed()), (Some(Ok(2)), SECOND));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_future_that_exists_once_runs_once_behind_all_parts() {
+    let task = tokio::spawn(async {
+        let path = String::from("/");
+        let mut client = Client::default();
+
+        let future = client.get_boxed(&path);
+        let failed = retrying().call_once_async(future).await.unwrap_err();
+        let rejected = isolated().call_once_async(client.get(&path)).await.unwrap_err();
+        let hung = retrying().call_once_async(pending::<io::Result<()>>()).await.unwrap_err();
+        (failed.stop, rejected.stop, hung.flatten().kind(), client.calls)
+    });
+    assert_eq!(
+        task.await.unwrap(),
+        (StopReason::Unrepeatable, StopReason::BreakerOpen, ErrorKind::TimedOut, 1)
+    );
+}
+
+#[tokio::test]
+async fn a_future_that_exists_once_counts_for_the_breaker_by_its_class() {
+    let breaker = CircuitBreaker::builder().consecutive_failures(1);
+    let policy = Policy::builder().breaker(breaker).build().unwrap();
+
+    for (class, state) in
+        [(ErrorClass::Permanent, BreakerState::Closed), (ErrorClass::Transient, BreakerState::Open)]
+    {
+        assert!(policy.call_once_async_with(ready(Err::<(), _>(())), |()| class).await.is_err());
+        assert_eq!(policy.breaker().unwrap().state(), state);
+    }
+}
+
+#[derive(Debug, thiserror::Error)]
+enum OwnError {
+    #[error("own")]
+    Own,
+    #[error(transparent)]
+    NoAnswer(#[from] NoAnswer),
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_kind_of_error_can_be_returned_with_a_question_mark() {
+    macro_rules! check {
+        ($error:ty, $own:expr) => {{
+            async fn call(policy: Policy) -> Result<u32, $error> {
+                let work = |_| async { Err::<u32, $error>($own) };
+                Ok(policy.call_async(work).await.map_err(CallError::flatten)? + 1)
+            }
+
+            let own = tokio::spawn(call(retrying())).await.unwrap().unwrap_err();
+            let rejected = tokio::spawn(call(isolated())).await.unwrap().unwrap_err();
+            assert_eq!(
+                [own.to_string(), rejected.to_string()],
+                ["own", "circuit breaker isolated"]
+            );
+        }};
+    }
+
+    check!(anyhow::Error, anyhow::anyhow!("own"));
+    check!(BoxError, "own".into());
+    check!(io::Error, io::Error::other("own"));
+    check!(OwnError, OwnError::Own);
+
+    let not_send = isolated().call(|_| Ok::<u32, Box<dyn Error>>(1)).map_err(CallError::flatten);
+    assert!(not_send.unwrap_err().is::<NoAnswer>());
+}
+
+#[tokio::test(start_paused = true)]
+async fn plain_retries_have_no_timeout_and_return_the_error_of_the_work() {
+    let start = Instant::now();
+    let task = tokio::spawn(async {
+        let retry = Retry::new(Backoff::exponential(SECOND)).max_attempts(10);
+        let mut calls = 0;
+        let work = || {
+            calls += 1;
+            ready(Err::<(), u32>(calls))
+        };
+        retry.call_async(work).await
+    });
+
+    assert_eq!(task.await.unwrap(), Err(10));
+    assert_eq!(start.elapsed().as_secs(), 1 + 2 + 4 + 8 + 16 + 32 + 3 * 60);
+}
+
+#[test]
+fn plain_retries_ask_the_condition_before_each_retry() {
+    // The number of attempts, the call that succeeds, the error that is final, and the result.
+    for (max_attempts, good, last, expected) in [
+        (3, 2, 9, Ok(2)),
+        (3, 9, 9, Err(3)),
+        (9, 9, 2, Err(2)),
+        (1, 9, 9, Err(1)),
+        (0, 1, 9, Ok(1)),
+    ] {
+        let retry = Retry::new(Backoff::exponential(MS / 1_000)).max_attempts(max_attempts);
+        let mut calls = 0;
+        let work = || {
+            calls += 1;
+            if calls == good { Ok(calls) } else { Err(calls) }
+        };
+        let result = retry.call_if(work, |&error, delay| {
+            assert!(error < max_attempts);
+            assert_eq!(delay.as_micros(), 1 << (error - 1));
+            error != last
+        });
+        assert_eq!(result, expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_timeout_makes_all_attempts_and_ends_none() {
+    let retry = Retry::new(Backoff::exponential(SECOND)).max_attempts(10).idempotent();
+    let options = Policy::builder().retry(retry).no_timeout();
+    let slow = |_| async {
+        tokio::time::sleep(3_600 * SECOND).await;
+        Err::<(), _>("down")
+    };
+
+    let error = options.clone().build().unwrap().call_async(slow).await.unwrap_err();
+    assert_eq!((error.attempts, error.into_inner()), (10, Some("down")));
+
+    let policy = options.attempt_timeout(SECOND).build().unwrap();
+    let error = policy.call_async(slow).await.unwrap_err();
+    assert_eq!((error.attempts, error.into_inner()), (10, None));
+}
+
+#[test]
+fn a_policy_without_a_timeout_needs_no_timer() {
+    let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+    let policy = Policy::builder().no_timeout().breaker(CircuitBreaker::builder()).build().unwrap();
+
+    let mut client = Client { calls: 2 };
+    assert!(runtime.block_on(policy.call_once_async(client.get("/"))).is_ok());
+}
+
+#[tokio::test]
+async fn delays_advance_an_automatic_clock_but_timeouts_and_hedges_do_not() {
+    let clock = ManualClock::auto_advance();
+    let retry = Retry::new(Backoff::exponential(SECOND)).idempotent();
+    let policy = Policy::builder().retry(retry).hedge(Hedge::new(MS)).clock(&clock);
+
+    // The work waits for something other than the clock, as real I/O does.
+    let work = |attempt: voussoir_breaker::Attempt| async move {
+        tokio::time::sleep(2 * MS).await;
+        Err::<(), _>(attempt.is_hedge)
+    };
+    let error = policy.build().unwrap().call_async(work).await.unwrap_err();
+
+    assert_eq!((error.attempts, error.into_inner()), (3, Some(false)));
+    assert_eq!(clock.now().as_duration(), 3 * SECOND);
+}
+
+#[tokio::test]
+async fn work_that_sleeps_on_an_automatic_clock_times_out_on_time() {
+    let clock = Clock::from(&ManualClock::auto_advance());
+    let policy = Policy::builder().clock(clock.clone()).build().unwrap();
+
+    let slow = async {
+        clock.sleep(Duration::from_secs(3_600)).await;
+        Ok::<_, ()>(())
+    };
+    let error = policy.call_once_async(slow).await.unwrap_err();
+
+    assert!(matches!(error.cause, AttemptError::TimedOut(_)));
+    assert_eq!(clock.now().as_duration(), 10 * SECOND);
+}

@@ -1,0 +1,89 @@
+//! What errors tell: their chains of causes, and when to come back.
+
+use std::error::Error;
+use std::future::pending;
+use std::{io, iter};
+
+use voussoir_breaker::{
+    Bulkhead, CallError, CircuitBreaker, Deadline, ErrorClass, ManualClock, Policy, Retry,
+};
+
+use crate::common::SECOND;
+
+#[derive(Debug, thiserror::Error)]
+#[error("query failed")]
+struct QueryError(#[source] io::Error);
+
+fn query() -> Result<(), QueryError> {
+    Err(QueryError(io::Error::other("password rejected")))
+}
+
+fn chain(error: &(dyn Error + 'static)) -> Vec<String> {
+    iter::successors(Some(error), |&error| error.source()).map(ToString::to_string).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_chain_of_each_error_names_each_cause_once() {
+    let plain = Policy::builder().build().unwrap();
+    let retrying =
+        Policy::builder().retry(Retry::new(SECOND / 1_000).idempotent()).build().unwrap();
+    let full = Policy::builder().bulkhead(Bulkhead::builder(0)).build().unwrap();
+    let open = Policy::builder().breaker(CircuitBreaker::builder()).build().unwrap();
+    open.breaker().unwrap().isolate();
+
+    let fail = |policy: &Policy| policy.call(|_| query()).unwrap_err();
+    let hang = async || plain.call_async(|_| pending::<io::Result<()>>()).await.unwrap_err();
+    let nested = plain.call(|_| retrying.call(|_| query())).unwrap_err();
+    let boxed = |policy: &Policy| -> Box<dyn Error> {
+        policy.call(|_| query().map_err(Box::<dyn Error>::from)).unwrap_err().flatten()
+    };
+
+    let retried = ["query failed (attempt 3, out of attempts)", "password rejected"];
+    let cases: Vec<(Box<dyn Error>, &[&str])> = vec![
+        (fail(&plain).into(), &["query failed", "password rejected"]),
+        (fail(&retrying).into(), &retried),
+        (fail(&retrying).cause.into(), &["query failed", "password rejected"]),
+        (fail(&retrying).stop.into(), &["out of attempts"]),
+        (nested.into(), &retried),
+        (boxed(&retrying), &["query failed", "password rejected"]),
+        (fail(&full).into(), &["bulkhead full"]),
+        (fail(&full).cause.into(), &["bulkhead full"]),
+        (boxed(&full), &["bulkhead full"]),
+        (fail(&open).into(), &["circuit breaker isolated"]),
+        (fail(&open).cause.into(), &["circuit breaker isolated"]),
+        (open.breaker().unwrap().try_acquire().unwrap_err().into(), &["circuit breaker isolated"]),
+        (hang().await.into(), &["deadline exceeded"]),
+        (hang().await.flatten().into(), &["deadline exceeded"]),
+        (Deadline::within(0 * SECOND).check().unwrap_err().into(), &["deadline exceeded"]),
+        (
+            Policy::builder().timeout(0 * SECOND).build().unwrap_err().into(),
+            &["invalid timeout 0s: expected more than 0s"],
+        ),
+    ];
+    for (error, expected) in cases {
+        assert_eq!(chain(&*error), expected);
+    }
+}
+
+#[test]
+fn an_error_says_when_to_come_back_whatever_has_ended_the_call() {
+    let clock = ManualClock::new();
+    let options = || Policy::builder().clock(&clock);
+    let retry = || Retry::new(SECOND).idempotent();
+    let breaker = || CircuitBreaker::builder().consecutive_failures(1).open_for(20 * SECOND);
+    let asks = |seconds| ErrorClass::Refused { retry_after: Some(seconds * SECOND) };
+
+    for (options, class, expected) in [
+        (options(), asks(120), Some(120)),
+        (options().retry(retry()), asks(120), Some(120)),
+        (options().retry(retry()), asks(2), Some(2)),
+        (options().retry(retry()), ErrorClass::Refused { retry_after: None }, None),
+        (options().retry(retry()), ErrorClass::Transient, None),
+        (options().retry(retry()).breaker(breaker()), ErrorClass::Transient, Some(20)),
+    ] {
+        let policy = options.build().unwrap();
+        let error: CallError<()> =
+            policy.call_with(|_| Err::<(), _>(()), |()| class, |_, _| {}).unwrap_err();
+        assert_eq!(error.retry_after(), expected.map(|seconds| seconds * SECOND), "{error:?}");
+    }
+}
