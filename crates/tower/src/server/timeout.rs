@@ -1,11 +1,16 @@
 //! The layer that limits the time of a request.
 
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use http::{HeaderMap, HeaderName, Request, Response};
 use tower::{Layer, Service};
 use voussoir_breaker::Deadline;
+use voussoir_core::Clock;
+use voussoir_core::internal::timeout_since;
 
 use crate::grpc;
 use crate::response_future::ResponseFuture;
@@ -44,18 +49,30 @@ use crate::service::Layered;
 pub struct TimeoutLayer {
     timeout: Duration,
     header: Option<HeaderName>,
+    clock: Clock,
+    timed_out: Arc<AtomicU64>,
 }
 
 impl TimeoutLayer {
     /// Limits each request to this time.
-    pub const fn new(timeout: Duration) -> Self {
-        Self { timeout, header: None }
+    pub fn new(timeout: Duration) -> Self {
+        Self { timeout, header: None, clock: Clock::system(), timed_out: Arc::default() }
     }
 
     /// Reads the time that a client waits from a header with a number of milliseconds, such as
     /// Envoy's `x-envoy-expected-rq-timeout-ms`.
     pub fn header(self, name: HeaderName) -> Self {
         Self { header: Some(name), ..self }
+    }
+
+    /// Sets the clock of the timeout and the [`Deadline`], [`Clock::system`] by default.
+    pub fn clock(self, clock: impl Into<Clock>) -> Self {
+        Self { clock: clock.into(), ..self }
+    }
+
+    /// Returns how many requests have timed out in this layer and its clones.
+    pub fn timed_out(&self) -> u64 {
+        self.timed_out.load(Relaxed)
     }
 
     /// Returns the time for a request with these headers.
@@ -97,14 +114,20 @@ where
     fn call(&mut self, mut request: Request<A>) -> Self::Future {
         let is_grpc = grpc::is_grpc(request.method(), request.version(), request.headers());
         let timeout = self.layer.timeout_for(request.headers(), is_grpc);
+        let clock = self.layer.clock.clone();
         if request.extensions().get().is_none_or(|earlier: &Deadline| earlier.remaining() > timeout)
         {
-            request.extensions_mut().insert(Deadline::within(timeout));
+            request.extensions_mut().insert(Deadline::on_clock(clock.clone(), timeout));
         }
-        let response = tokio::time::timeout(timeout, self.inner.call(request));
+
+        let timed_out = Arc::clone(&self.layer.timed_out);
+        let start = clock.now();
+        let response = self.inner.call(request);
         ResponseFuture::new(async move {
-            let refusal = Refusal::for_a_moment(RefusalReason::TimedOut);
-            response.await.unwrap_or_else(|_| Ok(refusal.response(is_grpc)))
+            timeout_since(&clock, start, timeout, pin!(response)).await.unwrap_or_else(|_| {
+                timed_out.fetch_add(1, Relaxed);
+                Ok(Refusal::for_a_moment(RefusalReason::TimedOut).response(is_grpc))
+            })
         })
     }
 }

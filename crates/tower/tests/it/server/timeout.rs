@@ -8,6 +8,7 @@ use http::{HeaderName, Request, Response, StatusCode};
 use tokio::time::Instant;
 use tower::{Layer, ServiceExt, service_fn};
 use voussoir_breaker::Deadline;
+use voussoir_core::ManualClock;
 use voussoir_tower::{Refusal, RefusalReason, TimeoutLayer};
 
 use crate::support::{get, header, send};
@@ -92,4 +93,26 @@ async fn an_answer_in_time_is_not_changed() {
     let response = send(&TimeoutLayer::new(Duration::from_secs(60)), get("/")).await;
     assert_eq!(response.status(), StatusCode::OK);
     assert!(response.headers().is_empty());
+}
+
+#[tokio::test]
+async fn a_manual_clock_controls_the_timeout_and_the_deadline() {
+    let clock = ManualClock::new();
+    let layer = TimeoutLayer::new(Duration::from_secs(3_600)).clock(&clock);
+    let handler = service_fn(|request: Request<Body>| {
+        let clock = clock.clone();
+        async move {
+            clock.advance(Duration::from_secs(3_599));
+            let deadline = request.extensions().get::<Deadline>().unwrap();
+            assert_eq!(deadline.remaining(), Duration::from_secs(1));
+
+            clock.advance(Duration::from_secs(1));
+            std::future::pending::<Result<Response<Body>, Infallible>>().await
+        }
+    });
+
+    let response = layer.layer(handler).oneshot(get("/")).await.unwrap();
+    assert_eq!(response.status(), StatusCode::GATEWAY_TIMEOUT);
+    assert_eq!(send(&layer, get("/")).await.status(), StatusCode::OK);
+    assert_eq!(layer.timed_out(), 1);
 }
