@@ -3,7 +3,6 @@
 
 mod auth;
 pub(crate) mod defaults;
-mod policy;
 mod route;
 mod transport;
 mod value;
@@ -18,11 +17,11 @@ use http::Uri;
 use http::uri::Authority;
 use serde::Deserialize;
 use voussoir::balance::{Algorithm, EjectionPolicy};
+use voussoir::breaker::PolicyBuilder;
 use voussoir::ratelimit::Limit;
 use voussoir::tower::Network;
 
 pub use self::auth::{ApiKey, Auth};
-pub use self::policy::Policy;
 pub use self::route::{Cors, Route};
 pub use self::transport::{Bounds, CheckType, Health, Timeouts};
 pub use crate::faults::Faults;
@@ -52,7 +51,7 @@ pub struct Config {
     /// The rate limit of each client.
     pub limit: ClientLimit,
     /// Timeouts, retries, hedging, breakers, and bulkheads.
-    pub policy: Policy,
+    pub policy: PolicyBuilder,
     /// How requests are distributed.
     pub balance: Balance,
     /// When an upstream with many failed requests gets no requests.

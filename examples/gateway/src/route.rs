@@ -12,7 +12,7 @@ use prometheus_client::metrics::counter::Counter;
 use tokio::sync::Semaphore;
 use tower::{Service, ServiceBuilder, ServiceExt, service_fn};
 use voussoir::balance::{Algorithm, Backend, Balancer, EjectionPolicy};
-use voussoir::breaker::{BreakerEvent, BreakerState, CircuitBreakerBuilder, Policy, PolicyBuilder};
+use voussoir::breaker::{BreakerEvent, BreakerState, ConfigError, Policy, PolicyBuilder};
 use voussoir::tower::{
     Balanced, CachedBody, PolicyLayer, ReplayBody, RequestError, ResponseFuture, TrackedBody,
 };
@@ -75,19 +75,14 @@ impl Route {
         let limits = limits.unwrap_or_else(|| Arc::clone(common_limits));
 
         let section = if route.policy.is_some() { &format!("{path}.policy") } else { "policy" };
-        let options = route.policy.as_ref().unwrap_or(&config.policy);
-        // The error of the whole policy would not name this section.
-        if let Some(Err(error)) = options.breaker.clone().map(CircuitBreakerBuilder::build) {
-            return Err(Invalid::option(&format!("{section}.breaker"), &error));
-        }
-        let policy_config = options.builder();
+        let policy_config = route.policy.as_ref().unwrap_or(&config.policy).clone();
         let policy = match old.filter(|old| old.policy_config == policy_config) {
             Some(old) => old.policy.clone(),
             None => policy_config
                 .clone()
                 .observer(observe(&route.name, &metrics.retries))
                 .build()
-                .map_err(|error| Invalid::option(section, &error))?,
+                .map_err(|error| invalid_policy(section, &policy_config, &error))?,
         };
 
         let mut clusters = Vec::new();
@@ -182,6 +177,17 @@ fn send_copy(mirror: &Balanced<Upstream>, request: &Request<RequestBody>) {
             discard(response.into_body()).await;
         }
     });
+}
+
+/// Locates the error of a policy, which names an option but not its part, such as `breaker`.
+fn invalid_policy(section: &str, policy: &PolicyBuilder, error: &ConfigError) -> Invalid {
+    let policy = serde_json::to_value(policy).unwrap_or_default();
+    let mut parts = policy.as_object().into_iter().flatten();
+
+    match parts.find(|(_, options)| options.get(error.option()).is_some()) {
+        Some((part, _)) => Invalid::option(&format!("{section}.{part}"), error),
+        None => Invalid::option(section, error),
+    }
 }
 
 fn observe(route: &str, retries: &Counter) -> impl Fn(&BreakerEvent) + Send + Sync + 'static {

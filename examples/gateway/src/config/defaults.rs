@@ -26,8 +26,7 @@ pub(crate) fn add(config: &mut Value) {
     }
     for (name, section) in config.as_object_mut().into_iter().flatten() {
         match (name.as_str(), section) {
-            // Parts that are left out do not exist.
-            ("policy", _) => {}
+            ("policy", policy) => add_no_timeouts(policy),
             ("cluster", Value::Object(clusters)) => {
                 let sections = clusters.values_mut().filter_map(Value::as_object_mut).flatten();
                 sections.for_each(|(name, section)| add_missing(section, &DEFAULTS[name]));
@@ -38,11 +37,19 @@ pub(crate) fn add(config: &mut Value) {
                     if let Some(limit) = item.get_mut("limit") {
                         add_missing(limit, &DEFAULTS["limit"]);
                     }
+                    if let Some(policy) = item.get_mut("policy") {
+                        add_no_timeouts(policy);
+                    }
                 }
             }
             (name, section) => add_missing(section, &DEFAULTS[name]),
         }
     }
+}
+
+/// The parts of a policy that are left out do not exist, not even timeouts, because `[timeouts]` limits each attempt.
+fn add_no_timeouts(policy: &mut Value) {
+    add_missing(policy, &json!({ "timeout": "none", "attempt_timeout": "none" }));
 }
 
 fn add_missing(section: &mut Value, defaults: &Value) {

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use http::HeaderMap;
 use serde::Deserialize;
+use voussoir::breaker::PolicyBuilder;
 use voussoir::tower::PathPattern;
 
-use super::policy::Policy;
 use super::{ClientLimit, Faults, value};
 
 /// A route. It matches a request if all of its conditions hold.
@@ -63,7 +63,7 @@ pub struct Route {
     /// The bytes of a request body that are read before an upstream is chosen. With 0, bodies stream at any speed.
     pub buffer: usize,
     /// Replaces `[policy]`.
-    pub policy: Option<Policy>,
+    pub policy: Option<PolicyBuilder>,
     /// Delays and errors, to test how clients deal with them.
     pub faults: Option<Faults>,
 }
