@@ -38,6 +38,11 @@ pub enum ClockPolicy {
     /// Uses ids of the near future, and returns an error beyond this limit. This allows bursts, but
     /// the average rate stays the same, and ids may carry a time that is too late by up to
     /// `at_most`.
+    ///
+    /// **A restart within `at_most` can repeat ids**, even with a correct clock, because the new
+    /// generator does not know what the old one has borrowed. Use a
+    /// [`WorkerLease`](crate::WorkerLease), or wait for longer than `at_most` before the first id.
+    /// After a clean shutdown, [`resume_from`](crate::SnowflakeBuilder::resume_from) is enough.
     Borrow {
         /// How far ids may be ahead of the clock, in whole milliseconds.
         #[cfg_attr(feature = "serde", serde(with = "voussoir_core::duration"))]

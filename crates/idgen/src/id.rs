@@ -14,6 +14,10 @@ use crate::{Base62, CodeError, decimal};
 /// | [`to_base62`](Self::to_base62) | `0000000000g` | URLs and keys; sorts like the id |
 /// | [`to_u64`](Self::to_u64), [`to_i64`](Self::to_i64) | 42 | storage |
 ///
+/// **Do not choose a shard with `id % n`.** The lowest bits count the ids of one millisecond, so
+/// they are almost always 0 unless a worker makes more than 1,000 ids per second. Hash the id, for
+/// example with `voussoir::hashring::Jump`: `shards.get(&id.to_u64().to_be_bytes())`.
+///
 /// ```
 /// # mod voussoir { pub use voussoir_idgen as idgen; }
 /// use voussoir::idgen::SnowflakeId;

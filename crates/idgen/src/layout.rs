@@ -24,6 +24,7 @@ use crate::SnowflakeId;
 /// # Ok::<(), voussoir::idgen::ConfigError>(())
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[must_use = "a layout is immutable: `with_epoch` returns a new one"]
 pub struct Layout {
     timestamp_bits: u32,
     worker_bits: u32,
@@ -78,7 +79,7 @@ impl Layout {
         })
     }
 
-    /// Counts time from `epoch`, which is given as the time since 1970.
+    /// Returns a layout that counts time from `epoch`, which is given as the time since 1970.
     pub const fn with_epoch(self, epoch: Nanos) -> Self {
         Self { epoch, ..self }
     }

@@ -41,6 +41,7 @@ use voussoir_core::Nanos;
 /// # }
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[must_use = "a lease has no effect until you pass it to a generator"]
 pub struct WorkerLease {
     worker: u64,
     fence: u64,

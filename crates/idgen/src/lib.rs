@@ -44,6 +44,7 @@
 //! | get the worker id from the name of a Kubernetes pod | [`worker_of_host`] |
 //! | assign worker ids to processes that come and go | [`WorkerLease`] |
 //! | stay unique if the clock is set back during a restart | [`WorkerLease`], or [`Snowflake::high_water`] |
+//! | choose a shard for an id | `voussoir::hashring::Jump`; [never `id % n`](SnowflakeId) |
 //! | find rows by time, using only their ids | [`Layout::min_id_at`] |
 //! | read the generator's settings from a file | [`SnowflakeBuilder`], with the feature `serde` |
 //!
@@ -55,7 +56,7 @@
 //!
 //! # Clocks that misbehave
 //!
-//! Ids never repeat, whatever the clock does. A [`ClockPolicy`] decides what happens if the ids of
+//! A running generator never repeats an id, whatever the clock does. A [`ClockPolicy`] decides what happens if the ids of
 //! the current millisecond are used up, and another one what happens if the clock was set back:
 //!
 //! | Policy | Effect |
@@ -65,6 +66,20 @@
 //! | [`ClockPolicy::Borrow`] | uses ids of the near future, up to a limit |
 //!
 #![doc = include_str!("../docs/policies.svg")]
+//!
+//! # How can an id repeat?
+//!
+//! Only two generators with the same worker id can make the same id. A [`WorkerLease`] prevents all of these cases:
+//!
+//! | Cause | Without a lease |
+//! |---|---|
+//! | two processes have the same worker id, for example during a rolling update | stop the old process before the new one starts |
+//! | two host names end with the same number, as `web-1` and `api-1` do | add an offset to [`worker_of_host`] |
+//! | a process builds several generators for one worker | build one, and clone it |
+//! | the clock is set back during a restart | store [`Snowflake::close`]'s mark for [`SnowflakeBuilder::resume_from`]; a crash leaves no mark |
+//! | the process restarts while its ids are ahead of the clock, with [`ClockPolicy::Borrow`] | the same, or wait for longer than `at_most` at the start |
+//!
+//! Ids of different [`Layout`]s or epochs can be equal, too, so never change them.
 //!
 //! # What it does not do
 //!

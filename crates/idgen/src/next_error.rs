@@ -41,6 +41,13 @@ pub enum NextError {
         /// The first time that the lease does not cover.
         until: Nanos,
     },
+    /// The generator was [closed](crate::Snowflake::close), and will never make an id again.
+    #[error("generator is closed: build a new one")]
+    #[non_exhaustive]
+    Closed {
+        /// The first time that none of its ids carries.
+        high_water: Nanos,
+    },
 }
 
 impl NextError {

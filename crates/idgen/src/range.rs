@@ -6,6 +6,7 @@ mod allocator;
 mod blocks;
 mod builder;
 mod error;
+mod source;
 
 pub use allocator::RangeAllocator;
 pub use builder::RangeAllocatorBuilder;

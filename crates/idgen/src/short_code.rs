@@ -27,6 +27,7 @@ use feistel::Feistel;
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[derive(Clone, Copy, Debug)]
+#[must_use]
 pub struct ShortCode {
     length: usize,
     feistel: Feistel,

@@ -20,7 +20,8 @@ use waiting::Waiting;
 /// Build **one generator per worker id**, and share clones of it for as long as the
 /// process runs. Two generators with the same worker make the same ids. So does a new generator for
 /// each call, which is a common mistake
-/// ([nodejs-snowflake#19](https://github.com/utkarsh-pro/nodejs-snowflake/issues/19)).
+/// ([nodejs-snowflake#19](https://github.com/utkarsh-pro/nodejs-snowflake/issues/19)). The crate page
+/// lists [all ways to repeat an id](crate#how-can-an-id-repeat).
 ///
 /// Each call takes constant time, allocates nothing, and costs one reading of the clock and one
 /// lock.
@@ -108,7 +109,7 @@ impl Snowflake {
     /// Ends the generator and returns its [`high_water`](Self::high_water), even if other threads
     /// make ids at this moment. Another holder can use the worker from that time on.
     ///
-    /// Later calls fail with [`NextError::LeaseExpired`].
+    /// This is final: later calls fail with [`NextError::Closed`], and the lease cannot be extended.
     pub fn close(&self) -> Nanos {
         self.0.state.lock().is_closed = true;
         self.high_water()
@@ -118,16 +119,25 @@ impl Snowflake {
     ///
     /// # Errors
     ///
-    /// Returns an error unless the generator was built with a lease of the same worker and fence. Build a
-    /// new generator for a new lease.
+    /// Returns an error unless the generator was built with a lease of the same worker and fence, and is
+    /// not [closed](Self::close). Build a new generator for a new lease.
     pub fn extend_lease(&self, renewed: &WorkerLease) -> Result<(), ConfigError> {
-        let (worker, fence) = (renewed.worker(), renewed.fence());
+        let worker = renewed.worker();
+        let fence = renewed.fence();
+        let invalid = |expected| {
+            ConfigError::new("lease", format!("of worker {worker} with fence {fence}"), expected)
+        };
+
         if !self.0.lease.is_some_and(|own| own.worker() == worker && own.fence() == fence) {
-            let given = format!("of worker {worker} with fence {fence}");
-            return Err(ConfigError::new("lease", given, "a renewal of the generator's lease"));
+            return Err(invalid("a renewal of the generator's lease"));
         }
-        let free = &mut self.0.state.lock().free;
-        free.end = free.end.max(self.0.rules.state_until(renewed.until()));
+
+        let mut state = self.0.state.lock();
+        if state.is_closed {
+            return Err(invalid("no renewal, because the generator is closed"));
+        }
+
+        state.free.end = state.free.end.max(self.0.rules.state_until(renewed.until()));
         Ok(())
     }
 
@@ -135,7 +145,7 @@ impl Snowflake {
         let Shared { state, rules, clock, .. } = &*self.0;
         let State { free, is_closed } = &mut *state.lock();
         if *is_closed {
-            return Err(NextError::LeaseExpired { until: rules.high_water(free.start) });
+            return Err(NextError::Closed { high_water: rules.high_water(free.start) });
         }
         // A thread that read the clock before the lock could see later ids, and report a clock that
         // was set back.

@@ -3,9 +3,14 @@ use voussoir_core::ConfigError;
 /// Returns the worker id of a host whose name ends with a number, as in a Kubernetes `StatefulSet`.
 /// The number follows the last `-` before the first dot.
 ///
+/// **The number alone must identify the host.** `web-1` and `api-1` get the same worker, and so do
+/// `web-1.eu` and `web-1.us`. If such hosts share ids, add an offset for each group of hosts.
+///
 /// # Errors
 ///
-/// Returns an error if the name does not end with a number, or if the number has leading zeros.
+/// Returns an error if the name does not end with a number, if the number has leading zeros,
+/// or if it is the last byte of an IP address, as in the default names on EC2: `ip-10-0-1-23` and
+/// `ip-10-0-2-23` would get the same worker.
 ///
 /// ```
 /// # mod voussoir { pub use voussoir_idgen as idgen; }
@@ -14,10 +19,16 @@ use voussoir_core::ConfigError;
 /// assert_eq!(worker_of_host("shortener-12")?, 12);
 /// assert_eq!(worker_of_host("shortener-12.shortener.default.svc.cluster.local")?, 12);
 /// assert!(worker_of_host("shortener-5f7d9c-x2x4j").is_err());
+/// assert!(worker_of_host("ip-10-0-1-23.ec2.internal").is_err());
 /// # Ok::<(), voussoir::idgen::ConfigError>(())
 /// ```
 pub fn worker_of_host(name: &str) -> Result<u64, ConfigError> {
     let label = name.split('.').next().unwrap_or_default();
+    if ends_with_ip_address(label) {
+        let expected = "a number that identifies the host, not an IP address";
+        return Err(ConfigError::new("host name", name, expected));
+    }
+
     let number = label.rsplit_once('-').map_or("", |(_, number)| number);
     // `parse` would accept `+7`, and `007` would give two hosts one worker.
     let is_canonical = number == "0" || number.starts_with(|first| matches!(first, '1'..='9'));
@@ -25,4 +36,9 @@ pub fn worker_of_host(name: &str) -> Result<u64, ConfigError> {
         Ok(worker) if is_canonical => Ok(worker),
         _ => Err(ConfigError::new("host name", name, "a name and a number, as in web-7")),
     }
+}
+
+fn ends_with_ip_address(label: &str) -> bool {
+    let bytes = label.rsplit('-').take_while(|part| part.parse::<u8>().is_ok());
+    bytes.count() >= 4
 }

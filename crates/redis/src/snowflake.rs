@@ -118,7 +118,11 @@ impl LeasedSnowflake {
     ///
     /// See [`NextError`]. While there is no valid lease, it is [`NextError::LeaseExpired`].
     pub async fn next(&self) -> Result<SnowflakeId, NextError> {
-        self.generator().next_async().await
+        self.generator().next_async().await.map_err(|error| match error {
+            // The lease has ended, and another generator is taking the place of this one.
+            NextError::Closed { high_water, .. } => NextError::LeaseExpired { until: high_water },
+            error => error,
+        })
     }
 
     /// Returns the generator, for example to make ids outside async code.

@@ -1,7 +1,6 @@
 use std::fmt;
 use std::future::poll_fn;
 use std::mem;
-use std::ops::Range;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,12 +13,14 @@ use voussoir_core::Clock;
 
 use super::RangeError;
 use super::blocks::{Blocks, Step};
+use super::source::{Request, Source};
 
 /// An allocator of unique numbers from a shared counter, which it asks for blocks instead of single
 /// numbers.
 ///
 /// A number costs a lock and an addition. When a tenth of a block is used, one caller
-/// requests the next block, and the others continue. They wait only if no numbers are left.
+/// requests the next block, and the others continue. They wait only if no numbers are left. A request
+/// that hangs is canceled after a [timeout](super::RangeAllocatorBuilder::timeout).
 ///
 /// Each thread sees its numbers increase. Numbers are never repeated, even if the source fails or
 /// returns a wrong block. They may have gaps: a process that ends loses up to two blocks.
@@ -55,9 +56,6 @@ struct Shared<E> {
     state: Mutex<State<E>>,
     signal: Arc<Signal>,
 }
-
-pub(super) type Source<E> = Arc<dyn Fn(u64) -> Request<E> + Send + Sync>;
-pub(super) type Request<E> = Pin<Box<dyn Future<Output = Result<Range<u64>, E>> + Send>>;
 
 struct State<E> {
     blocks: Blocks,
@@ -107,12 +105,13 @@ impl<E> RangeAllocator<E> {
     ///
     /// # Errors
     ///
-    /// Returns an error if no numbers are left and the source failed. While there are numbers,
-    /// failures are not reported, and the source is asked again later.
+    /// Returns an error if no numbers are left and the source failed or timed out. While there
+    /// are numbers, failures are not reported, and the source is asked again later.
     ///
     /// # Panics
     ///
-    /// Panics if the source panics. Other callers then ask it again.
+    /// Panics if the source panics. Other callers then ask it again. In a tokio runtime, the timeout
+    /// needs the timer, as [`Clock::sleep`] describes.
     pub async fn next(&self) -> Result<u64, RangeError<E>> {
         if let Some(number) = self.0.take() {
             return Ok(number);
@@ -150,7 +149,7 @@ impl<E> Shared<E> {
             Ok(block) => blocks.add(block).err(),
             Err(error) => {
                 blocks.fail();
-                Some(RangeError::Source(Arc::new(error)))
+                Some(error)
             }
         });
         Poll::Ready(())

@@ -1,12 +1,13 @@
 use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use voussoir_core::{Clock, ConfigError};
 
 use super::RangeAllocator;
-use super::allocator::{Request, Source};
 use super::blocks::Blocks;
+use super::source::{self, Source};
 
 /// A builder for a [`RangeAllocator`].
 ///
@@ -14,12 +15,14 @@ use super::blocks::Blocks;
 /// |---|---|---|---|
 /// | `block` | 1,000 | 1 to `max_block` | a crash loses at most two blocks |
 /// | `max_block` | 1,000,000 | `block` to 2^63 | the largest block of Meituan's Leaf |
+/// | `timeout` | 5 s | more than 0 | an update of one row takes milliseconds, so a request this slow has probably lost its connection |
 #[must_use = "a builder does nothing until `build` is called"]
 pub struct RangeAllocatorBuilder<E> {
     source: Source<E>,
     clock: Clock,
     block: u64,
     max_block: u64,
+    timeout: Duration,
 }
 
 impl<E: 'static> RangeAllocator<E> {
@@ -29,24 +32,22 @@ impl<E: 'static> RangeAllocator<E> {
     /// returns them as a block. It may return more or fewer. Each block must begin after all
     /// earlier ones. If it is unknown whether the numbers were reserved, return an error: then they
     /// are lost, but never used twice.
-    ///
-    /// Give the source a timeout: callers share one request for as long as any of them waits.
     pub fn builder<F, Fut>(source: F) -> RangeAllocatorBuilder<E>
     where
         F: Fn(u64) -> Fut + Send + Sync + 'static,
         Fut: Future<Output = Result<Range<u64>, E>> + Send + 'static,
     {
-        let source = Arc::new(source);
-        let source: Source<E> = Arc::new(move |n| {
-            let source = Arc::clone(&source);
-            // Runs `source` when the request is polled, not under the allocator's lock.
-            Box::pin(async move { source(n).await }) as Request<E>
-        });
-        RangeAllocatorBuilder { source, clock: Clock::system(), block: 1_000, max_block: 1_000_000 }
+        RangeAllocatorBuilder {
+            source: source::boxed(source),
+            clock: Clock::system(),
+            block: 1_000,
+            max_block: 1_000_000,
+            timeout: Duration::from_secs(5),
+        }
     }
 }
 
-impl<E> RangeAllocatorBuilder<E> {
+impl<E: 'static> RangeAllocatorBuilder<E> {
     /// Sets the size of the first block, which is also the smallest one.
     ///
     /// A block that is used up in less than 15 minutes is followed by one of twice the size.
@@ -61,7 +62,17 @@ impl<E> RangeAllocatorBuilder<E> {
         self
     }
 
-    /// Sets the clock that measures how long blocks last.
+    /// Sets how long the source may take to answer a request.
+    ///
+    /// After that time, the allocator drops the request and sends another one. If that times out,
+    /// too, callers that find no number get [`RangeError::Timeout`](super::RangeError::Timeout).
+    /// Numbers that a dropped request has reserved are never used.
+    pub fn timeout(mut self, timeout: Duration) -> Self {
+        self.timeout = timeout;
+        self
+    }
+
+    /// Sets the clock for the timeout, which also measures how long blocks last.
     pub fn clock(mut self, clock: impl Into<Clock>) -> Self {
         self.clock = clock.into();
         self
@@ -79,8 +90,13 @@ impl<E> RangeAllocatorBuilder<E> {
         if !(1..=self.max_block).contains(&self.block) {
             return Err(ConfigError::new("block", self.block, "1 to `max_block`"));
         }
+        if self.timeout.is_zero() {
+            return Err(ConfigError::new("timeout", "0s", "more than 0"));
+        }
+
+        let source = source::with_timeout(self.source, self.timeout, self.clock.clone());
         let blocks = Blocks::new(self.block, self.max_block);
-        Ok(RangeAllocator::new(self.source, blocks, self.clock))
+        Ok(RangeAllocator::new(source, blocks, self.clock))
     }
 }
 
@@ -92,8 +108,9 @@ impl<E> Clone for RangeAllocatorBuilder<E> {
 
 impl<E> fmt::Debug for RangeAllocatorBuilder<E> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { block, max_block, .. } = self;
+        let Self { block, max_block, timeout, .. } = self;
         let mut debug = f.debug_struct("RangeAllocatorBuilder");
-        debug.field("block", block).field("max_block", max_block).finish_non_exhaustive()
+        debug.field("block", block).field("max_block", max_block);
+        debug.field("timeout", timeout).finish_non_exhaustive()
     }
 }

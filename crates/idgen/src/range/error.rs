@@ -1,6 +1,8 @@
 use std::sync::Arc;
+use std::time::Duration;
 
 use thiserror::Error;
+use voussoir_core::duration;
 
 /// The error of an allocator that has no numbers left and could not get a new block.
 #[derive(Debug, PartialEq, Eq, Error)]
@@ -9,6 +11,13 @@ pub enum RangeError<E> {
     /// The source failed. All callers that waited for the same block share the error.
     #[error("{0}")]
     Source(#[source] Arc<E>),
+    /// The source answered neither a request nor its retry in time.
+    #[error("source timed out: no block within {}", duration::text(*timeout))]
+    #[non_exhaustive]
+    Timeout {
+        /// The time that each of the requests had.
+        timeout: Duration,
+    },
     /// The source returned an empty block.
     #[error("invalid block {start}..{end}: expected 1 number or more")]
     Empty {
@@ -32,6 +41,7 @@ impl<E> Clone for RangeError<E> {
     fn clone(&self) -> Self {
         match *self {
             Self::Source(ref error) => Self::Source(Arc::clone(error)),
+            Self::Timeout { timeout } => Self::Timeout { timeout },
             Self::Empty { start, end } => Self::Empty { start, end },
             Self::Overlap { start, min } => Self::Overlap { start, min },
         }

@@ -273,7 +273,11 @@ fn threads_and_tasks_share_an_allocator() {
         }
     };
     let keys = RangeAllocator::builder(source).block(3).max_block(9).build().unwrap();
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).build().unwrap();
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(1)
+        .enable_time()
+        .build()
+        .unwrap();
     let tasks: Vec<_> = (0..20)
         .map(|_| {
             let keys = keys.clone();

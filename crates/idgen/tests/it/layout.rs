@@ -110,3 +110,16 @@ fn only_host_names_with_a_plain_number_have_a_worker() {
     let message = "invalid host name web: expected a name and a number, as in web-7";
     assert_eq!(worker_of_host("web").unwrap_err().to_string(), message);
 }
+
+#[test]
+fn host_names_that_end_with_an_ip_address_have_no_worker() {
+    for prefix in ["ip-", "ec2-", "my-host-", ""] {
+        for domain in ["", ".ec2.internal", ".default.pod.cluster.local"] {
+            let name = format!("{prefix}10-0-1-23{domain}");
+            let error = worker_of_host(&name).unwrap_err().to_string();
+            assert!(error.ends_with("not an IP address"), "{error}");
+        }
+    }
+
+    assert_eq!(worker_of_host("api-1-2-23"), Ok(23));
+}

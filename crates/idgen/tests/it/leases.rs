@@ -61,9 +61,48 @@ fn closed_generator_frees_its_worker_after_its_last_id() {
     assert!((0..4_096 * 20).all(|_| ids.next_at(START).is_ok()));
     assert_eq!(ids.close(), at(20));
     assert!(ids.next_at(at(19)).is_err());
-    ids.extend_lease(&lease_at(0, 1, at(5_000))).unwrap();
-    assert_eq!(ids.next_at(at(30)), Err(NextError::LeaseExpired { until: at(20) }));
     assert_eq!((ids.close(), ids.high_water()), (at(20), at(20)));
+}
+
+#[test]
+fn closed_generator_says_so_and_refuses_a_renewal() {
+    let ids = generator(&lease_at(0, 1, START));
+    ids.next_at(START).unwrap();
+    let mark = ids.close();
+
+    let refused = ids.extend_lease(&lease_at(0, 1, at(5_000))).unwrap_err();
+    assert!(refused.to_string().ends_with("the generator is closed"), "{refused}");
+
+    let error = ids.next_at(at(30)).unwrap_err();
+    assert!(matches!(error, NextError::Closed { high_water, .. } if high_water == mark));
+    assert_eq!(error.to_string(), "generator is closed: build a new one");
+    assert_eq!(error.retry_after(), None);
+}
+
+/// Checks the crate page's advice for restarts, with each policy that can borrow.
+#[test]
+fn restart_repeats_borrowed_ids_unless_it_resumes_or_waits() {
+    let borrow = ClockPolicy::Borrow { at_most: Duration::from_millis(100) };
+    let refuse = ClockPolicy::Refuse;
+    let layout = Layout::new(41, 0, 2).unwrap();
+
+    for (exhausted, behind) in [(borrow, refuse), (refuse, borrow), (borrow, borrow)] {
+        let builder =
+            Snowflake::builder(layout).when_exhausted(exhausted).when_clock_behind(behind);
+        let burst = |ids: &Generator, millis| -> HashSet<_> {
+            (0..1_000).filter_map(|_| ids.next_at(at(millis)).ok()).collect()
+        };
+
+        // The clock is 50 ms ahead, and is corrected before the process ends.
+        let old = Generator::new(builder.clone());
+        old.next_at(at(50)).unwrap();
+        let made = burst(&old, 0);
+
+        let repeats = |builder, millis| !burst(&Generator::new(builder), millis).is_disjoint(&made);
+        assert!(repeats(builder.clone(), 60));
+        assert!(!repeats(builder.clone().resume_from(old.close()), 60));
+        assert!(!repeats(builder, 101));
+    }
 }
 
 /// The first holder does not know that its lease has ended, and both clocks are wrong.

@@ -6,6 +6,7 @@ mod composition;
 mod generator;
 mod layout;
 mod leases;
+mod must_use;
 mod oracle;
 mod ranges;
 #[cfg(feature = "serde")]

@@ -1,7 +1,7 @@
 //! An allocator never returns a number twice, whatever its source does.
 
 use std::collections::HashSet;
-use std::future::ready;
+use std::future::{pending, ready};
 use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::SeqCst};
@@ -11,7 +11,9 @@ use std::time::Duration;
 
 use futures_executor::block_on;
 use proptest::prelude::*;
-use voussoir_core::ManualClock;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout};
+use voussoir_core::{Clock, ManualClock, Nanos};
 use voussoir_idgen::{RangeAllocator, RangeAllocatorBuilder, RangeError};
 
 /// A source that gives these answers in order, and then fails.
@@ -155,11 +157,72 @@ fn source_is_called_again_after_a_panic() {
     assert_eq!(block_on(keys.next()), Ok(0));
 }
 
+/// Returns an allocator in paused time whose source never answers the requests with these numbers.
+fn hanging(hung: Range<usize>) -> RangeAllocator<()> {
+    let counter = Counter::default();
+    let source = move |n| {
+        let hangs = hung.contains(&counter.requests());
+        let block = counter.reserve(n);
+        async move { if hangs { pending().await } else { Ok(block) } }
+    };
+
+    let start = Instant::now();
+    let clock = Clock::new(move || Nanos::from_duration(start.elapsed()), sleep);
+    RangeAllocator::builder(source).block(10).max_block(10).clock(clock).build().unwrap()
+}
+
+/// The first request or a later one hangs, for callers that come often or rarely, and that wait briefly or forever.
+#[tokio::test(start_paused = true)]
+async fn request_that_hangs_once_costs_no_caller_a_number_after_the_timeout() {
+    for hung in [0, 1, 2] {
+        for interval in [100, 1_000, 60_000].map(Duration::from_millis) {
+            for patience in [1, 6, 86_400].map(Duration::from_secs) {
+                let keys = hanging(hung..hung + 1);
+                let mut callers = JoinSet::new();
+                for _ in 0..100 {
+                    let keys = keys.clone();
+                    callers.spawn(async move { timeout(patience, keys.next()).await });
+                    sleep(interval).await;
+                }
+
+                let results = callers.join_all().await;
+                let numbers: HashSet<_> = results.into_iter().flatten().flatten().collect();
+
+                // Only callers that leave before the timeout of 5 s can miss their number.
+                let too_early = Duration::from_secs(5).saturating_sub(patience);
+                let may_fail = if too_early.is_zero() {
+                    0
+                } else {
+                    (too_early.as_millis() / interval.as_millis()) as usize + 1
+                };
+                assert!(
+                    numbers.len() >= 100 - may_fail,
+                    "{hung} {interval:?} {patience:?}: {}",
+                    numbers.len()
+                );
+            }
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn source_that_keeps_hanging_is_reported_and_asked_again() {
+    let keys = hanging(0..2);
+    let start = Instant::now();
+
+    let error = keys.next().await.unwrap_err();
+    assert!(matches!(error, RangeError::Timeout { .. }));
+    assert_eq!(start.elapsed(), Duration::from_secs(10));
+
+    assert_eq!(keys.next().await, Ok(20));
+}
+
 #[test]
 fn invalid_options_are_rejected() {
     let errors = [
         (script([]).block(0), "invalid block 0: expected 1 to `max_block`"),
         (script([]).block(2).max_block(1), "invalid block 2: expected 1 to `max_block`"),
+        (script([]).timeout(Duration::ZERO), "invalid timeout 0s: expected more than 0"),
         (script([]).max_block(u64::MAX), "invalid max_block 18446744073709551615"),
     ];
     for (builder, message) in errors {
