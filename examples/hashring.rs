@@ -18,7 +18,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     print_nodes(&ring);
 
     println!("\nNode e joins. It is twice as large as the others:");
-    let larger = ring.add(Node::new("e").with_zone("east").with_weight(2))?;
+    let larger = ring.with_node(Node::new("e").with_zone("east").with_weight(2))?;
     let plan = ring.diff_replicas(&larger, 2)?;
     println!("  {:.0}% of the data moves", plan.fraction() * 100.0);
     println!("  node e copies {} ranges of hashes, for example:", plan.transfers_to("e").count());
@@ -31,7 +31,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     println!(
         "\nNode b fails. Node d is the only other one in the west, so it copies the data of b:"
     );
-    let smaller = larger.remove("b")?;
+    let smaller = larger.without_node("b")?;
     let plan = larger.diff_replicas(&smaller, 2)?;
     println!("  node d copies {} ranges from nodes that have them", plan.transfers_to("d").count());
     print_nodes(&smaller);

@@ -62,7 +62,7 @@ fn hashring() {
     use voussoir::hashring::Ring;
 
     let ring = Ring::builder().nodes(["a", "b"]).build().expect("valid");
-    let plan = ring.diff(&ring.remove("b").expect("b exists")).expect("same layout");
+    let plan = ring.diff(&ring.without_node("b").expect("b exists")).expect("same layout");
     assert!(plan.transfers().iter().all(|transfer| transfer.to().id() == "a"));
 }
 

@@ -93,7 +93,7 @@ fn a_drained_backend_only_moves_its_own_keys() {
     };
     let before: Vec<_> = (0..1_000).map(pick).collect();
     balancer.drain("b").expect("b exists");
-    let smaller = ring.remove("b").expect("b exists");
+    let smaller = ring.without_node("b").expect("b exists");
     for (key, before) in (0..).zip(&before) {
         let after = pick(key);
         assert!(after == *before || before == "b");

@@ -51,7 +51,7 @@
 //! | weighted round robin | `Algorithm::RoundRobin`, and `Backend::new(id, value).with_weight(3)` |
 //! | least connections | `Algorithm::LeastConnections` |
 //! | least response time | `Algorithm::PeakEwma` |
-//! | IP hash | `balancer.pick_ordered(ring.candidates(ip.to_string().as_bytes()).map(Node::id))` |
+//! | IP hash | `balancer.pick_ordered(ring.candidates(&ip.to_string()).map(Node::id))` |
 //! | consistent hashing | `balancer.pick_ordered(ring.candidates(key).map(Node::id))` |
 //! | random | `Algorithm::Random` |
 //!

@@ -18,11 +18,12 @@ use crate::node_table::NodeTable;
 ///
 /// let three = Jump::new(["shard-0", "shard-1", "shard-2"])?;
 /// let four = Jump::new(["shard-0", "shard-1", "shard-2", "shard-3"])?;
-/// let (before, after) = (three.get(b"user:42"), four.get(b"user:42"));
+/// let (before, after) = (three.get("user:42"), four.get("user:42"));
 /// assert!(before == after || after.is_some_and(|node| node.id() == "shard-3"));
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[derive(Clone, Debug)]
+#[must_use]
 pub struct Jump {
     nodes: NodeTable,
 }
@@ -45,8 +46,8 @@ impl Jump {
 
     /// Returns the node that owns `key`, or `None` if there are no nodes.
     #[inline]
-    pub fn get(&self, key: &[u8]) -> Option<&Node> {
-        bucket(hash(key), self.nodes.len() as u32).map(|owner| self.nodes.node(owner))
+    pub fn get<K: AsRef<[u8]> + ?Sized>(&self, key: &K) -> Option<&Node> {
+        bucket(hash(key.as_ref()), self.nodes.len() as u32).map(|owner| self.nodes.node(owner))
     }
 }
 

@@ -52,7 +52,8 @@ impl RingLayout {
     /// The default layout uses XXH3 with 64 bits and seed 0. `Ketama` uses the first four bytes of MD5, and
     /// `Nginx` CRC-32, both as the upper half of the result.
     #[inline]
-    pub fn hash(self, key: &[u8]) -> u64 {
+    pub fn hash<K: AsRef<[u8]> + ?Sized>(self, key: &K) -> u64 {
+        let key = key.as_ref();
         match self {
             Self::Absolute => hash(key),
             #[cfg(feature = "ketama")]

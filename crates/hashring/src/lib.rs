@@ -5,11 +5,11 @@
 //! use voussoir::hashring::{Node, Ring};
 //!
 //! let ring = Ring::builder().nodes(["a", "b"]).node(Node::new("c").with_weight(2)).build()?;
-//! let owner = ring.get(b"user:42").map(Node::id);
-//! let copies: Vec<_> = ring.replicas(b"user:42", 2).collect();
+//! let owner = ring.get("user:42").map(Node::id);
+//! let copies: Vec<_> = ring.replicas("user:42", 2).collect();
 //!
 //! // The exact ranges of hashes that a new node has to copy.
-//! let plan = ring.diff(&ring.add("d")?)?;
+//! let plan = ring.diff(&ring.with_node("d")?)?;
 //! assert!(plan.transfers_to("d").all(|transfer| transfer.from().is_some()));
 //! # assert_eq!(copies.first().map(|node| node.id()), owner);
 //! # Ok::<(), Box<dyn std::error::Error>>(())
@@ -44,6 +44,7 @@
 //! | You want to | Use |
 //! |---|---|
 //! | store each key on several nodes in different zones | [`Node::with_zone`], [`Ring::replicas`] |
+//! | add or remove a node | [`Ring::with_node`], [`Ring::without_node`], which return a new ring |
 //! | skip nodes that are down | [`Ring::candidates`] |
 //! | find out what to copy after a change | [`Ring::diff_replicas`], [`MigrationPlan::transfers_to`] |
 //! | replace a ring while other threads read it | the crate `arc-swap` |
@@ -65,7 +66,7 @@
 //! at most 2^22 nodes.
 //!
 //! The same nodes, options, and keys give the same owners on every platform and in every version of this
-//! crate. The order of the nodes matters only for [`Jump`]. Keys are hashed with XXH3 (64 bits, seed 0).
+//! crate. The order of the nodes matters only for [`Jump`]. Keys are strings or bytes, and are hashed with XXH3 (64 bits, seed 0).
 //!
 //! # Defaults
 //!

@@ -22,10 +22,11 @@ use crate::node_table::NodeTable;
 /// use voussoir::hashring::Maglev;
 ///
 /// let servers = Maglev::new(["a", "b", "c"])?;
-/// assert!(servers.get(b"198.51.100.7:443").is_some());
+/// assert!(servers.get("198.51.100.7:443").is_some());
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[derive(Clone)]
+#[must_use]
 pub struct Maglev {
     /// The index of the owner of each slot.
     table: Box<[u32]>,
@@ -69,8 +70,8 @@ impl Maglev {
 
     /// Returns the node that owns `key`, or `None` if no node has a weight above 0.
     #[inline]
-    pub fn get(&self, key: &[u8]) -> Option<&Node> {
-        let slot = (u128::from(hash(key)) * self.table.len() as u128) >> 64;
+    pub fn get<K: AsRef<[u8]> + ?Sized>(&self, key: &K) -> Option<&Node> {
+        let slot = (u128::from(hash(key.as_ref())) * self.table.len() as u128) >> 64;
         self.table.get(slot as usize).map(|&owner| self.nodes.node(owner))
     }
 }

@@ -11,7 +11,7 @@ use crate::range::HashRange;
 /// use voussoir::hashring::Ring;
 ///
 /// let ring = Ring::builder().nodes(["a", "b", "c"]).build()?;
-/// let plan = ring.diff_replicas(&ring.remove("c")?, 2)?;
+/// let plan = ring.diff_replicas(&ring.without_node("c")?, 2)?;
 ///
 /// // Node "a" copies the ranges that it lacks from a node that has them.
 /// for transfer in plan.transfers_to("a") {
@@ -20,6 +20,7 @@ use crate::range::HashRange;
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[must_use = "a plan moves no data: copy the ranges of its transfers"]
 pub struct MigrationPlan {
     /// The number of nodes that store each key after the change.
     replicas: usize,

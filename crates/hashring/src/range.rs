@@ -4,11 +4,16 @@ use std::fmt;
 ///
 /// Hashes form a circle, so a range can continue at 0 after the highest hash. If `after` and `through`
 /// are equal, the range contains all hashes. Ranges are never empty.
+///
+/// With the feature `serde`, human-readable formats contain the hashes as hexadecimal strings, because
+/// JavaScript rounds numbers above 2^53.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(deny_unknown_fields))]
 pub struct HashRange {
+    #[cfg_attr(feature = "serde", serde(with = "hex"))]
     after: u64,
+    #[cfg_attr(feature = "serde", serde(with = "hex"))]
     through: u64,
 }
 
@@ -47,6 +52,32 @@ impl HashRange {
 impl fmt::Display for HashRange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "({:016x}, {:016x}]", self.after, self.through)
+    }
+}
+
+#[cfg(feature = "serde")]
+mod hex {
+    use serde::de::Error;
+    use serde::{Deserialize, Deserializer, Serializer};
+
+    #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
+    pub(super) fn serialize<S: Serializer>(hash: &u64, serializer: S) -> Result<S::Ok, S::Error> {
+        if serializer.is_human_readable() {
+            serializer.collect_str(&format_args!("{hash:016x}"))
+        } else {
+            serializer.serialize_u64(*hash)
+        }
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<u64, D::Error> {
+        if !from.is_human_readable() {
+            return u64::deserialize(from);
+        }
+
+        let text = String::deserialize(from)?;
+        u64::from_str_radix(&text, 16).map_err(|_| {
+            D::Error::custom(format_args!("invalid hash {text:?}: expected 16 hexadecimal digits"))
+        })
     }
 }
 

@@ -32,6 +32,7 @@ use crate::node_table::NodeTable;
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[derive(Clone)]
+#[must_use]
 pub struct Rendezvous {
     nodes: NodeTable,
     scorers: Box<[Scorer]>,
@@ -82,14 +83,18 @@ impl Rendezvous {
 
     /// Returns the node that owns `key`, or `None` if no node has a weight above 0.
     #[inline]
-    pub fn get(&self, key: &[u8]) -> Option<&Node> {
-        self.owner(hash(key)).map(|owner| self.nodes.node(owner))
+    pub fn get<K: AsRef<[u8]> + ?Sized>(&self, key: &K) -> Option<&Node> {
+        self.owner(hash(key.as_ref())).map(|owner| self.nodes.node(owner))
     }
 
     /// Returns up to `count` different nodes that hold `key`, starting with the owner. They are in as many
     /// different zones as possible.
-    pub fn replicas(&self, key: &[u8], count: usize) -> impl Iterator<Item = &Node> + use<'_> {
-        let hash = hash(key);
+    pub fn replicas<K: AsRef<[u8]> + ?Sized>(
+        &self,
+        key: &K,
+        count: usize,
+    ) -> impl Iterator<Item = &Node> + use<'_, K> {
+        let hash = hash(key.as_ref());
         let mut ranks: Vec<_> = self.scorers.iter().map(|node| node.rank(hash)).collect();
         ranks.sort_unstable();
         Candidates::new(&self.nodes, move |at| ranks.get(at).map(|rank| rank.2)).take(count)

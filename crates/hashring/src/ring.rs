@@ -15,7 +15,7 @@ pub use builder::RingBuilder;
 /// clockwise from the hash of a key determines the owner of the key. A new node therefore takes keys
 /// from all other nodes, and no keys move between the others.
 ///
-/// Rings are immutable: [`add`](Self::add) and [`remove`](Self::remove)
+/// Rings are immutable: [`with_node`](Self::with_node) and [`without_node`](Self::without_node)
 /// return a new ring, and [`diff`](Self::diff) returns the exact ranges that move. Two rings with the
 /// same nodes and options are equal, regardless of the order in which the nodes were added.
 ///
@@ -27,12 +27,13 @@ pub use builder::RingBuilder;
 /// use voussoir::hashring::{Node, Ring};
 ///
 /// let ring = Ring::builder().nodes(["a", "b"]).node(Node::new("c").with_weight(2)).build()?;
-/// let owner = ring.get(b"user:42");
-/// let copies: Vec<_> = ring.replicas(b"user:42", 2).collect();
+/// let owner = ring.get("user:42");
+/// let copies: Vec<_> = ring.replicas("user:42", 2).collect();
 /// assert_eq!(copies.first().copied(), owner);
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[derive(Clone, Debug)]
+#[must_use = "a ring is immutable: `with_node` and `without_node` return a new one"]
 pub struct Ring {
     nodes: NodeTable,
     points: Points,
@@ -55,15 +56,21 @@ impl Ring {
     }
 
     /// Returns the node that owns `key`, or `None` if no node has a weight above 0.
+    ///
+    /// A key is a string or bytes. A string has the same owner as its UTF-8 bytes.
     #[inline]
-    pub fn get(&self, key: &[u8]) -> Option<&Node> {
+    pub fn get<K: AsRef<[u8]> + ?Sized>(&self, key: &K) -> Option<&Node> {
         self.get_hashed(self.hash(key))
     }
 
     /// Returns up to `count` different nodes that hold `key`, starting with the owner. They are in as many
     /// different zones as possible.
     #[inline]
-    pub fn replicas(&self, key: &[u8], count: usize) -> impl Iterator<Item = &Node> + use<'_> {
+    pub fn replicas<K: AsRef<[u8]> + ?Sized>(
+        &self,
+        key: &K,
+        count: usize,
+    ) -> impl Iterator<Item = &Node> + use<'_, K> {
         self.candidates(key).take(count)
     }
 
@@ -72,7 +79,10 @@ impl Ring {
     ///
     /// The iterator searches for each node only when you ask for it.
     #[inline]
-    pub fn candidates(&self, key: &[u8]) -> impl Iterator<Item = &Node> + use<'_> {
+    pub fn candidates<K: AsRef<[u8]> + ?Sized>(
+        &self,
+        key: &K,
+    ) -> impl Iterator<Item = &Node> + use<'_, K> {
         self.candidates_hashed(self.hash(key))
     }
 
@@ -80,7 +90,7 @@ impl Ring {
     ///
     /// By default, this is XXH3 with 64 bits and seed 0. See [`RingLayout::hash`].
     #[inline]
-    pub fn hash(&self, key: &[u8]) -> u64 {
+    pub fn hash<K: AsRef<[u8]> + ?Sized>(&self, key: &K) -> u64 {
         self.layout.hash(key)
     }
 

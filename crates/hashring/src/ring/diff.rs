@@ -19,7 +19,7 @@ impl Ring {
     /// use voussoir::hashring::Ring;
     ///
     /// let three = Ring::builder().nodes(["a", "b", "c"]).build()?;
-    /// let plan = three.diff(&three.add("d")?)?;
+    /// let plan = three.diff(&three.with_node("d")?)?;
     /// assert!(plan.transfers().iter().all(|transfer| transfer.to().id() == "d"));
     /// assert!((0.2..0.3).contains(&plan.fraction()));
     /// # Ok::<(), Box<dyn std::error::Error>>(())

@@ -23,6 +23,7 @@ fn check(file: &str, layout: RingLayout) -> usize {
             let (key, owner) = line.split_once('\t').expect("a key and its owner");
             let ring = ring.as_ref().expect("nodes first");
             assert_eq!(ring.get(key.as_bytes()).map(Node::id), Some(owner), "{key} in {ring:?}");
+            assert_eq!(ring.get(key).map(Node::id), Some(owner), "{key} in {ring:?}");
             keys += 1;
         }
     }

@@ -28,14 +28,14 @@ fn invalid_rings_are_refused() {
 #[test]
 fn invalid_changes_are_refused() {
     let ring = Ring::builder().node("a").build().expect("valid");
-    assert_eq!(ring.add("a").expect_err("a duplicate").option(), "id");
+    assert_eq!(ring.with_node("a").expect_err("a duplicate").option(), "id");
     assert_eq!(
-        ring.add(Node::new("b").with_label("a")).expect_err("a duplicate").option(),
+        ring.with_node(Node::new("b").with_label("a")).expect_err("a duplicate").option(),
         "label"
     );
-    let heavy = ring.add(Node::new("b").with_weight(u32::MAX));
+    let heavy = ring.with_node(Node::new("b").with_weight(u32::MAX));
     assert_eq!(heavy.expect_err("too heavy").option(), "weight");
-    let error = ring.remove("b").expect_err("unknown");
+    let error = ring.without_node("b").expect_err("unknown");
     assert!(error.option() == "id" && error.to_string().contains("`b`"), "{error}");
 }
 

@@ -9,6 +9,7 @@ mod golden;
 #[cfg(feature = "ketama")]
 mod invalid;
 mod movement;
+mod must_use;
 mod oracle;
 mod placements;
 mod plan;

@@ -134,3 +134,31 @@ proptest! {
         }
     }
 }
+
+/// The documentation of `with_node` and `without_node` names `Ketama` as the only exception.
+#[cfg(feature = "ketama")]
+#[test]
+fn only_ketama_moves_keys_between_other_nodes() {
+    use voussoir_hashring::RingLayout::{Absolute, Ketama, Nginx};
+
+    for layout in [Absolute, Nginx, Ketama] {
+        let mut between_others = 0;
+        for weights in [[1, 1, 1, 1], [1, 2, 3, 1], [3, 0, 1, 2]] {
+            let nodes = named(4).zip(weights).map(|(node, weight)| node.with_weight(weight));
+            let all = Ring::builder().layout(layout).nodes(nodes).build().expect("valid");
+
+            for node in all.nodes() {
+                let others = all.without_node(node.id()).expect("known");
+                assert_eq!(others.with_node(node.clone()).expect("new"), all);
+
+                let joining = others.diff(&all).expect("the same layout");
+                let leaving = all.diff(&others).expect("the same layout");
+                between_others += joining.transfers().iter().filter(|it| it.to() != node).count();
+                between_others +=
+                    leaving.transfers().iter().filter(|it| it.from() != Some(node)).count();
+            }
+        }
+
+        assert_eq!(between_others > 0, layout == Ketama, "{layout:?}");
+    }
+}

@@ -37,14 +37,14 @@ proptest! {
     ) {
         let node = Node::new("new").with_weight(weight);
         let before = ring(&given, vnodes);
-        let after = before.add(node.clone()).expect("new");
+        let after = before.with_node(node.clone()).expect("new");
         let mut nodes = given;
         nodes.push(node);
         let expected = ring(&shuffled(&nodes, seed), vnodes);
         prop_assert_eq!(&after, &expected);
         prop_assert!(after.ranges().eq(expected.ranges()));
 
-        prop_assert_eq!(&after.remove("new").expect("known"), &before);
+        prop_assert_eq!(&after.without_node("new").expect("known"), &before);
     }
 
     #[test]

@@ -173,3 +173,25 @@ fn debug_output_is_short() {
     let ring = Ring::builder().node("a").build().expect("valid");
     assert!(format!("{ring:?}").len() < 200);
 }
+
+#[test]
+fn a_string_has_the_same_owners_as_its_bytes() {
+    let ids = ["a", "b", "c", "d"];
+    let ring = Ring::builder().nodes(ids).build().expect("valid");
+    let maglev = Maglev::with_slots(ids, 101).expect("valid");
+    let jump = Jump::new(ids).expect("valid");
+    let rendezvous = Rendezvous::new(ids).expect("valid");
+
+    for key in (0..100).map(|number| format!("usér:{number}")) {
+        let bytes = key.as_bytes();
+        assert_eq!(ring.get(key.as_str()), ring.get(bytes));
+        assert_eq!(maglev.get(&key), maglev.get(bytes));
+        assert_eq!(jump.get(&key), jump.get(bytes));
+        assert_eq!(rendezvous.get(&key), rendezvous.get(bytes));
+        assert!(rendezvous.replicas(&key, 3).eq(rendezvous.replicas(bytes, 3)));
+
+        // The iterator outlives its key.
+        let replicas = ring.replicas(&key.clone(), 3);
+        assert!(replicas.eq(ring.candidates(bytes).take(3)));
+    }
+}

@@ -78,7 +78,7 @@ fn the_first_node_takes_all_hashes() {
 #[test]
 fn the_fraction_is_the_share_of_the_new_node() {
     let before = ring(&named(20).collect::<Vec<_>>(), 100);
-    let after = before.add("new").expect("new");
+    let after = before.with_node("new").expect("new");
     let plan = before.diff(&after).expect("the same layout");
     let share = after.shares()[&Node::new("new")];
     assert!((plan.fraction() - share).abs() < 1e-12);
@@ -89,8 +89,8 @@ fn the_fraction_is_the_share_of_the_new_node() {
 #[test]
 fn a_new_machine_with_the_label_of_another_takes_over_its_keys() {
     let before = ring(&[Node::new("a"), Node::new("b"), Node::new("c")], 100);
-    let without = before.remove("b").expect("known");
-    let after = without.add(Node::new("b-new").with_label("b")).expect("new");
+    let without = before.without_node("b").expect("known");
+    let after = without.with_node(Node::new("b-new").with_label("b")).expect("new");
     let plan = before.diff(&after).expect("the same layout");
     assert!(plan.transfers().iter().all(|transfer| nodes_of(transfer) == (Some("b"), "b-new")));
     assert!((0.25..0.42).contains(&plan.fraction()));
@@ -111,7 +111,7 @@ fn plans_work_with_compatible_layouts() {
     for layout in [RingLayout::Ketama, RingLayout::Nginx] {
         let nodes = ["10.0.0.1:11211", "10.0.0.2:11211", "10.0.0.3:11211"];
         let before = Ring::builder().layout(layout).nodes(nodes).build().expect("valid");
-        let after = before.add(Node::new("10.0.0.4:11211").with_weight(2)).expect("new");
+        let after = before.with_node(Node::new("10.0.0.4:11211").with_weight(2)).expect("new");
         let plan = before.diff(&after).expect("the same layout");
         check(&plan, &before, &after, 1).expect("exact");
         assert!((0.3..0.5).contains(&plan.fraction()), "{layout:?}: {}", plan.fraction());

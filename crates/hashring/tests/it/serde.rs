@@ -1,6 +1,6 @@
 //! Rings in configuration files.
 
-use voussoir_hashring::{Node, Ring, RingBuilder};
+use voussoir_hashring::{HashRange, Node, Ring, RingBuilder};
 
 #[test]
 fn configurations_are_readable_json() {
@@ -30,4 +30,20 @@ fn nodes_and_options_have_defaults() {
     let config: RingBuilder = serde_json::from_str(text).expect("valid");
     assert_eq!(config.build().expect("valid").ranges().count(), 160);
     assert!(serde_json::from_str::<RingBuilder>(r#"{"vnode":1}"#).is_err());
+}
+
+/// JavaScript would round the hashes if they were numbers.
+#[test]
+fn ranges_are_written_with_hexadecimal_strings() {
+    let ring = Ring::builder().nodes(["a", "b"]).vnodes(20).build().expect("valid");
+
+    for (range, _) in ring.ranges() {
+        let text = serde_json::to_string(&range).expect("text");
+        let expected =
+            format!(r#"{{"after":"{:016x}","through":"{:016x}"}}"#, range.after(), range.through());
+        assert_eq!(text, expected);
+        assert_eq!(serde_json::from_str::<HashRange>(&text).expect("the same text"), range);
+    }
+
+    assert!(serde_json::from_str::<HashRange>(r#"{"after":"x","through":"1"}"#).is_err());
 }
