@@ -15,7 +15,9 @@ fn main() -> Result<(), Denied> {
     println!("Ada's script sends 8 requests at once, and waits when it is told to:");
     for request in 1..=8 {
         let mut decision = limiter.check("key-of-ada");
-        while let Some(wait) = decision.retry_after() {
+        while let Err(denied) = decision.into_result() {
+            // Without a time to retry, the request is never allowed.
+            let wait = denied.retry_after().ok_or(denied)?;
             println!("  request {request}: 429 Too Many Requests, retry after {wait:.0?}");
             thread::sleep(wait);
             decision = limiter.check("key-of-ada");

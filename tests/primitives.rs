@@ -13,7 +13,10 @@ fn ratelimit() {
     let limiter = RateLimiter::builder(TokenBucket::per_second(1)).clock(&clock);
     let limiter = limiter.build().expect("valid");
     assert!(limiter.check("all").is_allowed());
-    assert_eq!(limiter.check("all").retry_after(), Some(Duration::from_secs(1)));
+    assert_eq!(
+        limiter.check("all").into_result().unwrap_err().retry_after(),
+        Some(Duration::from_secs(1))
+    );
     clock.advance(Duration::from_secs(1));
     assert!(limiter.check("all").is_allowed());
 }

@@ -38,7 +38,10 @@ fn decisions_are_those_of_governor() {
         match keyed.check_key_n(&key, n) {
             Ok(Ok(state)) => assert_eq!(decision.remaining(), state.remaining_burst_capacity()),
             Ok(Err(denied)) => {
-                assert_eq!(decision.retry_after(), Some(denied.wait_time_from(fake.now())));
+                assert_eq!(
+                    decision.into_result().unwrap_err().retry_after(),
+                    Some(denied.wait_time_from(fake.now()))
+                );
             }
             Err(_) => assert!(decision.exceeds_capacity()),
         }

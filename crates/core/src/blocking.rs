@@ -32,6 +32,15 @@ pub fn sleep_blocking(clock: &Clock, time: Duration) {
     }
 }
 
+/// Like [`sleep_blocking`], but as a future for [`block_on`], so that a waker can end the sleep early. It needs no
+/// runtime, because the blocked thread may be the one that would drive the runtime's timers.
+pub async fn sleep_on_thread(clock: &Clock, time: Duration) {
+    match clock.as_manual() {
+        Some(manual) => manual.advance(time),
+        None => Clock::wall().sleep(time).await,
+    }
+}
+
 struct Unpark(Thread);
 
 impl Wake for Unpark {

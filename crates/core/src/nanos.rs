@@ -1,5 +1,5 @@
 use std::fmt;
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use crate::duration;
 
@@ -53,6 +53,29 @@ impl Nanos {
         // `Duration::as_nanos` computes in 128 bits, which takes as long as a limiter's decision.
         let whole = since_origin.as_secs().saturating_mul(1_000_000_000);
         Self(whole.saturating_add(since_origin.subsec_nanos() as u64))
+    }
+
+    /// Converts a time of day to the time that [`Clock::wall`](crate::Clock::wall) shows then. Times before 1970 become
+    /// [`Nanos::ZERO`], and times after 2554 become [`Nanos::MAX`].
+    ///
+    /// ```
+    /// # mod voussoir { pub use voussoir_core::{self as time, *}; }
+    /// use std::time::{Duration, UNIX_EPOCH};
+    /// use voussoir::time::Nanos;
+    ///
+    /// let time = UNIX_EPOCH + Duration::from_secs(1_800_000_000);
+    /// assert_eq!(Nanos::from_system_time(time), Nanos::from_secs(1_800_000_000));
+    /// assert_eq!(Nanos::from_system_time(time).to_system_time(), time);
+    /// assert_eq!(Nanos::from_system_time(UNIX_EPOCH - Duration::from_secs(1)), Nanos::ZERO);
+    /// ```
+    pub fn from_system_time(time: SystemTime) -> Self {
+        Self::from_duration(time.duration_since(UNIX_EPOCH).unwrap_or_default())
+    }
+
+    /// Converts a time of [`Clock::wall`](crate::Clock::wall) to the time of day. For a time of `Clock::system`, the
+    /// result has no meaning.
+    pub fn to_system_time(self) -> SystemTime {
+        UNIX_EPOCH + self.as_duration()
     }
 
     /// Returns the nanoseconds since the origin.

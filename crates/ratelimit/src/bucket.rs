@@ -23,7 +23,7 @@ use crate::rate::{Rate, constructors};
 ///
 /// At most `burst + rate × t` requests are allowed in any time t. The rate is exact, even if tokens are
 /// not whole nanoseconds apart.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct TokenBucket(pub(crate) Gcra);
 
 constructors!(TokenBucket, tokens, "`tokens` requests");
@@ -38,6 +38,11 @@ impl TokenBucket {
     /// tokens of one period.
     pub const fn burst(self, burst: u32) -> Self {
         Self(Gcra { burst, ..self.0 })
+    }
+
+    /// Returns the tokens that [`debt`](Self::debt) has set.
+    pub const fn max_debt(&self) -> u32 {
+        self.0.debt
     }
 
     /// Sets how far [`force_consume`](crate::RateLimiter::force_consume) can overdraw the bucket, 0
@@ -83,7 +88,8 @@ impl fmt::Display for TokenBucket {
 /// let limiter = RateLimiter::builder(LeakyBucket::per_second(5).queue(2)).clock(&clock).build()?;
 /// let delays = [0, 1, 2].map(|_| limiter.check("mail").delay().as_millis());
 /// assert_eq!(delays, [0, 200, 400]);
-/// assert_eq!(limiter.check("mail").retry_after(), Some(Duration::from_millis(200)));
+/// let denied = limiter.check("mail").into_result().unwrap_err();
+/// assert_eq!(denied.retry_after(), Some(Duration::from_millis(200)));
 /// # Ok::<(), voussoir_ratelimit::ConfigError>(())
 /// ```
 ///
@@ -91,7 +97,7 @@ impl fmt::Display for TokenBucket {
 ///
 /// Delayed requests start `cost × period / requests` apart, rounded to the nanosecond, in the order
 /// of their checks. None waits longer than `queue × period / requests`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct LeakyBucket(pub(crate) Gcra);
 
 constructors!(LeakyBucket, requests, "`requests` evenly spaced requests");

@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use voussoir_core::{Clock, ConfigError};
 
-use crate::limiter::{DEFAULT_MAX_KEYS, RateLimiter};
+#[cfg(feature = "serde")]
+use crate::limit::Limit;
+use crate::limiter::RateLimiter;
 use crate::observe::{LimiterEvent, Observer};
 use crate::plan::{self, Plan};
 
@@ -13,7 +15,7 @@ use crate::plan::{self, Plan};
 /// ```
 /// # mod voussoir { pub use voussoir_ratelimit as ratelimit; }
 /// # #[cfg(feature = "serde")] {
-/// use voussoir::ratelimit::RateLimiterBuilder;
+/// use voussoir::ratelimit::{Key, RateLimiterBuilder};
 ///
 /// let options: RateLimiterBuilder = toml::from_str(r#"
 ///     max_keys = 50000
@@ -22,45 +24,64 @@ use crate::plan::{self, Plan};
 ///         { name = "pro", limits = ["50/s burst 200"] },
 ///     ]
 /// "#)?;
-/// assert_eq!(options.build()?.check_plan("ada", Some("pro"), 1).remaining(), 199);
+/// let limiter = options.build()?;
+/// assert_eq!(limiter.check(&Key::new("ada").with_plan("pro")).remaining(), 199);
+///
+/// // Reload the file, which now has a single limit.
+/// let options: RateLimiterBuilder = toml::from_str(r#"limit = "100/min""#)?;
+/// limiter.reconfigure(options)?;
 /// # }
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
+///
+/// A file needs `limit`, `plans`, or both. `limit` is short for a first plan with the name `default`.
 #[derive(Clone, Debug, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-#[cfg_attr(feature = "serde", serde(deny_unknown_fields))]
+#[cfg_attr(feature = "serde", serde(try_from = "OptionsFile", into = "OptionsFile"))]
 #[must_use = "a builder has no effect until you call `build`"]
-pub struct RateLimiterBuilder {
-    plans: Vec<Plan>,
-    max_keys: Option<usize>,
-    #[cfg_attr(feature = "serde", serde(skip))]
-    clock: Clock,
-    #[cfg_attr(feature = "serde", serde(skip))]
-    observer: Observer,
+pub struct RateLimiterBuilder(pub(crate) Options);
+
+/// The parts of a builder, for limiters that contain a [`RateLimiter`].
+#[derive(Clone, Debug, PartialEq)]
+pub struct Options {
+    /// The plans.
+    pub plans: Vec<Plan>,
+    /// The bound of keys, if one was set.
+    pub max_keys: Option<usize>,
+    /// The clock.
+    pub clock: Clock,
+    /// The observers.
+    pub observer: Observer,
 }
 
 impl RateLimiter {
     /// Returns a builder. `plan` is the limit or the [`Plan`] of all requests that name no other plan.
     pub fn builder(plan: impl Into<Plan>) -> RateLimiterBuilder {
-        RateLimiterBuilder {
-            plans: vec![plan.into()],
-            max_keys: None,
-            clock: Clock::system(),
-            observer: Observer::new(),
-        }
+        RateLimiterBuilder::from_plans([plan.into()])
     }
 }
 
 impl RateLimiterBuilder {
+    /// Returns a builder with all `plans`. The first one applies to requests that name no other plan.
+    pub fn from_plans(plans: impl IntoIterator<Item = Plan>) -> Self {
+        Self(Options {
+            plans: plans.into_iter().collect(),
+            max_keys: None,
+            clock: Clock::system(),
+            observer: Observer::new(),
+        })
+    }
+
     /// Adds a plan that requests can name.
     pub fn plan(mut self, plan: Plan) -> Self {
-        self.plans.push(plan);
+        self.0.plans.push(plan);
         self
     }
 
-    /// Sets the largest number of keys in each plan, 1,000,000 by default. New keys without room share one limit.
+    /// Sets the largest number of keys in each plan, and of keys with a [custom limit](crate::Key::with_limit).
+    /// The default is 1,000,000. New keys without room share one limit.
     pub fn max_keys(self, max_keys: usize) -> Self {
-        Self { max_keys: Some(max_keys), ..self }
+        Self(Options { max_keys: Some(max_keys), ..self.0 })
     }
 
     /// Sets the clock, [`Clock::system`] by default.
@@ -68,7 +89,7 @@ impl RateLimiterBuilder {
     /// The limiter reads the time of day once, so that windows begin at midnight UTC with every clock. If the
     /// machine is suspended or its time is set later, only [`Clock::wall`] keeps them there.
     pub fn clock(self, clock: impl Into<Clock>) -> Self {
-        Self { clock: clock.into(), ..self }
+        Self(Options { clock: clock.into(), ..self.0 })
     }
 
     /// Calls `observer` after each decision. See [`observe`](crate::observe).
@@ -76,21 +97,92 @@ impl RateLimiterBuilder {
         mut self,
         observer: impl Fn(&LimiterEvent<'_>) + Send + Sync + 'static,
     ) -> Self {
-        self.observer.add(Arc::new(observer));
+        self.0.observer.add(Arc::new(observer));
         self
+    }
+
+    /// Returns the plans, for the `reconfigure` of your own [`RateLimit`](crate::RateLimit).
+    pub fn plans(&self) -> &[Plan] {
+        &self.0.plans
     }
 
     /// Builds the limiter.
     ///
     /// # Errors
     ///
-    /// Returns an error if `max_keys` is 0, or if the name of a plan is repeated or [invalid](Plan::new).
+    /// Returns an error if there is no plan, if `max_keys` is 0, or if the name of a plan is repeated or [invalid](Plan::new).
     pub fn build(self) -> Result<RateLimiter, ConfigError> {
-        plan::validate(&self.plans)?;
-        let max_keys = self.max_keys.unwrap_or(DEFAULT_MAX_KEYS);
-        if max_keys == 0 {
+        self.0.validate()?;
+        Ok(RateLimiter::with_options(self.0))
+    }
+}
+
+/// A limit or a [`Plan`] converts into a builder with default options.
+impl<P: Into<Plan>> From<P> for RateLimiterBuilder {
+    fn from(plan: P) -> Self {
+        RateLimiter::builder(plan)
+    }
+}
+
+impl Options {
+    /// Returns the parts of `builder`.
+    pub fn of(builder: RateLimiterBuilder) -> Self {
+        builder.0
+    }
+
+    /// Returns a builder with these options.
+    pub fn into_builder(self) -> RateLimiterBuilder {
+        RateLimiterBuilder(self)
+    }
+
+    pub(crate) fn validate(&self) -> Result<(), ConfigError> {
+        if self.max_keys == Some(0) {
             return Err(ConfigError::new("max_keys", 0, "1 or more"));
         }
-        Ok(RateLimiter::with_options(self.plans, max_keys, self.clock, self.observer))
+        plan::validate(&self.plans)
+    }
+
+    /// Returns the options that the fields of a file describe.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if there is neither a limit nor a plan.
+    #[cfg(feature = "serde")]
+    pub fn from_file(
+        limit: Option<Limit>,
+        plans: Vec<Plan>,
+        max_keys: Option<usize>,
+    ) -> Result<Self, ConfigError> {
+        if limit.is_none() && plans.is_empty() {
+            return Err(ConfigError::new("plans", "[]", "a `limit`, or 1 or more `plans`"));
+        }
+        let plans = limit.map(Plan::from).into_iter().chain(plans);
+        Ok(Self { max_keys, ..RateLimiterBuilder::from_plans(plans).0 })
+    }
+}
+
+#[cfg(feature = "serde")]
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(deny_unknown_fields, rename = "RateLimiterBuilder")]
+struct OptionsFile {
+    limit: Option<Limit>,
+    #[serde(default)]
+    plans: Vec<Plan>,
+    max_keys: Option<usize>,
+}
+
+#[cfg(feature = "serde")]
+impl TryFrom<OptionsFile> for RateLimiterBuilder {
+    type Error = ConfigError;
+
+    fn try_from(file: OptionsFile) -> Result<Self, ConfigError> {
+        Options::from_file(file.limit, file.plans, file.max_keys).map(Self)
+    }
+}
+
+#[cfg(feature = "serde")]
+impl From<RateLimiterBuilder> for OptionsFile {
+    fn from(RateLimiterBuilder(options): RateLimiterBuilder) -> Self {
+        Self { limit: None, plans: options.plans, max_keys: options.max_keys }
     }
 }

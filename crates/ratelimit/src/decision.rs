@@ -22,9 +22,8 @@ use voussoir_core::internal::RetryHint;
 /// assert_eq!(decision.remaining(), 1);
 /// assert_eq!(decision.reset_after(), Duration::from_millis(750));
 ///
-/// let decision = limiter.check_n("ada", 2);
-/// assert!(!decision.is_allowed());
-/// assert_eq!(decision.retry_after(), Some(Duration::from_millis(250)));
+/// let denied = limiter.check_n("ada", 2).into_result().unwrap_err();
+/// assert_eq!(denied.retry_after(), Some(Duration::from_millis(250)));
 /// # Ok::<(), voussoir_ratelimit::ConfigError>(())
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,14 +46,6 @@ impl Decision {
         self.wait == 0
     }
 
-    /// Returns how long to wait before retrying, or `None` if the request was allowed or can never be.
-    ///
-    /// The time is exact: if nobody else uses the key, the same request is allowed after this time and
-    /// denied one nanosecond earlier. For the HTTP header `Retry-After`, round up to whole seconds.
-    pub fn retry_after(&self) -> Option<Duration> {
-        (!self.is_allowed() && !self.exceeds_capacity()).then(|| Duration::from_nanos(self.wait))
-    }
-
     /// Returns how many more requests of cost 1 would be allowed now.
     pub fn remaining(&self) -> u32 {
         self.remaining
@@ -71,12 +62,13 @@ impl Decision {
         Duration::from_nanos(self.delay)
     }
 
-    /// Converts the decision into a `Result`, for use with `?`.
+    /// Converts the decision into a `Result`, for use with `?`. The error says when to [retry](Denied::retry_after).
     ///
     /// # Errors
     ///
     /// Returns [`Denied`] if the request is not allowed.
     #[inline]
+    #[doc(alias = "retry_after")]
     pub fn into_result(self) -> Result<Self, Denied> {
         if self.is_allowed() { Ok(self) } else { Err(Denied { decision: self }) }
     }
@@ -108,7 +100,7 @@ impl Decision {
     pub fn strictest(decisions: impl IntoIterator<Item = Self>) -> Self {
         (0..)
             .zip(decisions)
-            .map(|(limit_index, decision)| Self { limit_index, ..decision })
+            .map(|(limit_index, decision)| decision.at(limit_index))
             .max_by_key(|it| (it.wait, it.delay, Reverse(it.remaining), it.reset))
             .unwrap_or(Self::allowed(u32::MAX, 0, u32::MAX, 0))
     }
@@ -136,11 +128,32 @@ impl Decision {
         Self::denied(limit, cost, remaining, nanos(reset_after), || nanos(retry_after))
     }
 
-    /// Returns a denial with the times that are left after `elapsed`, for limiters that remember denials.
+    /// Returns the decision with the times that are left after `elapsed`. A denial stays a denial.
     #[doc(hidden)]
     pub fn after(self, elapsed: Duration) -> Self {
         let [wait, reset] = [self.wait, self.reset].map(|time| time.saturating_sub(nanos(elapsed)));
-        Self { wait: wait.max(1), reset, ..self }
+        let wait = if self.is_allowed() { 0 } else { wait.max(1) };
+        Self { wait, reset, ..self }
+    }
+
+    /// Turns a delay into a denial for that time, because waiting callers reserve no place in a queue.
+    #[doc(hidden)]
+    pub fn deny_if_delayed(self) -> Self {
+        if self.delay == 0 { self } else { self.deny_for(self.delay()) }
+    }
+
+    /// Returns a denial of a request that the limit would allow, because others come first.
+    pub(crate) fn deny_for(self, wait: Duration) -> Self {
+        Self::denied(self.limit, self.cost, 0, self.reset, || nanos(wait)).at(self.limit_index)
+    }
+
+    /// Returns the time until the request is allowed: zero if it is, and 584 years if it never is.
+    pub(crate) fn wait(&self) -> Duration {
+        Duration::from_nanos(self.wait)
+    }
+
+    fn at(self, limit_index: u32) -> Self {
+        Self { limit_index, ..self }
     }
 
     #[inline]
@@ -166,15 +179,24 @@ fn nanos(time: Duration) -> u64 {
 }
 
 /// The error for a request that a limiter denied.
-#[derive(Clone, Copy, Debug, Error)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub struct Denied {
     decision: Decision,
 }
 
 impl Denied {
     /// Returns how long to wait before retrying, or `None` if the request can never be allowed.
+    ///
+    /// The time is exact: if nobody else uses the key, the same request is allowed after this time and
+    /// denied one nanosecond earlier. After a wait behind other callers, it is only an estimate.
     pub fn retry_after(&self) -> Option<Duration> {
-        self.decision.retry_after()
+        (!self.decision.exceeds_capacity()).then(|| self.decision.wait())
+    }
+
+    /// Returns [`retry_after`](Self::retry_after) in whole seconds, rounded up, for the HTTP header `Retry-After`.
+    /// It is at least 1.
+    pub fn retry_after_secs(&self) -> Option<u64> {
+        (!self.decision.exceeds_capacity()).then(|| self.decision.wait.div_ceil(1_000_000_000))
     }
 
     /// Returns the decision with all its figures.

@@ -25,7 +25,8 @@ use crate::state::{Algorithm, State};
 /// let limiter = RateLimiter::builder(FixedWindow::per_minute(2)).clock(&clock).build()?;
 /// clock.advance(Duration::from_secs(50));
 /// assert!(limiter.check_n("ada", 2).is_allowed());
-/// assert_eq!(limiter.check("ada").retry_after(), Some(Duration::from_secs(10)));
+/// let denied = limiter.check("ada").into_result().unwrap_err();
+/// assert_eq!(denied.retry_after(), Some(Duration::from_secs(10)));
 /// # Ok::<(), voussoir_ratelimit::ConfigError>(())
 /// ```
 ///
@@ -44,7 +45,7 @@ use crate::state::{Algorithm, State};
 ///
 /// At most `limit` requests are allowed per window, and at most twice as many in any time of that
 /// length. With a [`burst`](Self::burst), at most `burst` requests are allowed at once.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct FixedWindow {
     pub(crate) rate: Rate,
     pub(crate) burst: u32,

@@ -8,7 +8,10 @@ use crate::decision::Decision;
 use crate::rate::Rate;
 use crate::state::{Algorithm, State};
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The longest time by which waiting callers catch up. It covers the coarsest common timer, the 15.6 ms of Windows.
+const MAX_LAG_MICROS: u16 = 16_000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Gcra {
     pub(crate) rate: Rate,
     pub(crate) burst: u32,
@@ -39,9 +42,37 @@ impl Algorithm for Gcra {
         self.missing(state, now) == 0
     }
 
+    fn used(&self, state: &mut State, now: u64) -> u32 {
+        u32::try_from(self.missing(state, now).div_ceil(self.ticks(1))).unwrap_or(u32::MAX)
+    }
+
+    fn until_used(&self, state: &mut State, now: u64, tokens: u32) -> u64 {
+        self.nanos(self.missing(state, now).saturating_sub(self.ticks(tokens)))
+    }
+
     #[inline]
     fn consume(&self, state: &mut State, now: u64, cost: u32) {
         *state = self.state(now, self.missing(state, now) + self.ticks(cost));
+    }
+
+    /// A small bucket overflows while a timer is late. So the request counts from the time at which the bucket became
+    /// full. The state keeps the lag, because a timer that is several tokens late also delays the following requests.
+    fn consume_paced(&self, state: &mut State, now: u64, cost: u32, has_waited: bool) {
+        let State::Bucket { high, low, lag } = *state else {
+            return self.consume(state, now, cost);
+        };
+        let full_at = u128::from(high) << 64 | u128::from(low);
+        let overdue = self.nanos(self.tick(now).saturating_sub(full_at)).div_ceil(1000);
+        let lag = match u16::try_from(overdue) {
+            Ok(overdue @ ..=MAX_LAG_MICROS) if has_waited => overdue,
+            Ok(..=MAX_LAG_MICROS) => lag,
+            // No timer is this late: the key was idle, or nobody polled the future.
+            _ => 0,
+        };
+
+        let earliest = self.tick(now.saturating_sub(u64::from(lag) * 1000));
+        let full_at = full_at.max(earliest) + self.ticks(cost);
+        *state = State::Bucket { high: (full_at >> 64) as u32, low: full_at as u64, lag };
     }
 
     fn refund(&self, state: &mut State, now: u64, cost: u32) {
@@ -61,7 +92,7 @@ impl Gcra {
     /// Returns the ticks until the bucket is full.
     #[inline]
     fn missing(&self, state: &mut State, now: u64) -> u128 {
-        let State::Bucket { high, low } = *state else { return 0 };
+        let State::Bucket { high, low, .. } = *state else { return 0 };
         let missing = (u128::from(high) << 64 | u128::from(low)).saturating_sub(self.tick(now));
         if missing <= self.depth() {
             return missing;
@@ -73,7 +104,7 @@ impl Gcra {
 
     fn state(&self, now: u64, missing: u128) -> State {
         let full_at = self.tick(now) + missing.min(self.depth());
-        State::Bucket { high: (full_at >> 64) as u32, low: full_at as u64 }
+        State::Bucket { high: (full_at >> 64) as u32, low: full_at as u64, lag: 0 }
     }
 
     /// Returns the ticks from the deepest debt to a full bucket.

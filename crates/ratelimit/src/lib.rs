@@ -7,11 +7,9 @@
 //! // Each client may send 10 requests per second, with bursts of up to 100.
 //! let limiter = RateLimiter::new(TokenBucket::per_second(10).burst(100));
 //!
-//! let decision = limiter.check("203.0.113.7");
-//! if decision.is_allowed() {
-//!     println!("200 OK, {} requests left", decision.remaining());
-//! } else if let Some(wait) = decision.retry_after() {
-//!     println!("429 Too Many Requests, retry after {wait:?}");
+//! match limiter.check("203.0.113.7").into_result() {
+//!     Ok(decision) => println!("200 OK, {} requests left", decision.remaining()),
+//!     Err(denied) => println!("429 Too Many Requests: {denied}"),
 //! }
 //! ```
 //!
@@ -45,10 +43,15 @@
 //! |---|---|
 //! | charge more for an expensive request | [`RateLimiter::check_n`] |
 //! | wait until a request is allowed instead of denying it | [`RateLimiter::until_ready`] |
+//! | wait with a deadline, or in a thread | [`RateLimiter::until_ready_within`], [`RateLimiter::until_ready_blocking`] |
+//! | send `Retry-After` | [`Denied::retry_after_secs`] |
 //! | return tokens for a request that was not served | [`RateLimiter::refund`] |
 //! | charge a cost that is known only afterwards | [`RateLimiter::force_consume`] |
 //! | apply several limits at once, such as 10 per second and 1000 per hour | [`Plan::and`] |
-//! | give each customer the limit of their plan | [`Plan`], [`RateLimiter::check_plan`] |
+//! | give each customer the limit of their plan | [`Plan`], [`Key::with_plan`] |
+//! | give each customer a quota from your database | [`Key::with_limit`] |
+//! | unblock a client | [`RateLimiter::remove`] |
+//! | choose at run time whether to count in memory or in Redis | `Arc<dyn `[`RateLimit`]`>` |
 //! | change limits while the service runs | [`RateLimiter::reconfigure`] |
 //! | read plans, or a limit such as `"100/min burst 20"`, from a configuration file | [`Limit`], [`RateLimiterBuilder`] |
 //! | limit an HTTP service, with headers, rules by path, and clients behind proxies | `voussoir::tower::RateLimitLayer` |
@@ -80,38 +83,56 @@
 #![forbid(unsafe_code)]
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
-// How to read this crate: a key goes from `limiter` to a `table`, which finds its `state`. The `plan` passes the state
-// to the algorithm of each `limit`, such as `gcra`, and returns the strictest `decision`.
+// How to read this crate: a key goes from `limiter` to a `shard` and its `table`, which finds its `state`. The `plan`
+// passes the state to the algorithm of each `limit`, such as `gcra`, and returns the strictest `decision`. A key with
+// a limit of its own goes from the shard to `custom` instead.
 
 // First, so that the page of `RateLimiter` begins with its common methods.
 mod limiter;
 
+mod answer;
 mod bucket;
 mod builder;
 mod convert;
+mod counts;
+mod custom;
 mod decision;
 mod fixed_window;
 mod gcra;
+mod key;
 mod limit;
 pub mod observe;
+mod operation;
 mod parse;
 mod plan;
 mod rate;
 mod rate_limit;
+mod shard;
 mod sliding_log;
 mod sliding_window;
 mod state;
 mod table;
 mod until_ready;
 
+pub use answer::{Answer, AnswerFuture};
 pub use bucket::{LeakyBucket, TokenBucket};
 pub use builder::RateLimiterBuilder;
 pub use decision::{Decision, Denied};
 pub use fixed_window::FixedWindow;
+pub use key::{AsKey, Key};
 pub use limit::Limit;
 pub use limiter::RateLimiter;
 pub use plan::Plan;
-pub use rate_limit::{Answer, RateLimit};
+pub use rate_limit::{RateLimit, RestartedLimit, StoreError};
 pub use sliding_log::SlidingWindowLog;
 pub use sliding_window::SlidingWindowCounter;
 pub use voussoir_core::{Clock, ConfigError, ManualClock};
+
+/// The parts that `voussoir-redis` shares with this crate. They are not part of the public API and may change in any
+/// release.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::builder::Options;
+    pub use crate::operation::Operation;
+    pub use crate::until_ready::{LineId, Wait, WaitLines};
+}

@@ -4,11 +4,13 @@ use std::fmt;
 use std::time::Duration;
 
 use crate::bucket::{LeakyBucket, TokenBucket};
+use crate::decision::Decision;
 use crate::fixed_window::FixedWindow;
+use crate::gcra::Gcra;
 use crate::rate::Rate;
 use crate::sliding_log::SlidingWindowLog;
 use crate::sliding_window::SlidingWindowCounter;
-use crate::state::Algorithm;
+use crate::state::{Algorithm, State};
 
 /// A limit with an algorithm chosen at run time, usually read from a configuration.
 ///
@@ -48,7 +50,7 @@ use crate::state::Algorithm;
 /// );
 /// # Ok::<(), voussoir_ratelimit::ConfigError>(())
 /// ```
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Limit {
     /// Allows an average rate with bursts.
@@ -118,6 +120,60 @@ impl Limit {
             Self::Unlimited | Self::Blocked => return None,
         };
         (self.capacity() > 0).then_some(algorithm)
+    }
+
+    /// Returns the algorithm of a token bucket or a leaky bucket.
+    pub(crate) fn gcra(&self) -> Option<&Gcra> {
+        match self {
+            Self::TokenBucket(TokenBucket(gcra)) | Self::LeakyBucket(LeakyBucket(gcra)) => {
+                Some(gcra)
+            }
+            _ => None,
+        }
+    }
+}
+
+/// A limit that allows or denies everything has no state.
+impl Algorithm for Limit {
+    #[inline]
+    fn decide(&self, state: &mut State, now: u64, cost: u32) -> Decision {
+        match (self.algorithm(), self.capacity()) {
+            (Some(algorithm), _) => algorithm.decide(state, now, cost),
+            (None, capacity) if cost <= capacity => Decision::allowed(capacity, cost, capacity, 0),
+            (None, _) => Decision::denied(0, cost, 0, 0, || 0),
+        }
+    }
+
+    #[inline]
+    fn is_idle(&self, state: &mut State, now: u64) -> bool {
+        self.algorithm().is_none_or(|algorithm| algorithm.is_idle(state, now))
+    }
+
+    fn used(&self, state: &mut State, now: u64) -> u32 {
+        self.algorithm().map_or(0, |algorithm| algorithm.used(state, now))
+    }
+
+    fn until_used(&self, state: &mut State, now: u64, tokens: u32) -> u64 {
+        self.algorithm().map_or(0, |algorithm| algorithm.until_used(state, now, tokens))
+    }
+
+    #[inline]
+    fn consume(&self, state: &mut State, now: u64, cost: u32) {
+        if let Some(algorithm) = self.algorithm() {
+            algorithm.consume(state, now, cost);
+        }
+    }
+
+    fn consume_paced(&self, state: &mut State, now: u64, cost: u32, has_waited: bool) {
+        if let Some(algorithm) = self.algorithm() {
+            algorithm.consume_paced(state, now, cost, has_waited);
+        }
+    }
+
+    fn refund(&self, state: &mut State, now: u64, cost: u32) {
+        if let Some(algorithm) = self.algorithm() {
+            algorithm.refund(state, now, cost);
+        }
     }
 }
 

@@ -1,23 +1,37 @@
 //! The handle. A check hashes the key, locks its shard, finds its state in a [`Table`], and lets the [`Plan`] decide.
 
 use std::fmt;
+use std::future::ready;
 use std::hash::{BuildHasher, Hash, Hasher};
 use std::sync::Arc;
 use std::thread::available_parallelism;
 use std::time::Duration;
 
 use crossbeam_utils::CachePadded;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
+use voussoir_core::internal::block_on;
 use voussoir_core::{Clock, ConfigError};
 
+use crate::answer::Answer;
+use crate::builder::{Options, RateLimiterBuilder};
+use crate::counts::Counts;
+use crate::custom::CustomCount;
 use crate::decision::{Decision, Denied};
+use crate::key::{AsKey, Key, Scope};
+use crate::limit::Limit;
 use crate::observe::{LimiterEvent, Observer};
-use crate::plan::{self, Plan};
+use crate::operation::Operation;
+use crate::plan::Plan;
+use crate::rate_limit::{RateLimit, RestartedLimit, StoreError};
+use crate::shard::Shard;
 use crate::state::{Algorithm, State};
 use crate::table::{self, Table};
-use crate::until_ready::WaitLines;
+use crate::until_ready::{LineId, Wait, WaitLines};
 
-pub(crate) const DEFAULT_MAX_KEYS: usize = 1_000_000;
+const DEFAULT_MAX_KEYS: usize = 1_000_000;
+
+/// The number of custom limits whose keys can share a count if there is no room.
+const MAX_OVERFLOW_LIMITS: usize = 1024;
 
 /// A rate limiter with a separate count for each key, such as a user, an address, or an API key.
 ///
@@ -42,6 +56,8 @@ pub(crate) const DEFAULT_MAX_KEYS: usize = 1_000_000;
 /// `&str`, `String`, and `Arc<str>` are the same key, but an `IpAddr` and its text are different keys.
 /// `RateLimitLayer` uses text, such as `"203.0.113.7"`.
 ///
+/// To use another plan than the first one, or a limit that comes with the call, pass a [`Key`] to any method.
+///
 /// # Memory is bounded
 ///
 /// Each plan holds at most [`max_keys`](crate::RateLimiterBuilder::max_keys) keys. Each new key evicts a few
@@ -49,36 +65,40 @@ pub(crate) const DEFAULT_MAX_KEYS: usize = 1_000_000;
 /// attacker's limit. New keys without room share one limit: they slow each other down, but not the keys
 /// that have room.
 ///
+/// All keys with a [custom limit](Key::with_limit) count as one more plan. Without room, those with the same limit
+/// share a count. There are 1,024 such counts, and further limits are denied until one is free.
+///
 /// If the clock is set back, keys wait no longer than after using up their limit and their debt.
 #[derive(Clone)]
 pub struct RateLimiter {
     shared: Arc<Shared>,
-    /// The plan of the methods that take none.
-    plan: Option<Arc<str>>,
 }
 
 struct Shared {
-    /// A power of two of shards, each with one table for each plan.
-    shards: Box<[CachePadded<Mutex<Vec<Table>>>]>,
+    /// A power of two of shards.
+    shards: Box<[CachePadded<Mutex<Shard>>]>,
+    /// The counts that keys without room share, by the hash of their custom limit. With one count for all limits, a
+    /// key with a high rate would refill it for the others.
+    custom_overflow: Mutex<Counts<CustomCount>>,
     hasher: ahash::RandomState,
     clock: Clock,
     /// The nanoseconds from the time of `clock` to the time of day.
     offset: i64,
     observer: Observer,
     waiting: WaitLines,
-    /// Locked during `reconfigure` and `set_max_keys`, so that all shards end with the same options.
+    /// Locked during `reconfigure`, so that all shards end with the same options.
     plans: Mutex<Vec<Plan>>,
 }
 
 impl RateLimiter {
     /// Creates a limiter with one limit or [`Plan`], and default options. A limit of 0 denies everything.
     pub fn new(plan: impl Into<Plan>) -> Self {
-        Self::with_options(vec![plan.into()], DEFAULT_MAX_KEYS, Clock::system(), Observer::new())
+        Self::with_options(Self::builder(plan).0)
     }
 
     /// Decides on a request of cost 1 for `key`, and counts it if it is allowed.
     #[inline]
-    pub fn check(&self, key: &(impl Hash + ?Sized)) -> Decision {
+    pub fn check(&self, key: &(impl AsKey + ?Sized)) -> Decision {
         self.check_n(key, 1)
     }
 
@@ -86,33 +106,37 @@ impl RateLimiter {
     ///
     /// A cost above the limit is never allowed, see [`Decision::exceeds_capacity`]. A cost of 0 always is.
     #[inline]
-    pub fn check_n(&self, key: &(impl Hash + ?Sized), n: u32) -> Decision {
-        self.check_plan(key, None, n)
-    }
-
-    /// Like [`check_n`](Self::check_n), but with the limits of a [`Plan`]. An unknown plan counts as the first one.
-    #[inline]
-    pub fn check_plan(&self, key: &(impl Hash + ?Sized), plan: Option<&str>, n: u32) -> Decision {
-        if !self.shared.observer.is_empty() {
-            return self.check_and_notify(key, plan, n).0;
+    pub fn check_n(&self, key: &(impl AsKey + ?Sized), n: u32) -> Decision {
+        let key = key.as_key();
+        let hash = self.hash(key.id());
+        match key.scope {
+            Scope::Plan(name) if self.shared.observer.is_empty() => {
+                self.update(hash, name, |plan, state, now| plan.check(state, now, n))
+            }
+            scope => self.check_and_notify(hash, scope, n).0,
         }
-        self.update(self.hash(key), plan, |plan, state, now| plan.check(state, now, n))
     }
 
     /// Returns the decision on a request of cost 1 for `key` without counting it.
-    pub fn peek(&self, key: &(impl Hash + ?Sized)) -> Decision {
-        self.update(self.hash(key), None, |plan, state, now| plan.decide(state, now, 1))
+    pub fn peek(&self, key: &(impl AsKey + ?Sized)) -> Decision {
+        self.peek_n(key, 1)
+    }
+
+    /// Returns the decision on a request of cost `n` for `key` without counting it. With a cost of 0, the figures
+    /// describe the key as it is.
+    pub fn peek_n(&self, key: &(impl AsKey + ?Sized), n: u32) -> Decision {
+        self.apply(&key.as_key(), Operation::Peek, n).0
     }
 
     /// Waits until a request of cost 1 for `key` is allowed, and counts it.
     ///
-    /// Callers with the same key are served in the order in which they called; different keys do
+    /// Callers with the same key and plan are served in the order in which they called; different keys do
     /// not wait for each other. No tokens are reserved while you wait: if you drop the future,
-    /// nothing was taken. If a future is first in line but nobody polls it, the others pass it.
+    /// nothing was taken. If a future is first in line but nobody polls it for 10 ms, the others can pass it.
     /// [`check`](Self::check) does not wait in line, so it can pass the waiting callers.
     ///
-    /// With a limit of 0, it waits for [`reconfigure`](Self::reconfigure). To set a deadline, use the timeout
-    /// of your runtime.
+    /// With a limit of 0, it waits for [`reconfigure`](Self::reconfigure). To set a deadline, use
+    /// [`until_ready_within`](Self::until_ready_within).
     ///
     /// ```
     /// # mod voussoir { pub use voussoir_ratelimit as ratelimit; }
@@ -127,40 +151,103 @@ impl RateLimiter {
     /// assert!(start.elapsed().as_millis() >= 100);
     /// # }
     /// ```
-    pub async fn until_ready(&self, key: &(impl Hash + ?Sized)) {
-        let _ = self.wait(self.hash(key), 1, |_| false).await;
+    ///
+    /// # Late timers
+    ///
+    /// Timers fire late, those of tokio by up to 1 ms. A bucket still delivers its full rate, because the following
+    /// callers catch up: with `5000/s burst 1`, five callers leave together each millisecond. No caller leaves earlier
+    /// than with a perfect timer, and a lag of more than 16 ms is not made up for. So at most
+    /// `burst + rate × (t + lag)` requests leave in any time t. Windows and logs never catch up.
+    pub async fn until_ready(&self, key: &(impl AsKey + ?Sized)) {
+        let (hash, scope) = self.resolve(key);
+        let _ = self.wait(hash, scope, Wait::forever()).await;
     }
 
     /// Like [`until_ready`](Self::until_ready), but for a request of cost `n`.
     ///
     /// # Errors
     ///
-    /// Returns [`Denied`] at once if `n` is more than the limit ever grants.
-    pub async fn until_ready_n(&self, key: &(impl Hash + ?Sized), n: u32) -> Result<(), Denied> {
-        self.wait(self.hash(key), n, Decision::exceeds_capacity).await.into_result().map(drop)
+    /// Returns [`Denied`] immediately if `n` is more than the limit ever grants.
+    pub async fn until_ready_n(&self, key: &(impl AsKey + ?Sized), n: u32) -> Result<(), Denied> {
+        self.until_ready_within(key, n, Duration::MAX).await
+    }
+
+    /// Like [`until_ready_n`](Self::until_ready_n), but waits for at most `max_wait`.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Denied`] as soon as the limit cannot allow the request in time, or after `max_wait` if the callers
+    /// ahead take the tokens. A denied request has taken nothing.
+    #[doc(alias = "timeout", alias = "deadline")]
+    pub async fn until_ready_within(
+        &self,
+        key: &(impl AsKey + ?Sized),
+        n: u32,
+        max_wait: Duration,
+    ) -> Result<(), Denied> {
+        let (hash, scope) = self.resolve(key);
+        self.wait(hash, scope, Wait::within(n, max_wait)).await
+    }
+
+    /// Like [`until_ready_within`](Self::until_ready_within), but blocks the thread. Do not call it in async code.
+    ///
+    /// Threads and tasks wait in the same line. A [`ManualClock`](crate::ManualClock) is advanced instead.
+    ///
+    /// ```
+    /// # mod voussoir { pub use voussoir_ratelimit as ratelimit; }
+    /// use std::time::Duration;
+    /// use voussoir::ratelimit::{RateLimiter, TokenBucket};
+    ///
+    /// let limiter = RateLimiter::new(TokenBucket::per_second(100).burst(1));
+    /// for _ in 0..3 {
+    ///     limiter.until_ready_blocking("all", 1, Duration::from_secs(30))?;
+    /// }
+    /// # Ok::<(), voussoir_ratelimit::Denied>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Denied`] if the request is not allowed within `max_wait`.
+    pub fn until_ready_blocking(
+        &self,
+        key: &(impl AsKey + ?Sized),
+        n: u32,
+        max_wait: Duration,
+    ) -> Result<(), Denied> {
+        let (hash, scope) = self.resolve(key);
+        block_on(self.wait(hash, scope, Wait::blocking(n, max_wait)))
     }
 
     /// Returns `n` tokens to `key` for a request that was counted but not served. The key never gets more than
     /// its whole limit. The tokens of a key without room return to the limit that such keys share.
-    pub fn refund(&self, key: &(impl Hash + ?Sized), n: u32) {
-        self.refund_plan(key, None, n);
+    pub fn refund(&self, key: &(impl AsKey + ?Sized), n: u32) {
+        let (hash, scope) = self.resolve(key);
+        let _ = self.apply_to_hash(hash, scope, Operation::Refund, n);
+        self.shared.waiting.retry_key(hash);
     }
 
     /// Takes `n` tokens from `key` without asking, or as many as there are.
     ///
     /// Use it for a cost that is known only afterwards, such as the bytes of a response. A token bucket with a
     /// [debt](crate::TokenBucket::debt) goes below zero, and allows no requests until the debt is paid.
-    pub fn force_consume(&self, key: &(impl Hash + ?Sized), n: u32) {
-        self.update(self.hash(key), None, |plan, state, now| plan.consume(state, now, n));
+    pub fn force_consume(&self, key: &(impl AsKey + ?Sized), n: u32) {
+        let _ = self.apply(&key.as_key(), Operation::ForceConsume, n);
     }
 
-    /// Returns a clone whose methods use the plan `name` instead of the first plan, as in
-    /// `limiter.for_plan("pro").refund("ada", 1)`.
-    pub fn for_plan(&self, name: &str) -> Self {
-        Self { shared: Arc::clone(&self.shared), plan: Some(name.into()) }
+    /// Forgets the requests of `key` in all plans and under its custom limit. Returns whether the limiter held the key.
+    #[doc(alias = "reset", alias = "unblock")]
+    pub fn remove(&self, key: &(impl AsKey + ?Sized)) -> bool {
+        let (hash, _) = self.resolve(key);
+        let was_held = self.shard(hash).lock().remove(hash);
+        self.shared.waiting.retry_key(hash);
+        was_held
     }
 
     /// Replaces all plans while the limiter is in use. Used tokens stay used, so nobody gets a second burst.
+    ///
+    /// `options` is a [builder](RateLimiterBuilder), for example from a file, or just a limit or a [`Plan`]. Its
+    /// `max_keys` applies if it is set; keys above a lower bound stay until they are idle. The limiter keeps its clock
+    /// and its observers.
     ///
     /// ```
     /// # mod voussoir { pub use voussoir_ratelimit as ratelimit; }
@@ -168,71 +255,61 @@ impl RateLimiter {
     ///
     /// let limiter = RateLimiter::new(TokenBucket::per_day(100));
     /// assert!(limiter.check_n("ada", 60).is_allowed());
-    /// limiter.reconfigure(vec![TokenBucket::per_day(200).into()])?;
+    /// for restarted in limiter.reconfigure(TokenBucket::per_day(200))? {
+    ///     eprintln!("warning: {restarted}");
+    /// }
     /// assert_eq!(limiter.check("ada").remaining(), 139);
     /// # Ok::<(), voussoir_ratelimit::ConfigError>(())
     /// ```
     ///
     /// A plan takes over the counts of the old plan with its name. The first plan and new plans also take over
     /// those of the old first plan and of removed plans. Each limit continues the old limit with the closest
-    /// period. Tokens above its capacity can be forgiven, and `unlimited` and `blocked` count nothing.
+    /// period, but tokens above its capacity can be forgiven.
     ///
-    /// It visits every key, but locks only a small part of them at a time.
+    /// Returns the limits that start from scratch. In memory, these are only the successors of `unlimited` and
+    /// `blocked`, which count nothing.
+    ///
+    /// It visits every key, but locks only a small part of them at a time. The number of shards stays, so if you lower
+    /// `max_keys` to a few keys, new keys can fail to find the idle ones.
     ///
     /// # Errors
     ///
-    /// Returns an error if there is no plan, or if a name is repeated or [invalid](Plan::new). The limiter then
-    /// keeps its plans.
-    pub fn reconfigure(&self, plans: Vec<Plan>) -> Result<(), ConfigError> {
-        plan::validate(&plans)?;
-        let mut current = self.shared.plans.lock();
-        if *current == plans {
-            return Ok(());
-        }
-        let empty = empty_tables(&plans, self.shared.shards[0].lock()[0].max_keys);
+    /// Returns the errors of [`build`](RateLimiterBuilder::build). The limiter then keeps its options.
+    pub fn reconfigure(
+        &self,
+        options: impl Into<RateLimiterBuilder>,
+    ) -> Result<Vec<RestartedLimit>, ConfigError> {
+        let RateLimiterBuilder(options) = options.into();
+        options.validate()?;
+
+        let mut plans = self.shared.plans.lock();
+        let old_max_keys = self.shared.shards[0].lock().custom.max_keys;
+        let max_keys = options.max_keys.unwrap_or(old_max_keys);
+        let empty = empty_tables(&options.plans, max_keys);
+        let sources = table::sources(&plans, &options.plans);
+        let has_new_plans = *plans != options.plans;
+
         for shard in &self.shared.shards {
-            let mut tables = shard.lock();
-            *tables = table::reconfigured(&mut tables, &empty, self.now());
+            let mut shard = shard.lock();
+            shard.set_max_keys(max_keys);
+            if has_new_plans {
+                shard.time = self.now();
+                let now = shard.time;
+                shard.tables = table::reconfigured(&mut shard.tables, &empty, &sources, now);
+            }
         }
-        *current = plans;
-        drop(current);
+
+        let restarted = table::restarted(&plans, &options.plans, &sources);
+        *plans = options.plans;
+        drop(plans);
+
         self.shared.waiting.retry_all();
-        Ok(())
-    }
-
-    /// Changes [`max_keys`](crate::RateLimiterBuilder::max_keys) while the limiter is in use. All keys keep their
-    /// counts. Keys above a lower bound stay until they are idle.
-    ///
-    /// The number of shards stays. If you lower the bound to a few keys, new keys can fail to find the idle ones.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if `max_keys` is 0.
-    pub fn set_max_keys(&self, max_keys: usize) -> Result<(), ConfigError> {
-        if max_keys == 0 {
-            return Err(ConfigError::new("max_keys", 0, "1 or more"));
-        }
-        let _plans = self.shared.plans.lock();
-        for shard in &self.shared.shards {
-            shard.lock().iter_mut().for_each(|table| table.max_keys = max_keys);
-        }
-        Ok(())
-    }
-
-    /// Forgets the requests of `key` in all plans. Returns whether the limiter held the key.
-    pub fn remove(&self, key: &(impl Hash + ?Sized)) -> bool {
-        let hash = self.hash(key);
-        let mut was_held = false;
-        for table in self.shard(hash).lock().iter_mut() {
-            was_held |= table.remove(hash);
-        }
-        self.shared.waiting.retry_first(hash);
-        was_held
+        Ok(restarted)
     }
 
     /// Returns the number of keys in all plans, including idle keys that were not evicted yet.
     pub fn len(&self) -> usize {
-        self.sum(Table::len)
+        self.sum(Shard::len)
     }
 
     /// Returns whether there are no keys.
@@ -242,71 +319,99 @@ impl RateLimiter {
 
     /// Returns the memory of the limiter in bytes. It visits every key.
     pub fn memory_bytes(&self) -> usize {
-        size_of_val(&*self.shared.shards) + self.sum(Table::memory_bytes)
+        let overflow = self.shared.custom_overflow.lock().heap_bytes(CustomCount::heap_bytes);
+        size_of_val(&*self.shared.shards) + self.sum(Shard::heap_bytes) + overflow
     }
 
-    pub(crate) fn with_options(
-        plans: Vec<Plan>,
-        max_keys: usize,
-        clock: Clock,
-        observer: Observer,
-    ) -> Self {
+    /// Applies any operation without notifying the observer, for limiters that fall back to this one.
+    #[doc(hidden)]
+    pub fn apply<K: Hash + ?Sized>(
+        &self,
+        key: &Key<'_, K>,
+        operation: Operation,
+        n: u32,
+    ) -> (Decision, Plan) {
+        self.apply_to_hash(self.hash(key.id()), key.scope, operation, n)
+    }
+
+    pub(crate) fn with_options(options: Options) -> Self {
+        let Options { plans, max_keys, clock, observer } = options;
+        let max_keys = max_keys.unwrap_or(DEFAULT_MAX_KEYS);
+
         // A table that grows stops its shard, so there are many shards. But a new key evicts only keys of its
         // own shard, so each shard of a full limiter must have enough of them.
         let processors = available_parallelism().map_or(1, usize::from);
         let shards = (processors * 64).min(max_keys / 256).clamp(1, 1024).next_power_of_two();
-        let empty = empty_tables(&plans, max_keys);
+        let tables = empty_tables(&plans, max_keys);
+        let empty = Shard { time: 0, tables, custom: Counts::new(max_keys) };
+
         let shared = Shared {
             shards: (0..shards).map(|_| Mutex::new(empty.clone()).into()).collect(),
+            custom_overflow: Mutex::new(Counts::new(MAX_OVERFLOW_LIMITS)),
             hasher: ahash::RandomState::new(),
             offset: clock.offset_to_time_of_day(),
+            waiting: WaitLines::local(clock.clone()),
             clock,
             observer,
-            waiting: WaitLines::default(),
             plans: Mutex::new(plans),
         };
-        Self { shared: Arc::new(shared), plan: None }
+        Self { shared: Arc::new(shared) }
     }
 
-    pub(crate) fn check_and_notify(
-        &self,
-        key: &(impl Hash + ?Sized),
-        plan: Option<&str>,
-        n: u32,
-    ) -> (Decision, Plan) {
-        let (decision, plan) = self.update(self.hash(key), plan, |plan, state, now| {
-            (plan.check(state, now, n), plan.clone())
-        });
+    fn check_and_notify(&self, hash: u64, scope: Scope<&str>, n: u32) -> (Decision, Plan) {
+        let (decision, plan) = match scope {
+            Scope::Plan(name) => self
+                .update(hash, name, |plan, state, now| (plan.check(state, now, n), plan.clone())),
+            Scope::Custom(_) => self.apply_to_hash(hash, scope, Operation::Check, n),
+        };
         self.notify(decision, &plan);
         (decision, plan)
     }
 
-    pub(crate) fn refund_plan(&self, key: &(impl Hash + ?Sized), plan: Option<&str>, n: u32) {
-        let hash = self.hash(key);
-        self.update(hash, plan, |plan, state, now| plan.refund(state, now, n));
-        self.shared.waiting.retry_first(hash);
+    async fn wait(&self, hash: u64, scope: Scope<&str>, request: Wait) -> Result<(), Denied> {
+        let line = LineId { key: hash, scope: self.hash(&scope) };
+        let ask = |operation| ready(self.apply_to_hash(hash, scope, operation, request.cost()));
+
+        let (decision, plan) = self.shared.waiting.wait(line, request, ask).await;
+        self.notify(decision, &plan);
+        decision.into_result().map(drop)
     }
 
-    async fn wait(&self, hash: u64, n: u32, gives_up: fn(&Decision) -> bool) -> Decision {
-        let attempt = |is_first| {
-            self.update(hash, None, |plan, state, now| {
-                let decision = plan.decide(state, now, n);
-                let wait = if decision.is_allowed() {
-                    decision.delay()
-                } else {
-                    decision.retry_after().unwrap_or(Duration::MAX)
-                };
-                if is_first && wait.is_zero() {
-                    plan.consume(state, now, n);
-                } else if !gives_up(&decision) {
-                    return Err(wait);
-                }
-                Ok((decision, plan.clone()))
-            })
-        };
-        let (decision, plan) = self.shared.waiting.wait(hash, &self.shared.clock, attempt).await;
-        self.notify(decision, &plan);
-        decision
+    fn apply_to_hash(
+        &self,
+        hash: u64,
+        scope: Scope<&str>,
+        operation: Operation,
+        n: u32,
+    ) -> (Decision, Plan) {
+        match scope {
+            Scope::Plan(name) => self.update(hash, name, |plan, state, now| {
+                (operation.apply(plan, state, now, n), plan.clone())
+            }),
+            Scope::Custom(limit) => {
+                (self.apply_custom(hash, limit, operation, n), Plan::custom(limit))
+            }
+        }
+    }
+
+    fn apply_custom(&self, hash: u64, limit: Limit, operation: Operation, n: u32) -> Decision {
+        const WAIT_FOR_ROOM: Duration = Duration::from_secs(1);
+
+        if limit.algorithm().is_none() {
+            return limit.decide(&mut State::Unused, 0, n);
+        }
+        let (mut shard, now) = self.lock_shard(hash);
+        if let Some(decision) = shard.custom.apply(hash, limit, operation, now, n) {
+            return decision;
+        }
+        drop(shard);
+
+        let mut overflow = self.shared.custom_overflow.lock();
+        let decision = overflow.apply(self.hash(&limit), limit, operation, self.now(), n);
+        decision.unwrap_or_else(|| match n {
+            0 => Decision::allow(limit.capacity(), n, 0, WAIT_FOR_ROOM, Duration::ZERO),
+            _ => Decision::deny(limit.capacity(), n, 0, WAIT_FOR_ROOM, WAIT_FOR_ROOM),
+        })
     }
 
     /// Calls `change` with the plan, the state in which the key is counted, and the time.
@@ -317,18 +422,9 @@ impl RateLimiter {
         plan: Option<&str>,
         change: impl Fn(&Plan, &mut State, u64) -> R,
     ) -> R {
-        let plan = plan.or(self.plan.as_deref());
-        // The processor cannot load the state while it reads the clock, so the clock comes first.
-        let now = self.now();
-        let mut tables = self.shard(hash).lock();
-        let table = table::of_plan(&mut tables, plan);
-        // Another thread can have passed this one. An older reading would look like a clock that was set back.
-        table.time = if now < table.time { self.now() } else { now };
-        if let Some((plan, state, now)) = table.find(hash) {
-            return change(plan, state, now);
-        }
-        let result = table.update_new(hash, &change);
-        drop(tables);
+        let (mut shard, now) = self.lock_shard(hash);
+        let result = table::of_plan(&mut shard.tables, plan).update(hash, now, &change);
+        drop(shard);
         result.unwrap_or_else(|| self.update_overflow(plan, change))
     }
 
@@ -338,9 +434,28 @@ impl RateLimiter {
         plan: Option<&str>,
         change: impl Fn(&Plan, &mut State, u64) -> R,
     ) -> R {
-        let mut tables = self.shared.shards[0].lock();
-        let table = table::of_plan(&mut tables, plan);
+        let mut shard = self.shared.shards[0].lock();
+        let table = table::of_plan(&mut shard.tables, plan);
         change(&table.plan, &mut table.overflow, self.now())
+    }
+
+    /// Returns the locked shard of a key, and the time.
+    #[inline]
+    fn lock_shard(&self, hash: u64) -> (MutexGuard<'_, Shard>, u64) {
+        // The processor cannot load the state while it reads the clock, so the clock comes first.
+        let now = self.now();
+        let mut shard = self.shard(hash).lock();
+
+        // Another thread can have passed this one. An older reading would look like a clock that was set back.
+        let now = if now < shard.time { self.now() } else { now };
+        shard.time = now;
+        (shard, now)
+    }
+
+    /// Returns the hash of a key, and its plan or limit.
+    fn resolve<'a>(&self, key: &'a (impl AsKey + ?Sized)) -> (u64, Scope<&'a str>) {
+        let key = key.as_key();
+        (self.hash(key.id()), key.scope)
     }
 
     #[expect(clippy::manual_hash_one, reason = "on nightly, it differs for `str` and `Arc<str>`")]
@@ -351,7 +466,7 @@ impl RateLimiter {
     }
 
     #[inline]
-    fn shard(&self, hash: u64) -> &Mutex<Vec<Table>> {
+    fn shard(&self, hash: u64) -> &Mutex<Shard> {
         // The tables use the lowest and the highest bits of the hash.
         &self.shared.shards[(hash >> 40) as usize & (self.shared.shards.len() - 1)]
     }
@@ -370,8 +485,59 @@ impl RateLimiter {
         }
     }
 
-    fn sum(&self, figure: fn(&Table) -> usize) -> usize {
-        self.shared.shards.iter().map(|shard| shard.lock().iter().map(figure).sum::<usize>()).sum()
+    fn sum(&self, figure: fn(&Shard) -> usize) -> usize {
+        self.shared.shards.iter().map(|shard| figure(&shard.lock())).sum()
+    }
+}
+
+impl RateLimit for RateLimiter {
+    fn check(&self, key: &Key<'_>, n: u32) -> Answer<(Decision, Plan)> {
+        Answer::Now(self.check_and_notify(self.hash(key.id()), key.scope, n))
+    }
+
+    fn peek(&self, key: &Key<'_>, n: u32) -> Answer<(Decision, Plan)> {
+        Answer::Now(self.apply(key, Operation::Peek, n))
+    }
+
+    fn until_ready_within(
+        &self,
+        key: &Key<'_>,
+        n: u32,
+        max_wait: Duration,
+    ) -> Answer<Result<(), Denied>> {
+        // Never `Now`, because an answer that is dropped before its first poll must have taken nothing.
+        let limiter = self.clone();
+        let hash = self.hash(key.id());
+        let scope = key.scope.into_owned();
+        let request = Wait::within(n, max_wait);
+        Answer::later(async move { limiter.wait(hash, scope.borrowed(), request).await })
+    }
+
+    fn until_ready_blocking(
+        &self,
+        key: &Key<'_>,
+        n: u32,
+        max_wait: Duration,
+    ) -> Result<(), Denied> {
+        self.until_ready_blocking(key, n, max_wait)
+    }
+
+    fn refund(&self, key: &Key<'_>, n: u32) -> Answer<Result<(), StoreError>> {
+        self.refund(key, n);
+        Answer::Now(Ok(()))
+    }
+
+    fn force_consume(&self, key: &Key<'_>, n: u32) -> Answer<Result<(), StoreError>> {
+        self.force_consume(key, n);
+        Answer::Now(Ok(()))
+    }
+
+    fn remove(&self, key: &Key<'_>) -> Answer<Result<bool, StoreError>> {
+        Answer::Now(Ok(self.remove(key)))
+    }
+
+    fn reconfigure(&self, options: RateLimiterBuilder) -> Result<Vec<RestartedLimit>, ConfigError> {
+        self.reconfigure(options)
     }
 }
 

@@ -81,11 +81,11 @@ pub fn tracing(
     move |event| {
         let (limiter, plan, outcome) = (name.as_str(), event.plan, event.outcome());
         let remaining = event.decision.remaining();
-        if event.decision.is_allowed() {
-            tracing::trace!(target: TARGET, limiter, plan, outcome, remaining);
-        } else {
-            let hint = internal::RetryHint(event.decision.retry_after());
+        if let Err(denied) = event.decision.into_result() {
+            let hint = internal::RetryHint(denied.retry_after());
             tracing::debug!(target: TARGET, limiter, plan, outcome, remaining, "request denied{hint}");
+        } else {
+            tracing::trace!(target: TARGET, limiter, plan, outcome, remaining);
         }
     }
 }

@@ -1,5 +1,6 @@
 //! Limits that must all allow a request.
 
+use std::fmt;
 use std::sync::Arc;
 
 use voussoir_core::ConfigError;
@@ -12,27 +13,34 @@ use crate::state::{Algorithm, State};
 ///
 /// ```
 /// # mod voussoir { pub use voussoir_ratelimit as ratelimit; }
-/// use voussoir::ratelimit::{FixedWindow, Plan, RateLimiter, TokenBucket};
+/// use voussoir::ratelimit::{FixedWindow, Key, Plan, RateLimiter, TokenBucket};
 ///
 /// let free = Plan::new("free", TokenBucket::per_second(5)).and(FixedWindow::per_day(1_000));
 /// let pro = Plan::new("pro", TokenBucket::per_second(50));
 /// let limiter = RateLimiter::builder(free).plan(pro).build()?;
 ///
-/// assert_eq!(limiter.check_plan("ada", Some("pro"), 1).remaining(), 49);
-/// assert_eq!(limiter.check_plan("bob", None, 1).remaining(), 4);
+/// assert_eq!(limiter.check(&Key::new("ada").with_plan("pro")).remaining(), 49);
+/// assert_eq!(limiter.check("bob").remaining(), 4);
 /// # Ok::<(), voussoir_ratelimit::ConfigError>(())
 /// ```
 ///
-/// You name the plan with each request, because the limiter does not know your customers. Each plan counts
+/// Each request names its plan with a [`Key`](crate::Key), because the limiter does not know your customers. Each plan counts
 /// separately: a customer who changes to another plan starts with its whole limit, and gains nothing by
 /// changing back.
 ///
 /// A limit converts into a plan with the name `default`. To read plans from a file, see
 /// [`RateLimiterBuilder`](crate::RateLimiterBuilder). Clones are cheap.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Plan(Arc<NamedLimits>);
+#[derive(Clone)]
+pub struct Plan(Storage);
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone)]
+enum Storage {
+    /// Needs no allocation, which matters for custom limits, and no reference count that all threads write.
+    Inline(&'static str, Limit),
+    Shared(Arc<NamedLimits>),
+}
+
+#[derive(Clone)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(deny_unknown_fields, rename = "Plan"))]
 struct NamedLimits {
@@ -45,23 +53,46 @@ impl Plan {
     /// 1 to 128 printable ASCII characters. Builders and `reconfigure` reject other names.
     /// [`RateLimiter::new`](crate::RateLimiter::new) accepts them, and headers then show `?` for other characters.
     pub fn new(name: impl Into<String>, limit: impl Into<Limit>) -> Self {
-        Self(Arc::new(NamedLimits { name: name.into(), limits: vec![limit.into()] }))
+        Self::shared(NamedLimits { name: name.into(), limits: vec![limit.into()] })
+    }
+
+    /// Returns the plan that describes the limit of [`Key::with_limit`](crate::Key::with_limit), for your own
+    /// [`RateLimit`](crate::RateLimit). Its name is `custom`.
+    pub fn custom(limit: Limit) -> Self {
+        Self(Storage::Inline("custom", limit))
     }
 
     /// Adds a limit that must also allow each request.
-    pub fn and(mut self, limit: impl Into<Limit>) -> Self {
-        Arc::make_mut(&mut self.0).limits.push(limit.into());
-        self
+    pub fn and(self, limit: impl Into<Limit>) -> Self {
+        let mut plan = self.to_named_limits();
+        plan.limits.push(limit.into());
+        Self::shared(plan)
     }
 
     /// Returns the name.
+    #[inline]
     pub fn name(&self) -> &str {
-        &self.0.name
+        match &self.0 {
+            Storage::Inline(name, _) => name,
+            Storage::Shared(plan) => &plan.name,
+        }
     }
 
     /// Returns the limits, in the order in which they were added.
+    #[inline]
     pub fn limits(&self) -> &[Limit] {
-        &self.0.limits
+        match &self.0 {
+            Storage::Inline(_, limit) => std::slice::from_ref(limit),
+            Storage::Shared(plan) => &plan.limits,
+        }
+    }
+
+    fn shared(plan: NamedLimits) -> Self {
+        Self(Storage::Shared(Arc::new(plan)))
+    }
+
+    fn to_named_limits(&self) -> NamedLimits {
+        NamedLimits { name: self.name().to_owned(), limits: self.limits().to_vec() }
     }
 
     /// Decides on a request, and counts it if it is allowed.
@@ -87,37 +118,29 @@ impl Plan {
 
 impl Algorithm for Plan {
     fn decide(&self, state: &mut State, now: u64, cost: u32) -> Decision {
-        Decision::strictest(self.each(state).map(|(limit, state)| decide(limit, state, now, cost)))
+        Decision::strictest(self.each(state).map(|(limit, state)| limit.decide(state, now, cost)))
     }
 
     fn is_idle(&self, state: &mut State, now: u64) -> bool {
-        self.each(state).all(|(limit, state)| {
-            limit.algorithm().is_none_or(|algorithm| algorithm.is_idle(state, now))
-        })
+        self.each(state).all(|(limit, state)| limit.is_idle(state, now))
     }
 
     fn consume(&self, state: &mut State, now: u64, cost: u32) {
         for (limit, state) in self.each(state) {
-            if let Some(algorithm) = limit.algorithm() {
-                algorithm.consume(state, now, cost);
-            }
+            limit.consume(state, now, cost);
+        }
+    }
+
+    fn consume_paced(&self, state: &mut State, now: u64, cost: u32, has_waited: bool) {
+        for (limit, state) in self.each(state) {
+            limit.consume_paced(state, now, cost, has_waited);
         }
     }
 
     fn refund(&self, state: &mut State, now: u64, cost: u32) {
         for (limit, state) in self.each(state) {
-            if let Some(algorithm) = limit.algorithm() {
-                algorithm.refund(state, now, cost);
-            }
+            limit.refund(state, now, cost);
         }
-    }
-}
-
-fn decide(limit: &Limit, state: &mut State, now: u64, cost: u32) -> Decision {
-    match (limit.algorithm(), limit.capacity()) {
-        (Some(algorithm), _) => algorithm.decide(state, now, cost),
-        (None, capacity) if cost <= capacity => Decision::allowed(capacity, cost, capacity, 0),
-        (None, _) => Decision::denied(0, cost, 0, 0, || 0),
     }
 }
 
@@ -141,14 +164,28 @@ pub(crate) fn validate(plans: &[Plan]) -> Result<(), ConfigError> {
 
 impl<L: Into<Limit>> From<L> for Plan {
     fn from(limit: L) -> Self {
-        Self::new("default", limit)
+        Self(Storage::Inline("default", limit.into()))
+    }
+}
+
+impl PartialEq for Plan {
+    fn eq(&self, other: &Self) -> bool {
+        self.name() == other.name() && self.limits() == other.limits()
+    }
+}
+
+impl Eq for Plan {}
+
+impl fmt::Debug for Plan {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Plan").field("name", &self.name()).field("limits", &self.limits()).finish()
     }
 }
 
 #[cfg(feature = "serde")]
 impl serde::Serialize for Plan {
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        NamedLimits::serialize(&self.0, serializer)
+        self.to_named_limits().serialize(serializer)
     }
 }
 
@@ -159,6 +196,6 @@ impl<'de> serde::Deserialize<'de> for Plan {
         if plan.limits.is_empty() {
             return Err(serde::de::Error::invalid_length(0, &"1 or more limits"));
         }
-        Ok(Self(Arc::new(plan)))
+        Ok(Self::shared(plan))
     }
 }

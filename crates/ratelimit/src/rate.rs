@@ -17,7 +17,7 @@ const NAMED_PERIODS: [(&str, Duration); 4] = [
 ];
 
 /// A number of requests per period.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Rate {
     pub(crate) count: u32,
     /// In nanoseconds, from 1 to [`MAX_PERIOD`].

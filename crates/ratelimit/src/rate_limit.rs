@@ -1,98 +1,185 @@
-//! The interface between layers and a limiter, whether it counts in this process or in Redis.
+//! The interface of all limiters, whether they count in this process or in Redis.
 
+use std::error::Error;
 use std::fmt;
-use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
 
 use voussoir_core::ConfigError;
+use voussoir_core::internal::block_on;
 
-use crate::decision::Decision;
-use crate::limiter::RateLimiter;
+use crate::answer::Answer;
+use crate::builder::RateLimiterBuilder;
+use crate::decision::{Decision, Denied};
+use crate::key::Key;
+use crate::limit::Limit;
 use crate::plan::Plan;
 
-/// A limiter with texts as keys: a [`RateLimiter`], the `SharedLimiter` of `voussoir::redis`, or your own.
+/// A limiter with strings as keys: a [`RateLimiter`](crate::RateLimiter), the `SharedLimiter` of `voussoir::redis`, or
+/// your own.
+///
+/// Use `Arc<dyn RateLimit>` to choose the limiter at run time. Each method works like the `RateLimiter`'s method with
+/// the same name, and `n` is the cost of the request.
 ///
 /// ```
 /// # mod voussoir { pub use voussoir_ratelimit as ratelimit; }
-/// # #[tokio::main(flavor = "current_thread")] async fn main() {
-/// use voussoir::ratelimit::{RateLimit, RateLimiter, TokenBucket};
+/// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// use std::sync::Arc;
+/// use voussoir::ratelimit::{Key, RateLimit, RateLimiter, TokenBucket};
 ///
-/// let limiter: Box<dyn RateLimit> = Box::new(RateLimiter::new(TokenBucket::per_second(10)));
-/// let (decision, plan) = limiter.check("ada", None, 1).get().await;
+/// let limiter: Arc<dyn RateLimit> = Arc::new(RateLimiter::new(TokenBucket::per_hour(10)));
+/// let ada = Key::new("ada");
+///
+/// let (decision, plan) = limiter.check(&ada, 1).await;
 /// assert_eq!((decision.remaining(), plan.name()), (9, "default"));
-/// # }
+/// limiter.refund(&ada, 1).await?;
+/// # Ok(()) }
 /// ```
+///
+/// If the store of a limiter fails, the methods that decide still do: the limiter fails open, fails closed, or falls
+/// back to local counts. The methods that only change a count return a [`StoreError`].
 pub trait RateLimit: Send + Sync + 'static {
-    /// Decides on a request of cost `n`, and counts it if it is allowed. An unknown plan counts as the first one.
+    /// Decides on a request, and counts it if it is allowed.
     ///
     /// Also returns the plan that decided, so that headers fit the decision while the plans change.
-    fn check(&self, key: &str, plan: Option<&str>, n: u32) -> Answer<(Decision, Plan)>;
+    fn check(&self, key: &Key<'_>, n: u32) -> Answer<(Decision, Plan)>;
 
-    /// Returns `n` tokens to `key` for a request that was counted but not served.
-    fn refund(&self, key: &str, plan: Option<&str>, n: u32) -> Answer<()>;
+    /// Like [`check`](Self::check), but does not count the request.
+    fn peek(&self, key: &Key<'_>, n: u32) -> Answer<(Decision, Plan)>;
 
-    /// Replaces all plans. Used tokens stay used, at least in limits that keep their algorithm and period.
+    /// Waits until a request is allowed, and counts it. Callers with the same key and plan are served in order.
+    ///
+    /// Nothing is reserved while you wait, so you can drop the answer. Only a call that is already on its way to a
+    /// server may still be counted.
+    ///
+    /// The result is [`Denied`] as soon as it is clear that the request is not allowed within `max_wait`. With
+    /// [`Duration::ZERO`], it is a check that does not pass waiting callers. [`Duration::MAX`] sets no deadline.
+    fn until_ready_within(
+        &self,
+        key: &Key<'_>,
+        n: u32,
+        max_wait: Duration,
+    ) -> Answer<Result<(), Denied>>;
+
+    /// Like [`until_ready_within`](Self::until_ready_within), but blocks the thread. Do not call it in async code.
     ///
     /// # Errors
     ///
-    /// Returns an error if the plans are invalid. The limiter then keeps its plans.
-    fn reconfigure(&self, plans: Vec<Plan>) -> Result<(), ConfigError>;
+    /// Returns [`Denied`] if the request is not allowed within `max_wait`.
+    fn until_ready_blocking(
+        &self,
+        key: &Key<'_>,
+        n: u32,
+        max_wait: Duration,
+    ) -> Result<(), Denied> {
+        block_on(self.until_ready_within(key, n, max_wait).into_future())
+    }
+
+    /// Returns `n` tokens to `key` for a request that was counted but not served.
+    fn refund(&self, key: &Key<'_>, n: u32) -> Answer<Result<(), StoreError>>;
+
+    /// Takes `n` tokens from `key` without asking, or as many as there are.
+    fn force_consume(&self, key: &Key<'_>, n: u32) -> Answer<Result<(), StoreError>>;
+
+    /// Forgets the requests of `key` in all plans and under its custom limit. The result says whether the limiter held
+    /// the key.
+    fn remove(&self, key: &Key<'_>) -> Answer<Result<bool, StoreError>>;
+
+    /// Replaces all plans with those of `options`. Used tokens stay used, except in the limits that it returns.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the options are invalid. The limiter then keeps its old ones.
+    fn reconfigure(&self, options: RateLimiterBuilder) -> Result<Vec<RestartedLimit>, ConfigError>;
 }
 
-/// The result of a [`RateLimit`]. Only a limiter that asks a server needs to allocate a future.
-#[must_use = "a limiter may do nothing until you await `get`"]
+macro_rules! forward {
+    ($pointer:ident) => {
+        impl<L: RateLimit + ?Sized> RateLimit for $pointer<L> {
+            fn check(&self, key: &Key<'_>, n: u32) -> Answer<(Decision, Plan)> {
+                (**self).check(key, n)
+            }
+
+            fn peek(&self, key: &Key<'_>, n: u32) -> Answer<(Decision, Plan)> {
+                (**self).peek(key, n)
+            }
+
+            fn until_ready_within(
+                &self,
+                key: &Key<'_>,
+                n: u32,
+                max_wait: Duration,
+            ) -> Answer<Result<(), Denied>> {
+                (**self).until_ready_within(key, n, max_wait)
+            }
+
+            fn until_ready_blocking(
+                &self,
+                key: &Key<'_>,
+                n: u32,
+                max_wait: Duration,
+            ) -> Result<(), Denied> {
+                (**self).until_ready_blocking(key, n, max_wait)
+            }
+
+            fn refund(&self, key: &Key<'_>, n: u32) -> Answer<Result<(), StoreError>> {
+                (**self).refund(key, n)
+            }
+
+            fn force_consume(&self, key: &Key<'_>, n: u32) -> Answer<Result<(), StoreError>> {
+                (**self).force_consume(key, n)
+            }
+
+            fn remove(&self, key: &Key<'_>) -> Answer<Result<bool, StoreError>> {
+                (**self).remove(key)
+            }
+
+            fn reconfigure(
+                &self,
+                options: RateLimiterBuilder,
+            ) -> Result<Vec<RestartedLimit>, ConfigError> {
+                (**self).reconfigure(options)
+            }
+        }
+    };
+}
+
+forward!(Arc);
+forward!(Box);
+
+/// A limit that starts from scratch after `reconfigure`: all keys have its whole capacity, whatever they used before.
+#[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Answer<T> {
-    /// The limiter knows the result.
-    Now(T),
-    /// The limiter asks a server.
-    Later(Pin<Box<dyn Future<Output = T> + Send>>),
+pub struct RestartedLimit {
+    /// The name of the plan.
+    pub plan: String,
+    /// The new limit.
+    pub limit: Limit,
 }
 
-impl<T> Answer<T> {
-    /// Waits for the result.
-    pub async fn get(self) -> T {
-        match self {
-            Self::Now(result) => result,
-            Self::Later(future) => future.await,
-        }
+impl RestartedLimit {
+    /// Creates an entry of the report, for your own [`RateLimit`].
+    pub fn new(plan: impl Into<String>, limit: Limit) -> Self {
+        Self { plan: plan.into(), limit }
     }
 }
 
-impl<T: fmt::Debug> fmt::Debug for Answer<T> {
+impl fmt::Display for RestartedLimit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Now(result) => f.debug_tuple("Now").field(result).finish(),
-            Self::Later(_) => f.write_str("Later(..)"),
-        }
+        write!(f, "limit `{}` of plan `{}` starts from scratch", self.limit, self.plan)
     }
 }
 
-impl RateLimit for RateLimiter {
-    fn check(&self, key: &str, plan: Option<&str>, n: u32) -> Answer<(Decision, Plan)> {
-        Answer::Now(self.check_and_notify(key, plan, n))
-    }
+/// The error of a limiter whose store has failed. The count may or may not have changed.
+///
+/// Its source is the error of the store, such as a `RedisError`. A [`RateLimiter`](crate::RateLimiter) never fails.
+#[derive(Debug, thiserror::Error)]
+#[error("the store of the rate limiter failed")]
+pub struct StoreError(#[source] Box<dyn Error + Send + Sync>);
 
-    fn refund(&self, key: &str, plan: Option<&str>, n: u32) -> Answer<()> {
-        self.refund_plan(key, plan, n);
-        Answer::Now(())
-    }
-
-    fn reconfigure(&self, plans: Vec<Plan>) -> Result<(), ConfigError> {
-        self.reconfigure(plans)
-    }
-}
-
-/// Lets a service choose its limiter at run time, for example in memory or in Redis.
-impl RateLimit for Box<dyn RateLimit> {
-    fn check(&self, key: &str, plan: Option<&str>, n: u32) -> Answer<(Decision, Plan)> {
-        (**self).check(key, plan, n)
-    }
-
-    fn refund(&self, key: &str, plan: Option<&str>, n: u32) -> Answer<()> {
-        (**self).refund(key, plan, n)
-    }
-
-    fn reconfigure(&self, plans: Vec<Plan>) -> Result<(), ConfigError> {
-        (**self).reconfigure(plans)
+impl StoreError {
+    /// Wraps the error of a store, for your own [`RateLimit`].
+    pub fn new(source: impl Into<Box<dyn Error + Send + Sync>>) -> Self {
+        Self(source.into())
     }
 }

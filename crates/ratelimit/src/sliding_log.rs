@@ -22,7 +22,8 @@ use crate::state::{Algorithm, Log, State};
 /// assert!(limiter.check("ada").is_allowed());
 /// clock.advance(Duration::from_secs(15 * 60));
 /// assert!(limiter.check("ada").is_allowed());
-/// assert_eq!(limiter.check("ada").retry_after(), Some(Duration::from_secs(45 * 60)));
+/// let denied = limiter.check("ada").into_result().unwrap_err();
+/// assert_eq!(denied.retry_after(), Some(Duration::from_secs(45 * 60)));
 /// # Ok::<(), voussoir_ratelimit::ConfigError>(())
 /// ```
 ///
@@ -34,7 +35,7 @@ use crate::state::{Algorithm, Log, State};
 ///
 /// A key needs 64 bytes, plus 16 bytes for each request of the last period, whatever its cost. A check
 /// takes constant time on average. Denying a cost of `n` looks at up to `n` requests.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct SlidingWindowLog {
     pub(crate) rate: Rate,
 }

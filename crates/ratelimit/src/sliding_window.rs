@@ -37,7 +37,7 @@ use crate::state::{Algorithm, State};
 /// In a simulation with random arrivals, a limit of 100 per minute was exceeded by up to 12%:
 ///
 #[doc = include_str!("../docs/error.svg")]
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct SlidingWindowCounter {
     pub(crate) rate: Rate,
 }

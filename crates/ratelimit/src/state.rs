@@ -13,6 +13,8 @@ pub(crate) enum State {
     Bucket {
         high: u32,
         low: u64,
+        /// How late the timer of the last waiting caller fired, in microseconds.
+        lag: u16,
     },
     Fixed {
         end: u64,
@@ -90,8 +92,25 @@ pub(crate) trait Algorithm {
         self.decide(state, now, 0).reset_after().is_zero()
     }
 
+    /// Returns the tokens that have not come back yet, rounded up.
+    fn used(&self, state: &mut State, now: u64) -> u32 {
+        let decision = self.decide(state, now, 0);
+        decision.limit() - decision.remaining()
+    }
+
+    /// Returns the nanoseconds until at most `tokens` are used.
+    fn until_used(&self, state: &mut State, now: u64, tokens: u32) -> u64 {
+        let cost = self.decide(state, now, 0).limit().saturating_sub(tokens);
+        self.decide(state, now, cost).wait().as_nanos() as u64
+    }
+
     /// Counts `cost` tokens, or as many as fit.
     fn consume(&self, state: &mut State, now: u64, cost: u32);
+
+    /// Like `consume`, but for `until_ready`, whose timer must not lower the rate by firing late.
+    fn consume_paced(&self, state: &mut State, now: u64, cost: u32, _has_waited: bool) {
+        self.consume(state, now, cost);
+    }
 
     /// Returns up to `cost` of the tokens that were counted last.
     fn refund(&self, state: &mut State, now: u64, cost: u32);

@@ -1,225 +1,175 @@
-//! Waiting for a limiter: one line of futures per key, in the order in which they arrived.
+//! Waiting for a limiter: one line of callers for each key and plan, in the order in which they arrived.
 //!
-//! A waiting future reserves nothing. The first future in a line sleeps until the limiter can allow
-//! its request, and takes the tokens at that moment. When it leaves the line, it wakes the next
-//! one. So no tokens are lost when a future is dropped, and the limit holds however late a future
-//! is polled.
-//!
-//! A future can be held without being polled, for example in a `select!` loop or in a buffered
-//! stream. If it is first in line, it must not block the others. So each future also
-//! wakes up by itself when the first one should have left the line. It wakes the first one, lets
-//! other tasks run, and if the first one has not been polled until then, removes it from the line.
-//! A removed future returns to its old position when it is polled again.
+//! A waiting caller reserves nothing. The first one in a line sleeps until the limiter can allow its request, and
+//! takes the tokens at that moment. When it leaves the line, it wakes the next one. So no tokens are lost when a future
+//! is dropped, and the limit holds however late a future is polled.
 
-use std::collections::BTreeMap;
+mod line;
+
 use std::future::poll_fn;
 use std::pin::pin;
-use std::task::{Context, Poll, Waker};
+use std::task::Poll;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use voussoir_core::internal::sleep_on_thread;
 use voussoir_core::{Clock, Nanos};
 
-/// The lines of futures that wait for a limiter.
-#[derive(Debug, Default)]
-pub(crate) struct WaitLines(Mutex<Lines>);
+use self::line::{LineEntry, Lines, Turn};
+use crate::decision::Decision;
+use crate::operation::Operation;
+use crate::plan::Plan;
 
-#[derive(Debug, Default)]
-struct Lines {
-    waiters: BTreeMap<Position, Waiter>,
-    arrivals: u64,
+/// The lines of callers that wait for a limiter.
+#[derive(Debug)]
+pub struct WaitLines {
+    lines: Mutex<Lines>,
+    clock: Clock,
+    /// For a limiter in a server: how often the first caller asks again, because other processes can return tokens.
+    poll_interval: Option<Duration>,
 }
 
-/// The hash of the key, and a number that increases with each arrival.
-type Position = (u64, u64);
+/// The identity of a line.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct LineId {
+    /// The hash of the key.
+    pub key: u64,
+    /// The hash of the plan or the custom limit.
+    pub scope: u64,
+}
 
-#[derive(Debug, Default)]
-struct Waiter {
-    /// `None` after the waker was used, until the next poll.
-    waker: Option<Waker>,
-    polls: u64,
-    /// When the limiter can allow the request, if this future is first in line. Zero if it has not
-    /// asked the limiter yet.
-    ready_at: Nanos,
+/// The request of a waiting caller.
+#[derive(Clone, Copy, Debug)]
+pub struct Wait {
+    cost: u32,
+    /// With `None`, the caller even waits for a limit that never allows the request to change.
+    max_wait: Option<Duration>,
+    is_thread: bool,
+}
+
+impl Wait {
+    /// Returns a request of cost 1 that is never denied.
+    pub const fn forever() -> Self {
+        Self { cost: 1, max_wait: None, is_thread: false }
+    }
+
+    /// Returns a request that is denied if it is not allowed within `max_wait`.
+    pub const fn within(cost: u32, max_wait: Duration) -> Self {
+        Self { cost, max_wait: Some(max_wait), is_thread: false }
+    }
+
+    /// Like [`within`](Self::within), but for a caller that blocks its thread.
+    pub const fn blocking(cost: u32, max_wait: Duration) -> Self {
+        Self { cost, max_wait: Some(max_wait), is_thread: true }
+    }
+
+    /// Returns the cost of the request.
+    pub const fn cost(&self) -> u32 {
+        self.cost
+    }
 }
 
 impl WaitLines {
-    /// Lets the first future in line ask the limiter again, because tokens were returned.
-    pub(crate) fn retry_first(&self, key: u64) {
-        let waker = self.0.lock().make_first_due(key);
-        if let Some(waker) = waker {
-            waker.wake();
-        }
+    pub(crate) fn local(clock: Clock) -> Self {
+        Self { lines: Mutex::default(), clock, poll_interval: None }
     }
 
-    /// Lets all futures ask the limiter again, because the limits have changed.
-    pub(crate) fn retry_all(&self) {
-        let wakers: Vec<_> =
-            self.0.lock().waiters.values_mut().filter_map(Waiter::make_due).collect();
-        wakers.into_iter().for_each(Waker::wake);
+    /// Creates the lines of a limiter that asks a server. While there are tokens for several callers, they ask
+    /// concurrently, because a line would otherwise move only once per round trip.
+    pub fn remote(clock: Clock, poll_interval: Duration) -> Self {
+        Self { lines: Mutex::default(), clock, poll_interval: Some(poll_interval) }
     }
 
-    /// Waits in the line of `key` until `attempt` returns a result instead of a time to wait. Its argument says
-    /// whether this future is first in line, and may take tokens.
-    pub(crate) async fn wait<R>(
+    /// Lets the first callers of `key` ask the limiter again, because tokens were returned.
+    pub fn retry_key(&self, key: u64) {
+        self.retry(LineId { key, scope: 0 }, LineId { key, scope: u64::MAX });
+    }
+
+    /// Lets the first caller of each line ask the limiter again, because the limits have changed.
+    pub fn retry_all(&self) {
+        self.retry(LineId { key: 0, scope: 0 }, LineId { key: u64::MAX, scope: u64::MAX });
+    }
+
+    /// Waits in `line` until `ask` allows the request, or until it is clear that it will not do so in time.
+    pub async fn wait<F: Future<Output = (Decision, Plan)>>(
         &self,
-        key: u64,
-        clock: &Clock,
-        attempt: impl Fn(bool) -> Result<R, Duration>,
-    ) -> R {
-        let now = || clock.now();
-        let mut entry = LineEntry::new(&self.0, key, now());
+        line: LineId,
+        request: Wait,
+        ask: impl Fn(Operation) -> F,
+    ) -> (Decision, Plan) {
+        let is_remote = self.poll_interval.is_some();
+        let mut entry = LineEntry::new(&self.lines, &self.clock, line, request, is_remote);
+        let mut last_answer: Option<(Decision, Plan, Nanos)> = None;
+
         loop {
-            let turn = poll_fn(|context| entry.poll_turn(context, now())).await;
-            let wait = match (attempt(matches!(turn, Turn::Now)), turn) {
-                (Ok(result), _) => return result,
-                (Err(_), Turn::After(wait)) => wait,
-                (Err(wait), Turn::Now) => {
-                    entry.set_ready_at(now().saturating_add(wait));
-                    wait
+            let turn = poll_fn(|context| entry.poll_turn(context)).await;
+            let (decision, plan) = match (turn, last_answer.take()) {
+                (Turn::Now, last_answer) => {
+                    let has_waited = last_answer.is_some();
+                    entry.stay_awake(ask(Operation::Take { has_waited })).await
+                }
+                // A request without a chance must not wait for its turn to learn that.
+                (Turn::Later { .. }, None) => entry.stay_awake(ask(Operation::Peek)).await,
+                (Turn::Later { .. }, Some((decision, plan, asked_at))) => {
+                    (decision.after(self.clock.now().saturating_duration_since(asked_at)), plan)
                 }
             };
-            let mut timer = pin!(clock.sleep(wait));
-            poll_fn(|context| {
-                if entry.is_due(context, now()) {
-                    return Poll::Ready(());
+            if matches!(turn, Turn::Now) && decision.is_allowed() {
+                entry.let_others_ask(decision.remaining());
+                return (decision, plan);
+            }
+
+            let time_left = entry.time_left();
+            if let Turn::Later { first_due_in, .. } = turn
+                && time_left == Some(Duration::ZERO)
+            {
+                return (decision.deny_for(decision.wait().max(first_due_in)), plan);
+            }
+            let is_too_late = |left| decision.exceeds_capacity() || decision.wait() > left;
+            if time_left.is_some_and(is_too_late) {
+                return (decision, plan);
+            }
+
+            last_answer = Some((decision, plan, self.clock.now()));
+            let sleep = match turn {
+                Turn::Now => {
+                    let sleep = decision.wait().min(self.poll_interval.unwrap_or(Duration::MAX));
+                    if !entry.ask_again_after(sleep) {
+                        continue;
+                    }
+                    sleep
                 }
-                timer.as_mut().poll(context)
-            })
-            .await;
+                Turn::Later { recheck_in, .. } => recheck_in.min(time_left.unwrap_or(recheck_in)),
+            };
+            self.sleep_unless_due(&entry, sleep, request.is_thread).await;
         }
     }
-}
 
-impl Lines {
-    fn first(&mut self, key: u64) -> Option<(Position, &mut Waiter)> {
-        let mut line = self.waiters.range_mut((key, 0)..=(key, u64::MAX));
-        line.next().map(|(position, waiter)| (*position, waiter))
-    }
-
-    fn make_first_due(&mut self, key: u64) -> Option<Waker> {
-        self.first(key)?.1.make_due()
-    }
-}
-
-impl Waiter {
-    /// Lets the future ask the limiter at its next poll. Returns its waker, for use after the lock is released.
-    fn make_due(&mut self) -> Option<Waker> {
-        self.ready_at = Nanos::ZERO;
-        self.waker.take()
-    }
-}
-
-/// When a future can ask the limiter.
-enum Turn {
-    Now,
-    After(Duration),
-}
-
-/// The shortest time between two checks of a first future whose time is far away.
-const MIN_RECHECK: Duration = Duration::from_millis(100);
-
-/// The entry of one future in a line. Dropping it leaves the line.
-struct LineEntry<'a> {
-    lines: &'a Mutex<Lines>,
-    position: Position,
-    arrived_at: Nanos,
-    /// The future that this one woke because its time had come, and how often it had been polled by
-    /// then.
-    woken: Option<(Position, u64)>,
-}
-
-// Cloning, dropping, and using a waker can run code of the executor, so it must happen without the
-// lock. So variables for old wakers are declared before the guard, and dropped after it.
-impl<'a> LineEntry<'a> {
-    fn new(lines: &'a Mutex<Lines>, key: u64, now: Nanos) -> Self {
-        let mut locked = lines.lock();
-        locked.arrivals += 1;
-        let position = (key, locked.arrivals);
-        drop(locked);
-        Self { lines, position, arrived_at: now, woken: None }
-    }
-
-    /// Registers the waker in the line and returns the one that it replaces.
-    fn register(&self, lines: &mut Lines, waker: Waker) -> Option<Waker> {
-        let waiter = lines.waiters.entry(self.position).or_default();
-        waiter.polls += 1;
-        waiter.waker.replace(waker)
-    }
-
-    /// Waits until this future is first in line, or returns how long to sleep before the next check.
-    fn poll_turn(&mut self, context: &Context<'_>, now: Nanos) -> Poll<Turn> {
-        let waker = context.waker().clone();
-        let mut old_wakers = Vec::new();
-        let mut lines = self.lines.lock();
-        old_wakers.extend(self.register(&mut lines, waker));
-        while let Some((position, first)) = lines.first(self.position.0) {
-            if position == self.position {
-                break;
+    async fn sleep_unless_due(&self, entry: &LineEntry<'_>, time: Duration, is_thread: bool) {
+        let mut timer = pin!(async {
+            if is_thread {
+                sleep_on_thread(&self.clock, time).await;
+            } else {
+                self.clock.sleep(time).await;
             }
-            if now < first.ready_at {
-                let wait = first.ready_at.saturating_duration_since(now);
-                return Poll::Ready(Turn::After(self.recheck_after(now, wait)));
-            }
-            if self.woken != Some((position, first.polls)) {
-                self.woken = Some((position, first.polls));
-                let first = first.waker.take();
-                drop(lines);
-                if let Some(first) = first {
-                    first.wake();
-                }
-                // Let the first future run before the next check.
-                context.waker().wake_by_ref();
-                return Poll::Pending;
-            }
-            old_wakers.extend(lines.waiters.remove(&position).and_then(|removed| removed.waker));
+        });
+
+        poll_fn(
+            |context| {
+                if entry.is_due(context) { Poll::Ready(()) } else { timer.as_mut().poll(context) }
+            },
+        )
+        .await;
+    }
+
+    fn retry(&self, from: LineId, to: LineId) {
+        if self.lines.lock().is_empty() {
+            return;
         }
-        Poll::Ready(Turn::Now)
-    }
-
-    /// Returns how long to sleep if the time of the first future comes after `wait`.
-    ///
-    /// The first future wakes this one in time. This timer is only for the case that it does not. It
-    /// grows with the time in line, so that long lines do not wake up all at once again and again.
-    fn recheck_after(&self, now: Nanos, wait: Duration) -> Duration {
-        let patience = now.saturating_duration_since(self.arrived_at) / 4;
-        let interval = patience.max(MIN_RECHECK);
-        // The first future can leave early, and the next one may not be polled.
-        if wait > interval * 3 { interval } else { wait.max(patience) }
-    }
-
-    /// Returns whether this future is first in line and its time has come.
-    fn is_due(&self, context: &Context<'_>, now: Nanos) -> bool {
-        let waker = context.waker().clone();
-        let _old_waker;
-        let mut lines = self.lines.lock();
-        _old_waker = self.register(&mut lines, waker);
-        let first = lines.first(self.position.0);
-        first.is_some_and(|(position, first)| position == self.position && first.ready_at <= now)
-    }
-
-    /// Sets when to ask the limiter again, unless this future was woken since it asked: then tokens
-    /// may have been returned.
-    fn set_ready_at(&self, ready_at: Nanos) {
-        if let Some(waiter) = self.lines.lock().waiters.get_mut(&self.position)
-            && waiter.waker.is_some()
-        {
-            waiter.ready_at = ready_at;
-        }
-    }
-}
-
-impl Drop for LineEntry<'_> {
-    fn drop(&mut self) {
-        let mut lines = self.lines.lock();
-        let key = self.position.0;
-        let is_first = lines.first(key).is_some_and(|(position, _)| position == self.position);
-        let removed = lines.waiters.remove(&self.position);
-        let next = if is_first { lines.make_first_due(key) } else { None };
-        drop(lines);
-        drop(removed);
-        if let Some(next) = next {
-            next.wake();
+        let now = self.clock.now();
+        let wakers = self.lines.lock().retry_first_of_each(from, to, now);
+        for waker in wakers {
+            waker.wake();
         }
     }
 }

@@ -5,11 +5,13 @@ use std::time::Duration;
 
 use sha1_smol::Digest;
 use voussoir_core::Nanos;
-use voussoir_ratelimit::{Decision, Plan};
+use voussoir_ratelimit::{Decision, Denied, Plan};
+
+use crate::stored_plan::StoredPlan;
 
 /// Other processes can return tokens, and Redis can restart, so all denials are forgotten after this time.
 /// That also bounds their memory.
-const LIFETIME: Duration = Duration::from_secs(1);
+pub(crate) const LIFETIME: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
 pub(crate) struct Denials {
@@ -21,10 +23,17 @@ pub(crate) struct Denials {
 
 /// Redis decided at an unknown time from `asked` to `answered`.
 pub(crate) struct Denial {
-    pub(crate) plan: Plan,
-    pub(crate) decision: Decision,
-    pub(crate) asked: Nanos,
-    pub(crate) answered: Nanos,
+    plan: Plan,
+    is_custom: bool,
+    denied: Denied,
+    asked: Nanos,
+    answered: Nanos,
+}
+
+impl Denial {
+    pub(crate) fn new(stored: &StoredPlan, denied: Denied, asked: Nanos, answered: Nanos) -> Self {
+        Self { plan: stored.plan.clone(), is_custom: stored.is_custom, denied, asked, answered }
+    }
 }
 
 impl Denials {
@@ -32,18 +41,24 @@ impl Denials {
     pub(crate) fn get(
         &mut self,
         key: Digest,
-        plan: &Plan,
+        stored: &StoredPlan,
         cost: u32,
         now: Nanos,
     ) -> Option<Decision> {
         if now.as_duration().abs_diff(self.cleared_at.as_duration()) >= LIFETIME {
             (self.by_key, self.cleared_at) = (HashMap::new(), now);
         }
-        let denial =
-            self.by_key.get(&key).filter(|it| it.plan == *plan && it.decision.cost() == cost)?;
+
+        let denial = self.by_key.get(&key)?;
+        let decision = denial.denied.decision();
+        let has_same_limits = denial.plan == stored.plan && denial.is_custom == stored.is_custom;
+        if !has_same_limits || decision.cost() != cost {
+            return None;
+        }
+
         // Deny only until the earliest possible end, but tell the client the latest one.
-        let is_denied = now < denial.asked.saturating_add(denial.decision.retry_after()?);
-        is_denied.then(|| denial.decision.after(now.saturating_duration_since(denial.answered)))
+        let is_denied = now < denial.asked.saturating_add(denial.denied.retry_after()?);
+        is_denied.then(|| decision.after(now.saturating_duration_since(denial.answered)))
     }
 
     pub(crate) fn insert(&mut self, key: Digest, denial: Denial, epoch: u64) {

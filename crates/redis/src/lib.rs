@@ -11,9 +11,8 @@
 //! // Each client may send 100 requests per minute, however many servers answer them.
 //! let limiter = SharedLimiter::builder("api", TokenBucket::per_minute(100)).build(&redis)?;
 //!
-//! let decision = limiter.check("203.0.113.7").await;
-//! if !decision.is_allowed() {
-//!     println!("retry after {:?}", decision.retry_after());
+//! if let Err(denied) = limiter.check("203.0.113.7").await.into_result() {
+//!     println!("429 Too Many Requests: {denied}");
 //! }
 //! # Ok(())
 //! # }

@@ -1,39 +1,77 @@
 //! A rate limiter that counts in Redis, and what it does without Redis.
 
 use std::fmt;
+use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock};
-use sha1_smol::Sha1;
+use sha1_smol::{Digest, Sha1};
+use tokio::runtime::Handle;
+use voussoir_core::internal::block_on;
 use voussoir_core::{Clock, ConfigError};
+use voussoir_ratelimit::internal::{LineId, Operation, Options, Wait, WaitLines};
 use voussoir_ratelimit::observe::LimiterEvent;
-use voussoir_ratelimit::{Answer, Decision, Plan, RateLimit, RateLimiter};
+use voussoir_ratelimit::{
+    AsKey, Decision, Denied, Key, Limit, Plan, RateLimiter, RateLimiterBuilder, RestartedLimit,
+};
 
+use self::builder::SharedLimiterBuilder;
 use crate::connection::Redis;
-use crate::denials::{Denial, Denials};
+use crate::denials::{self, Denial, Denials};
 use crate::error::RedisError;
-use crate::stored_plan::StoredPlan;
+use crate::stored_plan::{self, StoredPlan};
 
 /// A rate limiter whose keys are counted by several processes together.
 ///
 /// The [crate page](crate) has an example, and says what happens if Redis fails. Create it with
 /// [`builder`](Self::builder). Clones share everything.
 ///
-/// Redis gets the SHA-1 hash of each key, so keys can have any length, and Redis never shows API keys.
+/// It has the methods of a [`RateLimiter`]. A key is a string, or a [`Key`] that also names a plan or brings a custom
+/// limit. Redis gets the SHA-1 hash of each key, so keys can have any length, and Redis never shows API keys.
+///
+/// # Custom limits
+///
+/// A key with a [custom limit](Key::with_limit) has one entry in Redis however often its limit changes, or two for a
+/// log. The entry expires when the key is idle. Periods are rounded up to whole microseconds.
+///
+/// # Remembered denials
+///
+/// Each process remembers a denial, and answers the same check without Redis meanwhile. A changed limit, and a
+/// [`refund`](Self::refund) or a [`remove`](Self::remove) in this process, take effect immediately. **Other processes
+/// notice returned tokens within a second**, and so do their waiting callers.
 #[derive(Clone)]
 pub struct SharedLimiter(Arc<Shared>);
 
 struct Shared {
     redis: Redis,
     name: String,
-    plans: RwLock<Vec<Arc<StoredPlan>>>,
+    config: RwLock<Config>,
     denials: Mutex<Denials>,
-    when_down: WhenDown,
     /// Follows the counts of Redis, and decides for [`WhenDown::Local`].
     local: RateLimiter,
+    waiting: WaitLines,
+    /// Hashes the identities of the lines in `waiting`.
+    hasher: RandomState,
+    /// The runtime in which the limiter was built, for callers that block.
+    runtime: Option<Handle>,
     clock: Clock,
     observer: Observer,
+}
+
+/// The options that `reconfigure` replaces.
+#[derive(Default)]
+struct Config {
+    plans: Vec<Arc<StoredPlan>>,
+    when_down: WhenDown,
+}
+
+/// A key with the options that apply to one operation.
+struct Target<'a> {
+    key: Key<'a>,
+    hash: Digest,
+    stored: Arc<StoredPlan>,
+    when_down: WhenDown,
 }
 
 type Observer = voussoir_core::internal::Observer<dyn Fn(&LimiterEvent<'_>) + Send + Sync>;
@@ -66,105 +104,281 @@ impl SharedLimiter {
     /// Decides on a request of cost 1 for `key`, and counts it if it is allowed.
     ///
     /// If you drop the future, the request may have been counted.
-    pub async fn check(&self, key: &str) -> Decision {
-        self.check_plan(key, None, 1).await
+    pub async fn check(&self, key: &(impl AsKey<Id: AsRef<str>> + ?Sized)) -> Decision {
+        self.check_n(key, 1).await
     }
 
     /// Like [`check`](Self::check), but for a request of cost `n`.
-    pub async fn check_n(&self, key: &str, n: u32) -> Decision {
-        self.check_plan(key, None, n).await
+    pub async fn check_n(&self, key: &(impl AsKey<Id: AsRef<str>> + ?Sized), n: u32) -> Decision {
+        self.check_and_notify(string_key(key), n).await.0
     }
 
-    /// Like [`check_n`](Self::check_n), but with the limits of a [`Plan`]. An unknown plan counts as the first one.
-    pub async fn check_plan(&self, key: &str, plan: Option<&str>, n: u32) -> Decision {
-        self.0.check(key, &self.0.plan(plan), n).await
+    /// Returns the decision on a request of cost 1 for `key` without counting it.
+    pub async fn peek(&self, key: &(impl AsKey<Id: AsRef<str>> + ?Sized)) -> Decision {
+        self.peek_n(key, 1).await
     }
 
-    /// Returns `n` tokens to `key` for a request that was counted but not served. If Redis does not answer, the
-    /// tokens stay used there.
-    pub async fn refund(&self, key: &str, plan: Option<&str>, n: u32) {
-        let (stored, hash) = (self.0.plan(plan), Sha1::from(key).digest());
-        let is_counted = stored.needs_redis(0) && stored.run(hash, -i64::from(n)).await.is_ok();
-        self.0.denials.lock().remove(hash);
-        let n = if is_counted { n } else { self.0.local_cost(&stored, n) };
-        self.0.local.for_plan(stored.plan.name()).refund(key, n);
+    /// Like [`peek`](Self::peek), but for a request of cost `n`. With a cost of 0, the figures describe the key as it is.
+    pub async fn peek_n(&self, key: &(impl AsKey<Id: AsRef<str>> + ?Sized), n: u32) -> Decision {
+        self.decide(string_key(key), Operation::Peek, n).await.0
     }
 
-    /// Replaces all plans of this process. Call it in each process.
+    /// Waits until a request of cost 1 for `key` is allowed, and counts it. See [`RateLimiter::until_ready`].
     ///
-    /// Used tokens stay used if a limit keeps its algorithm, its period, and the name of its plan, even while other
-    /// processes have the old plans. **Other limits start anew**: to double `60/min`, write `120/min` and not `2/s`.
-    /// If several limits of a plan have the same algorithm and period, they are matched in the order of their rates.
-    /// A new rate applies from the last request of each key.
+    /// The callers of one process wait in line, and only the first of them asks Redis while there are no tokens.
+    /// Processes compete for tokens, without an order between them. With a burst of 1, a process gets at most one token
+    /// per round trip.
+    ///
+    /// If you drop the future while it asks Redis, the request may have been counted.
+    pub async fn until_ready(&self, key: &(impl AsKey<Id: AsRef<str>> + ?Sized)) {
+        let _ = self.wait(string_key(key), Wait::forever()).await;
+    }
+
+    /// Like [`until_ready`](Self::until_ready), but for a request of cost `n`.
     ///
     /// # Errors
     ///
-    /// Returns an error for plans that [`build`](crate::SharedLimiterBuilder::build) rejects. The limiter then
-    /// keeps its plans.
-    pub fn reconfigure(&self, plans: Vec<Plan>) -> Result<(), ConfigError> {
-        let store = |plan| StoredPlan::new(&self.0.redis, &self.0.name, plan).map(Arc::new);
-        let stored = plans.iter().map(store).collect::<Result<_, _>>()?;
-        // Excludes other calls of `reconfigure`, but no checks.
-        let mut current = self.0.plans.upgradable_read();
-        self.0.local.reconfigure(plans)?;
-        current.with_upgraded(|current| *current = stored);
-        Ok(())
-    }
-}
-
-impl Shared {
-    fn plan(&self, name: Option<&str>) -> Arc<StoredPlan> {
-        let plans = self.plans.read();
-        Arc::clone(
-            plans.iter().find(|stored| Some(stored.plan.name()) == name).unwrap_or(&plans[0]),
-        )
+    /// Returns [`Denied`] immediately if `n` is more than the limit ever grants.
+    pub async fn until_ready_n(
+        &self,
+        key: &(impl AsKey<Id: AsRef<str>> + ?Sized),
+        n: u32,
+    ) -> Result<(), Denied> {
+        self.until_ready_within(key, n, Duration::MAX).await
     }
 
-    async fn check(&self, key: &str, stored: &StoredPlan, n: u32) -> Decision {
-        let decision = if stored.needs_redis(n) {
-            self.ask(key, stored, n).await.unwrap_or_else(|_| self.decide_alone(key, stored, n))
-        } else {
-            Decision::strictest(stored.uncounted(n))
-        };
-        if n > 0 {
-            let event = LimiterEvent::new(decision, stored.plan.name());
-            self.observer.notify(|observe| observe(&event));
+    /// Like [`until_ready_n`](Self::until_ready_n), but waits for at most `max_wait`, plus the time of one call to Redis.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Denied`] as soon as the limit cannot allow the request in time, or after `max_wait` if other callers
+    /// take the tokens.
+    pub async fn until_ready_within(
+        &self,
+        key: &(impl AsKey<Id: AsRef<str>> + ?Sized),
+        n: u32,
+        max_wait: Duration,
+    ) -> Result<(), Denied> {
+        self.wait(string_key(key), Wait::within(n, max_wait)).await
+    }
+
+    /// Like [`until_ready_within`](Self::until_ready_within), but blocks the thread. Do not call it in async code.
+    ///
+    /// The connection needs tokio, so build the limiter inside a runtime that keeps running on other threads.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Denied`] if the request is not allowed within `max_wait`.
+    pub fn until_ready_blocking(
+        &self,
+        key: &(impl AsKey<Id: AsRef<str>> + ?Sized),
+        n: u32,
+        max_wait: Duration,
+    ) -> Result<(), Denied> {
+        let _context = self.0.runtime.as_ref().map(Handle::enter);
+        block_on(self.wait(string_key(key), Wait::blocking(n, max_wait)))
+    }
+
+    /// Returns `n` tokens to `key` for a request that was counted but not served.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if Redis fails. The tokens then return only to the count of [`WhenDown::Local`].
+    pub async fn refund(
+        &self,
+        key: &(impl AsKey<Id: AsRef<str>> + ?Sized),
+        n: u32,
+    ) -> Result<(), RedisError> {
+        let target = self.target(string_key(key));
+        let result = target.stored.change(&self.0.redis, target.hash, Operation::Refund, n).await;
+
+        let n = if result.is_ok() { n } else { target.local_cost(n) };
+        self.0.local.refund(&target.key, n);
+        self.tokens_returned(target.key.id(), target.hash);
+        result
+    }
+
+    /// Takes `n` tokens from `key` without asking, or as many as there are. See [`RateLimiter::force_consume`].
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if Redis fails. The tokens are then taken only from the count of [`WhenDown::Local`].
+    pub async fn force_consume(
+        &self,
+        key: &(impl AsKey<Id: AsRef<str>> + ?Sized),
+        n: u32,
+    ) -> Result<(), RedisError> {
+        let target = self.target(string_key(key));
+        let operation = Operation::ForceConsume;
+        let result = target.stored.change(&self.0.redis, target.hash, operation, n).await;
+
+        if let WhenDown::Local { nodes } = target.when_down {
+            let n = if result.is_ok() { n } else { n.saturating_mul(nodes) };
+            self.0.local.force_consume(&target.key, n);
         }
-        decision
+        // A remembered denial would now ask for too short a wait.
+        self.0.denials.lock().remove(target.hash);
+        result
     }
 
-    async fn ask(&self, key: &str, stored: &StoredPlan, n: u32) -> Result<Decision, RedisError> {
-        let (hash, asked) = (Sha1::from(key).digest(), self.clock.now());
+    /// Forgets the requests of `key` in all plans and under its custom limit. Returns whether Redis held the key.
+    ///
+    /// Other processes may deny the key for one more second.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if Redis fails. The key may then still be limited.
+    #[doc(alias = "reset", alias = "unblock")]
+    pub async fn remove(
+        &self,
+        key: &(impl AsKey<Id: AsRef<str>> + ?Sized),
+    ) -> Result<bool, RedisError> {
+        let id = string_key(key).id();
+        let hash = Sha1::from(id).digest();
+        let plans = self.0.config.read().plans.clone();
+        let result = stored_plan::remove(&self.0.redis, &self.0.name, &plans, hash).await;
+
+        self.0.local.remove(id);
+        self.tokens_returned(id, hash);
+        result
+    }
+
+    /// Replaces the plans, `when_down`, and a `max_keys` that is set. Call it in each process. The limiter keeps its
+    /// clock and its observers.
+    ///
+    /// Used tokens stay used if a limit keeps its algorithm, its period, and the name of its plan, even while other
+    /// processes have the old plans. **Other limits start from scratch**, and are returned: to double `60/min`, write
+    /// `120/min` and not `2/s`. If several limits of a plan have the same algorithm and period, they are matched in the
+    /// order of their rates. A new rate applies from the last request of each key.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if `options` has another name, and the errors of [`build`](SharedLimiterBuilder::build). The
+    /// limiter then keeps its options.
+    pub fn reconfigure(
+        &self,
+        options: SharedLimiterBuilder,
+    ) -> Result<Vec<RestartedLimit>, ConfigError> {
+        let SharedLimiterBuilder { name, options, when_down } = options;
+        if name != self.0.name {
+            let expected = format!("{:?}, because a limiter keeps its name", self.0.name);
+            return Err(ConfigError::new("name", format!("{name:?}"), expected));
+        }
+        self.replace_plans(options.into_builder(), Some(when_down))
+    }
+
+    fn with_options(redis: &Redis, builder: SharedLimiterBuilder) -> Result<Self, ConfigError> {
+        let Options { clock, observer, .. } = builder.options.clone();
+        let local = Options { observer: Observer::new(), ..builder.options.clone() };
+
+        let limiter = Self(Arc::new(Shared {
+            redis: redis.clone(),
+            name: builder.name.clone(),
+            config: RwLock::default(),
+            denials: Mutex::default(),
+            local: local.into_builder().build()?,
+            waiting: WaitLines::remote(clock.clone(), denials::LIFETIME),
+            hasher: RandomState::new(),
+            runtime: Handle::try_current().ok(),
+            clock,
+            observer,
+        }));
+        limiter.reconfigure(builder)?;
+        Ok(limiter)
+    }
+
+    fn replace_plans(
+        &self,
+        options: RateLimiterBuilder,
+        when_down: Option<WhenDown>,
+    ) -> Result<Vec<RestartedLimit>, ConfigError> {
+        if when_down == Some(WhenDown::Local { nodes: 0 }) {
+            return Err(ConfigError::new("nodes", 0, "1 or more"));
+        }
+        let store = |plan| StoredPlan::new(&self.0.name, plan).map(Arc::new);
+        let plans: Vec<_> = options.plans().iter().map(store).collect::<Result<_, _>>()?;
+
+        // Excludes other calls of `reconfigure`, but no checks.
+        let mut config = self.0.config.upgradable_read();
+        self.0.local.reconfigure(options)?;
+        let restarted = plans.iter().flat_map(|plan| plan.restarted(&config.plans)).collect();
+        let when_down = when_down.unwrap_or(config.when_down);
+        config.with_upgraded(|config| *config = Config { plans, when_down });
+        drop(config);
+
+        self.0.waiting.retry_all();
+        Ok(restarted)
+    }
+
+    async fn check_and_notify(&self, key: Key<'_>, n: u32) -> (Decision, Plan) {
+        let (decision, plan) = self.decide(key, Operation::Check, n).await;
+        self.notify(decision, &plan);
+        (decision, plan)
+    }
+
+    async fn wait(&self, key: Key<'_>, request: Wait) -> Result<(), Denied> {
+        let hasher = &self.0.hasher;
+        let scope = hasher.hash_one((key.plan(), key.limit()));
+        let line = LineId { key: hasher.hash_one(key.id()), scope };
+        let ask = |operation| self.decide(key, operation, request.cost());
+
+        let (decision, plan) = self.0.waiting.wait(line, request, ask).await;
+        self.notify(decision, &plan);
+        decision.into_result().map(drop)
+    }
+
+    async fn decide(&self, key: Key<'_>, operation: Operation, n: u32) -> (Decision, Plan) {
+        let target = self.target(key);
+        let decision = if target.stored.needs_redis(n) {
+            let answer = self.ask(&target, operation, n).await;
+            answer.unwrap_or_else(|_| self.decide_alone(&target, operation, n))
+        } else {
+            Decision::strictest(target.stored.uncounted(n))
+        };
+        (decision, target.stored.plan.clone())
+    }
+
+    async fn ask(
+        &self,
+        target: &Target<'_>,
+        operation: Operation,
+        n: u32,
+    ) -> Result<Decision, RedisError> {
+        let Shared { redis, denials, local, clock, .. } = &*self.0;
+        let Target { key, hash, stored, when_down } = target;
+        let is_check = operation == Operation::Check;
+
+        let asked = clock.now();
         let epoch = {
-            let mut denials = self.denials.lock();
-            if let Some(denied) = denials.get(hash, &stored.plan, n, asked) {
+            let mut denials = denials.lock();
+            if is_check && let Some(denied) = denials.get(*hash, stored, n, asked) {
                 return Ok(denied);
             }
             denials.epoch
         };
-        let decision = stored.check(hash, n).await?;
-        if !decision.is_allowed() {
-            let denial =
-                Denial { plan: stored.plan.clone(), decision, asked, answered: self.clock.now() };
-            self.denials.lock().insert(hash, denial, epoch);
+
+        let decision = stored.decide(redis, *hash, operation, n).await?;
+        if is_check && let Err(denied) = decision.into_result() {
+            let denial = Denial::new(stored, denied, asked, clock.now());
+            denials.lock().insert(*hash, denial, epoch);
         }
-        if let WhenDown::Local { .. } = self.when_down {
-            // Otherwise, each process would grant a whole burst when Redis fails.
-            let local = self.local.for_plan(stored.plan.name());
-            local.force_consume(
-                key,
-                local.check_n(key, 0).remaining().saturating_sub(decision.remaining()),
-            );
+
+        // Otherwise, each process would grant a whole burst when Redis fails.
+        let is_counted = operation != Operation::Peek && (is_check || decision.is_allowed());
+        if is_counted && matches!(when_down, WhenDown::Local { .. }) {
+            let excess = local.peek_n(key, 0).remaining().saturating_sub(decision.remaining());
+            local.force_consume(key, excess);
         }
         Ok(decision)
     }
 
-    fn decide_alone(&self, key: &str, stored: &StoredPlan, n: u32) -> Decision {
+    /// Decides on a request for which Redis has failed.
+    fn decide_alone(&self, target: &Target<'_>, operation: Operation, n: u32) -> Decision {
         const WAIT: Duration = Duration::from_secs(1);
-        match self.when_down {
-            WhenDown::Local { .. } => {
-                self.local.check_plan(key, Some(stored.plan.name()), self.local_cost(stored, n))
-            }
+        let Target { key, stored, when_down, .. } = target;
+
+        match when_down {
+            WhenDown::Local { .. } => self.0.local.apply(key, operation, target.local_cost(n)).0,
             WhenDown::Deny if n > 0 => {
                 Decision::deny(stored.plan.limits()[0].capacity(), n, 0, WAIT, WAIT)
             }
@@ -172,28 +386,50 @@ impl Shared {
         }
     }
 
-    /// Each process charges for all of them, so that together they stay within the limit.
-    fn local_cost(&self, stored: &StoredPlan, n: u32) -> u32 {
-        let WhenDown::Local { nodes } = self.when_down else { return 0 };
-        n.saturating_mul(nodes).min(stored.capacity())
+    fn target<'a>(&self, key: Key<'a>) -> Target<'a> {
+        let hash = Sha1::from(key.id()).digest();
+        let custom = key.limit().map(|limit| Arc::new(StoredPlan::custom(&self.0.name, limit)));
+
+        let config = self.0.config.read();
+        let stored = custom.unwrap_or_else(|| {
+            let named = config.plans.iter().find(|stored| Some(stored.plan.name()) == key.plan());
+            Arc::clone(named.unwrap_or(&config.plans[0]))
+        });
+        Target { key, hash, stored, when_down: config.when_down }
+    }
+
+    fn tokens_returned(&self, id: &str, hash: Digest) {
+        self.0.denials.lock().remove(hash);
+        self.0.waiting.retry_key(self.0.hasher.hash_one(id));
+    }
+
+    fn notify(&self, decision: Decision, plan: &Plan) {
+        if decision.cost() > 0 {
+            let event = LimiterEvent::new(decision, plan.name());
+            self.0.observer.notify(|observe| observe(&event));
+        }
     }
 }
 
-impl RateLimit for SharedLimiter {
-    fn check(&self, key: &str, plan: Option<&str>, n: u32) -> Answer<(Decision, Plan)> {
-        let (shared, key, stored) = (Arc::clone(&self.0), key.to_owned(), self.0.plan(plan));
-        Answer::Later(Box::pin(async move {
-            (shared.check(&key, &stored, n).await, stored.plan.clone())
-        }))
+impl Target<'_> {
+    /// Each process charges for all of them, so that together they stay within the limit.
+    fn local_cost(&self, n: u32) -> u32 {
+        let WhenDown::Local { nodes } = self.when_down else { return 0 };
+        n.saturating_mul(nodes).min(self.stored.capacity())
     }
+}
 
-    fn refund(&self, key: &str, plan: Option<&str>, n: u32) -> Answer<()> {
-        let (limiter, key, plan) = (self.clone(), key.to_owned(), plan.map(str::to_owned));
-        Answer::Later(Box::pin(async move { limiter.refund(&key, plan.as_deref(), n).await }))
-    }
+/// Returns `key` with a `&str` as its id.
+fn string_key<'a, K: AsKey<Id: AsRef<str> + 'a> + ?Sized>(key: &'a K) -> Key<'a> {
+    let key = key.as_key();
+    key_of(key.id().as_ref(), key.plan(), key.limit())
+}
 
-    fn reconfigure(&self, plans: Vec<Plan>) -> Result<(), ConfigError> {
-        self.reconfigure(plans)
+fn key_of<'a>(id: &'a str, plan: Option<&'a str>, limit: Option<Limit>) -> Key<'a> {
+    match (plan, limit) {
+        (_, Some(limit)) => Key::new(id).with_limit(limit),
+        (Some(plan), None) => Key::new(id).with_plan(plan),
+        (None, None) => Key::new(id),
     }
 }
 
@@ -205,3 +441,4 @@ impl fmt::Debug for SharedLimiter {
 
 // Last, so that the page of `SharedLimiter` begins with its common methods.
 pub(crate) mod builder;
+mod through_trait;

@@ -1,62 +1,72 @@
 //! A plan as the script `limits.lua` sees it: its keys, its arguments, and its reply.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use sha1_smol::Digest;
 use voussoir_core::ConfigError;
-use voussoir_ratelimit::{Decision, Limit, Plan};
+use voussoir_ratelimit::internal::Operation;
+use voussoir_ratelimit::{Decision, Limit, Plan, RestartedLimit};
 
 use crate::connection::{Redis, Script};
 use crate::error::RedisError;
 
-static SCRIPT: Script = Script::new(include_str!("limits.lua"));
+static LIMITS: Script = Script::new(include_str!("limits.lua"));
+static REMOVE: Script = Script::new("return redis.call('DEL', unpack(KEYS))");
 
 /// The wait, the remaining tokens, the reset, and the delay of one limit. Times are in microseconds.
 type Reply = (u64, u32, u64, u64);
 
 pub(crate) struct StoredPlan {
-    redis: Redis,
     pub(crate) plan: Plan,
+    pub(crate) is_custom: bool,
     /// The limits that count requests.
     stored: Vec<StoredLimit>,
+    /// The ends of the keys in Redis.
+    ///
+    /// Those of a plan lack the count and the burst, so that a changed limit finds its state. They have the period, so
+    /// that a process with other plans never applies a limit per second to the state of a daily quota.
+    suffixes: Vec<String>,
 }
 
 struct StoredLimit {
     /// The position in the plan.
     index: usize,
-    /// The end of the key. It lacks the count and the burst, so that a changed limit finds its state. It has the
-    /// period, so that a process with other plans never applies a limit per second to the state of a daily quota.
-    suffix: String,
-    /// The algorithm, the count, the period, the burst, and the start.
-    arguments: (&'static str, u32, u64, u32, String),
+    /// The algorithm, the count, the period, the burst, the debt, and the start.
+    argument: String,
 }
 
 impl StoredPlan {
-    pub(crate) fn new(redis: &Redis, name: &str, plan: &Plan) -> Result<Self, ConfigError> {
+    /// Describes a plan of the limiter `name`.
+    pub(crate) fn new(name: &str, plan: &Plan) -> Result<Self, ConfigError> {
         let mut limits: Vec<_> = plan.limits().iter().enumerate().collect();
         limits.retain(|(_, limit)| !limit.refill_time().is_zero());
         limits.sort_by_key(|(_, limit)| (limit.rate(), limit.capacity()));
-        let mut stored: Vec<StoredLimit> = Vec::new();
+
+        let mut stored = Vec::new();
+        let mut suffixes: Vec<String> = Vec::new();
         for (index, limit) in limits {
-            let (algorithm, start) = match limit {
-                Limit::TokenBucket(_) | Limit::LeakyBucket(_) => ("bucket", None),
-                Limit::FixedWindow(window) => ("fixed", window.start()),
-                Limit::SlidingWindowCounter(_) => ("sliding", None),
-                Limit::SlidingWindowLog(_) => ("log", None),
-                _ => return Err(ConfigError::new("limit", limit, "a bucket or a window")),
-            };
-            let (count, period) = limit.rate();
+            let (_, period) = limit.rate();
             if period.subsec_nanos() % 1000 != 0 {
                 return Err(ConfigError::new("limit", limit, "a period of whole microseconds"));
             }
-            let period = period.as_micros() as u64;
-            let start = start.map(|start| start.as_micros().to_string()).unwrap_or_default();
-            let arguments = (algorithm, count, period, limit.capacity(), start);
-            let kind = format!("{name}:{}:{algorithm}:{period}:", plan.name());
-            let number = stored.iter().filter(|other| other.suffix.starts_with(&kind)).count();
-            stored.push(StoredLimit { index, suffix: format!("{kind}{number}"), arguments });
+            let (Some(algorithm), Some(argument)) = (algorithm(limit), argument(limit)) else {
+                return Err(ConfigError::new("limit", limit, "a bucket or a window"));
+            };
+
+            let kind = format!("{name}:{}:{algorithm}:{}:", plan.name(), period.as_micros());
+            let number = suffixes.iter().filter(|other| other.starts_with(&kind)).count();
+            suffixes.push(format!("{kind}{number}"));
+            stored.push(StoredLimit { index, argument });
         }
-        Ok(Self { redis: redis.clone(), plan: plan.clone(), stored })
+        Ok(Self { plan: plan.clone(), is_custom: false, stored, suffixes })
+    }
+
+    /// Describes a limit that comes with a call. All such limits use the same keys.
+    pub(crate) fn custom(name: &str, limit: Limit) -> Self {
+        let argument = argument(&limit).filter(|_| !limit.refill_time().is_zero());
+        let stored = Vec::from_iter(argument.map(|argument| StoredLimit { index: 0, argument }));
+        Self { plan: Plan::custom(limit), is_custom: true, stored, suffixes: custom_suffixes(name) }
     }
 
     /// Returns whether the decision on a request depends on earlier requests.
@@ -77,29 +87,127 @@ impl StoredPlan {
         })
     }
 
-    pub(crate) async fn check(&self, key: Digest, cost: u32) -> Result<Decision, RedisError> {
-        let reply = self.run(key, cost.into()).await?;
-        let mut decisions: Vec<_> = self.uncounted(cost).collect();
-        for (stored, (wait, remaining, reset, delay)) in self.stored.iter().zip(reply) {
-            let limit = self.plan.limits()[stored.index];
-            let is_queue = matches!(limit, Limit::LeakyBucket(bucket) if bucket.is_queue());
-            let delay = if is_queue && cost > 0 { delay } else { 0 };
-            let [wait, reset, delay] = [wait, reset, delay].map(Duration::from_micros);
-            decisions[stored.index] = if wait.is_zero() {
-                Decision::allow(limit.capacity(), cost, remaining, reset, delay)
-            } else {
-                Decision::deny(limit.capacity(), cost, remaining, reset, wait)
-            };
-        }
-        Ok(Decision::strictest(decisions))
+    /// Returns the limits whose keys in Redis none of the `old` plans uses.
+    pub(crate) fn restarted(&self, old: &[Arc<Self>]) -> impl Iterator<Item = RestartedLimit> {
+        let is_new = |suffix| !old.iter().any(|old| old.suffixes.contains(suffix));
+        let new = self.stored.iter().zip(&self.suffixes).filter(move |(_, suffix)| is_new(*suffix));
+        new.map(|(new, _)| RestartedLimit::new(self.plan.name(), self.plan.limits()[new.index]))
     }
 
-    /// Runs the script. A negative cost is a refund.
-    pub(crate) async fn run(&self, key: Digest, cost: i64) -> Result<Vec<Reply>, RedisError> {
-        let limits: Vec<_> = self.stored.iter().map(|limit| &limit.arguments).collect();
-        // The braces put all limits of a key on the same node of a cluster.
-        let name = |limit: &StoredLimit| format!("limit:{{{key}}}:{}", limit.suffix);
-        let keys: Vec<_> = self.stored.iter().map(name).collect();
-        self.redis.run(&SCRIPT, &keys, (cost, limits)).await
+    /// Runs an operation that decides on a request.
+    pub(crate) async fn decide(
+        &self,
+        redis: &Redis,
+        key: Digest,
+        operation: Operation,
+        cost: u32,
+    ) -> Result<Decision, RedisError> {
+        let reply = self.run(redis, key, operation, cost).await?;
+        if reply.len() != self.stored.len() {
+            return Err(RedisError::InvalidReply);
+        }
+
+        let mut decisions: Vec<_> = self.uncounted(cost).collect();
+        for (stored, (wait, remaining, reset, delay)) in self.stored.iter().zip(reply) {
+            let capacity = self.plan.limits()[stored.index].capacity();
+            let [wait, reset, delay] = [wait, reset, delay].map(Duration::from_micros);
+            decisions[stored.index] = if wait.is_zero() {
+                Decision::allow(capacity, cost, remaining, reset, delay)
+            } else {
+                Decision::deny(capacity, cost, remaining, reset, wait)
+            };
+        }
+
+        let decision = Decision::strictest(decisions);
+        let is_take = matches!(operation, Operation::Take { .. });
+        Ok(if is_take { decision.deny_if_delayed() } else { decision })
     }
+
+    /// Runs an operation that only changes the count.
+    pub(crate) async fn change(
+        &self,
+        redis: &Redis,
+        key: Digest,
+        operation: Operation,
+        cost: u32,
+    ) -> Result<(), RedisError> {
+        if self.stored.is_empty() || cost == 0 {
+            return Ok(());
+        }
+        self.run(redis, key, operation, cost).await.map(drop)
+    }
+
+    async fn run(
+        &self,
+        redis: &Redis,
+        key: Digest,
+        operation: Operation,
+        cost: u32,
+    ) -> Result<Vec<Reply>, RedisError> {
+        let operation = match operation {
+            Operation::Check => "check",
+            Operation::Peek => "peek",
+            Operation::Take { has_waited: false } => "take",
+            Operation::Take { has_waited: true } => "take_late",
+            Operation::Refund => "refund",
+            Operation::ForceConsume => "force",
+        };
+        let kind = if self.is_custom { "custom" } else { "plan" };
+        let limits: Vec<_> = self.stored.iter().map(|limit| &limit.argument).collect();
+
+        let keys = keys(key, &self.suffixes);
+        redis.run(&LIMITS, &keys, (operation, cost, kind, limits)).await
+    }
+}
+
+/// Deletes the counts of `key` in all `plans` of the limiter `name`, and that of its custom limit. Returns whether
+/// there were any.
+pub(crate) async fn remove(
+    redis: &Redis,
+    name: &str,
+    plans: &[Arc<StoredPlan>],
+    key: Digest,
+) -> Result<bool, RedisError> {
+    let mut suffixes = custom_suffixes(name);
+    suffixes.extend(plans.iter().flat_map(|plan| plan.suffixes.iter().cloned()));
+
+    let removed: u32 = redis.run(&REMOVE, &keys(key, &suffixes), Vec::<u32>::new()).await?;
+    Ok(removed > 0)
+}
+
+fn keys(key: Digest, suffixes: &[String]) -> Vec<String> {
+    // The braces put all limits of a key on the same node of a cluster.
+    suffixes.iter().map(|suffix| format!("limit:{{{key}}}:{suffix}")).collect()
+}
+
+/// The keys of plans end with a number, so they never equal these.
+fn custom_suffixes(name: &str) -> Vec<String> {
+    vec![format!("{name}:custom"), format!("{name}:custom:log")]
+}
+
+/// Returns the name of the algorithm that owns the state.
+fn algorithm(limit: &Limit) -> Option<&'static str> {
+    match limit {
+        Limit::TokenBucket(_) | Limit::LeakyBucket(_) => Some("bucket"),
+        Limit::FixedWindow(_) => Some("fixed"),
+        Limit::SlidingWindowCounter(_) => Some("sliding"),
+        Limit::SlidingWindowLog(_) => Some("log"),
+        _ => None,
+    }
+}
+
+/// Returns the string that describes `limit` to the script. The period is rounded up to microseconds.
+fn argument(limit: &Limit) -> Option<String> {
+    let name = match limit {
+        Limit::LeakyBucket(bucket) if bucket.is_queue() => "queue",
+        _ => algorithm(limit)?,
+    };
+    let (count, period) = limit.rate();
+    let period = period.as_nanos().div_ceil(1000);
+    let burst = limit.capacity();
+
+    let debt = if let Limit::TokenBucket(bucket) = limit { bucket.max_debt() } else { 0 };
+    let start = if let Limit::FixedWindow(window) = limit { window.start() } else { None };
+    let start = start.map_or(-1, |start| start.as_micros().cast_signed());
+    Some(format!("{name} {count} {period} {burst} {debt} {start}"))
 }

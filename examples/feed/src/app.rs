@@ -81,8 +81,8 @@ impl App {
     /// Counts changes against the limit of a person.
     pub(crate) fn count_changes(&self, person: i64, changes: u32) -> Result<()> {
         let decision = self.changes.check_n(&person, changes).into_result();
-        decision.map(drop).map_err(|denied| match denied.retry_after() {
-            Some(wait) => FeedError::TooMany(wait),
+        decision.map(drop).map_err(|denied| match denied.retry_after_secs() {
+            Some(seconds) => FeedError::TooMany(seconds),
             None => FeedError::Forbidden("The limit of this server is too low for this request."),
         })
     }

@@ -1,7 +1,6 @@
 //! Errors, and their responses. Mastodon's clients expect `{"error": …}` instead of problem details.
 
 use std::fmt::Display;
-use std::time::Duration;
 
 use axum::Json;
 use axum::response::{IntoResponse, Response};
@@ -24,8 +23,9 @@ pub(crate) enum FeedError {
     Forbidden(&'static str),
     #[error("{1}")]
     Unreadable(StatusCode, String),
-    #[error("You have sent too many changes or uploads. Try again in {} s.", .0.as_secs() + 1)]
-    TooMany(Duration),
+    /// The seconds to wait.
+    #[error("You have sent too many changes or uploads. Try again in {0} s.")]
+    TooMany(u64),
     /// An error code of RFC 6749, and its description.
     #[error("{0}")]
     OAuth(&'static str, &'static str),
@@ -52,7 +52,7 @@ impl FeedError {
 impl From<Busy> for FeedError {
     fn from(busy: Busy) -> Self {
         match busy {
-            Busy::Key(_) => Self::TooMany(Duration::ZERO),
+            Busy::Key(_) => Self::TooMany(1),
             Busy::Node(error) => Self::unavailable(error),
         }
     }
@@ -67,8 +67,8 @@ impl From<sqlx::Error> for FeedError {
 impl IntoResponse for FeedError {
     fn into_response(self) -> Response {
         let retry_after = match self {
-            Self::TooMany(wait) | Self::Account(AccountError::TooManyGuesses(wait)) => {
-                Some([(RETRY_AFTER, wait.as_secs() + 1)])
+            Self::TooMany(seconds) | Self::Account(AccountError::TooManyGuesses(seconds)) => {
+                Some([(RETRY_AFTER, seconds)])
             }
             _ => None,
         };

@@ -1,7 +1,6 @@
 //! The reasons why a request fails, and their responses.
 
 use std::fmt::Display;
-use std::time::Duration;
 
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;
@@ -42,7 +41,7 @@ pub(crate) enum Error {
     )]
     Quota(i64),
     #[error("There were too many {what}.")]
-    TooMany { what: &'static str, wait: Duration },
+    TooMany { what: &'static str, seconds: u64 },
     #[error("A chunk of this file is damaged. Upload the file again to repair it.")]
     Damaged,
     #[error("{0}")]
@@ -84,7 +83,7 @@ impl From<StoreError> for Error {
 impl From<Busy> for Error {
     fn from(busy: Busy) -> Self {
         match busy {
-            Busy::Key(what) => Self::TooMany { what, wait: Duration::ZERO },
+            Busy::Key(what) => Self::TooMany { what, seconds: 1 },
             Busy::Node(error) => Self::unavailable(error),
         }
     }
@@ -108,9 +107,9 @@ impl IntoResponse for Error {
             Self::Invalid(problem) => return problem.into_response(),
             Self::Forbidden(detail) => return problem::forbidden(detail).into_response(),
             Self::Unavailable(error) => return Problem::unavailable(error).into_response(),
-            Self::TooMany { what, wait } => {
-                let seconds = wait.as_secs().saturating_add(1).to_string();
-                return ([(RETRY_AFTER, seconds)], problem::too_many(what, wait)).into_response();
+            Self::TooMany { what, seconds } => {
+                return ([(RETRY_AFTER, seconds)], problem::too_many(what, seconds))
+                    .into_response();
             }
             Self::TooLarge { .. } => (StatusCode::PAYLOAD_TOO_LARGE, "too-large"),
             Self::NotFound => (StatusCode::NOT_FOUND, "not-found"),

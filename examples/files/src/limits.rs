@@ -44,11 +44,8 @@ impl Limits {
 
     /// Counts a request of a person, or of the address of a visitor.
     pub(crate) fn count_request(&self, sender: &str) -> Result<()> {
-        let decision = self.requests.check(sender);
-        if decision.is_allowed() {
-            return Ok(());
-        }
-        Err(Error::TooMany { what: "requests", wait: decision.retry_after().unwrap_or_default() })
+        let Err(denied) = self.requests.check(sender).into_result() else { return Ok(()) };
+        Err(Error::TooMany { what: "requests", seconds: denied.retry_after_secs().unwrap_or(1) })
     }
 }
 

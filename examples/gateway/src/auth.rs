@@ -107,8 +107,8 @@ impl Authenticator {
 
     fn check_key(&self, key: &HeaderValue, address: &ClientKey) -> Result<Arc<Identity>, Problem> {
         // Also for right keys. Otherwise, the response would still tell whether a guess is right.
-        if let Some(wait) = self.guesses.peek(address).retry_after() {
-            return Err(Problem::Guessing { seconds: wait.as_secs() + 1 });
+        if let Err(denied) = self.guesses.peek(address).into_result() {
+            return Err(Problem::Guessing { seconds: denied.retry_after_secs().unwrap_or(1) });
         }
         let hash = digest(&SHA256, key.as_bytes());
         let client = self.clients.get(hash.as_ref()).cloned();

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use voussoir::ConfigError;
 use voussoir::ratelimit::{Plan, RateLimit, RateLimiter, RateLimiterBuilder};
-use voussoir::redis::{Redis, SharedLimiter, SharedLimiterBuilder};
+use voussoir::redis::{Redis, SharedLimiter};
 use voussoir::tower::RateLimitLayer;
 
 use crate::call::Call;
@@ -29,16 +29,13 @@ impl Limits {
         redis: Option<&Redis>,
         old: Option<&Arc<Self>>,
     ) -> Result<Arc<Self>, ConfigError> {
-        let (first, others) = plans(config);
-        let builder = others.fold(RateLimiter::builder(first), RateLimiterBuilder::plan);
-        let limiter = builder.max_keys(config.max_keys).build()?;
+        let options = options(config);
+        let limiter = options.clone().build()?;
         let shared = redis.map(|redis| {
-            let (first, others) = plans(config);
             let name = format!("gateway/{}", route.replace(':', "%3A"));
-            others
-                .fold(SharedLimiter::builder(name, first), SharedLimiterBuilder::plan)
-                .build(redis)
+            SharedLimiter::builder(name, options).build(redis)
         });
+
         let new = (limiter, shared.transpose()?);
         let (limiter, shared) = old.map_or(new, |old| (old.limiter.clone(), old.shared.clone()));
         Ok(Arc::new(Self { config: config.clone(), limiter, shared }))
@@ -46,11 +43,14 @@ impl Limits {
 
     /// Gives an old limiter the new options. Call it when the whole configuration is known to be valid.
     pub(crate) fn apply(&self) -> Result<(), ConfigError> {
-        let (first, others) = plans(&self.config);
-        let plans: Vec<_> = iter::once(first).chain(others).collect();
-        self.shared.iter().try_for_each(|shared| shared.reconfigure(plans.clone()))?;
-        self.limiter.set_max_keys(self.config.max_keys)?;
-        self.limiter.reconfigure(plans)
+        let limiter: &dyn RateLimit = match &self.shared {
+            Some(shared) => shared,
+            None => &self.limiter,
+        };
+        for restarted in limiter.reconfigure(options(&self.config))? {
+            tracing::warn!("{restarted}");
+        }
+        Ok(())
     }
 
     /// Returns the layer, unless the limits are turned off.
@@ -70,10 +70,8 @@ fn by_client(limiter: impl RateLimit) -> RateLimitLayer {
         .plan(|request| Call::of(request)?.plan.as_deref())
 }
 
-/// Returns the plan of clients that have none, and the other plans.
-fn plans(config: &ClientLimit) -> (Plan, impl Iterator<Item = Plan>) {
-    (
-        Plan::new(&config.name, config.rate),
-        config.plans.iter().map(|(name, rate)| Plan::new(name, *rate)),
-    )
+fn options(config: &ClientLimit) -> RateLimiterBuilder {
+    let first = Plan::new(&config.name, config.rate);
+    let others = config.plans.iter().map(|(name, rate)| Plan::new(name, *rate));
+    RateLimiterBuilder::from_plans(iter::once(first).chain(others)).max_keys(config.max_keys)
 }

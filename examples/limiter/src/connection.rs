@@ -78,6 +78,7 @@ async fn run(command: &[Bytes], throttle: &Throttle) -> Reply {
     let name = String::from_utf8_lossy(&command[0]).to_ascii_uppercase();
     match (&*name, &command[1..]) {
         ("CL.THROTTLE", arguments) => throttle.run(arguments).await.unwrap_or_else(error),
+        ("DEL", keys @ [_, ..]) => throttle.remove(keys).await.unwrap_or_else(error),
         ("PING", []) => Reply::Simple("PONG"),
         ("PING" | "ECHO", [text]) => Reply::Bulk(text.clone()),
         ("HELLO", arguments) => Reply::Map(vec![

@@ -44,7 +44,8 @@ const OBJECTIVE: Objective = Objective { share: 0.99, within: Duration::from_mil
 /// Returns an error if the rules are invalid, or if an address is invalid or not available.
 pub async fn start(options: Options) -> Result<Running, Error> {
     let backend = Backend::open(&options).await?;
-    let file = Arc::new(RuleFile::open(options.rules.clone(), backend.clone())?);
+    let throttle = Arc::new(Throttle::new(&backend)?);
+    let file = Arc::new(RuleFile::open(options.rules.clone(), backend)?);
     let clients = ClientSource::new(TrustedProxies::networks(options.trust));
     let listener = TcpListener::bind(options.resp).await;
     let listener =
@@ -68,7 +69,7 @@ pub async fn start(options: Options) -> Result<Running, Error> {
     let (router, shutdown) =
         (Signals::new("limiter", OBJECTIVE).watch(router), Shutdown::default());
     let running = Running::start(options.listen, router, shutdown.clone()).await?;
-    tokio::spawn(serve_redis_clients(listener, Throttle::new(backend).into(), clients, shutdown));
+    tokio::spawn(serve_redis_clients(listener, throttle, clients, shutdown));
     Ok(if options.rules.is_some() { running.at_hangup(move || file.reload()) } else { running })
 }
 

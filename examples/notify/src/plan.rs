@@ -3,6 +3,7 @@
 
 use service::Error;
 use service::jobs::now;
+use voussoir::ratelimit::Key;
 
 use crate::app::App;
 use crate::delivery::{Channel, DIGEST, Delivery, Mode, State};
@@ -56,12 +57,15 @@ fn address(app: &App, channel: Channel, person: &str, addresses: &Addresses) -> 
 
 /// Returns whether the limit of the person allows a push message.
 async fn count(app: &App, Delivery { id, person, .. }: &Delivery) -> Result<bool, Error> {
-    let (decision, _) = app.push_limit.check(person, None, 1).get().await;
+    let key = Key::new(&**person);
+    let (decision, _) = app.push_limit.check(&key, 1).await;
     if decision.is_allowed()
         && let Err(error) = deliveries::count(&app.store, id).await
     {
         // The next attempt will count the message again.
-        app.push_limit.refund(person, None, 1).get().await;
+        if let Err(error) = app.push_limit.refund(&key, 1).await {
+            tracing::warn!(%error, "cannot return a push message to the limit");
+        }
         return Err(error.into());
     }
     Ok(decision.is_allowed())

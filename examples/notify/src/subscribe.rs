@@ -58,7 +58,7 @@ pub(crate) async fn stream(
     let since = since.as_deref().unwrap_or(if is_poll { "all" } else { "none" });
     let seq = first_seq(&app, &topic, since).await?;
     let added = app.added.get_or_insert_with(&topic, |_| Arc::default());
-    let full = |_| too_many(&format!("streams (a person can have {MAX_STREAMS})"), Duration::ZERO);
+    let full = |_| too_many(&format!("streams (a person can have {MAX_STREAMS})"), 1);
     let permit = app.streams.get(&topic).try_acquire().map_err(full)?;
     let reader =
         Reader { app: Arc::clone(&app), topic, seq, is_poll, is_sse, added, _permit: permit };

@@ -1,7 +1,6 @@
 //! Error responses as problem details (RFC 9457).
 
 use std::fmt;
-use std::time::Duration;
 
 use axum::body::Bytes;
 use axum::extract::{FromRequest, Request};
@@ -83,9 +82,8 @@ pub fn forbidden(detail: &str) -> Problem {
     Problem::new(StatusCode::FORBIDDEN, "forbidden", detail)
 }
 
-/// Refuses a request above a limit. `what` is a plural, such as `uploads`.
-pub fn too_many(what: &str, wait: Duration) -> Problem {
-    let seconds = wait.as_secs().saturating_add(1);
+/// Refuses a request above a limit. `what` is a plural, such as `uploads`, and `seconds` is the time to wait.
+pub fn too_many(what: &str, seconds: u64) -> Problem {
     let detail = format!("There were too many {what}. Try again in {seconds} s.");
     Problem::new(StatusCode::TOO_MANY_REQUESTS, "too-many", detail)
 }
@@ -96,8 +94,8 @@ pub fn too_many(what: &str, wait: Duration) -> Problem {
 ///
 /// Returns [`too_many`] if the request is denied.
 pub fn within_limit(decision: Decision, what: &str) -> Result<(), Problem> {
-    let wait = decision.retry_after().unwrap_or_default();
-    if decision.is_allowed() { Ok(()) } else { Err(too_many(what, wait)) }
+    let Err(denied) = decision.into_result() else { return Ok(()) };
+    Err(too_many(what, denied.retry_after_secs().unwrap_or(1)))
 }
 
 /// Extracts a JSON body, whatever its content type is, so that `curl -d` works without more options.
@@ -122,7 +120,7 @@ impl<S: Send + Sync, T: DeserializeOwned> FromRequest<S> for JsonBody<T> {
 impl From<Busy> for Problem {
     fn from(busy: Busy) -> Self {
         match busy {
-            Busy::Key(what) => too_many(&format!("{what} at the same time"), Duration::ZERO),
+            Busy::Key(what) => too_many(&format!("{what} at the same time"), 1),
             Busy::Node(error) => Self::unavailable(error),
         }
     }

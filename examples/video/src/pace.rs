@@ -60,10 +60,7 @@ impl Pace {
         });
         let rates = chosen.transpose()?.into_iter().chain(&self.all).cloned().collect();
         let permit = self.downloads.get(&viewer).acquire_async().await.map_err(|_| {
-            too_many(
-                &format!("downloads at the same time (at most {MAX_DOWNLOADS})"),
-                Duration::ZERO,
-            )
+            too_many(&format!("downloads at the same time (at most {MAX_DOWNLOADS})"), 1)
         })?;
         Ok(Paced { viewer, rates, _permit: permit })
     }

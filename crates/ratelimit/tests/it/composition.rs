@@ -58,19 +58,20 @@ async fn a_held_future_does_not_block_its_own_task() {
     limiter.until_ready("all").await;
     let mut held = pin!(limiter.until_ready("all"));
     tokio::select! {
-        biased;
-        () = &mut held => unreachable!("no token yet"),
-        () = time::sleep(Duration::from_millis(10)) => {
-            let start = Instant::now();
-            let ready = time::timeout(DAY, limiter.until_ready("all")).await;
-            assert!(matches!(ready, Ok(())), "deadlock");
-            assert_eq!(start.elapsed(), Duration::from_millis(90));
+            biased;
+            () = &mut held => unreachable!("no token yet"),
+            () = time::sleep(Duration::from_millis(10)) => {
+                let start = Instant::now();
+                let ready = time::timeout(DAY, limiter.until_ready("all")).await;
+                assert!(matches!(ready, Ok(())), "deadlock");
+                // The held future has 10 ms to take its turn.
+    assert_eq!(start.elapsed(), Duration::from_millis(100));
+            }
         }
-    }
     // The held future returns to its position and takes the next token.
     let start = Instant::now();
     held.await;
-    assert_eq!(start.elapsed(), Duration::from_millis(100));
+    assert_eq!(start.elapsed(), Duration::from_millis(90));
 }
 
 /// The first future leaves early, and nobody polls the next one. The third one then slept until the

@@ -7,6 +7,8 @@ use std::time::Duration;
 use voussoir_core::{Clock, ManualClock, Nanos};
 use voussoir_ratelimit::{Limit, RateLimiter, TokenBucket};
 
+use crate::retry_after;
+
 /// Calls `check` `attempts` times on each thread and returns how many calls were allowed.
 fn passing(threads: usize, attempts: usize, check: impl Fn() -> bool + Sync) -> usize {
     let passed = AtomicUsize::new(0);
@@ -85,7 +87,7 @@ fn unlimited_allows_everything_and_blocked_denies_it() {
         assert_eq!(decision.remaining(), u32::MAX);
         let decision = limiter(Limit::Blocked).check_n("all", n);
         assert_eq!((decision.is_allowed(), decision.exceeds_capacity()), (n == 0, n > 0));
-        assert_eq!((decision.remaining(), decision.retry_after()), (0, None));
+        assert_eq!((decision.remaining(), retry_after(decision)), (0, None));
     }
 }
 
@@ -100,7 +102,7 @@ fn no_algorithm_denies_requests_until_a_clock_has_caught_up() {
         clock.set(clock.now().saturating_sub(Duration::from_secs(240 * 3600)));
         for decision in [limiter.peek(&1), limiter.check(&1)] {
             assert!(!decision.is_allowed(), "{limit}");
-            assert!(decision.retry_after() <= Some(reset + Duration::from_secs(3600)), "{limit}");
+            assert!(retry_after(decision) <= Some(reset + Duration::from_secs(3600)), "{limit}");
         }
     }
 }
@@ -114,7 +116,7 @@ fn after_a_clock_was_set_back_the_bucket_refills_normally() {
     assert!(limiter.check_n(&1, 3).is_allowed());
 
     clock.set(clock.now().saturating_sub(Duration::from_secs(24 * 3600)));
-    assert_eq!(limiter.check(&1).retry_after(), Some(Duration::from_millis(500)));
+    assert_eq!(retry_after(limiter.check(&1)), Some(Duration::from_millis(500)));
 
     clock.advance(Duration::from_secs(2));
     assert!(limiter.check_n(&1, 4).is_allowed());

@@ -13,7 +13,9 @@ mod text;
 #[cfg(feature = "tokio")]
 mod waiting;
 
-use voussoir_ratelimit::{Limit, ManualClock, Plan, RateLimiter};
+use std::time::Duration;
+
+use voussoir_ratelimit::{Decision, Limit, ManualClock, Plan, RateLimiter};
 
 /// Returns a plan with the limits in `text`, which commas separate.
 fn plan(name: &str, text: &str) -> Plan {
@@ -25,6 +27,10 @@ fn plan(name: &str, text: &str) -> Plan {
 fn manual(limits: &str) -> (RateLimiter, ManualClock) {
     let clock = ManualClock::new();
     (RateLimiter::builder(plan("default", limits)).clock(&clock).build().unwrap(), clock)
+}
+
+fn retry_after(decision: Decision) -> Option<Duration> {
+    decision.into_result().err()?.retry_after()
 }
 
 /// Returns `long` if the environment variable `VOUSSOIR_LONG` is set, and `short` otherwise.

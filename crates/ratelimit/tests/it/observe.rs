@@ -85,7 +85,7 @@ mod metrics {
             let limiter = RateLimiter::builder(plan("free", "1/h")).plan(plan("pro", "9/h"));
             let limiter = limiter.observer(observe::metrics("api")).build().expect("valid");
             for plan in ["free", "unknown", "pro", "pro"] {
-                let _ = limiter.check_plan("secret", Some(plan), 1);
+                let _ = limiter.check_n(&voussoir_ratelimit::Key::new("secret").with_plan(plan), 1);
             }
         });
         let counters = memory.0.into_inner().expect("no panic before");

@@ -7,7 +7,7 @@ use voussoir_core::Nanos;
 use voussoir_ratelimit::Decision;
 
 use crate::model::Model;
-use crate::{manual, plan};
+use crate::{manual, plan, retry_after};
 
 /// `N` is the count, and `P` the period.
 const FORMS: &[&str] = &[
@@ -41,7 +41,7 @@ fn compare(models: &mut [Model], now: i128, decision: Decision) {
     };
     assert_eq!(decision.is_allowed(), fits(now));
     assert_eq!(decision.exceeds_capacity(), before.iter().any(|it| cost > it.limit.capacity()));
-    assert!(decision.retry_after().is_none_or(|wait| is_first(wait, &fits)), "{decision:?}");
+    assert!(retry_after(decision).is_none_or(|wait| is_first(wait, &fits)), "{decision:?}");
     let index = decision.limit_index();
     if decision.is_allowed() && cost > 0 {
         for model in &mut *models {
@@ -106,7 +106,7 @@ proptest! {
                     for (model, limit) in models.iter_mut().zip(plan.limits()) {
                         model.reconfigure(now(), *limit);
                     }
-                    limiter.reconfigure(vec![plan]).unwrap();
+                    limiter.reconfigure(plan).unwrap();
                 }
                 _ => {}
             }
@@ -141,7 +141,7 @@ proptest! {
     ) {
         let (limiter, clock) = manual("1/s");
         for (form, [count, cost], period, time) in steps {
-            limiter.reconfigure(vec![plan("default", &text(form, count, period))]).unwrap();
+            limiter.reconfigure(plan("default", &text(form, count, period))).unwrap();
             clock.set(Nanos::from_nanos(time));
             let left = limiter.check_n("ada", 0).remaining();
             prop_assert_eq!(limiter.check_n("ada", cost).is_allowed(), cost <= left);
@@ -169,5 +169,5 @@ fn a_greedy_client_gets_exactly_a_rate_of_fractional_nanoseconds() {
 fn a_debt_is_limited_and_must_be_paid_first() {
     let (limiter, _) = manual("10/s debt 20");
     limiter.force_consume("ada", 1_000);
-    assert_eq!(limiter.check("ada").retry_after(), Some(Duration::from_millis(2_100)));
+    assert_eq!(retry_after(limiter.check("ada")), Some(Duration::from_millis(2_100)));
 }

@@ -3,7 +3,7 @@
 use std::thread;
 use std::time::Duration;
 
-use voussoir_ratelimit::RateLimiter;
+use voussoir_ratelimit::{Key, RateLimiter, RateLimiterBuilder};
 
 use crate::{manual, plan};
 
@@ -18,7 +18,7 @@ const HUNDRED: [&str; 7] = [
 ];
 
 fn left(limiter: &RateLimiter, key: &str, plan: &str) -> u32 {
-    limiter.check_plan(key, Some(plan), 0).remaining()
+    limiter.check_n(&Key::new(key).with_plan(plan), 0).remaining()
 }
 
 #[test]
@@ -27,7 +27,7 @@ fn used_tokens_carry_over_between_all_algorithms() {
         for new in HUNDRED {
             let (limiter, _) = manual(old);
             assert!(limiter.check_n("ada", 60).is_allowed());
-            limiter.reconfigure(vec![plan("default", new)]).unwrap();
+            limiter.reconfigure(plan("default", new)).unwrap();
             assert_eq!(left(&limiter, "ada", "default"), 40, "{old} to {new}");
         }
     }
@@ -43,7 +43,7 @@ fn no_request_is_lost_while_the_plans_change_under_load() {
         for limits in
             HUNDRED.iter().cycle().take_while(|_| threads.iter().any(|it| !it.is_finished()))
         {
-            limiter.reconfigure(vec![plan(limits, limits)]).unwrap();
+            limiter.reconfigure(plan(limits, limits)).unwrap();
         }
         assert_eq!(threads.map(|thread| thread.join().unwrap()).iter().sum::<usize>(), 200 * 100);
     });
@@ -54,19 +54,23 @@ fn a_daily_quota_keeps_its_count_at_another_position() {
     let (limiter, clock) = manual("50/s, fixed 60/day");
     assert!(limiter.check_n("ada", 50).is_allowed());
     clock.advance(Duration::from_secs(9));
-    limiter.reconfigure(vec![plan("default", "fixed 70/day, 40/s")]).unwrap();
+    limiter.reconfigure(plan("default", "fixed 70/day, 40/s")).unwrap();
     assert_eq!(left(&limiter, "ada", "default"), 20);
 }
 
 #[test]
 fn added_renamed_and_removed_plans_give_no_second_burst() {
     let (limiter, _) = manual("10/h");
-    assert!(limiter.check_plan("ada", Some("pro"), 7).is_allowed());
-    limiter.reconfigure(vec![plan("free", "10/h"), plan("pro", "20/h")]).unwrap();
-    assert_eq!(limiter.check_plan("ada", Some("pro"), 2).remaining(), 11);
-    limiter.reconfigure(vec![plan("free", "10/h"), plan("gold", "20/h")]).unwrap();
+    assert!(limiter.check_n(&Key::new("ada").with_plan("pro"), 7).is_allowed());
+    limiter
+        .reconfigure(RateLimiterBuilder::from_plans([plan("free", "10/h"), plan("pro", "20/h")]))
+        .unwrap();
+    assert_eq!(limiter.check_n(&Key::new("ada").with_plan("pro"), 2).remaining(), 11);
+    limiter
+        .reconfigure(RateLimiterBuilder::from_plans([plan("free", "10/h"), plan("gold", "20/h")]))
+        .unwrap();
     assert_eq!(left(&limiter, "ada", "gold"), 11);
-    limiter.reconfigure(vec![plan("free", "10/h")]).unwrap();
+    limiter.reconfigure(plan("free", "10/h")).unwrap();
     assert_eq!(left(&limiter, "ada", "gold"), 1);
 }
 
@@ -74,9 +78,12 @@ fn added_renamed_and_removed_plans_give_no_second_burst() {
 fn changing_back_and_forth_gains_nothing() {
     let limiter =
         RateLimiter::builder(plan("free", "2/h")).plan(plan("pro", "9/h")).build().unwrap();
-    let plans = [None, Some("pro"), Some("unknown")].into_iter().cycle().take(99);
-    assert_eq!(plans.filter(|plan| limiter.check_plan("ada", *plan, 1).is_allowed()).count(), 11);
-    limiter.for_plan("pro").refund("ada", 3);
+    let plans = ["free", "pro", "unknown"].into_iter().cycle().take(99);
+    assert_eq!(
+        plans.filter(|plan| limiter.check(&Key::new("ada").with_plan(plan)).is_allowed()).count(),
+        11
+    );
+    limiter.refund(&Key::new("ada").with_plan("pro"), 3);
     assert_eq!(["free", "pro"].map(|plan| left(&limiter, "ada", plan)), [0, 3]);
     assert!(limiter.remove("ada") && limiter.is_empty());
 }
@@ -85,7 +92,7 @@ fn changing_back_and_forth_gains_nothing() {
 fn keys_without_room_keep_their_shared_count() {
     let limiter = RateLimiter::builder(plan("a", "5/h")).max_keys(1).build().unwrap();
     assert!(["ada", "bob", "eve"].iter().all(|key| limiter.check(key).is_allowed()));
-    limiter.reconfigure(vec![plan("a", "9/h")]).unwrap();
+    limiter.reconfigure(plan("a", "9/h")).unwrap();
     assert_eq!(["ada", "new"].map(|key| left(&limiter, key, "a")), [8, 7]);
 }
 
@@ -93,7 +100,8 @@ fn keys_without_room_keep_their_shared_count() {
 fn invalid_options_change_nothing() {
     let (limiter, _) = manual("5/h");
     for names in [&[][..], &[""], &["é"], &["a", "a"]] {
-        assert!(limiter.reconfigure(names.iter().map(|name| plan(name, "1/s")).collect()).is_err());
+        let plans = names.iter().map(|name| plan(name, "1/s"));
+        assert!(limiter.reconfigure(RateLimiterBuilder::from_plans(plans)).is_err());
     }
     assert_eq!(left(&limiter, "ada", "a"), 5);
     let error = RateLimiter::builder(plan("a", "1/s")).max_keys(0).build().unwrap_err();
@@ -106,7 +114,7 @@ fn a_shorter_quota_continues_the_daily_one_and_not_the_limit_per_second() {
         let (limiter, clock) = manual("50/s, fixed 60/day");
         assert!(limiter.check_n("ada", 50).is_allowed());
         clock.advance(Duration::from_secs(9));
-        limiter.reconfigure(vec![plan("default", new)]).unwrap();
+        limiter.reconfigure(plan("default", new)).unwrap();
         assert_eq!(left(&limiter, "ada", "default"), 10, "{new}");
     }
 }
@@ -116,12 +124,12 @@ fn a_new_bound_of_keys_keeps_the_counts_and_outlasts_new_plans() {
     let daily = voussoir_ratelimit::TokenBucket::per_day;
     let limiter = RateLimiter::builder(daily(1)).max_keys(1).build().unwrap();
     assert!(limiter.check("ada").is_allowed());
-    limiter.set_max_keys(3).unwrap();
+    limiter.reconfigure(RateLimiter::builder(daily(1)).max_keys(3)).unwrap();
     assert!(!limiter.check("ada").is_allowed());
-    limiter.reconfigure(vec![daily(2).into()]).unwrap();
+    limiter.reconfigure(daily(2)).unwrap();
     (0..10).for_each(|key| _ = limiter.check(&key));
     assert_eq!(limiter.len(), 3);
-    limiter.set_max_keys(1).unwrap();
+    limiter.reconfigure(RateLimiter::builder(daily(2)).max_keys(1)).unwrap();
     assert_eq!(limiter.check_n("ada", 0).remaining(), 1);
-    assert!(limiter.set_max_keys(0).is_err());
+    assert!(limiter.reconfigure(RateLimiter::builder(daily(2)).max_keys(0)).is_err());
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use tokio::time::{self, Instant};
 use voussoir_core::{Clock, Nanos};
-use voussoir_ratelimit::{Limit, RateLimiter, TokenBucket};
+use voussoir_ratelimit::{Key, Limit, RateLimiter, TokenBucket};
 
 use crate::plan;
 
@@ -150,27 +150,34 @@ async fn a_refund_wakes_the_first_caller() {
 
 /// A refund between the denial of a waiting caller and its sleep was lost: it slept for an hour.
 #[test]
-fn a_refund_right_after_a_denial_is_not_lost() {
-    static LIMITER: OnceLock<RateLimiter> = OnceLock::new();
-    static READINGS: AtomicU32 = AtomicU32::new(0);
+fn a_refund_at_any_moment_of_the_first_poll_is_not_lost() {
+    for moment in 0.. {
+        let handle = Arc::new(OnceLock::<RateLimiter>::new());
+        let readings = Arc::new(AtomicU32::new(0));
+        let (refunder, counter) = (Arc::clone(&handle), Arc::clone(&readings));
 
-    // Refunds a token when the time is read for the fourth time, which is after the denial.
-    let now = || {
-        if READINGS.fetch_add(1, Ordering::Relaxed) == 3 {
-            LIMITER.get().expect("built").refund("all", 1);
+        // Refunds a token when the waiting caller reads the time.
+        let now = move || {
+            if let Some(limiter) = refunder.get()
+                && counter.fetch_add(1, Ordering::Relaxed) == moment
+            {
+                limiter.refund("all", 1);
+            }
+            Nanos::from_secs(1)
+        };
+        let clock = Clock::new(now, |_| std::future::pending());
+        let limiter = RateLimiter::builder(TokenBucket::per_hour(1)).clock(clock).build().unwrap();
+        assert!(limiter.check("all").is_allowed());
+        handle.set(limiter.clone()).unwrap();
+
+        let mut waiting = pin!(limiter.until_ready("all"));
+        let polled = waiting.as_mut().poll(&mut Context::from_waker(Waker::noop()));
+        if readings.load(Ordering::Relaxed) <= moment {
+            assert!(moment >= 4, "the caller has read the time only {moment} times");
+            break;
         }
-        Nanos::from_secs(1)
-    };
-
-    let limiter = RateLimiter::builder(TokenBucket::per_hour(1))
-        .clock(Clock::new(now, |_| std::future::pending()))
-        .build();
-    let limiter = LIMITER.get_or_init(|| limiter.expect("valid"));
-    assert!(limiter.check("all").is_allowed());
-    READINGS.store(0, Ordering::Relaxed);
-    let mut waiting = pin!(limiter.until_ready("all"));
-    let polled = waiting.as_mut().poll(&mut Context::from_waker(Waker::noop()));
-    assert!(matches!(polled, Poll::Ready(())), "{polled:?}");
+        assert!(matches!(polled, Poll::Ready(())), "reading {moment}");
+    }
 }
 
 #[tokio::test]
@@ -220,7 +227,7 @@ async fn new_plans_wake_the_callers() {
         });
         time::sleep(Duration::from_secs(5)).await;
         assert!(!waiting.is_finished());
-        limiter.reconfigure(vec![plan("default", "3/h")]).unwrap();
+        limiter.reconfigure(plan("default", "3/h")).unwrap();
         waiting.await.unwrap();
         assert_eq!(start.elapsed().as_secs(), 5, "{limit}");
     }
@@ -229,9 +236,10 @@ async fn new_plans_wake_the_callers() {
 #[tokio::test(start_paused = true)]
 async fn the_limit_of_the_callers_plan_counts() {
     let limiter = RateLimiter::builder(plan("free", "1/s")).plan(plan("pro", "10/s burst 1"));
-    let (pro, start) = (limiter.build().unwrap().for_plan("pro"), Instant::now());
+    let limiter = limiter.build().unwrap();
+    let start = Instant::now();
     for _ in 0..11 {
-        pro.until_ready(&7).await;
+        limiter.until_ready(&Key::new(&7).with_plan("pro")).await;
     }
     assert_eq!(start.elapsed().as_secs(), 1);
 }

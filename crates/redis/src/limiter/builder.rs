@@ -2,41 +2,47 @@
 
 use std::sync::Arc;
 
-use parking_lot::{Mutex, RwLock};
 use voussoir_core::{Clock, ConfigError};
+use voussoir_ratelimit::internal::Options;
 use voussoir_ratelimit::observe::LimiterEvent;
-use voussoir_ratelimit::{Limit, Plan, RateLimiter};
+use voussoir_ratelimit::{Plan, RateLimiterBuilder};
 
-use super::{Observer, Shared, SharedLimiter, WhenDown};
+use super::{SharedLimiter, WhenDown};
 use crate::connection::Redis;
 
-/// The options of a [`SharedLimiter`]. With the feature `serde`, you can read `name`, `plans`, and `when_down`
-/// from a file.
+/// The options of a [`SharedLimiter`].
+///
+/// With the feature `serde`, you can read them from a file. It has the fields of a [`RateLimiterBuilder`], a `name`,
+/// and optionally `when_down`:
+///
+/// ```toml
+/// name = "api"
+/// limit = "100/min"
+/// when_down = { local = { nodes = 3 } }
+/// ```
 #[derive(Clone, Debug, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-#[cfg_attr(feature = "serde", serde(deny_unknown_fields))]
+#[cfg_attr(feature = "serde", serde(try_from = "OptionsFile", into = "OptionsFile"))]
 #[must_use = "a builder has no effect until you call `build`"]
 pub struct SharedLimiterBuilder {
-    name: String,
-    plans: Vec<Plan>,
-    #[cfg_attr(feature = "serde", serde(default))]
-    when_down: WhenDown,
-    #[cfg_attr(feature = "serde", serde(skip))]
-    clock: Clock,
-    #[cfg_attr(feature = "serde", serde(skip))]
-    observer: Observer,
+    pub(super) name: String,
+    pub(super) options: Options,
+    pub(super) when_down: WhenDown,
 }
 
 impl SharedLimiter {
-    /// Returns a builder. Limiters with the same `name` count together. `plan` is the limit or the [`Plan`] of all
-    /// requests that name no other plan.
-    pub fn builder(name: impl Into<String>, plan: impl Into<Plan>) -> SharedLimiterBuilder {
+    /// Returns a builder. Limiters with the same `name` count together.
+    ///
+    /// `limits` is the limit or the [`Plan`] of all requests that name no other plan. It can also be a whole
+    /// [`RateLimiterBuilder`], so that the same options work in memory and in Redis.
+    pub fn builder(
+        name: impl Into<String>,
+        limits: impl Into<RateLimiterBuilder>,
+    ) -> SharedLimiterBuilder {
         SharedLimiterBuilder {
             name: name.into(),
-            plans: vec![plan.into()],
+            options: Options::of(limits.into()),
             when_down: WhenDown::default(),
-            clock: Clock::system(),
-            observer: Observer::new(),
         }
     }
 }
@@ -44,7 +50,7 @@ impl SharedLimiter {
 impl SharedLimiterBuilder {
     /// Adds a plan that requests can name.
     pub fn plan(mut self, plan: Plan) -> Self {
-        self.plans.push(plan);
+        self.options.plans.push(plan);
         self
     }
 
@@ -54,9 +60,17 @@ impl SharedLimiterBuilder {
         Self { when_down, ..self }
     }
 
-    /// Sets the clock for decisions without Redis, [`Clock::system`] by default. Redis uses its own clock.
-    pub fn clock(self, clock: impl Into<Clock>) -> Self {
-        Self { clock: clock.into(), ..self }
+    /// Sets [`max_keys`](RateLimiterBuilder::max_keys) of the counts that this process keeps for
+    /// [`WhenDown::Local`]. In Redis, keys expire when they are idle, and `maxmemory` is the bound.
+    pub fn max_keys(mut self, max_keys: usize) -> Self {
+        self.options.max_keys = Some(max_keys);
+        self
+    }
+
+    /// Sets the clock for waits and for decisions without Redis, [`Clock::system`] by default. Redis uses its own clock.
+    pub fn clock(mut self, clock: impl Into<Clock>) -> Self {
+        self.options.clock = clock.into();
+        self
     }
 
     /// Calls `observer` after each decision. See [`observe`](voussoir_ratelimit::observe).
@@ -64,7 +78,7 @@ impl SharedLimiterBuilder {
         mut self,
         observer: impl Fn(&LimiterEvent<'_>) + Send + Sync + 'static,
     ) -> Self {
-        self.observer.add(Arc::new(observer));
+        self.options.observer.add(Arc::new(observer));
         self
     }
 
@@ -73,26 +87,42 @@ impl SharedLimiterBuilder {
     /// # Errors
     ///
     /// Returns an error if the name is empty or has a colon, if `nodes` is 0, if a period is not whole microseconds,
-    /// or if the name of a plan is repeated or [invalid](Plan::new).
+    /// and for the options that [`RateLimiterBuilder::build`] rejects.
     pub fn build(self, redis: &Redis) -> Result<SharedLimiter, ConfigError> {
-        let Self { name, plans, when_down, clock, observer } = self;
+        let name = &self.name;
         if name.is_empty() || name.contains(':') {
             return Err(ConfigError::new("name", format!("{name:?}"), "a text without colons"));
         }
-        if when_down == (WhenDown::Local { nodes: 0 }) {
-            return Err(ConfigError::new("nodes", 0, "1 or more"));
-        }
-        let limiter = SharedLimiter(Arc::new(Shared {
-            redis: redis.clone(),
-            name,
-            plans: RwLock::default(),
-            denials: Mutex::default(),
-            when_down,
-            local: RateLimiter::builder(Limit::Blocked).clock(clock.clone()).build()?,
-            clock,
-            observer,
-        }));
-        limiter.reconfigure(plans)?;
-        Ok(limiter)
+        SharedLimiter::with_options(redis, self)
+    }
+}
+
+#[cfg(feature = "serde")]
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(deny_unknown_fields, rename = "SharedLimiterBuilder")]
+struct OptionsFile {
+    name: String,
+    limit: Option<voussoir_ratelimit::Limit>,
+    #[serde(default)]
+    plans: Vec<Plan>,
+    max_keys: Option<usize>,
+    #[serde(default)]
+    when_down: WhenDown,
+}
+
+#[cfg(feature = "serde")]
+impl TryFrom<OptionsFile> for SharedLimiterBuilder {
+    type Error = ConfigError;
+
+    fn try_from(file: OptionsFile) -> Result<Self, ConfigError> {
+        let options = Options::from_file(file.limit, file.plans, file.max_keys)?;
+        Ok(Self { name: file.name, options, when_down: file.when_down })
+    }
+}
+
+#[cfg(feature = "serde")]
+impl From<SharedLimiterBuilder> for OptionsFile {
+    fn from(SharedLimiterBuilder { name, options, when_down }: SharedLimiterBuilder) -> Self {
+        Self { name, limit: None, plans: options.plans, max_keys: options.max_keys, when_down }
     }
 }

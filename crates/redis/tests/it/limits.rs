@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use voussoir_ratelimit::{ManualClock, RateLimit};
+use voussoir_ratelimit::{Key, ManualClock, RateLimit, RateLimiterBuilder};
 use voussoir_redis::{SharedLimiter, WhenDown};
 
 use crate::server::Server;
@@ -128,9 +128,7 @@ async fn no_request_is_lost_while_the_plans_change_under_load() {
             let mut allowed = 0;
             for request in 0..50 {
                 if task == 0 {
-                    limiter
-                        .reconfigure(vec![plan("default", &limit(100 + request.min(25) * 4))])
-                        .unwrap();
+                    limiter.reconfigure(options(&limit(100 + request.min(25) * 4))).unwrap();
                 }
                 allowed += u32::from(limiter.check("ada").await.is_allowed());
             }
@@ -153,7 +151,8 @@ async fn plans_and_names_count_separately_and_redis_sees_no_key() {
         (&limiter, "x", (1, "default")),
         (&other, "pro", (1, "default")),
     ] {
-        let (decision, plan) = RateLimit::check(limiter, &key, Some(asked), 1).get().await;
+        let (decision, plan) =
+            RateLimit::check(limiter, &Key::new(key.as_str()).with_plan(asked), 1).await;
         assert_eq!((decision.remaining(), plan.name()), expected);
     }
     let keys: Vec<String> = redis::cmd("KEYS").arg("*").query(&mut server.connection()).unwrap();
@@ -162,7 +161,7 @@ async fn plans_and_names_count_separately_and_redis_sees_no_key() {
     assert!(SharedLimiter::builder("a:b", plan("a", "1/s")).build(&redis).is_err());
     assert!(options("1/1500ns").build(&redis).is_err());
     assert!(options("1/s").when_down(WhenDown::Local { nodes: 0 }).build(&redis).is_err());
-    assert!(limiter.reconfigure(Vec::new()).is_err());
+    assert!(RateLimit::reconfigure(&limiter, RateLimiterBuilder::from_plans([])).is_err());
 }
 
 #[tokio::test]
@@ -187,7 +186,7 @@ async fn a_reply_from_before_a_refund_does_not_deny_the_key_after_it() {
     assert!(limiter.check("ada").await.is_allowed());
     let mut early = std::pin::pin!(limiter.check("ada"));
     assert!(futures_util::poll!(&mut early).is_pending());
-    limiter.refund("ada", None, 1).await;
+    limiter.refund("ada", 1).await.unwrap();
     assert!(!early.await.is_allowed());
     assert!(limiter.check("ada").await.is_allowed());
 }
@@ -201,7 +200,7 @@ async fn a_limit_keeps_its_count_when_a_longer_one_is_added_or_removed() {
         let two = format!("{one}, {algorithm} 99/3650day");
         let limiter = options(&one).build(&redis).unwrap();
         for (limits, remaining) in [(&one, 7), (&two, 4), (&one, 1)] {
-            limiter.reconfigure(vec![plan("default", limits)]).unwrap();
+            limiter.reconfigure(options(limits)).unwrap();
             assert_eq!(limiter.check_n("ada", 3).await.remaining(), remaining, "{limits}");
         }
     }
@@ -230,6 +229,6 @@ async fn limits_with_the_same_period_keep_their_counts_in_any_order() {
     assert!(limiter.check_n("ada", 5).await.is_allowed());
     tokio::time::sleep(Duration::from_millis(10)).await;
     assert!(limiter.check("ada").await.is_allowed());
-    limiter.reconfigure(vec![plan("default", "3600000/h burst 99, 10/h")]).unwrap();
+    limiter.reconfigure(options("3600000/h burst 99, 10/h")).unwrap();
     assert_eq!(limiter.check("ada").await.remaining(), 3);
 }

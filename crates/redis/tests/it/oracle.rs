@@ -51,7 +51,9 @@ fn is_same(one: Decision, other: Decision) -> bool {
     // For a cost that never fits, Redis is not asked.
     one.exceeds_capacity() && other.exceeds_capacity()
         || (one.is_allowed(), one.remaining()) == (other.is_allowed(), other.remaining())
-            && is_close(|it| it.retry_after().unwrap_or_default())
+            && is_close(|it| {
+                it.into_result().err().and_then(|it| it.retry_after()).unwrap_or_default()
+            })
             && is_close(Decision::reset_after)
             && is_close(Decision::delay)
 }
@@ -105,14 +107,14 @@ async fn random_requests_get_the_answers_of_a_local_limiter() {
             let (shared, is_counted) = check(&current, cost).await;
             match below(8) {
                 0 => {
-                    shared.refund(&key, None, cost + 1).await;
+                    shared.refund(&key, cost + 1).await.unwrap();
                     local.refund(&key, cost + 1);
                 }
                 1 if is_counted => clock.set(clock.now().saturating_sub(time * cost)),
                 // Redis applies a new rate from the last request on, so both agree only right after one.
                 2 if is_counted => {
                     current = limits(below(12));
-                    local.reconfigure(vec![plan("default", &current)]).unwrap();
+                    local.reconfigure(plan("default", &current)).unwrap();
                 }
                 _ => continue,
             }

@@ -95,10 +95,11 @@ pub enum HeaderStyle {
 impl HeaderStyle {
     /// Writes the headers for a decision of `plan`, and replaces those with the same names.
     pub fn write(self, headers: &mut HeaderMap, plan: &Plan, decision: Decision) {
-        if let Some(wait) = decision.retry_after() {
+        let retry_after = decision.into_result().err().and_then(|denied| denied.retry_after());
+        if let Some(wait) = retry_after {
             headers.insert(RETRY_AFTER, whole_seconds(wait).into());
         }
-        let reset = decision.retry_after().unwrap_or(decision.reset_after());
+        let reset = retry_after.unwrap_or(decision.reset_after());
         let window = plan.limits().get(decision.limit_index()).map(Limit::refill_time);
         let window = whole_seconds(window.unwrap_or_default());
 

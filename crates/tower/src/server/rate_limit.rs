@@ -9,7 +9,7 @@ use std::task::{Context, Poll};
 use http::request::Parts;
 use http::{Request, Response};
 use tower::{Layer, Service, ServiceExt};
-use voussoir_ratelimit::{Answer, Decision, Plan, RateLimit};
+use voussoir_ratelimit::{Answer, Decision, Key, Plan, RateLimit};
 
 use crate::grpc;
 use crate::request_fn::{KeyFn, RequestFn, RequestText};
@@ -215,14 +215,15 @@ impl RateLimitLayer {
 impl Options {
     fn check(&self, request: &Parts) -> Result<Answer<Decided>, RefusalReason> {
         let cost = self.cost.as_ref().map_or(1, |cost| cost(request));
-        let plan = self.plan.as_ref().and_then(|plan| plan(request));
+        let plan = self.plan.as_ref().and_then(|plan| plan(request)).unwrap_or_default();
         let answer = match &self.limits {
             Limits::Address(limiter) => {
                 let client = self.client(request).ok_or(RefusalReason::AddressMissing)?;
-                client.with_text(|key| limiter.check(key, plan, cost))
+                client.with_text(|key| limiter.check(&Key::new(key).with_plan(plan), cost))
             }
             Limits::Key(limiter, key) => {
-                limiter.check(&key(request).ok_or(RefusalReason::KeyMissing)?, plan, cost)
+                let key = key(request).ok_or(RefusalReason::KeyMissing)?;
+                limiter.check(&Key::new(&*key).with_plan(plan), cost)
             }
             Limits::Rules(rules) => {
                 let (client, attributes) = (self.client(request), &self.attributes);
@@ -231,7 +232,7 @@ impl Options {
         };
         Ok(match answer {
             Answer::Now(decided) => Answer::Now(Some(decided)),
-            later => Answer::Later(Box::pin(async { Some(later.get().await) })),
+            later => Answer::later(async { Some(later.await) }),
         })
     }
 
@@ -312,16 +313,16 @@ where
 {
     let is_grpc = grpc::is_grpc(request.method(), request.version(), request.headers());
     let decided = match answer {
-        Ok(answer) => answer.get().await.filter(|_| !shadow),
+        Ok(answer) => answer.await.filter(|_| !shadow),
         Err(_) if shadow => None,
         Err(reason) => return Ok(Refusal::new(reason, None).response(is_grpc)),
     };
     // A connection may close during a wait, so `oneshot` checks again whether the service is ready.
     let response = service.oneshot(request);
     let Some((decision, plan)) = decided else { return response.await };
-    if !decision.is_allowed() {
+    if let Err(denied) = decision.into_result() {
         let mut response =
-            Refusal::new(RefusalReason::RateLimited, decision.retry_after()).response(is_grpc);
+            Refusal::new(RefusalReason::RateLimited, denied.retry_after()).response(is_grpc);
         style.write(response.headers_mut(), &plan, decision);
         return Ok(response);
     }

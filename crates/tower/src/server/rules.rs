@@ -13,7 +13,7 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use voussoir_core::{ConfigError, internal::share_timeout};
-use voussoir_ratelimit::{Answer, Decision, Plan, RateLimit};
+use voussoir_ratelimit::{Answer, Decision, Key, Plan, RateLimit};
 
 use self::request::RuleRequest;
 use self::rule::Rule;
@@ -85,7 +85,7 @@ impl Rules {
         for (rule, limiter) in new.set.rules().iter().zip(&mut new.limiters) {
             if let Some(index) = old.set.rules().iter().position(|old| old.has_same_keys(rule)) {
                 *limiter = Arc::clone(&old.limiters[index]);
-                limiter.reconfigure(vec![rule.plan()])?;
+                limiter.reconfigure(rule.plan().into())?;
             }
         }
         self.0.current.store(Arc::new(new));
@@ -115,11 +115,12 @@ impl Limiters {
         let mut is_denied = false;
         for (index, key) in keys {
             let limiter = &self.limiters[*index];
+            let key = Key::new(key.as_str());
             // After a denial, take no more tokens, but find the rules that ask for a longer wait.
-            if is_denied && limiter.check(key, None, 0).get().await.0.remaining() >= cost {
+            if is_denied && limiter.peek(&key, 0).await.0.remaining() >= cost {
                 continue;
             }
-            let (decision, plan) = limiter.check(key, None, cost).get().await;
+            let (decision, plan) = limiter.check(&key, cost).await;
             if decision.is_allowed() {
                 counted.push((limiter, key));
             }
@@ -130,7 +131,8 @@ impl Limiters {
         }
         if is_denied {
             for (limiter, key) in counted {
-                limiter.refund(key, None, cost).get().await;
+                // If the store fails, the tokens stay used, which is safe.
+                let _ = limiter.refund(&key, cost).await;
             }
         }
         let strictest = Decision::strictest(decided.iter().map(|(decision, _)| *decision));

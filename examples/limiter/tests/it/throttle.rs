@@ -4,8 +4,6 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-use service_testing::until;
-
 use crate::node::{EXAMPLE_RULES, Node};
 use crate::servers::Server;
 
@@ -18,8 +16,8 @@ fn check_figures(node: &Node) -> Vec<i64> {
     assert_eq!(throttle("ada 4 1 1000 6"), [1, 5, 5, -1, 0]);
     assert_eq!(throttle("ada 4 1 1000 4"), [0, 5, 1, -1, 4000]);
     assert!(matches!(throttle("ada 4 1 1000 2"), [1, 5, 1, 900..=1000, 3900..=4000]));
-    assert_eq!(throttle("ada 4 1 2000"), [0, 5, 4, -1, 2000]);
-    assert_eq!(throttle("ada 4294967294 1 864000000 4294967295")[..3], [0, 4_294_967_295, 0]);
+    assert!(matches!(throttle("ada 4 1 2000"), [0, 5, 0, -1, 9800..=10_000]));
+    assert_eq!(throttle("bob 4294967294 1 864000000 4294967295")[..3], [0, 4_294_967_295, 0]);
 
     let mut pipeline = redis::pipe();
     for key in [b"\xfe", b"\xff"].repeat(500) {
@@ -40,23 +38,30 @@ async fn the_figures_are_the_same_with_and_without_redis() {
     assert_eq!(remaining, expected);
 }
 
-#[tokio::test]
-async fn a_new_limit_replaces_only_an_idle_one() {
-    let node = Node::start(EXAMPLE_RULES, "").await;
-    let mut busy = redis::pipe();
-    for period in 10_001..11_000 {
-        // The key that was used last is idle, but the other one is not.
-        busy.cmd("CL.THROTTLE").arg(("ada", 0, 1, period));
-        busy.cmd("CL.THROTTLE").arg(("bob", 0, 1, period, 0)).ignore();
-    }
-    busy.exec(&mut node.connection()).unwrap();
-    node.throttle::<()>("ada 0 1 1").unwrap();
-    until("a limit is idle", || async { node.throttle::<()>("ada 0 1 20000").is_ok() }).await;
+fn check_changing_limits(node: &Node) {
+    let is_allowed = |arguments| node.throttle::<Figures>(arguments).unwrap()[0] == 0;
+    assert!(is_allowed("ada 4 5 3600 5"));
+    assert!(!is_allowed("ada 2 3 3600"), "a lower limit");
+    assert!(!is_allowed("ada 4 5 3600"), "the old limit");
+    assert!(is_allowed("ada 6 7 3600 2") && !is_allowed("ada 6 7 3600"), "a higher limit");
 
-    let error = node.throttle::<()>("ada 0 1 30000").unwrap_err();
-    assert_eq!(error.detail(), Some("too many different limits: 1000 are in use"));
-    let replies: Vec<Figures> = busy.query(&mut node.connection()).unwrap();
-    assert_eq!(replies.iter().filter(|it| it[0] == 1).count(), 999);
+    let removed: i64 = redis::cmd("DEL").arg(("ada", "bob")).query(&mut node.connection()).unwrap();
+    assert_eq!(removed, 1);
+    assert!(is_allowed("ada 6 7 3600 7"));
+
+    let mut tenants = redis::pipe();
+    for quota in 1..=2_000 {
+        tenants.cmd("CL.THROTTLE").arg((format!("tenant-{quota}"), quota, quota, 2_592_000));
+    }
+    let replies: Vec<Figures> = tenants.query(&mut node.connection()).unwrap();
+    assert!(replies.iter().map(|figures| figures[2]).eq(1..=2_000));
+}
+
+#[tokio::test]
+async fn each_key_has_one_count_under_any_number_of_limits() {
+    check_changing_limits(&Node::start(EXAMPLE_RULES, "").await);
+    let Some(redis) = Server::redis().await else { return };
+    check_changing_limits(&Node::start(EXAMPLE_RULES, &redis.options()).await);
 }
 
 #[tokio::test]

@@ -1,7 +1,5 @@
 //! The reasons for refusing a request, and their responses.
 
-use std::time::Duration;
-
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;
 use http::header::{RETRY_AFTER, WWW_AUTHENTICATE};
@@ -16,9 +14,9 @@ pub enum AccountError {
     /// The password or the token is missing or wrong.
     #[error("The name, the password, or the token is missing or wrong.")]
     Unauthorized,
-    /// There were too many wrong passwords. Contains the time to wait.
-    #[error("There were too many wrong passwords. Try again in {} s.", .0.as_secs() + 1)]
-    TooManyGuesses(Duration),
+    /// There were too many wrong passwords. Contains the seconds to wait.
+    #[error("There were too many wrong passwords. Try again in {0} s.")]
+    TooManyGuesses(u64),
     /// A page of another origin has sent the request.
     #[error("Pages of other sites cannot use this service.")]
     CrossSite,
@@ -80,7 +78,7 @@ impl IntoResponse for AccountError {
             Self::Unauthorized => {
                 Some([(WWW_AUTHENTICATE, r#"Basic realm="voussoir""#.to_owned())])
             }
-            Self::TooManyGuesses(wait) => Some([(RETRY_AFTER, (wait.as_secs() + 1).to_string())]),
+            Self::TooManyGuesses(seconds) => Some([(RETRY_AFTER, seconds.to_string())]),
             _ => None,
         };
         (header, Problem::from(self)).into_response()

@@ -86,6 +86,6 @@ impl Guesses {
 }
 
 fn allow(decision: Decision) -> Result<(), AccountError> {
-    let wait = decision.retry_after().unwrap_or_default();
-    if decision.is_allowed() { Ok(()) } else { Err(AccountError::TooManyGuesses(wait)) }
+    let Err(denied) = decision.into_result() else { return Ok(()) };
+    Err(AccountError::TooManyGuesses(denied.retry_after_secs().unwrap_or(1)))
 }

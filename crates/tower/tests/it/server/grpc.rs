@@ -180,7 +180,7 @@ proptest! {
         let bucket = TokenBucket::new(1, Duration::from_nanos(period));
         let limiter = RateLimiter::builder(bucket).clock(&ManualClock::new()).build().unwrap();
         while limiter.check("all").is_allowed() {}
-        let exact = limiter.peek("all").retry_after();
+        let exact = limiter.peek("all").into_result().unwrap_err().retry_after();
 
         let request = support::grpc("application/grpc");
         let response = now(support::send(&support::limit_all(limiter), request));

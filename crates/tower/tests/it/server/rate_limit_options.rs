@@ -8,8 +8,8 @@ use futures_util::future::join_all;
 use http::{HeaderMap, StatusCode};
 use tokio::time::{Instant, sleep};
 use voussoir_ratelimit::{
-    Answer, ConfigError, Decision, LeakyBucket, ManualClock, Plan, RateLimit, RateLimiter,
-    TokenBucket,
+    Answer, ConfigError, Decision, Denied, Key, LeakyBucket, ManualClock, Plan, RateLimit,
+    RateLimiter, RateLimiterBuilder, RestartedLimit, StoreError, TokenBucket,
 };
 use voussoir_tower::{HeaderStyle, RateLimitLayer, Rule, RuleKey, RuleOrder, RuleSet, Rules};
 
@@ -161,19 +161,35 @@ async fn a_shadow_limit_neither_refuses_nor_delays() {
 struct Remote(RateLimiter);
 
 impl RateLimit for Remote {
-    fn check(&self, key: &str, plan: Option<&str>, n: u32) -> Answer<(Decision, Plan)> {
-        let answer = RateLimit::check(&self.0, key, plan, n);
+    fn check(&self, key: &Key<'_>, n: u32) -> Answer<(Decision, Plan)> {
+        let answer = RateLimit::check(&self.0, key, n);
         Answer::Later(Box::pin(async move {
             sleep(Duration::from_millis(5)).await;
-            answer.get().await
+            answer.await
         }))
     }
 
-    fn refund(&self, _: &str, _: Option<&str>, _: u32) -> Answer<()> {
+    fn peek(&self, _: &Key<'_>, _: u32) -> Answer<(Decision, Plan)> {
         unreachable!()
     }
 
-    fn reconfigure(&self, _: Vec<Plan>) -> Result<(), ConfigError> {
+    fn until_ready_within(&self, _: &Key<'_>, _: u32, _: Duration) -> Answer<Result<(), Denied>> {
+        unreachable!()
+    }
+
+    fn refund(&self, _: &Key<'_>, _: u32) -> Answer<Result<(), StoreError>> {
+        unreachable!()
+    }
+
+    fn force_consume(&self, _: &Key<'_>, _: u32) -> Answer<Result<(), StoreError>> {
+        unreachable!()
+    }
+
+    fn remove(&self, _: &Key<'_>) -> Answer<Result<bool, StoreError>> {
+        unreachable!()
+    }
+
+    fn reconfigure(&self, _: RateLimiterBuilder) -> Result<Vec<RestartedLimit>, ConfigError> {
         unreachable!()
     }
 }
@@ -216,7 +232,7 @@ async fn new_plans_apply_to_a_running_service_without_a_second_burst() {
     let limiter = two_per_second();
     let layer = limit_all(limiter.clone());
     assert_eq!(admitted(&layer, 9).await, 2);
-    limiter.reconfigure(vec![Plan::new("new", TokenBucket::per_minute(6))]).unwrap();
+    limiter.reconfigure(Plan::new("new", TokenBucket::per_minute(6))).unwrap();
     let response = send(&layer, get("/")).await;
     assert_eq!(header(response.headers(), "ratelimit-policy"), "\"new\";q=6;w=60");
     assert_eq!(header(response.headers(), "ratelimit"), "\"new\";r=3;t=30");

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use voussoir_core::{ManualClock, Nanos};
 use voussoir_ratelimit::{
-    Answer, ConfigError, Decision, Plan, RateLimit, RateLimiter, RateLimiterBuilder,
+    Answer, ConfigError, Decision, Denied, Key, Plan, RateLimit, RateLimiter, RateLimiterBuilder,
+    RestartedLimit, StoreError,
 };
 use voussoir_tower::{PathPattern, RateLimitLayer, Rule, RuleKey, RuleOrder, RuleSet, Rules};
 
@@ -410,20 +411,36 @@ type Left = Arc<Mutex<BTreeMap<String, u32>>>;
 struct Recording(RateLimiter, Left);
 
 impl RateLimit for Recording {
-    fn check(&self, key: &str, plan: Option<&str>, n: u32) -> Answer<(Decision, Plan)> {
-        let (decision, plan) = now(RateLimit::check(&self.0, key, plan, n).get());
+    fn check(&self, key: &Key<'_>, n: u32) -> Answer<(Decision, Plan)> {
+        let (decision, plan) = now(RateLimit::check(&self.0, key, n).into_future());
         self.1.lock().unwrap().insert(plan.name().to_owned(), decision.remaining());
         // Let other threads run between two rules.
         std::thread::sleep(Duration::from_micros(1));
         Answer::Now((decision, plan))
     }
 
-    fn refund(&self, key: &str, plan: Option<&str>, n: u32) -> Answer<()> {
-        RateLimit::refund(&self.0, key, plan, n)
+    fn peek(&self, key: &Key<'_>, n: u32) -> Answer<(Decision, Plan)> {
+        RateLimit::peek(&self.0, key, n)
     }
 
-    fn reconfigure(&self, plans: Vec<Plan>) -> Result<(), ConfigError> {
-        self.0.reconfigure(plans)
+    fn until_ready_within(&self, _: &Key<'_>, _: u32, _: Duration) -> Answer<Result<(), Denied>> {
+        unreachable!()
+    }
+
+    fn refund(&self, key: &Key<'_>, n: u32) -> Answer<Result<(), StoreError>> {
+        RateLimit::refund(&self.0, key, n)
+    }
+
+    fn force_consume(&self, _: &Key<'_>, _: u32) -> Answer<Result<(), StoreError>> {
+        unreachable!()
+    }
+
+    fn remove(&self, _: &Key<'_>) -> Answer<Result<bool, StoreError>> {
+        unreachable!()
+    }
+
+    fn reconfigure(&self, options: RateLimiterBuilder) -> Result<Vec<RestartedLimit>, ConfigError> {
+        self.0.reconfigure(options)
     }
 }
 

@@ -1,0 +1,114 @@
+//! A bounded map from the hashes of keys to their counts.
+//!
+//! Each new key looks for a few idle ones to remove, so there is no background task.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+use hashbrown::HashTable;
+
+/// The slots that a new key searches for idle keys. A table that has grown has at most 16/7 slots per key,
+/// so the search covers it before half as many new keys have arrived.
+const SLOTS_PER_INSERT: usize = 8;
+
+/// The slots to search if there is no room for a new key.
+const SLOTS_WHEN_FULL: usize = 128;
+
+#[derive(Clone)]
+pub(crate) struct Counts<C> {
+    entries: HashTable<(u64, C)>,
+    /// The number of keys in this map and its clones in the other shards.
+    keys: Arc<AtomicUsize>,
+    pub(crate) max_keys: usize,
+    /// Where the search for idle keys continues.
+    next_slot: usize,
+}
+
+impl<C: Default> Counts<C> {
+    /// Creates an empty map. Its clones hold at most `max_keys` keys together.
+    pub(crate) fn new(max_keys: usize) -> Self {
+        Self { entries: HashTable::new(), keys: Arc::default(), max_keys, next_slot: 0 }
+    }
+
+    #[inline]
+    pub(crate) fn find(&mut self, hash: u64) -> Option<&mut C> {
+        let (_, count) = self.entries.find_mut(hash, |entry| entry.0 == hash)?;
+        Some(count)
+    }
+
+    /// Calls `change` with the count of a new key. Returns `None` if there is no room.
+    #[cold]
+    pub(crate) fn update_new<R>(
+        &mut self,
+        hash: u64,
+        is_idle: impl Fn(&mut C) -> bool,
+        change: impl FnOnce(&mut C) -> R,
+    ) -> Option<R> {
+        let is_full = self.keys.load(Relaxed) >= self.max_keys;
+        self.remove_idle(if is_full { SLOTS_WHEN_FULL } else { SLOTS_PER_INSERT }, &is_idle);
+        if self.keys.fetch_add(1, Relaxed) >= self.max_keys {
+            self.keys.fetch_sub(1, Relaxed);
+            return None;
+        }
+
+        let mut count = C::default();
+        let result = change(&mut count);
+        if is_idle(&mut count) {
+            self.keys.fetch_sub(1, Relaxed);
+        } else {
+            self.entries.insert_unique(hash, (hash, count), |entry| entry.0);
+        }
+        Some(result)
+    }
+
+    /// Returns the count of a key, and adds the key even if there is no room.
+    pub(crate) fn find_or_insert(&mut self, hash: u64) -> &mut C {
+        let entry = self.entries.entry(hash, |entry| entry.0 == hash, |entry| entry.0);
+        let entry = entry.or_insert_with(|| {
+            self.keys.fetch_add(1, Relaxed);
+            (hash, C::default())
+        });
+        &mut entry.into_mut().1
+    }
+
+    pub(crate) fn remove(&mut self, hash: u64) -> bool {
+        let Ok(entry) = self.entries.find_entry(hash, |entry| entry.0 == hash) else {
+            return false;
+        };
+        entry.remove();
+        self.keys.fetch_sub(1, Relaxed);
+        true
+    }
+
+    pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = (u64, &mut C)> {
+        self.entries.iter_mut().map(|(hash, count)| (*hash, count))
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.entries.len()
+    }
+
+    /// Returns the bytes of the slots, plus `of_count` for each key.
+    pub(crate) fn heap_bytes(&self, of_count: fn(&C) -> usize) -> usize {
+        let counts: usize = self.entries.iter().map(|(_, count)| of_count(count)).sum();
+        self.entries.allocation_size() + counts
+    }
+
+    fn remove_idle(&mut self, slots: usize, is_idle: impl Fn(&mut C) -> bool) {
+        let all_slots = self.entries.num_buckets();
+        for _ in 0..slots.min(all_slots) {
+            self.next_slot = (self.next_slot + 1) % all_slots;
+            if let Ok(mut entry) = self.entries.get_bucket_entry(self.next_slot)
+                && is_idle(&mut entry.get_mut().1)
+            {
+                entry.remove();
+                self.keys.fetch_sub(1, Relaxed);
+            }
+        }
+
+        // Release the memory of a flood of keys.
+        if self.entries.len().max(8) < all_slots / 8 {
+            self.entries.shrink_to_fit(|entry| entry.0);
+        }
+    }
+}

@@ -1,0 +1,120 @@
+//! The count of a key whose limit comes with each call. [`Key::with_limit`](crate::Key::with_limit) states the rules.
+//!
+//! The state is never cut down to a smaller capacity, because changing back would then return the rest. A key that
+//! does not fit into its new limit stays under another one until it does.
+
+use crate::bucket::TokenBucket;
+use crate::convert::has_same_windows;
+use crate::decision::Decision;
+use crate::limit::Limit;
+use crate::operation::Operation;
+use crate::state::{Algorithm, State};
+
+#[derive(Clone, Debug)]
+pub(crate) struct CustomCount {
+    /// The limit under which the used tokens come back.
+    limit: Limit,
+    state: State,
+}
+
+const _: () = assert!(size_of::<(u64, CustomCount)>() <= 64);
+
+impl Default for CustomCount {
+    fn default() -> Self {
+        Self { limit: Limit::Unlimited, state: State::Unused }
+    }
+}
+
+impl CustomCount {
+    /// Applies `operation` under `limit`, which must count requests.
+    pub(crate) fn apply(
+        &mut self,
+        limit: Limit,
+        operation: Operation,
+        now: u64,
+        cost: u32,
+    ) -> Decision {
+        if limit != self.limit && self.is_idle(now) {
+            *self = Self { limit, state: State::Unused };
+        }
+        if !self.changes_to(limit, operation, now, cost) {
+            return self.apply_unchanged(limit, operation, now, cost);
+        }
+
+        let mut changed = self.changed_to(limit, now);
+        let decision = changed.apply_unchanged(limit, operation, now, cost);
+        if operation != Operation::Peek && cost > 0 {
+            *self = changed;
+        }
+        decision
+    }
+
+    pub(crate) fn is_idle(&mut self, now: u64) -> bool {
+        self.limit.is_idle(&mut self.state, now)
+    }
+
+    pub(crate) fn heap_bytes(&self) -> usize {
+        self.state.heap_bytes()
+    }
+
+    fn changes_to(&mut self, limit: Limit, operation: Operation, now: u64, cost: u32) -> bool {
+        if limit == self.limit || operation == Operation::Refund {
+            return false;
+        }
+        let needed = if operation == Operation::ForceConsume { 0 } else { cost };
+        let Some(room) = limit.capacity().checked_sub(needed) else { return false };
+
+        self.limit.used(&mut self.state, now) <= room || is_faster(limit, self.limit)
+    }
+
+    /// Returns the same used tokens under `limit`, or under a bucket with its rate if they exceed its capacity.
+    fn changed_to(&mut self, mut limit: Limit, now: u64) -> Self {
+        let used = self.limit.used(&mut self.state, now);
+        if used > limit.capacity() {
+            let (count, period) = limit.rate();
+            limit = TokenBucket::new(count, period).burst(used).into();
+        }
+
+        let mut state = State::Unused;
+        if let (Some(old), Some(new)) = (self.limit.gcra(), limit.gcra()) {
+            state = new.convert(old, &mut self.state, now);
+        } else if has_same_windows(&self.limit, &limit) {
+            // Bring the state up to date, so that the new rate does not apply to the past.
+            state = self.state.clone();
+            self.limit.consume(&mut state, now, 0);
+        } else {
+            limit.consume(&mut state, now, used);
+        }
+        Self { limit, state }
+    }
+
+    /// Applies `operation` with the capacity of `limit`, while the tokens come back under the present limit.
+    fn apply_unchanged(
+        &mut self,
+        limit: Limit,
+        operation: Operation,
+        now: u64,
+        cost: u32,
+    ) -> Decision {
+        if limit == self.limit || matches!(operation, Operation::Refund | Operation::ForceConsume) {
+            return operation.apply(&self.limit, &mut self.state, now, cost);
+        }
+
+        let capacity = limit.capacity();
+        let remaining = capacity.saturating_sub(self.limit.used(&mut self.state, now));
+        let reset = self.limit.until_used(&mut self.state, now, 0);
+        if cost == 0 {
+            return Decision::allowed(capacity, cost, remaining, reset);
+        }
+
+        // A request that fits would have changed the limit.
+        let wait = || self.limit.until_used(&mut self.state, now, capacity - cost);
+        Decision::denied(capacity, cost, remaining, reset, wait)
+    }
+}
+
+fn is_faster(one: Limit, other: Limit) -> bool {
+    let (count, period) = one.rate();
+    let (other_count, other_period) = other.rate();
+    u128::from(count) * other_period.as_nanos() > u128::from(other_count) * period.as_nanos()
+}

@@ -1,0 +1,65 @@
+//! The part of a limiter that one lock protects.
+
+use crate::counts::Counts;
+use crate::custom::CustomCount;
+use crate::decision::Decision;
+use crate::limit::Limit;
+use crate::operation::Operation;
+use crate::state::State;
+use crate::table::Table;
+
+#[derive(Clone)]
+pub(crate) struct Shard {
+    /// The time of the current or the last operation.
+    pub(crate) time: u64,
+    /// One table for each plan.
+    pub(crate) tables: Vec<Table>,
+    /// The keys with a custom limit.
+    pub(crate) custom: Counts<CustomCount>,
+}
+
+impl Shard {
+    pub(crate) fn remove(&mut self, hash: u64) -> bool {
+        let mut was_held = self.custom.remove(hash);
+        for table in &mut self.tables {
+            was_held |= table.states.remove(hash);
+        }
+        was_held
+    }
+
+    pub(crate) fn set_max_keys(&mut self, max_keys: usize) {
+        self.custom.max_keys = max_keys;
+        for table in &mut self.tables {
+            table.states.max_keys = max_keys;
+        }
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        let in_plans: usize = self.tables.iter().map(|table| table.states.len()).sum();
+        in_plans + self.custom.len()
+    }
+
+    pub(crate) fn heap_bytes(&self) -> usize {
+        let of_table = |it: &Table| size_of::<Table>() + it.states.heap_bytes(State::heap_bytes);
+        let in_plans: usize = self.tables.iter().map(of_table).sum();
+        in_plans + self.custom.heap_bytes(CustomCount::heap_bytes)
+    }
+}
+
+impl Counts<CustomCount> {
+    /// Applies `operation` to the count of `hash`. Returns `None` if it is new and there is no room.
+    pub(crate) fn apply(
+        &mut self,
+        hash: u64,
+        limit: Limit,
+        operation: Operation,
+        now: u64,
+        cost: u32,
+    ) -> Option<Decision> {
+        let apply = |count: &mut CustomCount| count.apply(limit, operation, now, cost);
+        match self.find(hash) {
+            Some(count) => Some(apply(count)),
+            None => self.update_new(hash, |count| count.is_idle(now), apply),
+        }
+    }
+}

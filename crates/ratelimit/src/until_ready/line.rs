@@ -1,0 +1,320 @@
+//! The order of waiting callers, and what keeps a line moving.
+//!
+//! A future can be held without being polled, for example in a `select!` loop or in a buffered stream. If it is first
+//! in line, it must not block the others. So each caller also has a slow timer. If it finds the first one overdue, it
+//! wakes it, lets other tasks run, and removes it from the line if it still has not been polled. A removed future
+//! returns to its old position when it is polled again.
+//!
+//! Cloning, dropping, and using a waker can run code of the executor, so it must happen without the lock. That is why
+//! variables for old wakers are declared before the guard, and so dropped after it.
+
+use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::ops::Bound;
+use std::pin::pin;
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use voussoir_core::{Clock, Nanos};
+
+use super::{LineId, Wait};
+
+/// How long the first future may be overdue before others pass it. Its thread may just be waiting for the CPU.
+const GRACE: Duration = Duration::from_millis(10);
+
+/// The longest time until a new caller near the front looks at the first one, which can leave early.
+const FIRST_RECHECK: Duration = Duration::from_millis(100);
+
+/// The number of callers at the front whose timers are not spread out.
+const FRONT: u64 = 32;
+
+/// The time between the timers of the other callers, so that a long line never wakes all at once.
+const SPREAD_MILLIS: u64 = 2;
+
+/// The most callers that one answer of a server lets ask concurrently.
+const MAX_ASKING: usize = 256;
+
+/// The line, and a number that increases with each arrival.
+type Position = (LineId, u64);
+
+#[derive(Debug, Default)]
+pub(super) struct Lines {
+    waiters: BTreeMap<Position, Waiter>,
+    arrivals: u64,
+}
+
+#[derive(Debug)]
+struct Waiter {
+    request: Wait,
+    /// One more than that of the caller ahead at the arrival, so differences estimate distances.
+    rank: u64,
+    /// `None` after the waker was used, until the next poll.
+    waker: Option<Waker>,
+    polls: u64,
+    /// When this caller should run next, if it is first in line.
+    due_at: Nanos,
+    /// Whether tokens were returned since it began to ask, so that the answer may be outdated.
+    must_retry: bool,
+    /// Whether it may ask a server without being first, because there seem to be enough tokens.
+    may_ask: bool,
+}
+
+impl Lines {
+    pub(super) fn is_empty(&self) -> bool {
+        self.waiters.is_empty()
+    }
+
+    /// Lets the first caller of the lines `from` to `to` ask again, and returns their wakers.
+    pub(super) fn retry_first_of_each(
+        &mut self,
+        from: LineId,
+        to: LineId,
+        now: Nanos,
+    ) -> Vec<Waker> {
+        let mut wakers = Vec::new();
+        let mut start = Bound::Included((from, 0));
+        let end = Bound::Included((to, u64::MAX));
+
+        while let Some((&(line, _), first)) = self.waiters.range_mut((start, end)).next() {
+            first.due_at = first.due_at.min(now);
+            first.must_retry = true;
+            wakers.extend(first.waker.take());
+            start = Bound::Excluded((line, u64::MAX));
+        }
+        wakers
+    }
+
+    fn line(&mut self, line: LineId) -> impl DoubleEndedIterator<Item = (Position, &mut Waiter)> {
+        let waiters = self.waiters.range_mut((line, 0)..=(line, u64::MAX));
+        waiters.map(|(position, waiter)| (*position, waiter))
+    }
+
+    fn first(&mut self, line: LineId) -> Option<(Position, &mut Waiter)> {
+        self.line(line).next()
+    }
+
+    fn is_first(&mut self, position: Position) -> bool {
+        self.first(position.0).is_some_and(|(first, _)| first == position)
+    }
+}
+
+impl Waiter {
+    fn new(request: Wait, rank: u64, now: Nanos) -> Self {
+        Self {
+            request,
+            rank,
+            waker: None,
+            polls: 0,
+            due_at: now,
+            must_retry: false,
+            may_ask: false,
+        }
+    }
+}
+
+/// When a caller can take tokens.
+#[derive(Clone, Copy)]
+pub(super) enum Turn {
+    Now,
+    Later { first_due_in: Duration, recheck_in: Duration },
+}
+
+/// The entry of one caller in a line. Dropping it leaves the line.
+pub(super) struct LineEntry<'a> {
+    lines: &'a Mutex<Lines>,
+    clock: &'a Clock,
+    position: Position,
+    rank: u64,
+    request: Wait,
+    is_remote: bool,
+    arrived_at: Nanos,
+    /// The overdue future that this one has woken, and how often it had been polled by then.
+    woken: Option<(Position, u64)>,
+}
+
+impl<'a> LineEntry<'a> {
+    pub(super) fn new(
+        lines: &'a Mutex<Lines>,
+        clock: &'a Clock,
+        line: LineId,
+        request: Wait,
+        is_remote: bool,
+    ) -> Self {
+        let arrived_at = clock.now();
+        let mut locked = lines.lock();
+        locked.arrivals += 1;
+        let position = (line, locked.arrivals);
+
+        let is_first_asking = locked.first(line).is_none_or(|(_, first)| first.may_ask);
+        let last = locked.line(line).next_back().map(|(_, last)| (last.rank, last.may_ask));
+        let (rank_ahead, is_last_asking) = last.unwrap_or((0, true));
+        let rank = rank_ahead + 1;
+
+        let mut waiter = Waiter::new(request, rank, arrived_at);
+        waiter.may_ask = is_remote && is_first_asking && is_last_asking;
+        locked.waiters.insert(position, waiter);
+        drop(locked);
+
+        Self { lines, clock, position, rank, request, is_remote, arrived_at, woken: None }
+    }
+
+    /// Returns the time until the deadline, if there is one.
+    pub(super) fn time_left(&self) -> Option<Duration> {
+        let waited = self.clock.now().saturating_duration_since(self.arrived_at);
+        Some(self.request.max_wait?.saturating_sub(waited))
+    }
+
+    /// Returns whether this caller can take tokens, after passing the futures ahead that nobody polls.
+    pub(super) fn poll_turn(&mut self, context: &Context<'_>) -> Poll<Turn> {
+        let now = self.clock.now();
+        let mut waker = Some(context.waker().clone());
+        let mut removed = Vec::new();
+        let mut lines = self.lines.lock();
+
+        let waiter = self.register(&mut lines, &mut waker, now);
+        waiter.must_retry = false;
+        if waiter.may_ask {
+            return Poll::Ready(Turn::Now);
+        }
+
+        while let Some((position, first)) = lines.first(self.position.0)
+            && position != self.position
+        {
+            if self.woken.take() == Some((position, first.polls)) {
+                removed.extend(lines.waiters.remove(&position));
+                continue;
+            }
+
+            // Held futures come in groups, so only the first of them gets the grace.
+            let is_overdue = !removed.is_empty() || now >= first.due_at.saturating_add(GRACE);
+            if !is_overdue || (first.request.is_thread && removed.is_empty()) {
+                return Poll::Ready(self.later(first, now));
+            }
+
+            // A thread cannot be held, so it is never removed.
+            self.woken = (!first.request.is_thread).then_some((position, first.polls));
+            first.due_at = first.due_at.min(now);
+            let first_waker = first.waker.take();
+            drop(lines);
+
+            if let Some(first_waker) = first_waker {
+                first_waker.wake();
+            }
+            // Let the first future run before the next look.
+            context.waker().wake_by_ref();
+            return Poll::Pending;
+        }
+        Poll::Ready(Turn::Now)
+    }
+
+    /// Awaits an answer of the limiter, and shows the others meanwhile that this future is being polled.
+    pub(super) async fn stay_awake<F: Future>(&self, answer: F) -> F::Output {
+        let mut answer = pin!(answer);
+        poll_fn(|context| {
+            let poll = answer.as_mut().poll(context);
+            if poll.is_pending() {
+                let now = self.clock.now();
+                let mut waker = Some(context.waker().clone());
+                let mut lines = self.lines.lock();
+                self.register(&mut lines, &mut waker, now).due_at = now;
+            }
+            poll
+        })
+        .await
+    }
+
+    /// Sets when to ask the limiter again after a denial. Returns `false` if that is up to a caller ahead.
+    pub(super) fn ask_again_after(&self, wait: Duration) -> bool {
+        let now = self.clock.now();
+        let mut lines = self.lines.lock();
+        if let Some(waiter) = lines.waiters.get_mut(&self.position) {
+            waiter.may_ask = false;
+            waiter.due_at = if waiter.must_retry { now } else { now.saturating_add(wait) };
+        }
+        lines.is_first(self.position)
+    }
+
+    /// Returns whether this caller should stop sleeping and ask the limiter.
+    pub(super) fn is_due(&self, context: &Context<'_>) -> bool {
+        let now = self.clock.now();
+        let mut waker = Some(context.waker().clone());
+        let mut lines = self.lines.lock();
+
+        let waiter = self.register(&mut lines, &mut waker, now);
+        waiter.may_ask || (waiter.due_at <= now && lines.is_first(self.position))
+    }
+
+    /// Lets the next callers ask a server concurrently, as far as the `remaining` tokens suffice for them.
+    pub(super) fn let_others_ask(&self, mut remaining: u32) {
+        if !self.is_remote {
+            return;
+        }
+        let mut wakers = Vec::new();
+        let mut lines = self.lines.lock();
+
+        let others = lines.line(self.position.0).filter(|(position, _)| *position != self.position);
+        for (_, waiter) in others.take(MAX_ASKING) {
+            let Some(rest) = remaining.checked_sub(waiter.request.cost) else { break };
+            remaining = rest;
+            if !waiter.may_ask {
+                waiter.may_ask = true;
+                wakers.extend(waiter.waker.take());
+            }
+        }
+        drop(lines);
+
+        for waker in wakers {
+            waker.wake();
+        }
+    }
+
+    /// Records a poll, and swaps `waker` with the stored one. A removed future returns to the line.
+    fn register<'l>(
+        &self,
+        lines: &'l mut Lines,
+        waker: &mut Option<Waker>,
+        now: Nanos,
+    ) -> &'l mut Waiter {
+        let entry = lines.waiters.entry(self.position);
+        let waiter = entry.or_insert_with(|| Waiter::new(self.request, self.rank, now));
+        waiter.polls += 1;
+        std::mem::swap(&mut waiter.waker, waker);
+        waiter
+    }
+
+    /// Returns when to look at `first` again.
+    ///
+    /// The caller ahead wakes this one in time, so the timer is only for the case that it does not. It grows with the
+    /// time in line and with the distance from the front, so each caller wakes only a few times.
+    fn later(&self, first: &Waiter, now: Nanos) -> Turn {
+        let first_due_in = first.due_at.saturating_duration_since(now);
+        let until_overdue = first_due_in.saturating_add(GRACE).min(FIRST_RECHECK);
+        let patience = now.saturating_duration_since(self.arrived_at);
+
+        let distance = self.rank.saturating_sub(first.rank).saturating_sub(FRONT);
+        let spread = Duration::from_millis(distance.saturating_mul(SPREAD_MILLIS));
+        Turn::Later { first_due_in, recheck_in: until_overdue.max(patience) + spread }
+    }
+}
+
+impl Drop for LineEntry<'_> {
+    fn drop(&mut self) {
+        let now = self.clock.now();
+        let mut lines = self.lines.lock();
+        let was_first = lines.is_first(self.position);
+        let removed = lines.waiters.remove(&self.position);
+
+        let next = lines.first(self.position.0).filter(|_| was_first);
+        let next_waker = next.and_then(|(_, next)| {
+            next.due_at = now;
+            next.waker.take()
+        });
+        drop(lines);
+
+        drop(removed);
+        if let Some(next_waker) = next_waker {
+            next_waker.wake();
+        }
+    }
+}
