@@ -1,7 +1,11 @@
+use std::marker::PhantomData;
+
 use crate::error::BuildError;
 use crate::fold::Fold;
+use crate::header::{Section, Sections};
 use crate::index::Index;
-use crate::{stored, terms, write};
+use crate::weight::Weight;
+use crate::{alphabet, stored, terms, write};
 
 /// The treatment of strings that are added more than once.
 ///
@@ -15,8 +19,8 @@ pub enum Duplicates {
     /// order of additions does not matter.
     #[default]
     Max,
-    /// Add the weights, up to `u64::MAX`, and keep the greatest payload. The order of additions
-    /// does not matter.
+    /// Add the weights as [`Suggester::increase`](crate::Suggester::increase) does, and keep the greatest
+    /// payload. The order of additions does not matter, except for the rounding of decayed weights.
     Sum,
     /// Keep the first.
     First,
@@ -47,8 +51,17 @@ pub enum Duplicates {
 /// build needs.
 #[derive(Clone, Debug, Default)]
 #[must_use = "a builder does nothing until `build` is called"]
-pub struct IndexBuilder {
+pub struct IndexBuilder<W = u64> {
+    draft: Draft,
+    weights: PhantomData<W>,
+}
+
+/// The part of a builder that does not depend on the type of the weights, and is compiled only once.
+#[derive(Clone, Debug, Default)]
+struct Draft {
     fold: Fold,
+    /// Whether some items were folded differently.
+    fold_after_add: bool,
     duplicates: Duplicates,
     terms: bool,
     /// The stored forms, one after the other.
@@ -67,7 +80,7 @@ struct Item {
     payload: u64,
 }
 
-impl Index {
+impl<W: Weight> Index<Vec<u8>, W> {
     /// Builds an index of strings in any order. If a string occurs twice, the greatest weight
     /// counts.
     ///
@@ -75,7 +88,7 @@ impl Index {
     ///
     /// Returns the errors of [`IndexBuilder::add`] and [`IndexBuilder::build`].
     pub fn build<T: AsRef<str>>(
-        strings: impl IntoIterator<Item = (T, u64)>,
+        strings: impl IntoIterator<Item = (T, W)>,
     ) -> Result<Self, BuildError> {
         let mut builder = Self::builder();
         for (text, weight) in strings {
@@ -85,29 +98,30 @@ impl Index {
     }
 
     /// Returns a builder with options.
-    pub fn builder() -> IndexBuilder {
-        IndexBuilder::default()
+    pub fn builder() -> IndexBuilder<W> {
+        IndexBuilder { draft: Draft::default(), weights: PhantomData }
     }
 }
 
-impl IndexBuilder {
+impl<W: Weight> IndexBuilder<W> {
     /// Sets which differences between strings to ignore; [`Fold::NONE`] by default. Call it before
-    /// adding strings.
+    /// adding strings, or [`build`](Self::build) fails.
     pub fn fold(mut self, fold: Fold) -> Self {
-        self.fold = fold;
+        self.draft.fold_after_add |= fold != self.draft.fold && !self.draft.items.is_empty();
+        self.draft.fold = fold;
         self
     }
 
     /// Sets what to do with a string that is added twice; [`Duplicates::Max`] by default.
     pub fn duplicates(mut self, duplicates: Duplicates) -> Self {
-        self.duplicates = duplicates;
+        self.draft.duplicates = duplicates;
         self
     }
 
     /// Sets whether to support [`Index::search`], which takes about 10 bytes per string and 3 per
     /// word.
     pub fn terms(mut self, terms: bool) -> Self {
-        self.terms = terms;
+        self.draft.terms = terms;
         self
     }
 
@@ -117,7 +131,7 @@ impl IndexBuilder {
     ///
     /// Returns [`BuildError::TooLong`] if the string or its key is longer than
     /// [`MAX_LEN`](crate::MAX_LEN).
-    pub fn add(&mut self, text: &str, weight: u64) -> Result<(), BuildError> {
+    pub fn add(&mut self, text: &str, weight: W) -> Result<(), BuildError> {
         self.add_with_payload(text, weight, 0)
     }
 
@@ -132,20 +146,47 @@ impl IndexBuilder {
     pub fn add_with_payload(
         &mut self,
         text: &str,
-        weight: u64,
+        weight: W,
         payload: u64,
     ) -> Result<(), BuildError> {
+        self.draft.add(text, weight.encode(), payload)
+    }
+
+    /// Adds a string by its stored form and its stored weight.
+    pub(crate) fn add_stored(&mut self, stored: &[u8], weight: u64, payload: u64) {
+        let start = self.draft.bytes.len();
+        self.draft.bytes.extend(stored);
+        self.draft.push(start, weight, payload);
+    }
+
+    /// Builds the index.
+    ///
+    /// The same strings give the same bytes, whatever the order of additions, unless [`Duplicates`]
+    /// depends on it.
+    ///
+    /// Complexity: O(bytes), and O(strings × log strings) if they were not in order.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`BuildError::Duplicate`] with [`Duplicates::Refuse`], [`BuildError::FoldAfterAdd`] if the
+    /// [fold](Self::fold) was changed too late, and [`BuildError::TooLarge`] if there are more than 2^32 - 2
+    /// strings or 4 GiB of text.
+    pub fn build(self) -> Result<Index<Vec<u8>, W>, BuildError> {
+        let fold = self.draft.fold;
+        let sections = self.draft.write(|a, b| W::decode(a).plus(W::decode(b)).encode())?;
+        Ok(Index::from_sections(sections, fold))
+    }
+}
+
+/// Adds two stored weights.
+type Sum = fn(u64, u64) -> u64;
+
+impl Draft {
+    fn add(&mut self, text: &str, weight: u64, payload: u64) -> Result<(), BuildError> {
         let start = self.bytes.len();
         stored::append(self.fold, text, &mut self.folded, &mut self.bytes)?;
         self.push(start, weight, payload);
         Ok(())
-    }
-
-    /// Adds a string by its stored form.
-    pub(crate) fn add_stored(&mut self, stored: &[u8], weight: u64, payload: u64) {
-        let start = self.bytes.len();
-        self.bytes.extend(stored);
-        self.push(start, weight, payload);
     }
 
     fn push(&mut self, start: usize, weight: u64, payload: u64) {
@@ -159,25 +200,19 @@ impl IndexBuilder {
         self.items.push(Item { start: start as u64, weight, payload });
     }
 
-    /// Builds the index.
-    ///
-    /// The same strings give the same bytes, whatever the order of additions, unless [`Duplicates`]
-    /// depends on it.
-    ///
-    /// Complexity: O(bytes), and O(strings × log strings) if they were not in order.
-    ///
-    /// # Errors
-    ///
-    /// Returns [`BuildError::Duplicate`] with [`Duplicates::Refuse`], and [`BuildError::TooLarge`]
-    /// if there are more than 2^32 - 2 strings or 4 GiB of text.
-    pub fn build(self) -> Result<Index, BuildError> {
-        let Self { fold, duplicates, terms, bytes, mut items, unsorted, .. } = self;
+    fn write(self, sum: Sum) -> Result<Sections, BuildError> {
+        let Self { fold, fold_after_add, duplicates, terms, bytes, mut items, unsorted, .. } = self;
+        if fold_after_add {
+            return Err(BuildError::FoldAfterAdd);
+        }
+
         let count = u32::try_from(items.len()).ok().filter(|&count| count < u32::MAX - 1);
         let mut order: Vec<u32> = (0..count.ok_or(BuildError::TooLarge)?).collect();
         if unsorted {
             order.sort_by(|&a, &b| text_of(&items, &bytes, a).cmp(text_of(&items, &bytes, b)));
-            resolve(duplicates, &mut order, &mut items, &bytes, fold)?;
+            resolve(duplicates, sum, &mut order, &mut items, &bytes, fold)?;
         }
+
         let item = |rank: u32| &items[order[rank as usize] as usize];
         let string = |rank: u32| text_of(&items, &bytes, order[rank as usize]);
         let count = order.len() as u32;
@@ -186,7 +221,11 @@ impl IndexBuilder {
         if terms {
             terms::write(string, fold, &mut sections)?;
         }
-        Ok(Index::from_sections(sections, fold))
+        if terms || fold != Fold::NONE {
+            let alphabet = alphabet::of(&String::from_utf8_lossy(&bytes));
+            sections.set(Section::Alphabet, alphabet.into_bytes());
+        }
+        Ok(sections)
     }
 }
 
@@ -200,6 +239,7 @@ fn text_of<'b>(items: &[Item], bytes: &'b [u8], item: u32) -> &'b [u8] {
 /// Keeps one of each run of equal strings.
 fn resolve(
     duplicates: Duplicates,
+    sum: Sum,
     order: &mut Vec<u32>,
     items: &mut [Item],
     bytes: &[u8],
@@ -217,7 +257,7 @@ fn resolve(
         let stays = &mut items[order[kept - 1] as usize];
         (stays.weight, stays.payload) = match duplicates {
             Duplicates::Max => (weight, payload).max((stays.weight, stays.payload)),
-            Duplicates::Sum => (weight.saturating_add(stays.weight), payload.max(stays.payload)),
+            Duplicates::Sum => (sum(weight, stays.weight), payload.max(stays.payload)),
             Duplicates::First => (stays.weight, stays.payload),
             Duplicates::Last => (weight, payload),
             Duplicates::Refuse => {

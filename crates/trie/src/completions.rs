@@ -13,6 +13,7 @@ use crate::overlay::typed;
 use crate::roots::{self, Root, Walk};
 use crate::strings::Ranks;
 use crate::view::View;
+use crate::weight::Weight;
 
 /// An iterator over the strings that begin with a query, best first.
 ///
@@ -21,7 +22,7 @@ use crate::view::View;
 ///
 /// Complexity: O(length of the query) to start. The first ten hits without errors take constant
 /// time each, further ones about O(log strings).
-pub struct Completions<'a> {
+pub struct Completions<'a, W = u64> {
     view: View<'a>,
     query: &'a str,
     key: Cow<'a, str>,
@@ -34,13 +35,13 @@ pub struct Completions<'a> {
     base: Best<'a>,
     over: Option<BestEntries<'a>>,
     /// The next hit of the index and of the overlay, if it was found but not yet returned.
-    next_base: Option<Hit<'a>>,
-    next_over: Option<Hit<'a>>,
+    next_base: Option<Hit<'a, W>>,
+    next_over: Option<Hit<'a, W>>,
     base_roots: Vec<Root>,
     over_roots: Vec<(Ranks, u8)>,
 }
 
-impl<'a> Completions<'a> {
+impl<'a, W: Weight> Completions<'a, W> {
     #[inline]
     pub(crate) fn new(view: View<'a>, query: &'a str, fuzzy: Fuzzy) -> Self {
         let key = if view.fold == Fold::NONE {
@@ -80,7 +81,8 @@ impl<'a> Completions<'a> {
     /// by the result. Call it before taking any hits.
     ///
     /// Each boost is a string and a percentage: 200 doubles a weight, and 50 halves it. It applies to all
-    /// strings with the same [key](Hit::key). If a key occurs twice, the last percentage counts.
+    /// strings with the same [key](Hit::key). If a key occurs twice, the last percentage counts. Counts are
+    /// rounded down. For [decayed](crate::Decay) weights, the score is multiplied.
     ///
     /// Complexity: one lookup per boost, whatever the weights are.
     ///
@@ -93,7 +95,7 @@ impl<'a> Completions<'a> {
     /// assert_eq!((best.key(), best.weight()), ("parma".into(), 12));
     /// # Ok::<(), voussoir::trie::BuildError>(())
     /// ```
-    pub fn boost(self, boosts: &[(&str, u32)]) -> impl Iterator<Item = Hit<'a>> + use<'a> {
+    pub fn boost(self, boosts: &[(&str, u32)]) -> impl Iterator<Item = Hit<'a, W>> + use<'a, W> {
         let by_distance = !self.fuzzy.is_by_weight();
         let find = |key: &str| {
             let Some(distance) = self.distance_of(key) else { return Vec::new() };
@@ -163,7 +165,12 @@ impl<'a> Completions<'a> {
 
     /// Creates the hit for a string. `distances` are those of the roots that contain it.
     #[inline]
-    fn hit(&self, source: Source<'a>, weight: u64, distances: impl Iterator<Item = u8>) -> Hit<'a> {
+    fn hit(
+        &self,
+        source: Source<'a>,
+        weight: u64,
+        distances: impl Iterator<Item = u8>,
+    ) -> Hit<'a, W> {
         let mut hit = Hit::new(source, self.view.fold, weight, Query::Prefix(self.query));
         hit.by_distance = !self.fuzzy.is_by_weight();
         hit.distance = if hit.by_distance || self.edits == 0 {
@@ -175,7 +182,7 @@ impl<'a> Completions<'a> {
     }
 
     #[inline]
-    fn find_base(&mut self) -> Option<Hit<'a>> {
+    fn find_base(&mut self) -> Option<Hit<'a, W>> {
         loop {
             let (weight, rank) = self.base.next()?;
             if self.view.over.is_some_and(|over| over.hides(self.view.tree, rank)) {
@@ -187,7 +194,7 @@ impl<'a> Completions<'a> {
         }
     }
 
-    fn find_over(&mut self) -> Option<Hit<'a>> {
+    fn find_over(&mut self) -> Option<Hit<'a, W>> {
         let found = self.over.as_mut()?.next()?;
         let source = Source::Overlay { leaf: found.leaf, at: found.at };
         let roots = self.over_roots.iter().filter(|(ranks, _)| ranks.contains(found.rank));
@@ -195,7 +202,7 @@ impl<'a> Completions<'a> {
     }
 
     #[inline]
-    fn next_of_stage(&mut self) -> Option<Hit<'a>> {
+    fn next_of_stage(&mut self) -> Option<Hit<'a, W>> {
         if self.over.is_none() {
             return self.find_base();
         }
@@ -205,11 +212,11 @@ impl<'a> Completions<'a> {
     }
 }
 
-impl<'a> Iterator for Completions<'a> {
-    type Item = Hit<'a>;
+impl<'a, W: Weight> Iterator for Completions<'a, W> {
+    type Item = Hit<'a, W>;
 
     #[inline]
-    fn next(&mut self) -> Option<Hit<'a>> {
+    fn next(&mut self) -> Option<Hit<'a, W>> {
         if !self.started {
             self.start();
         }
@@ -229,9 +236,9 @@ impl<'a> Iterator for Completions<'a> {
     }
 }
 
-impl std::iter::FusedIterator for Completions<'_> {}
+impl<W: Weight> std::iter::FusedIterator for Completions<'_, W> {}
 
-impl fmt::Debug for Completions<'_> {
+impl<W> fmt::Debug for Completions<'_, W> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Completions")
             .field("query", &self.query)

@@ -1,13 +1,16 @@
+use std::f64::consts::LOG2_E;
 use std::time::Duration;
 
 use voussoir_core::{ConfigError, Nanos};
 
-/// Weights for scores that fade over time, without ever updating them.
+use crate::weight::{Arithmetic, Weight};
+
+/// Exponential decay: weights for scores that fade over time, without ever updating them.
 ///
 /// The score of a string is the sum of the amounts of its events, each halved for every half-life
 /// since the event. All scores fade at the same rate, so their order changes only with new events.
-/// The weight of a string is the logarithm of its score at a fixed time, as an integer with the
-/// same order (Cormode, Shkapenyuk, Srivastava and Xu, "Forward decay", 2009).
+/// A [`DecayedWeight`] is the logarithm of a score at a fixed time (Cormode, Shkapenyuk, Srivastava
+/// and Xu, "Forward decay", 2009).
 ///
 /// ```
 /// # mod voussoir { pub use voussoir_trie as trie; }
@@ -18,13 +21,17 @@ use voussoir_core::{ConfigError, Nanos};
 /// let hour = |hours: u64| Nanos::from_secs(3600 * hours);
 /// let suggest = Suggester::new(Index::build([("old hit", decay.weight(hour(0), 100.0))])?);
 /// for now in [hour(5), hour(6), hour(7)] {
-///     suggest.update("old news", |weight| Some(decay.add(now, weight, 10.0)))?;
+///     suggest.increase("old news", decay.weight(now, 10.0))?;
 /// }
 ///
 /// let reader = suggest.reader();
 /// let best = reader.complete("old").next().unwrap();
 /// assert_eq!(best.key(), "old news");
 /// assert!((decay.score(hour(7), best.weight()) - 17.5).abs() < 1e-9);
+///
+/// // A boost multiplies the score.
+/// let best = reader.complete("old").boost(&[("old news", 200)]).next().unwrap();
+/// assert!((decay.score(hour(7), best.weight()) - 35.0).abs() < 1e-9);
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 ///
@@ -51,58 +58,120 @@ impl Decay {
 
     /// Returns the weight of a string with one event of `amount` at `now`.
     ///
-    /// The weight is 0, the lowest, unless `amount` is greater than 0. An infinite amount counts as
-    /// the greatest finite one.
-    pub fn weight(self, now: Nanos, amount: f64) -> u64 {
+    /// The weight is [`DecayedWeight::ZERO`] unless `amount` is greater than 0. An infinite amount
+    /// counts as the greatest finite one.
+    pub fn weight(self, now: Nanos, amount: f64) -> DecayedWeight {
         if amount > 0.0 {
-            to_weight(self.exponent(now) + libm::log2(amount.min(f64::MAX)))
+            DecayedWeight::from_log2(self.half_lives(now) + libm::log2(amount.min(f64::MAX)))
         } else {
-            0
+            DecayedWeight::ZERO
         }
     }
 
-    /// Returns the weight of a string after another event of `amount` at `now`.
+    /// Returns the weight of a string after another event of `amount` at `now`. Events may come in
+    /// any order of time.
     ///
-    /// Events may come in any order of time. A weight that was not computed by a `Decay` counts as
-    /// almost nothing or as more than any score.
-    pub fn add(self, now: Nanos, weight: Option<u64>, amount: f64) -> u64 {
-        let event = self.weight(now, amount);
-        let Some(weight) = weight.filter(|&weight| weight > 0) else { return event };
-        if event == 0 {
-            return weight;
-        }
-        let (most, least) = (from_weight(weight.max(event)), from_weight(weight.min(event)));
-        // log2(2^most + 2^least), without computing 2^most.
-        let sum = libm::log1p(libm::exp2(least - most)) * std::f64::consts::LOG2_E;
-        to_weight(most + sum)
+    /// For a string of a suggester, use [`Suggester::increase`](crate::Suggester::increase).
+    pub fn add(self, now: Nanos, weight: Option<DecayedWeight>, amount: f64) -> DecayedWeight {
+        weight.unwrap_or_default().plus(self.weight(now, amount))
     }
 
     /// Returns the score at `now` of a string with this weight, or infinity if no `f64` can hold
     /// it.
-    pub fn score(self, now: Nanos, weight: u64) -> f64 {
-        if weight == 0 { 0.0 } else { libm::exp2(from_weight(weight) - self.exponent(now)) }
+    pub fn score(self, now: Nanos, weight: DecayedWeight) -> f64 {
+        weight.log2().map_or(0.0, |log2| libm::exp2(log2 - self.half_lives(now)))
     }
 
-    fn exponent(self, now: Nanos) -> f64 {
+    fn half_lives(self, now: Nanos) -> f64 {
         now.as_nanos() as f64 * 1e-9 / self.half_life
     }
 }
 
-/// Returns an integer greater than 0 that sorts like the number.
-fn to_weight(exponent: f64) -> u64 {
-    let bits = exponent.to_bits();
-    let sorted = if bits >> 63 == 1 { !bits } else { bits | 1 << 63 };
-    sorted.max(1)
+/// The weight of a score that fades, computed by a [`Decay`]. Weights sort like their scores.
+///
+/// All weights of an index must have the same half-life. Name the type where the compiler cannot infer
+/// it, as in `Suggester<Vec<u8>, DecayedWeight>`. A count and a decayed weight do not mix:
+///
+/// ```compile_fail,E0308
+/// # mod voussoir { pub use voussoir_trie as trie; }
+/// use voussoir::trie::{DecayedWeight, Index, Suggester};
+///
+/// let suggest = Suggester::new(Index::build([("news", DecayedWeight::ZERO)]).unwrap());
+/// suggest.increase("news", 1);
+/// ```
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct DecayedWeight(u64);
+
+const SIGN: u64 = 1 << 63;
+
+impl DecayedWeight {
+    /// The lowest weight, whose score is always 0.
+    pub const ZERO: Self = Self(0);
+
+    /// Returns an integer that sorts like the weight, to store it in a database. Sums and products of
+    /// these integers mean nothing.
+    pub const fn to_bits(self) -> u64 {
+        self.0
+    }
+
+    /// Restores a weight from the result of [`to_bits`](Self::to_bits). Other integers count as
+    /// almost nothing or as more than any score.
+    pub const fn from_bits(bits: u64) -> Self {
+        Self(bits)
+    }
+
+    /// Converts the logarithm of a score to an integer above 0 with the same order.
+    fn from_log2(log2: f64) -> Self {
+        let bits = log2.to_bits();
+        let sorted = if bits & SIGN == 0 { bits | SIGN } else { !bits };
+        Self(sorted.max(1))
+    }
+
+    /// Returns the logarithm of the score, or `None` for a score of 0. The result is always finite,
+    /// so no sum of scores is `NaN`.
+    fn log2(self) -> Option<f64> {
+        if self == Self::ZERO {
+            return None;
+        }
+
+        let (bits, limit) =
+            if self.0 & SIGN == 0 { (!self.0, f64::MIN) } else { (self.0 & !SIGN, f64::MAX) };
+        let log2 = f64::from_bits(bits);
+        Some(if log2.is_finite() { log2 } else { limit })
+    }
 }
 
-/// Inverts [`to_weight`]. The result is always finite, so no sum of scores is `NaN`.
-fn from_weight(weight: u64) -> f64 {
-    let exponent = f64::from_bits(if weight >> 63 == 1 { weight & !(1 << 63) } else { !weight });
-    if exponent.is_finite() {
-        exponent
-    } else if weight >> 63 == 1 {
-        f64::MAX
-    } else {
-        f64::MIN
+impl Weight for DecayedWeight {}
+
+impl Arithmetic for DecayedWeight {
+    const IS_DECAYED: bool = true;
+
+    #[inline]
+    fn encode(self) -> u64 {
+        self.0
+    }
+
+    #[inline]
+    fn decode(number: u64) -> Self {
+        Self(number)
+    }
+
+    fn plus(self, other: Self) -> Self {
+        let greater = self.max(other);
+        let (Some(most), Some(least)) = (greater.log2(), self.min(other).log2()) else {
+            return greater;
+        };
+
+        // log2(2^most + 2^least), without computing 2^most.
+        Self::from_log2(most + libm::log1p(libm::exp2(least - most)) * LOG2_E)
+    }
+
+    fn times_percent(self, percent: u32) -> Self {
+        match self.log2() {
+            Some(log2) if percent > 0 => {
+                Self::from_log2(log2 + libm::log2(f64::from(percent) / 100.0))
+            }
+            _ => Self::ZERO,
+        }
     }
 }

@@ -26,6 +26,10 @@ pub enum BuildError {
     /// The index would need more than 32 bits for a position.
     #[error("index is too large: expected at most 2^32 - 2 strings and 4 GiB of text")]
     TooLarge,
+    /// [`IndexBuilder::fold`](crate::IndexBuilder::fold) was changed after strings were added, so no query
+    /// would find them.
+    #[error("fold was changed after strings were added: expected `fold` before the first `add`")]
+    FoldAfterAdd,
 }
 
 /// An error from opening or verifying the bytes of an index.
@@ -35,8 +39,8 @@ pub enum OpenError {
     /// The bytes do not start like an index.
     #[error("not an index: expected the first bytes \"voussTRI\"")]
     NotAnIndex,
-    /// The index has a format that this version of the crate does not read.
-    #[error("unsupported index format {found}: expected {expected}")]
+    /// The index has a format that this version of the crate does not read. Build it again from its strings.
+    #[error("unsupported index format {found}: expected {expected}; build the index again")]
     Version {
         /// The format of the index.
         found: u32,
@@ -57,6 +61,21 @@ pub enum OpenError {
     /// The content does not match its checksum.
     #[error("content of the index is damaged: expected a matching checksum")]
     Content,
+    /// The writer of the index had other Unicode data, and one of the index's characters is now folded
+    /// differently or has become part of words. Queries would miss strings, so build the index again.
+    #[error(
+        "index was built with other Unicode data: expected the same folding of its characters; build the index again"
+    )]
+    UnicodeData,
+    /// The index has the other type of [weights](crate::Weight).
+    #[error("index has weights of type {found}: expected {expected}")]
+    #[non_exhaustive]
+    WeightType {
+        /// The name of the type that the index was built with.
+        found: &'static str,
+        /// The name of the type that it was opened with.
+        expected: &'static str,
+    },
 }
 
 /// An error from replacing the index of a `Suggester`, which keeps its old index.
@@ -71,17 +90,11 @@ pub enum SwapError {
         /// How the new index folds.
         found: Fold,
     },
-    /// The suggester no longer knows every change after this epoch, or the epoch is from another
-    /// suggester.
-    #[error(
-        "changes after epoch {epoch} are not available: expected an epoch from {oldest} to {newest}"
-    )]
-    UnknownEpoch {
-        /// The epoch that was passed.
-        epoch: u64,
-        /// The first epoch after which all changes are known.
-        oldest: u64,
-        /// The epoch of the last change.
-        newest: u64,
-    },
+    /// The checkpoint has not recorded the changes of this suggester.
+    #[error("checkpoint is from another suggester: expected one from this suggester or its clones")]
+    ForeignCheckpoint,
+    /// An index from elsewhere was swapped in during the compaction. The compacted index has the strings
+    /// from before that swap, and would undo it. Discard it.
+    #[error("index was replaced during its compaction: expected a compaction of the current index")]
+    StaleCompaction,
 }

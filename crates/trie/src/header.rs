@@ -1,22 +1,25 @@
 //! The format of an index: a header of 256 bytes, followed by the sections.
 //!
-//! The header contains the format version, the widths of packed numbers, the position of each
-//! section, and two checksums: one of the content, and one of the header itself.
+//! The header contains the format version, the options, the widths of packed numbers, the position of each
+//! section, the fingerprint of the [alphabet](crate::alphabet), and two checksums: one of the content, and one
+//! of the header itself.
 
 use std::ops::Range;
 
 use xxhash_rust::xxh3::xxh3_64;
 
+use crate::alphabet;
 use crate::bytes::{u32_at, u64_at};
 use crate::error::OpenError;
 use crate::fold::Fold;
 
 const MAGIC: &[u8; 8] = b"voussTRI";
-/// Changes whenever an index would be read differently, including changes to the tables of
-/// [`Fold`].
-const VERSION: u32 = 3;
+/// Changes whenever an index would be read differently. The fingerprint covers the folding of single
+/// characters outside ASCII, but other changes to folding and to word splitting need a new version.
+const VERSION: u32 = 4;
 const LEN: usize = 256;
 const SECTIONS_AT: usize = 48;
+const FINGERPRINT_AT: usize = LEN - 16;
 const CHECKSUM_AT: usize = LEN - 8;
 
 /// The sections in their order.
@@ -34,15 +37,18 @@ pub(crate) enum Section {
     Ranking,
     ForwardOffsets,
     Forward,
+    /// The characters whose Unicode data the keys and words depend on, in UTF-8.
+    Alphabet,
 }
 
-const SECTIONS: usize = 11;
+const SECTIONS: usize = 12;
 
 /// The content of the header, checked against the length of the index.
 #[derive(Clone, Debug)]
 pub(crate) struct Header {
     pub(crate) count: u32,
     pub(crate) fold: Fold,
+    pub(crate) is_decayed: bool,
     pub(crate) code_width: u32,
     pub(crate) payload_width: u32,
     sections: [Range<usize>; SECTIONS],
@@ -78,8 +84,21 @@ impl Header {
         if count == u32::MAX || code_width > 64 || payload_width > 64 {
             return Err(OpenError::Header);
         }
-        let fold = Fold::from_bits(u32_at(head, 12));
-        Ok(Self { count, fold, code_width, payload_width, sections })
+        let fold = Fold::from_bits(head[12]);
+        let is_decayed = head[13] > 0;
+        Ok(Self { count, fold, is_decayed, code_width, payload_width, sections })
+    }
+
+    /// Checks that this program treats the characters of the index as its writer did.
+    pub(crate) fn check_alphabet(&self, bytes: &[u8]) -> Result<(), OpenError> {
+        let characters = String::from_utf8_lossy(self.section(bytes, Section::Alphabet));
+        if alphabet::fingerprint(self.fold, &characters) == u64_at(bytes, FINGERPRINT_AT) {
+            return Ok(());
+        }
+
+        // A damaged alphabet has another fingerprint too.
+        Self::verify(bytes)?;
+        Err(OpenError::UnicodeData)
     }
 
     /// Checks the content against its checksum.
@@ -113,7 +132,10 @@ impl Sections {
     }
 
     /// Joins the sections behind a header.
-    pub(crate) fn join(self, fold: Fold) -> Vec<u8> {
+    pub(crate) fn join(self, fold: Fold, is_decayed: bool) -> Vec<u8> {
+        let characters = String::from_utf8_lossy(self.get(Section::Alphabet));
+        let fingerprint = alphabet::fingerprint(fold, &characters);
+
         let len = LEN + self.bytes.iter().map(Vec::len).sum::<usize>();
         let mut bytes = Vec::with_capacity(len);
         bytes.resize(LEN, 0);
@@ -127,12 +149,14 @@ impl Sections {
         let body = xxh3_64(&bytes[LEN..]);
         bytes[..8].copy_from_slice(MAGIC);
         bytes[8..12].copy_from_slice(&VERSION.to_le_bytes());
-        bytes[12..16].copy_from_slice(&fold.bits().to_le_bytes());
+        bytes[12] = fold.bits();
+        bytes[13] = is_decayed.into();
         bytes[16..24].copy_from_slice(&u64::from(self.count).to_le_bytes());
         bytes[24..28].copy_from_slice(&self.code_width.to_le_bytes());
         bytes[28..32].copy_from_slice(&self.payload_width.to_le_bytes());
         bytes[32..40].copy_from_slice(&(len as u64).to_le_bytes());
         bytes[40..48].copy_from_slice(&body.to_le_bytes());
+        bytes[FINGERPRINT_AT..CHECKSUM_AT].copy_from_slice(&fingerprint.to_le_bytes());
         let head = xxh3_64(&bytes[..CHECKSUM_AT]);
         bytes[CHECKSUM_AT..LEN].copy_from_slice(&head.to_le_bytes());
         bytes

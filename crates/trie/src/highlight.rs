@@ -2,44 +2,61 @@
 
 use std::ops::Range;
 
+use unicode_normalization::char::is_combining_mark;
 use unicode_segmentation::UnicodeSegmentation;
 
 use crate::fold::Fold;
-use crate::words;
+use crate::words::{QueryWords, word_indices};
 
-/// A displayed string in grapheme clusters, each with the part of the key that it folds to.
+/// A displayed string in grapheme clusters, each with the part of the key that it folds to. Clusters
+/// that the fold ignores are left out.
 struct Clusters {
     clusters: Vec<(Range<usize>, Vec<char>)>,
 }
 
 impl Clusters {
     fn new(fold: Fold, display: &str) -> Self {
-        let clusters = display
-            .grapheme_indices(true)
-            .map(|(at, cluster)| (at..at + cluster.len(), fold.fold(cluster).chars().collect()))
-            .collect();
-        Self { clusters }
+        let mut ranges: Vec<Range<usize>> = Vec::new();
+        for (start, cluster) in display.grapheme_indices(true) {
+            let end = start + cluster.len();
+            let folded = fold.fold(cluster);
+            // In the key, a mark may combine with the letter before it, even across an invisible character.
+            let is_mark =
+                cluster.starts_with(is_combining_mark) || folded.starts_with(is_combining_mark);
+
+            match ranges.last_mut() {
+                Some(last) if is_mark => last.end = end,
+                _ if folded.is_empty() => {}
+                _ => ranges.push(start..end),
+            }
+        }
+
+        let with_key =
+            |bytes: Range<usize>| (bytes.clone(), fold.fold(&display[bytes]).chars().collect());
+        Self { clusters: ranges.into_iter().map(with_key).collect() }
     }
 
     fn characters(&self) -> Vec<char> {
         self.clusters.iter().flat_map(|(_, folded)| folded.iter().copied()).collect()
     }
 
-    /// Returns the ranges of the clusters that contain a marked character.
+    /// Returns the ranges of the clusters that contain a marked character. A range includes the ignored
+    /// characters inside it.
     fn spans(&self, marked: &[bool]) -> Vec<Range<usize>> {
         let mut spans: Vec<Range<usize>> = Vec::new();
         let mut at = 0;
+        let mut follows_marked = false;
         for (bytes, folded) in &self.clusters {
             let end = (at + folded.len()).min(marked.len());
             let is_marked = marked.get(at..end).is_some_and(|marks| marks.contains(&true));
             at += folded.len();
-            if !is_marked {
-                continue;
-            }
+
             match spans.last_mut() {
-                Some(last) if last.end == bytes.start => last.end = bytes.end,
-                _ => spans.push(bytes.clone()),
+                Some(last) if is_marked && follows_marked => last.end = bytes.end,
+                _ if is_marked => spans.push(bytes.clone()),
+                _ => {}
             }
+            follows_marked = is_marked;
         }
         spans
     }
@@ -61,11 +78,14 @@ pub(crate) fn prefix(fold: Fold, display: &str, query: &str, distance: u8) -> Ve
 pub(crate) fn words(fold: Fold, display: &str, query: &str) -> Vec<Range<usize>> {
     let clusters = Clusters::new(fold, display);
     let key: String = clusters.characters().into_iter().collect();
-    let query = fold.fold(query);
+    let folded = fold.fold(query);
+    let Some(QueryWords { complete, last }) = QueryWords::new(query, &folded) else {
+        return Vec::new();
+    };
+
     let mut marked = vec![false; key.chars().count()];
-    let (whole, last) = words::of_query(&query);
-    for (at, word) in words::words(&key) {
-        let len = if whole.contains(&word) {
+    for (at, word) in word_indices(&key) {
+        let len = if complete.contains(&word) {
             word.chars().count()
         } else if let Some(last) = last.filter(|last| word.starts_with(last)) {
             last.chars().count()

@@ -8,13 +8,14 @@ use crate::overlay::leaf::Leaf;
 use crate::stored;
 use crate::strings::Strings;
 use crate::tree::Tree;
+use crate::weight::Weight;
 
 /// A string that was found. Its text is copied only on request.
 #[derive(Clone, Copy)]
-pub struct Hit<'a> {
+pub struct Hit<'a, W = u64> {
     pub(crate) source: Source<'a>,
     pub(crate) fold: Fold,
-    pub(crate) weight: u64,
+    pub(crate) weight: W,
     pub(crate) distance: u8,
     /// Whether hits with fewer errors come first, whatever their weight.
     pub(crate) by_distance: bool,
@@ -29,6 +30,7 @@ pub(crate) enum Source<'a> {
 }
 
 impl<'a> Source<'a> {
+    #[inline]
     pub(crate) fn of_rank(tree: &Tree<'a>, rank: u32) -> Self {
         Self::Index { strings: tree.strings, rank, payload: tree.payloads.get(rank) }
     }
@@ -42,10 +44,10 @@ pub(crate) enum Query<'a> {
     Words(&'a str),
 }
 
-impl<'a> Hit<'a> {
-    /// Creates a hit without errors.
+impl<'a, W: Weight> Hit<'a, W> {
+    /// Creates a hit without errors. `weight` is the stored number.
     pub(crate) fn new(source: Source<'a>, fold: Fold, weight: u64, query: Query<'a>) -> Self {
-        Self { source, fold, weight, distance: 0, by_distance: false, query }
+        Self { source, fold, weight: W::decode(weight), distance: 0, by_distance: false, query }
     }
 
     /// Returns the key: the string as the index folds it. To show a hit, use
@@ -66,7 +68,7 @@ impl<'a> Hit<'a> {
 
     /// Returns the weight of the string, multiplied by its [boost](crate::Completions::boost) if it has
     /// one.
-    pub fn weight(&self) -> u64 {
+    pub fn weight(&self) -> W {
         self.weight
     }
 
@@ -133,7 +135,10 @@ impl<'a> Hit<'a> {
 }
 
 /// Takes the better of two hits.
-pub(crate) fn better<'a>(a: &mut Option<Hit<'a>>, b: &mut Option<Hit<'a>>) -> Option<Hit<'a>> {
+pub(crate) fn better<'a, W: Weight>(
+    a: &mut Option<Hit<'a, W>>,
+    b: &mut Option<Hit<'a, W>>,
+) -> Option<Hit<'a, W>> {
     match (&a, &b) {
         (Some(first), Some(second)) if first.order(second).is_gt() => b.take(),
         (None, _) => b.take(),
@@ -141,7 +146,7 @@ pub(crate) fn better<'a>(a: &mut Option<Hit<'a>>, b: &mut Option<Hit<'a>>) -> Op
     }
 }
 
-impl fmt::Debug for Hit<'_> {
+impl<W: Weight> fmt::Debug for Hit<'_, W> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Hit")
             .field("display", &self.display())

@@ -1,6 +1,7 @@
 use std::collections::BTreeSet;
 
 use crate::hit::Hit;
+use crate::weight::Weight;
 
 /// An adaptor for hits from any source. It is lazy and exact.
 ///
@@ -20,12 +21,12 @@ use crate::hit::Hit;
 /// assert_eq!(hits.map(|hit| hit.display()).collect::<Vec<_>>(), ["Paris", "Parma"]);
 /// # Ok::<(), voussoir::trie::BuildError>(())
 /// ```
-pub trait Hits<'a>: Iterator<Item = Hit<'a>> + Sized {
+pub trait Hits<'a, W: Weight = u64>: Iterator<Item = Hit<'a, W>> + Sized {
     /// Keeps only the best form of each key. Remembers the keys it has returned.
-    fn dedup(self) -> impl Iterator<Item = Hit<'a>> {
+    fn dedup(self) -> impl Iterator<Item = Hit<'a, W>> {
         let mut seen = BTreeSet::new();
         self.filter(move |hit| seen.insert(hit.key()))
     }
 }
 
-impl<'a, I: Iterator<Item = Hit<'a>>> Hits<'a> for I {}
+impl<'a, W: Weight, I: Iterator<Item = Hit<'a, W>>> Hits<'a, W> for I {}

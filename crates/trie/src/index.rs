@@ -1,6 +1,8 @@
 use std::fmt;
+use std::marker::PhantomData;
 
 use crate::completions::Completions;
+use crate::decay::DecayedWeight;
 use crate::error::OpenError;
 use crate::fold::Fold;
 use crate::fuzzy::Fuzzy;
@@ -11,11 +13,12 @@ use crate::stored::stored;
 use crate::terms::Terms;
 use crate::tree::Tree;
 use crate::view::View;
+use crate::weight::Weight;
 
 /// An immutable set of strings with weights in one piece of bytes, about 8 bytes per string.
 ///
-/// `B` holds the bytes: a `Vec<u8>`, a `&'static [u8]`, or your memory map.
-/// [`from_bytes`](Self::from_bytes) reads only the header; [`verify`](Self::verify) reads
+/// `B` holds the bytes: a `Vec<u8>`, a `&'static [u8]`, or your memory map. `W` is the type of the
+/// [weights](Weight). [`from_bytes`](Self::from_bytes) does not read the strings; [`verify`](Self::verify) reads
 /// everything. A damaged index that was not verified may give wrong answers, but it never panics,
 /// loops forever, or reads out of bounds.
 ///
@@ -29,33 +32,71 @@ use crate::view::View;
 /// # Ok::<(), voussoir::trie::BuildError>(())
 /// ```
 #[derive(Clone)]
-pub struct Index<B = Vec<u8>> {
+pub struct Index<B = Vec<u8>, W = u64> {
     bytes: B,
     header: Header,
+    weights: PhantomData<W>,
 }
 
-impl Index {
+impl<W: Weight> Index<Vec<u8>, W> {
     pub(crate) fn from_sections(sections: Sections, fold: Fold) -> Self {
-        let bytes = sections.join(fold);
+        let bytes = sections.join(fold, W::IS_DECAYED);
         let header = Header::open(&bytes).expect("the header was just written");
-        Self { bytes, header }
+        Self { bytes, header, weights: PhantomData }
     }
 }
 
 impl<B: AsRef<[u8]>> Index<B> {
+    /// Opens the bytes of an index without copying them.
+    ///
+    /// It reads only the header and the list of the distinct characters that are not ASCII, to check that
+    /// this program [folds them as the writer did](Fold#stored-indexes).
+    ///
+    /// ```
+    /// # mod voussoir { pub use voussoir_trie as trie; }
+    /// use voussoir::trie::Index;
+    ///
+    /// let built = Index::build([("a", 1)])?;
+    /// let opened = Index::from_bytes(built.as_bytes())?;
+    /// opened.verify()?;
+    /// assert_eq!(opened.get("a").unwrap().weight(), 1);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// Returns an [`OpenError`] if the bytes are not an index of this format or not all of one, if other
+    /// Unicode data would hide some of its strings, or if it has
+    /// [decayed weights](Index::from_decayed_bytes).
+    pub fn from_bytes(bytes: B) -> Result<Self, OpenError> {
+        Self::open(bytes)
+    }
+}
+
+impl<B: AsRef<[u8]>> Index<B, DecayedWeight> {
+    /// Opens the bytes of an index with decayed weights. See [`from_bytes`](Index::from_bytes).
+    ///
+    /// # Errors
+    ///
+    /// Returns an [`OpenError`] if the index has counts, and in the other cases of `from_bytes`.
+    pub fn from_decayed_bytes(bytes: B) -> Result<Self, OpenError> {
+        Self::open(bytes)
+    }
+}
+
+impl<B: AsRef<[u8]>, W: Weight> Index<B, W> {
     /// Returns the strings that begin with `query`, best first.
     #[inline]
-    pub fn complete<'a>(&'a self, query: &'a str) -> Completions<'a> {
+    pub fn complete<'a>(&'a self, query: &'a str) -> Completions<'a, W> {
         let view = View { tree: self.tree(), fold: self.fold(), over: None };
         Completions::new(view, query, Fuzzy::OFF)
     }
 
     /// Returns the strings that contain all words of `query` in any order, best first.
     ///
-    /// A word is a run of letters and digits with their marks and joiners.
-    /// The last word of the query may be unfinished, unless
-    /// something else follows it. Typing errors are not tolerated. An index that was built without
-    /// [`terms`](crate::IndexBuilder::terms) finds nothing.
+    /// The last [word](crate::words()) of the query may be unfinished, unless something else follows it.
+    /// Typos are not tolerated. A blank query finds every string, and other queries without words, such as
+    /// `€`, find nothing. An index that was built without [`terms`](crate::IndexBuilder::terms) finds nothing.
     ///
     /// ```
     /// # mod voussoir { pub use voussoir_trie as trie; }
@@ -71,36 +112,15 @@ impl<B: AsRef<[u8]>> Index<B> {
     /// ```
     ///
     /// Complexity: O(strings with the rarest complete word).
-    pub fn search<'a>(&'a self, query: &'a str) -> Search<'a> {
+    pub fn search<'a>(&'a self, query: &'a str) -> Search<'a, W> {
         let view = View { tree: self.tree(), fold: self.fold(), over: None };
         Search::new(view, self.terms(), query)
     }
 
     /// Finds a string exactly as it was added.
-    pub fn get(&self, text: &str) -> Option<Hit<'_>> {
+    pub fn get(&self, text: &str) -> Option<Hit<'_, W>> {
         let rank = self.tree().rank_of(&stored(self.fold(), text).ok()?)?;
         Some(self.hit(rank))
-    }
-
-    /// Opens the bytes of an index without copying them. Reads only the header.
-    ///
-    /// ```
-    /// # mod voussoir { pub use voussoir_trie as trie; }
-    /// use voussoir::trie::Index;
-    ///
-    /// let built = Index::build([("a", 1)])?;
-    /// let opened = Index::from_bytes(built.as_bytes())?;
-    /// opened.verify()?;
-    /// assert_eq!(opened.get("a").unwrap().weight(), 1);
-    /// # Ok::<(), Box<dyn std::error::Error>>(())
-    /// ```
-    ///
-    /// # Errors
-    ///
-    /// Returns an [`OpenError`] if the bytes are not an index of this format, or not all of one.
-    pub fn from_bytes(bytes: B) -> Result<Self, OpenError> {
-        let header = Header::open(bytes.as_ref())?;
-        Ok(Self { bytes, header })
     }
 
     /// Checks all bytes against a 64-bit checksum. Reads some gigabytes per second.
@@ -138,7 +158,7 @@ impl<B: AsRef<[u8]>> Index<B> {
     }
 
     /// Returns every string, in byte order of the keys.
-    pub fn iter(&self) -> impl ExactSizeIterator<Item = Hit<'_>> {
+    pub fn iter(&self) -> impl ExactSizeIterator<Item = Hit<'_, W>> {
         (0..self.header.count).map(|rank| self.hit(rank))
     }
 
@@ -146,6 +166,18 @@ impl<B: AsRef<[u8]>> Index<B> {
     pub fn count(&self, prefix: &str) -> usize {
         let key = self.fold().fold(prefix);
         self.tree().locate(key.as_bytes()).map_or(0, |place| place.ranks.len() as usize)
+    }
+
+    fn open(bytes: B) -> Result<Self, OpenError> {
+        let header = Header::open(bytes.as_ref())?;
+        if header.is_decayed != W::IS_DECAYED {
+            let name = |is_decayed| if is_decayed { "DecayedWeight" } else { "u64" };
+            let found = name(header.is_decayed);
+            return Err(OpenError::WeightType { found, expected: name(W::IS_DECAYED) });
+        }
+
+        header.check_alphabet(bytes.as_ref())?;
+        Ok(Self { bytes, header, weights: PhantomData })
     }
 
     #[inline]
@@ -157,23 +189,23 @@ impl<B: AsRef<[u8]>> Index<B> {
         Terms::new(&self.header, self.bytes.as_ref())
     }
 
-    pub(crate) fn hit(&self, rank: u32) -> Hit<'_> {
+    pub(crate) fn hit(&self, rank: u32) -> Hit<'_, W> {
         let tree = self.tree();
         Hit::new(Source::of_rank(&tree, rank), self.fold(), tree.weight_of(rank), Query::None)
     }
 }
 
-impl<B> Index<B> {
+impl<B, W> Index<B, W> {
     /// Converts the owner of the bytes.
-    pub(crate) fn into_index<C>(self) -> Index<C>
+    pub(crate) fn into_index<C>(self) -> Index<C, W>
     where
         B: Into<C>,
     {
-        Index { bytes: self.bytes.into(), header: self.header }
+        Index { bytes: self.bytes.into(), header: self.header, weights: PhantomData }
     }
 }
 
-impl<B: AsRef<[u8]>> fmt::Debug for Index<B> {
+impl<B: AsRef<[u8]>, W: Weight> fmt::Debug for Index<B, W> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let first: Vec<String> = self.iter().take(3).map(|hit| hit.display()).collect();
         f.debug_struct("Index")

@@ -30,7 +30,7 @@
 //! | You have | Use | Guarantee | Memory per string |
 //! |---|---|---|---|
 //! | strings that never change | [`Index`] | can be written to a file and opened without reading it | about 8 bytes |
-//! | many strings, some of which change | [`Suggester`] | readers see every change at once and never wait | the same, and about 50 bytes per changed string |
+//! | many strings, some of which change | [`Suggester`] | readers see every change at once and never wait | the same, and about 40 bytes per changed string |
 //!
 //! # Common tasks
 //!
@@ -39,14 +39,14 @@
 //! | find strings by their beginning | [`Index::complete`] |
 //! | find strings by words in any order | [`IndexBuilder::terms`] and [`Index::search`] |
 //! | tolerate typing errors | [`Completions::fuzzy`] |
-//! | find `É` by `e`, and `Red` by `red`; complete Korean after each key | [`IndexBuilder::fold`] |
+//! | ignore case, accents, variant letters, and typographic punctuation; complete Korean after each key | [`IndexBuilder::fold`] with [`Fold::ALL`] |
 //! | show the matched part in bold | [`Hit::spans`] |
 //! | count clicks | [`Suggester::increase`] |
-//! | prefer what is popular now | [`Decay`] |
+//! | prefer what is popular now | weights from a [`Decay`] |
 //! | prefer what this user has chosen before | [`Completions::boost`] |
 //! | hide strings | [`Iterator::filter`] |
 //! | show only one spelling of a string | [`Hits::dedup`] |
-//! | replace the index while it is in use | [`Suggester::swap`] |
+//! | replace the index while it is in use, and keep the changes made during the build | [`Suggester::checkpoint`] and [`Suggester::swap`] |
 //!
 //! # Order
 //!
@@ -76,18 +76,21 @@
 //! | length of a string and of its key | [`MAX_LEN`], 4,096 bytes; longer ones are refused |
 //! | strings in an index | 2^32 - 2, and 4 GiB of text after compression |
 //! | typing errors | 2, in queries of at most 63 characters; longer queries must match exactly |
+//! | a stored index | must be built again if the format or the [folding of its characters](Fold#stored-indexes) has changed; opening it then fails |
 //! | damaged index that was not [verified](Index::verify) | wrong answers, but no panic and no endless loop |
 //!
 //! # Memory
 //!
-//! An index of 1.9 million words of 9.9 bytes takes 8.4 bytes per word, including the weights.
+//! An index of 1.9 million words of 9.9 bytes takes 8.4 bytes per word, including the weights. With
+//! [`Fold::ALL`], it takes 10.4, because words with accents are also stored as they are displayed.
 //!
 //! | Part | Bytes |
 //! |---|---|
 //! | [`terms`](IndexBuilder::terms) | about 10 per string and 3 per word |
 //! | a displayed form that differs from its key | its length and 1 |
 //! | a payload | as many bits as the greatest one needs |
-//! | a string that was changed in a [`Suggester`] | its length and about 40 |
+//! | a string that was changed in a [`Suggester`] | its length and about 30 |
+//! | a string that was changed since a [`Checkpoint`] that still exists | its length and at most 120 |
 //! | building an index | twice the length of the strings, 50 per string, and twice the index; with `terms` up to 100 more per word |
 //!
 //! # Defaults
@@ -103,6 +106,7 @@
 #![forbid(unsafe_code)]
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
+mod alphabet;
 mod best;
 mod boost;
 mod builder;
@@ -112,7 +116,6 @@ mod decay;
 mod error;
 mod fold;
 mod fuzzy;
-mod hangul;
 mod header;
 mod highlight;
 mod hit;
@@ -128,12 +131,13 @@ mod suggester;
 mod terms;
 mod tree;
 mod view;
+mod weight;
 mod words;
 mod write;
 
 pub use builder::{Duplicates, IndexBuilder};
 pub use completions::Completions;
-pub use decay::Decay;
+pub use decay::{Decay, DecayedWeight};
 pub use error::{BuildError, MAX_LEN, OpenError, SwapError};
 pub use fold::Fold;
 pub use fuzzy::Fuzzy;
@@ -141,5 +145,7 @@ pub use hit::Hit;
 pub use hits::Hits;
 pub use index::Index;
 pub use search::Search;
-pub use suggester::{Suggester, SuggesterReader};
+pub use suggester::{Checkpoint, Suggester, SuggesterReader};
 pub use voussoir_core::{ConfigError, Nanos};
+pub use weight::Weight;
+pub use words::words;

@@ -10,6 +10,7 @@ pub(crate) mod typed;
 
 use crate::fold::Fold;
 use crate::hit::{Hit, Query, Source};
+use crate::weight::Weight;
 use entries::Entries;
 use leaf::Leaf;
 use node::Node;
@@ -49,7 +50,7 @@ impl Overlay {
         self.root.memory_bytes()
     }
 
-    pub(crate) fn hit<'a>(&self, leaf: &'a Leaf, at: usize) -> Hit<'a> {
+    pub(crate) fn hit<'a, W: Weight>(&self, leaf: &'a Leaf, at: usize) -> Hit<'a, W> {
         Hit::new(Source::Overlay { leaf, at }, self.fold, leaf.entry(at).weight, Query::None)
     }
 

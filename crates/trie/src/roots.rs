@@ -6,7 +6,7 @@
 
 use crate::osa::{Osa, State};
 use crate::strings::Ranks;
-use crate::tree::{BUCKET, Child, Node, Place, Tree};
+use crate::tree::{Child, Node, Place, Tree};
 
 /// A place in which every string matches with at most `distance` errors.
 #[derive(Clone, Copy, Debug)]
@@ -193,21 +193,23 @@ impl Search<'_, '_> {
                 }
             }
             if last.best < walk.best {
-                push_string(roots, rank, last.best);
+                push_string(roots, ranks, rank, last.best);
             }
         }
     }
 }
 
-/// Adds a string of a bucket, to the last root if it is its neighbor and matches with as many
-/// errors.
-fn push_string(roots: &mut Vec<Root>, rank: u32, distance: u8) {
+/// Adds a string of a bucket, to the last root if it is its neighbor and matches with as many errors.
+///
+/// A root never extends beyond its bucket. It could cross the end of a node that is a root too, and two
+/// roots must be either nested or disjoint.
+fn push_string(roots: &mut Vec<Root>, bucket: Ranks, rank: u32, distance: u8) {
     let end = rank.saturating_add(1);
     if let Some(last) = roots.last_mut()
         && last.place.node.is_none()
+        && bucket.covers(last.place.ranks)
         && last.place.ranks.end == rank
         && last.distance == distance
-        && last.place.ranks.len() < BUCKET
     {
         last.place.ranks.end = end;
     } else {

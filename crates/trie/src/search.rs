@@ -16,18 +16,19 @@ use crate::stored;
 use crate::strings::Ranks;
 use crate::terms::{List, Terms};
 use crate::view::View;
-use crate::words::{has_all, of_query};
+use crate::weight::Weight;
+use crate::words::QueryWords;
 
 /// An iterator over the strings that contain all words of a query, best first. See
 /// [`Index::search`](crate::Index::search).
-pub struct Search<'a> {
+pub struct Search<'a, W = u64> {
     view: View<'a>,
     query: &'a str,
     terms: Option<Terms<'a>>,
     plan: Plan<'a>,
-    next_base: Option<Hit<'a>>,
+    next_base: Option<Hit<'a, W>>,
     /// The hits of the overlay, best last.
-    over: Vec<Hit<'a>>,
+    over: Vec<Hit<'a, W>>,
 }
 
 /// How to search the index. Words are known by their rank, strings by their position in the order
@@ -52,25 +53,28 @@ enum Plan<'a> {
     },
 }
 
-impl<'a> Search<'a> {
+impl<'a, W: Weight> Search<'a, W> {
     pub(crate) fn new(view: View<'a>, terms: Option<Terms<'a>>, query: &'a str) -> Self {
         let folded = view.fold.fold(query);
-        let (complete, last) = of_query(&folded);
-        let plan = terms.and_then(|terms| plan(&view, terms, &complete, last));
-        let over = scan(&view, query, &complete, last);
+        let (plan, over) = match QueryWords::new(query, &folded) {
+            Some(wanted) => {
+                (terms.and_then(|terms| plan(&view, terms, &wanted)), scan(&view, query, &wanted))
+            }
+            None => (None, Vec::new()),
+        };
         Self { view, query, terms, plan: plan.unwrap_or(Plan::Nothing), next_base: None, over }
     }
 
     /// Multiplies the weights of some strings, and sorts by the result. See
     /// [`Completions::boost`](crate::Completions::boost).
-    pub fn boost(self, boosts: &[(&str, u32)]) -> impl Iterator<Item = Hit<'a>> + use<'a> {
+    pub fn boost(self, boosts: &[(&str, u32)]) -> impl Iterator<Item = Hit<'a, W>> + use<'a, W> {
         let folded = self.view.fold.fold(self.query);
-        let (complete, last) = of_query(&folded);
+        let wanted = QueryWords::new(self.query, &folded);
         let find = |key: &str| {
-            if !has_all(key, &complete, last) {
+            if !wanted.as_ref().is_some_and(|wanted| wanted.are_in(key)) {
                 return Vec::new();
             }
-            let mut forms = self.view.forms(key, Query::Words(self.query));
+            let mut forms = self.view.forms::<W>(key, Query::Words(self.query));
             // An index without terms has no hits.
             forms
                 .retain(|hit| self.terms.is_some() || matches!(hit.source, Source::Overlay { .. }));
@@ -79,7 +83,7 @@ impl<'a> Search<'a> {
         Boosted::new(self.view.fold, boosts, find).merge(self)
     }
 
-    fn find_base(&mut self) -> Option<Hit<'a>> {
+    fn find_base(&mut self) -> Option<Hit<'a, W>> {
         let View { tree, fold, over } = self.view;
         let terms = self.terms.as_ref()?;
         loop {
@@ -98,18 +102,13 @@ impl<'a> Search<'a> {
     }
 }
 
-fn plan<'a>(
-    view: &View<'a>,
-    terms: Terms<'a>,
-    complete: &[&str],
-    last: Option<&str>,
-) -> Option<Plan<'a>> {
-    let range = match last {
+fn plan<'a>(view: &View<'a>, terms: Terms<'a>, wanted: &QueryWords<'_>) -> Option<Plan<'a>> {
+    let range = match wanted.last {
         Some(last) => Some(terms.words.locate(last.as_bytes())?),
         None => None,
     };
     let mut words = Vec::new();
-    for word in complete {
+    for word in &wanted.complete {
         let word = terms.words.rank_of(word.as_bytes())?;
         words.push((word, terms.strings_with(word)));
     }
@@ -174,12 +173,11 @@ impl<'a> Plan<'a> {
 }
 
 /// Returns the hits of the overlay, best last. Checks every string.
-fn scan<'a>(
+fn scan<'a, W: Weight>(
     view: &View<'a>,
     query: &'a str,
-    complete: &[&str],
-    last: Option<&str>,
-) -> Vec<Hit<'a>> {
+    wanted: &QueryWords<'_>,
+) -> Vec<Hit<'a, W>> {
     let mut found = Vec::new();
     let Some(over) = view.over else { return found };
     let mut entries = Entries::of(over.root);
@@ -187,7 +185,7 @@ fn scan<'a>(
         let Some(weight) = leaf.entry(at).live_weight() else { continue };
         let (key, _) = stored::split(view.fold, leaf.key(at));
         let key = std::str::from_utf8(key).unwrap_or_default();
-        if has_all(key, complete, last) {
+        if wanted.are_in(key) {
             let source = Source::Overlay { leaf, at };
             found.push(Hit::new(source, view.fold, weight, Query::Words(query)));
         }
@@ -196,10 +194,10 @@ fn scan<'a>(
     found
 }
 
-impl<'a> Iterator for Search<'a> {
-    type Item = Hit<'a>;
+impl<'a, W: Weight> Iterator for Search<'a, W> {
+    type Item = Hit<'a, W>;
 
-    fn next(&mut self) -> Option<Hit<'a>> {
+    fn next(&mut self) -> Option<Hit<'a, W>> {
         self.next_base = self.next_base.take().or_else(|| self.find_base());
         let mut over = self.over.pop();
         let next = better(&mut self.next_base, &mut over);
@@ -208,7 +206,7 @@ impl<'a> Iterator for Search<'a> {
     }
 }
 
-impl fmt::Debug for Search<'_> {
+impl<W> fmt::Debug for Search<'_, W> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Search").field("query", &self.query).finish_non_exhaustive()
     }

@@ -47,6 +47,7 @@ fn check_len(text: &str) -> Result<(), BuildError> {
 }
 
 /// Splits a stored form into the key and the displayed form.
+#[inline]
 pub(crate) fn split(fold: Fold, stored: &[u8]) -> (&[u8], &[u8]) {
     if fold != Fold::NONE
         && let Some(at) = stored.iter().position(|&byte| byte == SEPARATOR as u8)
@@ -57,6 +58,7 @@ pub(crate) fn split(fold: Fold, stored: &[u8]) -> (&[u8], &[u8]) {
 }
 
 /// Converts stored bytes to text. They are valid UTF-8 unless the index is damaged.
+#[inline]
 pub(crate) fn text(bytes: Vec<u8>) -> String {
     String::from_utf8(bytes)
         .unwrap_or_else(|wrong| String::from_utf8_lossy(wrong.as_bytes()).into())

@@ -153,7 +153,7 @@ impl Entries<'_> {
         }
         let more = take_varint(&mut self.bytes)?;
         // Only a damaged index has longer strings.
-        Some(more as usize + usize::from(LONG)).filter(|_| more <= LONGEST as u64)
+        (more <= LONGEST as u64).then(|| more as usize + usize::from(LONG))
     }
 }
 

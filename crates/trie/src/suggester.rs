@@ -9,10 +9,13 @@ use crate::error::BuildError;
 use crate::fold::Fold;
 use crate::fuzzy::Fuzzy;
 use crate::index::Index;
-use crate::overlay::entry::Entry;
 use crate::stored::stored;
+use crate::weight::Weight;
+use change::{Change, Value};
+pub use checkpoint::Checkpoint;
+use checkpoint::Journals;
 pub use reader::SuggesterReader;
-use state::{Base, State};
+use state::State;
 
 /// An index that stays available while its strings change and while it is replaced. Clones share
 /// their strings.
@@ -34,36 +37,34 @@ use state::{Base, State};
 /// let best: Vec<_> = reader.complete("sys").take(10).map(|hit| hit.key()).collect();
 /// assert_eq!(best, ["system design", "system"]);
 ///
-/// let (index, epoch) = suggest.compact()?; // takes as long as a build; nobody waits for it
+/// let (index, checkpoint) = suggest.compact()?; // takes as long as a build; nobody waits for it
 /// suggest.upsert("syslog", 5)?;
-/// suggest.swap(index, epoch)?; // keeps "syslog"
+/// suggest.swap(index, checkpoint)?; // keeps "syslog"
 /// assert_eq!(suggest.reader().complete("sysl").count(), 1);
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 ///
-/// A change takes O(length + log changes) and copies about 4 kB.
-pub struct Suggester<B = Vec<u8>> {
-    shared: Arc<Shared<B>>,
+/// `B` holds the bytes of the [`Index`], and `W` is the type of its [weights](Weight). A change takes
+/// O(length + log changes) and copies about 4 kB.
+pub struct Suggester<B = Vec<u8>, W = u64> {
+    shared: Arc<Shared<B, W>>,
     fold: Fold,
     fuzzy: Fuzzy,
 }
 
-struct Shared<B> {
-    state: ArcSwap<State<B>>,
-    /// Held while a new state is made from the current one.
-    writing: Mutex<()>,
+struct Shared<B, W> {
+    state: ArcSwap<State<B, W>>,
+    /// Also held while a new state is made from the current one.
+    journals: Mutex<Journals<W>>,
 }
 
-impl<B: AsRef<[u8]>> Suggester<B> {
+impl<B: AsRef<[u8]>, W: Weight> Suggester<B, W> {
     /// Creates a suggester from an index.
-    pub fn new(index: Index<B>) -> Self {
+    pub fn new(index: Index<B, W>) -> Self {
         let fold = index.fold();
         let state = ArcSwap::from_pointee(State::new(index));
-        Self {
-            shared: Arc::new(Shared { state, writing: Mutex::new(()) }),
-            fold,
-            fuzzy: Fuzzy::OFF,
-        }
+        let journals = Mutex::new(Journals::new());
+        Self { shared: Arc::new(Shared { state, journals }), fold, fuzzy: Fuzzy::OFF }
     }
 
     /// Sets how many typing errors completions tolerate; none by default. Earlier clones keep their setting.
@@ -76,7 +77,7 @@ impl<B: AsRef<[u8]>> Suggester<B> {
     /// before this call.
     ///
     /// Takes constant time and never waits.
-    pub fn reader(&self) -> SuggesterReader<B> {
+    pub fn reader(&self) -> SuggesterReader<B, W> {
         SuggesterReader { state: self.shared.state.load_full(), fuzzy: self.fuzzy }
     }
 
@@ -86,8 +87,8 @@ impl<B: AsRef<[u8]>> Suggester<B> {
     ///
     /// Returns [`BuildError::TooLong`] if the string or its key is longer than
     /// [`MAX_LEN`](crate::MAX_LEN).
-    pub fn upsert(&self, text: &str, weight: u64) -> Result<(), BuildError> {
-        self.change(text, |_| Some((weight, None))).map(drop)
+    pub fn upsert(&self, text: &str, weight: W) -> Result<(), BuildError> {
+        self.change(text, Change::SetWeight(weight)).map(drop)
     }
 
     /// Adds a string with a number that its hits carry, or changes both its weight and the number.
@@ -98,29 +99,29 @@ impl<B: AsRef<[u8]>> Suggester<B> {
     pub fn upsert_with_payload(
         &self,
         text: &str,
-        weight: u64,
+        weight: W,
         payload: u64,
     ) -> Result<(), BuildError> {
-        self.change(text, |_| Some((weight, Some(payload)))).map(drop)
+        self.change(text, Change::Replace(Some((weight, payload)))).map(drop)
     }
 
-    /// Adds `by` to the weight of a string, up to `u64::MAX`, and returns the result. A new string
-    /// starts at 0.
+    /// Adds `by` to the weight of a string, and returns the result. A new string starts at 0.
+    ///
+    /// Counts stop at `u64::MAX`. For [decayed](crate::Decay) weights, the scores are added.
     ///
     /// # Errors
     ///
     /// Returns the errors of [`upsert`](Self::upsert).
-    pub fn increase(&self, text: &str, by: u64) -> Result<u64, BuildError> {
-        let weight = self.update(text, |weight| Some(weight.unwrap_or(0).saturating_add(by)))?;
-        Ok(weight.unwrap_or(0))
+    pub fn increase(&self, text: &str, by: W) -> Result<W, BuildError> {
+        let [_, new] = self.change(text, Change::Increase(by))?;
+        Ok(new.map_or(by, |(weight, _)| weight))
     }
 
     /// Computes a string's weight from the old one, and returns it. `None` means that there is no
-    /// such string.
+    /// such string, so returning it [removes](Self::remove) the string.
     ///
-    /// Use it for weights that are neither set nor increased, such as those of a
-    /// [`Decay`](crate::Decay). Other writers wait while `change` runs, so it must not write to the
-    /// same suggester.
+    /// The update is atomic, but no lock is held while `change` runs. If another writer changes the string
+    /// in the meantime, `change` runs again with the new weight.
     ///
     /// # Errors
     ///
@@ -128,87 +129,102 @@ impl<B: AsRef<[u8]>> Suggester<B> {
     pub fn update(
         &self,
         text: &str,
-        change: impl FnOnce(Option<u64>) -> Option<u64>,
-    ) -> Result<Option<u64>, BuildError> {
-        self.change(text, |weight| change(weight).map(|weight| (weight, None)))
+        mut change: impl FnMut(Option<W>) -> Option<W>,
+    ) -> Result<Option<W>, BuildError> {
+        let new = self.compare_and_change(text, |old| {
+            change(old.map(|(weight, _)| weight)).map_or(Change::Replace(None), Change::SetWeight)
+        })?;
+        Ok(new.map(|(weight, _)| weight))
+    }
+
+    /// Computes a string's weight and payload from the old ones, and returns them. See
+    /// [`update`](Self::update).
+    ///
+    /// # Errors
+    ///
+    /// Returns the errors of [`upsert`](Self::upsert).
+    pub fn update_with_payload(
+        &self,
+        text: &str,
+        mut change: impl FnMut(Option<(W, u64)>) -> Option<(W, u64)>,
+    ) -> Result<Option<(W, u64)>, BuildError> {
+        self.compare_and_change(text, |old| Change::Replace(change(old)))
     }
 
     /// Removes a string, and returns whether it was there. Later readers do not see it.
+    ///
+    /// It is also removed from the indexes that are being built, when they are [swapped](Self::swap) in.
     ///
     /// # Errors
     ///
     /// Returns the errors of [`upsert`](Self::upsert).
     pub fn remove(&self, text: &str) -> Result<bool, BuildError> {
-        let mut was_there = false;
-        self.change(text, |weight| {
-            was_there = weight.is_some();
-            None
-        })?;
-        Ok(was_there)
+        let [old, _] = self.change(text, Change::Replace(None))?;
+        Ok(old.is_some())
     }
 
-    /// Computes weight and payload from the old weight, and returns the new weight. A payload of
-    /// `None` stays the same.
-    fn change(
+    /// Changes a string, and returns its old and its new value.
+    fn change(&self, text: &str, change: Change<W>) -> Result<[Option<Value<W>>; 2], BuildError> {
+        let key = stored(self.fold, text)?;
+        Ok(self.publish(&mut self.shared.journals.lock(), &key, change))
+    }
+
+    /// Makes the change that `decide` chooses for the current value of a string, and returns the new value.
+    fn compare_and_change(
         &self,
         text: &str,
-        change: impl FnOnce(Option<u64>) -> Option<(u64, Option<u64>)>,
-    ) -> Result<Option<u64>, BuildError> {
+        mut decide: impl FnMut(Option<Value<W>>) -> Change<W>,
+    ) -> Result<Option<Value<W>>, BuildError> {
         let key = stored(self.fold, text)?;
-        let _writing = self.shared.writing.lock();
-        let state = self.shared.state.load();
-        let Base { index, shadow } = &*state.base;
-        let tree = index.tree();
-        let (path, entry) = state.overlay.root.find(&key);
-        let base = entry.map_or_else(|| tree.rank_of(&key), |entry| entry.base());
-        let old = match (&entry, base) {
-            (Some(entry), _) => entry.is_live().then_some((entry.weight, entry.payload)),
-            (None, Some(rank)) => Some((tree.weight_of(rank), tree.payloads.get(rank))),
-            (None, None) => None,
-        };
-        let new = change(old.map(|(weight, _)| weight));
-        if new.is_none() && old.is_none() {
-            return Ok(None);
-        }
-        let epoch = state.epoch + 1;
-        let changed = match new {
-            Some((weight, payload)) => {
-                let payload = payload.or(old.map(|(_, payload)| payload)).unwrap_or(0);
-                Entry::new(weight, payload, epoch, base)
+        loop {
+            let seen = self.shared.state.load().get(&key);
+            let change = decide(seen);
+
+            let mut journals = self.shared.journals.lock();
+            if self.shared.state.load().get(&key) == seen {
+                let [_, new] = self.publish(&mut journals, &key, change);
+                return Ok(new);
             }
-            // Kept even if the index does not have the string: one that is being built from an
-            // earlier state may.
-            None => Entry::deleted(epoch, base),
-        };
-        if let (None, Some(rank)) = (&entry, base) {
-            shadow.hide(rank, epoch);
         }
-        let mut overlay = state.overlay.clone();
-        overlay.root.put(&path, &key, changed, entry);
-        let len = state.len + usize::from(new.is_some()) - usize::from(old.is_some());
-        let (base, since) = (Arc::clone(&state.base), state.since);
-        drop(state);
-        self.shared.state.store(Arc::new(State { base, overlay, len, epoch, since }));
-        Ok(new.map(|(weight, _)| weight))
+    }
+
+    /// Shows a change to later readers and to all checkpoints. Returns the old and the new value.
+    fn publish(
+        &self,
+        journals: &mut Journals<W>,
+        key: &[u8],
+        change: Change<W>,
+    ) -> [Option<Value<W>>; 2] {
+        let mut state = State::clone(&self.shared.state.load());
+        let [old, new] = state.apply(key, change);
+        if new != old {
+            self.shared.state.store(Arc::new(state));
+        }
+
+        // A change without an effect on this index may have one on the next.
+        journals.record(key, change, new);
+        [old, new]
     }
 }
 
 /// A change that panics leaves the old state in place.
-impl<B: RefUnwindSafe> RefUnwindSafe for Shared<B> {}
+impl<B: RefUnwindSafe, W> RefUnwindSafe for Shared<B, W> {}
 
-impl<B> Clone for Suggester<B> {
+impl<B, W> Clone for Suggester<B, W> {
     fn clone(&self) -> Self {
         Self { shared: Arc::clone(&self.shared), ..*self }
     }
 }
 
-impl<B: AsRef<[u8]>> fmt::Debug for Suggester<B> {
+impl<B: AsRef<[u8]>, W: Weight> fmt::Debug for Suggester<B, W> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Suggester").field(&self.reader()).finish()
     }
 }
 
 // Declared last, so that the page of the type begins with the methods of this file.
+mod change;
+mod checkpoint;
 mod reader;
 mod state;
 mod swap;

@@ -30,7 +30,7 @@ pub(crate) fn write<'k>(
     for (position, &rank) in ranking.iter().enumerate() {
         let (key, _) = stored::split(fold, string(rank));
         let key = std::str::from_utf8(key).unwrap_or_default();
-        pairs.extend(words(key).map(|(_, word)| (word.as_bytes(), position as u32)));
+        pairs.extend(words(key).map(|word| (word.as_bytes(), position as u32)));
     }
     pairs.sort_unstable();
     pairs.dedup();
@@ -65,7 +65,7 @@ pub(crate) fn write<'k>(
         rest = others;
     }
     let ranking = Packed::write(ranking.into_iter().map(u64::from), bit_width(count.into()));
-    sections.set(Section::Words, words.join(Fold::NONE));
+    sections.set(Section::Words, words.join(Fold::NONE, false));
     sections.set(Section::Postings, postings);
     sections.set(Section::Ranking, ranking);
     sections.set(Section::ForwardOffsets, offsets);

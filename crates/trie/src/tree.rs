@@ -168,6 +168,7 @@ impl<'a> Tree<'a> {
     }
 
     /// Returns the weight of the string with `rank`.
+    #[inline]
     pub(crate) fn weight_of(&self, rank: u32) -> u64 {
         self.weight(self.codes.get(rank))
     }

@@ -2,6 +2,7 @@ use crate::fold::Fold;
 use crate::hit::{Hit, Query, Source};
 use crate::overlay::over::Over;
 use crate::tree::Tree;
+use crate::weight::Weight;
 
 /// The strings to search: an index, an overlay over it, or one of the two.
 #[derive(Clone, Copy)]
@@ -13,9 +14,9 @@ pub(crate) struct View<'a> {
 
 impl<'a> View<'a> {
     /// Returns all strings that have this key. They sort before the others that begin with it.
-    pub(crate) fn forms(self, key: &str, query: Query<'a>) -> Vec<Hit<'a>> {
+    pub(crate) fn forms<W: Weight>(self, key: &str, query: Query<'a>) -> Vec<Hit<'a, W>> {
         let Self { tree, fold, over } = self;
-        let mut forms = Vec::new();
+        let mut forms: Vec<Hit<'a, W>> = Vec::new();
         let ranks = tree.locate(key.as_bytes()).map_or(0..0, |at| at.ranks.first..at.ranks.end);
         for rank in ranks {
             let hit = Hit::new(Source::of_rank(&tree, rank), fold, tree.weight_of(rank), query);

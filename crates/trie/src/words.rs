@@ -1,34 +1,68 @@
-//! Splits strings into words, for search and for highlighting. A word begins with a letter or a digit, and
-//! continues with letters, digits, marks, and joiners.
+//! Splits strings into words, for search and for highlighting.
 
 use std::iter;
 
 use unicode_normalization::char::is_combining_mark;
 
+/// Returns the words of `text`, as [`Index::search`](crate::Index::search) finds them in a folded key.
+///
+/// A word begins with a letter or a digit, and continues with letters, digits, combining marks, and joiners.
+/// Text without spaces, such as Chinese or Thai, is not segmented.
+///
+/// ```
+/// # mod voussoir { pub use voussoir_trie as trie; }
+/// use voussoir::trie::words;
+///
+/// assert!(words("wi-fi 6, हिन्दी").eq(["wi", "fi", "6", "हिन्दी"]));
+/// ```
+#[doc(alias = "tokenize")]
+pub fn words(text: &str) -> impl Iterator<Item = &str> {
+    word_indices(text).map(|(_, word)| word)
+}
+
 /// Returns the words of `text` with their positions.
-pub(crate) fn words(text: &str) -> impl Iterator<Item = (usize, &str)> {
+pub(crate) fn word_indices(text: &str) -> impl Iterator<Item = (usize, &str)> {
     let mut end = 0;
     iter::from_fn(move || {
-        let start = end + text[end..].find(char::is_alphanumeric)?;
+        let start = end + text[end..].find(begins_word)?;
         end = text[start..].find(|c| !continues_word(c)).map_or(text.len(), |len| start + len);
         Some((start, &text[start..end]))
     })
 }
 
-/// Splits a query into its complete words and the last word if it may be unfinished.
-pub(crate) fn of_query(query: &str) -> (Vec<&str>, Option<&str>) {
-    let mut complete: Vec<_> = words(query).collect();
-    let last = complete.pop_if(|(start, word)| *start + word.len() == query.len());
-    (complete.into_iter().map(|(_, word)| word).collect(), last.map(|(_, word)| word))
+/// The words of a query.
+pub(crate) struct QueryWords<'a> {
+    pub(crate) complete: Vec<&'a str>,
+    /// The last word, if it may be unfinished.
+    pub(crate) last: Option<&'a str>,
 }
 
-/// Returns whether `text` has all `complete` words, and a word that begins with `last`.
-pub(crate) fn has_all(text: &str, complete: &[&str], last: Option<&str>) -> bool {
-    complete.iter().all(|&wanted| words(text).any(|(_, word)| word == wanted))
-        && last.is_none_or(|last| words(text).any(|(_, word)| word.starts_with(last)))
+impl<'a> QueryWords<'a> {
+    /// Splits the folded form of `query`. Returns `None` for a query such as `€` or `™`, which has no words
+    /// although it is not blank. Otherwise, every string would contain "all" of its words.
+    pub(crate) fn new(query: &str, folded: &'a str) -> Option<Self> {
+        let mut words: Vec<_> = word_indices(folded).collect();
+        if words.is_empty() && !query.trim().is_empty() {
+            return None;
+        }
+
+        let last = words.pop_if(|(start, word)| *start + word.len() == folded.len());
+        let complete = words.into_iter().map(|(_, word)| word).collect();
+        Some(Self { complete, last: last.map(|(_, word)| word) })
+    }
+
+    /// Returns whether `key` has all complete words, and a word that begins with the last one.
+    pub(crate) fn are_in(&self, key: &str) -> bool {
+        self.complete.iter().all(|&wanted| words(key).any(|word| word == wanted))
+            && self.last.is_none_or(|last| words(key).any(|word| word.starts_with(last)))
+    }
+}
+
+pub(crate) fn begins_word(c: char) -> bool {
+    c.is_alphanumeric()
 }
 
 /// Unicode does not count the viramas of Indic scripts, Thai tone marks, and Persian joiners as letters.
-fn continues_word(c: char) -> bool {
-    c.is_alphanumeric() || is_combining_mark(c) || matches!(c, '\u{200c}' | '\u{200d}' | '\u{2060}')
+pub(crate) fn continues_word(c: char) -> bool {
+    begins_word(c) || is_combining_mark(c) || matches!(c, '\u{200c}' | '\u{200d}' | '\u{2060}')
 }

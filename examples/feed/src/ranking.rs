@@ -67,7 +67,7 @@ fn reactions(post: &Post, now: i64) -> f64 {
     let at_most = post.likes as f64 * Reaction::Like.points()
         + post.boosts as f64 * Reaction::Boost.points()
         + post.replies as f64 * Reaction::Reply.points();
-    decay().score(nanos(now), post.weight.unwrap_or(0)).min(at_most).ln_1p()
+    decay().score(nanos(now), post.weight.unwrap_or_default()).min(at_most).ln_1p()
 }
 
 /// Returns a bonus for authors that the reader often reacts to, and for authors that follow the reader.

@@ -5,12 +5,12 @@ use std::path::Path;
 use std::time::Duration;
 
 use service::Error;
-use voussoir::trie::{Decay, Duplicates, Index, Nanos};
+use voussoir::trie::{Decay, DecayedWeight, Duplicates, Index, Nanos, words};
 
 use crate::blocks::Blocks;
 use crate::tables::phrases::Popularity;
 use crate::tables::searches::TYPED;
-use crate::text::{self, FOLD};
+use crate::text::FOLD;
 
 /// The time after which a search counts half.
 const HALF_LIFE: Duration = Duration::from_secs(24 * 3600);
@@ -20,9 +20,21 @@ const WORDS: &str = include_str!("../words/words.tsv");
 
 pub(crate) struct Indexes {
     /// The payload of a phrase is the part of its total that its weight includes.
-    pub(crate) phrases: Index,
+    pub(crate) phrases: Index<Vec<u8>, DecayedWeight>,
     /// The words of all phrases.
-    pub(crate) words: Index,
+    pub(crate) words: Index<Vec<u8>, DecayedWeight>,
+    /// The time of the build, in milliseconds since 1970.
+    pub(crate) built_at: i64,
+}
+
+/// Returns the rate at which searches fade.
+pub(crate) fn decay() -> Decay {
+    Decay::half_life(HALF_LIFE).expect("the half-life is not zero")
+}
+
+/// Converts a time of the database.
+pub(crate) fn time(millis: i64) -> Nanos {
+    Nanos::from_millis(millis.cast_unsigned())
 }
 
 pub(crate) fn build(
@@ -41,22 +53,19 @@ pub(crate) fn build(
             return Err(format!("line {number} of `--words` is {line:?}: {expected}").into());
         };
         if !blocks.hides(phrase) {
-            phrases.add(phrase, popularity.saturating_mul(TYPED.cast_unsigned()))?;
+            phrases.add(phrase, decay().weight(time(now), popularity as f64 * TYPED as f64))?;
         }
     }
-    let decay = Decay::half_life(HALF_LIFE)?;
-    // A time in the future counts as now.
-    let time = |at: i64| Nanos::from_millis(at.min(now).cast_unsigned());
-    for (text, total, at, weight) in searches {
-        #[expect(clippy::cast_sign_loss, reason = "scores are not negative")]
-        let weight = decay.score(time(now), decay.weight(time(at), weight as f64)) as u64;
+    for (text, total, at, sum) in searches {
+        // A time in the future counts as now.
+        let weight = decay().weight(time(at.min(now)), sum as f64);
         phrases.add_with_payload(&text, weight, total.cast_unsigned())?;
     }
     let phrases = phrases.build()?;
 
-    let mut words = Index::builder().duplicates(Duplicates::Sum);
+    let mut known = Index::builder().duplicates(Duplicates::Sum);
     for phrase in phrases.iter() {
-        text::words(&phrase.key()).try_for_each(|word| words.add(word, phrase.weight()))?;
+        words(&phrase.key()).try_for_each(|word| known.add(word, phrase.weight()))?;
     }
-    Ok(Indexes { phrases, words: words.build()? })
+    Ok(Indexes { phrases, words: known.build()?, built_at: now })
 }

@@ -3,9 +3,9 @@
 use std::cmp::Reverse;
 use std::iter;
 
-use voussoir::trie::{Fuzzy, SuggesterReader};
+use voussoir::trie::{DecayedWeight, Fuzzy, SuggesterReader, words};
 
-use crate::text::{self, FOLD};
+use crate::text::FOLD;
 
 /// The number of similar words that are tried for each word.
 const CANDIDATES: usize = 4;
@@ -19,11 +19,11 @@ const MAX_FILLER: usize = 3;
 /// Returns a similar query whose words occur together in a phrase.
 pub(crate) fn correct(
     typed: &str,
-    phrases: &SuggesterReader,
-    known: &SuggesterReader,
+    phrases: &SuggesterReader<Vec<u8>, DecayedWeight>,
+    known: &SuggesterReader<Vec<u8>, DecayedWeight>,
 ) -> Option<String> {
     let typed = FOLD.fold(typed);
-    let mut words: Vec<_> = text::words(&typed).enumerate().collect();
+    let mut words: Vec<_> = words(&typed).enumerate().collect();
     let last = words.len().checked_sub(1).filter(|&last| last < MAX_WORDS)?;
     let mut query = vec![String::new(); words.len()];
     // Long words say most about the phrase, so the short ones must fit them.

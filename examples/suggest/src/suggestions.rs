@@ -1,17 +1,19 @@
 //! The suggestions in memory, from which all answers come.
 
+use std::iter;
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
 
-use parking_lot::{Mutex, RwLock};
+use parking_lot::RwLock;
 use serde_json::{Value, json};
 use service::Error;
-use voussoir::trie::{Fuzzy, Hit, Hits, Index, Suggester};
+use voussoir::trie::{DecayedWeight, Fuzzy, Hit, Hits, Index, Suggester, words};
 
 use crate::blocks::Blocks;
-use crate::index::Indexes;
+use crate::index::{Indexes, decay, time};
 use crate::spelling::correct;
-use crate::text::{self, FOLD, MAX_LEN};
+use crate::text::{FOLD, MAX_LEN};
 
 /// The number of suggestions in an answer.
 const SUGGESTIONS: usize = 8;
@@ -27,11 +29,11 @@ const RECENT: u32 = 500;
 
 /// The suggestions in memory.
 pub(crate) struct Suggestions {
-    phrases: Suggester,
-    words: Suggester,
+    phrases: Suggester<Vec<u8>, DecayedWeight>,
+    words: Suggester<Vec<u8>, DecayedWeight>,
     blocks: RwLock<Arc<Blocks>>,
-    /// Held between reading and writing the weight of a phrase.
-    writing: Mutex<()>,
+    /// The time of the index, in milliseconds since 1970. Until the next one, new searches count as made then.
+    built_at: AtomicI64,
 }
 
 impl Suggestions {
@@ -41,7 +43,7 @@ impl Suggestions {
             phrases: Suggester::new(Index::builder().fold(FOLD).build()?),
             words: Suggester::new(Index::builder().build()?),
             blocks: RwLock::new(Arc::new(blocks)),
-            writing: Mutex::default(),
+            built_at: AtomicI64::new(0),
         })
     }
 
@@ -52,16 +54,15 @@ impl Suggestions {
         &self,
         typed: &str,
         recent: &[String],
-        create: fn(Hit<'_>) -> T,
+        create: fn(Hit<'_, DecayedWeight>) -> T,
     ) -> Vec<T> {
         if typed.chars().count() > MAX_LEN {
             return Vec::new();
         }
         let recent: Vec<_> = recent.iter().map(|phrase| (phrase.as_str(), RECENT)).collect();
         let (typed, phrases, blocks) = (typed.trim_start(), self.phrases.reader(), self.blocks());
-        // `flat_map` starts a search only if it is necessary.
-        let words = typed.contains(char::is_alphanumeric).then_some(typed).into_iter();
-        let words = words.flat_map(|typed| phrases.search(typed).boost(&recent));
+        // Starts the search only if it is necessary.
+        let words = iter::once_with(|| phrases.search(typed).boost(&recent)).flatten();
         let found = best(phrases.complete(typed).boost(&recent).chain(words), &blocks);
         if found.len() >= FEW {
             return found.into_iter().map(create).collect();
@@ -79,30 +80,33 @@ impl Suggestions {
         &self,
         totals: impl IntoIterator<Item = (String, i64)>,
     ) -> Result<(), Error> {
+        let now = self.built_at.load(Ordering::Relaxed);
         for (text, total) in totals {
-            let (_writing, total) = (self.writing.lock(), total.cast_unsigned());
-            let old = self.phrases.reader().get(&text).map(|hit| (hit.weight(), hit.payload()));
-            let (weight, known) = old.unwrap_or_default();
-            if total > known {
-                self.phrases.upsert_with_payload(
-                    &text,
-                    weight.saturating_add(total - known),
-                    total,
-                )?;
-            }
-            if old.is_none() {
-                for word in text::words(&FOLD.fold(&text)) {
-                    self.words.increase(word, total)?;
+            let total = total.cast_unsigned();
+            let mut is_new = false;
+            self.phrases.update_with_payload(&text, |old| {
+                is_new = old.is_none();
+                let (weight, known) = old.unwrap_or_default();
+                let searches = total.saturating_sub(known) as f64;
+                Some((decay().add(time(now), Some(weight), searches), total.max(known)))
+            })?;
+
+            if is_new {
+                for word in words(&FOLD.fold(&text)) {
+                    self.words.increase(word, decay().weight(time(now), total as f64))?;
                 }
             }
         }
         Ok(())
     }
 
-    /// Replaces all phrases, including those that were learned.
-    pub(crate) fn replace(&self, Indexes { phrases, words }: Indexes) -> Result<(), Error> {
-        self.words.swap(words, self.words.reader().epoch())?;
-        Ok(self.phrases.swap(phrases, self.phrases.reader().epoch())?)
+    /// Replaces all phrases. The new checkpoints discard those that were learned, because they may have been
+    /// erased since.
+    pub(crate) fn replace(&self, indexes: Indexes) -> Result<(), Error> {
+        self.words.swap(indexes.words, self.words.checkpoint())?;
+        self.phrases.swap(indexes.phrases, self.phrases.checkpoint())?;
+        self.built_at.store(indexes.built_at, Ordering::Relaxed);
+        Ok(())
     }
 
     /// Returns the number of phrases that have changed since the last index.
@@ -125,12 +129,15 @@ impl Suggestions {
 }
 
 /// Returns the first hits that may be shown.
-fn best<'a>(hits: impl Iterator<Item = Hit<'a>>, blocks: &Blocks) -> Vec<Hit<'a>> {
+fn best<'a>(
+    hits: impl Iterator<Item = Hit<'a, DecayedWeight>>,
+    blocks: &Blocks,
+) -> Vec<Hit<'a, DecayedWeight>> {
     hits.take(MAX_READ).dedup().filter(|hit| !blocks.hides(&hit.key())).take(SUGGESTIONS).collect()
 }
 
 /// Returns a suggestion for the page, with the parts that match in the units of JavaScript's strings.
-pub(crate) fn with_spans(hit: Hit<'_>) -> Value {
+pub(crate) fn with_spans(hit: Hit<'_, DecayedWeight>) -> Value {
     let text = hit.display();
     let units = |at: usize| text[..at].encode_utf16().count();
     let spans = hit.spans().into_iter().map(|Range { start, end }| [units(start), units(end)]);

@@ -1,8 +1,8 @@
-//! The forms of a text: as it is shown, as its words, and as it is compared with blocked texts.
+//! The forms of a text: as it is shown, and as it is compared with blocked texts.
 
 use voussoir::trie::Fold;
 
-/// The differences between strings that do not matter: case, accents, and width.
+/// The differences between strings that do not matter: case, accents, variant letters, and more.
 pub(crate) const FOLD: Fold = Fold::ALL;
 
 /// The longest phrase that is stored or completed, in characters.
@@ -24,11 +24,6 @@ pub(crate) fn is_private(text: &str) -> bool {
     let has_address = text.split(' ').any(|word| word.trim_matches('@').contains('@'))
         || text.split_once('@').is_some_and(|(_, domain)| domain.contains('.'));
     has_address || text.matches(char::is_numeric).count() >= MANY_DIGITS
-}
-
-/// Returns the words of a folded text.
-pub(crate) fn words(folded: &str) -> impl Iterator<Item = &str> {
-    folded.split(|c: char| !c.is_alphanumeric()).filter(|word| !word.is_empty())
 }
 
 /// A text without case, accents, punctuation, and spaces.

@@ -71,8 +71,8 @@ impl Catalog {
         }
         if self.titles.reader().changes() > MAX_CHANGES {
             let titles = self.titles.clone();
-            let (index, epoch) = spawn_blocking(move || titles.compact()).await??;
-            self.titles.swap(index, epoch)?;
+            let (index, checkpoint) = spawn_blocking(move || titles.compact()).await??;
+            self.titles.swap(index, checkpoint)?;
         }
         if *seen > before {
             for video in videos::popular(&self.store).await? {

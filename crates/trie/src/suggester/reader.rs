@@ -13,19 +13,20 @@ use crate::search::Search;
 use crate::stored::stored;
 use crate::strings::Cursor;
 use crate::view::View;
+use crate::weight::Weight;
 
 /// A consistent view of the strings of a [`Suggester`](crate::Suggester). It does not see later
 /// changes.
 ///
 /// Cloning takes constant time.
-pub struct SuggesterReader<B = Vec<u8>> {
-    pub(super) state: Arc<State<B>>,
+pub struct SuggesterReader<B = Vec<u8>, W = u64> {
+    pub(super) state: Arc<State<B, W>>,
     pub(super) fuzzy: Fuzzy,
 }
 
-impl<B: AsRef<[u8]>> SuggesterReader<B> {
+impl<B: AsRef<[u8]>, W: Weight> SuggesterReader<B, W> {
     /// Returns the strings that begin with `query`, best first.
-    pub fn complete<'a>(&'a self, query: &'a str) -> Completions<'a> {
+    pub fn complete<'a>(&'a self, query: &'a str) -> Completions<'a, W> {
         let mut view = self.view();
         if self.state.overlay.is_empty() {
             view.over = None;
@@ -36,12 +37,12 @@ impl<B: AsRef<[u8]>> SuggesterReader<B> {
     /// Returns the strings that contain all words of `query`, best first. See [`Index::search`].
     ///
     /// Checks every changed string, so compact regularly.
-    pub fn search<'a>(&'a self, query: &'a str) -> Search<'a> {
+    pub fn search<'a>(&'a self, query: &'a str) -> Search<'a, W> {
         Search::new(self.view(), self.index().terms(), query)
     }
 
     /// Finds a string exactly as it was added.
-    pub fn get(&self, text: &str) -> Option<Hit<'_>> {
+    pub fn get(&self, text: &str) -> Option<Hit<'_, W>> {
         let (index, overlay) = (self.index(), &self.state.overlay);
         let key = stored(index.fold(), text).ok()?;
         match overlay.root.get(&key) {
@@ -50,14 +51,8 @@ impl<B: AsRef<[u8]>> SuggesterReader<B> {
         }
     }
 
-    /// Returns the number of changes that this reader sees. See
-    /// [`Suggester::swap`](crate::Suggester::swap).
-    pub fn epoch(&self) -> u64 {
-        self.state.epoch
-    }
-
     /// Returns the index below the changes.
-    fn index(&self) -> &Index<B> {
+    fn index(&self) -> &Index<B, W> {
         &self.state.base.index
     }
 
@@ -85,7 +80,7 @@ impl<B: AsRef<[u8]>> SuggesterReader<B> {
     }
 
     /// Builds one index from the index and its changes.
-    pub(super) fn compact(&self) -> Result<Index, BuildError> {
+    pub(super) fn compact(&self) -> Result<Index<Vec<u8>, W>, BuildError> {
         let index = self.index();
         let tree = index.tree();
         let mut builder = Index::builder().fold(index.fold()).terms(index.terms().is_some());
@@ -103,7 +98,7 @@ impl<B: AsRef<[u8]>> SuggesterReader<B> {
             if let Some(instead) = changed.next_if(|(other, _)| *other == stored) {
                 add(instead);
             } else {
-                add((stored, &Entry::new(tree.weight_of(rank), tree.payloads.get(rank), 0, None)));
+                add((stored, &Entry::new(tree.weight_of(rank), tree.payloads.get(rank), None)));
             }
         }
         changed.for_each(add);
@@ -118,18 +113,17 @@ impl<B: AsRef<[u8]>> SuggesterReader<B> {
     }
 }
 
-impl<B> Clone for SuggesterReader<B> {
+impl<B, W> Clone for SuggesterReader<B, W> {
     fn clone(&self) -> Self {
         Self { state: Arc::clone(&self.state), fuzzy: self.fuzzy }
     }
 }
 
-impl<B: AsRef<[u8]>> fmt::Debug for SuggesterReader<B> {
+impl<B: AsRef<[u8]>, W: Weight> fmt::Debug for SuggesterReader<B, W> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("SuggesterReader")
             .field("index", &self.index().len())
             .field("changes", &self.changes())
-            .field("epoch", &self.epoch())
             .finish_non_exhaustive()
     }
 }

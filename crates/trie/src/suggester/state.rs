@@ -1,38 +1,86 @@
 use std::sync::Arc;
 
+use super::change::{Change, Value};
 use crate::index::Index;
 use crate::overlay::Overlay;
+use crate::overlay::entry::Entry;
 use crate::overlay::shadow::Shadow;
+use crate::weight::Weight;
 
 /// Everything that one reader sees.
-pub(super) struct State<B> {
-    pub(super) base: Arc<Base<B>>,
+pub(super) struct State<B, W> {
+    pub(super) base: Arc<Base<B, W>>,
     pub(super) overlay: Overlay,
     /// The number of strings.
     pub(super) len: usize,
-    /// The number of changes so far.
+    /// The number of changes since the index was put in place.
     pub(super) epoch: u64,
-    /// The overlay contains every change after this epoch. Earlier ones may only be in the index.
-    pub(super) since: u64,
 }
 
 /// The part of the state that stays the same until the index is replaced.
-pub(super) struct Base<B> {
-    pub(super) index: Index<B>,
+pub(super) struct Base<B, W> {
+    pub(super) index: Index<B, W>,
     pub(super) shadow: Shadow,
 }
 
-impl<B: AsRef<[u8]>> State<B> {
-    pub(super) fn new(index: Index<B>) -> Self {
-        let (fold, len) = (index.fold(), index.len());
-        let base = Arc::new(Base::new(index));
-        Self { base, overlay: Overlay::new(fold), len, epoch: 0, since: 0 }
+impl<B: AsRef<[u8]>, W: Weight> State<B, W> {
+    pub(super) fn new(index: Index<B, W>) -> Self {
+        let overlay = Overlay::new(index.fold());
+        let len = index.len();
+        let shadow = Shadow::new(len as u32);
+        Self { base: Arc::new(Base { index, shadow }), overlay, len, epoch: 0 }
+    }
+
+    /// Returns the value of the string with this stored form.
+    pub(super) fn get(&self, key: &[u8]) -> Option<Value<W>> {
+        let (_, entry) = self.overlay.root.find(key);
+        self.value(entry, self.rank(key, entry))
+    }
+
+    /// Changes the string with this stored form, and returns its old and its new value.
+    ///
+    /// Only the newest state of an index may be changed, because all of them share its shadow.
+    pub(super) fn apply(&mut self, key: &[u8], change: Change<W>) -> [Option<Value<W>>; 2] {
+        let (path, entry) = self.overlay.root.find(key);
+        let rank = self.rank(key, entry);
+        let old = self.value(entry, rank);
+        let new = change.apply(old);
+        if new == old {
+            return [old, new];
+        }
+
+        self.epoch += 1;
+        if let (None, Some(rank)) = (entry, rank) {
+            self.base.shadow.hide(rank, self.epoch);
+        }
+
+        let changed = match new {
+            Some((weight, payload)) => Entry::new(weight.encode(), payload, rank),
+            None => Entry::deleted(rank),
+        };
+        self.overlay.root.put(&path, key, changed, entry);
+        // A damaged index may have more strings than it says.
+        self.len = (self.len + usize::from(new.is_some())).saturating_sub(old.is_some().into());
+        [old, new]
+    }
+
+    /// Returns the rank of a string in the index. Its entry in the overlay saves the search.
+    fn rank(&self, key: &[u8], entry: Option<Entry>) -> Option<u32> {
+        entry.map_or_else(|| self.base.index.tree().rank_of(key), |entry| entry.base())
+    }
+
+    fn value(&self, entry: Option<Entry>, rank: Option<u32>) -> Option<Value<W>> {
+        match entry {
+            Some(entry) => entry.live_weight().map(|weight| (W::decode(weight), entry.payload)),
+            None => {
+                rank.map(|rank| self.base.index.hit(rank)).map(|hit| (hit.weight(), hit.payload()))
+            }
+        }
     }
 }
 
-impl<B: AsRef<[u8]>> Base<B> {
-    pub(super) fn new(index: Index<B>) -> Self {
-        let shadow = Shadow::new(index.len() as u32);
-        Self { index, shadow }
+impl<B, W> Clone for State<B, W> {
+    fn clone(&self) -> Self {
+        Self { base: Arc::clone(&self.base), overlay: self.overlay.clone(), ..*self }
     }
 }

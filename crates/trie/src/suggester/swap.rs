@@ -1,90 +1,97 @@
 use std::sync::Arc;
 
-use super::Suggester;
-use super::state::{Base, State};
+use super::state::State;
+use super::{Checkpoint, Suggester};
 use crate::error::{BuildError, SwapError};
 use crate::index::Index;
-use crate::overlay::Overlay;
+use crate::weight::Weight;
 
-impl<B: AsRef<[u8]>> Suggester<B> {
-    /// Builds one index from the current index and its changes. Returns it with the epoch of the
-    /// last change that it contains, as [`swap`](Self::swap) takes them.
+impl<B: AsRef<[u8]>, W: Weight> Suggester<B, W> {
+    /// Builds one index from the current index and its changes. Returns it with a checkpoint, as
+    /// [`swap`](Self::swap) takes them.
     ///
     /// Takes as long as a build from sorted strings. Readers and writers do not wait for it.
     ///
     /// # Errors
     ///
     /// Returns [`BuildError::TooLarge`] if the index would be too large.
-    pub fn compact(&self) -> Result<(Index, u64), BuildError> {
+    pub fn compact(&self) -> Result<(Index<Vec<u8>, W>, Checkpoint<W>), BuildError> {
+        let mut journals = self.shared.journals.lock();
+        let checkpoint = journals.start_compaction();
         let reader = self.reader();
-        Ok((reader.compact()?, reader.epoch()))
+        drop(journals);
+
+        Ok((reader.compact()?, checkpoint))
     }
 
-    /// Replaces the index, and keeps the changes made after `epoch`. Readers see either the old or
-    /// the new index.
+    /// Starts to record changes, so that they survive the [`swap`](Self::swap) to an index from elsewhere.
     ///
-    /// To replace the index by one from elsewhere, read the [epoch](crate::SuggesterReader::epoch)
-    /// before you collect its strings:
+    /// Call it at the moment when you take the snapshot of your data. An [increase](Self::increase) that
+    /// follows the checkpoint and is also in the snapshot counts twice.
+    pub fn checkpoint(&self) -> Checkpoint<W> {
+        self.shared.journals.lock().start()
+    }
+
+    /// Replaces the index, and applies the changes since `checkpoint` to the new one. Readers see either
+    /// the old or the new index.
     ///
     /// ```
     /// # mod voussoir { pub use voussoir_trie as trie; }
     /// use voussoir::trie::{Index, Suggester};
     ///
     /// let suggest = Suggester::new(Index::build([("old", 1)])?);
-    /// let epoch = suggest.reader().epoch();
-    /// suggest.upsert("meanwhile", 2)?;
-    /// let tonight = Index::build([("new", 3)])?; // built by another process
-    /// suggest.swap(tonight, epoch)?;
+    ///
+    /// let checkpoint = suggest.checkpoint();
+    /// let tonight = Index::build([("new", 300), ("spam", 900)])?; // takes a while, and meanwhile:
+    /// suggest.increase("new", 1)?;
+    /// suggest.remove("spam")?;
+    /// suggest.swap(tonight, checkpoint)?;
     ///
     /// let reader = suggest.reader();
-    /// let all: Vec<_> = reader.complete("").map(|hit| hit.key()).collect();
-    /// assert_eq!(all, ["new", "meanwhile"]);
+    /// let all: Vec<_> = reader.complete("").map(|hit| (hit.key(), hit.weight())).collect();
+    /// assert_eq!(all, [("new".into(), 301)]);
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     ///
-    /// If you compact while another index is being built, pass the earlier epoch with the compacted
-    /// index too. Otherwise the changes since then are only in that index, and the other one can no
-    /// longer be swapped in.
+    /// | Call since the checkpoint | Effect on the new index |
+    /// |---|---|
+    /// | [`remove`](Self::remove) | removes the string, even if the old index did not have it |
+    /// | [`increase`](Self::increase) | adds to the weight that the new index has |
+    /// | [`upsert`](Self::upsert) | sets the weight, and keeps the payload that the new index has |
+    /// | [`upsert_with_payload`](Self::upsert_with_payload) | sets both |
+    /// | [`update`](Self::update), [`update_with_payload`](Self::update_with_payload) | that of an upsert or a removal with the result; the closure does not run again |
     ///
-    /// Complexity: O(changes).
+    /// You can [compact](Self::compact) while another index is being built. To discard all changes, pass a
+    /// new checkpoint.
+    ///
+    /// Complexity: O(strings that changed since the checkpoint). Writers wait for that long.
     ///
     /// # Errors
     ///
-    /// Returns [`SwapError::FoldMismatch`] if the index folds differently, and
-    /// [`SwapError::UnknownEpoch`] if changes after `epoch` would be lost.
-    pub fn swap<C: Into<B>>(&self, index: Index<C>, epoch: u64) -> Result<(), SwapError> {
-        let index: Index<B> = index.into_index();
-        let (expected, found) = (self.fold, index.fold());
-        if expected != found {
-            return Err(SwapError::FoldMismatch { expected, found });
+    /// Returns [`SwapError::FoldMismatch`] if the index folds differently,
+    /// [`SwapError::ForeignCheckpoint`] if the checkpoint is from another suggester, and
+    /// [`SwapError::StaleCompaction`] if a compacted index would undo the swap to an index from elsewhere.
+    pub fn swap<C: Into<B>>(
+        &self,
+        index: Index<C, W>,
+        checkpoint: Checkpoint<W>,
+    ) -> Result<(), SwapError> {
+        let index: Index<B, W> = index.into_index();
+        if index.fold() != self.fold {
+            return Err(SwapError::FoldMismatch { expected: self.fold, found: index.fold() });
         }
-        let _writing = self.shared.writing.lock();
-        let state = self.shared.state.load();
-        let (oldest, newest) = (state.since, state.epoch);
-        if epoch < oldest || epoch > newest {
-            return Err(SwapError::UnknownEpoch { epoch, oldest, newest });
-        }
-        let mut len = index.len();
-        let base = Arc::new(Base::new(index));
-        let (tree, mut overlay) = (base.index.tree(), Overlay::new(expected));
-        for (key, entry) in state.overlay.entries().filter(|(_, entry)| entry.epoch() > epoch) {
-            // Deleted strings are kept even if this index does not have them: the next one may.
-            let entry = entry.over(tree.rank_of(key));
-            len = len.saturating_add_signed(entry.balance());
-            if let Some(rank) = entry.base() {
-                base.shadow.hide(rank, newest);
-            }
-            let (path, old) = overlay.root.find(key);
-            overlay.root.put(&path, key, entry, old);
-        }
-        drop(state);
-        self.shared.state.store(Arc::new(State {
-            base,
-            overlay,
-            len,
-            epoch: newest,
-            since: epoch,
-        }));
+        let mut state = State::new(index);
+
+        let mut journals = self.shared.journals.lock();
+        journals.admit(&checkpoint)?;
+        checkpoint.replay(|key, change| {
+            state.apply(key, change);
+        });
+        let old = self.shared.state.swap(Arc::new(state));
+        drop(journals);
+
+        // Writers need not wait until these are freed.
+        drop((old, checkpoint));
         Ok(())
     }
 }

@@ -1,8 +1,8 @@
 //! Auto traits and sizes that users rely on.
 
 use voussoir_trie::{
-    BuildError, Completions, Decay, Duplicates, Fold, Fuzzy, Hit, Index, IndexBuilder, OpenError,
-    Suggester, SuggesterReader, SwapError,
+    BuildError, Checkpoint, Completions, Decay, Duplicates, Fold, Fuzzy, Hit, Index, IndexBuilder,
+    OpenError, Suggester, SuggesterReader, SwapError,
 };
 
 fn is_shared<T: Send + Sync + std::panic::UnwindSafe>() {}
@@ -16,6 +16,7 @@ fn everything_can_be_shared_between_threads() {
     is_shared::<IndexBuilder>();
     is_shared::<Suggester>();
     is_shared::<SuggesterReader>();
+    is_shared::<Checkpoint>();
     is_shared::<Completions<'static>>();
     is_shared::<Hit<'static>>();
     is_shared::<BuildError>();

@@ -3,7 +3,9 @@
 
 use std::time::Duration;
 
-use voussoir_trie::{BuildError, Decay, Duplicates, Fold, Fuzzy, Index, MAX_LEN, Nanos, Suggester};
+use voussoir_trie::{
+    BuildError, Decay, DecayedWeight, Duplicates, Fold, Fuzzy, Index, MAX_LEN, Nanos, Suggester,
+};
 
 fn keys<'a>(hits: impl Iterator<Item = voussoir_trie::Hit<'a>>) -> Vec<String> {
     hits.map(|hit| hit.display()).collect()
@@ -55,6 +57,15 @@ fn errors_are_counted_against_the_best_beginning() {
         .map(|hit| (hit.key(), hit.distance()))
         .collect();
     assert_eq!(hits, [("abc".into(), 0), ("abd".into(), 1)]);
+}
+
+/// `cut` is the last string of the node `c`, and `hat` follows it in a bucket with as many typos.
+#[test]
+fn sorting_by_weight_finds_the_neighbor_of_a_node() {
+    let node = (0..17).map(|number| (format!("c{number:02}"), 1));
+    let index = Index::build(node.chain([("cut".into(), 5), ("hat".into(), 1_000)])).unwrap();
+    let found = keys(index.complete("cat").fuzzy(Fuzzy::edits(2).by_weight()));
+    assert_eq!((found[0].as_str(), found.len()), ("hat", 19));
 }
 
 /// `weighted_trie` 0.2.0 drops words over 100 bytes silently; typesense #540 loses short ones.
@@ -115,6 +126,17 @@ fn duplicates_follow_the_option() {
 }
 
 #[test]
+fn a_fold_that_changes_after_an_addition_is_refused() {
+    let mut builder = Index::builder().fold(Fold::ALL).fold(Fold::CASE);
+    builder.add("Paris", 1).unwrap();
+    assert_eq!(builder.clone().fold(Fold::CASE).build().unwrap().count("par"), 1);
+
+    for fold in [Fold::NONE, Fold::ALL] {
+        assert_eq!(builder.clone().fold(fold).build().unwrap_err(), BuildError::FoldAfterAdd);
+    }
+}
+
+#[test]
 fn decayed_weights_sort_like_scores_at_any_time() {
     let decay = Decay::half_life(Duration::from_secs(10 * 60)).unwrap();
     let mut events: Vec<Vec<(f64, Nanos)>> = vec![Vec::new(); 300];
@@ -127,7 +149,7 @@ fn decayed_weights_sort_like_scores_at_any_time() {
         let at = Nanos::from_secs(1_000_000 + next(60_000));
         events[string].push((weight, at));
         let text = format!("{string:03}");
-        suggest.update(&text, |old| Some(decay.add(at, old, weight))).unwrap();
+        suggest.increase(&text, decay.weight(at, weight)).unwrap();
     }
     let reader = suggest.reader();
     for now in [1_060_000, 1_100_000, 1_400_000] {
@@ -153,8 +175,8 @@ fn decayed_weights_sort_like_scores_at_any_time() {
         }
     }
     assert!(Decay::half_life(Duration::ZERO).is_err());
-    assert_eq!(decay.weight(Nanos::ZERO, 0.0), 0);
-    assert_eq!(decay.add(Nanos::MAX, Some(0), f64::NAN), 0);
+    assert_eq!(decay.weight(Nanos::ZERO, 0.0), DecayedWeight::ZERO);
+    assert_eq!(decay.add(Nanos::MAX, None, f64::NAN), DecayedWeight::ZERO);
 }
 
 /// With extreme arguments, weights stay in order, and events never lower them.
@@ -162,14 +184,14 @@ fn decayed_weights_sort_like_scores_at_any_time() {
 fn decay_keeps_its_order_with_extreme_arguments() {
     let nanos = [Nanos::ZERO, Nanos::from_secs(1), Nanos::MAX];
     let weights = [f64::MIN_POSITIVE * f64::EPSILON, 1e-300, 1.0, f64::MAX, f64::INFINITY];
-    let plain = [0, 1, 5, 1 << 40, u64::MAX - 1, u64::MAX];
+    let plain = [0, 1, 5, 1 << 40, u64::MAX - 1, u64::MAX].map(DecayedWeight::from_bits);
     for half_life in [Duration::from_nanos(1), Duration::from_secs(3600), Duration::MAX] {
         let decay = Decay::half_life(half_life).unwrap();
         let mut seen = Vec::from(plain);
         for at in nanos {
             let of_time = weights.map(|weight| decay.weight(at, weight));
-            assert!(of_time.is_sorted() && of_time[0] > 0, "{of_time:?}");
-            assert_eq!(decay.weight(at, -1.0), 0);
+            assert!(of_time.is_sorted() && of_time[0] > DecayedWeight::ZERO, "{of_time:?}");
+            assert_eq!(decay.weight(at, -1.0), DecayedWeight::ZERO);
             seen.extend(of_time);
         }
         for &old in &seen {
@@ -177,8 +199,8 @@ fn decay_keeps_its_order_with_extreme_arguments() {
                 assert!(!decay.score(at, old).is_nan());
                 for weight in weights {
                     let sum = decay.add(at, Some(old), weight);
-                    assert!(sum >= decay.weight(at, weight), "{old} {weight} {at:?}");
-                    assert!(sum >= old || plain.contains(&old), "{old} {weight} {at:?}");
+                    assert!(sum >= decay.weight(at, weight), "{old:?} {weight} {at:?}");
+                    assert!(sum >= old || plain.contains(&old), "{old:?} {weight} {at:?}");
                     assert!(!decay.score(at, sum).is_nan());
                 }
             }

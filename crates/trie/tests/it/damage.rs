@@ -3,7 +3,7 @@
 
 use crate::brute::{cases, fold, strings};
 use proptest::prelude::*;
-use voussoir_trie::{Fold, Fuzzy, Index, OpenError, Suggester};
+use voussoir_trie::{DecayedWeight, Fold, Fuzzy, Index, OpenError, Suggester};
 
 fn index_of(fold: Fold, strings: &[(String, u64, u64)]) -> Index {
     let mut builder = Index::builder().fold(fold).terms(true);
@@ -20,6 +20,14 @@ const HEADER: usize = 248;
 fn seal(bytes: &mut [u8]) {
     let sum = xxhash_rust::xxh3::xxh3_64(&bytes[..HEADER]);
     bytes[HEADER..HEADER + 8].copy_from_slice(&sum.to_le_bytes());
+}
+
+/// The position of the fingerprint of the alphabet.
+const FINGERPRINT: usize = 240;
+
+/// Returns the positions of all sections but the last. That is the alphabet, whose damage prevents opening.
+fn sections(bytes: &[u8]) -> std::ops::Range<usize> {
+    256..u64::from_le_bytes(*bytes[224..].first_chunk().unwrap()) as usize
 }
 
 /// Calls every operation. The answers may be wrong, but there are never more hits than strings.
@@ -43,6 +51,7 @@ fn ask(index: &Index<&[u8]>) {
         let _ = hit.key();
     }
     let suggest = Suggester::new(index.clone());
+    let checkpoint = suggest.checkpoint();
     suggest.upsert("ab", 7).unwrap();
     suggest.remove("a").unwrap();
     let reader = suggest.reader();
@@ -52,7 +61,7 @@ fn ask(index: &Index<&[u8]>) {
     if index.len() < 2000 {
         let _ = suggest.compact().map(|(index, _)| index.verify());
     }
-    let _ = suggest.swap(index.clone(), reader.epoch());
+    let _ = suggest.swap(index.clone(), checkpoint);
 }
 
 proptest! {
@@ -84,14 +93,12 @@ proptest! {
     ) {
         let index = index_of(Fold::NONE, &strings);
         let mut bytes = index.as_bytes().to_vec();
-        for (at, byte) in bytes[256..].iter_mut().enumerate() {
+        for (at, byte) in bytes[sections(index.as_bytes())].iter_mut().enumerate() {
             if at % every == 0 {
                 *byte = noise[at % noise.len()];
             }
         }
-        if let Ok(index) = Index::from_bytes(&bytes[..]) {
-            ask(&index);
-        }
+        ask(&Index::from_bytes(&bytes[..]).unwrap());
     }
 
     #[test]
@@ -110,6 +117,27 @@ fn checksums_cover_every_byte() {
             let found = Index::from_bytes(&bytes[..]).and_then(|index| index.verify());
             assert!(found.is_err(), "{at}");
             bytes[at] ^= flip;
+        }
+    }
+}
+
+/// Random bytes hardly ever form a number near 2^64.
+#[test]
+fn the_greatest_numbers_are_harmless_at_any_position() {
+    let long = ["a".repeat(30), "a".repeat(20) + " b", "ab é".repeat(9)].map(|text| (text, 1, 2));
+    let short = (0..20).map(|at| (format!("ab{at}"), at, 0));
+    let index = index_of(Fold::CASE, &short.chain(long).collect::<Vec<_>>());
+    let content = sections(index.as_bytes());
+
+    // As a varint, nine bytes of 0xFF and a 1 are `u64::MAX`.
+    let varint = [[0xff; 9].as_slice(), &[1]].concat();
+    for run in [&[0xff; 4][..], &varint] {
+        for at in content.clone() {
+            let mut bytes = index.as_bytes().to_vec();
+            for (byte, damaged) in bytes[at..content.end].iter_mut().zip(run) {
+                *byte = *damaged;
+            }
+            ask(&Index::from_bytes(&bytes[..]).unwrap());
         }
     }
 }
@@ -151,7 +179,51 @@ fn other_bytes_are_refused_with_the_reason() {
     assert_eq!(grown, OpenError::Length { expected, found: expected + 1 });
     assert_eq!(
         Index::from_bytes(&b"voussTRI"[..]).unwrap_err(),
-        OpenError::Version { found: 0, expected: 3 }
+        OpenError::Version { found: 0, expected: 4 }
     );
     assert_eq!(Index::from_bytes(&b""[..]).unwrap_err(), OpenError::NotAnIndex);
+}
+
+#[test]
+fn an_index_of_an_older_format_is_refused() {
+    let mut bytes = index_of(Fold::ALL, &[("Straße".into(), 1, 0)]).as_bytes().to_vec();
+    for found in 1..=3 {
+        bytes[8] = found;
+        seal(&mut bytes);
+
+        let error = Index::from_bytes(&bytes[..]).unwrap_err();
+        let expected =
+            format!("unsupported index format {found}: expected 4; build the index again");
+        assert_eq!(error.to_string(), expected);
+    }
+}
+
+#[test]
+fn an_index_whose_writer_folded_differently_is_refused() {
+    let index = index_of(Fold::ALL, &[("Straße".into(), 1, 0)]);
+    let mut bytes = index.as_bytes().to_vec();
+    assert!(bytes.ends_with("ß".as_bytes()));
+
+    // The fingerprint of a writer that leaves ß as it is.
+    let other = index_of(Fold::NONE, &[("Straße".into(), 1, 0)]);
+    bytes[FINGERPRINT..HEADER].copy_from_slice(&other.as_bytes()[FINGERPRINT..HEADER]);
+    seal(&mut bytes);
+    assert_eq!(Index::from_bytes(&bytes[..]).unwrap_err(), OpenError::UnicodeData);
+
+    let mut damaged = index.as_bytes().to_vec();
+    *damaged.last_mut().unwrap() ^= 1;
+    assert_eq!(Index::from_bytes(&damaged[..]).unwrap_err(), OpenError::Content);
+}
+
+#[test]
+fn an_index_opens_only_with_its_type_of_weights() {
+    let weight = DecayedWeight::from_bits(7);
+    let decayed = Index::build([("a", weight)]).unwrap();
+    let opened = Index::from_decayed_bytes(decayed.as_bytes()).unwrap();
+    assert_eq!(opened.get("a").unwrap().weight(), weight);
+
+    let error = Index::from_bytes(decayed.as_bytes()).unwrap_err();
+    assert_eq!(error.to_string(), "index has weights of type DecayedWeight: expected u64");
+    let counts = Index::build([("a", 7)]).unwrap();
+    assert!(Index::from_decayed_bytes(counts.as_bytes()).is_err());
 }

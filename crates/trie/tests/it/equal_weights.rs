@@ -10,7 +10,7 @@ fn products(count: u64, weights: u64) -> SuggesterReader {
         builder.add(&format!("product {number}"), 20 + number % weights).unwrap();
     }
     let suggester = Suggester::new(builder.build().unwrap());
-    suggester.clone().upsert("product 7", 20).unwrap();
+    suggester.clone().upsert("product 7", 19).unwrap();
     suggester.reader()
 }
 

@@ -3,12 +3,15 @@
 mod auto_traits;
 mod brute;
 mod claims;
+mod combinations;
 mod damage;
 mod equal_weights;
+mod fold;
 mod memory;
 mod oracle;
 mod order;
 mod overlay;
+mod peers;
 mod scripts;
 mod stress;
 mod swap;

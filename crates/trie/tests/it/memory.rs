@@ -51,7 +51,24 @@ fn a_suggester_reports_its_memory() {
     assert_near(kept.unwrap().reader().memory_bytes(), counted.bytes_current);
 }
 
-/// Issue 15: a build took 2.2 to 2.6 times the documented memory.
+#[test]
+fn only_a_checkpoint_keeps_changes_and_only_one_per_string() {
+    let strings = many(5_000);
+    let suggest = Suggester::new(Index::build([("a", 1)]).unwrap());
+    let remove_all = || strings.iter().for_each(|(text, _)| drop(suggest.remove(text)));
+    // The first change of a thread may allocate its slot for reading the state.
+    suggest.remove("b").unwrap();
+    assert_eq!(measure(remove_all).bytes_current, 0);
+
+    let checkpoint = suggest.checkpoint();
+    let recorded = measure(remove_all).bytes_current;
+    let documented: usize = strings.iter().map(|(text, _)| text.len() + 120).sum();
+    assert!((1..=documented).contains(&recorded.try_into().unwrap()), "{recorded}");
+    assert_eq!(measure(remove_all).bytes_current, 0);
+
+    assert_eq!(measure(|| drop(checkpoint)).bytes_current, -recorded);
+}
+
 #[test]
 fn building_an_index_needs_at_most_the_documented_memory() {
     for count in [33_000, 50_000, 65_000] {

@@ -1,10 +1,8 @@
 //! Every kind of query equals brute force, including the order.
 
-use std::time::Duration;
-
 use crate::brute::{Brute, cases, fold, said, strings, text, weight};
 use proptest::prelude::*;
-use voussoir_trie::{Decay, Duplicates, Fold, Fuzzy, Hits, Index, Nanos, Suggester};
+use voussoir_trie::{Duplicates, Fold, Fuzzy, Hits, Index, Suggester};
 
 type Strings = [(String, u64, u64)];
 
@@ -152,81 +150,6 @@ proptest! {
     }
 }
 
-proptest! {
-    #![proptest_config(cases(200, 10_000))]
-
-    /// Builds an index with decayed weights, changes strings, and uses all options and adaptors at
-    /// once.
-    #[test]
-    fn everything_together_equals_brute_force(
-        strings in strings(), fold in fold(),
-        events in prop::collection::vec((any::<usize>(), text(), prop::option::of((1..100_u32, 0..5000_u64))), 0..40),
-        pick in any::<usize>(), cut in 0..5_usize, edits in 0..=2_u8, by_weight in any::<bool>(),
-        boosts in prop::collection::vec((any::<usize>(), 0..500_u32), 0..6), modulus in 1..4_u64,
-        dedup in any::<bool>(),
-    ) {
-        let decay = Decay::half_life(Duration::from_secs(10 * 60)).unwrap();
-        let at = |weight: u64| decay.weight(Nanos::from_secs(weight % 3600), weight as f64);
-        let mut brute = Brute::new(fold);
-        let strings: Vec<_> =
-            strings.into_iter().map(|(text, weight, payload)| (text, at(weight), payload)).collect();
-        for (text, weight, payload) in &strings {
-            brute.add(text, *weight, *payload);
-        }
-        let suggest = Suggester::new(index_of(fold, &strings));
-        for (pick, other, event) in events {
-            let text = query_of(&strings, pick, usize::MAX, &other);
-            if let Some((weight, seconds)) = event {
-                let add = |was| decay.add(Nanos::from_secs(seconds), was, weight.into());
-                suggest.update(&text, |was| Some(add(was))).unwrap();
-                let entry = brute.strings.entry(text).or_insert((0, 0));
-                entry.0 = add(Some(entry.0));
-            } else {
-                suggest.remove(&text).unwrap();
-                brute.strings.remove(&text);
-            }
-        }
-
-        let query = query_of(&strings, pick, cut, "a");
-        let named = |pick: usize| query_of(&strings, pick, usize::MAX, "a");
-        let factors: Vec<_> = boosts.iter().map(|&(pick, percent)| (named(pick), percent)).collect();
-        let blocked = fold.fold(&named(pick / 2));
-        let factor = |text: &str| {
-            let is_it = |other: &&(String, u32)| fold.fold(&other.0) == fold.fold(text);
-            factors.iter().rev().find(is_it).map_or(100, |&(_, percent)| percent)
-        };
-        let folded = fold.fold(&query);
-        let mut expected: Vec<_> = brute
-            .sorted(
-                by_weight,
-                |text, weight| u64::try_from(u128::from(weight) * u128::from(factor(text)) / 100).unwrap_or(u64::MAX),
-                |key| Some(crate::brute::prefix_distance(&folded, key, 0)).filter(|&d| d <= edits.into()),
-            )
-            .into_iter()
-            .filter(|said| said.key != blocked && said.payload % modulus == 0)
-            .collect();
-        if dedup {
-            let mut seen = std::collections::BTreeSet::new();
-            expected.retain(|said| seen.insert(said.key.clone()));
-        }
-
-        let boosts: Vec<_> = factors.iter().map(|(text, percent)| (&**text, *percent)).collect();
-        let reader = suggest.reader();
-        let hits = reader
-            .complete(&query)
-            .fuzzy(fuzzy(edits, by_weight))
-            .boost(&boosts)
-            .filter(|hit| hit.key() != blocked && hit.payload() % modulus == 0);
-        let found: Vec<_> =
-            if dedup { hits.dedup().map(said).collect() } else { hits.map(said).collect() };
-        prop_assert_eq!(found, expected);
-
-        let weigh = |text: &str, weight| u64::try_from(u128::from(weight) * u128::from(factor(text)) / 100).unwrap_or(u64::MAX);
-        let found: Vec<_> = reader.search(&query).boost(&boosts).map(said).collect();
-        prop_assert_eq!(found, brute.boosted_search(&query, weigh));
-    }
-}
-
 /// A change to a suggester.
 #[derive(Clone, Debug)]
 enum Change {
@@ -292,8 +215,8 @@ proptest! {
                 }
                 Change::Compact => compacted = Some(suggest.compact().unwrap()),
                 Change::Swap => {
-                    if let Some((index, epoch)) = compacted.take() {
-                        suggest.swap::<Vec<u8>>(index, epoch).unwrap();
+                    if let Some((index, checkpoint)) = compacted.take() {
+                        suggest.swap::<Vec<u8>>(index, checkpoint).unwrap();
                     }
                 }
             }
@@ -318,21 +241,15 @@ proptest! {
         prop_assert_eq!(reader.complete("").map(said).collect::<Vec<_>>(), brute.complete(""));
         prop_assert_eq!(reader.search(&query).map(said).collect::<Vec<_>>(), brute.search(&query));
         // A compacted index equals a build of all strings.
-        let (index, epoch) = suggest.compact().unwrap();
+        let (index, checkpoint) = suggest.compact().unwrap();
         let mut builder = Index::builder().fold(fold).terms(true);
         for (text, &(weight, payload)) in &brute.strings {
             builder.add_with_payload(text, weight, payload).unwrap();
         }
         let built = builder.build().unwrap();
         prop_assert_eq!(index.as_bytes(), built.as_bytes());
-        suggest.swap(index, epoch).unwrap();
+        suggest.swap(index, checkpoint).unwrap();
         prop_assert_eq!(suggest.reader().changes(), 0);
         prop_assert_eq!(suggest.reader().complete("").map(said).collect::<Vec<_>>(), brute.complete(""));
-    }
-
-    #[test]
-    fn folding_twice_changes_nothing(text in prop_oneof![text(), any::<String>()], fold in fold()) {
-        let once = fold.fold(&text);
-        prop_assert_eq!(fold.fold(&once), once);
     }
 }

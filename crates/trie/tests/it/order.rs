@@ -23,7 +23,7 @@ fn forms_of_one_key_start_with_the_key_itself() {
     // The same order if some of them were changed.
     let suggest = Suggester::new(index);
     for text in ["paris", "Paris"] {
-        suggest.upsert(text, 7).unwrap();
+        suggest.upsert_with_payload(text, 7, 1).unwrap();
     }
     assert_eq!(texts(&mut suggest.reader().complete("PAR")), IN_ORDER);
     assert_eq!(texts(&mut suggest.reader().search("PAR")), IN_ORDER);

@@ -3,7 +3,7 @@
 use voussoir_trie::{Fold, Index, Suggester, SuggesterReader};
 
 /// Returns a reader that has the text in its index, and one that has it as a change.
-fn readers(fold: Fold, text: &str) -> [SuggesterReader; 2] {
+pub(crate) fn readers(fold: Fold, text: &str) -> [SuggesterReader; 2] {
     let mut builder = Index::builder().fold(fold).terms(true);
     let changed = Suggester::new(builder.clone().build().unwrap());
     changed.upsert(text, 1).unwrap();
@@ -85,5 +85,17 @@ fn korean_syllables_keep_different_keys_that_do_not_depend_on_the_fold() {
 fn other_scripts_stay_composed() {
     for (text, query) in [("ą", "a"), ("が", "か")] {
         assert_eq!(readers(Fold::CASE, text)[0].complete(query).count(), 0);
+    }
+}
+
+#[test]
+fn a_search_without_words_finds_nothing_unless_it_is_blank() {
+    let text = "🍕 for 5 € @ home™";
+    for reader in [Fold::NONE, Fold::ALL].into_iter().flat_map(|fold| readers(fold, text)) {
+        let signs = ["€", "???", "🍕", " @ ", "™", "\u{301}", "\u{200b}"].map(|query| (query, 0));
+        for (query, count) in signs.into_iter().chain([("", 1), (" \t", 1), ("5 €", 1)]) {
+            assert_eq!(reader.search(query).count(), count, "{query:?}");
+            assert_eq!(reader.search(query).boost(&[(text, 200)]).count(), count, "{query:?}");
+        }
     }
 }

@@ -36,7 +36,7 @@ fn readers_never_see_a_mixture_of_two_indexes() {
             });
         }
         for round in 1..=rounds(200, 5_000) {
-            suggest.swap(version(round), 0).unwrap();
+            suggest.swap(version(round), suggest.checkpoint()).unwrap();
         }
         done.store(true, Ordering::Relaxed);
     });
@@ -75,8 +75,8 @@ fn no_change_is_lost_while_compacted_indexes_are_swapped_in() {
             begin.wait();
             // At least once, however late this thread starts.
             loop {
-                let (index, epoch) = suggest.compact().unwrap();
-                suggest.swap(index, epoch).unwrap();
+                let (index, checkpoint) = suggest.compact().unwrap();
+                suggest.swap(index, checkpoint).unwrap();
                 if done.load(Ordering::Relaxed) {
                     break;
                 }
@@ -94,7 +94,7 @@ fn no_change_is_lost_while_compacted_indexes_are_swapped_in() {
 }
 
 #[test]
-fn increases_of_many_threads_add_up() {
+fn increases_and_updates_of_many_threads_add_up() {
     let suggest = Suggester::new(version(0));
     let each = rounds(2_000, 50_000);
     thread::scope(|scope| {
@@ -102,10 +102,25 @@ fn increases_of_many_threads_add_up() {
             scope.spawn(|| {
                 for at in 0..each {
                     suggest.increase(&format!("string {:03}", at % 3), 1).unwrap();
+                    suggest.update("string 000", |weight| weight.map(|weight| weight + 1)).unwrap();
                 }
             });
         }
     });
     let total: u64 = suggest.reader().complete("string").map(|hit| hit.weight()).sum();
-    assert_eq!(total, 4 * each);
+    assert_eq!(total, 8 * each);
+}
+
+#[test]
+fn an_update_holds_no_lock_and_runs_again_after_another_change() {
+    let suggest = Suggester::new(Index::build([("a", 1)]).unwrap());
+    let mut seen = Vec::new();
+    let updated = suggest.update("a", |weight| {
+        if seen.is_empty() {
+            suggest.increase("a", 4).unwrap();
+        }
+        seen.extend(weight);
+        weight.map(|weight| weight * 2)
+    });
+    assert_eq!((updated, seen), (Ok(Some(10)), vec![1, 5]));
 }

@@ -1,9 +1,7 @@
 //! Replacing the index loses no change.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
 
-use proptest::prelude::*;
 use voussoir_trie::{Fold, Index, Suggester, SuggesterReader, SwapError};
 
 fn keys<B: AsRef<[u8]>>(reader: &SuggesterReader<B>) -> Vec<String> {
@@ -19,7 +17,7 @@ fn an_index_that_folds_differently_is_refused() {
     let suggest = Suggester::new(one("a"));
     let other = Index::builder().fold(Fold::ALL).build().unwrap();
     let refused = Err(SwapError::FoldMismatch { expected: Fold::NONE, found: Fold::ALL });
-    assert_eq!(suggest.swap(other, 0), refused);
+    assert_eq!(suggest.swap(other, suggest.checkpoint()), refused);
     assert_eq!(keys(&suggest.reader()), ["a"]);
 }
 
@@ -27,68 +25,76 @@ fn an_index_that_folds_differently_is_refused() {
 fn a_string_deleted_during_a_compaction_stays_deleted() {
     let suggest = Suggester::new(one("a"));
     suggest.upsert("b", 2).unwrap();
-    let (index, epoch) = suggest.compact().unwrap();
+    let (index, checkpoint) = suggest.compact().unwrap();
     suggest.remove("b").unwrap();
     suggest.remove("a").unwrap();
-    suggest.swap(index, epoch).unwrap();
+    suggest.swap(index, checkpoint).unwrap();
     assert!(suggest.reader().is_empty());
     assert_eq!(keys(&suggest.reader()), [""; 0]);
 }
 
 #[test]
-fn an_outdated_compaction_is_refused() {
+fn compactions_can_be_swapped_in_in_any_order() {
     let suggest = Suggester::new(one("a"));
-    let (early, early_epoch) = suggest.compact().unwrap();
+    let (early, early_checkpoint) = suggest.compact().unwrap();
     suggest.upsert("b", 2).unwrap();
-    let (late, late_epoch) = suggest.compact().unwrap();
+    let (late, late_checkpoint) = suggest.compact().unwrap();
     suggest.upsert("c", 3).unwrap();
-    suggest.swap(late, late_epoch).unwrap();
-    let refused = suggest.swap(early, early_epoch);
-    assert_eq!(refused, Err(SwapError::UnknownEpoch { epoch: 0, oldest: 1, newest: 2 }));
+
+    suggest.swap(late, late_checkpoint).unwrap();
+    suggest.swap(early, early_checkpoint).unwrap();
     assert_eq!(keys(&suggest.reader()), ["c", "b", "a"]);
 }
 
 #[test]
-fn changes_that_only_the_index_has_cannot_be_kept() {
+fn changes_that_were_compacted_during_a_build_are_kept() {
     let suggest = Suggester::new(one("a"));
-    let before = suggest.reader().epoch();
+    let before = suggest.checkpoint();
     suggest.upsert("b", 2).unwrap();
-    let (index, epoch) = suggest.compact().unwrap();
-    suggest.swap(index, epoch).unwrap();
-    let refused = suggest.swap(one("a"), before);
-    assert_eq!(refused, Err(SwapError::UnknownEpoch { epoch: 0, oldest: 1, newest: 1 }));
-    assert_eq!(
-        refused.unwrap_err().to_string(),
-        "changes after epoch 0 are not available: expected an epoch from 1 to 1"
-    );
-    let refused = suggest.swap(one("a"), 2);
-    assert_eq!(refused, Err(SwapError::UnknownEpoch { epoch: 2, oldest: 1, newest: 1 }));
-    assert_eq!(keys(&suggest.reader()), ["b", "a"]);
-}
+    let (index, checkpoint) = suggest.compact().unwrap();
+    suggest.swap(index, checkpoint).unwrap();
 
-#[test]
-fn a_compaction_can_keep_changes_for_another_index() {
-    let suggest = Suggester::new(one("a"));
-    let before = suggest.reader().epoch();
-    suggest.upsert("b", 2).unwrap();
-    let (index, _) = suggest.compact().unwrap();
-    suggest.upsert("c", 3).unwrap();
-    suggest.swap(index, before).unwrap();
-    assert_eq!(keys(&suggest.reader()), ["c", "b", "a"]);
     suggest.swap(one("z"), before).unwrap();
-    assert_eq!(keys(&suggest.reader()), ["c", "b", "z"]);
+    assert_eq!(keys(&suggest.reader()), ["b", "z"]);
 }
 
-/// The index in between does not have the string, but the earlier compaction does.
 #[test]
-fn a_deletion_is_kept_over_an_index_without_the_string() {
+fn a_compaction_does_not_undo_a_swap() {
     let suggest = Suggester::new(one("a"));
-    suggest.upsert("b", 2).unwrap();
-    let (with_b, epoch) = suggest.compact().unwrap();
-    suggest.remove("b").unwrap();
-    suggest.swap(one("z"), epoch).unwrap();
-    suggest.swap(with_b, epoch).unwrap();
+    let (compacted, checkpoint) = suggest.compact().unwrap();
+    suggest.swap(one("z"), suggest.checkpoint()).unwrap();
+
+    assert_eq!(suggest.swap(compacted, checkpoint), Err(SwapError::StaleCompaction));
+    assert_eq!(keys(&suggest.reader()), ["z"]);
+}
+
+#[test]
+fn the_checkpoint_of_another_suggester_is_refused() {
+    let suggest = Suggester::new(one("a"));
+    let _own = suggest.checkpoint();
+    let foreign = Suggester::new(one("a")).checkpoint();
+
+    assert_eq!(suggest.swap(one("z"), foreign), Err(SwapError::ForeignCheckpoint));
     assert_eq!(keys(&suggest.reader()), ["a"]);
+}
+
+#[test]
+fn changes_apply_to_strings_that_only_the_new_index_has() {
+    let suggest = Suggester::new(one("a"));
+    let checkpoint = suggest.checkpoint();
+    let mut tonight = Index::builder();
+    for text in ["removed", "increased", "set"] {
+        tonight.add_with_payload(text, 100, 7).unwrap();
+    }
+
+    assert!(!suggest.remove("removed").unwrap());
+    suggest.increase("increased", 1).unwrap();
+    suggest.upsert("set", 5).unwrap();
+    suggest.swap(tonight.build().unwrap(), checkpoint).unwrap();
+
+    let reader = suggest.reader();
+    let all = reader.complete("").map(|hit| (hit.key(), hit.weight(), hit.payload()));
+    assert_eq!(all.collect::<Vec<_>>(), [("increased".into(), 101, 7), ("set".into(), 5, 7)]);
 }
 
 #[test]
@@ -97,8 +103,8 @@ fn an_index_of_borrowed_bytes_can_be_compacted() {
     let index = Index::from_bytes(Cow::Borrowed(built.as_bytes())).unwrap();
     let suggest = Suggester::new(index);
     suggest.upsert("b", 2).unwrap();
-    let (index, epoch) = suggest.compact().unwrap();
-    suggest.swap(index, epoch).unwrap();
+    let (index, checkpoint) = suggest.compact().unwrap();
+    suggest.swap(index, checkpoint).unwrap();
     let reader = suggest.reader();
     assert_eq!((keys(&reader), reader.changes()), (vec!["b".to_owned(), "a".to_owned()], 0));
 }
@@ -114,50 +120,10 @@ fn readers_do_not_see_later_swaps() {
         }
         let reader = suggest.reader();
         held.push((keys(&reader), reader.len(), reader));
-        let (index, epoch) = suggest.compact().unwrap();
-        suggest.swap(index, epoch).unwrap();
+        let (index, checkpoint) = suggest.compact().unwrap();
+        suggest.swap(index, checkpoint).unwrap();
     }
     for (then, len, reader) in &held {
         assert_eq!((keys(reader), reader.len()), (then.clone(), *len));
-    }
-}
-
-proptest! {
-    #![proptest_config(ProptestConfig::with_cases(if std::env::var_os("VOUSSOIR_LONG").is_some() { 5_000 } else { 100 }))]
-
-    /// For every epoch: another index with exactly the changes after it.
-    #[test]
-    fn the_changes_since_any_epoch_are_kept(
-        changes in prop::collection::vec(("[ab]{0,2}", prop::option::of(0..9_u64)), 1..40),
-        other in prop::collection::btree_map("[abc]{0,2}", 0..9_u64, 0..8),
-    ) {
-        let index = Index::build(other.iter().map(|(text, weight)| (text, *weight))).unwrap();
-        for epoch in 0..=changes.len() as u64 {
-            let suggest = Suggester::new(one("a"));
-            let mut expected: BTreeMap<String, u64> = other.clone();
-            for (text, weight) in &changes {
-                let before = suggest.reader().epoch();
-                match weight {
-                    Some(weight) => suggest.upsert(text, *weight).unwrap(),
-                    None => drop(suggest.remove(text).unwrap()),
-                }
-                // Removing a missing string is not a change.
-                if before >= epoch && suggest.reader().epoch() > before {
-                    match weight {
-                        Some(weight) => drop(expected.insert(text.clone(), *weight)),
-                        None => drop(expected.remove(text)),
-                    }
-                }
-            }
-            if epoch > suggest.reader().epoch() {
-                continue;
-            }
-            suggest.swap(index.clone(), epoch).unwrap();
-            let reader = suggest.reader();
-            let found: BTreeMap<String, u64> =
-                reader.complete("").map(|hit| (hit.key(), hit.weight())).collect();
-            prop_assert_eq!(reader.len(), found.len());
-            prop_assert_eq!(found, expected);
-        }
     }
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use sqlx::{FromRow, Row, any::AnyRow};
+use voussoir::trie::DecayedWeight;
 
 use super::database::{Tables, Write, sql};
 use super::media::Media;
@@ -20,7 +21,7 @@ pub(crate) struct Post {
     pub(crate) likes: i64,
     pub(crate) boosts: i64,
     pub(crate) replies: i64,
-    pub(crate) weight: Option<u64>,
+    pub(crate) weight: Option<DecayedWeight>,
 }
 
 /// The parts of a post that never change, and that no statement looks at.
@@ -56,12 +57,12 @@ impl FromRow<'_, AnyRow> for Post {
 }
 
 /// Converts a weight of `Decay` to a `bigint` with the same order.
-pub(super) fn to_column(weight: u64) -> i64 {
-    (weight ^ (1 << 63)).cast_signed()
+pub(super) fn to_column(weight: DecayedWeight) -> i64 {
+    (weight.to_bits() ^ (1 << 63)).cast_signed()
 }
 
-fn from_column(weight: i64) -> u64 {
-    weight.cast_unsigned() ^ (1 << 63)
+fn from_column(weight: i64) -> DecayedWeight {
+    DecayedWeight::from_bits(weight.cast_unsigned() ^ (1 << 63))
 }
 
 impl Tables {

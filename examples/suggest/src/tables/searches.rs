@@ -9,7 +9,7 @@ pub(super) const HOUR: i64 = 3_600_000;
 /// The hours after which a search is old.
 const KEPT: i64 = 30 * 24;
 
-/// The weight of a search that somebody typed. Weights are integers, and searches lose theirs over time.
+/// The weight of a search that somebody typed. It fades over time.
 pub(crate) const TYPED: i64 = 1_000;
 
 /// The weight of a search that somebody picked from the suggestions. If it counted fully, whatever is

@@ -1,14 +1,25 @@
 //! Exact models that check every string for every query.
 
 use std::collections::BTreeMap;
+use std::io::Write;
 
 use proptest::prelude::*;
 use voussoir_trie::{Fold, Hit};
 
+pub(crate) fn is_long() -> bool {
+    std::env::var_os("VOUSSOIR_LONG").is_some_and(|value| value == "1")
+}
+
 /// Returns the number of cases of a property: `many` with `VOUSSOIR_LONG=1`.
 pub(crate) fn cases(few: u32, many: u32) -> ProptestConfig {
-    let long = std::env::var_os("VOUSSOIR_LONG").is_some_and(|value| value == "1");
-    ProptestConfig::with_cases(if long { many } else { few })
+    ProptestConfig::with_cases(if is_long() { many } else { few })
+}
+
+/// Says that a test does not run, or fails in CI.
+pub(crate) fn skip(missing: &str) {
+    assert!(std::env::var_os("CI").is_none(), "{missing} is missing");
+    // Unlike `eprintln`, this is not captured.
+    writeln!(std::io::stderr(), "skipped a test: {missing} is missing").unwrap();
 }
 
 /// Everything that a hit returns.
@@ -80,6 +91,18 @@ fn words(text: &str) -> Vec<String> {
     words
 }
 
+/// Returns whether a search for `query` finds `key`.
+pub(crate) fn has_words(fold: Fold, query: &str, key: &str) -> bool {
+    let mut whole = words(&fold.fold(query));
+    if whole == [""] {
+        return query.trim().is_empty();
+    }
+
+    let last = whole.pop().unwrap();
+    let has = words(key);
+    whole.iter().all(|word| has.contains(word)) && has.iter().any(|word| word.starts_with(&last))
+}
+
 /// Strings as they were added, with weight and payload.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Brute {
@@ -145,23 +168,7 @@ impl Brute {
     }
 
     pub(crate) fn search(&self, query: &str) -> Vec<Said> {
-        self.boosted_search(query, |_, weight| weight)
-    }
-
-    pub(crate) fn boosted_search(
-        &self,
-        query: &str,
-        weigh: impl Fn(&str, u64) -> u64,
-    ) -> Vec<Said> {
-        let query = self.fold.fold(query);
-        let mut whole = words(&query);
-        let last = whole.pop().unwrap();
-        self.sorted(false, weigh, |key| {
-            let has = words(key);
-            let all = whole.iter().all(|word| has.contains(word));
-            let last = has.iter().any(|word| word.starts_with(&last));
-            (all && last).then_some(0)
-        })
+        self.sorted(false, |_, weight| weight, |key| has_words(self.fold, query, key).then_some(0))
     }
 }
 
@@ -172,7 +179,7 @@ pub(crate) fn text() -> impl Strategy<Value = String> {
         8 => Just("a"), 6 => Just("b"), 4 => Just("c"), 1 => Just("A"), 1 => Just("é"),
         1 => Just("e\u{301}"), 1 => Just("E"), 1 => Just("ß"), 1 => Just("日"), 1 => Just("本"),
         1 => Just("🦀"), 1 => Just("👩‍🚀"), 1 => Just("ש"), 1 => Just(" "), 1 => Just("İ"),
-        1 => Just("닭"), 1 => Just("ㅄ"),
+        1 => Just("닭"), 1 => Just("ㅄ"), 1 => Just("™"), 1 => Just("’"), 1 => Just("\u{ad}"),
     ];
     prop::collection::vec(letter, 0..7).prop_map(|letters| letters.concat())
 }
@@ -183,7 +190,15 @@ pub(crate) fn weight() -> impl Strategy<Value = u64> {
 }
 
 pub(crate) fn fold() -> impl Strategy<Value = Fold> {
-    prop_oneof![Just(Fold::NONE), Just(Fold::CASE), Just(Fold::ALL)]
+    prop_oneof![Just(Fold::NONE), Just(Fold::CASE), Just(Fold::ALL), (0..64_u8).prop_map(fold_of)]
+}
+
+/// Returns the fold with one option for each of the lowest six bits.
+pub(crate) fn fold_of(options: u8) -> Fold {
+    let mut fold = Fold::NONE;
+    [fold.case, fold.diacritics, fold.width, fold.variants, fold.punctuation, fold.invisible] =
+        std::array::from_fn(|option| options >> option & 1 == 1);
+    fold
 }
 
 /// Returns strings with weights and payloads, sometimes enough for several nodes.

@@ -1,0 +1,39 @@
+//! A change to one string, in a form that can be applied to any index.
+
+use crate::weight::Weight;
+
+/// The weight and the payload of a string.
+pub(super) type Value<W> = (W, u64);
+
+/// What a caller asked for, rather than its result: the result depends on the index, which may be replaced.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Change<W> {
+    /// Sets weight and payload, or removes the string.
+    Replace(Option<Value<W>>),
+    /// Sets the weight, and keeps the payload.
+    SetWeight(W),
+    /// Adds to the weight, and keeps the payload.
+    Increase(W),
+}
+
+impl<W: Weight> Change<W> {
+    /// Returns the value of a string after the change. `None` means that there is no such string.
+    pub(super) fn apply(self, old: Option<Value<W>>) -> Option<Value<W>> {
+        match (self, old) {
+            (Self::Replace(new), _) => new,
+            (Self::SetWeight(weight) | Self::Increase(weight), None) => Some((weight, 0)),
+            (Self::SetWeight(weight), Some((_, payload))) => Some((weight, payload)),
+            (Self::Increase(by), Some((weight, payload))) => Some((weight.plus(by), payload)),
+        }
+    }
+
+    /// Returns one change that has the effect of this one followed by `next`.
+    pub(super) fn then(self, next: Self) -> Self {
+        match (self, next) {
+            (Self::Replace(value), _) => Self::Replace(next.apply(value)),
+            (Self::SetWeight(weight), Self::Increase(by)) => Self::SetWeight(weight.plus(by)),
+            (Self::Increase(first), Self::Increase(by)) => Self::Increase(first.plus(by)),
+            (_, Self::Replace(_) | Self::SetWeight(_)) => next,
+        }
+    }
+}

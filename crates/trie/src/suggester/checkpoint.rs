@@ -1,0 +1,113 @@
+use std::collections::BTreeMap;
+use std::fmt;
+use std::panic::RefUnwindSafe;
+use std::sync::{Arc, Weak};
+
+use parking_lot::Mutex;
+
+use super::change::{Change, Value};
+use crate::error::SwapError;
+use crate::weight::Weight;
+
+/// The moment at which the build of a new index began. It records the changes to a
+/// [`Suggester`](crate::Suggester) since then, so that [`swap`](crate::Suggester::swap) can apply
+/// them to that index.
+///
+/// It keeps one record for each changed string, however often the string changes: its length and at most
+/// 120 bytes. Dropping the checkpoint and its clones frees them, and ends the recording.
+#[derive(Clone)]
+#[must_use = "pass it to `swap`; dropping it ends the recording of changes"]
+pub struct Checkpoint<W = u64> {
+    journal: Arc<Journal<W>>,
+}
+
+/// The changes since a checkpoint.
+struct Journal<W> {
+    /// The changes by the stored form of their string. Only the writer of the suggester locks them.
+    changes: Mutex<BTreeMap<Box<[u8]>, Change<W>>>,
+    /// For a compaction, the [generation](Journals::generation) of the strings that it copies.
+    compacts: Option<u64>,
+}
+
+/// No user code runs while the changes are locked.
+impl<W> RefUnwindSafe for Journal<W> {}
+
+impl<W: Weight> Checkpoint<W> {
+    /// Calls `apply` with each changed string and the net effect of its changes.
+    pub(super) fn replay(&self, mut apply: impl FnMut(&[u8], Change<W>)) {
+        for (key, change) in &*self.journal.changes.lock() {
+            apply(key, *change);
+        }
+    }
+}
+
+impl<W> fmt::Debug for Checkpoint<W> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let changes = self.journal.changes.lock().len();
+        f.debug_struct("Checkpoint").field("changes", &changes).finish_non_exhaustive()
+    }
+}
+
+/// The journals of all checkpoints of a suggester.
+pub(super) struct Journals<W> {
+    open: Vec<Weak<Journal<W>>>,
+    /// How often an index from elsewhere has replaced the strings.
+    generation: u64,
+}
+
+impl<W: Weight> Journals<W> {
+    pub(super) fn new() -> Self {
+        Self { open: Vec::new(), generation: 0 }
+    }
+
+    /// Starts a journal for an index from elsewhere.
+    pub(super) fn start(&mut self) -> Checkpoint<W> {
+        self.start_with(None)
+    }
+
+    /// Starts a journal for an index of the current strings.
+    pub(super) fn start_compaction(&mut self) -> Checkpoint<W> {
+        self.start_with(Some(self.generation))
+    }
+
+    fn start_with(&mut self, compacts: Option<u64>) -> Checkpoint<W> {
+        let journal = Arc::new(Journal { changes: Mutex::default(), compacts });
+        self.open.retain(|journal| journal.strong_count() > 0);
+        self.open.push(Arc::downgrade(&journal));
+        Checkpoint { journal }
+    }
+
+    /// Records a change in all journals. `result` is what it has made of the current string.
+    pub(super) fn record(&mut self, key: &[u8], change: Change<W>, result: Option<Value<W>>) {
+        self.open.retain(|journal| {
+            let Some(journal) = journal.upgrade() else { return false };
+            // A compaction must not change any weight, but decayed weights that are added in another
+            // order may be rounded differently.
+            let change = if journal.compacts.is_some() { Change::Replace(result) } else { change };
+
+            let mut changes = journal.changes.lock();
+            match changes.get_mut(key) {
+                Some(earlier) => *earlier = earlier.then(change),
+                None => drop(changes.insert(key.into(), change)),
+            }
+            true
+        });
+    }
+
+    /// Checks that the index of `checkpoint` may replace the current one, and notes that it does.
+    pub(super) fn admit(&mut self, checkpoint: &Checkpoint<W>) -> Result<(), SwapError> {
+        let journal = &checkpoint.journal;
+        if !self.open.iter().any(|open| open.as_ptr() == Arc::as_ptr(journal)) {
+            return Err(SwapError::ForeignCheckpoint);
+        }
+
+        match journal.compacts {
+            Some(generation) if generation != self.generation => {
+                return Err(SwapError::StaleCompaction);
+            }
+            Some(_) => {}
+            None => self.generation += 1,
+        }
+        Ok(())
+    }
+}
