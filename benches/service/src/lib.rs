@@ -24,13 +24,26 @@ const KEYS: usize = 2000;
 ///
 /// Returns an error if a service does not start, or if a request fails.
 pub async fn compare_services(program: &Path, path: &'static str) -> Result<[f64; 2], Error> {
+    compare_variants(program, ["voussoir", "peers"], path).await
+}
+
+/// Runs the two services with these names in the `program` of this package, and [compares](compare) them.
+///
+/// # Errors
+///
+/// Returns an error if a service does not start, or if a request fails.
+pub async fn compare_variants(
+    program: &Path,
+    names: [&str; 2],
+    path: &'static str,
+) -> Result<[f64; 2], Error> {
     let partner = format!("http://{}/", start_partner().await?);
     let start = async |name: &str| {
         let address = free_address()?;
         Server::start(Command::new(program).args([name, &address.to_string(), &partner]), address)
             .await
     };
-    compare([start("voussoir").await?, start("peers").await?], path, 32).await
+    compare([start(names[0]).await?, start(names[1]).await?], path, 32).await
 }
 
 /// Returns the requests that two servers answer per second of processor time. Both figures are from the

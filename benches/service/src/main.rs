@@ -10,7 +10,11 @@
 //! The program starts both services as processes of their own and sends them requests in turns. It prints how
 //! many requests they answer per second of processor time. Only their own time counts, not that of the program
 //! or of the partner, which is part of the program.
+//!
+//! Then it measures the cost of a `BulkheadLayer`, without and with keys, against the same service without one.
 
+#[cfg(feature = "voussoir")]
+mod with_bulkhead;
 #[cfg(feature = "peers")]
 mod with_peers;
 #[cfg(feature = "voussoir")]
@@ -23,7 +27,7 @@ use axum::Router;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use tokio::net::TcpListener;
-use voussoir_benches_service::{Error, compare_services};
+use voussoir_benches_service::{Error, compare_services, compare_variants};
 
 /// The API key with the larger limit.
 const PRO_KEY: &str = "key-0";
@@ -57,6 +61,10 @@ async fn main() -> Result<(), Error> {
     let service: Router = match name.as_str() {
         #[cfg(feature = "voussoir")]
         "voussoir" => with_voussoir::router(partner)?,
+        #[cfg(feature = "voussoir")]
+        "bulkhead" => with_voussoir::router(partner)?.layer(with_bulkhead::plain()),
+        #[cfg(feature = "voussoir")]
+        "bulkhead-by-key" => with_voussoir::router(partner)?.layer(with_bulkhead::by_key()),
         #[cfg(feature = "peers")]
         "peers" => with_peers::router(partner)?,
         _ => return Err(format!("unknown service: {name}").into()),
@@ -72,6 +80,15 @@ async fn compare() -> Result<(), Error> {
             "{path}: {ours:.0} requests per second of processor time with voussoir, \
              {theirs:.0} with the peers; median ratio {:.2}",
             ours / theirs
+        );
+    }
+
+    for name in ["bulkhead", "bulkhead-by-key"] {
+        let [with, without] =
+            compare_variants(&std::env::current_exe()?, [name, "voussoir"], "/users/").await?;
+        println!(
+            "{name}: {with:.0} requests per CPU second with the layer, {without:.0} without; median ratio {:.2}",
+            with / without
         );
     }
     Ok(())

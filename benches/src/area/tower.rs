@@ -220,7 +220,13 @@ where
             if !matches!(service.poll_ready(&mut context), Poll::Ready(Ok(()))) {
                 return 0;
             }
-            match pin!(service.call(request)).poll(&mut context) {
+            let mut response = pin!(service.call(request));
+            let mut result = response.as_mut().poll(&mut context);
+            if result.is_pending() {
+                // `BulkheadLayer` yields once.
+                result = response.poll(&mut context);
+            }
+            match result {
                 Poll::Ready(Ok(response)) => u64::from(response.status().is_success()),
                 _ => 0,
             }

@@ -1,10 +1,18 @@
 //! The handle of a bulkhead: a lock around its permits and its queue, and the ways to wait.
+//!
+//! `state` has the permits and the waiting calls. It asks the `scheduler` who goes next, which keeps an `account` for
+//! each key, and an `index` of the accounts.
 
+mod account;
 pub(crate) mod builder;
-pub(crate) mod registry;
+mod index;
+pub(crate) mod permit;
+mod scheduler;
 mod state;
 
+use std::fmt;
 use std::future::poll_fn;
+use std::hash::{BuildHasher, Hash, RandomState};
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Poll, Waker};
@@ -16,44 +24,96 @@ use voussoir_core::Clock;
 use voussoir_core::internal::block_on;
 
 use self::builder::BulkheadBuilder;
-use self::state::State;
-use crate::circuit_breaker::Admission;
+use self::permit::BulkheadPermit;
+use self::state::{Lease, State};
 use crate::error::BulkheadError;
 use crate::event::BreakerEvent;
-use crate::permit::{Issuer, Permit};
 
 /// The timers of tokio stand still while a thread blocks their runtime. This clock has a timer of its own.
 pub(crate) static BLOCKING_TIMER: Clock = Clock::wall();
 
-/// A limit for the number of calls that run at the same time. Other calls wait in a queue or are refused.
+/// A concurrency limit with load shedding: calls beyond the limit wait in a queue or are refused.
 ///
 /// Pass its builder to [`PolicyBuilder::bulkhead`](crate::PolicyBuilder::bulkhead), or ask for permits yourself.
-/// Clones share their permits. For a limit per user, see [`BulkheadRegistry`](crate::BulkheadRegistry).
+/// Clones share their permits.
 ///
 /// ```
 /// # mod voussoir { pub mod breaker { pub use voussoir_breaker::*; } }
 /// use voussoir::breaker::{Bulkhead, BulkheadError};
 ///
 /// let pool = Bulkhead::builder(2).build();
-/// let (first, second) = (pool.try_acquire()?, pool.try_acquire()?);
+/// let first = pool.try_acquire()?;
+/// let second = pool.try_acquire()?;
 /// assert_eq!(pool.try_acquire().unwrap_err(), BulkheadError::Full);
+///
 /// drop(first);
 /// assert!(pool.try_acquire().is_ok());
 /// # Ok::<(), BulkheadError>(())
 /// ```
 ///
+/// # Fairness
+///
+/// If several clients share a bulkhead, name the client of each call with [`for_key`](Self::for_key). Then a noisy
+/// neighbor cannot crowd out the others, whether it sends many calls or slow ones.
+///
+/// ```
+/// # mod voussoir { pub mod breaker { pub use voussoir_breaker::*; } }
+/// use voussoir::breaker::Bulkhead;
+///
+/// let uploads = Bulkhead::builder(16).queue(100).build();
+///
+/// let greedy: Vec<_> = (0..100).flat_map(|_| uploads.for_key("bob").try_acquire()).collect();
+/// assert_eq!(greedy.len(), 13);
+/// assert!(uploads.for_key("ann").try_acquire().is_ok());
+/// ```
+///
+/// * **Keys share the permits by time** (fair queueing). The key that has held permits for the least time goes next,
+///   so one call of a second counts as much as 100 calls of 10 ms. A key neither saves up while it is idle, nor clears
+///   its debt with a pause. This rule needs a [`queue`](BulkheadBuilder::queue).
+/// * **A key leaves permits free**, because a permit cannot be taken back. A key that is alone gets all but a fifth of
+///   the limit, and never the last permit unless the limit is 1. Beyond that, a key holds about four permits for each
+///   free one. A key without a permit may take any free one.
+/// * **Slow keys leave that fifth free together**, except for the first permit of each. A key is slow if it holds
+///   permits four times as long as the average call, or has not returned one yet.
+/// * **Keys share the queue.** If it overflows, the key with the most waiting calls loses one.
+///
+/// Calls without a key can use all permits. While calls with a key wait, they take turns like one more key.
+///
+/// Fairness cannot help against a client that invents keys, because each key gets a share. So use authenticated
+/// accounts or networks as keys. And limit the time of the work: a few keys that never return their permits can hold
+/// all of them.
+///
 /// # Order
 ///
-/// Calls are served in the order in which they arrived. A free permit is reserved for the first waiting call for
-/// 10 ms. After that, the next call may take it. So a future that you keep without polling it, as
-/// `buffer_unordered` does, cannot block others.
-#[derive(Clone, Debug)]
-pub struct Bulkhead(Arc<Shared>);
+/// The highest [priority](Self::with_priority) goes first, then the key whose turn it is, and then its oldest call,
+/// unless you choose [`newest_first`](BulkheadBuilder::newest_first).
+///
+/// A free permit is reserved for that call for 10 ms. After that, the next call may take it. So a future that you
+/// keep without polling it, as `buffer_unordered` does, cannot block others.
+///
+/// # Limits
+///
+/// The bulkhead stores the keys that have a permit or a waiting call, and up to 1,024 others. So its memory does not
+/// depend on the number of keys. No operation visits all keys or all waiting calls, except for `set_limit`.
+#[derive(Clone)]
+#[doc(alias = "Semaphore", alias = "ConcurrencyLimit")]
+pub struct Bulkhead {
+    shared: Arc<Shared>,
+    client: Client,
+}
 
-#[derive(Debug)]
 struct Shared {
     options: BulkheadBuilder,
+    hasher: RandomState,
     state: Mutex<State>,
+}
+
+/// On whose behalf a handle asks for permits.
+#[derive(Clone, Copy, Debug, Default)]
+struct Client {
+    /// The hash of the key.
+    key: Option<u64>,
+    priority: u8,
 }
 
 impl Bulkhead {
@@ -62,21 +122,56 @@ impl Bulkhead {
         BulkheadBuilder::new(limit)
     }
 
+    /// Returns the same bulkhead for the calls of one client, such as an account. Keys get [fair shares](#fairness).
+    ///
+    /// Keys are stored as 64-bit hashes with a secret seed. Use one type of key: `7_u32` and `7_u64` are different keys.
+    #[must_use]
+    pub fn for_key(&self, key: &(impl Hash + ?Sized)) -> Self {
+        let key = Some(self.shared.hasher.hash_one(key));
+        Self { client: Client { key, ..self.client }, ..self.clone() }
+    }
+
+    /// Returns the same bulkhead for calls of another priority. 0 is the highest priority, and the default.
+    ///
+    /// A call passes all waiting calls of lower priorities. If the queue is full, one of them is refused in its place.
+    /// Running calls are never interrupted.
+    ///
+    /// Priorities are strict: as long as higher ones fill the bulkhead, lower ones starve. So do not let clients
+    /// choose their priority.
+    ///
+    /// ```
+    /// # mod voussoir { pub mod breaker { pub use voussoir_breaker::*; } }
+    /// use voussoir::breaker::Bulkhead;
+    ///
+    /// let database = Bulkhead::builder(8).queue(100).build();
+    /// let background = database.with_priority(1);
+    ///
+    /// let permit = background.for_key("ann").acquire()?;
+    /// # Ok::<(), voussoir::breaker::BulkheadError>(())
+    /// ```
+    #[must_use]
+    pub fn with_priority(&self, priority: u8) -> Self {
+        Self { client: Client { priority, ..self.client }, ..self.clone() }
+    }
+
     /// Takes a permit if one is free.
     ///
     /// # Errors
     ///
-    /// Returns [`BulkheadError::Full`] if all permits are in use or reserved for waiting calls.
-    pub fn try_acquire(&self) -> Result<Permit, BulkheadError> {
-        self.take().ok_or_else(|| self.refuse(BulkheadError::Full))
+    /// Returns an error if all permits are in use or reserved for waiting calls, or if the key has used up its share.
+    pub fn try_acquire(&self) -> Result<BulkheadPermit, BulkheadError> {
+        let taken = self.shared.change(|state| {
+            state.take(self.client).ok_or_else(|| state.explain(self.client, BulkheadError::Full))
+        });
+        self.conclude(taken)
     }
 
     /// Takes a permit. Blocks the thread while none is free. `max_wait` is real time, whatever the clock.
     ///
     /// # Errors
     ///
-    /// Returns an error if the queue is full, the wait takes too long, or the limit is 0.
-    pub fn acquire(&self) -> Result<Permit, BulkheadError> {
+    /// Returns an error if the queue has no room for the call, the wait takes too long, or the limit is 0.
+    pub fn acquire(&self) -> Result<BulkheadPermit, BulkheadError> {
         block_on(self.acquire_within(Duration::MAX, &BLOCKING_TIMER))
     }
 
@@ -84,79 +179,106 @@ impl Bulkhead {
     ///
     /// # Errors
     ///
-    /// Returns an error if the queue is full, the wait takes too long, or the limit is 0.
-    pub async fn acquire_async(&self) -> Result<Permit, BulkheadError> {
-        self.acquire_within(Duration::MAX, &self.0.options.clock).await
+    /// Returns an error if the queue has no room for the call, the wait takes too long, or the limit is 0.
+    pub async fn acquire_async(&self) -> Result<BulkheadPermit, BulkheadError> {
+        self.acquire_within(Duration::MAX, &self.shared.options.clock).await
     }
 
-    /// Returns the number of permits that are not in use.
+    /// Returns the number of permits.
+    pub fn limit(&self) -> u32 {
+        self.shared.state.lock().limit()
+    }
+
+    /// Returns the number of permits that no call uses, whatever its key.
     pub fn available(&self) -> u32 {
-        self.0.state.lock().available()
+        self.shared.state.lock().available()
     }
 
-    /// Returns the number of waiting calls.
+    /// Returns the number of waiting calls of all keys.
     pub fn waiting(&self) -> usize {
-        self.0.state.lock().waiting()
+        self.shared.state.lock().waiting()
     }
 
-    /// Changes the number of permits. Running calls continue.
+    /// Changes the number of permits of the whole bulkhead. Running calls continue.
     pub fn set_limit(&self, limit: u32) {
-        self.0.change(|state| state.limit = limit);
+        self.shared.change(|state| state.set_limit(limit));
     }
 
     /// Like `try_acquire`, but does not tell the observer.
-    pub(crate) fn take(&self) -> Option<Permit> {
-        self.0.change(State::take_for_new_call).then(|| self.permit())
+    pub(crate) fn take(&self) -> Option<BulkheadPermit> {
+        let lease = self.shared.change(|state| state.take(self.client))?;
+        Some(BulkheadPermit::new(&self.shared, lease))
     }
 
     pub(crate) async fn acquire_within(
         &self,
         time: Duration,
         timer: &Clock,
-    ) -> Result<Permit, BulkheadError> {
+    ) -> Result<BulkheadPermit, BulkheadError> {
         match self.take() {
             Some(permit) => Ok(permit),
             // Boxed, so that calls that do not wait reserve no space for timers.
-            None => Box::pin(self.wait(time, timer)).await.map_err(|error| self.refuse(error)),
+            None => self.conclude(Box::pin(self.wait(time, timer)).await),
         }
     }
 
-    async fn wait(&self, time: Duration, timer: &Clock) -> Result<Permit, BulkheadError> {
-        let BulkheadBuilder { queue, max_wait, .. } = self.0.options;
-        let position = self.0.change(|state| state.join(queue))?;
-        let waiter = Waiter { shared: &self.0, position };
-        let too_late = timer.sleep(time.min(max_wait.unwrap_or(Duration::MAX)));
-        match select(pin!(waiter.take_permit(timer)), pin!(too_late)).await {
-            Either::Left((taken, _)) => taken.map(|()| self.permit()),
-            Either::Right(_) => Err(BulkheadError::TimedOut),
+    async fn wait(&self, time: Duration, timer: &Clock) -> Result<Lease, BulkheadError> {
+        let Self { shared, client } = self;
+        let time = time.min(shared.options.max_wait.unwrap_or(Duration::MAX));
+        let call = shared.change(|state| state.join(*client, time))?;
+        let waiter = Waiter { bulkhead: self, call };
+
+        match select(pin!(waiter.take_permit(timer)), pin!(timer.sleep(time))).await {
+            Either::Left((taken, _)) => taken,
+            Either::Right(_) => Err(shared.state.lock().explain(*client, BulkheadError::TimedOut)),
         }
     }
 
-    fn permit(&self) -> Permit {
-        Permit::new(Arc::clone(&self.0), Admission::default())
+    /// Creates the permit, or tells the observer of the refusal.
+    #[inline]
+    fn conclude(
+        &self,
+        taken: Result<Lease, BulkheadError>,
+    ) -> Result<BulkheadPermit, BulkheadError> {
+        match taken {
+            Ok(lease) => Ok(BulkheadPermit::new(&self.shared, lease)),
+            Err(error) => {
+                BreakerEvent::BulkheadRefused(error).send_to(&self.shared.options.observer);
+                Err(error)
+            }
+        }
     }
+}
 
-    fn refuse(&self, error: BulkheadError) -> BulkheadError {
-        BreakerEvent::BulkheadRefused(error).send_to(&self.0.options.observer);
-        error
+impl fmt::Debug for Bulkhead {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Bulkhead")
+            .field("limit", &self.limit())
+            .field("available", &self.available())
+            .field("waiting", &self.waiting())
+            .field("priority", &self.client.priority)
+            .finish_non_exhaustive()
     }
 }
 
 impl BulkheadBuilder {
     /// Creates the bulkhead. All values of the options are valid.
     pub fn build(self) -> Bulkhead {
-        let state = Mutex::new(State::new(self.limit, self.clock.clone()));
-        Bulkhead(Arc::new(Shared { options: self, state }))
+        let state = Mutex::new(State::new(self.clone()));
+        let shared = Shared { options: self, hasher: RandomState::new(), state };
+        Bulkhead { shared: Arc::new(shared), client: Client::default() }
     }
 }
 
 impl Shared {
     /// Changes the state under the lock, and then wakes the calls that can go on.
+    #[inline]
     fn change<R>(&self, change: impl FnOnce(&mut State) -> R) -> R {
         let mut state = self.state.lock();
         let result = change(&mut state);
-        if state.waiting() > 0 {
-            let wakers = state.reserve_free_permits();
+
+        if state.has_calls_to_wake() {
+            let wakers = state.calls_to_wake();
             drop(state);
             wakers.into_iter().for_each(Waker::wake);
         }
@@ -164,25 +286,19 @@ impl Shared {
     }
 }
 
-impl Issuer for Shared {
-    fn release(&self) {
-        self.change(State::release);
-    }
-}
-
 /// A call in the queue. A waker can own a future that uses the bulkhead, so none is dropped under the lock.
 struct Waiter<'a> {
-    shared: &'a Shared,
-    position: u64,
+    bulkhead: &'a Bulkhead,
+    call: u64,
 }
 
 impl Waiter<'_> {
-    async fn take_permit(&self, timer: &Clock) -> Result<(), BulkheadError> {
+    async fn take_permit(&self, timer: &Clock) -> Result<Lease, BulkheadError> {
         loop {
             let taken = poll_fn(|context| self.poll(context.waker()));
             // Nobody wakes this call if an earlier one does not take its permit.
             let recheck = async {
-                let time = self.shared.state.lock().recheck_after();
+                let time = self.bulkhead.shared.state.lock().recheck_after();
                 timer.sleep(time).await;
             };
             if let Either::Left((taken, _)) = select(taken, pin!(recheck)).await {
@@ -191,14 +307,15 @@ impl Waiter<'_> {
         }
     }
 
-    fn poll(&self, waker: &Waker) -> Poll<Result<(), BulkheadError>> {
+    fn poll(&self, waker: &Waker) -> Poll<Result<Lease, BulkheadError>> {
+        let Bulkhead { shared, client } = self.bulkhead;
         let mut waker = Some(waker.clone());
-        self.shared.change(|state| state.poll(self.position, &mut waker))
+        shared.change(|state| state.poll(*client, self.call, &mut waker))
     }
 }
 
 impl Drop for Waiter<'_> {
     fn drop(&mut self) {
-        let _waker = self.shared.change(|state| state.leave(self.position));
+        let _waker = self.bulkhead.shared.change(|state| state.leave(self.call));
     }
 }

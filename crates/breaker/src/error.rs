@@ -272,12 +272,16 @@ impl CircuitOpen {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum BulkheadError {
-    /// All permits are in use and the queue is full, or the limit is 0.
+    /// All permits are in use and the queue has no room for the call, or the limit is 0.
     #[error("bulkhead full")]
     Full,
     /// No permit became free in time.
     #[error("bulkhead full: no permit in time")]
     TimedOut,
+    /// The [key](crate::Bulkhead::for_key) of the call holds as many permits as it may, and the call cannot wait, or
+    /// has waited too long. Other keys may still get permits.
+    #[error("bulkhead full: the key has used up its share")]
+    ShareUsedUp,
 }
 
 impl BulkheadError {
@@ -286,6 +290,7 @@ impl BulkheadError {
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Full => "full",
+            Self::ShareUsedUp => "share_used_up",
             Self::TimedOut => "timed_out",
         }
     }

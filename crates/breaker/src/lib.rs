@@ -38,7 +38,7 @@
 //! | limit the time of a call | [`timeout`](PolicyBuilder::timeout), [`attempt_timeout`](PolicyBuilder::attempt_timeout) | late futures are dropped |
 //! | repeat calls that fail | [`Retry`] with a [`Backoff`] | nothing is done twice unless you allow it, and a budget stops retry storms |
 //! | fail fast while a service is down | [`CircuitBreaker`] | it stays closed while calls succeed regularly |
-//! | limit how many calls run at the same time | [`Bulkhead`] | never more than the limit |
+//! | limit how many calls run at the same time | [`Bulkhead`] | never more than the limit, and a fair share for each client |
 //! | avoid the slowest of many replicas | [`Hedge`] | about 1.1 times the calls at most, by default |
 //! | do so for each host or tenant | [`PolicyRegistry`] | no name suffers from the failures of another |
 //!
@@ -54,7 +54,10 @@
 //! | obey a `Retry-After` header | [`ErrorClass::Refused`] |
 //! | limit a retry storm, or retry until a call succeeds | [`Retry::budget`] |
 //! | open the breaker at a failure rate, as resilience4j does | [thresholds](CircuitBreaker#thresholds) |
-//! | limit the running calls of each user | [`BulkheadRegistry`] |
+//! | keep one client from taking all permits | [`Bulkhead::for_key`], [`Policy::for_key`] |
+//! | serve urgent calls first | [`Bulkhead::with_priority`], [`Policy::with_priority`] |
+//! | keep latency low in a long overload | [`BulkheadBuilder::newest_first`] |
+//! | limit work that outlives its caller | move the [`BulkheadPermit`] into the work |
 //! | pass on the deadline of a request | [`Policy::until`] |
 //! | use a default if a call fails | [`Result::unwrap_or`] |
 //! | report an outcome that is known later | [`CircuitBreaker::try_acquire`] returns a [`Permit`] |
@@ -114,7 +117,7 @@ mod retry;
 mod stats;
 
 pub use self::backoff::Backoff;
-pub use self::bulkhead::{Bulkhead, builder::BulkheadBuilder, registry::BulkheadRegistry};
+pub use self::bulkhead::{Bulkhead, builder::BulkheadBuilder, permit::BulkheadPermit};
 pub use self::circuit_breaker::{CircuitBreaker, builder::CircuitBreakerBuilder};
 pub use self::deadline::{Deadline, DeadlineExceeded};
 pub use self::error::{

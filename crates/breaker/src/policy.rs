@@ -11,6 +11,7 @@ mod timeout_text;
 
 use std::cell::RefCell;
 use std::future::ready;
+use std::hash::Hash;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,6 +22,7 @@ use self::attempt::{Call, Mode};
 use self::builder::{Parts, PolicyBuilder};
 use self::caller::{Attempt, Caller, Closures};
 use self::retry_loop::RetryLoop;
+use crate::bulkhead::Bulkhead;
 use crate::circuit_breaker::CircuitBreaker;
 use crate::deadline::Deadline;
 use crate::error::{AttemptError, CallError, ErrorClass};
@@ -75,6 +77,8 @@ pub struct Policy {
     parts: Arc<Parts>,
     /// The deadline of the caller, or `Nanos::MAX`.
     deadline: Nanos,
+    /// The bulkhead with the key and the priority of the caller, if it has set any.
+    callers_bulkhead: Option<Bulkhead>,
 }
 
 impl Policy {
@@ -247,6 +251,40 @@ impl Policy {
         }
     }
 
+    /// Returns the same policy for the calls of one client, which gets a [fair share](Bulkhead#fairness) of the bulkhead.
+    ///
+    /// All keys share the other parts. So without a bulkhead, the key has no effect.
+    ///
+    /// ```
+    /// # mod voussoir { pub mod breaker { pub use voussoir_breaker::*; } }
+    /// use voussoir::breaker::{Bulkhead, Policy};
+    ///
+    /// let database = Policy::builder().bulkhead(Bulkhead::builder(16).queue(500)).build()?;
+    ///
+    /// let export = database.for_key("ann").with_priority(1);
+    /// assert_eq!(export.call(|_attempt| "42".parse::<u32>()), Ok(42));
+    /// # Ok::<(), voussoir::breaker::ConfigError>(())
+    /// ```
+    #[must_use]
+    pub fn for_key(&self, key: &(impl Hash + ?Sized)) -> Self {
+        let callers_bulkhead = self.bulkhead().map(|bulkhead| bulkhead.for_key(key));
+        Self { callers_bulkhead, ..self.clone() }
+    }
+
+    /// Returns the same policy for calls that wait for the bulkhead with this [priority](Bulkhead::with_priority).
+    ///
+    /// 0 is the highest priority, and the default. Without a bulkhead, the priority has no effect.
+    #[must_use]
+    pub fn with_priority(&self, priority: u8) -> Self {
+        let callers_bulkhead = self.bulkhead().map(|bulkhead| bulkhead.with_priority(priority));
+        Self { callers_bulkhead, ..self.clone() }
+    }
+
+    /// Returns the bulkhead, if the policy has one. It has the key and the priority of this handle.
+    pub fn bulkhead(&self) -> Option<&Bulkhead> {
+        self.callers_bulkhead.as_ref().or(self.parts.bulkhead.as_ref())
+    }
+
     /// Returns the circuit breaker, if the policy has one.
     pub fn breaker(&self) -> Option<&CircuitBreaker> {
         self.parts.breaker.as_ref()
@@ -254,7 +292,7 @@ impl Policy {
 
     /// Creates a policy from options that have been checked.
     pub(crate) fn new(options: PolicyBuilder) -> Self {
-        Self { parts: Arc::new(options.into_parts()), deadline: Nanos::MAX }
+        Self { parts: Arc::new(options.into_parts()), deadline: Nanos::MAX, callers_bulkhead: None }
     }
 
     /// Returns whether the policy has clones, or its breaker refuses calls.

@@ -39,6 +39,7 @@
 //! |---|---|---|
 //! | clients that send too many requests | [`RateLimitLayer`] | status 429 |
 //! | more requests at the same time than it can handle | [`BulkheadLayer`] | status 503 |
+//! | one client that takes all of its capacity | [`BulkheadLayer::by_key`] | status 503 for that client |
 //! | requests that take too long | [`TimeoutLayer`] | status 504 |
 //! | a `POST` that arrives twice | [`IdempotencyLayer`] | the first response |
 //! | repeating the same work | `CacheLayer` (feature `cache`) | |
@@ -121,7 +122,9 @@ pub use self::client::replay_body::ReplayBody;
 pub use self::client::reqwest_service::ReqwestService;
 pub use self::client::tracked_body::TrackedBody;
 pub use self::response_future::ResponseFuture;
-pub use self::server::bulkhead::BulkheadLayer;
+pub use self::server::bulkhead::{
+    BulkheadLayer, StreamingBulkheadLayer, body::PermitBody, permit::RequestPermit,
+};
 #[cfg(feature = "cache")]
 pub use self::server::cache::{CacheLayer, CachedBody};
 pub use self::server::client_ip::{ClientSource, network::Network, trust::TrustedProxies};

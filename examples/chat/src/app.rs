@@ -7,10 +7,10 @@ use axum::extract::State;
 use service::accounts::{self, Account, Accounts};
 use service::objects::Objects;
 use service::problem::within_limit;
-use service::{Error, FairBulkhead, Objective, Problem, Shutdown, Signals, Store, epoch, jobs};
+use service::{Error, Objective, Problem, Shutdown, Signals, Store, epoch, jobs};
 use tokio::sync::watch;
 use tokio::time::Instant;
-use voussoir::breaker::{Bulkhead, BulkheadRegistry, Permit};
+use voussoir::breaker::{Bulkhead, BulkheadPermit};
 use voussoir::ratelimit::{RateLimiter, TokenBucket};
 
 use crate::history::History;
@@ -44,7 +44,7 @@ pub(crate) struct App {
     /// The end of the outage that the demo has asked for.
     pub(crate) cut_until: watch::Sender<Instant>,
     peers: Arc<Peers>,
-    writers: BulkheadRegistry,
+    writers: Bulkhead,
 }
 
 /// The limiters count by person, so that more sockets give nobody a larger share.
@@ -56,7 +56,7 @@ pub(crate) struct Limits {
     pub(crate) invitations: RateLimiter,
     pub(crate) uploads: RateLimiter,
     /// Bounds the memory of all running uploads.
-    pub(crate) running_uploads: FairBulkhead,
+    pub(crate) running_uploads: Bulkhead,
 }
 
 impl App {
@@ -67,7 +67,7 @@ impl App {
         let peers = Arc::new(Peers::new(options.service.redis.as_deref(), &epoch)?);
         let presence = Arc::new(Presence::new(Arc::clone(&peers))?);
         let hub = Arc::new(Hub::new(store.clone(), Arc::clone(&peers), Arc::clone(&presence)));
-        let writers = Bulkhead::builder(store.pick(64, 2)).queue(1000);
+        let writers = Bulkhead::builder(u32::MAX).max_per_key(store.pick(64, 2)).queue(10_000);
         Ok(Self {
             shutdown: Shutdown::default(),
             signals: Signals::new("chat", OBJECTIVE),
@@ -81,9 +81,9 @@ impl App {
                 commands: RateLimiter::new(TokenBucket::per_second(20).burst(2000)),
                 invitations: RateLimiter::new(TokenBucket::per_hour(2000)),
                 uploads: RateLimiter::new(TokenBucket::per_hour(60).burst(20)),
-                running_uploads: FairBulkhead::new("uploads", 4, 64),
+                running_uploads: Bulkhead::builder(64).max_per_key(4).build(),
             },
-            writers: BulkheadRegistry::new(writers.max_wait(Duration::from_secs(10))),
+            writers: writers.max_wait(Duration::from_secs(10)).build(),
             cut_until: watch::Sender::new(Instant::now()),
             options,
             store,
@@ -114,8 +114,8 @@ impl App {
 
     /// Waits until a conversation has room for another write. In PostgreSQL, each write holds a connection
     /// while it waits for the conversation's row, so one busy group could take all connections.
-    pub(crate) async fn write_permit(&self, id: &Id) -> Result<Permit, Problem> {
-        self.writers.get(id).acquire_async().await.map_err(Problem::unavailable)
+    pub(crate) async fn write_permit(&self, id: &Id) -> Result<BulkheadPermit, Problem> {
+        self.writers.for_key(id).acquire_async().await.map_err(Problem::unavailable)
     }
 
     fn hear(&self, node: &str, news: News) {

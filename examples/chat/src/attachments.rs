@@ -11,7 +11,7 @@ use serde_json::json;
 use service::Problem;
 use service::accounts::{Account, random_token};
 use service::objects::{ObjectError, safe_headers};
-use service::problem::{invalid, within_limit};
+use service::problem::{busy, invalid, within_limit};
 
 use crate::app::Shared;
 use crate::id::Id;
@@ -29,7 +29,8 @@ pub(crate) async fn upload(
     app.authorize(&account, &id).await?;
     let kind = media_type(&headers)
         .ok_or_else(|| invalid("Content-Type", "a picture (not SVG), a video, or sound"))?;
-    let _permits = app.limits.running_uploads.acquire(&account.name).await?;
+    let uploads = app.limits.running_uploads.for_key(&account.name);
+    let _permit = uploads.try_acquire().map_err(|error| busy("uploads", error))?;
     within_limit(app.limits.uploads.check(&account.name), "uploads")?;
 
     let mut size = 0;

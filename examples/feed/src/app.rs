@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use service::accounts::{self, Accounts};
 use service::channel::{Channel, Message};
 use service::jobs::{self, Jobs};
-use service::{Error, FairBulkhead, Objects, Store};
+use service::{Error, Objects, Store};
 use voussoir::breaker::{Bulkhead, Policy};
 use voussoir::cache::Cache;
 use voussoir::ratelimit::RateLimiter;
@@ -33,7 +33,9 @@ pub(crate) struct App {
     pub(crate) ids: Ids,
     pub(crate) ranking: Policy,
     pub(crate) ranking_fault: Mutex<Fault>,
-    pub(crate) uploads: FairBulkhead,
+    /// The reads of one account must not fill the queue for the connections to the database.
+    pub(crate) reads: Bulkhead,
+    pub(crate) uploads: Bulkhead,
     pub(crate) quota: u64,
     changes: RateLimiter,
     posts: Cache<i64, Arc<Post>>,
@@ -58,6 +60,7 @@ impl App {
         let redis = options.service.redis.as_deref();
         // Rankings get half of the connections to the database, so that plain feeds always find one.
         let rankings = Bulkhead::builder(store.pick(2, 8)).queue(64);
+        let reads = Bulkhead::builder(64).max_per_key(4).queue(1024);
         Ok(Self {
             channel: redis.map(|url| Channel::open(Some(url), "feed")).transpose()?,
             accounts: Accounts::new(store.clone(), "feed", &options.accounts)?,
@@ -69,7 +72,8 @@ impl App {
                 .bulkhead(rankings)
                 .build()?,
             ranking_fault: Mutex::default(),
-            uploads: FairBulkhead::new("uploads", 4, 16),
+            reads: reads.max_wait(Duration::from_secs(10)).build(),
+            uploads: Bulkhead::builder(16).max_per_key(4).build(),
             quota: options.quota,
             changes: RateLimiter::new(options.limit),
             posts: Cache::builder(100_000).ttl(TTL).build()?,

@@ -7,9 +7,9 @@ use axum::response::{IntoResponse, Response};
 use http::{StatusCode, header::RETRY_AFTER};
 use serde_json::json;
 use service::accounts::AccountError;
-use service::fair_bulkhead::Busy;
 use service::objects::ObjectError;
 use service::{Problem, store::StoreError};
+use voussoir::breaker::BulkheadError;
 
 pub(crate) type Result<T, E = FeedError> = std::result::Result<T, E>;
 
@@ -24,7 +24,7 @@ pub(crate) enum FeedError {
     #[error("{1}")]
     Unreadable(StatusCode, String),
     /// The seconds to wait.
-    #[error("You have sent too many changes or uploads. Try again in {0} s.")]
+    #[error("You have sent too many requests. Try again in {0} s.")]
     TooMany(u64),
     /// An error code of RFC 6749, and its description.
     #[error("{0}")]
@@ -49,11 +49,11 @@ impl FeedError {
     }
 }
 
-impl From<Busy> for FeedError {
-    fn from(busy: Busy) -> Self {
-        match busy {
-            Busy::Key(_) => Self::TooMany(1),
-            Busy::Node(error) => Self::unavailable(error),
+impl From<BulkheadError> for FeedError {
+    fn from(error: BulkheadError) -> Self {
+        match error {
+            BulkheadError::ShareUsedUp => Self::TooMany(1),
+            _ => Self::unavailable(error),
         }
     }
 }

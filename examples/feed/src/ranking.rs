@@ -17,7 +17,7 @@ const CLOCK_TOLERANCE: i64 = 60_000;
 
 /// Returns the best posts of a feed, or `None` if the ranking fails, is slow, or is overloaded.
 pub(crate) async fn top(app: &App, reader: i64, window: Window) -> Option<Vec<i64>> {
-    let ranked = app.ranking.call_async(|_| rank(app, reader, window)).await;
+    let ranked = app.ranking.for_key(&reader).call_async(|_| rank(app, reader, window)).await;
     ranked.inspect_err(|error| tracing::warn!(%error, "cannot rank a feed")).ok()
 }
 

@@ -67,8 +67,8 @@ pub(crate) async fn respond(tree: Tree, mount: Mount, request: Request) -> Resul
     };
     let view = View::new(tree.clone(), mount, (path, target), change.is_some()).await?;
     if head.method == "PROPFIND" {
-        let permits = tree.permits(&tree.app.limits.listings).await?;
-        return Ok(held::response(ask(view, &methods, head, xml).await?, permits));
+        let permit = tree.permit(&tree.app.limits.listings).await?;
+        return Ok(hold_until_sent(ask(view, &methods, head, xml).await?, permit));
     }
     let mut response = ask(view, &methods, head, xml).await?;
     match change {

@@ -11,10 +11,10 @@ use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use http::header::{CONTENT_DISPOSITION, IF_MATCH, IF_UNMODIFIED_SINCE};
 use http::{HeaderMap, Method};
 use service::objects::Download;
+use voussoir::tower::{PermitBody, RequestPermit};
 
 use crate::chunks;
 use crate::error::{Error, Result};
-use crate::held;
 use crate::path::encode;
 use crate::tables::contents::{self, Part};
 use crate::tables::entry::Entry;
@@ -62,19 +62,24 @@ fn is_newer_than_expected(file: &Entry, headers: &HeaderMap) -> bool {
 /// before the announced length.
 async fn body(tree: &Tree, content: String, range: Range<u64>) -> Result<Body> {
     let app = Arc::clone(&tree.app);
-    let permits = Arc::new(tree.permits(&app.limits.downloads).await?);
+    let permit = RequestPermit::from(tree.permit(&app.limits.downloads).await?);
+    let permit_of_tasks = permit.clone();
     let pieces = parts(tree.clone(), content, range.clone()).map_ok(move |part| {
-        let (app, range, permits) = (Arc::clone(&app), range.clone(), Arc::clone(&permits));
+        let app = Arc::clone(&app);
+        let range = range.clone();
+        let permit = permit_of_tasks.clone();
         // A task goes on while the connection sends the chunk before it.
         let piece = tokio::spawn(async move {
-            let bytes = overlap(&chunks::load(&app, &part).await?, &part, &range);
-            Ok(held::bytes(bytes, permits))
+            let _permit = permit;
+            Ok(overlap(&chunks::load(&app, &part).await?, &part, &range))
         });
         async { piece.await? }
     });
     let mut pieces = pieces.try_buffered(if tree.is_visitor { 1 } else { PARALLEL }).boxed();
     let first = pieces.try_next().await?;
-    Ok(Body::from_stream(stream::iter(first.map(Ok)).chain(pieces)))
+
+    let body = Body::from_stream(stream::iter(first.map(Ok)).chain(pieces));
+    Ok(Body::new(PermitBody::new(body, permit).until_sent()))
 }
 
 /// Returns the parts that overlap a range, without a gap.

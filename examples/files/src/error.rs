@@ -5,10 +5,10 @@ use std::fmt::Display;
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;
 use http::header::RETRY_AFTER;
-use service::fair_bulkhead::Busy;
 use service::objects::ObjectError;
 use service::store::StoreError;
 use service::{Problem, problem};
+use voussoir::breaker::BulkheadError;
 
 pub(crate) type Result<T, E = Error> = std::result::Result<T, E>;
 
@@ -80,11 +80,13 @@ impl From<StoreError> for Error {
     }
 }
 
-impl From<Busy> for Error {
-    fn from(busy: Busy) -> Self {
-        match busy {
-            Busy::Key(what) => Self::TooMany { what, seconds: 1 },
-            Busy::Node(error) => Self::unavailable(error),
+impl From<BulkheadError> for Error {
+    fn from(error: BulkheadError) -> Self {
+        match error {
+            BulkheadError::ShareUsedUp => {
+                Self::TooMany { what: "requests at the same time", seconds: 1 }
+            }
+            _ => Self::unavailable(error),
         }
     }
 }

@@ -18,7 +18,6 @@ mod dav;
 mod download;
 mod error;
 mod hash;
-mod held;
 mod limits;
 mod news;
 mod options;

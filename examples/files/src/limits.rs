@@ -2,9 +2,12 @@
 
 use std::time::Duration;
 
-use service::{FairBulkhead, Store};
-use voussoir::breaker::Bulkhead;
+use axum::body::Body;
+use axum::response::Response;
+use service::Store;
+use voussoir::breaker::{Bulkhead, BulkheadPermit};
 use voussoir::ratelimit::{Limit, RateLimiter};
+use voussoir::tower::PermitBody;
 
 use crate::error::{Error, Result};
 
@@ -14,31 +17,31 @@ const MAX_WAIT: Duration = Duration::from_secs(10);
 pub(crate) struct Limits {
     requests: RateLimiter,
     /// Each upload and each download holds about four chunks in memory.
-    pub(crate) uploads: FairBulkhead,
-    pub(crate) downloads: FairBulkhead,
+    pub(crate) uploads: Bulkhead,
+    pub(crate) downloads: Bulkhead,
     /// Each listing reads hundreds of rows, so many of them would take all connections to the database.
-    pub(crate) listings: FairBulkhead,
+    pub(crate) listings: Bulkhead,
     /// Downloads and listings through links. They are separate, so that strangers cannot block the owners.
-    pub(crate) visits: FairBulkhead,
+    pub(crate) visits: Bulkhead,
     /// The requests of one address through links. Ten addresses cannot take all `visits` of an owner.
-    pub(crate) visitors: FairBulkhead,
+    pub(crate) visitors: Bulkhead,
     /// Requests that wait for changes.
-    pub(crate) watchers: FairBulkhead,
+    pub(crate) watchers: Bulkhead,
     /// In PostgreSQL, each write holds a connection while it waits for the row of its owner.
-    pub(crate) writes: FairBulkhead,
+    pub(crate) writes: Bulkhead,
 }
 
 impl Limits {
     pub(crate) fn new(requests: Limit, store: &Store) -> Self {
         Self {
             requests: RateLimiter::new(requests),
-            uploads: queued("uploads", 8, 64),
-            downloads: queued("downloads", 8, 64),
-            listings: queued("listings", 8, 256),
-            visits: queued("visitors", 64, 128),
-            visitors: queued("requests from this address", 6, 10_000),
-            watchers: queued("devices that wait", 32, 10_000),
-            writes: queued("changes", store.pick(32, 2), 1000),
+            uploads: queued(8, 64),
+            downloads: queued(8, 64),
+            listings: queued(8, 256),
+            visits: queued(64, 128),
+            visitors: queued(6, 10_000),
+            watchers: queued(32, 10_000),
+            writes: queued(store.pick(32, 2), 1000),
         }
     }
 
@@ -49,7 +52,11 @@ impl Limits {
     }
 }
 
-fn queued(what: &'static str, each: u32, all: u32) -> FairBulkhead {
-    let options = |limit| Bulkhead::builder(limit).queue(128).max_wait(MAX_WAIT);
-    FairBulkhead::with_options(what, options(each), options(all))
+/// Keeps a permit until a response has left the memory.
+pub(crate) fn hold_until_sent(response: Response, permit: BulkheadPermit) -> Response {
+    response.map(|body| Body::new(PermitBody::new(body, permit).until_sent()))
+}
+
+fn queued(per_key: u32, limit: u32) -> Bulkhead {
+    Bulkhead::builder(limit).max_per_key(per_key).queue(256).max_wait(MAX_WAIT).build()
 }

@@ -7,9 +7,9 @@ use axum::extract::FromRequestParts;
 use axum::response::{IntoResponse, Response};
 use futures_util::future::BoxFuture;
 use http::request::Parts;
+use service::Store;
 use service::accounts::Account;
-use service::fair_bulkhead::Permits;
-use service::{FairBulkhead, Store};
+use voussoir::breaker::{Bulkhead, BulkheadPermit};
 
 use crate::app::App;
 use crate::error::Result;
@@ -32,10 +32,10 @@ impl Tree {
         Self { app: Arc::clone(app), owner, is_visitor: false }
     }
 
-    /// Waits for the permits of the owner in `own`. Visitors have a separate limit instead.
-    pub(crate) async fn permits(&self, own: &FairBulkhead) -> Result<Permits> {
+    /// Waits for a permit of the owner in `own`. Visitors have a separate limit instead.
+    pub(crate) async fn permit(&self, own: &Bulkhead) -> Result<BulkheadPermit> {
         let limit = if self.is_visitor { &self.app.limits.visits } else { own };
-        Ok(limit.acquire(&self.owner).await?)
+        Ok(limit.for_key(&self.owner).acquire_async().await?)
     }
 
     pub(crate) fn store(&self) -> &Store {
@@ -51,8 +51,8 @@ impl Tree {
         &self,
         change: impl for<'w> FnOnce(&'w mut Write<'_>) -> BoxFuture<'w, Result<T>> + Send + 'static,
     ) -> Result<T> {
-        let _permits = self.app.limits.writes.acquire(&self.owner).await?;
-        let written = write::run(self.store(), self.owner.clone(), self.app.terms, change);
+        let permit = self.app.limits.writes.for_key(&self.owner).acquire_async().await?;
+        let written = write::run(self.store(), self.owner.clone(), self.app.terms, permit, change);
         let (value, has_new_versions) = written.await?;
         if has_new_versions {
             self.app.news.tell(&self.owner);

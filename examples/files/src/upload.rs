@@ -24,7 +24,7 @@ pub(crate) async fn receive(tree: &Tree, body: Body, announced: Option<u64>) -> 
     if announced.unwrap_or(body.size_hint().lower()) > quota.cast_unsigned() {
         return Err(Error::Quota(quota));
     }
-    let _permits = tree.app.limits.uploads.acquire(&tree.owner).await?;
+    let _permit = tree.permit(&tree.app.limits.uploads).await?;
     let mut upload = Upload::new(tree);
     let (mut body, mut size) = (body.into_data_stream(), 0);
     while let Some(bytes) = body.next().await {

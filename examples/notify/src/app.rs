@@ -8,7 +8,7 @@ use service::jobs::Jobs;
 use service::problem::{forbidden, within_limit};
 use service::{Error, Problem, Shutdown, Store};
 use tokio::sync::Notify;
-use voussoir::breaker::{Bulkhead, BulkheadRegistry};
+use voussoir::breaker::Bulkhead;
 use voussoir::cache::Cache;
 use voussoir::ratelimit::{RateLimit, RateLimiter, SlidingWindowLog, TokenBucket};
 
@@ -33,7 +33,7 @@ pub(crate) struct App {
     /// The number of jobs of all nodes, a few seconds ago.
     pub(crate) queued: AtomicI64,
     /// Limits the streams of each person on this node.
-    pub(crate) streams: BulkheadRegistry,
+    pub(crate) streams: Bulkhead,
     /// Wakes these streams when the person has a new in-app message.
     pub(crate) added: Cache<String, Arc<Notify>>,
     requests: RateLimiter,
@@ -48,7 +48,7 @@ impl App {
             shutdown: Shutdown::default(),
             push_limit: push_limit(&options, &store).await?,
             queued: AtomicI64::new(0),
-            streams: BulkheadRegistry::new(Bulkhead::builder(MAX_STREAMS)),
+            streams: Bulkhead::builder(u32::MAX).max_per_key(MAX_STREAMS).build(),
             added: Cache::new(100_000),
             requests: RateLimiter::new(TokenBucket::per_hour(60)),
             options,

@@ -16,7 +16,7 @@ use service::jobs::{millis, now};
 use service::problem::{invalid, too_many};
 use service::store::StoreError;
 use tokio::sync::Notify;
-use voussoir::breaker::Permit;
+use voussoir::breaker::BulkheadPermit;
 
 use crate::app::{App, MAX_STREAMS, Shared};
 use crate::delivery::{Channel, new_event_id};
@@ -38,7 +38,7 @@ struct Reader {
     is_poll: bool,
     is_sse: bool,
     added: Arc<Notify>,
-    _permit: Permit,
+    _permit: BulkheadPermit,
 }
 
 pub(crate) async fn stream(
@@ -59,7 +59,7 @@ pub(crate) async fn stream(
     let seq = first_seq(&app, &topic, since).await?;
     let added = app.added.get_or_insert_with(&topic, |_| Arc::default());
     let full = |_| too_many(&format!("streams (a person can have {MAX_STREAMS})"), 1);
-    let permit = app.streams.get(&topic).try_acquire().map_err(full)?;
+    let permit = app.streams.for_key(&topic).try_acquire().map_err(full)?;
     let reader =
         Reader { app: Arc::clone(&app), topic, seq, is_poll, is_sse, added, _permit: permit };
 

@@ -9,7 +9,6 @@
 //! | [`trace`] | one id for a request in the logs of all systems |
 //! | [`problem`] | error responses (RFC 9457) |
 //! | [`guard`], [`origin`] | protection from pages of other sites, and a warning about unknown proxies |
-//! | [`fair_bulkhead`] | a limit for running work, for each person and for the node |
 //! | [`robots`] | requests that statistics leave out |
 //! | [`page`], [`events`] | a page for the browser, and the events that keep it up to date |
 //! | [`resp`] | the protocol of Redis, for servers that speak it |
@@ -56,7 +55,6 @@ mod deadline;
 #[cfg(feature = "store")]
 pub mod epoch;
 pub mod events;
-pub mod fair_bulkhead;
 #[cfg(feature = "store")]
 mod files;
 pub mod guard;
@@ -81,7 +79,6 @@ pub mod signals;
 pub mod store;
 pub mod trace;
 
-pub use fair_bulkhead::FairBulkhead;
 pub use log::{Log, start_log};
 #[cfg(feature = "objects")]
 pub use objects::Objects;

@@ -8,9 +8,9 @@ use axum::response::IntoResponse;
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Response, StatusCode};
 use serde::de::DeserializeOwned;
+use voussoir::breaker::BulkheadError;
 use voussoir::ratelimit::Decision;
 
-use crate::fair_bulkhead::Busy;
 use crate::origin;
 
 /// An error response. Each cause has its own type.
@@ -88,6 +88,15 @@ pub fn too_many(what: &str, seconds: u64) -> Problem {
     Problem::new(StatusCode::TOO_MANY_REQUESTS, "too-many", detail)
 }
 
+/// Refuses a request that got no permit: with 429 if its client has too many, and otherwise with 503. `what` is a
+/// plural, such as `uploads`.
+pub fn busy(what: &str, error: BulkheadError) -> Problem {
+    match error {
+        BulkheadError::ShareUsedUp => too_many(&format!("{what} at the same time"), 1),
+        _ => Problem::unavailable(error),
+    }
+}
+
 /// Follows the decision of a rate limiter.
 ///
 /// # Errors
@@ -114,15 +123,6 @@ impl<S: Send + Sync, T: DeserializeOwned> FromRequest<S> for JsonBody<T> {
             .await
             .map_err(|error| Problem::new(error.status(), "unreadable-body", error.body_text()))?;
         serde_json::from_slice(&body).map(Self).map_err(|error| invalid_json(&error))
-    }
-}
-
-impl From<Busy> for Problem {
-    fn from(busy: Busy) -> Self {
-        match busy {
-            Busy::Key(what) => too_many(&format!("{what} at the same time"), 1),
-            Busy::Node(error) => Self::unavailable(error),
-        }
     }
 }
 

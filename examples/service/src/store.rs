@@ -191,6 +191,11 @@ impl Store {
         let (sender, result) = oneshot::channel();
         let write: Write = Box::new(|connection| {
             Box::pin(async move {
+                // Otherwise, a client could fill the queue with writes that no limit counts, by disconnecting.
+                if sender.is_closed() {
+                    return Box::new(|| ()) as Tell;
+                }
+
                 let result = run(connection, change).await;
                 let tell: Tell = Box::new(|| drop(sender.send(result)));
                 tell

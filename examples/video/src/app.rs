@@ -7,7 +7,8 @@ use axum::extract::State;
 use service::accounts::{self, Account, Accounts};
 use service::jobs::{self, Jobs};
 use service::problem::within_limit;
-use service::{Error, FairBulkhead, Objective, Objects, Problem, Shutdown, Signals, Store};
+use service::{Error, Objective, Objects, Problem, Shutdown, Signals, Store};
+use voussoir::breaker::Bulkhead;
 use voussoir::ratelimit::RateLimiter;
 
 use crate::catalog::Catalog;
@@ -39,7 +40,7 @@ pub(crate) struct App {
     pub(crate) catalog: Catalog,
     pub(crate) like_counts: LikeCounts,
     pub(crate) feed: Option<Feed>,
-    pub(crate) uploads: FairBulkhead,
+    pub(crate) uploads: Bulkhead,
     changes: RateLimiter,
 }
 
@@ -59,7 +60,7 @@ impl App {
             like_counts: likes::counts(store.clone()).await?,
             feed: Feed::new(&options)?,
             changes: RateLimiter::new(options.limit),
-            uploads: FairBulkhead::new("uploads", MAX_UPLOADS_PER_PERSON, MAX_UPLOADS),
+            uploads: Bulkhead::builder(MAX_UPLOADS).max_per_key(MAX_UPLOADS_PER_PERSON).build(),
             options,
             store,
             objects,

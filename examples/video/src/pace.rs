@@ -5,7 +5,7 @@ use std::time::Duration;
 use service::Problem;
 use service::accounts::Client;
 use service::problem::{invalid, too_many};
-use voussoir::breaker::{Bulkhead, BulkheadRegistry, Permit};
+use voussoir::breaker::{Bulkhead, BulkheadPermit};
 use voussoir::ratelimit::{RateLimiter, TokenBucket};
 
 /// The bandwidths that viewers can choose for themselves, in kbit/s.
@@ -17,7 +17,7 @@ const MAX_DOWNLOADS: u32 = 64;
 pub(crate) struct Pace {
     all: Option<Rate>,
     choices: [Rate; CHOICES.len()],
-    downloads: BulkheadRegistry,
+    downloads: Bulkhead,
 }
 
 #[derive(Clone)]
@@ -40,11 +40,11 @@ impl Rate {
 
 impl Pace {
     pub(crate) fn new(kbit: u32) -> Self {
-        let downloads = Bulkhead::builder(MAX_DOWNLOADS).queue(1000);
+        let downloads = Bulkhead::builder(u32::MAX).max_per_key(MAX_DOWNLOADS).queue(10_000);
         Self {
             all: (kbit > 0).then(|| Rate::new(kbit)),
             choices: CHOICES.map(Rate::new),
-            downloads: BulkheadRegistry::new(downloads.max_wait(Duration::from_secs(10))),
+            downloads: downloads.max_wait(Duration::from_secs(10)).build(),
         }
     }
 
@@ -59,7 +59,7 @@ impl Pace {
             rate.ok_or_else(|| invalid("kbit", format!("one of {CHOICES:?}")))
         });
         let rates = chosen.transpose()?.into_iter().chain(&self.all).cloned().collect();
-        let permit = self.downloads.get(&viewer).acquire_async().await.map_err(|_| {
+        let permit = self.downloads.for_key(&viewer).acquire_async().await.map_err(|_| {
             too_many(&format!("downloads at the same time (at most {MAX_DOWNLOADS})"), 1)
         })?;
         Ok(Paced { viewer, rates, _permit: permit })
@@ -70,7 +70,7 @@ impl Pace {
 pub(crate) struct Paced {
     viewer: Client,
     rates: Vec<Rate>,
-    _permit: Permit,
+    _permit: BulkheadPermit,
 }
 
 impl Paced {

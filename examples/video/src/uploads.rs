@@ -15,7 +15,7 @@ use bytes::{Bytes, BytesMut};
 use futures_util::StreamExt;
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use service::accounts::Account;
-use service::problem::invalid;
+use service::problem::{busy, invalid};
 use service::{Problem, origin};
 
 use crate::app::{App, Shared};
@@ -102,7 +102,8 @@ async fn append(app: Shared, account: Account, Path(id): Path<Id>, request: Requ
         return Err(conflict(format!("Invalid `Upload-Offset`: expected {}.", upload.received)));
     }
     check_room(&upload, header(headers, "content-length").parse().unwrap_or(0))?;
-    let _permits = app.uploads.acquire(&account.name).await?;
+    let uploads = app.uploads.for_key(&account.name);
+    let _permit = uploads.try_acquire().map_err(|error| busy("uploads", error))?;
     receive(&app, &id, &mut upload, request.into_body()).await?;
     Ok((StatusCode::NO_CONTENT, [("upload-offset", upload.received.to_string())]).into_response())
 }

@@ -18,6 +18,10 @@ pub struct BulkheadBuilder {
     pub(super) queue: u32,
     #[cfg_attr(feature = "serde", serde(default, with = "voussoir_core::duration::optional"))]
     pub(super) max_wait: Option<Duration>,
+    #[cfg_attr(feature = "serde", serde(default))]
+    pub(super) max_per_key: Option<u32>,
+    #[cfg_attr(feature = "serde", serde(default))]
+    pub(super) newest_first: bool,
     #[cfg_attr(feature = "serde", serde(skip))]
     pub(crate) clock: Clock,
     #[cfg_attr(feature = "serde", serde(skip))]
@@ -26,7 +30,15 @@ pub struct BulkheadBuilder {
 
 impl BulkheadBuilder {
     pub(super) fn new(limit: u32) -> Self {
-        Self { limit, queue: 0, max_wait: None, clock: Clock::system(), observer: Observer::new() }
+        Self {
+            limit,
+            queue: 0,
+            max_wait: None,
+            max_per_key: None,
+            newest_first: false,
+            clock: Clock::system(),
+            observer: Observer::new(),
+        }
     }
 
     /// Sets how many calls may wait for a permit. The default is 0.
@@ -37,6 +49,26 @@ impl BulkheadBuilder {
     /// Limits the time that a call may wait in the queue. By default, only the timeout of a policy limits it.
     pub fn max_wait(self, max_wait: Duration) -> Self {
         Self { max_wait: Some(max_wait), ..self }
+    }
+
+    /// Limits the permits of each [key](crate::Bulkhead::for_key), even if others are free.
+    ///
+    /// Keys get [fair shares](crate::Bulkhead#fairness) without this option. Use it for a quota, or if more calls of
+    /// one key would only wait for each other, such as writes to one row.
+    pub fn max_per_key(self, max_per_key: u32) -> Self {
+        Self { max_per_key: Some(max_per_key), ..self }
+    }
+
+    /// Serves the newest call of a key first while the bulkhead is overloaded (adaptive LIFO).
+    ///
+    /// In a long overload, a first-in, first-out queue makes each call wait for nearly `max_wait`. With this option, as
+    /// many calls are served, but most of them quickly. It is off by default, because some callers need the order.
+    ///
+    /// The overload begins when the queue is full, or when the oldest call of the key has waited for half of its time
+    /// (at most 1 s without a `max_wait`). A full queue then refuses the oldest call of a key instead of the newest.
+    #[doc(alias = "lifo")]
+    pub fn newest_first(self) -> Self {
+        Self { newest_first: true, ..self }
     }
 
     /// Sets the clock. In a policy, the bulkhead uses the clock of the policy instead.

@@ -1,41 +1,79 @@
-//! The permits of a bulkhead, and the calls that wait for them.
+//! The permits of a bulkhead, and the calls that wait for them. The [`Scheduler`] decides who gets them.
 //!
 //! A free permit is only reserved for a waiting call, which takes it when it is polled. If the permit were handed
 //! over, a future that nobody polls would keep it, and could block the task that owns this future.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
-use voussoir_core::{Clock, Nanos};
+use voussoir_core::Nanos;
 
+use super::Client;
+use super::builder::BulkheadBuilder;
+use super::index::Turn;
+use super::scheduler::{Permits, Scheduler};
 use crate::error::BulkheadError;
 
 /// How long a free permit is reserved for a call that was woken.
 const RESERVED_FOR: Duration = Duration::from_millis(10);
 
+/// Stands in for a missing `max_wait` where `newest_first` needs one.
+const ASSUMED_MAX_WAIT: Duration = Duration::from_secs(2);
+
 #[derive(Debug)]
 pub(super) struct State {
-    pub(super) limit: u32,
+    limit: u32,
     in_use: u32,
-    /// The waiting calls by their positions.
-    queue: BTreeMap<u64, Waiting>,
-    next_position: u64,
-    /// Only read while calls wait.
-    clock: Clock,
+    /// The waiting calls by their order of arrival. A call that is missing here has been refused.
+    calls: BTreeMap<u64, Waiting>,
+    next_call: u64,
+    /// The calls for which a permit is reserved, by the time at which they were woken.
+    reservations: BTreeSet<(Nanos, u64)>,
+    /// The tasks to wake when the lock has been released.
+    to_wake: Vec<Waker>,
+    scheduler: Scheduler,
+    options: BulkheadBuilder,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Waiting {
+    client: Client,
     waker: Option<Waker>,
     /// When the call was woken to take a permit, if it has not been polled since.
     woken_at: Option<Nanos>,
+    /// When the call has waited so long that the bulkhead counts as overloaded.
+    overdue_at: Nanos,
+}
+
+/// What the state needs to know about a permit when it is returned.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Lease {
+    /// The call has no key and met no queue, so it needs neither an account nor the clock.
+    Uncharged,
+    Charged {
+        client: Client,
+        start: Nanos,
+    },
 }
 
 impl State {
-    pub(super) fn new(limit: u32, clock: Clock) -> Self {
-        Self { limit, in_use: 0, queue: BTreeMap::new(), next_position: 0, clock }
+    pub(super) fn new(options: BulkheadBuilder) -> Self {
+        Self {
+            limit: options.limit,
+            in_use: 0,
+            calls: BTreeMap::new(),
+            next_call: 0,
+            reservations: BTreeSet::new(),
+            to_wake: Vec::new(),
+            scheduler: Scheduler::new(options.max_per_key),
+            options,
+        }
+    }
+
+    pub(super) fn limit(&self) -> u32 {
+        self.limit
     }
 
     pub(super) fn available(&self) -> u32 {
@@ -43,108 +81,218 @@ impl State {
     }
 
     pub(super) fn waiting(&self) -> usize {
-        self.queue.len()
+        self.calls.len()
     }
 
-    pub(super) fn take_for_new_call(&mut self) -> bool {
-        self.take(self.next_position)
-    }
-
-    pub(super) fn release(&mut self) {
-        self.in_use -= 1;
-    }
-
-    /// Adds a call to the end of the queue, and returns its position.
-    pub(super) fn join(&mut self, max_waiting: u32) -> Result<u64, BulkheadError> {
-        if self.queue.len() >= max_waiting as usize {
-            return Err(BulkheadError::Full);
+    pub(super) fn set_limit(&mut self, limit: u32) {
+        self.limit = limit;
+        while limit == 0
+            && let Some((&call, _)) = self.calls.first_key_value()
+        {
+            self.evict(call);
         }
-        let position = self.next_position;
-        self.next_position += 1;
-        self.queue.insert(position, Waiting::default());
-        Ok(position)
+    }
+
+    /// Takes a permit for a call that has just arrived.
+    #[inline]
+    pub(super) fn take(&mut self, client: Client) -> Option<Lease> {
+        if self.available() == 0 {
+            return None;
+        }
+        if client.key.is_none() && self.calls.is_empty() {
+            self.in_use += 1;
+            return Some(Lease::Uncharged);
+        }
+        self.take_in_turn(client)
+    }
+
+    fn take_in_turn(&mut self, client: Client) -> Option<Lease> {
+        let now = self.options.clock.now();
+        self.reserve_free_permits(now);
+
+        let permits = self.permits();
+        self.scheduler.admits_new(client, permits, now).then(|| self.lease(client, now))
+    }
+
+    #[inline]
+    pub(super) fn release(&mut self, lease: Lease) {
+        self.in_use -= 1;
+        if let Lease::Charged { client, start } = lease {
+            self.scheduler.release(client, start, self.options.clock.now());
+        }
+    }
+
+    /// Adds a call that waits for at most `time` to the queue, and returns its number.
+    ///
+    /// If the queue overflows, this call or another one is refused.
+    pub(super) fn join(&mut self, client: Client, time: Duration) -> Result<u64, BulkheadError> {
+        let BulkheadBuilder { queue, max_wait, max_per_key, newest_first, .. } = self.options;
+        let is_hopeless = self.limit == 0 || (client.key.is_some() && max_per_key == Some(0));
+        if queue == 0 || is_hopeless {
+            return Err(self.explain(client, BulkheadError::Full));
+        }
+
+        let now = self.options.clock.now();
+        let overdue_at = now.saturating_add(time.min(max_wait.unwrap_or(ASSUMED_MAX_WAIT)) / 2);
+        let call = self.next_call;
+        self.next_call += 1;
+        self.calls.insert(call, Waiting { client, waker: None, woken_at: None, overdue_at });
+        self.scheduler.enqueue(client, call, now);
+
+        if self.calls.len() > queue as usize
+            && let Some(backlog) = self.scheduler.longest_backlog()
+        {
+            self.evict(if newest_first { backlog.oldest } else { backlog.newest });
+        }
+        if self.calls.contains_key(&call) {
+            Ok(call)
+        } else {
+            Err(self.explain(client, BulkheadError::Full))
+        }
     }
 
     /// Takes a permit for a waiting call, or stores its `waker`. Leaves an unused waker in `waker`.
     pub(super) fn poll(
         &mut self,
-        position: u64,
+        client: Client,
+        call: u64,
         waker: &mut Option<Waker>,
-    ) -> Poll<Result<(), BulkheadError>> {
-        if self.limit == 0 {
-            return Poll::Ready(Err(BulkheadError::Full));
-        }
-        let is_taken = self.take(position);
-        if let Some(call) = self.queue.get_mut(&position) {
-            call.woken_at = None;
-            mem::swap(&mut call.waker, waker);
-        }
-        if !is_taken {
+    ) -> Poll<Result<Lease, BulkheadError>> {
+        let now = self.options.clock.now();
+        self.reserve_free_permits(now);
+
+        let Some(waiting) = self.calls.get_mut(&call) else {
+            return Poll::Ready(Err(self.explain(client, BulkheadError::Full)));
+        };
+        mem::swap(&mut waiting.waker, waker);
+        let Some(woken_at) = waiting.woken_at.take() else { return Poll::Pending };
+
+        self.end_reservation(client, (woken_at, call), now);
+        if !self.scheduler.admits_woken(client, self.permits()) {
+            self.scheduler.enqueue(client, call, now);
             return Poll::Pending;
         }
+
+        let lease = self.lease(client, now);
         // This drops only a clone of the waker of the running task.
-        self.queue.remove(&position);
-        Poll::Ready(Ok(()))
+        self.leave(call);
+        Poll::Ready(Ok(lease))
     }
 
-    pub(super) fn leave(&mut self, position: u64) -> Option<Waker> {
-        self.queue.remove(&position)?.waker
-    }
+    /// Removes a call from the queue, if it is still there.
+    pub(super) fn leave(&mut self, call: u64) -> Option<Waker> {
+        let Waiting { client, waker, woken_at, .. } = self.calls.remove(&call)?;
+        let now = self.options.clock.now();
 
-    fn take(&mut self, position: u64) -> bool {
-        let may_take = self.available() > 0 && (self.queue.is_empty() || self.is_next(position));
-        self.in_use += u32::from(may_take);
-        may_take
-    }
-
-    /// Returns whether the call was woken, or a permit is left after the earlier calls that still react.
-    fn is_next(&self, position: u64) -> bool {
-        if self.queue.get(&position).is_some_and(|call| call.woken_at.is_some()) {
-            return true;
+        if let Some(woken_at) = woken_at {
+            self.end_reservation(client, (woken_at, call), now);
         }
-        let (now, free) = (self.clock.now(), self.available() as usize);
-        let earlier = self.queue.range(..position).filter(|(_, call)| !call.is_skipped(now));
-        earlier.take(free).count() < free
+        self.scheduler.dequeue(client, call, now);
+        waker
     }
 
-    /// Reserves the free permits for the first calls, and returns the wakers of the calls that can go on.
-    pub(super) fn reserve_free_permits(&mut self) -> Vec<Waker> {
-        if self.limit == 0 {
-            return self.queue.values_mut().filter_map(|call| call.waker.take()).collect();
-        }
-        let (now, mut to_wake, mut wakers) =
-            (self.clock.now(), u64::from(self.available()), Vec::new());
-        for call in self.queue.values_mut() {
-            if to_wake == 0 {
-                break;
-            }
-            if call.is_skipped(now) {
-                // The next calls may not be polled either, and waking one after the other would take long.
-                to_wake += u64::from(call.was_woken_within(RESERVED_FOR * 10, now));
-            } else {
-                call.woken_at.get_or_insert(now);
-                wakers.extend(call.waker.take());
-                to_wake -= 1;
-            }
-        }
-        wakers
+    /// Returns the error for a refused call: `error`, unless its key is the reason.
+    #[inline]
+    pub(super) fn explain(&self, client: Client, error: BulkheadError) -> BulkheadError {
+        let is_key_at_fault = client.key.is_some()
+            && self.limit > 0
+            && self.scheduler.is_share_used_up(client, self.permits());
+        if is_key_at_fault { BulkheadError::ShareUsedUp } else { error }
+    }
+
+    /// Returns whether a change may have let a waiting call go on.
+    #[inline]
+    pub(super) fn has_calls_to_wake(&self) -> bool {
+        !(self.calls.is_empty() && self.to_wake.is_empty())
+    }
+
+    /// Reserves the free permits, and returns the wakers of all calls that can go on.
+    pub(super) fn calls_to_wake(&mut self) -> Vec<Waker> {
+        self.reserve_free_permits(self.options.clock.now());
+        mem::take(&mut self.to_wake)
     }
 
     /// Returns how soon a waiting call looks for a permit whose reservation has ended.
     ///
     /// Any call that looks wakes the right one. So the more calls wait, the less often each of them looks.
     pub(super) fn recheck_after(&self) -> Duration {
-        let rounds = if self.available() > 0 { 1 } else { self.queue.len().clamp(1, 100) };
+        let rounds = if self.reservations.is_empty() { self.calls.len().clamp(1, 100) } else { 1 };
         RESERVED_FOR * rounds as u32
     }
-}
 
-impl Waiting {
-    fn is_skipped(&self, now: Nanos) -> bool {
-        self.woken_at.is_some() && !self.was_woken_within(RESERVED_FOR, now)
+    fn permits(&self) -> Permits {
+        // The queue has at most `u32::MAX` calls.
+        Permits { limit: self.limit, in_use: self.in_use, reserved: self.reservations.len() as u32 }
     }
 
-    fn was_woken_within(&self, time: Duration, now: Nanos) -> bool {
-        self.woken_at.is_some_and(|at| (at..at.saturating_add(time)).contains(&now))
+    fn lease(&mut self, client: Client, now: Nanos) -> Lease {
+        self.in_use += 1;
+        self.scheduler.acquire(client, now);
+        Lease::Charged { client, start: now }
+    }
+
+    /// Refuses a waiting call.
+    fn evict(&mut self, call: u64) {
+        let waker = self.leave(call);
+        self.to_wake.extend(waker);
+    }
+
+    fn reserve_free_permits(&mut self, now: Nanos) {
+        let expired = self.expire_reservations(now);
+        if self.available() == 0 {
+            return;
+        }
+
+        let mut woken = 0;
+        while let Some(turn) = self.scheduler.next_turn(self.permits()) {
+            self.wake(turn, now);
+            woken += 1;
+        }
+
+        // The next calls may not be polled either, and waking one after the other would take long.
+        for _ in woken..2 * expired {
+            let Some(turn) = self.scheduler.next_in_line() else { break };
+            self.wake(turn, now);
+        }
+    }
+
+    /// Ends the reservations of calls that were not polled in time, and returns their number.
+    ///
+    /// These calls are skipped until they are polled.
+    fn expire_reservations(&mut self, now: Nanos) -> usize {
+        let mut expired = 0;
+        loop {
+            let first =
+                self.reservations.first().filter(|(at, _)| at.saturating_add(RESERVED_FOR) <= now);
+            // If the clock was set back, a reservation would last until the clock has caught up.
+            let last = self.reservations.last().filter(|(at, _)| *at > now);
+            let Some(&(woken_at, call)) = first.or(last) else { return expired };
+
+            self.end_reservation(self.calls[&call].client, (woken_at, call), now);
+            expired += 1;
+        }
+    }
+
+    fn end_reservation(&mut self, client: Client, reservation: (Nanos, u64), now: Nanos) {
+        if self.reservations.remove(&reservation) {
+            self.scheduler.end_reservation(client, now);
+        }
+    }
+
+    /// Reserves a permit for a call of the lane whose turn it is.
+    fn wake(&mut self, turn: Turn, now: Nanos) {
+        let is_newest_first = self.options.newest_first && self.is_overloaded(turn, now);
+        let call = if is_newest_first { turn.newest } else { turn.oldest };
+        let waiting = self.calls.get_mut(&call).expect("the scheduler has only waiting calls");
+
+        waiting.woken_at = Some(now);
+        self.to_wake.extend(waiting.waker.take());
+        self.reservations.insert((now, call));
+        self.scheduler.reserve(waiting.client, call, now);
+    }
+
+    fn is_overloaded(&self, turn: Turn, now: Nanos) -> bool {
+        self.calls.len() >= self.options.queue as usize
+            || self.calls[&turn.oldest].overdue_at <= now
     }
 }

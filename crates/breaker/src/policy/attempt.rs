@@ -68,10 +68,11 @@ impl<'a, E, C: Caller<E>> Call<'a, E, C> {
     where
         F: Future<Output = Result<T, E>>,
     {
-        let Parts { bulkhead, clock, observer, .. } = self.parts;
+        let Parts { clock, observer, .. } = self.parts;
+        let bulkhead = self.policy.bulkhead();
         let mut start = now;
         let mut permit = self.admit(now)?;
-        let _bulkhead_permit = match bulkhead.as_ref().map(|bulkhead| (bulkhead, bulkhead.take())) {
+        let _bulkhead_permit = match bulkhead.map(|bulkhead| (bulkhead, bulkhead.take())) {
             Some((bulkhead, None)) => {
                 // The breaker may open during the wait, and the wait is not the fault of the service.
                 permit.into_iter().for_each(Permit::ignore);

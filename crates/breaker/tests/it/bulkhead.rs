@@ -1,8 +1,9 @@
 //! Bulkheads: limits, queues, and permits that are never lost.
 
+use std::cell::RefCell;
 use std::future::{Future, pending};
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::task::Poll;
@@ -10,7 +11,8 @@ use std::thread;
 use std::time::Instant;
 
 use voussoir_breaker::{
-    BreakerEvent, Bulkhead, BulkheadBuilder, BulkheadError, BulkheadRegistry, Clock, ManualClock,
+    BreakerEvent, Bulkhead, BulkheadBuilder, BulkheadError, BulkheadPermit, Clock, ManualClock,
+    Policy,
 };
 use voussoir_core::Nanos;
 use voussoir_core::internal::Random;
@@ -187,6 +189,9 @@ fn work(pool: &Bulkhead, running: &AtomicU32, most: &AtomicU32, random: &mut Ran
         }
         running.fetch_sub(1, Ordering::SeqCst);
     };
+    let pool = pool.with_priority(random.below(2) as u8);
+    let pool = if random.below(3) == 0 { pool } else { pool.for_key(&random.below(4)) };
+
     match random.below(6) {
         0 | 1 => {
             if let Ok(_permit) = pool.try_acquire() {
@@ -238,8 +243,9 @@ fn threads_lose_no_wake_up() {
     let pool = queue(1, 64);
     let (served, rounds) = (AtomicU64::new(0), sized(3_000, 100_000) as u64);
     thread::scope(|scope| {
-        for _ in 0..4 {
-            scope.spawn(|| {
+        for pool in [pool.clone(), pool.clone(), pool.for_key("ann"), pool.for_key("bob")] {
+            let served = &served;
+            scope.spawn(move || {
                 for _ in 0..rounds {
                     drop(block_on(pool.acquire_async()).expect("the queue has room"));
                     served.fetch_add(1, Ordering::Relaxed);
@@ -253,7 +259,6 @@ fn threads_lose_no_wake_up() {
 /// An executor whose wakers own their tasks: dropping the last waker drops the future.
 #[test]
 fn wakers_may_own_their_futures() {
-    use std::pin::Pin;
     use std::sync::Mutex;
     use std::task::{Context, Wake, Waker};
 
@@ -283,22 +288,162 @@ fn wakers_may_own_their_futures() {
 
 #[test]
 fn a_flood_of_keys_does_not_reset_the_count_of_a_key() {
-    let registry = BulkheadRegistry::new(Bulkhead::builder(1));
-    let running = registry.get("ann").try_acquire().unwrap();
-    assert!((0..100_000).all(|key| registry.get(&key).try_acquire().is_ok()));
-    assert!(registry.clone().get(&"ann".to_owned()).try_acquire().is_err());
+    let pool = Bulkhead::builder(100).max_per_key(1).build();
+    let running = pool.for_key("ann").try_acquire().unwrap();
+    assert!((0..5_000).all(|key| pool.for_key(&key).try_acquire().is_ok()));
+
+    let ann = pool.for_key(&"ann".to_owned());
+    assert_eq!(ann.try_acquire().unwrap_err(), BulkheadError::ShareUsedUp);
+    assert_eq!(ann.with_priority(1).try_acquire().unwrap_err(), BulkheadError::ShareUsedUp);
+
     drop(running);
-    assert!(registry.get("ann").try_acquire().is_ok());
+    assert!(ann.try_acquire().is_ok());
 }
 
 #[test]
-fn a_waiting_call_keeps_its_place_in_a_registry() {
-    let clock = Clock::new(|| Nanos::ZERO, |_| pending());
-    let registry = BulkheadRegistry::new(Bulkhead::builder(1).queue(1).clock(clock));
-    let running = registry.get("ann").try_acquire().unwrap();
-    let mut waiting = pin!(async { registry.get("ann").acquire_async().await });
+fn a_waiting_call_keeps_its_place_among_the_calls_of_its_key() {
+    let ann = build(Bulkhead::builder(100).max_per_key(1).queue(1)).for_key("ann");
+    let running = ann.try_acquire().unwrap();
+    let mut waiting = pin!(ann.acquire_async());
     assert!(poll(waiting.as_mut()).is_pending());
+
     drop(running);
-    assert!(registry.get("ann").try_acquire().is_err());
+    assert!(ann.try_acquire().is_err());
     assert!(is_served(&poll(waiting.as_mut())));
+}
+
+fn take_all(pool: &Bulkhead) -> Vec<BulkheadPermit> {
+    std::iter::from_fn(|| pool.try_acquire().ok()).collect()
+}
+
+#[test]
+fn a_key_that_is_alone_gets_all_but_a_fifth() {
+    for (limit, share) in [(1, 1), (2, 1), (3, 2), (4, 3), (8, 7), (14, 12), (16, 13), (100, 80)] {
+        let pool = queue(limit, 0);
+        let ann = pool.for_key("ann");
+
+        // In the second round, the key has proved that its calls are short.
+        for _ in 0..2 {
+            let held = take_all(&ann);
+            assert_eq!(held.len(), share, "limit {limit}");
+            assert_eq!(pool.for_key("bob").try_acquire().is_ok(), limit > 1);
+        }
+        assert_eq!(take_all(&pool).len(), limit as usize, "calls without a key");
+    }
+}
+
+#[test]
+fn slow_keys_leave_the_last_fifth_to_quick_ones() {
+    let clock = ManualClock::new();
+    let pool = Bulkhead::builder(20).clock(&clock).build();
+    let call = |key: &str, time| {
+        let _permit = pool.for_key(key).try_acquire().unwrap();
+        clock.advance(time);
+    };
+    call("quick", MS);
+    call("slow", 100 * MS);
+
+    let held = ["first", "slow", "quick"].map(|key| take_all(&pool.for_key(key)));
+    assert_eq!(held.map(|permits| permits.len()), [16, 1, 3]);
+}
+
+/// Starts a call that has to wait.
+fn wait(pool: &Bulkhead) -> Waiting {
+    let pool = pool.clone();
+    let mut call: Waiting = Box::pin(async move { pool.acquire_async().await });
+    assert!(poll(call.as_mut()).is_pending());
+    call
+}
+
+type Waiting = Pin<Box<dyn Future<Output = Result<BulkheadPermit, BulkheadError>>>>;
+
+/// Polls the calls until all have ended, and returns the names of those that were served, in their order.
+fn serve_all(mut calls: Vec<(char, Waiting)>) -> String {
+    let mut served = String::new();
+    for _ in 0..calls.len() {
+        calls.retain_mut(|(name, call)| {
+            let result = poll(call.as_mut());
+            if is_served(&result) {
+                served.push(*name);
+            }
+            result.is_pending()
+        });
+    }
+    assert!(calls.is_empty());
+    served
+}
+
+#[test]
+fn a_high_priority_passes_a_full_queue_of_low_ones() {
+    for keys in [None, Some(["ann", "ann"]), Some(["ann", "bob"])] {
+        let pool = queue(1, 4);
+        let [low, high] = [0, 1].map(|n| keys.map_or(pool.clone(), |keys| pool.for_key(keys[n])));
+        let low = low.with_priority(9);
+        let running = low.try_acquire().unwrap();
+
+        let mut calls: Vec<_> = "abcd".chars().map(|name| (name, wait(&low))).collect();
+        assert!(low.acquire().is_err(), "the queue is full");
+        calls.push(('M', wait(&high.with_priority(5))));
+        calls.push(('H', wait(&high)));
+
+        drop(running);
+        assert_eq!(serve_all(calls), "HMab", "{keys:?}");
+    }
+}
+
+#[test]
+fn keys_take_turns_and_share_the_queue() {
+    let pool = queue(1, 6);
+    let running = pool.try_acquire().unwrap();
+    let mut calls: Vec<_> =
+        "abcdef".chars().map(|name| (name, wait(&pool.for_key("ann")))).collect();
+    calls.extend("XYZ".chars().map(|name| (name, wait(&pool.for_key("bob")))));
+    assert_eq!(pool.for_key("bob").acquire().unwrap_err(), BulkheadError::Full);
+
+    drop(running);
+    assert_eq!(serve_all(calls), "aXbYcZ");
+}
+
+#[test]
+fn newest_first_begins_only_in_an_overload() {
+    for (waited, expected) in [(49 * MS, "abc"), (50 * MS, "cba")] {
+        let clock = ManualClock::new();
+        let options = Bulkhead::builder(1).queue(9).max_wait(100 * MS).newest_first();
+        let pool = options.clock(&clock).build();
+        let running = pool.try_acquire().unwrap();
+        let calls = "abc".chars().map(|name| (name, wait(&pool))).collect();
+
+        clock.advance(waited);
+        drop(running);
+        assert_eq!(serve_all(calls), expected);
+    }
+}
+
+#[test]
+fn a_policy_passes_its_key_and_its_priority_to_the_bulkhead() {
+    let clock = Clock::new(|| Nanos::ZERO, |_| pending());
+    let policy =
+        Policy::builder().bulkhead(Bulkhead::builder(1).queue(4)).clock(clock).build().unwrap();
+    let running = policy.bulkhead().unwrap().try_acquire().unwrap();
+
+    let served = RefCell::new(String::new());
+    let ann = policy.for_key("ann").with_priority(1);
+    let bob = policy.with_priority(1).for_key("bob");
+    let mut calls = Vec::new();
+    for (name, policy) in [('a', &ann), ('b', &ann), ('X', &bob), ('H', &policy)] {
+        let served = &served;
+        let work = move |_| async move {
+            served.borrow_mut().push(name);
+            Ok::<_, ()>(())
+        };
+        let mut call = Box::pin(policy.call_async(work));
+        assert!(poll(call.as_mut()).is_pending());
+        calls.push(call);
+    }
+
+    drop(running);
+    for _ in 0..calls.len() {
+        calls.retain_mut(|call| poll(call.as_mut()).is_pending());
+    }
+    assert_eq!(*served.borrow(), "HaXb");
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures_util::stream::{FuturesUnordered, StreamExt, iter};
 use tokio::time::{Instant, sleep, timeout};
-use voussoir_breaker::{Bulkhead, CircuitBreaker, Clock, Hedge, Permit, Policy, Retry};
+use voussoir_breaker::{Bulkhead, BulkheadPermit, CircuitBreaker, Clock, Hedge, Policy, Retry};
 use voussoir_core::internal::Random;
 
 use crate::common::{MS, sized};
@@ -18,7 +18,7 @@ fn pool(limit: u32) -> Bulkhead {
     Bulkhead::builder(limit).queue(1_000).build()
 }
 
-async fn acquire(pool: &Bulkhead) -> Permit {
+async fn acquire(pool: &Bulkhead) -> BulkheadPermit {
     pool.acquire_async().await.expect("the queue has room")
 }
 

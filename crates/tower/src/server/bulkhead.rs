@@ -1,18 +1,28 @@
 //! The layer that limits the number of running requests.
 
+pub(crate) mod body;
+pub(crate) mod permit;
+
+use std::borrow::Cow;
+use std::fmt;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
+use http::request::Parts;
 use http::{Request, Response};
 use tower::util::Oneshot;
 use tower::{Layer, Service};
 use voussoir_breaker::Bulkhead;
 
+use self::body::PermitBody;
+use self::permit::RequestPermit;
 use crate::grpc;
+use crate::request_fn::{KeyFn, RequestFn};
 use crate::response_future::ResponseFuture;
 use crate::server::refusal::{Refusal, RefusalReason};
 use crate::service::Layered;
 
-/// Limits how many requests a service handles at the same time. Answers the others with status 503.
+/// Load shedding: limits how many requests a service handles concurrently, and answers the others with status 503.
 ///
 /// ```
 /// use std::time::Duration;
@@ -29,19 +39,139 @@ use crate::service::Layered;
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 ///
-/// A request ends when the head of its response is ready, not its body.
+/// With [`new`](Self::new), one client can take all permits. If you know your clients, use [`by_key`](Self::by_key).
+///
+/// The limit also holds for CPU-bound handlers that never await. An admitted request yields to the runtime once, so
+/// that the requests behind it reach the layer instead of waiting in the runtime's queue.
+///
+/// # How long a request holds its permit
+///
+/// | The work ends | Use |
+/// |---|---|
+/// | when the handler returns | nothing: the permit ends with the response headers, or when the client disconnects |
+/// | in a task or in `spawn_blocking` | move the [`RequestPermit`] from the request's extensions into the work |
+/// | with a streaming response body | [`hold_through_body`](Self::hold_through_body), or a [`PermitBody`] in one handler |
 ///
 /// A slow upload holds its permit while the handler reads it. So put a [`TimeoutLayer`](crate::TimeoutLayer) behind
 /// this layer, and a [`RateLimitLayer`](crate::RateLimitLayer) in front of it.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
+#[doc(alias = "ConcurrencyLimitLayer", alias = "LoadShedLayer")]
 pub struct BulkheadLayer {
     bulkhead: Bulkhead,
+    key: Option<Arc<KeyFn>>,
+    priority: Option<RequestFn<u8>>,
 }
+
+/// A [`BulkheadLayer`] whose permits last until the response body ends. See
+/// [`hold_through_body`](BulkheadLayer::hold_through_body).
+#[derive(Clone, Debug)]
+pub struct StreamingBulkheadLayer(BulkheadLayer);
 
 impl BulkheadLayer {
     /// Protects a service with this bulkhead. Layers with clones of a bulkhead share its permits.
     pub fn new(bulkhead: Bulkhead) -> Self {
-        Self { bulkhead }
+        Self { bulkhead, key: None, priority: None }
+    }
+
+    /// Gives each client a [fair share](Bulkhead#fairness) of the bulkhead. `key` finds or computes its name.
+    ///
+    /// All requests without a key count as one client. Check keys before you use them: otherwise, clients get a new
+    /// share with every key that they invent. For anonymous clients, use their
+    /// [`network`](crate::ClientSource::network).
+    ///
+    /// ```
+    /// use std::time::Duration;
+    /// use http::request::Parts;
+    /// # mod voussoir { pub mod breaker { pub use voussoir_breaker::*; } pub mod tower { pub use voussoir_tower::*; } }
+    /// use voussoir::breaker::Bulkhead;
+    /// use voussoir::tower::BulkheadLayer;
+    ///
+    /// struct Account { name: String }
+    ///
+    /// /// Returns the account that an earlier layer has authenticated.
+    /// fn account(request: &Parts) -> Option<&Account> {
+    ///     request.extensions.get()
+    /// }
+    ///
+    /// let bulkhead = Bulkhead::builder(100).queue(500).max_wait(Duration::from_secs(1)).build();
+    /// let layer = BulkheadLayer::by_key(bulkhead, |request| Some(account(request)?.name.as_str().into()))
+    ///     .priority(|request| if request.uri.path() == "/checkout" { 0 } else { 1 });
+    /// ```
+    pub fn by_key(
+        bulkhead: Bulkhead,
+        key: impl Fn(&Parts) -> Option<Cow<'_, str>> + Send + Sync + 'static,
+    ) -> Self {
+        Self { key: Some(Arc::new(key)), ..Self::new(bulkhead) }
+    }
+
+    /// Sets how to find the [priority](Bulkhead::with_priority) of a request. 0 is the highest.
+    ///
+    /// Priorities order the requests that wait, so the bulkhead needs a queue.
+    #[must_use]
+    pub fn priority(self, priority: impl Fn(&Parts) -> u8 + Send + Sync + 'static) -> Self {
+        Self { priority: Some(Arc::new(priority)), ..self }
+    }
+
+    /// Keeps each permit until the response body has ended or is dropped. Call this method last.
+    ///
+    /// Use it if bodies do the work, as downloads and gRPC streams do. A client that reads slowly then holds its
+    /// permit for long. So use [`by_key`](Self::by_key), and a write timeout in the server.
+    pub fn hold_through_body(self) -> StreamingBulkheadLayer {
+        StreamingBulkheadLayer(self)
+    }
+
+    /// Returns the bulkhead with the key and the priority of this request.
+    fn bulkhead_for(&self, request: &Parts) -> Bulkhead {
+        let bulkhead = match &self.key {
+            Some(key) => match key(request) {
+                Some(key) => self.bulkhead.for_key(&key),
+                None => self.bulkhead.for_key(&()),
+            },
+            None => self.bulkhead.clone(),
+        };
+
+        match &self.priority {
+            Some(priority) => bulkhead.with_priority(priority(request)),
+            None => bulkhead,
+        }
+    }
+
+    /// Calls `service` with a permit, or refuses the request. `finish` gets the response body and the permit.
+    fn respond<S, A, B, C>(
+        &self,
+        service: S,
+        request: Request<A>,
+        finish: impl FnOnce(B, RequestPermit) -> C + Send + 'static,
+    ) -> ResponseFuture<C, S::Error>
+    where
+        S: Service<Request<A>, Response = Response<B>> + Send + 'static,
+        S::Future: Send,
+        A: Send + 'static,
+        C: Default,
+    {
+        let (mut parts, body) = request.into_parts();
+        let bulkhead = self.bulkhead_for(&parts);
+
+        ResponseFuture::new(async move {
+            let Ok(permit) = bulkhead.acquire_async().await else {
+                let is_grpc = grpc::is_grpc(&parts.method, parts.version, &parts.headers);
+                return Ok(Refusal::for_a_moment(RefusalReason::Overloaded).response(is_grpc));
+            };
+            let permit = RequestPermit::add_to(&mut parts.extensions, permit);
+
+            // A handler that never awaits would return its permit before the next request asks for one.
+            tokio::task::yield_now().await;
+
+            // A connection may have closed during the wait, so `Oneshot` checks again whether the service is ready.
+            let response = Oneshot::new(service, Request::from_parts(parts, body)).await?;
+            Ok(response.map(|body| finish(body, permit)))
+        })
+    }
+}
+
+impl fmt::Debug for BulkheadLayer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("BulkheadLayer").field("bulkhead", &self.bulkhead).finish_non_exhaustive()
     }
 }
 
@@ -69,14 +199,36 @@ where
     }
 
     fn call(&mut self, request: Request<A>) -> Self::Future {
-        let (bulkhead, service) = (self.layer.bulkhead.clone(), self.take_ready());
-        ResponseFuture::new(async move {
-            let Ok(_permit) = bulkhead.acquire_async().await else {
-                let is_grpc = grpc::is_grpc(request.method(), request.version(), request.headers());
-                return Ok(Refusal::for_a_moment(RefusalReason::Overloaded).response(is_grpc));
-            };
-            // A connection may have closed during the wait, so `Oneshot` checks again whether the service is ready.
-            Oneshot::new(service, request).await
-        })
+        let service = self.take_ready();
+        self.layer.respond(service, request, |body, _permit| body)
+    }
+}
+
+impl<S> Layer<S> for StreamingBulkheadLayer {
+    type Service = Layered<Self, S>;
+
+    fn layer(&self, inner: S) -> Self::Service {
+        Layered { layer: self.clone(), inner }
+    }
+}
+
+impl<S, A, B> Service<Request<A>> for Layered<StreamingBulkheadLayer, S>
+where
+    S: Service<Request<A>, Response = Response<B>> + Clone + Send + 'static,
+    S::Future: Send,
+    A: Send + 'static,
+    B: Default,
+{
+    type Response = Response<PermitBody<B>>;
+    type Error = S::Error;
+    type Future = ResponseFuture<PermitBody<B>, S::Error>;
+
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
+        self.inner.poll_ready(context)
+    }
+
+    fn call(&mut self, request: Request<A>) -> Self::Future {
+        let service = self.take_ready();
+        self.layer.0.respond(service, request, |body, permit| PermitBody::new(body, permit))
     }
 }

@@ -1,10 +1,11 @@
-//! Finds the person behind a request, and limits the changes of that person.
+//! Finds the person behind a request, and limits the changes and the running reads of that person.
 
 use std::sync::Arc;
 
 use axum::extract::FromRequestParts;
 use http::{HeaderMap, header::AUTHORIZATION, request::Parts};
 use service::accounts::Account;
+use voussoir::breaker::BulkheadPermit;
 
 use crate::app::App;
 use crate::error::{FeedError, Result};
@@ -21,6 +22,8 @@ pub(super) struct Caller {
     pub(super) id: i64,
     /// The start of the URLs in the response.
     pub(super) origin: String,
+    /// Changes have a rate limit instead.
+    _read_permit: Option<BulkheadPermit>,
 }
 
 impl FromRequestParts<Arc<App>> for Caller {
@@ -42,11 +45,16 @@ impl FromRequestParts<Arc<App>> for Caller {
         if !account.acts_for(name) {
             return Err(FeedError::Forbidden("Only services and operators act for other people."));
         }
+
+        let permit =
+            if is_change { None } else { Some(app.reads.for_key(name).acquire_async().await?) };
         let id = app.person_named(name).await?.ok_or(FeedError::NotFound("person"))?;
         if is_change {
             app.count_changes(id, 1)?;
         }
-        Ok(Self { app: Arc::clone(app), id, origin: origin(&request.headers)? })
+
+        let origin = origin(&request.headers)?;
+        Ok(Self { app: Arc::clone(app), id, origin, _read_permit: permit })
     }
 }
 

@@ -49,7 +49,7 @@ pub(super) fn routes() -> Router<Arc<App>> {
 async fn upload(caller: Caller, request: Request) -> Answer {
     let app = &caller.app;
     // Each upload needs memory.
-    let _permits = app.uploads.acquire(&caller.id).await?;
+    let _permit = app.uploads.for_key(&caller.id).try_acquire()?;
     // `Caller` has counted the first of ten.
     app.count_changes(caller.id, 9)?;
 

@@ -21,7 +21,7 @@ pub(super) async fn wait(tree: Tree, Query(since): Query<Since>) -> Result<Json<
         return Ok(Json(json!({ "cursor": cursor::latest(&tree).await?, "changes": [] })));
     };
     let (app, deadline) = (&tree.app, Instant::now() + MAX_WAIT);
-    let _permits = app.limits.watchers.acquire(&tree.owner).await?;
+    let _permit = app.limits.watchers.for_key(&tree.owner).acquire_async().await?;
     let (signal, mut is_over) = (app.news.of(&tree.owner), false);
     loop {
         // Listens before the read, so that a change between the two is not missed.

@@ -32,7 +32,7 @@ pub(super) async fn list(
     path: FilePath,
     Query(page): Query<After>,
 ) -> Result<Json<Value>> {
-    let _permits = tree.permits(&tree.app.limits.listings).await?;
+    let _permit = tree.permit(&tree.app.limits.listings).await?;
     // The cursor comes first, so that it is never newer than the entries.
     let cursor = cursor::latest(&tree).await?;
     tree.get(&path).await?.filter(Entry::is_folder).ok_or(Error::NotFound)?;

@@ -14,7 +14,7 @@ use super::files::After;
 use crate::app::App;
 use crate::dav::{self, Mount};
 use crate::error::{Error, Result};
-use crate::held;
+use crate::limits::hold_until_sent;
 use crate::path::{FilePath, encode};
 use crate::tables::entry::Entry;
 use crate::tables::files;
@@ -22,7 +22,7 @@ use crate::tables::shares::{self, Share};
 use crate::tree::Tree;
 
 pub(super) async fn list(tree: Tree) -> Result<Json<Vec<Share>>> {
-    let _permits = tree.permits(&tree.app.limits.listings).await?;
+    let _permit = tree.permit(&tree.app.limits.listings).await?;
     shares::all(tree.store(), &tree.owner).await.map(Json)
 }
 
@@ -46,9 +46,9 @@ pub(super) async fn visit(
     request: Request,
 ) -> Result<Response> {
     app.limits.count_request(client.as_str())?;
-    let permits = app.limits.visitors.acquire(client.as_str()).await?;
+    let permit = app.limits.visitors.for_key(client.as_str()).acquire_async().await?;
     let response = serve(app, page, request).await.map_err(Error::for_webdav)?;
-    Ok(held::response(response, permits))
+    Ok(hold_until_sent(response, permit))
 }
 
 /// Serves a link as WebDAV that cannot write. Browsers get a page for each folder.
@@ -61,9 +61,9 @@ async fn serve(app: Arc<App>, page: After, request: Request) -> Result<Response>
     if matches!(*request.method(), Method::GET | Method::HEAD)
         && tree.get(&path).await?.is_some_and(|entry| entry.is_folder())
     {
-        let permits = tree.permits(&tree.app.limits.listings).await?;
+        let permit = tree.permit(&tree.app.limits.listings).await?;
         let entries = files::children(tree.store(), &tree.owner, &path, &page.after).await?;
-        return Ok(held::response(folder_page(&mount, &path, &entries).into_response(), permits));
+        return Ok(hold_until_sent(folder_page(&mount, &path, &entries).into_response(), permit));
     }
     dav::respond(tree, mount, request).await
 }

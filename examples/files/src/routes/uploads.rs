@@ -35,7 +35,7 @@ pub(super) struct NewVersion {
 }
 
 pub(super) async fn missing(tree: Tree, body: Body) -> Result<Json<Vec<Hash>>> {
-    let _permits = tree.app.limits.uploads.acquire(&tree.owner).await?;
+    let _permit = tree.permit(&tree.app.limits.uploads).await?;
     let mut hashes: Vec<Hash> = read_json(body).await?;
     check_count(hashes.len())?;
     let asked = hashes.clone();
@@ -47,7 +47,7 @@ pub(super) async fn missing(tree: Tree, body: Body) -> Result<Json<Vec<Hash>>> {
 
 pub(super) async fn chunk(tree: Tree, Path(hash): Path<String>, body: Body) -> Result<StatusCode> {
     let hash = Hash::try_from(hash)?;
-    let _permits = tree.app.limits.uploads.acquire(&tree.owner).await?;
+    let _permit = tree.permit(&tree.app.limits.uploads).await?;
     let bytes = read_all(body, MAX_CHUNK).await?;
     if bytes.is_empty() || Hash::of_chunk(bytes.clone()).await? != hash {
         return Err(Error::invalid("body", "at least one byte, with the SHA-256 of the URL"));
@@ -57,7 +57,7 @@ pub(super) async fn chunk(tree: Tree, Path(hash): Path<String>, body: Body) -> R
 }
 
 pub(super) async fn save(tree: Tree, path: FilePath, body: Body) -> Result<Json<Entry>> {
-    let _permits = tree.app.limits.uploads.acquire(&tree.owner).await?;
+    let _permit = tree.permit(&tree.app.limits.uploads).await?;
     let new: NewVersion = read_json(body).await?;
     check_count(new.chunks.len())?;
     new.modified.map(|time| check_time("modified", time)).transpose()?;
@@ -65,7 +65,7 @@ pub(super) async fn save(tree: Tree, path: FilePath, body: Body) -> Result<Json<
     tree.write(|write| Box::pin(save_or_copy(write, path, new))).await.map(Json)
 }
 
-/// A list of chunks can be large. An extractor would read it before the request has its permits.
+/// A list of chunks can be large. An extractor would read it before the request has its permit.
 async fn read_json<T: DeserializeOwned>(body: Body) -> Result<T> {
     serde_json::from_slice(&read_all(body, MAX_JSON).await?)
         .map_err(|error| Error::Invalid(problem::invalid_json(&error)))

@@ -22,7 +22,7 @@ pub(super) async fn list(
     path: FilePath,
     Query(page): Query<Before>,
 ) -> Result<Json<Vec<Entry>>> {
-    let _permits = tree.permits(&tree.app.limits.listings).await?;
+    let _permit = tree.permit(&tree.app.limits.listings).await?;
     let before = page.before.unwrap_or(i64::MAX);
     versions::before(tree.store(), &tree.owner, &path, before).await.map(Json)
 }

@@ -6,6 +6,7 @@ use service::store::Statement;
 use service::{Store, jobs};
 use sqlx::any::AnyRow;
 use sqlx::{AnyConnection, AssertSqlSafe, FromRow};
+use voussoir::breaker::BulkheadPermit;
 
 use crate::error::{Error, Result};
 use crate::options::Options;
@@ -66,10 +67,13 @@ pub(crate) struct Write<'c> {
 }
 
 /// Runs `change` in a transaction. Returns its result, and whether it has added a version.
+///
+/// The transaction holds the permit, because it goes on if the client disconnects.
 pub(crate) async fn run<T: Send + 'static>(
     store: &Store,
     owner: String,
     terms: Terms,
+    permit: BulkheadPermit,
     change: impl for<'w> FnOnce(&'w mut Write<'_>) -> BoxFuture<'w, Result<T>> + Send + 'static,
 ) -> Result<(T, bool)> {
     let lock = format!(
@@ -79,6 +83,7 @@ pub(crate) async fn run<T: Send + 'static>(
     );
     let done = store.try_write(move |connection| {
         Box::pin(async move {
+            let _permit = permit;
             let row = query(&lock, &owner).fetch_one(&mut *connection).await?;
             let (seq, floor, used, now) = FromRow::from_row(&row)?;
             let before = Counters { seq, floor, used };

@@ -168,7 +168,7 @@ async fn listings_that_nobody_reads_block_neither_other_visitors_nor_other_peopl
 
 /// Sends one request more than a queue takes, and checks that the first response is a refusal.
 async fn fill_queue(device: &Device, line: &str, headers: &str) -> Vec<TcpStream> {
-    let mut connections = join_all((0..129).map(|_| device.raw(line, headers))).await;
+    let mut connections = join_all((0..257).map(|_| device.raw(line, headers))).await;
     let responses = connections.iter_mut().map(|connection| Box::pin(read_status(connection)));
     assert_eq!(select_all(responses).await.0, 429, "{line}");
     connections

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use service::Error;
 use service::accounts::is_name;
 use tokio::sync::Mutex;
-use voussoir::breaker::{AttemptError, Bulkhead, Permit, Policy, observe};
+use voussoir::breaker::{AttemptError, Bulkhead, BulkheadPermit, Policy, observe};
 use voussoir::ratelimit::RateLimiter;
 
 use super::config::ProviderConfig;
@@ -121,7 +121,7 @@ impl Provider {
     }
 
     /// Waits for the bulkhead, and then for the pace. In the other order, calls would leave in bursts.
-    async fn room(&self, is_urgent: bool) -> Option<Permit> {
+    async fn room(&self, is_urgent: bool) -> Option<BulkheadPermit> {
         let _turn = if is_urgent { None } else { Some(self.normal.lock().await) };
         let permit = self.bulkhead.acquire_async().await.ok()?;
         if let Some(pace) = &self.pace {

@@ -2,6 +2,8 @@
 
 use std::convert::Infallible;
 use std::future::ready;
+use std::pin::pin;
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use allocation_counter::measure;
@@ -13,10 +15,19 @@ use voussoir_core::ManualClock;
 use voussoir_ratelimit::{RateLimiter, TokenBucket};
 use voussoir_tower::{BulkheadLayer, HeaderStyle, RateLimitLayer, Refusal, TimeoutLayer};
 
-use crate::support::now;
-
 type Hello = tower::util::ServiceFn<fn(Request<()>) -> Answer>;
 type Answer = std::future::Ready<Result<Response<()>, Infallible>>;
+
+/// Returns the output of a future that yields at most once.
+fn poll_twice<F: Future>(future: F) -> F::Output {
+    let mut future = pin!(future);
+    for _ in 0..2 {
+        if let Poll::Ready(output) = future.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
+            return output;
+        }
+    }
+    panic!("the future waits");
+}
 
 /// Returns the number of allocations for this request, and the response.
 fn allocations<L>(layer: &L, request: Request<()>) -> (u64, Response<()>)
@@ -26,7 +37,7 @@ where
 {
     let mut service = layer.layer(service_fn(|_| ready(Ok(Response::new(())))));
     let mut response = None;
-    let counted = measure(|| response = now(service.call(request)).ok());
+    let counted = measure(|| response = poll_twice(service.call(request)).ok());
     (counted.count_total, response.unwrap())
 }
 
@@ -59,11 +70,14 @@ fn allocations_of(refused: &Response<()>) -> u64 {
 }
 
 #[test]
-fn a_bulkhead_allocates_only_its_futures() {
+fn a_bulkhead_allocates_only_its_futures_and_the_shared_permit() {
+    let permit = measure(|| {
+        Request::new(()).extensions_mut().insert(std::sync::Arc::new(0));
+    });
     let bulkhead = Bulkhead::builder(1).build();
     let layer = BulkheadLayer::new(bulkhead.clone());
     let (count, response) = allocations(&layer, Request::default());
-    assert_eq!((count, response.status()), (1, StatusCode::OK));
+    assert_eq!((count, response.status()), (permit.count_total + 1, StatusCode::OK));
 
     let _running = bulkhead.try_acquire().unwrap();
     let (count, refused) = allocations(&layer, Request::default());

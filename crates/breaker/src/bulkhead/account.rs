@@ -1,0 +1,138 @@
+//! What a bulkhead knows about one key: its permits, its waiting calls, and the time for which it has held permits.
+//!
+//! Times are nanoseconds in a `u128`, because they add up over all permits.
+
+use std::collections::BTreeSet;
+
+use voussoir_core::Nanos;
+
+/// A key is slow if it holds its permits this many times as long as the average call does.
+const SLOW_FACTOR: u128 = 4;
+
+/// The charge for a call on top of its time, so that keys take turns even if the clock is too coarse for their calls.
+const CHARGE_PER_CALL: u128 = 1_000;
+
+#[derive(Debug, Default)]
+pub(super) struct Account {
+    pub(super) lanes: Vec<Lane>,
+    /// Whether the key holds its permits for long, or has never returned one.
+    pub(super) is_slow: bool,
+    /// Idle accounts with a lower value are forgotten first.
+    pub(super) retention: (u128, u64),
+    /// How long the permit that the key returned last was held.
+    last_hold: Option<u128>,
+    /// The sum of the times at which the key took the permits that it holds.
+    sum_of_starts: u128,
+    /// The time up to which the lanes have been charged.
+    charged_until: Nanos,
+}
+
+/// The calls of one key that have the same priority. Calls are named by their order of arrival.
+#[derive(Debug, Default)]
+pub(super) struct Lane {
+    pub(super) priority: u8,
+    /// The calls that wait for their turn.
+    pub(super) queued: BTreeSet<u64>,
+    /// The calls that were woken, and have not been polled since.
+    pub(super) woken: BTreeSet<u64>,
+    /// The number of free permits that are reserved for woken calls.
+    pub(super) reserved: u32,
+    held: u32,
+    /// The time for which the lane has held permits, in the virtual time of its priority.
+    used: u128,
+    /// The expected time of a call. It counts in advance, or a lane would get all permits that become free together.
+    advance: u128,
+}
+
+impl Account {
+    pub(super) fn held(&self) -> u32 {
+        self.lanes.iter().map(|lane| lane.held).sum()
+    }
+
+    pub(super) fn reserved(&self) -> u32 {
+        self.lanes.iter().map(|lane| lane.reserved).sum()
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.lanes.iter().all(|lane| lane.held == 0 && lane.waiting() == 0)
+    }
+
+    /// Returns the lane of this priority, and adds it if necessary.
+    pub(super) fn lane(&mut self, priority: u8) -> &mut Lane {
+        let found = self.lanes.iter().position(|lane| lane.priority == priority);
+        let index = found.unwrap_or_else(|| {
+            self.lanes.reserve_exact(1);
+            self.lanes.push(Lane { priority, ..Lane::default() });
+            self.lanes.len() - 1
+        });
+        &mut self.lanes[index]
+    }
+
+    /// Charges the time since the last charge. So a permit that is never returned has a price, too.
+    pub(super) fn charge(&mut self, now: Nanos, mean_hold: u128) {
+        let elapsed = now.saturating_duration_since(self.charged_until).as_nanos();
+        self.charged_until = now;
+
+        for lane in &mut self.lanes {
+            lane.used += elapsed * u128::from(lane.held);
+            lane.advance = self.last_hold.unwrap_or(mean_hold);
+        }
+    }
+
+    /// Counts a new permit.
+    pub(super) fn acquire(&mut self, priority: u8, now: Nanos) {
+        self.sum_of_starts += u128::from(now.as_nanos());
+
+        let lane = self.lane(priority);
+        lane.held += 1;
+        lane.used += CHARGE_PER_CALL;
+    }
+
+    /// Counts the return of a permit that was taken at `start`.
+    pub(super) fn release(&mut self, priority: u8, start: Nanos, now: Nanos) {
+        self.sum_of_starts -= u128::from(start.as_nanos());
+        self.last_hold = Some(now.saturating_duration_since(start).as_nanos());
+        self.lane(priority).held -= 1;
+    }
+
+    /// Decides whether the key is slow. The age of its permits counts, so that a short call cannot hide long ones.
+    pub(super) fn classify(&mut self, now: Nanos, mean_hold: u128) {
+        let mean_start = self.sum_of_starts.checked_div(self.held().into());
+        let mean_age =
+            mean_start.map_or(0, |start| u128::from(now.as_nanos()).saturating_sub(start));
+
+        self.is_slow =
+            self.last_hold.is_none_or(|hold| hold.max(mean_age) > SLOW_FACTOR * mean_hold);
+    }
+}
+
+impl Lane {
+    pub(super) fn waiting(&self) -> usize {
+        self.queued.len() + self.woken.len()
+    }
+
+    /// Returns the virtual time at which a call starts that takes a permit now.
+    pub(super) fn start_tag(&self) -> u128 {
+        self.used + self.advance * u128::from(self.held)
+    }
+
+    /// Returns the virtual time at which the next queued call starts. The lane with the lowest one goes next.
+    pub(super) fn next_tag(&self) -> u128 {
+        self.start_tag() + self.advance * u128::from(self.reserved)
+    }
+
+    /// Returns how far the lane is ahead of the virtual time.
+    pub(super) fn debt(&self, virtual_time: u128) -> u128 {
+        self.used.saturating_sub(virtual_time)
+    }
+
+    /// Moves a lane that is behind up to the virtual time, so that a key cannot save up for a burst.
+    pub(super) fn catch_up(&mut self, virtual_time: u128) {
+        self.used += virtual_time.saturating_sub(self.start_tag());
+    }
+
+    /// Forgives the time that the lane has used beyond `most`.
+    pub(super) fn forgive_beyond(&mut self, most: u128) {
+        self.used = self.used.min(most);
+    }
+}

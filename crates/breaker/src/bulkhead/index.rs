@@ -1,0 +1,175 @@
+//! The accounts of a bulkhead in the orders that its decisions need, so that no decision visits all keys.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::Client;
+use super::account::{Account, Lane};
+
+/// Its entries are computed from the accounts. So remove an account before it changes, and insert it afterward.
+#[derive(Debug, Default)]
+pub(super) struct Index {
+    /// The lanes with queued calls. Keys with `n` different numbers of permits hold about `n² / 2` of them, so there
+    /// are few groups.
+    turns: BTreeMap<Standing, BTreeSet<Turn>>,
+    /// The lanes with waiting calls. The last one loses a call if the queue overflows.
+    backlogs: BTreeSet<Backlog>,
+    /// The keys without calls, by their retention.
+    idle: BTreeMap<(u128, u64), Option<u64>>,
+    /// The permits that calls with a key hold.
+    pub(super) keyed_held: u32,
+    /// The permits that slow keys hold.
+    pub(super) slow_held: u32,
+    /// The permits that are reserved for slow keys.
+    pub(super) slow_reserved: u32,
+}
+
+/// The facts about a key that decide whether it may have another permit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Standing {
+    Unkeyed,
+    Keyed { permits: u32, is_slow: bool },
+}
+
+/// A lane with queued calls. The lowest one goes next.
+///
+/// No two lanes have the same `oldest` call, so the random hash of a key never decides.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Turn {
+    priority: u8,
+    tag: u128,
+    pub(super) oldest: u64,
+    pub(super) newest: u64,
+}
+
+/// A lane with waiting calls. Its `newest` and `oldest` calls are woken ones only if none is queued.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Backlog {
+    priority: u8,
+    waiting: usize,
+    tag: u128,
+    pub(super) newest: u64,
+    pub(super) oldest: u64,
+}
+
+impl Index {
+    pub(super) fn insert(&mut self, client: Client, account: &Account) {
+        if account.is_idle() {
+            self.idle.insert(account.retention, client.key);
+            return;
+        }
+
+        let standing = Standing::with_reserved(client, account);
+        for turn in account.lanes.iter().filter_map(Turn::of) {
+            self.turns.entry(standing).or_default().insert(turn);
+        }
+        self.backlogs.extend(account.lanes.iter().filter_map(Backlog::of));
+
+        if let Standing::Keyed { is_slow, .. } = standing {
+            self.keyed_held += account.held();
+            if is_slow {
+                self.slow_held += account.held();
+                self.slow_reserved += account.reserved();
+            }
+        }
+    }
+
+    pub(super) fn remove(&mut self, client: Client, account: &Account) {
+        if account.is_idle() {
+            self.idle.remove(&account.retention);
+            return;
+        }
+
+        let standing = Standing::with_reserved(client, account);
+        if let Some(group) = self.turns.get_mut(&standing) {
+            for turn in account.lanes.iter().filter_map(Turn::of) {
+                group.remove(&turn);
+            }
+            if group.is_empty() {
+                self.turns.remove(&standing);
+            }
+        }
+        for backlog in account.lanes.iter().filter_map(Backlog::of) {
+            self.backlogs.remove(&backlog);
+        }
+
+        if let Standing::Keyed { is_slow, .. } = standing {
+            self.keyed_held -= account.held();
+            if is_slow {
+                self.slow_held -= account.held();
+                self.slow_reserved -= account.reserved();
+            }
+        }
+    }
+
+    /// Returns the first lane among those whose keys may have another permit.
+    pub(super) fn first_turn(&self, may_acquire: impl Fn(Standing) -> bool) -> Option<Turn> {
+        let groups = self.turns.iter().filter(|(standing, _)| may_acquire(**standing));
+        groups.filter_map(|(_, group)| group.first().copied()).min()
+    }
+
+    /// Returns the lane with the most waiting calls among those of the lowest priority.
+    pub(super) fn longest_backlog(&self) -> Option<Backlog> {
+        self.backlogs.last().copied()
+    }
+
+    pub(super) fn waiting_lanes(&self) -> usize {
+        self.backlogs.len()
+    }
+
+    pub(super) fn has_queued_key(&self) -> bool {
+        self.turns.last_key_value().is_some_and(|(standing, _)| *standing != Standing::Unkeyed)
+    }
+
+    /// Removes the idle key with the lowest retention from `accounts`, if more than `most` keys are idle.
+    pub(super) fn forget_idle(
+        &mut self,
+        most: usize,
+        accounts: &mut BTreeMap<Option<u64>, Account>,
+    ) {
+        if self.idle.len() > most
+            && let Some((_, key)) = self.idle.pop_first()
+        {
+            accounts.remove(&key);
+        }
+    }
+}
+
+impl Standing {
+    /// Counts only the permits that the key holds.
+    pub(super) fn of(client: Client, account: &Account) -> Self {
+        Self::new(client, account.held(), account.is_slow)
+    }
+
+    /// Also counts the permits that are reserved for the key.
+    pub(super) fn with_reserved(client: Client, account: &Account) -> Self {
+        Self::new(client, account.held().saturating_add(account.reserved()), account.is_slow)
+    }
+
+    fn new(client: Client, permits: u32, is_slow: bool) -> Self {
+        if client.key.is_some() { Self::Keyed { permits, is_slow } } else { Self::Unkeyed }
+    }
+}
+
+impl Turn {
+    fn of(lane: &Lane) -> Option<Self> {
+        Some(Self {
+            oldest: *lane.queued.first()?,
+            newest: *lane.queued.last()?,
+            priority: lane.priority,
+            tag: lane.next_tag(),
+        })
+    }
+}
+
+impl Backlog {
+    fn of(lane: &Lane) -> Option<Self> {
+        let calls = if lane.queued.is_empty() { &lane.woken } else { &lane.queued };
+        Some(Self {
+            newest: *calls.last()?,
+            oldest: *calls.first()?,
+            priority: lane.priority,
+            waiting: lane.waiting(),
+            tag: lane.next_tag(),
+        })
+    }
+}

@@ -1,0 +1,59 @@
+//! The permit of a bulkhead.
+
+use std::fmt;
+use std::sync::Arc;
+
+use super::Shared;
+use super::state::Lease;
+
+/// The permission of a [`Bulkhead`](crate::Bulkhead) to run one call. Dropping it ends the call.
+///
+/// It borrows nothing. If the work can outlive its caller, move the permit into the work. Otherwise, a client that
+/// disconnects frees its permit while its work still runs, and can start any amount of work.
+///
+/// ```
+/// # mod voussoir { pub mod breaker { pub use voussoir_breaker::*; } }
+/// use voussoir::breaker::Bulkhead;
+///
+/// # fn render_report() -> String { String::new() }
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// let reports = Bulkhead::builder(4).queue(100).build();
+///
+/// let permit = reports.for_key("ann").acquire_async().await?;
+/// let report = tokio::task::spawn_blocking(move || {
+///     let _permit = permit;
+///     render_report()
+/// });
+/// report.await?;
+/// # Ok(()) }
+/// ```
+///
+/// To share a permit among several tasks, put it into an [`Arc`]. For the body of a response, see `PermitBody` in
+/// `voussoir::tower`.
+///
+/// A bulkhead needs no outcome, so this type lacks the methods of a circuit breaker's [`Permit`](crate::Permit).
+#[must_use = "dropping a permit ends the call"]
+pub struct BulkheadPermit {
+    shared: Arc<Shared>,
+    lease: Lease,
+}
+
+impl BulkheadPermit {
+    #[inline]
+    pub(super) fn new(shared: &Arc<Shared>, lease: Lease) -> Self {
+        Self { shared: Arc::clone(shared), lease }
+    }
+}
+
+impl Drop for BulkheadPermit {
+    fn drop(&mut self) {
+        self.shared.change(|state| state.release(self.lease));
+    }
+}
+
+impl fmt::Debug for BulkheadPermit {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("BulkheadPermit").finish_non_exhaustive()
+    }
+}

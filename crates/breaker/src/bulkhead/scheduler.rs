@@ -1,0 +1,296 @@
+//! The rules by which keys share a bulkhead: who may have another permit, who goes next, and who leaves a full queue.
+//!
+//! The order is that of start-time fair queueing (Goyal, Vin, and Cheng, 1996), where the cost of a call is the time
+//! for which it holds its permit. Each priority has a virtual time, which follows the calls that start. A key that
+//! has used more time than others is ahead of it, and waits until they have caught up.
+//!
+//! An order alone is not enough, because a permit cannot be taken back. So a key must also leave permits free, as with
+//! the dynamic thresholds of packet switches (Choudhury and Hahne, 1998).
+
+use std::collections::BTreeMap;
+
+use voussoir_core::Nanos;
+
+use super::Client;
+use super::account::{Account, Lane};
+use super::index::{Backlog, Index, Standing, Turn};
+
+/// A key may hold this many permits for each one that it leaves free.
+const HELD_PER_FREE: u32 = 4;
+
+/// How many keys without calls are remembered. Otherwise, a key could clear its debt with a pause between its calls.
+const MAX_IDLE_KEYS: usize = 1024;
+
+/// An idle key is kept as if it had been used this many times its debt later, so that cheap keys cannot push it out.
+const RETENTION_PER_DEBT: u128 = 64;
+
+/// The highest debt is 10 s, or that of 100 average calls if that is more. Otherwise, a key that held a permit
+/// through a quiet night would lose against all others for hours.
+const MAX_DEBT_NANOS: u128 = 10_000_000_000;
+const MAX_DEBT_CALLS: u128 = 100;
+
+#[derive(Debug)]
+pub(super) struct Scheduler {
+    max_per_key: u32,
+    /// Calls without a key share the account `None`.
+    accounts: BTreeMap<Option<u64>, Account>,
+    index: Index,
+    virtual_times: VirtualTimes,
+    mean_hold: MeanHold,
+    /// Counts the changes of accounts, to order those that happen at the same time.
+    changes: u64,
+}
+
+/// The permits of the whole bulkhead.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Permits {
+    pub(super) limit: u32,
+    pub(super) in_use: u32,
+    /// Free permits that are reserved for woken calls.
+    pub(super) reserved: u32,
+}
+
+impl Permits {
+    pub(super) fn free(self) -> u32 {
+        self.limit.saturating_sub(self.in_use).saturating_sub(self.reserved)
+    }
+
+    /// Returns how many permits one key may hold, and all slow keys together.
+    fn largest_share(self) -> u32 {
+        let headroom = (self.limit / (HELD_PER_FREE + 1)).max(1);
+        self.limit.saturating_sub(headroom)
+    }
+}
+
+impl Scheduler {
+    pub(super) fn new(max_per_key: Option<u32>) -> Self {
+        Self {
+            max_per_key: max_per_key.unwrap_or(u32::MAX),
+            accounts: BTreeMap::new(),
+            index: Index::default(),
+            virtual_times: VirtualTimes::default(),
+            mean_hold: MeanHold::default(),
+            changes: 0,
+        }
+    }
+
+    /// Returns whether a call that has just arrived may take a permit.
+    pub(super) fn admits_new(&mut self, client: Client, permits: Permits, now: Nanos) -> bool {
+        let (standing, is_first) = self.update(client, now, |account, _| {
+            let is_first = account.lane(client.priority).queued.is_empty();
+            (Standing::with_reserved(client, account), is_first)
+        });
+        is_first && self.may_acquire(standing, permits, self.index.slow_reserved)
+    }
+
+    /// Returns whether a woken call may take a permit. It ignores reservations, because in a busy runtime each call
+    /// would otherwise find its permit reserved for the next one.
+    pub(super) fn admits_woken(&self, client: Client, permits: Permits) -> bool {
+        let permits = Permits { reserved: 0, ..permits };
+        let account = self.accounts.get(&client.key);
+        account.is_some_and(|account| self.may_acquire(Standing::of(client, account), permits, 0))
+    }
+
+    /// Returns whether the key of a refused call is the reason, and not the load of others.
+    pub(super) fn is_share_used_up(&self, client: Client, permits: Permits) -> bool {
+        let held = self.accounts.get(&client.key).map_or(0, Account::held);
+        let is_held_back = permits.free() > 0 || held >= permits.largest_share();
+        let has_most = held >= self.max_per_key || (held > 0 && is_held_back);
+
+        client.key.is_some() && has_most
+    }
+
+    /// Returns the lane that gets the next free permit.
+    pub(super) fn next_turn(&self, permits: Permits) -> Option<Turn> {
+        self.index
+            .first_turn(|standing| self.may_acquire(standing, permits, self.index.slow_reserved))
+    }
+
+    /// Returns the lane that would go next if there were enough permits for all.
+    pub(super) fn next_in_line(&self) -> Option<Turn> {
+        self.index.first_turn(|_| true)
+    }
+
+    /// Returns the lane that loses a call if the queue overflows.
+    pub(super) fn longest_backlog(&self) -> Option<Backlog> {
+        self.index.longest_backlog()
+    }
+
+    /// Adds a call to the queue, or puts a woken one back.
+    pub(super) fn enqueue(&mut self, client: Client, call: u64, now: Nanos) {
+        self.update_lane(client, now, |lane, virtual_time| {
+            if lane.waiting() == 0 {
+                lane.catch_up(virtual_time);
+            }
+            lane.woken.remove(&call);
+            lane.queued.insert(call);
+        });
+    }
+
+    /// Reserves a permit for a queued call.
+    pub(super) fn reserve(&mut self, client: Client, call: u64, now: Nanos) {
+        self.update_lane(client, now, |lane, virtual_time| {
+            lane.catch_up(virtual_time);
+            lane.queued.remove(&call);
+            lane.woken.insert(call);
+            lane.reserved += 1;
+        });
+    }
+
+    pub(super) fn end_reservation(&mut self, client: Client, now: Nanos) {
+        self.update_lane(client, now, |lane, _| lane.reserved -= 1);
+    }
+
+    /// Removes a waiting call that has no reservation.
+    pub(super) fn dequeue(&mut self, client: Client, call: u64, now: Nanos) {
+        self.update_lane(client, now, |lane, _| {
+            lane.queued.remove(&call);
+            lane.woken.remove(&call);
+        });
+    }
+
+    /// Counts a new permit, and advances the virtual time.
+    pub(super) fn acquire(&mut self, client: Client, now: Nanos) {
+        let start_tag = self.update(client, now, |account, virtual_time| {
+            let lane = account.lane(client.priority);
+            lane.catch_up(virtual_time);
+            let start_tag = lane.start_tag();
+
+            account.acquire(client.priority, now);
+            start_tag
+        });
+
+        // New keys start at the virtual time, so a flood of them would stop it, and starve all keys that are ahead.
+        // This step is half of what each waiting lane gains if they all take turns.
+        let lanes = self.index.waiting_lanes() as u128;
+        let step = self.mean_hold.get().checked_div(2 * lanes).unwrap_or(0);
+        let at_least = self.virtual_times.get(client.priority) + step;
+        self.virtual_times.set(client.priority, start_tag.max(at_least));
+    }
+
+    /// Counts the return of a permit that was taken at `start`.
+    pub(super) fn release(&mut self, client: Client, start: Nanos, now: Nanos) {
+        self.mean_hold.add(now.saturating_duration_since(start).as_nanos());
+        self.update(client, now, |account, _| account.release(client.priority, start, now));
+    }
+
+    /// Returns whether a key may have one of the free permits.
+    fn may_acquire(&self, standing: Standing, all: Permits, slow_reserved: u32) -> bool {
+        let leaves_enough = |permits: u32| permits / HELD_PER_FREE < all.free();
+
+        match standing {
+            _ if all.free() == 0 => false,
+            // If they took each free permit, they would keep all keys at the few permits that need no headroom.
+            Standing::Unkeyed if self.index.has_queued_key() => {
+                leaves_enough(all.in_use - self.index.keyed_held)
+            }
+            Standing::Unkeyed => true,
+            Standing::Keyed { permits, .. } if permits >= self.max_per_key => false,
+            Standing::Keyed { permits: 0, .. } => true,
+            Standing::Keyed { permits, is_slow } => {
+                let of_slow_keys = self.index.slow_held.saturating_add(slow_reserved);
+                let counted = if is_slow { of_slow_keys } else { permits };
+                leaves_enough(permits) && counted < all.largest_share()
+            }
+        }
+    }
+
+    fn update_lane(&mut self, client: Client, now: Nanos, change: impl FnOnce(&mut Lane, u128)) {
+        self.update(client, now, |account, virtual_time| {
+            change(account.lane(client.priority), virtual_time);
+        });
+    }
+
+    /// Brings an account up to date, and changes it. `change` also gets the virtual time of the client's priority.
+    fn update<R>(
+        &mut self,
+        client: Client,
+        now: Nanos,
+        change: impl FnOnce(&mut Account, u128) -> R,
+    ) -> R {
+        let mean_hold = self.mean_hold.get();
+        let max_debt = MAX_DEBT_NANOS.max(MAX_DEBT_CALLS * mean_hold);
+        let account = self.accounts.entry(client.key).or_default();
+        self.index.remove(client, account);
+
+        account.charge(now, mean_hold);
+        let mut debt = 0;
+        for lane in &mut account.lanes {
+            let virtual_time = self.virtual_times.get(lane.priority);
+            lane.forgive_beyond(virtual_time + max_debt);
+            debt += lane.debt(virtual_time);
+        }
+
+        let result = change(account, self.virtual_times.get(client.priority));
+        account.classify(now, mean_hold);
+        self.changes += 1;
+        account.retention = (u128::from(now.as_nanos()) + RETENTION_PER_DEBT * debt, self.changes);
+
+        self.index.insert(client, account);
+        self.index.forget_idle(MAX_IDLE_KEYS, &mut self.accounts);
+        result
+    }
+}
+
+/// The virtual time of each priority, in nanoseconds.
+#[derive(Debug, Default)]
+struct VirtualTimes(BTreeMap<u8, u128>);
+
+impl VirtualTimes {
+    fn get(&self, priority: u8) -> u128 {
+        self.0.get(&priority).copied().unwrap_or(0)
+    }
+
+    fn set(&mut self, priority: u8, time: u128) {
+        self.0.insert(priority, time);
+    }
+}
+
+/// The moving average of the nanoseconds for which calls hold their permits.
+#[derive(Debug, Default)]
+struct MeanHold(Option<u128>);
+
+impl MeanHold {
+    /// The average until the first call has ended.
+    const GUESS: u128 = 1_000_000;
+    const MIN: u128 = 1_000;
+    /// About this many recent calls make up the average.
+    const CALLS: u128 = 32;
+    /// A call counts as at most this many average ones, so that an upload does not make all other calls look short.
+    const MAX_FACTOR: u128 = 16;
+
+    fn get(&self) -> u128 {
+        self.0.unwrap_or(Self::GUESS)
+    }
+
+    fn add(&mut self, hold: u128) {
+        let mean = self.0.map_or(hold, |mean| {
+            (mean * (Self::CALLS - 1) + hold.min(Self::MAX_FACTOR * mean)) / Self::CALLS
+        });
+        self.0 = Some(mean.max(Self::MIN));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_flood_of_keys_takes_bounded_memory_and_clears_no_debt() {
+        let mut scheduler = Scheduler::new(None);
+        let mut now = Nanos::ZERO;
+        let mut call = |key, micros| {
+            let client = Client { key: Some(key), priority: 0 };
+            let start = now;
+            now = now.saturating_add(std::time::Duration::from_micros(micros));
+            scheduler.acquire(client, start);
+            scheduler.release(client, start, now);
+        };
+
+        call(0, 1_000_000);
+        (1..20_000).for_each(|key| call(key, 100));
+
+        assert_eq!(scheduler.accounts.len(), MAX_IDLE_KEYS);
+        assert!(scheduler.accounts.contains_key(&Some(0)));
+    }
+}
