@@ -7,7 +7,7 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::{Router, extract::State, routing::post};
 use redis::aio::ConnectionManager;
 use voussoir::redis::{Redis, SharedIdempotencyTable};
-use voussoir::tower::IdempotencyLayer;
+use voussoir::tower::{IdempotencyLayer, Rerun};
 
 /// Stands for a transaction of your database. It commits the payment together with its key.
 const PAY: &str = "
@@ -22,10 +22,12 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     let url = env::var("REDIS_URL").unwrap_or("redis://127.0.0.1".into());
     let database = redis::Client::open(&*url)?.get_connection_manager().await?;
 
-    // All processes share the responses. If one dies, its keys are free after 3 seconds.
+    // All processes share the responses. If one dies, the others notice it after 3 seconds.
     let responses = SharedIdempotencyTable::new(&Redis::connect(&url).await?, "payments", 10_000)
         .with_lease(Duration::from_secs(3))?;
-    let once = IdempotencyLayer::by_key(responses, |it| Some(account(&it.headers)?.into()));
+    // The handler recognizes a key itself, so a payment that was interrupted may run again.
+    let once = IdempotencyLayer::by_key(responses, |it| Some(account(&it.headers)?.into()))
+        .rerun(Rerun::Interrupted);
     let app = Router::new().route("/payments", post(pay)).layer(once.required());
 
     let address = env::var("LISTEN").unwrap_or("127.0.0.1:3000".into());

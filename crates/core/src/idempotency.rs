@@ -2,6 +2,7 @@
 //! the crates for tower and for Redis do not need each other.
 
 use std::pin::Pin;
+use std::time::Duration;
 
 type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
@@ -13,9 +14,29 @@ type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 pub trait IdempotencyStore: Send + Sync + 'static {
     /// Returns the record of a key. If there is none, grants the key to one caller at a time.
     ///
-    /// `client` and `key` are hashes of 40 hexadecimal digits. The record will have at most `size` bytes.
     /// If the future is dropped, the key must become free again.
-    fn claim<'a>(&'a self, client: &'a str, key: &'a str, size: usize) -> BoxFuture<'a, Claim>;
+    fn claim<'a>(&'a self, request: ClaimRequest<'a>) -> BoxFuture<'a, Claim>;
+}
+
+/// The question to an [`IdempotencyStore`].
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct ClaimRequest<'a> {
+    /// The owner of the key. The layer passes a hash of 40 hexadecimal digits.
+    pub client: &'a str,
+    /// The idempotency key. The layer passes a hash of 40 hexadecimal digits.
+    pub key: &'a str,
+    /// The largest size of the record, in bytes.
+    pub size: usize,
+    /// Whether a key that is [`Abandoned`](Claim::Abandoned) is granted again.
+    pub takes_over: bool,
+}
+
+impl<'a> ClaimRequest<'a> {
+    /// Creates a request that does not take over abandoned keys.
+    pub const fn new(client: &'a str, key: &'a str, size: usize) -> Self {
+        Self { client, key, size, takes_over: false }
+    }
 }
 
 /// The answer of an [`IdempotencyStore`].
@@ -23,11 +44,19 @@ pub trait IdempotencyStore: Send + Sync + 'static {
 #[non_exhaustive]
 pub enum Claim {
     /// The caller runs the request, and passes its record to this function. Dropping the function frees the key.
+    ///
+    /// The store must accept the record during the call. The future only waits until other callers can see it.
     Granted(Box<dyn FnOnce(Vec<u8>) -> BoxFuture<'static, ()> + Send>),
     /// Another caller runs the request. This caller asks again soon.
     Running,
     /// The request has ended with this record.
     Stored(Vec<u8>),
-    /// The store is full or does not answer. The request must not run.
+    /// The key was granted to a process that has died or lost its connection, so the request may have run.
+    Abandoned,
+    /// The client has used its share of the store. A new key fits after this time, or never with `None`.
+    ShareFull(Option<Duration>),
+    /// The whole store is full. A new key fits after this time, or never with `None`.
+    Full(Option<Duration>),
+    /// The store does not answer. The request must not run.
     Unavailable,
 }

@@ -1,21 +1,35 @@
-//! Responses that several processes share. The entry of a key is a lease while its request runs, and then `=` and the
-//! record. A sorted set for each client holds the times at which its records expire.
+//! Responses that several processes share. `idempotency.lua` describes the entries.
+//!
+//! The entry of a running request outlives its lease. Otherwise, an outage or a crash would erase the only sign that
+//! the request may have run.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, Either, select};
+use redis::FromRedisValue;
 use tokio::sync::oneshot;
-use voussoir_core::{Claim, ConfigError, IdempotencyStore};
+use tokio::time::{Instant, sleep};
+use voussoir_core::internal::Random;
+use voussoir_core::{Claim, ClaimRequest, ConfigError, IdempotencyStore};
 
 use crate::connection::{Redis, Script};
 use crate::error::RedisError;
-use crate::lease::{Lease, retry_for, validate_ttl};
+use crate::lease::validate_ttl;
 
-static CLAIM: Script = Script::new(include_str!("idempotency_claim.lua"));
-static KEEP: Script = Script::new(include_str!("idempotency_keep.lua"));
+static SCRIPT: Script = Script::new(include_str!("idempotency.lua"));
 
-/// The responses of an `IdempotencyLayer`, which several processes share for 24 hours.
+const DAY: Duration = Duration::from_secs(24 * 3600);
+
+/// How long a process tries to tell Redis how a request has ended. Afterwards, the outcome stays unknown.
+const REPORT_PATIENCE: Duration = Duration::from_secs(600);
+
+/// The first and the longest pause before a failed report is repeated.
+const MIN_PAUSE: Duration = Duration::from_millis(50);
+const MAX_PAUSE: Duration = Duration::from_secs(1);
+
+/// The responses of an `IdempotencyLayer`, which several processes share, for 24 hours by default.
 ///
 /// ```no_run
 /// # mod voussoir { pub mod redis { pub use voussoir_redis::*; } pub use voussoir_tower as tower; }
@@ -43,9 +57,9 @@ static KEEP: Script = Script::new(include_str!("idempotency_keep.lua"));
 ///
 /// | Event | Effect |
 /// |---|---|
-/// | A process dies | Repeats of its running requests wait until the [lease](Self::with_lease) ends. Then one of them runs. |
-/// | A process is stopped or cut off for longer than the lease | A repeat can run at the same time as its request. The first response is kept. |
-/// | Redis does not answer | Requests with a key get status 503. Running requests are answered, and their process tries to store the responses for the time of a lease. |
+/// | A process dies | Repeats of its running requests wait until the [lease](Self::with_lease) ends. Then they learn that the outcome is unknown. With `Rerun::Interrupted`, one of them runs instead. |
+/// | A process is stopped or cut off for longer than the lease | The same, until the process is back. With `Rerun::Interrupted`, a repeat can run at the same time as its request, and the first response is kept. |
+/// | Redis does not answer | Requests with a key get status 503. Running requests are answered, and their process tries to store the responses for 10 minutes. |
 /// | Redis is full | New keys get status 503. Running requests still store their responses. |
 /// | Redis loses or evicts data | Repeats run again. |
 #[derive(Clone, Debug)]
@@ -54,18 +68,26 @@ pub struct SharedIdempotencyTable {
     name: Arc<str>,
     keys_per_client: u32,
     lease: Duration,
+    retention: Duration,
 }
 
 impl SharedIdempotencyTable {
-    /// Creates a table. Tables with the same `name` share their responses. While a client has `keys_per_client`
-    /// stored responses, its new keys get status 503.
+    /// Creates a table. Tables with the same `name` share their responses.
+    ///
+    /// While a client has `keys_per_client` running or stored requests, its new keys get status 429, with the time
+    /// until one of them expires.
     pub fn new(redis: &Redis, name: &str, keys_per_client: u32) -> Self {
-        let lease = Duration::from_secs(10);
-        Self { redis: redis.for_leases(), name: name.into(), keys_per_client, lease }
+        Self {
+            redis: redis.for_leases(),
+            name: name.into(),
+            keys_per_client,
+            lease: Duration::from_secs(10),
+            retention: DAY,
+        }
     }
 
-    /// Sets how long a key stays blocked after its process has died, 10 seconds by default. A request may take
-    /// longer, because its process renews the lease.
+    /// Sets how long repeats wait for a process that has died, 10 seconds by default. A request may take longer,
+    /// because its process renews the lease.
     ///
     /// # Errors
     ///
@@ -74,39 +96,142 @@ impl SharedIdempotencyTable {
         validate_ttl(ttl).map(|()| Self { lease: ttl, ..self })
     }
 
-    async fn claim_entry(self, keys: [String; 2]) -> Claim {
-        let mut lease = Lease::new(&self.redis, keys[0].clone(), self.lease);
-        let arguments = (&lease.token, self.lease.as_millis() as u64, self.keys_per_client);
-        let entry: Result<Vec<u8>, _> = self.redis.run(&CLAIM, &keys, arguments).await;
-        if entry.as_ref().is_ok_and(|entry| entry == lease.token.as_bytes()) {
-            // The lease is renewed until `held` is dropped.
-            let (held, dropped) = oneshot::channel();
-            tokio::spawn(lease.hold(dropped));
-            return Claim::Granted(Box::new(|record| Box::pin(self.keep(keys, record, held))));
+    /// Sets how long a response is kept after its request has ended, 24 hours by default.
+    ///
+    /// A repeat that arrives later runs again, so choose a time that is longer than the retries of any client.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if `retention` is not 1 second to 365 days.
+    #[doc(alias = "ttl")]
+    pub fn with_retention(self, retention: Duration) -> Result<Self, ConfigError> {
+        if !(Duration::from_secs(1)..=365 * DAY).contains(&retention) {
+            return Err(ConfigError::new("retention", format!("{retention:?}"), "1s to 365 days"));
         }
-        lease.is_released = matches!(entry, Ok(_) | Err(RedisError::Open(_)));
-        match entry.as_deref() {
-            Ok([b'=', record @ ..]) => Claim::Stored(record.to_vec()),
-            Ok([_, ..]) => Claim::Running,
-            _ => Claim::Unavailable,
-        }
-    }
-
-    /// Stores a record. The client waits only for the first attempt.
-    async fn keep(self, keys: [String; 2], record: Vec<u8>, held: oneshot::Sender<()>) {
-        if self.redis.run::<()>(&KEEP, &keys, &record).await.is_err() {
-            tokio::spawn(async move {
-                retry_for(self.lease, || self.redis.run::<()>(&KEEP, &keys, &record)).await;
-                drop(held);
-            });
-        }
+        Ok(Self { retention, ..self })
     }
 }
 
 impl IdempotencyStore for SharedIdempotencyTable {
-    fn claim(&self, client: &str, key: &str, _: usize) -> BoxFuture<'_, Claim> {
+    fn claim<'a>(&'a self, request: ClaimRequest<'a>) -> BoxFuture<'a, Claim> {
+        let entry = Entry::new(self.clone(), request);
+        Box::pin(async move {
+            // A task sees the claim through, so that the key is released if this future is dropped.
+            let (reply, claim) = oneshot::channel();
+            tokio::spawn(entry.claim(reply));
+            claim.await.unwrap_or(Claim::Unavailable)
+        })
+    }
+}
+
+/// The record of a request, and a signal for the moment when the first attempt to store it has ended.
+struct Ending {
+    record: Vec<u8>,
+    attempted: oneshot::Sender<()>,
+}
+
+/// One claim of a key.
+struct Entry {
+    table: SharedIdempotencyTable,
+    keys: [String; 3],
+    /// No other claim has the same.
+    token: String,
+    takes_over: bool,
+}
+
+impl Entry {
+    fn new(table: SharedIdempotencyTable, request: ClaimRequest<'_>) -> Self {
+        let token = format!("{:016x}", Random::from_entropy().next_u64());
+
         // The braces place all entries of a client on the same node of a cluster.
-        let client = format!("idempotency:{{{client}}}:{}", self.name);
-        Box::pin(self.clone().claim_entry([format!("{client}:{key}"), client]))
+        let client = format!("idempotency:{{{}}}:{}", request.client, table.name);
+        let entry = format!("{client}:{}", request.key);
+        let withdrawal = format!("{entry}:{token}");
+        Self { table, keys: [entry, client, withdrawal], token, takes_over: request.takes_over }
+    }
+
+    /// Sends the answer of Redis to `reply`. If the key is granted, holds it until its request ends.
+    async fn claim(self, reply: oneshot::Sender<Claim>) {
+        let arguments = (self.table.keys_per_client, self.takes_over);
+        let answer: Result<(String, Vec<u8>, i64), _> = self.run("claim", arguments).await;
+
+        let (kind, record, wait) = match answer {
+            Ok(answer) => answer,
+            Err(error) => {
+                drop(reply.send(Claim::Unavailable));
+                if !matches!(error, RedisError::Open(_)) {
+                    self.report("withdraw", &[], None).await;
+                }
+                return;
+            }
+        };
+
+        let claim = match &*kind {
+            "granted" => return self.hold(reply).await,
+            "running" => Claim::Running,
+            "stored" => Claim::Stored(record),
+            "abandoned" => Claim::Abandoned,
+            "full" => Claim::ShareFull(u64::try_from(wait).ok().map(Duration::from_millis)),
+            _ => Claim::Unavailable,
+        };
+        drop(reply.send(claim));
+    }
+
+    /// Renews the lease until the request has ended and Redis knows how.
+    async fn hold(self, reply: oneshot::Sender<Claim>) {
+        let (end, ending) = oneshot::channel();
+        drop(reply.send(Claim::Granted(Box::new(|record| {
+            let (attempted, first_attempt) = oneshot::channel();
+            drop(end.send(Ending { record, attempted }));
+            Box::pin(async { first_attempt.await.unwrap_or_default() })
+        }))));
+
+        match select(ending, pin!(self.renew())).await {
+            Either::Left((Ok(Ending { record, attempted }), _)) => {
+                self.report("keep", &record, Some(attempted)).await;
+            }
+            _ => self.report("release", &[], None).await,
+        }
+    }
+
+    /// Renews the lease, and never returns. A lease that has ended in an outage is revived.
+    async fn renew(&self) {
+        let mut pause = self.table.lease / 3;
+        loop {
+            sleep(pause).await;
+            pause = match self.run::<()>("renew", "").await {
+                Ok(()) => self.table.lease / 3,
+                Err(_) => MAX_PAUSE.min(self.table.lease / 10),
+            };
+        }
+    }
+
+    /// Repeats an operation until Redis has run it. Drops `attempted` after the first attempt, because the client
+    /// must not wait for the end of an outage.
+    async fn report(
+        &self,
+        operation: &str,
+        record: &[u8],
+        mut attempted: Option<oneshot::Sender<()>>,
+    ) {
+        let began = Instant::now();
+        let mut pause = MIN_PAUSE;
+        while self.run::<()>(operation, record).await.is_err() && began.elapsed() < REPORT_PATIENCE
+        {
+            drop(attempted.take());
+            sleep(pause).await;
+            pause = MAX_PAUSE.min(pause * 2);
+        }
+    }
+
+    async fn run<T: FromRedisValue>(
+        &self,
+        operation: &str,
+        arguments: impl redis::ToRedisArgs + Send + Sync,
+    ) -> Result<T, RedisError> {
+        let lease = self.table.lease.as_millis() as u64;
+        let retention = self.table.retention.as_millis() as u64;
+        let arguments = (operation, &self.token, lease, retention, arguments);
+        self.table.redis.run(&SCRIPT, &self.keys, arguments).await
     }
 }

@@ -111,7 +111,7 @@ mod response_future;
 mod server;
 mod service;
 
-pub use voussoir_core::{Claim, IdempotencyStore};
+pub use voussoir_core::{Claim, ClaimRequest, IdempotencyStore};
 
 pub use self::client::balanced::Balanced;
 pub use self::client::classify::{Classify, DefaultClassifier};
@@ -130,7 +130,8 @@ pub use self::server::cache::{CacheLayer, CachedBody};
 pub use self::server::client_ip::{ClientSource, network::Network, trust::TrustedProxies};
 pub use self::server::headers::HeaderStyle;
 pub use self::server::idempotency::{
-    IdempotencyLayer, body::BufferedBody, table::IdempotencyTable,
+    IdempotencyLayer, body::BufferedBody, rerun::Rerun, stats::IdempotencyStats,
+    table::IdempotencyTable,
 };
 pub use self::server::rate_limit::RateLimitLayer;
 pub use self::server::refusal::{Refusal, RefusalReason};

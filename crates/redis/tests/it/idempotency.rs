@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use redis::Commands;
 use tokio::time::sleep;
-use voussoir_core::{Claim, IdempotencyStore};
-use voussoir_redis::SharedIdempotencyTable;
+use voussoir_core::{Claim, ClaimRequest, IdempotencyStore};
+use voussoir_redis::{Redis, SharedIdempotencyTable};
 
 use crate::server::Server;
 use crate::{connect, poll_times};
@@ -20,7 +20,7 @@ async fn table(server: &Server, lease: u64) -> SharedIdempotencyTable {
 /// Claims a key of Ada, and waits while it is running.
 async fn claim(table: &SharedIdempotencyTable, key: &str) -> Claim {
     for _ in 0..1000 {
-        match table.claim("ada", key, 100).await {
+        match table.claim(ClaimRequest::new("ada", key, 100)).await {
             Claim::Running => sleep(Duration::from_millis(20)).await,
             claim => return claim,
         }
@@ -44,7 +44,7 @@ async fn a_request_may_outlast_its_lease_and_its_record_stays_for_a_day() {
     let (one, other) = (table(&server, 2).await, table(&server, 2).await);
     let running = claim(&one, "k").await;
     sleep(Duration::from_secs(3)).await;
-    assert!(matches!(other.claim("ada", "k", 100).await, Claim::Running));
+    assert!(matches!(other.claim(ClaimRequest::new("ada", "k", 100)).await, Claim::Running));
     keep(running, b"\0\xff").await;
     assert!(matches!(claim(&other, "k").await, Claim::Stored(it) if it == b"\0\xff"));
     assert!((86_300..=86_400).contains(&server.connection().ttl::<_, i64>(ENTRY).unwrap()));
@@ -80,9 +80,12 @@ async fn a_client_fills_only_its_own_share() {
     for key in ["1", "2"] {
         keep(claim(&table, key).await, b"").await;
     }
-    assert!(matches!(claim(&table, "3").await, Claim::Unavailable));
+    let Claim::ShareFull(Some(wait)) = claim(&table, "3").await else {
+        panic!("the share is not full")
+    };
+    assert!((86_300..=86_400).contains(&wait.as_secs()), "{wait:?}");
     assert!(matches!(claim(&table, "1").await, Claim::Stored(_)));
-    assert!(matches!(table.claim("bob", "1", 100).await, Claim::Granted(_)));
+    assert!(matches!(table.claim(ClaimRequest::new("bob", "1", 100)).await, Claim::Granted(_)));
 }
 
 #[tokio::test]
@@ -107,4 +110,68 @@ async fn a_record_is_stored_after_a_short_outage() {
     keep(running, b"paid").await;
     run(&server, "ACL SETUSER default +@all");
     assert!(matches!(claim(&table, "k").await, Claim::Stored(_)));
+}
+
+#[tokio::test]
+async fn a_new_key_fits_after_the_wait_that_a_full_share_names() {
+    let Some(server) = Server::start(&[]) else { return };
+    let table = table(&server, 3600).await.with_retention(Duration::from_secs(2)).unwrap();
+    let _running = claim(&table, "1").await;
+    keep(claim(&table, "2").await, b"").await;
+
+    let Claim::ShareFull(Some(wait)) = claim(&table, "3").await else {
+        panic!("the share is not full")
+    };
+    assert!(wait <= Duration::from_millis(2001), "{wait:?}");
+
+    sleep(wait).await;
+    assert!(matches!(claim(&table, "3").await, Claim::Granted(_)));
+}
+
+/// Claims the key `k` in a process that dies immediately afterwards.
+fn claim_and_die(url: String) {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let granted = runtime.block_on(async {
+        let redis = Redis::connect(&url).await.unwrap().with_timeout(Duration::from_secs(10));
+        let table = SharedIdempotencyTable::new(&redis, "test", 2);
+        claim(&table.with_lease(Duration::from_millis(200)).unwrap(), "k").await
+    });
+    drop(runtime);
+    assert!(matches!(granted, Claim::Granted(_)));
+}
+
+#[tokio::test]
+async fn the_key_of_a_dead_process_is_granted_again_only_on_request() {
+    let Some(server) = Server::start(&[]) else { return };
+    let url = server.url();
+    tokio::task::spawn_blocking(|| claim_and_die(url)).await.unwrap();
+
+    let table = table(&server, 3600).await;
+    assert!(matches!(claim(&table, "k").await, Claim::Abandoned));
+
+    let mut takeover = ClaimRequest::new("ada", "k", 100);
+    takeover.takes_over = true;
+    let granted = table.claim(takeover).await;
+    assert!(matches!(granted, Claim::Granted(_)));
+    assert!(matches!(table.claim(takeover).await, Claim::Running));
+}
+
+#[tokio::test]
+async fn an_outage_that_outlasts_the_lease_lets_no_repeat_run() {
+    let Some(server) = Server::start(&[]) else { return };
+    let table = table(&server, 1).await.with_lease(Duration::from_millis(200)).unwrap();
+    let running = claim(&table, "k").await;
+    run(&server, "ACL SETUSER default -@scripting");
+    keep(running, b"paid").await;
+    sleep(Duration::from_millis(600)).await;
+    run(&server, "ACL SETUSER default +@all");
+
+    for _ in 0..1000 {
+        match claim(&table, "k").await {
+            Claim::Stored(record) => return assert_eq!(record, b"paid"),
+            Claim::Abandoned | Claim::Unavailable => sleep(Duration::from_millis(20)).await,
+            _ => panic!("the request would run twice"),
+        }
+    }
+    panic!("the response was not stored after the outage");
 }

@@ -1,9 +1,13 @@
-//! The way of a request with an idempotency key: it claims the key in a store, and then runs, waits, or gets a
+//! The path of a request with an idempotency key: it claims the key in a store, and then runs, waits, or gets a
 //! stored response.
 
 pub(crate) mod body;
+mod fingerprint;
+mod key;
 mod record;
-mod request;
+pub(crate) mod rerun;
+mod run;
+pub(crate) mod stats;
 pub(crate) mod table;
 
 use std::borrow::Cow;
@@ -16,22 +20,29 @@ use bytes::Bytes;
 use http::request::Parts;
 use http::{Request, Response};
 use http_body::Body;
+use tokio::time::{Instant, sleep};
 use tower::util::Oneshot;
 use tower::{BoxError, Layer, Service};
 use tracing::Instrument;
-use voussoir_core::{Claim, IdempotencyStore};
+use voussoir_core::{Claim, ClaimRequest, IdempotencyStore};
 
 use self::body::BufferedBody;
-use self::request::{IDEMPOTENCY_KEY, fingerprint, hash, unquote_key};
+use self::fingerprint::ContentFn;
+use self::key::IDEMPOTENCY_KEY;
+use self::rerun::Rerun;
+use self::run::{Keep, Run};
+use self::stats::{Counters, IdempotencyStats};
 use crate::request_fn::KeyFn;
 use crate::response_future::ResponseFuture;
 use crate::server::refusal::{Refusal, RefusalReason};
 use crate::service::Layered;
 
-/// The longest pause between two questions of a waiting repeat to the store.
+/// The first and the longest pause between two questions of a waiting repeat to the store.
+const MIN_PAUSE: Duration = Duration::from_millis(2);
 const MAX_PAUSE: Duration = Duration::from_millis(100);
 
-/// Runs a request with an `Idempotency-Key` only once, and answers its repeats with the same response.
+/// Middleware that runs a request with an `Idempotency-Key` at most once, and answers its repeats with the same
+/// response.
 ///
 /// ```
 /// use axum::{Router, routing::post};
@@ -50,63 +61,80 @@ const MAX_PAUSE: Duration = Duration::from_millis(100);
 /// ```
 ///
 /// An [`IdempotencyTable`](crate::IdempotencyTable) serves one process. For several processes, use the
-/// `SharedIdempotencyTable` of `voussoir::redis`. Both keep responses for 24 hours, and refuse new keys when they
-/// are full. So **put authentication or a rate limit in front of the layer**.
+/// `SharedIdempotencyTable` of `voussoir::redis`. Both keep responses for 24 hours by default, and refuse new keys
+/// when they are full. So **put authentication or a rate limit in front of the layer**.
 ///
 /// # What does a client get?
 ///
 /// | Request | Answer |
 /// |---|---|
-/// | the first one with its key | runs to its end, also if the client leaves |
-/// | a repeat while the first one runs | waits for the first one |
-/// | a later repeat | the same status, headers, and body, and `Idempotent-Replayed: true` |
-/// | a repeat after a response that was a stream or [too large](Self::max_response) | status 409 |
-/// | the same key with another method, path, query, or body | status 422 |
-/// | a new key if the store is full, or any key if it is down | status 503 |
+/// | the first one with its key | runs to its end, even if the client disconnects |
+/// | a repeat while the first one runs | waits for the first one; after [`max_wait`](Self::max_wait), status 409 with `Idempotency-Status: running` and `Retry-After` |
+/// | a later repeat | the same status, headers, and body, with `Idempotent-Replayed: true` and without `Set-Cookie` |
+/// | a repeat after a response that was a stream or [too large](Self::max_response) | status 409 with `Idempotency-Status: done` |
+/// | a repeat after a request that was interrupted | status 409 with `Idempotency-Status: unknown` |
+/// | the same key with another [fingerprint](Self::fingerprint) | status 422 |
+/// | a new key if the share of the client is full | status 429, with the time until a key fits in `Retry-After` |
+/// | a new key if the whole store is full, or any key if it is down | status 503 |
 /// | several keys, or a key that is not 1 to 255 printable ASCII characters | status 400 |
 /// | a key, and a body that is [too large](Self::max_request) | status 413 |
 /// | no key | runs, unless a key is [`required`](Self::required) |
 /// | `GET`, `HEAD`, `OPTIONS`, or `TRACE` | always runs |
 ///
-/// [`Refusal`] shows how to add a body to the errors.
+/// [`Refusal`] shows how to add a body to the errors, and [`stats`](Self::stats) counts the answers.
 ///
 /// The layer follows the IETF draft "The Idempotency-Key HTTP Header Field", with two differences. Repeats wait
-/// instead of getting status 409. Keys without quotes are valid, because many clients send them. The handler always
+/// before they get status 409. Keys without quotes are valid, because many clients send them. The handler always
 /// sees the key without quotes.
 ///
-/// # Which responses are kept?
+/// # When does a repeat run?
 ///
-/// Responses with status 2xx, 3xx, and 4xx are final, except for 401, 403, 408, 409, 425, and 429. After all other
-/// responses, errors, and panics, the next repeat runs. Stripe also keeps status 500. With this layer, a
-/// handler that answers 500 must leave no effect behind, or recognize the key itself.
+/// | The first request ends with | Its repeats |
+/// |---|---|
+/// | a final response: most statuses from 200 to 499 | get that response |
+/// | a rejection, such as status 307, 401, 415, 429, or 503 | run |
+/// | a failure: another status 5xx, an error, or a panic | run, so the handler must leave no effect behind |
+/// | an interruption: status 504, the [handler timeout](Self::handler_timeout), or the death of the process | learn that the outcome is unknown |
 ///
-/// # What is guaranteed?
+/// So **if a call of your handler times out, answer with status 504**: the call may still have its effect.
+/// [`rerun`](Self::rerun) changes the last two rows.
 ///
-/// While the process and the store work, requests with the same key run one at a time, and none runs after a final
-/// response. But **a request runs again if its response was not stored**: the process can die after the handler
-/// has had its effect, and a store can lose its data.
-///
-/// For an effect that happens exactly once, commit the client and the key in the same transaction as the effect, and
-/// look for them first. The chapter "Make a payment endpoint safe to retry" of the guide has such a program.
+/// A request also runs again if the store has lost its key: after the retention time, after a restart of a process
+/// with an `IdempotencyTable`, or if Redis loses data. For an effect that happens exactly once in any case, commit the
+/// client and the key in the same transaction as the effect, and look for them first. The chapter "Make a payment
+/// endpoint safe to retry" of the guide has such a program.
 ///
 /// # Order
 ///
 /// Requests should pass compression → authentication → rate limit → timeout → this layer → bulkhead → handler.
 ///
-/// A timeout in front of the layer ends the wait of a client, but never interrupts the handler. A handler that hangs
-/// keeps its key, so give its calls their own timeouts. Compression behind the layer turns responses into streams.
+/// A timeout in front of the layer ends the wait of a client, but never interrupts the handler: behind the layer, the
+/// [`Deadline`](voussoir_breaker::Deadline) of a request with a key is that of the handler timeout. Compression behind
+/// the layer turns responses into streams.
 ///
 /// # What it does not do
 ///
 /// * **gRPC and trailers.** Repeats get no trailers, and the errors of gRPC have status 200.
-/// * **Delay a shutdown.** Each handler runs in its own task. If its client has left, the server does not wait for it.
+/// * **Delay a shutdown.** Each handler runs in its own task. If its client has disconnected, the server does not
+///   wait for it. To do so yourself, wait until [`IdempotencyStats::running`] is zero.
 #[derive(Clone)]
 pub struct IdempotencyLayer {
     store: Arc<dyn IdempotencyStore>,
     client: Arc<KeyFn>,
+    content: Option<Arc<ContentFn>>,
+    counters: Arc<Counters>,
     is_required: bool,
+    rerun: Rerun,
+    handler_timeout: Duration,
+    max_wait: Duration,
     max_request: usize,
     max_response: usize,
+}
+
+/// What the store allows a request to do.
+enum Admission<B> {
+    Run(Keep),
+    Replay(Response<BufferedBody<B>>),
 }
 
 impl IdempotencyLayer {
@@ -119,68 +147,184 @@ impl IdempotencyLayer {
         store: impl IdempotencyStore,
         client: impl Fn(&Parts) -> Option<Cow<'_, str>> + Send + Sync + 'static,
     ) -> Self {
-        let (store, client) = (Arc::new(store), Arc::new(client));
-        Self { store, client, is_required: false, max_request: 2 << 20, max_response: 64 << 10 }
+        Self {
+            store: Arc::new(store),
+            client: Arc::new(client),
+            content: None,
+            counters: Arc::default(),
+            is_required: false,
+            rerun: Rerun::default(),
+            handler_timeout: Duration::from_secs(120),
+            max_wait: Duration::from_secs(60),
+            max_request: 2 << 20,
+            max_response: 64 << 10,
+        }
     }
 
     /// Answers requests without a key with status 400.
+    #[must_use]
     pub fn required(self) -> Self {
         Self { is_required: true, ..self }
     }
 
+    /// Sets after which endings of a request its next repeat runs, [`Rerun::Failed`] by default.
+    #[must_use]
+    pub fn rerun(self, rerun: Rerun) -> Self {
+        Self { rerun, ..self }
+    }
+
+    /// Sets how long the handler of a request with a key may run, 2 minutes by default.
+    ///
+    /// Then the layer drops the handler, which frees its permits, and answers with status 504. The request counts as
+    /// [interrupted](Rerun), as does one that fails in the last tenth of this time. So choose a time that only a
+    /// handler that hangs can reach.
+    #[must_use]
+    pub fn handler_timeout(self, timeout: Duration) -> Self {
+        Self { handler_timeout: timeout, ..self }
+    }
+
+    /// Sets how long a repeat waits for the first request, 1 minute by default. With zero, it gets status 409
+    /// immediately, as the IETF draft suggests.
+    #[must_use]
+    pub fn max_wait(self, max_wait: Duration) -> Self {
+        Self { max_wait, ..self }
+    }
+
+    /// Sets what a repeat must have in common with the first request, besides the method and the path.
+    ///
+    /// By default, that is the query and the body, but not the way in which a client has encoded them:
+    ///
+    /// | Content | May differ in a repeat |
+    /// |---|---|
+    /// | JSON | the order of members, whitespace, and escapes, to a depth of 16 |
+    /// | the query, and `application/x-www-form-urlencoded` | the order of fields with different names |
+    /// | multipart | the boundary, and in a form the order of fields with different names |
+    ///
+    /// `content` replaces the query and the body. It gets the head and the body of the request, and the layer keeps
+    /// a hash of its result.
+    ///
+    /// ```
+    /// # mod voussoir { pub mod tower { pub use voussoir_tower::*; } }
+    /// # use voussoir::tower::{IdempotencyLayer, IdempotencyTable};
+    /// # let once = IdempotencyLayer::by_key(IdempotencyTable::new(1 << 20, 1 << 20), |_| None);
+    /// // Clients put the current time into each attempt, so compare only what matters.
+    /// let once = once.fingerprint(|_request, body| {
+    ///     let payment: serde_json::Value = serde_json::from_slice(body).unwrap_or_default();
+    ///     format!("{} to {}", payment["cents"], payment["payee"])
+    /// });
+    /// ```
+    #[must_use]
+    pub fn fingerprint<T: Into<Vec<u8>>>(
+        self,
+        content: impl Fn(&Parts, &[u8]) -> T + Send + Sync + 'static,
+    ) -> Self {
+        let content = move |request: &Parts, body: &[u8]| content(request, body).into();
+        Self { content: Some(Arc::new(content)), ..self }
+    }
+
     /// Sets the largest body of a request with a key, 2 MiB by default. The layer reads it before the handler runs.
+    #[must_use]
     pub fn max_request(self, bytes: usize) -> Self {
         Self { max_request: bytes, ..self }
     }
 
     /// Sets the largest response that is kept, with its headers, 64 KiB by default.
+    #[must_use]
     pub fn max_response(self, bytes: usize) -> Self {
         Self { max_response: bytes, ..self }
     }
 
-    /// Answers a request that has or needs a key. Calls `run` only if the store grants the key.
+    /// Returns the counts of this layer and its clones.
+    ///
+    /// The layer also logs a warning with `tracing` for each unknown outcome, and once per minute while it refuses
+    /// keys because the store is full.
+    pub fn stats(&self) -> IdempotencyStats {
+        self.counters.get()
+    }
+
+    /// Answers a request that has or needs a key. Calls `handler` only if the store grants the key.
     async fn run_once<A, B, E: Send + 'static, F>(
         self,
         request: Request<A>,
-        run: impl FnOnce(Request<BufferedBody<A>>) -> F,
-    ) -> Result<Result<Response<BufferedBody<B>>, E>, RefusalReason>
+        handler: impl FnOnce(Request<BufferedBody<A>>) -> F,
+    ) -> Result<Result<Response<BufferedBody<B>>, E>, Refusal>
     where
         A: Body<Data = Bytes, Error: Into<BoxError>>,
         B: Body<Data = Bytes, Error: Into<BoxError>> + Send + 'static,
         F: Future<Output = Result<Response<B>, E>> + Send + 'static,
     {
+        let refuse = |reason| Refusal::new(reason, None);
         let (mut head, body) = request.into_parts();
-        let key = unquote_key(&mut head.headers).ok_or(RefusalReason::IdempotencyKeyInvalid)?;
-        let client = hash(&*(self.client)(&head).ok_or(RefusalReason::KeyMissing)?);
+        let key = key::unquote(&mut head.headers);
+        let key = key::hash(key.ok_or(refuse(RefusalReason::IdempotencyKeyInvalid))?);
+        let client = key::hash(&*(self.client)(&head).ok_or(refuse(RefusalReason::KeyMissing))?);
+
         // Before the claim, so that an upload that stalls does not block its repeats.
         let mut body = BufferedBody::new(body);
-        let fingerprint = fingerprint(&head, body.read(self.max_request).await?);
+        let data = body.read(self.max_request).await.map_err(refuse)?;
+        let fingerprint = fingerprint::of(&head, data, self.content.as_deref());
 
-        let (key, size) = (hash(key), self.max_response.saturating_add(fingerprint.len()));
-        let mut pause = Duration::from_millis(2);
-        let keep = loop {
-            match self.store.claim(&client, &key, size).await {
-                Claim::Granted(keep) => break keep,
-                Claim::Running => tokio::time::sleep(pause).await,
-                Claim::Stored(record) => return record::replay(&record, &fingerprint).map(Ok),
-                _ => return Err(RefusalReason::Overloaded),
-            }
-            pause = MAX_PAUSE.min(pause * 2);
+        let run = match self.admit(&client, &key, &fingerprint).await? {
+            Admission::Run(keep) => Run::start(self, fingerprint, keep),
+            Admission::Replay(response) => return Ok(Ok(response)),
         };
 
-        let response = run(Request::from_parts(head, body));
-        let work = async move {
-            let mut response = response.await?.map(BufferedBody::new);
-            if record::is_final(response.status()) {
-                keep(record::new(&fingerprint, &mut response, self.max_response).await).await;
-            }
-            Ok(response)
-        };
-        // A task continues if the client leaves, which is when clients repeat their requests.
+        // With the deadline of the client, the handler would give up work that may still have its effect.
+        head.extensions.insert(run.deadline());
+        let work = run.finish(handler(Request::from_parts(head, body)));
+
+        // A task continues if the client disconnects, which is when clients repeat their requests.
         tokio::spawn(work.in_current_span()).await.map_err(|error| match error.try_into_panic() {
             Ok(panic) => panic::resume_unwind(panic),
-            Err(_shutdown) => RefusalReason::Overloaded,
+            Err(_shutdown) => refuse(RefusalReason::OutcomeUnknown),
         })
+    }
+
+    /// Claims a key, and waits while another request has it.
+    async fn admit<B>(
+        &self,
+        client: &str,
+        key: &str,
+        fingerprint: &str,
+    ) -> Result<Admission<B>, Refusal> {
+        let counters = &self.counters;
+        let size = record::max_size(fingerprint, self.max_response);
+        let mut request = ClaimRequest::new(client, key, size);
+        request.takes_over = self.rerun >= Rerun::Interrupted;
+
+        match self.claim_when_idle(request).await {
+            Claim::Granted(keep) => Ok(Admission::Run(keep)),
+            Claim::Stored(record) => {
+                let response = record::replay(&record, fingerprint)
+                    .map_err(|reason| counters.refuse_repeat(reason))?;
+                counters.update(|stats| stats.replayed += 1);
+                Ok(Admission::Replay(response))
+            }
+            Claim::Running => Err(counters.refuse_repeat(RefusalReason::StillRunning)),
+            Claim::Abandoned => Err(counters.refuse_repeat(RefusalReason::OutcomeUnknown)),
+            Claim::ShareFull(wait) => Err(counters.refuse_key(RefusalReason::TooManyKeys, wait)),
+            Claim::Full(wait) => Err(counters.refuse_key(RefusalReason::Overloaded, wait)),
+            _ => {
+                counters.update(|stats| stats.store_unavailable += 1);
+                Err(Refusal::for_a_moment(RefusalReason::Overloaded))
+            }
+        }
+    }
+
+    /// Asks the store until the key is not running, or until `max_wait` is over.
+    async fn claim_when_idle(&self, request: ClaimRequest<'_>) -> Claim {
+        let began = Instant::now();
+        let mut pause = MIN_PAUSE;
+        loop {
+            let claim = self.store.claim(request).await;
+            let time_left = self.max_wait.saturating_sub(began.elapsed());
+            if !matches!(claim, Claim::Running) || time_left.is_zero() {
+                return claim;
+            }
+
+            sleep(pause.min(time_left)).await;
+            pause = MAX_PAUSE.min(pause * 2);
+        }
     }
 }
 
@@ -216,12 +360,11 @@ where
             let response = Oneshot::new(service, request.map(BufferedBody::new));
             return ResponseFuture::new(async { Ok(response.await?.map(BufferedBody::new)) });
         }
+
         let answer = self.layer.clone().run_once(request, |request| Oneshot::new(service, request));
-        let refusal = |reason| match reason {
-            RefusalReason::Overloaded => Ok(Refusal::for_a_moment(reason).response(false)),
-            _ => Ok(Refusal::new(reason, None).response(false)),
-        };
-        ResponseFuture::new(async move { answer.await.unwrap_or_else(refusal) })
+        ResponseFuture::new(async move {
+            answer.await.unwrap_or_else(|refusal| Ok(refusal.response(false)))
+        })
     }
 }
 

@@ -57,6 +57,13 @@ pub enum RefusalReason {
     IdempotencyKeyReused,
     /// The request has run before, and its response could not be kept: status 409.
     AlreadyDone,
+    /// The first request with this `Idempotency-Key` has not ended yet: status 409, with `Retry-After`.
+    StillRunning,
+    /// The first request with this `Idempotency-Key` was interrupted, and may or may not have had its effect:
+    /// status 409.
+    OutcomeUnknown,
+    /// The client has used its share of the table of idempotency keys: status 429.
+    TooManyKeys,
     /// The body of the request is too large: status 413.
     BodyTooLarge,
     /// The body of the request broke off: status 400.
@@ -67,7 +74,9 @@ impl RefusalReason {
     /// Returns the HTTP status and the gRPC status.
     const fn codes(self) -> (StatusCode, u32) {
         match self {
-            Self::RateLimited => (StatusCode::TOO_MANY_REQUESTS, code::RESOURCE_EXHAUSTED),
+            Self::RateLimited | Self::TooManyKeys => {
+                (StatusCode::TOO_MANY_REQUESTS, code::RESOURCE_EXHAUSTED)
+            }
             Self::KeyMissing => (StatusCode::UNAUTHORIZED, code::UNAUTHENTICATED),
             Self::AddressMissing => (StatusCode::INTERNAL_SERVER_ERROR, code::INTERNAL),
             Self::Overloaded => (StatusCode::SERVICE_UNAVAILABLE, code::UNAVAILABLE),
@@ -76,8 +85,20 @@ impl RefusalReason {
                 (StatusCode::BAD_REQUEST, code::INTERNAL)
             }
             Self::IdempotencyKeyReused => (StatusCode::UNPROCESSABLE_ENTITY, code::INTERNAL),
-            Self::AlreadyDone => (StatusCode::CONFLICT, code::INTERNAL),
+            Self::AlreadyDone | Self::StillRunning | Self::OutcomeUnknown => {
+                (StatusCode::CONFLICT, code::INTERNAL)
+            }
             Self::BodyTooLarge => (StatusCode::PAYLOAD_TOO_LARGE, code::INTERNAL),
+        }
+    }
+
+    /// Returns the header that tells a client which kind of status 409 it has got.
+    const fn idempotency_status(self) -> Option<&'static str> {
+        match self {
+            Self::AlreadyDone => Some("done"),
+            Self::StillRunning => Some("running"),
+            Self::OutcomeUnknown => Some("unknown"),
+            _ => None,
         }
     }
 }
@@ -125,6 +146,9 @@ impl Refusal {
             // Zero would mean at once.
             response.headers_mut().insert(RETRY_AFTER, whole_seconds(wait).max(1).into());
         }
+        if let Some(status) = self.reason.idempotency_status() {
+            response.headers_mut().insert("idempotency-status", HeaderValue::from_static(status));
+        }
         // A refusal is meant for one request.
         response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
         response.extensions_mut().insert(self);
@@ -146,6 +170,11 @@ impl fmt::Display for Refusal {
             }
             RefusalReason::IdempotencyKeyReused => "Idempotency-Key was used for another request",
             RefusalReason::AlreadyDone => "already done, but the response was not kept",
+            RefusalReason::StillRunning => "the request with this Idempotency-Key is still running",
+            RefusalReason::OutcomeUnknown => {
+                "the request with this Idempotency-Key was interrupted, and its outcome is unknown"
+            }
+            RefusalReason::TooManyKeys => "too many idempotency keys",
             RefusalReason::BodyTooLarge => "body too large",
             RefusalReason::BodyIncomplete => "body incomplete",
         };

@@ -1,40 +1,53 @@
-//! A response as the bytes that a store keeps.
+//! The end of a request as the bytes that a store keeps.
 //!
-//! A record begins with the fingerprint of the request. If the response could be kept, a line with its status
-//! follows, then two lines for each header, an empty line, and the body. Headers cannot contain line breaks.
+//! A record begins with the fingerprint of the request. Then it has one of these:
+//!
+//! * A line with the status, two lines for each header, an empty line, and the body. Headers cannot contain line
+//!   breaks.
+//! * Nothing, if the response could not be kept.
+//! * [`UNKNOWN`], if nobody knows whether the request had its effect.
 
 use bytes::Bytes;
-use http::{Response, StatusCode};
+use http::Response;
+use http::header::SET_COOKIE;
 use http_body::Body;
 use tower::BoxError;
 
 use super::body::BufferedBody;
 use crate::server::refusal::RefusalReason;
 
-/// Returns whether a repeat must not run. The exceptions ask the client to sign in or to try again.
-pub(super) fn is_final(status: StatusCode) -> bool {
-    let status = status.as_u16();
-    (200..500).contains(&status) && !matches!(status, 401 | 403 | 408 | 409 | 425 | 429)
+const UNKNOWN: &[u8] = b"?";
+
+/// Returns the largest size of a record whose response takes at most `limit` bytes.
+pub(super) fn max_size(fingerprint: &str, limit: usize) -> usize {
+    fingerprint.len().saturating_add(limit.max(UNKNOWN.len()))
 }
 
 /// Creates a record, which contains the response if that takes at most `limit` bytes.
-pub(super) async fn new<B: Body<Data = Bytes, Error: Into<BoxError>>>(
+pub(super) async fn of_response<B: Body<Data = Bytes, Error: Into<BoxError>>>(
     fingerprint: &str,
     response: &mut Response<BufferedBody<B>>,
     limit: usize,
 ) -> Vec<u8> {
     let mut head = format!("{}\n", response.status().as_str()).into_bytes();
-    for (name, value) in response.headers() {
+    // A replayed cookie could replace a newer session, and does not belong in a store.
+    for (name, value) in response.headers().iter().filter(|(name, _)| *name != SET_COOKIE) {
         head.extend([name.as_ref(), &b"\n"[..], value.as_bytes(), b"\n"].concat());
     }
-    // A stream may never end, and its client expects each part at once.
+
+    // A stream may never end, and its client expects each part immediately.
     if response.body().size_hint().exact().is_some()
-        && let Some(room) = limit.checked_sub(head.len() + 1)
-        && let Ok(body) = response.body_mut().read(room).await
+        && let Some(body_limit) = limit.checked_sub(head.len() + 1)
+        && let Ok(body) = response.body_mut().read(body_limit).await
     {
         return [fingerprint.as_bytes(), &head, b"\n", body].concat();
     }
     fingerprint.into()
+}
+
+/// Creates the record of a request that may or may not have had its effect.
+pub(super) fn of_unknown_outcome(fingerprint: &str) -> Vec<u8> {
+    [fingerprint.as_bytes(), UNKNOWN].concat()
 }
 
 /// Returns the response for a request whose key has this record.
@@ -42,8 +55,11 @@ pub(super) fn replay<B>(
     record: &[u8],
     fingerprint: &str,
 ) -> Result<Response<BufferedBody<B>>, RefusalReason> {
-    let response = record.strip_prefix(fingerprint.as_bytes());
-    parse(response.ok_or(RefusalReason::IdempotencyKeyReused)?).ok_or(RefusalReason::AlreadyDone)
+    match record.strip_prefix(fingerprint.as_bytes()) {
+        None => Err(RefusalReason::IdempotencyKeyReused),
+        Some(UNKNOWN) => Err(RefusalReason::OutcomeUnknown),
+        Some(response) => parse(response).ok_or(RefusalReason::AlreadyDone),
+    }
 }
 
 fn parse<B>(mut rest: &[u8]) -> Option<Response<BufferedBody<B>>> {
@@ -51,6 +67,7 @@ fn parse<B>(mut rest: &[u8]) -> Option<Response<BufferedBody<B>>> {
         let end = rest.iter().position(|byte| *byte == b'\n')?;
         rest.split_off(..=end)?.get(..end)
     };
+
     let mut response = Response::builder().status(line()?);
     while let name @ [_, ..] = line()? {
         response = response.header(name, line()?);

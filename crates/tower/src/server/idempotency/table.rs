@@ -7,79 +7,112 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use voussoir_core::{Claim, Clock, IdempotencyStore, Nanos};
+use voussoir_core::{Claim, ClaimRequest, Clock, IdempotencyStore, Nanos};
 
 use crate::response_future::BoxFuture;
 
-const LIFETIME: Duration = Duration::from_secs(24 * 3600);
+const DEFAULT_RETENTION: Duration = Duration::from_secs(24 * 3600);
 
-/// An estimate of the bytes that the maps and the queue need for one key.
+/// The wait for capacity that running requests have reserved. Nobody knows when they end, but most do so soon.
+const WAIT_FOR_RUNNING: Duration = Duration::from_secs(1);
+
+/// An estimate of the bytes that the maps and the queues need for one key.
 const OVERHEAD: u64 = 512;
 
-/// The memory in which an [`IdempotencyLayer`](crate::IdempotencyLayer) keeps responses for 24 hours.
+/// The memory in which an [`IdempotencyLayer`](crate::IdempotencyLayer) keeps responses, for 24 hours by default.
 ///
-/// The table never drops a response early. If it is full, or if the share of a client is, new keys get status 503.
-/// It serves **only one process**, and is empty after a restart. Clones share their responses.
+/// ```
+/// # mod voussoir { pub mod tower { pub use voussoir_tower::*; } }
+/// use std::time::Duration;
+/// use voussoir::tower::IdempotencyTable;
+///
+/// // 256 MiB in all, at most 4 MiB for each client, and each response for an hour.
+/// let responses = IdempotencyTable::new(256 << 20, 4 << 20).retention(Duration::from_secs(3600));
+/// assert_eq!(responses.used_bytes(), 0);
+/// ```
+///
+/// The table never drops a response early. If the share of a client is full, its new keys get status 429. If the
+/// whole table is full, all new keys get status 503. In both cases, `Retry-After` says when enough responses will
+/// have expired.
+///
+/// The table serves **only one process**, and is empty after a restart. Clones share their responses.
+///
+/// # Which size?
+///
+/// A key takes about 550 bytes and its response. At 10 requests per second with responses of 450 bytes, that is 36 MB
+/// for each hour of retention.
 #[derive(Clone)]
 pub struct IdempotencyTable {
     entries: Arc<Mutex<Entries>>,
     capacity: u64,
     per_client: u64,
+    retention: Duration,
     clock: Clock,
-}
-
-/// A client and its key.
-type Id = (Arc<str>, Arc<str>);
-
-#[derive(Default)]
-struct Entries {
-    /// The weight of each key in bytes, and its record unless the request is running.
-    by_id: HashMap<Id, (u64, Option<Vec<u8>>)>,
-    /// When the records expire, the oldest first.
-    expiries: VecDeque<(Nanos, Id)>,
-    weight: u64,
-    weight_of_client: HashMap<Arc<str>, u64>,
-}
-
-/// The entry of a running request. Dropping it stores the record, or frees the key if there is none.
-struct Reservation {
-    table: IdempotencyTable,
-    id: Id,
-    record: Option<Vec<u8>>,
 }
 
 impl IdempotencyTable {
     /// Creates a table for `capacity` bytes, of which each client may use `per_client`.
     ///
-    /// A key counts as its response and about 550 bytes. While its request runs, it reserves room for the
+    /// While a request runs, its key reserves the size of the
     /// [largest response](crate::IdempotencyLayer::max_response). So by default, a share of 4 MiB holds 63 running
     /// requests, and a share of 64 KiB none.
     pub fn new(capacity: u64, per_client: u64) -> Self {
-        Self { entries: Arc::default(), capacity, per_client, clock: Clock::system() }
+        Self {
+            entries: Arc::default(),
+            capacity,
+            per_client,
+            retention: DEFAULT_RETENTION,
+            clock: Clock::system(),
+        }
+    }
+
+    /// Sets how long a response is kept after its request has ended, 24 hours by default.
+    ///
+    /// A repeat that arrives later runs again, so choose a time that is longer than the retries of any client.
+    #[must_use]
+    #[doc(alias = "ttl")]
+    pub fn retention(self, retention: Duration) -> Self {
+        Self { retention, ..self }
     }
 
     /// Sets the clock by which responses expire.
+    #[must_use]
     pub fn clock(self, clock: impl Into<Clock>) -> Self {
         Self { clock: clock.into(), ..self }
     }
 
+    /// Returns how many bytes of the capacity are stored or reserved.
+    pub fn used_bytes(&self) -> u64 {
+        let now = self.clock.now();
+        let mut entries = self.entries.lock();
+        entries.remove_expired(now);
+
+        entries.total.stored + entries.total.reserved
+    }
+
     fn reserve(&self, id: Id, weight: u64) -> Claim {
-        let (now, mut entries) = (self.clock.now(), self.entries.lock());
-        while let Some((_, old)) = entries.expiries.front().filter(|(end, _)| *end <= now).cloned()
-        {
-            entries.expiries.pop_front();
-            entries.remove(&old);
-        }
-        if let Some((_, record)) = entries.by_id.get(&id) {
+        let now = self.clock.now();
+        let mut entries = self.entries.lock();
+        entries.remove_expired(now);
+
+        if let Some(record) = entries.records.get(&id) {
             return record.clone().map_or(Claim::Running, Claim::Stored);
         }
-        let of_client = entries.weight_of_client.get(&id.0).copied().unwrap_or(0);
-        let room = self.capacity.saturating_sub(entries.weight);
-        if weight > room.min(self.per_client.saturating_sub(of_client)) {
-            return Claim::Unavailable;
+
+        let unused = Usage::default();
+        let share = entries.by_client.get(&id.client).unwrap_or(&unused);
+        let share_wait = share.wait_for(weight, self.per_client, now);
+        let total_wait = entries.total.wait_for(weight, self.capacity, now);
+        let wait = share_wait.zip(total_wait).map(|(share, total)| share.max(total));
+        if share_wait != Some(Duration::ZERO) {
+            return Claim::ShareFull(wait);
         }
-        entries.insert(&id, weight, None);
-        let mut reservation = Reservation { table: self.clone(), id, record: None };
+        if total_wait != Some(Duration::ZERO) {
+            return Claim::Full(wait);
+        }
+
+        entries.reserve(&id, weight);
+        let mut reservation = Reservation { table: self.clone(), id, weight, record: None };
         Claim::Granted(Box::new(move |record| {
             reservation.record = Some(record);
             drop(reservation);
@@ -89,41 +122,137 @@ impl IdempotencyTable {
 }
 
 impl IdempotencyStore for IdempotencyTable {
-    fn claim(&self, client: &str, key: &str, size: usize) -> BoxFuture<Claim> {
-        let weight = OVERHEAD.saturating_add(size as u64);
-        Box::pin(ready(self.reserve((client.into(), key.into()), weight)))
-    }
-}
-
-impl Entries {
-    fn insert(&mut self, id: &Id, weight: u64, record: Option<Vec<u8>>) {
-        self.by_id.insert(id.clone(), (weight, record));
-        self.weight += weight;
-        *self.weight_of_client.entry(id.0.clone()).or_default() += weight;
-    }
-
-    fn remove(&mut self, id: &Id) {
-        let Some((weight, _)) = self.by_id.remove(id) else { return };
-        self.weight -= weight;
-        if let Some(before) = self.weight_of_client.remove(&id.0).filter(|it| *it > weight) {
-            self.weight_of_client.insert(id.0.clone(), before - weight);
-        }
-    }
-}
-
-impl Drop for Reservation {
-    fn drop(&mut self) {
-        let (now, mut entries) = (self.table.clock.now(), self.table.entries.lock());
-        entries.remove(&self.id);
-        if let Some(record) = self.record.take() {
-            entries.insert(&self.id, OVERHEAD + record.len() as u64, Some(record));
-            entries.expiries.push_back((now.saturating_add(LIFETIME), self.id.clone()));
-        }
+    fn claim(&self, request: ClaimRequest<'_>) -> BoxFuture<Claim> {
+        let id = Id { client: request.client.into(), key: request.key.into() };
+        let weight = OVERHEAD.saturating_add(request.size as u64);
+        Box::pin(ready(self.reserve(id, weight)))
     }
 }
 
 impl fmt::Debug for IdempotencyTable {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("IdempotencyTable").field("capacity", &self.capacity).finish_non_exhaustive()
+        f.debug_struct("IdempotencyTable")
+            .field("capacity", &self.capacity)
+            .field("per_client", &self.per_client)
+            .field("retention", &self.retention)
+            .finish_non_exhaustive()
+    }
+}
+
+#[derive(Clone, PartialEq, Eq, Hash)]
+struct Id {
+    client: Arc<str>,
+    key: Arc<str>,
+}
+
+#[derive(Default)]
+struct Entries {
+    /// The record of each key, or `None` while its request runs.
+    records: HashMap<Id, Option<Vec<u8>>>,
+    /// The keys that have a record, in the order of `total.expiries`.
+    oldest_first: VecDeque<Id>,
+    total: Usage,
+    by_client: HashMap<Arc<str>, Usage>,
+}
+
+impl Entries {
+    fn reserve(&mut self, id: &Id, weight: u64) {
+        self.records.insert(id.clone(), None);
+        self.change_usage(id, |usage| usage.reserved += weight);
+    }
+
+    fn release(&mut self, id: &Id, weight: u64) {
+        self.records.remove(id);
+        self.change_usage(id, |usage| usage.reserved -= weight);
+    }
+
+    fn store(&mut self, id: &Id, record: Vec<u8>, expiry: Nanos) {
+        let weight = OVERHEAD + record.len() as u64;
+        self.records.insert(id.clone(), Some(record));
+        self.oldest_first.push_back(id.clone());
+        self.change_usage(id, |usage| usage.push(expiry, weight));
+    }
+
+    fn remove_expired(&mut self, now: Nanos) {
+        while self.total.expiries.front().is_some_and(|(expiry, _)| *expiry <= now)
+            && let Some(id) = self.oldest_first.pop_front()
+        {
+            self.records.remove(&id);
+            self.change_usage(&id, Usage::pop);
+        }
+    }
+
+    /// Applies a change to the usage of the table, and to that of the key's client.
+    fn change_usage(&mut self, id: &Id, change: impl Fn(&mut Usage)) {
+        change(&mut self.total);
+
+        let share = self.by_client.entry(id.client.clone()).or_default();
+        change(share);
+        if share.reserved == 0 && share.stored == 0 {
+            self.by_client.remove(&id.client);
+        }
+    }
+}
+
+/// The bytes that one client uses, or all of them together.
+#[derive(Default)]
+struct Usage {
+    /// The weight of the running requests.
+    reserved: u64,
+    /// The weight of the records.
+    stored: u64,
+    /// The expiry and the weight of each record, the oldest first.
+    expiries: VecDeque<(Nanos, u64)>,
+}
+
+impl Usage {
+    fn push(&mut self, expiry: Nanos, weight: u64) {
+        self.stored += weight;
+        self.expiries.push_back((expiry, weight));
+    }
+
+    fn pop(&mut self) {
+        if let Some((_, weight)) = self.expiries.pop_front() {
+            self.stored -= weight;
+        }
+    }
+
+    /// Returns the time until `weight` more bytes fit below `limit`: zero if they fit now, `None` if they never do.
+    fn wait_for(&self, weight: u64, limit: u64, now: Nanos) -> Option<Duration> {
+        let allowed = limit.checked_sub(weight)?;
+        if self.stored.saturating_add(self.reserved) <= allowed {
+            return Some(Duration::ZERO);
+        }
+
+        let mut left = self.stored;
+        let mut wait = WAIT_FOR_RUNNING;
+        for (expiry, weight) in &self.expiries {
+            if left <= allowed {
+                break;
+            }
+            left -= weight;
+            wait = wait.max(expiry.saturating_duration_since(now));
+        }
+        Some(wait)
+    }
+}
+
+/// The entry of a running request. Dropping it stores the record, or frees the key if there is none.
+struct Reservation {
+    table: IdempotencyTable,
+    id: Id,
+    weight: u64,
+    record: Option<Vec<u8>>,
+}
+
+impl Drop for Reservation {
+    fn drop(&mut self) {
+        let expiry = self.table.clock.now().saturating_add(self.table.retention);
+        let mut entries = self.table.entries.lock();
+        entries.release(&self.id, self.weight);
+
+        if let Some(record) = self.record.take() {
+            entries.store(&self.id, record, expiry);
+        }
     }
 }

@@ -1,5 +1,9 @@
 //! Requests with an `Idempotency-Key`, and the table of one process.
 
+mod fingerprints;
+mod table;
+mod timeouts;
+
 use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
@@ -21,7 +25,7 @@ use tower::{Layer, ServiceExt, service_fn};
 use tower_http::catch_panic::CatchPanicLayer;
 use voussoir_breaker::{Policy, Retry};
 use voussoir_core::ManualClock;
-use voussoir_tower::{IdempotencyLayer, IdempotencyTable, PolicyLayer, TimeoutLayer};
+use voussoir_tower::{IdempotencyLayer, IdempotencyTable, PolicyLayer, Rerun, TimeoutLayer};
 
 use crate::support::{drop_after, header};
 
@@ -40,12 +44,13 @@ fn app(layer: IdempotencyLayer) -> Router {
     let count = async |State(runs): State<Arc<AtomicU32>>, Path(status), body: String| {
         let run = runs.fetch_add(1, SeqCst) + 1;
         sleep(SECOND).await;
-        let headers = AppendHeaders([("set-cookie", "a"), ("empty", ""), ("set-cookie", "ä: b")]);
+        let headers = AppendHeaders([("link", "a"), ("empty", ""), ("link", "ä: b")]);
         (StatusCode::from_u16(status).unwrap(), headers, format!("run {run}{body}"))
     };
     Router::new()
         .route("/{status}", any(count))
         .route("/stream", any(async || endless()))
+        .route("/cookie", any(async || [("set-cookie", "session=1")]))
         .route("/key", any(async |all: HeaderMap| header(&all, "idempotency-key").to_owned()))
         .layer(layer)
         .with_state(Arc::default())
@@ -72,11 +77,13 @@ fn without(name: &str) -> Request<Body> {
     request
 }
 
-/// Returns the status and the body.
+/// Returns the status, the `Idempotency-Status`, and the body.
 async fn send(app: &Router, request: Request<Body>) -> String {
     let response = timeout(100 * SECOND, app.clone().oneshot(request)).await.unwrap().unwrap();
-    let (status, body) = (response.status(), response.collect().await.unwrap().to_bytes());
-    format!("{} {}", status.as_str(), String::from_utf8_lossy(&body)).trim().to_owned()
+    let status = response.status();
+    let detail = header(response.headers(), "idempotency-status").to_owned();
+    let body = response.collect().await.unwrap().to_bytes();
+    format!("{} {detail}{}", status.as_str(), String::from_utf8_lossy(&body)).trim().to_owned()
 }
 
 #[tokio::test(start_paused = true)]
@@ -93,14 +100,64 @@ async fn repeats_wait_and_get_the_same_response() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_final_responses_are_kept() {
-    let kept = [200, 202, 303, 400, 402, 404, 422, 499].map(|status| (status, 1));
-    let others = [401, 403, 408, 409, 425, 429, 500, 503].map(|status| (status, 2));
-    for (status, run) in [kept, others].concat() {
-        let (app, path) = (app(layer()), format!("/{status}"));
-        let answers = join_all([0, 1].map(|_| send(&app, post(&path, "k", "")))).await;
-        assert_eq!(answers[1], format!("{status} run {run}"));
+async fn the_status_and_the_level_decide_whether_a_repeat_runs() {
+    let groups: [(&[u16], Option<Rerun>); 4] = [
+        (&[200, 202, 301, 303, 400, 402, 404, 422, 499], None),
+        (&[307, 308, 401, 403, 408, 409, 412, 415, 425, 428, 429, 503], Some(Rerun::Rejected)),
+        (&[500, 501, 502, 507], Some(Rerun::Failed)),
+        (&[504], Some(Rerun::Interrupted)),
+    ];
+    for level in [Rerun::Rejected, Rerun::Failed, Rerun::Interrupted] {
+        for (statuses, lowest) in groups {
+            for status in statuses {
+                let app = app(layer().rerun(level));
+                let path = format!("/{status}");
+                let answers = join_all([0, 1].map(|_| send(&app, post(&path, "k", "")))).await;
+
+                let repeat = match lowest {
+                    None => format!("{status} run 1"),
+                    Some(lowest) if lowest <= level => format!("{status} run 2"),
+                    Some(_) => "409 unknown".to_owned(),
+                };
+                assert_eq!(answers, [format!("{status} run 1"), repeat], "{level:?}");
+            }
+        }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_the_first_response_sets_cookies() {
+    let app = app(layer());
+    for cookie in ["session=1", ""] {
+        let response = app.clone().oneshot(post("/cookie", "k", "")).await.unwrap();
+        assert_eq!(response.status(), 200);
+        assert_eq!(header(response.headers(), "set-cookie"), cookie);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_statistics_count_each_kind_of_answer() {
+    let layer =
+        layer_with(IdempotencyTable::new(2500, 1900)).max_response(200).max_wait(SECOND / 2);
+    let app = app(layer.clone());
+
+    let running = tokio::spawn(app.clone().oneshot(from("ada", "1")));
+    sleep(SECOND / 10).await;
+    assert_eq!(layer.stats().running, 1);
+    assert_eq!(send(&app, from("ada", "1")).await, "409 running");
+    running.await.unwrap().unwrap();
+
+    assert_eq!(send(&app, from("ada", "1")).await, "200 run 1");
+    assert_eq!(send(&app, post("/201", "1", "")).await, "422");
+    assert_eq!(send(&app, post("/504", "2", "")).await, "504 run 2");
+    assert_eq!(send(&app, from("ada", "3")).await, "429");
+    assert_eq!(send(&app, from("bob", "1")).await, "200 run 3");
+    assert_eq!(send(&app, from("eve", "1")).await, "503");
+
+    let stats = layer.stats();
+    assert_eq!([stats.started, stats.running, stats.unknown_outcomes], [3, 0, 1]);
+    assert_eq!([stats.replayed, stats.conflicts, stats.reused_keys], [1, 1, 1]);
+    assert_eq!([stats.share_full, stats.store_full, stats.store_unavailable], [1, 1, 0]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -168,14 +225,21 @@ async fn a_panic_reaches_the_server_and_frees_the_key() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_panic_keeps_the_key_if_only_rejected_requests_run_again() {
+    let app = app(layer().rerun(Rerun::Rejected)).layer(CatchPanicLayer::new());
+    assert_eq!(send(&app, post("/0", "k", "")).await, "500 Service panicked");
+    assert_eq!(send(&app, post("/0", "k", "")).await, "409 unknown");
+}
+
+#[tokio::test(start_paused = true)]
 async fn streams_and_large_responses_are_sent_once() {
     let (app, large) = (app(layer().max_response(1000)), "x".repeat(950));
     assert_eq!(send(&app, post("/200", "k", large.clone())).await, format!("200 run 1{large}"));
-    assert_eq!(send(&app, post("/200", "k", large)).await, "409");
+    assert_eq!(send(&app, post("/200", "k", large)).await, "409 done");
 
     let mut stream = app.clone().oneshot(post("/stream", "s", "")).await.unwrap();
     assert_eq!(stream.frame().await.unwrap().unwrap().into_data().unwrap(), "first");
-    assert_eq!(send(&app, post("/stream", "s", "")).await, "409");
+    assert_eq!(send(&app, post("/stream", "s", "")).await, "409 done");
 }
 
 #[tokio::test(start_paused = true)]
@@ -196,10 +260,10 @@ async fn a_full_table_refuses_new_keys_and_keeps_the_others_for_a_day() {
     let clock = ManualClock::new();
     let app = app(layer_with(IdempotencyTable::new(3700, 2500).clock(&clock)).max_response(200));
     for first in ["200 run 1", "200 run 6"] {
-        for (client, room) in [("ada", 3), ("bob", 2), ("eve", 0)] {
+        for (client, room, status) in [("ada", 3, "429"), ("bob", 2, "503"), ("eve", 0, "503")] {
             let keys = ["1", "2", "3", "4"];
             let answers = join_all(keys.map(|key| send(&app, from(client, key)))).await;
-            assert_eq!(answers.iter().position(|it| it == "503"), Some(room), "{client}");
+            assert_eq!(answers.iter().position(|it| it == status), Some(room), "{client}");
         }
         clock.advance(86_399 * SECOND);
         assert_eq!(send(&app, from("ada", "1")).await, first);

@@ -1,0 +1,75 @@
+-- One step in the life of an idempotency key. Each operation can be repeated without a second effect.
+--
+-- KEYS[1]: the entry. While the request runs, it is the token of the holder and the end of the lease. Afterwards, it
+--          is `=` and the record.
+-- KEYS[2]: a sorted set with the times at which the entries of the client expire.
+-- KEYS[3]: a mark that the claim with this token was withdrawn.
+-- ARGV:    the operation, the token, the lease and the retention in milliseconds, and the operation's own arguments.
+local entry, entries, withdrawal = KEYS[1], KEYS[2], KEYS[3]
+local operation, token, lease, retention = ARGV[1], ARGV[2], tonumber(ARGV[3]), tonumber(ARGV[4])
+
+local time = redis.call('TIME')
+local now = time[1] * 1000 + math.floor(time[2] / 1000)
+
+local value = redis.call('GET', entry) or ''
+local is_stored = string.sub(value, 1, 1) == '='
+local holder, lease_end = string.match(value, '^(%x+) (%d+)$')
+
+local function write(content, lifetime)
+    redis.call('SET', entry, content, 'PX', lifetime)
+    redis.call('ZADD', entries, now + lifetime, entry)
+    if redis.call('PTTL', entries) < lifetime then
+        redis.call('PEXPIRE', entries, lifetime)
+    end
+end
+
+local function write_lease()
+    write(string.format('%s %d', token, now + lease), lease + retention)
+end
+
+if operation == 'claim' then
+    local keys_per_client, takes_over = tonumber(ARGV[5]), ARGV[6] == '1'
+
+    if is_stored then
+        return { 'stored', string.sub(value, 2), 0 }
+    elseif redis.call('EXISTS', withdrawal) == 1 then
+        return { 'withdrawn', '', 0 }
+    elseif holder and holder ~= token then
+        if tonumber(lease_end) > now then
+            return { 'running', '', 0 }
+        elseif not takes_over then
+            return { 'abandoned', '', 0 }
+        end
+    elseif not holder and redis.call('ZCOUNT', entries, now, '+inf') >= keys_per_client then
+        if keys_per_client == 0 then
+            return { 'full', '', -1 }
+        end
+        -- A new key fits when this entry and all older ones have expired.
+        local expiry = redis.call('ZRANGE', entries, -keys_per_client, -keys_per_client, 'WITHSCORES')[2]
+        return { 'full', '', expiry - now + 1 }
+    end
+
+    write_lease()
+    return { 'granted', '', 0 }
+end
+
+-- This removal comes first, because a full Redis lets a script continue once it has run a write command. So requests
+-- that are running can end, while new keys are refused.
+redis.call('ZREMRANGEBYSCORE', entries, 0, now - 1)
+
+if operation == 'renew' then
+    if holder == token then
+        write_lease()
+    end
+elseif operation == 'keep' then
+    -- The first record stays, even if its lease has ended.
+    if not is_stored then
+        write('=' .. ARGV[5], retention)
+    end
+elseif holder == token then
+    redis.call('DEL', entry)
+    redis.call('ZREM', entries, entry)
+elseif operation == 'withdraw' then
+    -- The claim got no answer, so it may still wait in another connection. It must not take the key when it arrives.
+    redis.call('SET', withdrawal, '', 'PX', 600000)
+end

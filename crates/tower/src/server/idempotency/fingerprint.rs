@@ -1,0 +1,176 @@
+//! The fingerprint that tells a repeat from another request with the same key.
+//!
+//! Clients often encode a request again when they repeat it. So the fingerprint leaves out what encoders choose
+//! freely: the order of fields, the whitespace and the escapes of JSON, and the boundary of a multipart body.
+
+use std::collections::BTreeMap;
+
+use http::Uri;
+use http::header::CONTENT_TYPE;
+use http::request::Parts;
+use memchr::memmem;
+use serde_json::value::RawValue;
+use sha1_smol::Sha1;
+
+/// Each level of JSON is parsed once more, so deeper values count as the text that they are.
+const MAX_JSON_DEPTH: u32 = 16;
+
+/// A function that returns what must be equal in a request and its repeats.
+pub(super) type ContentFn = dyn Fn(&Parts, &[u8]) -> Vec<u8> + Send + Sync;
+
+/// Returns a hash of the method, the path, and the content. A repeat may go to another host.
+pub(super) fn of(request: &Parts, body: &[u8], content: Option<&ContentFn>) -> String {
+    let uri = whole_uri(request);
+    let mut hasher = Hasher::default();
+    hasher.item(request.method.as_str().as_bytes());
+    hasher.item(uri.path().as_bytes());
+
+    if let Some(content) = content {
+        hasher.item(&content(request, body));
+    } else {
+        hasher.form(uri.query().unwrap_or("").as_bytes());
+        hasher.body(request, body);
+    }
+    hasher.0.digest().to_string()
+}
+
+/// Returns the URI that the client sent. A nested router removes the prefix of the path.
+fn whole_uri(request: &Parts) -> &Uri {
+    #[cfg(feature = "axum")]
+    if let Some(original) = request.extensions.get::<axum::extract::OriginalUri>() {
+        return &original.0;
+    }
+    &request.uri
+}
+
+#[derive(Default)]
+struct Hasher(Sha1);
+
+impl Hasher {
+    /// Adds bytes with their length, so that no two sequences of items give the same input.
+    fn item(&mut self, bytes: &[u8]) {
+        self.begin(b'"', bytes.len());
+        self.0.update(bytes);
+    }
+
+    fn begin(&mut self, kind: u8, length: usize) {
+        self.0.update(&[kind]);
+        self.0.update(&(length as u64).to_le_bytes());
+    }
+
+    fn body(&mut self, request: &Parts, body: &[u8]) {
+        let content_type = request.headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok());
+        let mut parameters = content_type.unwrap_or("").split(';').map(str::trim);
+        let media_type = parameters.next().unwrap_or("").to_ascii_lowercase();
+
+        if (media_type == "application/json" || media_type.ends_with("+json"))
+            && let Ok(value) = serde_json::from_slice(body)
+        {
+            self.json(value, MAX_JSON_DEPTH);
+        } else if media_type == "application/x-www-form-urlencoded" {
+            self.form(body);
+        } else if media_type.starts_with("multipart/")
+            && let Some(boundary) = parameters.find_map(boundary)
+        {
+            self.multipart(body, boundary, media_type == "multipart/form-data");
+        } else {
+            self.item(body);
+        }
+    }
+
+    /// Adds a JSON value. Numbers count as their text, because two different amounts can round to the same `f64`.
+    fn json(&mut self, value: &RawValue, depth: u32) {
+        let text = value.get();
+        match text.as_bytes().first().filter(|_| depth > 0) {
+            Some(b'{') if self.json_object(text, depth).is_ok() => {}
+            Some(b'[') if self.json_array(text, depth).is_ok() => {}
+            Some(b'"') if self.json_string(text).is_ok() => {}
+            _ => self.item(text.as_bytes()),
+        }
+    }
+
+    fn json_object(&mut self, text: &str, depth: u32) -> serde_json::Result<()> {
+        let members: BTreeMap<String, &RawValue> = serde_json::from_str(text)?;
+
+        self.begin(b'{', members.len());
+        for (name, value) in members {
+            self.item(name.as_bytes());
+            self.json(value, depth - 1);
+        }
+        Ok(())
+    }
+
+    fn json_array(&mut self, text: &str, depth: u32) -> serde_json::Result<()> {
+        let elements: Vec<&RawValue> = serde_json::from_str(text)?;
+
+        self.begin(b'[', elements.len());
+        for element in elements {
+            self.json(element, depth - 1);
+        }
+        Ok(())
+    }
+
+    fn json_string(&mut self, text: &str) -> serde_json::Result<()> {
+        let string: String = serde_json::from_str(text)?;
+
+        self.begin(b's', 1);
+        self.item(string.as_bytes());
+        Ok(())
+    }
+
+    /// Adds a query or a URL-encoded form. Fields with the same name keep their order.
+    fn form(&mut self, form: &[u8]) {
+        let mut fields: Vec<&[u8]> = form.split(|byte| *byte == b'&').collect();
+        fields.sort_by_key(|field| before(field, b"="));
+
+        self.list(&fields);
+    }
+
+    /// Adds the parts of a multipart body. Those of a form are sorted like the fields of [`form`](Self::form).
+    fn multipart(&mut self, body: &[u8], boundary: &str, is_form: bool) {
+        let delimiter = format!("--{boundary}");
+        let mut parts = Vec::new();
+        let mut start = 0;
+        for end in memmem::find_iter(body, &delimiter) {
+            // A delimiter begins a line. Anywhere else, the same bytes are content.
+            if end == 0 || body[..end].ends_with(b"\r\n") {
+                parts.push(&body[start..end]);
+                start = end + delimiter.len();
+            }
+        }
+        parts.push(&body[start..]);
+
+        if is_form {
+            parts.sort_by_cached_key(|part| field_name(part));
+        }
+        self.list(&parts);
+    }
+
+    fn list(&mut self, items: &[&[u8]]) {
+        self.begin(b'&', items.len());
+        for item in items {
+            self.item(item);
+        }
+    }
+}
+
+/// Returns the value of a parameter of `Content-Type` if it is the boundary.
+fn boundary(parameter: &str) -> Option<&str> {
+    let (name, value) = parameter.split_once('=')?;
+    let value = value.trim_matches('"');
+    (name.eq_ignore_ascii_case("boundary") && !value.is_empty()).then_some(value)
+}
+
+/// Returns the name in the `Content-Disposition` of a part.
+fn field_name(part: &[u8]) -> Option<&[u8]> {
+    const NAME: &[u8] = b" name=\"";
+
+    let headers = before(part, b"\r\n\r\n");
+    let start = memmem::find(headers, NAME)? + NAME.len();
+    Some(before(&headers[start..], b"\""))
+}
+
+/// Returns the bytes before the first `separator`, or all of them.
+fn before<'a>(bytes: &'a [u8], separator: &[u8]) -> &'a [u8] {
+    memmem::find(bytes, separator).map_or(bytes, |end| &bytes[..end])
+}

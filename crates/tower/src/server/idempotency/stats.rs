@@ -1,0 +1,93 @@
+//! The counters of an idempotency layer, for operators.
+
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use crate::server::refusal::{Refusal, RefusalReason};
+
+/// The shortest time between two warnings about a full store, so that no client can flood the log.
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Counts of what an [`IdempotencyLayer`](crate::IdempotencyLayer) and its clones have done.
+///
+/// Alert on `unknown_outcomes`, because somebody must find out what has happened to these requests, and on
+/// `store_full` and `store_unavailable`, because the endpoint then refuses all new keys.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize))]
+#[non_exhaustive]
+pub struct IdempotencyStats {
+    /// Requests with a key that reached the handler.
+    pub started: u64,
+    /// Those among them whose handler is running now.
+    pub running: u64,
+    /// Those among them that ended without a final response, and whose key stays used.
+    pub unknown_outcomes: u64,
+    /// Repeats that got the stored response.
+    pub replayed: u64,
+    /// Repeats that got status 409, because the first request is still running or has left no response.
+    pub conflicts: u64,
+    /// Requests that got status 422, because their key was used for another request.
+    pub reused_keys: u64,
+    /// Requests that got status 429, because the share of their client was full.
+    pub share_full: u64,
+    /// Requests that got status 503, because the whole store was full.
+    pub store_full: u64,
+    /// Requests that got status 503, because the store did not answer.
+    pub store_unavailable: u64,
+}
+
+#[derive(Default)]
+pub(super) struct Counters {
+    stats: Mutex<IdempotencyStats>,
+    last_warning: Mutex<Option<Instant>>,
+}
+
+impl Counters {
+    pub(super) fn get(&self) -> IdempotencyStats {
+        *self.stats.lock()
+    }
+
+    pub(super) fn update(&self, change: impl FnOnce(&mut IdempotencyStats)) {
+        change(&mut self.stats.lock());
+    }
+
+    /// Counts a repeat that gets neither the handler nor a stored response, and returns its refusal.
+    pub(super) fn refuse_repeat(&self, reason: RefusalReason) -> Refusal {
+        match reason {
+            RefusalReason::IdempotencyKeyReused => self.update(|stats| stats.reused_keys += 1),
+            _ => self.update(|stats| stats.conflicts += 1),
+        }
+
+        match reason {
+            RefusalReason::StillRunning => Refusal::for_a_moment(reason),
+            _ => Refusal::new(reason, None),
+        }
+    }
+
+    /// Counts a new key for which the store has no capacity, and returns its refusal.
+    pub(super) fn refuse_key(&self, reason: RefusalReason, wait: Option<Duration>) -> Refusal {
+        let is_share = reason == RefusalReason::TooManyKeys;
+        if is_share {
+            self.update(|stats| stats.share_full += 1);
+        } else {
+            self.update(|stats| stats.store_full += 1);
+        }
+
+        if self.is_warning_due() {
+            let full = if is_share { "the share of a client" } else { "the store" };
+            tracing::warn!(retry_after = ?wait, "refusing new idempotency keys: {full} is full");
+        }
+        Refusal::new(reason, wait)
+    }
+
+    fn is_warning_due(&self) -> bool {
+        let mut last_warning = self.last_warning.lock();
+        let is_due = last_warning.is_none_or(|last| last.elapsed() >= WARNING_INTERVAL);
+        if is_due {
+            *last_warning = Some(Instant::now());
+        }
+        is_due
+    }
+}

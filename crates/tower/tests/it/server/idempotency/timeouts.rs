@@ -1,0 +1,163 @@
+//! One key causes one charge, whatever times out.
+
+use std::future::pending;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
+use std::time::Duration;
+
+use axum::{Extension, Router, routing::any};
+use http::StatusCode;
+use proptest::prelude::*;
+use tokio::time::{Instant, sleep, timeout};
+use tower::ServiceExt;
+use voussoir_breaker::{Bulkhead, Deadline};
+use voussoir_tower::{BulkheadLayer, TimeoutLayer};
+
+use super::{SECOND, from, layer, send};
+use crate::support::run;
+
+/// How a handler limits the call that charges the card.
+#[derive(Clone, Copy, Debug)]
+enum Limit {
+    None,
+    /// It passes its deadline on. The callee gives up a little early, and the handler reports this status.
+    Deadline(StatusCode),
+    /// It has a timeout of its own, and reports it with status 504.
+    Own(Duration),
+    /// A `TimeoutLayer` sits directly in front of it.
+    Layer(Duration),
+}
+
+#[derive(Clone, Debug)]
+struct Scene {
+    server_timeout: Duration,
+    max_wait: Duration,
+    handler_timeout: Duration,
+    limit: Limit,
+    /// How long the charge takes, or `None` if it hangs.
+    charge: Option<Duration>,
+    /// When each repeat starts, and how long its client waits.
+    clients: Vec<(Duration, Duration)>,
+}
+
+/// Times from 0.1 to 100 s, with the same chance for each order of magnitude.
+fn time() -> impl Strategy<Value = Duration> + Clone {
+    (2.0..5.0).prop_map(|exponent: f64| Duration::from_secs_f64(10_f64.powf(exponent) / 1000.0))
+}
+
+fn scene() -> impl Strategy<Value = Scene> {
+    let status = prop::sample::select(vec![408, 500, 502, 503, 504]);
+    let limit = prop_oneof![
+        Just(Limit::None),
+        status.prop_map(|status| Limit::Deadline(StatusCode::from_u16(status).unwrap())),
+        time().prop_map(Limit::Own),
+        time().prop_map(Limit::Layer),
+    ];
+    let charge = prop::option::weighted(0.8, time());
+    let clients = prop::collection::vec((time(), time()), 1..6);
+
+    (time(), time(), time(), limit, charge, clients).prop_map(
+        |(server_timeout, max_wait, handler_timeout, limit, charge, clients)| Scene {
+            server_timeout,
+            max_wait,
+            handler_timeout,
+            limit,
+            charge,
+            clients,
+        },
+    )
+}
+
+/// Returns a service with the documented order of layers.
+fn payments(scene: &Scene, charges: Arc<AtomicU32>, bulkhead: Bulkhead) -> Router {
+    let Scene { limit, charge, .. } = *scene;
+    let pay = async move |Extension(deadline): Extension<Deadline>| {
+        charges.fetch_add(1, SeqCst);
+        let (time, status) = match limit {
+            Limit::Deadline(status) => {
+                (deadline.remaining().saturating_sub(Duration::from_millis(2)), status)
+            }
+            Limit::Own(time) => (time, StatusCode::GATEWAY_TIMEOUT),
+            Limit::None | Limit::Layer(_) => (Duration::MAX, StatusCode::OK),
+        };
+        let charged = timeout(time, sleep(charge.unwrap_or(Duration::MAX))).await;
+        charged.map_or(status, |()| StatusCode::OK)
+    };
+
+    let mut app = Router::new().route("/200", any(pay));
+    if let Limit::Layer(time) = limit {
+        app = app.layer(TimeoutLayer::new(time));
+    }
+    app.layer(BulkheadLayer::new(bulkhead))
+        .layer(layer().handler_timeout(scene.handler_timeout).max_wait(scene.max_wait))
+        .layer(TimeoutLayer::new(scene.server_timeout))
+}
+
+async fn play(scene: Scene) {
+    let charges = Arc::new(AtomicU32::new(0));
+    let bulkhead = Bulkhead::builder(4).build();
+    let app = payments(&scene, charges.clone(), bulkhead.clone());
+
+    for (start, patience) in scene.clients.clone() {
+        let request = app.clone().oneshot(from("ada", "k"));
+        tokio::spawn(async move {
+            sleep(start).await;
+            timeout(patience, request).await
+        });
+    }
+    sleep(300 * SECOND).await;
+    let last = send(&app, from("ada", "k")).await;
+
+    assert_eq!(charges.load(SeqCst), 1);
+    assert_eq!(bulkhead.available(), 4);
+
+    // Only the limits behind the layer may interrupt a charge.
+    let shortest = match scene.limit {
+        Limit::Own(time) | Limit::Layer(time) => time.min(scene.handler_timeout),
+        Limit::None | Limit::Deadline(_) => scene.handler_timeout,
+    };
+    let charge = scene.charge.unwrap_or(Duration::MAX);
+    if charge.abs_diff(shortest) > Duration::from_millis(5) {
+        assert_eq!(last, if charge < shortest { "200" } else { "409 unknown" });
+    }
+}
+
+proptest! {
+    #[test]
+    fn one_key_causes_one_charge_whatever_times_out(scene in scene()) {
+        run(play(scene));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn with_default_options_a_service_recovers_from_handlers_that_hang() {
+    let fault_ends = Instant::now() + 10 * SECOND;
+    let pay = async move || {
+        if Instant::now() < fault_ends {
+            pending::<()>().await;
+        }
+    };
+    let app = Router::new()
+        .route("/200", any(pay))
+        .layer(BulkheadLayer::new(Bulkhead::builder(3).build()))
+        .layer(layer())
+        .layer(TimeoutLayer::new(SECOND));
+
+    for key in ["1", "2", "3"] {
+        assert_eq!(send(&app, from("ada", key)).await, "504");
+    }
+    assert_eq!(send(&app, from("bob", "new")).await, "503");
+
+    sleep(120 * SECOND).await;
+    assert_eq!(send(&app, from("bob", "new")).await, "200");
+    assert_eq!(send(&app, from("ada", "1")).await, "409 unknown");
+}
+
+#[test]
+fn a_handler_that_ends_with_its_runtime_keeps_its_key() {
+    let app = Router::new().route("/200", any(pending::<()>)).layer(layer());
+
+    run(async { timeout(SECOND, send(&app, from("ada", "k"))).await.unwrap_err() });
+
+    assert_eq!(run(send(&app, from("ada", "k"))), "409 unknown");
+}
