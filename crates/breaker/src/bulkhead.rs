@@ -83,6 +83,9 @@ pub(crate) static BLOCKING_TIMER: Clock = Clock::wall();
 /// accounts or networks as keys. And limit the time of the work: a few keys that never return their permits can hold
 /// all of them.
 ///
+/// Set the limit close to the number of workers or connections that it protects. Calls that wait for those while they
+/// hold a permit are not served fairly, and their keys pay for the wait.
+///
 /// # Order
 ///
 /// The highest [priority](Self::with_priority) goes first, then the key whose turn it is, and then its oldest call,

@@ -42,7 +42,8 @@ use crate::service::Layered;
 /// With [`new`](Self::new), one client can take all permits. If you know your clients, use [`by_key`](Self::by_key).
 ///
 /// The limit also holds for CPU-bound handlers that never await. An admitted request yields to the runtime once, so
-/// that the requests behind it reach the layer instead of waiting in the runtime's queue.
+/// that the requests behind it reach the layer instead of waiting in the runtime's queue. So requests that arrive
+/// together count as concurrent, however short they are. Give the bulkhead a queue that takes your usual bursts.
 ///
 /// # How long a request holds its permit
 ///
