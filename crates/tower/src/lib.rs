@@ -49,6 +49,9 @@
 //! | can fail, hang, or be slow | [`PolicyLayer`], which combines timeouts, retries, hedging, a circuit breaker, and a bulkhead |
 //! | runs on several servers | [`Balanced`] |
 //!
+//! Frameworks without tower, such as actix-web, poem, salvo, and rocket, call [`RateLimitLayer::check`]. The guide of
+//! `voussoir` has a recipe for each.
+//!
 //! # Refused requests
 //!
 //! Server layers answer with ordinary responses, so axum needs no `HandleErrorLayer`. gRPC clients get a
@@ -98,7 +101,8 @@
 
 // How to read this crate:
 // * `server` has one module for each layer. A layer that refuses a request answers with a `refusal`. `rate_limit`
-//   finds its key with `client_ip` or `rules`, and describes the limit in `headers`.
+//   finds its key with `client_ip` or `rules`, keeps the queue of a leaky bucket in `slots`, and describes the limit in
+//   `headers`.
 // * In `client`, a request goes from `policy` to `balanced`, and then to the HTTP client. `classify` says what a
 //   response or an error means, `replay_body` repeats the request body, and `tracked_body` follows the response body.
 //   On the way, they collect facts in `progress`. `report` passes these to the judge in voussoir-core's `outcome`, and
@@ -133,9 +137,12 @@ pub use self::server::idempotency::{
     IdempotencyLayer, body::BufferedBody, rerun::Rerun, stats::IdempotencyStats,
     table::IdempotencyTable,
 };
-pub use self::server::rate_limit::RateLimitLayer;
+pub use self::server::rate_limit::{RateLimitLayer, head::RequestHead, verdict::RateLimitVerdict};
 pub use self::server::refusal::{Refusal, RefusalReason};
+pub use self::server::rules::readings::path_readings;
 pub use self::server::rules::set::{RuleOrder, RuleSet};
-pub use self::server::rules::{Rules, key::RuleKey, path::PathPattern, rule::Rule};
+pub use self::server::rules::{
+    Rules, key::RuleKey, path::PathPattern, rule::Rule, stats::RuleStats,
+};
 pub use self::server::timeout::TimeoutLayer;
 pub use self::service::Layered;

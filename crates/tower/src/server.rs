@@ -9,4 +9,5 @@ pub(crate) mod idempotency;
 pub(crate) mod rate_limit;
 pub(crate) mod refusal;
 pub(crate) mod rules;
+mod slots;
 pub(crate) mod timeout;

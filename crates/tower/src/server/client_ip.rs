@@ -9,7 +9,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use http::header::FORWARDED;
 use http::request::Parts;
-use http::{HeaderMap, HeaderName};
+use http::{HeaderMap, HeaderName, HeaderValue};
 use voussoir_core::ConfigError;
 
 use self::hop::Hop;
@@ -56,22 +56,43 @@ const X_FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 ///
 /// Headers such as `X-Real-IP` and `CF-Connecting-IP` are not supported. If your proxy sets one on
 /// *every* request, read it in [`RateLimitLayer::peer`](crate::RateLimitLayer::peer).
+///
+/// # Configuration files
+///
+/// With the feature `serde`, all fields are optional, and unknown fields are errors.
+///
+/// ```toml
+/// trusted = { networks = ["10.0.0.0/8"] }  # or { hops = 2 }, default: "none"
+/// header = "forwarded"                     # default: "x-forwarded-for"
+/// ipv6_prefix = 64                         # default: 56
+/// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "serde", serde(default, deny_unknown_fields))]
 pub struct ClientSource {
     trusted: TrustedProxies,
-    header: HeaderName,
+    header: ProxyHeader,
+    #[cfg_attr(feature = "serde", serde(deserialize_with = "deserialize_ipv6_prefix"))]
     ipv6_prefix: u8,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "kebab-case"))]
+enum ProxyHeader {
+    XForwardedFor,
+    Forwarded,
 }
 
 impl ClientSource {
     /// Creates a source that believes the entries of these proxies in `X-Forwarded-For`.
     pub fn new(trusted: TrustedProxies) -> Self {
-        Self { trusted, header: X_FORWARDED_FOR, ipv6_prefix: 56 }
+        Self { trusted, header: ProxyHeader::XForwardedFor, ipv6_prefix: 56 }
     }
 
     /// Reads the header `Forwarded` (RFC 7239) instead of `X-Forwarded-For`.
     pub fn forwarded(self) -> Self {
-        Self { header: FORWARDED, ..self }
+        Self { header: ProxyHeader::Forwarded, ..self }
     }
 
     /// Sets how many bits of an IPv6 address identify a client. The default is 56, because providers usually give
@@ -91,25 +112,45 @@ impl ClientSource {
     ///
     /// `peer` is the other end of the connection, or `None` for a Unix socket.
     pub fn address(&self, peer: Option<IpAddr>, headers: &HeaderMap) -> Option<IpAddr> {
+        let name = match self.header {
+            ProxyHeader::XForwardedFor => X_FORWARDED_FOR,
+            ProxyHeader::Forwarded => FORWARDED,
+        };
+        // Most services have no proxy, and need not look the header up.
+        let lines = [name].into_iter().flat_map(|name| headers.get_all(name));
+
+        self.address_from_lines(peer, lines.map(HeaderValue::as_bytes))
+    }
+
+    /// Returns the [`address`](Self::address) of the client, for frameworks with other types of headers.
+    ///
+    /// `lines` are **all** values of `X-Forwarded-For`, or of `Forwarded` if you chose it, in the order of the request.
+    pub fn address_from_lines<'a>(
+        &self,
+        peer: Option<IpAddr>,
+        lines: impl IntoIterator<Item = &'a [u8], IntoIter: DoubleEndedIterator>,
+    ) -> Option<IpAddr> {
         let peer = peer.map(|peer| peer.to_canonical());
         if !self.trusted.trusts_hop(0, peer) {
             return peer;
         }
-        let lines =
-            headers.get_all(&self.header).into_iter().rev().map(http::HeaderValue::as_bytes);
-        if self.header == FORWARDED {
-            self.follow(peer, lines.flat_map(forwarded::hops))
-        } else {
-            let entries = lines.flat_map(|line| line.rsplit(|byte| *byte == b','));
-            self.follow(peer, entries.map(Hop::parse))
+
+        let lines = lines.into_iter().rev();
+        match self.header {
+            ProxyHeader::Forwarded => self.follow(peer, lines.flat_map(forwarded::hops)),
+            ProxyHeader::XForwardedFor => {
+                let entries = lines.flat_map(|line| line.rsplit(|byte| *byte == b','));
+                self.follow(peer, entries.map(Hop::parse))
+            }
         }
     }
 
     /// Returns the addresses that count as the same client: an IPv4 address, or the network of an IPv6 address.
     /// Its text is the key of the client in a [`RateLimitLayer`](crate::RateLimitLayer).
     ///
-    /// IPv4 addresses inside IPv6 addresses, `::ffff:a.b.c.d` and `64:ff9b::a.b.c.d`, count as IPv4. Otherwise, all
-    /// of them would share one limit.
+    /// IPv4 addresses inside IPv6 addresses count as IPv4: `::ffff:a.b.c.d`, NAT64, Teredo, and 6to4. Otherwise, all
+    /// clients of a translator would share one limit. Behind a local translator, `64:ff9b:1::/48`, each address is a
+    /// client.
     pub fn network(&self, address: IpAddr) -> Network {
         Network::of_client(address, self.ipv6_prefix)
     }
@@ -143,11 +184,24 @@ impl Default for ClientSource {
     }
 }
 
+#[cfg(feature = "serde")]
+fn deserialize_ipv6_prefix<'de, D: serde::Deserializer<'de>>(input: D) -> Result<u8, D::Error> {
+    let source = ClientSource::default().ipv6_prefix(serde::Deserialize::deserialize(input)?);
+    source.map(|source| source.ipv6_prefix).map_err(serde::de::Error::custom)
+}
+
 /// Returns the address of the connection, if the server stored it in the extensions of the request.
 pub(crate) fn peer(request: &Parts) -> Option<IpAddr> {
     #[cfg(feature = "axum")]
-    if let Some(info) = request.extensions.get::<axum::extract::ConnectInfo<SocketAddr>>() {
-        return Some(info.0.ip());
+    {
+        use axum::extract::connect_info::{ConnectInfo, MockConnectInfo};
+
+        if let Some(ConnectInfo::<SocketAddr>(address)) = request.extensions.get() {
+            return Some(address.ip());
+        }
+        if let Some(MockConnectInfo::<SocketAddr>(address)) = request.extensions.get() {
+            return Some(address.ip());
+        }
     }
     request.extensions.get::<SocketAddr>().map(SocketAddr::ip)
 }

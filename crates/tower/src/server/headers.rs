@@ -2,13 +2,19 @@
 //!
 //! Every response has them, so their values are joined from pieces, without a formatter.
 
+use std::cmp::Reverse;
 use std::time::Duration;
 
 use http::header::RETRY_AFTER;
-use http::{HeaderMap, HeaderName, HeaderValue};
+use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};
 use itoa::Buffer as Digits;
 use voussoir_core::Clock;
 use voussoir_ratelimit::{Decision, Limit, Plan};
+
+use crate::server::refusal::Refusal;
+
+/// From this value on, a reset is in seconds since 1970. No period is this long.
+const EPOCH_RESETS: u64 = 1_000_000_000;
 
 const RATELIMIT: HeaderName = HeaderName::from_static("ratelimit");
 const RATELIMIT_POLICY: HeaderName = HeaderName::from_static("ratelimit-policy");
@@ -145,10 +151,79 @@ impl HeaderStyle {
             Self::None => {}
         }
     }
+
+    /// Returns the names and values that [`write`](Self::write) writes, for frameworks with other types of headers.
+    pub fn headers(
+        self,
+        plan: &Plan,
+        decision: Decision,
+    ) -> impl Iterator<Item = (String, String)> + use<> {
+        let mut headers = HeaderMap::new();
+        self.write(&mut headers, plan, decision);
+
+        let as_strings = |(name, value): (Option<HeaderName>, HeaderValue)| {
+            Some((name?.to_string(), value.to_str().ok()?.to_owned()))
+        };
+        headers.into_iter().filter_map(as_strings)
+    }
+
+    /// Writes the headers for an allowed request, unless an inner limit has refused it or is at least as strict.
+    pub(crate) fn write_if_stricter<B>(
+        self,
+        response: &mut Response<B>,
+        plan: &Plan,
+        decision: Decision,
+    ) {
+        if self == Self::None {
+            return;
+        }
+
+        if has_limit(response.headers()) {
+            // A refusal of gRPC has status 200.
+            let is_refused = response.status() == StatusCode::TOO_MANY_REQUESTS
+                || response.extensions().get::<Refusal>().is_some();
+            let ours =
+                (decision.remaining().into(), Reverse(whole_seconds(decision.reset_after())));
+            let is_laxer = |(remaining, reset)| (remaining, Reverse(reset)) > ours;
+            if is_refused || !shown_limit(response.headers()).is_some_and(is_laxer) {
+                return;
+            }
+
+            // The inner limit can have another style.
+            for name in [RATELIMIT, RATELIMIT_POLICY].into_iter().chain(DRAFT_06).chain(X_RATELIMIT)
+            {
+                response.headers_mut().remove(name);
+            }
+        }
+        self.write(response.headers_mut(), plan, decision);
+    }
 }
 
-/// Returns whether the headers describe a limit.
-pub(crate) fn has_limit(headers: &HeaderMap) -> bool {
+/// Returns the remaining requests and the seconds until the reset that headers of any style show, if they can be read.
+fn shown_limit(headers: &HeaderMap) -> Option<(u64, u64)> {
+    let [_, remaining_06, reset_06] = DRAFT_06;
+    let [_, x_remaining, x_reset] = X_RATELIMIT;
+    let number = |name: HeaderName| headers.get(name)?.to_str().ok()?.parse::<u64>().ok();
+    let parameters = |names: [&'static str; 2]| {
+        let lines = headers.get_all(RATELIMIT).iter().filter_map(|line| line.to_str().ok());
+        lines.flat_map(|line| line.split([';', ','])).filter_map(move |parameter| {
+            let (name, value) = parameter.trim().split_once('=')?;
+            value.parse::<u64>().ok().filter(|_| names.contains(&name))
+        })
+    };
+
+    let remaining = [remaining_06, x_remaining].into_iter().filter_map(number);
+    let remaining = remaining.chain(parameters(["r", "remaining"])).min()?;
+
+    let resets = [reset_06, x_reset].into_iter().filter_map(number);
+    let reset = resets.chain(parameters(["t", "reset"])).max().unwrap_or(0);
+    if reset < EPOCH_RESETS {
+        return Some((remaining, reset));
+    }
+    Some((remaining, reset.saturating_sub(Clock::wall().now().as_duration().as_secs())))
+}
+
+fn has_limit(headers: &HeaderMap) -> bool {
     headers.keys().any(|name| matches!(name.as_str(), "ratelimit-policy" | "x-ratelimit-limit"))
 }
 

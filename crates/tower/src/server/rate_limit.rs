@@ -1,5 +1,8 @@
 //! The layer that limits how often clients may send requests.
 
+pub(crate) mod head;
+pub(crate) mod verdict;
+
 use std::borrow::Cow;
 use std::fmt;
 use std::net::IpAddr;
@@ -9,15 +12,18 @@ use std::task::{Context, Poll};
 use http::request::Parts;
 use http::{Request, Response};
 use tower::{Layer, Service, ServiceExt};
-use voussoir_ratelimit::{Answer, Decision, Key, Plan, RateLimit};
+use voussoir_ratelimit::{Answer, Decision, Key, Limit, Plan, RateLimit};
 
+use self::head::RequestHead;
+use self::verdict::RateLimitVerdict;
 use crate::grpc;
 use crate::request_fn::{KeyFn, RequestFn, RequestText};
 use crate::response_future::ResponseFuture;
 use crate::server::client_ip::{self, ClientSource, network::Network};
-use crate::server::headers::{HeaderStyle, has_limit};
+use crate::server::headers::HeaderStyle;
 use crate::server::refusal::{Refusal, RefusalReason};
 use crate::server::rules::{Rules, request::RuleRequest};
+use crate::server::slots::{Checked, SlotLimiter};
 use crate::service::Layered;
 
 /// Limits how often clients may send requests. Answers the others with status 429 and the time after
@@ -45,13 +51,16 @@ use crate::service::Layered;
 /// | each client by its address | [`new`](Self::new) |
 /// | the whole service | [`by_key`](Self::by_key) with a constant key, such as `Some("all".into())` |
 /// | each API key, user, or tenant | [`by_key`](Self::by_key) |
+/// | each customer by a quota of their own | [`by_key`](Self::by_key) with [`limit`](Self::limit) |
 /// | requests by method, path, or header, with rules from a file | [`by_rules`](Self::by_rules) |
 ///
 /// They take a limiter of this process, or one that counts in Redis. To change limits while the service runs, keep a
 /// clone of the limiter, and call its `reconfigure`.
 ///
 /// A request that a [`LeakyBucket`](voussoir_ratelimit::LeakyBucket) delays waits before it reaches
-/// the service.
+/// the service. If its client disconnects meanwhile, the next request with the same key and cost gets its turn.
+///
+/// In a framework without tower, call [`check`](Self::check) from a middleware.
 #[derive(Clone)]
 pub struct RateLimitLayer {
     options: Arc<Options>,
@@ -66,19 +75,28 @@ struct Options {
     cost: Option<RequestFn<u32>>,
     attributes: Vec<(Box<str>, RequestText)>,
     plan: Option<RequestText>,
+    limit: Option<RequestFn<Option<Limit>>>,
     shadow: bool,
     address_error: Arc<Once>,
 }
 
 #[derive(Clone)]
 enum Limits {
-    Address(Arc<dyn RateLimit>),
-    Key(Arc<dyn RateLimit>, Arc<KeyFn>),
+    Address(SlotLimiter),
+    Key(SlotLimiter, Arc<KeyFn>),
     Rules(Rules),
 }
 
-/// The decision on a request and its plan, or `None` if no limit applies.
-type Decided = Option<(Decision, Plan)>;
+/// The answer of the limiters, which is `None` if no limit applies, or the reason why none was asked.
+type Asked = Result<Answer<Option<Checked>>, RefusalReason>;
+
+/// What happens to a request after all waits.
+#[derive(Default)]
+struct Settled {
+    refusal: Option<Refusal>,
+    /// The limit that the headers describe.
+    limit: Option<(Decision, Plan)>,
+}
 
 impl RateLimitLayer {
     /// Limits each client by its address.
@@ -89,7 +107,7 @@ impl RateLimitLayer {
     /// [`peer`](Self::peer). Requests without an address get status 500, and the first one writes an
     /// error to `tracing`. Otherwise, all clients would share one limit, and nobody would notice.
     pub fn new(limiter: impl RateLimit) -> Self {
-        Self::with(Limits::Address(Arc::new(limiter)))
+        Self::with(Limits::Address(SlotLimiter::new(limiter)))
     }
 
     /// Limits requests by a text that `key` finds in the request or computes, such as the id of an account.
@@ -121,7 +139,7 @@ impl RateLimitLayer {
         limiter: impl RateLimit,
         key: impl Fn(&Parts) -> Option<Cow<'_, str>> + Send + Sync + 'static,
     ) -> Self {
-        Self::with(Limits::Key(Arc::new(limiter), Arc::new(key)))
+        Self::with(Limits::Key(SlotLimiter::new(limiter), Arc::new(key)))
     }
 
     /// Limits requests by [`Rules`]. Rules that count by client need addresses, like [`new`](Self::new).
@@ -141,6 +159,7 @@ impl RateLimitLayer {
             cost: None,
             attributes: Vec::new(),
             plan: None,
+            limit: None,
             shadow: false,
             address_error: Arc::new(Once::new()),
         };
@@ -156,6 +175,33 @@ impl RateLimitLayer {
     /// an [`attribute`](Self::attribute) instead.
     pub fn plan(self, plan: impl Fn(&Parts) -> Option<&str> + Send + Sync + 'static) -> Self {
         self.set(|options| options.plan = Some(Arc::new(plan)))
+    }
+
+    /// Sets how to find a limit that comes with the request, such as the quota in a customer's database row.
+    ///
+    /// Requests for which `limit` returns `None` get their [`plan`](Self::plan). A key
+    /// [keeps its used tokens](Key::with_limit) when its limit changes. Rules have their own limits, and ignore this one.
+    ///
+    /// ```
+    /// # mod voussoir { pub mod ratelimit { pub use voussoir_ratelimit::*; } pub mod tower { pub use voussoir_tower::*; } }
+    /// use http::request::Parts;
+    /// use voussoir::ratelimit::{Limit, RateLimiter, TokenBucket};
+    /// use voussoir::tower::RateLimitLayer;
+    ///
+    /// struct Customer { name: String, quota: Option<Limit> }
+    ///
+    /// /// Returns the customer that an earlier layer has authenticated and loaded.
+    /// fn customer(request: &Parts) -> Option<&Customer> {
+    ///     request.extensions.get()
+    /// }
+    ///
+    /// // For customers without a quota.
+    /// let limiter = RateLimiter::new(TokenBucket::per_day(1_000));
+    /// let limits = RateLimitLayer::by_key(limiter, |request| Some(customer(request)?.name.as_str().into()))
+    ///     .limit(|request| customer(request)?.quota);
+    /// ```
+    pub fn limit(self, limit: impl Fn(&Parts) -> Option<Limit> + Send + Sync + 'static) -> Self {
+        self.set(|options| options.limit = Some(Arc::new(limit)))
     }
 
     /// Finds clients behind proxies that you trust.
@@ -201,7 +247,8 @@ impl RateLimitLayer {
     /// Sets the headers that tell clients about their limits. With
     /// [`HeaderStyle::None`], only refusals contain a header.
     ///
-    /// If several layers limit a request, the headers describe the innermost limit that decided.
+    /// If several layers limit a request, the headers describe the limit that refused it. If none did, they describe the
+    /// limit with the fewest remaining requests.
     pub fn headers(self, headers: HeaderStyle) -> Self {
         self.set(|options| options.headers = headers)
     }
@@ -210,30 +257,81 @@ impl RateLimitLayer {
     pub fn shadow(self) -> Self {
         self.set(|options| options.shadow = true)
     }
+
+    /// Decides on a request exactly as the layer does, for frameworks without tower and for forward authentication.
+    ///
+    /// It finds the client behind [proxies](Self::clients), counts the request, and waits if a leaky bucket delays it.
+    /// The guide of `voussoir` has recipes for actix-web, poem, salvo, and rocket.
+    ///
+    /// ```
+    /// # mod voussoir { pub mod ratelimit { pub use voussoir_ratelimit::*; } pub mod tower { pub use voussoir_tower::*; } }
+    /// # #[tokio::main(flavor = "current_thread")] async fn main() {
+    /// use voussoir::ratelimit::{RateLimiter, TokenBucket};
+    /// use voussoir::tower::{RateLimitLayer, RequestHead};
+    ///
+    /// let limits = RateLimitLayer::new(RateLimiter::new(TokenBucket::per_hour(1)));
+    /// let head = RequestHead::new("POST", "/login").peer(Some([203, 0, 113, 7].into()));
+    /// assert!(limits.check(head.clone()).await.is_allowed());
+    ///
+    /// let verdict = limits.check(head).await;
+    /// assert_eq!(verdict.status(), 429);
+    /// assert!(verdict.headers().any(|(name, _)| name == "retry-after"));
+    /// # }
+    /// ```
+    pub async fn check(&self, head: impl Into<RequestHead>) -> RateLimitVerdict {
+        let options = &*self.options;
+        let RequestHead { parts, path, is_valid } = head.into();
+
+        let asked =
+            if is_valid { options.ask(&parts, &path) } else { Err(RefusalReason::HeadInvalid) };
+        let settled = settle(asked, options.shadow).await;
+
+        let (response, ()) = settled.response(options.headers, false).into_parts();
+        RateLimitVerdict {
+            refusal: settled.refusal,
+            decision: settled.limit.map(|(decision, _)| decision),
+            headers: response.headers,
+        }
+    }
 }
 
 impl Options {
-    fn check(&self, request: &Parts) -> Result<Answer<Decided>, RefusalReason> {
+    fn ask(&self, request: &Parts, path: &str) -> Asked {
+        self.ask_limiters(request, path).inspect_err(|reason| self.log(*reason))
+    }
+
+    fn ask_limiters(&self, request: &Parts, path: &str) -> Asked {
         let cost = self.cost.as_ref().map_or(1, |cost| cost(request));
-        let plan = self.plan.as_ref().and_then(|plan| plan(request)).unwrap_or_default();
+
         let answer = match &self.limits {
             Limits::Address(limiter) => {
                 let client = self.client(request).ok_or(RefusalReason::AddressMissing)?;
-                client.with_text(|key| limiter.check(&Key::new(key).with_plan(plan), cost))
+                client.with_text(|id| limiter.check(&self.key(id, request), cost))
             }
             Limits::Key(limiter, key) => {
-                let key = key(request).ok_or(RefusalReason::KeyMissing)?;
-                limiter.check(&Key::new(&*key).with_plan(plan), cost)
+                let id = key(request).ok_or(RefusalReason::KeyMissing)?;
+                limiter.check(&self.key(&id, request), cost)
             }
             Limits::Rules(rules) => {
-                let (client, attributes) = (self.client(request), &self.attributes);
-                return rules.check(&RuleRequest { parts: request, client, attributes }, cost);
+                let client = self.client(request);
+                return rules
+                    .check(RuleRequest::new(request, path, client, &self.attributes), cost);
             }
         };
         Ok(match answer {
-            Answer::Now(decided) => Answer::Now(Some(decided)),
+            Answer::Now(checked) => Answer::Now(Some(checked)),
             later => Answer::later(async { Some(later.await) }),
         })
+    }
+
+    /// Returns the key `id` with the limit or the plan of the request.
+    fn key<'a>(&self, id: &'a str, request: &'a Parts) -> Key<'a> {
+        let key = Key::new(id);
+        if let Some(limit) = self.limit.as_ref().and_then(|limit| limit(request)) {
+            return key.with_limit(limit);
+        }
+        let plan = self.plan.as_ref().and_then(|plan| plan(request));
+        plan.map_or(key, |plan| key.with_plan(plan))
     }
 
     fn client(&self, request: &Parts) -> Option<Network> {
@@ -251,7 +349,8 @@ impl Options {
 }
 
 const NO_ADDRESS: &str = "the rate limit found no client address: with the feature `axum`, serve \
-    `app.into_make_service_with_connect_info::<SocketAddr>()`; with other servers, call `RateLimitLayer::peer`";
+    `app.into_make_service_with_connect_info::<SocketAddr>()`; with other servers, call `RateLimitLayer::peer` or \
+    `RequestHead::peer`";
 
 impl<S> Layer<S> for RateLimitLayer {
     type Service = Layered<Self, S>;
@@ -281,55 +380,82 @@ where
         let options = &*self.layer.options;
         let Options { headers: style, shadow, .. } = *options;
         let (parts, body) = request.into_parts();
-        let answer = options.check(&parts).inspect_err(|reason| options.log(*reason));
-        let request = || Request::from_parts(parts, body);
-        match answer {
+        let asked = options.ask(&parts, parts.uri.path());
+        let request = Request::from_parts(parts, body);
+
+        match asked {
             // Most requests need neither a wait nor a clone of the service.
-            Ok(Answer::Now(Some((decision, plan))))
-                if decision.is_allowed() && decision.delay().is_zero() && !shadow =>
+            Ok(Answer::Now(Some(Checked { decision, plan, slots })))
+                if decision.is_allowed() && slots.is_empty() && !shadow =>
             {
-                ResponseFuture::new(with_headers(self.inner.call(request()), style, decision, plan))
+                ResponseFuture::new(with_headers(self.inner.call(request), style, decision, plan))
             }
-            answer => ResponseFuture::new(wait_or_refuse(
-                self.take_ready(),
-                request(),
-                answer,
-                style,
-                shadow,
-            )),
+            asked => {
+                let service = self.take_ready();
+                ResponseFuture::new(wait_or_refuse(service, request, asked, style, shadow))
+            }
         }
+    }
+}
+
+/// Waits for the answer of the limiters, and for the delay of a leaky bucket.
+async fn settle(asked: Asked, shadow: bool) -> Settled {
+    let answer = match asked {
+        Ok(answer) => answer,
+        Err(_) if shadow => return Settled::default(),
+        Err(reason) => return Settled { refusal: Some(Refusal::new(reason, None)), limit: None },
+    };
+    let Some(mut checked) = answer.await else { return Settled::default() };
+
+    if shadow {
+        checked.use_slots();
+        return Settled::default();
+    }
+    checked.wait().await;
+    checked.use_slots();
+
+    let denied = checked.decision.into_result().err();
+    Settled {
+        refusal: denied
+            .map(|denied| Refusal::new(RefusalReason::RateLimited, denied.retry_after())),
+        limit: Some((checked.decision, checked.plan)),
+    }
+}
+
+impl Settled {
+    /// Returns an empty response with the status of the refusal, if there is one, and the headers of the limit.
+    fn response<B: Default>(&self, style: HeaderStyle, is_grpc: bool) -> Response<B> {
+        let mut response =
+            self.refusal.map(|refusal| refusal.response(is_grpc)).unwrap_or_default();
+        if let Some((decision, plan)) = &self.limit {
+            style.write(response.headers_mut(), plan, *decision);
+        }
+        response
     }
 }
 
 async fn wait_or_refuse<S, A, B: Default>(
     service: S,
     request: Request<A>,
-    answer: Result<Answer<Decided>, RefusalReason>,
+    asked: Asked,
     style: HeaderStyle,
     shadow: bool,
 ) -> Result<Response<B>, S::Error>
 where
     S: Service<Request<A>, Response = Response<B>>,
 {
-    let is_grpc = grpc::is_grpc(request.method(), request.version(), request.headers());
-    let decided = match answer {
-        Ok(answer) => answer.await.filter(|_| !shadow),
-        Err(_) if shadow => None,
-        Err(reason) => return Ok(Refusal::new(reason, None).response(is_grpc)),
-    };
+    let settled = settle(asked, shadow).await;
+    if settled.refusal.is_some() {
+        let is_grpc = grpc::is_grpc(request.method(), request.version(), request.headers());
+        return Ok(settled.response(style, is_grpc));
+    }
+
     // A connection may close during a wait, so `oneshot` checks again whether the service is ready.
     let response = service.oneshot(request);
-    let Some((decision, plan)) = decided else { return response.await };
-    if let Err(denied) = decision.into_result() {
-        let mut response =
-            Refusal::new(RefusalReason::RateLimited, denied.retry_after()).response(is_grpc);
-        style.write(response.headers_mut(), &plan, decision);
-        return Ok(response);
+    match settled.limit {
+        Some((decision, plan)) => with_headers(response, style, decision, plan).await,
+        None => response.await,
     }
-    if !decision.delay().is_zero() {
-        tokio::time::sleep(decision.delay()).await;
-    }
-    with_headers(response, style, decision, plan).await
 }
 
 async fn with_headers<B, E>(
@@ -339,12 +465,8 @@ async fn with_headers<B, E>(
     plan: Plan,
 ) -> Result<Response<B>, E> {
     let mut result = response.await;
-    // Keep the headers of a limit inside this one, which may have refused the request.
-    if let Ok(response) = &mut result
-        && style != HeaderStyle::None
-        && !has_limit(response.headers())
-    {
-        style.write(response.headers_mut(), &plan, decision);
+    if let Ok(response) = &mut result {
+        style.write_if_stricter(response, &plan, decision);
     }
     result
 }

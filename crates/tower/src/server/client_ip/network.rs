@@ -4,9 +4,6 @@ use std::str::FromStr;
 
 use voussoir_core::ConfigError;
 
-/// The network of IPv4 addresses behind a translator, `64:ff9b::/96` (RFC 6052 §2.1).
-const TRANSLATED: Ipv6Addr = Ipv6Addr::new(0x64, 0xff9b, 0, 0, 0, 0, 0, 0);
-
 /// A range of addresses, such as `10.0.0.0/8` or `2001:db8::/32`, or a single address.
 ///
 /// Bits after the prefix are dropped, so `10.1.2.3/8` is `10.0.0.0/8`. An IPv4 address inside an
@@ -51,12 +48,22 @@ impl Network {
 
     /// Returns the network that counts as one client. `ipv6_prefix` is at most 128.
     pub(super) fn of_client(address: IpAddr, ipv6_prefix: u8) -> Self {
-        match address.to_canonical() {
-            IpAddr::V6(v6) if cut(address, 96) == TRANSLATED => {
-                IpAddr::V4(Ipv4Addr::from_bits(v6.to_bits() as u32)).into()
-            }
-            IpAddr::V6(_) => Self { lowest: cut(address, ipv6_prefix), prefix: ipv6_prefix },
-            ipv4 @ IpAddr::V4(_) => ipv4.into(),
+        let IpAddr::V6(v6) = address.to_canonical() else { return address.into() };
+        let bits = v6.to_bits();
+        let ipv4 = |bits: u128| IpAddr::V4(Ipv4Addr::from_bits(bits as u32)).into();
+
+        match v6.segments() {
+            // NAT64 (RFC 6052 §2.1), SIIT (RFC 2765 §2.1), and IPv4-compatible addresses, which `::1` is not.
+            [0x64, 0xff9b, 0, 0, 0, 0, ..]
+            | [0, 0, 0, 0, 0xffff, 0, ..]
+            | [0, 0, 0, 0, 0, 0, 1..=0xffff, _] => ipv4(bits),
+            // A local NAT64 (RFC 8215). Only its operator knows which bits hold the IPv4 address.
+            [0x64, 0xff9b, 1, ..] => address.into(),
+            // Teredo (RFC 4380 §4) starts with the server, and ends with the inverted address of the client.
+            [0x2001, 0, ..] => ipv4(!bits),
+            // 6to4 (RFC 3056 §2) gives each IPv4 address a whole /48.
+            [0x2002, ..] => ipv4(bits >> 80),
+            _ => Self { lowest: cut(address, ipv6_prefix), prefix: ipv6_prefix },
         }
     }
 

@@ -3,7 +3,11 @@ use std::net::IpAddr;
 use super::network::Network;
 
 /// The proxies whose entries count.
+///
+/// In configuration files, write `"none"`, `{ networks = ["10.0.0.0/8"] }`, or `{ hops = 2 }`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 #[non_exhaustive]
 pub enum TrustedProxies {
     /// No proxy. Use it if clients connect directly.

@@ -1,29 +1,29 @@
 use std::fmt;
 use std::str::FromStr;
 
-use percent_encoding::percent_decode_str;
 use voussoir_core::ConfigError;
 
 use super::request::RuleRequest;
 
 /// The key by which a rule counts: each value has its own limit.
 ///
-/// | Text | One limit for |
-/// |---|---|
-/// | `all` | all requests together |
-/// | `client` | each [client](crate::ClientSource) |
-/// | `header:x-api-key` | each value of the header |
-/// | `attribute:tenant` | each value of the attribute |
-/// | `segment:id` | each value of `{id}` in the rule's path |
-/// | `client+segment:id` | each combination of client and `{id}` |
+/// | In code | In a file | One limit for |
+/// |---|---|---|
+/// | [`all`](Self::all) | `all` | all requests together |
+/// | [`client`](Self::client) | `client` | each [client](crate::ClientSource) |
+/// | [`header`](Self::header) | `header:x-api-key` | each value of the header |
+/// | [`attribute`](Self::attribute) | `attribute:tenant` | each value of the attribute |
+/// | [`segment`](Self::segment) | `segment:id` | each value of `{id}` in the rule's path |
+/// | [`and`](Self::and) | `client+segment:id` | each combination of client and `{id}` |
+///
+/// [`RuleSet::new`](crate::RuleSet::new) checks the names.
 ///
 /// ```
 /// # mod voussoir { pub mod tower { pub use voussoir_tower::*; } }
 /// use voussoir::tower::RuleKey;
 ///
-/// let key: RuleKey = "client+segment:id".parse()?;
-/// assert_eq!(key.to_string(), "client+segment:id");
-/// assert_eq!("client".parse(), Ok(RuleKey::client()));
+/// let key = RuleKey::client().and(RuleKey::segment("id"));
+/// assert_eq!(key, "client+segment:id".parse()?);
 /// # Ok::<(), voussoir_ratelimit::ConfigError>(())
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -52,6 +52,41 @@ impl RuleKey {
         Self { parts: [KeyPart::Client].into() }
     }
 
+    /// Counts each value of a header separately. If a request repeats the header, its first and last value both count.
+    pub fn header(name: impl Into<String>) -> Self {
+        Self { parts: [KeyPart::Header(name.into())].into() }
+    }
+
+    /// Counts each value of an [attribute](crate::RateLimitLayer::attribute) separately.
+    pub fn attribute(name: impl Into<String>) -> Self {
+        Self { parts: [KeyPart::Attribute(name.into())].into() }
+    }
+
+    /// Counts each value of `{name}` in the rule's path separately. [Spellings](crate::PathPattern#spellings) of a
+    /// value, such as `Ada` and `%61da`, count together.
+    pub fn segment(name: impl Into<String>) -> Self {
+        Self { parts: [KeyPart::Segment(name.into())].into() }
+    }
+
+    /// Counts each combination of this key and `other` separately.
+    #[must_use]
+    pub fn and(mut self, other: Self) -> Self {
+        self.parts.extend(other.parts);
+        self
+    }
+
+    /// Checks that a file could contain this key.
+    pub(super) fn validate(&self) -> Result<(), ConfigError> {
+        let is_invalid = |text: &String| text.contains('+') || KeyPart::parse(text).is_none();
+        match self.parts.iter().map(KeyPart::to_string).find(is_invalid) {
+            Some(text) => {
+                let expected = "a name of printable ASCII characters, without spaces and +";
+                Err(ConfigError::new("key", format!("`{text}`"), expected))
+            }
+            None => Ok(()),
+        }
+    }
+
     /// Returns whether this is [`all`](Self::all), which no request lacks.
     pub(super) fn is_all(&self) -> bool {
         self.parts.is_empty()
@@ -71,7 +106,7 @@ impl RuleKey {
 
     /// Returns the key of a request, or `None` if the request lacks a part of it.
     ///
-    /// `segment` returns the value of a named segment of the path.
+    /// `segment` returns the folded value of a named segment of the path.
     pub(super) fn text<'p>(
         &self,
         request: &RuleRequest<'_>,
@@ -88,7 +123,7 @@ impl RuleKey {
                     text.extend(request.attribute(name)?.bytes().map(char::from));
                 }
                 KeyPart::Segment(name) => {
-                    text.extend(percent_decode_str(segment(name)?).map(char::from));
+                    text.extend(segment(name)?.bytes().map(char::from));
                 }
             }
             // No byte becomes this character, so parts cannot run into each other.

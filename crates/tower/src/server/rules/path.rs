@@ -3,27 +3,24 @@
 use std::fmt;
 use std::str::FromStr;
 
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use voussoir_core::ConfigError;
 
+use super::escapes::decode;
+use super::fold::{FoldedPath, Segment, fold};
 use super::segments::{is_dots, is_same, split};
 
 /// A pattern for the paths to which a rule applies.
 ///
 /// | Pattern | Matches | Does not match |
 /// |---|---|---|
-/// | `/login` | `/login`, `/login/`, `/login?next=x` | `/Login`, `/login/x` |
+/// | `/login` | `/login`, `/login/`, `/login?next=x` | `/logins`, `/login/x` |
 /// | `/users/{id}` | `/users/7` | `/users`, `/users/7/posts` |
 /// | `/api/*` | `/api`, `/api/`, `/api/users/7` | `/apis` |
 /// | `/*` | every path | |
 ///
 /// `{name}` stands for one segment, which a [`RuleKey`](crate::RuleKey) can use. `*`
 /// stands for any number of segments at the end.
-///
-/// Servers accept many spellings of a path, so a pattern matches them too. Otherwise, clients could
-/// evade the limit. `/login` also matches `//login`, `/%6Cogin`, `/./login`, and `/x/../login`, as
-/// in RFC 3986 §5.2.4. Two spellings that only some servers accept are different paths here: path
-/// parameters, such as `/login;a=b` on Tomcat, and encoded slashes, such as `/x%2F..%2Flogin`. If
-/// your server resolves them, reject or normalize such paths first.
 ///
 /// ```
 /// # mod voussoir { pub mod tower { pub use voussoir_tower::*; } }
@@ -36,6 +33,36 @@ use super::segments::{is_dots, is_same, split};
 /// assert_eq!(error.to_string(), "invalid path `/users/{id` at column 8: expected {name} as a whole segment, or %7B");
 /// # Ok::<(), voussoir_ratelimit::ConfigError>(())
 /// ```
+///
+/// # Spellings
+///
+/// Servers accept many spellings of a path, and they disagree about which. [`Rules`](crate::Rules) need not know your
+/// server: they count a request under **every** path that a server may read in it. A rule for `/login` applies to all
+/// of these, also in combination:
+///
+/// | Some servers | Spellings |
+/// |---|---|
+/// | decode escapes, also slashes, and also repeatedly | `/%6Cogin`, `/%2Flogin`, `/%256Cogin` |
+/// | merge slashes, or read backslashes as slashes | `//login/`, `/\login` |
+/// | resolve dot segments, before or after decoding | `/x/../login`, `/x%2F%2E%2E%2Flogin` |
+/// | ignore case, or normalize Unicode | `/LOGIN`, `/ｌｏｇｉｎ` |
+/// | drop path parameters | `/login;a=b`, `/x/..;/login` |
+/// | parse the path again as a URL | `//host/login`, `/login%3Fx`, `/login%23x` |
+/// | stop at NUL, or drop blanks, control characters, and a final dot | `/login%00x`, `/login%20`, `/log%09in`, `/login.` |
+/// | accept invalid escapes and overlong UTF-8 | `/%u006Cogin`, `/%C1%ACogin`, `/login%FF` |
+///
+/// Other servers do none of this, so a rule for `/api/*` also applies to `/api/../x`.
+///
+/// * **A spelling never makes a limit more generous.** With [`FirstMatch`](crate::RuleOrder::FirstMatch), a rule only
+///   hides later rules if the path is written like the pattern. `/health/` and `/HEALTH` count in the rule for `/health`
+///   and also in the rule for all other paths, because your server may route them to another handler. If your routes
+///   end with a slash, write `/health/*`.
+/// * **A spelling is no new key.** `/users/Ada` and `/users/%61da` have the same `{id}`, and so do `/users/7` and
+///   `/users/007`. If your handler equates further values, limit by an [attribute](crate::RuleKey::attribute).
+/// * A path with more than 64 readings, or with more than 8 keys in one rule, gets status 400.
+///
+/// Routes that your framework adds are other paths, not spellings: `/login.json` in Rails and `/index.php/login` need
+/// their own rules.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct PathPattern {
     text: String,
@@ -46,30 +73,86 @@ pub struct PathPattern {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum PatternSegment {
-    /// As written, with its escapes.
-    Literal(String),
+    Literal(Literal),
     Named(String),
 }
 
-impl PathPattern {
-    /// Returns whether the pattern matches `path`.
-    pub fn matches(&self, path: &str) -> bool {
-        let matches_all = self.is_open && self.segments.is_empty();
-        matches_all || self.matches_segments(&split(path))
-    }
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct Literal {
+    /// As written, with its escapes.
+    text: String,
+    decoded: String,
+    /// As browsers send it.
+    encoded: String,
+    folded: String,
+}
 
-    pub(super) fn matches_segments(&self, path: &[&str]) -> bool {
-        let has_length =
-            if self.is_open { path.len() >= self.len() } else { path.len() == self.len() };
-        has_length
+/// The bytes that browsers escape in a path, besides those outside ASCII.
+const ESCAPED: &AsciiSet = &CONTROLS
+    .add(b' ')
+    .add(b'"')
+    .add(b'#')
+    .add(b'<')
+    .add(b'>')
+    .add(b'?')
+    .add(b'`')
+    .add(b'{')
+    .add(b'}');
+
+/// How many servers would route a path like a pattern.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Match {
+    Never,
+    /// Only lenient servers, for example those that ignore case or a trailing slash.
+    Possible,
+    Certain,
+}
+
+impl PathPattern {
+    /// Returns whether the pattern matches `path` after the normalization of RFC 3986 §6.2.2, without empty segments.
+    ///
+    /// This suits a router. To guard another server, also try the other [readings](crate::path_readings) of the path.
+    pub fn matches(&self, path: &str) -> bool {
+        if self.is_open && self.segments.is_empty() {
+            return true;
+        }
+        let path = split(path);
+
+        self.fits_length(path.len())
             && self.segments.iter().zip(path).all(|(pattern, segment)| match pattern {
-                PatternSegment::Literal(literal) => is_same(segment, literal),
+                PatternSegment::Literal(literal) => is_same(segment, &literal.text),
                 PatternSegment::Named(_) => true,
             })
     }
 
-    pub(super) fn named_segment<'p>(&self, path: &[&'p str], name: &str) -> Option<&'p str> {
-        path.get(self.position(name)?).copied()
+    /// Compares the pattern with one reading of a path.
+    pub(super) fn compare(&self, path: &FoldedPath<'_>) -> Match {
+        if !self.fits_length(path.segments.len()) {
+            return Match::Never;
+        }
+
+        let has_extra_slash = path.has_trailing_slash && !self.is_open;
+        let mut weakest = if has_extra_slash { Match::Possible } else { Match::Certain };
+        for (pattern, segment) in self.segments.iter().zip(&path.segments) {
+            match pattern.compare(segment) {
+                Match::Never => return Match::Never,
+                other => weakest = weakest.min(other),
+            }
+        }
+        weakest
+    }
+
+    /// Returns the folded value of `{name}`.
+    pub(super) fn named_segment<'p>(
+        &self,
+        path: &'p FoldedPath<'_>,
+        name: &str,
+    ) -> Option<&'p str> {
+        Some(path.segments.get(self.position(name)?)?.folded())
+    }
+
+    fn fits_length(&self, segments: usize) -> bool {
+        if self.is_open { segments >= self.len() } else { segments == self.len() }
     }
 
     /// Returns whether the pattern contains `{name}`.
@@ -100,10 +183,34 @@ impl PathPattern {
             && segments.all(|pair| match pair {
                 (PatternSegment::Named(_), _) => true,
                 (PatternSegment::Literal(ours), PatternSegment::Literal(theirs)) => {
-                    is_same(ours, theirs)
+                    is_same(&ours.text, &theirs.text)
                 }
                 (PatternSegment::Literal(_), PatternSegment::Named(_)) => false,
             })
+    }
+}
+
+impl PatternSegment {
+    fn compare(&self, segment: &Segment<'_>) -> Match {
+        match self {
+            Self::Literal(literal) if literal.folded != segment.folded() => Match::Never,
+            Self::Literal(literal) if literal.is_written_as(segment.text) => Match::Certain,
+            Self::Named(_) if !segment.text.is_empty() => Match::Certain,
+            _ => Match::Possible,
+        }
+    }
+}
+
+impl Literal {
+    fn new(text: &str) -> Self {
+        let decoded = decode(text);
+        let encoded = utf8_percent_encode(&decoded, ESCAPED).collect();
+
+        Self { text: text.to_owned(), decoded, encoded, folded: fold(text).into_owned() }
+    }
+
+    fn is_written_as(&self, segment: &str) -> bool {
+        segment == self.text || segment == self.decoded || segment == self.encoded
     }
 }
 
@@ -183,7 +290,7 @@ fn segment(
     }
     match part.find(['{', '}']) {
         Some(at) => Err((at, BRACE)),
-        None => Ok(PatternSegment::Literal(part.to_owned())),
+        None => Ok(PatternSegment::Literal(Literal::new(part))),
     }
 }
 

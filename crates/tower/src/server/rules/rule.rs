@@ -3,8 +3,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use voussoir_core::ConfigError;
 use voussoir_ratelimit::{Limit, Plan};
 
+use super::fold::FoldedPath;
 use super::key::{RuleKey, is_word};
-use super::path::PathPattern;
+use super::path::{Match, PathPattern};
 use super::request::RuleRequest;
 use crate::server::refusal::RefusalReason;
 
@@ -72,7 +73,7 @@ impl Rule {
         self
     }
 
-    /// Applies the rule only to these paths.
+    /// Applies the rule only to these paths, in [all their spellings](PathPattern#spellings).
     pub fn path(self, path: PathPattern) -> Self {
         Self { path: Some(path), ..self }
     }
@@ -115,15 +116,41 @@ impl Rule {
         &self.name
     }
 
+    /// Returns the limit.
+    pub fn limit(&self) -> Limit {
+        self.limit
+    }
+
     /// Returns whether the rule only reports denials.
     pub(crate) fn is_shadow(&self) -> bool {
         self.shadow
     }
 
-    /// Returns whether the rule applies to a request whose path has the segments `path`.
-    pub(super) fn applies_to(&self, request: &RuleRequest<'_>, path: &[&str]) -> bool {
-        self.path.as_ref().is_none_or(|pattern| pattern.matches_segments(path))
-            && (self.methods.is_empty() || self.has_method(request.parts.method.as_str()))
+    pub(super) fn has_path(&self) -> bool {
+        self.path.is_some()
+    }
+
+    /// Returns whether the rule applies to a request with this reading of its path. Without a reading, only rules for
+    /// all paths apply.
+    pub(super) fn compare(
+        &self,
+        request: &RuleRequest<'_>,
+        path: Option<&FoldedPath<'_>>,
+    ) -> Match {
+        let by_path = match (&self.path, path) {
+            (Some(pattern), Some(path)) => pattern.compare(path),
+            (Some(_), None) => Match::Never,
+            (None, _) => Match::Certain,
+        };
+        if by_path != Match::Never && self.other_conditions_hold(request) {
+            by_path
+        } else {
+            Match::Never
+        }
+    }
+
+    fn other_conditions_hold(&self, request: &RuleRequest<'_>) -> bool {
+        (self.methods.is_empty() || self.has_method(request.method()))
             && self
                 .headers
                 .iter()
@@ -135,9 +162,9 @@ impl Rule {
     pub(super) fn key_of(
         &self,
         request: &RuleRequest<'_>,
-        path: &[&str],
+        path: Option<&FoldedPath<'_>>,
     ) -> Result<Option<String>, RefusalReason> {
-        let segment = |name: &str| self.path.as_ref()?.named_segment(path, name);
+        let segment = |name: &str| self.path.as_ref()?.named_segment(path?, name);
         match (self.key.text(request, segment), self.missing) {
             (Some(key), _) => Ok(Some(key)),
             _ if self.key.has_client() && request.client.is_none() => {
@@ -193,6 +220,8 @@ impl Rule {
             return Err(ConfigError::new("methods", format!("{method:?}"), "a method such as GET"));
         }
         self.validate_headers()?;
+        self.key.validate()?;
+
         let has_segment =
             |name: &&str| self.path.as_ref().is_some_and(|path| path.has_segment(name));
         match self.key.segments().find(|name| !has_segment(name)) {

@@ -1,11 +1,10 @@
-//! Splits paths into segments and compares them, as servers do.
+//! Splits paths into segments and compares them, with only the normalization of RFC 3986.
 
 use percent_encoding::percent_decode_str as decoded;
 
 /// Returns the segments of `path`, without a query or fragment.
 ///
 /// It skips empty segments and resolves `.` and `..` (RFC 3986 §5.2.4), also if they are escaped.
-/// Otherwise, `/./login` and `/x/../login` would evade a limit on `/login`.
 pub(super) fn split(path: &str) -> Vec<&str> {
     let end = path.bytes().position(|byte| matches!(byte, b'?' | b'#')).unwrap_or(path.len());
     let mut segments = Vec::new();

@@ -1,9 +1,17 @@
 use voussoir_core::ConfigError;
 
+use super::fold::FoldedPath;
+use super::path::Match;
+use super::readings::path_readings;
 use super::request::RuleRequest;
 use super::rule::Rule;
-use super::segments::split;
 use crate::server::refusal::RefusalReason;
+
+/// Bounds the memory and the calls to Redis that one request can cause in one rule.
+const MAX_KEYS_PER_RULE: usize = 8;
+
+/// The position of a rule, and a key by which it counts a request.
+pub(super) type RuleAndKey = (usize, String);
 
 /// A validated list of rules, for use in [`Rules`](crate::Rules).
 ///
@@ -50,8 +58,9 @@ use crate::server::refusal::RefusalReason;
 ///
 /// # Security
 ///
-/// * A rule also applies to other spellings of its path, such as `//login`, `/%6Cogin`, and
-///   `/x/../login`. See [`PathPattern`](crate::PathPattern) for the exceptions.
+/// * No spelling of a path, such as `/LOGIN` or `/%2Flogin`, evades a rule. If servers can read a request in
+///   [several ways](crate::PathPattern#spellings), it must pass the rules of each reading. This includes a repeated
+///   header, of which some servers read the first line and some the last.
 /// * Rules believe what the request says. If you limit by an API key that nobody has checked, a
 ///   client gets a new limit with every key it invents.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -112,28 +121,79 @@ impl RuleSet {
         &self.rules
     }
 
-    /// Returns the position of each rule that counts a request, and the key of the request in this rule.
-    pub(super) fn keys(
+    pub(super) fn position(&self, name: &str) -> Option<usize> {
+        self.rules.iter().position(|rule| rule.name() == name)
+    }
+
+    /// Returns the rules and keys that count a request in any of its readings, each once, in the order of the rules.
+    pub(super) fn keys(&self, request: RuleRequest<'_>) -> Result<Vec<RuleAndKey>, RefusalReason> {
+        let mut rules_with_path = self.rules.iter().filter(|rule| rule.has_path()).peekable();
+        let readings = rules_with_path.peek().and_then(|_| path_readings(request.path));
+
+        let mut keys = Vec::new();
+        match readings {
+            Some(readings) => {
+                for reading in readings {
+                    let path = FoldedPath::new(&reading);
+                    for request in request.header_readings() {
+                        self.add_keys(&request, Some(&path), &mut keys)?;
+                    }
+                }
+            }
+            None if rules_with_path.all(Rule::is_shadow) => {
+                for request in request.header_readings() {
+                    self.add_keys(&request, None, &mut keys)?;
+                }
+            }
+            None => return Err(RefusalReason::PathAmbiguous),
+        }
+
+        keys.sort_by_key(|(index, _)| *index);
+        Ok(keys)
+    }
+
+    /// Adds the rules and keys that count one reading of a request.
+    fn add_keys(
         &self,
         request: &RuleRequest<'_>,
-    ) -> Result<Vec<(usize, String)>, RefusalReason> {
-        let path = split(request.parts.uri.path());
-        let mut keys = Vec::new();
+        path: Option<&FoldedPath<'_>>,
+        keys: &mut Vec<RuleAndKey>,
+    ) -> Result<(), RefusalReason> {
         for (index, rule) in self.rules.iter().enumerate() {
-            if !rule.applies_to(request, &path) {
+            let matched = rule.compare(request, path);
+            if matched == Match::Never {
                 continue;
             }
-            match rule.key_of(request, &path) {
-                Ok(Some(key)) => keys.push((index, key)),
-                Err(reason) if !rule.is_shadow() => return Err(reason),
-                _ => continue,
+
+            let added = match rule.key_of(request, path) {
+                Ok(Some(key)) => add_key(keys, (index, key)),
+                Ok(None) => continue,
+                Err(reason) => Err(reason),
+            };
+            if rule.is_shadow() {
+                continue;
             }
-            if self.order == RuleOrder::FirstMatch && !rule.is_shadow() {
+            added?;
+
+            // After a match that is only possible, a strict server routes the request like a later rule.
+            if self.order == RuleOrder::FirstMatch && matched == Match::Certain {
                 break;
             }
         }
-        Ok(keys)
+        Ok(())
     }
+}
+
+fn add_key(keys: &mut Vec<RuleAndKey>, new: RuleAndKey) -> Result<(), RefusalReason> {
+    if keys.contains(&new) {
+        return Ok(());
+    }
+    if keys.iter().filter(|(index, _)| *index == new.0).count() == MAX_KEYS_PER_RULE {
+        return Err(RefusalReason::PathAmbiguous);
+    }
+
+    keys.push(new);
+    Ok(())
 }
 
 /// A [`RuleSet`] as it stands in a configuration.

@@ -178,16 +178,49 @@ fn ipv4_written_as_ipv6_is_ipv4() {
         ("::ffff:192.0.2.1", "192.0.2.1"),
         ("::ffff:192.0.2.2", "192.0.2.2"),
         ("64:ff9b::192.0.2.1", "192.0.2.1"),
+        ("::ffff:0:192.0.2.1", "192.0.2.1"),
+        ("::192.0.2.1", "192.0.2.1"),
+        ("::1", "::/56"),
+        // Teredo, through two servers and ports.
+        ("2001:0:cb00:7101:0:63bf:3fff:fdfe", "192.0.2.1"),
+        ("2001:0:c633:6407:8000:1:3fff:fdfe", "192.0.2.1"),
+        // 6to4.
+        ("2002:c000:201:ff00::1", "192.0.2.1"),
+        // A local translator, with a prefix of 96 and of 64 bits.
+        ("64:ff9b:1::192.0.2.1", "64:ff9b:1::c000:201"),
+        ("64:ff9b:1:0:c0:2:100:0", "64:ff9b:1:0:c0:2:100:0"),
         ("192.0.2.1", "192.0.2.1"),
     ] {
         assert_eq!(key(ip(text)).to_string(), shown);
     }
-    let translated = ip("64:ff9b:1::192.0.2.1");
-    assert_eq!(
-        key(translated).to_string(),
-        "64:ff9b:1::/56",
-        "a local prefix, of which nothing is known"
-    );
+}
+
+#[cfg(feature = "serde")]
+#[test]
+fn a_file_can_describe_each_source() {
+    let inside = TrustedProxies::networks(["10.0.0.0/8".parse().unwrap()]);
+    for (text, source) in [
+        ("", ClientSource::default()),
+        ("trusted = 'none'\nheader = 'x-forwarded-for'", ClientSource::default()),
+        ("trusted.networks = ['10.0.0.0/8']", ClientSource::new(inside)),
+        (
+            "trusted = { hops = 2 }\nheader = 'forwarded'\nipv6_prefix = 64",
+            ClientSource::new(TrustedProxies::Hops(2)).forwarded().ipv6_prefix(64).unwrap(),
+        ),
+    ] {
+        assert_eq!(toml::from_str(text), Ok(source.clone()));
+        assert_eq!(toml::from_str(&toml::to_string(&source).unwrap()), Ok(source));
+    }
+
+    for (text, message) in [
+        ("ipv6_prefix = 0", "invalid ipv6_prefix 0: expected 1 to 128"),
+        ("header = 'x-real-ip'", "expected `x-forwarded-for` or `forwarded`"),
+        ("trusted.networks = ['10.0.0.0/33']", "expected a prefix of 0 to 32"),
+        ("trust = 'none'", "unknown field `trust`"),
+    ] {
+        let error = toml::from_str::<ClientSource>(text).unwrap_err().to_string();
+        assert!(error.contains(message), "{error}");
+    }
 }
 
 /// In express-rate-limit#502, an IPv6 client could use 2^72 keys.

@@ -53,6 +53,15 @@ fn each_style_describes_allowed_and_denied_requests() {
 }
 
 #[test]
+fn other_frameworks_get_the_headers_as_strings() {
+    let plan = plan("a", "50/min");
+    let decision = RateLimiter::new(plan.clone()).check_n("ada", 50);
+    let headers = HeaderStyle::Draft11.headers(&plan, decision);
+    let lines: Vec<_> = headers.map(|(name, value)| format!("{name}: {value}")).collect();
+    assert_eq!(lines, ["ratelimit-policy: \"a\";q=50;w=60", "ratelimit: \"a\";r=0;t=60"]);
+}
+
+#[test]
 fn times_are_rounded_up_and_left_out_if_no_wait_helps() {
     for (limit, costs, expected) in [
         ("1/1ns", &[1, 1][..], "'a';r=0;t=1 | 'a';q=1;w=1 | 1"),

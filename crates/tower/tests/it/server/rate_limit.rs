@@ -236,6 +236,22 @@ async fn clients_have_separate_limits() {
     }
 }
 
+#[cfg(feature = "axum")]
+#[tokio::test]
+async fn tests_can_mock_the_address_in_the_way_of_axum() {
+    use axum::extract::connect_info::MockConnectInfo;
+    use tower::ServiceExt;
+
+    let limiter = RateLimiter::new(TokenBucket::per_day(1));
+    let app = Router::new()
+        .route("/", routing::get(|| async {}))
+        .layer(RateLimitLayer::new(limiter.clone()))
+        .layer(MockConnectInfo(SocketAddr::from(([192, 0, 2, 1], 80))));
+
+    assert_eq!(app.oneshot(get("/")).await.unwrap().status(), StatusCode::OK);
+    assert!(!limiter.peek("192.0.2.1").is_allowed());
+}
+
 #[test]
 fn the_key_of_a_client_is_the_text_of_its_network() {
     let addresses = (0..=255).map(|octet| IpAddr::from([octet, 255 - octet, octet, octet]));

@@ -53,6 +53,27 @@ async fn plans_have_their_own_limits_and_names() {
 }
 
 #[tokio::test]
+async fn a_limit_can_come_with_the_request_and_change_without_a_second_burst() {
+    let layer = limit_all(two_per_second())
+        .limit(|request| header(&request.headers, "x-quota").parse().ok());
+
+    for (quota, expected, policy) in [
+        ("5/h", 5, "\"custom\";q=5;w=3600"),
+        ("3/h", 0, "\"custom\";q=3;w=3600"),
+        ("8/h", 3, "\"custom\";q=8;w=3600"),
+        ("none", 2, "\"default\";q=2;w=1"),
+    ] {
+        for index in 0..8 {
+            let mut request = get("/");
+            request.headers_mut().insert("x-quota", quota.parse().unwrap());
+            let response = send(&layer, request).await;
+            assert_eq!(response.status() == StatusCode::OK, index < expected, "{quota}");
+            assert_eq!(header(response.headers(), "ratelimit-policy"), policy);
+        }
+    }
+}
+
+#[tokio::test]
 async fn rules_see_paths_and_attributes() {
     let login = Rule::new("login", "1/min".parse().unwrap(), RuleKey::all());
     let trial = Rule::new("trial", "3/min".parse().unwrap(), "attribute:tenant".parse().unwrap());
@@ -224,6 +245,48 @@ async fn the_headers_describe_the_limit_that_refused() {
         let response = send(&layers, get("/")).await;
         assert_eq!(response.status(), status);
         assert_eq!(header(response.headers(), "ratelimit"), state);
+    }
+}
+
+/// As in ring-ratelimit#6.
+#[tokio::test]
+async fn of_two_layers_the_stricter_one_writes_the_headers_in_any_order_and_style() {
+    let layer = |limit: &str, style| {
+        let limit: voussoir_ratelimit::Limit = limit.parse().unwrap();
+        let limiter = RateLimiter::builder(limit).clock(&ManualClock::new()).build().unwrap();
+        limit_all(limiter).headers(style)
+    };
+    let styles = [
+        HeaderStyle::Draft11,
+        HeaderStyle::Draft07,
+        HeaderStyle::Draft06,
+        HeaderStyle::XRateLimit,
+        HeaderStyle::XRateLimitEpoch,
+    ];
+    let pairs = styles.into_iter().flat_map(|one| styles.map(|other| (one, other)));
+
+    for (strict_style, lax_style) in pairs {
+        for (strict, lax) in [("1/min", "100/h"), ("9/s", "10/h"), ("1/h", "1/min")] {
+            let mut expected =
+                send(&layer(strict, strict_style), get("/")).await.into_parts().0.headers;
+            // The time of day can pass a full second.
+            expected.remove("x-ratelimit-reset");
+
+            for is_strict_outside in [false, true] {
+                let mut layers = [layer(strict, strict_style), layer(lax, lax_style)];
+                layers.rotate_left(usize::from(is_strict_outside));
+                let [inner, outer] = layers;
+
+                let mut response =
+                    send(&tower::layer::util::Stack::new(inner, outer), get("/")).await;
+                response.headers_mut().remove("x-ratelimit-reset");
+                assert_eq!(
+                    *response.headers(),
+                    expected,
+                    "{lax} {lax_style:?} {is_strict_outside}"
+                );
+            }
+        }
     }
 }
 

@@ -273,7 +273,7 @@ fn escaping_a_path_neither_evades_a_rule_nor_gives_a_new_key() {
             assert!(!limiter.check(&to(other)).is_allowed(), "{other}");
         }
     }
-    for different in ["/users/70", "/users/%377", "/Users/7", "/users/7%2F"] {
+    for different in ["/users/70", "/users/%377", "/user/7", "/users/7%2F8"] {
         assert!(limiter.check(&to(different)).is_allowed(), "{different}");
     }
 }
@@ -342,7 +342,9 @@ fn a_new_rule_takes_over_the_states_of_the_same_name_and_key() {
             rule("moved", "10/h", "segment:id").path(path("/old/{id}/*")),
         ];
         let set = RuleSet::new(order, now).expect("valid");
-        limiter.0.reconfigure(set).expect("valid");
+        let restarted = limiter.0.reconfigure(set).expect("valid");
+        let restarted: Vec<_> = restarted.into_iter().map(|limit| limit.plan).collect();
+        assert_eq!(restarted, ["new", "by another key", "moved"]);
         let left = paths.map(|path| limiter.check_n(&to(path), 0).remaining());
         assert_eq!(left, [13, 10, 10, 5], "{order:?}");
         let other = RequestInfo { client: Some(client("203.0.113.8")), ..to("/kept") };
@@ -574,6 +576,14 @@ fn invalid_rules_are_rejected_by_name() {
             "invalid key segment:id in rule `a`: expected a path that contains {id}",
         ),
         (
+            vec![Rule::new("a", "1/s".parse().unwrap(), RuleKey::header("x key"))],
+            "invalid key `header:x key` in rule `a`: expected a name of printable",
+        ),
+        (
+            vec![Rule::new("a", "1/s".parse().unwrap(), RuleKey::attribute("a+client"))],
+            "invalid key `attribute:a+client` in rule `a`: expected a name of printable",
+        ),
+        (
             vec![rule("a", "1/s", "all").method("GET, POST")],
             "invalid methods \"GET, POST\" in rule `a`: expected a method such as GET",
         ),
@@ -638,6 +648,39 @@ fn a_rule_that_is_never_reached_is_refused() {
 }
 
 #[test]
+fn code_can_build_each_key_of_a_file() {
+    let key = RuleKey::header("a").and(RuleKey::attribute("b")).and(RuleKey::segment("c"));
+    assert_eq!(RuleKey::client().and(key).to_string(), "client+header:a+attribute:b+segment:c");
+    assert_eq!(RuleKey::all().and(RuleKey::client()), RuleKey::client());
+}
+
+#[test]
+fn rules_count_their_decisions_also_across_a_reload() {
+    let counts = |limiter: &Limiter| -> Vec<String> {
+        let stats = limiter.0.stats().into_iter();
+        stats.map(|rule| format!("{} {}/{}", rule.name, rule.allowed, rule.denied)).collect()
+    };
+    let rules = [
+        rule("all", "100/h", "all"),
+        rule("users", "3/h", "segment:id").path(path("/users/{id}/*")),
+        rule("shadow", "1/h", "all").shadow(true),
+        rule("unused", "1/h", "all").method("PUT"),
+    ];
+    let limiter = limiter(RuleOrder::AllMatch, rules);
+
+    // This path has two keys in the rule for users.
+    assert_eq!(passing(&limiter, &to("/users/a%2Fb")), 3);
+    assert_eq!(counts(&limiter), ["all 3/0", "users 3/7", "shadow 1/9", "unused 0/0"]);
+
+    let rules = [rule("new", "1/h", "all"), rule("users", "5/h", "client")];
+    let set = RuleSet::new(RuleOrder::AllMatch, rules).unwrap();
+    limiter.0.reconfigure(set.clone()).unwrap();
+    assert_eq!(passing(&limiter, &to("/")), 1);
+    assert_eq!(counts(&limiter), ["new 1/9", "users 4/7"]);
+    assert_eq!(limiter.0.rule_set(), set);
+}
+
+#[test]
 fn a_key_can_be_read_from_its_text() {
     for text in ["all", "client", "header:x-api-key", "attribute:a:b", "client+segment:id"] {
         assert_eq!(text.parse::<RuleKey>().expect(text).to_string(), text);
@@ -682,29 +725,6 @@ fn tokens_return_to_the_state_that_keys_without_room_share() {
         assert_eq!(on_threads(4, tries), 40);
         assert!(limiter.check_n(&request(0), 0).is_allowed());
         assert_eq!(left.lock().expect("no panic")["tenant without room"], 100_000 - 40);
-    }
-}
-
-/// Servers behind a gateway resolve these paths to `/login`, so clients could evade the limit
-/// (issue 15).
-#[test]
-fn no_spelling_of_a_path_evades_a_rule() {
-    let login = || [rule("login", "1/h", "all").path(path("/login"))];
-    for spelling in [
-        "//login",
-        "/%6Cogin",
-        "/./login",
-        "/x/../login",
-        "/%2e/login",
-        "/x/%2E%2e/login",
-        "/login/.",
-        "/login/x/..",
-        "/a/b/c/../../../login",
-        "/../login",
-    ] {
-        let limiter = limiter(RuleOrder::FirstMatch, login());
-        assert!(limiter.check(&to("/login")).is_allowed());
-        assert!(!limiter.check(&to(spelling)).is_allowed(), "{spelling}");
     }
 }
 

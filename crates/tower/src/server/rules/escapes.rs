@@ -1,0 +1,67 @@
+//! The kinds of percent-decoding that servers use.
+
+use percent_encoding::{percent_decode_str, percent_encode_byte};
+
+/// Decodes all escapes. Invalid UTF-8 stays escaped, because another round of decoding may complete it.
+pub(super) fn decode(text: &str) -> String {
+    escape_invalid_utf8(&percent_decode_str(text).collect::<Vec<_>>())
+}
+
+/// Decodes each segment, so `%2F` does not separate segments.
+pub(super) fn decode_except_slashes(path: &str) -> String {
+    let segments = path.split('/').map(|segment| decode(segment).replace('/', "%2F"));
+    segments.collect::<Vec<_>>().join("/")
+}
+
+/// Decodes all escapes, and replaces invalid UTF-8 with U+FFFD.
+pub(super) fn decode_lossy(text: &str) -> String {
+    String::from_utf8_lossy(&percent_decode_str(text).collect::<Vec<_>>()).into_owned()
+}
+
+/// Also decodes `%u002F`, and overlong UTF-8 such as `%C0%AF`, like old versions of IIS and Java.
+pub(super) fn decode_legacy(text: &str) -> String {
+    let bytes: Vec<_> = percent_decode_str(text).collect();
+    let mut decoded = Vec::new();
+
+    let mut rest = &bytes[..];
+    while let [first, others @ ..] = rest {
+        if let Some((char, length)) = utf16_escape(rest).or_else(|| overlong_utf8(rest)) {
+            decoded.extend(char.encode_utf8(&mut [0; 4]).bytes());
+            rest = &rest[length..];
+        } else {
+            decoded.push(*first);
+            rest = others;
+        }
+    }
+    escape_invalid_utf8(&decoded)
+}
+
+/// Converts bytes into a string without losing any.
+pub(crate) fn escape_invalid_utf8(bytes: &[u8]) -> String {
+    let mut text = String::with_capacity(bytes.len());
+    for chunk in bytes.utf8_chunks() {
+        text.push_str(chunk.valid());
+        text.extend(chunk.invalid().iter().copied().map(percent_encode_byte));
+    }
+    text
+}
+
+/// Returns the character and the length of the `%uXXXX` with which `bytes` start.
+fn utf16_escape(bytes: &[u8]) -> Option<(char, usize)> {
+    let [b'%', b'u' | b'U', digits @ ..] = bytes.first_chunk::<6>()? else { return None };
+    let add_digit = |code: u32, digit: &u8| Some(code << 4 | char::from(*digit).to_digit(16)?);
+
+    Some((char::from_u32(digits.iter().try_fold(0, add_digit)?)?, 6))
+}
+
+/// Returns the first character and its length, if it has more bytes than it needs.
+fn overlong_utf8(bytes: &[u8]) -> Option<(char, usize)> {
+    let first = *bytes.first()?;
+    let length @ 2..=6 = first.leading_ones() as usize else { return None };
+
+    let add_byte = |code: u32, byte: &u8| code << 6 | u32::from(byte & 0x3F);
+    let code = bytes.get(1..length)?.iter().fold(u32::from(first & (0x7F >> length)), add_byte);
+    let char = char::from_u32(code)?;
+
+    (char.len_utf8() < length).then_some((char, length))
+}

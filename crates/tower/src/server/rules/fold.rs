@@ -1,0 +1,84 @@
+//! Compares the segments of one reading of a path as leniently as any router does.
+
+use std::borrow::Cow;
+use std::cell::OnceCell;
+
+use unicode_normalization::UnicodeNormalization;
+
+use super::escapes::decode_lossy;
+use super::readings::trim;
+
+/// One reading of a path, split at its slashes.
+pub(super) struct FoldedPath<'a> {
+    pub(super) segments: Vec<Segment<'a>>,
+    pub(super) has_trailing_slash: bool,
+}
+
+pub(super) struct Segment<'a> {
+    pub(super) text: &'a str,
+    folded: OnceCell<Cow<'a, str>>,
+}
+
+impl<'a> FoldedPath<'a> {
+    pub(super) fn new(reading: &'a str) -> Self {
+        let relative = reading.strip_prefix('/').unwrap_or(reading);
+        let segments = relative.split_terminator('/');
+
+        Self {
+            segments: segments.map(|text| Segment { text, folded: OnceCell::new() }).collect(),
+            has_trailing_slash: relative.ends_with('/'),
+        }
+    }
+}
+
+impl Segment<'_> {
+    pub(super) fn folded(&self) -> &str {
+        self.folded.get_or_init(|| fold(self.text))
+    }
+}
+
+/// Returns the same string for all spellings of a segment that some router treats as equal.
+pub(super) fn fold(segment: &str) -> Cow<'_, str> {
+    let is_folded = |byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-' | b'_');
+    if segment.bytes().all(is_folded) {
+        return without_leading_zeros(segment).into();
+    }
+
+    // Some servers decode a path like a form.
+    let decoded = decode_lossy(segment).replace('+', " ");
+    let folded: String = decoded.nfkd().flat_map(fold_case).map(to_ascii_digit).collect();
+    let trimmed = trim(&folded);
+    // Windows ignores dots and spaces at the end of a file name.
+    let trimmed = trimmed.trim_end_matches(['.', ' ']);
+
+    without_leading_zeros(trimmed).to_owned().into()
+}
+
+/// Servers compare in lower or in upper case, and only the latter equates `ſ` and `s`.
+fn fold_case(char: char) -> impl Iterator<Item = char> {
+    // Turkish servers read `İ` as `i`.
+    const DOT_ABOVE: char = '\u{307}';
+
+    let upper = char.to_lowercase().flat_map(char::to_uppercase);
+    upper.flat_map(char::to_lowercase).filter(|char| *char != DOT_ABOVE)
+}
+
+/// Flask's `<int:id>` accepts the digits of all scripts. Unicode stores each script's digits in a row, from 0 to 9.
+fn to_ascii_digit(digit: char) -> char {
+    if digit.is_ascii() || !digit.is_numeric() {
+        return digit;
+    }
+    let value = ('\0'..digit).rev().take_while(|char| char.is_numeric()).count() % 10;
+    char::from(b'0' + value as u8)
+}
+
+/// Routers that parse a number read `007` as `7`.
+fn without_leading_zeros(segment: &str) -> &str {
+    if !segment.starts_with('0') || !segment.bytes().all(|byte| byte.is_ascii_digit()) {
+        return segment;
+    }
+    match segment.trim_start_matches('0') {
+        "" => "0",
+        number => number,
+    }
+}

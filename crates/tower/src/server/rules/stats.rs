@@ -1,0 +1,41 @@
+use std::sync::atomic::{AtomicU64, Ordering};
+
+/// The decisions of one rule, from [`Rules::stats`](crate::Rules::stats).
+///
+/// A request that only other rules deny is in neither count, because it takes no tokens of this rule. The same holds
+/// for a request that is refused before a limiter decides, for example because it lacks a key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize))]
+#[non_exhaustive]
+pub struct RuleStats {
+    /// The name of the rule.
+    pub name: String,
+    /// Requests that were within the limit of this rule, and that no other rule denied.
+    pub allowed: u64,
+    /// Requests that exceeded the limit of this rule. A shadow rule has let them pass.
+    pub denied: u64,
+}
+
+#[derive(Default)]
+pub(super) struct RuleCounters {
+    allowed: AtomicU64,
+    denied: AtomicU64,
+}
+
+impl RuleCounters {
+    pub(super) fn add_allowed(&self) {
+        self.allowed.fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub(super) fn add_denied(&self) {
+        self.denied.fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub(super) fn stats(&self, name: &str) -> RuleStats {
+        RuleStats {
+            name: name.to_owned(),
+            allowed: self.allowed.load(Ordering::Relaxed),
+            denied: self.denied.load(Ordering::Relaxed),
+        }
+    }
+}

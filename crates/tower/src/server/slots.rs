@@ -1,0 +1,172 @@
+//! Reuses the time slots of a leaky bucket when the clients that wait for them disconnect.
+//!
+//! Otherwise, new requests would be delayed or refused in front of an idle service. A refund is no remedy: it frees the
+//! *last* slot of the queue, which another request still holds, so two requests would start together. Instead, the next
+//! request with the same key inherits the abandoned slot and its tokens. The limiter sees neither step, so this also
+//! works if several processes share a queue in Redis.
+
+use std::collections::BTreeMap;
+use std::hash::{BuildHasher, RandomState};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::time::{Instant, sleep_until};
+use voussoir_ratelimit::{Answer, Decision, Key, Plan, RateLimit};
+
+/// Bounds the memory of one limiter. Further slots stay unused.
+const MAX_ABANDONED: usize = 10_000;
+const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A limiter, and the slots that its requests have abandoned.
+#[derive(Clone)]
+pub(crate) struct SlotLimiter {
+    pub(crate) limiter: Arc<dyn RateLimit>,
+    abandoned: Arc<AbandonedSlots>,
+}
+
+/// The decision on a request, and the slots that it must wait for.
+pub(crate) struct Checked {
+    pub(crate) decision: Decision,
+    pub(crate) plan: Plan,
+    pub(crate) slots: Vec<Slot>,
+}
+
+/// The time at which a delayed request may start. If you drop it, the next request inherits it.
+pub(crate) struct Slot {
+    abandoned: Arc<AbandonedSlots>,
+    position: Position,
+    /// `None` once the slot is used or refunded.
+    reservation: Option<(Decision, Plan)>,
+    is_inherited: bool,
+}
+
+/// The hash of a slot's queue, and the start of the slot.
+type Position = (u64, Instant);
+
+#[derive(Default)]
+struct AbandonedSlots {
+    /// Spares most requests the hash and the lock.
+    has_slots: AtomicBool,
+    hasher: RandomState,
+    table: Mutex<SlotTable>,
+}
+
+#[derive(Default)]
+struct SlotTable {
+    slots: BTreeMap<Position, (Decision, Plan)>,
+    next_sweep: Option<Instant>,
+}
+
+impl SlotLimiter {
+    pub(crate) fn new(limiter: impl RateLimit) -> Self {
+        Self { limiter: Arc::new(limiter), abandoned: Arc::default() }
+    }
+
+    /// Gives a request the earliest abandoned slot of its queue, or else asks the limiter.
+    pub(crate) fn check(&self, key: &Key<'_>, cost: u32) -> Answer<Checked> {
+        let abandoned = &self.abandoned;
+        // The length of a slot depends on the cost.
+        let queue = || abandoned.hasher.hash_one((key.id(), key.plan(), key.limit(), cost));
+
+        if abandoned.has_slots.load(Ordering::Relaxed)
+            && let Some(inherited) = abandoned.inherit(queue())
+        {
+            return Answer::Now(inherited);
+        }
+
+        match self.limiter.check(key, cost) {
+            Answer::Now(decided) => Answer::Now(abandoned.reserve(decided, queue)),
+            later => {
+                let abandoned = Arc::clone(abandoned);
+                let queue = queue();
+                Answer::later(async move { abandoned.reserve(later.await, || queue) })
+            }
+        }
+    }
+}
+
+impl Checked {
+    /// Waits until the request may start.
+    pub(crate) async fn wait(&self) {
+        if let Some(start) = self.slots.iter().map(|slot| slot.position.1).max() {
+            sleep_until(start).await;
+        }
+    }
+
+    /// Keeps other requests from inheriting the slots.
+    pub(crate) fn use_slots(&mut self) {
+        for slot in &mut self.slots {
+            slot.reservation = None;
+        }
+        self.slots.clear();
+    }
+
+    /// Returns whether the tokens of this request are those of an abandoned one.
+    pub(crate) fn is_inherited(&self) -> bool {
+        self.slots.iter().any(|slot| slot.is_inherited)
+    }
+}
+
+impl AbandonedSlots {
+    fn reserve(
+        self: &Arc<Self>,
+        (decision, plan): (Decision, Plan),
+        queue: impl FnOnce() -> u64,
+    ) -> Checked {
+        if decision.delay().is_zero() || !decision.is_allowed() {
+            return Checked { decision, plan, slots: Vec::new() };
+        }
+        let position = (queue(), Instant::now() + decision.delay());
+        self.with_slot(decision, plan, position, false)
+    }
+
+    fn inherit(self: &Arc<Self>, queue: u64) -> Option<Checked> {
+        let now = Instant::now();
+        let mut table = self.table.lock();
+        table.remove_expired(now);
+
+        let earliest = table.slots.range((queue, now)..).next().map(|(position, _)| *position);
+        let earliest = earliest.filter(|(found, _)| *found == queue);
+        let slot = earliest.and_then(|position| table.slots.remove_entry(&position));
+        self.has_slots.store(!table.slots.is_empty(), Ordering::Relaxed);
+        drop(table);
+
+        let (position, (decision, plan)) = slot?;
+        Some(self.with_slot(decision, plan, position, true))
+    }
+
+    fn with_slot(
+        self: &Arc<Self>,
+        decision: Decision,
+        plan: Plan,
+        position: Position,
+        is_inherited: bool,
+    ) -> Checked {
+        let reservation = Some((decision, plan.clone()));
+        let slot = Slot { abandoned: Arc::clone(self), position, reservation, is_inherited };
+        Checked { decision, plan, slots: vec![slot] }
+    }
+}
+
+impl SlotTable {
+    fn remove_expired(&mut self, now: Instant) {
+        if self.next_sweep.is_none_or(|due| due <= now) {
+            self.slots.retain(|(_, start), _| *start >= now);
+            self.next_sweep = Some(now + SWEEP_INTERVAL);
+        }
+    }
+}
+
+impl Drop for Slot {
+    fn drop(&mut self) {
+        let Some(reservation) = self.reservation.take() else { return };
+
+        let mut table = self.abandoned.table.lock();
+        if table.slots.len() < MAX_ABANDONED {
+            table.slots.insert(self.position, reservation);
+            self.abandoned.has_slots.store(true, Ordering::Relaxed);
+        }
+    }
+}

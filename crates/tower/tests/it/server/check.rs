@@ -1,0 +1,142 @@
+//! `RateLimitLayer::check`, which frameworks without tower call.
+
+use std::net::SocketAddr;
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use http::Request;
+use proptest::prelude::*;
+use proptest::sample::select;
+use tokio::time::Instant;
+use voussoir_ratelimit::{LeakyBucket, ManualClock, RateLimiter, TokenBucket};
+use voussoir_tower::{
+    ClientSource, HeaderStyle, RateLimitLayer, RequestHead, Rule, RuleKey, RuleOrder, RuleSet,
+    Rules, TrustedProxies,
+};
+
+use crate::support::{limit_all, now, send};
+
+fn one_per_hour() -> RateLimiter {
+    RateLimiter::builder(TokenBucket::per_hour(1)).clock(&ManualClock::new()).build().unwrap()
+}
+
+fn behind_a_proxy(layer: RateLimitLayer) -> RateLimitLayer {
+    layer.clients(ClientSource::new(TrustedProxies::networks(["10.0.0.1".parse().unwrap()])))
+}
+
+fn rules(style: HeaderStyle) -> RateLimitLayer {
+    let rule = |name: &str, key| {
+        Rule::new(name, "2/h".parse().unwrap(), key).path(format!("/{name}").parse().unwrap())
+    };
+    let rules = [
+        rule("login", RuleKey::client()).method("POST"),
+        rule("api", RuleKey::header("x-key")).refuse_without_key(),
+    ];
+    let rules = Rules::new(RuleSet::new(RuleOrder::AllMatch, rules).unwrap(), |rule| {
+        RateLimiter::builder(rule.plan()).clock(&ManualClock::new()).build()
+    });
+    behind_a_proxy(RateLimitLayer::by_rules(rules.unwrap())).headers(style)
+}
+
+proptest! {
+    #[test]
+    fn check_answers_like_the_layer(
+        style in select(&[HeaderStyle::Draft11, HeaderStyle::Draft06, HeaderStyle::None][..]),
+        requests in prop::collection::vec((
+            select(&["GET", "POST"][..]),
+            select(&["/login", "/%2Flogin?a", "http://a/api", "/other"][..]),
+            prop::option::weighted(0.9, select(&["10.0.0.1:80", "192.0.2.1:80"][..])),
+            prop::collection::vec((select(&["x-key", "x-forwarded-for"][..]), "192\\.0\\.2\\.[12]"), 0..3),
+        ), 1..12),
+    ) {
+        let (layer, checker) = (rules(style), rules(style));
+        for (method, target, peer, headers) in requests {
+            let peer = peer.map(|peer| peer.parse::<SocketAddr>().unwrap());
+            let mut request = Request::builder().method(method).uri(target);
+            for (name, value) in &headers {
+                request = request.header(*name, value);
+            }
+            if let Some(peer) = peer {
+                request = request.extension(peer);
+            }
+            let response = now(send(&layer, request.body("".into()).unwrap()));
+
+            let head = RequestHead::new(method, target).headers(headers).peer(peer.map(|peer| peer.ip()));
+            let verdict = now(checker.check(head));
+
+            prop_assert_eq!(verdict.status(), response.status().as_u16());
+            prop_assert_eq!(verdict.is_allowed(), response.status() == 200);
+            prop_assert_eq!(verdict.headers().count(), response.headers().len());
+            prop_assert_eq!(&verdict.into_header_map(), response.headers());
+        }
+    }
+}
+
+#[test]
+fn a_verdict_has_the_decision_for_a_key_in_an_extension() {
+    let limits = RateLimitLayer::by_key(one_per_hour(), |request| {
+        Some((*request.extensions.get::<&str>()?).into())
+    });
+    let check =
+        |account: &'static str| now(limits.check(RequestHead::new("GET", "/").extension(account)));
+
+    for (account, is_allowed) in [("ada", true), ("ada", false), ("bob", true)] {
+        let decision = check(account).decision().unwrap();
+        assert_eq!((decision.is_allowed(), decision.remaining()), (is_allowed, 0));
+    }
+    assert_eq!(check("ada").refusal().unwrap().retry_after(), Some(Duration::from_secs(3600)));
+}
+
+#[test]
+fn an_invalid_head_gets_400_and_takes_no_token() {
+    let limits = limit_all(one_per_hour());
+    let too_many = (0..40_000).map(|number| (format!("x-{number}"), ""));
+    for head in [
+        RequestHead::new("", "/"),
+        RequestHead::new("G T", "/"),
+        RequestHead::new("GET", ""),
+        RequestHead::new("GET", "login"),
+        RequestHead::new("GET", "not a path"),
+        RequestHead::new("GET", "/").headers(too_many),
+    ] {
+        assert_eq!(now(limits.check(head)).status(), 400);
+    }
+    assert_eq!(
+        now(limits.check(RequestHead::new("GET", b"/ \"<>`{}|^\xFF?\"<>`{}|^\xFF"))).status(),
+        200
+    );
+}
+
+#[test]
+fn an_invalid_line_of_the_proxy_does_not_uncover_a_forged_one() {
+    let limits = behind_a_proxy(RateLimitLayer::new(one_per_hour()));
+    let statuses = ["6.6.6.1", "6.6.6.2"].map(|forged| {
+        let lines = [("X-Forwarded-For", forged), ("X-Forwarded-For", "\0, 203.0.113.7")];
+        let head = RequestHead::new("GET", "/").headers(lines).peer(Some([10, 0, 0, 1].into()));
+        now(limits.check(head)).status()
+    });
+    assert_eq!(statuses, [200, 429]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn check_waits_for_a_leaky_bucket() {
+    let limits = limit_all(RateLimiter::new(LeakyBucket::per_second(1).queue(1)));
+    let start = Instant::now();
+    for seconds in 0..3 {
+        let (parts, ()) = Request::new(()).into_parts();
+        assert!(limits.check(parts).await.is_allowed());
+        assert_eq!(start.elapsed().as_secs(), seconds);
+    }
+}
+
+#[test]
+fn the_recipes_for_other_frameworks_pass_their_tests() {
+    if std::env::var_os("VOUSSOIR_LONG").is_none() {
+        let reason = "the recipes in examples/frameworks need VOUSSOIR_LONG=1";
+        return voussoir_core::internal::report_skipped_test(reason);
+    }
+    let recipes = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../examples/frameworks");
+    let status = Command::new(env!("CARGO")).arg("test").current_dir(recipes).status();
+    assert!(status.unwrap().success());
+}

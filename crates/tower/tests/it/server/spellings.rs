@@ -1,0 +1,199 @@
+//! No spelling of a request evades a rule, reaches a more generous rule, or gets a new key. Other requests are unharmed.
+
+use std::collections::BTreeSet;
+
+use proptest::prelude::*;
+use voussoir_ratelimit::{ManualClock, RateLimiter};
+use voussoir_tower::{
+    RateLimitLayer, RefusalReason, RequestHead, Rule, RuleOrder, RuleSet, Rules, path_readings,
+};
+
+use crate::support::now;
+
+/// Returns a rule that is named after its path.
+fn rule(path: &str, limit: &str, key: &str) -> Rule {
+    Rule::new(
+        format!("rule {}", path.escape_default()),
+        limit.parse().unwrap(),
+        key.parse().unwrap(),
+    )
+    .path(path.parse().unwrap())
+}
+
+fn first_match(rules: impl IntoIterator<Item = Rule>) -> Rules {
+    let set = RuleSet::new(RuleOrder::FirstMatch, rules).unwrap();
+    Rules::new(set, |rule| RateLimiter::builder(rule.plan()).clock(&ManualClock::new()).build())
+        .unwrap()
+}
+
+fn status_of(rules: &Rules, head: RequestHead) -> u16 {
+    now(RateLimitLayer::by_rules(rules.clone()).check(head)).status()
+}
+
+fn status(rules: &Rules, target: &str) -> u16 {
+    status_of(rules, RequestHead::new("GET", target))
+}
+
+/// Sends each spelling, and then `path`, which must find its only token taken.
+fn assert_counted_like(pattern: &str, key: &str, path: &str, spellings: &str) {
+    for spelling in spellings.split_whitespace() {
+        let rules = first_match([rule(pattern, "1/h", key)]);
+        assert_eq!([status(&rules, spelling), status(&rules, path)], [200, 429], "{spelling}");
+    }
+}
+
+#[test]
+fn no_spelling_evades_a_rule() {
+    let spellings = r"
+        /%6Cogin /%2flogin /%2Flogin%2F /%256Cogin /%25252flogin /%%36%43ogin
+        //login /login/ /login// /\login /%5Clogin /login\ /%255clogin
+        /./login /x/../login /%2e/login /x/%2E%2e/login /login/. /login/x/.. /../login /a/b/c/../../../login
+        /x%2F..%2Flogin /x/%252e%252e/login /x\..\login /x//../login /login/x//../.. /a%2Fb/../login /a%2Fb/%2e%2e/login
+        /LOGIN /LoGiN/ /%4Cogin /logın /LOGİN /ｌｏｇｉｎ /／login /x/．．/login
+        /login;a=b /login;a/b /;a/login /x/..;/login /x/%2e%2e%3Ba/login /login;a%2Fb /x;%2F/../login
+        //host/login /\host/login /login%3Fa/b /login%23a/b /login#a/b /x#/../login /login?/../x
+        http://host/login HTTP://host:80//LOGIN?x
+        /login%00 /login%00.png /login%20 /%20login /login%0A /log%09in /login%C2%A0 /login%EF%BB%BF /login. /login+
+        /login/%20 /x/.%09./login /%u006Cogin /%C1%ACogin /%C0%AFlogin /x/%C0%AE%E0%80%AE/login /login%FF /login/%A0";
+    assert_counted_like("/login", "all", "/login", spellings);
+
+    // Many servers resolve nothing.
+    let spellings =
+        "/api/.. /api/../x /api/%2e%2e/x /API/../x /%61pi/../x /x/../api/%2e%2e /api%2F../x";
+    assert_counted_like("/api/*", "all", "/api", spellings);
+
+    let spellings =
+        "/users/../posts /users//posts /users/a%2Fb/posts /users/;/posts /users/%3F/POSTS";
+    assert_counted_like("/users/{id}/posts", "all", "/users/7/posts", spellings);
+
+    let spellings = "/Stra%C3%9Fe/caf%c3%a9 /STRASSE/CAFÉ /straẞe/cafe%CC%81 /straße/caf%C3%25A9";
+    assert_counted_like("/straße/café", "all", "/straße/café", spellings);
+}
+
+#[test]
+fn no_spelling_gets_a_new_key() {
+    for (path, spellings) in [
+        (
+            "/users/ada",
+            "/users/%61da /users/%2561da /users/ADA /users/ada;1 /users/ada%20 /users/x%2F..%2Fada",
+        ),
+        (
+            "/users/7",
+            "/users/007 /users/%2B7 /users/%D9%A7 /users/７ /users/7%00a /users/7%2F /users/7#1",
+        ),
+        ("/users/0", "/users/000"),
+        ("/users/a%2Fb", "/users/a%2fb /users/%61%2F%62 /users/a%252Fb /users/a%2F%2562"),
+        ("/users/a%20b", "/users/a+b /users/a%2Bb"),
+        ("/users/a%EF%BF%BD", "/users/a%FE /users/a%FF"),
+    ] {
+        assert_counted_like("/users/{id}", "segment:id", path, spellings);
+    }
+}
+
+#[test]
+fn no_spelling_reaches_an_exemption_alone() {
+    let exempt = ["/health", "/static/*", "/hooks/{id}", "/café", "/Status.JSON"];
+    let rules = || {
+        let exempt = exempt.map(|path| rule(path, "unlimited", "all"));
+        first_match(exempt.into_iter().chain([rule("/*", "blocked", "all")]))
+    };
+
+    let spellings = r"/HEALTH /health/ //health /%68ealth /health;a /health%20 /x/../health /login/../health
+        /static/../login /static/..%2Flogin /static/..;/login /static\..\login /static/%252e%252e/login
+        /static%2Fa /login%3F/../static/a /login#/../static/a /hooks/a%2Fb /hooks/.. /hooks// /status.json";
+    for spelling in spellings.split_whitespace() {
+        assert_eq!(status(&rules(), spelling), 429, "{spelling}");
+    }
+
+    let paths =
+        "/health /health?a=/../b http://host/health /static/ /static/A%20b/c.d;e /static/a%2Fb
+        /static/.well-known /hooks/%C3%84 /café /caf%C3%A9 /Status.JSON";
+    for path in paths.split_whitespace() {
+        assert_eq!(status(&rules(), path), 200, "{path}");
+    }
+}
+
+#[test]
+fn other_paths_are_neither_counted_nor_refused() {
+    let rules = first_match(["/login", "/admin/*"].map(|path| rule(path, "blocked", "all")));
+    let paths = "/ * /logins /login/x /login.css /x/login /x%2Flogin /x/admin/a;b /x?/../login /100% /a<b>
+        /@shop%2Fcart /wiki/%E4%B8%AD%E6%96%87%EF%BC%9F /matrix;a=1/b;c=2//d/ /dav/C%3A%5Cusers%5Ca%20b%5C
+        /fetch/https%3A%2F%2Fexample.com%2Flogin%3Fnext%3D%252Fa%2520b%3Bc%23top";
+    for path in paths.split_whitespace() {
+        assert_eq!(status(&rules, path), 200, "{path}");
+    }
+    assert_eq!(status(&rules, &"/a%20b".repeat(5_000)), 200);
+}
+
+#[test]
+fn other_values_have_their_own_keys() {
+    let rules = first_match([rule("/users/{id}", "1/h", "segment:id")]);
+    for id in "7 70 0 a a.b a.c a-b a%20b ab a%2Fb a%2Fc á 10.0.0.1 10.0.0.2 中 文 a@b.c".split(' ')
+    {
+        assert_eq!(status(&rules, &format!("/users/{id}")), 200, "{id}");
+    }
+}
+
+#[test]
+fn a_request_counts_once_however_many_readings_it_has() {
+    let rules = first_match([rule("/login", "3/h", "all"), rule("/*", "5/h", "all")]);
+    assert_eq!([(); 4].map(|()| status(&rules, "/x/..%2F/LOGIN;a")), [200, 200, 200, 429]);
+    assert_eq!([(); 3].map(|()| status(&rules, "/x")), [200, 200, 429]);
+}
+
+#[test]
+fn a_path_with_too_many_readings_or_keys_is_refused_unless_no_rule_needs_it() {
+    let many_readings = format!("/%{}6Cogin", "25".repeat(100));
+    let long_readings = format!("/{}/..%252F;a", "a".repeat(30_000));
+    let many_keys = format!("/%{}61", "25".repeat(20));
+
+    for path in [many_readings, long_readings, many_keys] {
+        let enforced = || rule("/{id}/*", "1/h", "segment:id");
+        let limits = RateLimitLayer::by_rules(first_match([enforced()]));
+        let verdict = now(limits.check(RequestHead::new("GET", &path)));
+        assert_eq!(verdict.status(), 400);
+        assert_eq!(verdict.refusal().unwrap().reason(), RefusalReason::PathAmbiguous);
+
+        let all = Rule::new("all", "1/h".parse().unwrap(), "all".parse().unwrap());
+        let rules = first_match([enforced().shadow(true), all]);
+        assert_eq!([status(&rules, &path), status(&rules, &path)], [200, 429]);
+    }
+}
+
+#[test]
+fn a_repeated_header_neither_evades_a_rule_nor_gets_a_new_key() {
+    let head = |values: &[&str]| {
+        RequestHead::new("GET", "/").headers(values.iter().map(|value| ("x-key", value)))
+    };
+    for values in [["ada", "invented"], ["invented", "ada"]] {
+        let by_key = rule("/", "1/h", "header:x-key");
+        for rule in [by_key, rule("/", "1/h", "all").header("x-key", "ada")] {
+            let rules = first_match([rule]);
+            assert_eq!(status_of(&rules, head(&values)), 200);
+            assert_eq!(status_of(&rules, head(&["ada"])), 429, "{values:?}");
+        }
+
+        let exempt = rule("/", "unlimited", "all").header("x-key", "invented");
+        let rules = first_match([exempt, rule("/*", "blocked", "all")]);
+        assert_eq!(status_of(&rules, head(&values)), 429, "{values:?}");
+    }
+}
+
+proptest! {
+    /// So a chain of proxies finds no path that the rules have not seen.
+    #[test]
+    fn the_readings_of_a_reading_are_readings(path in r"/(a|/|\.|\.\.|%2F|%2e|%25|%|;|\\|#|%00|%20|%C0|%AF|／){0,8}") {
+        let readings = |path| Some(path_readings(path)?.collect::<BTreeSet<_>>());
+        let Some(all) = readings(&path) else { return Ok(()) };
+        for reading in &all {
+            prop_assert!(readings(reading).is_some_and(|further| further.is_subset(&all)), "{reading}");
+        }
+    }
+
+    #[test]
+    fn no_target_panics(target in prop::collection::vec(prop_oneof![any::<u8>(), Just(b'%'), Just(b'/')], 0..24)) {
+        let rules = first_match([rule("/{id}/*", "1/h", "segment:id")]);
+        let status = status_of(&rules, RequestHead::new("GET", [b"/", &target[..]].concat()));
+        prop_assert!(matches!(status, 200 | 400));
+    }
+}
