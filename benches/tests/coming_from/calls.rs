@@ -81,6 +81,24 @@ fn calls_end_as_in_backon() {
     assert_eq!(theirs(timed, true), delays(u32::MAX, Transient));
 }
 
+#[test]
+fn a_plain_retry_ends_as_in_backon() {
+    for is_transient in [true, false] {
+        let mut theirs = Vec::new();
+        let options = ExponentialBuilder::new().with_min_delay(MS).with_max_times(2);
+        let call = (|| FAILURE).retry(options).sleep(|_| {}).when(|()| is_transient);
+        let their_result = call.notify(|(), delay| theirs.push(delay)).call();
+
+        let mut ours = Vec::new();
+        let should_retry = |(): &(), delay| {
+            ours.extend(is_transient.then_some(delay));
+            is_transient
+        };
+        let result = Retry::new(Backoff::exponential(MS)).call_if(|| FAILURE, should_retry);
+        assert_eq!((their_result, theirs), (result, ours));
+    }
+}
+
 #[tokio::test]
 async fn a_refusal_extends_the_delay_as_adjust_does() {
     let mut theirs = Vec::new();
@@ -95,19 +113,16 @@ async fn calls_end_as_in_tokio_retry() {
     let calls = Cell::new(0);
     let action = || ready(Err::<(), u32>(calls.replace(calls.get() + 1)));
     let strategy = || FixedInterval::new(MS).take(2);
-    let policy =
-        Policy::builder().retry(Retry::new(MS).max_attempts(3).idempotent()).build().unwrap();
+    let retry = Retry::new(MS).max_attempts(3);
 
     assert_eq!(tokio_retry::Retry::start(strategy(), action).await, Err(2));
     calls.set(0);
-    assert_eq!(policy.call_async(|_| action()).await.unwrap_err().into_inner(), Some(2));
+    assert_eq!(retry.call_async(action).await, Err(2));
 
     calls.set(0);
     assert_eq!(tokio_retry::RetryIf::start(strategy(), action, |&n: &u32| n == 0).await, Err(1));
     calls.set(0);
-    let classify = |&n: &u32| if n == 0 { Transient } else { Permanent };
-    let ours = policy.call_async_with(|_| action(), classify, |_, _| {}).await;
-    assert_eq!(ours.unwrap_err().into_inner(), Some(1));
+    assert_eq!(retry.call_async_if(action, |&n, _| n == 0).await, Err(1));
 }
 
 fn protect(breaker: CircuitBreakerBuilder) -> Policy {
@@ -210,7 +225,7 @@ async fn recloser_opens_one_call_later() {
 
         let success = || ready(Ok::<(), ()>(()));
         let is_closed = AsyncRecloser::from(theirs).call(success()).await.is_ok();
-        assert_eq!(ours.call_async(|_| success()).await.is_ok(), is_closed);
+        assert_eq!(ours.call_once_async(success()).await.is_ok(), is_closed);
     }
 }
 
