@@ -231,7 +231,7 @@ impl Bulkhead {
         let call = shared.change(|state| state.join(*client, time))?;
         let waiter = Waiter { bulkhead: self, call };
 
-        match select(pin!(waiter.take_permit(timer)), pin!(timer.sleep(time))).await {
+        match select(pin!(waiter.take_permit(timer)), pin!(timer.timer(time))).await {
             Either::Left((taken, _)) => taken,
             Either::Right(_) => Err(shared.state.lock().explain(*client, BulkheadError::TimedOut)),
         }
@@ -302,7 +302,7 @@ impl Waiter<'_> {
             // Nobody wakes this call if an earlier one does not take its permit.
             let recheck = async {
                 let time = self.bulkhead.shared.state.lock().recheck_after();
-                timer.sleep(time).await;
+                timer.timer(time).await;
             };
             if let Either::Left((taken, _)) = select(taken, pin!(recheck)).await {
                 return taken;

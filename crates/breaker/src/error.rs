@@ -103,6 +103,9 @@ pub enum StopReason {
     /// The retry budget is used up.
     #[error("out of retry budget")]
     Budget,
+    /// The rate limit of the policy allowed no attempt in time.
+    #[error("rate limited")]
+    RateLimited,
 }
 
 impl StopReason {
@@ -118,6 +121,7 @@ impl StopReason {
             Self::MaxAttempts => "max_attempts",
             Self::Deadline => "deadline",
             Self::Budget => "budget",
+            Self::RateLimited => "rate_limited",
         }
     }
 }
@@ -135,6 +139,9 @@ pub enum AttemptError<E> {
     /// The bulkhead refused the attempt.
     #[error(transparent)]
     Full(#[from] BulkheadError),
+    /// The rate limit of the policy did not allow the attempt in time.
+    #[error(transparent)]
+    RateLimited(#[from] RateLimited),
     /// The attempt was made and returned this error.
     #[error(transparent)]
     Inner(E),
@@ -148,6 +155,7 @@ impl<E> AttemptError<E> {
             Self::TimedOut(exceeded) => Err(exceeded.into()),
             Self::Open(open) => Err(open.into()),
             Self::Full(full) => Err(full.into()),
+            Self::RateLimited(limited) => Err(limited.into()),
         }
     }
 }
@@ -219,7 +227,7 @@ impl<E> CallError<E> {
     /// Returns how long to wait before the next call, or `None` if that is unknown.
     ///
     /// It is known if the server [asked for a wait](ErrorClass::Refused) in the last attempt, or if the circuit breaker
-    /// ended the call.
+    /// or the rate limit ended the call.
     pub const fn retry_after(&self) -> Option<Duration> {
         self.retry_after
     }
@@ -245,7 +253,8 @@ impl<E: fmt::Display> fmt::Display for CallError<E> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { cause, attempts, stop, .. } = self;
         match (stop, cause) {
-            (StopReason::NoRetries, _) | (_, AttemptError::Open(_)) => cause.fmt(f),
+            (StopReason::NoRetries, _)
+            | (_, AttemptError::Open(_) | AttemptError::RateLimited(_)) => cause.fmt(f),
             _ => write!(f, "{cause} (attempt {attempts}, {stop})"),
         }
     }
@@ -265,6 +274,30 @@ impl CircuitOpen {
     /// on the probes that still run.
     pub const fn retry_after(&self) -> Option<Duration> {
         self.retry_after
+    }
+}
+
+/// The rate limit of a policy did not allow a call in time, so the call was not sent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+pub struct RateLimited {
+    pub(crate) retry_after: Option<Duration>,
+}
+
+impl RateLimited {
+    /// Returns the shortest wait before the next call, or `None` if the limit never allows a call with this cost.
+    ///
+    /// Other calls that wait can make it longer.
+    pub const fn retry_after(&self) -> Option<Duration> {
+        self.retry_after
+    }
+}
+
+impl fmt::Display for RateLimited {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.retry_after {
+            Some(_) => write!(f, "rate limited{}", RetryHint(self.retry_after)),
+            None => f.write_str("rate limited: the cost exceeds the limit"),
+        }
     }
 }
 

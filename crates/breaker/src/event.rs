@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use voussoir_core::internal;
 
-use crate::error::{BulkheadError, CircuitOpen, ErrorClass, StopReason};
+use crate::error::{BulkheadError, CircuitOpen, ErrorClass, RateLimited, StopReason};
 use crate::stats::BreakerState;
 
 /// An event that a policy, a circuit breaker, or a bulkhead reports to its observers.
@@ -57,6 +57,14 @@ pub enum BreakerEvent {
     CircuitOpen(CircuitOpen),
     /// A bulkhead refused a call.
     BulkheadRefused(BulkheadError),
+    /// The rate limit of a policy did not allow an attempt in time.
+    RateLimited(RateLimited),
+    /// The server asked for a wait, and a policy with a rate limit holds back all its calls.
+    #[non_exhaustive]
+    Paused {
+        /// The length of the pause.
+        time: Duration,
+    },
     /// A timeout or a deadline ended an attempt.
     TimedOut {
         /// The number of the attempt, from 1.

@@ -39,6 +39,7 @@
 //! | repeat calls that fail | [`Retry`] with a [`Backoff`] | nothing is done twice unless you allow it, and a budget stops retry storms |
 //! | fail fast while a service is down | [`CircuitBreaker`] | it stays closed while calls succeed regularly |
 //! | limit how many calls run at the same time | [`Bulkhead`] | never more than the limit, and a fair share for each client |
+//! | stay within the rate limit of an API | `PolicyBuilder::rate_limit`, with the feature `ratelimit` | retries count, and a wait is never a failure of the server |
 //! | avoid the slowest of many replicas | [`Hedge`] | about 1.1 times the calls at most, by default |
 //! | do so for each host or tenant | [`PolicyRegistry`] | no name suffers from the failures of another |
 //!
@@ -77,7 +78,7 @@
 //! * **Choose among servers.** `voussoir::balance` avoids a broken server. It needs no breaker for each server.
 //! * **Understand HTTP or gRPC.** `voussoir::tower` has a layer for that.
 //! * **Share state between processes.** Each process notices failures of its own calls sooner than others could
-//!   tell it.
+//!   tell it. Only a rate limit can be shared, through `voussoir::redis`.
 //!
 //! # Defaults
 //!
@@ -101,7 +102,7 @@
 
 // How to read this crate: a call goes from `policy` to `policy::call`, which repeats it, and to `policy::attempt`,
 // which asks `circuit_breaker` and `bulkhead` for a `permit`. Both keep their rules in a file `state`, without locks.
-// The budgets are beside their options, in `retry` and `hedge`.
+// The budgets are beside their options, in `retry` and `hedge`. The rate limit is in `throttle`.
 mod backoff;
 mod bulkhead;
 mod circuit_breaker;
@@ -115,13 +116,16 @@ mod policy;
 mod registry;
 mod retry;
 mod stats;
+#[cfg(feature = "ratelimit")]
+mod throttle;
 
 pub use self::backoff::Backoff;
 pub use self::bulkhead::{Bulkhead, builder::BulkheadBuilder, permit::BulkheadPermit};
 pub use self::circuit_breaker::{CircuitBreaker, builder::CircuitBreakerBuilder};
 pub use self::deadline::{Deadline, DeadlineExceeded};
 pub use self::error::{
-    AttemptError, BulkheadError, CallError, CircuitOpen, ErrorClass, NoAnswer, StopReason,
+    AttemptError, BulkheadError, CallError, CircuitOpen, ErrorClass, NoAnswer, RateLimited,
+    StopReason,
 };
 pub use self::event::BreakerEvent;
 pub use self::hedge::Hedge;
@@ -132,4 +136,6 @@ pub use self::policy::{Policy, builder::PolicyBuilder, caller::Attempt, retry_lo
 pub use self::registry::{PolicyRegistry, builder::PolicyRegistryBuilder};
 pub use self::retry::Retry;
 pub use self::stats::{BreakerState, BreakerStats};
+#[cfg(feature = "ratelimit")]
+pub use self::throttle::source::IntoRateLimit;
 pub use voussoir_core::{Clock, ConfigError, ManualClock, Outcome};

@@ -1,10 +1,12 @@
 //! The handle of a policy. A call goes from here to `call`, which repeats it, and to `attempt`, which passes each
-//! attempt through the circuit breaker, the bulkhead, and the timeout.
+//! attempt through the circuit breaker, the bulkhead, the rate limit, and the timeout.
 
 mod attempt;
 pub(crate) mod builder;
 mod call;
 pub(crate) mod caller;
+#[cfg(feature = "ratelimit")]
+mod rate_limit;
 pub(crate) mod retry_loop;
 #[cfg(feature = "serde")]
 mod timeout_text;
@@ -27,7 +29,7 @@ use crate::circuit_breaker::CircuitBreaker;
 use crate::deadline::Deadline;
 use crate::error::{AttemptError, CallError, ErrorClass};
 
-/// The rules for calls to one service: timeouts, retries, hedging, a circuit breaker, and a bulkhead.
+/// The rules for calls to one service: timeouts, retries, hedging, a circuit breaker, a bulkhead, and a rate limit.
 ///
 /// ```
 /// # mod voussoir { pub mod breaker { pub use voussoir_breaker::*; } }
@@ -65,13 +67,13 @@ use crate::error::{AttemptError, CallError, ErrorClass};
 /// The order of the parts is always the same:
 ///
 /// ```text
-/// timeout → retry → hedge → circuit breaker → bulkhead → attempt timeout → your work
+/// timeout → retry → hedge → circuit breaker → bulkhead → rate limit → attempt timeout → your work
 /// ```
 ///
-/// * The timeout includes all attempts, the delays between them, and the wait for the bulkhead.
+/// * The timeout includes all attempts, the delays between them, and the waits for the bulkhead and the rate limit.
 /// * The breaker sees each attempt that is made. [`Outcome`](crate::Outcome) lists what counts as a failure.
-/// * An attempt that waited for the bulkhead asks the breaker again. No permit is held between attempts.
-/// * An attempt that the bulkhead refused is retried. An attempt that the breaker refused is not.
+/// * An attempt that has waited asks the breaker again. No permit is held between attempts.
+/// * An attempt that the bulkhead refused is retried. An attempt that the breaker or the rate limit refused is not.
 #[derive(Clone, Debug)]
 pub struct Policy {
     parts: Arc<Parts>,
@@ -79,6 +81,10 @@ pub struct Policy {
     deadline: Nanos,
     /// The bulkhead with the key and the priority of the caller, if it has set any.
     callers_bulkhead: Option<Bulkhead>,
+    #[cfg(feature = "ratelimit")]
+    cost: u32,
+    #[cfg(feature = "ratelimit")]
+    priority: u8,
 }
 
 impl Policy {
@@ -271,13 +277,19 @@ impl Policy {
         Self { callers_bulkhead, ..self.clone() }
     }
 
-    /// Returns the same policy for calls that wait for the bulkhead with this [priority](Bulkhead::with_priority).
+    /// Returns the same policy for calls that wait for the bulkhead and the rate limit with this
+    /// [priority](Bulkhead::with_priority).
     ///
-    /// 0 is the highest priority, and the default. Without a bulkhead, the priority has no effect.
+    /// 0 is the highest priority, and the default. Without these two parts, the priority has no effect.
     #[must_use]
     pub fn with_priority(&self, priority: u8) -> Self {
         let callers_bulkhead = self.bulkhead().map(|bulkhead| bulkhead.with_priority(priority));
-        Self { callers_bulkhead, ..self.clone() }
+        Self {
+            callers_bulkhead,
+            #[cfg(feature = "ratelimit")]
+            priority,
+            ..self.clone()
+        }
     }
 
     /// Returns the bulkhead, if the policy has one. It has the key and the priority of this handle.
@@ -292,11 +304,23 @@ impl Policy {
 
     /// Creates a policy from options that have been checked.
     pub(crate) fn new(options: PolicyBuilder) -> Self {
-        Self { parts: Arc::new(options.into_parts()), deadline: Nanos::MAX, callers_bulkhead: None }
+        Self {
+            parts: Arc::new(options.into_parts()),
+            deadline: Nanos::MAX,
+            callers_bulkhead: None,
+            #[cfg(feature = "ratelimit")]
+            cost: 1,
+            #[cfg(feature = "ratelimit")]
+            priority: 0,
+        }
     }
 
-    /// Returns whether the policy has clones, or its breaker refuses calls.
+    /// Returns whether the policy has clones, or holds back calls.
     pub(crate) fn is_needed(&self) -> bool {
+        #[cfg(feature = "ratelimit")]
+        if self.parts.throttle.as_ref().is_some_and(crate::throttle::Throttle::is_paused) {
+            return true;
+        }
         Arc::strong_count(&self.parts) > 1
             || self.breaker().is_some_and(|breaker| !breaker.would_admit())
     }

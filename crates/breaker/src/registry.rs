@@ -46,7 +46,8 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 ///
 /// A registry with [`max_names`](PolicyRegistryBuilder::max_names) policies drops its idle ones. A policy is idle if it
 /// was not requested for a minute, has no clones, and admits calls. If none is idle, a new name gets a policy that is
-/// not stored. Its timeouts and retries work, but its breaker and its bulkhead know no other calls.
+/// not stored. Its timeouts and retries work, but its breaker and its bulkhead know no other calls. A rate limit counts
+/// each name, whether its policy is stored or not.
 ///
 /// Names with their own options do not count, and are never dropped.
 #[derive(Clone, Debug)]
@@ -149,6 +150,8 @@ impl PolicyRegistryBuilder {
             return Err(ConfigError::new("max_names", 0, "1 or more"));
         }
         default.check()?;
+        #[cfg(feature = "ratelimit")]
+        let default = default.with_shared_limiter();
 
         let registry = PolicyRegistry(Arc::new(Shared {
             default,
@@ -212,6 +215,9 @@ impl Shared {
 
     /// Creates a policy from options that have been checked.
     fn new_policy(&self, name: &str, mut options: PolicyBuilder) -> Policy {
+        #[cfg(feature = "ratelimit")]
+        options.count_under(name);
+
         if !self.observer.is_empty() {
             let observer = self.observer.clone();
             let name = name.to_owned();

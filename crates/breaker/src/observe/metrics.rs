@@ -30,6 +30,8 @@ const OTHER: &str = "other";
 /// | `policy_calls_total` | `policy`, `outcome` | calls; the outcome is `success` or the name of a [`StopReason`](crate::StopReason) |
 /// | `policy_call_duration_seconds` | `policy`, `outcome` | a histogram: the latency of calls, with all attempts and waits |
 /// | `policy_retries_total` | `policy`, `class` | retries |
+/// | `policy_rate_limited_total` | `policy` | attempts that the rate limit did not allow in time |
+/// | `policy_pauses_total` | `policy` | pauses of all calls that the server asked for |
 /// | `policy_timeouts_total` | `policy` | attempts that timed out |
 /// | `policy_hedges_total`, `policy_hedge_wins_total` | `policy` | hedges, and those that answered first |
 ///
@@ -77,6 +79,8 @@ fn describe() {
     describe_histogram!("policy_call_duration_seconds", Unit::Seconds, "Latency of calls.");
     describe_counter!("policy_hedges_total", "Additional attempts of slow calls.");
     describe_counter!("policy_hedge_wins_total", "Additional attempts that answered first.");
+    describe_counter!("policy_rate_limited_total", "Attempts refused by the rate limit.");
+    describe_counter!("policy_pauses_total", "Pauses that the server asked for.");
     describe_counter!("policy_timeouts_total", "Attempts that ran out of time.");
 }
 
@@ -101,6 +105,8 @@ impl Source {
             BreakerEvent::BulkheadRefused(error) => {
                 self.count("bulkhead_refusals_total", "bulkhead", &[("reason", error.name())]);
             }
+            BreakerEvent::RateLimited(_) => self.count("policy_rate_limited_total", "policy", &[]),
+            BreakerEvent::Paused { .. } => self.count("policy_pauses_total", "policy", &[]),
             BreakerEvent::TimedOut { .. } => self.count("policy_timeouts_total", "policy", &[]),
             BreakerEvent::Retrying { class, .. } => {
                 self.count("policy_retries_total", "policy", &[("class", class.name())]);

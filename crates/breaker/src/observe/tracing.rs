@@ -15,7 +15,7 @@ const TARGET: &str = "voussoir::breaker";
 /// | event | level |
 /// |---|---|
 /// | a closed breaker opens | `WARN` |
-/// | another state change of a breaker | `INFO` |
+/// | another state change of a breaker, a pause that the server asked for | `INFO` |
 /// | a change between open and half-open, which happens every few seconds during an outage | `DEBUG` |
 /// | a refusal, a timeout, a retry, the end of all retries, an attempt of a hedge | `DEBUG` |
 /// | a success after retries, a hedge that answered first | `TRACE` |
@@ -48,6 +48,13 @@ fn log(source: &str, name: Option<&str>, event: &BreakerEvent) {
         BreakerEvent::CircuitOpen(open) => {
             let retry_after_ms = open.retry_after().map(millis);
             debug!(target: TARGET, breaker = source, name, refused = "open", retry_after_ms);
+        }
+        BreakerEvent::RateLimited(limited) => {
+            let retry_after_ms = limited.retry_after().map(millis);
+            debug!(target: TARGET, policy = source, name, refused = "rate_limited", retry_after_ms);
+        }
+        BreakerEvent::Paused { time } => {
+            info!(target: TARGET, policy = source, name, paused_ms = millis(time));
         }
         BreakerEvent::TimedOut { attempt } => {
             debug!(target: TARGET, policy = source, name, timed_out = attempt);

@@ -1,9 +1,10 @@
-//! One attempt: it passes the circuit breaker and the bulkhead, and runs with a timeout.
+//! One attempt: it passes the circuit breaker, the bulkhead, and the rate limit, and runs with a timeout.
 //!
 //! The policy only collects the facts about its end. [`judge`](voussoir_core::internal::judge) decides what they mean.
 
 use std::marker::PhantomData;
 use std::pin::{Pin, pin};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread;
 
 use voussoir_core::internal::{AttemptFacts, Ending, TimeLimit, timeout_since};
@@ -21,7 +22,7 @@ use crate::retry::budget::Reservation;
 
 /// The data that all attempts of a call share.
 pub(super) struct Call<'a, E, C> {
-    policy: &'a Policy,
+    pub(super) policy: &'a Policy,
     pub(super) parts: &'a Parts,
     pub(super) mode: Mode,
     pub(super) caller: &'a C,
@@ -37,6 +38,19 @@ pub(super) struct Round {
     pub(super) number: u32,
     /// The token of a retry, if the retry budget counts it.
     pub(super) token: Option<Reservation>,
+    /// Whether the work has begun.
+    pub(super) is_sent: AtomicBool,
+}
+
+impl Round {
+    pub(super) fn new(number: u32, token: Option<Reservation>) -> Self {
+        Self { number, token, is_sent: AtomicBool::new(false) }
+    }
+
+    fn send(&self) {
+        self.is_sent.store(true, Relaxed);
+        self.token.iter().for_each(Reservation::spend);
+    }
 }
 
 /// How a call waits.
@@ -88,9 +102,14 @@ impl<'a, E, C: Caller<E>> Call<'a, E, C> {
             None => None,
         };
 
-        round.token.iter().for_each(Reservation::spend);
-
         let number = round.number;
+        #[cfg(feature = "ratelimit")]
+        if let Some(throttle) = &self.parts.throttle {
+            // Boxed, so that policies without a rate limit reserve no space for the wait.
+            Box::pin(self.take_tokens(throttle, number, is_hedge, &mut start, &mut permit)).await?;
+        }
+        round.send();
+
         let deadline = Deadline { end: self.end_of_attempt(start), clock: clock.clone() };
         let attempt = Attempt { number, is_hedge, deadline, is_hurried: self.is_hurried(start) };
         let mut running =
@@ -100,6 +119,8 @@ impl<'a, E, C: Caller<E>> Call<'a, E, C> {
         let (cause, class, ending) = match self.in_time(&mut start, work.as_mut()).await {
             Ok(Ok(value)) => {
                 running.end(AttemptFacts::new(Ending::Response));
+                #[cfg(feature = "ratelimit")]
+                self.inform_throttle(start, None);
                 return Ok(value);
             }
             Ok(Err(error)) => {
@@ -116,11 +137,13 @@ impl<'a, E, C: Caller<E>> Call<'a, E, C> {
         };
 
         running.end(AttemptFacts { time: self.time_limit(start), ..AttemptFacts::new(ending) });
+        #[cfg(feature = "ratelimit")]
+        self.inform_throttle(start, Some(class));
         Err(Failure { cause, class, is_real: true })
     }
 
     /// Checks that time is left, and asks the circuit breaker.
-    fn admit(&self, now: Nanos) -> Result<Option<Permit>, Failure<E>> {
+    pub(super) fn admit(&self, now: Nanos) -> Result<Option<Permit>, Failure<E>> {
         if now >= self.end {
             return Err(Failure::refusal(DeadlineExceeded));
         }
@@ -185,7 +208,7 @@ pub(super) struct Failure<E> {
 }
 
 impl<E> Failure<E> {
-    fn refusal(cause: impl Into<AttemptError<E>>) -> Self {
+    pub(super) fn refusal(cause: impl Into<AttemptError<E>>) -> Self {
         Self { cause: cause.into(), class: ErrorClass::Unsent, is_real: false }
     }
 

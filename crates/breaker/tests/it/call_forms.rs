@@ -256,3 +256,19 @@ async fn work_that_sleeps_on_an_automatic_clock_times_out_on_time() {
     assert!(matches!(error.cause, AttemptError::TimedOut(_)));
     assert_eq!(clock.now().as_duration(), 10 * SECOND);
 }
+
+#[tokio::test]
+async fn the_wait_for_a_bulkhead_does_not_advance_an_automatic_clock() {
+    let clock = ManualClock::auto_advance();
+    let bulkhead = voussoir_breaker::Bulkhead::builder(1).queue(1).max_wait(SECOND);
+    let policy = Policy::builder().bulkhead(bulkhead).clock(&clock).build().unwrap();
+
+    let call = || {
+        policy.call_async(|_| async {
+            tokio::time::sleep(2 * MS).await;
+            Ok::<_, ()>(())
+        })
+    };
+    assert_eq!(tokio::join!(call(), call()), (Ok(()), Ok(())));
+    assert_eq!(clock.now().as_duration(), Duration::ZERO);
+}

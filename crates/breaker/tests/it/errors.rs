@@ -65,6 +65,19 @@ async fn the_chain_of_each_error_names_each_cause_once() {
     }
 }
 
+#[cfg(feature = "ratelimit")]
+#[test]
+fn the_chain_of_a_rate_limited_call_has_one_error() {
+    let limit = voussoir_ratelimit::TokenBucket::per_minute(1);
+    let policy = Policy::builder().rate_limit(limit).retry(Retry::default());
+    let policy = policy.clock(&ManualClock::new()).build().unwrap();
+    let fail = |cost| policy.with_cost(cost).call(|_| query()).unwrap_err();
+
+    fail(1);
+    assert_eq!(chain(&fail(1)), ["rate limited; retry after 1m"]);
+    assert_eq!(chain(&fail(2).cause), ["rate limited: the cost exceeds the limit"]);
+}
+
 #[test]
 fn an_error_says_when_to_come_back_whatever_has_ended_the_call() {
     let clock = ManualClock::new();

@@ -15,6 +15,8 @@ mod observe;
 mod oracle;
 mod policy;
 mod properties;
+#[cfg(feature = "ratelimit")]
+mod rate_limit;
 mod registry;
 mod retry;
 mod thresholds;

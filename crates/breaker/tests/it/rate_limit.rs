@@ -1,0 +1,645 @@
+//! The rate limit of a policy: the rate, the order, and what a wait must never cause.
+
+use std::cell::{Cell, RefCell};
+use std::future::{pending, ready};
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use futures_util::{FutureExt, StreamExt, stream};
+use proptest::prelude::*;
+use tokio::time::{Instant, sleep, timeout};
+use voussoir_breaker::{
+    AttemptError, BreakerEvent, BreakerState, Bulkhead, CallError, Caller, CircuitBreaker,
+    ConfigError, Deadline, ErrorClass, Hedge, ManualClock, Policy, PolicyBuilder, PolicyRegistry,
+    Retry, StopReason,
+};
+use voussoir_ratelimit::{
+    Answer, Decision, Denied, Key, Limit, Plan, RateLimit, RateLimiter, RateLimiterBuilder,
+    RestartedLimit, StoreError,
+};
+
+use crate::common::{Events, MS, SECOND, poll};
+
+const ASKS_FOR_A_SECOND: ErrorClass = ErrorClass::Refused { retry_after: Some(SECOND) };
+
+fn limit(text: &str) -> Limit {
+    text.parse().unwrap()
+}
+
+fn limited(text: &str) -> PolicyBuilder {
+    Policy::builder().rate_limit(limit(text))
+}
+
+/// Makes a call that succeeds, and returns the milliseconds from `start` to its attempt.
+async fn sent_at(policy: &Policy, start: Instant) -> Result<u128, CallError<()>> {
+    policy.call_async(|_| ready(Ok(start.elapsed().as_millis()))).await
+}
+
+/// Makes a call that the server refuses.
+async fn refused(policy: &Policy, retry_after: Duration) {
+    let class = ErrorClass::Refused { retry_after: Some(retry_after) };
+    assert!(policy.call_once_async_with(ready(Err::<(), _>(())), |()| class).await.is_err());
+}
+
+fn is_rate_limited<E>(error: &CallError<E>) -> bool {
+    matches!(error.cause, AttemptError::RateLimited(_))
+}
+
+/// What happened to 1,000 concurrent calls.
+#[derive(Debug)]
+struct Batch {
+    failed: usize,
+    refusals: u32,
+    breaker_changes: usize,
+    took: Duration,
+}
+
+/// Sends 1,000 concurrent calls to a server that answers the excess with `Retry-After: 1`.
+async fn batch(client_limit: &str, server_limit: &str, latency: Duration) -> Batch {
+    let events = Events::default();
+    let policy = limited(client_limit)
+        .timeout(120 * SECOND)
+        .retry(Retry::default())
+        .breaker(CircuitBreaker::builder())
+        .observer(events.observer());
+    let policy = policy.build().unwrap();
+
+    let server = RateLimiter::new(limit(server_limit));
+    let refusals = Cell::new(0);
+    let request = |_| async {
+        sleep(latency / 2).await;
+        let is_allowed = server.check("all").is_allowed();
+        sleep(latency / 2).await;
+        refusals.set(refusals.get() + u32::from(!is_allowed));
+        if is_allowed { Ok(()) } else { Err(()) }
+    };
+
+    let start = Instant::now();
+    let calls =
+        (0..1_000).map(|_| policy.call_async_with(request, |()| ASKS_FOR_A_SECOND, |_, _| {}));
+    let results = join_all(calls).await;
+
+    let is_change = |event: &&BreakerEvent| matches!(event, BreakerEvent::StateChanged { .. });
+    Batch {
+        failed: results.iter().filter(|result| result.is_err()).count(),
+        refusals: refusals.get(),
+        breaker_changes: events.take().iter().filter(is_change).count(),
+        took: start.elapsed(),
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_thousand_calls_succeed_against_a_server_that_grants_half_of_the_limit() {
+    for server in ["25/s", "25/s burst 5", "25/s burst 1", "fixed 25/s", "sliding 25/s", "log 25/s"]
+    {
+        for latency in [0 * MS, 20 * MS, 100 * MS] {
+            let batch = batch("50/s burst 1", server, latency).await;
+            println!("{server}, {latency:?}: {batch:?}");
+
+            assert_eq!((batch.failed, batch.breaker_changes), (0, 0), "{server}: {batch:?}");
+            assert!(batch.refusals <= 50 && batch.took < 75 * SECOND, "{server}: {batch:?}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_burst_of_refusals_does_not_use_up_the_retry_budget() {
+    let batch = batch("50/s burst 500", "25/s", 20 * MS).await;
+    assert!(batch.refusals >= 475 && batch.failed == 0, "{batch:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_limit_delivers_its_full_rate_and_no_more() {
+    for per_second in [3, 50, 800, 1_500, 5_000] {
+        let text = format!("{per_second}/s burst 1");
+        let own = limited(&text);
+        let given = Policy::builder().rate_limit(RateLimiter::new(limit(&text)));
+
+        for (options, is_after_pause) in [(own.clone(), false), (given, false), (own, true)] {
+            let policy = options.build().unwrap();
+            if is_after_pause {
+                refused(&policy, SECOND).await;
+                sleep(SECOND).await;
+            }
+
+            // The calls of half a second, and the one that needs no wait.
+            let start = Instant::now();
+            let calls = (0..=per_second / 2).map(|_| sent_at(&policy, start));
+            let last = join_all(calls).await.pop().unwrap().unwrap();
+            let expected = 1_000 * (per_second / 2) / per_second;
+            assert!(
+                (expected..=expected + 5).contains(&last),
+                "{text}, {is_after_pause}: {last} ms"
+            );
+        }
+    }
+}
+
+#[test]
+fn threads_wait_and_pause_like_tasks() {
+    let clock = ManualClock::new();
+    let policy = limited("10/s burst 1").retry(Retry::new(0 * MS)).clock(&clock).build().unwrap();
+
+    let mut times = Vec::new();
+    for is_refused in [false, true, false] {
+        let work = |attempt: voussoir_breaker::Attempt| {
+            times.push(clock.now().as_duration().as_millis());
+            if is_refused && attempt.number == 1 { Err(()) } else { Ok(()) }
+        };
+        assert_eq!(policy.call_with(work, |()| ASKS_FOR_A_SECOND, |_, _| {}), Ok(()));
+    }
+    assert_eq!(times, [0, 100, 1_100, 1_200]);
+}
+
+#[test]
+fn threads_and_tasks_share_one_line_in_real_time() {
+    let policy = limited("500/s burst 1").no_timeout().build().unwrap();
+    let start = std::time::Instant::now();
+
+    std::thread::scope(|scope| {
+        for _ in 0..3 {
+            scope.spawn(|| (0..10).for_each(|_| policy.call(|_| Ok::<_, ()>(())).unwrap()));
+        }
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
+        let calls = (0..21).map(|_| policy.call_async(|_| ready(Ok::<_, ()>(()))));
+        assert!(runtime.block_on(join_all(calls)).iter().all(Result::is_ok));
+    });
+    assert!(start.elapsed() >= 99 * MS);
+}
+
+#[tokio::test]
+async fn waits_advance_an_automatic_clock() {
+    let clock = ManualClock::auto_advance();
+    let policy = limited("1/min").no_timeout().clock(&clock).build().unwrap();
+
+    let calls =
+        (0..4).map(|_| policy.call_async(|_| ready(Ok::<_, ()>(clock.now().as_duration()))));
+    assert_eq!(join_all(calls).await, [0, 60, 120, 180].map(|seconds| Ok(seconds * SECOND)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn retries_and_costs_take_tokens() {
+    let policy = limited("10/s burst 5").retry(Retry::new(0 * MS).idempotent()).build().unwrap();
+    let start = Instant::now();
+    let times = RefCell::new(Vec::new());
+
+    let fail = |_| {
+        times.borrow_mut().push(start.elapsed().as_millis());
+        ready(Err::<(), _>(()))
+    };
+    assert!(policy.with_cost(5).call_async(fail).await.is_err());
+    assert_eq!(times.into_inner(), [0, 500, 1_000]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_call_without_a_chance_fails_immediately_even_behind_others() {
+    let policy = limited("1/s burst 2").retry(Retry::default()).build().unwrap();
+    let start = Instant::now();
+
+    let hopeless = async {
+        let error = sent_at(&policy.with_cost(3), start).await.unwrap_err();
+        assert_eq!((error.stop, error.retry_after()), (StopReason::RateLimited, None));
+        start.elapsed()
+    };
+    let (_, took) =
+        tokio::join!(biased; join_all((0..10).map(|_| sent_at(&policy, start))), hopeless);
+    assert_eq!(took, Duration::ZERO);
+}
+
+#[tokio::test(start_paused = true)]
+async fn max_wait_bounds_the_wait() {
+    for (max_wait, served) in [(0, 1), (250, 3)] {
+        let policy = limited("10/s burst 1").rate_limit_max_wait(max_wait * MS).build().unwrap();
+        let start = Instant::now();
+
+        let results = join_all((0..10).map(|_| sent_at(&policy, start))).await;
+        assert!(results[..served].iter().all(Result::is_ok));
+        assert!(results[served..].iter().all(|it| it.unwrap_err().retry_after().is_some()));
+        assert!(start.elapsed() <= max_wait * MS);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_overload_rejects_the_excess_and_never_counts_against_the_server() {
+    for latency in [0 * MS, 30 * MS, 400 * MS] {
+        let breaker = CircuitBreaker::builder().consecutive_failures(1);
+        let policy = limited("20/s burst 1").timeout(2 * SECOND).breaker(breaker).build().unwrap();
+        let call = async |number: u32| {
+            sleep(number * 10 * MS).await;
+            policy.call_async(|_| sleep(latency).map(Ok::<_, ()>)).await
+        };
+
+        // Five times the limit, for 20 s.
+        let results = join_all((0..2_000).map(call)).await;
+        let errors: Vec<_> = results.iter().filter_map(|result| result.err()).collect();
+        assert!(errors.iter().all(is_rate_limited), "{latency:?}");
+        assert!(results.len() - errors.len() >= 400, "{latency:?}: {}", errors.len());
+        assert_eq!(policy.breaker().unwrap().state(), BreakerState::Closed);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn calls_that_are_canceled_or_rejected_in_line_do_not_open_the_breaker() {
+    let policy = limited("1/min").no_timeout().breaker(CircuitBreaker::builder()).build().unwrap();
+    let start = Instant::now();
+    sent_at(&policy, start).await.unwrap();
+
+    for _ in 0..100 {
+        assert!(timeout(100 * MS, sent_at(&policy, start)).await.is_err());
+        let hurried = policy.until(Deadline::within(100 * MS));
+        assert!(is_rate_limited(&sent_at(&hurried, start).await.unwrap_err()));
+    }
+    assert_eq!(policy.breaker().unwrap().state(), BreakerState::Closed);
+    assert_eq!(sent_at(&policy, start).await, Ok(60_000));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_waiting_call_holds_no_probe_and_an_open_breaker_rejects_before_the_wait() {
+    let breaker = CircuitBreaker::builder().consecutive_failures(1).half_open_calls(1);
+    let policy = limited("1/10s").breaker(breaker.open_for(SECOND)).build().unwrap();
+    let start = Instant::now();
+    assert!(policy.call_async(|_| ready(Err::<(), _>(()))).await.is_err());
+
+    let rejected = sent_at(&policy, start).now_or_never().unwrap().unwrap_err();
+    assert!(matches!(rejected.cause, AttemptError::Open(_)));
+
+    sleep(SECOND).await;
+    let mut waiting = pin!(sent_at(&policy, start));
+    assert!(poll(waiting.as_mut()).is_pending());
+    assert!(policy.breaker().unwrap().would_admit());
+
+    policy.breaker().unwrap().isolate();
+    assert!(matches!(waiting.await.unwrap_err().cause, AttemptError::Open(_)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_refusal_holds_back_all_calls_which_then_leave_without_a_burst() {
+    let events = Events::default();
+    let policy = limited("10/s").observer(events.observer()).build().unwrap();
+    let start = Instant::now();
+    refused(&policy, 5 * SECOND).await;
+    assert!(matches!(events.take()[0], BreakerEvent::Paused { time, .. } if time == 5 * SECOND));
+
+    let hurried = policy.until(Deadline::within(4 * SECOND));
+    let error = sent_at(&hurried, start).now_or_never().unwrap().unwrap_err();
+    assert_eq!(error.retry_after(), Some(5 * SECOND));
+
+    let times = join_all((0..3).map(|_| sent_at(&policy, start))).await;
+    assert_eq!(times, [Ok(5_000), Ok(5_100), Ok(5_200)]);
+
+    sleep(10 * SECOND).await;
+    assert_eq!(join_all((0..3).map(|_| sent_at(&policy, start))).await, [Ok(15_200); 3]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pause_ends_the_waiting_calls_that_cannot_outlast_it() {
+    let policy = limited("1/s").timeout(20 * SECOND).build().unwrap();
+    let start = Instant::now();
+
+    let class = ErrorClass::Refused { retry_after: Some(30 * SECOND) };
+    let first = policy.call_once_async_with(sleep(950 * MS).map(Err::<(), _>), |()| class);
+    let (_, others) =
+        tokio::join!(biased; first, join_all((0..10).map(|_| sent_at(&policy, start))));
+
+    assert!(others.iter().all(|result| is_rate_limited(&result.unwrap_err())));
+    assert!(start.elapsed() <= SECOND);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pause_needs_a_rate_limit_and_lasts_at_most_a_minute() {
+    for (options, millis) in [(Policy::builder(), 0), (limited("unlimited"), 60_000)] {
+        let policy = options.no_timeout().build().unwrap();
+        let start = Instant::now();
+        refused(&policy, Duration::MAX).await;
+        assert_eq!(sent_at(&policy, start).await, Ok(millis));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_full_rate_returns_soon_after_the_last_refusal() {
+    // Whether some calls succeed between the refusals, and the time until the full rate.
+    for (has_successes, recovery) in [(false, 1), (true, 31)] {
+        let policy = limited("100/s").build().unwrap();
+        for _ in 0..20 {
+            if has_successes {
+                sent_at(&policy, Instant::now()).await.unwrap();
+            }
+            refused(&policy, SECOND).await;
+        }
+
+        sleep(recovery * SECOND).await;
+        let start = Instant::now();
+        join_all((0..=100).map(|_| sent_at(&policy, start))).await;
+        assert!(start.elapsed() <= SECOND, "{has_successes}: {:?}", start.elapsed());
+    }
+}
+
+/// A load balancer that has another server, or not.
+struct Balanced(bool);
+
+impl Caller<()> for Balanced {
+    fn classify(&self, (): &()) -> ErrorClass {
+        ASKS_FOR_A_SECOND
+    }
+
+    fn has_untried_server(&self) -> bool {
+        self.0
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_refusal_pauses_only_if_no_other_server_is_left() {
+    for (has_untried_server, millis) in [(true, 0), (false, 1_000)] {
+        let policy = limited("10/s").build().unwrap();
+        let start = Instant::now();
+        let caller = Balanced(has_untried_server);
+
+        assert!(policy.call_for(&caller, |_| ready(Err::<(), _>(()))).await.is_err());
+        assert_eq!(sent_at(&policy, start).await, Ok(millis));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_hedge_counts_its_delay_from_the_start_of_the_attempt_and_needs_a_free_token() {
+    // The first attempt waits for 100 ms, and the next token is there at 200 ms.
+    for (delay, expected) in [(50, vec![100]), (150, vec![100, 250])] {
+        let options = limited("10/s burst 1").hedge(Hedge::new(delay * MS));
+        let policy = options.build().unwrap();
+        let start = Instant::now();
+        sent_at(&policy, start).await.unwrap();
+
+        let times = RefCell::new(Vec::new());
+        let slow = |_| {
+            times.borrow_mut().push(start.elapsed().as_millis());
+            sleep(SECOND).map(Ok::<_, ()>)
+        };
+        assert_eq!(policy.call_async(slow).await, Ok(()));
+        assert_eq!(times.into_inner(), expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn calls_that_wait_for_the_bulkhead_do_not_leave_in_a_burst() {
+    let policy = limited("10/s burst 1").bulkhead(Bulkhead::builder(3).queue(10)).build().unwrap();
+    let start = Instant::now();
+    let blocker =
+        || policy.call_async(|_| tokio::time::sleep_until(start + SECOND).map(Ok::<_, ()>));
+
+    let blockers = join_all([blocker(), blocker(), blocker()]);
+    let (_, times) =
+        tokio::join!(biased; blockers, join_all((0..3).map(|_| sent_at(&policy, start))));
+    assert_eq!(times, [Ok(1_000), Ok(1_100), Ok(1_200)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_urgent_call_passes_all_but_the_first_waiting_call() {
+    let policy = limited("1/s").build().unwrap();
+    let normal = policy.with_priority(1);
+    let start = Instant::now();
+
+    let backlog = join_all((0..10).map(|_| sent_at(&normal, start)));
+    let (_, urgent) = tokio::join!(biased; backlog, sent_at(&policy, start));
+    assert_eq!(urgent, Ok(2_000));
+}
+
+#[tokio::test(start_paused = true)]
+async fn futures_that_nobody_polls_do_not_block_the_line() {
+    let policy = limited("10/s burst 1").build().unwrap();
+    let start = Instant::now();
+
+    let mut buffered = stream::iter(0..100).map(|_| sent_at(&policy, start)).buffer_unordered(100);
+    assert_eq!(buffered.next().await, Some(Ok(0)));
+    assert_eq!(buffered.next().await, Some(Ok(100)));
+
+    assert!(sent_at(&policy, start).await.unwrap() < 1_000);
+    assert!(buffered.all(|result| ready(result.is_ok())).await);
+}
+
+/// A limiter in a server, which counts the requests that it gets.
+struct Remote {
+    limiter: RateLimiter,
+    round_trip: Duration,
+    requests: Arc<AtomicU32>,
+}
+
+impl Remote {
+    fn ask<T: Send + 'static>(
+        &self,
+        answer: impl FnOnce(RateLimiter) -> Answer<T> + Send + 'static,
+    ) -> Answer<T> {
+        self.requests.fetch_add(1, Relaxed);
+        let limiter = self.limiter.clone();
+        Answer::later(sleep(self.round_trip).then(|()| answer(limiter).into_future()))
+    }
+}
+
+impl RateLimit for Remote {
+    fn peek(&self, _: &Key<'_>, n: u32) -> Answer<(Decision, Plan)> {
+        self.ask(move |limiter| RateLimit::peek(&limiter, &Key::new("all"), n))
+    }
+
+    fn until_ready_within(
+        &self,
+        _: &Key<'_>,
+        n: u32,
+        time: Duration,
+    ) -> Answer<Result<(), Denied>> {
+        self.ask(move |limiter| RateLimit::until_ready_within(&limiter, &Key::new("all"), n, time))
+    }
+
+    fn check(&self, _: &Key<'_>, _: u32) -> Answer<(Decision, Plan)> {
+        unreachable!("a check would pass those who wait")
+    }
+
+    fn refund(&self, _: &Key<'_>, _: u32) -> Answer<Result<(), StoreError>> {
+        unreachable!()
+    }
+
+    fn force_consume(&self, _: &Key<'_>, _: u32) -> Answer<Result<(), StoreError>> {
+        unreachable!()
+    }
+
+    fn remove(&self, _: &Key<'_>) -> Answer<Result<bool, StoreError>> {
+        unreachable!()
+    }
+
+    fn reconfigure(&self, _: RateLimiterBuilder) -> Result<Vec<RestartedLimit>, ConfigError> {
+        unreachable!()
+    }
+}
+
+fn remote(text: &str, round_trip: Duration) -> (Policy, Arc<AtomicU32>) {
+    let requests = Arc::new(AtomicU32::new(0));
+    let limiter = RateLimiter::new(limit(text));
+    let remote = Remote { limiter, round_trip, requests: Arc::clone(&requests) };
+    (Policy::builder().rate_limit(remote).build().unwrap(), requests)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_long_line_costs_few_polls_and_one_request_per_call() {
+    let (policy, requests) = remote("50/s burst 1", MS);
+    let start = Instant::now();
+    let polls = Arc::new(AtomicU32::new(0));
+
+    let spawn = |_| {
+        let policy = policy.clone();
+        let polls = Arc::clone(&polls);
+        tokio::spawn(async move {
+            let mut call = pin!(sent_at(&policy, start));
+            let counted = std::future::poll_fn(|context| {
+                polls.fetch_add(1, Relaxed);
+                call.as_mut().poll(context)
+            });
+            counted.await
+        })
+    };
+    let results = join_all((0..1_000).map(spawn).collect::<Vec<_>>()).await;
+
+    assert!(results.into_iter().all(|result| result.unwrap().is_ok()));
+    assert!(requests.load(Relaxed) <= 1_003, "{requests:?}");
+    assert!(polls.load(Relaxed) <= 15_000, "{polls:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_round_trip_to_a_limiter_does_not_lower_the_rate() {
+    let (policy, _) = remote("2000/s burst 20", 5 * MS);
+    let start = Instant::now();
+
+    join_all((0..1_000).map(|_| sent_at(&policy, start))).await;
+    assert!(start.elapsed() <= 520 * MS, "{:?}", start.elapsed());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_limiter_that_hangs_does_not_outlast_the_timeout() {
+    let (policy, _) = remote("1/s", 3_600 * SECOND);
+    let start = Instant::now();
+
+    let error = policy.call_async(|_| pending::<Result<(), ()>>()).await.unwrap_err();
+    assert!(matches!(error.cause, AttemptError::TimedOut(_)));
+    assert_eq!(start.elapsed(), 30 * SECOND);
+}
+
+#[test]
+fn the_key_decides_who_shares_a_quota() {
+    let passes = |policy: Policy| policy.call(|_| Ok::<_, ()>(())).is_ok();
+    let shared = Policy::builder().rate_limit(RateLimiter::new(limit("1/day")));
+    let own_key = shared.clone().rate_limit_key("other");
+
+    let policies = [limited("1/day"), limited("1/day"), shared.clone(), shared.clone(), own_key];
+    let results = policies.map(|options| passes(options.build().unwrap()));
+    assert_eq!(results, [true, true, true, false, true]);
+
+    // The registry can store only the first name.
+    for (options, expected) in [
+        (limited("1/day"), [true, true, false, false]),
+        (shared, [true, true, false, false]),
+        (limited("1/day").rate_limit_key("all"), [true, false, false, false]),
+    ] {
+        let hosts = PolicyRegistry::new(options, 1).unwrap();
+        assert_eq!(["a", "b", "a", "b"].map(|name| passes(hosts.get(name))), expected);
+    }
+}
+
+#[cfg(feature = "serde")]
+#[test]
+fn a_file_has_one_limit_or_several() {
+    let read = |text: &str| toml::from_str::<PolicyBuilder>(text);
+    let plan = Plan::new("any name", limit("50/s")).and(limit("fixed 9/day"));
+
+    for (text, options) in [
+        ("rate_limit = \"50/s\"\n", limited("50/s")),
+        ("rate_limit = [\"50/s\", \"fixed 9/day\"]\n", Policy::builder().rate_limit(plan)),
+        (
+            "rate_limit = \"1/s\"\nrate_limit_key = \"a\"\nrate_limit_max_wait = \"1s\"\n",
+            limited("1/s").rate_limit_key("a").rate_limit_max_wait(SECOND),
+        ),
+    ] {
+        assert_eq!(read(text).unwrap(), options);
+        assert_eq!(toml::to_string(&options).unwrap(), text);
+        assert_eq!(options, serde_json::from_value(serde_json::json!(options)).unwrap());
+    }
+    for text in ["rate_limit = 50", "rate_limit = []", "rate_limit = '50'", "rate_limit = ['a']"] {
+        assert!(read(text).is_err(), "{text}");
+    }
+
+    let with_limiter = Policy::builder().rate_limit(RateLimiter::new(limit("1/s")));
+    assert_eq!(with_limiter.clone(), with_limiter);
+    assert!(toml::to_string(&with_limiter).is_err());
+}
+
+/// One call of a random workload.
+#[derive(Clone, Debug)]
+struct Step {
+    /// The milliseconds since the arrival of the previous call.
+    after: u32,
+    cost: u32,
+    /// The milliseconds after which the caller cancels.
+    patience: Option<u32>,
+    /// The milliseconds for which the server asks.
+    refusal: Option<u32>,
+}
+
+fn step() -> impl Strategy<Value = Step> {
+    let patience = prop::option::weighted(0.3, 0..2_000_u32);
+    let refusal = prop::option::weighted(0.1, 1..3_000_u32);
+    (1..40_u32, 1..=3_u32, patience, refusal).prop_map(|(after, cost, patience, refusal)| Step {
+        after,
+        cost,
+        patience,
+        refusal,
+    })
+}
+
+/// Returns the index and the time of each call that was sent, in the order of sending.
+#[tokio::main(flavor = "current_thread", start_paused = true)]
+async fn play(limit: &str, steps: &[Step]) -> Vec<(usize, Duration)> {
+    let policy = limited(limit).timeout(3_600 * SECOND).build().unwrap();
+    let start = Instant::now();
+    let sent = RefCell::new(Vec::new());
+
+    let call = async |(index, step): (usize, &Step)| {
+        sleep(steps[..=index].iter().map(|step| step.after * MS).sum()).await;
+        let work = async {
+            sent.borrow_mut().push((index, start.elapsed()));
+            step.refusal.map_or(Ok(()), |millis| Err(millis * MS))
+        };
+        let policy = policy.with_cost(step.cost);
+        let class = |&time: &Duration| ErrorClass::Refused { retry_after: Some(time) };
+        let patience = step.patience.map_or(7_200 * SECOND, |millis| millis * MS);
+        let _ = timeout(patience, policy.call_once_async_with(work, class)).await;
+    };
+    join_all(steps.iter().enumerate().map(call)).await;
+    sent.into_inner()
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(128))]
+
+    #[test]
+    fn calls_leave_in_order_within_the_limit_and_never_during_a_pause(
+        per_second in prop::sample::select(vec![5_u32, 50, 400]),
+        steps in prop::collection::vec(step(), 1..60),
+    ) {
+        let sent = play(&format!("{per_second}/s burst 3"), &steps);
+        prop_assert!(sent.is_sorted(), "{sent:?}");
+
+        for (index, step) in steps.iter().enumerate() {
+            prop_assert!(step.patience.is_some() || sent.iter().any(|&(sent, _)| sent == index));
+        }
+        for (position, &(first, since)) in sent.iter().enumerate() {
+            let pause = steps[first].refusal.unwrap_or(0) * MS;
+            let mut tokens = steps[first].cost;
+
+            for &(index, at) in &sent[position + 1..] {
+                tokens += steps[index].cost;
+                // The limiter makes up for a timer that is up to a tick late.
+                let time = at.saturating_sub(since) + MS;
+                prop_assert!(f64::from(tokens) <= 3.001 + f64::from(per_second) * time.as_secs_f64());
+                prop_assert!(at >= since + pause);
+            }
+        }
+    }
+}
