@@ -5,7 +5,9 @@ use std::time::Duration;
 use thiserror::Error;
 use tower::BoxError;
 use voussoir_balance::NoBackend;
-use voussoir_breaker::{AttemptError, BulkheadError, CircuitOpen, DeadlineExceeded, StopReason};
+use voussoir_breaker::{
+    AttemptError, BulkheadError, CircuitOpen, DeadlineExceeded, RateLimited, StopReason,
+};
 
 /// The error of a request through the client layers of this crate.
 ///
@@ -35,6 +37,9 @@ pub enum FailureCause {
     /// The bulkhead refused the request.
     #[error(transparent)]
     Full(#[from] BulkheadError),
+    /// The rate limit of the policy did not allow the request in time.
+    #[error(transparent)]
+    RateLimited(#[from] RateLimited),
     /// The load balancer has no backend for the request.
     #[error(transparent)]
     NoBackend(#[from] NoBackend),
@@ -61,6 +66,7 @@ impl RequestError {
     pub fn retry_after(&self) -> Option<Duration> {
         match &self.cause {
             FailureCause::Open(open) => open.retry_after(),
+            FailureCause::RateLimited(limited) => limited.retry_after(),
             FailureCause::NoBackend(none) => none.retry_after(),
             _ => None,
         }
@@ -82,6 +88,7 @@ impl FailureCause {
             AttemptError::TimedOut(exceeded) => (*exceeded).into(),
             AttemptError::Open(open) => (*open).into(),
             AttemptError::Full(full) => (*full).into(),
+            AttemptError::RateLimited(limited) => (*limited).into(),
             _ => Self::Inner("request failed".into()),
         }
     }

@@ -145,7 +145,9 @@ impl PolicyLayer {
 
     /// Uses a separate policy for each host, so that a host that fails does not affect others.
     ///
-    /// The name of a policy is the host in lower case, with its port if the request names one.
+    /// The name of a policy is the host in lower case, with its port if the request names one. A
+    /// [registry](PolicyRegistry::builder) can have other options for some hosts, lists the hosts, and reports their
+    /// events by name. With a [rate limit](voussoir_breaker::PolicyBuilder::rate_limit), each host has its own quota.
     pub fn by_host(policies: PolicyRegistry) -> Self {
         Self::with(Arc::new(move |request| policies.get(&host(request))))
     }
@@ -178,6 +180,16 @@ impl PolicyLayer {
     /// Sets the number of bytes of a request body that are kept for other attempts, 64 KiB by default.
     pub fn replay_up_to(self, bytes: usize) -> Self {
         self.set(|options| options.replay_up_to = bytes)
+    }
+
+    /// Sets how many tokens each attempt of a request takes from the
+    /// [rate limit](voussoir_breaker::PolicyBuilder::rate_limit) of its policy, 1 by default.
+    ///
+    /// `cost` can read a header, or an extension that you have added to the request.
+    pub fn cost(self, cost: impl Fn(&Parts) -> u32 + Send + Sync + 'static) -> Self {
+        let policy_for = self.policy_for;
+        let with_cost = move |request: &Parts| policy_for(request).with_cost(cost(request));
+        Self { policy_for: Arc::new(with_cost), ..self }
     }
 
     /// Tells servers in this header how many milliseconds an attempt waits. See

@@ -10,6 +10,7 @@ mod deadline;
 mod grpc;
 mod hedge;
 mod http2;
+mod rate_limit;
 mod replay;
 mod retry;
 mod server;
