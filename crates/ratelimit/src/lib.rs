@@ -75,7 +75,7 @@
 //! | Option | Default | Why |
 //! |---|---|---|
 //! | `burst` | the tokens of one period | `"100/min"` allows 100 requests at once, as most people expect |
-//! | `max_keys` | 1,000,000 | bounds memory at about 50 MB for a plan with one limit, except for a log |
+//! | `max_keys` | 1,000,000 | bounds memory at about 50 MB for a plan with one limit and 140 MB for custom limits, except for logs |
 //! | `clock` | [`Clock::system`] | it never goes backward; windows begin at midnight UTC, [unless the time is set later](RateLimiterBuilder::clock) |
 
 // As a module of `voussoir`, this page would have a dead link "All Items".

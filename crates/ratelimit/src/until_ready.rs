@@ -43,24 +43,24 @@ pub struct LineId {
 pub struct Wait {
     cost: u32,
     /// With `None`, the caller even waits for a limit that never allows the request to change.
-    max_wait: Option<Duration>,
+    timeout: Option<Duration>,
     is_thread: bool,
 }
 
 impl Wait {
     /// Returns a request of cost 1 that is never denied.
     pub const fn forever() -> Self {
-        Self { cost: 1, max_wait: None, is_thread: false }
+        Self { cost: 1, timeout: None, is_thread: false }
     }
 
     /// Returns a request that is denied if it is not allowed within `max_wait`.
     pub const fn within(cost: u32, max_wait: Duration) -> Self {
-        Self { cost, max_wait: Some(max_wait), is_thread: false }
+        Self { cost, timeout: Some(max_wait), is_thread: false }
     }
 
     /// Like [`within`](Self::within), but for a caller that blocks its thread.
     pub const fn blocking(cost: u32, max_wait: Duration) -> Self {
-        Self { cost, max_wait: Some(max_wait), is_thread: true }
+        Self { cost, timeout: Some(max_wait), is_thread: true }
     }
 
     /// Returns the cost of the request.
@@ -97,8 +97,7 @@ impl WaitLines {
         request: Wait,
         ask: impl Fn(Operation) -> F,
     ) -> (Decision, Plan) {
-        let is_remote = self.poll_interval.is_some();
-        let mut entry = LineEntry::new(&self.lines, &self.clock, line, request, is_remote);
+        let mut entry = LineEntry::new(&self.lines, &self.clock, line, request);
         let mut last_answer: Option<(Decision, Plan, Nanos)> = None;
 
         loop {
@@ -109,13 +108,18 @@ impl WaitLines {
                     entry.stay_awake(ask(Operation::Take { has_waited })).await
                 }
                 // A request without a chance must not wait for its turn to learn that.
-                (Turn::Later { .. }, None) => entry.stay_awake(ask(Operation::Peek)).await,
+                (Turn::Later { .. }, None) => {
+                    let (decision, plan) = entry.stay_awake(ask(Operation::Peek)).await;
+                    (decision.deny_if_delayed(), plan)
+                }
                 (Turn::Later { .. }, Some((decision, plan, asked_at))) => {
                     (decision.after(self.clock.now().saturating_duration_since(asked_at)), plan)
                 }
             };
             if matches!(turn, Turn::Now) && decision.is_allowed() {
-                entry.let_others_ask(decision.remaining());
+                if self.poll_interval.is_some() {
+                    entry.let_others_ask(decision.remaining());
+                }
                 return (decision, plan);
             }
 

@@ -41,7 +41,8 @@
 //! the limiter to the `RateLimitLayer` or the `Rules` of `voussoir::tower`.
 //!
 //! * **Denied clients cost little.** Each process remembers a denial for up to a second, and answers
-//!   the same request without Redis meanwhile.
+//!   the same request without Redis meanwhile. So it notices a refund or a removal in another process within a second.
+//! * **Nodes can share the quota of a provider** with [`SharedLimiter::until_ready`].
 //! * **Check several keys at once** with `futures::future::join_all`. The calls share one connection and do
 //!   not wait for each other's answers.
 //!

@@ -126,8 +126,8 @@ impl SharedLimiter {
     /// Waits until a request of cost 1 for `key` is allowed, and counts it. See [`RateLimiter::until_ready`].
     ///
     /// The callers of one process wait in line, and only the first of them asks Redis while there are no tokens.
-    /// Processes compete for tokens, without an order between them. With a burst of 1, a process gets at most one token
-    /// per round trip.
+    /// Before the first denial, they ask concurrently, and can pass each other for one round trip. Processes compete
+    /// for tokens without an order. With a burst of 1, the line of a process gets at most one token per round trip.
     ///
     /// If you drop the future while it asks Redis, the request may have been counted.
     pub async fn until_ready(&self, key: &(impl AsKey<Id: AsRef<str>> + ?Sized)) {

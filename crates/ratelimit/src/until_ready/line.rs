@@ -56,7 +56,7 @@ struct Waiter {
     due_at: Nanos,
     /// Whether tokens were returned since it began to ask, so that the answer may be outdated.
     must_retry: bool,
-    /// Whether it may ask a server without being first, because there seem to be enough tokens.
+    /// Whether it may ask without being first: nobody ahead has been denied, or there are tokens for all of them.
     may_ask: bool,
 }
 
@@ -127,7 +127,6 @@ pub(super) struct LineEntry<'a> {
     position: Position,
     rank: u64,
     request: Wait,
-    is_remote: bool,
     arrived_at: Nanos,
     /// The overdue future that this one has woken, and how often it had been polled by then.
     woken: Option<(Position, u64)>,
@@ -139,7 +138,6 @@ impl<'a> LineEntry<'a> {
         clock: &'a Clock,
         line: LineId,
         request: Wait,
-        is_remote: bool,
     ) -> Self {
         let arrived_at = clock.now();
         let mut locked = lines.lock();
@@ -152,17 +150,17 @@ impl<'a> LineEntry<'a> {
         let rank = rank_ahead + 1;
 
         let mut waiter = Waiter::new(request, rank, arrived_at);
-        waiter.may_ask = is_remote && is_first_asking && is_last_asking;
+        waiter.may_ask = is_first_asking && is_last_asking;
         locked.waiters.insert(position, waiter);
         drop(locked);
 
-        Self { lines, clock, position, rank, request, is_remote, arrived_at, woken: None }
+        Self { lines, clock, position, rank, request, arrived_at, woken: None }
     }
 
     /// Returns the time until the deadline, if there is one.
     pub(super) fn time_left(&self) -> Option<Duration> {
         let waited = self.clock.now().saturating_duration_since(self.arrived_at);
-        Some(self.request.max_wait?.saturating_sub(waited))
+        Some(self.request.timeout?.saturating_sub(waited))
     }
 
     /// Returns whether this caller can take tokens, after passing the futures ahead that nobody polls.
@@ -247,9 +245,6 @@ impl<'a> LineEntry<'a> {
 
     /// Lets the next callers ask a server concurrently, as far as the `remaining` tokens suffice for them.
     pub(super) fn let_others_ask(&self, mut remaining: u32) {
-        if !self.is_remote {
-            return;
-        }
         let mut wakers = Vec::new();
         let mut lines = self.lines.lock();
 

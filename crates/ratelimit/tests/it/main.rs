@@ -3,11 +3,16 @@
 mod accuracy;
 #[cfg(feature = "tokio")]
 mod composition;
+mod custom;
+mod custom_model;
+mod interface;
 mod limiter;
 mod memory;
 mod model;
 mod observe;
 mod oracle;
+#[cfg(feature = "tokio")]
+mod pacing;
 mod plans;
 mod text;
 #[cfg(feature = "tokio")]

@@ -1,5 +1,7 @@
 //! Naive models of the algorithms. They only know how many tokens are used, and compute no waits.
 
+use std::mem::discriminant;
+
 use voussoir_ratelimit::Limit;
 
 #[derive(Clone, Debug)]
@@ -78,6 +80,29 @@ impl Model {
         self.collapse_fixed(now, now);
         self.limit = limit;
         self.add(now, 0);
+    }
+
+    /// Changes to any other limit in which the used tokens fit.
+    pub(crate) fn change(&mut self, now: i128, limit: Limit) {
+        let kind = |limit: Limit| match limit {
+            Limit::TokenBucket(_) | Limit::LeakyBucket(_) => None,
+            Limit::FixedWindow(fixed) => {
+                Some((discriminant(&limit), limit.rate().1, fixed.start()))
+            }
+            _ => Some((discriminant(&limit), limit.rate().1, None)),
+        };
+
+        let mut changed = Self::new(limit);
+        match (kind(self.limit), kind(limit)) {
+            (None, None) => {
+                let missing = self.missing(now) * changed.figures().1;
+                assert_eq!(missing % self.figures().1, 0, "a fraction would be rounded");
+                changed.level = (now, missing / self.figures().1);
+            }
+            (old, new) if old == new => return self.reconfigure(now, limit),
+            _ => changed.add(now, self.used(now)),
+        }
+        *self = changed;
     }
 
     /// Sets the clock back right after a request: no token lies in the future, and none is forgotten.

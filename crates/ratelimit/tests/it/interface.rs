@@ -1,0 +1,117 @@
+//! The methods of `RateLimit`, with each way to choose the limit.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use voussoir_ratelimit::{Answer, Key, Limit, ManualClock, RateLimit, RateLimiter, TokenBucket};
+
+use crate::{manual, plan};
+
+const HOUR: Duration = Duration::from_secs(3600);
+
+/// Returns a limiter, and the key `ada` under each of three limits of 100 per hour.
+fn limiter_and_keys() -> (Arc<dyn RateLimit>, [Key<'static>; 3]) {
+    let builder = RateLimiter::builder(plan("free", "100/h")).plan(plan("pro", "100/h, 999/day"));
+    let limiter = builder.clock(&ManualClock::new()).build().unwrap();
+    let ada = Key::new("ada");
+    (Arc::new(limiter), [ada, ada.with_plan("pro"), ada.with_limit(TokenBucket::per_hour(100))])
+}
+
+#[tokio::test]
+async fn every_method_uses_the_plan_of_its_key_and_no_other() {
+    for (chosen, name) in ["free", "pro", "custom"].into_iter().enumerate() {
+        let (limiter, keys) = limiter_and_keys();
+        let key = &keys[chosen];
+
+        assert_eq!(limiter.check(key, 60).await.1.name(), name);
+        limiter.refund(key, 50).await.unwrap();
+        limiter.force_consume(key, 7).await.unwrap();
+        limiter.until_ready_within(key, 2, HOUR).await.unwrap();
+        limiter.until_ready_blocking(key, 1, HOUR).unwrap();
+        assert!(!limiter.peek(key, 81).await.0.is_allowed());
+
+        for (index, key) in keys.iter().enumerate() {
+            let expected = if index == chosen { 80 } else { 100 };
+            assert_eq!(limiter.peek(key, 0).await.0.remaining(), expected, "{name}, {key:?}");
+        }
+        assert!(limiter.remove(&keys[0]).await.unwrap());
+        assert_eq!(limiter.peek(key, 0).await.0.remaining(), 100, "{name}");
+        assert!(!limiter.remove(key).await.unwrap());
+    }
+}
+
+#[tokio::test]
+async fn a_wait_that_is_never_polled_takes_nothing() {
+    let (limiter, [key, ..]) = limiter_and_keys();
+    drop(limiter.until_ready_within(&key, 5, HOUR));
+    assert_eq!(limiter.peek(&key, 0).await.0.remaining(), 100);
+}
+
+#[test]
+fn a_check_of_a_known_key_does_not_allocate_with_any_plan_or_limit() {
+    let (limiter, keys) = limiter_and_keys();
+    for key in keys {
+        let check = || assert!(matches!(limiter.check(&key, 1), Answer::Now(_)));
+        check();
+        assert_eq!(allocation_counter::measure(check).count_total, 0, "{key:?}");
+    }
+}
+
+#[test]
+fn only_a_request_that_can_succeed_has_a_time_to_retry_in_seconds_rounded_up() {
+    for (limit, cost, expected) in [
+        ("1/1ns", 1, Some(1)),
+        ("1/s", 1, Some(1)),
+        ("1/1001ms", 1, Some(2)),
+        ("1/min", 1, Some(60)),
+        ("1/min", 2, None),
+        ("0/min", 1, None),
+        ("blocked", 1, None),
+    ] {
+        let (limiter, _) = manual(limit);
+        limiter.force_consume("ada", 1);
+        let denied = limiter.check_n("ada", cost).into_result().unwrap_err();
+
+        assert_eq!(denied.retry_after_secs(), expected, "{limit}");
+        assert_eq!(denied.retry_after().is_some(), expected.is_some(), "{limit}");
+    }
+}
+
+#[test]
+fn reconfigure_reports_exactly_the_limits_that_start_from_scratch() {
+    let limits = ["unlimited", "blocked", "0/s", "9/h", "log 9/day", "unlimited, fixed 9/s"];
+    for old in limits {
+        for new in ["9/1ms", "9/h", "sliding 9/day"] {
+            let (limiter, _) = manual(old);
+            limiter.force_consume("ada", 5);
+            let restarted = RateLimit::reconfigure(&limiter, plan("new", new).into()).unwrap();
+
+            let restarted: Vec<_> = restarted.iter().map(|it| (&*it.plan, it.limit)).collect();
+            let is_fresh = limiter.peek_n("ada", 0).remaining() == 9;
+            let expected = is_fresh.then_some(("new", new.parse::<Limit>().unwrap()));
+            assert_eq!(restarted, Vec::from_iter(expected), "{old} to {new}");
+        }
+    }
+}
+
+#[cfg(feature = "serde")]
+#[test]
+fn a_file_has_a_limit_or_plans_and_can_be_reloaded() {
+    use voussoir_ratelimit::RateLimiterBuilder;
+
+    let read = |text: &str| toml::from_str::<RateLimiterBuilder>(text);
+    let single = read(r#"limit = "5/day""#).unwrap();
+    assert_eq!(single, RateLimiter::builder(TokenBucket::per_day(5)));
+    let limiter = single.build().unwrap();
+    assert!(limiter.check_n("ada", 4).is_allowed());
+
+    let both = "limit = '6/day' \n max_keys = 9 \n plans = [{ name = 'pro', limits = ['50/day'] }]";
+    let both = read(both).unwrap();
+    assert_eq!(read(&toml::to_string(&both).unwrap()).unwrap(), both);
+    assert_eq!(limiter.reconfigure(both).unwrap(), []);
+    assert_eq!(limiter.check("ada").remaining(), 1);
+    assert_eq!(limiter.check(&Key::new("bob").with_plan("pro")).remaining(), 49);
+
+    let error = read("max_keys = 9").unwrap_err().to_string();
+    assert!(error.contains("expected a `limit`, or 1 or more `plans`"), "{error}");
+}
