@@ -20,12 +20,10 @@ impl Clusters {
         for (start, cluster) in display.grapheme_indices(true) {
             let end = start + cluster.len();
             let folded = fold.fold(cluster);
-            // In the key, a mark may combine with the letter before it, even across an invisible character.
-            let is_mark =
-                cluster.starts_with(is_combining_mark) || folded.starts_with(is_combining_mark);
 
             match ranges.last_mut() {
-                Some(last) if is_mark => last.end = end,
+                // In the key, a mark may combine with the letter before it, even across an invisible character.
+                Some(last) if folded.starts_with(is_combining_mark) => last.end = end,
                 _ if folded.is_empty() => {}
                 _ => ranges.push(start..end),
             }

@@ -34,6 +34,11 @@ impl Folder {
 
     fn push_str(&mut self, text: &str) {
         for c in text.nfd() {
+            // Even if this character is removed, its marks do not belong to the one before it.
+            if is_base(c) {
+                self.base = None;
+            }
+
             if c.is_ascii() {
                 self.keep(self.fold.ascii(c));
             } else if let Some(keys) = hangul::keys(c) {
@@ -49,7 +54,7 @@ impl Folder {
 
     fn keep(&mut self, characters: impl IntoIterator<Item = char>) {
         for c in characters {
-            if c.is_ascii() || canonical_combining_class(c) == 0 {
+            if is_base(c) {
                 self.base = Some(c);
             }
             self.decomposed.push(c);
@@ -69,4 +74,8 @@ impl Folder {
             .or_else(|| width.then(|| rules::width(c))?)
             .or_else(|| diacritics.then(|| rules::diacritic(c, self.base))?)
     }
+}
+
+fn is_base(c: char) -> bool {
+    c.is_ascii() || canonical_combining_class(c) == 0
 }

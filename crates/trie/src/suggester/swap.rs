@@ -15,6 +15,7 @@ impl<B: AsRef<[u8]>, W: Weight> Suggester<B, W> {
     /// # Errors
     ///
     /// Returns [`BuildError::TooLarge`] if the index would be too large.
+    #[allow(clippy::type_complexity, reason = "an alias would hide the types from the reader")]
     pub fn compact(&self) -> Result<(Index<Vec<u8>, W>, Checkpoint<W>), BuildError> {
         let mut journals = self.shared.journals.lock();
         let checkpoint = journals.start_compaction();

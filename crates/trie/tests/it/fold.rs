@@ -122,7 +122,7 @@ fn the_key_of_each_character_is_final() {
 
 /// Returns strings in which marks, invisible characters, and letters with special rules meet.
 fn mixed_text() -> impl Strategy<Value = String> {
-    let special = "aeE `иИйかカｶ゛ﾞ\u{3099}\u{306}\u{301}\u{323}\u{345}\u{34f}\u{200b}\u{200d}\0ßİ™´ا\u{654}ـ닭ㄱொ";
+    let special = "aeE `иИйかカｶ゛ﾞ\u{3099}\u{306}\u{301}\u{323}\u{345}\u{34f}\u{200b}\u{200d}\0ßİ™´ا\u{654}ـ닭ㄱ\u{bc6}\u{bbe}";
     let c = prop_oneof![
         3 => prop::sample::select(special.chars().collect::<Vec<_>>()),
         2 => any::<prop::sample::Index>().prop_map(|at| *at.get(&CHARACTERS)),
@@ -161,11 +161,7 @@ proptest! {
         for (at, _) in text.grapheme_indices(true).chain([(text.len(), "")]) {
             let (typed, rest) = text.split_at(at);
             // A mark changes the letter before it, even after an invisible character.
-            let is_mark = |cluster: &str| {
-                cluster.starts_with(is_combining_mark) || fold.fold(cluster).starts_with(is_combining_mark)
-            };
-            let mut next = rest.graphemes(true).filter(|&it| is_mark(it) || !fold.fold(it).is_empty());
-            if next.next().is_some_and(is_mark) {
+            if fold.fold(rest).starts_with(is_combining_mark) {
                 continue;
             }
 
@@ -188,6 +184,7 @@ const SAME: &[&[&str]] = &[
     &["Gəncə ɗanɓa ŋɔɛ", "gence danba noe"],
     &["ΟΔΟΣ", "οδός", "οδοσ", "ὁδός"],
     &["Ёлка", "елка", "е\u{301}лка"],
+    &["и й", "и™\u{306} и\u{306}"],
     &["Қазақ ґанок", "казак ганок"],
     &["мʼясо", "м’ясо", "м'ясо"],
     &["أحمد إسلام آمال ٱلله", "احمد اسلام امال الله"],

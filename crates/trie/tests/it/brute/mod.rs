@@ -19,7 +19,8 @@ pub(crate) fn cases(few: u32, many: u32) -> ProptestConfig {
 pub(crate) fn skip(missing: &str) {
     assert!(std::env::var_os("CI").is_none(), "{missing} is missing");
     // Unlike `eprintln`, this is not captured.
-    writeln!(std::io::stderr(), "skipped a test: {missing} is missing").unwrap();
+    let mut stderr = std::io::stderr();
+    writeln!(stderr, "skipped a test: {missing} is missing").unwrap();
 }
 
 /// Everything that a hit returns.
