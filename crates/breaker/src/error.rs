@@ -20,7 +20,7 @@ use crate::deadline::DeadlineExceeded;
 /// | `Unsent` | connection refused, name not found | yes | yes |
 /// | `Transient` | 500, 502, connection reset, `UNAVAILABLE` | if idempotent | yes |
 /// | `TimedOut` | 504, `DEADLINE_EXCEEDED` | if idempotent | yes |
-/// | `Refused` | 429, `RESOURCE_EXHAUSTED` | yes | no |
+/// | `Refused` | 429, `RESOURCE_EXHAUSTED` with `RetryInfo` | yes | no |
 /// | `Permanent` | 400, 404, `INVALID_ARGUMENT` | no | no |
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]

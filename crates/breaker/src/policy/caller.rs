@@ -45,6 +45,16 @@ pub trait Caller<E> {
         None
     }
 
+    /// Returns whether the server may have done the work, although the class of the error says that it has not.
+    fn may_have_run(&self, _: &E) -> bool {
+        false
+    }
+
+    /// Returns the wait that the server asked for with an error that is no refusal.
+    fn retry_after(&self, _: &E) -> Option<Duration> {
+        None
+    }
+
     /// Returns whether the request can be sent again after this error.
     fn can_retry(&self, _: &AttemptError<E>) -> bool {
         true
