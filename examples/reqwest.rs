@@ -3,12 +3,11 @@
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use axum::http::{Request, StatusCode};
+use axum::http::StatusCode;
 use axum::{Router, routing::get};
-use reqwest::{Body, Client};
-use tower::{ServiceBuilder, ServiceExt};
+use reqwest_middleware::ClientBuilder;
 use voussoir::breaker::{Backoff, CircuitBreaker, Deadline, Hedge, Policy, Retry};
-use voussoir::tower::{PolicyLayer, ReqwestService};
+use voussoir::tower::PolicyLayer;
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -20,19 +19,14 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         .breaker(CircuitBreaker::builder())
         .attempt_timeout(Duration::from_secs(1))
         .build()?;
-    let client = ServiceBuilder::new()
-        .layer(PolicyLayer::new(policy))
-        .service(ReqwestService::new(Client::builder().retry(reqwest::retry::never()).build()?));
+    let client = ClientBuilder::new(reqwest::Client::new()).with(PolicyLayer::new(policy)).build();
 
     let server = start_unreliable_server().await?;
     for user in 1..=3 {
         // In a server, pass on the deadline that the `TimeoutLayer` has given to the request.
         let deadline = Deadline::within(Duration::from_secs(3));
-        let request = Request::get(format!("{server}/users/{user}"))
-            .extension(deadline)
-            .body(Body::default())?;
-        let response = client.clone().oneshot(request).await?;
-        println!("{}", reqwest::Response::from(response).error_for_status()?.text().await?);
+        let request = client.get(format!("{server}/users/{user}")).with_extension(deadline);
+        println!("{}", request.send().await?.error_for_status()?.text().await?);
     }
     Ok(())
 }

@@ -180,7 +180,9 @@ async fn serve(
     request: Request<ReplayBody<Body>>,
 ) -> io::Result<Response<Body>> {
     let status = |status| {
-        Ok(Response::builder().status(status).header("retry-after", 1).body(Body::empty()).unwrap())
+        let response = Response::builder().status(status);
+        let response = if status == 503 { response.header("retry-after", 1) } else { response };
+        Ok(response.body(Body::empty()).unwrap())
     };
     match condition {
         Condition::Dead => return Err(ErrorKind::ConnectionRefused.into()),

@@ -1,6 +1,7 @@
 //! Middleware that protects a client from the services that it calls.
 
 pub(crate) mod balanced;
+mod body_timeout;
 pub(crate) mod classify;
 pub(crate) mod error;
 mod failure;

@@ -1,4 +1,4 @@
-//! The parts of gRPC over HTTP/2 that the layers need: statuses, timeouts, and `RetryInfo`.
+//! The parts of gRPC over HTTP/2 that the layers need: statuses, timeouts, pushback, and `RetryInfo`.
 //!
 //! Written by hand, because `tonic-types` would tie this crate to one minor version of tonic.
 
@@ -13,6 +13,7 @@ use http::{HeaderMap, HeaderName, HeaderValue, Method, Version};
 pub(crate) const STATUS: HeaderName = HeaderName::from_static("grpc-status");
 const MESSAGE: HeaderName = HeaderName::from_static("grpc-message");
 const DETAILS: HeaderName = HeaderName::from_static("grpc-status-details-bin");
+const PUSHBACK: HeaderName = HeaderName::from_static("grpc-retry-pushback-ms");
 const TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
 
 /// Values of `grpc-status`.
@@ -79,6 +80,19 @@ pub(crate) fn retry_delay(headers: &HeaderMap) -> Option<Duration> {
     Some(Duration::new(seconds, value(2).try_into().ok()?))
 }
 
+/// Returns the wait in `grpc-retry-pushback-ms`.
+pub(crate) fn pushback(headers: &HeaderMap) -> Option<Duration> {
+    let digits = headers.get(PUSHBACK)?.to_str().ok()?;
+    let is_number = !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit());
+
+    is_number.then(|| digits.parse().map_or(Duration::MAX, Duration::from_millis))
+}
+
+/// Returns whether the server asks for no retry, with a pushback that is negative or malformed (gRFC A6).
+pub(crate) fn forbids_retry(headers: &HeaderMap) -> bool {
+    headers.contains_key(PUSHBACK) && pushback(headers).is_none()
+}
+
 /// Returns the time that a gRPC client waits for the answer.
 pub(crate) fn timeout(headers: &HeaderMap) -> Option<Duration> {
     let text = headers.get(TIMEOUT)?.to_str().ok()?;
@@ -122,7 +136,7 @@ const BASE64: GeneralPurpose = GeneralPurpose::new(
 const RETRY_INFO: &str = "type.googleapis.com/google.rpc.RetryInfo";
 
 /// Encodes a `google.rpc.Status` with a `RetryInfo` as protobuf.
-fn encode_details(code: u32, message: &str, retry_after: Duration) -> Vec<u8> {
+pub(crate) fn encode_details(code: u32, message: &str, retry_after: Duration) -> Vec<u8> {
     let mut delay = Vec::new();
     put_number(&mut delay, 1, retry_after.as_secs());
     put_number(&mut delay, 2, retry_after.subsec_nanos().into());

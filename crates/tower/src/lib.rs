@@ -30,7 +30,7 @@
 //! voussoir = { path = "../voussoir", features = ["axum"] }
 //! ```
 //!
-//! For reqwest, enable the feature `reqwest`, and for other servers and clients, `tower`.
+//! For a client, enable its feature: `reqwest-middleware`, `reqwest`, `hyper`, or `tonic`. For anything else, enable `tower`.
 //! To use only this crate, depend on `voussoir-tower` in `crates/tower`, and import from `voussoir_tower`.
 //!
 //! # Which layer?
@@ -47,7 +47,7 @@
 //! | To call a service that | Use |
 //! |---|---|
 //! | can fail, hang, or be slow | [`PolicyLayer`], which combines timeouts, retries, hedging, a circuit breaker, and a bulkhead |
-//! | runs on several servers | [`Balanced`] |
+//! | runs on several servers | [`Balanced`], which can [follow a DNS name](Balanced::follow_dns) |
 //!
 //! Frameworks without tower, such as actix-web, poem, salvo, and rocket, call [`RateLimitLayer::check`]. The guide of
 //! `voussoir` has a recipe for each.
@@ -91,8 +91,17 @@
 //!
 //! # Features
 //!
-//! `axum` finds the addresses of clients in axum's `ConnectInfo`, `reqwest` adds `ReqwestService`, and
-//! `cache` adds `CacheLayer`. `serde` reads rules from configuration files. All layers need tokio.
+//! | Feature | Effect |
+//! |---|---|
+//! | `axum` | finds the addresses of clients in the `ConnectInfo` of axum 0.8 |
+//! | `cache` | adds `CacheLayer` |
+//! | `hyper` | recognizes the errors of hyper 1 that prove that a request did not run, so that a `POST` can be retried |
+//! | `reqwest` | adds `ReqwestService`, and recognizes the errors of reqwest 0.13 |
+//! | `reqwest-middleware` | makes [`PolicyLayer`](PolicyLayer#reqwest) a middleware of reqwest-middleware 0.5 |
+//! | `tonic` | recognizes the errors of tonic 0.14, and gives it rejections as `UNAVAILABLE` |
+//! | `serde` | reads rules from configuration files |
+//!
+//! All layers need tokio.
 
 // As a module of `voussoir`, this page would have a dead link "All Items".
 #![doc = "\n<style>#all-types { display: none }</style>"]
@@ -117,9 +126,9 @@ mod service;
 
 pub use voussoir_core::{Claim, ClaimRequest, IdempotencyStore};
 
-pub use self::client::balanced::Balanced;
+pub use self::client::balanced::{Balanced, dns::DnsDiscovery};
 pub use self::client::classify::{Classify, DefaultClassifier};
-pub use self::client::error::{FailureCause, RequestError};
+pub use self::client::error::{BodyError, FailureCause, RequestError};
 pub use self::client::policy::PolicyLayer;
 pub use self::client::replay_body::ReplayBody;
 #[cfg(feature = "reqwest")]

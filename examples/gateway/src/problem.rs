@@ -1,6 +1,7 @@
 //! The gateway's own error responses, as problem details (RFC 9457). Each cause has its own type.
 
 use std::error::Error;
+use std::time::Duration;
 
 use bytes::Bytes;
 use http::header::{RETRY_AFTER, WWW_AUTHENTICATE};
@@ -178,5 +179,10 @@ impl Classify for Classifier {
             // The client is at fault, or there is no upstream.
             _ => ErrorClass::Permanent,
         }
+    }
+
+    /// The client gets the header and decides, so that the gateway holds no request for as long as an upstream likes.
+    fn retry_after(&self, _: StatusCode, _: &HeaderMap) -> Option<Duration> {
+        None
     }
 }

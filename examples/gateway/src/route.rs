@@ -139,7 +139,8 @@ fn stack(
     mirror: Option<Balanced<Upstream>>,
     has_cache: bool,
 ) -> Stack {
-    let policy = PolicyLayer::new(policy.clone()).classify(Classifier::Retry);
+    // An `UpstreamBody` has its own timeout, which also covers mirrors and appears in the metrics of its upstream.
+    let policy = PolicyLayer::new(policy.clone()).classify(Classifier::Retry).no_body_timeout();
     let layers = ServiceBuilder::new()
         .option_layer(limits.layer())
         .layer(RouteCache::new(has_cache))

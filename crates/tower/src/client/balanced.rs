@@ -1,7 +1,10 @@
 //! The service that sends each attempt to one of several backends.
 
+pub(crate) mod dns;
+
 use std::fmt;
 use std::future::{poll_fn, ready};
+use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -13,14 +16,16 @@ use tower::discover::{Change, Discover};
 use tower::util::Oneshot;
 use tower::{BoxError, Service};
 use voussoir_balance::{Backend, Balancer, NoBackend, Pick};
-use voussoir_breaker::Outcome;
+use voussoir_core::{ConfigError, Outcome};
 
+use self::dns::{DnsDiscovery, DnsTask};
 use crate::client::classify::{Classify, DefaultClassifier};
 use crate::client::error::RequestError;
 use crate::client::failure;
 use crate::client::progress::{AttemptProgress, HasUntried, RequestProgress};
 use crate::client::report::{Recipient, Report};
 use crate::client::tracked_body::TrackedBody;
+use crate::grpc;
 use crate::response_future::ResponseFuture;
 
 /// A client-side load balancer: a service that distributes requests among several services.
@@ -71,8 +76,12 @@ use crate::response_future::ResponseFuture;
 /// * After the first refusal of a request, the next attempt starts immediately. After a second one, the policy waits
 ///   for `Retry-After`. A `POST` that gets status 503 or `UNAVAILABLE` is not repeated.
 /// * The circuit breaker of the policy judges the whole service. By default, it stays closed while any backend works.
-/// * The timeouts of the policy end with the response headers. To notice a server that hangs within a body, put the
-///   `ResponseBodyTimeoutLayer` of `tower-http` around the service of each backend.
+/// * A response body that [stalls](crate::PolicyLayer::body_timeout) counts against its backend.
+///
+/// # Service discovery
+///
+/// [`follow_dns`](Self::follow_dns) takes the backends from a DNS name, and [`follow`](Self::follow) from any stream of
+/// changes.
 ///
 /// # What counts against a backend?
 ///
@@ -88,6 +97,8 @@ pub struct Balanced<S> {
     has_untried: HasUntried,
     classifier: Arc<dyn Classify>,
     pick: Arc<PickFn<S>>,
+    /// The tasks that follow DNS names. They end with the last clone.
+    dns_tasks: Vec<Arc<DnsTask>>,
 }
 
 /// Picks a backend for a request. The strings are the ids of the backends that earlier attempts used.
@@ -103,6 +114,7 @@ impl<S: Send + Sync + 'static> Balanced<S> {
             has_untried: Arc::new(move |tried| has_untried(&balancer, tried)),
             classifier: Arc::new(DefaultClassifier),
             pick: Arc::new(pick_untried),
+            dns_tasks: Vec::new(),
         }
     }
 
@@ -123,6 +135,58 @@ impl<S: Send + Sync + 'static> Balanced<S> {
         + 'static,
     ) -> Self {
         Self { pick: Arc::new(pick), ..self }
+    }
+
+    /// Takes the backends from the addresses of a DNS name, such as a headless service of Kubernetes. `service` creates
+    /// the service for a new address.
+    ///
+    /// ```no_run
+    /// # mod voussoir { pub use voussoir_balance as balance; pub mod tower { pub use voussoir_tower::*; } }
+    /// use tonic::transport::Endpoint;
+    /// use voussoir::balance::{Algorithm, Balancer};
+    /// use voussoir::tower::Balanced;
+    ///
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// let balancer = Balancer::builder(Algorithm::LeastConnections).build()?;
+    /// let users = Balanced::new(balancer)
+    ///     .follow_dns("users.internal:8080", |address| {
+    ///         let endpoint = Endpoint::from_shared(format!("http://{address}"));
+    ///         endpoint.expect("an address is a valid host").connect_lazy()
+    ///     })
+    ///     .await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// The method waits for the first addresses, so that the first request finds a backend. If there are none after the
+    /// [`timeout`](DnsDiscovery::timeout), it returns anyway, so that your process can start during an outage of DNS.
+    /// Requests then fail with [`NoBackend`] until a lookup succeeds.
+    ///
+    /// A task looks up the name every 5 s, until the last clone of the returned service is dropped. [`DnsDiscovery`] has
+    /// the options.
+    ///
+    /// | Result of a lookup | Effect |
+    /// |---|---|
+    /// | a new address | becomes a backend, whose id is the address, such as `10.0.0.1:8080` |
+    /// | a known address | keeps its service and connections, and stays unhealthy, ejected, or draining |
+    /// | an address is missing | its backend is removed, and its running requests finish |
+    /// | an error, a timeout, or no addresses | all backends stay, a warning is logged, and the next lookup follows after 1 s |
+    ///
+    /// Backends that you have added yourself stay. A lookup of the system's resolver cannot be canceled, and ends on its
+    /// blocking thread.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the name lacks its host or port, or if the interval or the timeout is zero.
+    pub async fn follow_dns(
+        mut self,
+        name: impl Into<DnsDiscovery>,
+        service: impl FnMut(SocketAddr) -> S + Send + 'static,
+    ) -> Result<Self, ConfigError> {
+        let task = name.into().start(self.balancer.clone(), service).await?;
+        self.dns_tasks.push(Arc::new(task));
+        Ok(self)
     }
 
     /// Adds and removes backends as `changes` says, until it ends. Run the future in a task.
@@ -196,7 +260,12 @@ where
         let attempt = attempt.unwrap_or_else(|| AttemptProgress::start(Arc::default(), false));
         let pick = match self.pick(&parts, &attempt.request) {
             Ok(pick) => pick,
-            Err(none) => return ResponseFuture::new(ready(Err(RequestError::new(none)))),
+            Err(none) => {
+                let is_grpc = grpc::is_grpc(&parts.method, parts.version, &parts.headers);
+                return ResponseFuture::new(ready(
+                    Err(RequestError::new(none).for_client(is_grpc)),
+                ));
+            }
         };
 
         let response = Oneshot::new(pick.value().clone(), Request::from_parts(parts, body));
@@ -210,11 +279,11 @@ where
                     response
                 }
                 Err(failure) => {
-                    report.end(failure.ending());
+                    report.end(failure.ending);
                     failure.result?
                 }
             };
-            Ok(response.map(|body| TrackedBody::new(body, Some(report))))
+            Ok(response.map(|body| TrackedBody::new(body, Some(report), None)))
         })
     }
 }

@@ -1,14 +1,15 @@
-use std::error::Error;
-use std::time::{Duration, SystemTime};
-use std::{io, iter};
+//! What a response or an error means: whether it is a failure, whether it proves that nothing was done, and how long
+//! to wait after it.
 
-use http::header::RETRY_AFTER;
+mod errors;
+mod wait;
+
+use std::error::Error;
+use std::time::Duration;
+
 use http::{HeaderMap, StatusCode};
-use tower::load_shed::error::Overloaded;
-use tower::timeout::error::Elapsed;
 use voussoir_breaker::ErrorClass;
 
-use crate::client::error::{FailureCause, RequestError};
 use crate::grpc::{self, code};
 
 /// Decides which responses and errors are failures, for circuit breakers, retries, and load
@@ -47,31 +48,92 @@ pub trait Classify: Send + Sync + 'static {
 
     /// Returns the class of an error.
     fn error(&self, error: &(dyn Error + 'static)) -> ErrorClass;
+
+    /// Returns whether a response of the class [`Refused`](ErrorClass::Refused) proves that the request did not run.
+    /// Only then is a request repeated that is not idempotent.
+    ///
+    /// By default, each refusal does, with these exceptions:
+    ///
+    /// * **Status 503 and `UNAVAILABLE`**, even with a wait. Proxies such as Varnish also send them if a server got the
+    ///   request and did not answer. If you know that yours does not, return `true`.
+    /// * **`RESOURCE_EXHAUSTED` without a wait.** Servers also send it if their response is too large.
+    fn is_unprocessed(&self, status: StatusCode, headers: &HeaderMap) -> bool {
+        match (status, grpc::status(headers)) {
+            (StatusCode::SERVICE_UNAVAILABLE, _) | (_, Some(code::UNAVAILABLE)) => false,
+            (StatusCode::OK, Some(code::RESOURCE_EXHAUSTED)) => {
+                self.retry_after(status, headers).is_some()
+            }
+            _ => true,
+        }
+    }
+
+    /// Returns the wait that a failed response asks for. A refusal carries its wait in its class instead.
+    ///
+    /// By default, the first of these rows that a response matches counts, and within a row, the longest wait:
+    ///
+    /// | Header | Value |
+    /// |---|---|
+    /// | `retry-after-ms`, `x-ms-retry-after-ms`, `grpc-retry-pushback-ms`, `RetryInfo` of gRPC | milliseconds, or a duration |
+    /// | `Retry-After` | seconds such as `2` or `2.5`, a duration such as `1m30s`, or a date |
+    /// | `RateLimit` of the IETF draft | the reset of the quotas that are used up |
+    /// | `RateLimit-Reset`, or else `X-RateLimit-Reset-After`, `X-RateLimit-Reset`, or `X-Rate-Limit-Reset` | like `Retry-After`, or a Unix time in seconds or milliseconds |
+    ///
+    /// The last two rows apply to status 429 unless the headers say that requests remain, and to status 403 if they say
+    /// that none remain. Times are compared with the `Date` of the response, because clocks differ. A malformed value
+    /// counts as 1 s, and one that is too large as forever. A negative or malformed `grpc-retry-pushback-ms` forbids a
+    /// retry.
+    fn retry_after(&self, status: StatusCode, headers: &HeaderMap) -> Option<Duration> {
+        wait::retry_after(status, headers)
+    }
 }
 
-/// The usual meaning of HTTP and gRPC responses.
+/// The usual meaning of HTTP and gRPC responses, and of the errors of their clients.
 ///
-/// | Response or error | Class |
+/// | Response | Class |
 /// |---|---|
-/// | 429, 503 with `Retry-After`, `RESOURCE_EXHAUSTED`, `UNAVAILABLE` with `RetryInfo` | [`Refused`](ErrorClass::Refused) |
+/// | 429, `RESOURCE_EXHAUSTED`; with a [wait](Classify::retry_after) also 403, 503, and `UNAVAILABLE` | [`Refused`](ErrorClass::Refused) |
 /// | 408, 504, `DEADLINE_EXCEEDED` | [`TimedOut`](ErrorClass::TimedOut) |
-/// | other 5xx, other `UNAVAILABLE`, `INTERNAL`, `UNKNOWN`, `DATA_LOSS`, `ABORTED`, broken connections | [`Transient`](ErrorClass::Transient) |
-/// | refused connections, and with reqwest all errors before there is a connection | [`Unsent`](ErrorClass::Unsent) |
-/// | requests that hyper or reqwest cannot send, endless redirects | [`Permanent`](ErrorClass::Permanent) |
+/// | other 5xx, other `UNAVAILABLE`, `INTERNAL`, `UNKNOWN`, `DATA_LOSS`, `ABORTED` | [`Transient`](ErrorClass::Transient) |
 /// | everything else, including 404 and 501 | success: the server works |
+///
+/// | Error | Class | Needs the feature |
+/// |---|---|---|
+/// | the connection was refused | [`Unsent`](ErrorClass::Unsent) | |
+/// | no connection for another reason, such as DNS, TLS, or a connect timeout | [`Unsent`](ErrorClass::Unsent) | of the client |
+/// | a pooled connection closed before the request was written | [`Unsent`](ErrorClass::Unsent) | of the client |
+/// | HTTP/2: `REFUSED_STREAM`, or a stream above the last stream id of `GOAWAY` | [`Refused`](ErrorClass::Refused) | of the client |
+/// | a rejection by another layer of this crate, or by tower's `LoadShed` | [`Refused`](ErrorClass::Refused) | |
+/// | a timeout of the operating system, of tower, or of the client | [`TimedOut`](ErrorClass::TimedOut) | of the client, for its own |
+/// | a request that the client cannot send, endless redirects, an error of a later reqwest middleware | [`Permanent`](ErrorClass::Permanent) | of the client |
+/// | everything else, such as a connection that closed after the request was written | [`Transient`](ErrorClass::Transient) | |
+///
+/// Errors are recognized by their types, so enable the feature of your client: `hyper` (hyper 1 with hyper-util 0.1),
+/// `reqwest` (0.13), `reqwest-middleware` (0.5), or `tonic` (0.14). Without it, or with another version of the client,
+/// such an error is `Transient`. That is the safe side: only idempotent requests are repeated.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct DefaultClassifier;
 
 impl Classify for DefaultClassifier {
     fn response(&self, status: StatusCode, headers: &HeaderMap) -> Option<ErrorClass> {
+        let refusal = || ErrorClass::Refused { retry_after: self.retry_after(status, headers) };
+        let refusal_with_wait = || {
+            let wait = self.retry_after(status, headers)?;
+            Some(ErrorClass::Refused { retry_after: Some(wait) })
+        };
+
         match status {
-            StatusCode::OK => grpc_class(headers),
-            StatusCode::TOO_MANY_REQUESTS => {
-                Some(ErrorClass::Refused { retry_after: retry_after(headers) })
-            }
-            StatusCode::SERVICE_UNAVAILABLE if headers.contains_key(RETRY_AFTER) => {
-                Some(ErrorClass::Refused { retry_after: retry_after(headers) })
-            }
+            StatusCode::OK => match grpc::status(headers)? {
+                code::RESOURCE_EXHAUSTED => Some(refusal()),
+                code::UNAVAILABLE => refusal_with_wait().or(Some(ErrorClass::Transient)),
+                code::DEADLINE_EXCEEDED => Some(ErrorClass::TimedOut),
+                code::INTERNAL | code::UNKNOWN | code::DATA_LOSS | code::ABORTED => {
+                    Some(ErrorClass::Transient)
+                }
+                _ => None,
+            },
+            StatusCode::TOO_MANY_REQUESTS => Some(refusal()),
+            StatusCode::FORBIDDEN => refusal_with_wait(),
+            StatusCode::SERVICE_UNAVAILABLE => refusal_with_wait().or(Some(ErrorClass::Transient)),
             StatusCode::REQUEST_TIMEOUT | StatusCode::GATEWAY_TIMEOUT => Some(ErrorClass::TimedOut),
             StatusCode::NOT_IMPLEMENTED | StatusCode::HTTP_VERSION_NOT_SUPPORTED => None,
             _ => status.is_server_error().then_some(ErrorClass::Transient),
@@ -79,72 +141,6 @@ impl Classify for DefaultClassifier {
     }
 
     fn error(&self, error: &(dyn Error + 'static)) -> ErrorClass {
-        let mut causes = iter::successors(Some(error), |&error| error.source());
-        causes.find_map(known_error).unwrap_or(ErrorClass::Transient)
+        errors::class(error)
     }
-}
-
-/// Returns the class of the gRPC status in the headers or the trailers of a response.
-fn grpc_class(headers: &HeaderMap) -> Option<ErrorClass> {
-    Some(match grpc::status(headers)? {
-        code::RESOURCE_EXHAUSTED => ErrorClass::Refused { retry_after: grpc::retry_delay(headers) },
-        code::DEADLINE_EXCEEDED => ErrorClass::TimedOut,
-        code::UNAVAILABLE => match grpc::retry_delay(headers) {
-            Some(delay) => ErrorClass::Refused { retry_after: Some(delay) },
-            None => ErrorClass::Transient,
-        },
-        code::INTERNAL | code::UNKNOWN | code::DATA_LOSS | code::ABORTED => ErrorClass::Transient,
-        _ => return None,
-    })
-}
-
-/// Returns the class of an error of this crate, of tower, of reqwest, or of the operating system.
-fn known_error(error: &(dyn Error + 'static)) -> Option<ErrorClass> {
-    if let Some(error) = error.downcast_ref::<RequestError>() {
-        return match &error.cause {
-            FailureCause::TimedOut(_) => Some(ErrorClass::TimedOut),
-            FailureCause::Inner(error) => Some(DefaultClassifier.error(&**error)),
-            _ => Some(ErrorClass::Refused { retry_after: error.retry_after() }),
-        };
-    }
-    if error.is::<Overloaded>() {
-        return Some(ErrorClass::Refused { retry_after: None });
-    }
-    if error.is::<Elapsed>() {
-        return Some(ErrorClass::TimedOut);
-    }
-    #[cfg(feature = "reqwest")]
-    if let Some(error) = error.downcast_ref::<reqwest::Error>() {
-        if error.is_builder() || error.is_redirect() {
-            return Some(ErrorClass::Permanent);
-        }
-        if error.is_connect() {
-            return Some(ErrorClass::Unsent);
-        }
-        if error.is_timeout() {
-            return Some(ErrorClass::TimedOut);
-        }
-    }
-    // The client of hyper-util cannot send this request, for example its HTTP version. Only its message says so.
-    if error.to_string().starts_with("client error (User") {
-        return Some(ErrorClass::Permanent);
-    }
-    match error.downcast_ref::<io::Error>()?.kind() {
-        io::ErrorKind::ConnectionRefused
-        | io::ErrorKind::HostUnreachable
-        | io::ErrorKind::NetworkUnreachable => Some(ErrorClass::Unsent),
-        io::ErrorKind::TimedOut => Some(ErrorClass::TimedOut),
-        _ => None,
-    }
-}
-
-/// Returns the time in the header `Retry-After`, which is a number of seconds or a date.
-fn retry_after(headers: &HeaderMap) -> Option<Duration> {
-    let text = headers.get(RETRY_AFTER)?.to_str().ok()?;
-    if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) {
-        // A number that is too large must not let the client come back early.
-        return Some(Duration::from_secs(text.parse().unwrap_or(u64::MAX)));
-    }
-    let date = httpdate::parse_http_date(text).ok()?;
-    Some(date.duration_since(SystemTime::now()).unwrap_or_default())
 }

@@ -1,18 +1,27 @@
-use std::error::Error;
-use std::fmt;
-use std::time::Duration;
+//! The errors of the client layers.
 
+use std::error::Error;
+use std::time::Duration;
+use std::{fmt, io};
+
+use http::{Response, StatusCode};
 use thiserror::Error;
 use tower::BoxError;
 use voussoir_balance::NoBackend;
 use voussoir_breaker::{
     AttemptError, BulkheadError, CircuitOpen, DeadlineExceeded, RateLimited, StopReason,
 };
+use voussoir_core::duration;
+
+use crate::grpc;
 
 /// The error of a request through the client layers of this crate.
 ///
 /// All client layers have this error. If you stack them, the cause is that of the innermost layer that
 /// refused the request.
+///
+/// It prints the error of the client, and its [`source`](Error::source) is the source of that error. So a report of the
+/// whole chain names each cause once. For a gRPC call that a layer has ended, the source is a `tonic::Status`.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct RequestError {
@@ -22,6 +31,10 @@ pub struct RequestError {
     pub attempts: u32,
     /// The reason why no other attempt followed.
     pub stop: StopReason,
+    /// The wait that the policy knows of.
+    pub(crate) retry_after: Option<Duration>,
+    /// tonic takes the code of a failed call from the first `tonic::Status` in the chain of sources.
+    pub(crate) grpc_status: Option<BoxError>,
 }
 
 /// The reason of a [`RequestError`].
@@ -51,7 +64,13 @@ pub enum FailureCause {
 impl RequestError {
     /// Creates the error for a request that was tried once.
     pub(crate) fn new(cause: impl Into<FailureCause>) -> Self {
-        Self { cause: cause.into(), attempts: 1, stop: StopReason::NoRetries }
+        Self {
+            cause: cause.into(),
+            attempts: 1,
+            stop: StopReason::NoRetries,
+            retry_after: None,
+            grpc_status: None,
+        }
     }
 
     /// Converts the error of an inner service. An error of another client layer stays as it is.
@@ -62,14 +81,15 @@ impl RequestError {
         }
     }
 
-    /// Returns how long to wait before the next request, if a layer refused this one and knows.
+    /// Returns how long to wait before the next request, if a layer or the server has said so.
     pub fn retry_after(&self) -> Option<Duration> {
-        match &self.cause {
+        let of_cause = match &self.cause {
             FailureCause::Open(open) => open.retry_after(),
             FailureCause::RateLimited(limited) => limited.retry_after(),
             FailureCause::NoBackend(none) => none.retry_after(),
             _ => None,
-        }
+        };
+        of_cause.max(self.retry_after)
     }
 
     /// Returns the error of the client if it has this type, for example `reqwest::Error`.
@@ -78,6 +98,47 @@ impl RequestError {
             FailureCause::Inner(error) => error.downcast_ref(),
             _ => None,
         }
+    }
+
+    /// Adds the status that a gRPC client should see.
+    pub(crate) fn for_client(self, is_grpc: bool) -> Self {
+        Self { grpc_status: is_grpc.then(|| self.to_status()).flatten(), ..self }
+    }
+
+    #[cfg(feature = "tonic")]
+    fn to_status(&self) -> Option<BoxError> {
+        use tonic::{Code, Status, TimeoutExpired};
+
+        let code = match &self.cause {
+            FailureCause::TimedOut(_) => Code::DeadlineExceeded,
+            FailureCause::Inner(error) => {
+                let mut chain = std::iter::successors(error.source(), |&error| error.source());
+
+                if let Some(status) = error.downcast_ref::<Status>() {
+                    return Some(status.clone().into());
+                } else if let Some(response) = error.downcast_ref::<DiscardedResponse>() {
+                    response.grpc_status.map_or(Code::Unavailable, |code| code.cast_signed().into())
+                } else if chain.any(<dyn Error>::is::<TimeoutExpired>) {
+                    // The timer of the channel races with ours, and tonic would report it as `CANCELLED`.
+                    Code::DeadlineExceeded
+                } else {
+                    // tonic knows the codes of its own errors.
+                    return None;
+                }
+            }
+            _ => Code::Unavailable,
+        };
+
+        let message = self.to_string();
+        let details =
+            self.retry_after().map(|wait| grpc::encode_details(code as u32, &message, wait));
+        Some(Status::with_details(code, message, details.unwrap_or_default().into()).into())
+    }
+
+    #[cfg(not(feature = "tonic"))]
+    #[allow(clippy::unused_self, reason = "the same signature as with the feature")]
+    fn to_status(&self) -> Option<BoxError> {
+        None
     }
 }
 
@@ -96,7 +157,7 @@ impl FailureCause {
 
 impl fmt::Display for RequestError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { cause, attempts, stop } = self;
+        let Self { cause, attempts, stop, .. } = self;
         match stop {
             StopReason::NoRetries => cause.fmt(f),
             _ => write!(f, "{cause} (attempt {attempts}, {stop})"),
@@ -106,6 +167,62 @@ impl fmt::Display for RequestError {
 
 impl Error for RequestError {
     fn source(&self) -> Option<&(dyn Error + 'static)> {
-        self.cause.source()
+        match &self.grpc_status {
+            Some(status) => Some(&**status),
+            None => self.cause.source(),
+        }
+    }
+}
+
+/// What is left of a failed response that was dropped for a retry, which the policy then refused.
+#[derive(Debug, Error)]
+pub(crate) struct DiscardedResponse {
+    status: StatusCode,
+    grpc_status: Option<u32>,
+}
+
+impl DiscardedResponse {
+    pub(crate) fn new<B>(response: &Response<B>) -> Self {
+        Self { status: response.status(), grpc_status: grpc::status(response.headers()) }
+    }
+}
+
+impl fmt::Display for DiscardedResponse {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.grpc_status {
+            Some(code) => write!(f, "the server answered with gRPC status {code}"),
+            None => write!(f, "the server answered with status {}", self.status),
+        }
+    }
+}
+
+/// The error of a [response body](crate::TrackedBody) that broke off or stalled.
+///
+/// Its [`source`](Error::source) is the error of the client. After a [timeout](crate::PolicyLayer::body_timeout), it is
+/// an [`io::Error`] of the kind `TimedOut`, so that `reqwest::Error::is_timeout` recognizes it.
+#[derive(Debug, Error)]
+#[error("failed to read the response body")]
+pub struct BodyError {
+    source: BoxError,
+    is_timeout: bool,
+}
+
+impl BodyError {
+    pub(crate) fn timed_out(limit: Duration) -> Self {
+        let message = format!("no data for {}", duration::text(limit));
+        Self { source: io::Error::new(io::ErrorKind::TimedOut, message).into(), is_timeout: true }
+    }
+
+    /// Converts the error of an inner body. An error of another client layer stays as it is.
+    pub(crate) fn from_inner(error: impl Into<BoxError>) -> Self {
+        match error.into().downcast::<Self>() {
+            Ok(error) => *error,
+            Err(source) => Self { source, is_timeout: false },
+        }
+    }
+
+    /// Returns whether the [`body_timeout`](crate::PolicyLayer::body_timeout) has ended the body.
+    pub const fn is_timeout(&self) -> bool {
+        self.is_timeout
     }
 }

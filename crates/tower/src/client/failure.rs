@@ -7,12 +7,12 @@ use voussoir_core::internal::Ending;
 
 use crate::client::classify::Classify;
 use crate::client::error::RequestError;
-use crate::grpc::{self, code};
 
 /// A failed attempt.
 pub(crate) struct Failure<B> {
     pub(crate) result: Result<Response<B>, RequestError>,
     pub(crate) class: ErrorClass,
+    pub(crate) ending: Ending,
 }
 
 /// Returns the response of a service if it is a success.
@@ -24,30 +24,17 @@ pub(crate) fn check<B>(
     match result {
         Ok(response) => match classifier.response(response.status(), response.headers()) {
             None => Ok(response),
-            Some(class) => Err(Failure { result: Ok(response), class }),
+            Some(class) => {
+                let ending = ending(class, Some(response.status()));
+                Err(Failure { result: Ok(response), class, ending })
+            }
         },
         Err(error) => {
             let error = error.into();
             let class = classifier.error(&*error);
-            Err(Failure { result: Err(RequestError::from_inner(error)), class })
+            let result = Err(RequestError::from_inner(error));
+            Err(Failure { result, class, ending: ending(class, None) })
         }
-    }
-}
-
-impl<B> Failure<B> {
-    pub(crate) fn ending(&self) -> Ending {
-        ending(self.class, self.result.as_ref().ok().map(Response::status))
-    }
-
-    /// Returns whether the response has status 503 or `UNAVAILABLE`.
-    ///
-    /// Neither proves that the request did not run, even with a time to retry. Proxies such as Varnish also send them
-    /// if a server got the request and did not answer.
-    pub(crate) fn is_unavailable(&self) -> bool {
-        self.result.as_ref().is_ok_and(|response| {
-            response.status() == StatusCode::SERVICE_UNAVAILABLE
-                || grpc::status(response.headers()) == Some(code::UNAVAILABLE)
-        })
     }
 }
 

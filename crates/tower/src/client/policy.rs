@@ -1,11 +1,15 @@
 //! The layer that sends requests with a policy, and its options.
 
 mod call;
+#[cfg(feature = "reqwest-middleware")]
+mod middleware;
 mod permit;
+mod redirect;
 
 use std::fmt;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use bytes::Bytes;
 use http::header::HOST;
@@ -16,7 +20,7 @@ use http_body::Body;
 use tower::{BoxError, Layer, Service};
 use voussoir_breaker::{Policy, PolicyRegistry};
 
-use self::call::{Options, PolicyCall};
+use self::call::{Options, PolicyCall, has_idempotency_key};
 use crate::client::classify::{Classify, DefaultClassifier};
 use crate::client::error::RequestError;
 use crate::client::replay_body::ReplayBody;
@@ -62,19 +66,69 @@ use crate::service::Layered;
 ///
 /// # Which requests are repeated?
 ///
-/// | Request | Repeated after |
-/// |---|---|
-/// | `GET`, `HEAD`, `OPTIONS`, `TRACE`, `PUT`, `DELETE` | every failure, and hedged |
-/// | any with the header [`Idempotency-Key`](crate::IdempotencyLayer) | every failure, with the same key, but never hedged |
-/// | others, such as `POST` | refused connections, and responses by which the server refused the request: 429, and `RESOURCE_EXHAUSTED` of gRPC, but not 503 or `UNAVAILABLE`, which proxies also send after a server got the request |
+/// | Request | Retried | Hedged |
+/// |---|---|---|
+/// | `GET`, `HEAD`, `OPTIONS`, `TRACE` | after every failure | yes |
+/// | `PUT`, `DELETE` | after every failure | no |
+/// | any with the header [`Idempotency-Key`](crate::IdempotencyLayer) | after every failure, with the same key | no |
+/// | others, such as `POST` and all gRPC calls | only with proof that the request did not run | no |
 ///
-/// To change this rule, use [`idempotent`](Self::idempotent). The layer ignores
+/// To change these rules, use [`idempotent`](Self::idempotent) and [`hedge_if`](Self::hedge_if). The layer ignores
 /// [`Retry::idempotent`](voussoir_breaker::Retry::idempotent), because it decides for each request.
 ///
+/// | Proof that the request did not run | No proof |
+/// |---|---|
+/// | there was no connection, or a pooled one closed before the request was written | the connection closed during or after the upload; any timeout |
+/// | HTTP/2: `REFUSED_STREAM`, or `GOAWAY` with a lower last stream id | other resets, and streams that `GOAWAY` includes |
+/// | status 429, and 403 with a wait | status 503 and `UNAVAILABLE`, even with a wait, because proxies also send them after a server got the request |
+/// | `RESOURCE_EXHAUSTED` with `RetryInfo` or a pushback | `RESOURCE_EXHAUSTED` alone, which can mean that the response was too large |
+/// | the policy or the balancer rejected the attempt | anything that happens after a redirect |
+///
+/// Most proofs in errors need the feature of your client, as [`DefaultClassifier`] describes.
+///
+/// Clients do not report redirects. The layer infers them from the way in which reqwest 0.13 and tower-http's
+/// `FollowRedirect` start their next request, and from a request body that was read before a connection failed. If you
+/// follow redirects in any other way, do that outside of this layer.
+///
+/// A retry waits for as long as the server [asks](Classify::retry_after), plus the backoff. If that would pass the
+/// `timeout` of the policy, the response is the result.
+///
+/// A request with an `Idempotency-Key` is also retried after status 409, if that means "still running": the response asks
+/// for a wait, or an earlier attempt may have reached the server. The wait is 500 ms unless the server names one.
+///
 /// The layer records the body of a request while it sends it. If the body is longer than
-/// [`replay_up_to`](Self::replay_up_to), the request is sent only once. The service gets a
-/// [`ReplayBody`], and must not repeat requests itself: for reqwest, set
-/// `.retry(reqwest::retry::never())`. If it is not ready, the attempt waits for it.
+/// [`replay_up_to`](Self::replay_up_to), the request is sent only once. The service gets a [`ReplayBody`], and should not
+/// retry requests itself. If it is not ready, the attempt waits for it.
+///
+/// # reqwest
+///
+/// With the feature `reqwest-middleware`, the layer is also a middleware of that crate:
+///
+/// ```no_run
+/// # mod voussoir { pub mod breaker { pub use voussoir_breaker::*; } pub mod tower { pub use voussoir_tower::*; } }
+/// # #[cfg(feature = "reqwest-middleware")]
+/// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+/// use std::time::Duration;
+/// use reqwest_middleware::ClientBuilder;
+/// use voussoir::breaker::{Backoff, Policy, Retry};
+/// use voussoir::tower::PolicyLayer;
+///
+/// let backoff = Backoff::exponential(Duration::from_millis(50)).jitter();
+/// let policy = Policy::builder().retry(Retry::new(backoff)).build()?;
+/// let client = ClientBuilder::new(reqwest::Client::new()).with(PolicyLayer::new(policy)).build();
+///
+/// let user = client.get("http://api.example/users/7").send().await?.text().await?;
+/// # Ok(())
+/// # }
+/// ```
+///
+/// * Middleware that you add after the layer runs for each attempt.
+/// * A body in memory can be repeated whatever its size. `replay_up_to` applies to streams.
+/// * The errors of reqwest and of other middleware are returned as they are. A timeout or a rejection by the policy is an
+///   `Error::Middleware`, which you can downcast to a [`RequestError`].
+/// * To pass a [`Deadline`](voussoir_breaker::Deadline), use `with_extension`.
+///
+/// For a tower stack, such as one with [`Balanced`](crate::Balanced), use `ReqwestService` (feature `reqwest`).
 ///
 /// # gRPC
 ///
@@ -102,8 +156,9 @@ use crate::service::Layered;
 /// # }
 /// ```
 ///
-/// If the layer refuses a call, the status of tonic has the code `UNKNOWN`. Its source is the
-/// [`RequestError`].
+/// **Enable the feature `tonic`.** Then a call that the policy rejects has the code `UNAVAILABLE`, with `RetryInfo` if
+/// the wait is known, and one that times out has `DEADLINE_EXCEEDED`. Without the feature, both have `UNKNOWN`. The source
+/// of the status is the [`RequestError`].
 ///
 /// # Results
 ///
@@ -115,6 +170,7 @@ use crate::service::Layered;
 ///
 /// The timeouts of the policy end when the response headers arrive. The `attempt_timeout` starts again with
 /// each part of the request body, but the `timeout` (30 s by default) does not: raise it for long uploads.
+/// After the headers, the [`body_timeout`](Self::body_timeout) ends a response body that stalls.
 ///
 /// If the extensions of a request contain a [`Deadline`](voussoir_breaker::Deadline), such as that of a
 /// [`TimeoutLayer`](crate::TimeoutLayer), no attempt takes longer. gRPC servers learn this deadline from
@@ -156,6 +212,8 @@ impl PolicyLayer {
         let options = Options {
             classifier: Arc::new(DefaultClassifier),
             idempotent: Arc::new(is_idempotent),
+            hedge_if: Arc::new(|request| request.method.is_safe()),
+            body_timeout: Some(Duration::from_secs(30)),
             replay_up_to: 64 * 1024,
             timeout_header: None,
         };
@@ -177,7 +235,37 @@ impl PolicyLayer {
         self.set(|options| options.idempotent = Arc::new(idempotent))
     }
 
-    /// Sets the number of bytes of a request body that are kept for other attempts, 64 KiB by default.
+    /// Sets which [idempotent](Self::idempotent) requests the policy may hedge. By default, those with a safe method, such
+    /// as `GET`. For gRPC, return `true` for the methods that only read.
+    ///
+    /// Hedging a write is dangerous even if the write is idempotent: the attempt that loses can arrive after your next
+    /// write, and undo it. A request with an `Idempotency-Key` is never hedged.
+    pub fn hedge_if(self, hedge_if: impl Fn(&Parts) -> bool + Send + Sync + 'static) -> Self {
+        self.set(|options| options.hedge_if = Arc::new(hedge_if))
+    }
+
+    /// Sets how long the reader of a response body waits for its next frame, 30 s by default.
+    ///
+    /// This is an idle timeout, so a download can take any time while data arrives. It runs only while you wait for a
+    /// frame, and starts again with each part of a request body that is still being sent. When it expires, the body
+    /// returns a [`BodyError`](crate::BodyError), which counts as a timeout for the circuit breaker and the balancer. The
+    /// request is not retried, because you already have its response.
+    ///
+    /// Event streams (`text/event-stream`), gRPC responses, and upgrades have no timeout, because they may be silent for
+    /// any time. Give a gRPC call a deadline instead.
+    #[doc(alias("read_timeout", "idle_timeout"))]
+    pub fn body_timeout(self, timeout: Duration) -> Self {
+        self.set(|options| options.body_timeout = Some(timeout))
+    }
+
+    /// Turns off the [`body_timeout`](Self::body_timeout), for streams of other types, such as the watches of Kubernetes.
+    pub fn no_body_timeout(self) -> Self {
+        self.set(|options| options.body_timeout = None)
+    }
+
+    /// Sets how many bytes of memory a request may use to keep its body for other attempts, 64 KiB by default.
+    ///
+    /// The data is copied to one buffer, so the limit holds however the body is split into frames. Trailers count, too.
     pub fn replay_up_to(self, bytes: usize) -> Self {
         self.set(|options| options.replay_up_to = bytes)
     }
@@ -199,10 +287,27 @@ impl PolicyLayer {
     pub fn timeout_header(self, name: HeaderName) -> Self {
         self.set(|options| options.timeout_header = Some(name))
     }
+
+    /// Sends a request to `service` with its policy.
+    fn send<S, A, B>(
+        &self,
+        service: S,
+        parts: Parts,
+        body: A,
+    ) -> impl Future<Output = Result<Response<TrackedBody<B>>, RequestError>> + use<S, A, B>
+    where
+        S: Service<Request<ReplayBody<A>>, Response = Response<B>> + Clone,
+        S::Error: Into<BoxError>,
+        A: Body<Data = Bytes, Error: Into<BoxError>>,
+    {
+        let policy = (self.policy_for)(&parts);
+        let call = PolicyCall::new(service, parts, body, Arc::clone(&self.options));
+        async move { call.run(policy).await }
+    }
 }
 
 fn is_idempotent(request: &Parts) -> bool {
-    request.method.is_idempotent() || request.headers.contains_key("idempotency-key")
+    request.method.is_idempotent() || has_idempotency_key(request)
 }
 
 impl<S> Layer<S> for PolicyLayer {
@@ -233,10 +338,7 @@ where
 
     fn call(&mut self, request: Request<A>) -> Self::Future {
         let (parts, body) = request.into_parts();
-        let policy = (self.layer.policy_for)(&parts);
-        let options = Arc::clone(&self.layer.options);
-        let call = PolicyCall::new(self.inner.clone(), parts, body, options);
-        ResponseFuture::new(async move { call.run(policy).await })
+        ResponseFuture::new(self.layer.send(self.inner.clone(), parts, body))
     }
 }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
-use http::HeaderMap;
+use http::{HeaderMap, HeaderName, HeaderValue};
 use http_body::{Body, Frame, SizeHint};
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -14,26 +14,38 @@ use tower::BoxError;
 
 use crate::client::progress::RequestProgress;
 
+/// Recorded data is sent again in frames of at most this size, so that an attempt never holds a second copy of all of it.
+const REPLAY_FRAME: usize = 64 * 1024;
+
+/// The memory of a trailer besides its name and value.
+const TRAILER_OVERHEAD: usize = size_of::<(HeaderName, HeaderValue)>();
+
 /// The body of a request that may be sent several times.
 ///
-/// It records the data while it sends them, up to a limit.
+/// It records the data while it sends them, up to [a limit](crate::PolicyLayer::replay_up_to). A later attempt sends
+/// the same bytes, but in other frames.
 pub struct ReplayBody<A> {
     recording: Option<Arc<Mutex<Recording<A>>>>,
     /// The number of this body among those of the request.
     number: u32,
-    /// The number of recorded frames that this attempt has sent.
+    /// The number of recorded bytes that this attempt has sent.
     sent: usize,
+    has_sent_trailers: bool,
 }
 
 /// The data that all attempts of a request share.
 struct Recording<A> {
     /// The rest of the body. `None` after its end.
     rest: Option<Pin<Box<A>>>,
-    frames: Vec<RecordedFrame>,
+    /// A copy, because a frame of one byte costs 32 bytes, and can keep a whole buffer of its connection alive.
+    data: Vec<u8>,
+    trailers: Option<HeaderMap>,
     /// The number of bytes that may still be recorded. `None` if the body is longer, or broken.
     room: Option<usize>,
     /// The number of bodies that were created.
     bodies: u32,
+    /// The highest number of a body that was polled.
+    last_polled: u32,
     /// The number of the body that reads the rest. `None` until the first one does.
     reader: Option<u32>,
     /// Whether the reader must wait for the decision whether another attempt follows.
@@ -41,12 +53,6 @@ struct Recording<A> {
     /// The task of the reader, which must end if another body becomes the reader.
     waker: Option<Waker>,
     progress: Arc<RequestProgress>,
-}
-
-#[derive(Clone)]
-enum RecordedFrame {
-    Data(Bytes),
-    Trailers(HeaderMap),
 }
 
 /// Creates a [`ReplayBody`] for each attempt.
@@ -64,9 +70,11 @@ impl<A> Recorder<A> {
         let recording = (!body.is_end_stream()).then(|| {
             Arc::new(Mutex::new(Recording {
                 rest: Some(Box::pin(body)),
-                frames: Vec::new(),
+                data: Vec::new(),
+                trailers: None,
                 room: Some(limit),
                 bodies: 0,
+                last_polled: 0,
                 reader: None,
                 is_paused: false,
                 waker: None,
@@ -94,6 +102,14 @@ impl<A> Recorder<A> {
         })
     }
 
+    /// Returns whether the client has begun to read the body of the latest attempt.
+    pub(crate) fn was_polled(&self) -> bool {
+        self.recording.as_ref().is_some_and(|recording| {
+            let recording = recording.lock();
+            recording.last_polled == recording.bodies
+        })
+    }
+
     /// Returns the body for an attempt.
     pub(crate) fn next_body(&self, is_hedge: bool) -> ReplayBody<A> {
         let Some(shared) = &self.recording else { return ReplayBody::default() };
@@ -105,7 +121,7 @@ impl<A> Recorder<A> {
             recording.progress.update_upload(|upload| upload.is_stalled = false);
             recording.resume();
         }
-        ReplayBody { recording: Some(Arc::clone(shared)), number, sent: 0 }
+        ReplayBody { recording: Some(Arc::clone(shared)), number, ..ReplayBody::default() }
     }
 }
 
@@ -123,6 +139,32 @@ impl<A> Recording<A> {
         self.is_paused = false;
         if let Some(waker) = self.waker.take() {
             waker.wake();
+        }
+    }
+
+    /// Copies a frame. If it does not fit, drops the whole recording.
+    fn record(&mut self, frame: &Frame<Bytes>) {
+        let Some(room) = self.room else { return };
+        let data = frame.data_ref().map_or(&[][..], |data| data);
+        let trailers = frame.trailers_ref().into_iter().flatten();
+        let trailers = trailers.map(|(name, value)| name.as_str().len() + value.len());
+        let size = data.len() + trailers.map(|size| size + TRAILER_OVERHEAD).sum::<usize>();
+
+        self.room = room.checked_sub(size);
+        if self.room.is_none() {
+            self.data = Vec::new();
+            self.progress.update_upload(|upload| upload.is_long = true);
+            return;
+        }
+
+        if data.len() > self.data.capacity() - self.data.len() {
+            // Doubles the capacity, but never beyond the limit.
+            self.data.reserve_exact(self.data.len().clamp(data.len(), room));
+        }
+        self.data.extend_from_slice(data);
+        if let Some(trailers) = frame.trailers_ref() {
+            self.data.shrink_to_fit();
+            self.trailers = Some(trailers.clone());
         }
     }
 
@@ -170,18 +212,7 @@ where
         if rest.is_end_stream() {
             self.rest = None;
         }
-        let (recorded, size) = match (frame.data_ref(), frame.trailers_ref()) {
-            (Some(data), _) if !data.is_empty() => (RecordedFrame::Data(data.clone()), data.len()),
-            (_, Some(trailers)) => (RecordedFrame::Trailers(trailers.clone()), 0),
-            _ => return Poll::Ready(Some(Ok(frame))),
-        };
-        self.room = self.room.and_then(|room| room.checked_sub(size));
-        if self.room.is_some() {
-            self.frames.push(recorded);
-        } else {
-            self.frames = Vec::new();
-            self.progress.update_upload(|upload| upload.is_long = true);
-        }
+        self.record(&frame);
         Poll::Ready(Some(Ok(frame)))
     }
 }
@@ -200,20 +231,26 @@ where
         let this = &mut *self;
         let Some(recording) = &this.recording else { return Poll::Ready(None) };
         let mut recording = recording.lock();
-        if let Some(frame) = recording.frames.get(this.sent).cloned() {
-            this.sent += 1;
-            return Poll::Ready(Some(Ok(match frame {
-                RecordedFrame::Data(data) => Frame::data(data),
-                RecordedFrame::Trailers(trailers) => Frame::trailers(trailers),
-            })));
+        recording.last_polled = recording.last_polled.max(this.number);
+
+        if let Some(unsent) = recording.data.get(this.sent..).filter(|unsent| !unsent.is_empty()) {
+            let data = Bytes::copy_from_slice(&unsent[..unsent.len().min(REPLAY_FRAME)]);
+            this.sent += data.len();
+            return Poll::Ready(Some(Ok(Frame::data(data))));
         }
+        if let Some(trailers) = recording.trailers.as_ref().filter(|_| !this.has_sent_trailers) {
+            this.has_sent_trailers = true;
+            return Poll::Ready(Some(Ok(Frame::trailers(trailers.clone()))));
+        }
+
         if recording.is_incomplete(this.number) {
             let error = "the request was sent again before its body had been read";
             return Poll::Ready(Some(Err(error.into())));
         }
         recording.reader = Some(this.number);
         let frame = recording.poll_next(context);
-        this.sent = recording.frames.len();
+        this.sent = recording.data.len();
+        this.has_sent_trailers = recording.trailers.is_some();
         frame
     }
 
@@ -221,7 +258,8 @@ where
         self.recording.as_ref().is_none_or(|recording| {
             let recording = recording.lock();
             recording.rest.is_none()
-                && self.sent == recording.frames.len()
+                && self.sent == recording.data.len()
+                && self.has_sent_trailers == recording.trailers.is_some()
                 && !recording.is_incomplete(self.number)
         })
     }
@@ -229,11 +267,7 @@ where
     fn size_hint(&self) -> SizeHint {
         let Some(recording) = &self.recording else { return SizeHint::with_exact(0) };
         let recording = recording.lock();
-        let unsent = recording.frames.iter().skip(self.sent).map(|frame| match frame {
-            RecordedFrame::Data(data) => data.len() as u64,
-            RecordedFrame::Trailers(_) => 0,
-        });
-        let unsent: u64 = unsent.sum();
+        let unsent = recording.data.len().saturating_sub(self.sent) as u64;
         let rest =
             recording.rest.as_ref().map_or(SizeHint::with_exact(0), http_body::Body::size_hint);
         let mut hint = SizeHint::new();
@@ -248,7 +282,7 @@ where
 /// An empty body, for requests without a [`PolicyLayer`](crate::PolicyLayer).
 impl<A> Default for ReplayBody<A> {
     fn default() -> Self {
-        Self { recording: None, number: 0, sent: 0 }
+        Self { recording: None, number: 0, sent: 0, has_sent_trailers: false }
     }
 }
 

@@ -26,6 +26,11 @@ pub(crate) trait Recipient: Send + Sync {
     /// Hears that the headers of a successful response have arrived. The outcome depends on the body.
     fn responded(&mut self) {}
 
+    /// Returns whether a body counts as a success if it is long, although no data has arrived since.
+    fn trusts_silent_body(&self) -> bool {
+        true
+    }
+
     /// Gets the outcome. If a long body fails after it has counted as a success, gets a second one.
     fn report(&mut self, outcome: Outcome, latency: Duration);
 }
@@ -88,11 +93,18 @@ impl<R: Recipient + ?Sized> Report<R> {
         download.delay_by_reader = download.delay_by_reader(now);
         download.unread_since = has_frame.then_some(now);
 
-        if self.reported.is_none()
-            && (now >= download.long_at || (!has_frame && download.poll_timer(context)))
-        {
+        if self.reported.is_some() {
+            return;
+        }
+        let is_long = now >= download.long_at || (!has_frame && download.poll_timer(context));
+        if is_long && (has_frame || self.recipient.trusts_silent_body()) {
             self.end(Ending::Response);
         }
+    }
+
+    /// Returns whether the policy has ended the attempt.
+    pub(crate) fn has_timed_out(&self) -> bool {
+        self.attempt.timed_out.get().is_some()
     }
 
     pub(crate) fn on_trailers(&mut self, trailers: &HeaderMap) {

@@ -1,3 +1,6 @@
+//! A reqwest client as a tower service.
+
+use std::mem;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
@@ -10,6 +13,9 @@ use crate::client::tracked_body::TrackedBody;
 use crate::response_future::ResponseFuture;
 
 /// A reqwest client as a service for the layers of this crate.
+///
+/// Use it with [`Balanced`](crate::Balanced), or with other tower middleware. If you only need a policy, the
+/// [feature `reqwest-middleware`](crate::PolicyLayer#reqwest) is shorter, and keeps the request builder of reqwest.
 ///
 /// ```no_run
 /// # mod voussoir { pub mod breaker { pub use voussoir_breaker::*; } pub mod tower { pub use voussoir_tower::*; } }
@@ -29,11 +35,9 @@ use crate::response_future::ResponseFuture;
 ///     .breaker(CircuitBreaker::builder())
 ///     .build()?;
 ///
-/// // The layer retries, so the client must not.
-/// let client = Client::builder().retry(reqwest::retry::never()).build()?;
 /// let client = ServiceBuilder::new()
 ///     .layer(PolicyLayer::new(policy))
-///     .service(ReqwestService::new(client));
+///     .service(ReqwestService::new(Client::new()));
 ///
 /// let request = Request::get("http://api.example/users/7").body(Body::default())?;
 /// let response = client.clone().oneshot(request).await?;
@@ -44,6 +48,9 @@ use crate::response_future::ResponseFuture;
 /// ```
 ///
 /// You can also use the request builder of reqwest: `Request::try_from(client.get(url).bearer_auth(token).build()?)?`.
+///
+/// reqwest gets each body as a stream. So it never retries a request itself, and it returns status 307 or 308 to a
+/// request with a body instead of following the redirect.
 #[derive(Clone, Debug)]
 pub struct ReqwestService {
     client: Client,
@@ -72,16 +79,19 @@ where
         let client = self.client.clone();
         ResponseFuture::new(async move {
             let request = reqwest::Request::try_from(request.map(reqwest::Body::wrap))?;
-            let response = client.execute(request).await?;
-            // The conversion drops the URL, which the errors of reqwest show. It is kept in an extension.
-            let mut with_url = Response::builder().url(response.url().clone());
-            let mut response = Response::from(response);
-            response
-                .extensions_mut()
-                .extend(with_url.extensions_mut().map(std::mem::take).unwrap_or_default());
-            Ok(response)
+            client.execute(request).await.map(into_http)
         })
     }
+}
+
+/// Converts a response, and keeps its URL in an extension, where `reqwest::Response::from` finds it again.
+pub(super) fn into_http(response: reqwest::Response) -> Response<reqwest::Body> {
+    let mut with_url = Response::builder().url(response.url().clone());
+    let url = with_url.extensions_mut().map(mem::take).unwrap_or_default();
+
+    let mut response = Response::from(response);
+    response.extensions_mut().extend(url);
+    response
 }
 
 /// Lets `reqwest::Response::from` take the responses of the layers.

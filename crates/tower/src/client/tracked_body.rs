@@ -2,23 +2,27 @@
 
 use std::fmt;
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use http_body::{Body, Frame, SizeHint};
 use pin_project_lite::pin_project;
+use tower::BoxError;
 use voussoir_core::internal::Ending;
 
+use crate::client::body_timeout::BodyTimeout;
+use crate::client::error::BodyError;
 use crate::client::report::Report;
 
 pin_project! {
     /// A response body that tells a load balancer or a circuit breaker how it ends.
     ///
-    /// A body that breaks off, or whose trailers report an error, is a failure of its server. A body that ends, or
-    /// that you drop, is a success.
+    /// A body that breaks off, that [stalls](crate::PolicyLayer::body_timeout), or whose trailers report an error, is a
+    /// failure of its server. A body that ends, or that you drop, is a success.
     ///
     /// A stream must not hide that its server works, so a body that still runs 250 ms after the response headers
     /// also counts as a success. If it fails later, that counts too, and the load balancer takes the success back.
-    /// A circuit breaker that waits for a success learns of it even if nobody reads the body.
+    /// A circuit breaker that waits for a success learns of it even if nobody reads the body. But after a body has
+    /// stalled, the breaker needs to see data: a server whose bodies all stall must open it.
     ///
     /// Servers cut off slow readers. If you have delayed the body by a second in all, its failure counts as
     /// [`Abandoned`](voussoir_core::Outcome::Abandoned).
@@ -27,33 +31,31 @@ pin_project! {
         #[pin]
         body: B,
         report: Option<Box<Report>>,
+        timeout: Option<BodyTimeout>,
     }
 }
 
 impl<B> TrackedBody<B> {
-    pub(crate) fn new(body: B, report: Option<Box<Report>>) -> Self {
-        Self { body, report }
+    pub(crate) fn new(body: B, report: Option<Box<Report>>, timeout: Option<BodyTimeout>) -> Self {
+        Self { body, report, timeout }
     }
 
-    /// Returns the body of the client. Its end no longer matters.
+    /// Returns the body of the client. It no longer times out, and its end no longer matters.
     pub fn into_inner(self) -> B {
         self.body
     }
 }
 
-impl<B: Body> Body for TrackedBody<B> {
-    type Data = B::Data;
-    type Error = B::Error;
-
-    fn poll_frame(
-        self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<B::Data>, B::Error>>> {
+impl<B: Body> TrackedBody<B> {
+    /// Polls the body, and tells the report what has happened.
+    fn poll_and_report(self: Pin<&mut Self>, context: &mut Context<'_>) -> PolledFrame<B> {
         let mut this = self.project();
         let polled = this.body.as_mut().poll_frame(context);
         let Some(report) = this.report else { return polled };
 
         match &polled {
+            // The report tells the timeout when it is dropped.
+            _ if report.has_timed_out() => {}
             Poll::Ready(None) => report.end(Ending::Response),
             Poll::Ready(Some(Err(_))) => report.end(Ending::Error),
             // Readers may stop after the last frame, without polling again.
@@ -72,9 +74,36 @@ impl<B: Body> Body for TrackedBody<B> {
         *this.report = None;
         polled
     }
+}
+
+type PolledFrame<B> = Poll<Option<Result<Frame<<B as Body>::Data>, <B as Body>::Error>>>;
+
+impl<B: Body<Error: Into<BoxError>>> Body for TrackedBody<B> {
+    type Data = B::Data;
+    type Error = BodyError;
+
+    fn poll_frame(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> PolledFrame<Self> {
+        // The body must not go on after its timeout, and must never look complete.
+        if let Some(timeout) = self.timeout.as_ref().filter(|timeout| timeout.has_expired()) {
+            return Poll::Ready(Some(Err(BodyError::timed_out(timeout.limit()))));
+        }
+
+        let polled = self.as_mut().poll_and_report(context).map_err(BodyError::from_inner);
+        let Some(timeout) = self.as_mut().project().timeout else { return polled };
+        if polled.is_ready() {
+            timeout.on_frame();
+            return polled;
+        }
+
+        ready!(timeout.poll_expired(context));
+        let error = BodyError::timed_out(timeout.limit());
+        // With one more poll, our report and that of a balancer's body within this one learn of the timeout.
+        let _ = self.poll_and_report(context);
+        Poll::Ready(Some(Err(error)))
+    }
 
     fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
+        self.body.is_end_stream() && !self.timeout.as_ref().is_some_and(BodyTimeout::has_expired)
     }
 
     fn size_hint(&self) -> SizeHint {

@@ -1,11 +1,12 @@
 //! One request in a policy: sends its attempts, and tells the policy what HTTP knows about them.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use http::request::Parts;
-use http::{HeaderName, Request, Response};
+use http::{HeaderName, Request, Response, StatusCode};
 use http_body::Body;
 use parking_lot::Mutex;
 use tower::util::Oneshot;
@@ -16,22 +17,36 @@ use voussoir_breaker::{
 use voussoir_core::internal::{AttemptFacts, Ending, judge};
 
 use super::permit::follow_body;
+use super::redirect;
+use crate::client::body_timeout::{self, BodyTimeout};
 use crate::client::classify::Classify;
-use crate::client::error::{FailureCause, RequestError};
+use crate::client::error::{DiscardedResponse, FailureCause, RequestError};
 use crate::client::failure::{self, Failure};
 use crate::client::progress::{AttemptProgress, RequestProgress};
 use crate::client::replay_body::{Recorder, ReplayBody};
-use crate::client::report::Report;
 use crate::client::tracked_body::TrackedBody;
 use crate::grpc;
+use crate::request_fn::RequestFn;
+
+const IDEMPOTENCY_KEY: &str = "idempotency-key";
+
+/// The wait for a running request with the same idempotency key, if the server names none. The request has already
+/// taken long, so the usual backoff would use up all attempts before it ends.
+const WAIT_FOR_RUNNING: Duration = Duration::from_millis(500);
 
 /// The options of a [`PolicyLayer`](crate::PolicyLayer), except for the policy.
 #[derive(Clone)]
 pub(super) struct Options {
     pub(super) classifier: Arc<dyn Classify>,
-    pub(super) idempotent: Arc<dyn Fn(&Parts) -> bool + Send + Sync>,
+    pub(super) idempotent: RequestFn<bool>,
+    pub(super) hedge_if: RequestFn<bool>,
+    pub(super) body_timeout: Option<Duration>,
     pub(super) replay_up_to: usize,
     pub(super) timeout_header: Option<HeaderName>,
+}
+
+pub(super) fn has_idempotency_key(request: &Parts) -> bool {
+    request.headers.contains_key(IDEMPOTENCY_KEY)
 }
 
 /// The data that all attempts of a request share.
@@ -50,8 +65,10 @@ struct State<S> {
     service: S,
     /// The running attempt, and the running hedge.
     attempts: [Option<Arc<AttemptProgress>>; 2],
-    /// The report to the circuit breaker, which the body of a successful response takes over.
-    report: Option<Box<Report>>,
+    /// The attempt that has succeeded, and its permit from the circuit breaker. The response body takes them over.
+    success: Option<(Arc<AttemptProgress>, Option<Permit>)>,
+    /// Whether any attempt so far may have run on a server.
+    may_have_run: bool,
 }
 
 impl<S, A, B> PolicyCall<S, A>
@@ -75,7 +92,12 @@ where
             parts,
             progress,
             options,
-            state: Mutex::new(State { service, attempts: [None, None], report: None }),
+            state: Mutex::new(State {
+                service,
+                attempts: [None, None],
+                success: None,
+                may_have_run: false,
+            }),
         }
     }
 
@@ -89,19 +111,43 @@ where
         }
 
         let result = policy.call_for(self, |attempt| self.send(attempt)).await;
-        let response = result.or_else(|CallError { cause, attempts, stop, .. }| match cause {
+        let response = result.or_else(|error| self.last_response(error))?;
+
+        Ok(self.track_body(response))
+    }
+
+    /// Returns the response of the last attempt, if it got one.
+    fn last_response(&self, error: CallError<Failure<B>>) -> Result<Response<B>, RequestError> {
+        let retry_after = error.retry_after();
+        let CallError { cause, attempts, stop, .. } = error;
+
+        let error = match cause {
             AttemptError::Inner(Failure { result: Ok(mut response), .. }) => {
                 response.extensions_mut().insert(stop);
-                Ok(response)
+                return Ok(response);
             }
-            AttemptError::Inner(Failure { result: Err(error), .. }) => {
-                Err(RequestError { attempts, stop, ..error })
-            }
-            cause => Err(RequestError { cause: FailureCause::of_refusal(&cause), attempts, stop }),
-        })?;
+            AttemptError::Inner(Failure { result: Err(error), .. }) => error,
+            cause => RequestError::new(FailureCause::of_refusal(&cause)),
+        };
+        Err(RequestError { attempts, stop, retry_after, ..error }.for_client(self.is_grpc))
+    }
 
-        let report = self.state.lock().report.take();
-        Ok(response.map(|body| TrackedBody::new(body, report)))
+    /// Lets the body of the response time out, and decide what the circuit breaker learns.
+    fn track_body(&self, response: Response<B>) -> Response<TrackedBody<B>> {
+        let success = self.state.lock().success.take();
+        // A failed response has been reported, but its body can stall, too.
+        let (attempt, permit) = success
+            .unwrap_or_else(|| (AttemptProgress::start(Arc::clone(&self.progress), false), None));
+
+        let is_exempt = body_timeout::is_exempt(&self.parts.method, &response);
+        let limit = self.options.body_timeout.filter(|_| !is_exempt);
+        let report = permit.map(|permit| {
+            let classifier = Arc::clone(&self.options.classifier);
+            follow_body(permit, limit.is_some(), Arc::clone(&attempt), classifier)
+        });
+        let timeout = limit.map(|limit| BodyTimeout::new(limit, attempt));
+
+        response.map(|body| TrackedBody::new(body, report, timeout))
     }
 
     async fn send(&self, attempt: Attempt) -> Result<Response<B>, Failure<B>> {
@@ -112,8 +158,28 @@ where
             state.service.clone()
         };
 
-        let result = Oneshot::new(service, self.request(&attempt, progress)).await;
-        failure::check(&*self.options.classifier, result)
+        let response = pin!(Oneshot::new(service, self.request(&attempt, progress)));
+        // Only a request that is not idempotent needs proof, and gRPC has no redirects.
+        let (result, is_redirected) = if self.is_idempotent || self.is_grpc {
+            (response.await, false)
+        } else {
+            redirect::watch(response).await
+        };
+
+        let result = failure::check(&*self.options.classifier, result);
+        if is_redirected {
+            // Whatever has happened since says nothing about the first request.
+            self.state.lock().may_have_run = true;
+        }
+
+        match result {
+            Ok(response) if self.is_still_running(&response) => {
+                // Neither the breaker nor a rate limit should react, because the wait concerns only this key.
+                let (class, ending) = (ErrorClass::Transient, Ending::InvalidRequest);
+                Err(Failure { result: Ok(response), class, ending })
+            }
+            result => result,
+        }
     }
 
     /// Returns the request for an attempt, which tells the server how long it waits.
@@ -143,46 +209,99 @@ where
     }
 }
 
+impl<S, A> PolicyCall<S, A> {
+    /// Returns whether there is proof that the server has not run the attempt that ended with this failure.
+    fn is_unprocessed<B>(&self, failure: &Failure<B>) -> bool {
+        match (failure.class, &failure.result) {
+            (ErrorClass::Refused { .. }, Ok(response)) => {
+                self.options.classifier.is_unprocessed(response.status(), response.headers())
+            }
+            // A client reads the body when it has a connection. So the error is that of a later request, or of the body.
+            (ErrorClass::Unsent, Err(_)) => !self.body.was_polled(),
+            (ErrorClass::Refused { .. } | ErrorClass::Unsent, _) => true,
+            _ => false,
+        }
+    }
+
+    fn is_key_conflict<B>(&self, response: &Response<B>) -> bool {
+        response.status() == StatusCode::CONFLICT
+            && self.is_idempotent
+            && has_idempotency_key(&self.parts)
+    }
+
+    /// Returns whether the response says that a request with the same idempotency key has not ended yet.
+    ///
+    /// Status 409 can also be the final answer. Without a wait, it only counts if an earlier attempt may be running.
+    fn is_still_running<B>(&self, response: &Response<B>) -> bool {
+        self.is_key_conflict(response)
+            && !response.headers().contains_key("idempotent-replayed")
+            && (self.asked_wait(response).is_some() || self.state.lock().may_have_run)
+    }
+
+    fn asked_wait<B>(&self, response: &Response<B>) -> Option<Duration> {
+        self.options.classifier.retry_after(response.status(), response.headers())
+    }
+}
+
 impl<S, A, B> Caller<Failure<B>> for PolicyCall<S, A> {
     fn classify(&self, failure: &Failure<B>) -> ErrorClass {
         failure.class
     }
 
     fn ending(&self, failure: &Failure<B>, _: ErrorClass) -> Ending {
-        failure.ending()
+        failure.ending
     }
 
     fn is_idempotent(&self) -> Option<bool> {
         Some(self.is_idempotent)
     }
 
+    fn may_have_run(&self, failure: &Failure<B>) -> bool {
+        !self.is_unprocessed(failure) || self.state.lock().may_have_run
+    }
+
     fn can_retry(&self, error: &AttemptError<Failure<B>>) -> bool {
         match error {
             // The next server would wait for the client, too.
             AttemptError::TimedOut(_) if self.progress.upload().is_stalled => false,
-            AttemptError::Inner(failure) if failure.is_unavailable() && !self.is_idempotent => {
+            AttemptError::Inner(Failure { result: Ok(response), .. })
+                if grpc::forbids_retry(response.headers()) =>
+            {
                 false
             }
             _ => self.body.pause_for_retry(),
         }
     }
 
+    fn retry_after(&self, failure: &Failure<B>) -> Option<Duration> {
+        let response = failure.result.as_ref().ok()?;
+
+        if self.is_key_conflict(response) {
+            Some(self.asked_wait(response).unwrap_or(WAIT_FOR_RUNNING))
+        } else {
+            // A server that fails speaks only for itself.
+            self.asked_wait(response).filter(|_| !self.progress.has_untried_backend())
+        }
+    }
+
+    fn notify(&self, error: &AttemptError<Failure<B>>, _: Duration) {
+        let may_have_run = match error {
+            AttemptError::Inner(failure) => !self.is_unprocessed(failure),
+            error => matches!(error, AttemptError::TimedOut(_)),
+        };
+        self.state.lock().may_have_run |= may_have_run;
+    }
+
     fn can_hedge(&self) -> bool {
         // A hedge with the same key would wait for the first attempt, or win with status 409.
-        !self.parts.headers.contains_key("idempotency-key") && self.body.can_hedge()
+        (self.options.hedge_if)(&self.parts)
+            && !has_idempotency_key(&self.parts)
+            && self.body.can_hedge()
     }
 
     fn release_connection(&self, failure: Failure<B>) -> Failure<B> {
-        let describe = |response: Response<B>| match grpc::status(response.headers()) {
-            Some(code) => format!("the server answered with gRPC status {code}"),
-            None => format!("the server answered with status {}", response.status()),
-        };
-        Failure {
-            result: failure
-                .result
-                .and_then(|response| Err(RequestError::from_inner(describe(response)))),
-            ..failure
-        }
+        let discard = |response| Err(RequestError::from_inner(DiscardedResponse::new(&response)));
+        Failure { result: failure.result.and_then(discard), ..failure }
     }
 
     fn has_untried_server(&self) -> bool {
@@ -202,12 +321,10 @@ impl<S, A, B> Caller<Failure<B>> for PolicyCall<S, A> {
             progress.timed_out.get_or_init(|| facts);
         }
 
-        let Some(permit) = permit else { return };
         if facts.ending == Ending::Response {
             // Only the headers have arrived, so the body decides.
-            let report = follow_body(permit, progress, Arc::clone(&self.options.classifier));
-            self.state.lock().report = Some(report);
-        } else {
+            self.state.lock().success = Some((progress, permit));
+        } else if let Some(permit) = permit {
             permit.finish(judge(facts));
         }
     }

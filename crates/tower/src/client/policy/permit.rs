@@ -4,10 +4,11 @@
 //! backpressure stops them, a breaker would see nothing but the failures of other requests. So a task reports the
 //! success in time. A task for each response would be expensive, and is only needed while the breaker misses successes.
 
+use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::{Instant, sleep_until};
 use voussoir_breaker::{Outcome, Permit};
 
@@ -15,14 +16,20 @@ use crate::client::classify::Classify;
 use crate::client::progress::AttemptProgress;
 use crate::client::report::{LONG_BODY, Recipient, Report};
 
-/// Returns the report for an attempt whose response headers have just arrived.
+/// Returns the report for an attempt whose response headers have just arrived. `can_stall` is whether its body has a
+/// timeout.
 pub(super) fn follow_body(
     permit: Permit,
+    can_stall: bool,
     attempt: Arc<AttemptProgress>,
     classifier: Arc<dyn Classify>,
 ) -> Box<Report> {
-    let mut report = if permit.is_success_awaited() {
-        let shared = Arc::new(Mutex::new(SharedPermit { permit, has_outcome: false }));
+    let is_success_awaited = permit.is_success_awaited();
+    let permit = BodyPermit { permit, can_stall };
+
+    let mut report = if is_success_awaited {
+        let shared = Shared { permit: Some(permit), queue: VecDeque::new(), has_outcome: false };
+        let shared = Arc::new(Mutex::new(shared));
         tokio::spawn(report_success_at(Instant::now() + LONG_BODY, Arc::downgrade(&shared)));
         Report::new(attempt, classifier, shared)
     } else {
@@ -33,38 +40,58 @@ pub(super) fn follow_body(
     report
 }
 
-/// A permit to which both the body and a task report.
-struct SharedPermit {
+/// The permit of an attempt whose body is running.
+struct BodyPermit {
     permit: Permit,
+    can_stall: bool,
+}
+
+impl Recipient for BodyPermit {
+    // If each body that stalls counted as a success first, the breaker would never miss a success.
+    fn trusts_silent_body(&self) -> bool {
+        !(self.can_stall && self.permit.has_stalled())
+    }
+
+    fn report(&mut self, outcome: Outcome, _: Duration) {
+        self.permit.report(outcome);
+    }
+}
+
+/// A permit to which both the body and a task report.
+struct Shared {
+    /// `None` while one of them reports. A report can call the observer of the breaker, so it must not hold the lock.
+    permit: Option<BodyPermit>,
+    /// The outcomes that the holder of the permit has yet to report.
+    queue: VecDeque<Outcome>,
     has_outcome: bool,
 }
 
-async fn report_success_at(time: Instant, shared: Weak<Mutex<SharedPermit>>) {
+async fn report_success_at(time: Instant, shared: Weak<Mutex<Shared>>) {
     sleep_until(time).await;
 
-    if let Some(shared) = shared.upgrade() {
-        shared.lock().report(Outcome::Success);
+    if let Some(mut shared) = shared.upgrade().filter(Recipient::trusts_silent_body) {
+        shared.report(Outcome::Success, Duration::ZERO);
     }
 }
 
-impl SharedPermit {
-    fn report(&mut self, outcome: Outcome) {
+impl Recipient for Arc<Mutex<Shared>> {
+    fn trusts_silent_body(&self) -> bool {
+        self.lock().permit.as_ref().is_some_and(BodyPermit::trusts_silent_body)
+    }
+
+    fn report(&mut self, outcome: Outcome, latency: Duration) {
+        let mut shared = self.lock();
         // A success counts only once, and never after a failure.
-        if outcome != Outcome::Success || !self.has_outcome {
-            self.has_outcome = true;
-            self.permit.report(outcome);
+        if outcome == Outcome::Success && shared.has_outcome {
+            return;
         }
-    }
-}
+        shared.has_outcome = true;
+        shared.queue.push_back(outcome);
 
-impl Recipient for Arc<Mutex<SharedPermit>> {
-    fn report(&mut self, outcome: Outcome, _: Duration) {
-        self.lock().report(outcome);
-    }
-}
-
-impl Recipient for Permit {
-    fn report(&mut self, outcome: Outcome, _: Duration) {
-        Self::report(self, outcome);
+        let Some(mut permit) = shared.permit.take() else { return };
+        while let Some(outcome) = shared.queue.pop_front() {
+            MutexGuard::unlocked(&mut shared, || permit.report(outcome, latency));
+        }
+        shared.permit = Some(permit);
     }
 }

@@ -1,6 +1,7 @@
 //! What a circuit breaker and a balancer learn from a response body, and when.
 
 use std::future::{Ready, ready};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
@@ -9,13 +10,15 @@ use futures_util::stream;
 use http::{HeaderMap, Request, Response};
 use http_body::Frame;
 use http_body_util::{BodyExt, StreamBody};
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, sleep_until};
 use tower::{BoxError, Layer, ServiceExt, service_fn};
 use voussoir_balance::{Algorithm, Backend, Balancer, EjectionPolicy};
-use voussoir_breaker::{BreakerState, CircuitBreaker, Deadline, Policy};
+use voussoir_breaker::{BreakerEvent, BreakerState, CircuitBreaker, Deadline, Policy};
 use voussoir_tower::{Balanced, PolicyLayer};
 
 use super::clients::get;
+use crate::support::now;
 
 const MS: Duration = Duration::from_millis(1);
 
@@ -98,6 +101,29 @@ async fn a_response_that_nobody_reads_closes_the_breaker() {
     assert_eq!(breaker.state(), BreakerState::HalfOpen);
     sleep(2 * MS).await;
     assert_eq!(breaker.state(), BreakerState::Closed);
+}
+
+/// A task reports the success of a body that nobody reads. If it held a lock meanwhile, this observer would deadlock.
+#[tokio::test(start_paused = true)]
+async fn an_observer_may_read_the_body_that_closes_the_breaker() {
+    let unread: Arc<Mutex<Option<Body>>> = Arc::default();
+    let slot = Arc::clone(&unread);
+    let breaker = CircuitBreaker::builder().consecutive_failures(1).half_open_calls(1);
+    let policy = Policy::builder().breaker(breaker).observer(move |event: &BreakerEvent| {
+        if matches!(event, BreakerEvent::StateChanged { to: BreakerState::Closed, .. }) {
+            let body = slot.lock().take().unwrap();
+            now(body.collect()).unwrap();
+        }
+    });
+    let policy = policy.build().unwrap();
+    policy.breaker().unwrap().try_acquire().unwrap().failure();
+    sleep(5_000 * MS).await;
+
+    let body = send(policy, get("/"), Duration::ZERO, DATA).await;
+    *unread.lock() = Some(body);
+    sleep(300 * MS).await;
+
+    assert!(unread.lock().is_none());
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,23 +1,24 @@
 //! The classes of errors of real clients.
 
-use std::io;
+use std::error::Error;
+use std::future::ready;
 use std::sync::Arc;
 use std::time::Duration;
+use std::{io, iter};
 
+use axum::body::Body;
+use futures_util::stream;
+use http::{Request, Response, Version};
+use http_body_util::BodyExt;
+use hyper_util::rt::TokioIo;
 use reqwest::Client;
-use reqwest::dns::{Name, Resolve, Resolving};
+use tower::{Layer, ServiceExt, service_fn};
+use voussoir_balance::{Algorithm, Backend, Balancer};
 use voussoir_breaker::ErrorClass;
-use voussoir_tower::{Classify, DefaultClassifier};
+use voussoir_tower::{Balanced, Classify, DefaultClassifier, PolicyLayer};
 
+use super::clients::{NoNames, get, hyper, retry};
 use super::server::{Reply, TestServer};
-
-struct NoNames;
-
-impl Resolve for NoNames {
-    fn resolve(&self, _: Name) -> Resolving {
-        Box::pin(async { Err(io::Error::other("name not found").into()) })
-    }
-}
 
 #[tokio::test]
 async fn errors_of_reqwest_have_their_class() {
@@ -30,4 +31,79 @@ async fn errors_of_reqwest_have_their_class() {
     assert_eq!(DefaultClassifier.error(&error), ErrorClass::Transient);
     let error = client.get("http://unknown.example/").send().await.unwrap_err();
     assert_eq!(DefaultClassifier.error(&error), ErrorClass::Unsent);
+}
+
+#[tokio::test]
+async fn a_request_that_a_closed_connection_never_wrote_is_unsent() {
+    let (socket, _server) = tokio::io::duplex(100);
+    let (mut sender, connection) =
+        hyper::client::conn::http1::handshake(TokioIo::new(socket)).await.unwrap();
+
+    let response = sender.send_request(get("/"));
+    drop(connection);
+
+    assert_eq!(DefaultClassifier.error(&response.await.unwrap_err()), ErrorClass::Unsent);
+}
+
+#[tokio::test]
+async fn a_request_that_hyper_cannot_send_is_permanent() {
+    for request in
+        [Request::get("/no-host"), Request::get("http://api.example/").version(Version::HTTP_09)]
+    {
+        let error = hyper()
+            .oneshot(request.body(voussoir_tower::ReplayBody::default()).unwrap())
+            .await
+            .unwrap_err();
+        assert_eq!(DefaultClassifier.error(&error), ErrorClass::Permanent, "{error}");
+    }
+}
+
+#[test]
+fn errors_that_can_follow_a_request_and_mere_words_prove_nothing() {
+    let errors = [
+        io::ErrorKind::HostUnreachable.into(),
+        io::ErrorKind::NetworkUnreachable.into(),
+        io::Error::other("client error (UserUnsupportedVersion)"),
+        io::Error::other("connection refused"),
+    ];
+
+    for error in errors {
+        assert_eq!(DefaultClassifier.error(&error), ErrorClass::Transient, "{error}");
+    }
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("query failed")]
+struct QueryFailed(#[source] io::Error);
+
+fn query_failed() -> QueryFailed {
+    QueryFailed(io::Error::other("password rejected"))
+}
+
+fn chain(error: &(dyn Error + 'static)) -> Vec<String> {
+    iter::successors(Some(error), |&error| error.source()).map(ToString::to_string).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_chain_of_an_error_names_each_cause_once() {
+    let server = service_fn(|request: Request<_>| {
+        let body =
+            http_body_util::StreamBody::new(stream::iter([Err::<http_body::Frame<&[u8]>, _>(
+                query_failed(),
+            )]));
+        ready(if request.uri() == "/body" { Ok(Response::new(body)) } else { Err(query_failed()) })
+    });
+    let balancer = Balancer::builder(Algorithm::RoundRobin).backend(Backend::new("a", server));
+    let client =
+        PolicyLayer::new(retry(2).build().unwrap()).layer(Balanced::new(balancer.build().unwrap()));
+
+    let error = client.clone().oneshot(Request::new(Body::empty())).await.unwrap_err();
+    assert_eq!(chain(&error), ["query failed (attempt 2, out of attempts)", "password rejected"]);
+
+    let error =
+        client.oneshot(get("/body")).await.unwrap().into_body().collect().await.unwrap_err();
+    assert_eq!(
+        chain(&error),
+        ["failed to read the response body", "query failed", "password rejected"]
+    );
 }

@@ -1,15 +1,19 @@
 //! Clients of hyper and reqwest with the same type, and short forms for policies and requests.
 
-use std::future::poll_fn;
+use std::future::{Ready, poll_fn, ready};
+use std::io;
+use std::net::SocketAddr;
 use std::pin::pin;
-use std::task::Poll;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use axum::body::Body;
 use bytes::Bytes;
 use http::{Method, Request, Response};
 use hyper_util::client::legacy::Client;
+use hyper_util::client::legacy::connect::dns;
 use hyper_util::rt::TokioExecutor;
+use reqwest::dns::{Name, Resolve, Resolving};
 use tokio::task::yield_now;
 use tower::util::BoxCloneSyncService;
 use tower::{BoxError, Service, ServiceExt};
@@ -45,7 +49,7 @@ pub(crate) fn reqwest() -> HttpClient {
     boxed(ReqwestService::new(client.build().unwrap()))
 }
 
-fn boxed<S, B>(client: S) -> HttpClient
+pub(crate) fn boxed<S, B>(client: S) -> HttpClient
 where
     S: Service<Request<ReplayBody<Body>>, Response = Response<B>, Error: Into<BoxError>>,
     S: Clone + Send + Sync + 'static,
@@ -54,6 +58,30 @@ where
 {
     let client = client.map_response(|response| response.map(Body::new));
     HttpClient::new(client.map_err(|error| ClientError(error.into())))
+}
+
+/// A resolver for both libraries that knows no names.
+#[derive(Clone)]
+pub(crate) struct NoNames;
+
+impl Resolve for NoNames {
+    fn resolve(&self, _: Name) -> Resolving {
+        Box::pin(async { Err(io::Error::other("name not found").into()) })
+    }
+}
+
+impl Service<dns::Name> for NoNames {
+    type Response = std::iter::Empty<SocketAddr>;
+    type Error = io::Error;
+    type Future = Ready<io::Result<Self::Response>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, _: dns::Name) -> Self::Future {
+        ready(Err(io::Error::other("name not found")))
+    }
 }
 
 /// Returns a policy that retries after short delays.

@@ -1,5 +1,6 @@
 //! Clients of tonic behind the layers.
 
+use std::future::{pending, ready};
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes};
@@ -11,6 +12,7 @@ use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt};
+use tower::util::BoxCloneSyncService;
 use tower::{Layer, ServiceBuilder, ServiceExt, service_fn};
 use voussoir_balance::{Algorithm, Backend, Balancer};
 use voussoir_breaker::{BreakerState, Bulkhead, CircuitBreaker, Policy, StopReason};
@@ -101,7 +103,8 @@ async fn failures_in_the_head_and_in_the_trailers_open_the_breaker() {
     }
     assert_eq!(breaker.state(), BreakerState::Open);
     let refused = call(client, None).await.unwrap_err();
-    assert_eq!(refused.code(), Code::Unknown);
+    assert_eq!(refused.code(), Code::Unavailable);
+    assert!(refused.get_details_retry_info().is_some());
     let source = std::error::Error::source(&refused).unwrap();
     let error = source.downcast_ref::<RequestError>().unwrap();
     assert!(matches!(error.cause, FailureCause::Open(_)), "{error}");
@@ -139,16 +142,47 @@ async fn an_idempotent_call_is_repeated_with_its_message() {
     }
 }
 
-#[tokio::test]
-async fn other_calls_are_repeated_only_if_the_server_refused_them() {
-    for (code, requests) in [(Code::Unavailable, 1), (Code::ResourceExhausted, 2)] {
-        let failure = Reply::Grpc { code: code as u32, in_trailers: false };
-        let server = TestServer::start([failure, Reply::Grpc { code: 0, in_trailers: true }]).await;
-        let layer = PolicyLayer::new(retry(3).build().unwrap());
-        let result = call(repeating!(layer, &server), None).await;
-        assert_eq!(result.is_ok(), requests == 2);
-        assert_eq!(server.count(), requests, "{code:?}");
+#[tokio::test(start_paused = true)]
+async fn a_rejection_is_unavailable_and_a_timeout_is_deadline_exceeded() {
+    type Server = BoxCloneSyncService<Request<ReplayBody<Body>>, http::Response<Body>, Status>;
+    let hanging = || Server::new(service_fn(|_| pending()));
+    let denying = Server::new(service_fn(|_| ready(Err(Status::permission_denied("no")))));
+    let failing = Server::new(service_fn(|_| ready(Ok(Status::unavailable("down").into_http()))));
+
+    let isolated = retry(3).breaker(CircuitBreaker::builder()).build().unwrap();
+    isolated.breaker().unwrap().isolate();
+    let full = || retry(3).bulkhead(Bulkhead::builder(0)).build().unwrap();
+    let plain = || retry(3).build().unwrap();
+    // The breaker opens while the retry waits, and the response is gone by then.
+    let opening = retry(3).breaker(CircuitBreaker::builder()).build().unwrap();
+    let breaker = opening.breaker().unwrap().clone();
+    let failing = Server::new(failing.map_response(move |response| {
+        let breaker = breaker.clone();
+        tokio::spawn(async move { breaker.isolate() });
+        response
+    }));
+
+    let cases = [
+        (isolated, Some(hanging()), Code::Unavailable),
+        (full(), Some(hanging()), Code::Unavailable),
+        (opening, Some(failing), Code::Unavailable),
+        (plain(), None, Code::Unavailable),
+        (plain(), Some(hanging()), Code::DeadlineExceeded),
+        (plain(), Some(denying), Code::PermissionDenied),
+    ];
+    for (policy, server, code) in cases {
+        let backends = server.map(|server| Backend::new("a", server));
+        let balancer = Balancer::builder(Algorithm::RoundRobin).backends(backends).build().unwrap();
+        let client = PolicyLayer::new(policy).idempotent(|_| true).layer(Balanced::new(balancer));
+
+        let status = call(client, None).await.unwrap_err();
+
+        assert_eq!(status.code(), code, "{status:?}");
+        assert!(std::error::Error::source(&status).unwrap().is::<RequestError>(), "{status:?}");
     }
+
+    let empty = Balancer::<Channel>::builder(Algorithm::RoundRobin).build().unwrap();
+    assert_eq!(call(Balanced::new(empty), None).await.unwrap_err().code(), Code::Unavailable);
 }
 
 #[tokio::test]
@@ -156,7 +190,7 @@ async fn a_hanging_call_is_hedged() {
     let success = Reply::Grpc { code: 0, in_trailers: true };
     let server = TestServer::start([Reply::Hang, success]).await;
     let hedge = super::clients::hedge();
-    let layer = PolicyLayer::new(hedge).idempotent(|_| true);
+    let layer = PolicyLayer::new(hedge).idempotent(|_| true).hedge_if(|_| true);
     call(repeating!(layer, &server), None).await.unwrap();
     assert_eq!(server.count(), 2);
 }
@@ -182,6 +216,7 @@ async fn a_hanging_call_ends_at_its_timeout_without_other_attempts() {
     let error = std::error::Error::source(&status).unwrap().downcast_ref::<RequestError>().unwrap();
     // Either the layer or tonic notices the timeout first.
     assert_eq!(error.stop, StopReason::Deadline);
+    assert_eq!(status.code(), Code::DeadlineExceeded);
     assert_eq!(server.count(), 1);
 }
 
@@ -229,7 +264,7 @@ async fn the_delay_of_a_refused_call_is_obeyed() {
 #[tokio::test(start_paused = true)]
 async fn an_overloaded_server_refuses_calls_but_only_idempotent_ones_are_repeated() {
     for (is_idempotent, stop, seconds) in
-        [(true, StopReason::MaxAttempts, 2), (false, StopReason::Unrepeatable, 0)]
+        [(true, StopReason::MaxAttempts, 2), (false, StopReason::NotIdempotent, 0)]
     {
         let handler =
             service_fn(async |_| Ok::<_, tower::BoxError>(Status::ok("").into_http::<Body>()));

@@ -16,9 +16,9 @@ use voussoir_tower::{PolicyLayer, ReplayBody};
 use super::clients::{clients, hyper, request};
 use super::server::{Reply, TestServer};
 
-/// Returns a layer that always hedges, after a short time.
+/// Returns a layer that hedges each idempotent request, after a short time.
 fn layer() -> PolicyLayer {
-    PolicyLayer::new(super::clients::hedge())
+    PolicyLayer::new(super::clients::hedge()).hedge_if(|_| true)
 }
 
 #[tokio::test]
@@ -31,6 +31,32 @@ async fn a_hanging_request_is_sent_again_with_its_body() {
         let received = server.take();
         assert_eq!(received.len(), 2, "{name}");
         assert!(received.iter().all(|one| one.data == b"state"), "{name}");
+    }
+}
+
+/// The attempt that loses could undo the next write of the client.
+#[tokio::test(start_paused = true)]
+async fn only_safe_methods_are_hedged_by_default() {
+    let default = PolicyLayer::new(super::clients::hedge());
+
+    for layer in [default.clone(), default.idempotent(|_| true)] {
+        for method in ["GET", "HEAD", "OPTIONS", "PUT", "DELETE", "POST", "PATCH"] {
+            let attempts = Arc::new(AtomicUsize::new(0));
+            let counter = Arc::clone(&attempts);
+            let server = service_fn(move |_| {
+                counter.fetch_add(1, Ordering::Relaxed);
+                async {
+                    tokio::time::sleep(Duration::from_secs(1)).await;
+                    Response::builder().body(())
+                }
+            });
+
+            let request = request(method.parse().unwrap(), "/", "");
+            layer.layer(server).oneshot(request).await.unwrap();
+
+            let expected = if ["GET", "HEAD", "OPTIONS"].contains(&method) { 2 } else { 1 };
+            assert_eq!(attempts.load(Ordering::Relaxed), expected, "{method}");
+        }
     }
 }
 

@@ -20,6 +20,7 @@ use voussoir_tower::{FailureCause, PolicyLayer, ReplayBody};
 
 use super::clients::{clients, retry};
 use super::server::{Reply, TestServer};
+use crate::support::{now, run};
 
 /// The content of a body.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -70,6 +71,8 @@ struct FailedAttempt {
 
 const MAX_ATTEMPTS: usize = 3;
 
+const TRAILERS_SIZE: usize = "checksum7".len() + size_of::<(http::HeaderName, http::HeaderValue)>();
+
 /// Sends a body with attempts that fail, and checks what each attempt sent.
 async fn check(
     frames: &[Vec<u8>],
@@ -113,15 +116,15 @@ async fn check(
     let request = Request::put("/").body(body(frames, trailers.as_ref(), is_slow)).unwrap();
     let response = layer.layer(service).oneshot(request).await.unwrap();
 
-    // The first attempt that read more than the limit is the last one. Empty frames are not
-    // recorded, so the next attempt gets further with the same number of frames.
-    let mut sizes: Vec<usize> = frames.iter().map(Vec::len).collect();
+    // The first attempt that read more than the limit is the last one. What was recorded is sent again as one frame, so
+    // the next attempt gets further with the same number of frames.
+    let mut unread =
+        frames.iter().map(Vec::len).chain(has_trailers.then_some(TRAILERS_SIZE)).fuse();
+    let mut recorded = 0;
     let is_long = |failure: &FailedAttempt| {
-        let unread = sizes.split_off(failure.frames.min(sizes.len()));
-        let read: usize = sizes.iter().sum();
-        sizes.retain(|&size| size > 0);
-        sizes.extend(unread);
-        read > limit
+        let new_frames = failure.frames.saturating_sub(usize::from(recorded > 0));
+        recorded += unread.by_ref().take(new_frames).sum::<usize>();
+        recorded > limit
     };
     let unrepeatable = failures.iter().take(MAX_ATTEMPTS - 1).position(is_long);
     let (attempts, stop) = match unrepeatable {
@@ -158,7 +161,7 @@ proptest! {
         frames in vec(vec(any::<u8>(), 0..10), 0..8),
         kind: (bool, bool),
         failures in vec((0_usize..10, any::<bool>()), 0..4),
-        limit in 0_usize..80,
+        limit in 0_usize..160,
     ) {
         let failures = failures.into_iter();
         let failures: Vec<_> =
@@ -166,6 +169,32 @@ proptest! {
         let runtime = tokio::runtime::Builder::new_current_thread();
         let runtime = { runtime }.enable_time().start_paused(true).build().unwrap();
         runtime.block_on(check(&frames, kind, &failures, limit));
+    }
+}
+
+/// Each frame is a slice of a buffer of its own, as those of a connection can be.
+#[test]
+fn a_recording_needs_no_more_memory_than_its_limit() {
+    const LIMIT: usize = 10_000;
+
+    for (frame, buffer) in [(1, 1), (1, 8_192), (3, 100), (999, 100_000), (LIMIT, 100_000)] {
+        let frames = stream::repeat_with(move || {
+            Ok::<_, BoxError>(Bytes::from(vec![7; buffer]).slice(..frame))
+        });
+        let request =
+            Request::put("/").body(Body::from_stream(frames.take(LIMIT / frame))).unwrap();
+        let server = service_fn(async |request: Request<ReplayBody<Body>>| {
+            let mut body = request.into_body();
+            // The counter only sees what is allocated within the closure.
+            let memory = allocation_counter::measure(|| while now(body.frame()).is_some() {});
+            Response::builder().body(memory.bytes_current)
+        });
+        let client = PolicyLayer::new(retry(2).build().unwrap()).replay_up_to(LIMIT).layer(server);
+
+        let memory = run(client.oneshot(request)).unwrap().into_body().into_inner();
+
+        let memory = usize::try_from(memory).unwrap();
+        assert!((LIMIT / 2..=LIMIT).contains(&memory), "{frame} of {buffer}: {memory}");
     }
 }
 

@@ -1,12 +1,10 @@
 //! Which requests are repeated, when, and why not.
 
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use axum::body::Body;
-use http::{Method, Request, Response, StatusCode};
-use tokio::net::TcpListener;
-use tokio::time::Instant;
-use tower::{Layer, Service, ServiceBuilder, ServiceExt, service_fn};
+use http::{Method, Request, StatusCode};
+use tower::{Layer, Service, ServiceExt};
 use voussoir_breaker::{CircuitBreaker, Policy, PolicyRegistry, StopReason};
 use voussoir_tower::{FailureCause, PolicyLayer};
 
@@ -20,25 +18,6 @@ const FAILURES: [Reply; 4] = [Reply::Status(500), Reply::Status(503), Reply::Res
 fn layer() -> PolicyLayer {
     let attempt_timeout = Duration::from_millis(200);
     PolicyLayer::new(retry(3).attempt_timeout(attempt_timeout).build().unwrap())
-}
-
-#[tokio::test]
-async fn a_post_is_never_repeated() {
-    for (name, client) in clients() {
-        for failure in FAILURES {
-            for method in [Method::POST, Method::PATCH] {
-                let server = TestServer::start([failure.clone()]).await;
-                let request = request(method, &server.url(), "pay");
-                let result = layer().layer(client.clone()).oneshot(request).await;
-                let stop = match result {
-                    Ok(response) => *response.extensions().get().unwrap(),
-                    Err(error) => error.stop,
-                };
-                assert_eq!(stop, StopReason::NotIdempotent, "{name}, {failure:?}");
-                assert_eq!(server.count(), 1, "{name}, {failure:?}");
-            }
-        }
-    }
 }
 
 #[tokio::test]
@@ -63,40 +42,6 @@ async fn an_idempotent_post_is_repeated_with_its_body() {
             assert_eq!(received.len(), 4, "{name}, {failure:?}");
             assert!(received.iter().all(|one| one.is_complete && one.data == b"pay"));
         }
-    }
-}
-
-#[tokio::test]
-async fn a_post_is_repeated_if_the_server_refused_it() {
-    for (name, client) in clients() {
-        let refusal = Reply::RetryAfter(429, "0".into());
-        let server = TestServer::start([refusal.clone(), refusal]).await;
-        let request = request(Method::POST, &server.url(), "pay");
-        let response = layer().layer(client).oneshot(request).await.unwrap();
-        assert_eq!(response.status(), StatusCode::OK, "{name}");
-        assert_eq!(server.count(), 3, "{name}");
-    }
-}
-
-/// Varnish sends such a response also if a server got the request and did not answer.
-#[tokio::test]
-async fn a_post_is_not_repeated_after_status_503() {
-    for (method, requests) in [(Method::POST, 1), (Method::PUT, 2)] {
-        let server = TestServer::start([Reply::RetryAfter(503, "0".into())]).await;
-        let request = request(method, &server.url(), "pay");
-        layer().layer(hyper()).oneshot(request).await.unwrap();
-        assert_eq!(server.count(), requests);
-    }
-}
-
-#[tokio::test]
-async fn a_post_is_repeated_if_the_connection_was_refused() {
-    // Nobody listens on this address after the listener is dropped.
-    let address = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
-    for (name, client) in clients() {
-        let request = request(Method::POST, &format!("http://{address}/"), "pay");
-        let error = layer().layer(client).oneshot(request).await.unwrap_err();
-        assert_eq!((error.attempts, error.stop), (3, StopReason::MaxAttempts), "{name}: {error}");
     }
 }
 
@@ -167,39 +112,6 @@ async fn a_client_error_is_not_repeated() {
         let response = layer().layer(hyper()).oneshot(get(&server.url())).await.unwrap();
         assert_eq!(response.status(), status);
         assert_eq!(server.count(), 1);
-    }
-}
-
-/// Sends a request to a service that refuses it once with this `Retry-After`, in paused time.
-async fn waited(retry_after: String) -> (Response<()>, Duration) {
-    let mut refused = false;
-    let service = service_fn(move |_: Request<_>| {
-        let response = Response::builder().header("retry-after", &retry_after);
-        let status = if std::mem::replace(&mut refused, true) { 200 } else { 503 };
-        std::future::ready(response.status(status).body(()))
-    });
-    let service = ServiceBuilder::new().buffer(1).service(service);
-    let start = Instant::now();
-    let response = layer().layer(service).oneshot(get("/")).await.unwrap();
-    (response.map(drop), start.elapsed())
-}
-
-#[tokio::test(start_paused = true)]
-async fn retry_after_is_obeyed() {
-    let (response, waited_for) = waited("7".into()).await;
-    assert_eq!(response.status(), StatusCode::OK);
-    assert!((7..8).contains(&waited_for.as_secs()), "{waited_for:?}");
-
-    let date = SystemTime::now() + Duration::from_secs(9);
-    let (response, waited_for) = waited(httpdate::fmt_http_date(date)).await;
-    assert_eq!(response.status(), StatusCode::OK);
-    // Dates have no fractions of seconds, and the system time does not pause.
-    assert!((5..=9).contains(&waited_for.as_secs()), "{waited_for:?}");
-
-    for too_long in ["3600", "99999999999999999999"] {
-        let (response, waited_for) = waited(too_long.into()).await;
-        assert_eq!(response.extensions().get(), Some(&StopReason::Deadline));
-        assert_eq!(waited_for, Duration::ZERO);
     }
 }
 

@@ -1,0 +1,217 @@
+//! Service discovery with DNS: a task that keeps the backends of a balancer equal to the addresses of a name.
+
+use std::collections::BTreeSet;
+use std::net::{SocketAddr, ToSocketAddrs};
+use std::sync::Arc;
+use std::time::Duration;
+use std::{fmt, io};
+
+use tokio::task::{AbortHandle, spawn_blocking};
+use tokio::time::{sleep, timeout};
+use voussoir_balance::{Backend, Balancer};
+use voussoir_core::{ConfigError, duration};
+
+use crate::response_future::BoxFuture;
+
+/// The longest pause after a lookup that failed.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A DNS name whose addresses are the servers of a service. Pass it to
+/// [`Balanced::follow_dns`](crate::Balanced::follow_dns).
+///
+/// A string such as `"users.internal:8080"` converts to it, with the default options.
+///
+/// ```
+/// # mod voussoir { pub mod tower { pub use voussoir_tower::*; } }
+/// use std::net::SocketAddr;
+/// use std::time::Duration;
+/// use voussoir::tower::DnsDiscovery;
+///
+/// let users = DnsDiscovery::new("users.internal:8080")
+///     .interval(Duration::from_secs(30))
+///     .resolver(|_name| async { Ok(vec![SocketAddr::from(([10, 0, 0, 1], 8080))]) });
+/// ```
+///
+/// # Defaults
+///
+/// | Option | Default | Why |
+/// |---|---|---|
+/// | [`interval`](Self::interval) | 5 s | the system's resolver does not tell the time to live, and Kubernetes and Consul use short ones |
+/// | [`timeout`](Self::timeout) | 10 s | glibc waits 5 s for a dead name server before it asks the next one |
+/// | [`resolver`](Self::resolver) | that of the operating system | it also reads `/etc/hosts` and the search domains |
+#[derive(Clone)]
+#[must_use = "pass it to `Balanced::follow_dns`"]
+pub struct DnsDiscovery {
+    name: String,
+    interval: Duration,
+    timeout: Duration,
+    resolver: Arc<Resolver>,
+}
+
+type Resolver = dyn Fn(String) -> BoxFuture<io::Result<Vec<SocketAddr>>> + Send + Sync;
+
+impl DnsDiscovery {
+    /// Follows a name with a port, such as `users.internal:8080`.
+    pub fn new(name: impl Into<String>) -> Self {
+        Self {
+            name: name.into(),
+            interval: Duration::from_secs(5),
+            timeout: Duration::from_secs(10),
+            resolver: Arc::new(|name| Box::pin(ask_system(name))),
+        }
+    }
+
+    /// Sets the pause between two lookups. After a lookup that failed, it is at most 1 s.
+    pub fn interval(self, interval: Duration) -> Self {
+        Self { interval, ..self }
+    }
+
+    /// Sets how long a lookup may take, and how long `follow_dns` waits for the first addresses.
+    pub fn timeout(self, timeout: Duration) -> Self {
+        Self { timeout, ..self }
+    }
+
+    /// Sets the function that returns the addresses of the name, which it gets with its port.
+    ///
+    /// Use it for SRV records, for another DNS library, or in tests. A lookup that times out is dropped.
+    pub fn resolver<F>(self, resolver: impl Fn(String) -> F + Send + Sync + 'static) -> Self
+    where
+        F: Future<Output = io::Result<Vec<SocketAddr>>> + Send + 'static,
+    {
+        Self { resolver: Arc::new(move |name| Box::pin(resolver(name))), ..self }
+    }
+
+    /// Waits for the first addresses, and then starts the task that follows the name.
+    pub(super) async fn start<S: Send + Sync + 'static>(
+        self,
+        balancer: Balancer<S>,
+        service: impl FnMut(SocketAddr) -> S + Send + 'static,
+    ) -> Result<DnsTask, ConfigError> {
+        self.check()?;
+        let mut follower =
+            Follower { dns: self, balancer, service, known: BTreeSet::new(), is_failing: false };
+
+        let first_answer = timeout(follower.dns.timeout, async {
+            follower.refresh().await;
+            while follower.is_failing {
+                follower.pause().await;
+                follower.refresh().await;
+            }
+        });
+        if first_answer.await.is_err() {
+            follower.fail(&io::ErrorKind::TimedOut.into());
+        }
+
+        let task = tokio::spawn(async move {
+            loop {
+                follower.pause().await;
+                follower.refresh().await;
+            }
+        });
+        Ok(DnsTask(task.abort_handle()))
+    }
+
+    fn check(&self) -> Result<(), ConfigError> {
+        let (host, port) = self.name.rsplit_once(':').unwrap_or_default();
+        if host.is_empty() || host.contains('/') || port.parse::<u16>().is_err() {
+            let expected = "a host and a port, such as users.internal:8080";
+            return Err(ConfigError::new("name", format_args!("{:?}", self.name), expected));
+        }
+
+        for (option, time) in [("interval", self.interval), ("timeout", self.timeout)] {
+            if time.is_zero() {
+                return Err(ConfigError::new(option, duration::text(time), "more than 0"));
+            }
+        }
+        Ok(())
+    }
+}
+
+impl From<&str> for DnsDiscovery {
+    fn from(name: &str) -> Self {
+        Self::new(name)
+    }
+}
+
+impl From<String> for DnsDiscovery {
+    fn from(name: String) -> Self {
+        Self::new(name)
+    }
+}
+
+impl fmt::Debug for DnsDiscovery {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("DnsDiscovery")
+            .field("name", &self.name)
+            .field("interval", &self.interval)
+            .field("timeout", &self.timeout)
+            .finish_non_exhaustive()
+    }
+}
+
+async fn ask_system(name: String) -> io::Result<Vec<SocketAddr>> {
+    spawn_blocking(move || Ok(name.to_socket_addrs()?.collect())).await?
+}
+
+/// The task that follows a name. It ends when this is dropped.
+pub(super) struct DnsTask(AbortHandle);
+
+impl Drop for DnsTask {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
+
+struct Follower<S, F> {
+    dns: DnsDiscovery,
+    balancer: Balancer<S>,
+    service: F,
+    /// The addresses of the last answer. Other backends of the balancer are not ours to remove.
+    known: BTreeSet<SocketAddr>,
+    is_failing: bool,
+}
+
+impl<S, F: FnMut(SocketAddr) -> S> Follower<S, F> {
+    fn pause(&self) -> impl Future<Output = ()> + use<S, F> {
+        let interval = self.dns.interval;
+        sleep(if self.is_failing { interval.min(RETRY_INTERVAL) } else { interval })
+    }
+
+    async fn refresh(&mut self) {
+        let lookup = (self.dns.resolver)(self.dns.name.clone());
+        let answer = timeout(self.dns.timeout, lookup).await;
+
+        match answer.unwrap_or_else(|elapsed| Err(elapsed.into())) {
+            // Resolvers also answer with nothing while they start, or while no server passes their health checks.
+            Ok(addresses) if addresses.is_empty() => self.fail(&io::Error::other("no addresses")),
+            Ok(addresses) => self.apply(addresses.into_iter().collect()),
+            Err(error) => self.fail(&error),
+        }
+    }
+
+    fn apply(&mut self, addresses: BTreeSet<SocketAddr>) {
+        // Additions come first, so that the balancer is never empty.
+        for &address in addresses.difference(&self.known) {
+            self.balancer.insert(Backend::new(address.to_string(), (self.service)(address)));
+        }
+        for address in self.known.difference(&addresses) {
+            // The user may have removed it already.
+            let _ = self.balancer.remove(&address.to_string());
+        }
+
+        if self.is_failing || addresses != self.known {
+            tracing::info!(name = self.dns.name, ?addresses, "DNS name resolved");
+        }
+        self.known = addresses;
+        self.is_failing = false;
+    }
+
+    /// Logs only the first failure, because an outage causes one per second.
+    fn fail(&mut self, error: &io::Error) {
+        if !self.is_failing {
+            let kept = self.known.len();
+            tracing::warn!(name = self.dns.name, %error, kept, "DNS lookup failed");
+        }
+        self.is_failing = true;
+    }
+}

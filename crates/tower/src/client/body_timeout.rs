@@ -1,0 +1,102 @@
+//! The idle timeout of a response body.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use http::header::CONTENT_TYPE;
+use http::{HeaderValue, Method, Response, StatusCode};
+use tokio::time::{Instant, Sleep, sleep};
+use voussoir_core::internal::{AttemptFacts, Ending};
+
+use crate::client::progress::AttemptProgress;
+
+/// The beginnings of the content types of streams that may be silent for any time.
+const STREAMS: [&str; 2] = ["text/event-stream", "application/grpc"];
+
+/// If this process was stopped or busy, the task of the connection gets this time to deliver what has arrived meanwhile.
+const GRACE: Duration = Duration::from_millis(20);
+
+/// Limits the time that the reader of a body waits for its next frame.
+pub(crate) struct BodyTimeout {
+    limit: Duration,
+    attempt: Arc<AttemptProgress>,
+    phase: Phase,
+    /// Most bodies never make their reader wait, and need no timer.
+    timer: Option<Pin<Box<Sleep>>>,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Phase {
+    /// The reader has not asked for more than it got, so the time does not run.
+    Served,
+    Waiting,
+    /// The timer has fired much too late, and now runs for [`GRACE`].
+    Grace,
+    Expired,
+}
+
+/// Returns whether the response is an event stream, a gRPC stream, or an upgrade.
+pub(crate) fn is_exempt<B>(method: &Method, response: &Response<B>) -> bool {
+    let content_type = response.headers().get(CONTENT_TYPE).map_or(&[][..], HeaderValue::as_bytes);
+    let is_stream = STREAMS.iter().any(|stream| {
+        let beginning = content_type.get(..stream.len());
+        beginning.is_some_and(|beginning| beginning.eq_ignore_ascii_case(stream.as_bytes()))
+    });
+
+    is_stream
+        || response.status() == StatusCode::SWITCHING_PROTOCOLS
+        || (method == Method::CONNECT && response.status().is_success())
+}
+
+impl BodyTimeout {
+    pub(crate) fn new(limit: Duration, attempt: Arc<AttemptProgress>) -> Self {
+        Self { limit, attempt, phase: Phase::Served, timer: None }
+    }
+
+    pub(crate) fn limit(&self) -> Duration {
+        self.limit
+    }
+
+    pub(crate) fn has_expired(&self) -> bool {
+        self.phase == Phase::Expired
+    }
+
+    /// Stops the time, because the reader has got a frame.
+    pub(crate) fn on_frame(&mut self) {
+        self.phase = Phase::Served;
+    }
+
+    /// Lets the time run, because the reader waits. When it is over, notes that in the facts of the attempt.
+    pub(crate) fn poll_expired(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        let timer = self.timer.get_or_insert_with(|| Box::pin(sleep(Duration::MAX)));
+        if self.phase == Phase::Served {
+            self.phase = Phase::Waiting;
+            timer.set(sleep(self.limit));
+        }
+
+        loop {
+            ready!(timer.as_mut().poll(context));
+
+            // A server that answers while it receives the request has nothing to say between two parts of the upload.
+            let since_upload = self.attempt.request.upload().last_part.map(|part| part.elapsed());
+            let left = self.limit.saturating_sub(since_upload.unwrap_or(Duration::MAX));
+            let is_late = Instant::now().saturating_duration_since(timer.deadline()) > GRACE;
+
+            if !left.is_zero() {
+                timer.set(sleep(left));
+            } else if is_late && self.phase == Phase::Waiting {
+                self.phase = Phase::Grace;
+                timer.set(sleep(GRACE));
+            } else {
+                break;
+            }
+        }
+
+        let facts = AttemptFacts { response_has_begun: true, ..AttemptFacts::new(Ending::Timeout) };
+        self.attempt.timed_out.get_or_init(|| self.attempt.complete(facts));
+        self.phase = Phase::Expired;
+        Poll::Ready(())
+    }
+}

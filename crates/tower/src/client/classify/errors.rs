@@ -1,0 +1,121 @@
+//! What the errors of HTTP clients prove. They are recognized by their types, so most of them need a feature.
+
+use std::error::Error;
+use std::{io, iter};
+
+use tower::load_shed::error::Overloaded;
+use tower::timeout::error::Elapsed;
+use voussoir_breaker::ErrorClass;
+
+use crate::client::error::{FailureCause, RequestError};
+
+type AnyError = dyn Error + 'static;
+
+/// Each of these returns the class of the errors of one library, or `None` if the source of the error decides.
+const LIBRARIES: &[fn(&AnyError) -> Option<ErrorClass>] = &[
+    of_layers,
+    of_system,
+    #[cfg(feature = "hyper")]
+    of_hyper,
+    #[cfg(feature = "reqwest")]
+    of_reqwest,
+    #[cfg(feature = "reqwest-middleware")]
+    of_middleware,
+    #[cfg(feature = "tonic")]
+    of_tonic,
+];
+
+/// Returns the class of the outermost error in the chain that has one.
+pub(super) fn class(error: &AnyError) -> ErrorClass {
+    iter::successors(Some(error), |&error| error.source())
+        .find_map(|error| LIBRARIES.iter().find_map(|class| class(error)))
+        .unwrap_or(ErrorClass::Transient)
+}
+
+fn of_layers(error: &AnyError) -> Option<ErrorClass> {
+    if error.is::<Overloaded>() {
+        return Some(ErrorClass::Refused { retry_after: None });
+    }
+    if error.is::<Elapsed>() {
+        return Some(ErrorClass::TimedOut);
+    }
+
+    let error = error.downcast_ref::<RequestError>()?;
+    Some(match &error.cause {
+        FailureCause::TimedOut(_) => ErrorClass::TimedOut,
+        FailureCause::Inner(error) => class(&**error),
+        _ => ErrorClass::Refused { retry_after: error.retry_after() },
+    })
+}
+
+fn of_system(error: &AnyError) -> Option<ErrorClass> {
+    // `HostUnreachable` and `NetworkUnreachable` prove nothing: they also end connections that have sent a request.
+    match error.downcast_ref::<io::Error>()?.kind() {
+        io::ErrorKind::ConnectionRefused => Some(ErrorClass::Unsent),
+        io::ErrorKind::TimedOut => Some(ErrorClass::TimedOut),
+        _ => None,
+    }
+}
+
+#[cfg(feature = "hyper")]
+fn of_hyper(error: &AnyError) -> Option<ErrorClass> {
+    if let Some(error) = error.downcast_ref::<hyper_util::client::legacy::Error>() {
+        return match error.source() {
+            _ if error.is_connect() => Some(ErrorClass::Unsent),
+            // Only a request that the client cannot send, such as one without a host, fails without a cause.
+            None => Some(ErrorClass::Permanent),
+            Some(_) => None,
+        };
+    }
+
+    if let Some(error) = error.downcast_ref::<hyper::Error>() {
+        // The connection closed while the request was still in its queue.
+        return error.is_canceled().then_some(ErrorClass::Unsent);
+    }
+
+    // RFC 9113 §8.7. Only the streams above the last stream id of a `GOAWAY` end with it, whatever its reason is.
+    let error = error.downcast_ref::<h2::Error>()?;
+    let is_unprocessed = error.is_go_away() || error.reason() == Some(h2::Reason::REFUSED_STREAM);
+    (error.is_remote() && is_unprocessed).then_some(ErrorClass::Refused { retry_after: None })
+}
+
+#[cfg(feature = "reqwest")]
+fn of_reqwest(error: &AnyError) -> Option<ErrorClass> {
+    let error = error.downcast_ref::<reqwest::Error>()?;
+
+    if error.is_builder() || error.is_redirect() {
+        Some(ErrorClass::Permanent)
+    } else if error.is_connect() {
+        Some(ErrorClass::Unsent)
+    } else {
+        error.is_timeout().then_some(ErrorClass::TimedOut)
+    }
+}
+
+#[cfg(feature = "reqwest-middleware")]
+fn of_middleware(error: &AnyError) -> Option<ErrorClass> {
+    Some(match error.downcast_ref()? {
+        reqwest_middleware::Error::Reqwest(error) => class(error),
+        reqwest_middleware::Error::Middleware(error) => {
+            if let Some(error) = error.downcast_ref::<RequestError>() {
+                class(error)
+            } else if error.chain().any(|cause| {
+                cause.is::<reqwest::Error>() || cause.is::<reqwest_middleware::Error>()
+            }) {
+                // The error may be that of another request, such as one for a token, so it proves nothing.
+                ErrorClass::Transient
+            } else {
+                ErrorClass::Permanent
+            }
+        }
+    })
+}
+
+#[cfg(feature = "tonic")]
+fn of_tonic(error: &AnyError) -> Option<ErrorClass> {
+    if error.is::<tonic::ConnectError>() {
+        Some(ErrorClass::Unsent)
+    } else {
+        error.is::<tonic::TimeoutExpired>().then_some(ErrorClass::TimedOut)
+    }
+}

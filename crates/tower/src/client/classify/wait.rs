@@ -1,0 +1,133 @@
+//! The forms in which servers ask for a wait.
+//!
+//! A wait that we cannot read must not count as no wait, because the client would come back immediately.
+
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use http::header::{DATE, RETRY_AFTER};
+use http::{HeaderMap, StatusCode};
+
+use crate::grpc;
+
+/// The wait for a header whose value is malformed.
+const UNREADABLE: Duration = Duration::from_secs(1);
+
+/// A reset after this many seconds (31 years) is a Unix time.
+const MIN_UNIX_TIME: Duration = Duration::from_secs(1_000_000_000);
+
+const MILLISECOND_HEADERS: [&str; 2] = ["retry-after-ms", "x-ms-retry-after-ms"];
+
+/// The headers with the reset of a quota, and with what is left of it. The more exact ones come first.
+const RESET_HEADERS: [(&str, &str); 4] = [
+    ("ratelimit-reset", "ratelimit-remaining"),
+    ("x-ratelimit-reset-after", "x-ratelimit-remaining"),
+    ("x-ratelimit-reset", "x-ratelimit-remaining"),
+    ("x-rate-limit-reset", "x-rate-limit-remaining"),
+];
+
+/// Returns the wait that a response asks for.
+pub(super) fn retry_after(status: StatusCode, headers: &HeaderMap) -> Option<Duration> {
+    // Servers that send an exact wait also send `Retry-After`, rounded up to seconds, for other clients.
+    exact_wait(headers)
+        .or_else(|| longest(headers, RETRY_AFTER.as_str(), |text| seconds_or_date(text, headers)))
+        .or_else(|| quota_reset(status, headers))
+}
+
+fn exact_wait(headers: &HeaderMap) -> Option<Duration> {
+    let in_milliseconds = MILLISECOND_HEADERS
+        .iter()
+        .filter_map(|name| longest(headers, name, |text| Some(seconds(text)? / 1000)));
+
+    in_milliseconds.chain(grpc::pushback(headers)).chain(grpc::retry_delay(headers)).max()
+}
+
+/// Returns when the quota that refused the request is reset.
+///
+/// Servers send these headers with every response, so they are no request to wait unless a quota is used up.
+fn quota_reset(status: StatusCode, headers: &HeaderMap) -> Option<Duration> {
+    let is_used_up = |remaining: Option<&str>| match (status, remaining.and_then(seconds)) {
+        // GitHub answers with 403.
+        (StatusCode::TOO_MANY_REQUESTS | StatusCode::FORBIDDEN, Some(left)) => left.is_zero(),
+        _ => status == StatusCode::TOO_MANY_REQUESTS,
+    };
+
+    ietf_reset(headers, is_used_up).or_else(|| {
+        RESET_HEADERS
+            .iter()
+            .filter(|(_, remaining)| is_used_up(values(headers, remaining).next()))
+            .find_map(|(reset, _)| longest(headers, reset, |text| reset_time(text, headers)))
+    })
+}
+
+/// Reads the `RateLimit` header of the IETF draft: `"day";r=0;t=30, …`, or `limit=9, remaining=0, reset=30` up to
+/// its version 7.
+fn ietf_reset(headers: &HeaderMap, is_used_up: impl Fn(Option<&str>) -> bool) -> Option<Duration> {
+    let reset = |quota, remaining, reset| {
+        let text = parameter(quota, reset)?;
+        is_used_up(parameter(quota, remaining)).then(|| seconds(text).unwrap_or(UNREADABLE))
+    };
+
+    let resets = values(headers, "ratelimit").flat_map(|value| {
+        let of_items = value.split(',').filter_map(|item| reset(item, "r", "t"));
+        of_items.chain(reset(value, "remaining", "reset"))
+    });
+    resets.max()
+}
+
+fn parameter<'a>(text: &'a str, name: &str) -> Option<&'a str> {
+    let mut pairs = text.split([',', ';']).filter_map(|pair| pair.split_once('='));
+    pairs.find(|(key, _)| key.trim() == name).map(|(_, value)| value)
+}
+
+/// Returns the longest wait in the values of a header, or `None` if there is no such header.
+fn longest(
+    headers: &HeaderMap,
+    name: &str,
+    parse: impl Fn(&str) -> Option<Duration>,
+) -> Option<Duration> {
+    // A proxy may have joined several values with commas, but a date contains one, too.
+    let parse_list = |text: &str| parse(text).or_else(|| text.split(',').map(&parse).max()?);
+
+    values(headers, name).map(|text| parse_list(text).unwrap_or(UNREADABLE)).max()
+}
+
+fn values<'a>(headers: &'a HeaderMap, name: &str) -> impl Iterator<Item = &'a str> + use<'a> {
+    headers.get_all(name).into_iter().map(|value| value.to_str().unwrap_or_default())
+}
+
+/// Reads a number of seconds, a Unix time in seconds or milliseconds, or a date.
+fn reset_time(text: &str, headers: &HeaderMap) -> Option<Duration> {
+    let since_epoch = match seconds(text) {
+        Some(number) if number >= MIN_UNIX_TIME * 1000 => number / 1000,
+        Some(number) if number >= MIN_UNIX_TIME => number,
+        _ => return seconds_or_date(text, headers),
+    };
+
+    Some(since_epoch.saturating_sub(server_time(headers)))
+}
+
+/// Reads `2`, `2.5`, `1m30s`, or a date.
+fn seconds_or_date(text: &str, headers: &HeaderMap) -> Option<Duration> {
+    seconds(text)
+        .or_else(|| voussoir_core::duration::parse(text).ok())
+        .or_else(|| Some(date(text)?.saturating_sub(server_time(headers))))
+}
+
+/// Reads a number that is not negative. One that is too large must not let the client come back early.
+fn seconds(text: &str) -> Option<Duration> {
+    let number: f64 = text.trim().parse().ok()?;
+
+    (number >= 0.0).then(|| Duration::try_from_secs_f64(number).unwrap_or(Duration::MAX))
+}
+
+/// Returns the Unix time of the server, whose clock may differ from ours.
+fn server_time(headers: &HeaderMap) -> Duration {
+    values(headers, DATE.as_str())
+        .find_map(date)
+        .unwrap_or_else(|| SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default())
+}
+
+/// Returns the Unix time of an HTTP date.
+fn date(text: &str) -> Option<Duration> {
+    httpdate::parse_http_date(text).ok()?.duration_since(UNIX_EPOCH).ok()
+}

@@ -1,0 +1,111 @@
+//! `PolicyLayer` as a middleware of reqwest-middleware.
+
+use std::mem;
+
+use http::Extensions;
+use parking_lot::Mutex;
+use reqwest::{Body, Request, Response};
+use reqwest_middleware::{Error, Middleware, Next};
+use tower::{BoxError, service_fn};
+
+use super::PolicyLayer;
+use crate::client::error::{FailureCause, RequestError};
+use crate::client::replay_body::ReplayBody;
+use crate::client::reqwest_service::into_http;
+
+/// Sends the requests of a `ClientWithMiddleware` with the policy. See [`PolicyLayer`](PolicyLayer#reqwest).
+#[async_trait::async_trait]
+impl Middleware for PolicyLayer {
+    async fn handle(
+        &self,
+        mut request: Request,
+        extensions: &mut Extensions,
+        next: Next<'_>,
+    ) -> Result<Response, Error> {
+        let Ok(uri) = request.url().as_str().parse() else {
+            // reqwest cannot send this request either, and has the better error.
+            return next.run(request, extensions).await;
+        };
+
+        // A body in memory stays in the request. As a stream, later middleware could not sign it, and reqwest could
+        // not send it again after status 307.
+        let stream = request.body_mut().take_if(|body| body.as_bytes().is_none());
+        let is_stream = stream.is_some();
+
+        let (mut parts, body) = http::Request::new(stream.unwrap_or_default()).into_parts();
+        parts.method = request.method().clone();
+        parts.uri = uri;
+        parts.version = request.version();
+        parts.headers = mem::take(request.headers_mut());
+        parts.extensions = extensions.clone();
+
+        let chain =
+            Chain { template: request, is_stream, next, extensions: Mutex::new(extensions) };
+        let service = service_fn(|request| chain.send(request));
+
+        match self.send(service, parts, body).await {
+            Ok(response) => Ok(response.into()),
+            Err(error) => Err(into_middleware_error(error)),
+        }
+    }
+}
+
+/// The rest of the middleware, and what all attempts of a request pass to it.
+struct Chain<'a> {
+    /// The request without its headers, and without a body that is a stream.
+    template: Request,
+    is_stream: bool,
+    next: Next<'a>,
+    /// Hedged attempts run concurrently, so each attempt works on a copy, which it stores here at its end.
+    extensions: Mutex<&'a mut Extensions>,
+}
+
+impl Chain<'_> {
+    async fn send(
+        &self,
+        attempt: http::Request<ReplayBody<Body>>,
+    ) -> Result<http::Response<Body>, AttemptError> {
+        let (parts, body) = attempt.into_parts();
+        let mut request = self.template.try_clone().expect("the template has no stream");
+        *request.headers_mut() = parts.headers;
+        if self.is_stream {
+            *request.body_mut() = Some(Body::wrap(body));
+        }
+
+        let mut extensions = self.extensions.lock().clone();
+        let result = self.next.clone().run(request, &mut extensions).await;
+        // Dropped after the lock, because destructors are user code.
+        let _earlier = mem::replace(*self.extensions.lock(), extensions);
+
+        result.map(into_http).map_err(AttemptError)
+    }
+}
+
+/// The error of the rest of the middleware.
+struct AttemptError(Error);
+
+/// A classifier gets the errors of reqwest as they are, as with a `ReqwestService`.
+impl From<AttemptError> for BoxError {
+    fn from(AttemptError(error): AttemptError) -> Self {
+        match error {
+            Error::Reqwest(error) => error.into(),
+            Error::Middleware(_) => error.into(),
+        }
+    }
+}
+
+/// Unwraps the errors of reqwest and of other middleware, so that methods such as `is_connect` keep working.
+fn into_middleware_error(mut error: RequestError) -> Error {
+    if let FailureCause::Inner(inner) = error.cause {
+        let unwrapped = match inner.downcast::<reqwest::Error>() {
+            Ok(error) => Ok(Error::Reqwest(*error)),
+            Err(inner) => inner.downcast::<Error>().map(|error| *error),
+        };
+        match unwrapped {
+            Ok(error) => return error,
+            Err(inner) => error.cause = FailureCause::Inner(inner),
+        }
+    }
+
+    Error::middleware(error)
+}

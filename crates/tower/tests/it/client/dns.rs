@@ -1,0 +1,226 @@
+//! A balancer that follows a DNS name.
+
+use std::future::{pending, ready};
+use std::io;
+use std::net::SocketAddr;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Body;
+use futures_util::future::{BoxFuture, FutureExt};
+use http::{Request, Response};
+use parking_lot::Mutex;
+use proptest::collection::vec;
+use proptest::prelude::*;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep};
+use tower::util::BoxCloneSyncService;
+use tower::{ServiceExt, service_fn};
+use voussoir_balance::{Algorithm, Backend, Balancer};
+use voussoir_tower::{Balanced, DnsDiscovery, FailureCause};
+
+use super::clients::get;
+use crate::support::run;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// A server that answers with its port, after 2 s.
+type Server = BoxCloneSyncService<Request<Body>, Response<u16>, io::Error>;
+
+fn server(address: SocketAddr) -> Server {
+    Server::new(service_fn(move |_| {
+        sleep(2 * SECOND).map(move |()| Ok(Response::new(address.port())))
+    }))
+}
+
+fn address(port: u16) -> SocketAddr {
+    ([10, 0, 0, 1], port).into()
+}
+
+#[derive(Clone, Debug)]
+enum Answer {
+    Ports(Range<u16>),
+    Error,
+    Hang,
+}
+
+#[derive(Clone)]
+struct FakeResolver(Arc<Mutex<Answer>>);
+
+impl FakeResolver {
+    fn new(answer: Answer) -> Self {
+        Self(Arc::new(Mutex::new(answer)))
+    }
+
+    fn set(&self, answer: Answer) {
+        *self.0.lock() = answer;
+    }
+
+    /// A lookup takes 100 ms, and holds a clone of the resolver.
+    fn look_up(self) -> BoxFuture<'static, io::Result<Vec<SocketAddr>>> {
+        Box::pin(async move {
+            sleep(SECOND / 10).await;
+            let answer = self.0.lock().clone();
+            match answer {
+                // Real resolvers repeat addresses, too.
+                Answer::Ports(ports) => Ok(ports.clone().chain(ports).map(address).collect()),
+                Answer::Error => Err(io::Error::other("SERVFAIL")),
+                Answer::Hang => pending().await,
+            }
+        })
+    }
+
+    async fn follow(&self) -> (Balanced<Server>, Balancer<Server>) {
+        let resolver = self.clone();
+        let name =
+            DnsDiscovery::new("users.internal:80").resolver(move |_| resolver.clone().look_up());
+        let balancer = Balancer::builder(Algorithm::RoundRobin).build().unwrap();
+
+        (Balanced::new(balancer.clone()).follow_dns(name, server).await.unwrap(), balancer)
+    }
+}
+
+/// Starts 10 requests per second, none of which may fail. Returns the ports of the servers that have answered.
+async fn ports_that_answer(client: &Balanced<Server>, seconds: u32) -> Vec<u16> {
+    let mut requests = JoinSet::new();
+    for _ in 0..10 * seconds {
+        requests.spawn(client.clone().oneshot(get("/")));
+        sleep(SECOND / 10).await;
+    }
+
+    let responses = requests.join_all().await.into_iter();
+    let mut ports: Vec<_> =
+        responses.map(|response| response.unwrap().into_body().into_inner()).collect();
+    ports.sort_unstable();
+    ports.dedup();
+    ports
+}
+
+#[tokio::test(start_paused = true)]
+async fn going_from_3_to_6_to_2_servers_fails_no_request() {
+    let resolver = FakeResolver::new(Answer::Ports(0..3));
+    let (client, _) = resolver.follow().await;
+    assert_eq!(ports_that_answer(&client, 1).await, [0, 1, 2]);
+
+    resolver.set(Answer::Ports(0..6));
+    assert_eq!(ports_that_answer(&client, 6).await, [0, 1, 2, 3, 4, 5]);
+
+    resolver.set(Answer::Ports(4..6));
+    ports_that_answer(&client, 6).await;
+    assert_eq!(ports_that_answer(&client, 1).await, [4, 5]);
+}
+
+fn answers() -> impl Strategy<Value = Answer> {
+    let ports = (0_u16..8, 0_u16..4).prop_map(|(first, count)| Answer::Ports(first..first + count));
+    prop_oneof![3 => ports, 1 => Just(Answer::Error), 1 => Just(Answer::Hang)]
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(32))]
+
+    #[test]
+    fn the_last_answer_with_addresses_counts(answers in vec(answers(), 1..6)) {
+        run(async {
+            let mut expected = 0..3;
+            let resolver = FakeResolver::new(Answer::Ports(expected.clone()));
+            let (client, _) = resolver.follow().await;
+
+            for answer in answers {
+                resolver.set(answer.clone());
+                if let Answer::Ports(ports) = answer && !ports.is_empty() {
+                    expected = ports;
+                }
+
+                // A lookup that hangs takes 10 s.
+                ports_that_answer(&client, 12).await;
+                assert_eq!(ports_that_answer(&client, 1).await, Vec::from_iter(expected.clone()));
+            }
+        });
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn known_addresses_keep_their_state_and_other_backends_stay() {
+    let resolver = FakeResolver::new(Answer::Ports(0..2));
+    let (client, balancer) = resolver.follow().await;
+    balancer.drain("10.0.0.1:0").unwrap();
+    balancer.insert(Backend::new("10.0.0.1:1", server(address(11))));
+    balancer.insert(Backend::new("own", server(address(99))));
+
+    resolver.set(Answer::Ports(0..3));
+    sleep(6 * SECOND).await;
+
+    assert_eq!(ports_that_answer(&client, 1).await, [2, 11, 99]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_start_waits_for_addresses_but_not_forever() {
+    for failure in [Answer::Error, Answer::Hang, Answer::Ports(0..0)] {
+        let resolver = FakeResolver::new(failure.clone());
+        let start = Instant::now();
+        let (client, _) = resolver.follow().await;
+        assert_eq!(start.elapsed(), 10 * SECOND, "{failure:?}");
+
+        let error = client.clone().oneshot(get("/")).await.unwrap_err();
+        assert!(matches!(error.cause, FailureCause::NoBackend(_)), "{error}");
+
+        resolver.set(Answer::Ports(0..1));
+        sleep(2 * SECOND).await;
+        assert_eq!(ports_that_answer(&client, 1).await, [0], "{failure:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_short_outage_at_the_start_fails_no_request() {
+    let resolver = FakeResolver::new(Answer::Error);
+    let repair = sleep(3 * SECOND).map(|()| resolver.set(Answer::Ports(0..1)));
+
+    let ((client, _), ()) = tokio::join!(resolver.follow(), repair);
+
+    assert_eq!(ports_that_answer(&client, 1).await, [0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_task_or_lookup_outlives_the_last_clone() {
+    for answer in [Answer::Ports(0..1), Answer::Hang] {
+        let resolver = FakeResolver::new(Answer::Ports(0..1));
+        let (client, _balancer) = resolver.follow().await;
+        let clone = client.clone();
+        resolver.set(answer);
+
+        drop(client);
+        sleep(6 * SECOND).await;
+        assert!(Arc::strong_count(&resolver.0) > 1);
+
+        drop(clone);
+        sleep(SECOND / 1000).await;
+        assert_eq!(Arc::strong_count(&resolver.0), 1);
+    }
+}
+
+#[tokio::test]
+async fn the_default_resolver_is_that_of_the_system() {
+    let balancer = Balancer::builder(Algorithm::RoundRobin).build().unwrap();
+
+    Balanced::new(balancer.clone()).follow_dns("localhost:8080", server).await.unwrap();
+
+    assert!(balancer.backends().iter().any(|backend| &*backend.id == "127.0.0.1:8080"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn invalid_options_are_errors() {
+    let valid = || DnsDiscovery::new("users:80");
+    let names = ["", "users", ":80", "users:http", "users:65536", "http://users:80"];
+    let cases = names.map(|name| (name.into(), "name")).into_iter().chain([
+        (valid().interval(Duration::ZERO), "interval"),
+        (valid().timeout(Duration::ZERO), "timeout"),
+    ]);
+
+    for (name, option) in cases {
+        let name: DnsDiscovery = name;
+        let balanced = Balanced::new(Balancer::builder(Algorithm::RoundRobin).build().unwrap());
+        let name = name.resolver(|_| ready(Ok(vec![address(80)])));
+        assert_eq!(balanced.follow_dns(name, server).await.unwrap_err().option(), option);
+    }
+}

@@ -1,0 +1,155 @@
+//! `PolicyLayer` in reqwest-middleware. The tests in `proof` also use it.
+
+use std::time::Duration;
+
+use axum::Router;
+use axum::response::Redirect;
+use axum::routing::post;
+use futures_util::stream;
+use http::Extensions;
+use reqwest::{Body, Client, Request, Response};
+use reqwest_middleware::{ClientBuilder, Error, Middleware, Next};
+use voussoir_breaker::{CircuitBreaker, Deadline, StopReason};
+use voussoir_tower::{FailureCause, PolicyLayer, RequestError};
+
+use super::clients::{hedge, retry};
+use super::server::{Reply, TestServer};
+use crate::support::serve;
+
+const SHORT: Duration = Duration::from_millis(50);
+
+fn layer() -> PolicyLayer {
+    PolicyLayer::new(retry(3).build().unwrap())
+}
+
+fn builder(layer: PolicyLayer) -> ClientBuilder {
+    ClientBuilder::new(Client::builder().no_proxy().build().unwrap()).with(layer)
+}
+
+fn cause(error: &Error) -> &FailureCause {
+    let Error::Middleware(error) = error else { panic!("{error}") };
+    &error.downcast_ref::<RequestError>().unwrap().cause
+}
+
+/// Signs a request with the length of its body, and counts the attempts in the extensions.
+struct Sign;
+
+#[async_trait::async_trait]
+impl Middleware for Sign {
+    async fn handle(
+        &self,
+        mut request: Request,
+        extensions: &mut Extensions,
+        next: Next<'_>,
+    ) -> Result<Response, Error> {
+        *extensions.get_or_insert(0_u32) += 1;
+        let body = request.body().and_then(Body::as_bytes);
+        let length = body.ok_or_else(|| Error::middleware(std::fmt::Error))?.len();
+
+        request.headers_mut().append("signature", length.into());
+        next.run(request, extensions).await
+    }
+}
+
+#[tokio::test]
+async fn later_middleware_sees_each_attempt_as_it_would_without_the_layer() {
+    let server = TestServer::start([Reply::Status(500), Reply::Reset, Reply::Status(201)]).await;
+    let client = builder(layer()).with(Sign).build();
+    let request = client.put(server.url()).bearer_auth("token").body(vec![7; 100_000]);
+    let mut extensions = Extensions::new();
+    extensions.insert(10_u32);
+
+    let response =
+        client.execute_with_extensions(request.build().unwrap(), &mut extensions).await.unwrap();
+
+    assert_eq!(extensions.get(), Some(&13_u32));
+    assert_eq!(response.status(), 201);
+    assert_eq!(response.url().as_str(), server.url());
+    assert_eq!(response.content_length(), Some(4));
+    assert!(response.remote_addr().is_some());
+    assert_eq!(response.text().await.unwrap(), "body");
+    for received in server.take() {
+        assert_eq!(received.data, vec![7; 100_000]);
+        assert_eq!(received.head.headers["authorization"], "Bearer token");
+        assert_eq!(Vec::from_iter(received.head.headers.get_all("signature")), ["100000"]);
+    }
+}
+
+#[tokio::test]
+async fn an_error_of_later_middleware_is_returned_without_a_retry() {
+    let client = builder(layer()).with(Sign).build();
+    let request = client.get("http://api.example/").build().unwrap();
+    let mut extensions = Extensions::new();
+
+    let error = client.execute_with_extensions(request, &mut extensions).await.unwrap_err();
+
+    assert!(matches!(error, Error::Middleware(error) if error.is::<std::fmt::Error>()));
+    assert_eq!(extensions.get(), Some(&1_u32));
+}
+
+#[tokio::test]
+async fn a_post_follows_status_307_with_its_body() {
+    let app = Router::new()
+        .route("/old", post(async || Redirect::temporary("/new")))
+        .route("/new", post(async |body: String| body));
+    let address = serve(app).await;
+
+    let request = builder(layer()).build().post(format!("http://{address}/old")).body("one book");
+    let response = request.send().await.unwrap();
+
+    assert_eq!(response.url().path(), "/new");
+    assert_eq!(response.text().await.unwrap(), "one book");
+}
+
+#[tokio::test]
+async fn a_stream_is_repeated_if_it_is_short_and_sent_once_if_it_is_long() {
+    for (length, requests, stop) in [(100, 2, None), (100_000, 1, Some(&StopReason::Unrepeatable))]
+    {
+        let server = TestServer::start([Reply::Status(500)]).await;
+        let body = Body::wrap_stream(stream::iter([std::io::Result::Ok(vec![7; length])]));
+
+        let response = builder(layer()).build().put(server.url()).body(body).send().await.unwrap();
+
+        assert_eq!(response.extensions().get(), stop);
+        assert_eq!(
+            Vec::from_iter(server.take().iter().map(|one| one.data.len())),
+            vec![length; requests]
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_request_in_a_task_is_hedged() {
+    let server = TestServer::start([Reply::Hang]).await;
+    let request = builder(PolicyLayer::new(hedge())).build().get(server.url());
+
+    assert_eq!(tokio::spawn(request.send()).await.unwrap().unwrap().status(), 200);
+}
+
+#[tokio::test]
+async fn errors_say_who_has_ended_the_request() {
+    let server = TestServer::start(vec![Reply::Hang; 10]).await;
+    let policy = retry(2).breaker(CircuitBreaker::builder()).build().unwrap();
+    let client = builder(PolicyLayer::new(policy.clone())).build();
+
+    let error = client.get(server.url()).timeout(SHORT).send().await.unwrap_err();
+    assert!(error.is_timeout(), "{error}");
+
+    let request = client.get(server.url()).with_extension(Deadline::within(SHORT));
+    let error = request.send().await.unwrap_err();
+    assert!(matches!(cause(&error), FailureCause::TimedOut(_)), "{error}");
+
+    policy.breaker().unwrap().isolate();
+    let error = client.get(server.url()).send().await.unwrap_err();
+    assert!(matches!(cause(&error), FailureCause::Open(_)), "{error}");
+}
+
+#[tokio::test]
+async fn a_body_that_stalls_is_a_timeout_for_reqwest() {
+    let server = TestServer::start([Reply::Stream]).await;
+    let client = builder(layer().body_timeout(SHORT)).build();
+
+    let error = client.get(server.url()).send().await.unwrap().text().await.unwrap_err();
+
+    assert!(error.is_timeout(), "{error:?}");
+}

@@ -1,0 +1,485 @@
+//! Work that is not idempotent is repeated only with proof that it did not run: each client, method, body, and point of
+//! failure, over real sockets. The server counts its effects.
+
+use std::collections::VecDeque;
+use std::future::{pending, ready};
+use std::io::{self, Write};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+use std::time::Duration;
+
+use axum::body::Body;
+use bytes::Bytes;
+use futures_util::{Stream, StreamExt, stream};
+use http::uri::PathAndQuery;
+use http::{HeaderMap, Method, Request, Response};
+use http_body_util::BodyExt;
+use hyper::body::Incoming;
+use hyper_util::client::legacy::connect::{Connect, HttpConnector};
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use hyper_util::server::conn::auto::Builder;
+use parking_lot::Mutex;
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use tokio::sync::Notify;
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+use tonic::transport::Endpoint;
+use tower::{BoxError, Layer, ServiceBuilder, ServiceExt, service_fn};
+use tower_http::follow_redirect::FollowRedirect;
+use voussoir_breaker::BreakerEvent;
+use voussoir_tower::{PolicyLayer, ReplayBody, ReqwestService};
+
+use super::clients::{HttpClient, NoNames, boxed, retry};
+use crate::raw_codec::Raw;
+
+const SHORT: Duration = Duration::from_millis(30);
+
+type Headers = &'static [(&'static str, &'static str)];
+
+/// What the server does with one request.
+#[derive(Clone, Debug)]
+enum Reply {
+    Success,
+    Status(u16, Headers),
+    Redirect(u16, String),
+    CloseDuringUpload,
+    Close,
+    Hang,
+    BreakBody,
+    StallBody,
+    ResetStream(h2::Reason),
+    GoAway { includes_request: bool, reason: h2::Reason },
+}
+
+/// Whether the server does the work before it replies.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Work {
+    Done,
+    Skipped,
+}
+
+/// Whether the layer should try again.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Retry {
+    /// There is proof, and the next attempt succeeds.
+    Always,
+    /// There is proof, but no attempt finds a server.
+    AlwaysInVain,
+    IfIdempotent,
+    /// Clients differ in which redirects they follow, so an idempotent request may or may not fail.
+    AtMostIfIdempotent,
+    Never,
+}
+
+#[derive(Debug)]
+struct Fault {
+    /// The URL of the request, in which `{server}` and `{dead}` stand for addresses, as in redirects.
+    url: &'static str,
+    /// The first replies of the server. After them, it does the work and succeeds.
+    script: Vec<(Work, Reply)>,
+    retry: Retry,
+}
+
+const SERVER: &str = "http://{server}/orders";
+
+/// Nobody listens, the name is unknown, and the server speaks no TLS.
+const UNREACHABLE: [&str; 3] = ["http://{dead}/", "http://unknown.example/", "https://{server}/"];
+
+fn faults(is_http2: bool) -> Vec<Fault> {
+    let once = |work, reply, retry| Fault { url: SERVER, script: vec![(work, reply)], retry };
+    let mut refusals = vec![
+        Reply::Status(429, &[]),
+        Reply::Status(429, &[("retry-after", "0")]),
+        Reply::Status(403, &[("x-ratelimit-remaining", "0"), ("x-ratelimit-reset", "0")]),
+        Reply::Status(200, &[("grpc-status", "8"), ("grpc-retry-pushback-ms", "0")]),
+    ];
+    let mut doubts = vec![
+        Reply::CloseDuringUpload,
+        Reply::Close,
+        Reply::Hang,
+        Reply::Status(408, &[]),
+        Reply::Status(500, &[]),
+        Reply::Status(502, &[("retry-after", "0")]),
+        Reply::Status(503, &[]),
+        Reply::Status(503, &[("retry-after", "0")]),
+        Reply::Status(200, &[("grpc-status", "8")]),
+        Reply::Status(200, &[("grpc-status", "14")]),
+        Reply::Status(200, &[("grpc-status", "14"), ("grpc-retry-pushback-ms", "0")]),
+    ];
+    let finals = [
+        Reply::BreakBody,
+        Reply::StallBody,
+        Reply::Status(409, &[("retry-after", "0")]),
+        Reply::Status(200, &[("grpc-status", "8"), ("grpc-retry-pushback-ms", "-1")]),
+    ];
+    if is_http2 {
+        refusals.push(Reply::ResetStream(h2::Reason::REFUSED_STREAM));
+        doubts.push(Reply::ResetStream(h2::Reason::INTERNAL_ERROR));
+        for reason in [h2::Reason::NO_ERROR, h2::Reason::INTERNAL_ERROR] {
+            refusals.push(Reply::GoAway { includes_request: false, reason });
+            doubts.push(Reply::GoAway { includes_request: true, reason });
+        }
+    }
+
+    let mut faults = Vec::new();
+    faults.extend(UNREACHABLE.map(|url| Fault { url, script: vec![], retry: Retry::AlwaysInVain }));
+    faults.extend(refusals.iter().map(|reply| once(Work::Skipped, reply.clone(), Retry::Always)));
+    faults.extend(doubts.into_iter().map(|reply| once(Work::Done, reply, Retry::IfIdempotent)));
+    faults.extend(finals.map(|reply| once(Work::Done, reply, Retry::Never)));
+
+    // Everything that would be proof, after a redirect.
+    for status in [302, 303, 307] {
+        let redirect = |target: &str| Reply::Redirect(status, target.to_owned());
+        for target in UNREACHABLE {
+            faults.push(once(Work::Done, redirect(target), Retry::AtMostIfIdempotent));
+        }
+        for target in [SERVER, "/receipt"] {
+            for refusal in &refusals {
+                let mut fault = once(Work::Done, redirect(target), Retry::AtMostIfIdempotent);
+                // reqwest may send the second request three times itself.
+                fault.script.extend(vec![(Work::Skipped, refusal.clone()); 3]);
+                faults.push(fault);
+            }
+        }
+    }
+    faults
+}
+
+struct Server {
+    address: SocketAddr,
+    /// An address that refuses connections.
+    dead: SocketAddr,
+    script: Mutex<VecDeque<(Work, Reply)>>,
+    effects: AtomicU32,
+}
+
+impl Server {
+    fn url(&self, template: &str) -> String {
+        let url = template.replace("{server}", &self.address.to_string());
+        url.replace("{dead}", &self.dead.to_string())
+    }
+
+    async fn accept(self: Arc<Self>, listener: TcpListener) {
+        let mut connections = JoinSet::new();
+        loop {
+            let (stream, _) = listener.accept().await.unwrap();
+            connections.spawn(Arc::clone(&self).serve(stream));
+        }
+    }
+
+    async fn serve(self: Arc<Self>, stream: TcpStream) {
+        stream.set_nodelay(true).unwrap();
+        let stream = stream.into_std().unwrap();
+        let connection =
+            Arc::new(Connection { socket: stream.try_clone().unwrap(), close: Notify::new() });
+        let service = hyper::service::service_fn(|request| {
+            Arc::clone(&self).answer(Arc::clone(&connection), request)
+        });
+
+        let stream = TokioIo::new(TcpStream::from_std(stream).unwrap());
+        let builder = Builder::new(TokioExecutor::new());
+        tokio::select! {
+            _ = builder.serve_connection(stream, service) => {}
+            () = connection.close.notified() => {}
+        }
+        let _ = connection.socket.shutdown(std::net::Shutdown::Both);
+    }
+
+    async fn answer(
+        self: Arc<Self>,
+        connection: Arc<Connection>,
+        request: Request<Incoming>,
+    ) -> Result<Response<Body>, h2::Error> {
+        let (work, reply) = self.script.lock().pop_front().unwrap_or((Work::Done, Reply::Success));
+        self.effects.fetch_add(u32::from(work == Work::Done), Relaxed);
+        if !matches!(reply, Reply::CloseDuringUpload) {
+            let _ = request.into_body().collect().await;
+        }
+
+        // An empty message of gRPC, which is as good as any other data for the other clients.
+        let message = || stream::iter([io::Result::Ok(Bytes::from_static(&[0; 5]))]);
+        let response = Response::builder();
+        let response = match reply {
+            Reply::Success => {
+                let trailers = HeaderMap::from_iter([("grpc-status".parse().unwrap(), 0.into())]);
+                let body = Body::from_stream(message()).with_trailers(ready(Some(Ok(trailers))));
+                response.body(Body::new(body))
+            }
+            Reply::Status(status, headers) => headers
+                .iter()
+                .fold(response.status(status), |response, (name, value)| {
+                    response.header(*name, *value)
+                })
+                .body(Body::empty()),
+            Reply::Redirect(status, target) => {
+                response.status(status).header("location", self.url(&target)).body(Body::empty())
+            }
+            Reply::BreakBody => {
+                response.body(Body::from_stream(message().chain(stream::once(async {
+                    sleep(SHORT).await;
+                    Err(io::ErrorKind::BrokenPipe.into())
+                }))))
+            }
+            Reply::StallBody => {
+                response.body(Body::from_stream(message().chain(stream::pending())))
+            }
+            Reply::ResetStream(reason) => return Err(reason.into()),
+            Reply::Hang => pending().await,
+            Reply::Close | Reply::CloseDuringUpload => {
+                connection.close.notify_one();
+                pending().await
+            }
+            Reply::GoAway { includes_request, reason } => {
+                connection.go_away(if includes_request { 1 } else { 0 }, reason);
+                pending().await
+            }
+        };
+        Ok(response.unwrap())
+    }
+}
+
+struct Connection {
+    socket: std::net::TcpStream,
+    close: Notify,
+}
+
+impl Connection {
+    /// Writes the frame behind hyper's back, because hyper cannot exclude a stream that it has accepted.
+    fn go_away(&self, last_stream_id: u32, reason: h2::Reason) {
+        let header = [0, 0, 8, 7, 0, 0, 0, 0, 0];
+        let frame = [&header[..], &last_stream_id.to_be_bytes(), &u32::from(reason).to_be_bytes()];
+        (&self.socket).write_all(&frame.concat()).unwrap();
+
+        // Otherwise, the client closes the connection.
+        if last_stream_id > 0 {
+            self.close.notify_one();
+        }
+    }
+}
+
+enum Client {
+    Service(HttpClient),
+    Middleware(reqwest::Client),
+    Tonic,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Upload {
+    Empty,
+    InMemory,
+    Stream,
+}
+
+fn two_parts() -> impl Stream<Item = io::Result<&'static str>> {
+    stream::iter(["one ", "book"]).then(async |part| {
+        tokio::task::yield_now().await;
+        Ok(part)
+    })
+}
+
+impl Client {
+    /// Sends a request, and reads its response to the end.
+    async fn send(
+        &self,
+        layer: PolicyLayer,
+        method: Method,
+        url: &str,
+        upload: Upload,
+    ) -> Result<(), BoxError> {
+        match self {
+            Self::Service(service) => {
+                let body = match upload {
+                    Upload::Empty => Body::empty(),
+                    Upload::InMemory => "one book".into(),
+                    Upload::Stream => Body::from_stream(two_parts()),
+                };
+                let request = Request::builder().method(method).uri(url).body(body)?;
+                let response = layer.layer(service.clone()).oneshot(request).await?;
+                check_head(response.status(), response.headers())?;
+                response.into_body().collect().await?;
+            }
+            Self::Middleware(client) => {
+                let client =
+                    reqwest_middleware::ClientBuilder::new(client.clone()).with(layer).build();
+                let request = match upload {
+                    Upload::Empty => client.request(method, url),
+                    Upload::InMemory => client.request(method, url).body("one book"),
+                    Upload::Stream => {
+                        client.request(method, url).body(reqwest::Body::wrap_stream(two_parts()))
+                    }
+                };
+                let response = request.send().await?;
+                check_head(response.status(), response.headers())?;
+                response.bytes().await?;
+            }
+            Self::Tonic => {
+                let channel =
+                    Endpoint::from_shared(url.to_owned())?.connect_with_connector_lazy(connector());
+                let channel = ServiceBuilder::new()
+                    .layer(layer.idempotent(move |_| method.is_idempotent()))
+                    .map_request(|request: Request<ReplayBody<_>>| {
+                        request.map(tonic::body::Body::new)
+                    })
+                    .service(channel);
+
+                let mut client = tonic::client::Grpc::new(channel);
+                client.ready().await?;
+                let request = tonic::Request::new(Bytes::from_static(b"one book"));
+                client.unary(request, PathAndQuery::from_static("/shop.Shop/Order"), Raw).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn check_head(status: http::StatusCode, headers: &HeaderMap) -> Result<(), String> {
+    let is_success = status == 200 && !headers.contains_key("grpc-status");
+    if is_success { Ok(()) } else { Err(format!("{status} {headers:?}")) }
+}
+
+/// Runs one case, and describes its violation.
+async fn check(
+    client: &Client,
+    method: &Method,
+    upload: Upload,
+    fault: &Fault,
+) -> Result<(), String> {
+    // A socket that does not listen keeps its port from other tests.
+    let dead = TcpSocket::new_v4().unwrap();
+    dead.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let server = Arc::new(Server {
+        address: listener.local_addr().unwrap(),
+        dead: dead.local_addr().unwrap(),
+        script: Mutex::new(fault.script.iter().cloned().collect()),
+        effects: AtomicU32::new(0),
+    });
+    let mut tasks = JoinSet::new();
+    tasks.spawn(Arc::clone(&server).accept(listener));
+
+    let retries = Arc::new(AtomicU32::new(0));
+    let counter = Arc::clone(&retries);
+    let policy = retry(3).observer(move |event: &BreakerEvent| {
+        counter.fetch_add(u32::from(matches!(event, BreakerEvent::Retrying { .. })), Relaxed);
+    });
+    // Short timeouts only where they are needed, so that a busy machine cannot change another case.
+    let layer = match fault.script.first() {
+        Some((_, Reply::Hang)) => PolicyLayer::new(policy.attempt_timeout(SHORT).build().unwrap()),
+        Some((_, Reply::StallBody)) => {
+            PolicyLayer::new(policy.build().unwrap()).body_timeout(SHORT)
+        }
+        _ => PolicyLayer::new(policy.build().unwrap()),
+    };
+
+    let result = client.send(layer, method.clone(), &server.url(fault.url), upload).await;
+
+    let effects = server.effects.load(Relaxed);
+    let retries = retries.load(Relaxed);
+    let is_idempotent = method.is_idempotent();
+    let is_as_expected = match fault.retry {
+        Retry::Always => result.is_ok() && effects == 1,
+        Retry::AlwaysInVain => retries == 2,
+        Retry::IfIdempotent => (retries > 0) == is_idempotent,
+        Retry::AtMostIfIdempotent => retries == 0 || is_idempotent,
+        Retry::Never => retries == 0 && result.is_err(),
+    };
+
+    if is_as_expected && (effects <= 1 || is_idempotent) {
+        return Ok(());
+    }
+    Err(format!("{method} {upload:?} {fault:?}: {effects} effects, {retries} retries, {result:?}"))
+}
+
+async fn check_all(client: Client, is_http2: bool) {
+    let mut requests = vec![(Method::POST, Upload::InMemory), (Method::PUT, Upload::InMemory)];
+    if !matches!(client, Client::Tonic) {
+        requests.extend([
+            (Method::POST, Upload::Empty),
+            (Method::POST, Upload::Stream),
+            (Method::PATCH, Upload::InMemory),
+            (Method::GET, Upload::Empty),
+        ]);
+    }
+
+    let faults = faults(is_http2);
+    let mut violations = Vec::new();
+    for (method, upload) in &requests {
+        for fault in &faults {
+            violations.extend(check(&client, method, *upload, fault).await.err());
+        }
+    }
+
+    println!("{} cases", requests.len() * faults.len());
+    assert!(violations.is_empty(), "{}", violations.join("\n"));
+}
+
+/// Returns a connector that knows no names.
+fn connector() -> HttpConnector<NoNames> {
+    let mut connector = HttpConnector::new_with_resolver(NoNames);
+    connector.set_nodelay(true);
+    connector
+}
+
+fn hyper(
+    is_http2: bool,
+) -> hyper_util::client::legacy::Client<impl Connect + Clone, ReplayBody<Body>> {
+    let mut builder = hyper_util::client::legacy::Client::builder(TokioExecutor::new());
+    builder.http2_only(is_http2).build(connector())
+}
+
+/// Returns a client with reqwest's default rules for redirects and retries.
+fn reqwest(is_http2: bool) -> reqwest::Client {
+    let builder = reqwest::Client::builder().no_proxy().dns_resolver(Arc::new(NoNames));
+    if is_http2 { builder.http2_prior_knowledge() } else { builder }.build().unwrap()
+}
+
+/// Checks a client with HTTP/1.1 and with HTTP/2.
+async fn check_both_versions(client: impl Fn(bool) -> Client) {
+    tokio::join!(check_all(client(false), false), check_all(client(true), true));
+}
+
+#[tokio::test]
+async fn nothing_runs_twice_with_hyper() {
+    check_both_versions(|is_http2| Client::Service(boxed(hyper(is_http2)))).await;
+}
+
+#[tokio::test]
+async fn nothing_runs_twice_with_the_redirects_of_tower_http() {
+    check_both_versions(|is_http2| Client::Service(boxed(FollowRedirect::new(hyper(is_http2)))))
+        .await;
+}
+
+#[tokio::test]
+async fn nothing_runs_twice_with_reqwest() {
+    check_both_versions(|is_http2| Client::Service(boxed(ReqwestService::new(reqwest(is_http2)))))
+        .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn nothing_runs_twice_with_reqwest_middleware() {
+    check_both_versions(|is_http2| Client::Middleware(reqwest(is_http2))).await;
+}
+
+#[tokio::test]
+async fn nothing_runs_twice_with_tonic() {
+    check_all(Client::Tonic, true).await;
+}
+
+/// The client follows redirects in a way that the layer does not know, or its body fails with this error.
+#[tokio::test(start_paused = true)]
+async fn a_refused_connection_is_no_proof_if_the_body_was_read() {
+    for (is_read, attempts) in [(false, 3), (true, 1)] {
+        let client = service_fn(move |request: Request<ReplayBody<Body>>| async move {
+            if is_read {
+                request.into_body().collect().await.unwrap();
+            }
+            Err::<Response<Body>, _>(io::Error::from(io::ErrorKind::ConnectionRefused))
+        });
+        let client = PolicyLayer::new(retry(3).build().unwrap()).layer(client);
+
+        let error = client.oneshot(Request::post("/").body("one book".into()).unwrap()).await;
+
+        assert_eq!(error.unwrap_err().attempts, attempts);
+    }
+}

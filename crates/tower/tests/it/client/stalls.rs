@@ -1,0 +1,168 @@
+//! Response bodies that stall.
+
+use std::future::ready;
+use std::io;
+use std::time::Duration;
+
+use axum::body::Body;
+use futures_util::{StreamExt, stream};
+use http::{Method, Request, Response};
+use http_body_util::BodyExt;
+use proptest::collection::vec;
+use proptest::prelude::*;
+use tokio::time::{Instant, sleep, timeout};
+use tower::{Layer, ServiceExt, service_fn};
+use voussoir_balance::{Algorithm, Backend, Balancer, EjectionPolicy};
+use voussoir_breaker::{BreakerState, CircuitBreaker, Policy};
+use voussoir_tower::{Balanced, PolicyLayer};
+
+use super::clients::{get, request};
+use super::server::endless;
+use crate::support::run;
+
+const SECOND: Duration = Duration::from_secs(1);
+const DAY: Duration = Duration::from_secs(86_400);
+
+fn layer() -> PolicyLayer {
+    PolicyLayer::new(Policy::builder().build().unwrap())
+}
+
+/// Returns a body that needs these seconds for each of its frames, from the time that it is asked for the frame.
+fn paced(seconds: Vec<u32>) -> Body {
+    Body::from_stream(stream::iter(seconds).then(async |seconds| {
+        sleep(seconds * SECOND).await;
+        io::Result::Ok("part")
+    }))
+}
+
+/// Returns when a body that stalls times out.
+async fn time_of_timeout(
+    layer: PolicyLayer,
+    method: Method,
+    status: u16,
+    content_type: &'static str,
+) -> Option<Duration> {
+    let response = move || Response::builder().status(status).header("content-type", content_type);
+    let client = layer.layer(service_fn(move |_| ready(response().body(endless()))));
+    let response = client.oneshot(request(method, "/", "")).await.unwrap();
+
+    let start = Instant::now();
+    let error = timeout(DAY, response.into_body().collect()).await.ok()?.unwrap_err();
+    assert!(error.is_timeout(), "{error}");
+    Some(start.elapsed())
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_body_times_out_unless_it_is_exempt() {
+    let cases = [
+        (Method::GET, 200, "application/json", true),
+        (Method::POST, 200, "", true),
+        (Method::GET, 404, "text/html", true),
+        (Method::GET, 500, "text/html", true),
+        (Method::CONNECT, 403, "text/html", true),
+        (Method::GET, 200, "text/event-stream", false),
+        (Method::POST, 200, "Text/Event-Stream; charset=utf-8", false),
+        (Method::POST, 200, "application/grpc", false),
+        (Method::POST, 200, "application/grpc-web+proto", false),
+        (Method::GET, 101, "", false),
+        (Method::CONNECT, 200, "", false),
+    ];
+    let layers = [
+        (layer(), Some(30 * SECOND)),
+        (layer().body_timeout(SECOND), Some(SECOND)),
+        (layer().body_timeout(Duration::MAX), None),
+        (layer().no_body_timeout(), None),
+    ];
+
+    for (method, status, content_type, times_out) in cases {
+        for (layer, limit) in layers.clone() {
+            let time = time_of_timeout(layer, method.clone(), status, content_type).await;
+            assert_eq!(time, limit.filter(|_| times_out), "{method} {status} {content_type}");
+        }
+    }
+}
+
+proptest! {
+    #[test]
+    fn only_the_wait_for_one_frame_counts(frames in vec((0_u32..100, 0_u32..40), 0..10)) {
+        let (pauses, waits): (Vec<u32>, Vec<u32>) = frames.into_iter().unzip();
+        let expected = waits.iter().take_while(|&&wait| wait <= 30).count();
+
+        run(async {
+            let server = service_fn(move |_| ready(io::Result::Ok(Response::new(paced(waits.clone())))));
+            let mut body = layer().layer(server).oneshot(get("/")).await.unwrap().into_body();
+
+            for (index, pause) in pauses.into_iter().enumerate() {
+                sleep(pause * SECOND).await;
+                // After a timeout, the body neither goes on nor ends.
+                assert_eq!(body.frame().await.unwrap().is_ok(), index < expected, "frame {index}");
+            }
+        });
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_time_starts_again_with_each_part_of_the_upload() {
+    let server = service_fn(|request: Request<_>| {
+        let upload = tokio::spawn(BodyExt::collect(Body::new(request.into_body())));
+        let answer = stream::once(async { upload.await.map(|_| "done") });
+        ready(io::Result::Ok(Response::new(Body::from_stream(answer))))
+    });
+    let request = Request::post("/").body(paced(vec![20; 5])).unwrap();
+
+    let response = layer().layer(server).oneshot(request).await.unwrap();
+
+    assert_eq!(response.into_body().collect().await.unwrap().to_bytes(), "done");
+}
+
+#[tokio::test(start_paused = true)]
+async fn bodies_that_stall_open_the_breaker_and_a_complete_one_closes_it() {
+    for pause in [SECOND / 10, 40 * SECOND] {
+        let policy = Policy::builder().breaker(CircuitBreaker::builder()).build().unwrap();
+        let breaker = policy.breaker().unwrap().clone();
+        let send = |body: fn() -> Body| {
+            let server = service_fn(move |_| ready(io::Result::Ok(Response::new(body()))));
+            let response = PolicyLayer::new(policy.clone()).layer(server).oneshot(get("/"));
+            tokio::spawn(async { response.await.ok()?.into_body().collect().await.ok() })
+        };
+
+        for _ in 0..1_000 {
+            if breaker.state() == BreakerState::Closed {
+                send(endless);
+                sleep(pause).await;
+            }
+        }
+        assert_ne!(breaker.state(), BreakerState::Closed, "one request in {pause:?}");
+
+        sleep(100 * SECOND).await;
+        send(|| paced(vec![5])).await.unwrap().unwrap();
+        assert_eq!(breaker.state(), BreakerState::Closed, "one request in {pause:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_backend_whose_bodies_stall_is_ejected() {
+    let server =
+        |body: fn() -> Body| service_fn(move |_| ready(io::Result::Ok(Response::new(body()))));
+    let balancer = Balancer::builder(Algorithm::RoundRobin)
+        .backends([
+            Backend::new("stalls", server(endless)),
+            Backend::new("well", server(Body::empty)),
+        ])
+        .ejection(EjectionPolicy::default().failures(3))
+        .build()
+        .unwrap();
+    let client = layer().layer(Balanced::new(balancer.clone()));
+
+    // The balancer must not have to wait until the caller drops them.
+    let mut stalled = Vec::new();
+    while !balancer.backends()[0].ejected && stalled.len() < 20 {
+        let mut body = client.clone().oneshot(get("/")).await.unwrap().into_body();
+        if (&mut body).collect().await.is_err() {
+            stalled.push(body);
+        }
+    }
+
+    assert!(stalled.len() <= 3, "{}", stalled.len());
+    assert_eq!(balancer.backends()[0].in_flight, 0);
+}

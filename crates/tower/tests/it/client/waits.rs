@@ -1,0 +1,190 @@
+//! The waits that servers ask for, and status 409 for an idempotency key.
+
+use std::future::ready;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use axum::body::Body;
+use http::{HeaderMap, HeaderValue, Request, Response, StatusCode};
+use parking_lot::Mutex;
+use proptest::prelude::*;
+use tokio::time::{Instant, sleep};
+use tower::{Layer, ServiceExt, service_fn};
+use voussoir_breaker::{CircuitBreaker, Policy, Retry, StopReason};
+use voussoir_tower::{Classify, DefaultClassifier, PolicyLayer};
+
+use super::clients::{get, retry};
+
+/// Builds a response from lines such as `retry-after: 2`.
+fn response(status: u16, headers: &str) -> Response<()> {
+    let headers = headers.lines().map(|line| line.split_once(": ").unwrap());
+    let response = Response::builder().status(status);
+    headers.fold(response, |response, (name, value)| response.header(name, value)).body(()).unwrap()
+}
+
+/// Returns the milliseconds between the first attempt and the second one, without the backoff.
+async fn wait_after(status: u16, headers: &str) -> Option<u128> {
+    let failure = Arc::new(Mutex::new(Some(response(status, headers))));
+    let server =
+        service_fn(move |_| ready(Ok::<_, http::Error>(failure.lock().take().unwrap_or_default())));
+    let policy = Policy::builder().retry(Retry::new(Duration::ZERO)).build().unwrap();
+
+    let start = Instant::now();
+    let response = PolicyLayer::new(policy).layer(server).oneshot(get("/")).await.unwrap();
+
+    let is_retried = response.status() == 200 && response.headers().is_empty();
+    assert!(is_retried || start.elapsed().is_zero(), "a call that gives up does not wait");
+    is_retried.then(|| start.elapsed().as_millis())
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_form_of_a_wait_is_obeyed_with_each_failure() {
+    let forms = [
+        ("retry-after: 7", Some(7_000)),
+        ("retry-after: 0", Some(0)),
+        ("retry-after: 2.0", Some(2_000)),
+        ("retry-after:  0.25 ", Some(250)),
+        ("retry-after: 3s", Some(3_000)),
+        ("retry-after: 2, 3", Some(3_000)),
+        ("retry-after: 3\nretry-after: 2", Some(3_000)),
+        (
+            "retry-after: Sun, 06 Nov 1994 08:49:39 GMT\ndate: Sun, 06 Nov 1994 08:49:30 GMT",
+            Some(9_000),
+        ),
+        (
+            "retry-after: Sunday, 06-Nov-94 08:49:39 GMT\ndate: Sun, 06 Nov 1994 08:49:30 GMT",
+            Some(9_000),
+        ),
+        ("retry-after: Sun, 06 Nov 1994 08:49:39 GMT", Some(0)),
+        ("retry-after: soon", Some(1_000)),
+        ("retry-after: -5", Some(1_000)),
+        ("retry-after: NaN", Some(1_000)),
+        ("retry-after: ", Some(1_000)),
+        ("retry-after: 3600", None),
+        ("retry-after: 99999999999999999999999", None),
+        ("retry-after: 1e999", None),
+        ("retry-after-ms: 1500", Some(1_500)),
+        ("retry-after-ms: 1500\nretry-after: 2", Some(1_500)),
+        ("x-ms-retry-after-ms: 20", Some(20)),
+        ("grpc-retry-pushback-ms: 2000", Some(2_000)),
+        ("grpc-retry-pushback-ms: 99999999999999999999999", None),
+        ("grpc-retry-pushback-ms: -1", None),
+        ("grpc-retry-pushback-ms: never\nretry-after: 1", None),
+    ];
+    let failures = [429, 500, 502, 503, 504].map(|status| (status, ""));
+    let of_grpc =
+        ["\ngrpc-status: 8", "\ngrpc-status: 10", "\ngrpc-status: 14"].map(|code| (200, code));
+
+    for (status, code) in failures.into_iter().chain(of_grpc) {
+        for (form, expected) in forms {
+            let headers = format!("{form}{code}");
+            assert_eq!(wait_after(status, &headers).await, expected, "{status} {headers:?}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_reset_of_a_quota_counts_only_if_the_quota_is_used_up() {
+    // The Unix time 1,700,000,000.
+    const DATE: &str = "date: Tue, 14 Nov 2023 22:13:20 GMT";
+    let forms = [
+        "ratelimit: \"minute\";r={left};t=4",
+        "ratelimit: \"day\";r=70;t=9000, \"minute\";r={left};t=4, \"second\";r={left};t=1",
+        "ratelimit: limit=10, remaining={left}, reset=4",
+        "ratelimit-remaining: {left}\nratelimit-reset: 4",
+        "x-ratelimit-remaining: {left}\nx-ratelimit-reset: 4",
+        "x-ratelimit-remaining: {left}\nx-ratelimit-reset: 1700000004",
+        "x-ratelimit-remaining: {left}\nx-ratelimit-reset: 1700000004000",
+        "x-ratelimit-remaining: {left}\nx-ratelimit-reset: 1700000009\nx-ratelimit-reset-after: 4.0",
+        "x-rate-limit-remaining: {left}\nx-rate-limit-reset: 1700000004",
+    ];
+    let cases = [
+        (429, "0", Some(4_000)),
+        (403, "0", Some(4_000)),
+        (429, "5", Some(0)),
+        (403, "5", None),
+        (500, "0", Some(0)),
+    ];
+
+    for form in forms {
+        for (status, left, expected) in cases {
+            let headers = format!("{}\n{DATE}", form.replace("{left}", left));
+            assert_eq!(wait_after(status, &headers).await, expected, "{status} {headers:?}");
+        }
+    }
+    assert_eq!(wait_after(429, "x-ratelimit-reset: 4").await, Some(4_000));
+    assert_eq!(wait_after(403, "x-ratelimit-reset: 4").await, None);
+    assert_eq!(wait_after(429, "x-ratelimit-reset: 4\nretry-after: 2").await, Some(2_000));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_date_is_compared_with_our_clock_if_the_response_has_none() {
+    let date = httpdate::fmt_http_date(SystemTime::now() + Duration::from_secs(20));
+    let waited = wait_after(429, &format!("retry-after: {date}")).await.unwrap();
+
+    // Dates have no fractions of seconds, and the system time does not pause.
+    assert!((10_000..=20_000).contains(&waited), "{waited}");
+}
+
+proptest! {
+    #[test]
+    fn any_retry_after_is_a_wait(value in r"[-+0-9.,eEinfms ]{0,30}|[ -~\x80-\xff]{0,30}") {
+        let value = HeaderValue::from_bytes(value.as_bytes()).unwrap();
+
+        for name in ["retry-after", "retry-after-ms", "x-ratelimit-reset"] {
+            let headers = HeaderMap::from_iter([(name.parse().unwrap(), value.clone())]);
+            let wait = DefaultClassifier.retry_after(StatusCode::TOO_MANY_REQUESTS, &headers);
+            prop_assert!(wait.is_some(), "{name}");
+        }
+    }
+}
+
+/// The first reply of a server, before it answers with status 409.
+#[derive(Clone, Copy, Debug)]
+enum First {
+    Conflict,
+    Hang,
+    Status(u16),
+}
+
+#[tokio::test(start_paused = true)]
+async fn status_409_is_retried_only_if_the_request_may_still_be_running() {
+    let cases = [
+        (true, First::Hang, "", 201),
+        (true, First::Status(502), "", 201),
+        (true, First::Conflict, "retry-after: 1", 201),
+        (true, First::Conflict, "", 409),
+        (true, First::Status(429), "", 409),
+        (true, First::Hang, "idempotent-replayed: true", 409),
+        (false, First::Hang, "retry-after: 1", 409),
+    ];
+
+    for (has_key, first, headers, expected) in cases {
+        let start = Instant::now();
+        let server = service_fn(move |_| async move {
+            Ok::<_, http::Error>(match first {
+                First::Status(status) if start.elapsed().is_zero() => response(status, ""),
+                First::Hang if start.elapsed().is_zero() => {
+                    sleep(Duration::MAX).await;
+                    unreachable!()
+                }
+                _ if start.elapsed() < Duration::from_millis(1_200) => response(409, headers),
+                _ => response(201, ""),
+            })
+        });
+        let policy = retry(5).attempt_timeout(Duration::from_secs(1));
+        let policy = policy.breaker(CircuitBreaker::builder()).build().unwrap();
+        let request = if has_key {
+            Request::post("/").header("idempotency-key", 7)
+        } else {
+            Request::put("/")
+        };
+
+        let client = PolicyLayer::new(policy.clone()).layer(server);
+        let response = client.oneshot(request.body(Body::empty()).unwrap()).await.unwrap();
+
+        assert_eq!(response.status(), expected, "{has_key} {first:?} {headers}");
+        assert_eq!(response.extensions().get::<StopReason>(), None);
+        assert!(policy.breaker().unwrap().stats().failures <= 1, "a conflict is no failure");
+    }
+}
