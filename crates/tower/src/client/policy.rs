@@ -93,8 +93,9 @@ use crate::service::Layered;
 /// A retry waits for as long as the server [asks](Classify::retry_after), plus the backoff. If that would pass the
 /// `timeout` of the policy, the response is the result.
 ///
-/// A request with an `Idempotency-Key` is also retried after status 409, if that means "still running": the response asks
-/// for a wait, or an earlier attempt may have reached the server. The wait is 500 ms unless the server names one.
+/// A request with an `Idempotency-Key` is also retried after status 409, if that means "still running": the response says
+/// so in `Idempotency-Status`, or it asks for a wait, or an earlier attempt may have reached the server. The wait is 500 ms
+/// unless the server names one.
 ///
 /// The layer records the body of a request while it sends it. If the body is longer than
 /// [`replay_up_to`](Self::replay_up_to), the request is sent only once. The service gets a [`ReplayBody`], and should not

@@ -233,9 +233,16 @@ impl<S, A> PolicyCall<S, A> {
     ///
     /// Status 409 can also be the final answer. Without a wait, it only counts if an earlier attempt may be running.
     fn is_still_running<B>(&self, response: &Response<B>) -> bool {
-        self.is_key_conflict(response)
-            && !response.headers().contains_key("idempotent-replayed")
-            && (self.asked_wait(response).is_some() || self.state.lock().may_have_run)
+        if !self.is_key_conflict(response) || response.headers().contains_key("idempotent-replayed")
+        {
+            return false;
+        }
+
+        match response.headers().get("idempotency-status") {
+            // An `IdempotencyLayer` says which kind of conflict it is.
+            Some(status) => status == "running",
+            None => self.asked_wait(response).is_some() || self.state.lock().may_have_run,
+        }
     }
 
     fn asked_wait<B>(&self, response: &Response<B>) -> Option<Duration> {

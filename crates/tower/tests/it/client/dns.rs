@@ -134,7 +134,7 @@ proptest! {
 
                 // A lookup that hangs takes 10 s.
                 ports_that_answer(&client, 12).await;
-                assert_eq!(ports_that_answer(&client, 1).await, Vec::from_iter(expected.clone()));
+                assert_eq!(ports_that_answer(&client, 1).await, expected.clone().collect::<Vec<_>>());
             }
         });
     }

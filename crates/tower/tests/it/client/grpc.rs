@@ -16,6 +16,7 @@ use tower::util::BoxCloneSyncService;
 use tower::{Layer, ServiceBuilder, ServiceExt, service_fn};
 use voussoir_balance::{Algorithm, Backend, Balancer};
 use voussoir_breaker::{BreakerState, Bulkhead, CircuitBreaker, Policy, StopReason};
+use voussoir_ratelimit::TokenBucket;
 use voussoir_tower::{
     Balanced, BulkheadLayer, FailureCause, PolicyLayer, ReplayBody, RequestError,
 };
@@ -151,7 +152,8 @@ async fn a_rejection_is_unavailable_and_a_timeout_is_deadline_exceeded() {
 
     let isolated = retry(3).breaker(CircuitBreaker::builder()).build().unwrap();
     isolated.breaker().unwrap().isolate();
-    let full = || retry(3).bulkhead(Bulkhead::builder(0)).build().unwrap();
+    let limited = retry(3).rate_limit(TokenBucket::per_second(1)).build().unwrap().with_cost(2);
+    let full = retry(3).bulkhead(Bulkhead::builder(0)).build().unwrap();
     let plain = || retry(3).build().unwrap();
     // The breaker opens while the retry waits, and the response is gone by then.
     let opening = retry(3).breaker(CircuitBreaker::builder()).build().unwrap();
@@ -164,7 +166,8 @@ async fn a_rejection_is_unavailable_and_a_timeout_is_deadline_exceeded() {
 
     let cases = [
         (isolated, Some(hanging()), Code::Unavailable),
-        (full(), Some(hanging()), Code::Unavailable),
+        (full, Some(hanging()), Code::Unavailable),
+        (limited, Some(hanging()), Code::Unavailable),
         (opening, Some(failing), Code::Unavailable),
         (plain(), None, Code::Unavailable),
         (plain(), Some(hanging()), Code::DeadlineExceeded),

@@ -112,7 +112,7 @@ async fn a_stream_is_repeated_if_it_is_short_and_sent_once_if_it_is_long() {
 
         assert_eq!(response.extensions().get(), stop);
         assert_eq!(
-            Vec::from_iter(server.take().iter().map(|one| one.data.len())),
+            server.take().iter().map(|one| one.data.len()).collect::<Vec<_>>(),
             vec![length; requests]
         );
     }

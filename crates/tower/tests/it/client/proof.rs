@@ -231,7 +231,7 @@ impl Server {
                 pending().await
             }
             Reply::GoAway { includes_request, reason } => {
-                connection.go_away(if includes_request { 1 } else { 0 }, reason);
+                connection.go_away(u32::from(includes_request), reason);
                 pending().await
             }
         };

@@ -156,6 +156,9 @@ async fn status_409_is_retried_only_if_the_request_may_still_be_running() {
         (true, First::Conflict, "", 409),
         (true, First::Status(429), "", 409),
         (true, First::Hang, "idempotent-replayed: true", 409),
+        (true, First::Conflict, "idempotency-status: running", 201),
+        (true, First::Hang, "idempotency-status: done", 409),
+        (true, First::Hang, "idempotency-status: unknown", 409),
         (false, First::Hang, "retry-after: 1", 409),
     ];
 
