@@ -41,6 +41,9 @@ pub enum NextError {
         /// The first time that the lease does not cover.
         until: Nanos,
     },
+    /// No worker has been leased yet, for example because the store of the leases is down.
+    #[error("no worker has been leased yet")]
+    NoLease,
     /// The generator was [closed](crate::Snowflake::close), and will never make an id again.
     #[error("generator is closed: build a new one")]
     #[non_exhaustive]

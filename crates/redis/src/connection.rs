@@ -1,248 +1,214 @@
-use std::collections::HashMap;
+//! The handle that all other types of this crate call Redis through.
+//!
+//! A call takes this path: [`topology`] chooses the server, [`node`] queues the call and watches the server, and
+//! [`link`] writes it to a connection of the `redis` crate.
+//!
+//! That crate's `ConnectionManager` and `ClusterConnection` are not used, because they do not say whether a failed
+//! call was written, and the second one repeats calls that may have run.
+
+mod call;
+mod cluster;
+mod deployment;
+mod endpoint;
+mod health;
+mod link;
+mod node;
+mod queue;
+mod script;
+mod sentinel;
+mod setup;
+mod tls;
+mod topology;
+
 use std::fmt;
-use std::pin::pin;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
-use redis::aio::ConnectionLike;
-use redis::{Cmd, ErrorKind, FromRedisValue, ServerErrorKind, ToRedisArgs, Value};
-use sha1_smol::Sha1;
-use voussoir_breaker::{BreakerState, CircuitBreaker};
-use voussoir_core::internal::{time_left, timeout};
-use voussoir_core::{Clock, Outcome};
+use arc_swap::ArcSwap;
+use redis::{FromRedisValue, ToRedisArgs};
+use voussoir_core::internal::time_left;
 
 use crate::error::RedisError;
-use crate::reconnect::{Connection, Reconnecting};
+use call::{Request, Timeouts};
+use deployment::Deployment;
+use health::Health;
+pub use health::RedisStats;
+pub(crate) use script::Script;
+use topology::Topology;
 
-/// A connection to Redis that never keeps its callers waiting for a server that is down.
+/// A connection to a Redis server, to the primary that Sentinel names, or to a Redis Cluster.
 ///
-/// Its clones share one connection, which sends the calls of many tasks together. It reconnects by
-/// itself.
+/// Clones share one connection to each server, which pipelines the calls of all tasks. The
+/// [crate page](crate#deployments) lists the forms of the URL.
 ///
-/// Each call has a [timeout](Self::with_timeout), and a circuit breaker makes calls fail immediately if
+/// # Recovery
 ///
-/// * 5 calls in a row have failed,
-/// * half of the calls of the last 10 s have failed, and there were at least 20,
-/// * or nothing has succeeded for at least a second, while 20 calls failed or were canceled.
+/// The connection is replaced in the background at the first sign that it is closed, silent, or on a replica, whether
+/// there is one call per day or 10,000 per second. Each node of a cluster has its own connection and its own state.
 ///
-/// The connection is then replaced, and every 500 ms one call probes whether Redis is back.
+/// * **A call is repeated only if that cannot count it twice**: if it was never written, if Redis has refused to run it
+///   (`NOSCRIPT`, `READONLY`, `MOVED`, `ASK`, `TRYAGAIN`), or if a token makes it idempotent, as for locks.
+/// * **Calls fail fast during an outage.** The calls of about two [timeouts](Self::with_timeout) wait. Later ones fail
+///   immediately until the server answers again. A call after a pause of 500 ms always tries.
+/// * **Renewals and releases of leases never fail fast**, and skip the queue.
+///
+/// # Overload
+///
+/// At most 256 calls are in flight to a server. The others wait in a queue, in which keys take turns, so a flood of
+/// calls for one key hardly delays other keys. Time in the queue has its [own timeout](Self::with_queue_timeout), and is
+/// never taken for an outage. Neither is a reply that this process was too busy to read.
 #[derive(Clone)]
 pub struct Redis {
-    connection: Arc<dyn Connection>,
-    breaker: CircuitBreaker,
-    /// A server that is too slow for limits can be fast enough for leases.
-    lease_breaker: CircuitBreaker,
+    shared: Arc<Shared>,
     timeout: Duration,
+    queue_timeout: Duration,
     observer: Observer,
+}
+
+struct Shared {
+    deployment: Arc<Deployment>,
+    health: Arc<Health>,
+    topology: ArcSwap<Topology>,
 }
 
 type Observer = voussoir_core::internal::Observer<dyn Fn(&RedisError) + Send + Sync>;
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_millis(50);
+const DEFAULT_QUEUE_TIMEOUT: Duration = Duration::from_secs(2);
 const LEASE_TIMEOUT: Duration = Duration::from_secs(1);
-/// Enough for two attempts to connect, and the first answer.
-const START_TIMEOUT: Duration = Duration::from_secs(3);
-/// A short row is enough, because a call that fails has usually kept a request waiting for its whole timeout.
-const FAILURES_UNTIL_DOWN: u32 = 5;
-/// A primary that has become a replica refuses each claim of a lock, but answers the release that follows. So half of
-/// the calls succeed, and only a failure rate replaces that connection.
-const FAILURE_RATE_UNTIL_DOWN: f64 = 0.5;
-const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+/// Keeps deadlines within the range of an `Instant`.
+const LONGEST_TIMEOUT: Duration = Duration::from_secs(365 * 86_400);
 
 impl Redis {
-    /// Connects to a server, for example `redis://127.0.0.1` or `redis://user:password@host:6379`.
+    /// Connects to `url`, for example `redis://127.0.0.1`, and checks the setup with a script.
     ///
-    /// For a server with TLS, use `rediss://` and enable a TLS feature of the `redis` crate, for example
-    /// `tokio-rustls-comp`. For a cluster, use [`new`](Self::new).
-    ///
-    /// Writes a warning to `tracing` if the server has replicas and `min-replicas-to-write` is 0. A failover can
-    /// then repeat the ids of a [`LeasedSnowflake`](crate::LeasedSnowflake).
+    /// Writes a warning to `tracing` if the server may evict locks, or if it has replicas and `min-replicas-to-write`
+    /// is 0, so that a failover can repeat the ids of a [`LeasedSnowflake`](crate::LeasedSnowflake).
     ///
     /// # Errors
     ///
-    /// Returns an error if the address is invalid, if the server does not answer, or if it is a node of a
-    /// cluster.
+    /// Returns [`RedisError::InvalidSetup`] if the URL, a password, a certificate, or the [ACL](crate#permissions) is
+    /// wrong, or if the URL of a single server leads to a Sentinel or a cluster. Returns another error if Redis does not
+    /// answer within 3 s. In a cluster, one node that answers is enough.
     pub async fn connect(url: &str) -> Result<Self, RedisError> {
         let redis = Self::connect_lazy(url)?;
-        let patient = redis.clone().with_timeout(START_TIMEOUT);
-        // Shows now that the server is down or a password is missing, and not with the first request.
-        patient.call::<()>(&redis::cmd("PING")).await?;
-        if patient.is_cluster().await {
-            // Most keys are on other nodes, so most calls would fail.
-            let error = "this server is a node of a cluster: expected `Redis::new` with a connection of `redis::cluster`";
-            return Err(RedisError::Failed(error.into()));
-        }
-        if patient.writes_without_its_replicas().await {
-            tracing::warn!(target: "voussoir::redis", "Redis has replicas, but min-replicas-to-write is 0: a failover can repeat ids and locks");
-        }
+        setup::check(&redis.topology()).await?;
         Ok(redis)
     }
 
-    /// Connects with the first call, so that a service can start while Redis is down. Unlike
-    /// [`connect`](Self::connect), it does not check the server: only the [observer](Self::with_observer) learns
-    /// of a wrong password.
+    /// Connects in the background, so that a service can start while Redis is down.
+    ///
+    /// Unlike [`connect`](Self::connect), it does not check the setup. A wrong password or address shows in the log
+    /// and in [`stats`](Self::stats), and a wrong ACL in the errors of calls.
     ///
     /// # Errors
     ///
-    /// Returns an error if the address is invalid.
+    /// Returns [`RedisError::InvalidSetup`] if the URL is invalid, or if a certificate that it names cannot be read.
     ///
     /// # Panics
     ///
     /// Panics outside a tokio runtime.
     pub fn connect_lazy(url: &str) -> Result<Self, RedisError> {
-        Ok(Self::with_connection(Arc::new(Reconnecting::open(url)?)))
-    }
+        let deployment = Arc::new(Deployment::parse(url)?);
+        let health = Arc::new(Health::new(deployment.to_string()));
+        let topology = ArcSwap::from_pointee(Topology::start(&deployment, &health));
 
-    /// Uses a connection of the `redis` crate, for example one to a cluster.
-    pub fn new(connection: impl ConnectionLike + Clone + Send + Sync + 'static) -> Self {
-        Self::with_connection(Arc::new(connection))
-    }
-
-    fn with_connection(connection: Arc<dyn Connection>) -> Self {
-        Self {
-            connection,
-            breaker: new_breaker(),
-            lease_breaker: new_breaker(),
+        Ok(Self {
+            shared: Arc::new(Shared { deployment, health, topology }),
             timeout: DEFAULT_TIMEOUT,
+            queue_timeout: DEFAULT_QUEUE_TIMEOUT,
             observer: Observer::new(),
-        }
+        })
     }
 
-    /// Returns a connection for locks and workers, which have more time than a request.
-    pub(crate) fn for_leases(&self) -> Self {
-        Self {
-            breaker: self.lease_breaker.clone(),
-            timeout: self.timeout.max(LEASE_TIMEOUT),
-            ..self.clone()
-        }
-    }
-
-    async fn writes_without_its_replicas(&self) -> bool {
-        let info = self.call::<String>(redis::cmd("INFO").arg("replication")).await;
-        // Hosted servers forbid `CONFIG GET`. This field exists only if the option is set.
-        info.is_ok_and(|it| it.contains("slave0:") && !it.contains("min_slaves_good_slaves"))
-    }
-
-    /// Returns whether the server says that it is a node of a cluster.
-    async fn is_cluster(&self) -> bool {
-        let server = self.call::<HashMap<String, Value>>(&redis::cmd("HELLO")).await;
-        server.is_ok_and(|it| it.get("mode") == Some(&Value::BulkString(b"cluster".to_vec())))
-    }
-
-    /// Sets how long a call may take, by default 50 ms. Calls for locks and ids may take at least 1 s. The `Rules` of
-    /// one request share this time, so it must be enough for one round trip per rule.
+    /// Sets how long Redis may be silent while a call waits, by default 50 ms. Calls for locks, ids, and idempotency
+    /// keys wait for at least 1 s. If Redis is silent, the `Rules` of one request share this time.
     ///
-    /// If this process is so busy that the timer fires late, the call gets a little more time, and does not count
-    /// as a failure of Redis.
+    /// It must be longer than a round trip. Each step of opening a connection may take 1 s, or this time if it is longer.
+    #[must_use]
     pub fn with_timeout(self, timeout: Duration) -> Self {
+        let timeout = timeout.min(LONGEST_TIMEOUT);
+        self.shared.deployment.extend_connect_timeout(timeout);
         Self { timeout, ..self }
     }
 
-    /// Calls `observer` with the error of each call that fails, for example to log it.
+    /// Sets how long a call may wait behind other calls of this process while Redis keeps answering. The default is 2 s,
+    /// and the minimum is the [timeout](Self::with_timeout). No call takes longer than both times together.
     ///
-    /// Limits continue without Redis, so this is the only way to learn why they do. `observer` is
-    /// not called for calls that were not sent because Redis is down.
+    /// The call then fails with [`RedisError::Overloaded`]. A [`SharedLimiter`](crate::SharedLimiter) denies such a
+    /// request whatever its [`WhenDown`](crate::WhenDown) says, because a flood must not switch off the limit.
+    #[must_use]
+    pub fn with_queue_timeout(self, timeout: Duration) -> Self {
+        Self { queue_timeout: timeout.min(LONGEST_TIMEOUT), ..self }
+    }
+
+    /// Calls `observer` with the error of each call that fails. During an outage, that is each call, so it should be
+    /// fast. The begin and the end of an outage are [logged](crate#metrics-and-logs) without an observer.
+    #[must_use]
     pub fn with_observer(mut self, observer: impl Fn(&RedisError) + Send + Sync + 'static) -> Self {
         self.observer.add(Arc::new(observer));
         self
     }
 
-    /// Runs a script.
+    /// Returns whether Redis is available, and the counters of this connection and its clones.
+    pub fn stats(&self) -> RedisStats {
+        self.shared.health.stats()
+    }
+
+    /// Returns a connection for locks and workers, which have more time than a request.
+    pub(crate) fn for_leases(&self) -> Self {
+        Self { timeout: self.timeout.max(LEASE_TIMEOUT), ..self.clone() }
+    }
+
+    /// Counts a decision that a limiter has made by its `WhenDown`.
+    pub(crate) fn count_fallback(&self) {
+        self.shared.health.count_fallback();
+    }
+
+    /// Runs a script on the server that has the first key.
     pub(crate) async fn run<T: FromRedisValue>(
         &self,
-        script: &Script,
+        script: &'static Script,
         keys: &[impl ToRedisArgs],
         arguments: impl ToRedisArgs,
     ) -> Result<T, RedisError> {
-        let hash = script.hash.get_or_init(|| Sha1::from(script.code).digest().to_string());
-        let arguments = (keys.len(), keys, arguments);
-        self.guard(async {
-            match self.connection.send(redis::cmd("EVALSHA").arg(hash).arg(&arguments)).await {
-                // The server forgets its scripts when it restarts. `EVAL` also stores the script.
-                Err(error) if error.kind() == ErrorKind::Server(ServerErrorKind::NoScript) => {
-                    self.connection.send(redis::cmd("EVAL").arg(script.code).arg(&arguments)).await
-                }
-                reply => reply,
-            }
-        })
-        .await
-    }
-
-    /// Sends a command.
-    async fn call<T: FromRedisValue>(&self, command: &Cmd) -> Result<T, RedisError> {
-        self.guard(self.connection.send(command)).await
-    }
-
-    async fn guard<T: FromRedisValue>(
-        &self,
-        call: impl Future<Output = Result<Value, redis::RedisError>>,
-    ) -> Result<T, RedisError> {
-        let permit = self.breaker.try_acquire().map_err(RedisError::Open)?;
-        // Also before the call, because its caller may leave before it fails.
-        self.replace_if_down();
-        let time = time_left(self.timeout);
-        let (outcome, reply) = match timeout(&Clock::system(), time, pin!(call)).await {
-            Ok(reply) => {
-                let outcome = if is_answer(&reply) { Outcome::Success } else { Outcome::Failure };
-                (outcome, reply.map_err(|it| RedisError::Failed(it.into())))
-            }
-            // A call with only a part of its time says nothing about the server.
-            Err(_) if time < self.timeout => (Outcome::Ignored, Err(RedisError::TimedOut(time))),
-            Err(outcome) => (outcome, Err(RedisError::TimedOut(self.timeout))),
+        let request = Request::script(script, keys, arguments);
+        let timeouts = Timeouts {
+            silence: self.timeout,
+            used: self.timeout.saturating_sub(time_left(self.timeout)),
+            queue: self.queue_timeout.max(self.timeout),
         };
-        permit.finish(outcome);
-        if let Err(error) = &reply {
-            self.replace_if_down();
+
+        let reply = self.topology().call(request, timeouts).await;
+        let result = reply
+            .and_then(|reply| redis::from_redis_value(reply).map_err(|_| RedisError::InvalidReply));
+
+        if let Err(error) = &result {
+            self.shared.health.count_error(error);
             self.observer.notify(|observe| observe(error));
         }
-        redis::from_redis_value(reply?).map_err(|_| RedisError::InvalidReply)
+        result
     }
 
-    fn replace_if_down(&self) {
-        if self.breaker.state() != BreakerState::Closed {
-            self.connection.replace();
+    /// Returns the topology. Starts it again if the runtime of its tasks has been shut down.
+    fn topology(&self) -> Arc<Topology> {
+        let Shared { deployment, health, topology } = &*self.shared;
+        let current = topology.load_full();
+        if current.is_running() {
+            return current;
         }
-    }
-}
 
-/// A Lua script, and the hash by which the server knows it.
-pub(crate) struct Script {
-    code: &'static str,
-    hash: OnceLock<String>,
-}
-
-impl Script {
-    pub(crate) const fn new(code: &'static str) -> Self {
-        Self { code, hash: OnceLock::new() }
-    }
-}
-
-/// Adds the classic rules to the default one, which would keep all requests waiting for the first second of an outage.
-///
-/// Their usual risk is that one client opens the breaker for all. But an error that depends on a key is an answer, and
-/// counts as a success. The default rule still notices an outage if the callers cancel their calls before the timeout.
-fn new_breaker() -> CircuitBreaker {
-    CircuitBreaker::builder()
-        .consecutive_failures(FAILURES_UNTIL_DOWN)
-        .failure_rate(FAILURE_RATE_UNTIL_DOWN)
-        .open_for(RETRY_INTERVAL)
-        .half_open_calls(1)
-        .build()
-        .expect("these options are valid")
-}
-
-/// Returns whether the right server has answered. An error is an answer, too: it keeps nobody waiting. But a
-/// server that has become a replica answers `READONLY`, and another one has its address by now.
-fn is_answer(reply: &Result<Value, redis::RedisError>) -> bool {
-    match reply.as_ref().map_err(redis::RedisError::kind) {
-        Ok(_) | Err(ErrorKind::Extension) => true,
-        Err(ErrorKind::Server(error)) => error != ServerErrorKind::ReadOnly,
-        Err(_) => false,
+        topology.compare_and_swap(&current, Arc::new(Topology::start(deployment, health)));
+        topology.load_full()
     }
 }
 
 impl fmt::Debug for Redis {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Redis").field("timeout", &self.timeout).finish_non_exhaustive()
+        f.debug_struct("Redis")
+            .field("servers", &self.shared.deployment.to_string())
+            .field("timeout", &self.timeout)
+            .field("queue_timeout", &self.queue_timeout)
+            .finish_non_exhaustive()
     }
 }

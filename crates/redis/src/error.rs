@@ -1,21 +1,45 @@
 use std::time::Duration;
 
 use thiserror::Error;
-use voussoir_breaker::CircuitOpen;
 use voussoir_core::ConfigError;
 use voussoir_core::internal::RetryHint;
 
-/// The error for a call to Redis that failed.
+/// The error for a call to Redis that failed. It never contains a password.
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum RedisError {
-    /// Redis did not answer in time. It may still have done what it was asked for.
+    /// The URL, a password, a certificate, or the ACL is wrong, or the server is of another kind than the URL says.
+    /// Retrying does not help.
+    #[error("invalid setup of Redis: {reason}")]
+    #[non_exhaustive]
+    InvalidSetup {
+        /// What is wrong, and what was expected.
+        reason: String,
+    },
+    /// There is no working connection, so Redis has not run the call.
+    #[error("Redis is unavailable: {reason}")]
+    #[non_exhaustive]
+    Unavailable {
+        /// The address of the server, and why it cannot be used.
+        reason: String,
+    },
+    /// Redis did not answer in time. It may still run the call.
     #[error("Redis did not answer within {0:?}")]
     TimedOut(Duration),
-    /// Redis was not asked, because it did not answer the last calls.
-    #[error("Redis was not asked because it did not answer before: {0}")]
-    Open(CircuitOpen),
-    /// The connection failed, or Redis refused the command. The source has the reason.
+    /// The connection was lost before the reply arrived. Redis may have run the call.
+    #[error("the connection to Redis was lost before the reply arrived")]
+    Disconnected,
+    /// This process makes more calls than it can complete, and the
+    /// [queue timeout](crate::Redis::with_queue_timeout) has expired. This is not an outage of Redis.
+    #[error("the call to Redis waited behind other calls for {waited:?}")]
+    #[non_exhaustive]
+    Overloaded {
+        /// The queue timeout.
+        waited: Duration,
+        /// Whether the call had left the queue, so that Redis may still run it.
+        was_sent: bool,
+    },
+    /// Redis replied with an error, for example because it is out of memory. The source has the reason.
     #[error("Redis: {0}")]
     Failed(#[source] Box<dyn std::error::Error + Send + Sync>),
     /// The reply was not what the script returns. Another program may have written to the key.
@@ -24,6 +48,51 @@ pub enum RedisError {
     /// Another process may have taken the [`SharedLock`](crate::SharedLock) before the work ended.
     #[error("the lock was lost before the work ended")]
     LockLost,
+}
+
+impl RedisError {
+    pub(crate) fn invalid_setup(reason: impl Into<String>) -> Self {
+        Self::InvalidSetup { reason: reason.into() }
+    }
+
+    pub(crate) fn unavailable(reason: impl Into<String>) -> Self {
+        Self::Unavailable { reason: reason.into() }
+    }
+
+    /// Returns whether the error is that of an outage or an overload, which end without a change of the setup.
+    pub(crate) fn is_transient(&self) -> bool {
+        match self {
+            Self::Failed(source) => source.downcast_ref().is_some_and(is_outage),
+            Self::InvalidSetup { .. } | Self::InvalidReply | Self::LockLost => false,
+            _ => true,
+        }
+    }
+
+    /// Returns whether the error proves that Redis has not run the call, and never will.
+    pub(crate) fn did_not_run(&self) -> bool {
+        match self {
+            Self::Failed(source) => source.downcast_ref().is_some_and(is_outage),
+            Self::Overloaded { was_sent, .. } => !was_sent,
+            _ => matches!(self, Self::InvalidSetup { .. } | Self::Unavailable { .. }),
+        }
+    }
+}
+
+/// Returns whether an error reply is about the whole server, and not about one key or command.
+///
+/// Redis gives these replies before the first write of a script, so the script has had no effect.
+pub(crate) fn is_outage(error: &redis::RedisError) -> bool {
+    const CODES: [&str; 8] = [
+        "BUSY",
+        "CLUSTERDOWN",
+        "LOADING",
+        "MASTERDOWN",
+        "MISCONF",
+        "NOREPLICAS",
+        "OOM",
+        "READONLY",
+    ];
+    error.code().is_some_and(|code| CODES.contains(&code))
 }
 
 /// The error of a process that could not lease a worker.
@@ -36,7 +105,7 @@ pub enum WorkerError {
         /// The time until the first lease ends, if it is not renewed.
         retry_after: Duration,
     },
-    /// Redis did not answer.
+    /// Redis cannot be used for leases, for example because of its ACL.
     #[error(transparent)]
     Call(#[from] RedisError),
     /// The settings are invalid.

@@ -18,7 +18,11 @@ use crate::connection::{Redis, Script};
 use crate::error::RedisError;
 use crate::lease::validate_ttl;
 
-static SCRIPT: Script = Script::new(include_str!("idempotency.lua"));
+const CODE: &str = include_str!("idempotency.lua");
+
+static CLAIM: Script = Script::new(CODE).idempotent();
+/// The operations that follow a claim.
+static FOLLOW_UP: Script = Script::new(CODE).idempotent().urgent();
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
@@ -159,7 +163,7 @@ impl Entry {
             Ok(answer) => answer,
             Err(error) => {
                 drop(reply.send(Claim::Unavailable));
-                if !matches!(error, RedisError::Open(_)) {
+                if !error.did_not_run() {
                     self.report("withdraw", &[], None).await;
                 }
                 return;
@@ -232,6 +236,7 @@ impl Entry {
         let lease = self.table.lease.as_millis() as u64;
         let retention = self.table.retention.as_millis() as u64;
         let arguments = (operation, &self.token, lease, retention, arguments);
-        self.table.redis.run(&SCRIPT, &self.keys, arguments).await
+        let script = if operation == "claim" { &CLAIM } else { &FOLLOW_UP };
+        self.table.redis.run(script, &self.keys, arguments).await
     }
 }

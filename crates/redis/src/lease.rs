@@ -1,9 +1,10 @@
-//! The entry of a lock or an idempotency key in Redis, which belongs to one process for a limited time.
+//! The entry of a lock in Redis, which belongs to one process for a limited time.
 
 use std::pin::pin;
 use std::time::Duration;
 
 use futures_util::future::{Either, select};
+use sha1_smol::Sha1;
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use voussoir_core::ConfigError;
@@ -12,109 +13,144 @@ use voussoir_core::internal::Random;
 use crate::connection::{Redis, Script};
 use crate::error::RedisError;
 
-/// The longest pause before a failed call is repeated.
-const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// The locks of a group share their last fencing token, which bounds the memory of these tokens. A script can only
+/// use keys of one slot, so several groups are needed to spread locks over a cluster.
+const GROUPS: u8 = 64;
 
-static ACQUIRE: Script = Script::new(include_str!("lock.lua"));
+/// Sets the expiry of an entry if its content is the token, and returns whether it is. 0 removes the entry.
+const EXPIRE: &str =
+    "return redis.call('GET', KEYS[1]) == ARGV[1] and redis.call('PEXPIRE', KEYS[1], ARGV[2]) or 0";
 
-/// The right to an entry that has the content `token`. Dropping the lease removes the entry in the
-/// background.
+static ACQUIRE: Script = Script::new(include_str!("lock.lua")).idempotent();
+static RENEW: Script = Script::new(EXPIRE).idempotent().urgent();
+/// The repeat of a release would report that the lock was lost.
+static RELEASE: Script = Script::new(EXPIRE).urgent();
+
+/// The right to an entry. Dropping the lease releases the entry in the background.
 pub(crate) struct Lease {
+    entry: Entry,
+    ttl: Duration,
+    min_hold: Duration,
+    /// The entry does not expire before this time.
+    until: Instant,
+    /// How long the entry stays after its release. `None` if there is nothing to release.
+    remainder: Option<Duration>,
+}
+
+#[derive(Clone)]
+struct Entry {
     redis: Redis,
     key: String,
     /// No other lease has the same.
-    pub(crate) token: String,
-    ttl: Duration,
-    /// The entry does not expire before this time.
-    until: Instant,
-    /// Whether the entry is known not to hold the token.
-    pub(crate) is_released: bool,
+    token: String,
 }
 
 impl Lease {
-    /// Creates a lease before its entry is written, so that the entry is also removed if the reply never arrives.
-    pub(crate) fn new(redis: &Redis, key: String, ttl: Duration) -> Self {
-        let token = format!("held by {:016x}", Random::from_entropy().next_u64());
-        let until = Instant::now() + ttl;
-        Self { redis: redis.clone(), key, token, ttl, until, is_released: false }
-    }
-
-    /// Returns the lease and its fence, or `None` if the lock is not free.
+    /// Returns the lease and its fencing token, or `None` if the lock is not free.
     pub(crate) async fn acquire(
         redis: &Redis,
         key: &str,
         ttl: Duration,
+        min_hold: Duration,
     ) -> Result<Option<(Self, u64)>, RedisError> {
-        // The braces place both entries on the same node of a cluster, which ignores empty braces.
-        let key = format!("lock:{{:{key}}}");
-        let keys = [key.clone(), format!("{key}:fence")];
-        let mut lease = Self::new(redis, key, ttl);
-        let fence = redis.run(&ACQUIRE, &keys, (&lease.token, ttl.as_millis() as u64)).await;
-        lease.is_released = matches!(fence, Ok(0) | Err(RedisError::Open(_)));
+        let group = Sha1::from(key).digest().bytes()[0] % GROUPS;
+        // The braces place both entries on the same node of a cluster.
+        let keys = [format!("lock:{{{group}}}:{key}"), format!("lock:{{{group}}}")];
+        let token = format!("held by {:016x}", Random::from_entropy().next_u64());
+
+        // The lease exists before its entry, so that the entry is also removed if the reply never arrives.
+        let mut lease = Self {
+            entry: Entry { redis: redis.clone(), key: keys[0].clone(), token },
+            ttl,
+            min_hold,
+            until: Instant::now() + ttl,
+            remainder: Some(Duration::ZERO),
+        };
+        let fence = redis.run(&ACQUIRE, &keys, (&lease.entry.token, millis(lease.expiry()))).await;
+
+        if fence.as_ref().map_or_else(RedisError::did_not_run, |fence| *fence == 0) {
+            lease.remainder = None;
+        }
         fence.map(|fence| (fence > 0).then_some((lease, fence)))
     }
 
-    /// Runs `work` as long as the lease is valid, and then removes the entry.
-    pub(crate) async fn hold<F: Future>(mut self, work: F) -> Result<F::Output, RedisError> {
-        let result = match select(pin!(self.until_lost()), pin!(work)).await {
-            Either::Left(_) => return Err(RedisError::LockLost),
-            Either::Right((result, _)) => result,
-        };
-        let was_valid = expire(&self.redis, &self.key, &self.token, Duration::ZERO).await;
-        self.is_released = was_valid.is_ok();
-        match was_valid {
-            Ok(false) => Err(RedisError::LockLost),
-            // If Redis does not answer, the lock expires. The work was done in time.
-            _ => Ok(result),
+    /// Runs `work` as long as the lease is valid, and then releases the entry.
+    pub(crate) async fn hold<F: Future>(
+        mut self,
+        work: impl FnOnce() -> F,
+    ) -> Result<F::Output, RedisError> {
+        if Instant::now() >= self.until {
+            return Err(RedisError::LockLost);
         }
+        self.remainder = Some(self.min_hold);
+
+        let output = match select(pin!(self.until_lost()), pin!(work())).await {
+            Either::Left(_) => return Err(RedisError::LockLost),
+            Either::Right((output, _)) => output,
+        };
+        let was_in_time = Instant::now() < self.until;
+
+        let was_held = self.entry.expire(&RELEASE, self.min_hold).await;
+        if was_held.is_ok() {
+            self.remainder = None;
+        }
+        if was_held.unwrap_or(was_in_time) { Ok(output) } else { Err(RedisError::LockLost) }
     }
 
     /// Keeps the lease valid. Returns when that fails, before another process can have the entry.
-    async fn until_lost(&self) {
-        let mut until = self.until;
+    async fn until_lost(&mut self) {
+        let mut next_attempt = self.until - self.ttl * 2 / 3;
         loop {
-            sleep_until(until.min(Instant::now() + self.ttl / 3)).await;
+            sleep_until(next_attempt.min(self.until)).await;
             let asked = Instant::now();
-            match timeout_at(until, expire(&self.redis, &self.key, &self.token, self.ttl)).await {
-                Ok(Ok(true)) => until = asked + self.ttl,
-                // There is time for another attempt.
-                Ok(Err(_)) if asked < until => {}
+
+            match timeout_at(self.until, self.entry.expire(&RENEW, self.expiry())).await {
+                Ok(Ok(true)) => {
+                    self.until = asked + self.ttl;
+                    next_attempt = asked + self.ttl / 3;
+                }
+                Ok(Err(_)) if asked < self.until => {
+                    next_attempt = Instant::now() + retry_pause(self.ttl);
+                }
                 _ => return,
             }
         }
+    }
+
+    /// Includes the minimum hold, so that it also applies if the holder crashes.
+    fn expiry(&self) -> Duration {
+        self.ttl + self.min_hold
     }
 }
 
 impl Drop for Lease {
     fn drop(&mut self) {
         // Without a runtime, the entry stays until it expires.
-        if let Some(runtime) = Handle::try_current().ok().filter(|_| !self.is_released) {
-            let (redis, key, token) = (self.redis.clone(), self.key.clone(), self.token.clone());
-            let ttl = self.ttl;
-            runtime.spawn(async move {
-                retry_for(ttl, || expire(&redis, &key, &token, Duration::ZERO)).await;
-            });
-        }
+        let (Some(remainder), Ok(runtime)) = (self.remainder, Handle::try_current()) else {
+            return;
+        };
+
+        let entry = self.entry.clone();
+        let pause = retry_pause(self.ttl);
+        // After this time, a release would no longer shorten the life of the entry.
+        let end = Instant::now() + self.expiry().saturating_sub(remainder);
+        runtime.spawn(async move {
+            while entry.expire(&RELEASE, remainder).await.is_err() && Instant::now() < end {
+                sleep(pause).await;
+            }
+        });
     }
 }
 
-/// Repeats a call until it succeeds, or until a lease with this `ttl` has ended anyway.
-pub(crate) async fn retry_for<T, E, F: Future<Output = Result<T, E>>>(
-    ttl: Duration,
-    call: impl Fn() -> F,
-) {
-    let end = Instant::now() + ttl;
-    while call().await.is_err() && Instant::now() < end {
-        sleep(RETRY_INTERVAL.min(ttl / 10)).await;
+impl Entry {
+    async fn expire(&self, script: &'static Script, after: Duration) -> Result<bool, RedisError> {
+        self.redis.run(script, &[&self.key], (&self.token, millis(after))).await
     }
 }
 
-/// Sets the `ttl` of an entry if its content is `token`, and returns whether it is. A `ttl` of 0 removes the entry.
-async fn expire(redis: &Redis, key: &str, token: &str, ttl: Duration) -> Result<bool, RedisError> {
-    static SCRIPT: Script = Script::new(
-        "return redis.call('GET', KEYS[1]) == ARGV[1] and redis.call('PEXPIRE', KEYS[1], ARGV[2]) or 0",
-    );
-    redis.run(&SCRIPT, &[key], (token, ttl.as_millis() as u64)).await
+/// Returns the pause before a failed call for a lease is repeated.
+pub(crate) fn retry_pause(ttl: Duration) -> Duration {
+    (ttl / 20).min(Duration::from_millis(250))
 }
 
 pub(crate) fn validate_ttl(ttl: Duration) -> Result<(), ConfigError> {
@@ -122,4 +158,9 @@ pub(crate) fn validate_ttl(ttl: Duration) -> Result<(), ConfigError> {
         return Err(ConfigError::new("ttl", format!("{ttl:?}"), "100ms to 1 day"));
     }
     Ok(())
+}
+
+/// Rounds up, so that an entry never expires early. Times are at most a year and a day.
+fn millis(time: Duration) -> u64 {
+    time.as_nanos().div_ceil(1_000_000) as u64
 }

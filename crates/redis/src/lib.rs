@@ -31,6 +31,7 @@
 //! |---|---|
 //! | one limit for all servers | [`SharedLimiter`] |
 //! | work that only one process does at a time | [`SharedLock`] |
+//! | a scheduled job that runs on one machine | [`SharedLock::with_min_hold`] |
 //! | a `POST` that runs once, whichever server gets its repeats | [`SharedIdempotencyTable`] |
 //! | Snowflake ids without configured worker numbers | [`LeasedSnowflake`] |
 //!
@@ -46,27 +47,85 @@
 //! * **Check several keys at once** with `futures::future::join_all`. The calls share one connection and do
 //!   not wait for each other's answers.
 //!
+//! # Deployments
+//!
+//! | Deployment | URL |
+//! |---|---|
+//! | one server, or a name that follows the primary | `redis://user:password@host:6379/0` |
+//! | Sentinel, with the name of the primary | `redis+sentinel://user:password@host1:26379,host2:26379/mymaster/0` |
+//! | Redis Cluster, with some of its nodes | `redis+cluster://user:password@host1:6379,host2:6379` |
+//! | TLS, with the feature `tls` | `rediss://…`, `rediss+sentinel://…`, or `rediss+cluster://…` |
+//! | a Unix socket | `unix:///run/redis.sock?user=app&pass=password&db=0` |
+//!
+//! The user, the password, the ports, and the number of the database are optional. Percent-encode special characters in
+//! a password. Valkey works, too. Options follow a `?`, with `&` between them:
+//!
+//! | Option | Meaning |
+//! |---|---|
+//! | `sentinel_username`, `sentinel_password` | the login to the sentinels. The one before the `@` is that of the primary. |
+//! | `ca_file` | a PEM file with the certificate authorities to trust instead of those of the system |
+//! | `cert_file`, `key_file` | PEM files with the client's certificate and key, for mutual TLS |
+//!
+//! **Sentinel.** The connection follows the primary that a majority of the sentinels in the URL names, within about a
+//! second. Without such a majority, it keeps its primary as long as that works.
+//!
+//! **Cluster.** A node that fails affects only its own keys. All limits of a key are on one node, and so are all
+//! idempotency keys of a client. Set `cluster-require-full-coverage no`, or Redis itself refuses all keys once a node
+//! without a replica has failed.
+//!
+//! # Permissions
+//!
+//! This user can use all types of the crate, and no keys of other programs:
+//!
+//! ```text
+//! ACL SETUSER app on >secret ~limit:* ~lock:* ~workers:* ~idempotency:* +@read +@write +@scripting +@connection -@dangerous +time +info +cluster|slots
+//! ```
+//!
+//! [`Redis::connect`] names the permissions that are missing. Only [`LeasedSnowflake`] needs `+info`, and only a cluster
+//! needs `+cluster|slots`. On a sentinel, the user needs `+sentinel|get-master-addr-by-name`.
+//!
+//! **Locks and idempotency keys need `maxmemory-policy noeviction`**, because each other policy can evict them. If Redis
+//! holds only limits and a cache, `volatile-lru` is enough. Avoid `volatile-ttl`, which evicts limits first.
+//!
 //! # What happens if Redis fails?
+//!
+//! The connection [recovers by itself](Redis#recovery), and no call is counted twice.
 //!
 //! | Failure | Limits |
 //! |---|---|
-//! | Redis does not answer | Requests wait for at most 50 ms, see [`Redis::with_timeout`]. After 5 of them, none waits, except one every 500 ms. [`WhenDown`] decides. |
-//! | It refuses the call (out of memory, read-only, no permission, a key of another type) | [`WhenDown`] decides, without waiting. |
-//! | It restarts without its data | All clients start with a new limit. |
-//! | It fails over to a replica | What the replica had not received yet is not counted. |
+//! | Redis does not answer | Requests wait until it has been silent for [50 ms](Redis::with_timeout). After 100 ms, they no longer wait. [`WhenDown`] decides. |
+//! | It refuses the call (out of memory, no permission, a key of another type) | [`WhenDown`] decides, without waiting. |
+//! | It closes an idle connection, or forgets its scripts | Nothing changes. |
+//! | It restarts | With `appendonly yes` and `appendfsync always`, nothing is lost. With `everysec`, the last second or two are lost if the machine crashes. Without `appendonly`, everything since the last snapshot is lost. |
+//! | It fails over to a replica | Replication is asynchronous, so what the replica had not received yet is lost. |
 //! | Its clock is set back | Limited clients wait for at most the time in which a used-up limit recovers. |
-//! | It evicts keys | Their clients start with a new limit. Set `maxmemory-policy` to `noeviction` or, if Redis also holds a cache, to `volatile-lru`. Avoid `volatile-ttl`, which evicts limits and locks first. |
+//! | This process gets more requests than it can check | They wait in a [fair queue](Redis#overload), and are denied after 2 s. |
 //!
-//! To log the errors, use [`Redis::with_observer`]. The pages of the other types have such a list, too.
+//! What is lost or evicted is as if it had never happened: a client gets its tokens again, a lock or a scheduled job is
+//! free for a second holder, and the repeat of a request runs again. Only ids stay unique. The pages of the other types
+//! list their failures, too.
 //!
-//! # Redis Cluster
+//! # Metrics and logs
 //!
-//! Connect with the `redis` crate, and pass the connection to [`Redis::new`]. All limits of a key are on
-//! one node. If one node fails, requests for its keys wait for the timeout until another node replaces it.
+//! Each outage writes two lines to `tracing`, with the target `voussoir::redis`: the warning `Redis is unavailable` with
+//! the reason, and `Redis is available again` with the duration and the number of fallback decisions.
+//!
+//! [`Redis::stats`] returns the numbers below. With the feature `metrics`, they also go to its recorder, with the
+//! addresses of the URL in the label `servers`. To see each error, use [`Redis::with_observer`].
+//!
+//! | Metric | Meaning |
+//! |---|---|
+//! | `redis_available` | 0 during an outage, otherwise 1 |
+//! | `redis_outages_total` | times that Redis became unavailable |
+//! | `redis_fallback_decisions_total` | decisions that limiters made without Redis |
+//! | `redis_failed_calls_total` | calls that failed in Redis or on the way to it |
+//! | `redis_overloaded_calls_total` | calls whose queue timeout expired |
+//! | `redis_connections_total` | connections opened to primaries |
 //!
 //! # What it does not do
 //!
 //! * **Limits with a queue** delay requests, but callers in different processes do not wait in line.
+//! * **Passwords that rotate**, such as the tokens of AWS IAM or Microsoft Entra ID.
 //! * **Other databases.** Implement [`RateLimit`](voussoir_ratelimit::RateLimit) for yours.
 
 // As a module of `voussoir`, this page would have a dead link "All Items".
@@ -81,12 +140,11 @@ mod idempotency;
 mod lease;
 mod limiter;
 mod lock;
-mod reconnect;
 mod snowflake;
 mod stored_plan;
 mod workers;
 
-pub use connection::Redis;
+pub use connection::{Redis, RedisStats};
 pub use error::{RedisError, WorkerError};
 pub use idempotency::SharedIdempotencyTable;
 pub use limiter::{SharedLimiter, WhenDown, builder::SharedLimiterBuilder};

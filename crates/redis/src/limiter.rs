@@ -76,7 +76,9 @@ struct Target<'a> {
 
 type Observer = voussoir_core::internal::Observer<dyn Fn(&LimiterEvent<'_>) + Send + Sync>;
 
-/// The behavior of a [`SharedLimiter`] while Redis does not answer.
+/// The behavior of a [`SharedLimiter`] while Redis does not answer: fail open, fail closed, or fall back to local counts.
+///
+/// It does not apply if this process is [overloaded](Redis::with_queue_timeout). [`Redis::stats`] counts its decisions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
@@ -330,8 +332,12 @@ impl SharedLimiter {
     async fn decide(&self, key: Key<'_>, operation: Operation, n: u32) -> (Decision, Plan) {
         let target = self.target(key);
         let decision = if target.stored.needs_redis(n) {
-            let answer = self.ask(&target, operation, n).await;
-            answer.unwrap_or_else(|_| self.decide_alone(&target, operation, n))
+            match self.ask(&target, operation, n).await {
+                Ok(decision) => decision,
+                // Redis works, so a flood must not switch off the shared limit.
+                Err(RedisError::Overloaded { .. }) => target.refuse(n),
+                Err(_) => self.decide_alone(&target, operation, n),
+            }
         } else {
             Decision::strictest(target.stored.uncounted(n))
         };
@@ -374,15 +380,13 @@ impl SharedLimiter {
 
     /// Decides on a request for which Redis has failed.
     fn decide_alone(&self, target: &Target<'_>, operation: Operation, n: u32) -> Decision {
-        const WAIT: Duration = Duration::from_secs(1);
         let Target { key, stored, when_down, .. } = target;
+        self.0.redis.count_fallback();
 
         match when_down {
             WhenDown::Local { .. } => self.0.local.apply(key, operation, target.local_cost(n)).0,
-            WhenDown::Deny if n > 0 => {
-                Decision::deny(stored.plan.limits()[0].capacity(), n, 0, WAIT, WAIT)
-            }
-            _ => Decision::strictest(stored.uncounted(n)),
+            WhenDown::Deny => target.refuse(n),
+            WhenDown::Allow => Decision::strictest(stored.uncounted(n)),
         }
     }
 
@@ -412,6 +416,15 @@ impl SharedLimiter {
 }
 
 impl Target<'_> {
+    /// Denies a request on which Redis has not decided, unless it costs nothing.
+    fn refuse(&self, n: u32) -> Decision {
+        const WAIT: Duration = Duration::from_secs(1);
+        if n == 0 {
+            return Decision::strictest(self.stored.uncounted(n));
+        }
+        Decision::deny(self.stored.plan.limits()[0].capacity(), n, 0, WAIT, WAIT)
+    }
+
     /// Each process charges for all of them, so that together they stay within the limit.
     fn local_cost(&self, n: u32) -> u32 {
         let WhenDown::Local { nodes } = self.when_down else { return 0 };

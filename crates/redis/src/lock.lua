@@ -1,11 +1,14 @@
--- Takes the lock, and returns its fence or 0. Fences are times, so that they increase even if Redis loses
--- its data. The last fence is kept for 8 days, longer than the pause of a daily or weekly job, in case the
+-- Takes the lock, and returns its fencing token or 0. A repeat with the same token succeeds again.
+--
+-- Fencing tokens are times, so that they increase even if Redis loses its data. The last one is kept in case the
 -- clock is set back.
 --
--- KEYS: the lock, and its last fence.
--- ARGV: the token, and the ttl in milliseconds.
-if not redis.call('SET', KEYS[1], ARGV[1], 'NX', 'PX', ARGV[2]) then return 0 end
+-- KEYS: the lock, and the last fencing token of its group.
+-- ARGV: the token of the holder, and the expiry in milliseconds.
+local is_taken = redis.call('SET', KEYS[1], ARGV[1], 'NX', 'PX', ARGV[2])
+if not is_taken and redis.call('GET', KEYS[1]) ~= ARGV[1] then return 0 end
+
 local time = redis.call('TIME')
 local fence = math.max(time[1] * 1000000 + time[2], (redis.call('GET', KEYS[2]) or 0) + 1)
-redis.call('SET', KEYS[2], string.format('%.0f', fence), 'PX', 8 * 86400000)
+redis.call('SET', KEYS[2], string.format('%.0f', fence))
 return fence

@@ -10,52 +10,85 @@ use crate::connection::Redis;
 use crate::error::RedisError;
 use crate::lease::{Lease, validate_ttl};
 
-/// Locks that several processes share, one for each key.
+const LONGEST_HOLD: Duration = Duration::from_secs(365 * 86_400);
+
+/// Distributed locks with fencing tokens, one for each key.
 ///
 /// ```no_run
 /// # mod voussoir { pub use voussoir_redis as redis; }
 /// # async fn send_invoices(_fence: u64) {}
 /// # #[tokio::main]
-/// # async fn main() -> Result<(), voussoir_redis::RedisError> {
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// use std::time::Duration;
 /// use voussoir::redis::{Redis, SharedLock};
 ///
-/// let locks = SharedLock::new(&Redis::connect("redis://127.0.0.1").await?);
+/// let redis = Redis::connect("redis://127.0.0.1").await?;
+/// // The lock stays taken for an hour after the work, so a machine whose clock is behind does not repeat it.
+/// let jobs = SharedLock::new(&redis).with_min_hold(Duration::from_secs(3600))?;
+///
 /// // Every machine calls this at midnight, and one of them does the work.
-/// if locks.try_run("invoices", |fence| send_invoices(fence)).await?.is_none() {
+/// if jobs.try_run("invoices", |fence| send_invoices(fence)).await?.is_none() {
 ///     println!("another machine sends the invoices");
 /// }
 /// # Ok(())
 /// # }
 /// ```
 ///
+/// Without [`with_min_hold`](Self::with_min_hold), the lock is free as soon as the work ends. That is right for work
+/// that may run often, but only once at a time.
+///
 /// # Guarantees
 ///
-/// The lock saves work: as long as Redis keeps its data and all processes run, the work for a key runs
-/// once at a time. The lock is renewed while the work runs. If that fails, the work is dropped before
-/// another process can begin.
+/// As long as Redis keeps its data and all processes run, the work for a key runs once at a time. The lock is renewed
+/// while the work runs. If that fails until the [ttl](Self::with_ttl) ends, the work is dropped before another process
+/// can begin. So a lock survives an outage of almost two thirds of its ttl.
 ///
-/// **Two processes can still work at the same time** for a moment: if Redis loses the lock in a restart
-/// or a failover, or if a process is stopped, or blocks the thread of the work, for longer than the
-/// [ttl](Self::with_ttl) and then goes on. If that does harm, store the fence with the data that the work
-/// changes, and refuse changes with a lower fence. Each holder of a lock has a higher fence than the
-/// holders before, unless the clock of Redis is set back after Redis has lost the last fence, which it keeps for
-/// 8 days.
+/// **Locks need `maxmemory-policy noeviction`.** They have an expiry, so all other policies can evict them.
+///
+/// **Two processes can still work at the same time** for up to a third of the ttl if Redis loses the lock in a restart
+/// or a failover. So they can if a process is stopped, or blocks the thread of the work, for longer than the ttl. If
+/// that does harm, store the fencing token with the data that the work changes, and refuse changes with a lower one.
+///
+/// Each holder of a lock has a higher fencing token than the holders before. If Redis loses its data, that still holds
+/// unless the clock of the new server is behind the last token, which is a time in microseconds. The last tokens take
+/// 64 entries in Redis, however many keys are used.
+#[doc(alias = "mutex", alias = "ShedLock", alias = "Redlock")]
 #[derive(Clone, Debug)]
 pub struct SharedLock {
     redis: Redis,
     ttl: Duration,
+    min_hold: Duration,
 }
 
 impl SharedLock {
-    /// Creates locks with a [ttl](Self::with_ttl) of 10 seconds. The lock of `key` is the entry
-    /// `lock:{:key}` in Redis.
+    /// Creates locks with a [ttl](Self::with_ttl) of 10 seconds. The lock of `key` is the entry `lock:{N}:key` in
+    /// Redis, where N is a hash of the key from 0 to 63.
     pub fn new(redis: &Redis) -> Self {
-        Self { redis: redis.for_leases(), ttl: Duration::from_secs(10) }
+        Self { redis: redis.for_leases(), ttl: Duration::from_secs(10), min_hold: Duration::ZERO }
+    }
+
+    /// Keeps each lock for at least `time` after its work, so that a scheduled job runs once. The default is 0.
+    ///
+    /// Choose more than the machines can be apart when they start the job, and less than the pause between two runs.
+    /// The call returns when the work ends, and Redis keeps the lock.
+    ///
+    /// The time applies once the work has begun, even if it fails, panics, or is canceled. If its process crashes, the
+    /// lock stays for up to one ttl longer. So a job runs **at most once**, and nobody finishes it after a crash.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if `time` is more than 365 days.
+    #[doc(alias = "lockAtLeastFor", alias = "cron")]
+    pub fn with_min_hold(self, time: Duration) -> Result<Self, ConfigError> {
+        if time > LONGEST_HOLD {
+            return Err(ConfigError::new("min_hold", format!("{time:?}"), "at most 365 days"));
+        }
+        Ok(Self { min_hold: time, ..self })
     }
 
     /// Sets how long a lock stays locked after its holder has crashed. The work may take longer.
     ///
-    /// The lock is renewed after each third of this time.
+    /// The lock is renewed after each third of this time. A failed renewal is retried until the time ends.
     ///
     /// # Errors
     ///
@@ -64,7 +97,7 @@ impl SharedLock {
         validate_ttl(ttl).map(|()| Self { ttl, ..self })
     }
 
-    /// Waits until the lock of `key` is free, and runs `work` with its fence.
+    /// Waits until the lock of `key` is free, and runs `work` with its fencing token.
     ///
     /// Waiting callers ask Redis about 20 times per second, and take the lock in no particular order.
     /// If you drop the future, the lock is released in the background.
@@ -78,18 +111,20 @@ impl SharedLock {
         key: &str,
         work: impl FnOnce(u64) -> F,
     ) -> Result<F::Output, RedisError> {
-        let (mut random, mut pause) = (Random::from_entropy(), Duration::from_millis(5));
+        let mut random = Random::from_entropy();
+        let mut pause = Duration::from_millis(5);
         loop {
-            if let Some((lease, fence)) = Lease::acquire(&self.redis, key, self.ttl).await? {
-                return lease.hold(work(fence)).await;
+            if let Some((lease, fence)) = self.acquire(key).await? {
+                return lease.hold(|| work(fence)).await;
             }
+
             // Random, so that processes do not ask at the same time.
             sleep(random.up_to(pause)).await;
             pause = (pause * 2).min(Duration::from_millis(100));
         }
     }
 
-    /// Runs `work` like [`run`](Self::run), or returns `None` at once if the lock is not free.
+    /// Runs `work` like [`run`](Self::run), or returns `None` immediately if the lock is not free.
     ///
     /// # Errors
     ///
@@ -99,9 +134,13 @@ impl SharedLock {
         key: &str,
         work: impl FnOnce(u64) -> F,
     ) -> Result<Option<F::Output>, RedisError> {
-        match Lease::acquire(&self.redis, key, self.ttl).await? {
-            Some((lease, fence)) => lease.hold(work(fence)).await.map(Some),
+        match self.acquire(key).await? {
+            Some((lease, fence)) => lease.hold(|| work(fence)).await.map(Some),
             None => Ok(None),
         }
+    }
+
+    async fn acquire(&self, key: &str) -> Result<Option<(Lease, u64)>, RedisError> {
+        Lease::acquire(&self.redis, key, self.ttl, self.min_hold).await
     }
 }

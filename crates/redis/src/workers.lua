@@ -1,7 +1,13 @@
--- Leases a worker, or renews a lease. `workers.rs` describes the arguments and the replies.
+-- Leases a worker, renews a lease, or releases it. `workers.rs` reads the replies.
+--
+-- ARGV: the ttl and the number of workers. A renewal adds the worker, its fence, and the end of its lease. A release
+-- also adds the time from which the next holder may make ids.
 --
 -- The field of a worker holds its last fence and the end of its lease. All times are in microseconds.
 local call, key = redis.call, KEYS[1]
+-- A full Redis lets a script continue once it has run a write command, and the hash has a bounded size.
+call('PERSIST', key)
+
 local time = call('TIME')
 local now = time[1] * 1000000 + time[2]
 -- After a failover or a restart, the last writes may be lost. The replication id changes in both cases.
@@ -28,6 +34,11 @@ if ARGV[3] then
   local worker, fence, ends = ARGV[3], tonumber(ARGV[4]), tonumber(ARGV[5])
   -- A lower fence means that the lease was lost. Nobody else has got the worker since.
   if read(worker) > fence or ends <= now then return {} end
+  if ARGV[6] then
+    -- The higher fence refuses a renewal that arrives late.
+    write(worker, fence + 1, tonumber(ARGV[6]))
+    return {}
+  end
   ends = math.max(ends, now + ttl)
   write(worker, fence, ends)
   return { worker, fence, 0, ends }

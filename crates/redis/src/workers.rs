@@ -6,9 +6,14 @@ use voussoir_idgen::WorkerLease;
 use crate::connection::{Redis, Script};
 use crate::error::{RedisError, WorkerError};
 
-static SCRIPT: Script = Script::new(include_str!("workers.lua"));
+const CODE: &str = include_str!("workers.lua");
+
+/// A repeat would take a second worker.
+static LEASE: Script = Script::new(CODE);
+static RENEW_OR_RELEASE: Script = Script::new(CODE).idempotent().urgent();
 
 /// Worker numbers that processes lease from a hash in Redis.
+#[derive(Clone)]
 pub(crate) struct Workers {
     pub(crate) redis: Redis,
     pub(crate) key: String,
@@ -20,7 +25,7 @@ pub(crate) struct Workers {
 impl Workers {
     /// Leases a free worker. Returns how long to wait if Redis may have lost leases that are in use.
     pub(crate) async fn lease(&self) -> Result<Result<WorkerLease, Duration>, WorkerError> {
-        match self.run(&[]).await?[..] {
+        match self.run(&LEASE, &[]).await?[..] {
             [after] => Ok(Err(Duration::from_micros(after))),
             [_, after] => Err(WorkerError::NoneFree { retry_after: Duration::from_micros(after) }),
             ref reply => Ok(Ok(read_lease(reply).ok_or(RedisError::InvalidReply)?)),
@@ -32,15 +37,30 @@ impl Workers {
         &self,
         lease: &WorkerLease,
     ) -> Result<Option<WorkerLease>, RedisError> {
-        let until = lease.until().as_nanos().div_ceil(1000);
-        let reply = self.run(&[lease.worker(), lease.fence(), until]).await?;
+        let arguments = [lease.worker(), lease.fence(), micros(lease.until())];
+        let reply = self.run(&RENEW_OR_RELEASE, &arguments).await?;
         Ok(read_lease(&reply))
     }
 
-    async fn run(&self, lease: &[u64]) -> Result<Vec<u64>, RedisError> {
-        let ttl = self.ttl.as_micros() as u64;
-        self.redis.run(&SCRIPT, &[&self.key], (ttl, self.count, lease)).await
+    /// Ends a lease whose ids carry times before `high_water`.
+    pub(crate) async fn release(
+        &self,
+        lease: &WorkerLease,
+        high_water: Nanos,
+    ) -> Result<(), RedisError> {
+        let free_from = micros(high_water.min(lease.until()));
+        let arguments = [lease.worker(), lease.fence(), micros(lease.until()), free_from];
+        self.run(&RENEW_OR_RELEASE, &arguments).await.map(drop)
     }
+
+    async fn run(&self, script: &'static Script, lease: &[u64]) -> Result<Vec<u64>, RedisError> {
+        let ttl = self.ttl.as_micros() as u64;
+        self.redis.run(script, &[&self.key], (ttl, self.count, lease)).await
+    }
+}
+
+fn micros(time: Nanos) -> u64 {
+    time.as_nanos().div_ceil(1000)
 }
 
 fn read_lease(reply: &[u64]) -> Option<WorkerLease> {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use service::Error;
 use voussoir::idgen::{ClockPolicy, Layout, Snowflake};
 #[cfg(feature = "redis")]
-use voussoir::redis::{LeasedSnowflake, Redis};
+use voussoir::redis::LeasedSnowflake;
 
 use crate::error::{FeedError, Result};
 
@@ -30,7 +30,7 @@ impl Ids {
         #[cfg(feature = "redis")]
         if let Some(url) = redis {
             tracing::info!("leasing a worker number, which takes {LEASE:?} if Redis is empty");
-            let redis = Redis::connect(url).await?;
+            let redis = service::limits::connect(url).await?;
             return Ok(Self::Leased(LeasedSnowflake::start(&redis, "feed", builder, LEASE).await?));
         }
         Ok(Self::Alone(builder.worker(0).build()?))
@@ -43,5 +43,16 @@ impl Ids {
             Self::Leased(ids) => ids.next().await,
         };
         id.map(i64::from).map_err(FeedError::unavailable)
+    }
+
+    /// Frees the worker number for the next node.
+    #[cfg_attr(not(feature = "redis"), allow(clippy::unused_async, clippy::unused_self))]
+    pub(crate) async fn release(&self) {
+        #[cfg(feature = "redis")]
+        if let Self::Leased(ids) = self
+            && let Err(error) = ids.release().await
+        {
+            tracing::warn!(%error, "the worker number stays leased for {LEASE:?}");
+        }
     }
 }

@@ -59,7 +59,10 @@ pub async fn start(options: Options) -> Result<Running, Error> {
     let routes = api::ignore_final_slash(signals.watch(app.accounts.serve(routes)));
     let shutdown = Shutdown::default();
     let running = Running::start(options.service.listen(7900), routes, shutdown.clone()).await?;
-    shutdown.spawn(work::run(app));
+    shutdown.spawn(work::run(Arc::clone(&app)));
     welcome.print(running.address());
-    Ok(running.at_stop(async move { tracing::info!("{signals}") }))
+    Ok(running.at_stop(async move {
+        app.ids.release().await;
+        tracing::info!("{signals}");
+    }))
 }

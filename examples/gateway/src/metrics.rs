@@ -10,6 +10,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::info::Info;
 use prometheus_client::registry::Registry;
 use service::signals::register;
+use voussoir::redis::Redis;
 
 use crate::call_metrics::CallFamilies;
 use crate::config::Tls;
@@ -62,6 +63,10 @@ impl Metrics {
             expiry: register(all, "certificate_expiry_time_seconds", "First end since 1970"),
             registry,
         }
+    }
+
+    pub(crate) fn watch_redis(&mut self, redis: &Redis) {
+        service::limits::register_metrics(&mut self.registry, redis);
     }
 
     pub(crate) fn count_problem(&self, name: &'static str) {

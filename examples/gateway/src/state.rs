@@ -60,7 +60,12 @@ struct Sources {
 
 impl State {
     pub(crate) fn new(config: Config, demo: Option<Demo>) -> Result<Self, Error> {
-        let (metrics, shutdown) = (Metrics::new(), Shutdown::default());
+        let mut metrics = Metrics::new();
+        if let Some(redis) = &config.redis {
+            metrics.watch_redis(redis);
+        }
+
+        let shutdown = Shutdown::default();
         let plan = Plan::new(&config, None, &metrics)?;
         plan.clusters.values().for_each(|cluster| health::start(cluster, &shutdown));
         metrics.note_certificates(&config.tls);

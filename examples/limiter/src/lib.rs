@@ -66,8 +66,14 @@ pub async fn start(options: Options) -> Result<Running, Error> {
         .route("/resp", get(async move || Json(resp.port())))
         .route("/lanes", post(lanes::judge))
         .route("/", get(async || page));
-    let (router, shutdown) =
-        (Signals::new("limiter", OBJECTIVE).watch(router), Shutdown::default());
+
+    let mut registry = service::process::registry();
+    if let Backend::Redis(redis, _) = &backend {
+        service::limits::register_metrics(&mut registry, redis);
+    }
+    let router = Signals::with_registry(registry, "limiter", OBJECTIVE).watch(router);
+
+    let shutdown = Shutdown::default();
     let running = Running::start(options.listen, router, shutdown.clone()).await?;
     tokio::spawn(serve_redis_clients(listener, throttle, clients, shutdown));
     Ok(if options.rules.is_some() { running.at_hangup(move || file.reload()) } else { running })

@@ -1,23 +1,74 @@
-//! The connection to Redis for limits and idempotency keys that several nodes share.
+//! The connection to Redis for the limits, ids, and idempotency keys that several nodes share, and its metrics.
 
+use std::fmt;
+
+use prometheus_client::collector::Collector;
+use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
+use prometheus_client::metrics::counter::ConstCounter;
+use prometheus_client::metrics::gauge::ConstGauge;
+use prometheus_client::registry::Registry;
 use voussoir::ratelimit::{RateLimiter, TokenBucket};
-use voussoir::redis::Redis;
+use voussoir::redis::{Redis, RedisError};
 
 use crate::Error;
 
-/// Connects to Redis, or later if it is down. Logs at most one failed call per second.
+/// Connects to Redis, or later if it is down.
+///
+/// The library logs the begin and the end of each outage. This adds at most one failed call per second while Redis is
+/// available, such as one for a key of another type.
 ///
 /// # Errors
 ///
-/// Returns an error if the URL is invalid.
+/// Returns an error if the URL, the password, or the ACL is wrong.
 pub async fn connect(url: &str) -> Result<Redis, Error> {
-    let redis = Redis::connect(url).await.or_else(|error| {
-        Redis::connect_lazy(url).inspect(|_| tracing::error!(%error, "starting without Redis"))
-    });
+    let redis = match Redis::connect(url).await {
+        Ok(redis) => redis,
+        Err(error @ RedisError::InvalidSetup { .. }) => {
+            return Err(format!("invalid --redis: {error}").into());
+        }
+        Err(error) => {
+            tracing::error!(%error, "starting without Redis");
+            Redis::connect_lazy(url)?
+        }
+    };
+
     let warnings = RateLimiter::new(TokenBucket::per_second(1));
-    Ok(redis.map_err(|error| format!("invalid --redis: {error}"))?.with_observer(move |error| {
-        if warnings.check("all").is_allowed() {
-            tracing::warn!(%error, "cannot use Redis");
+    let watched = redis.clone();
+    Ok(redis.with_observer(move |error| {
+        if watched.stats().is_available && warnings.check("all").is_allowed() {
+            tracing::warn!(%error, "a call to Redis has failed");
         }
     }))
+}
+
+/// Adds the metrics of a connection. Their names start with `redis`.
+pub fn register_metrics(all: &mut Registry, redis: &Redis) {
+    all.sub_registry_with_prefix("redis").register_collector(Box::new(Stats(redis.clone())));
+}
+
+#[derive(Debug)]
+struct Stats(Redis);
+
+impl Collector for Stats {
+    fn encode(&self, mut to: DescriptorEncoder<'_>) -> fmt::Result {
+        let stats = self.0.stats();
+        let mut encode = |name, help, metric: &dyn EncodeMetric| {
+            metric.encode(to.encode_descriptor(name, help, None, metric.metric_type())?)
+        };
+
+        let available = ConstGauge::new(i64::from(stats.is_available));
+        encode("available", "0 during an outage", &available)?;
+
+        let counters = [
+            ("outages", "Times that Redis became unavailable", stats.outages),
+            ("fallback_decisions", "Decisions of limiters without Redis", stats.fallback_decisions),
+            ("failed_calls", "Calls that failed", stats.failed_calls),
+            ("overloaded_calls", "Calls whose queue timeout expired", stats.overloaded_calls),
+            ("connections", "Connections that were opened", stats.connections),
+        ];
+        for (name, help, count) in counters {
+            encode(name, help, &ConstCounter::new(count))?;
+        }
+        Ok(())
+    }
 }

@@ -63,7 +63,11 @@ struct Metrics {
 impl Signals {
     /// Creates the signals. Their names start with the name of the system, next to those of the process.
     pub fn new(system: &str, objective: Objective) -> Self {
-        let mut registry = crate::process::registry();
+        Self::with_registry(crate::process::registry(), system, objective)
+    }
+
+    /// Like [`new`](Self::new), but adds the signals to a [registry](crate::process::registry) that has other metrics.
+    pub fn with_registry(mut registry: Registry, system: &str, objective: Objective) -> Self {
         let all = registry.sub_registry_with_prefix(system);
         let latency = Family::new_with_constructor((|| Histogram::new(BUCKETS)) as fn() -> _);
         let help = "Time to the head of the response";

@@ -1,24 +1,13 @@
-//! Limits in a Redis Cluster.
+//! Limits and locks in a Redis Cluster.
 
-use std::process::Command;
 use std::time::{Duration, Instant};
 
-use redis::cluster::ClusterClient;
-use voussoir_redis::{Redis, SharedLock};
+use futures_util::future::join_all;
+use voussoir_redis::SharedLock;
 
+use crate::deployment::{cluster, cluster_url};
+use crate::eventually;
 use crate::server::Server;
-
-fn nodes() -> Option<Vec<Server>> {
-    // The last port must leave room for that of the cluster's own connections, 10,000 higher.
-    let options = ["--cluster-enabled", "yes"];
-    let servers: Vec<_> = (0..3).map(|_| Server::start(&options)).collect::<Option<_>>()?;
-    let addresses = servers.iter().map(|server| server.url().replace("redis://", ""));
-    let mut command = Command::new("redis-cli");
-    command.args(["--cluster", "create"]).args(addresses).arg("--cluster-yes");
-    let output = command.output().unwrap();
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
-    Some(servers)
-}
 
 /// Sends a command to the node itself and returns its answer as text.
 fn ask(server: &Server, command: &[&str]) -> String {
@@ -28,12 +17,11 @@ fn ask(server: &Server, command: &[&str]) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn exactly_the_limit_passes_while_a_slot_moves() {
-    let Some(servers) = nodes() else { return };
-    let client = ClusterClient::new(servers.iter().map(Server::url)).unwrap();
-    let connection = client.get_async_connection().await.unwrap();
-    let redis = Redis::new(connection).with_timeout(Duration::from_secs(20));
+    let Some(servers) = cluster(3, 0, Vec::new) else { return };
+    let redis = crate::try_connect(&cluster_url(&servers[..1])).await.unwrap();
+    let redis = redis.with_timeout(Duration::from_secs(20));
     let limiter = crate::options("fixed 3000/365day, log 3000/day").build(&redis).unwrap();
-    // A cluster ignores empty braces, which would put a lock and its fence on different nodes.
+    // Braces in a key must not put a lock and its fence on different nodes.
     for key in ["", "}x"] {
         SharedLock::new(&redis).run(key, async |_| ()).await.unwrap();
     }
@@ -90,4 +78,37 @@ async fn exactly_the_limit_passes_while_a_slot_moves() {
     let allowed = load.await.unwrap();
     assert!(moved > 0);
     assert_eq!(allowed, 3_000);
+}
+
+#[tokio::test]
+async fn a_frozen_node_affects_only_its_own_keys() {
+    let Some(servers) = cluster(3, 0, Vec::new) else { return };
+    let redis = crate::try_connect(&cluster_url(&servers)).await.unwrap();
+    let redis = redis.with_timeout(Duration::from_millis(500));
+    let limiter = crate::options("1000000/day").build(&redis).unwrap();
+    let locks = SharedLock::new(&redis).with_min_hold(Duration::from_millis(1)).unwrap();
+    let call = async |key: usize| match key % 2 {
+        0 => limiter.check(&key.to_string()).await.is_allowed(),
+        _ => locks.run(&key.to_string(), async |_| ()).await.is_ok(),
+    };
+
+    let mut is_elsewhere = Vec::new();
+    for key in 0..40 {
+        servers[0].run("CONFIG RESETSTAT");
+        assert!(call(key).await);
+        is_elsewhere
+            .push(!servers[0].query::<String>("INFO commandstats").contains("cmdstat_eval"));
+    }
+    assert!(is_elsewhere.contains(&true) && is_elsewhere.contains(&false));
+
+    // The calls of the first rounds wait for the node, and those of the later ones fail fast.
+    servers[0].signal("-STOP");
+    for round in 0..5 {
+        assert_eq!(join_all((0..40).map(call)).await, is_elsewhere, "round {round}");
+    }
+    assert!(!redis.stats().is_available);
+
+    servers[0].signal("-CONT");
+    eventually("the node is back", async || redis.stats().is_available).await;
+    assert!(!join_all((0..40).map(call)).await.contains(&false));
 }

@@ -1,13 +1,12 @@
 //! The answers that callers get while the server fails.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
-use tokio::sync::watch;
-use voussoir_redis::{Redis, SharedLimiter, SharedLock, WhenDown};
+use voussoir_redis::{Redis, SharedLimiter, WhenDown};
 
 use crate::server::Server;
 
@@ -25,7 +24,7 @@ fn limiter(redis: &Redis) -> SharedLimiter {
 struct Seen {
     shared: u32,
     alone: u32,
-    /// Calls that waited for more than a fifth of the timeout.
+    /// Calls that waited for the whole timeout.
     waited: u32,
     longest: Duration,
     last_alone: Option<Duration>,
@@ -37,7 +36,7 @@ async fn watch(limiter: &SharedLimiter, time: Duration) -> Seen {
         let begin = Instant::now();
         let decision = limiter.check("ada").await;
         seen.longest = seen.longest.max(begin.elapsed());
-        seen.waited += u32::from(begin.elapsed() > TIMEOUT / 5);
+        seen.waited += u32::from(begin.elapsed() >= TIMEOUT);
         if decision.is_allowed() {
             seen.shared += 1;
         } else {
@@ -59,11 +58,10 @@ async fn nobody_waits_for_a_server_that_was_killed() {
     assert!(seen.shared == 0 && seen.longest < TIMEOUT + SLACK, "{seen:?}");
     server.restart();
     let seen = watch(&limiter, Duration::from_secs(3)).await;
-    // A waiting reconnection and the breaker delay the first answer.
     assert!(seen.last_alone.is_none_or(|last| last < Duration::from_millis(1500)), "{seen:?}");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn few_callers_wait_for_a_server_that_hangs() {
     let Some(server) = Server::start(&[]) else { return };
     let limiter = limiter(&Redis::connect(&server.url()).await.unwrap());
@@ -72,8 +70,8 @@ async fn few_callers_wait_for_a_server_that_hangs() {
     let seen = watch(&limiter, Duration::from_secs(2)).await;
     server.signal("-CONT");
     assert!(seen.shared <= 1 && seen.longest < TIMEOUT + SLACK, "{seen:?}");
-    // 5 until the breaker opens, and one every 500 ms.
-    assert!(seen.waited <= 5 + 4 + 3, "{seen:?}");
+    // Two wait for Redis. A busy machine delays a few others.
+    assert!(seen.waited <= 2 + 5, "{seen:?}");
     let seen = watch(&limiter, Duration::from_secs(3)).await;
     assert!(seen.last_alone.is_none_or(|last| last < Duration::from_millis(1500)), "{seen:?}");
 }
@@ -181,97 +179,12 @@ async fn a_dropped_call_leaves_the_connection_usable() {
     }
 }
 
-/// An address that leads to another server when [`Proxy::set_target`] is called. Earlier connections stay.
-struct Proxy {
-    url: String,
-    target: Arc<Mutex<String>>,
-    /// Stops all connections without closing them.
-    stop: watch::Sender<()>,
-}
-
-impl Proxy {
-    async fn start(server: &Server) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let url = format!("redis://{}", listener.local_addr().unwrap());
-        let target = Arc::new(Mutex::new(String::new()));
-        let proxy = Self { url, target: target.clone(), stop: watch::Sender::new(()) };
-        proxy.set_target(server);
-        let stop = proxy.stop.subscribe();
-        tokio::spawn(async move {
-            while let Ok((mut client, _)) = listener.accept().await {
-                let address = target.lock().unwrap().clone();
-                let mut server = tokio::net::TcpStream::connect(address).await.unwrap();
-                let mut stop = stop.clone();
-                stop.mark_unchanged();
-                tokio::spawn(async move {
-                    tokio::select! {
-                        _ = tokio::io::copy_bidirectional(&mut client, &mut server) => {}
-                        _ = stop.changed() => std::future::pending().await,
-                    }
-                });
-            }
-        });
-        proxy
-    }
-
-    fn set_target(&self, server: &Server) {
-        *self.target.lock().unwrap() = server.url().replace("redis://", "");
-    }
-}
-
 async fn wait_until_shared(limiter: &SharedLimiter) {
     let start = Instant::now();
-    while limiter.check("ada").await.is_allowed() {}
     while !limiter.check("ada").await.is_allowed() {
         assert!(start.elapsed() < Duration::from_secs(20), "the old connection is still in use");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
-}
-
-/// The machine of a server may vanish without closing its connections, and another one takes its address.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_dead_connection_is_replaced() {
-    let Some(server) = Server::start(&[]) else { return };
-    let proxy = Proxy::start(&server).await;
-    let limiter = limiter(&Redis::connect(&proxy.url).await.unwrap());
-    assert!(limiter.check("ada").await.is_allowed());
-    proxy.stop.send(()).unwrap();
-    wait_until_shared(&limiter).await;
-}
-
-/// As after a failover: the name leads to the new primary, and the old one keeps its connections.
-fn fail_over(proxy: &Proxy, old: &Server, new: &Server) {
-    let port = new.url().rsplit(':').next().unwrap().to_owned();
-    let mut replica_of = redis::cmd("REPLICAOF");
-    replica_of.arg("127.0.0.1").arg(port).exec(&mut old.connection()).unwrap();
-    proxy.set_target(new);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_server_that_has_become_a_replica_is_left() {
-    let (Some(old), Some(new)) = (Server::start(&[]), Server::start(&[])) else { return };
-    let proxy = Proxy::start(&old).await;
-    let limiter = limiter(&Redis::connect(&proxy.url).await.unwrap());
-    assert!(limiter.check("ada").await.is_allowed());
-    fail_over(&proxy, &old, &new);
-    wait_until_shared(&limiter).await;
-}
-
-/// The replica answers the release after each refused claim, so there are never 5 failures in a row.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_replica_is_also_left_by_a_process_that_only_takes_locks() {
-    let (Some(old), Some(new)) = (Server::start(&[]), Server::start(&[])) else { return };
-    let proxy = Proxy::start(&old).await;
-    let lock = SharedLock::new(&Redis::connect(&proxy.url).await.unwrap());
-    fail_over(&proxy, &old, &new);
-
-    let start = Instant::now();
-    while lock.try_run("key", async |_| ()).await.is_err() {
-        assert!(start.elapsed() < Duration::from_secs(20), "the old connection is still in use");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-    let has_fence = redis::cmd("EXISTS").arg("lock:{:key}:fence").query(&mut new.connection());
-    assert_eq!(has_fence, Ok(true));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -342,7 +255,7 @@ async fn without_redis_processes_continue_from_what_they_saw() {
 
 /// Redis also holds a cache, whose entries live longer than the limit.
 #[tokio::test]
-async fn the_recommended_eviction_policy_keeps_limits_in_use() {
+async fn volatile_lru_keeps_limits_that_are_in_use() {
     let Some(server) = Server::start(&["--maxmemory-policy", "volatile-lru", "--maxmemory", "8mb"])
     else {
         return;

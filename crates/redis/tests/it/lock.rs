@@ -5,10 +5,23 @@ use std::time::{Duration, Instant};
 
 use tokio::task::{JoinSet, yield_now};
 use tokio::time::{sleep, timeout};
-use voussoir_redis::{RedisError, SharedLock};
+use voussoir_redis::{Redis, RedisError, SharedLock};
 
+use crate::deployment::DURABLE;
 use crate::server::Server;
-use crate::{connect, poll_times};
+use crate::{connect, eventually, poll_times};
+
+const MINUTE: Duration = Duration::from_secs(60);
+
+/// Returns the only entry whose name matches `pattern`.
+fn entry(server: &Server, pattern: &str) -> String {
+    let [name] = server.query(&format!("KEYS {pattern}"));
+    name
+}
+
+fn time_to_live(server: &Server, key: &str) -> Duration {
+    Duration::from_millis(server.query(&format!("PTTL {}", entry(server, &format!("*:{key}")))))
+}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_task_works_at_a_time_and_fences_increase() {
@@ -47,7 +60,7 @@ async fn fences_increase_if_redis_loses_its_data_or_its_clock_is_set_back() {
     assert!(second > first);
     // As if the last holder had locked an hour later.
     let later = second + 3_600_000_000;
-    redis::cmd("SET").arg("lock:{:key}:fence").arg(later).exec(&mut server.connection()).unwrap();
+    server.run(&format!("SET {} {later}", entry(&server, "lock:*}")));
     assert_eq!(fence().await, later + 1);
     assert_eq!(fence().await, later + 2);
 }
@@ -64,7 +77,7 @@ async fn a_stopped_holder_is_replaced_and_cannot_release_the_new_lock() {
     let stopped = std::thread::spawn(move || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         runtime.block_on(async {
-            let redis = voussoir_redis::Redis::connect(&url).await.unwrap();
+            let redis = Redis::connect(&url).await.unwrap();
             let lock = SharedLock::new(&redis.with_timeout(Duration::from_secs(5)));
             let work = async |fence| {
                 started.send(fence).unwrap();
@@ -110,7 +123,7 @@ async fn a_holder_that_loses_the_lock_stops_working() {
     let lock =
         SharedLock::new(&connect(&server).await).with_ttl(Duration::from_millis(500)).unwrap();
     let remove = async |_| {
-        redis::cmd("DEL").arg("lock:{:key}").exec(&mut server.connection()).unwrap();
+        server.run(&format!("DEL {}", entry(&server, "*:key")));
         pending::<()>().await;
     };
     let limit = Duration::from_secs(20);
@@ -144,12 +157,13 @@ async fn a_future_that_is_dropped_at_any_await_releases_the_lock() {
 #[tokio::test]
 async fn a_lock_whose_release_fails_is_released_when_the_server_is_back() {
     let Some(server) = Server::start(&[]) else { return };
-    let redis = voussoir_redis::Redis::connect(&server.url()).await.unwrap();
+    let redis = Redis::connect(&server.url()).await.unwrap();
     let lock = SharedLock::new(&redis).with_ttl(Duration::from_secs(3600)).unwrap();
     let work = async |_| {
         server.signal("-STOP");
         // Until calls are no longer sent.
-        while !matches!(lock.try_run("other", async |_| ()).await, Err(RedisError::Open(_))) {}
+        let attempt = async || lock.try_run("other", async |_| ()).await;
+        while !matches!(attempt().await, Err(RedisError::Unavailable { .. })) {}
     };
     lock.run("key", work).await.unwrap();
     server.signal("-CONT");
@@ -159,14 +173,89 @@ async fn a_lock_whose_release_fails_is_released_when_the_server_is_back() {
 }
 
 #[tokio::test]
-async fn a_ttl_of_zero_is_rejected_and_a_fence_outlives_a_week() {
+async fn invalid_times_are_rejected() {
+    let lock = SharedLock::new(&Redis::connect_lazy("redis://127.0.0.1:1").unwrap());
+    assert_eq!(lock.clone().with_ttl(Duration::ZERO).unwrap_err().option(), "ttl");
+    assert_eq!(lock.with_min_hold(Duration::MAX).unwrap_err().option(), "min_hold");
+}
+
+#[tokio::test]
+async fn fencing_tokens_take_bounded_memory() {
     let Some(server) = Server::start(&[]) else { return };
     let lock = SharedLock::new(&connect(&server).await);
-    lock.run("key", async |_| ()).await.unwrap();
-    let seconds: u32 =
-        redis::Cmd::ttl("lock:{:key}:fence").query(&mut server.connection()).unwrap();
-    assert!(seconds > 7 * 86_400);
-    assert_eq!(lock.with_ttl(Duration::ZERO).unwrap_err().option(), "ttl");
+
+    let orders = (0..600).map(async |order| lock.run(&format!("{order}"), async |_| ()).await);
+    assert!(futures_util::future::join_all(orders).await.iter().all(Result::is_ok));
+    assert_eq!(server.query::<u32>("DBSIZE"), 64);
+}
+
+#[tokio::test]
+async fn three_machines_run_a_job_once_also_after_a_night_without_traffic() {
+    let Some(server) = Server::start(&[]) else { return };
+    let mut machines = Vec::new();
+    for _ in 0..3 {
+        machines.push(SharedLock::new(&connect(&server).await).with_min_hold(MINUTE).unwrap());
+    }
+
+    for night in ["monday", "tuesday"] {
+        let runs = (0..).zip(&machines).map(async |(index, machine)| {
+            sleep(Duration::from_millis(300) * index).await;
+            machine.try_run(night, |_| sleep(Duration::from_millis(100))).await.unwrap()
+        });
+        let runs = futures_util::future::join_all(runs).await;
+        assert_eq!(runs.into_iter().flatten().count(), 1, "{night}");
+
+        // Redis closes idle connections, and the machines have not looked at theirs since.
+        server.run("CLIENT KILL TYPE normal");
+    }
+}
+
+#[tokio::test]
+async fn the_minimum_hold_applies_however_the_work_ends() {
+    let Some(server) = Server::start(&[]) else { return };
+    let lock = SharedLock::new(&connect(&server).await).with_ttl(10 * MINUTE).unwrap();
+    let lock = lock.with_min_hold(60 * MINUTE).unwrap();
+
+    for ending in ["return", "panic", "cancel", "crash"] {
+        let (began, has_begun) = tokio::sync::oneshot::channel();
+        let work = async move |_| {
+            began.send(()).unwrap();
+            match ending {
+                "return" => {}
+                "panic" => std::panic::resume_unwind(Box::new(())),
+                _ => pending().await,
+            }
+        };
+        let holder = lock.clone();
+        let task = tokio::spawn(async move { holder.try_run(ending, work).await });
+        has_begun.await.unwrap();
+        if ending == "cancel" {
+            task.abort();
+        }
+
+        // Redis cannot tell a holder that still works from one that has crashed.
+        let most = if ending == "crash" { 70 * MINUTE } else { 60 * MINUTE };
+        eventually(ending, async || time_to_live(&server, ending) <= most).await;
+        assert!(time_to_live(&server, ending) > most - MINUTE, "{ending}");
+        assert!(lock.try_run(ending, async |_| ()).await.unwrap().is_none(), "{ending}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lock_of_ten_seconds_survives_a_restart_of_one_second() {
+    let Some(mut server) = Server::start(DURABLE) else { return };
+    let lock = SharedLock::new(&Redis::connect(&server.url()).await.unwrap());
+
+    // The first renewal, after 3.3 s, finds no server.
+    let work = async |_| {
+        sleep(Duration::from_millis(2_800)).await;
+        server.kill();
+        sleep(Duration::from_secs(1)).await;
+        server.restart();
+        let is_renewed = async || time_to_live(&server, "export") > Duration::from_secs(9);
+        eventually("the lock is renewed", is_renewed).await;
+    };
+    lock.run("export", work).await.unwrap();
 }
 
 #[tokio::test]

@@ -2,15 +2,23 @@
 
 mod busy;
 mod cluster;
+mod deployment;
 mod faults;
 mod idempotency;
 mod limits;
 mod lock;
+mod matrix;
 mod newcomer;
 mod oracle;
+mod overload;
+mod proxy;
+mod recovery;
 mod rules;
+mod sentinel;
 mod server;
+mod setup;
 mod snowflake;
+mod visibility;
 
 use std::future::{Future, poll_fn};
 use std::pin::pin;
@@ -19,7 +27,7 @@ use std::time::Duration;
 
 use server::Server;
 use voussoir_ratelimit::{Limit, Plan};
-use voussoir_redis::{Redis, SharedLimiter, SharedLimiterBuilder, WhenDown};
+use voussoir_redis::{Redis, RedisError, SharedLimiter, SharedLimiterBuilder, WhenDown};
 
 /// Returns a plan with the limits in `text`, which commas separate.
 fn plan(name: &str, text: &str) -> Plan {
@@ -35,7 +43,31 @@ fn options(limits: &str) -> SharedLimiterBuilder {
 
 /// Connects as another process would. Waits longer than usual, because the machine may be busy.
 async fn connect(server: &Server) -> Redis {
-    Redis::connect(&server.url()).await.unwrap().with_timeout(Duration::from_secs(5))
+    patient(try_connect(&server.url()).await.unwrap())
+}
+
+fn patient(redis: Redis) -> Redis {
+    redis.with_timeout(Duration::from_secs(5)).with_queue_timeout(Duration::from_secs(60))
+}
+
+/// Like `Redis::connect`, but tries again if a busy machine has used up its time.
+async fn try_connect(url: &str) -> Result<Redis, RedisError> {
+    for _ in 0..10 {
+        match Redis::connect(url).await {
+            Err(RedisError::Unavailable { .. } | RedisError::TimedOut(_)) => {}
+            result => return result,
+        }
+    }
+    Redis::connect(url).await
+}
+
+/// Waits for a condition that tasks of this runtime bring about.
+async fn eventually(state: &str, mut is_reached: impl AsyncFnMut() -> bool) {
+    let start = std::time::Instant::now();
+    while !is_reached().await {
+        assert!(start.elapsed() < Duration::from_secs(30), "waited in vain until {state}");
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
 }
 
 /// Polls a future up to `times` times, and drops it if it is not ready then.

@@ -10,25 +10,6 @@ use crate::server::Server;
 use crate::{connect, options};
 
 #[tokio::test]
-async fn errors_say_why_a_connection_cannot_be_used() {
-    let Some(server) = Server::start(&["--requirepass", "secret"]) else { return };
-    let node = Server::start(&["--cluster-enabled", "yes"]).unwrap();
-    let cases = [
-        ("localhost:6379".to_owned(), "expected redis://host:port"),
-        ("rediss://localhost".to_owned(), "a TLS feature of the `redis` crate"),
-        ("redis://127.0.0.1:1".to_owned(), "Connection refused"),
-        (server.url(), "Authentication required"),
-        (server.url().replace("://", "://:wrong@"), "invalid username-password pair"),
-        (node.url(), "a node of a cluster: expected `Redis::new`"),
-        (node.url() + "/?protocol=resp3", "a node of a cluster: expected `Redis::new`"),
-    ];
-    for (url, expected) in cases {
-        let error = Redis::connect(&url).await.unwrap_err().to_string();
-        assert!(error.contains(expected) && !error.contains("wrong@"), "{url}: {error}");
-    }
-}
-
-#[tokio::test]
 async fn limits_without_a_state_can_be_combined_with_others() {
     let Some(server) = Server::start(&[]) else { return };
     let redis = connect(&server).await;
@@ -48,7 +29,7 @@ async fn limits_without_a_state_can_be_combined_with_others() {
 async fn the_observer_learns_why_limits_do_not_work() {
     let Some(server) = Server::start(&[]) else { return };
     let control = &mut server.connection();
-    let rules = ["SETUSER", "app", "on", ">pass", "~*", "+ping", "+client"];
+    let rules = ["SETUSER", "app", "on", ">pass", "~*", "+@all"];
     redis::cmd("ACL").arg(&rules).exec(control).unwrap();
     let (errors, observed) = mpsc::channel();
     let url = server.url().replace("://", "://app:pass@") + "/?protocol=resp3";
@@ -56,9 +37,10 @@ async fn the_observer_learns_why_limits_do_not_work() {
     let redis = redis.with_observer(|_| panic!("harms neither the check nor the next observer"));
     let redis = redis.with_observer(move |error| errors.send(error.to_string()).unwrap());
     let limiter = options("1/h").build(&redis).unwrap();
+    server.run("ACL SETUSER app -@scripting");
     assert!(!limiter.check("ada").await.is_allowed());
     let error = observed.try_recv().unwrap();
-    assert!(error.contains("no permissions to run the 'evalsha' command"), "{error}");
+    assert!(error.contains("no permissions to run the 'eval' command"), "{error}");
     redis::cmd("ACL").arg(&["SETUSER", "app", "+@all"]).exec(control).unwrap();
     assert!(limiter.check("ada").await.is_allowed());
     assert!(observed.try_recv().is_err());

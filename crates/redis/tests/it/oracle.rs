@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use redis::aio::{ConnectionLike, MultiplexedConnection};
-use redis::{Arg, Cmd, Pipeline, RedisFuture, Value};
 use voussoir_core::internal::Random;
 use voussoir_core::{ManualClock, Nanos};
 use voussoir_ratelimit::{Decision, RateLimiter};
@@ -12,37 +10,22 @@ use voussoir_redis::Redis;
 use crate::server::Server;
 use crate::{options, plan};
 
-/// A connection that runs the script with the time of a manual clock, and without expiry.
-#[derive(Clone)]
-struct WithClock(MultiplexedConnection, ManualClock);
+/// Returns a connection that runs the script with the time of a manual clock, and without expiry.
+fn connect_with_clock(server: &Server, clock: &ManualClock) -> Redis {
+    let script = include_str!("../../src/limits.lua")
+        .replace("redis.call('TIME')", "{ 0, ARGV[#ARGV] }")
+        .replace("+ 1000)", "+ 1e9)");
+    let hash: String =
+        redis::cmd("SCRIPT").arg("LOAD").arg(script).query(&mut server.connection()).unwrap();
+    let clock = clock.clone();
 
-impl ConnectionLike for WithClock {
-    fn req_packed_command<'a>(&'a mut self, command: &'a Cmd) -> RedisFuture<'a, Value> {
-        let script = include_str!("../../src/limits.lua")
-            .replace("redis.call('TIME')", "{ 0, ARGV[#ARGV] }");
-        let mut changed = redis::cmd("EVAL");
-        changed.arg(script.replace("+ 1000)", "+ 1e9)"));
-        for argument in command.args_iter().skip(2) {
-            if let Arg::Simple(bytes) = argument {
-                changed.arg(bytes);
-            }
+    let url = crate::proxy::rewriting(server, move |words| {
+        if words[0].starts_with(b"EVAL") {
+            words.splice(..2, ["EVALSHA".into(), hash.clone().into()]);
+            words.push((clock.now().as_nanos() / 1000).to_string().into());
         }
-        changed.arg(self.1.now().as_nanos() / 1000);
-        Box::pin(async move { self.0.req_packed_command(&changed).await })
-    }
-
-    fn req_packed_commands<'a>(
-        &'a mut self,
-        _: &'a Pipeline,
-        _: usize,
-        _: usize,
-    ) -> RedisFuture<'a, Vec<Value>> {
-        unreachable!("limits use no pipelines")
-    }
-
-    fn get_db(&self) -> i64 {
-        0
-    }
+    });
+    Redis::connect_lazy(&url).unwrap().with_timeout(Duration::from_secs(10))
 }
 
 fn is_same(one: Decision, other: Decision) -> bool {
@@ -77,11 +60,7 @@ const PLANS: [&str; 11] = [
 async fn random_requests_get_the_answers_of_a_local_limiter() {
     let Some(server) = Server::start(&[]) else { return };
     let clock = ManualClock::new();
-    let config = redis::AsyncConnectionConfig::new().set_response_timeout(None);
-    let client = redis::Client::open(server.url()).unwrap();
-    let connection = client.get_multiplexed_async_connection_with_config(&config).await.unwrap();
-    let redis =
-        Redis::new(WithClock(connection, clock.clone())).with_timeout(Duration::from_secs(10));
+    let redis = connect_with_clock(&server, &clock);
     for (seed, form) in (0..44).zip(PLANS.iter().cycle()) {
         let (mut random, key) = (Random::seeded(seed), seed.to_string());
         let mut below = |end: u32| random.next_u64() as u32 % end;

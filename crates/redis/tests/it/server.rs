@@ -3,8 +3,10 @@
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::process::{Child, Command, Stdio};
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
+use redis::FromRedisValue;
 use tempfile::TempDir;
 
 /// A Redis server on a free port, with its data in a temporary folder. Ends with this value.
@@ -36,6 +38,26 @@ impl Server {
 
     pub(crate) fn url(&self) -> String {
         format!("redis://127.0.0.1:{}", self.port)
+    }
+
+    pub(crate) fn port(&self) -> u16 {
+        self.port
+    }
+
+    /// Runs a command whose words spaces separate.
+    pub(crate) fn query<T: FromRedisValue>(&self, command: &str) -> T {
+        let words: Vec<_> = command.split_whitespace().collect();
+        let reply = redis::Cmd::new().arg(words).query(&mut self.connection());
+        reply.unwrap_or_else(|error| panic!("{command}: {error}"))
+    }
+
+    pub(crate) fn run(&self, command: &str) {
+        self.query::<redis::Value>(command);
+    }
+
+    /// Returns a field of `INFO`.
+    pub(crate) fn info<T: FromRedisValue>(&self, field: &str) -> Option<T> {
+        self.query::<redis::InfoDict>("INFO").get(field)
     }
 
     pub(crate) fn kill(&mut self) {
@@ -86,14 +108,24 @@ impl Drop for Server {
     }
 }
 
-/// Returns a free port. A node of a cluster also needs the port 10,000 higher.
-fn free_port() -> u16 {
+/// Returns a free port. It is below those of outgoing connections, so it stays free while its server restarts.
+pub(crate) fn free_port() -> u16 {
+    static NEXT: AtomicU32 = AtomicU32::new(0);
     loop {
-        let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-        if port.checked_add(10_000).is_some_and(|bus| TcpListener::bind(("127.0.0.1", bus)).is_ok())
-        {
+        let offset = std::process::id().wrapping_mul(499) + NEXT.fetch_add(1, Ordering::Relaxed);
+        let port = 24_000 + (offset % 8_000) as u16;
+        if TcpListener::bind(("127.0.0.1", port)).is_ok() {
             return port;
         }
+    }
+}
+
+/// Waits for a state of a server.
+pub(crate) fn wait_until(state: &str, is_reached: impl Fn() -> bool) {
+    let start = Instant::now();
+    while !is_reached() {
+        assert!(start.elapsed() < Duration::from_secs(60), "waited in vain until {state}");
+        std::thread::sleep(Duration::from_millis(10));
     }
 }
 
@@ -114,6 +146,15 @@ fn program() -> Option<&'static str> {
 
 fn spawn(program: &str, port: u16, folder: &TempDir, options: &[String]) -> Child {
     let mut command = Command::new(program);
-    command.args(["--port", &port.to_string(), "--bind", "127.0.0.1", "--save", "", "--dir"]);
+    if options.iter().any(|option| option == "--sentinel") {
+        // A sentinel needs a file for its state.
+        let file = folder.path().join("sentinel.conf");
+        std::fs::write(&file, "").unwrap();
+        command.arg(file);
+    } else {
+        command.args(["--save", ""]);
+    }
+
+    command.args(["--port", &port.to_string(), "--bind", "127.0.0.1", "--dir"]);
     command.arg(folder.path()).args(options).stdout(Stdio::null()).spawn().unwrap()
 }

@@ -10,7 +10,7 @@ use voussoir_idgen::{Layout, NextError, Snowflake, SnowflakeBuilder, SnowflakeId
 use voussoir_redis::{LeasedSnowflake, Redis, WorkerError};
 
 use crate::server::Server;
-use crate::{REPLICATION, Replica, connect, poll_times, skip_first_wait};
+use crate::{REPLICATION, Replica, connect, eventually, poll_times, skip_first_wait};
 
 const KEY: &str = "workers";
 const SECOND: Duration = Duration::from_secs(1);
@@ -42,7 +42,7 @@ async fn start_all(server: &Server, n: usize, bits: u32, ttl: Duration) -> Vec<L
 async fn workers(generators: &[LeasedSnowflake]) -> HashSet<u64> {
     let mut workers = HashSet::new();
     for ids in generators {
-        let layout = ids.generator().layout();
+        let layout = ids.generator().unwrap().layout();
         workers.insert(layout.parts(ids.next().await.unwrap()).worker);
     }
     workers
@@ -98,7 +98,7 @@ fn process_without_renewals_makes_no_id_of_its_successor() {
         let mut made = Vec::new();
         while Instant::now() < end || made.len() < 1_000_000 {
             let before = made.len();
-            made.extend((0..1_000).map_while(|_| ids.generator().next().ok()));
+            made.extend((0..1_000).map_while(|_| ids.generator().unwrap().next().ok()));
             if made.len() == before && Instant::now() >= end {
                 break;
             }
@@ -121,10 +121,10 @@ fn process_without_renewals_makes_no_id_of_its_successor() {
         let first = first.join().unwrap();
         assert!(!first.is_empty() && !second.is_empty());
         // The old process continues, and finds no free worker.
-        assert!(matches!(old.generator().next(), Err(NextError::LeaseExpired { .. })));
+        assert!(matches!(old.generator().unwrap().next(), Err(NextError::LeaseExpired { .. })));
         stopped.block_on(async { sleep(SECOND / 2).await });
-        assert!(matches!(old.generator().next(), Err(NextError::LeaseExpired { .. })));
-        assert!(new.generator().next().is_ok());
+        assert!(matches!(old.generator().unwrap().next(), Err(NextError::LeaseExpired { .. })));
+        assert!(new.generator().unwrap().next().is_ok());
         [first, second].concat()
     });
     assert!(all.len() >= 1_000_000);
@@ -219,6 +219,54 @@ async fn dropped_start_leaves_the_worker_free_after_one_lease() {
         sleep(retry_after).await;
         start(&redis, 0, SECOND).await.unwrap();
     }
+}
+
+#[tokio::test]
+async fn a_released_worker_is_free_immediately_and_repeats_no_id() {
+    let Some(server) = Server::start(&[]) else { return };
+    skip_first_wait(&server, KEY);
+    let redis = connect(&server).await;
+
+    // There is only one worker, and its lease would last for an hour.
+    let mut made = Vec::new();
+    for round in 0..20 {
+        let mut started = None;
+        eventually("the worker is free", async || {
+            started = start(&redis, 0, SECOND * 3600).await.ok();
+            started.is_some()
+        })
+        .await;
+        let ids = started.unwrap();
+        for _ in 0..100 {
+            made.push(ids.next().await.unwrap());
+        }
+
+        let kept = ids.generator().unwrap();
+        if round % 2 == 0 {
+            ids.clone().release().await.unwrap();
+            assert!(matches!(ids.next().await, Err(NextError::Closed { .. })));
+            ids.release().await.unwrap();
+        }
+        drop(ids);
+        assert!(matches!(kept.next(), Err(NextError::Closed { .. })));
+    }
+    assert!(made.is_sorted());
+    assert_unique(made);
+}
+
+#[tokio::test]
+async fn a_generator_starts_while_redis_is_down_and_makes_no_id_without_a_lease() {
+    let Some(mut server) = Server::start(&[]) else { return };
+    server.kill();
+    let redis = Redis::connect_lazy(&server.url()).unwrap();
+    let ids = start(&redis, 1, SECOND / 2).await.unwrap();
+    let released = start(&redis, 1, SECOND / 2).await.unwrap();
+    assert_eq!(ids.next().await, Err(NextError::NoLease));
+    released.release().await.unwrap();
+
+    server.restart();
+    eventually("a worker is leased", async || ids.next().await.is_ok()).await;
+    assert_eq!(released.next().await, Err(NextError::NoLease));
 }
 
 #[tokio::test]

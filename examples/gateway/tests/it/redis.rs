@@ -8,7 +8,7 @@ use tokio::process::Command;
 use voussoir::redis::Redis;
 
 use crate::reload::config;
-use crate::support::{Upstream, free_address, get};
+use crate::support::{Upstream, console, free_address, get};
 
 #[tokio::test]
 async fn gateways_share_their_limits_and_continue_without_redis() {
@@ -47,4 +47,8 @@ async fn gateways_share_their_limits_and_continue_without_redis() {
 
     process.kill().await.unwrap();
     expect("/", &[(&a, 200), (&a, 429)]).await;
+    let metrics = console(&a, "/metrics").await.body;
+    for line in ["redis_available 0", "redis_outages_total 1", "redis_fallback_decisions_total 2"] {
+        assert!(metrics.lines().any(|it| it == line), "{line} is missing in {metrics}");
+    }
 }

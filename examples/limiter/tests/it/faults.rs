@@ -114,4 +114,11 @@ async fn callers_that_share_a_connection_wait_for_a_slow_redis_together() {
 async fn a_node_starts_while_redis_is_down() {
     let nodes = [Node::start(&rules(&["10/day"]), "--redis redis://127.0.0.1:1").await];
     assert_eq!(allowed(&nodes, 1, 30).await, 10);
+
+    let metrics = nodes[0].http.get(nodes[0].program.url("/metrics")).send().await.unwrap();
+    let metrics = metrics.text().await.unwrap();
+    for line in ["redis_available 0", "redis_outages_total 1", "redis_fallback_decisions_total 30"]
+    {
+        assert!(metrics.lines().any(|it| it == line), "{line} is missing in {metrics}");
+    }
 }

@@ -1,0 +1,225 @@
+//! A command on its way from a caller to a server.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU8, Ordering};
+use std::time::Duration;
+
+use redis::{Arg, Cmd, ToRedisArgs, Value};
+use tokio::sync::oneshot;
+use tokio::time::Instant;
+
+use super::endpoint::ConnectError;
+use super::script::Script;
+use crate::error::RedisError;
+
+/// If callers cancel their calls before the timeout, an outage is still noticed after this time.
+const CANCELED_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The precision of timers.
+const TICK: Duration = Duration::from_millis(1);
+
+/// A call that makes the server close the connection must not do so again and again.
+const MAX_UNANSWERED: u8 = 2;
+
+/// What a caller asks for. It stays the same if the call is repeated or redirected.
+pub(super) struct Request {
+    pub(super) command: Cmd,
+    /// The script, if the command is `EVALSHA`.
+    pub(super) script: Option<&'static Script>,
+    /// How often the command was written without being refused.
+    unanswered: AtomicU8,
+}
+
+impl Request {
+    pub(super) fn command(command: Cmd) -> Arc<Self> {
+        Arc::new(Self { command, script: None, unanswered: AtomicU8::new(0) })
+    }
+
+    pub(super) fn script(
+        script: &'static Script,
+        keys: &[impl ToRedisArgs],
+        arguments: impl ToRedisArgs,
+    ) -> Arc<Self> {
+        let mut command = Cmd::with_capacity(16, 256);
+        command.arg("EVALSHA").arg(script.hash()).arg(keys.len()).arg(keys).arg(arguments);
+        Arc::new(Self { command, script: Some(script), unanswered: AtomicU8::new(0) })
+    }
+
+    /// Returns the first key of a script.
+    pub(super) fn key(&self) -> Option<&[u8]> {
+        let mut words = self.words().skip(2);
+        let has_keys = self.script.is_some() && words.next()? != b"0";
+        words.next().filter(|_| has_keys)
+    }
+
+    /// Returns the same call as `EVAL`, which also stores the script in the server.
+    pub(super) fn with_code(&self, script: &Script) -> Cmd {
+        let mut command = redis::cmd("EVAL");
+        command.arg(script.code);
+        for word in self.words().skip(2) {
+            command.arg(word);
+        }
+        command
+    }
+
+    pub(super) fn is_urgent(&self) -> bool {
+        self.script.is_some_and(|script| script.is_urgent)
+    }
+
+    /// Returns whether the command may be written again although Redis may have run it.
+    pub(super) fn is_repeatable(&self) -> bool {
+        self.script.is_some_and(|script| script.is_idempotent)
+            && self.unanswered.load(Ordering::SeqCst) < MAX_UNANSWERED
+    }
+
+    pub(super) fn may_have_run(&self) -> bool {
+        self.unanswered.load(Ordering::SeqCst) > 0
+    }
+
+    pub(super) fn note_written(&self) {
+        self.unanswered.fetch_add(1, Ordering::SeqCst);
+    }
+
+    /// Notes a reply that proves that Redis has not run the command.
+    pub(super) fn note_refused(&self) {
+        self.unanswered.fetch_sub(1, Ordering::SeqCst);
+    }
+
+    fn words(&self) -> impl Iterator<Item = &[u8]> {
+        self.command.args_iter().map(|argument| match argument {
+            Arg::Simple(word) => word,
+            _ => &[],
+        })
+    }
+}
+
+/// How long a call may wait.
+#[derive(Clone, Copy)]
+pub(super) struct Timeouts {
+    /// How long the server may be silent.
+    pub(super) silence: Duration,
+    /// How long earlier calls that share `silence` have waited.
+    pub(super) used: Duration,
+    /// How long the call may wait behind other calls.
+    pub(super) queue: Duration,
+}
+
+impl Timeouts {
+    /// Returns the timeouts of a call that the connection makes for itself.
+    pub(super) const fn new(timeout: Duration) -> Self {
+        Self { silence: timeout, used: Duration::ZERO, queue: timeout.saturating_mul(4) }
+    }
+}
+
+/// The end of a call at one server.
+pub(super) type Reply = Result<Value, Failure>;
+
+pub(super) enum Failure {
+    /// The server has replied with an error, which may be a redirection.
+    Refused(redis::RedisError),
+    /// The server no longer has the key, and the call was still in the queue.
+    Retired,
+    /// The call was not written, because there is no working connection.
+    Unsent(ConnectError),
+    Final(RedisError),
+}
+
+impl From<Failure> for RedisError {
+    fn from(failure: Failure) -> Self {
+        match failure {
+            Failure::Refused(error) => Self::Failed(error.into()),
+            Failure::Retired => Self::unavailable("the server has been replaced"),
+            Failure::Unsent(error) => error.into(),
+            Failure::Final(error) => error,
+        }
+    }
+}
+
+/// A request that waits for one server.
+pub(super) struct Call {
+    pub(super) request: Arc<Request>,
+    pub(super) timeouts: Timeouts,
+    /// Whether the call follows an `ASK` redirection.
+    pub(super) is_asking: bool,
+    /// Whether a replica has refused the call before.
+    pub(super) has_met_replica: bool,
+    queued_at: Instant,
+    /// `None` once the call has ended. It may still be in flight.
+    caller: Option<oneshot::Sender<Reply>>,
+}
+
+impl Call {
+    pub(super) fn new(
+        request: Arc<Request>,
+        timeouts: Timeouts,
+    ) -> (Self, oneshot::Receiver<Reply>) {
+        let (caller, reply) = oneshot::channel();
+        let call = Self {
+            request,
+            timeouts,
+            is_asking: false,
+            has_met_replica: false,
+            queued_at: Instant::now(),
+            caller: Some(caller),
+        };
+        (call, reply)
+    }
+
+    pub(super) fn finish(&mut self, reply: Reply) {
+        if let Some(caller) = self.caller.take() {
+            // The caller may have canceled the call.
+            let _ = caller.send(reply);
+        }
+    }
+
+    pub(super) fn fail(&mut self, error: RedisError) {
+        self.finish(Err(Failure::Final(error)));
+    }
+
+    pub(super) fn has_ended(&self) -> bool {
+        self.caller.is_none()
+    }
+
+    pub(super) fn is_awaited(&self) -> bool {
+        self.caller.as_ref().is_some_and(|caller| !caller.is_closed())
+    }
+
+    pub(super) fn has_queued_too_long(&self, now: Instant) -> bool {
+        !self.request.is_urgent() && now > self.queued_at + self.timeouts.queue
+    }
+
+    /// Returns whether the earlier calls that share the timeout have used it up, and were waiting at `time`.
+    pub(super) fn has_used_its_time_since(&self, time: Instant) -> bool {
+        self.timeouts.used + TICK >= self.timeouts.silence
+            && !self.timeouts.used.is_zero()
+            && self.queued_at <= time + self.timeouts.used
+    }
+
+    pub(super) fn is_overdue(&self, silent_since: Instant, now: Instant) -> bool {
+        !self.has_ended() && self.deadline(silent_since) <= now
+    }
+
+    /// Returns when the call times out if the server stays silent.
+    fn deadline(&self, silent_since: Instant) -> Instant {
+        let timeout = self.timeouts.silence;
+        let timeout = if self.is_awaited() { timeout } else { timeout.min(CANCELED_TIMEOUT) };
+        self.waits_since(silent_since) + timeout
+    }
+
+    /// Returns when a repeatable call should try another connection, which leaves it enough time to succeed there.
+    pub(super) fn repeat_at(&self, silent_since: Instant) -> Option<Instant> {
+        let is_repeatable = self.request.is_repeatable();
+        is_repeatable.then(|| self.waits_since(silent_since) + self.timeouts.silence / 4)
+    }
+
+    /// Returns when to look at the call again if the server stays silent.
+    pub(super) fn next_check(&self, silent_since: Instant, now: Instant) -> Instant {
+        let repeat_at = self.repeat_at(silent_since).filter(|time| *time > now);
+        repeat_at.unwrap_or_else(|| self.deadline(silent_since)).min(now + CANCELED_TIMEOUT / 4)
+    }
+
+    fn waits_since(&self, silent_since: Instant) -> Instant {
+        let started = self.queued_at.checked_sub(self.timeouts.used).unwrap_or(self.queued_at);
+        started.max(silent_since)
+    }
+}

@@ -1,0 +1,229 @@
+//! Opens a connection to one server, and checks that it is the kind of server that is needed.
+
+use std::collections::HashMap;
+use std::io;
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use futures_util::future::{Either, select, select_ok};
+use redis::aio::{AsyncStream, MultiplexedConnection};
+use redis::{AsyncConnectionConfig, ConnectionAddr, ErrorKind, RedisConnectionInfo, Value};
+use socket2::{SockRef, Socket, TcpKeepalive};
+use tokio::net::{TcpStream, lookup_host};
+use voussoir_core::Clock;
+use voussoir_core::internal::timeout;
+
+use super::deployment::{Deployment, Kind};
+use super::link::{Link, MAX_IN_FLIGHT};
+use crate::error::RedisError;
+
+/// Resolvers usually ask their second server after 5 s.
+const DNS_TIMEOUT: Duration = Duration::from_secs(12);
+
+/// Shorter than the time after which common NAT gateways and load balancers forget an idle connection.
+const KEEPALIVE: Duration = Duration::from_secs(30);
+
+#[derive(Clone)]
+pub(super) struct Endpoint {
+    pub(super) deployment: Arc<Deployment>,
+    pub(super) address: ConnectionAddr,
+    pub(super) role: Role,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Role {
+    /// Runs scripts.
+    Primary,
+    /// Only says where the primaries are: a sentinel, or any node of a cluster.
+    Directory,
+}
+
+/// Why there is no connection.
+#[derive(Clone)]
+pub(super) struct ConnectError {
+    pub(super) cause: Cause,
+    pub(super) reason: String,
+}
+
+/// Of the causes of several servers, the greatest one says most about all of them.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Cause {
+    Refusal,
+    Silence,
+    Setup,
+}
+
+type Stream = Pin<Box<dyn AsyncStream + Send>>;
+
+impl Endpoint {
+    pub(super) async fn connect(self) -> Result<Link, ConnectError> {
+        self.open_link().await.map_err(|error| error.at(&self.address))
+    }
+
+    async fn open_link(&self) -> Result<Link, ConnectError> {
+        let limit = self.deployment.connect_timeout();
+        let (stream, socket) = self.open_stream(limit).await?;
+
+        let config = AsyncConnectionConfig::new()
+            .set_response_timeout(None)
+            .set_pipeline_buffer_size(MAX_IN_FLIGHT);
+        let login = MultiplexedConnection::new_with_config(self.login(), stream, config);
+        let (mut connection, driver) = within(limit, login).await?;
+        let mut driver = driver.boxed();
+
+        let hello = async {
+            let command = redis::cmd("HELLO");
+            match select(pin!(connection.send_packed_command(&command)), &mut driver).await {
+                Either::Left((reply, _)) => reply,
+                Either::Right(_) => Err(io::Error::from(io::ErrorKind::ConnectionReset).into()),
+            }
+        };
+        self.check_server(within(limit, hello).await?)?;
+
+        Ok(Link::new(connection, driver, socket))
+    }
+
+    /// Returns a stream, and a second handle of its socket.
+    async fn open_stream(&self, limit: Duration) -> Result<(Stream, Socket), ConnectError> {
+        #[cfg(unix)]
+        if let ConnectionAddr::Unix(path) = &self.address {
+            let stream = within(limit, tokio::net::UnixStream::connect(path)).await?;
+            let socket = SockRef::from(&stream).try_clone()?;
+            return Ok((Box::pin(stream), socket));
+        }
+        let ConnectionAddr::Tcp(host, port) = &self.address else {
+            return Err(ConnectError::new(Cause::Setup, "expected a host and a port"));
+        };
+
+        let addresses = within(DNS_TIMEOUT, lookup_host((host.as_str(), *port))).await?;
+        let attempts: Vec<_> = addresses.map(|it| TcpStream::connect(it).boxed()).collect();
+        if attempts.is_empty() {
+            return Err(ConnectError::new(Cause::Refusal, "the name has no address"));
+        }
+        let (stream, _) = within(limit, select_ok(attempts)).await?;
+
+        stream.set_nodelay(true)?;
+        let socket = SockRef::from(&stream).try_clone()?;
+        socket.set_nonblocking(true)?;
+        socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE))?;
+
+        let stream: Stream = match &self.deployment.tls {
+            Some(tls) => Box::pin(within(limit, tls.connect(host, stream)).await?),
+            None => Box::pin(stream),
+        };
+        Ok((stream, socket))
+    }
+
+    fn login(&self) -> &RedisConnectionInfo {
+        match (&self.deployment.kind, self.role) {
+            (Kind::Sentinel { login, .. }, Role::Directory) => login,
+            _ => &self.deployment.login,
+        }
+    }
+
+    /// Checks the reply to `HELLO`, which every user may call.
+    fn check_server(&self, hello: Value) -> Result<(), ConnectError> {
+        let fields: HashMap<String, Value> = match hello.extract_error() {
+            Ok(fields) => redis::from_redis_value(fields).unwrap_or_default(),
+            // Some proxies do not know the command.
+            Err(error) if is_unknown_command(&error) => return Ok(()),
+            Err(error) => return Err(error.into()),
+        };
+        let field = |name| redis::from_redis_value_ref::<String>(fields.get(name)?).ok();
+
+        let expected_mode = match (&self.deployment.kind, self.role) {
+            (Kind::Cluster, _) => "cluster",
+            (Kind::Sentinel { .. }, Role::Directory) => "sentinel",
+            _ => "standalone",
+        };
+        if let Some(mode) = field("mode").filter(|mode| mode != expected_mode) {
+            let reason = match &*mode {
+                "sentinel" => "this server is a Sentinel: expected redis+sentinel://host:port/name",
+                "cluster" => {
+                    "this server is a node of a cluster: expected redis+cluster://host:port"
+                }
+                _ => "this is a single server: expected redis://host:port",
+            };
+            return Err(ConnectError::new(Cause::Setup, reason));
+        }
+
+        if self.role == Role::Primary && field("role").as_deref() == Some("replica") {
+            let reason = "this server is a replica: expected the primary";
+            return Err(ConnectError::new(Cause::Refusal, reason));
+        }
+        Ok(())
+    }
+}
+
+/// Waits in slices and counts them instead of reading the clock. A process that is starved of CPU time would otherwise
+/// start its handshakes again and again, and never finish one.
+async fn within<T, E: Into<ConnectError>>(
+    limit: Duration,
+    step: impl Future<Output = Result<T, E>>,
+) -> Result<T, ConnectError> {
+    const SLICES: u32 = 20;
+
+    let mut step = pin!(step);
+    for _ in 0..SLICES {
+        if let Ok(result) = timeout(&Clock::system(), limit / SLICES, step.as_mut()).await {
+            return result.map_err(Into::into);
+        }
+    }
+    Err(ConnectError::silence(limit))
+}
+
+fn is_unknown_command(error: &redis::RedisError) -> bool {
+    error.code() == Some("ERR") && !error.to_string().contains("max number of clients")
+}
+
+impl ConnectError {
+    pub(super) fn new(cause: Cause, reason: impl Into<String>) -> Self {
+        Self { cause, reason: reason.into() }
+    }
+
+    pub(super) fn silence(limit: Duration) -> Self {
+        Self::new(Cause::Silence, format!("no answer within {limit:?}"))
+    }
+
+    pub(super) fn at(self, address: &ConnectionAddr) -> Self {
+        Self { reason: format!("{address}: {}", self.reason), ..self }
+    }
+}
+
+impl From<io::Error> for ConnectError {
+    fn from(error: io::Error) -> Self {
+        // This is how rustls reports a certificate that it does not trust.
+        let is_setup = error.kind() == io::ErrorKind::InvalidData;
+        Self::new(if is_setup { Cause::Setup } else { Cause::Refusal }, error.to_string())
+    }
+}
+
+impl From<redis::RedisError> for ConnectError {
+    fn from(error: redis::RedisError) -> Self {
+        if error.code() == Some("NOAUTH") {
+            return Self::new(Cause::Setup, "Authentication required: expected a password");
+        }
+
+        let text = error.to_string();
+        // A server that does not know `AUTH` or `HELLO` quotes the password.
+        let reason = text.split(", with args").next().unwrap_or_default();
+
+        let is_denied = error.kind() == ErrorKind::AuthenticationFailed
+            || matches!(error.code(), Some("WRONGPASS" | "NOPERM" | "DENIED"))
+            || reason.contains("refused to switch database")
+            || reason.contains("received fatal alert");
+        let is_setup = is_denied && !reason.contains("max number of clients");
+        Self::new(if is_setup { Cause::Setup } else { Cause::Refusal }, reason)
+    }
+}
+
+impl From<ConnectError> for RedisError {
+    fn from(error: ConnectError) -> Self {
+        match error.cause {
+            Cause::Setup => Self::invalid_setup(error.reason),
+            Cause::Refusal | Cause::Silence => Self::unavailable(error.reason),
+        }
+    }
+}

@@ -1,0 +1,187 @@
+//! What an operator sees of the connection: its statistics, its metrics, and two lines in the log for each outage.
+
+use std::collections::HashSet;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::time::Instant;
+
+use crate::error::RedisError;
+
+const TARGET: &str = "voussoir::redis";
+
+/// The state and the counters of a [`Redis`](crate::Redis) connection. The counters start at 0 and only grow.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize))]
+#[non_exhaustive]
+pub struct RedisStats {
+    /// Whether no outage is known. It is `false` while the server, or any primary of a cluster, cannot be reached, does
+    /// not answer in time, or refuses writes. It returns to `true` within a second, even without traffic.
+    pub is_available: bool,
+    /// How often Redis has become unavailable.
+    pub outages: u64,
+    /// The decisions that limiters have made without Redis, by their [`WhenDown`](crate::WhenDown).
+    pub fallback_decisions: u64,
+    /// The calls that have failed, except for `overloaded_calls`.
+    pub failed_calls: u64,
+    /// The calls whose [queue timeout](crate::Redis::with_queue_timeout) has expired.
+    pub overloaded_calls: u64,
+    /// The connections to primaries that have been opened.
+    pub connections: u64,
+}
+
+pub(super) struct Health {
+    /// The addresses of the URL.
+    servers: String,
+    down: Mutex<Down>,
+    /// Notified when the primaries may have changed.
+    pub(super) changes: Notify,
+    outages: Counter,
+    fallback_decisions: Counter,
+    failed_calls: Counter,
+    overloaded_calls: Counter,
+    connections: Counter,
+}
+
+#[derive(Default)]
+struct Down {
+    addresses: HashSet<String>,
+    /// When the outage began, and the number of fallback decisions until then.
+    since: Option<(Instant, u64)>,
+}
+
+impl Health {
+    pub(super) fn new(servers: String) -> Self {
+        let counter = |name, help| Counter::new(name, help, &servers);
+        let health = Self {
+            down: Mutex::default(),
+            changes: Notify::new(),
+            outages: counter("redis_outages_total", "Times that Redis became unavailable."),
+            fallback_decisions: counter(
+                "redis_fallback_decisions_total",
+                "Decisions of rate limiters without Redis.",
+            ),
+            failed_calls: counter("redis_failed_calls_total", "Calls to Redis that failed."),
+            overloaded_calls: counter(
+                "redis_overloaded_calls_total",
+                "Calls to Redis whose queue timeout expired.",
+            ),
+            connections: counter("redis_connections_total", "Connections opened to Redis."),
+            servers,
+        };
+        health.export_availability();
+        health
+    }
+
+    pub(super) fn stats(&self) -> RedisStats {
+        RedisStats {
+            is_available: self.is_available(),
+            outages: self.outages.get(),
+            fallback_decisions: self.fallback_decisions.get(),
+            failed_calls: self.failed_calls.get(),
+            overloaded_calls: self.overloaded_calls.get(),
+            connections: self.connections.get(),
+        }
+    }
+
+    pub(super) fn is_available(&self) -> bool {
+        self.down.lock().since.is_none()
+    }
+
+    pub(super) fn note_down(&self, address: &str, reason: &str) {
+        let mut down = self.down.lock();
+        down.addresses.insert(address.to_owned());
+        let is_new = down.since.is_none();
+        down.since.get_or_insert_with(|| (Instant::now(), self.fallback_decisions.get()));
+        drop(down);
+
+        if is_new {
+            self.outages.increment(&self.servers);
+            self.export_availability();
+            self.changes.notify_one();
+            tracing::warn!(target: TARGET, servers = self.servers, reason, "Redis is unavailable");
+        }
+    }
+
+    pub(super) fn note_up(&self, address: &str) {
+        self.retain_down(|other| other != address);
+    }
+
+    /// Forgets the outages of the servers for which `keep` returns `false`.
+    pub(super) fn retain_down(&self, keep: impl Fn(&str) -> bool) {
+        let mut down = self.down.lock();
+        down.addresses.retain(|address| keep(address));
+        let is_over = down.addresses.is_empty();
+        let Some((since, earlier_decisions)) = down.since.take_if(|_| is_over) else { return };
+        drop(down);
+
+        self.export_availability();
+        tracing::info!(
+            target: TARGET,
+            servers = self.servers,
+            outage = ?since.elapsed(),
+            fallback_decisions = self.fallback_decisions.get().saturating_sub(earlier_decisions),
+            "Redis is available again"
+        );
+    }
+
+    pub(super) fn count_fallback(&self) {
+        self.fallback_decisions.increment(&self.servers);
+    }
+
+    pub(super) fn count_error(&self, error: &RedisError) {
+        match error {
+            RedisError::Overloaded { .. } => self.overloaded_calls.increment(&self.servers),
+            _ => self.failed_calls.increment(&self.servers),
+        }
+    }
+
+    pub(super) fn count_connection(&self) {
+        self.connections.increment(&self.servers);
+    }
+
+    #[cfg_attr(not(feature = "metrics"), expect(clippy::unused_self))]
+    fn export_availability(&self) {
+        #[cfg(feature = "metrics")]
+        {
+            metrics::describe_gauge!("redis_available", "1 if no outage of Redis is known.");
+            metrics::gauge!("redis_available", "servers" => self.servers.clone())
+                .set(u8::from(self.is_available()));
+        }
+    }
+}
+
+/// A counter of [`RedisStats`] that also counts in the recorder of `metrics`.
+struct Counter {
+    #[cfg(feature = "metrics")]
+    name: &'static str,
+    count: AtomicU64,
+}
+
+#[cfg_attr(not(feature = "metrics"), expect(unused_variables))]
+impl Counter {
+    fn new(name: &'static str, help: &'static str, servers: &str) -> Self {
+        #[cfg(feature = "metrics")]
+        {
+            metrics::describe_counter!(name, help);
+            // A series that starts at 0 shows its first increase.
+            metrics::counter!(name, "servers" => servers.to_owned()).increment(0);
+        }
+        Self {
+            #[cfg(feature = "metrics")]
+            name,
+            count: AtomicU64::new(0),
+        }
+    }
+
+    fn increment(&self, servers: &str) {
+        self.count.fetch_add(1, Ordering::Relaxed);
+        #[cfg(feature = "metrics")]
+        metrics::counter!(self.name, "servers" => servers.to_owned()).increment(1);
+    }
+
+    fn get(&self) -> u64 {
+        self.count.load(Ordering::Relaxed)
+    }
+}

@@ -1,0 +1,68 @@
+//! An outage of one server, as metrics and logs show it.
+//!
+//! Only a probe ends it. The replies to other calls prove too little: a server that is full still answers reads, and one
+//! that is too slow for limits still answers locks. Each of these replies would cause two more lines in the log.
+
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use tokio::sync::oneshot;
+use tokio::time::Instant;
+
+use crate::connection::call::{Call, Failure, Reply, Request, Timeouts};
+use crate::connection::script::Script;
+use crate::error::is_outage;
+
+const PROBE_INTERVAL: Duration = Duration::from_millis(500);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The first line declares that the script may write. So Redis runs it only if it would accept a write.
+static PROBE: Script = Script::new("#!lua\nreturn 1").urgent();
+
+pub(super) struct Outage {
+    /// The key of the call that failed, because a cluster that is down refuses only commands with keys.
+    key: Option<Vec<u8>>,
+    /// The timeout of the call that failed.
+    timeout: Duration,
+    next_probe: Instant,
+    probe: Option<oneshot::Receiver<Reply>>,
+}
+
+impl Outage {
+    pub(super) fn new(failed: Option<&Call>, now: Instant) -> Self {
+        Self {
+            key: failed.and_then(|call| call.request.key()).map(<[u8]>::to_vec),
+            timeout: failed.map_or(PROBE_TIMEOUT, |call| call.timeouts.silence),
+            next_probe: now + PROBE_INTERVAL,
+            probe: None,
+        }
+    }
+
+    /// Returns when the next probe is due, unless one is running.
+    pub(super) fn next_probe(&self) -> Option<Instant> {
+        self.probe.is_none().then_some(self.next_probe)
+    }
+
+    pub(super) fn start_probe(&mut self, now: Instant) -> Call {
+        let request = Request::script(&PROBE, self.key.as_slice(), None::<u8>);
+        let (call, reply) = Call::new(request, Timeouts::new(self.timeout));
+        self.probe = Some(reply);
+        self.next_probe = now + PROBE_INTERVAL;
+        call
+    }
+
+    /// Returns whether a probe has shown that the outage is over.
+    pub(super) fn is_over(&mut self, context: &mut Context<'_>) -> bool {
+        let Some(Poll::Ready(reply)) = self.probe.as_mut().map(|it| it.poll_unpin(context)) else {
+            return false;
+        };
+        self.probe = None;
+
+        match reply {
+            Ok(Ok(_)) => true,
+            Ok(Err(Failure::Refused(error))) => !is_outage(&error),
+            _ => false,
+        }
+    }
+}

@@ -1,0 +1,46 @@
+-- Returns the ACL rules that the user lacks, such as `+time` or `~lock:*`. It writes nothing.
+--
+-- `INFO` is left out: many users lack it, and `LeasedSnowflake::start` reports that by itself.
+local can = redis.acl_check_cmd
+if not can then
+  -- A server that only resembles Redis 7.
+  redis.call('TIME')
+  return {}
+end
+
+-- The commands that the scripts call with a key, and how many arguments follow the key.
+local commands = {
+  DEL = 0, EXISTS = 0, GET = 0, HGET = 1, HSET = 2, PERSIST = 0, PEXPIRE = 1, PTTL = 0, SET = 1,
+  ZADD = 2, ZCOUNT = 2, ZPOPMAX = 0, ZRANGE = 2, ZREM = 1, ZREMRANGEBYSCORE = 2,
+}
+local missing = {}
+
+local function need(rule, is_allowed)
+  if not is_allowed then missing[#missing + 1] = rule end
+end
+
+need('+evalsha', can('EVALSHA', 'hash', '0'))
+need('+time', can('TIME'))
+
+-- A refusal does not say whether the command or the key is the reason, so each is tried with all of the others.
+local usable_prefixes = {}
+local prefixes = { 'limit:', 'lock:', 'workers:', 'idempotency:' }
+for command, count in pairs(commands) do
+  local is_allowed = false
+  for _, prefix in ipairs(prefixes) do
+    if can(command, prefix .. '{key}', unpack({ '0', '0' }, 1, count)) then
+      is_allowed = true
+      usable_prefixes[prefix] = (usable_prefixes[prefix] or 0) + 1
+    end
+  end
+  need('+' .. command:lower(), is_allowed)
+end
+
+local most = 0
+for _, count in pairs(usable_prefixes) do most = math.max(most, count) end
+for _, prefix in ipairs(prefixes) do
+  need('~' .. prefix .. '*', most > 0 and usable_prefixes[prefix] == most)
+end
+
+table.sort(missing)
+return missing

@@ -1,0 +1,37 @@
+//! Lua scripts, and what the connection may do with their calls.
+
+use std::sync::OnceLock;
+
+use sha1_smol::Sha1;
+
+/// A Lua script, and the hash by which the server knows it.
+pub(crate) struct Script {
+    pub(super) code: &'static str,
+    pub(super) is_idempotent: bool,
+    pub(super) is_urgent: bool,
+    hash: OnceLock<String>,
+}
+
+impl Script {
+    /// Creates a script whose calls are repeated only if they provably did not run.
+    pub(crate) const fn new(code: &'static str) -> Self {
+        Self { code, is_idempotent: false, is_urgent: false, hash: OnceLock::new() }
+    }
+
+    /// Declares that a second run with the same arguments does no harm, and gives an equally good reply. A call is
+    /// then repeated if its connection is lost.
+    pub(crate) const fn idempotent(mut self) -> Self {
+        self.is_idempotent = true;
+        self
+    }
+
+    /// Declares that the script continues work that has begun. Its calls skip the queue, and never fail fast.
+    pub(crate) const fn urgent(mut self) -> Self {
+        self.is_urgent = true;
+        self
+    }
+
+    pub(super) fn hash(&self) -> &str {
+        self.hash.get_or_init(|| Sha1::from(self.code).digest().to_string())
+    }
+}

@@ -1,0 +1,76 @@
+//! Follows the primary that the sentinels name.
+//!
+//! They are also asked while all is well. After a planned failover, the old primary accepts writes for several more
+//! seconds, and all of them are lost.
+
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use redis::ConnectionAddr;
+
+use super::endpoint::{Cause, ConnectError};
+use super::node::Node;
+use super::topology::{Discovery, Routes};
+
+const INTERVAL: Duration = Duration::from_secs(1);
+
+pub(super) async fn follow(discovery: &Discovery, name: &str) {
+    let sentinels = discovery.start_directories();
+    let mut current = None;
+
+    loop {
+        match elect(discovery, &sentinels, name, current.as_ref()).await {
+            Ok(primary) => {
+                discovery.publish(Routes::Server(discovery.node_at(&primary)));
+                discovery.retain([&primary]);
+                current = Some(primary);
+            }
+            Err(errors) => discovery.fail(errors),
+        }
+        discovery.pause(INTERVAL).await;
+    }
+}
+
+/// Returns the primary that a majority names. Without a majority, a sentinel that is cut off may name an old primary, so
+/// a primary that works stays.
+async fn elect(
+    discovery: &Discovery,
+    sentinels: &[Node],
+    name: &str,
+    current: Option<&ConnectionAddr>,
+) -> Result<ConnectionAddr, Vec<ConnectError>> {
+    let mut answers: FuturesUnordered<_> =
+        sentinels.iter().map(|sentinel| ask(discovery, sentinel, name)).collect();
+    let mut votes = Vec::new();
+    let mut errors = Vec::new();
+    let count = |votes: &[_], address: &_| votes.iter().filter(|vote| *vote == address).count();
+
+    while let Some(answer) = answers.next().await {
+        match answer {
+            Ok(address) if count(&votes, &address) >= sentinels.len() / 2 => return Ok(address),
+            Ok(address) => votes.push(address),
+            Err(error) => errors.push(error),
+        }
+    }
+
+    let working = current.filter(|_| discovery.is_available());
+    let most_named = votes.iter().max_by_key(|it| (count(&votes, it), Some(*it) != current));
+    working.or(most_named).cloned().ok_or(errors)
+}
+
+async fn ask(
+    discovery: &Discovery,
+    sentinel: &Node,
+    name: &str,
+) -> Result<ConnectionAddr, ConnectError> {
+    let mut command = redis::cmd("SENTINEL");
+    command.arg("GET-MASTER-ADDR-BY-NAME").arg(name);
+    let reply = discovery.ask(sentinel, command).await?;
+
+    let (host, port) = redis::from_redis_value(reply).map_err(|_| {
+        let reason = format!("unknown primary {name:?}: expected a name of `sentinel monitor`");
+        ConnectError::new(Cause::Setup, reason).at(sentinel.address())
+    })?;
+    Ok(ConnectionAddr::Tcp(host, port))
+}

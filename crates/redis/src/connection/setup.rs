@@ -1,0 +1,87 @@
+//! The checks at the start, which turn a wrong setup into an error before the first request meets it.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use redis::InfoDict;
+
+use super::call::{Failure, Request, Timeouts};
+use super::node::Node;
+use super::script::Script;
+use super::topology::Topology;
+use crate::error::RedisError;
+
+/// Enough for two attempts to connect, and the first answer.
+const TIMEOUT: Duration = Duration::from_secs(3);
+
+const TARGET: &str = "voussoir::redis";
+
+static PERMISSIONS: Script = Script::new(include_str!("permissions.lua")).idempotent();
+
+/// Checks all primaries, because each has its own ACL. A node that is down must not stop the start.
+pub(super) async fn check(topology: &Topology) -> Result<(), RedisError> {
+    let primaries = topology.primaries(TIMEOUT).await?;
+    let results = join_all(primaries.iter().map(check_permissions)).await;
+
+    let mut working = None;
+    let mut outage = RedisError::unavailable("no primary is known");
+    for (node, result) in primaries.iter().zip(results) {
+        match result {
+            Ok(()) => working = Some(node),
+            Err(error @ RedisError::InvalidSetup { .. }) => return Err(error),
+            Err(error) => outage = error,
+        }
+    }
+
+    warn_of_risks(working.ok_or(outage)?).await;
+    Ok(())
+}
+
+async fn check_permissions(node: &Node) -> Result<(), RedisError> {
+    let request = Request::script(&PERMISSIONS, &[""; 0], None::<u8>);
+    let problem = match node.call(request, Timeouts::new(TIMEOUT), false).await {
+        Ok(reply) => {
+            let missing: Vec<String> =
+                redis::from_redis_value(reply).map_err(|_| RedisError::InvalidReply)?;
+            if missing.is_empty() {
+                return Ok(());
+            }
+            format!("the user lacks the permissions {}", missing.join(" "))
+        }
+        Err(Failure::Refused(error))
+            if matches!(error.code(), Some("NOPERM" | "NOAUTH" | "ERR")) =>
+        {
+            format!("cannot run a script: {error}")
+        }
+        Err(failure) => return Err(failure.into()),
+    };
+
+    let expected = "expected the ACL in the documentation of voussoir::redis";
+    Err(RedisError::invalid_setup(format!("{}: {problem}: {expected}", node.address())))
+}
+
+/// Uses `INFO`, because hosted servers forbid `CONFIG GET`.
+async fn warn_of_risks(node: &Node) {
+    let request = Request::command(redis::cmd("INFO"));
+    let reply = node.call(request, Timeouts::new(TIMEOUT), false).await.ok();
+    let Some(info) = reply.and_then(|it| redis::from_redis_value::<InfoDict>(it).ok()) else {
+        return;
+    };
+
+    // The second field exists only if the option is set.
+    if info.contains_key(&"slave0") && !info.contains_key(&"min_slaves_good_slaves") {
+        tracing::warn!(
+            target: TARGET,
+            "Redis has replicas, but min-replicas-to-write is 0: a failover can repeat ids and locks"
+        );
+    }
+
+    let has_limit = info.get::<u64>("maxmemory").is_some_and(|bytes| bytes > 0);
+    let policy = info.get::<String>("maxmemory_policy");
+    if let Some(policy) = policy.filter(|policy| has_limit && policy != "noeviction") {
+        tracing::warn!(
+            target: TARGET,
+            "maxmemory-policy is {policy}: Redis can evict locks and idempotency keys, which need noeviction"
+        );
+    }
+}

@@ -1,0 +1,303 @@
+//! Which server has a key. For Sentinel and for a cluster, a task keeps the answer up to date.
+
+use std::collections::HashMap;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::select;
+use parking_lot::Mutex;
+use redis::cluster_routing::Slot;
+use redis::{ConnectionAddr, Value};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
+use voussoir_core::Clock;
+use voussoir_core::internal::timeout;
+
+use super::call::{Failure, Request, Timeouts};
+use super::deployment::{Deployment, Kind};
+use super::endpoint::{Cause, ConnectError, Endpoint, Role};
+use super::health::Health;
+use super::node::Node;
+use super::{cluster, sentinel};
+use crate::error::RedisError;
+
+/// How often to ask for the primaries during an outage, and at most.
+const SHORTEST_INTERVAL: Duration = Duration::from_millis(250);
+
+/// A call follows this many redirections immediately. After that, the nodes disagree, and it pauses between them.
+const QUICK_REDIRECTIONS: u32 = 3;
+const REDIRECTION_PAUSE: Duration = Duration::from_millis(5);
+
+/// The callers' side. Dropping it ends all tasks.
+pub(super) struct Topology {
+    primaries: Arc<Primaries>,
+    routes: watch::Receiver<Routes>,
+}
+
+pub(super) enum Routes {
+    Unknown,
+    /// No sentinel or node has answered yet.
+    Failed(ConnectError),
+    Server(Node),
+    Cluster(HashMap<Slot, Node>),
+}
+
+/// The nodes that run scripts, by their addresses.
+struct Primaries {
+    deployment: Arc<Deployment>,
+    health: Arc<Health>,
+    nodes: Mutex<HashMap<String, Node>>,
+}
+
+/// The side of the task that looks for the primaries.
+pub(super) struct Discovery {
+    primaries: Arc<Primaries>,
+    routes: watch::Sender<Routes>,
+}
+
+impl Topology {
+    pub(super) fn start(deployment: &Arc<Deployment>, health: &Arc<Health>) -> Self {
+        // Nothing would end the outages that the tasks of an earlier runtime have reported.
+        health.retain_down(|_| false);
+
+        let primaries = Arc::new(Primaries {
+            deployment: Arc::clone(deployment),
+            health: Arc::clone(health),
+            nodes: Mutex::default(),
+        });
+        let (sender, routes) = watch::channel(match deployment.kind {
+            Kind::Server => Routes::Server(primaries.node_at(&deployment.addresses[0])),
+            Kind::Sentinel { .. } | Kind::Cluster => Routes::Unknown,
+        });
+
+        tokio::spawn(Discovery { primaries: Arc::clone(&primaries), routes: sender }.run());
+        Self { primaries, routes }
+    }
+
+    /// Returns `false` if the runtime of the tasks has been shut down.
+    pub(super) fn is_running(&self) -> bool {
+        self.routes.has_changed().is_ok()
+    }
+
+    /// Sends a request to the server that has its key.
+    pub(super) async fn call(
+        &self,
+        request: Arc<Request>,
+        timeouts: Timeouts,
+    ) -> Result<Value, RedisError> {
+        // The node ends a call if Redis is silent. This deadline ends one that is behind too many others.
+        let longest = timeouts.queue + timeouts.silence;
+        let result =
+            timeout(&Clock::system(), longest, pin!(self.follow(&request, timeouts))).await;
+
+        let was_sent = request.may_have_run();
+        match result {
+            Err(_) => Err(RedisError::Overloaded { waited: timeouts.queue, was_sent }),
+            // The repeat has not run, but the first attempt may have.
+            Ok(Err(error)) if was_sent && error.did_not_run() => Err(RedisError::Disconnected),
+            Ok(result) => result,
+        }
+    }
+
+    /// Returns all primaries, as soon as they are known.
+    pub(super) async fn primaries(&self, limit: Duration) -> Result<Vec<Node>, RedisError> {
+        let may_still_answer = |routes: &Routes| match routes {
+            Routes::Failed(error) => error.cause == Cause::Silence,
+            routes => matches!(routes, Routes::Unknown),
+        };
+        self.wait_while(limit, may_still_answer).await;
+
+        self.node_for(&[], limit)?;
+        Ok(self.primaries.all())
+    }
+
+    /// Sends a request, and follows its redirections.
+    async fn follow(
+        &self,
+        request: &Arc<Request>,
+        timeouts: Timeouts,
+    ) -> Result<Value, RedisError> {
+        let is_unknown = |routes: &Routes| matches!(routes, Routes::Unknown);
+        if is_unknown(&self.routes.borrow()) {
+            // Boxed, because all later calls would have to carry this future.
+            Box::pin(self.wait_while(timeouts.silence, is_unknown)).await;
+        }
+
+        let key = request.key().unwrap_or_default();
+        let mut redirection: Option<(ConnectionAddr, bool)> = None;
+        let mut attempts = 0;
+        let mut paused = Duration::ZERO;
+
+        loop {
+            let (node, is_asking) = match redirection.take() {
+                Some((address, is_asking)) => (self.primaries.node_at(&address), is_asking),
+                None => (self.node_for(key, timeouts.silence)?, false),
+            };
+            let reply = node.call(Arc::clone(request), timeouts, is_asking);
+            // A node only ends, and returns its queue, when its last handle is dropped.
+            let asked = self.is_cluster().then(|| node.address().clone());
+            drop(node);
+
+            let failure = match reply.await {
+                Ok(value) => return Ok(value),
+                Err(failure) => failure,
+            };
+            match (&failure, asked) {
+                (Failure::Retired, _) => {}
+                (Failure::Refused(error), Some(_)) if error.code() == Some("TRYAGAIN") => {}
+                (Failure::Refused(error), Some(asked)) => {
+                    let Some(address) = cluster::redirection(error, &asked) else {
+                        return Err(failure.into());
+                    };
+                    let is_asking = error.code() == Some("ASK");
+                    if !is_asking {
+                        self.primaries.health.changes.notify_one();
+                    }
+                    redirection = Some((address, is_asking));
+                }
+                _ => return Err(failure.into()),
+            }
+
+            attempts += 1;
+            if attempts > QUICK_REDIRECTIONS {
+                if paused >= timeouts.silence {
+                    return Err(failure.into());
+                }
+                let start = Instant::now();
+                sleep(REDIRECTION_PAUSE).await;
+                paused += start.elapsed();
+            }
+        }
+    }
+
+    /// `limit` is the time for which the caller has waited for the routes.
+    fn node_for(&self, key: &[u8], limit: Duration) -> Result<Node, RedisError> {
+        match &*self.routes.borrow() {
+            Routes::Server(node) => Ok(node.clone()),
+            Routes::Cluster(slots) => {
+                // If no node has the slot, any node says so.
+                let node = slots.get(&Slot::for_key(key)).or_else(|| slots.values().next());
+                node.cloned().ok_or_else(|| RedisError::unavailable("the cluster has no slots"))
+            }
+            Routes::Failed(error) => Err(error.clone().into()),
+            Routes::Unknown => {
+                let servers = &self.primaries.deployment;
+                Err(RedisError::unavailable(format!("{servers}: no answer within {limit:?}")))
+            }
+        }
+    }
+
+    async fn wait_while(&self, limit: Duration, condition: impl Fn(&Routes) -> bool) {
+        let mut routes = self.routes.clone();
+        let change = async { drop(routes.wait_for(|routes| !condition(routes)).await) };
+        let _ = timeout(&Clock::system(), limit, pin!(change)).await;
+    }
+
+    fn is_cluster(&self) -> bool {
+        matches!(self.primaries.deployment.kind, Kind::Cluster)
+    }
+}
+
+impl Primaries {
+    fn node_at(&self, address: &ConnectionAddr) -> Node {
+        let start = || {
+            let deployment = Arc::clone(&self.deployment);
+            let endpoint = Endpoint { deployment, address: address.clone(), role: Role::Primary };
+            Node::start(endpoint, Some(Arc::clone(&self.health)))
+        };
+        self.nodes.lock().entry(address.to_string()).or_insert_with(start).clone()
+    }
+
+    fn all(&self) -> Vec<Node> {
+        self.nodes.lock().values().cloned().collect()
+    }
+}
+
+impl Discovery {
+    async fn run(self) {
+        let follow = async {
+            match &self.primaries.deployment.kind {
+                Kind::Server => std::future::pending().await,
+                Kind::Sentinel { name, .. } => sentinel::follow(&self, name).await,
+                Kind::Cluster => cluster::follow(&self).await,
+            }
+        };
+        select(pin!(self.routes.closed()), pin!(follow)).await;
+    }
+
+    /// Connects to the addresses of the URL. Their outages are not those of Redis.
+    pub(super) fn start_directories(&self) -> Vec<Node> {
+        let deployment = &self.primaries.deployment;
+        let endpoint = |address: &ConnectionAddr| Endpoint {
+            deployment: Arc::clone(deployment),
+            address: address.clone(),
+            role: Role::Directory,
+        };
+        deployment.addresses.iter().map(|address| Node::start(endpoint(address), None)).collect()
+    }
+
+    /// Sends a command that asks for the primaries.
+    pub(super) async fn ask(
+        &self,
+        node: &Node,
+        command: redis::Cmd,
+    ) -> Result<Value, ConnectError> {
+        let limit = self.primaries.deployment.connect_timeout();
+        let reply = node.call(Request::command(command), Timeouts::new(limit * 2), false).await;
+
+        reply.map_err(|failure| match failure {
+            Failure::Refused(error) => ConnectError::from(error).at(node.address()),
+            Failure::Unsent(error) => error,
+            other => {
+                let reason = RedisError::from(other).to_string();
+                ConnectError::new(Cause::Silence, reason).at(node.address())
+            }
+        })
+    }
+
+    pub(super) fn node_at(&self, address: &ConnectionAddr) -> Node {
+        self.primaries.node_at(address)
+    }
+
+    pub(super) fn primaries(&self) -> Vec<Node> {
+        self.primaries.all()
+    }
+
+    pub(super) fn is_available(&self) -> bool {
+        self.primaries.health.is_available()
+    }
+
+    pub(super) fn publish(&self, routes: Routes) {
+        self.routes.send_replace(routes);
+    }
+
+    /// Closes the connections to all other servers, and forgets their outages.
+    pub(super) fn retain<'a>(&self, addresses: impl IntoIterator<Item = &'a ConnectionAddr>) {
+        let addresses: Vec<_> = addresses.into_iter().map(ToString::to_string).collect();
+        let is_primary = |address: &str| addresses.iter().any(|it| it == address);
+
+        self.primaries.nodes.lock().retain(|address, _| is_primary(address));
+        self.primaries.health.retain_down(is_primary);
+    }
+
+    /// Reports that nobody has named the primaries. That is only an outage as long as none are known.
+    pub(super) fn fail(&self, errors: Vec<ConnectError>) {
+        let is_known = matches!(*self.routes.borrow(), Routes::Server(_) | Routes::Cluster(_));
+        let error = errors.into_iter().max_by_key(|error| error.cause);
+
+        if let Some(error) = error.filter(|_| !is_known) {
+            self.primaries.health.note_down("", &error.reason);
+            self.publish(Routes::Failed(error));
+        }
+    }
+
+    /// Waits for `interval`, or less if there is an outage or a redirection.
+    pub(super) async fn pause(&self, interval: Duration) {
+        sleep(SHORTEST_INTERVAL).await;
+        if self.is_available() {
+            let change = self.primaries.health.changes.notified();
+            let _ = tokio::time::timeout(interval.saturating_sub(SHORTEST_INTERVAL), change).await;
+        }
+    }
+}

@@ -1,0 +1,273 @@
+//! The fault matrix: each type that uses Redis, in each fault, with busy and with rare traffic.
+//!
+//! In each cell:
+//!
+//! 1. No call waits beyond its deadline.
+//! 2. Nothing is counted or run twice, and nothing that was confirmed is lost.
+//! 3. Of the calls that start 2 s or more after the fault, at most one fails.
+//!
+//! Add a type in `clients`, and a fault in `faults`. Run the matrix with
+//! `cargo test -p voussoir-redis --all-features --test it -- --ignored --test-threads 1 --nocapture`.
+//! `VOUSSOIR_FAULT=restart` plays only the faults with this text in their names. `VOUSSOIR_LONG=1` makes rare traffic
+//! rarer, and `VOUSSOIR_VALKEY=1` uses Valkey.
+
+pub(crate) mod clients;
+mod faults;
+mod stalls;
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use tokio::sync::watch;
+use tokio::task::{JoinSet, spawn_blocking};
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep, sleep_until, timeout};
+
+use clients::{Client, KINDS, Kind};
+use faults::{FAULTS, Fault, Site};
+use stalls::Stalls;
+
+/// Calls are judged from this time after the end of the fault.
+const RECOVERY: Duration = Duration::from_secs(2);
+
+/// Calls go on for this long after the fault, which is longer than any lease. So a lease must have been renewed.
+const AFTERMATH: Duration = Duration::from_secs(11);
+
+/// How much longer than its deadline a call may take, in addition to the stalls that were measured.
+const SLACK: Duration = Duration::from_millis(75);
+
+/// The scenes mostly sleep.
+const CONCURRENT_SCENES: usize = 13;
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Traffic {
+    /// 100 calls per second, whether or not the earlier ones have ended.
+    Busy,
+    /// Each call follows a [`pause`]. One of them meets the fault.
+    Rare,
+    /// Like `Rare`, but no call meets the fault.
+    Asleep,
+}
+
+/// One fault on servers of its own. Busy and rare traffic are apart, so that one cannot repair anything for the other.
+#[derive(Clone, Copy)]
+struct Scene {
+    fault: &'static Fault,
+    uses_tls: bool,
+    traffic: &'static [Traffic],
+}
+
+struct Cell {
+    kind: &'static Kind,
+    traffic: Traffic,
+    client: Arc<dyn Client>,
+}
+
+struct CallRecord {
+    start: Instant,
+    end: Instant,
+    result: Result<(), String>,
+}
+
+struct Verdict {
+    summary: String,
+    violations: Vec<String>,
+}
+
+/// Returns the pause of rare traffic. It is longer than all timeouts of a call. That of the long run is also longer than
+/// the interval at which the slots of a cluster are read.
+fn pause() -> Duration {
+    let is_long = std::env::var_os("VOUSSOIR_LONG").is_some();
+    Duration::from_millis(if is_long { 11_000 } else { 3_200 })
+}
+
+#[test]
+#[ignore = "takes more than a minute; `.ci/run` runs it"]
+fn each_type_recovers_from_each_fault_at_any_traffic_level() {
+    let filter = std::env::var("VOUSSOIR_FAULT").unwrap_or_default();
+    let mut scenes = Vec::new();
+    for fault in FAULTS.iter().filter(|fault| fault.name.contains(&filter)) {
+        for uses_tls in [false, true].into_iter().filter(|tls| !tls || fault.has_one_address()) {
+            for traffic in [&[Traffic::Busy][..], &[Traffic::Rare, Traffic::Asleep]] {
+                scenes.push(Scene { fault, uses_tls, traffic });
+            }
+        }
+    }
+    assert!(!scenes.is_empty(), "no fault has {filter:?} in its name");
+
+    let scenes = Mutex::new(scenes);
+    let next_scene = || scenes.lock().unwrap().pop();
+    let play_scenes = || std::iter::from_fn(next_scene).flat_map(Scene::play).collect::<Vec<_>>();
+    let mut verdicts: Vec<_> = std::thread::scope(|scope| {
+        let threads: Vec<_> = (0..CONCURRENT_SCENES).map(|_| scope.spawn(play_scenes)).collect();
+        threads.into_iter().flat_map(|thread| thread.join().unwrap()).collect()
+    });
+
+    verdicts.sort_by(|one, other| one.summary.cmp(&other.summary));
+    for verdict in &verdicts {
+        println!("{}", verdict.summary);
+    }
+    let violations: Vec<_> = verdicts.iter().flat_map(|it| it.violations.clone()).collect();
+    assert!(violations.is_empty(), "in {} cells:\n{}", verdicts.len(), violations.join("\n"));
+}
+
+impl Scene {
+    fn play(self) -> Vec<Verdict> {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        runtime.block_on(async {
+            let Some(site) = Site::start(self.fault, self.uses_tls).await else {
+                return Vec::new();
+            };
+            self.play_on(site).await
+        })
+    }
+
+    async fn play_on(self, mut site: Site) -> Vec<Verdict> {
+        let url = site.url.clone();
+        let cells =
+            self.traffic.iter().flat_map(|&traffic| KINDS.iter().map(move |it| (it, traffic)));
+        let cells = join_all(cells.map(|(kind, traffic)| Cell::start(kind, traffic, &url))).await;
+
+        let stalls = Stalls::watch_runtime();
+        let begin = Instant::now() + pause();
+        let (ended, end) = watch::channel(None);
+        let fault = async {
+            sleep_until(begin).await;
+            let inject = move || {
+                (self.fault.inject)(&mut site);
+                site
+            };
+            let site = spawn_blocking(inject).await.unwrap();
+            ended.send_replace(Some(Instant::now()));
+            stalls.watch_servers(&site.servers);
+            site
+        };
+        let traffic = join_all(cells.iter().map(|cell| cell.send_traffic(begin, end.clone())));
+        let (_site, records) = tokio::join!(fault, traffic);
+
+        let end = end.borrow().unwrap();
+        let auditor = crate::try_connect(&url).await.unwrap().with_timeout(Duration::from_secs(20));
+        let mut verdicts = Vec::new();
+        for (cell, records) in cells.iter().zip(records) {
+            let audit = cell.client.audit(auditor.clone()).await;
+            verdicts.push(self.judge(cell, &records, end, &stalls, audit));
+        }
+        verdicts
+    }
+
+    fn judge(
+        self,
+        cell: &Cell,
+        records: &[CallRecord],
+        fault_end: Instant,
+        stalls: &Stalls,
+        audit: Result<(), String>,
+    ) -> Verdict {
+        let mut violations = Vec::from_iter(audit.err());
+
+        let wait = |it: &CallRecord| {
+            (it.end - it.start).saturating_sub(stalls.of_runtime(it.start, it.end))
+        };
+        let longest = records.iter().map(wait).max().unwrap_or_default();
+        if longest > cell.kind.deadline + SLACK {
+            violations.push(format!("a call waited for {longest:?}"));
+        }
+
+        let failures: Vec<_> = records.iter().filter(|record| record.result.is_err()).collect();
+        let judged_from = if self.fault.is_silent {
+            // Nothing shows this fault before a call times out.
+            let ends = failures.iter().map(|failure| failure.end);
+            ends.filter(|end| *end > fault_end).min().unwrap_or(fault_end)
+        } else {
+            fault_end + RECOVERY
+        };
+        let judged: Vec<_> = records.iter().filter(|it| it.start >= judged_from).collect();
+        let failed: Vec<_> = judged.iter().filter(|it| it.result.is_err()).collect();
+        let unexplained: Vec<_> =
+            failed.iter().filter(|it| !stalls.explain(it.start, it.end)).collect();
+
+        if let [_, .., last] = unexplained[..] {
+            let (count, after) = (unexplained.len(), last.start - fault_end);
+            violations
+                .push(format!("{count} calls failed, the last after {after:?}: {:?}", last.result));
+        }
+        // No stall excuses a connection that does not recover.
+        if failed.len() * 2 > judged.len() || judged.is_empty() {
+            violations.push(format!("{} of {} calls failed", failed.len(), judged.len()));
+        }
+
+        let tls = if self.uses_tls { " with TLS" } else { "" };
+        let name = format!("{}{tls} | {} | {:?}", self.fault.name, cell.kind.name, cell.traffic);
+        let last_failure =
+            failures.iter().map(|it| it.start.saturating_duration_since(fault_end)).max();
+        Verdict {
+            summary: format!(
+                "{name} | {} of {} failed | {} of {} judged, {} in stalls | last after {} ms | longest {} ms",
+                failures.len(),
+                records.len(),
+                failed.len(),
+                judged.len(),
+                failed.len() - unexplained.len(),
+                last_failure.unwrap_or_default().as_millis(),
+                longest.as_millis(),
+            ),
+            violations: violations.iter().map(|violation| format!("{name}: {violation}")).collect(),
+        }
+    }
+}
+
+impl Cell {
+    /// Connects with the default options, and waits until a call succeeds.
+    async fn start(kind: &'static Kind, traffic: Traffic, url: &str) -> Self {
+        let redis = crate::try_connect(url).await.unwrap();
+        let client = (kind.start)(redis, format!("{} {traffic:?}", kind.name)).await;
+
+        let mut numbers = 1_000_000..;
+        crate::eventually(kind.name, async || client.call(numbers.next().unwrap()).await.is_ok())
+            .await;
+        Self { kind, traffic, client }
+    }
+
+    async fn send_traffic(
+        &self,
+        fault_begin: Instant,
+        mut fault_end: watch::Receiver<Option<Instant>>,
+    ) -> Vec<CallRecord> {
+        if self.traffic == Traffic::Busy {
+            let mut ticks = interval(Duration::from_millis(10));
+            ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
+            sleep_until(fault_begin - Duration::from_secs(1)).await;
+
+            let mut calls = JoinSet::new();
+            while fault_end.borrow().is_none_or(|end| end.elapsed() < AFTERMATH) {
+                ticks.tick().await;
+                calls.spawn(record_call(Arc::clone(&self.client), calls.len() as u32));
+            }
+            return calls.join_all().await;
+        }
+
+        let mut records = Vec::new();
+        if self.traffic == Traffic::Rare {
+            sleep_until(fault_begin + Duration::from_millis(300)).await;
+            records.push(record_call(Arc::clone(&self.client), 0).await);
+        }
+
+        let end = fault_end.wait_for(Option::is_some).await.unwrap().unwrap();
+        let earliest = records.last().map_or(end, |record| record.end + pause());
+        sleep_until(earliest.max(end + RECOVERY)).await;
+        for number in 1.. {
+            records.push(record_call(Arc::clone(&self.client), number).await);
+            if number >= 3 && end.elapsed() >= AFTERMATH {
+                break;
+            }
+            sleep(pause()).await;
+        }
+        records
+    }
+}
+
+async fn record_call(client: Arc<dyn Client>, number: u32) -> CallRecord {
+    let start = Instant::now();
+    let result = timeout(Duration::from_secs(30), client.call(number)).await;
+    CallRecord { start, end: Instant::now(), result: result.unwrap_or(Err("hangs".into())) }
+}

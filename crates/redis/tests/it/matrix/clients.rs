@@ -1,0 +1,291 @@
+//! The types that use Redis, each with one kind of call and an audit. All have their default timeouts.
+
+use std::collections::{HashMap, HashSet};
+use std::convert::Infallible;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::FutureExt;
+use futures_util::future::{BoxFuture, ready};
+use http::{Request, Response, StatusCode};
+use http_body_util::Full;
+use tokio::task::JoinHandle;
+use tower::{Layer, ServiceExt, service_fn};
+use voussoir_idgen::{Layout, Snowflake, SnowflakeId};
+use voussoir_redis::{
+    LeasedSnowflake, Redis, RedisError, SharedIdempotencyTable, SharedLimiter, SharedLock, WhenDown,
+};
+use voussoir_tower::IdempotencyLayer;
+
+/// Why a call has failed, or what an audit has found.
+type Outcome<'a> = BoxFuture<'a, Result<(), String>>;
+
+pub(crate) trait Client: Send + Sync {
+    /// Makes a call. No other call has the same `number`.
+    fn call(&self, number: u32) -> Outcome<'_>;
+
+    /// Checks that nothing was counted or run twice, and that nothing confirmed was lost. `redis` is the connection of
+    /// another process.
+    fn audit(&self, redis: Redis) -> Outcome<'_>;
+}
+
+pub(crate) struct Kind {
+    pub(crate) name: &'static str,
+    /// The longest time that a call may take.
+    pub(crate) deadline: Duration,
+    /// Creates a client. No other client has the same name.
+    pub(crate) start: fn(Redis, String) -> BoxFuture<'static, Arc<dyn Client>>,
+}
+
+const CHECK: Duration = Duration::from_millis(50);
+/// The timeout of 1 s. A call that is repeated on a new connection has waited for a quarter of it before.
+const LEASE_CALL: Duration = Duration::from_millis(1_250);
+const SHORT_TTL: Duration = Duration::from_secs(1);
+const LONG_TTL: Duration = Duration::from_secs(10);
+
+pub(crate) const KINDS: &[Kind] = &[
+    Kind { name: "limiter", deadline: CHECK, start: Limiter::start },
+    Kind { name: "lock", deadline: LEASE_CALL.saturating_mul(2), start: Jobs::start },
+    Kind { name: "held lock", deadline: Duration::ZERO, start: HeldLock::start },
+    Kind { name: "running ids", deadline: Duration::ZERO, start: Ids::running },
+    Kind {
+        name: "starting ids",
+        deadline: LEASE_CALL.saturating_mul(2).saturating_add(SHORT_TTL),
+        start: Ids::starting,
+    },
+    Kind { name: "idempotency", deadline: LEASE_CALL.saturating_mul(2), start: Payments::start },
+];
+
+fn started(client: impl Client + 'static) -> BoxFuture<'static, Arc<dyn Client>> {
+    ready(Arc::new(client) as _).boxed()
+}
+
+fn require(holds: bool, otherwise: impl FnOnce() -> String) -> Result<(), String> {
+    if holds { Ok(()) } else { Err(otherwise()) }
+}
+
+/// Checks a new key in each call.
+struct Limiter {
+    name: String,
+    limiter: SharedLimiter,
+    /// Whether each check was allowed.
+    checks: Mutex<Vec<(u32, bool)>>,
+}
+
+impl Limiter {
+    fn start(redis: Redis, name: String) -> BoxFuture<'static, Arc<dyn Client>> {
+        started(Self { limiter: Self::build(&redis, &name), name, checks: Mutex::default() })
+    }
+
+    fn build(redis: &Redis, name: &str) -> SharedLimiter {
+        let builder = SharedLimiter::builder(name, crate::plan("default", "10/365day"));
+        builder.when_down(WhenDown::Deny).build(redis).unwrap()
+    }
+}
+
+impl Client for Limiter {
+    fn call(&self, number: u32) -> Outcome<'_> {
+        Box::pin(async move {
+            let is_allowed = self.limiter.check(&number.to_string()).await.is_allowed();
+            self.checks.lock().unwrap().push((number, is_allowed));
+            require(is_allowed, || "decided without Redis".into())
+        })
+    }
+
+    fn audit(&self, redis: Redis) -> Outcome<'_> {
+        let checks = self.checks.lock().unwrap().clone();
+        Box::pin(async move {
+            let limiter = Self::build(&redis, &self.name);
+            for (number, was_allowed) in checks {
+                let counted = 9 - limiter.check(&number.to_string()).await.remaining();
+                let is_right = counted == 1 || (counted == 0 && !was_allowed);
+                require(is_right, || format!("check {number} was counted {counted} times"))?;
+            }
+            Ok(())
+        })
+    }
+}
+
+/// Runs a new scheduled job in each call.
+struct Jobs {
+    name: String,
+    redis: Redis,
+    runs: Mutex<Vec<u32>>,
+}
+
+impl Jobs {
+    fn start(redis: Redis, name: String) -> BoxFuture<'static, Arc<dyn Client>> {
+        started(Self { name, redis, runs: Mutex::default() })
+    }
+
+    /// Returns whether the job has run.
+    async fn try_job(&self, redis: &Redis, number: u32) -> Result<bool, String> {
+        let lock = SharedLock::new(redis).with_min_hold(Duration::from_secs(3600)).unwrap();
+        let job = async |_| self.runs.lock().unwrap().push(number);
+        let result = lock.try_run(&format!("{} {number}", self.name), job).await;
+        result.map(|run| run.is_some()).map_err(|error| error.to_string())
+    }
+}
+
+impl Client for Jobs {
+    fn call(&self, number: u32) -> Outcome<'_> {
+        Box::pin(async move {
+            require(self.try_job(&self.redis, number).await?, || "a new lock was not free".into())
+        })
+    }
+
+    fn audit(&self, redis: Redis) -> Outcome<'_> {
+        let runs = self.runs.lock().unwrap().clone();
+        Box::pin(async move {
+            for number in runs {
+                require(!self.try_job(&redis, number).await?, || {
+                    format!("job {number} ran twice")
+                })?;
+            }
+            Ok(())
+        })
+    }
+}
+
+/// Works under one lock from before the fault until the audit. A call only looks whether the work goes on.
+struct HeldLock {
+    name: String,
+    holder: JoinHandle<Result<(), RedisError>>,
+}
+
+impl HeldLock {
+    fn start(redis: Redis, name: String) -> BoxFuture<'static, Arc<dyn Client>> {
+        Box::pin(async move {
+            let (began, has_begun) = tokio::sync::oneshot::channel();
+            let key = name.clone();
+            let work = async |_| {
+                began.send(()).unwrap();
+                std::future::pending().await
+            };
+            let holder = tokio::spawn(async move { SharedLock::new(&redis).run(&key, work).await });
+
+            has_begun.await.unwrap();
+            Arc::new(Self { name, holder }) as _
+        })
+    }
+}
+
+impl Client for HeldLock {
+    fn call(&self, _: u32) -> Outcome<'_> {
+        ready(require(!self.holder.is_finished(), || "the lock was lost".into())).boxed()
+    }
+
+    fn audit(&self, redis: Redis) -> Outcome<'_> {
+        Box::pin(async move {
+            self.call(0).await?;
+            let second = SharedLock::new(&redis).try_run(&self.name, async |_| ()).await;
+            require(matches!(second, Ok(None)), || format!("a second holder got {second:?}"))
+        })
+    }
+}
+
+/// Makes an id in each call: with a generator that runs all the time, or with one that the call starts and releases.
+struct Ids {
+    name: String,
+    redis: Redis,
+    running: Option<LeasedSnowflake>,
+    ids: Mutex<Vec<SnowflakeId>>,
+}
+
+impl Ids {
+    fn running(redis: Redis, name: String) -> BoxFuture<'static, Arc<dyn Client>> {
+        Box::pin(async move {
+            // The wait on an empty Redis is as long as the ttl of the first generator.
+            drop(Self::lease(&redis, &name, SHORT_TTL).await);
+            let running = Some(Self::lease(&redis, &name, LONG_TTL).await.unwrap());
+            Arc::new(Self { name, redis, running, ids: Mutex::default() }) as _
+        })
+    }
+
+    fn starting(redis: Redis, name: String) -> BoxFuture<'static, Arc<dyn Client>> {
+        started(Self { name, redis, running: None, ids: Mutex::default() })
+    }
+
+    async fn lease(redis: &Redis, name: &str, ttl: Duration) -> Result<LeasedSnowflake, String> {
+        let config = Snowflake::builder(Layout::new(41, 9, 12).unwrap());
+        LeasedSnowflake::start(redis, name, config, ttl).await.map_err(|error| error.to_string())
+    }
+
+    async fn make_id(&self, generator: &LeasedSnowflake) -> Result<(), String> {
+        let id = generator.next().await.map_err(|error| error.to_string())?;
+        self.ids.lock().unwrap().push(id);
+        Ok(())
+    }
+}
+
+impl Client for Ids {
+    fn call(&self, _: u32) -> Outcome<'_> {
+        Box::pin(async move {
+            if let Some(generator) = &self.running {
+                return self.make_id(generator).await;
+            }
+
+            let generator = Self::lease(&self.redis, &self.name, SHORT_TTL).await?;
+            self.make_id(&generator).await?;
+            generator.release().await.map_err(|error| error.to_string())
+        })
+    }
+
+    fn audit(&self, _: Redis) -> Outcome<'_> {
+        let ids = self.ids.lock().unwrap();
+        let is_unique = ids.iter().collect::<HashSet<_>>().len() == ids.len();
+        ready(require(is_unique, || "an id was repeated".into())).boxed()
+    }
+}
+
+/// Sends a payment with a new idempotency key in each call.
+struct Payments {
+    name: String,
+    redis: Redis,
+    charges: Arc<Mutex<HashMap<u32, u32>>>,
+}
+
+impl Payments {
+    fn start(redis: Redis, name: String) -> BoxFuture<'static, Arc<dyn Client>> {
+        started(Self { name, redis, charges: Arc::default() })
+    }
+
+    async fn pay(&self, redis: &Redis, number: u32) -> StatusCode {
+        let table = SharedIdempotencyTable::new(redis, &self.name, 100_000);
+        // Several accounts, so that a cluster has some on each node.
+        let layer =
+            IdempotencyLayer::by_key(table, move |_| Some((number % 16).to_string().into()));
+
+        let charges = Arc::clone(&self.charges);
+        let charge = service_fn(move |_| {
+            *charges.lock().unwrap().entry(number).or_default() += 1;
+            ready(Ok::<_, Infallible>(Response::new(Full::new(Bytes::from("paid")))))
+        });
+        let request = Request::post("/pay").header("idempotency-key", number);
+        let request = request.body(Full::new(Bytes::from("5"))).unwrap();
+        layer.layer(charge).oneshot(request).await.unwrap().status()
+    }
+}
+
+impl Client for Payments {
+    fn call(&self, number: u32) -> Outcome<'_> {
+        Box::pin(async move {
+            let status = self.pay(&self.redis, number).await;
+            require(status.is_success(), || format!("status {status}"))
+        })
+    }
+
+    fn audit(&self, redis: Redis) -> Outcome<'_> {
+        let numbers: Vec<_> = self.charges.lock().unwrap().keys().copied().collect();
+        Box::pin(async move {
+            for number in numbers {
+                let status = self.pay(&redis, number).await;
+                let charges = self.charges.lock().unwrap()[&number];
+                let is_replayed = status.is_success() && charges == 1;
+                require(is_replayed, || format!("key {number}: {status} after {charges} charges"))?;
+            }
+            Ok(())
+        })
+    }
+}

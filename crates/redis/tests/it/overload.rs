@@ -1,0 +1,127 @@
+//! A flood of calls is not an outage of Redis.
+//!
+//! A proxy with latency makes the queue take longer than the timeout, however fast the machine is.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use futures_util::{FutureExt, poll};
+use voussoir_redis::{Redis, SharedLimiter, SharedLock, WhenDown};
+
+use crate::options;
+use crate::proxy::Proxy;
+use crate::server::Server;
+
+const FLOOD: usize = 4_096;
+const LATENCY: Duration = Duration::from_millis(40);
+/// The flood takes 16 round trips.
+const TIMEOUT: Duration = Duration::from_millis(500);
+
+async fn process(proxy: &Proxy, queue_timeout: Duration) -> Redis {
+    let redis = crate::try_connect(&proxy.url()).await.unwrap();
+    redis.with_timeout(TIMEOUT).with_queue_timeout(queue_timeout)
+}
+
+async fn admitted(limiter: &SharedLimiter, keys: impl Iterator<Item = String>) -> usize {
+    let decisions = join_all(keys.map(async |key| limiter.check(&key).await)).await;
+    decisions.iter().filter(|decision| decision.is_allowed()).count()
+}
+
+fn one_key() -> impl Iterator<Item = String> {
+    std::iter::repeat_n("flood".to_owned(), FLOOD)
+}
+
+/// Floods two processes, while another client asks one of them.
+pub(crate) async fn flood_two_processes(processes: [Redis; 2]) {
+    let build = |redis| options("3000/365day").when_down(WhenDown::default()).build(redis).unwrap();
+    let [one, other] = processes.each_ref().map(build);
+    let strict = options("3000/365day").build(&processes[0]).unwrap();
+    let other_client = async || {
+        for _ in 0..5 {
+            assert!(strict.check("bob").await.is_allowed());
+        }
+    };
+
+    let (by_one, by_other, ()) =
+        tokio::join!(admitted(&one, one_key()), admitted(&other, one_key()), other_client());
+    assert_eq!(by_one + by_other, 3_000);
+
+    let new_keys = (0..FLOOD).map(|key| key.to_string());
+    assert_eq!(tokio::join!(admitted(&strict, new_keys), other_client()).0, FLOOD);
+
+    for stats in processes.map(|redis| redis.stats()) {
+        assert_eq!((stats.outages, stats.fallback_decisions, stats.connections), (0, 0, 1));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn two_processes_admit_exactly_the_limit_of_a_flood_and_deny_no_other_client() {
+    let Some(server) = Server::start(&[]) else { return };
+    let proxy = Proxy::start(server.port(), LATENCY).await;
+    let queue_timeout = Duration::from_secs(30);
+    let processes = [process(&proxy, queue_timeout).await, process(&proxy, queue_timeout).await];
+    flood_two_processes(processes).await;
+}
+
+#[tokio::test]
+#[ignore = "the default timeout of 50 ms needs a quiet machine"]
+async fn a_flood_is_exact_with_the_default_timeouts() {
+    let Some(server) = Server::start(&[]) else { return };
+    let process = async || crate::try_connect(&server.url()).await.unwrap();
+    flood_two_processes([process().await, process().await]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_flood_beyond_the_queue_timeout_is_denied_and_delays_only_its_own_key() {
+    let Some(server) = Server::start(&[]) else { return };
+    let proxy = Proxy::start(server.port(), LATENCY * 2).await;
+
+    for (name, when_down) in [("allow", WhenDown::Allow), ("local", WhenDown::default())] {
+        let redis = process(&proxy, TIMEOUT).await;
+        let plan = crate::plan("default", "100000/365day");
+        let limiter =
+            SharedLimiter::builder(name, plan).when_down(when_down).build(&redis).unwrap();
+        let others = async {
+            // Behind the whole flood, these would wait for longer than the queue timeout.
+            tokio::time::sleep(LATENCY * 2).await;
+            let lock = SharedLock::new(&redis);
+            let (decision, job) = tokio::join!(limiter.check("bob"), lock.run("job", async |_| ()));
+            assert!(decision.is_allowed() && job.is_ok(), "{name}: {decision:?} {job:?}");
+        };
+
+        let (admitted, ()) = tokio::join!(admitted(&limiter, one_key()), others);
+        let stats = redis.stats();
+        assert!(admitted < FLOOD, "{name}: the queue timeout has not expired");
+        assert_eq!(admitted as u64 + stats.overloaded_calls, FLOOD as u64, "{name}");
+        assert_eq!((stats.outages, stats.fallback_decisions), (0, 0), "{name}");
+    }
+}
+
+#[tokio::test]
+async fn calls_that_nobody_polls_hold_back_no_other_call() {
+    let Some(server) = Server::start(&[]) else { return };
+    let limiter = options("100000/365day").build(&crate::connect(&server).await).unwrap();
+
+    let mut parked: Vec<_> = (0..1_000).map(|_| limiter.check("ada").boxed()).collect();
+    for call in &mut parked {
+        assert!(poll!(call).is_pending());
+    }
+    assert_eq!(limiter.check("ada").await.remaining(), 100_000 - 1_001);
+}
+
+#[tokio::test]
+async fn calls_in_flight_are_bounded() {
+    let Some(server) = Server::start(&[]) else { return };
+    let redis = crate::connect(&server).await.with_timeout(Duration::from_millis(200));
+    let limiter = options("100000/365day").build(&redis).unwrap();
+
+    server.signal("-STOP");
+    assert_eq!(admitted(&limiter, one_key()).await, 0);
+    assert_eq!(redis.stats().overloaded_calls, 0, "the queue has waited for its own timeout");
+
+    server.signal("-CONT");
+    crate::eventually("Redis is back", async || redis.stats().is_available).await;
+    let observer = options("100000/365day").build(&crate::connect(&server).await).unwrap();
+    let counted = 100_000 - observer.check_n("flood", 0).await.remaining();
+    assert!((1..=256).contains(&counted), "{counted}");
+}

@@ -1,0 +1,164 @@
+//! An address in front of a server, with the faults of a network.
+
+use std::io::{BufReader, Write};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU16, Ordering};
+use std::time::Duration;
+
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{mpsc, watch};
+use tokio::time::{Instant, sleep_until};
+
+use crate::server::Server;
+
+/// Forwards connections in tasks of the current runtime.
+pub(crate) struct Proxy {
+    port: u16,
+    target: Arc<AtomicU16>,
+    /// What happens to the connections that are open when it changes.
+    fault: watch::Sender<Fault>,
+}
+
+#[derive(Clone, Copy)]
+enum Fault {
+    Silence,
+    LoseReply,
+}
+
+impl Proxy {
+    /// Forwards to the port `target`, and delays each reply by `latency`.
+    pub(crate) async fn start(target: u16, latency: Duration) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let proxy = Self {
+            port: listener.local_addr().unwrap().port(),
+            target: Arc::new(AtomicU16::new(target)),
+            fault: watch::Sender::new(Fault::Silence),
+        };
+
+        let target = Arc::clone(&proxy.target);
+        let fault = proxy.fault.clone();
+        tokio::spawn(async move {
+            while let Ok((client, _)) = listener.accept().await {
+                let port = target.load(Ordering::SeqCst);
+                tokio::spawn(forward(client, port, latency, fault.subscribe()));
+            }
+        });
+        proxy
+    }
+
+    pub(crate) fn port(&self) -> u16 {
+        self.port
+    }
+
+    pub(crate) fn url(&self) -> String {
+        format!("redis://127.0.0.1:{}", self.port)
+    }
+
+    /// Leads new connections to another port, as a name does after a failover. Open ones stay.
+    pub(crate) fn set_target(&self, port: u16) {
+        self.target.store(port, Ordering::SeqCst);
+    }
+
+    /// Stops all open connections without closing them, as a NAT gateway does that has forgotten them.
+    pub(crate) fn drop_silently(&self) {
+        self.fault.send_replace(Fault::Silence);
+    }
+
+    /// Closes each open connection instead of forwarding its next reply. So the server has run the call.
+    pub(crate) fn lose_next_replies(&self) {
+        self.fault.send_replace(Fault::LoseReply);
+    }
+}
+
+async fn forward(
+    mut client: TcpStream,
+    port: u16,
+    latency: Duration,
+    fault: watch::Receiver<Fault>,
+) -> std::io::Result<()> {
+    let mut server = TcpStream::connect(("127.0.0.1", port)).await?;
+    client.set_nodelay(true)?;
+    server.set_nodelay(true)?;
+    let (mut from_client, mut to_client) = client.split();
+    let (mut from_server, mut to_server) = server.split();
+    let (replies, mut delayed) = mpsc::unbounded_channel();
+
+    // The fault that has happened since this connection was opened.
+    let current = || fault.has_changed().unwrap_or(false).then(|| *fault.borrow());
+    let stay_silent = async || {
+        if let Some(Fault::Silence) = current() {
+            std::future::pending::<()>().await;
+        }
+    };
+
+    let requests = async {
+        let mut buffer = vec![0; 16_384];
+        while let Ok(length @ 1..) = from_client.read(&mut buffer).await {
+            stay_silent().await;
+            to_server.write_all(&buffer[..length]).await?;
+        }
+        Ok(())
+    };
+    let read_replies = async {
+        let mut buffer = vec![0; 16_384];
+        while let Ok(length @ 1..) = from_server.read(&mut buffer).await {
+            stay_silent().await;
+            if current().is_some() {
+                break;
+            }
+            replies.send((Instant::now() + latency, buffer[..length].to_vec())).unwrap();
+        }
+        Ok(())
+    };
+    let write_replies = async {
+        while let Some((due, bytes)) = delayed.recv().await {
+            if !latency.is_zero() {
+                sleep_until(due).await;
+            }
+            to_client.write_all(&bytes).await?;
+        }
+        Ok(())
+    };
+
+    tokio::select! {
+        result = requests => result,
+        result = read_replies => result,
+        result = write_replies => result,
+    }
+}
+
+/// Returns the URL of a proxy that lets `rewrite` change the words of each command.
+pub(crate) fn rewriting(
+    server: &Server,
+    rewrite: impl Fn(&mut Vec<Vec<u8>>) + Clone + Send + 'static,
+) -> String {
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("redis://{}", listener.local_addr().unwrap());
+    let port = server.port();
+
+    let serve = move |client: std::net::TcpStream| -> redis::RedisResult<()> {
+        let mut server = std::net::TcpStream::connect(("127.0.0.1", port))?;
+        server.set_nodelay(true)?;
+        client.set_nodelay(true)?;
+
+        let mut from_server = server.try_clone()?;
+        let mut to_client = client.try_clone()?;
+        std::thread::spawn(move || std::io::copy(&mut from_server, &mut to_client));
+
+        let mut parser = redis::Parser::new();
+        let mut commands = BufReader::new(client);
+        loop {
+            let mut words = redis::from_redis_value(parser.parse_value(&mut commands)?)?;
+            rewrite(&mut words);
+            server.write_all(&redis::pack_command(&words))?;
+        }
+    };
+    std::thread::spawn(move || {
+        for client in listener.incoming().flatten() {
+            let serve = serve.clone();
+            std::thread::spawn(move || serve(client));
+        }
+    });
+    url
+}

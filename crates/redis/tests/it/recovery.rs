@@ -1,0 +1,130 @@
+//! What the connection repeats, and what it does not. `matrix` plays the same faults with time and traffic.
+
+use std::time::Duration;
+
+use tokio::runtime::Builder;
+use voussoir_redis::{Redis, RedisError, SharedLock};
+
+use crate::deployment::{self, finish_replication, replica_of};
+use crate::proxy::Proxy;
+use crate::server::Server;
+use crate::{connect, eventually, options};
+
+const PATIENT: Duration = Duration::from_secs(5);
+
+async fn connect_through(proxy: &Proxy, timeout: Duration) -> Redis {
+    crate::try_connect(&proxy.url()).await.unwrap().with_timeout(timeout)
+}
+
+/// The faults block the only thread of the runtime, so no task has seen them when the check begins.
+#[tokio::test]
+async fn the_first_check_after_a_fault_of_an_idle_connection_succeeds() {
+    let Some(mut server) = Server::start(deployment::DURABLE) else { return };
+    let limiter = options("100/day").build(&connect(&server).await).unwrap();
+
+    let faults = ["none", "CLIENT KILL TYPE normal", "SCRIPT FLUSH", "restart"];
+    for (fault, remaining) in faults.into_iter().cycle().zip((88..100).rev()) {
+        match fault {
+            "none" => {}
+            "restart" => {
+                server.kill();
+                server.restart();
+            }
+            command => server.run(command),
+        }
+        let decision = limiter.check("ada").await;
+        assert_eq!((decision.is_allowed(), decision.remaining()), (true, remaining), "{fault}");
+    }
+}
+
+#[tokio::test]
+async fn a_check_whose_reply_is_lost_is_not_repeated() {
+    let Some(server) = Server::start(&[]) else { return };
+    let proxy = Proxy::start(server.port(), Duration::ZERO).await;
+    let limiter = options("10/day").build(&connect_through(&proxy, PATIENT).await).unwrap();
+
+    proxy.lose_next_replies();
+    assert!(!limiter.check("ada").await.is_allowed());
+    assert_eq!(limiter.check("ada").await.remaining(), 8);
+}
+
+#[tokio::test]
+async fn a_lock_is_taken_although_its_connection_fails() {
+    let Some(server) = Server::start(&[]) else { return };
+    let proxy = Proxy::start(server.port(), Duration::ZERO).await;
+    let lock = SharedLock::new(&connect_through(&proxy, Duration::from_secs(2)).await);
+
+    for fault in [Proxy::lose_next_replies, Proxy::drop_silently] {
+        fault(&proxy);
+        assert_eq!(lock.try_run("job", async |_| "done").await.unwrap(), Some("done"));
+    }
+}
+
+#[tokio::test]
+async fn a_silent_connection_costs_one_check() {
+    let Some(server) = Server::start(&[]) else { return };
+    let proxy = Proxy::start(server.port(), Duration::ZERO).await;
+    let redis = connect_through(&proxy, Duration::from_millis(500)).await;
+    let limiter = options("10/day").build(&redis).unwrap();
+
+    proxy.drop_silently();
+    assert!(!limiter.check("ada").await.is_allowed());
+    assert_eq!(limiter.check("ada").await.remaining(), 9);
+}
+
+#[tokio::test]
+async fn no_call_fails_if_the_server_has_become_a_replica() {
+    let Some(old) = deployment::server(&[]) else { return };
+    let new = replica_of(&old, &[]);
+    let proxy = Proxy::start(old.port(), Duration::ZERO).await;
+    let limiter = options("1000/day").build(&connect_through(&proxy, PATIENT).await).unwrap();
+    let lock = SharedLock::new(&connect_through(&proxy, PATIENT).await);
+
+    finish_replication(&old, &new);
+    new.run("REPLICAOF NO ONE");
+    old.run(&format!("REPLICAOF 127.0.0.1 {}", new.port()));
+    old.run("CLIENT UNPAUSE");
+    proxy.set_target(new.port());
+
+    assert!(lock.try_run("job", async |_| ()).await.unwrap().is_some());
+    let checks = futures_util::future::join_all((0..500).map(|_| limiter.check("ada"))).await;
+    assert!(checks.iter().all(|decision| decision.is_allowed()));
+    assert_eq!(limiter.check("ada").await.remaining(), 499);
+}
+
+#[tokio::test]
+async fn a_rare_call_never_gets_the_error_of_an_earlier_attempt() {
+    let Some(mut server) = Server::start(&[]) else { return };
+    let lock = SharedLock::new(&connect(&server).await);
+    server.kill();
+    let error = lock.try_run("job", async |_| ()).await.unwrap_err();
+    assert!(matches!(error, RedisError::Unavailable { .. }), "{error}");
+
+    // Long enough for frequent calls to fail fast.
+    tokio::time::sleep(Duration::from_millis(1_100)).await;
+    server.restart();
+    assert!(lock.try_run("job", async |_| ()).await.unwrap().is_some());
+}
+
+#[tokio::test]
+async fn dropping_the_last_clone_closes_the_connection() {
+    let Some(server) = Server::start(&[]) else { return };
+    drop(connect(&server).await);
+
+    let metrics = tokio::runtime::Handle::current().metrics();
+    eventually("all tasks have ended", async || metrics.num_alive_tasks() == 0).await;
+    eventually("only the test is connected", async || server.info("connected_clients") == Some(1))
+        .await;
+}
+
+#[test]
+fn a_connection_outlives_the_runtime_that_opened_it() {
+    let Some(server) = Server::start(&[]) else { return };
+    let runtime = || Builder::new_current_thread().enable_all().build().unwrap();
+    let redis = runtime().block_on(connect(&server));
+
+    for remaining in [9, 8] {
+        let check = async { options("10/day").build(&redis).unwrap().check("ada").await };
+        assert_eq!(runtime().block_on(check).remaining(), remaining);
+    }
+}

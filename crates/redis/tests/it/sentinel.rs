@@ -1,0 +1,65 @@
+//! A primary that sentinels watch. `matrix` kills one.
+
+use std::time::Duration;
+
+use voussoir_redis::RedisError;
+
+use crate::deployment::{self, Certificates, LOGIN, replica_of, words};
+use crate::server::{Server, free_port};
+use crate::{eventually, options};
+
+/// The old primary stays one for several seconds, so no error says that it has been replaced.
+#[tokio::test]
+async fn a_planned_failover_is_followed_with_tls_and_separate_passwords() {
+    let Some(certificates) = Certificates::new() else { return };
+    let with_tls =
+        |port| [certificates.server_options(port), words("--tls-replication yes")].concat();
+    let Some(primary) = deployment::server(&with_tls(free_port())) else { return };
+    let replica = replica_of(&primary, &with_tls(free_port()));
+    let port = free_port();
+    let sentinel = deployment::sentinel(&primary, &with_tls(port));
+    sentinel.run("ACL SETUSER finder on >a+b +sentinel|get-master-addr-by-name");
+
+    // One of three sentinels is dead. The other two are the same process.
+    let url = |password| {
+        let login = format!("sentinel_username=finder&sentinel_password={password}");
+        let query = certificates.query();
+        let hosts = format!("127.0.0.1:1,127.0.0.1:{port},127.0.0.1:{port}");
+        format!("rediss+sentinel://{LOGIN}{hosts}/main/3?{login}&{query}")
+    };
+    let error = crate::try_connect(&url("wrong")).await.unwrap_err();
+    assert!(matches!(error, RedisError::InvalidSetup { .. }), "{error}");
+
+    let redis =
+        crate::try_connect(&url("a+b")).await.unwrap().with_timeout(Duration::from_secs(10));
+    let limiter = options("1000000/day").build(&redis).unwrap();
+    let runs_scripts = async |server: &Server| {
+        server.run("CONFIG RESETSTAT");
+        assert!(limiter.check("ada").await.is_allowed());
+        server.query::<String>("INFO commandstats").contains("cmdstat_eval")
+    };
+    assert!(runs_scripts(&primary).await);
+    assert!(primary.info::<String>("db3").is_some());
+
+    let named = || sentinel.query::<(String, u16)>("SENTINEL GET-MASTER-ADDR-BY-NAME main");
+    let old = named();
+    sentinel.run("SENTINEL FAILOVER main");
+    eventually("the replica is promoted", async || named() != old).await;
+    eventually("the new primary is used", async || runs_scripts(&replica).await).await;
+    assert_eq!(redis.stats().outages, 0);
+}
+
+#[tokio::test]
+async fn one_sentinel_with_an_old_primary_is_outvoted() {
+    let Some(old) = Server::start(&[]) else { return };
+    let new = Server::start(&[]).unwrap();
+    let sentinels = [&old, &new, &new].map(|primary| {
+        let sentinel = Server::start(&["--sentinel"]).unwrap();
+        sentinel.run(&format!("SENTINEL MONITOR main 127.0.0.1 {} 2", primary.port()));
+        sentinel
+    });
+
+    let addresses = sentinels.each_ref().map(|it| format!("127.0.0.1:{}", it.port())).join(",");
+    crate::setup::assert_works(&format!("redis+sentinel://{addresses}/main")).await;
+    assert_eq!(old.query::<u32>("DBSIZE"), 0);
+}
