@@ -8,4 +8,5 @@ mod objects;
 mod resp;
 mod server;
 mod signals;
+mod sqlx_errors;
 mod store;
