@@ -37,6 +37,16 @@ const CHECKED_SEEDS: Range<u64> = 0..300;
 /// The checked seeds that violate a property, each with the reason.
 const KNOWN_SEEDS: &[(u64, &str)] = &[
     (
+        44,
+        "A spike and a noisy neighbor together exceed the rate limit. The neighbor's calls wait patiently and fill the \
+         line of the policy, while good callers cancel after 800 ms. The client has no keys and no `rate_limit_max_wait`.",
+    ),
+    (
+        88,
+        "A noisy neighbor sends eight times the rate limit. As in seed 44, its calls fill the line of the policy, which \
+         stays too long for the good callers until 20 s after the trouble.",
+    ),
+    (
         136,
         "One of five servers keeps going down at 86% utilization. Failover overloads the other four, which finish \
          canceled calls. Their backlog outlasts the fault, because random picks do not see it.",

@@ -6,6 +6,7 @@ use std::time::Duration;
 use tower::Layer;
 use voussoir::balance::{Algorithm, Backend, Balancer};
 use voussoir::breaker::{Backoff, CircuitBreaker, CircuitBreakerBuilder, Policy, Retry};
+use voussoir::ratelimit::TokenBucket;
 use voussoir::tower::{Balanced, PolicyLayer};
 use voussoir_core::internal::Random;
 use voussoir_sim::{Call, Cluster, Property, Server, ServerChange, Simulation};
@@ -77,6 +78,9 @@ impl Stack {
         }
         if self.breaker {
             policy = policy.breaker(breaker);
+        }
+        if let Some(limit) = cluster.rate_limit() {
+            policy = policy.rate_limit(TokenBucket::per_second(limit));
         }
         policy.build().expect("the options are valid")
     }

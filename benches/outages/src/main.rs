@@ -19,7 +19,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 use voussoir::balance::Algorithm;
 use voussoir::breaker::CircuitBreaker;
-use voussoir_sim::{ConfigError, Property, Report, Scenario, Simulation};
+use voussoir_sim::{ConfigError, Ingredient, Property, Report, Scenario, Simulation};
 
 use self::stack::Stack;
 
@@ -61,7 +61,8 @@ struct Column {
 
 impl Column {
     fn measure(play: Play, seeds: Range<u64>) -> Result<Self, ConfigError> {
-        let simulation = Simulation::new().all_ingredients();
+        // The other clients have no rate limit of their own.
+        let simulation = Simulation::new().all_ingredients().ingredient(Ingredient::RateLimit, 0.0);
         let mut column = Self::default();
         for seed in seeds {
             column.add(&play(&simulation.scenario(seed)?)?);

@@ -79,6 +79,11 @@ impl Cluster {
         self.0.world.scenario.warm_up
     }
 
+    /// Returns the rate limit that the service publishes, in calls per second, if it has one.
+    pub fn rate_limit(&self) -> Option<u32> {
+        self.0.world.scenario.rate_limit.map(|quota| quota.published)
+    }
+
     /// Returns the zone of the client, which is `"local"`.
     pub fn zone(&self) -> &'static str {
         LOCAL_ZONE

@@ -42,6 +42,9 @@ pub enum Ingredient {
     StartInOutage,
     /// Good callers cancel their calls before the timeout, usually in less than 1 s.
     ShortPatience,
+    /// The service has a rate limit above the usual traffic, as [`Cluster::rate_limit`](crate::Cluster::rate_limit)
+    /// tells. In half of these scenarios, it grants only half of that limit.
+    RateLimit,
 }
 
 impl Ingredient {
@@ -54,6 +57,7 @@ impl Ingredient {
         Self::Grpc,
         Self::StartInOutage,
         Self::ShortPatience,
+        Self::RateLimit,
     ];
 
     fn name(self) -> &'static str {
@@ -65,6 +69,7 @@ impl Ingredient {
             Self::Grpc => "grpc",
             Self::StartInOutage => "start_in_outage",
             Self::ShortPatience => "short_patience",
+            Self::RateLimit => "rate_limit",
         }
     }
 
@@ -78,6 +83,7 @@ impl Ingredient {
             Self::Grpc => scenario.grpc = true,
             Self::StartInOutage => scenario.client_start = scenario.trouble().start,
             Self::ShortPatience => add_patience(scenario, random),
+            Self::RateLimit => add_rate_limit(scenario, random),
         }
     }
 
@@ -100,6 +106,7 @@ impl Ingredient {
             Self::Grpc => scenario.grpc = false,
             Self::StartInOutage => scenario.client_start = Duration::ZERO,
             Self::ShortPatience => scenario.patience = None,
+            Self::RateLimit => scenario.rate_limit = None,
         }
         spread_workers(scenario, weight_before);
     }
@@ -244,6 +251,12 @@ fn add_patience(scenario: &mut Scenario, random: &mut Random) {
     // Most calls to a healthy server still end in time.
     scenario.patience =
         Some(drawn.max(4 * scenario.service_time).min(scenario.timeout.mul_f64(0.9)));
+}
+
+fn add_rate_limit(scenario: &mut Scenario, random: &mut Random) {
+    let granted = round_up(scenario.rate * random.log_uniform(1.3, 4.0)) as u32;
+    let published = granted * random.one_of(&[1, 2]);
+    *scenario = scenario.clone().rate_limit(published, granted);
 }
 
 /// Draws the time of a change: usually during the trouble, and sometimes before it.

@@ -61,7 +61,7 @@
 //! | write one outage by hand | [`Scenario`], [`Fault`], and [`Neighbor`] |
 //! | test a tower stack for HTTP or gRPC | [`Call::send`] |
 //! | test a load balancer | [`Cluster::servers`] and [`Cluster::watch`] |
-//! | add weights, zones, slow start, service discovery, or gRPC | [`Simulation::ingredient`] |
+//! | add weights, zones, slow start, service discovery, gRPC, or a rate limit | [`Simulation::ingredient`] |
 //! | skip a property that your client does not promise | [`Simulation::allow`] |
 //! | save a chart | [`Report::to_svg`], also for a [`CheckError`] |
 //! | keep a scenario or a simulation in a file | the feature `serde` |
@@ -189,6 +189,7 @@
 //! | `servers`, including those that join; `weights` | 1 to 1,000 |
 //! | `workers`; `queue` | 1 to 100,000; 0 to 1,000,000 |
 //! | `rate` | 0.001 to 100,000 per second, and at most 1,000,000 calls in a scenario |
+//! | `rate_limit` | 1 or more per second |
 //! | `utilization` | 0.01 to 1 |
 //! | `timeout` | 50 ms to 10 minutes |
 //! | `service_time`, `patience` | 1 ms to 10 minutes. The `service_time` of a [`Simulation`] must be below its `timeout` |

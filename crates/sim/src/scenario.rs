@@ -59,6 +59,7 @@ pub struct Scenario {
     pub(crate) service_time: Duration,
     pub(crate) distribution: Distribution,
     pub(crate) unequal_speeds: bool,
+    pub(crate) rate_limit: Option<Quota>,
 
     pub(crate) weights: Vec<u32>,
     pub(crate) remote: BTreeSet<usize>,
@@ -90,6 +91,15 @@ pub struct Scenario {
     pub(crate) allow: BTreeSet<Property>,
 }
 
+/// The rate limit of a service, in calls per second.
+#[derive(Clone, Copy, Debug, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "serde", serde(deny_unknown_fields))]
+pub(crate) struct Quota {
+    pub(crate) published: u32,
+    pub(crate) granted: u32,
+}
+
 impl Default for Scenario {
     fn default() -> Self {
         Self {
@@ -102,6 +112,7 @@ impl Default for Scenario {
             service_time: Duration::from_millis(50),
             distribution: Distribution::Even,
             unequal_speeds: false,
+            rate_limit: None,
             weights: Vec::new(),
             remote: BTreeSet::new(),
             remote_latency: Duration::from_millis(2),
@@ -173,6 +184,15 @@ impl Scenario {
     /// Sets whether the servers with odd ids are three times as fast. The client is not told.
     pub fn unequal_speeds(self, enabled: bool) -> Self {
         Self { unequal_speeds: enabled, ..self }
+    }
+
+    /// Gives the service a rate limit, in calls per second for all servers together.
+    ///
+    /// [`Cluster::rate_limit`] tells the client the `published` limit. The servers allow `granted` calls per second,
+    /// with a burst of one second, and answer the excess with status 429 and `Retry-After: 1`. They grant less than
+    /// they publish if, for example, another process uses the same quota.
+    pub fn rate_limit(self, published: u32, granted: u32) -> Self {
+        Self { rate_limit: Some(Quota { published, granted }), ..self }
     }
 
     /// Sets the mean number of calls per second. They arrive at random, whatever happens to earlier calls (open loop).

@@ -107,6 +107,11 @@ impl Server {
         }
         read_request.await;
 
+        if let Some(quota) = scenario.rate_limit
+            && !self.world.quota.take_token(self.world.now(), quota.granted.into())
+        {
+            return Err(status(429, true).await);
+        }
         let damage = self.suffer_faults(call, now, &mut random).await?;
         self.admit(call).await?;
 
@@ -172,7 +177,10 @@ impl Server {
                     return Err(status(code, retry_after).await);
                 }
                 FaultKind::SharedLimit { share }
-                    if !self.world.take_token(share * scenario.rate) =>
+                    if !self
+                        .world
+                        .shared_limit
+                        .take_token(self.world.now(), share * scenario.rate) =>
                 {
                     return Err(status(429, true).await);
                 }

@@ -20,8 +20,17 @@ pub(crate) struct World {
     pub(crate) ledger: Vec<Mutex<Attempts>>,
     /// By the id of the server.
     pub(crate) machines: Vec<Machine>,
-    /// The second at which the token bucket of a shared limit is full again.
-    limit_full_at: Mutex<f64>,
+    /// The bucket of the fault `SharedLimit`.
+    pub(crate) shared_limit: Bucket,
+    /// The bucket of the scenario's rate limit.
+    pub(crate) quota: Bucket,
+}
+
+/// A token bucket that all servers share. It holds the tokens of one second, and one more.
+#[derive(Default)]
+pub(crate) struct Bucket {
+    /// The second at which it is full again.
+    full_at: Mutex<f64>,
 }
 
 /// What the servers know about one call.
@@ -60,7 +69,8 @@ impl World {
             start: Instant::now(),
             ledger: (0..calls).map(|_| Mutex::default()).collect(),
             machines: (0..scenario.all_servers()).map(machine).collect(),
-            limit_full_at: Mutex::new(0.0),
+            shared_limit: Bucket::default(),
+            quota: Bucket::default(),
         })
     }
 
@@ -73,20 +83,6 @@ impl World {
         if Instant::now() < at {
             sleep_until(at).await;
         }
-    }
-
-    /// Takes a token from the bucket that all servers share. It holds the tokens of one second, and one more.
-    pub(crate) fn take_token(&self, per_second: f64) -> bool {
-        let now = self.now().as_secs_f64();
-        let interval = 1.0 / per_second;
-
-        let mut full_at = self.limit_full_at.lock();
-        let next = full_at.max(now) + interval;
-        let has_token = next <= now + interval + 1.0;
-        if has_token {
-            *full_at = next;
-        }
-        has_token
     }
 
     /// Gives a server the capacity of this weight.
@@ -102,6 +98,21 @@ impl World {
             let retired = Arc::clone(&machine.workers).acquire_many_owned(difference as u32);
             tokio::spawn(async { retired.await.map(OwnedSemaphorePermit::forget) });
         }
+    }
+}
+
+impl Bucket {
+    pub(crate) fn take_token(&self, now: Duration, per_second: f64) -> bool {
+        let now = now.as_secs_f64();
+        let interval = 1.0 / per_second;
+
+        let mut full_at = self.full_at.lock();
+        let next = full_at.max(now) + interval;
+        let has_token = next <= now + interval + 1.0;
+        if has_token {
+            *full_at = next;
+        }
+        has_token
     }
 }
 

@@ -90,7 +90,8 @@ impl PolicyBuilder {
 
     /// Limits how long an attempt waits for the [rate limit](Self::rate_limit). With zero, it never waits.
     ///
-    /// By default, only the timeout limits the wait.
+    /// By default, only the timeout limits the wait, which suits batches. Set it if users wait for the calls. Otherwise,
+    /// an overload makes the line so long that callers who cancel early get no turn.
     pub fn rate_limit_max_wait(mut self, max_wait: Duration) -> Self {
         self.rate_limit_max_wait = Some(max_wait);
         self

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use super::Scenario;
+use super::{Quota, Scenario};
 use crate::fault::Fault;
 use crate::membership::ChangeKind;
 use crate::random::Distribution;
@@ -50,6 +50,9 @@ impl Scenario {
 
         if self.unequal_speeds {
             facts.push("unequal speeds".to_owned());
+        }
+        if let Some(Quota { published, granted }) = self.rate_limit {
+            facts.push(format!("rate limit {published}/s that grants {granted}/s"));
         }
         if self.finish_canceled {
             facts.push("finish canceled calls".to_owned());

@@ -47,6 +47,10 @@ impl Scenario {
         within("service_time", self.service_time, limits::SHORT_TIME)?;
         within("warm_up", self.warm_up, limits::TIME)?;
         within("remote_latency", self.remote_latency, limits::TIME)?;
+        if let Some(quota) = self.rate_limit {
+            part_within("rate_limit", "published", quota.published, 1..=u32::MAX)?;
+            part_within("rate_limit", "granted", quota.granted, 1..=u32::MAX)?;
+        }
 
         if self.weights.len() > self.all_servers() {
             let given = format!("{:?}", self.weights);

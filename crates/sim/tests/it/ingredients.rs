@@ -4,9 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use tower::Layer;
+use voussoir_breaker::{CircuitBreaker, Policy, Retry};
+use voussoir_ratelimit::TokenBucket;
 use voussoir_sim::{
     Call, Cluster, Fault, FaultKind, Ingredient, Property, Scenario, ServerChange, Simulation,
 };
+use voussoir_tower::PolicyLayer;
 
 use crate::common::*;
 
@@ -146,6 +150,31 @@ fn a_breaker_that_ignores_canceled_calls_does_not_fail_fast_for_impatient_caller
 }
 
 #[test]
+fn a_batch_loses_no_call_to_a_rate_limit_only_if_the_policy_knows_it() {
+    // About 1,000 calls arrive within a second.
+    let batch = Fault::new(FaultKind::Spike { factor: 1_000.0 }, Duration::ZERO..secs(1));
+    let scenario = Scenario::new().rate(1.0).fault(batch).rate_limit(50, 25);
+
+    let run = |knows_limit: bool| {
+        let client = |cluster: Cluster| {
+            let policy = Policy::builder().timeout(secs(120)).retry(Retry::default());
+            let mut policy = policy.breaker(CircuitBreaker::builder());
+            if let Some(limit) = cluster.rate_limit().filter(|_| knows_limit) {
+                policy = policy.rate_limit(TokenBucket::per_second(limit).burst(1));
+            }
+            let service = PolicyLayer::new(policy.build().unwrap()).layer(cluster);
+            async move |call: Call| call.send(service.clone()).await
+        };
+        scenario.run(client).unwrap().client()
+    };
+
+    let totals = run(true);
+    assert!(totals.calls > 950 && totals.failed == 0, "{totals:?}");
+    assert!((1..=50).contains(&(totals.attempts - totals.calls)), "{totals:?}");
+    assert!(run(false).failed > 800);
+}
+
+#[test]
 fn an_ingredient_is_off_by_default_and_keeps_the_faults_of_the_seed() {
     let signs = [
         (Ingredient::Weights, "weights"),
@@ -155,6 +184,7 @@ fn an_ingredient_is_off_by_default_and_keeps_the_faults_of_the_seed() {
         (Ingredient::Grpc, "gRPC"),
         (Ingredient::StartInOutage, "client starts"),
         (Ingredient::ShortPatience, "patience"),
+        (Ingredient::RateLimit, "rate limit"),
     ];
     let plain = Simulation::new().servers(3);
     let text = |simulation: &Simulation, seed| simulation.scenario(seed).unwrap().to_string();
