@@ -2,6 +2,7 @@
 
 use std::future::ready;
 use std::pin::pin;
+use std::task::Poll;
 use std::time::Duration;
 
 use voussoir_breaker::{
@@ -147,7 +148,7 @@ fn a_retry_that_is_canceled_in_the_queue_of_the_bulkhead_costs_nothing() {
     drop((calls, blocker));
 
     let mut calls: Vec<_> = (0..RESERVE).map(fail).collect();
-    let retries = calls.iter_mut().map(|call| poll(call.as_mut())).filter(|it| it.is_pending());
+    let retries = calls.iter_mut().map(|call| poll(call.as_mut())).filter(Poll::is_pending);
     assert_eq!(retries.count(), RESERVE as usize);
 }
 

@@ -2,6 +2,7 @@
 
 use std::error::Error;
 use std::future::pending;
+use std::time::Duration;
 use std::{io, iter};
 
 use voussoir_breaker::{
@@ -54,9 +55,9 @@ async fn the_chain_of_each_error_names_each_cause_once() {
         (open.breaker().unwrap().try_acquire().unwrap_err().into(), &["circuit breaker isolated"]),
         (hang().await.into(), &["deadline exceeded"]),
         (hang().await.flatten().into(), &["deadline exceeded"]),
-        (Deadline::within(0 * SECOND).check().unwrap_err().into(), &["deadline exceeded"]),
+        (Deadline::within(Duration::ZERO).check().unwrap_err().into(), &["deadline exceeded"]),
         (
-            Policy::builder().timeout(0 * SECOND).build().unwrap_err().into(),
+            Policy::builder().timeout(Duration::ZERO).build().unwrap_err().into(),
             &["invalid timeout 0s: expected more than 0s"],
         ),
     ];

@@ -95,7 +95,7 @@ async fn batch(client_limit: &str, server_limit: &str, latency: Duration) -> Bat
 async fn a_thousand_calls_succeed_against_a_server_that_grants_half_of_the_limit() {
     for server in ["25/s", "25/s burst 5", "25/s burst 1", "fixed 25/s", "sliding 25/s", "log 25/s"]
     {
-        for latency in [0 * MS, 20 * MS, 100 * MS] {
+        for latency in [Duration::ZERO, 20 * MS, 100 * MS] {
             let batch = batch("50/s burst 1", server, latency).await;
             println!("{server}, {latency:?}: {batch:?}");
 
@@ -141,7 +141,8 @@ async fn the_limit_delivers_its_full_rate_and_no_more() {
 #[test]
 fn threads_wait_and_pause_like_tasks() {
     let clock = ManualClock::new();
-    let policy = limited("10/s burst 1").retry(Retry::new(0 * MS)).clock(&clock).build().unwrap();
+    let policy =
+        limited("10/s burst 1").retry(Retry::new(Duration::ZERO)).clock(&clock).build().unwrap();
 
     let mut times = Vec::new();
     for is_refused in [false, true, false] {
@@ -182,7 +183,8 @@ async fn waits_advance_an_automatic_clock() {
 
 #[tokio::test(start_paused = true)]
 async fn retries_and_costs_take_tokens() {
-    let policy = limited("10/s burst 5").retry(Retry::new(0 * MS).idempotent()).build().unwrap();
+    let policy =
+        limited("10/s burst 5").retry(Retry::new(Duration::ZERO).idempotent()).build().unwrap();
     let start = Instant::now();
     let times = RefCell::new(Vec::new());
 
@@ -224,7 +226,7 @@ async fn max_wait_bounds_the_wait() {
 
 #[tokio::test(start_paused = true)]
 async fn an_overload_rejects_the_excess_and_never_counts_against_the_server() {
-    for latency in [0 * MS, 30 * MS, 400 * MS] {
+    for latency in [Duration::ZERO, 30 * MS, 400 * MS] {
         let breaker = CircuitBreaker::builder().consecutive_failures(1);
         let policy = limited("20/s burst 1").timeout(2 * SECOND).breaker(breaker).build().unwrap();
         let call = async |number: u32| {

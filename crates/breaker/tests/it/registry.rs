@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, Mutex, OnceLock};
 use std::thread;
+use std::time::Duration;
 
 use voussoir_breaker::{BreakerEvent, CircuitBreaker, ManualClock, Policy, PolicyRegistry};
 
@@ -86,7 +87,7 @@ fn inserting_and_removing_keep_the_count_of_names() {
 
     hosts.insert("a", own()).unwrap();
     hosts.insert("a", own()).unwrap();
-    assert!(hosts.insert("a", own().timeout(0 * SECOND)).is_err());
+    assert!(hosts.insert("a", own().timeout(Duration::ZERO)).is_err());
     drop([hosts.get("c"), hosts.get("d")]);
     assert_eq!(names(&hosts), ["a", "b", "c"]);
 
@@ -99,7 +100,7 @@ fn inserting_and_removing_keep_the_count_of_names() {
 
 #[test]
 fn an_invalid_option_of_a_name_is_reported_with_that_name() {
-    let invalid = Policy::builder().timeout(0 * SECOND);
+    let invalid = Policy::builder().timeout(Duration::ZERO);
     let error = PolicyRegistry::builder(Policy::builder()).name("a", invalid).build().unwrap_err();
     assert_eq!(error.to_string(), r#"invalid timeout 0s for "a": expected more than 0s"#);
 }
@@ -112,7 +113,7 @@ fn events_carry_the_name_and_their_observer_may_use_the_registry() {
     let heard = Arc::new(Mutex::new(Vec::new()));
     let observed = Arc::new(OnceLock::<PolicyRegistry>::new());
 
-    let observer = {
+    let listen = {
         let heard = Arc::clone(&heard);
         let observed = Arc::clone(&observed);
         move |name: &str, event: &BreakerEvent| {
@@ -120,14 +121,14 @@ fn events_carry_the_name_and_their_observer_may_use_the_registry() {
             match event {
                 BreakerEvent::StateChanged { .. } => heard.lock().unwrap().push(name.to_owned()),
                 BreakerEvent::BreakerDropped { .. } => {
-                    heard.lock().unwrap().push(format!("-{name}"))
+                    heard.lock().unwrap().push(format!("-{name}"));
                 }
                 _ => {}
             }
         }
     };
     let hosts = PolicyRegistry::builder(options.clone()).max_names(1).name("own", options.clone());
-    let hosts = observed.get_or_init(|| hosts.observer(observer).build().unwrap());
+    let hosts = observed.get_or_init(|| hosts.observer(listen).build().unwrap());
 
     for name in ["a", "own", "not stored"] {
         fail(&hosts.get(name));
