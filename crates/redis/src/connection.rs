@@ -124,7 +124,8 @@ impl Redis {
     /// Sets how long Redis may be silent while a call waits, by default 50 ms. Calls for locks, ids, and idempotency
     /// keys wait for at least 1 s. If Redis is silent, the `Rules` of one request share this time.
     ///
-    /// It must be longer than a round trip. Each step of opening a connection may take 1 s, or this time if it is longer.
+    /// It must be longer than a round trip. Opening a connection may take 1 s, or this time if it is longer, before that
+    /// counts as an outage.
     #[must_use]
     pub fn with_timeout(self, timeout: Duration) -> Self {
         let timeout = timeout.min(LONGEST_TIMEOUT);

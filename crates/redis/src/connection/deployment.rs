@@ -96,7 +96,7 @@ impl Deployment {
         }
     }
 
-    /// Returns how long each step of opening a connection may take.
+    /// Returns the time after which an attempt to connect is overdue.
     pub(super) fn connect_timeout(&self) -> Duration {
         Duration::from_millis(self.connect_timeout_millis.load(Ordering::Relaxed))
     }

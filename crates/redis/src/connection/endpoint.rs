@@ -12,15 +12,14 @@ use redis::aio::{AsyncStream, MultiplexedConnection};
 use redis::{AsyncConnectionConfig, ConnectionAddr, ErrorKind, RedisConnectionInfo, Value};
 use socket2::{SockRef, Socket, TcpKeepalive};
 use tokio::net::{TcpStream, lookup_host};
-use voussoir_core::Clock;
-use voussoir_core::internal::timeout;
+use tokio::time::timeout;
 
 use super::deployment::{Deployment, Kind};
 use super::link::{Link, MAX_IN_FLIGHT};
 use crate::error::RedisError;
 
-/// Resolvers usually ask their second server after 5 s.
-const DNS_TIMEOUT: Duration = Duration::from_secs(12);
+/// How long an attempt may continue after it is overdue. Resolvers usually ask their second server after 5 s.
+const OVERTIME: Duration = Duration::from_secs(15);
 
 /// Shorter than the time after which common NAT gateways and load balancers forget an idle connection.
 const KEEPALIVE: Duration = Duration::from_secs(30);
@@ -59,18 +58,21 @@ type Stream = Pin<Box<dyn AsyncStream + Send>>;
 
 impl Endpoint {
     pub(super) async fn connect(self) -> Result<Link, ConnectError> {
-        self.open_link().await.map_err(|error| error.at(&self.address))
+        let limit = self.deployment.connect_timeout() + OVERTIME;
+        let result = timeout(limit, self.open_link()).await;
+
+        let result = result.unwrap_or_else(|_| Err(ConnectError::silence(limit)));
+        result.map_err(|error| error.at(&self.address))
     }
 
     async fn open_link(&self) -> Result<Link, ConnectError> {
-        let limit = self.deployment.connect_timeout();
-        let (stream, socket) = self.open_stream(limit).await?;
+        let (stream, socket) = self.open_stream().await?;
 
         let config = AsyncConnectionConfig::new()
             .set_response_timeout(None)
             .set_pipeline_buffer_size(MAX_IN_FLIGHT);
         let login = MultiplexedConnection::new_with_config(self.login(), stream, config);
-        let (mut connection, driver) = within(limit, login).await?;
+        let (mut connection, driver) = login.await?;
         let mut driver = driver.boxed();
 
         let hello = async {
@@ -80,16 +82,16 @@ impl Endpoint {
                 Either::Right(_) => Err(io::Error::from(io::ErrorKind::ConnectionReset).into()),
             }
         };
-        self.check_server(within(limit, hello).await?)?;
+        self.check_server(hello.await?)?;
 
         Ok(Link::new(connection, driver, socket))
     }
 
     /// Returns a stream, and a second handle of its socket.
-    async fn open_stream(&self, limit: Duration) -> Result<(Stream, Socket), ConnectError> {
+    async fn open_stream(&self) -> Result<(Stream, Socket), ConnectError> {
         #[cfg(unix)]
         if let ConnectionAddr::Unix(path) = &self.address {
-            let stream = within(limit, tokio::net::UnixStream::connect(path)).await?;
+            let stream = tokio::net::UnixStream::connect(path).await?;
             let socket = SockRef::from(&stream).try_clone()?;
             return Ok((Box::pin(stream), socket));
         }
@@ -97,12 +99,12 @@ impl Endpoint {
             return Err(ConnectError::new(Cause::Setup, "expected a host and a port"));
         };
 
-        let addresses = within(DNS_TIMEOUT, lookup_host((host.as_str(), *port))).await?;
+        let addresses = lookup_host((host.as_str(), *port)).await?;
         let attempts: Vec<_> = addresses.map(|it| TcpStream::connect(it).boxed()).collect();
         if attempts.is_empty() {
             return Err(ConnectError::new(Cause::Refusal, "the name has no address"));
         }
-        let (stream, _) = within(limit, select_ok(attempts)).await?;
+        let (stream, _) = select_ok(attempts).await?;
 
         stream.set_nodelay(true)?;
         let socket = SockRef::from(&stream).try_clone()?;
@@ -110,7 +112,7 @@ impl Endpoint {
         socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE))?;
 
         let stream: Stream = match &self.deployment.tls {
-            Some(tls) => Box::pin(within(limit, tls.connect(host, stream)).await?),
+            Some(tls) => Box::pin(tls.connect(host, stream).await?),
             None => Box::pin(stream),
         };
         Ok((stream, socket))
@@ -155,23 +157,6 @@ impl Endpoint {
         }
         Ok(())
     }
-}
-
-/// Waits in slices and counts them instead of reading the clock. A process that is starved of CPU time would otherwise
-/// start its handshakes again and again, and never finish one.
-async fn within<T, E: Into<ConnectError>>(
-    limit: Duration,
-    step: impl Future<Output = Result<T, E>>,
-) -> Result<T, ConnectError> {
-    const SLICES: u32 = 20;
-
-    let mut step = pin!(step);
-    for _ in 0..SLICES {
-        if let Ok(result) = timeout(&Clock::system(), limit / SLICES, step.as_mut()).await {
-            return result.map_err(Into::into);
-        }
-    }
-    Err(ConnectError::silence(limit))
 }
 
 fn is_unknown_command(error: &redis::RedisError) -> bool {

@@ -3,6 +3,7 @@
 //! Callers only wait for a channel. So a caller that is canceled or rarely polled holds no place in the pipeline, and
 //! the connection recovers without any traffic.
 
+mod connector;
 mod outage;
 mod task;
 

@@ -36,12 +36,13 @@ const AFTERMATH: Duration = Duration::from_secs(11);
 /// How much longer than its deadline a call may take, in addition to the stalls that were measured.
 const SLACK: Duration = Duration::from_millis(75);
 
-/// The scenes mostly sleep.
-const CONCURRENT_SCENES: usize = 13;
+/// The traffic of the scenes that play concurrently. They mostly sleep, but together they use up to one core.
+const STAGES: [(&[Traffic], usize); 2] =
+    [(&[Traffic::Busy], 4), (&[Traffic::Rare, Traffic::Asleep], 5)];
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Traffic {
-    /// 100 calls per second, whether or not the earlier ones have ended.
+    /// Calls at the rate of their kind, whether or not the earlier ones have ended.
     Busy,
     /// Each call follows a [`pause`]. One of them meets the fault.
     Rare,
@@ -85,21 +86,27 @@ fn pause() -> Duration {
 #[ignore = "takes more than a minute; `.ci/run` runs it"]
 fn each_type_recovers_from_each_fault_at_any_traffic_level() {
     let filter = std::env::var("VOUSSOIR_FAULT").unwrap_or_default();
-    let mut scenes = Vec::new();
-    for fault in FAULTS.iter().filter(|fault| fault.name.contains(&filter)) {
-        for uses_tls in [false, true].into_iter().filter(|tls| !tls || fault.has_one_address()) {
-            for traffic in [&[Traffic::Busy][..], &[Traffic::Rare, Traffic::Asleep]] {
+    let faults: Vec<_> = FAULTS.iter().filter(|fault| fault.name.contains(&filter)).collect();
+    assert!(!faults.is_empty(), "no fault has {filter:?} in its name");
+
+    let queues = STAGES.map(|(traffic, _)| {
+        let mut scenes = Vec::new();
+        for &fault in &faults {
+            for uses_tls in [false, true].into_iter().filter(|tls| !tls || fault.has_one_address())
+            {
                 scenes.push(Scene { fault, uses_tls, traffic });
             }
         }
-    }
-    assert!(!scenes.is_empty(), "no fault has {filter:?} in its name");
-
-    let scenes = Mutex::new(scenes);
-    let next_scene = || scenes.lock().unwrap().pop();
-    let play_scenes = || std::iter::from_fn(next_scene).flat_map(Scene::play).collect::<Vec<_>>();
+        Mutex::new(scenes)
+    });
     let mut verdicts: Vec<_> = std::thread::scope(|scope| {
-        let threads: Vec<_> = (0..CONCURRENT_SCENES).map(|_| scope.spawn(play_scenes)).collect();
+        let mut threads = Vec::new();
+        for (queue, (_, concurrency)) in queues.iter().zip(STAGES) {
+            let next_scene = || queue.lock().unwrap().pop();
+            let play =
+                move || std::iter::from_fn(next_scene).flat_map(Scene::play).collect::<Vec<_>>();
+            threads.extend((0..concurrency).map(|_| scope.spawn(play)));
+        }
         threads.into_iter().flat_map(|thread| thread.join().unwrap()).collect()
     });
 
@@ -234,7 +241,7 @@ impl Cell {
         mut fault_end: watch::Receiver<Option<Instant>>,
     ) -> Vec<CallRecord> {
         if self.traffic == Traffic::Busy {
-            let mut ticks = interval(Duration::from_millis(10));
+            let mut ticks = interval(Duration::from_secs(1) / self.kind.busy_rate);
             ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
             sleep_until(fault_begin - Duration::from_secs(1)).await;
 

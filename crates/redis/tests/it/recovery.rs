@@ -106,6 +106,16 @@ async fn a_rare_call_never_gets_the_error_of_an_earlier_attempt() {
     assert!(lock.try_run("job", async |_| ()).await.unwrap().is_some());
 }
 
+/// Each attempt is overdue, as after a restart at which all clients begin their handshakes together.
+#[tokio::test]
+async fn a_slow_handshake_is_finished() {
+    let Some(server) = Server::start(&[]) else { return };
+    let proxy = Proxy::start(server.port(), Duration::from_millis(600)).await;
+
+    let redis = Redis::connect_lazy(&proxy.url()).unwrap();
+    eventually("there is a connection", async || redis.stats().connections > 0).await;
+}
+
 #[tokio::test]
 async fn dropping_the_last_clone_closes_the_connection() {
     let Some(server) = Server::start(&[]) else { return };

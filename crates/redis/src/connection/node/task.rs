@@ -7,12 +7,12 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use futures_util::future::BoxFuture;
-use redis::Value;
+use redis::{ConnectionAddr, Value};
 use tokio::sync::mpsc;
 use tokio::task::unconstrained;
 use tokio::time::{Instant, Sleep, sleep_until};
 
+use super::connector::Connector;
 use super::outage::Outage;
 use crate::connection::call::{Call, Failure};
 use crate::connection::endpoint::{Cause, ConnectError, Endpoint};
@@ -20,10 +20,6 @@ use crate::connection::health::Health;
 use crate::connection::link::{Link, LinkState};
 use crate::connection::queue::Queue;
 use crate::error::{RedisError, is_outage};
-
-/// The pause between attempts to connect doubles from the first of these to the second.
-const SHORTEST_PAUSE: Duration = Duration::from_millis(10);
-const LONGEST_PAUSE: Duration = Duration::from_millis(250);
 
 /// Calls fail fast once the server has failed for their timeout, or for this time.
 const FAIL_FAST_AFTER: Duration = Duration::from_secs(1);
@@ -44,16 +40,13 @@ const GRACES_TO_CONNECT: u32 = 16;
 const CALLS_PER_TURN: usize = 4_096;
 
 pub(super) struct Task {
-    endpoint: Endpoint,
+    address: ConnectionAddr,
     health: Option<Arc<Health>>,
     /// `None` once the node has been dropped.
     inbox: Option<mpsc::UnboundedReceiver<Call>>,
     queue: Queue,
     link: Option<Link>,
-
-    connecting: Option<BoxFuture<'static, Result<Link, ConnectError>>>,
-    next_attempt: Instant,
-    pause: Duration,
+    connector: Connector,
 
     /// Since when the server owes a reply or a connection.
     silent_since: Option<Instant>,
@@ -64,6 +57,7 @@ pub(super) struct Task {
 
     /// The first failure since the last sign of life, and the latest reason.
     failing: Option<(Instant, ConnectError)>,
+    /// When the last call arrived that was not urgent.
     last_call: Instant,
     last_timeout: Option<Instant>,
     outage: Option<Outage>,
@@ -78,14 +72,12 @@ impl Task {
     ) -> Self {
         let now = Instant::now();
         Self {
-            endpoint,
+            address: endpoint.address.clone(),
             health,
             inbox: Some(inbox),
             queue: Queue::default(),
             link: None,
-            connecting: None,
-            next_attempt: now,
-            pause: SHORTEST_PAUSE,
+            connector: Connector::new(endpoint, now),
             silent_since: None,
             graces: 0,
             next_check: None,
@@ -144,7 +136,7 @@ impl Task {
 
         // The rules of a request share one timeout, even if a new connection has been opened meanwhile.
         if self.last_timeout.is_some_and(|timeout| call.has_used_its_time_since(timeout)) {
-            let error = ConnectError::silence(call.timeouts.silence).at(&self.endpoint.address);
+            let error = ConnectError::silence(call.timeouts.silence).at(&self.address);
             return call.finish(Err(Failure::Unsent(error)));
         }
 
@@ -155,7 +147,7 @@ impl Task {
                 }
             }
             Some(_) if is_urgent => {}
-            _ => self.next_attempt = now,
+            _ => self.connector.skip_pause(now),
         }
 
         self.check_at(call.next_check(self.silent_since.unwrap_or(now), now));
@@ -185,8 +177,7 @@ impl Task {
         let error = match value {
             Value::ServerError(error) => redis::RedisError::from(error),
             value => {
-                self.pause = SHORTEST_PAUSE;
-                self.next_attempt = now;
+                self.connector.reset(now);
                 return call.finish(Ok(value));
             }
         };
@@ -208,7 +199,7 @@ impl Task {
         }
 
         if is_outage(&error) {
-            let reason = format!("{}: {error}", self.endpoint.address);
+            let reason = format!("{}: {error}", self.address);
             self.begin_outage(&reason, || Outage::new(Some(&call), now));
         }
         call.finish(Err(Failure::Refused(error)));
@@ -245,7 +236,7 @@ impl Task {
 
     /// Returns whether there were any.
     fn fail_overdue_calls(&mut self, silent_since: Instant, now: Instant) -> bool {
-        let address = self.endpoint.address.clone();
+        let address = self.address.clone();
         let mut first = None;
         for call in self.calls().filter(|call| call.is_overdue(silent_since, now)) {
             let error = ConnectError::silence(call.timeouts.silence).at(&address);
@@ -276,21 +267,10 @@ impl Task {
 
     fn connect(&mut self, context: &mut Context<'_>, now: Instant) {
         if !self.needs_connection() {
-            // A silent connection has answered after all.
-            self.connecting = None;
-            return;
+            // A silent connection may have answered after all.
+            return self.connector.cancel();
         }
-
-        if self.connecting.is_none() && now >= self.next_attempt {
-            self.connecting = Some(self.endpoint.clone().connect().boxed());
-            self.next_attempt = now + self.pause;
-            self.pause = (self.pause * 2).min(LONGEST_PAUSE);
-        }
-        let Some(Poll::Ready(result)) = self.connecting.as_mut().map(|it| it.poll_unpin(context))
-        else {
-            return;
-        };
-        self.connecting = None;
+        let Poll::Ready(result) = self.connector.poll(context, now) else { return };
 
         match result {
             Ok(link) => {
@@ -316,9 +296,7 @@ impl Task {
 
     fn probe(&mut self, context: &mut Context<'_>, now: Instant) {
         if self.outage.take_if(|outage| outage.is_over(context)).is_some() {
-            self.health
-                .iter()
-                .for_each(|health| health.note_up(&self.endpoint.address.to_string()));
+            self.health.iter().for_each(|health| health.note_up(&self.address.to_string()));
         }
 
         if self.next_probe().is_some_and(|due| due <= now)
@@ -360,8 +338,7 @@ impl Task {
         self.silent_since = is_owed.then(|| self.silent_since.unwrap_or_else(Instant::now));
 
         let is_active = self.inbox.is_some();
-        let is_pausing = is_active && self.needs_connection() && self.connecting.is_none();
-        let next_attempt = is_pausing.then_some(self.next_attempt);
+        let next_attempt = (is_active && self.needs_connection()).then(|| self.connector.due());
         let next_probe = self.next_probe().filter(|_| is_active);
         let Some(due) = [self.next_check, next_attempt, next_probe].into_iter().flatten().min()
         else {
@@ -417,7 +394,7 @@ impl Task {
         // Nobody needs a server that has been replaced.
         let health = self.health.as_ref().filter(|_| self.inbox.is_some());
         if let Some(health) = health.filter(|_| self.outage.is_none()) {
-            health.note_down(&self.endpoint.address.to_string(), reason);
+            health.note_down(&self.address.to_string(), reason);
             self.outage = Some(outage());
         }
     }

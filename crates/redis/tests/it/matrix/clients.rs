@@ -34,6 +34,8 @@ pub(crate) struct Kind {
     pub(crate) name: &'static str,
     /// The longest time that a call may take.
     pub(crate) deadline: Duration,
+    /// The calls per second of busy traffic.
+    pub(crate) busy_rate: u32,
     /// Creates a client. No other client has the same name.
     pub(crate) start: fn(Redis, String) -> BoxFuture<'static, Arc<dyn Client>>,
 }
@@ -44,17 +46,21 @@ const LEASE_CALL: Duration = Duration::from_millis(1_250);
 const SHORT_TTL: Duration = Duration::from_secs(1);
 const LONG_TTL: Duration = Duration::from_secs(10);
 
+/// A call that begins something in Redis, and one that ends it.
+const TWO_CALLS: Duration = LEASE_CALL.saturating_mul(2);
+
 pub(crate) const KINDS: &[Kind] = &[
-    Kind { name: "limiter", deadline: CHECK, start: Limiter::start },
-    Kind { name: "lock", deadline: LEASE_CALL.saturating_mul(2), start: Jobs::start },
-    Kind { name: "held lock", deadline: Duration::ZERO, start: HeldLock::start },
-    Kind { name: "running ids", deadline: Duration::ZERO, start: Ids::running },
+    Kind { name: "limiter", deadline: CHECK, busy_rate: 500, start: Limiter::start },
+    Kind { name: "lock", deadline: TWO_CALLS, busy_rate: 40, start: Jobs::start },
+    Kind { name: "held lock", deadline: Duration::ZERO, busy_rate: 40, start: HeldLock::start },
+    Kind { name: "running ids", deadline: Duration::ZERO, busy_rate: 40, start: Ids::running },
     Kind {
         name: "starting ids",
-        deadline: LEASE_CALL.saturating_mul(2).saturating_add(SHORT_TTL),
+        deadline: TWO_CALLS.saturating_add(SHORT_TTL),
+        busy_rate: 40,
         start: Ids::starting,
     },
-    Kind { name: "idempotency", deadline: LEASE_CALL.saturating_mul(2), start: Payments::start },
+    Kind { name: "idempotency", deadline: TWO_CALLS, busy_rate: 40, start: Payments::start },
 ];
 
 fn started(client: impl Client + 'static) -> BoxFuture<'static, Arc<dyn Client>> {

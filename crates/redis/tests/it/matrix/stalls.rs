@@ -9,7 +9,10 @@ use crate::server::Server;
 
 const TICK: Duration = Duration::from_millis(10);
 
-/// A shorter stall cannot use up the 50 ms of a check.
+/// A quiet machine is rarely this late.
+const LATE: Duration = Duration::from_millis(4);
+
+/// Stalls that are shorter in all cannot use up the 50 ms of a check.
 const STALL: Duration = Duration::from_millis(25);
 
 /// Checks fail fast for a moment after they have timed out.
@@ -60,12 +63,12 @@ impl Stalls {
 
     /// Returns whether a stall may be the reason why a call has failed.
     pub(super) fn explain(&self, start: Instant, end: Instant) -> bool {
-        [&self.runtime, &self.servers].iter().any(|it| !overlap(it, start - ECHO, end).is_zero())
+        [&self.runtime, &self.servers].iter().any(|it| overlap(it, start - ECHO, end) > STALL)
     }
 }
 
 fn note(periods: &Periods, due: Instant) {
-    if due.elapsed() > STALL {
+    if due.elapsed() > LATE {
         periods.lock().unwrap().push((due, Instant::now()));
     }
 }

@@ -1,0 +1,91 @@
+//! The attempts to connect to one server.
+//!
+//! An attempt that is overdue may be lost, so another one starts. But it may also be only slow: after a restart, Redis
+//! has to finish the TLS handshakes of all clients on one thread. If they all started anew, none would ever finish. So
+//! the first overdue attempt continues beside the new ones.
+
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use tokio::time::Instant;
+
+use crate::connection::endpoint::{Cause, ConnectError, Endpoint};
+use crate::connection::link::Link;
+
+/// The pause between attempts doubles from the first of these to the second.
+const SHORTEST_PAUSE: Duration = Duration::from_millis(10);
+const LONGEST_PAUSE: Duration = Duration::from_millis(250);
+
+type Attempt = BoxFuture<'static, Result<Link, ConnectError>>;
+
+pub(super) struct Connector {
+    endpoint: Endpoint,
+    /// The latest attempt, and when it is overdue.
+    latest: Option<(Attempt, Instant)>,
+    overdue: Option<Attempt>,
+    next_attempt: Instant,
+    pause: Duration,
+}
+
+impl Connector {
+    pub(super) fn new(endpoint: Endpoint, now: Instant) -> Self {
+        Self { endpoint, latest: None, overdue: None, next_attempt: now, pause: SHORTEST_PAUSE }
+    }
+
+    /// Returns a connection, or why the latest attempt has failed. Poll it again at [`due`](Self::due).
+    pub(super) fn poll(
+        &mut self,
+        context: &mut Context<'_>,
+        now: Instant,
+    ) -> Poll<Result<Link, ConnectError>> {
+        if let Some(Poll::Ready(result)) = self.overdue.as_mut().map(|it| it.poll_unpin(context)) {
+            self.overdue = None;
+            // Other errors of an old attempt say nothing about the present.
+            if result.as_ref().err().is_none_or(|error| error.cause == Cause::Setup) {
+                self.cancel();
+                return Poll::Ready(result);
+            }
+        }
+
+        let timeout = self.endpoint.deployment.connect_timeout();
+        if self.latest.is_none() && now >= self.next_attempt {
+            self.latest = Some((self.endpoint.clone().connect().boxed(), now + timeout));
+            self.next_attempt = now + self.pause;
+            self.pause = (self.pause * 2).min(LONGEST_PAUSE);
+        }
+        let Some((mut attempt, overdue_at)) = self.latest.take() else { return Poll::Pending };
+
+        match attempt.poll_unpin(context) {
+            Poll::Ready(result) => Poll::Ready(result.inspect(|_| self.cancel())),
+            Poll::Pending if now >= overdue_at => {
+                self.overdue.get_or_insert(attempt);
+                Poll::Ready(Err(ConnectError::silence(timeout).at(&self.endpoint.address)))
+            }
+            Poll::Pending => {
+                self.latest = Some((attempt, overdue_at));
+                Poll::Pending
+            }
+        }
+    }
+
+    pub(super) fn due(&self) -> Instant {
+        self.latest.as_ref().map_or(self.next_attempt, |(_, overdue_at)| *overdue_at)
+    }
+
+    pub(super) fn cancel(&mut self) {
+        self.latest = None;
+        self.overdue = None;
+    }
+
+    pub(super) fn skip_pause(&mut self, now: Instant) {
+        self.next_attempt = now;
+    }
+
+    /// Notes that a connection has been of use, so that the next one is opened without a pause.
+    pub(super) fn reset(&mut self, now: Instant) {
+        self.skip_pause(now);
+        self.pause = SHORTEST_PAUSE;
+    }
+}
