@@ -22,6 +22,7 @@ use futures_util::future::join_all;
 use tokio::sync::watch;
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, sleep_until, timeout};
+use voussoir_redis::Redis;
 
 use clients::{Client, KINDS, Kind};
 use faults::{FAULTS, Fault, Site};
@@ -99,7 +100,7 @@ fn each_type_recovers_from_each_fault_at_any_traffic_level() {
         }
         Mutex::new(scenes)
     });
-    let mut verdicts: Vec<_> = std::thread::scope(|scope| {
+    let verdicts: Vec<_> = std::thread::scope(|scope| {
         let mut threads = Vec::new();
         for (queue, (_, concurrency)) in queues.iter().zip(STAGES) {
             let next_scene = || queue.lock().unwrap().pop();
@@ -110,10 +111,6 @@ fn each_type_recovers_from_each_fault_at_any_traffic_level() {
         threads.into_iter().flat_map(|thread| thread.join().unwrap()).collect()
     });
 
-    verdicts.sort_by(|one, other| one.summary.cmp(&other.summary));
-    for verdict in &verdicts {
-        println!("{}", verdict.summary);
-    }
     let violations: Vec<_> = verdicts.iter().flat_map(|it| it.violations.clone()).collect();
     assert!(violations.is_empty(), "in {} cells:\n{}", verdicts.len(), violations.join("\n"));
 }
@@ -131,9 +128,14 @@ impl Scene {
 
     async fn play_on(self, mut site: Site) -> Vec<Verdict> {
         let url = site.url.clone();
-        let cells =
-            self.traffic.iter().flat_map(|&traffic| KINDS.iter().map(move |it| (it, traffic)));
-        let cells = join_all(cells.map(|(kind, traffic)| Cell::start(kind, traffic, &url))).await;
+        let mut cells = Vec::new();
+        for &traffic in self.traffic {
+            for kind in KINDS {
+                // One handshake at a time, so that a busy machine finishes each of them.
+                cells.push(Cell::start(kind, traffic, crate::try_connect(&url).await.unwrap()));
+            }
+        }
+        let cells = join_all(cells).await;
 
         let stalls = Stalls::watch_runtime();
         let begin = Instant::now() + pause();
@@ -153,11 +155,13 @@ impl Scene {
         let (_site, records) = tokio::join!(fault, traffic);
 
         let end = end.borrow().unwrap();
-        let auditor = crate::try_connect(&url).await.unwrap().with_timeout(Duration::from_secs(20));
+        let auditor = crate::patient(crate::try_connect(&url).await.unwrap());
         let mut verdicts = Vec::new();
         for (cell, records) in cells.iter().zip(records) {
             let audit = cell.client.audit(auditor.clone()).await;
-            verdicts.push(self.judge(cell, &records, end, &stalls, audit));
+            let verdict = self.judge(cell, &records, end, &stalls, audit);
+            println!("{}", verdict.summary);
+            verdicts.push(verdict);
         }
         verdicts
     }
@@ -224,9 +228,8 @@ impl Scene {
 }
 
 impl Cell {
-    /// Connects with the default options, and waits until a call succeeds.
-    async fn start(kind: &'static Kind, traffic: Traffic, url: &str) -> Self {
-        let redis = crate::try_connect(url).await.unwrap();
+    /// Waits until a call succeeds.
+    async fn start(kind: &'static Kind, traffic: Traffic, redis: Redis) -> Self {
         let client = (kind.start)(redis, format!("{} {traffic:?}", kind.name)).await;
 
         let mut numbers = 1_000_000..;
