@@ -236,7 +236,7 @@ async fn the_minimum_hold_applies_however_the_work_ends() {
         // Redis cannot tell a holder that still works from one that has crashed.
         let most = if ending == "crash" { 70 * MINUTE } else { 60 * MINUTE };
         eventually(ending, async || time_to_live(&server, ending) <= most).await;
-        assert!(time_to_live(&server, ending) > most - MINUTE, "{ending}");
+        assert!(time_to_live(&server, ending) + MINUTE > most, "{ending}");
         assert!(lock.try_run(ending, async |_| ()).await.unwrap().is_none(), "{ending}");
     }
 }

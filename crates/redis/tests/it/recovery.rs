@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use tokio::runtime::Builder;
+use voussoir_ratelimit::Decision;
 use voussoir_redis::{Redis, RedisError, SharedLock};
 
 use crate::deployment::{self, finish_replication, replica_of};
@@ -88,7 +89,7 @@ async fn no_call_fails_if_the_server_has_become_a_replica() {
 
     assert!(lock.try_run("job", async |_| ()).await.unwrap().is_some());
     let checks = futures_util::future::join_all((0..500).map(|_| limiter.check("ada"))).await;
-    assert!(checks.iter().all(|decision| decision.is_allowed()));
+    assert!(checks.iter().all(Decision::is_allowed));
     assert_eq!(limiter.check("ada").await.remaining(), 499);
 }
 

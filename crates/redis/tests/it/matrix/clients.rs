@@ -50,7 +50,7 @@ const LONG_TTL: Duration = Duration::from_secs(10);
 const TWO_CALLS: Duration = LEASE_CALL.saturating_mul(2);
 
 pub(crate) const KINDS: &[Kind] = &[
-    Kind { name: "limiter", deadline: CHECK, busy_rate: 500, start: Limiter::start },
+    Kind { name: "limiter", deadline: CHECK, busy_rate: 500, start: Checks::start },
     Kind { name: "lock", deadline: TWO_CALLS, busy_rate: 40, start: Jobs::start },
     Kind { name: "held lock", deadline: Duration::ZERO, busy_rate: 40, start: HeldLock::start },
     Kind { name: "running ids", deadline: Duration::ZERO, busy_rate: 40, start: Ids::running },
@@ -72,16 +72,19 @@ fn require(holds: bool, otherwise: impl FnOnce() -> String) -> Result<(), String
 }
 
 /// Checks a new key in each call.
-struct Limiter {
+struct Checks {
     name: String,
     limiter: SharedLimiter,
     /// Whether each check was allowed.
-    checks: Mutex<Vec<(u32, bool)>>,
+    results: Mutex<Vec<(u32, bool)>>,
 }
 
-impl Limiter {
+impl Checks {
     fn start(redis: Redis, name: String) -> BoxFuture<'static, Arc<dyn Client>> {
-        started(Self { limiter: Self::build(&redis, &name), name, checks: Mutex::default() })
+        Box::pin(async move {
+            let limiter = Self::build(&redis, &name);
+            Arc::new(Self { name, limiter, results: Mutex::default() }) as _
+        })
     }
 
     fn build(redis: &Redis, name: &str) -> SharedLimiter {
@@ -90,17 +93,17 @@ impl Limiter {
     }
 }
 
-impl Client for Limiter {
+impl Client for Checks {
     fn call(&self, number: u32) -> Outcome<'_> {
         Box::pin(async move {
             let is_allowed = self.limiter.check(&number.to_string()).await.is_allowed();
-            self.checks.lock().unwrap().push((number, is_allowed));
+            self.results.lock().unwrap().push((number, is_allowed));
             require(is_allowed, || "decided without Redis".into())
         })
     }
 
     fn audit(&self, redis: Redis) -> Outcome<'_> {
-        let checks = self.checks.lock().unwrap().clone();
+        let checks = self.results.lock().unwrap().clone();
         Box::pin(async move {
             let limiter = Self::build(&redis, &self.name);
             for (number, was_allowed) in checks {
@@ -167,7 +170,7 @@ impl HeldLock {
             let key = name.clone();
             let work = async |_| {
                 began.send(()).unwrap();
-                std::future::pending().await
+                std::future::pending::<()>().await;
             };
             let holder = tokio::spawn(async move { SharedLock::new(&redis).run(&key, work).await });
 
@@ -196,7 +199,7 @@ struct Ids {
     name: String,
     redis: Redis,
     running: Option<LeasedSnowflake>,
-    ids: Mutex<Vec<SnowflakeId>>,
+    made: Mutex<Vec<SnowflakeId>>,
 }
 
 impl Ids {
@@ -205,12 +208,12 @@ impl Ids {
             // The wait on an empty Redis is as long as the ttl of the first generator.
             drop(Self::lease(&redis, &name, SHORT_TTL).await);
             let running = Some(Self::lease(&redis, &name, LONG_TTL).await.unwrap());
-            Arc::new(Self { name, redis, running, ids: Mutex::default() }) as _
+            Arc::new(Self { name, redis, running, made: Mutex::default() }) as _
         })
     }
 
     fn starting(redis: Redis, name: String) -> BoxFuture<'static, Arc<dyn Client>> {
-        started(Self { name, redis, running: None, ids: Mutex::default() })
+        started(Self { name, redis, running: None, made: Mutex::default() })
     }
 
     async fn lease(redis: &Redis, name: &str, ttl: Duration) -> Result<LeasedSnowflake, String> {
@@ -220,7 +223,7 @@ impl Ids {
 
     async fn make_id(&self, generator: &LeasedSnowflake) -> Result<(), String> {
         let id = generator.next().await.map_err(|error| error.to_string())?;
-        self.ids.lock().unwrap().push(id);
+        self.made.lock().unwrap().push(id);
         Ok(())
     }
 }
@@ -239,7 +242,7 @@ impl Client for Ids {
     }
 
     fn audit(&self, _: Redis) -> Outcome<'_> {
-        let ids = self.ids.lock().unwrap();
+        let ids = self.made.lock().unwrap();
         let is_unique = ids.iter().collect::<HashSet<_>>().len() == ids.len();
         ready(require(is_unique, || "an id was repeated".into())).boxed()
     }
