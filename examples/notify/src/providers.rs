@@ -76,7 +76,7 @@ impl Providers {
     pub(crate) fn work(&self, channel: Channel) -> Work {
         // Providers that hang cannot occupy all workers.
         let workers = 32 + self.of(channel).map(|provider| provider.concurrency).sum::<usize>();
-        // Each call has a timeout, and waiting for a slow pace is not a failure.
+        // Each call has a timeout, and waiting for a low rate limit is not a failure.
         let timeout = Duration::from_secs(3600);
         Work {
             workers,
@@ -94,6 +94,7 @@ impl Providers {
         to: &str,
         failures: &mut Failures,
     ) -> Result<String, SendError> {
+        let start = tokio::time::Instant::now();
         let mut is_busy = false;
         for provider in self.of(delivery.channel) {
             let last = failures.get(&provider.name);
@@ -112,6 +113,8 @@ impl Providers {
             }
         }
         if is_busy {
+            // A rate limit rejects a message immediately if its wait would be too long, and the caller asks again.
+            tokio::time::sleep_until(start + provider::MAX_WAIT).await;
             return Err(SendError::Busy);
         }
         let errors =

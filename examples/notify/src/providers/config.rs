@@ -38,7 +38,7 @@ pub(super) struct ProviderConfig {
     pub(super) url: String,
     pub(super) from: Option<String>,
     pub(super) secret: Option<Secret>,
-    pub(super) pace: Option<Limit>,
+    pub(super) rate_limit: Option<Limit>,
     pub(super) concurrency: Option<NonZeroU16>,
     #[serde(default, with = "voussoir::duration::optional")]
     pub(super) timeout: Option<Duration>,

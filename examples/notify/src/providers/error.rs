@@ -4,7 +4,7 @@ use voussoir::breaker::ErrorClass;
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum SendError {
-    /// The pace or the bulkhead had no room, so the provider was not called.
+    /// The rate limit or the bulkhead had no capacity, so the provider was not called.
     #[error("busy")]
     Busy,
     /// No other provider could deliver the message either.

@@ -1,14 +1,14 @@
-//! One provider, behind its bulkhead, its pace, its breaker, and its timeout.
+//! One provider, behind its breaker, its bulkhead, its rate limit, and its timeout.
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use service::Error;
 use service::accounts::is_name;
-use tokio::sync::Mutex;
-use voussoir::breaker::{AttemptError, Bulkhead, BulkheadPermit, Policy, observe};
-use voussoir::ratelimit::RateLimiter;
+use voussoir::breaker::{AttemptError, Bulkhead, Policy, observe};
+use voussoir::ratelimit::Limit;
 
 use super::config::ProviderConfig;
 use super::error::SendError;
@@ -17,8 +17,12 @@ use super::smtp::Smtp;
 use super::webhook::Webhook;
 use crate::delivery::{Channel, Delivery};
 
-/// The time that a message waits for room before it asks the next provider.
-const MAX_WAIT: Duration = Duration::from_secs(1);
+/// The time that a message waits for the bulkhead, and usually for the rate limit, before it asks the next provider.
+pub(super) const MAX_WAIT: Duration = Duration::from_secs(1);
+
+/// The priorities of messages that wait for a provider.
+const URGENT: u8 = 0;
+const NORMAL: u8 = 1;
 
 pub(crate) struct Provider {
     pub(crate) name: String,
@@ -26,14 +30,9 @@ pub(crate) struct Provider {
     pub(crate) secret: Option<Secret>,
     pub(super) concurrency: usize,
     transport: Transport,
-    /// Lets only one normal message wait for the bulkhead and the pace, so urgent ones pass all others.
-    normal: Mutex<()>,
-    /// Not in the policy, because the pace must come between the bulkhead and the timeout.
-    bulkhead: Bulkhead,
-    pace: Option<RateLimiter>,
     policy: Policy,
     /// Tells operators why calls fail, although the next provider or the open breaker hides the cause.
-    last_error: parking_lot::Mutex<Option<String>>,
+    last_error: Mutex<Option<String>>,
 }
 
 enum Transport {
@@ -50,7 +49,7 @@ impl Provider {
             url,
             from,
             secret,
-            pace,
+            rate_limit,
             concurrency,
             timeout,
             breaker,
@@ -76,39 +75,40 @@ impl Provider {
         };
         let concurrency = concurrency.map_or(32, u16::from);
         let timeout = timeout.unwrap_or(Duration::from_secs(5));
-        let breaker = breaker.observer(observe::tracing(name.as_str()));
+        let rate_limit = rate_limit.unwrap_or(Limit::Unlimited);
+        let wait_for_token = max_wait_for_token(rate_limit);
+        let policy = Policy::builder()
+            .timeout(timeout.saturating_add(MAX_WAIT + wait_for_token))
+            .attempt_timeout(timeout)
+            .breaker(breaker.observer(observe::tracing(name.as_str())))
+            // The number of workers bounds the queue.
+            .bulkhead(Bulkhead::builder(concurrency.into()).queue(u32::MAX).max_wait(MAX_WAIT))
+            .rate_limit(rate_limit)
+            .rate_limit_max_wait(wait_for_token)
+            .build()?;
+
         Ok(Self {
             name,
             channel,
             secret,
             concurrency: concurrency.into(),
             transport,
+            policy,
             last_error: None.into(),
-            normal: Mutex::default(),
-            // The number of workers bounds the queue.
-            bulkhead: Bulkhead::builder(concurrency.into()).queue(u32::MAX).build(),
-            pace: pace.map(|pace| RateLimiter::builder(pace).build()).transpose()?,
-            policy: Policy::builder()
-                .timeout(timeout)
-                .attempt_timeout(timeout)
-                .breaker(breaker)
-                .build()?,
         })
     }
 
     pub(super) async fn send(&self, delivery: &Delivery, to: &str) -> Result<(), SendError> {
-        // Ask first, so that no message waits for the pace of a provider that is down.
-        if self.policy.breaker().is_some_and(|breaker| !breaker.would_admit()) {
-            return Err(self.breaker_open());
-        }
-        let room = tokio::time::timeout(MAX_WAIT, self.room(delivery.is_urgent())).await;
-        let _permit = room.ok().flatten().ok_or(SendError::Busy)?;
-        let call = |_| Box::pin(self.call(delivery, to));
-        let result = self.policy.call_async_with(call, SendError::class, |_, _| {}).await;
-        let Err(error) = result else { return Ok(()) };
+        let policy = self.policy.with_priority(if delivery.is_urgent() { URGENT } else { NORMAL });
+        let call = Box::pin(self.call(delivery, to));
+        let Err(error) = policy.call_once_async_with(call, SendError::class).await else {
+            return Ok(());
+        };
+
         let error = match error.cause {
             AttemptError::Inner(error) => error,
             AttemptError::Open(_) => return Err(self.breaker_open()),
+            AttemptError::Full(_) | AttemptError::RateLimited(_) => return Err(SendError::Busy),
             cause => SendError::Failed(cause.to_string()),
         };
         *self.last_error.lock() = Some(error.to_string());
@@ -118,16 +118,6 @@ impl Provider {
     fn breaker_open(&self) -> SendError {
         let cause = self.last_error.lock().clone().unwrap_or_else(|| "no error".to_owned());
         SendError::Failed(format!("{cause} (breaker open)"))
-    }
-
-    /// Waits for the bulkhead, and then for the pace. In the other order, calls would leave in bursts.
-    async fn room(&self, is_urgent: bool) -> Option<BulkheadPermit> {
-        let _turn = if is_urgent { None } else { Some(self.normal.lock().await) };
-        let permit = self.bulkhead.acquire_async().await.ok()?;
-        if let Some(pace) = &self.pace {
-            pace.until_ready("all").await;
-        }
-        Some(permit)
     }
 
     async fn call(&self, delivery: &Delivery, to: &str) -> Result<(), SendError> {
@@ -167,22 +157,9 @@ impl Provider {
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use futures_util::FutureExt;
-
-    use super::*;
-
-    #[tokio::test]
-    async fn an_urgent_message_passes_all_but_one_normal_message() {
-        let config = "name = 'one'\nchannel = 'sms'\nurl = 'demo:'\nconcurrency = 1";
-        let provider = Provider::new(toml::from_str(config).unwrap()).unwrap();
-        let running = provider.room(false).await;
-        let mut waiting = [false, false, false, true].map(|urgent| Box::pin(provider.room(urgent)));
-        assert!(waiting.iter_mut().all(|room| room.now_or_never().is_none()));
-        drop(running);
-        drop(waiting[0].as_mut().await);
-        assert!(waiting[1].as_mut().now_or_never().is_none());
-        assert!(waiting[3].as_mut().now_or_never().is_some());
-    }
+/// An urgent message passes all waiting messages but the first, so it must be able to wait for two tokens.
+fn max_wait_for_token(limit: Limit) -> Duration {
+    let (count, period) = limit.rate();
+    let interval = period.checked_div(count).unwrap_or_default();
+    interval.saturating_mul(2).clamp(MAX_WAIT, 10 * MAX_WAIT)
 }

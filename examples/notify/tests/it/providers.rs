@@ -96,18 +96,20 @@ async fn the_only_provider_keeps_its_messages_while_it_takes_some_of_them() {
 }
 
 #[tokio::test]
-async fn a_provider_gets_no_more_than_its_concurrency_and_its_pace() {
-    let (hanging, paced) =
+async fn a_provider_gets_no_more_than_its_concurrency_and_its_rate_limit() {
+    let (hanging, limited) =
         (Receiver::start(Behavior::Hangs).await, Receiver::start(Behavior::Works).await);
     let providers = hanging.provider("sms", "concurrency = 3")
-        + &paced.provider("sms", "pace = '10/s burst 1'");
+        + &limited.provider("sms", "rate_limit = '10/s burst 1'");
     let (system, start) = (System::start(&providers, &[]).await, Instant::now());
     system.send("sms", 3, 0..50).await;
-    eventually("all are sent", async || hanging.log().calls.len() + paced.log().calls.len() == 50)
-        .await;
+    eventually("all are sent", async || {
+        hanging.log().calls.len() + limited.log().calls.len() == 50
+    })
+    .await;
     let nodes = system.nodes.len();
     assert!(hanging.log().calls.len() <= 3 * nodes);
-    for (before, call) in paced.log().calls.iter().enumerate() {
+    for (before, call) in limited.log().calls.iter().enumerate() {
         assert!(before / nodes <= (*call - start).as_millis() as usize / 100);
     }
 }
@@ -116,7 +118,8 @@ async fn a_provider_gets_no_more_than_its_concurrency_and_its_pace() {
 async fn waiting_for_a_slow_provider_does_not_flood_the_one_that_declined() {
     let (first, slow) =
         (Receiver::start(Behavior::Status(429)).await, Receiver::start(Behavior::Works).await);
-    let providers = first.provider("sms", "") + &slow.provider("sms", "pace = '30/min burst 1'");
+    let providers =
+        first.provider("sms", "") + &slow.provider("sms", "rate_limit = '30/min burst 1'");
     let system = System::start(&format!("backoff = '1h'\n{providers}"), &[]).await;
     system.send("sms", 3, 0..4).await;
     slow.wait_for(4).await;
@@ -151,7 +154,7 @@ async fn unknown_numbers_end_the_delivery_and_leave_the_breaker_closed() {
     let (first, second) =
         (Receiver::start(Behavior::Status(422)).await, Receiver::start(Behavior::Works).await);
     let providers = first.provider("sms", "concurrency = 1\nbreaker.consecutive_failures = 1")
-        + &second.provider("sms", "pace = '0/s'");
+        + &second.provider("sms", "rate_limit = '0/s'");
     let system = System::start(&providers, &[]).await;
     system.send("sms", 3, 0..20).await;
     system.wait_for(20, "unreachable").await;
@@ -163,7 +166,7 @@ async fn unknown_numbers_end_the_delivery_and_leave_the_breaker_closed() {
 async fn a_backlog_of_mails_does_not_delay_urgent_messages() {
     let receiver = Receiver::start(Behavior::Works).await;
     let providers =
-        receiver.provider("mail", "pace = '2/s burst 1'") + &receiver.provider("push", "");
+        receiver.provider("mail", "rate_limit = '2/s burst 1'") + &receiver.provider("push", "");
     let system = System::start(&providers, &[]).await;
     let backlog = if is_long() { 20_000 } else { 600 };
     system.send("mail", 3, 0..backlog).await;
@@ -189,7 +192,7 @@ fn the_example_file_is_valid_and_mistakes_are_named() {
     Program::start(PROGRAM, &data, &["--providers", "providers.toml", "--no-demo"]).stop();
     let file = data.folder().join("wrong.toml");
     for (right, wrong, expected) in [
-        ("pace =", "speed =", "unknown field `speed`"),
+        ("rate_limit =", "speed =", "unknown field `speed`"),
         ("second-sms", "first-sms", "two providers"),
         ("\"whsec_", "\"", "invalid secret"),
         ("https:", "smtp:", "\"first-sms\": invalid url"),

@@ -129,11 +129,11 @@ async fn an_opt_out_stops_queued_messages() {
         (Receiver::start(Behavior::Status(500)).await, Receiver::start(Behavior::Works).await);
     let providers = [
         down.provider("sms", ""),
-        well.provider("push", "pace = '0/s'"),
+        well.provider("push", "rate_limit = '0/s'"),
         well.provider("mail", ""),
     ];
     let system = System::start(&format!("{PATIENT}{}", providers.concat()), &[]).await;
-    // They wait for another attempt, for the pace, and in a digest.
+    // They wait for another attempt, for the rate limit, and in a digest.
     system.send("sms", 5, 0..1).await;
     system.send("push", 3, 0..6).await;
     system.wait_for(1, "digested").await;
