@@ -49,7 +49,7 @@ pub fn metrics(name: impl Into<Arc<str>>) -> impl Fn(&BreakerEvent) + Send + Syn
     move |event| source.record(event)
 }
 
-/// Like [`metrics`], for a [registry](crate::PolicyRegistryBuilder::observer). Each metric also has the label `name`,
+/// Like [`metrics()`], for a [registry](crate::PolicyRegistryBuilder::observer). Each metric also has the label `name`,
 /// such as the host.
 ///
 /// The first 1,000 names get their own label. Later ones share the label `other`, so the number of series is bounded.

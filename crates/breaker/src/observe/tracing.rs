@@ -32,7 +32,7 @@ pub fn tracing(name: impl Into<Arc<str>>) -> impl Fn(&BreakerEvent) + Send + Syn
     move |event| log(&name, None, event)
 }
 
-/// Like [`tracing`], for a [registry](crate::PolicyRegistryBuilder::observer). Each event also has the field `name`,
+/// Like [`tracing()`], for a [registry](crate::PolicyRegistryBuilder::observer). Each event also has the field `name`,
 /// such as the host.
 pub fn tracing_by_name(
     registry: impl Into<Arc<str>>,
