@@ -64,7 +64,10 @@ function algorithms.bucket(limit, at, stored, lag)
 
     local function reset(n) return max(0, used + n) * period / count end
     local function add(n)
-        if not is_take then return write(limit, reset(n), now, min(depth, max(0, used + n)), 0) end
+        if not is_take then
+            n = min(n, depth - used)
+            return write(limit, reset(n), now, max(0, used + n), 0)
+        end
 
         -- Waiting callers catch up with what a late timer has cost them.
         local overdue = (used - level) * period / count

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use voussoir_ratelimit::{Key, ManualClock, RateLimit, RateLimiterBuilder};
+use voussoir_ratelimit::{Key, ManualClock, RateLimit, RateLimiterBuilder, TokenBucket};
 use voussoir_redis::{SharedLimiter, WhenDown};
 
 use crate::server::Server;
@@ -231,4 +231,50 @@ async fn limits_with_the_same_period_keep_their_counts_in_any_order() {
     assert!(limiter.check("ada").await.is_allowed());
     limiter.reconfigure(options("3600000/h burst 99, 10/h")).unwrap();
     assert_eq!(limiter.check("ada").await.remaining(), 3);
+}
+
+#[tokio::test]
+async fn reconfigure_reports_exactly_the_limits_that_start_from_scratch() {
+    const LIMITS: [&str; 5] = ["9/day", "leaky 9/day burst 9", "9/2day", "log 9/day", "unlimited"];
+    let Some(server) = Server::start(&[]) else { return };
+    let redis = connect(&server).await;
+
+    for old in LIMITS {
+        for (name, new) in LIMITS[..4].iter().flat_map(|new| [("default", new), ("renamed", new)]) {
+            let key = format!("{old} to {name} {new}");
+            let limiter = options(old).build(&redis).unwrap();
+            limiter.force_consume(&key, 5).await.unwrap();
+            let restarted = RateLimit::reconfigure(&limiter, plan(name, new).into()).unwrap();
+
+            let is_fresh = limiter.peek_n(&key, 0).await.remaining() == 9;
+            let expected = format!(
+                "limit `{}` of plan `{name}` starts from scratch",
+                plan(name, new).limits()[0]
+            );
+            let restarted: Vec<_> = restarted.iter().map(ToString::to_string).collect();
+            assert_eq!(restarted, Vec::from_iter(is_fresh.then_some(expected)), "{key}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn methods_that_only_change_a_count_report_a_failure_of_redis() {
+    let Some(mut server) = Server::start(&[]) else { return };
+    let limiter = options("9/day").build(&connect(&server).await).unwrap();
+    let ada = Key::new("ada");
+    server.kill();
+
+    assert!(RateLimit::remove(&limiter, &ada).await.is_err());
+    assert!(RateLimit::refund(&limiter, &ada, 1).await.is_err());
+    assert!(RateLimit::force_consume(&limiter, &ada, 1).await.is_err());
+    assert!(!limiter.check(&ada).await.is_allowed());
+
+    // New options also change what happens meanwhile, but not the name.
+    let local = WhenDown::Local { nodes: 1 };
+    assert!(limiter.reconfigure(SharedLimiter::builder("other", plan("a", "9/day"))).is_err());
+    limiter.reconfigure(options("9/day").when_down(local)).unwrap();
+    let custom = ada.with_limit(TokenBucket::per_day(3));
+    assert!(limiter.force_consume(&custom, 2).await.is_err());
+    limiter.until_ready(&custom).await;
+    assert!(!limiter.check(&custom).await.is_allowed());
 }

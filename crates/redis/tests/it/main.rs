@@ -2,6 +2,7 @@
 
 mod busy;
 mod cluster;
+mod custom;
 mod deployment;
 mod faults;
 mod idempotency;
@@ -19,6 +20,7 @@ mod server;
 mod setup;
 mod snowflake;
 mod visibility;
+mod waiting;
 
 use std::future::{Future, poll_fn};
 use std::pin::pin;

@@ -11,7 +11,7 @@ use crate::server::Server;
 use crate::{options, plan};
 
 /// Returns a connection that runs the script with the time of a manual clock, and without expiry.
-fn connect_with_clock(server: &Server, clock: &ManualClock) -> Redis {
+pub(crate) fn connect_with_clock(server: &Server, clock: &ManualClock) -> Redis {
     let script = include_str!("../../src/limits.lua")
         .replace("redis.call('TIME')", "{ 0, ARGV[#ARGV] }")
         .replace("+ 1000)", "+ 1e9)");
@@ -20,7 +20,8 @@ fn connect_with_clock(server: &Server, clock: &ManualClock) -> Redis {
     let clock = clock.clone();
 
     let url = crate::proxy::rewriting(server, move |words| {
-        if words[0].starts_with(b"EVAL") {
+        // Other scripts, such as that of `remove`, get neither of these words.
+        if words.iter().any(|word| word == b"plan" || word == b"custom") {
             words.splice(..2, ["EVALSHA".into(), hash.clone().into()]);
             words.push((clock.now().as_nanos() / 1000).to_string().into());
         }
@@ -28,7 +29,7 @@ fn connect_with_clock(server: &Server, clock: &ManualClock) -> Redis {
     Redis::connect_lazy(&url).unwrap().with_timeout(Duration::from_secs(10))
 }
 
-fn is_same(one: Decision, other: Decision) -> bool {
+pub(crate) fn is_same(one: Decision, other: Decision) -> bool {
     let is_close =
         |time: fn(&Decision) -> Duration| time(&one).abs_diff(time(&other)).as_micros() <= 2;
     // For a cost that never fits, Redis is not asked.

@@ -1,0 +1,111 @@
+//! Callers that wait for a shared limit.
+
+use std::pin::pin;
+use std::time::{Duration, Instant};
+
+use futures_util::{future::join_all, poll};
+use voussoir_core::{Clock, ManualClock, Nanos};
+use voussoir_ratelimit::Key;
+
+use crate::oracle::connect_with_clock;
+use crate::server::Server;
+use crate::{connect, options};
+
+const MINUTE: Duration = Duration::from_secs(60);
+
+fn scripts_run(server: &Server) -> u32 {
+    let mut command = redis::cmd("INFO");
+    let info: redis::InfoDict =
+        command.arg("commandstats").query(&mut server.connection()).unwrap();
+    let statistics: String = info.get("cmdstat_evalsha").unwrap();
+    statistics.split(['=', ',']).nth(1).unwrap().parse().unwrap()
+}
+
+#[tokio::test]
+async fn a_coarse_timer_gives_the_full_rate_and_no_more() {
+    const STEP: Duration = Duration::from_millis(1);
+    let Some(server) = Server::start(&[]) else { return };
+    let manual = ManualClock::new();
+    manual.set(Nanos::from_secs(1_800_000_000));
+    let redis = connect_with_clock(&server, &manual);
+
+    let reader = manual.clone();
+    let sleeper = manual.clone();
+    let sleep = move |time: Duration| {
+        sleeper.advance(STEP * time.as_nanos().div_ceil(STEP.as_nanos()) as u32);
+        async {}
+    };
+    let clock = Clock::new(move || reader.now(), sleep);
+
+    for (limit, rate) in
+        [("800/s burst 1", 800), ("leaky 800/s queue 9", 800), ("leaky 5000/s", 5_000)]
+    {
+        let limiter = options(limit).clock(clock.clone()).build(&redis).unwrap();
+        let start = manual.now();
+        for number in 0..200 {
+            limiter.until_ready(limit).await;
+
+            let time = manual.now().saturating_duration_since(start);
+            let ideal = Duration::from_secs(1) * number / rate;
+            assert!((ideal..=ideal + STEP).contains(&time), "{limit}: {number} at {time:?}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_tasks_and_threads_of_two_nodes_share_a_rate_with_few_calls_to_redis() {
+    let Some(server) = Server::start(&[]) else { return };
+    let one = options("500/s burst 1").build(&connect(&server).await).unwrap();
+    let other = options("500/s burst 1").build(&connect(&server).await).unwrap();
+    let start = Instant::now();
+
+    let blocking = one.clone();
+    let thread = std::thread::spawn(move || {
+        (0..21).try_for_each(|_| blocking.until_ready_blocking("all", 1, MINUTE))
+    });
+    let tasks = [one, other].into_iter().cycle().take(180).map(|limiter| {
+        let id = String::from("all");
+        tokio::spawn(async move { limiter.until_ready_within(&Key::new(&id), 1, MINUTE).await })
+    });
+    for result in join_all(tasks).await {
+        result.unwrap().unwrap();
+    }
+    thread.join().unwrap().unwrap();
+
+    assert!(start.elapsed() >= Duration::from_millis(400), "{:?}", start.elapsed());
+    // If all waiting callers asked for each token, there would be 20,000 calls.
+    assert!(scripts_run(&server) <= 8 * 201, "{}", scripts_run(&server));
+}
+
+#[tokio::test]
+async fn other_nodes_notice_returned_tokens_within_a_second_and_this_one_immediately() {
+    let Some(server) = Server::start(&[]) else { return };
+    let clock = ManualClock::new();
+    let node = async || options("1/day").clock(&clock).build(&connect(&server).await).unwrap();
+    let one = node().await;
+    let other = node().await;
+
+    for is_refund in [true, false] {
+        let give_back = async |key| {
+            if is_refund { one.refund(key, 1).await } else { one.remove(key).await.map(drop) }
+        };
+        for key in ["ada", "bob", "eve"] {
+            one.force_consume(key, 1).await.unwrap();
+        }
+        assert!(!one.check("ada").await.is_allowed() && !other.check("bob").await.is_allowed());
+        let mut waiting = pin!(other.until_ready("eve"));
+        assert!(poll!(&mut waiting).is_pending());
+        // Answers arrive in order, so the waiting caller has its denial after this one, and goes to sleep.
+        assert!(!other.peek("eve").await.is_allowed());
+        assert!(poll!(&mut waiting).is_pending());
+
+        for key in ["ada", "bob", "eve"] {
+            give_back(key).await.unwrap();
+        }
+        assert!(one.check("ada").await.is_allowed());
+
+        clock.advance(Duration::from_secs(1));
+        assert!(other.check("bob").await.is_allowed());
+        tokio::time::timeout(MINUTE, waiting).await.unwrap();
+    }
+}
