@@ -79,7 +79,7 @@ impl RateLimiterBuilder {
     }
 
     /// Sets the largest number of keys in each plan, and of keys with a [custom limit](crate::Key::with_limit).
-    /// The default is 1,000,000. New keys without room share one limit.
+    /// The default is 1,000,000. New keys without space share one limit.
     pub fn max_keys(self, max_keys: usize) -> Self {
         Self(Options { max_keys: Some(max_keys), ..self.0 })
     }

@@ -11,7 +11,7 @@ use hashbrown::HashTable;
 /// so the search covers it before half as many new keys have arrived.
 const SLOTS_PER_INSERT: usize = 8;
 
-/// The slots to search if there is no room for a new key.
+/// The slots to search if there is no space for a new key.
 const SLOTS_WHEN_FULL: usize = 128;
 
 #[derive(Clone)]
@@ -36,7 +36,7 @@ impl<C: Default> Counts<C> {
         Some(count)
     }
 
-    /// Calls `change` with the count of a new key. Returns `None` if there is no room.
+    /// Calls `change` with the count of a new key. Returns `None` if there is no space.
     #[cold]
     pub(crate) fn update_new<R>(
         &mut self,
@@ -61,7 +61,7 @@ impl<C: Default> Counts<C> {
         Some(result)
     }
 
-    /// Returns the count of a key, and adds the key even if there is no room.
+    /// Returns the count of a key, and adds the key even if there is no space.
     pub(crate) fn find_or_insert(&mut self, hash: u64) -> &mut C {
         let entry = self.entries.entry(hash, |entry| entry.0 == hash, |entry| entry.0);
         let entry = entry.or_insert_with(|| {

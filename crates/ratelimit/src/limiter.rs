@@ -30,7 +30,7 @@ use crate::until_ready::{LineId, Wait, WaitLines};
 
 const DEFAULT_MAX_KEYS: usize = 1_000_000;
 
-/// The number of custom limits whose keys can share a count if there is no room.
+/// The number of custom limits whose keys can share a count if there is no space.
 const MAX_OVERFLOW_LIMITS: usize = 1024;
 
 /// A rate limiter with a separate count for each key, such as a user, an address, or an API key.
@@ -62,10 +62,10 @@ const MAX_OVERFLOW_LIMITS: usize = 1024;
 ///
 /// Each plan holds at most [`max_keys`](crate::RateLimiterBuilder::max_keys) keys. Each new key evicts a few
 /// idle ones. **A key that is being limited is never evicted**: a flood of new keys cannot reset an
-/// attacker's limit. New keys without room share one limit: they slow each other down, but not the keys
-/// that have room.
+/// attacker's limit. New keys without space share one limit: they slow each other down, but not the keys
+/// that have space.
 ///
-/// All keys with a [custom limit](Key::with_limit) count as one more plan. Without room, those with the same limit
+/// All keys with a [custom limit](Key::with_limit) count as one more plan. Without space, those with the same limit
 /// share a count. There are 1,024 such counts, and further limits are denied until one is free.
 ///
 /// If the clock is set back, keys wait no longer than after using up their limit and their debt.
@@ -77,7 +77,7 @@ pub struct RateLimiter {
 struct Shared {
     /// A power of two of shards.
     shards: Box<[CachePadded<Mutex<Shard>>]>,
-    /// The counts that keys without room share, by the hash of their custom limit. With one count for all limits, a
+    /// The counts that keys without space share, by the hash of their custom limit. With one count for all limits, a
     /// key with a high rate would refill it for the others.
     custom_overflow: Mutex<Counts<CustomCount>>,
     hasher: ahash::RandomState,
@@ -155,9 +155,9 @@ impl RateLimiter {
     /// # Late timers
     ///
     /// Timers fire late, those of tokio by up to 1 ms. A bucket still delivers its full rate, because the following
-    /// callers catch up: with `5000/s burst 1`, five callers leave together each millisecond. No caller leaves earlier
+    /// callers catch up: with `5000/s burst 1`, five callers proceed together each millisecond. None proceeds earlier
     /// than with a perfect timer, and a lag of more than 16 ms is not made up for. So at most
-    /// `burst + rate × (t + lag)` requests leave in any time t. Windows and logs never catch up.
+    /// `burst + rate × (t + lag)` requests pass in any time t. Windows and logs never catch up.
     pub async fn until_ready(&self, key: &(impl AsKey + ?Sized)) {
         let (hash, scope) = self.resolve(key);
         let _ = self.wait(hash, scope, Wait::forever()).await;
@@ -219,7 +219,7 @@ impl RateLimiter {
     }
 
     /// Returns `n` tokens to `key` for a request that was counted but not served. The key never gets more than
-    /// its whole limit. The tokens of a key without room return to the limit that such keys share.
+    /// its whole limit. The tokens of a key without space return to the limit that such keys share.
     pub fn refund(&self, key: &(impl AsKey + ?Sized), n: u32) {
         let (hash, scope) = self.resolve(key);
         let _ = self.apply_to_hash(hash, scope, Operation::Refund, n);
@@ -395,7 +395,7 @@ impl RateLimiter {
     }
 
     fn apply_custom(&self, hash: u64, limit: Limit, operation: Operation, n: u32) -> Decision {
-        const WAIT_FOR_ROOM: Duration = Duration::from_secs(1);
+        const WAIT_FOR_SPACE: Duration = Duration::from_secs(1);
 
         if limit.algorithm().is_none() {
             return limit.decide(&mut State::Unused, 0, n);
@@ -409,8 +409,8 @@ impl RateLimiter {
         let mut overflow = self.shared.custom_overflow.lock();
         let decision = overflow.apply(self.hash(&limit), limit, operation, self.now(), n);
         decision.unwrap_or_else(|| match n {
-            0 => Decision::allow(limit.capacity(), n, 0, WAIT_FOR_ROOM, Duration::ZERO),
-            _ => Decision::deny(limit.capacity(), n, 0, WAIT_FOR_ROOM, WAIT_FOR_ROOM),
+            0 => Decision::allow(limit.capacity(), n, 0, WAIT_FOR_SPACE, Duration::ZERO),
+            _ => Decision::deny(limit.capacity(), n, 0, WAIT_FOR_SPACE, WAIT_FOR_SPACE),
         })
     }
 
@@ -442,7 +442,7 @@ impl RateLimiter {
     /// Returns the locked shard of a key, and the time.
     #[inline]
     fn lock_shard(&self, hash: u64) -> (MutexGuard<'_, Shard>, u64) {
-        // The processor cannot load the state while it reads the clock, so the clock comes first.
+        // The CPU cannot load the state while it reads the clock, so the clock comes first.
         let now = self.now();
         let mut shard = self.shard(hash).lock();
 

@@ -47,7 +47,7 @@ impl Shard {
 }
 
 impl Counts<CustomCount> {
-    /// Applies `operation` to the count of `hash`. Returns `None` if it is new and there is no room.
+    /// Applies `operation` to the count of `hash`. Returns `None` if it is new and there is no space.
     pub(crate) fn apply(
         &mut self,
         hash: u64,

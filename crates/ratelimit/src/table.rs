@@ -10,7 +10,7 @@ use crate::state::{Algorithm, State};
 pub(crate) struct Table {
     pub(crate) plan: Plan,
     pub(crate) states: Counts<State>,
-    /// The state that all keys without room share. Only that of the first shard is used.
+    /// The state that all keys without space share. Only that of the first shard is used.
     pub(crate) overflow: State,
 }
 
@@ -20,7 +20,7 @@ impl Table {
         Self { plan, states: Counts::new(max_keys), overflow: State::Unused }
     }
 
-    /// Calls `change` with the plan and the state of a key. Returns `None` if the key is new and there is no room.
+    /// Calls `change` with the plan and the state of a key. Returns `None` if the key is new and there is no space.
     #[inline]
     pub(crate) fn update<R>(
         &mut self,

@@ -29,7 +29,7 @@ const FIRST_RECHECK: Duration = Duration::from_millis(100);
 /// The number of callers at the front whose timers are not spread out.
 const FRONT: u64 = 32;
 
-/// The time between the timers of the other callers, so that a long line never wakes all at once.
+/// The time between the timers of the other callers, so that a long line never wakes as a herd.
 const SPREAD_MILLIS: u64 = 2;
 
 /// The most callers that one answer of a server lets ask concurrently.

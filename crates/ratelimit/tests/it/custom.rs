@@ -133,7 +133,7 @@ fn a_flood_of_keys_and_limits_resets_nobody_and_stays_within_the_bound() {
         assert!(limiter.check(&Key::new(&key).with_limit(slow)).is_allowed());
     }
 
-    // Bob has no room, and keys with high rates must not refill the count that he shares.
+    // Bob has no space, and keys with high rates must not refill the count that he shares.
     let mut allowed_for_bob = 0;
     for key in 1_000..20_000 {
         clock.advance(Duration::from_millis(10));

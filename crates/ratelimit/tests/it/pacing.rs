@@ -30,7 +30,7 @@ fn limiter(limits: &str) -> RateLimiter {
     RateLimiter::new(plan("default", limits))
 }
 
-/// Asserts that each request left at its ideal time, or at most `lag` later. So the rate is neither lower nor higher.
+/// Asserts that each request passed at its ideal time, or at most `lag` later. So the rate is neither lower nor higher.
 fn assert_paced(times: &[Duration], rate: u32, lag: Duration, context: &str) {
     for (number, &time) in (0..).zip(times) {
         let ideal = SECOND * number / rate;
@@ -47,7 +47,8 @@ async fn any_number_of_callers_gets_the_full_rate_and_no_more() {
             let start = Instant::now();
 
             let spawn = |_| {
-                let (limiter, times) = (limiter.clone(), Arc::clone(&times));
+                let limiter = limiter.clone();
+                let times = Arc::clone(&times);
                 tokio::spawn(async move {
                     for _ in 0..rate / callers {
                         limiter.until_ready("all").await;
@@ -71,7 +72,8 @@ async fn a_custom_limit_gets_the_full_rate_with_the_timer_of_windows() {
 
     for (limit, rate) in &PACES[..6] {
         let manual = ManualClock::new();
-        let (reader, sleeper) = (manual.clone(), manual.clone());
+        let reader = manual.clone();
+        let sleeper = manual.clone();
         let sleep = move |time: Duration| {
             sleeper.advance(STEP * time.as_nanos().div_ceil(STEP.as_nanos()) as u32);
             async {}
@@ -117,7 +119,9 @@ async fn a_long_line_is_served_in_order_without_a_thundering_herd() {
         let served = Arc::new(Mutex::new(Vec::new()));
 
         let spawn = |number| {
-            let (limiter, polls, served) = (limiter.clone(), polls.clone(), served.clone());
+            let limiter = limiter.clone();
+            let polls = Arc::clone(&polls);
+            let served = Arc::clone(&served);
             tokio::spawn(async move {
                 let mut ready = pin!(limiter.until_ready("all"));
                 poll_fn(|context| {

@@ -154,7 +154,8 @@ fn a_refund_at_any_moment_of_the_first_poll_is_not_lost() {
     for moment in 0.. {
         let handle = Arc::new(OnceLock::<RateLimiter>::new());
         let readings = Arc::new(AtomicU32::new(0));
-        let (refunder, counter) = (Arc::clone(&handle), Arc::clone(&readings));
+        let refunder = Arc::clone(&handle);
+        let counter = Arc::clone(&readings);
 
         // Refunds a token when the waiting caller reads the time.
         let now = move || {
