@@ -2,7 +2,6 @@
 
 use service::Error;
 use voussoir::ConfigError;
-use voussoir::ratelimit::observe::LimiterEvent;
 use voussoir::ratelimit::{Plan, RateLimit, RateLimiter};
 use voussoir::redis::{Redis, SharedLimiter, WhenDown};
 
@@ -26,13 +25,12 @@ impl Backend {
         &self,
         name: &str,
         plan: Plan,
-        observer: impl Fn(&LimiterEvent<'_>) + Send + Sync + 'static,
     ) -> Result<Box<dyn RateLimit>, ConfigError> {
         Ok(match self {
-            Self::Memory => Box::new(RateLimiter::builder(plan).observer(observer).build()?),
+            Self::Memory => Box::new(RateLimiter::builder(plan).build()?),
             Self::Redis(redis, when_down) => {
                 let builder = SharedLimiter::builder(name, plan).when_down(*when_down);
-                Box::new(builder.observer(observer).build(redis)?)
+                Box::new(builder.build(redis)?)
             }
         })
     }

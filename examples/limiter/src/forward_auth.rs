@@ -3,11 +3,9 @@
 use std::net::SocketAddr;
 
 use axum::extract::{ConnectInfo, Request, State};
-use axum::middleware::Next;
-use axum::response::Response;
-use http::{Method, StatusCode, Uri};
+use http::{HeaderMap, StatusCode};
 use service::Problem;
-use voussoir::tower::ClientSource;
+use voussoir::tower::{ClientSource, RateLimitLayer, RequestHead};
 
 /// Refuses strangers, who could use up the limits of others. A proxy that `--trust` lacks also notices it at once.
 pub(crate) async fn only_trusted(
@@ -21,24 +19,33 @@ pub(crate) async fn only_trusted(
     })
 }
 
-/// Turns the question of a proxy into the request that it asks about.
-pub(crate) async fn asked(mut request: Request, limits: Next) -> Result<Response, Problem> {
-    // nginx understands only 401 and 403.
-    let denies_with_403 = request.uri().query() == Some("deny=403");
-    (*request.method_mut(), *request.uri_mut()) = original(&request).ok_or_else(|| {
+/// Answers the question of a proxy with the status and the headers for the request that it asks about.
+pub(crate) async fn check(
+    State(limits): State<RateLimitLayer>,
+    ConnectInfo(peer): ConnectInfo<SocketAddr>,
+    question: Request,
+) -> Result<(StatusCode, HeaderMap), Problem> {
+    let head = asked_request(question.headers()).ok_or_else(|| {
         let detail = "Expected a method in X-Forwarded-Method, and a path in X-Forwarded-Uri.";
         Problem::new(StatusCode::BAD_REQUEST, "limiter:invalid-question", detail)
     })?;
-    let mut response = limits.run(request).await;
-    if denies_with_403 && response.status() == StatusCode::TOO_MANY_REQUESTS {
-        *response.status_mut() = StatusCode::FORBIDDEN;
-    }
-    Ok(response)
+    // nginx turns each refusal other than 401 and 403 into 500.
+    let denies_with_403 = question.uri().query() == Some("deny=403");
+
+    let verdict = limits.check(head.peer(Some(peer.ip()))).await;
+
+    let status = match verdict.refusal().map_or(StatusCode::OK, |refusal| refusal.status()) {
+        StatusCode::TOO_MANY_REQUESTS | StatusCode::BAD_REQUEST if denies_with_403 => {
+            StatusCode::FORBIDDEN
+        }
+        status => status,
+    };
+    Ok((status, verdict.into_header_map()))
 }
 
-fn original(question: &Request) -> Option<(Method, Uri)> {
-    let header = |name| Some(question.headers().get(name)?.as_bytes());
-    // Rules ignore the query, in which proxies allow more characters than `Uri` does.
-    let path = header("x-forwarded-uri")?.split(|byte| *byte == b'?').next()?;
-    Some((header("x-forwarded-method")?.try_into().ok()?, path.try_into().ok()?))
+fn asked_request(question: &HeaderMap) -> Option<RequestHead> {
+    let method = question.get("x-forwarded-method")?.to_str().ok()?;
+    let target = question.get("x-forwarded-uri")?;
+
+    Some(RequestHead::new(method, target).headers(question))
 }

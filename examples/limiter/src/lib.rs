@@ -2,7 +2,7 @@
 //!
 //! | A question of | takes this way through the code |
 //! |---|---|
-//! | a proxy | `forward_auth` → `RateLimitLayer`, with the rules of `rule_file` → a limiter of `backend` |
+//! | a proxy | `forward_auth` → `RateLimitLayer::check`, with the rules of `rule_file` → a limiter of `backend` |
 //! | a Redis client | `connection` → `throttle` → a limiter of `backend` |
 //! | the page | `lanes` |
 
@@ -19,7 +19,7 @@ mod throttle;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::middleware::{from_fn, map_request_with_state};
+use axum::middleware::map_request_with_state;
 use axum::routing::{any, get, post};
 use axum::{Json, Router};
 use futures_util::FutureExt;
@@ -60,7 +60,7 @@ pub async fn start(options: Options) -> Result<Running, Error> {
         include_str!("page/page.js"),
     );
     let router = Router::new()
-        .route("/check", any(async || ()).layer((from_fn(forward_auth::asked), limits)))
+        .route("/check", any(forward_auth::check).with_state(limits))
         .route("/rules", get(async move || Json(shown.status())))
         .route_layer(map_request_with_state(clients.clone(), forward_auth::only_trusted))
         .route("/resp", get(async move || Json(resp.port())))

@@ -18,7 +18,7 @@ pub(crate) struct Throttle(Box<dyn RateLimit>);
 impl Throttle {
     pub(crate) fn new(backend: &Backend) -> Result<Self, ConfigError> {
         // No key is counted under this plan, because each one has a limit of its own.
-        backend.limiter("throttle", Limit::Blocked.into(), |_| ()).map(Self)
+        backend.limiter("throttle", Limit::Blocked.into()).map(Self)
     }
 
     /// Answers `CL.THROTTLE`.

@@ -1,6 +1,7 @@
 //! Clients that others wrote.
 
 use service_testing::{client, program, python};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::node::{EXAMPLE_RULES, Node};
 use crate::servers::Server;
@@ -28,7 +29,22 @@ async fn limits_logins(command: &str, config: &str) {
             ));
         }
     }
+    // Flask would route the first spelling to `/login`, and Express the second.
+    for (path, status) in [("/%2flogin", 429), ("/LOGIN", 429), ("/a<b", 200)] {
+        assert_eq!(status_of_post(&proxy.address, path).await, status, "{path}");
+    }
     assert_eq!(node.http.get(&url).send().await.unwrap().text().await.unwrap(), "ok");
+}
+
+/// Sends the path as it is, which reqwest does not.
+async fn status_of_post(address: &str, path: &str) -> u16 {
+    let mut stream = tokio::net::TcpStream::connect(address).await.unwrap();
+    let request = format!("POST {path} HTTP/1.1\r\nHost: a\r\nContent-Length: 0\r\n\r\n");
+    stream.write_all(request.as_bytes()).await.unwrap();
+
+    let mut start = [0; "HTTP/1.1 200".len()];
+    stream.read_exact(&mut start).await.unwrap();
+    String::from_utf8_lossy(&start).rsplit(' ').next().unwrap().parse().unwrap()
 }
 
 #[tokio::test]

@@ -46,7 +46,7 @@ async fn strangers_and_pages_of_other_sites_cannot_ask() {
     // A page of another site cannot set headers.
     let node = Node::start(EXAMPLE_RULES, "").await;
     assert_eq!(node.http.get(node.program.url("/check")).send().await.unwrap().status(), 400);
-    assert_eq!(node.status().await["counts"], json!({}));
+    assert_eq!(node.status().await["counts"]["addresses"], json!([0, 0]));
 }
 
 #[tokio::test]
