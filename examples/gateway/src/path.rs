@@ -1,6 +1,9 @@
 //! Gives each path one spelling, so that routes, limits, the cache, and the upstream all read the same path.
 
+use std::borrow::Cow;
+
 use http::uri::Uri;
+use voussoir::tower::path_readings;
 
 use crate::problem::Problem;
 
@@ -16,8 +19,8 @@ pub(crate) fn normalize(uri: &mut Uri) -> Result<(), Problem> {
     }
     let path = decode_unreserved(uri.path());
     let path = path.ok_or(Problem::BadRequest("The path contains an invalid escape."))?;
-    let has_parent = |path: &String| path.split('/').any(|segment| segment == "..");
-    if path.contains('\\') || readings(&path).iter().any(has_parent) {
+    let has_parent = |path: Cow<'_, str>| path.split('/').any(|segment| segment == "..");
+    if path.contains('\\') || readings(&path)?.any(has_parent) {
         return Err(Problem::BadRequest("The path contains `..` or a backslash."));
     }
     let is_empty = |segment: &&str| matches!(*segment, "" | ".");
@@ -31,20 +34,9 @@ pub(crate) fn has_encoded_slash(path: &str) -> bool {
     path.contains('%') && ENCODED_SLASHES.iter().any(|code| path.contains(code))
 }
 
-/// Returns the ways in which servers read a path. Some decode slashes, and those for Java drop `;parameters`.
-pub(crate) fn readings(path: &str) -> Vec<String> {
-    let without_parameters = |path: &str| {
-        path.split('/').filter_map(|part| part.split(';').next()).collect::<Vec<_>>().join("/")
-    };
-    let decoded = |path: &str| {
-        ENCODED_SLASHES.iter().fold(path.to_owned(), |path, code| path.replace(code, "/"))
-    };
-    let mut all = vec![path.to_owned()];
-    if path.contains([';', '%']) {
-        let (short, split) = (without_parameters(path), decoded(path));
-        all.extend([decoded(&short), without_parameters(&split), short, split]);
-    }
-    all
+/// Returns the ways in which servers read a path. Some decode slashes, for example, and others drop `;parameters`.
+pub(crate) fn readings(path: &str) -> Result<impl Iterator<Item = Cow<'_, str>>, Problem> {
+    path_readings(path).ok_or(Problem::BadRequest("Servers can read the path in too many ways."))
 }
 
 /// Replaces the segments of a normalized path that `old` has matched.

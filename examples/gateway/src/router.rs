@@ -34,11 +34,11 @@ impl Router {
             return Err(Problem::BadRequest("A header that chooses the route is ambiguous."));
         }
         // Express answers `/ADMIN` like `/admin`, and Tomcat does so for `/admin;x`.
-        let evades = |reading: &String| {
+        let evades = |reading: &str| {
             let others = [false, true].map(|any_case| self.first(request, reading, any_case));
             others.into_iter().flatten().any(|other| other != index && is_guarded(&self.0[other].0))
         };
-        if path::readings(path).iter().any(evades) {
+        if path::readings(path)?.any(|reading| evades(&reading)) {
             return Err(Problem::BadRequest("The path is another spelling of a protected path."));
         }
         Ok(index)

@@ -39,7 +39,8 @@ const ROUTES: &str = "
 async fn no_spelling_of_a_path_evades_authentication() {
     let refused = r"/admin\x /x\..\admin /admin//../x /admin/../x /admin/%2e%2E/x /x/..;/admin
         /admin%2fx /x/..%2Fadmin /x%5c..%5Cadmin /%2Fadmin /ADMIN/x /%41dmin /admin;a=b/x /;/Admin
-        /.;/admin /admin%00 /x/%%32%65%%32%65/admin /x%2";
+        /.;/admin /admin%00 /x/%%32%65%%32%65/admin /x%2
+        /%2561dmin /x/%252e%252e/admin /admin%20 /admin%3Fx /%C1%A1dmin /%EF%BD%81dmin";
     for option in ["", "encoded_slashes = true"] {
         let (gateway, server) = echo(&format!("{ROUTES}{option}")).await;
         for (paths, status) in [(refused, 400), ("//admin /./admin/x /%61dmin /sTAFF/x", 401)] {
