@@ -10,7 +10,7 @@ use voussoir::breaker::Backoff;
 use voussoir::idgen::{Base62, SnowflakeId, worker_of_host};
 use voussoir::quorum::{HlcTime, VectorClock};
 use voussoir::ratelimit::Limit;
-use voussoir::tower::PathPattern;
+use voussoir::tower::{PathPattern, path_readings};
 
 fn round_trip<T>(text: &str, position: impl Fn(&T::Err) -> usize, end: usize)
 where
@@ -48,6 +48,9 @@ libfuzzer_sys::fuzz_target!(|text: &str| {
     }
     if let Ok(pattern) = text.parse::<PathPattern>() {
         assert!(pattern.matches(text));
+    }
+    if let Some(mut readings) = path_readings(text) {
+        assert_eq!(readings.next().as_deref(), Some(text));
     }
 
     unique(text, text.parse::<HlcTime>(), |time| time.to_string());

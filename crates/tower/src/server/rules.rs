@@ -51,7 +51,7 @@ use crate::server::slots::{Checked, SlotLimiter};
 pub struct Rules(Arc<Shared>);
 
 struct Shared {
-    current: ArcSwap<Limiters>,
+    current: ArcSwap<ActiveRules>,
     /// Locked during `reconfigure`.
     new_limiter: Mutex<Box<NewLimiter>>,
 }
@@ -59,7 +59,7 @@ struct Shared {
 type NewLimiter = dyn Fn(&Rule) -> Result<SlotLimiter, ConfigError> + Send;
 
 /// The rules, and the limiter and the counters of each rule.
-struct Limiters {
+struct ActiveRules {
     set: RuleSet,
     limiters: Vec<SlotLimiter>,
     counters: Vec<Arc<RuleCounters>>,
@@ -80,7 +80,7 @@ impl Rules {
     ) -> Result<Self, ConfigError> {
         let new_limiter: Box<NewLimiter> =
             Box::new(move |rule| limiter(rule).map(SlotLimiter::new));
-        let current = ArcSwap::from_pointee(Limiters::new(rules, &new_limiter)?);
+        let current = ArcSwap::from_pointee(ActiveRules::new(rules, &new_limiter)?);
         Ok(Self(Arc::new(Shared { current, new_limiter: Mutex::new(new_limiter) })))
     }
 
@@ -96,7 +96,7 @@ impl Rules {
     pub fn reconfigure(&self, rules: RuleSet) -> Result<Vec<RestartedLimit>, ConfigError> {
         let new_limiter = self.0.new_limiter.lock();
         // Create all limiters first, so that an invalid limit changes nothing.
-        let mut new = Limiters::new(rules, &**new_limiter)?;
+        let mut new = ActiveRules::new(rules, &**new_limiter)?;
         let old = self.0.current.load();
 
         let mut restarted = Vec::new();
@@ -154,7 +154,7 @@ struct RuleAnswer<'a> {
     checked: Checked,
 }
 
-impl Limiters {
+impl ActiveRules {
     fn new(set: RuleSet, new_limiter: &NewLimiter) -> Result<Self, ConfigError> {
         let limiters = set.rules().iter().map(new_limiter).collect::<Result<_, _>>()?;
         let counters = set.rules().iter().map(|_| Arc::default()).collect();

@@ -59,6 +59,8 @@ use super::segments::{is_dots, is_same, split};
 ///   end with a slash, write `/health/*`.
 /// * **A spelling is no new key.** `/users/Ada` and `/users/%61da` have the same `{id}`, and so do `/users/7` and
 ///   `/users/007`. If your handler equates further values, limit by an [attribute](crate::RuleKey::attribute).
+/// * **A value with an escaped slash has two keys.** With `/projects/{id}/*`, `/projects/a%2Fb` counts for `a/b` and
+///   also for `a`, because servers that decode first read the latter. An attribute avoids this, too.
 /// * A path with more than 64 readings, or with more than 8 keys in one rule, gets status 400.
 ///
 /// Routes that your framework adds are other paths, not spellings: `/login.json` in Rails and `/index.php/login` need

@@ -63,6 +63,7 @@ pub(super) type RuleAndKey = (usize, String);
 ///   header, of which some servers read the first line and some the last.
 /// * Rules believe what the request says. If you limit by an API key that nobody has checked, a
 ///   client gets a new limit with every key it invents.
+/// * If your server lets a header or a form field override the method, write its rules without methods.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(try_from = "Unchecked"))]
