@@ -45,7 +45,7 @@ const OBJECTIVE: Objective = Objective { share: 0.99, within: Duration::from_mil
 pub async fn start(options: Options) -> Result<Running, Error> {
     let backend = Backend::open(&options).await?;
     let throttle = Arc::new(Throttle::new(&backend)?);
-    let file = Arc::new(RuleFile::open(options.rules.clone(), backend)?);
+    let file = Arc::new(RuleFile::open(options.rules.clone(), backend.clone())?);
     let clients = ClientSource::new(TrustedProxies::networks(options.trust));
     let listener = TcpListener::bind(options.resp).await;
     let listener =
