@@ -11,6 +11,10 @@ use parking_lot::Mutex;
 
 use crate::Nanos;
 
+/// How often sleeping tasks yield before the clock takes a step. One round is not enough, because tokio polls the main
+/// future of a test only after 61 other polls.
+const YIELDS_PER_STEP: u32 = 128;
+
 /// A clock that you move by hand, for tests and simulations.
 ///
 /// All clones show the same time, and so does each [`Clock`](crate::Clock) that was created from one of
@@ -44,6 +48,8 @@ pub struct ManualClock(Arc<Mutex<State>>);
 struct State {
     now: Nanos,
     is_auto_advancing: bool,
+    /// How often sleeping tasks have yielded since the time changed or a sleep began.
+    yields: u32,
     /// The sleeps that have not ended yet.
     sleeps: BTreeMap<SleepKey, Waker>,
     next_id: u64,
@@ -61,7 +67,8 @@ impl ManualClock {
     /// Creates a clock that also moves by itself while a task sleeps, so that delays take no real time.
     ///
     /// The delay before a retry, the wait for a rate limit, and [`Clock::sleep`](crate::Clock::sleep) advance the
-    /// clock. Concurrent sleeps end in the order of their end times.
+    /// clock. Concurrent sleeps end in the order of their end times. The clock cannot see whether a task on another
+    /// thread is still running, so use a runtime with one thread if you assert exact times.
     ///
     /// Timeouts do not advance it. So unlike tokio's paused time, it lets a call wait for real I/O without timing out.
     /// To cause a timeout, let the work sleep on this clock, or call [`advance`](Self::advance).
@@ -106,6 +113,7 @@ impl ManualClock {
         let mut state = self.0.lock();
         let now = to(state.now);
         state.now = now;
+        state.yields = 0;
         let later = state.sleeps.split_off(&(now, u64::MAX));
         let ended = mem::replace(&mut state.sleeps, later);
         // Wakers and their destructors may use this clock, so they never run under the lock.
@@ -125,7 +133,7 @@ impl ManualClock {
             if advances && poll.is_pending() {
                 // The tasks that the last step has woken run first, because they may begin shorter sleeps.
                 if time_of_last_poll == Some(self.now()) {
-                    self.advance_to_next_end();
+                    self.count_yield();
                 }
                 time_of_last_poll = Some(self.now());
                 context.waker().wake_by_ref();
@@ -135,8 +143,16 @@ impl ManualClock {
         .await;
     }
 
-    fn advance_to_next_end(&self) {
-        let next = self.0.lock().sleeps.first_key_value().map(|(&(end, _), _)| end);
+    /// Advances to the end of the next sleep if the other tasks have had their turns.
+    fn count_yield(&self) {
+        let mut state = self.0.lock();
+        state.yields = state.yields.saturating_add(1);
+        if state.yields < YIELDS_PER_STEP {
+            return;
+        }
+        let next = state.sleeps.first_key_value().map(|(&(end, _), _)| end);
+        drop(state);
+
         if let Some(end) = next.filter(|end| *end != Nanos::MAX) {
             self.change(|now| now.max(end));
         }
@@ -172,6 +188,7 @@ impl<'a> RunningSleep<'a> {
         }
         let key = (end, locked.next_id);
         locked.next_id += 1;
+        locked.yields = 0;
         locked.sleeps.insert(key, Waker::noop().clone());
         Some(Self { state, key })
     }

@@ -203,9 +203,13 @@ proptest! {
         };
 
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-        let tasks: Vec<_> = tasks.into_iter().map(|delays| runtime.spawn(run(delays))).collect();
-        for task in tasks {
-            prop_assert!(runtime.block_on(task).is_ok());
-        }
+        runtime.block_on(async {
+            // The main future sleeps, too, because the runtime polls it less often than its tasks.
+            let others: Vec<_> = tasks[1..].iter().cloned().map(run).map(tokio::spawn).collect();
+            run(tasks[0].clone()).await;
+            for task in others {
+                task.await.unwrap();
+            }
+        });
     }
 }
