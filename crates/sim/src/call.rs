@@ -2,6 +2,9 @@
 
 use std::fmt;
 
+/// The number of accounts that good callers have.
+const GOOD_ACCOUNTS: usize = 20;
+
 /// A call that your client has to deliver.
 ///
 /// Pass it to [`Cluster::call`](crate::Cluster::call) or [`Server::call`](crate::Server::call), once for each
@@ -28,12 +31,17 @@ impl Call {
     pub fn key(self) -> u64 {
         if self.kind.is_good() { self.id as u64 } else { 0 }
     }
+
+    /// Returns the account of the caller: 1 to 20 for good callers, and 0 for a noisy neighbor.
+    pub fn account(self) -> u32 {
+        if self.kind.is_good() { 1 + (self.id % GOOD_ACCOUNTS) as u32 } else { 0 }
+    }
 }
 
 /// What a [`Call`] asks for.
 ///
-/// Good callers send the first five kinds. A noisy [`Neighbor`](crate::Neighbor) sends one of the others, which
-/// never succeed.
+/// Good callers send the first five kinds. A noisy [`Neighbor`](crate::Neighbor) sends one of the others. Of
+/// those, only `Heavy` calls can succeed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
@@ -57,6 +65,8 @@ pub enum CallKind {
     Impatient,
     /// An idempotent write whose request body never ends.
     StalledUpload,
+    /// A read that adds load: it occupies a worker for the service time times the [`cost`](crate::Neighbor::cost).
+    Heavy,
 }
 
 impl CallKind {
@@ -77,6 +87,7 @@ impl fmt::Display for CallKind {
             Self::SlowPage => "slow page",
             Self::Impatient => "impatient",
             Self::StalledUpload => "stalled upload",
+            Self::Heavy => "heavy",
         })
     }
 }

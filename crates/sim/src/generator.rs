@@ -215,5 +215,5 @@ fn draw_neighbor(random: &mut Random, trouble: &Range<f64>) -> Neighbor {
         random.log_uniform(3.0, 300.0).min(6000.0 / (trouble.end - trouble.start));
 
     let time = Period::from_seconds(trouble.clone());
-    Neighbor { kind, time, burst, rate: calls_per_second / burst as f64 }
+    Neighbor { kind, time, burst, rate: calls_per_second / burst as f64, cost: 1.0 }
 }

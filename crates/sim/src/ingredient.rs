@@ -9,12 +9,15 @@ use std::time::Duration;
 use voussoir_core::ConfigError;
 use voussoir_core::internal::Random;
 
+use crate::bulkhead::ServerBulkhead;
+use crate::call::CallKind;
 use crate::generator::longest_service_time;
+use crate::limits;
 use crate::membership::ChangeKind;
 use crate::random::{self, Draw, round_up};
 use crate::scenario::Scenario;
 use crate::simulation::Simulation;
-use crate::time::seconds;
+use crate::time::{TICK, seconds};
 
 /// An optional part of the scenarios of a [`Simulation`].
 ///
@@ -45,6 +48,13 @@ pub enum Ingredient {
     /// The service has a rate limit above the usual traffic, as [`Cluster::rate_limit`](crate::Cluster::rate_limit)
     /// tells. In half of these scenarios, it grants only half of that limit.
     RateLimit,
+    /// The noisy neighbor adds load: it sends up to three times the capacity of the servers, in calls that cost up to 20
+    /// times as much as others. The servers have a long queue, and a [fair bulkhead](ServerBulkhead::ByAccount). Needs a
+    /// seed with a neighbor.
+    ///
+    /// No bulkhead can take a worker back. So unless you state the service time, a heavy call takes at most a tenth of
+    /// the time that good callers have, on average.
+    HeavyNeighbor,
 }
 
 impl Ingredient {
@@ -58,6 +68,7 @@ impl Ingredient {
         Self::StartInOutage,
         Self::ShortPatience,
         Self::RateLimit,
+        Self::HeavyNeighbor,
     ];
 
     fn name(self) -> &'static str {
@@ -70,6 +81,7 @@ impl Ingredient {
             Self::StartInOutage => "start_in_outage",
             Self::ShortPatience => "short_patience",
             Self::RateLimit => "rate_limit",
+            Self::HeavyNeighbor => "heavy_neighbor",
         }
     }
 
@@ -84,6 +96,7 @@ impl Ingredient {
             Self::StartInOutage => scenario.client_start = scenario.trouble().start,
             Self::ShortPatience => add_patience(scenario, random),
             Self::RateLimit => add_rate_limit(scenario, random),
+            Self::HeavyNeighbor => add_heavy_neighbor(scenario, facts, random),
         }
     }
 
@@ -107,6 +120,10 @@ impl Ingredient {
             Self::StartInOutage => scenario.client_start = Duration::ZERO,
             Self::ShortPatience => scenario.patience = None,
             Self::RateLimit => scenario.rate_limit = None,
+            Self::HeavyNeighbor => {
+                scenario.neighbor.take_if(|neighbor| neighbor.kind == CallKind::Heavy);
+                scenario.bulkhead = None;
+            }
         }
         spread_workers(scenario, weight_before);
     }
@@ -257,6 +274,43 @@ fn add_rate_limit(scenario: &mut Scenario, random: &mut Random) {
     let granted = round_up(scenario.rate * random.log_uniform(1.3, 4.0)) as u32;
     let published = granted * random.one_of(&[1, 2]);
     *scenario = scenario.clone().rate_limit(published, granted);
+}
+
+fn add_heavy_neighbor(scenario: &mut Scenario, facts: &Simulation, random: &mut Random) {
+    /// Bounds the CPU time of a seed.
+    const MOST_CALLS: f64 = 3000.0;
+
+    let Some(mut neighbor) = scenario.neighbor else { return };
+
+    // No bulkhead can take a worker back, so good callers must have the time to wait for a heavy call.
+    let longest_call = scenario.patience.unwrap_or(scenario.timeout) / 10;
+    if facts.service_time.is_none() {
+        shorten_calls(scenario, (longest_call / 2).max(TICK));
+    }
+    let highest_cost = longest_call.div_duration_f64(scenario.service_time);
+    neighbor.cost = random.log_uniform(1.0, 20.0).min(highest_cost).max(1.0);
+
+    let capacity = scenario.rate / scenario.utilization(scenario.local_weight());
+    let calls_per_second = random.log_uniform(1.0, 3.0) * capacity / neighbor.cost;
+    let length = seconds(MOST_CALLS / calls_per_second).max(TICK);
+    neighbor.kind = CallKind::Heavy;
+    neighbor.rate = (calls_per_second / neighbor.burst as f64)
+        .clamp(*limits::RATE.start(), *limits::RATE.end());
+    neighbor.time.end = neighbor.time.end.min(neighbor.time.start + length);
+
+    scenario.neighbor = Some(neighbor);
+    scenario.bulkhead = Some(ServerBulkhead::ByAccount);
+    scenario.queue = Some((10 * scenario.workers + 50).min(*limits::QUEUE.end()));
+    // As `BulkheadLayer` does.
+    scenario.retry_after = true;
+}
+
+/// Limits the service time, and removes workers so that the servers are about as busy as before.
+fn shorten_calls(scenario: &mut Scenario, longest: Duration) {
+    let share = longest.div_duration_f64(scenario.service_time).min(1.0);
+
+    scenario.workers = round_up(scenario.workers as f64 * share);
+    scenario.service_time = scenario.service_time.min(longest);
 }
 
 /// Draws the time of a change: usually during the trouble, and sometimes before it.

@@ -88,7 +88,10 @@ impl Evidence<'_> {
             return None;
         }
 
-        let usual = self.calm.totals().failed.max(self.baseline.totals().failed);
+        // A neighbor that adds load harms the baseline, too, and that is no excuse.
+        let calm = self.calm.totals().failed;
+        let adds_load = self.scenario.heavy_neighbor().is_some();
+        let usual = if adds_load { calm } else { calm.max(self.baseline.totals().failed) };
         let expected = usual as f64 + 0.002 * self.calls_in_trouble();
         Some(by_chance(Property::Isolation, self.client.totals().failed as f64, expected))
     }

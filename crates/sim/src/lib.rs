@@ -62,6 +62,7 @@
 //! | test a tower stack for HTTP or gRPC | [`Call::send`] |
 //! | test a load balancer | [`Cluster::servers`] and [`Cluster::watch`] |
 //! | add weights, zones, slow start, service discovery, gRPC, or a rate limit | [`Simulation::ingredient`] |
+//! | see whether a fair bulkhead stops a client that overloads the servers | [`CallKind::Heavy`] and [`Scenario::bulkhead`] |
 //! | skip a property that your client does not promise | [`Simulation::allow`] |
 //! | save a chart | [`Report::to_svg`], also for a [`CheckError`] |
 //! | keep a scenario or a simulation in a file | the feature `serde` |
@@ -130,7 +131,7 @@
 //! |---|---|---|---|
 //! | `NoHarm` | always | failures | 1.1 × the baseline's + 1% of the calls in the trouble |
 //! | `Recovery` | always | failures later than 12 s + 3T after the trouble | 1.5 × the calm run's + 0.5% of these calls. A call that never ends always violates it |
-//! | `Isolation` | a neighbor, and no fault | failures | the calm run's or the baseline's, whichever is more, + 0.2% of the calls in the trouble |
+//! | `Isolation` | a neighbor, and no fault | failures | the calm run's or the baseline's, whichever is more, + 0.2% of the calls in the trouble. If the neighbor adds load, only the calm run's |
 //! | `Failover` | a fault, and no neighbor; the healthy servers are at most 70% busy with all calls | failed idempotent calls in the trouble | 2% of these calls + what the baseline loses with only those servers |
 //! | `Avoidance` | the same, with one lasting fault that fails all calls to a server | failures, once 2T and the time of 10 calls per server have passed | 15% of the baseline's + the same loss |
 //! | `FailFast` | all servers hang, and nothing else goes wrong | waiting time in T, once 2T + 2 s and the time of 30 calls have passed | 20% of the baseline's + 5 callers at any time |
@@ -223,6 +224,7 @@
 
 mod arrivals;
 mod baseline;
+mod bulkhead;
 mod call;
 mod chart;
 mod cluster;
@@ -248,6 +250,7 @@ mod simulation;
 mod time;
 mod world;
 
+pub use self::bulkhead::ServerBulkhead;
 pub use self::call::{Call, CallKind};
 pub use self::cluster::{Cluster, ServerChange};
 pub use self::error::{CheckError, ServerError};

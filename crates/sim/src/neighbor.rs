@@ -6,9 +6,11 @@ use std::time::Duration;
 use crate::call::CallKind;
 use crate::time::Period;
 
-/// A noisy neighbor: a caller that shares your client with the good callers, and whose calls never succeed.
+/// A noisy neighbor: a caller that shares your client with the good callers.
 ///
-/// Its calls take no worker, so they add no load. If good callers fail because of them, the client is the cause.
+/// Most kinds of its calls never succeed and take no worker. If good callers fail because of them, the client is the
+/// cause. [`Heavy`](CallKind::Heavy) calls do add load, so the servers or the client need a fair
+/// [bulkhead](crate::Scenario::bulkhead).
 ///
 /// ```
 /// use std::time::Duration;
@@ -27,12 +29,18 @@ pub struct Neighbor {
     pub(crate) time: Period,
     pub(crate) burst: usize,
     pub(crate) rate: f64,
+    #[cfg_attr(feature = "serde", serde(default = "usual_cost"))]
+    pub(crate) cost: f64,
+}
+
+const fn usual_cost() -> f64 {
+    1.0
 }
 
 impl Neighbor {
     /// Creates a neighbor that sends 10 single calls per second. The times count from the start of the scenario.
     pub fn new(kind: CallKind, time: Range<Duration>) -> Self {
-        Self { kind, time: time.into(), burst: 1, rate: 10.0 }
+        Self { kind, time: time.into(), burst: 1, rate: 10.0, cost: usual_cost() }
     }
 
     /// Sets how many calls the neighbor sends concurrently.
@@ -43,5 +51,11 @@ impl Neighbor {
     /// Sets the mean number of bursts per second.
     pub fn rate(self, per_second: f64) -> Self {
         Self { rate: per_second, ..self }
+    }
+
+    /// Sets how many times as long as a good call each [`Heavy`](CallKind::Heavy) call occupies a worker: from 1, which
+    /// is the default, to 1,000.
+    pub fn cost(self, factor: f64) -> Self {
+        Self { cost: factor, ..self }
     }
 }

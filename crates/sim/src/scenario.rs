@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use voussoir_core::ConfigError;
 
+use crate::bulkhead::ServerBulkhead;
 use crate::call::{Call, CallKind};
 use crate::cluster::Cluster;
 use crate::error::CheckError;
@@ -53,6 +54,7 @@ pub struct Scenario {
     pub(crate) servers: usize,
     pub(crate) workers: usize,
     pub(crate) queue: Option<usize>,
+    pub(crate) bulkhead: Option<ServerBulkhead>,
     pub(crate) retry_after: bool,
     pub(crate) finish_canceled: bool,
     #[cfg_attr(feature = "serde", serde(with = "voussoir_core::duration"))]
@@ -107,6 +109,7 @@ impl Default for Scenario {
             servers: 1,
             workers: 10,
             queue: None,
+            bulkhead: None,
             retry_after: false,
             finish_canceled: false,
             service_time: Duration::from_millis(50),
@@ -159,6 +162,11 @@ impl Scenario {
     /// Bounds the queue of a server with weight 1. A server with a full queue answers with status 503 (load shedding).
     pub fn queue(self, places: usize) -> Self {
         Self { queue: Some(places), ..self }
+    }
+
+    /// Puts a bulkhead in front of the workers of each server.
+    pub fn bulkhead(self, kind: ServerBulkhead) -> Self {
+        Self { bulkhead: Some(kind), ..self }
     }
 
     /// Sets whether the response of a server with a full queue has the header `Retry-After: 1`.
@@ -368,6 +376,11 @@ impl Scenario {
     /// Returns the utilization of the slowest servers if servers with this total weight share all calls.
     pub(crate) fn utilization(&self, weight: f64) -> f64 {
         self.rate * self.service_time.as_secs_f64() / (self.workers as f64 * weight)
+    }
+
+    /// Returns the noisy neighbor if its calls occupy workers.
+    pub(crate) fn heavy_neighbor(&self) -> Option<Neighbor> {
+        self.neighbor.filter(|neighbor| neighbor.kind == CallKind::Heavy)
     }
 
     /// Returns the same scenario without faults and without the neighbor.

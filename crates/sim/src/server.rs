@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use tokio::runtime::Handle;
 use tokio::time::{sleep, timeout};
+use voussoir_breaker::BulkheadPermit;
 use voussoir_core::internal::Random;
 
 use crate::call::{Call, CallKind};
@@ -113,11 +114,13 @@ impl Server {
             return Err(status(429, true).await);
         }
         let damage = self.suffer_faults(call, now, &mut random).await?;
-        self.admit(call).await?;
+        let permit = self.admit(call).await?;
 
         self.count_execution(call);
-        let time = seconds(self.service_time(now) * variation * damage.slowdown);
-        let work = self.clone().work(time, damage.paused_until);
+        let neighbor = scenario.heavy_neighbor().filter(|neighbor| neighbor.kind == call.kind);
+        let cost = neighbor.map_or(1.0, |neighbor| neighbor.cost);
+        let time = seconds(self.service_time(now) * variation * damage.slowdown * cost);
+        let work = self.clone().work(time, damage.paused_until, permit);
         if scenario.finish_canceled {
             Uncancelable(Some(Box::pin(work))).await?;
         } else {
@@ -193,27 +196,41 @@ impl Server {
         Ok(damage)
     }
 
-    /// Fails the calls that get no worker: those of a noisy neighbor, and those that find the queue full.
-    async fn admit(&self, call: Call) -> Result<(), ServerError> {
+    /// Fails the calls that get no worker: those of most noisy neighbors, and those that find the queue full.
+    ///
+    /// If the server has a bulkhead, waits for its permit.
+    async fn admit(&self, call: Call) -> Result<Option<BulkheadPermit>, ServerError> {
         let scenario = &self.world.scenario;
         if call.kind == CallKind::ErrorPage {
             return Err(status(500, false).await);
         }
-        if !call.kind.is_good() {
+        if !call.kind.is_good() && call.kind != CallKind::Heavy {
             sleep(nearest_tick(3 * scenario.timeout)).await;
             return Err(status(504, false).await);
         }
 
         let machine = self.machine();
+        if let Some((kind, bulkhead)) = scenario.bulkhead.zip(machine.bulkhead.as_ref()) {
+            return match kind.handle(bulkhead, call).acquire_async().await {
+                Ok(permit) => Ok(Some(permit)),
+                Err(_) => Err(status(503, scenario.retry_after).await),
+            };
+        }
+
         let places = scenario.queue.map(|queue| (scenario.workers + queue) * machine.weight());
         if places.is_some_and(|places| machine.calls.load(Relaxed) >= places) {
             return Err(status(503, scenario.retry_after).await);
         }
-        Ok(())
+        Ok(None)
     }
 
     /// Waits for a worker, and occupies it for `time`.
-    async fn work(self, time: Duration, paused_until: Duration) -> Result<(), ServerError> {
+    async fn work(
+        self,
+        time: Duration,
+        paused_until: Duration,
+        _permit: Option<BulkheadPermit>,
+    ) -> Result<(), ServerError> {
         let machine = self.machine();
         let _place = Place::take(&machine.calls);
 

@@ -16,7 +16,7 @@ use crate::report::Report;
 use crate::scenario::Scenario;
 use crate::{generator, runner, shrink};
 
-/// With seven ingredients, this leaves more than a quarter of the seeds without any.
+/// With nine ingredients, this leaves about a fifth of the seeds without any.
 const USUAL_SHARE: f64 = 1.0 / 6.0;
 
 /// A search for outages that your client handles badly.

@@ -8,6 +8,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep_until};
+use voussoir_breaker::Bulkhead;
 
 use crate::scenario::Scenario;
 use crate::time::nearest_tick;
@@ -44,6 +45,7 @@ pub(crate) struct Attempts {
 
 pub(crate) struct Machine {
     pub(crate) workers: Arc<Semaphore>,
+    pub(crate) bulkhead: Option<Bulkhead>,
     /// The calls that have a worker or wait for one.
     pub(crate) calls: AtomicUsize,
     /// Ends all calls in flight.
@@ -59,6 +61,7 @@ impl World {
             let member = scenario.member(id);
             Machine {
                 workers: Arc::new(Semaphore::new(scenario.workers * member.weight as usize)),
+                bulkhead: scenario.new_bulkhead(member.weight),
                 calls: AtomicUsize::new(0),
                 reset: Notify::new(),
                 weight: AtomicU32::new(member.weight),
@@ -91,6 +94,9 @@ impl World {
         let before = machine.weight.swap(weight, Relaxed);
         let difference = self.scenario.workers * before.abs_diff(weight) as usize;
 
+        if let Some(bulkhead) = &machine.bulkhead {
+            bulkhead.set_limit(self.scenario.workers as u32 * weight);
+        }
         if weight >= before {
             machine.workers.add_permits(difference);
         } else {

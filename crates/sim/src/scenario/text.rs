@@ -4,6 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use super::{Quota, Scenario};
+use crate::bulkhead::ServerBulkhead;
 use crate::fault::Fault;
 use crate::membership::ChangeKind;
 use crate::random::Distribution;
@@ -48,6 +49,11 @@ impl Scenario {
             },
         ];
 
+        match self.bulkhead {
+            Some(ServerBulkhead::Unkeyed) => facts.push("bulkhead".to_owned()),
+            Some(ServerBulkhead::ByAccount) => facts.push("bulkhead by account".to_owned()),
+            None => {}
+        }
         if self.unequal_speeds {
             facts.push("unequal speeds".to_owned());
         }
@@ -108,7 +114,11 @@ impl Scenario {
         let neighbor = self.neighbor.map(|neighbor| {
             let time = period(neighbor.time);
             let calls = format!("{} x {:.2}/s", neighbor.burst, neighbor.rate);
-            format!("noisy neighbor ({}, {calls}) {time}", neighbor.kind)
+            let cost = self
+                .heavy_neighbor()
+                .map(|it| format!(", cost {:.1}", it.cost))
+                .unwrap_or_default();
+            format!("noisy neighbor ({}, {calls}{cost}) {time}", neighbor.kind)
         });
         faults.chain(neighbor).collect()
     }

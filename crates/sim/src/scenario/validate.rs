@@ -147,11 +147,12 @@ impl Scenario {
 
 fn validate_neighbor(neighbor: Neighbor) -> Result<(), ConfigError> {
     if neighbor.kind.is_good() {
-        let expected = "ErrorPage, SlowPage, Impatient, or StalledUpload";
+        let expected = "ErrorPage, SlowPage, Impatient, StalledUpload, or Heavy";
         return Err(ConfigError::new("neighbor", format_args!("{:?}", neighbor.kind), expected));
     }
     part_within("neighbor", "burst", neighbor.burst, 1..=limits::EVENTS)?;
     part_within("neighbor", "rate", neighbor.rate, limits::RATE)?;
+    part_within("neighbor", "cost", neighbor.cost, limits::FACTOR)?;
 
     validate_period("neighbor", neighbor.time)?;
     if neighbor.time.length().is_zero() {

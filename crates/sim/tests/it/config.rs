@@ -54,6 +54,7 @@ fn an_invalid_scenario_names_its_option() {
         ),
         ("neighbor", new().neighbor(Neighbor::new(CallKind::Get, TROUBLE))),
         ("neighbor", new().neighbor(Neighbor::new(CallKind::SlowPage, TROUBLE).burst(1_000_000))),
+        ("neighbor", new().neighbor(Neighbor::new(CallKind::Heavy, TROUBLE).cost(f64::NAN))),
         ("weights", new().weights([1, 0])),
         ("weights", new().weights([1, 1, 1])),
         ("remote", new().remote([2])),

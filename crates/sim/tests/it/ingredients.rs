@@ -204,6 +204,21 @@ fn an_ingredient_is_off_by_default_and_keeps_the_faults_of_the_seed() {
 }
 
 #[test]
+fn a_heavy_neighbor_replaces_another_one_and_changes_no_other_seed() {
+    let heavy = Simulation::new().ingredient(Ingredient::HeavyNeighbor, 1.0);
+
+    for seed in 0..50 {
+        let without = Simulation::new().scenario(seed).unwrap().to_string();
+        let with = heavy.scenario(seed).unwrap().to_string();
+        if without.contains("noisy neighbor") {
+            assert!(with.contains("(heavy,") && with.contains("bulkhead by account"), "{with}");
+        } else {
+            assert_eq!(with, without);
+        }
+    }
+}
+
+#[test]
 fn weights_and_zones_do_not_raise_the_utilization() {
     let plain = Simulation::new().utilization(0.8);
     let changed = plain.ingredient(Ingredient::Weights, 0.7).ingredient(Ingredient::Zones, 0.7);

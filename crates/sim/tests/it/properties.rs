@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use voussoir_sim::{
-    Call, CallKind, Cluster, Excuse, Fault, FaultKind, Neighbor, Property, Scenario,
+    Call, CallKind, Cluster, Excuse, Fault, FaultKind, Neighbor, Property, Scenario, ServerBulkhead,
 };
 
 use crate::common::*;
@@ -53,6 +53,28 @@ fn a_breaker_that_stays_open_does_not_recover() {
 fn a_breaker_that_a_neighbor_can_open_does_not_isolate() {
     let scenario = Scenario::new().rate(20.0).neighbor(Neighbor::new(CallKind::ErrorPage, TROUBLE));
     assert_tells_apart(Property::Isolation, &scenario, |it| breaker(it, secs(1)), one_attempt);
+}
+
+#[test]
+fn only_a_fair_bulkhead_isolates_a_neighbor_that_adds_load() {
+    // The neighbor alone sends three times the capacity.
+    let neighbor = Neighbor::new(CallKind::Heavy, secs(5)..secs(15)).cost(4.0).rate(150.0);
+
+    for finish_canceled in [false, true] {
+        let servers =
+            Scenario::new().queue(100).finish_canceled(finish_canceled).observe_for(secs(1));
+        let run = |servers: Scenario| servers.neighbor(neighbor).run(one_attempt).unwrap();
+
+        assert_violates(&run(servers.clone()), Property::Isolation);
+        assert_violates(
+            &run(servers.clone().bulkhead(ServerBulkhead::Unkeyed)),
+            Property::Isolation,
+        );
+
+        let fair = run(servers.bulkhead(ServerBulkhead::ByAccount));
+        assert_holds(&fair, Property::Isolation);
+        assert_eq!(fair.client().failed, 0, "{fair}");
+    }
 }
 
 #[test]
