@@ -127,7 +127,8 @@ impl Bulkhead {
 
     /// Returns the same bulkhead for the calls of one client, such as an account. Keys get [fair shares](#fairness).
     ///
-    /// Keys are stored as 64-bit hashes with a secret seed. Use one type of key: `7_u32` and `7_u64` are different keys.
+    /// Keys are stored as 64-bit hashes with a secret seed. Use one type of key: `7_u32` and `7_u64` are
+    /// different keys.
     #[must_use]
     pub fn for_key(&self, key: &(impl Hash + ?Sized)) -> Self {
         let key = Some(self.shared.hasher.hash_one(key));
@@ -173,7 +174,7 @@ impl Bulkhead {
     ///
     /// # Errors
     ///
-    /// Returns an error if the queue has no room for the call, the wait takes too long, or the limit is 0.
+    /// Returns an error if the queue is full, the wait takes too long, or the limit is 0.
     pub fn acquire(&self) -> Result<BulkheadPermit, BulkheadError> {
         block_on(self.acquire_within(Duration::MAX, &BLOCKING_TIMER))
     }
@@ -182,7 +183,7 @@ impl Bulkhead {
     ///
     /// # Errors
     ///
-    /// Returns an error if the queue has no room for the call, the wait takes too long, or the limit is 0.
+    /// Returns an error if the queue is full, the wait takes too long, or the limit is 0.
     pub async fn acquire_async(&self) -> Result<BulkheadPermit, BulkheadError> {
         self.acquire_within(Duration::MAX, &self.shared.options.clock).await
     }

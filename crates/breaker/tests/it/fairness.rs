@@ -157,7 +157,6 @@ fn good(keys: u32, load: f64) -> Group {
 #[track_caller]
 fn assert_answers(scene: &Scene, share: f64) {
     let answers = scene.play(1);
-    println!("{answers:?}");
     assert!(answers.share >= share, "{answers:?} in {scene:?}");
 }
 
@@ -190,10 +189,14 @@ fn a_key_that_is_alone_can_use_nine_tenths_of_the_workers() {
     assert_answers(&database(4, &[good(1, 0.9)]), 0.97);
 }
 
-/// Nothing tells these keys from those of new clients. But their calls must not starve the known keys either.
+/// Nothing tells these keys from those of new clients, so they do harm. But they must not starve the known keys.
 #[test]
-fn a_new_key_for_each_call_gets_no_more_than_a_share_for_each() {
-    assert_answers(&database(3, &[good(200, 0.3), Group::new(u32::MAX, 12.0, 10 * MS)]), 0.3);
+fn a_new_key_for_each_call_does_not_starve_keys_that_return() {
+    let scene = Scene {
+        bulkhead: Bulkhead::builder(2).queue(500).max_wait(200 * MS),
+        ..database(20, &[Group::new(20, 0.06, 10 * MS), Group::new(u32::MAX, 3.0, 10 * MS)])
+    };
+    assert_answers(&scene, 0.4);
 }
 
 #[test]

@@ -51,7 +51,7 @@ use crate::service::Layered;
 /// |---|---|
 /// | when the handler returns | nothing: the permit ends with the response headers, or when the client disconnects |
 /// | in a task or in `spawn_blocking` | move the [`RequestPermit`] from the request's extensions into the work |
-/// | with a streaming response body | [`hold_through_body`](Self::hold_through_body), or a [`PermitBody`] in one handler |
+/// | with a streaming response body | [`hold_through_body`](Self::hold_through_body), or a [`PermitBody`] |
 ///
 /// A slow upload holds its permit while the handler reads it. So put a [`TimeoutLayer`](crate::TimeoutLayer) behind
 /// this layer, and a [`RateLimitLayer`](crate::RateLimitLayer) in front of it.
