@@ -132,7 +132,7 @@ where
         Err(RequestError { attempts, stop, retry_after, ..error }.for_client(self.is_grpc))
     }
 
-    /// Lets the body of the response time out, and decide what the circuit breaker learns.
+    /// Gives the response body its timeout, and the permit of the circuit breaker.
     fn track_body(&self, response: Response<B>) -> Response<TrackedBody<B>> {
         let success = self.state.lock().success.take();
         // A failed response has been reported, but its body can stall, too.
@@ -175,8 +175,8 @@ where
         match result {
             Ok(response) if self.is_still_running(&response) => {
                 // Neither the breaker nor a rate limit should react, because the wait concerns only this key.
-                let (class, ending) = (ErrorClass::Transient, Ending::InvalidRequest);
-                Err(Failure { result: Ok(response), class, ending })
+                let ending = Ending::InvalidRequest;
+                Err(Failure { result: Ok(response), class: ErrorClass::Transient, ending })
             }
             result => result,
         }
