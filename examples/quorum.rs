@@ -6,10 +6,12 @@
 //! ```
 
 use std::error::Error;
+use std::time::Duration;
 
 use voussoir::quorum::{
-    ActorId, DvvSet, Hlc, HlcTime, MemberState, Nanos, Quorum, ReadMode, ReadOp, ReadOutcome,
-    ReadStep, ReplicaSet, Stamp, TombstoneGc, VectorClock, View, WriteOp, WriteOutcome, WriteStep,
+    Actor, ActorId, DvvSet, Hlc, HlcTime, MemberState, Quorum, ReadMode, ReadOp, ReadOutcome,
+    ReadStep, ReplicaSet, Stamp, TombstoneGc, TombstoneStatus, View, WriteContext, WriteOp,
+    WriteOutcome, WriteStep,
 };
 
 struct Register {
@@ -93,15 +95,17 @@ fn main() -> Result<(), Box<dyn Error>> {
     println!("  read: {:?}", register.read()?);
     register.up = ReplicaSet::one(2);
     println!("only replica 2 is up\n  write \"green\": {}", register.write("green")?);
-    concurrent_writes(&register.clock, register.actor)?;
+    concurrent_writes(&register.clock)?;
     safeguards(&register.clock)
 }
 
-fn concurrent_writes(clock: &Hlc, actor: ActorId) -> Result<(), Box<dyn Error>> {
+fn concurrent_writes(clock: &Hlc) -> Result<(), Box<dyn Error>> {
     println!("\ntwo clients write without reading");
+    let actor = Actor::random();
     let mut key = DvvSet::new();
     for value in ["milk", "eggs"] {
-        key.put(&VectorClock::new(), &actor, (Stamp::new(clock.tick()?, actor), value))?;
+        let stamp = Stamp::new(clock.tick()?, *actor.id());
+        key.put(&WriteContext::new(), &actor, (stamp, value))?;
     }
     println!("  siblings: {:?}", key.values().map(|(_, value)| value).collect::<Vec<_>>());
     key.keep_latest_by_key(|(stamp, _)| *stamp);
@@ -129,11 +133,15 @@ fn safeguards(clock: &Hlc) -> Result<(), Box<dyn Error>> {
     }
 
     println!("a key was deleted a month ago, and node c has been down since then");
-    let day = |days: u64| Nanos::from_secs(days * 24 * 3600);
-    let mut tombstones = TombstoneGc::default();
-    tombstones.on_repaired("b", day(29));
-    if let Err(reason) = tombstones.check(day(30), day(0), &["b", "c"]) {
-        println!("  kept: {reason}");
+    let month = Duration::from_secs(30 * 24 * 3600);
+    let status = TombstoneStatus::new(&"deleted", Some((&"deleted", month)));
+    let mut sweep = TombstoneGc::default().sweep(["a", "b", "c"], ["deleted"]);
+    while sweep.next_round().is_some() {
+        sweep.on_reply(&"a", &[status]);
+        sweep.on_reply(&"b", &[status]);
+    }
+    for node in sweep.silent() {
+        println!("  kept: node {node} does not answer, and may still have the value");
     }
     Ok(())
 }

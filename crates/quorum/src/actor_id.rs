@@ -1,6 +1,9 @@
 use std::fmt;
+use std::str::FromStr;
 
 use voussoir_core::internal::Random;
+
+use crate::ConfigError;
 
 /// The id under which a replica counts its writes.
 ///
@@ -11,6 +14,8 @@ use voussoir_core::internal::Random;
 ///
 /// The clock of a key grows by 9 to 18 bytes for each id that writes the key. It shrinks only with
 /// [`VectorClock::forget`](crate::VectorClock::forget), or when the key's tombstone is removed.
+///
+/// As text, and so in JSON, an id is hexadecimal, because JavaScript rounds numbers above 2^53.
 ///
 /// ```
 /// # mod voussoir { pub use voussoir_quorum as quorum; }
@@ -55,6 +60,19 @@ impl From<ActorId> for u64 {
 impl fmt::Display for ActorId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:x}", self.0)
+    }
+}
+
+/// Reads the text that `to_string` returns, and no other.
+impl FromStr for ActorId {
+    type Err = ConfigError;
+
+    fn from_str(text: &str) -> Result<Self, ConfigError> {
+        let parsed = u64::from_str_radix(text, 16).ok().map(Self);
+        parsed.filter(|actor| actor.to_string() == text).ok_or_else(|| {
+            let expected = "up to 16 lowercase hexadecimal digits without leading zeros";
+            ConfigError::new("actor id", text, expected)
+        })
     }
 }
 

@@ -9,7 +9,7 @@ use thiserror::Error;
 pub struct Dot<A> {
     /// The actor that accepted the write.
     pub actor: A,
-    /// The number of the write, counted from 1.
+    /// The number of the write, counted from 1. An [`Actor`](crate::Actor) counts across all keys.
     pub counter: u64,
 }
 

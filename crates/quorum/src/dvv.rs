@@ -1,13 +1,14 @@
 use std::cmp::Ordering;
 
-use crate::{ActorId, Dot, VectorClock, Version};
-pub use error::PutError;
+use crate::{Actor, ActorId, CounterOverflow, Dot, VectorClock, Version, WriteContext};
+pub use error::{DeleteError, PutError};
 
 /// The siblings of a key: all values that no later write has replaced.
 ///
 /// A client reads the [`values`](Self::values) and their [`context`](Self::context), and sends the
-/// context with its next write. The write replaces the values that the client has read and leaves all
-/// others. A set without values but with a context is a tombstone: the key was deleted.
+/// context with its next write. The server [trims](Self::trim) that context, and the write replaces the
+/// values that the client has read and leaves all others. A set without values but with a context is a
+/// tombstone: the key was deleted.
 ///
 /// To store siblings on several replicas, see [the crate's page](crate#how-do-i-write-siblings).
 ///
@@ -16,24 +17,24 @@ pub use error::PutError;
 /// write in turn without reading each other's values, 101 writes leave 2 siblings; with plain version
 /// vectors they leave 101.
 ///
-/// **The actor is the replica that coordinates the write.** A replica must handle its writes of one key
-/// one at a time.
+/// **The [`Actor`] is the replica that coordinates the write.** A replica must handle its writes of one
+/// key one at a time, and store each one before it sends it to the others.
 ///
 /// Memory: 96 bytes, and for each sibling 16 bytes and the value (with [`ActorId`]). Operations take time
 /// linear in the number of siblings and actors.
 ///
 /// ```
 /// # mod voussoir { pub mod quorum { pub use voussoir_quorum::*; } }
-/// use voussoir::quorum::{ActorId, DvvSet, VectorClock};
+/// use voussoir::quorum::{Actor, DvvSet, WriteContext};
 ///
-/// let replica = ActorId::random();
+/// let replica = Actor::random();
 /// let mut cart = DvvSet::new();
-/// cart.put(&VectorClock::new(), &replica, "milk")?;
-/// cart.put(&VectorClock::new(), &replica, "eggs")?; // by a client that has not read "milk"
+/// cart.put(&WriteContext::new(), &replica, "milk")?;
+/// cart.put(&WriteContext::new(), &replica, "eggs")?; // by a client that has not read "milk"
 /// assert_eq!(cart.values().collect::<Vec<_>>(), [&"milk", &"eggs"]);
 ///
-/// let context = cart.context().clone();
-/// cart.put(&context, &replica, "milk and eggs")?; // by a client that has read both
+/// let seen = cart.context().clone(); // a client reads both, and sends this back
+/// cart.put(&cart.trim(&seen), &replica, "milk and eggs")?;
 /// assert_eq!(cart.values().collect::<Vec<_>>(), [&"milk and eggs"]);
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
@@ -55,7 +56,8 @@ impl<V, A: Ord + Clone> DvvSet<V, A> {
     }
 
     /// Creates a set from its parts, for example to import a key from another store. The siblings may
-    /// come in any order.
+    /// come in any order. The parts are trusted, so never take them from a client, and a dot must have
+    /// the same value on all replicas.
     ///
     /// Returns `None` if the context has not seen the dot of a sibling, or if two siblings share a dot.
     pub fn from_parts(
@@ -69,17 +71,30 @@ impl<V, A: Ord + Clone> DvvSet<V, A> {
         (distinct && seen).then_some(Self { context, siblings })
     }
 
+    /// Cuts the context that a client has sent down to the writes that this set has seen.
+    ///
+    /// With several replicas, this set must be the merge of a read quorum, because one replica may have
+    /// missed what the client has read. [`QueryOp::trim`](crate::QueryOp::trim) does this.
+    pub fn trim(&self, client: &VectorClock<A>) -> WriteContext<A> {
+        WriteContext::trimmed(client, &self.context)
+    }
+
+    /// Returns the context of a write that replaces all values of this set.
+    pub fn write_context(&self) -> WriteContext<A> {
+        WriteContext::trusted(self.context.clone())
+    }
+
     /// Writes `value`, replaces all values that `context` has seen, and returns the dot of the write.
     ///
     /// # Errors
     ///
     /// Returns an error if the key already has [`MAX_SIBLINGS`](Self::MAX_SIBLINGS) other siblings, or
-    /// if `context` has seen writes of `actor` that this set has not. The latter means that the replica
-    /// has lost data and needs a [new id](ActorId::random), or that the context is forged.
+    /// if `context` has seen writes of `actor` that neither the actor nor this set knows. The latter
+    /// means that the replica has lost data and uses its old id, instead of a [new one](Actor::random).
     pub fn put(
         &mut self,
-        context: &VectorClock<A>,
-        actor: &A,
+        context: &WriteContext<A>,
+        actor: &Actor<A>,
         value: V,
     ) -> Result<Dot<A>, PutError> {
         self.put_with_limit(Self::MAX_SIBLINGS, context, actor, value)
@@ -93,20 +108,30 @@ impl<V, A: Ord + Clone> DvvSet<V, A> {
     pub fn put_with_limit(
         &mut self,
         max_siblings: usize,
-        context: &VectorClock<A>,
-        actor: &A,
+        context: &WriteContext<A>,
+        actor: &Actor<A>,
         value: V,
     ) -> Result<Dot<A>, PutError> {
-        let (seen, known) = (context.get(actor), self.context.get(actor));
+        let context = context.clock();
+        let last = self.context.get(actor.id());
+
+        let seen = context.get(actor.id());
+        let known = last.max(actor.writes());
         if seen > known {
             return Err(PutError::UnknownContext { seen, known });
         }
+
         let remaining = self.siblings.iter().filter(|(dot, _)| !context.contains(dot)).count();
         if remaining >= max_siblings {
             return Err(PutError::TooManySiblings { max: max_siblings });
         }
-        let dot = self.context.increment(actor)?;
-        self.delete(context);
+
+        // The set alone cannot number the write, because it starts empty after its tombstone is removed.
+        let next = last.checked_add(1).ok_or(CounterOverflow)?;
+        let dot = Dot::new(actor.id().clone(), next.max(actor.count_write()));
+
+        self.remove_seen(context);
+        self.context.observe(&dot);
         let at = self.siblings.partition_point(|(other, _)| *other < dot);
         self.siblings.insert(at, (dot.clone(), value));
         Ok(dot)
@@ -115,40 +140,22 @@ impl<V, A: Ord + Clone> DvvSet<V, A> {
     /// Deletes all values that `context` has seen.
     ///
     /// The set keeps its context, so that a replica that missed the deletion cannot bring the values
-    /// back. See [`TombstoneGc`](crate::TombstoneGc) for when to remove the set itself.
-    pub fn delete(&mut self, context: &VectorClock<A>) {
-        self.siblings.retain(|(dot, _)| !context.contains(dot));
-        self.context.merge(context);
-    }
-
-    /// Lets `first.actor` count from `first.counter` if it has not written this key yet.
+    /// back. [`TombstoneGc`](crate::TombstoneGc) removes the set itself.
     ///
-    /// Call this for new keys if you remove tombstones. A client may still hold a context from before
-    /// the key was deleted. If the actors counted from 1 again, that context would cover their new
-    /// writes. A reading of the actor's [`Hlc`](crate::Hlc) is higher than every counter it has used.
+    /// # Errors
     ///
-    /// ```
-    /// # mod voussoir { pub mod quorum { pub use voussoir_quorum::*; } }
-    /// use voussoir::quorum::{ActorId, Dot, DvvSet, Hlc};
-    ///
-    /// let (replica, clock) = (ActorId::random(), Hlc::builder().build()?);
-    /// let reading = clock.tick()?;
-    /// let mut key = DvvSet::new();
-    /// key.count_from(&Dot::new(replica, reading.to_bits()));
-    ///
-    /// let old = [Dot::new(replica, 7)].into_iter().collect(); // from before the deletion
-    /// key.put(&old, &replica, "milk")?;
-    /// key.put(&old, &replica, "eggs")?;
-    /// assert_eq!(key.len(), 2); // the old context does not cover "milk"
-    /// # Ok::<(), Box<dyn std::error::Error>>(())
-    /// ```
-    pub fn count_from(&mut self, first: &Dot<A>) {
-        if self.context.get(&first.actor) == 0 {
-            self.context.observe(first);
+    /// Returns an error if the context [was trimmed](WriteContext::is_trimmed), because a value that the
+    /// client has read could survive. The client must read the key again.
+    pub fn delete(&mut self, context: &WriteContext<A>) -> Result<(), DeleteError> {
+        if context.is_trimmed() {
+            return Err(DeleteError::UnknownContext);
         }
+
+        self.remove_seen(context.clock());
+        Ok(())
     }
 
-    /// Merges the set of another replica into this one.
+    /// Merges the set of another replica into this one. Never merge a set that a client has sent.
     ///
     /// The result has the values that neither replica has seen replaced. It does not depend on the order
     /// in which replicas synchronize, or on how often.
@@ -156,7 +163,8 @@ impl<V, A: Ord + Clone> DvvSet<V, A> {
     where
         V: Clone,
     {
-        self.siblings.retain(|(dot, _)| !other.context.contains(dot) || other.has_sibling(dot));
+        self.siblings
+            .retain(|(dot, _)| !other.context.contains(dot) || other.value_of(dot).is_some());
         let new = other.siblings.iter().filter(|(dot, _)| !self.context.contains(dot));
         self.siblings.extend(new.cloned());
         self.siblings.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
@@ -187,6 +195,11 @@ impl<V, A: Ord + Clone> DvvSet<V, A> {
         &self.context
     }
 
+    /// Returns whether the key was deleted: the set has seen writes, but has no values.
+    pub fn is_tombstone(&self) -> bool {
+        self.siblings.is_empty() && !self.context.is_empty()
+    }
+
     /// Returns the number of values.
     pub fn len(&self) -> usize {
         self.siblings.len()
@@ -197,8 +210,24 @@ impl<V, A: Ord + Clone> DvvSet<V, A> {
         self.siblings.is_empty()
     }
 
-    fn has_sibling(&self, dot: &Dot<A>) -> bool {
-        self.siblings.binary_search_by(|(other, _)| other.cmp(dot)).is_ok()
+    fn remove_seen(&mut self, context: &VectorClock<A>) {
+        self.siblings.retain(|(dot, _)| !context.contains(dot));
+        self.context.merge(context);
+    }
+
+    fn value_of(&self, dot: &Dot<A>) -> Option<&V> {
+        let at = self.siblings.binary_search_by(|(other, _)| other.cmp(dot)).ok()?;
+        Some(&self.siblings[at].1)
+    }
+
+    /// Returns whether this set still has each sibling of `other` that it has seen. If not, it knows
+    /// of a deletion that `other` has missed.
+    fn keeps_siblings_of(&self, other: &Self) -> bool
+    where
+        V: PartialEq,
+    {
+        let mut seen = other.siblings().filter(|(dot, _)| self.context.contains(dot));
+        seen.all(|(dot, value)| self.value_of(dot) == Some(value))
     }
 }
 
@@ -208,14 +237,22 @@ impl<V, A: Ord + Clone> Default for DvvSet<V, A> {
     }
 }
 
-/// Orders sets by their contexts.
+/// Orders sets as they merge: `a <= b` if [`sync`](DvvSet::sync) of both results in `b`.
 ///
-/// Sets with equal contexts can have different siblings if one replica has seen a deletion and the
-/// other only its context. They have no order, so that read repair updates both.
+/// So the greater set has seen all writes and all deletions of the smaller one. The contexts alone do not
+/// tell this, because a deletion need not change the context.
 impl<V: PartialEq, A: Ord + Clone> PartialOrd for DvvSet<V, A> {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        let order = self.context.partial_cmp(&other.context)?;
-        (order.is_ne() || self.siblings == other.siblings).then_some(order)
+        let contexts = self.context.partial_cmp(&other.context)?;
+        let is_covered = contexts.is_le() && self.keeps_siblings_of(other);
+        let covers = contexts.is_ge() && other.keeps_siblings_of(self);
+
+        match (is_covered, covers) {
+            (true, true) => Some(Ordering::Equal),
+            (true, false) => Some(Ordering::Less),
+            (false, true) => Some(Ordering::Greater),
+            (false, false) => None,
+        }
     }
 }
 

@@ -10,6 +10,10 @@ use voussoir_core::Nanos;
 /// [`acknowledge`](Self::acknowledge) them. If a crash comes in between, some hints are sent twice. That is
 /// harmless for versioned values.
 ///
+/// A hint that is older than the [`window`](Self::window) is never delivered, because it could bring back a
+/// value whose tombstone has been removed. Call [`expire`](Self::expire) from time to time to free its memory.
+/// Take all times from one clock that is never set back.
+///
 /// The store is in memory. If an acknowledged hint must survive a crash, write it to disk **before** you
 /// acknowledge it.
 ///
@@ -20,7 +24,7 @@ use voussoir_core::Nanos;
 /// let mut hints = HintStore::new();
 /// hints.push(Nanos::ZERO, "b", "x = 1", 5)?;
 /// hints.push(Nanos::ZERO, "b", "x = 2", 5)?;
-/// let (last, _) = hints.pending(&"b").last().expect("two hints wait");
+/// let (last, _) = hints.pending(Nanos::from_secs(60), &"b").last().expect("two hints wait");
 /// assert_eq!(hints.acknowledge(&"b", last), 2); // after `b` has stored them
 /// assert!(hints.is_empty());
 /// # Ok::<(), Box<dyn std::error::Error>>(())
@@ -62,6 +66,12 @@ struct Hint<T> {
     since: Nanos,
     bytes: usize,
     content: T,
+}
+
+impl<T> Hint<T> {
+    fn is_expired(&self, now: Nanos, window: Duration) -> bool {
+        now.saturating_duration_since(self.since) > window
+    }
 }
 
 impl<N: Ord + Clone, T> Default for HintStore<N, T> {
@@ -107,7 +117,7 @@ impl<N: Ord + Clone, T> HintStore<N, T> {
     ///
     /// # Errors
     ///
-    /// Returns the hint if it does not fit.
+    /// Returns the hint if it does not fit, even after the expired hints are removed.
     pub fn push(
         &mut self,
         now: Nanos,
@@ -116,13 +126,13 @@ impl<N: Ord + Clone, T> HintStore<N, T> {
         bytes: usize,
     ) -> Result<(), HintStoreFull<T>> {
         let needed = bytes.saturating_add(size_of::<Hint<T>>());
-        let here = self.targets.get(&target).map_or(0, |target| target.bytes);
-        let limits = [(self.bytes, self.max_bytes), (here, self.max_bytes_per_target)];
-        for (used, max) in limits {
-            if used.saturating_add(needed) > max {
-                return Err(HintStoreFull { used, needed, max, hint });
-            }
+        if self.exceeded_limit(&target, needed).is_some() {
+            self.expire(now);
         }
+        if let Some((used, max)) = self.exceeded_limit(&target, needed) {
+            return Err(HintStoreFull { used, needed, max, hint });
+        }
+
         let hint = Hint { id: self.next_id, since: now, bytes: needed, content: hint };
         self.next_id += 1;
         self.bytes += needed;
@@ -133,10 +143,13 @@ impl<N: Ord + Clone, T> HintStore<N, T> {
         Ok(())
     }
 
-    /// Iterates over the hints for `target` and their ids, oldest first. Send them in this order.
-    pub fn pending(&self, target: &N) -> impl Iterator<Item = (u64, &T)> {
+    /// Iterates over the hints for `target` that have not expired, with their ids, oldest first. Send them
+    /// in this order.
+    pub fn pending(&self, now: Nanos, target: &N) -> impl Iterator<Item = (u64, &T)> {
         let hints = self.targets.get(target).map(|target| &target.hints);
-        hints.into_iter().flatten().map(|hint| (hint.id, &hint.content))
+        let fresh =
+            hints.into_iter().flatten().filter(move |hint| !hint.is_expired(now, self.window));
+        fresh.map(|hint| (hint.id, &hint.content))
     }
 
     /// Removes the hints for `target` up to and including the id `through`, and returns how many there were.
@@ -149,7 +162,7 @@ impl<N: Ord + Clone, T> HintStore<N, T> {
     pub fn expire(&mut self, now: Nanos) -> usize {
         let window = self.window;
         let targets: Vec<_> = self.targets.keys().cloned().collect();
-        let expired = |hint: &Hint<T>| now.saturating_duration_since(hint.since) > window;
+        let expired = |hint: &Hint<T>| hint.is_expired(now, window);
         targets.iter().map(|target| self.remove_while(target, expired)).sum()
     }
 
@@ -158,7 +171,7 @@ impl<N: Ord + Clone, T> HintStore<N, T> {
         self.remove_while(target, |_| true)
     }
 
-    /// Iterates over the nodes that have hints, in ascending order.
+    /// Iterates over the nodes that have hints, in ascending order. Expired hints count until they are removed.
     pub fn targets(&self) -> impl ExactSizeIterator<Item = &N> {
         self.targets.keys()
     }
@@ -171,6 +184,13 @@ impl<N: Ord + Clone, T> HintStore<N, T> {
     /// Returns whether the store has no hints.
     pub fn is_empty(&self) -> bool {
         self.targets.is_empty()
+    }
+
+    /// Returns the memory in use and its limit, if `needed` more bytes for `target` do not fit.
+    fn exceeded_limit(&self, target: &N, needed: usize) -> Option<(usize, usize)> {
+        let here = self.targets.get(target).map_or(0, |target| target.bytes);
+        let limits = [(self.bytes, self.max_bytes), (here, self.max_bytes_per_target)];
+        limits.into_iter().find(|(used, max)| used.saturating_add(needed) > *max)
     }
 
     fn remove_while(&mut self, name: &N, remove: impl Fn(&Hint<T>) -> bool) -> usize {

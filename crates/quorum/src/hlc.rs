@@ -52,7 +52,8 @@ impl Hlc {
     ///
     /// # Errors
     ///
-    /// Returns [`HlcError::ClockBehind`] if the wall clock was set back too far.
+    /// Returns [`HlcError::ClockBehind`] if the wall clock was set back too far, and
+    /// [`HlcError::Exhausted`] if there is no reading left before `max_drift`.
     pub fn tick(&self) -> Result<HlcTime, HlcError> {
         self.observe(HlcTime::ZERO)
     }
@@ -67,11 +68,15 @@ impl Hlc {
         // A thread that read the wall clock before the lock could report that it was set back.
         let wall = self.wall();
         self.check_against(wall, remote)?;
-        // This cannot overflow: wall clocks end in the year 2554, and readings in 10889.
-        let next = HlcTime::from_bits(remote.max(*last).to_bits() + 1).max(wall);
-        if let Some(by) = self.too_far_ahead(wall, next) {
+        if let Some(by) = self.too_far_ahead(wall, *last) {
             return Err(HlcError::ClockBehind { by });
         }
+
+        let next = remote.max(*last).successor().max(wall);
+        if self.too_far_ahead(wall, next).is_some() {
+            return Err(HlcError::Exhausted);
+        }
+
         *last = next;
         Ok(next)
     }
@@ -80,8 +85,8 @@ impl Hlc {
     ///
     /// # Errors
     ///
-    /// Returns [`HlcError::DriftExceeded`] if `remote` is more than [`max_drift`](HlcBuilder::max_drift) ahead
-    /// of the wall clock. Reject the data that came with it.
+    /// Returns [`HlcError::DriftExceeded`] if every later reading would be more than
+    /// [`max_drift`](HlcBuilder::max_drift) ahead of the wall clock. Reject the data that came with it.
     pub fn check(&self, remote: HlcTime) -> Result<(), HlcError> {
         self.check_against(self.wall(), remote)
     }
@@ -91,7 +96,8 @@ impl Hlc {
     }
 
     fn check_against(&self, wall: HlcTime, remote: HlcTime) -> Result<(), HlcError> {
-        let Some(ahead) = self.too_far_ahead(wall, remote) else { return Ok(()) };
+        // A time is only acceptable if a write can follow it.
+        let Some(ahead) = self.too_far_ahead(wall, remote.successor()) else { return Ok(()) };
         Err(HlcError::DriftExceeded { remote, ahead, max: self.0.max_drift })
     }
 
@@ -159,7 +165,7 @@ pub enum HlcError {
     DriftExceeded {
         /// The remote reading.
         remote: HlcTime,
-        /// How far it is ahead.
+        /// How far the first reading after it would be ahead.
         ahead: Duration,
         /// How far it may be ahead.
         max: Duration,
@@ -168,7 +174,11 @@ pub enum HlcError {
     /// Wait for the wall clock, or build a new clock and take a new [`ActorId`](crate::ActorId).
     #[error("wall clock is {} behind the last reading: wait, or restart", duration::text(*by))]
     ClockBehind {
-        /// The difference between the wall clock and the next reading.
+        /// The difference between the wall clock and the last reading.
         by: Duration,
     },
+    /// The clock has followed a remote clock up to `max_drift`, and has used all readings of that
+    /// millisecond. Retry after 1 ms.
+    #[error("no readings left within max_drift of the wall clock: retry in 1ms")]
+    Exhausted,
 }

@@ -77,6 +77,11 @@ impl HlcTime {
     pub const fn wall(self) -> Nanos {
         Nanos::from_millis(self.millis())
     }
+
+    /// Returns the next time, or [`MAX`](Self::MAX), which is later than any wall clock.
+    pub(crate) const fn successor(self) -> Self {
+        Self(self.0.saturating_add(1))
+    }
 }
 
 /// Formats the time as `1735689600000.7`: milliseconds and counter.

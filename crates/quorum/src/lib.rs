@@ -42,18 +42,20 @@
 //! | run operations in an async runtime | [`WriteOp::run`], [`ReadOp::run`], [`QueryOp::run`] |
 //! | add and remove nodes without missing writes | [`View`] and [`ReplicaPlan`] |
 //! | know whether one version has seen another | `<` and `partial_cmp` of [`VectorClock`] |
+//! | accept the context that a client sends with a write | [`QueryOp::trim`], which returns a [`WriteContext`] |
 //! | keep writes for a replica that is down | [`HintStore`] |
 //! | find the keys in which two replicas differ | [`MerkleTree`] |
-//! | remove the marks of deleted keys | [`TombstoneGc`] |
+//! | remove tombstones, the marks of deleted keys | [`TombstoneGc`] |
 //!
 //! # Rules for a store
 //!
 //! | Rule | Otherwise |
 //! |---|---|
 //! | [Check the time](Hlc::check) of everything that you receive. | One wrong clock blocks writes on all nodes. |
-//! | Take a [new actor](ActorId::random) at every start. | After a restored backup, replicas differ forever. |
+//! | Take a [new actor](Actor::random) at every start. | After a restored backup, replicas differ forever. |
 //! | Send the [version of the view](View::version) with each request. | A node that was cut off asks the wrong replicas. |
-//! | Keep tombstones until [all replicas are repaired](TombstoneGc). | Deleted keys come back after a long partition. |
+//! | Remove tombstones only with a [sweep of all nodes](TombstoneGc). | Deleted keys come back after a long partition, or tombstones never go away. |
+//! | Compare siblings by their [`version_bytes`](DvvSet::version_bytes) in a Merkle tree. | Anti-entropy misses deletions. |
 //!
 //! In the repository, `examples/quorum.rs` shows these rules, and `examples/kv` is a whole store with quorums,
 //! siblings, hints, and hash trees.
@@ -96,6 +98,7 @@
 #![forbid(unsafe_code)]
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
+mod actor;
 mod actor_id;
 mod dot;
 mod dvv;
@@ -116,10 +119,12 @@ mod vector_clock;
 mod version;
 mod view;
 mod wire;
+mod write_context;
 
+pub use actor::Actor;
 pub use actor_id::ActorId;
 pub use dot::{CounterOverflow, Dot};
-pub use dvv::{DvvSet, PutError};
+pub use dvv::{DeleteError, DvvSet, PutError};
 pub use hints::{HintStore, HintStoreFull};
 pub use hlc::{Hlc, HlcBuilder, HlcError};
 pub use hlc_time::{HlcTime, Stamp};
@@ -134,9 +139,10 @@ pub use plan::{ReplicaPlan, ReplicaPlanError};
 pub use quorum::{Quorum, QuorumBuilder};
 pub use replica_set::ReplicaSet;
 pub use rule::QuorumRule;
-pub use tombstone::{TombstoneGc, TombstoneKept};
+pub use tombstone::{SweepRound, TombstoneGc, TombstoneStatus, TombstoneSweep};
 pub use vector_clock::VectorClock;
 pub use version::Version;
 pub use view::{Member, MemberState, View};
 pub use voussoir_core::{Clock, ConfigError, ManualClock, Nanos};
 pub use wire::DecodeError;
+pub use write_context::WriteContext;

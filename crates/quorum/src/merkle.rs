@@ -18,7 +18,8 @@ const BITS: u32 = 4;
 /// part of the ring, so that the ranges of the tree match those of ownership. Updates take constant time and
 /// do not read other keys.
 ///
-/// Hash the version of a value (the canonical bytes of its clock), not the value. Write the data and the tree
+/// Hash the version of a value, not the value: the bytes of its [`Stamp`](crate::Stamp), or the
+/// [`version_bytes`](crate::DvvSet::version_bytes) of its siblings. Write the data and the tree
 /// in one transaction; otherwise, the tree no longer matches the data after a crash.
 ///
 /// Each leaf is the sum of the 128-bit SipHash-1-3 hashes of its keys (Aumasson and Bernstein, 2012). Keep

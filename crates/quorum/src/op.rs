@@ -1,6 +1,7 @@
 //! The coordinators of reads and writes: state machines that are told what happened and return what to do
 //! next. They contain no sockets, timers, or values.
 
+mod newest;
 mod query;
 mod read;
 mod read_step;

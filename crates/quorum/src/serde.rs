@@ -9,8 +9,7 @@ use ::serde::ser::Serializer;
 use ::serde::{Deserialize, Serialize};
 
 use crate::{
-    ActorId, ConsistencyLevel, Dot, DvvSet, HlcTime, Member, QuorumRule, ReplicaSet, VectorClock,
-    View,
+    ActorId, ConsistencyLevel, Dot, DvvSet, HlcTime, QuorumRule, ReplicaSet, VectorClock, View,
 };
 
 fn parse<'de, D: Deserializer<'de>, T: FromStr<Err: Display>>(from: D) -> Result<T, D::Error> {
@@ -70,13 +69,21 @@ impl<'de> Deserialize<'de> for ConsistencyLevel {
 
 impl Serialize for ActorId {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_u64(self.to_bits())
+        if serializer.is_human_readable() {
+            serializer.collect_str(self)
+        } else {
+            serializer.serialize_u64(self.to_bits())
+        }
     }
 }
 
 impl<'de> Deserialize<'de> for ActorId {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        u64::deserialize(from).map(Self::from_bits)
+        if from.is_human_readable() {
+            parse(from)
+        } else {
+            u64::deserialize(from).map(Self::from_bits)
+        }
     }
 }
 
@@ -170,10 +177,6 @@ impl<N: Serialize + Ord + Clone> Serialize for View<N> {
 
 impl<'de, N: Deserialize<'de> + Ord + Clone> Deserialize<'de> for View<N> {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        let mut view = Self::new();
-        for Member { node, incarnation, state } in Vec::deserialize(from)? {
-            view.set(node, incarnation, state);
-        }
-        Ok(view)
+        Vec::deserialize(from).map(Self::from_members)
     }
 }

@@ -1,64 +1,66 @@
-use std::collections::BTreeMap;
-use std::fmt::Display;
+mod status;
+mod sweep;
+
 use std::time::Duration;
 
-use thiserror::Error;
-use voussoir_core::{Nanos, duration};
+use voussoir_core::duration;
 
 use crate::ConfigError;
+pub use status::TombstoneStatus;
+pub use sweep::{SweepRound, TombstoneSweep};
 
-/// Decides when a tombstone, the mark of a deleted key, can be removed.
+/// Garbage collection of tombstones, the marks of deleted keys.
 ///
-/// If it is removed too early, a replica that was down during the deletion returns with the old value, and
-/// **the deleted key comes back**. So a replica keeps a tombstone until both of these hold:
+/// If a tombstone is removed too early, a replica that was down during the deletion returns with the old
+/// value, and **the deleted key comes back**. If each replica removes it by its own age, anti-entropy
+/// copies it back from the others, and it stays forever. So one node runs a [`sweep`](Self::sweep) for all:
 ///
-/// * It is older than the grace period, so that no hint or message with the old value is left.
-/// * Anti-entropy has copied it to every other replica. Report each complete repair with
-///   [`on_repaired`](Self::on_repaired).
+/// 1. It asks every node about the tombstone. Each one must have had nothing else for the key during the
+///    grace period, so that no hint, message, or recent backup has the old value.
+/// 2. It tells every node to remove the tombstone, and repeats this until none has had it.
 ///
-/// While a replica is down or cut off, the others keep their tombstones, however long that takes. The collector
-/// need not be stored: after a restart, it waits for the next repairs.
+/// While a node is down or cut off, the others keep their tombstones, however long that takes. A sweep that
+/// is interrupted does no harm: a later one removes the tombstone, about one grace period later at worst.
 ///
-/// If a key is written again after its tombstone was removed, call
-/// [`DvvSet::count_from`](crate::DvvSet::count_from) first.
+/// A node that has lost its data must not answer before it has copied the data of the others. Never
+/// restore a backup that is older than the grace period.
 ///
 /// ```
-/// # mod voussoir { pub mod quorum { pub use voussoir_quorum::*; } }
-/// use voussoir::quorum::{Nanos, TombstoneGc};
+/// # mod voussoir { pub use voussoir_quorum as quorum; }
+/// use std::time::Duration;
+/// use voussoir::quorum::{Actor, DvvSet, TombstoneGc, TombstoneStatus, WriteContext};
 ///
-/// let day = |days: u64| Nanos::from_secs(days * 24 * 3600);
-/// let mut gc = TombstoneGc::default(); // on node "a", which stores a tombstone on day 1
-/// gc.on_repaired("b", day(2));
-/// assert!(gc.check(day(30), day(1), &["b", "c"]).is_err()); // "c" may have the value
-/// gc.on_repaired("c", day(30));
-/// assert!(gc.check(day(31), day(1), &["b", "c"]).is_ok());
+/// let mut tombstone = DvvSet::new();
+/// tombstone.put(&WriteContext::new(), &Actor::random(), "milk")?;
+/// tombstone.delete(&tombstone.write_context())?;
+///
+/// // What each node has for the key, and for how long that has not changed.
+/// let days = |days: u64| Duration::from_secs(days * 24 * 3600);
+/// let mut stored = [12, 12, 11].map(|age| Some((tombstone.clone(), days(age))));
+///
+/// let mut sweep = TombstoneGc::default().sweep(0..3, [tombstone]);
+/// while let Some(round) = sweep.next_round() {
+///     for (node, entry) in stored.iter_mut().enumerate() {
+///         // On that node, for each of `sweep.tombstones()`, and under the lock of the key:
+///         let ours = entry.as_ref().map(|(set, age)| (set, *age));
+///         let status = TombstoneStatus::new(&sweep.tombstones()[0], ours);
+///         if round.removes(status) {
+///             *entry = None;
+///         }
+///
+///         sweep.on_reply(&node, &[status]);
+///     }
+/// }
+/// assert_eq!(stored, [None, None, None]);
+/// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TombstoneGc<N> {
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[doc(alias = "gc_grace_seconds")]
+pub struct TombstoneGc {
     grace: Duration,
-    /// For each node, when its last complete repair began.
-    repaired: BTreeMap<N, Nanos>,
 }
 
-/// Why a tombstone cannot be removed yet.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-#[non_exhaustive]
-pub enum TombstoneKept<N> {
-    /// A replica may still have the value.
-    #[error("tombstone not copied: no repair of {node} since it was stored")]
-    NotRepaired {
-        /// The replica.
-        node: N,
-    },
-    /// A hint or a message may still have the value.
-    #[error("tombstone too young: it can be removed in {}", in_seconds(*remaining))]
-    TooYoung {
-        /// How long to keep the tombstone.
-        remaining: Duration,
-    },
-}
-
-impl<N: Ord + Clone> TombstoneGc<N> {
+impl TombstoneGc {
     /// Creates a collector with a grace period for tombstones, and the [window](crate::HintStore::window)
     /// of the hints.
     ///
@@ -72,46 +74,36 @@ impl<N: Ord + Clone> TombstoneGc<N> {
             let expected = format!("more than {window}, the window of the hints");
             return Err(ConfigError::new("grace", duration::text(grace), expected));
         }
-        Ok(Self { grace, repaired: BTreeMap::new() })
+
+        Ok(Self { grace })
     }
 
-    /// Reports that `node` has received everything that this replica had for it when the repair `began`.
-    pub fn on_repaired(&mut self, node: N, began: Nanos) {
-        self.repaired.insert(node, began);
+    /// Returns the grace period. A sweep keeps younger tombstones, so you can leave them out.
+    pub const fn grace(&self) -> Duration {
+        self.grace
     }
 
-    /// Checks whether a tombstone can be removed.
+    /// Starts to remove a batch of tombstones. `T` is whatever names one in your messages, usually the key
+    /// and its [`DvvSet`](crate::DvvSet).
     ///
-    /// `stored` is when this replica stored it, which can be long after the deletion. `others` are the other
-    /// replicas of the key, including those that are joining or leaving.
-    ///
-    /// If replicas can be restored from backups, pass the time at which the last replica stored the tombstone.
-    /// Every backup within the grace period then has it.
-    ///
-    /// # Errors
-    ///
-    /// Returns the reason if the tombstone must be kept.
-    pub fn check(&self, now: Nanos, stored: Nanos, others: &[N]) -> Result<(), TombstoneKept<N>> {
-        if let Some(remaining) = self.grace.checked_sub(now.saturating_duration_since(stored)) {
-            return Err(TombstoneKept::TooYoung { remaining });
-        }
-        let lacks_it = |node: &&N| self.repaired.get(node).is_none_or(|&began| began <= stored);
-        match others.iter().find(lacks_it) {
-            Some(node) => Err(TombstoneKept::NotRepaired { node: node.clone() }),
-            None => Ok(()),
-        }
+    /// `nodes` are all nodes that can have these keys, **including this one**, those that are down, and
+    /// those that are joining or leaving.
+    pub fn sweep<N: Ord + Clone, T>(
+        &self,
+        nodes: impl IntoIterator<Item = N>,
+        tombstones: impl IntoIterator<Item = T>,
+    ) -> TombstoneSweep<N, T> {
+        TombstoneSweep::new(
+            self.grace,
+            nodes.into_iter().collect(),
+            tombstones.into_iter().collect(),
+        )
     }
 }
 
 /// Uses the grace period of Cassandra, 10 days.
-impl<N> Default for TombstoneGc<N> {
+impl Default for TombstoneGc {
     fn default() -> Self {
-        Self { grace: Duration::from_secs(240 * 3600), repaired: BTreeMap::new() }
+        Self { grace: Duration::from_secs(240 * 3600) }
     }
-}
-
-/// Formats a duration in whole seconds, rounded up.
-fn in_seconds(duration: Duration) -> impl Display {
-    let seconds = duration.as_secs().saturating_add((duration.subsec_nanos() > 0).into());
-    duration::text(Duration::from_secs(seconds))
 }

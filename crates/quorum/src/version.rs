@@ -8,7 +8,9 @@ use crate::{HlcTime, Stamp, VectorClock};
 pub trait Version: Clone + PartialOrd {
     /// Turns this version into the oldest one that has seen everything both versions have seen.
     ///
-    /// The result must not depend on the order of merges, or on how often a version is merged.
+    /// The result must not depend on the order of merges, or on how often a version is merged: `join` is
+    /// commutative, associative, and idempotent. It must also agree with the order: `a <= b` holds exactly
+    /// if the join of `a` and `b` is `b`. Otherwise, a read can drop what only the smaller version knows.
     fn join(&mut self, other: &Self);
 }
 
@@ -22,7 +24,6 @@ macro_rules! total_order {
     ($($version:ty),*) => {$(
         /// The greater version is the later one.
         impl Version for $version {
-
             fn join(&mut self, other: &Self) {
                 *self = (*self).max(*other);
             }

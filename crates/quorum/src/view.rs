@@ -64,6 +64,18 @@ impl<N: Ord + Clone> View<N> {
         Self { members: Vec::new() }
     }
 
+    /// Creates a view with the latest state of each node.
+    pub(crate) fn from_members(mut members: Vec<Member<N>>) -> Self {
+        // Inserting the members one by one would take quadratic time, and other nodes choose their number.
+        members.sort_by(|one, other| {
+            let latest_first = (other.incarnation, other.state).cmp(&(one.incarnation, one.state));
+            one.node.cmp(&other.node).then(latest_first)
+        });
+        members.dedup_by(|one, other| one.node == other.node);
+
+        Self { members }
+    }
+
     /// Sets the state of a node and returns whether the view changed.
     ///
     /// A state that is not later than the known one is ignored: a higher incarnation is later, and within an
@@ -84,10 +96,9 @@ impl<N: Ord + Clone> View<N> {
 
     /// Takes over everything that is later in `other` and returns whether the view changed.
     pub fn merge(&mut self, other: &Self) -> bool {
-        let mut changed = false;
-        for Member { node, incarnation, state } in &other.members {
-            changed |= self.set(node.clone(), *incarnation, *state);
-        }
+        let merged = Self::from_members([&*self.members, &*other.members].concat());
+        let changed = merged != *self;
+        *self = merged;
         changed
     }
 

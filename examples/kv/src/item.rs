@@ -111,6 +111,11 @@ impl Record {
         items.try_fold(0, |last, item| item.is_dead(now).then(|| item.expires().max(last)))
     }
 
+    /// Returns bytes that are equal on two replicas if their records are, or `None` if the key was never written.
+    pub(crate) fn version(&self) -> Option<Vec<u8>> {
+        (!self.0.context().is_empty()).then(|| self.0.version_bytes())
+    }
+
     /// Returns the approximate size in bytes.
     pub(crate) fn size(&self) -> usize {
         self.0.values().map(|item| item.0.len()).sum::<usize>() + 16 * self.0.context().len()

@@ -5,7 +5,9 @@ use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use voussoir::quorum::{ConsistencyLevel, MerkleNode, VectorClock, View};
+use voussoir::quorum::{
+    ConsistencyLevel, MerkleNode, SweepRound, TombstoneStatus, VectorClock, View,
+};
 
 use crate::item::{Record, Records};
 use crate::topology::{Members, NodeId};
@@ -41,8 +43,8 @@ pub(crate) enum Task {
     Range { with: Option<NodeId>, range: RangeInclusive<u64>, after: Option<Bytes> },
     /// Asks for up to `limit` keys from a position of the ring.
     Keys { from: u64, limit: usize },
-    /// Asks for how long the replica has had nothing but these tombstones.
-    Ages(Records),
+    /// Asks about these tombstones, or removes them. Answered with [`Response::Tombstones`].
+    Sweep(SweepRound, Records),
     /// Removes these records, unless they have changed.
     Forget(Records),
     /// Asks for a sign of life.
@@ -88,8 +90,8 @@ pub(crate) enum Response {
     /// Keys that exist, sorted by position, and where to search next if there may be more.
     Keys(Vec<(u64, Bytes)>, Option<u64>),
     Status(Box<Status>),
-    /// Milliseconds for each record.
-    Ages(Vec<u64>),
+    /// What the node had for each tombstone.
+    Tombstones(Vec<TombstoneStatus>),
     Heartbeat(Heartbeat),
 }
 

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use service::Error;
 use tokio::sync::Semaphore;
-use voussoir::quorum::{HintStore, TombstoneGc};
+use voussoir::quorum::{Actor, Clock, HintStore, TombstoneGc};
 
 use crate::links::Links;
 use crate::message::{Failure, Outcome, Progress, Request, Response, Status};
@@ -30,6 +30,9 @@ pub(crate) struct Node {
     pub(crate) peers: Peers,
     pub(crate) links: Arc<Links>,
     pub(crate) time: Time,
+    /// New at every start. After a crash or with a restored backup, other nodes may have a write that this disk
+    /// lacks, and the node must not use the number of that write again.
+    pub(crate) actor: Actor,
     pub(crate) metrics: Metrics,
     pub(crate) progress: Mutex<Progress>,
     /// The keys that other nodes have missed.
@@ -39,7 +42,7 @@ pub(crate) struct Node {
     pub(crate) running: Semaphore,
     /// Held during a comparison, because two at once would copy the same records.
     pub(crate) comparing: tokio::sync::Mutex<()>,
-    pub(crate) tombstones: TombstoneGc<NodeId>,
+    pub(crate) tombstones: TombstoneGc,
     pub(crate) saved: Mutex<Saved>,
     topology: RwLock<Arc<Topology>>,
 }
@@ -53,6 +56,7 @@ impl Node {
             store: Store::start(disk, saved.node.clone())?,
             peers: Peers::default(),
             time: Time::new(Arc::clone(&links))?,
+            actor: Actor::random(),
             links,
             metrics: Metrics::new(),
             // Even after a proper stop, because the folder may have been replaced with an older copy.
@@ -124,7 +128,10 @@ impl Node {
     /// Returns how this node is.
     pub(crate) fn status(&self) -> Status {
         let (topology, hints) = (self.topology(), self.hints.lock());
-        let waiting = hints.targets().map(|target| (target.clone(), hints.pending(target).count()));
+        let now = Clock::system().now();
+        let waiting =
+            hints.targets().map(|target| (target.clone(), hints.pending(now, target).count()));
+
         Status {
             keys: self.store.keys(),
             recovering: self.is_recovering(),

@@ -42,7 +42,8 @@ impl Node {
     /// Sends one page at a time, and each key once, however often it was written.
     async fn send_hints(&self, to: &NodeId) -> Result<(), Error> {
         let copy = |(id, key): (u64, &Bytes)| (id, key.clone());
-        let hints: Vec<_> = self.hints.lock().pending(to).map(copy).collect();
+        let hints: Vec<_> =
+            self.hints.lock().pending(Clock::system().now(), to).map(copy).collect();
         let (mut seen, mut page, mut bytes) = (HashSet::new(), Vec::new(), 0);
         for (index, (id, key)) in hints.iter().enumerate() {
             if seen.insert(key)

@@ -53,7 +53,7 @@ impl Node {
     async fn carry_out(&self, topology: Arc<Topology>, task: Task) -> Result<Response, Error> {
         let disk = &self.store.disk;
         Ok(match task {
-            Task::Read { .. } | Task::Keys { .. } | Task::Ages(_) if self.is_recovering() => {
+            Task::Read { .. } | Task::Keys { .. } | Task::Sweep(..) if self.is_recovering() => {
                 return Err("the node is recovering".into());
             }
             Task::Read { key, values: true } => Response::Record(disk.get(&key)?),
@@ -84,18 +84,11 @@ impl Node {
                 let keys = keys.map(|(key, _)| (position(&key), key)).collect();
                 Response::Keys(keys, last.and_then(|key| position(&key).checked_add(1)))
             }
-            Task::Ages(records) => {
-                let ages = records.iter().map(|(key, record)| self.age(key, record));
-                Response::Ages(ages.collect::<Result<_, _>>()?)
+            Task::Sweep(round, tombstones) => {
+                Response::Tombstones(self.answer_sweep(round, tombstones).await?)
             }
             Task::Forget(records) => {
-                for (key, record) in records {
-                    self.store.update(&key, self.time.now(), |ours| {
-                        if ours.0.context() == record.0.context() {
-                            *ours = Record::default();
-                        }
-                    })?;
-                }
+                self.forget(records).await?;
                 Response::Done
             }
             Task::Heartbeat => {
@@ -124,12 +117,20 @@ impl Node {
         Ok(merged)
     }
 
-    /// Returns for how many milliseconds this node has had no other version of a key than this tombstone.
-    pub(crate) fn age(&self, key: &[u8], tombstone: &Record) -> Result<u64, Error> {
-        let Some((stored, ours)) = self.store.disk.get_dated(key)? else { return Ok(u64::MAX) };
-        let now = self.time.now();
-        let since = ours.dead_since(now).filter(|_| ours.0.context() == tombstone.0.context());
-        Ok(since.map_or(0, |since| now.saturating_sub(since.max(stored))))
+    /// Removes the records that have not changed, and waits until they are gone from the disk.
+    pub(crate) async fn forget(&self, records: Records) -> Result<(), Error> {
+        let mut last = 0;
+        for (key, record) in records {
+            let ((), batch) = self.store.update(&key, self.time.now(), |ours| {
+                if ours.version() == record.version() {
+                    *ours = Record::default();
+                }
+            })?;
+            last = last.max(batch);
+        }
+
+        self.store.durable(last).await;
+        Ok(())
     }
 }
 

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use service::Error;
 use tokio::sync::watch;
-use voussoir::quorum::{MerkleTree, VectorClock};
+use voussoir::quorum::MerkleTree;
 
 use crate::item::Record;
 use crate::topology::{NodeId, Topology};
@@ -57,7 +57,7 @@ struct Queue {
 #[derive(Default)]
 struct Batch {
     /// For each key, the version before this batch, and the new record.
-    changes: HashMap<Bytes, (VectorClock, Record)>,
+    changes: HashMap<Bytes, (Option<Vec<u8>>, Record)>,
     bytes: usize,
     time: u64,
 }
@@ -112,7 +112,7 @@ impl Store {
         *keys = *keys + usize::from(record.exists()) - usize::from(old.exists());
         next.bytes += key.len() + record.size();
         next.time = next.time.max(now);
-        next.changes.entry(key.clone()).or_insert((old.0.context().clone(), old)).1 = record;
+        next.changes.entry(key.clone()).or_insert_with(|| (old.version(), old)).1 = record;
         self.more.notify_one();
         Ok((result, *number + 1))
     }
@@ -152,7 +152,7 @@ impl Store {
         for entry in snapshot {
             let (key, record) = entry?;
             if let Some(trees) = &mut *self.trees.lock() {
-                trees.update(&key, &VectorClock::new(), record.0.context());
+                trees.update(&key, None, record.version().as_deref());
             }
         }
         Ok(())
@@ -186,7 +186,7 @@ impl Store {
         }
         if let Some(trees) = &mut *self.trees.lock() {
             for (key, (before, record)) in &batch.changes {
-                trees.update(key, before, record.0.context());
+                trees.update(key, before.as_deref(), record.version().as_deref());
             }
         }
     }

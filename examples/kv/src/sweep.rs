@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use service::Error;
 use tokio::time::sleep;
-use voussoir::quorum::Nanos;
+use voussoir::quorum::{SweepRound, TombstoneStatus};
 
-use crate::item::Records;
+use crate::item::{Record, Records};
 use crate::message::{Response, Task};
 use crate::node::Node;
 use crate::store::PAGE;
@@ -70,39 +70,67 @@ impl Node {
         Ok(())
     }
 
-    /// Removes a tombstone when no node has had another version of its key for the grace period. No message
-    /// and no valid backup can then bring the key back.
+    /// Removes the tombstones among `records` from all nodes, as soon as nothing can bring their keys back.
     async fn remove_tombstones(&self, topology: &Topology, records: Records) -> Result<(), Error> {
-        let (mut collector, millis) = (self.tombstones.clone(), self.time.now());
-        let ago = |age| Nanos::from_millis(millis.saturating_sub(age));
-        let (now, mut old) = (ago(0), Records::new());
+        let mut old = Records::new();
         for (key, record) in records {
-            let is_dead = record.dead_since(millis).is_some();
-            if is_dead && collector.check(now, ago(self.age(&key, &record)?), &[]).is_ok() {
+            if record.dead_since(self.time.now()).is_some()
+                && let TombstoneStatus::Stored { age, .. } = self.tombstone_status(&key, &record)?
+                && age > self.tombstones.grace()
+            {
                 old.push((key, record.header()));
             }
         }
-        if old.is_empty() {
-            return Ok(());
-        }
+
         // Ask all nodes: one that was cut off may still have keys that it no longer owns.
-        let (nodes, mut stored) = (&topology.nodes, vec![Nanos::ZERO; old.len()]);
-        for node in nodes {
-            if self.links.is_up(node)
-                && let Response::Ages(ages) =
-                    self.ask(topology, node, Task::Ages(old.clone())).await?
-            {
-                stored = stored.into_iter().zip(ages).map(|(at, age)| at.max(ago(age))).collect();
-                collector.on_repaired(node.clone(), now);
+        let mut sweep = self.tombstones.sweep(&topology.nodes, old);
+        while let Some(round) = sweep.next_round() {
+            let task = &Task::Sweep(round, sweep.tombstones().to_vec());
+            let up = topology.nodes.iter().filter(|node| self.links.is_up(node));
+            let ask = |node| async move { (node, self.ask(topology, node, task.clone()).await) };
+
+            for (node, response) in join_all(up.map(ask)).await {
+                if let Ok(Response::Tombstones(statuses)) = response {
+                    sweep.on_reply(&node, &statuses);
+                }
             }
         }
-        let mut stored = stored.into_iter();
-        old.retain(|_| stored.next().is_some_and(|at| collector.check(now, at, nodes).is_ok()));
-        if !old.is_empty() {
-            // All at once. If one replica keeps a tombstone, the others copy it and wait again.
-            let forget = |node| self.ask(topology, node, Task::Forget(old.clone()));
-            join_all(nodes.iter().map(forget)).await;
+
+        for node in sweep.silent() {
+            tracing::debug!(node, "keeping tombstones, because a node does not answer");
         }
         Ok(())
+    }
+
+    /// Answers one round of a sweep, which this node or another one runs.
+    pub(crate) async fn answer_sweep(
+        &self,
+        round: SweepRound,
+        tombstones: Records,
+    ) -> Result<Vec<TombstoneStatus>, Error> {
+        let mut statuses = Vec::new();
+        let mut removed = Records::new();
+        for (key, tombstone) in tombstones {
+            let status = self.tombstone_status(&key, &tombstone)?;
+            statuses.push(status);
+            if round.removes(status) {
+                removed.push((key, tombstone));
+            }
+        }
+
+        self.forget(removed).await?;
+        Ok(statuses)
+    }
+
+    /// Compares a tombstone with the record on the disk. An expired value is a tombstone from its expiry on.
+    fn tombstone_status(&self, key: &[u8], tombstone: &Record) -> Result<TombstoneStatus, Error> {
+        let Some((stored, ours)) = self.store.disk.get_dated(key)? else {
+            return Ok(TombstoneStatus::Absent);
+        };
+
+        let now = self.time.now();
+        let since = ours.dead_since(now).unwrap_or(now).max(stored);
+        let age = Duration::from_millis(now.saturating_sub(since));
+        Ok(TombstoneStatus::new(&tombstone.version(), Some((&ours.version(), age))))
     }
 }

@@ -14,8 +14,7 @@ pub(crate) struct Time {
     writer: Mutex<Writer>,
 }
 
-/// The actor is new at every start. After a crash or with a restored backup, other nodes may have a write that
-/// this disk lacks, and the node must not use the number of that write again.
+/// The source of stamps. Each clock has a new id, because it can repeat the readings of an earlier one.
 struct Writer {
     actor: ActorId,
     clock: Hlc,

@@ -5,9 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tokio::sync::oneshot;
-use voussoir::quorum::{
-    Clock, Dot, Hints, HlcTime, QueryStep, Stamp, VectorClock, WriteOutcome, WriteReply,
-};
+use voussoir::quorum::{Clock, Hints, QueryStep, WriteContext, WriteOutcome, WriteReply};
 
 use crate::item::{Item, Record};
 use crate::message::{Consistency, Failure, Outcome, Request, Response, Task, Write};
@@ -91,15 +89,18 @@ impl Operation {
             if time.is_future(ours.time()) {
                 return Err(unavailable(needs_repair(me)));
             }
-            let mut context = known.0.context().clone();
-            match seen {
-                // A forged token could otherwise add any number of actors, or cover later writes.
-                Some(seen) => context = context.common(seen),
+
+            let context = if let Some(seen) = seen {
+                known.0.trim(seen)
+            } else {
                 // Also replace the writes since the query, or a busy key would get too many siblings.
-                None => context.merge(ours.0.context()),
-            }
+                let mut all = known.0.write_context();
+                all.merge(&ours.0.write_context());
+                all
+            };
+
             let stamp = time.stamp(known.time().max(ours.time()))?;
-            put(ours, stamp, &context, [Item::new(stamp, expires, value)])
+            self.put(ours, &context, [Item::new(stamp, expires, value)])
         })?;
         Ok(Some((record, known.value(time.now()).is_some())))
     }
@@ -132,8 +133,23 @@ impl Operation {
         let items = all.0.values().map(|item| {
             if time.is_future(item.stamp().time) { item.backdated() } else { item.clone() }
         });
-        let stamp = time.stamp(HlcTime::ZERO)?;
-        is_needed.then(|| self.update(|ours| put(ours, stamp, all.0.context(), items))).transpose()
+        let context = all.0.write_context();
+        is_needed.then(|| self.update(|ours| self.put(ours, &context, items))).transpose()
+    }
+
+    /// Returns a record with `items` instead of the values that `context` has seen.
+    fn put(
+        &self,
+        old: &Record,
+        context: &WriteContext,
+        items: impl IntoIterator<Item = Item>,
+    ) -> Outcome<Record> {
+        let mut record = old.clone();
+        for item in items {
+            record.0.put(context, &self.node.actor, item).map_err(invalid)?;
+        }
+
+        Ok(record)
     }
 
     /// Replaces the record of this replica, unless `change` fails. Returns the new record.
@@ -168,20 +184,4 @@ impl Operation {
         });
         outcome.await.map_err(|_| unavailable("the node is stopping"))?
     }
-}
-
-/// Returns a record with `items` instead of the values that `context` has seen.
-fn put(
-    old: &Record,
-    stamp: Stamp,
-    context: &VectorClock,
-    items: impl IntoIterator<Item = Item>,
-) -> Outcome<Record> {
-    let mut record = old.clone();
-    // Clients may hold clocks from before the key was deleted and its record removed.
-    record.0.count_from(&Dot::new(stamp.actor, stamp.time.to_bits()));
-    for item in items {
-        record.0.put(context, &stamp.actor, item).map_err(invalid)?;
-    }
-    Ok(record)
 }

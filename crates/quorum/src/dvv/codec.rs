@@ -4,6 +4,7 @@ use crate::vector_clock::codec::{read_clock, write_clock};
 use crate::wire::{DecodeError, Reader, Writer};
 
 const KIND: u8 = 0x21;
+const VERSION_KIND: u8 = 0x22;
 /// The minimum size of a sibling: one byte each for the actor, the counter, and the length of the value.
 const MIN_SIBLING: usize = 3;
 
@@ -18,18 +19,11 @@ const MIN_SIBLING: usize = 3;
 impl<V: AsRef<[u8]> + From<Vec<u8>>, A: Ord + Copy + Into<u64> + From<u64>> DvvSet<V, A> {
     /// Encodes the set as bytes.
     pub fn to_bytes(&self) -> Vec<u8> {
-        let mut writer = Writer::new(KIND);
-        write_clock(&self.context, &mut writer);
-        writer.varint(self.siblings.len() as u64);
-        for (dot, value) in &self.siblings {
-            let index = self.context.iter().take_while(|seen| seen.actor < dot.actor).count();
+        self.encode(KIND, |value, writer| {
             let value = value.as_ref();
-            writer.varint(index as u64);
-            writer.varint(dot.counter);
             writer.varint(value.len() as u64);
             writer.slice(value);
-        }
-        writer.finish()
+        })
     }
 
     /// Decodes a set from the bytes that [`to_bytes`](Self::to_bytes) returned.
@@ -60,5 +54,30 @@ impl<V: AsRef<[u8]> + From<Vec<u8>>, A: Ord + Copy + Into<u64> + From<u64>> DvvS
         }
         reader.finish()?;
         Ok(Self { context, siblings })
+    }
+}
+
+impl<V, A: Ord + Copy + Into<u64>> DvvSet<V, A> {
+    /// Encodes the context and the dots of the siblings, for [`MerkleTree::hash`](crate::MerkleTree::hash).
+    ///
+    /// Two replicas have the same set if and only if these bytes are equal. The context alone is not
+    /// enough, because a deletion need not change it.
+    pub fn version_bytes(&self) -> Vec<u8> {
+        self.encode(VERSION_KIND, |_, _| {})
+    }
+
+    fn encode(&self, kind: u8, write_value: impl Fn(&V, &mut Writer)) -> Vec<u8> {
+        let mut writer = Writer::new(kind);
+        write_clock(&self.context, &mut writer);
+
+        writer.varint(self.siblings.len() as u64);
+        for (dot, value) in &self.siblings {
+            let index = self.context.iter().take_while(|seen| seen.actor < dot.actor).count();
+            writer.varint(index as u64);
+            writer.varint(dot.counter);
+            write_value(value, &mut writer);
+        }
+
+        writer.finish()
     }
 }

@@ -1,4 +1,4 @@
-use crate::{Quorum, QuorumRule, ReplicaSet, Version};
+use crate::{Quorum, QuorumRule, ReplicaSet, VectorClock, Version, WriteContext};
 
 /// The next step of a [`QueryOp`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -28,6 +28,8 @@ pub enum QueryStep {
 /// [`Hlc::observe`](crate::Hlc::observe) and use the returned reading. Do not increment the newest version
 /// yourself: two writes of one actor could get the same one.
 ///
+/// A write of siblings starts with a query, too, to [`trim`](Self::trim) the context of its client.
+///
 /// ```
 /// # mod voussoir { pub mod quorum { pub use voussoir_quorum::*; } }
 /// use voussoir::quorum::{QueryOp, QueryStep, Quorum, ReplicaSet};
@@ -40,6 +42,7 @@ pub enum QueryStep {
 /// # Ok::<(), voussoir::quorum::ConfigError>(())
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[must_use = "a query does nothing until you call `start` or `run`"]
 pub struct QueryOp<S> {
     rule: QuorumRule,
     /// The number of replicas without the joining ones.
@@ -134,5 +137,14 @@ impl<S: Version> QueryOp<S> {
             return QueryStep::Unavailable { answered: self.answered };
         }
         QueryStep::Wait
+    }
+}
+
+/// A query for the [contexts](crate::DvvSet::context) of a key's siblings.
+impl<A: Ord + Clone> QueryOp<VectorClock<A>> {
+    /// Cuts the context that a client has sent down to the writes that the replicas have reported. Call it
+    /// after [`QueryStep::Write`]. [The crate's page](crate#how-do-i-write-siblings) shows the whole write.
+    pub fn trim(&self, client: &VectorClock<A>) -> WriteContext<A> {
+        WriteContext::trimmed(client, self.newest().unwrap_or(&VectorClock::new()))
     }
 }

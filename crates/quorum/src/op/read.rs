@@ -1,5 +1,4 @@
-use std::cmp::Ordering;
-
+use super::newest::Newest;
 use super::read_step::{ReadMode, ReadOutcome, ReadStep};
 use crate::{ConfigError, Quorum, QuorumRule, ReplicaSet, Version};
 
@@ -14,7 +13,7 @@ use crate::{ConfigError, Quorum, QuorumRule, ReplicaSet, Version};
 /// [`DvvSet`](crate::DvvSet) is: [`newest`](Self::newest) is then the merged result.
 ///
 /// Events may be reported in any order, twice, or for unknown replicas. There is exactly one outcome. An
-/// operation takes at most 256 bytes if `S` takes at most 72, and only `S` allocates.
+/// operation takes at most 256 bytes if `S` takes at most 72, and only copies of `S` allocate.
 ///
 /// ```
 /// # mod voussoir { pub mod quorum { pub use voussoir_quorum::*; } }
@@ -32,20 +31,24 @@ use crate::{ConfigError, Quorum, QuorumRule, ReplicaSet, Version};
 /// # Ok::<(), voussoir::quorum::ConfigError>(())
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[must_use = "a read does nothing until you call `start` or `run`"]
 pub struct ReadOp<S> {
     /// The replies that the read needs, including those of joining replicas.
     rule: QuorumRule,
     /// The number of replicas without the joining ones.
     replicas: u8,
     joining: ReplicaSet,
-    newest: Option<S>,
+    /// The result. After a write-back, its holders include replicas with a later version.
+    newest: Newest<S>,
+    /// The merge of all replies, if a late one was newer than a result that must not change.
+    later: Option<Box<Newest<S>>>,
     sent: ReplicaSet,
     answered: ReplicaSet,
     failed: ReplicaSet,
-    /// Replicas that have the newest version. During a write-back, also those that have a later one.
-    holders: ReplicaSet,
-    /// Replicas that were asked to store the newest version.
+    /// Replicas that were asked to store the result.
     written_back: ReplicaSet,
+    /// Replicas that were asked to store the merge of all replies.
+    repaired: ReplicaSet,
     mode: ReadMode,
     phase: Phase,
 }
@@ -75,12 +78,13 @@ impl<S: Version> ReadOp<S> {
             rule: quorum.read_rule().clone(),
             replicas: quorum.replicas(),
             joining: empty,
-            newest: None,
+            newest: Newest::new(),
+            later: None,
             sent: empty,
             answered: empty,
             failed: empty,
-            holders: empty,
             written_back: empty,
+            repaired: empty,
             mode,
             phase: Phase::New,
         })
@@ -126,18 +130,23 @@ impl<S: Version> ReadOp<S> {
             Phase::New => ReadStep::Wait,
             Phase::Asking => {
                 self.failed.remove(replica);
-                self.merge(replica, version);
+                self.newest.merge(replica, version);
                 self.check_replies()
             }
             // The result is fixed while it is written back. But if the replica has that version already, there
             // is one less to wait for.
             Phase::WritingBack => {
-                if self.is_up_to_date(version) {
-                    self.holders.insert(replica);
+                self.merge_late(replica, version);
+                if self.newest.is_covered_by(version) {
+                    self.newest.holders.insert(replica);
                 }
                 self.check_write_back()
             }
-            Phase::Done => self.on_late_reply(replica, version),
+            Phase::Done if self.mode == ReadMode::Fast => ReadStep::Wait,
+            Phase::Done => {
+                self.merge_late(replica, version);
+                self.repair()
+            }
         }
     }
 
@@ -145,7 +154,7 @@ impl<S: Version> ReadOp<S> {
     pub fn on_fail(&mut self, replica: u8) -> ReadStep {
         let awaited = match self.phase {
             Phase::Asking => self.sent - self.answered,
-            Phase::WritingBack => self.written_back - self.holders,
+            Phase::WritingBack => self.written_back - self.newest.holders,
             Phase::New | Phase::Done => ReplicaSet::EMPTY,
         };
         if !awaited.contains(replica) || !self.failed.insert(replica) {
@@ -163,7 +172,7 @@ impl<S: Version> ReadOp<S> {
         if self.phase != Phase::WritingBack || !self.written_back.contains(replica) {
             return ReadStep::Wait;
         }
-        self.holders.insert(replica);
+        self.newest.holders.insert(replica);
         self.failed.remove(replica);
         self.check_write_back()
     }
@@ -173,10 +182,25 @@ impl<S: Version> ReadOp<S> {
         match self.phase {
             Phase::Done => ReadStep::Wait,
             Phase::WritingBack => {
-                self.finish(ReadOutcome::NotWrittenBack { holders: self.holders })
+                self.finish(ReadOutcome::NotWrittenBack { holders: self.newest.holders })
             }
             Phase::New | Phase::Asking => self.too_few(),
         }
+    }
+
+    /// Returns a [`ReadStep::Repair`] for the replicas that are behind and that no earlier step has named.
+    ///
+    /// Call this once after [`ReadStep::Done`]: a reply during the write-back can be newer than the result,
+    /// and a read that has failed can also find replicas that are behind.
+    pub fn repair(&mut self) -> ReadStep {
+        if self.phase != Phase::Done || self.mode == ReadMode::Fast {
+            return ReadStep::Wait;
+        }
+
+        let to = self.latest().behind(self.answered) - self.repaired;
+        self.repaired = self.repaired | to;
+
+        if to.is_empty() { ReadStep::Wait } else { ReadStep::Repair(to) }
     }
 
     pub(super) const fn mode(&self) -> ReadMode {
@@ -184,8 +208,15 @@ impl<S: Version> ReadOp<S> {
     }
 
     /// Returns the newest version: the merge of all replies. Returns `None` if no replica had the key.
+    ///
+    /// Only with [`ReadMode::RepairAsync`] does this include the replies after the quorum.
     pub const fn newest(&self) -> Option<&S> {
-        self.newest.as_ref()
+        self.newest.version.as_ref()
+    }
+
+    /// Returns the version to send for a [`ReadStep::Repair`]: the merge of all replies, including late ones.
+    pub fn repair_version(&self) -> Option<&S> {
+        self.latest().version.as_ref()
     }
 
     /// Returns the replicas that have answered.
@@ -193,39 +224,24 @@ impl<S: Version> ReadOp<S> {
         self.answered
     }
 
-    /// Returns the replicas that have answered and do not have the newest version. They need repair.
-    fn behind(&self) -> ReplicaSet {
-        if self.newest.is_none() { ReplicaSet::EMPTY } else { self.answered - self.holders }
+    /// Returns the merge of all replies, including those that came too late for the result.
+    fn latest(&self) -> &Newest<S> {
+        self.later.as_deref().unwrap_or(&self.newest)
     }
 
-    /// Updates the newest version and its holders.
-    fn merge(&mut self, replica: u8, version: Option<&S>) {
-        let Some(version) = version else {
-            return;
-        };
-        let only = ReplicaSet::one(replica);
-        let Some(newest) = &mut self.newest else {
-            self.newest = Some(version.clone());
-            self.holders = only;
-            return;
-        };
-        match version.partial_cmp(newest) {
-            Some(Ordering::Equal) => self.holders = self.holders | only,
-            Some(Ordering::Less) => {}
-            Some(Ordering::Greater) => {
-                *newest = version.clone();
-                self.holders = only;
-            }
-            // No replica has the merged version.
-            None => {
-                newest.join(version);
-                self.holders = ReplicaSet::EMPTY;
+    /// Adds a reply that came after the quorum.
+    fn merge_late(&mut self, replica: u8, version: Option<&S>) {
+        if !self.latest().covers(version) {
+            // The replicas that were repaired have received an older version.
+            self.repaired = ReplicaSet::EMPTY;
+
+            // These modes must not return a version that was not written back.
+            if matches!(self.mode, ReadMode::Monotonic | ReadMode::Linearizable) {
+                self.later.get_or_insert_with(|| Box::new(self.newest.clone()));
             }
         }
-    }
 
-    fn is_up_to_date(&self, version: Option<&S>) -> bool {
-        version.zip(self.newest.as_ref()).is_some_and(|(version, newest)| version >= newest)
+        self.later.as_deref_mut().unwrap_or(&mut self.newest).merge(replica, version);
     }
 
     /// Decides whether the replies are enough, and what follows from them.
@@ -233,21 +249,24 @@ impl<S: Version> ReadOp<S> {
         if !self.rule.is_met(self.answered) {
             return ReadStep::Wait;
         }
-        if self.newest.is_none() {
+        if self.newest.version.is_none() {
             return self.finish(ReadOutcome::Absent);
         }
         match self.mode {
             ReadMode::Fast | ReadMode::RepairAsync => self.found(),
-            ReadMode::Monotonic | ReadMode::Linearizable if self.is_safe(self.holders) => {
+            ReadMode::Monotonic | ReadMode::Linearizable if self.is_safe(self.newest.holders) => {
                 self.found()
             }
             ReadMode::Monotonic | ReadMode::Linearizable => {
                 self.phase = Phase::WritingBack;
                 self.failed = ReplicaSet::EMPTY;
-                self.written_back = self.sent - self.holders;
-                if !self.is_safe(self.holders | self.written_back) {
-                    return self.finish(ReadOutcome::NotWrittenBack { holders: self.holders });
+                self.written_back = self.sent - self.newest.holders;
+                if !self.is_safe(self.newest.holders | self.written_back) {
+                    return self
+                        .finish(ReadOutcome::NotWrittenBack { holders: self.newest.holders });
                 }
+
+                self.repaired = self.written_back;
                 ReadStep::WriteBack(self.written_back)
             }
         }
@@ -264,29 +283,23 @@ impl<S: Version> ReadOp<S> {
     }
 
     fn check_write_back(&mut self) -> ReadStep {
-        if self.is_safe(self.holders) {
+        if self.is_safe(self.newest.holders) {
             return self.found();
         }
-        if !self.is_safe(self.holders | (self.written_back - self.failed)) {
-            return self.finish(ReadOutcome::NotWrittenBack { holders: self.holders });
+        if !self.is_safe(self.newest.holders | (self.written_back - self.failed)) {
+            return self.finish(ReadOutcome::NotWrittenBack { holders: self.newest.holders });
         }
         ReadStep::Wait
     }
 
-    /// Repairs the replicas that a reply after the outcome shows to be behind.
-    fn on_late_reply(&mut self, replica: u8, version: Option<&S>) -> ReadStep {
-        if self.mode != ReadMode::RepairAsync {
-            return ReadStep::Wait;
-        }
-        let before = self.behind() - ReplicaSet::one(replica);
-        self.merge(replica, version);
-        // If this reply is newer than the result, replicas that were up to date are now behind.
-        let repair = self.behind() - before;
-        if repair.is_empty() { ReadStep::Wait } else { ReadStep::Repair(repair) }
-    }
-
     fn found(&mut self) -> ReadStep {
-        self.finish(ReadOutcome::Found { holders: self.holders, behind: self.behind() })
+        let behind = self.newest.behind(self.answered);
+        // The outcome tells the caller to repair these replicas with the result.
+        if self.later.is_none() {
+            self.repaired = self.repaired | behind;
+        }
+
+        self.finish(ReadOutcome::Found { holders: self.newest.holders, behind })
     }
 
     fn too_few(&mut self) -> ReadStep {

@@ -8,7 +8,7 @@ use crate::ReplicaSet;
 /// |---|---|---|
 /// | `Fast` | yes | none |
 /// | `RepairAsync` | yes, but not for long | after the read, a write to each replica that is behind |
-/// | `Monotonic` | no | the same writes before the read returns, if too few replicas have the newest version |
+/// | `Monotonic` | no | the same writes, but before the read returns if too few replicas have the newest version |
 /// | `Linearizable` | no, and the read sees all acknowledged writes | as `Monotonic`; writes start with a [`QueryOp`](crate::QueryOp) |
 ///
 /// The last two modes return a version only when more than N − R replicas have it. So with R = 1, they need all
@@ -47,9 +47,11 @@ pub enum ReadStep {
     /// Write the newest version to these replicas. The read waits for them: report with
     /// [`on_written_back`](crate::ReadOp::on_written_back) and [`on_fail`](crate::ReadOp::on_fail).
     WriteBack(ReplicaSet),
-    /// Write the newest version to these replicas. The read does not wait for them.
+    /// Write the [`repair_version`](crate::ReadOp::repair_version) to these replicas. The read does not wait
+    /// for them.
     Repair(ReplicaSet),
-    /// The read is over. Keep reporting late replies: they reveal replicas to repair.
+    /// The read is over. Call [`repair`](crate::ReadOp::repair), and keep reporting late replies: they
+    /// reveal replicas to repair.
     Done(ReadOutcome),
 }
 

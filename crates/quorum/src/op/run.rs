@@ -116,10 +116,16 @@ impl<S: Version> ReadOp<S> {
                     }
                 }
             };
-            if let Some(newest) = self.newest() {
-                repair.iter().for_each(|to| replies.push(to, send(to, Some(newest))));
+            if let Some(version) = self.repair_version() {
+                repair.iter().for_each(|to| replies.push(to, send(to, Some(version))));
                 repaired = repaired | repair;
             }
+
+            if let ReadStep::Done(_) = step {
+                step = self.repair();
+                continue;
+            }
+
             let Some((replica, reply)) = replies.next().await else { return };
             step = match reply {
                 ReadReply::Found(version) => self.on_reply(replica, version.as_ref()),

@@ -28,6 +28,7 @@ const MAX_FALLBACKS: usize = 16;
 /// # Ok::<(), voussoir::quorum::ConfigError>(())
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[must_use = "a write does nothing until you call `start` or `run`"]
 pub struct WriteOp {
     rule: QuorumRule,
     sent: ReplicaSet,

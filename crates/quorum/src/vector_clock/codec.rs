@@ -22,8 +22,8 @@ const MIN_ENTRY: usize = 9;
 /// cookie. `to_string` and `parse` convert them: the text is the bytes in base64url without padding. For
 /// three replicas, it has 44 characters as long as the counters are below 128.
 ///
-/// The checksum finds accidental changes, not forgeries. If clients may not choose their context,
-/// authenticate the text, or check that [`iter`](Self::iter) returns only known actors. A clock can have any
+/// The checksum finds accidental changes, not forgeries. So never [`merge`](Self::merge) the clock of a
+/// client: trim it to a [`WriteContext`](crate::WriteContext). A clock can have any
 /// number of actors, so also limit the length of the text that you accept.
 ///
 /// ```

@@ -1,10 +1,10 @@
 //! Public types are `Send` and `Sync`, and as small as documented.
 
 use voussoir_quorum::{
-    ActorId, DecodeError, DvvSet, HintStore, HintStoreFull, Hlc, HlcError, HlcTime, MerkleExchange,
-    MerkleTree, PutError, QueryOp, Quorum, QuorumBuilder, ReadOp, ReadStep, ReplicaPlan,
-    ReplicaPlanError, ReplicaSet, Stamp, TombstoneGc, TombstoneKept, VectorClock, View, WriteOp,
-    WriteStep,
+    Actor, ActorId, DecodeError, DeleteError, DvvSet, HintStore, HintStoreFull, Hlc, HlcError,
+    HlcTime, MerkleExchange, MerkleTree, PutError, QueryOp, Quorum, QuorumBuilder, ReadOp,
+    ReadStep, ReplicaPlan, ReplicaPlanError, ReplicaSet, Stamp, TombstoneGc, TombstoneSweep,
+    VectorClock, View, WriteContext, WriteOp, WriteStep,
 };
 
 const fn shared<T: Send + Sync + Unpin + 'static>() {}
@@ -15,6 +15,9 @@ const _: () = {
     shared::<VectorClock>();
     shared::<VectorClock<String>>();
     shared::<DvvSet<Vec<u8>>>();
+    shared::<Actor>();
+    shared::<WriteContext>();
+    shared::<TombstoneSweep<String, Vec<u8>>>();
     shared::<Hlc>();
     shared::<Quorum>();
     shared::<QuorumBuilder>();
@@ -32,13 +35,13 @@ const _: () = {
     copy::<ReplicaSet>();
     copy::<ReadStep>();
     copy::<WriteStep>();
-    shared::<TombstoneGc<String>>();
+    copy::<TombstoneGc>();
 
     error::<DecodeError>();
     error::<PutError>();
     error::<HlcError>();
     error::<HintStoreFull<String>>();
-    error::<TombstoneKept<String>>();
+    error::<DeleteError>();
     error::<ReplicaPlanError>();
 };
 

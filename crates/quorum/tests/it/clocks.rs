@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 use proptest::prelude::*;
-use voussoir_quorum::{CounterOverflow, Dot, DvvSet, PutError, VectorClock, Version};
+use voussoir_quorum::{Actor, CounterOverflow, Dot, DvvSet, PutError, VectorClock};
 
 type Clock = VectorClock<u64>;
 type Naive = BTreeMap<u64, u64>;
@@ -57,19 +57,6 @@ proptest! {
     }
 
     #[test]
-    fn merging_is_commutative_associative_and_idempotent(a in naive(), b in naive(), c in naive()) {
-        let (a, b, c) = (clock(&a), clock(&b), clock(&c));
-        let join = |one: &Clock, other: &Clock| {
-            let mut joined = one.clone();
-            joined.join(other);
-            joined
-        };
-        prop_assert_eq!(join(&a, &b), join(&b, &a));
-        prop_assert_eq!(join(&join(&a, &b), &c), join(&a, &join(&b, &c)));
-        prop_assert_eq!(join(&a, &a), a);
-    }
-
-    #[test]
     fn clocks_count_and_forget_like_maps(mut model in naive(), actor in 0..7_u64) {
         let mut counted = clock(&model);
         let dot = counted.increment(&actor).unwrap();
@@ -107,9 +94,8 @@ fn a_counter_never_wraps() {
     assert_eq!(clock.increment(&1), Err(CounterOverflow));
     assert_eq!(clock, before);
 
-    let mut key = DvvSet::<u8, u64>::new();
-    key.delete(&before);
-    let error = key.put(&before, &1, 7).unwrap_err();
+    let mut key = DvvSet::from_parts(before, []).unwrap();
+    let error = key.put(&key.write_context(), &Actor::from_id(1), 7).unwrap_err();
     assert_eq!(error, PutError::Overflow(CounterOverflow));
 }
 

@@ -1,7 +1,9 @@
 //! Decoders accept exactly what the encoders write, and no input makes them panic or allocate much.
 
 use proptest::prelude::*;
-use voussoir_quorum::{ActorId, ConsistencyLevel, DecodeError, Dot, DvvSet, HlcTime, VectorClock};
+use voussoir_quorum::{
+    Actor, ActorId, ConsistencyLevel, DecodeError, Dot, DvvSet, HlcTime, VectorClock, WriteContext,
+};
 
 type Clock = VectorClock<u64>;
 
@@ -66,8 +68,8 @@ proptest! {
     fn sibling_sets_are_read_back(writes in prop::collection::vec((0..4_u64, any::<bool>(), prop::collection::vec(any::<u8>(), 0..20)), 0..20)) {
         let mut set = DvvSet::<Vec<u8>, u64>::new();
         for (actor, read, value) in writes {
-            let context = if read { set.context().clone() } else { Clock::new() };
-            set.put(&context, &actor, value).unwrap();
+            let context = if read { set.write_context() } else { WriteContext::new() };
+            set.put(&context, &Actor::from_id(actor), value).unwrap();
         }
         prop_assert_eq!(DvvSet::from_bytes(&set.to_bytes()), Ok(set));
     }
@@ -171,11 +173,11 @@ fn text_that_is_not_a_clock_in_base64url_is_rejected() {
 fn bytes_have_no_limit_of_actors() {
     let clock: Clock = (0..300).map(|actor| Dot::new(actor, u64::MAX - actor)).collect();
     assert_eq!(Clock::from_bytes(&clock.to_bytes()), Ok(clock.clone()));
-    let mut set = DvvSet::<Vec<u8>, u64>::new();
-    set.delete(&clock);
+    let mut set = DvvSet::from_parts(clock, []).unwrap();
+    let actor = Actor::from_id(1_000);
     for value in 0..1_000_u16 {
         let value = value.to_le_bytes().to_vec();
-        set.put_with_limit(usize::MAX, &Clock::new(), &1_000, value).unwrap();
+        set.put_with_limit(usize::MAX, &WriteContext::new(), &actor, value).unwrap();
     }
     assert_eq!(DvvSet::from_bytes(&set.to_bytes()), Ok(set));
 }
@@ -185,7 +187,7 @@ fn a_token_is_read_back_after_each_of_a_thousand_crashes() {
     let mut key = DvvSet::new();
     for crash in 0..1_000 {
         let token = key.context().to_string();
-        key.put(&token.parse().unwrap(), &ActorId::random(), crash).unwrap();
+        key.put(&key.trim(&token.parse().unwrap()), &Actor::random(), crash).unwrap();
     }
     assert_eq!((key.len(), key.context().len()), (1, 1_000));
 }
@@ -196,6 +198,9 @@ fn times_and_levels_are_parsed_strictly() {
         ["", ".", "1.", ".1", "01.0", "1.00", "1.65536", "281474976710656.0", "+1.0", "1.0.0", "1"]
     {
         assert!(text.parse::<HlcTime>().is_err(), "{text}");
+    }
+    for text in ["", "+1", "01", "C0FFEE", "x", "10000000000000000"] {
+        assert!(text.parse::<ActorId>().is_err(), "{text}");
     }
     assert_eq!("local_quorum".parse(), Ok(ConsistencyLevel::LocalQuorum));
     assert!("QUORUMS".parse::<ConsistencyLevel>().is_err());

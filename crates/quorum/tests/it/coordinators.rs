@@ -237,7 +237,7 @@ proptest! {
                     prop_assert!(!to.is_empty());
                 }
                 ReadStep::Repair(to) => {
-                    prop_assert_eq!(mode, ReadMode::RepairAsync);
+                    prop_assert_ne!(mode, ReadMode::Fast);
                     prop_assert!(outcomes == 1 && to.is_subset(heard));
                 }
                 ReadStep::Done(outcome) => {
@@ -476,7 +476,7 @@ proptest! {
                     asked.extend(data.iter().map(|replica| (replica, 0)));
                 }
                 ReadStep::WriteBack(to) => asked.extend(to.iter().map(|replica| (replica, 1))),
-                ReadStep::Repair(_) => unreachable!("not in these modes"),
+                ReadStep::Repair(_) => unreachable!("not before the outcome"),
             }
             prop_assert!(!asked.is_empty(), "the read waits for no replica: {read:?}");
             let (which, well, _) = fates[turn % fates.len()];

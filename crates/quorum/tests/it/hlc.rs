@@ -13,6 +13,25 @@ fn clock_at(now: Nanos) -> (Hlc, ManualClock) {
 }
 
 proptest! {
+    /// Remote times are at the limit of the drift, with the last counters of their millisecond.
+    #[test]
+    fn errors_blame_the_clock_that_is_wrong(
+        remotes in prop::collection::vec((499..=501_u64, 65_533..=65_535_u16), 1..6),
+    ) {
+        let (clock, wall) = clock_at(Nanos::ZERO);
+        for (at, (millis, counter)) in remotes.into_iter().enumerate() {
+            let remote = HlcTime::new(millis, counter).unwrap();
+            match (clock.check(remote), clock.observe(remote)) {
+                (Ok(()), Ok(reading)) => prop_assert!(reading > remote && reading.millis() <= 500),
+                (Ok(()), Err(error)) => prop_assert!(error == HlcError::Exhausted && at > 0),
+                (Err(error), reading) => prop_assert_eq!(reading, Err(error)),
+            }
+        }
+
+        wall.advance(Duration::from_millis(1));
+        prop_assert!(clock.tick().is_ok());
+    }
+
     #[test]
     fn readings_increase_whatever_the_wall_clock_shows(
         steps in prop::collection::vec((0..1_500_u64, prop::option::of(0..1_500_u64)), 1..60),

@@ -5,9 +5,12 @@ mod clocks;
 mod codecs;
 mod coordinators;
 mod hlc;
+mod laws;
 mod membership;
 mod models;
+mod must_use;
 mod quorums;
+mod recipe;
 mod repair;
 #[cfg(feature = "serde")]
 mod serde;

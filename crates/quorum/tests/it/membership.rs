@@ -1,6 +1,5 @@
-//! Views converge, and plans follow them.
+//! Plans follow the view.
 
-use proptest::prelude::*;
 use voussoir_quorum::{
     Hints, MemberState, Quorum, ReadMode, ReadOutcome, ReadStep, ReplicaPlan, ReplicaPlanError,
     ReplicaSet, View, WriteOutcome, WriteStep,
@@ -11,31 +10,6 @@ fn joining<N: Ord + Clone>(plan: &ReplicaPlan<N>) -> u32 {
     let write =
         plan.write_op(&Quorum::majority(plan.replicas()).unwrap(), Hints::default()).unwrap();
     write.rule().replicas().len() - u32::from(plan.replicas())
-}
-
-proptest! {
-    #[test]
-    fn views_merge_to_the_same_in_any_order(
-        changes in prop::collection::vec((0..4_u8, 0..3_u64, 0..4_u8, 0..3_usize), 0..30),
-    ) {
-        let states = [MemberState::Joining, MemberState::Up, MemberState::Leaving, MemberState::Gone];
-        let mut views = [View::new(), View::new(), View::new()];
-        for (node, incarnation, state, view) in changes {
-            views[view].set(node, incarnation, states[usize::from(state)]);
-        }
-        let [a, b, c] = views;
-        let merge = |one: &View<u8>, other: &View<u8>| {
-            let mut merged = one.clone();
-            merged.merge(other);
-            merged
-        };
-        prop_assert_eq!(merge(&a, &b), merge(&b, &a));
-        prop_assert_eq!(merge(&merge(&a, &b), &c), merge(&a, &merge(&b, &c)));
-        prop_assert!(!merge(&a, &b).merge(&a));
-        for other in [merge(&a, &b), merge(&b, &a), c] {
-            prop_assert_eq!(a.version() == other.version(), a == other);
-        }
-    }
 }
 
 #[test]

@@ -1,10 +1,10 @@
-//! Hints and Merkle trees bring replicas up to date, within their limits.
+//! Hints and Merkle trees bring replicas up to date, within their limits, and sweeps remove tombstones.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use proptest::prelude::*;
-use voussoir_quorum::{HintStore, MerkleTree, Nanos, TombstoneGc};
+use voussoir_quorum::{HintStore, MerkleTree, Nanos, SweepRound, TombstoneGc, TombstoneStatus};
 
 /// The memory that the store adds to each hint.
 fn overhead() -> usize {
@@ -61,6 +61,21 @@ proptest! {
         prop_assert_eq!(changed, b);
     }
 
+    /// Nobody calls `expire`, and the times are not in order.
+    #[test]
+    fn expired_hints_are_never_delivered(
+        pushed in prop::collection::vec(0..10_u64, 0..10),
+        now in 0..15_u64,
+    ) {
+        let mut hints = HintStore::new().window(Duration::from_secs(3));
+        for &since in &pushed {
+            hints.push(Nanos::from_secs(since), "a", since, 0).unwrap();
+        }
+
+        let pending = hints.pending(Nanos::from_secs(now), &"a").map(|(_, since)| since);
+        prop_assert!(pending.eq(pushed.iter().filter(|since| *since + 3 >= now)));
+    }
+
     #[test]
     fn hints_stay_in_order_and_within_the_limits(
         actions in prop::collection::vec((0..3_u8, 0..40_usize, 0..4_u8), 0..60),
@@ -85,11 +100,11 @@ proptest! {
                 }
             } else if !waiting.is_empty() {
                 let at = bytes % waiting.len();
-                let (through, _) = hints.pending(&target).nth(at).unwrap();
+                let (through, _) = hints.pending(Nanos::ZERO, &target).nth(at).unwrap();
                 prop_assert_eq!(hints.acknowledge(&target, through), at + 1);
                 waiting.drain(..=at);
             }
-            let pending: Vec<_> = hints.pending(&target).map(|(_, bytes)| *bytes).collect();
+            let pending: Vec<_> = hints.pending(Nanos::ZERO, &target).map(|(_, bytes)| *bytes).collect();
             prop_assert_eq!(&pending, &model[&target]);
             prop_assert_eq!(hints.memory_bytes(), model.values().map(size).sum::<usize>());
         }
@@ -107,17 +122,71 @@ fn hints_expire_before_tombstones() {
     assert_eq!(hints.forget(&"a"), 1);
     assert!(hints.is_empty() && hints.memory_bytes() == 0);
     assert!(
-        TombstoneGc::<u8>::new(Duration::from_secs(3 * 3600), Duration::from_secs(3 * 3600))
-            .is_err()
+        TombstoneGc::new(Duration::from_secs(3 * 3600), Duration::from_secs(3 * 3600)).is_err()
     );
 }
 
-/// Messages showed nanoseconds, so that every log line was different.
 #[test]
-fn messages_show_whole_seconds() {
-    let now = Nanos::from_nanos(1_234_567_891);
-    let error = TombstoneGc::<u8>::default().check(now, Nanos::ZERO, &[]).unwrap_err();
-    assert_eq!(error.to_string(), "tombstone too young: it can be removed in 9d23h59m59s");
+fn expired_hints_make_room_for_new_ones() {
+    let mut hints = HintStore::new().max_bytes(overhead());
+    hints.push(Nanos::ZERO, 0_u8, 0_usize, 0).unwrap();
+
+    assert!(hints.push(Nanos::from_secs(3 * 3600), 1, 1, 0).is_err());
+    assert!(hints.push(Nanos::from_secs(3 * 3600 + 1), 1, 1, 0).is_ok());
+}
+
+fn stored_for(days: u64) -> TombstoneStatus {
+    TombstoneStatus::new(&1, Some((&1, Duration::from_secs(days * 24 * 3600))))
+}
+
+#[test]
+fn a_sweep_removes_only_what_every_node_has_had_for_the_grace_period() {
+    let different = TombstoneStatus::new(&1, Some((&2, Duration::MAX)));
+    let mut sweep =
+        TombstoneGc::default().sweep(["a", "b"], ["old", "absent", "young", "different"]);
+
+    assert_eq!(sweep.next_round(), Some(SweepRound::Ask));
+    sweep.on_reply(&"a", &[stored_for(11); 4]);
+    sweep.on_reply(&"b", &[stored_for(11), TombstoneStatus::Absent, stored_for(10), different]);
+
+    assert_eq!(sweep.next_round(), Some(SweepRound::Remove));
+    assert_eq!(sweep.tombstones(), ["old", "absent"]);
+    assert!(!SweepRound::Remove.removes(different) && !SweepRound::Ask.removes(stored_for(11)));
+}
+
+#[test]
+fn a_sweep_removes_nothing_without_a_valid_answer_of_every_node() {
+    let mut sweep = TombstoneGc::default().sweep(["a", "b"], ["key"]);
+    sweep.next_round();
+    for node in ["a", "a", "stranger"] {
+        sweep.on_reply(&node, &[stored_for(11)]);
+    }
+    sweep.on_reply(&"b", &[]);
+
+    assert_eq!(sweep.next_round(), None);
+    assert!(sweep.silent().eq([&"b"]));
+}
+
+#[test]
+fn a_sweep_repeats_the_removal_until_no_node_has_had_the_tombstone_but_not_forever() {
+    let absent = Some(TombstoneStatus::Absent);
+    let stored = Some(stored_for(11));
+
+    for (answers, expected_rounds) in [
+        (vec![stored, stored, absent], 3),
+        (vec![stored, stored, Some(stored_for(0)), absent], 4),
+        (vec![stored, None, stored, absent], 4),
+        (vec![stored], 9),
+    ] {
+        let mut sweep = TombstoneGc::default().sweep(["a"], ["key"]);
+        let mut rounds = 0;
+        while sweep.next_round().is_some() {
+            sweep.on_reply(&"a", answers.get(rounds).copied().flatten().as_slice());
+            rounds += 1;
+        }
+
+        assert_eq!(rounds, expected_rounds, "{answers:?}");
+    }
 }
 
 #[test]

@@ -1,12 +1,13 @@
 //! Configuration and stored data survive serde, and invalid data is rejected.
 
 use std::fmt::Debug;
+use std::time::{Duration, Instant};
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use voussoir_quorum::{
-    ActorId, ConsistencyLevel, Dot, DvvSet, Hlc, HlcTime, MemberState, Quorum, QuorumBuilder,
-    QuorumRule, ReadMode, Stamp, VectorClock, View,
+    Actor, ActorId, ConsistencyLevel, Dot, DvvSet, Hlc, HlcTime, MemberState, Quorum,
+    QuorumBuilder, QuorumRule, ReadMode, Stamp, VectorClock, View, WriteContext,
 };
 
 use crate::quorums::{grid, weighted};
@@ -32,14 +33,14 @@ fn configuration_is_read_back_with_durations_as_text() {
 
 #[test]
 fn stored_data_is_read_back() {
-    let actor = ActorId::random();
+    let actor = Actor::random();
     let mut set = DvvSet::new();
-    set.put(&VectorClock::new(), &actor, "a".to_owned()).unwrap();
-    set.put(&VectorClock::new(), &actor, "b".to_owned()).unwrap();
+    set.put(&WriteContext::new(), &actor, "a".to_owned()).unwrap();
+    set.put(&WriteContext::new(), &actor, "b".to_owned()).unwrap();
     same(&set);
     same(set.context());
     same(&(0..100).map(|actor| Dot::new(actor, 1)).collect::<VectorClock<u64>>());
-    let stamp = Stamp::new(HlcTime::from_bits(7), actor);
+    let stamp = Stamp::new(HlcTime::from_bits(7), *actor.id());
     assert!(same(&stamp).contains("\"0.7\""));
     let mut view = View::new();
     view.set("a".to_owned(), 1, MemberState::Joining);
@@ -64,8 +65,47 @@ fn invalid_data_is_rejected() {
         assert!(serde_json::from_str::<QuorumRule>(rule).is_err(), "{rule}");
     }
     let set = format!(
-        r#"{{"context":"{}","siblings":[[{{"actor":1,"counter":1}},1]]}}"#,
+        r#"{{"context":"{}","siblings":[[{{"actor":"1","counter":1}},1]]}}"#,
         VectorClock::<u64>::new()
     );
-    assert!(serde_json::from_str::<DvvSet<u8>>(&set).is_err(), "not seen by its context");
+    let error = serde_json::from_str::<DvvSet<u8>>(&set).unwrap_err();
+    assert!(error.to_string().starts_with("invalid siblings"), "{error}");
+}
+
+/// JavaScript would round the id if it were a number.
+#[test]
+fn actor_ids_are_hexadecimal_strings() {
+    assert_eq!(same(&ActorId::from_bits(u64::MAX)), r#""ffffffffffffffff""#);
+    assert_eq!(same(&ActorId::from_bits(0)), r#""0""#);
+}
+
+#[test]
+fn views_are_read_in_any_order_and_keep_the_latest_state() {
+    let member = |node, incarnation| {
+        format!(r#"{{"node":{node},"incarnation":{incarnation},"state":"up"}}"#)
+    };
+    let text = format!("[{}]", [member(2, 1), member(1, 3), member(2, 5), member(1, 2)].join(","));
+
+    let mut expected = View::new();
+    expected.set(1, 3, MemberState::Up);
+    expected.set(2, 5, MemberState::Up);
+    assert_eq!(serde_json::from_str::<View<u32>>(&text).unwrap(), expected);
+}
+
+/// Inserting the members one by one would take quadratic time.
+#[test]
+fn a_large_view_is_read_as_fast_in_descending_as_in_ascending_order() {
+    let time = |nodes: &mut dyn Iterator<Item = u32>| {
+        let members =
+            nodes.map(|node| format!(r#"{{"node":{node},"incarnation":1,"state":"up"}}"#));
+        let text = format!("[{}]", members.collect::<Vec<_>>().join(","));
+
+        let start = Instant::now();
+        assert_eq!(serde_json::from_str::<View<u32>>(&text).unwrap().members().len(), 200_000);
+        start.elapsed()
+    };
+
+    let ascending = time(&mut (0..200_000));
+    let descending = time(&mut (0..200_000).rev());
+    assert!(descending < ascending * 10 + Duration::from_secs(3), "{ascending:?}, {descending:?}");
 }

@@ -3,12 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::prelude::*;
-use voussoir_quorum::{ActorId, Dot, DvvSet, PutError, VectorClock, Version};
+use voussoir_quorum::{
+    Actor, ActorId, DeleteError, Dot, DvvSet, PutError, VectorClock, WriteContext,
+};
 
 type Clock = VectorClock<u64>;
 
 /// A clock, and the dots that it covers.
-type Context = (Clock, BTreeSet<(u64, u64)>);
+type Context = (WriteContext<u64>, BTreeSet<(u64, u64)>);
 
 /// The naive model of a sibling set: all dots it has ever seen, and those of its values.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -53,18 +55,19 @@ proptest! {
     #[test]
     fn sibling_sets_match_a_model_that_remembers_every_dot(acts in prop::collection::vec(act(), 0..40)) {
         let mut sets: [DvvSet<u32, u64>; 3] = Default::default();
+        let actors = [0, 1, 2].map(Actor::from_id);
         let mut histories: [History; 3] = Default::default();
         let mut contexts: [Context; 3] = Default::default();
         for (value, act) in (0..).zip(acts) {
             match act {
                 Act::Read(client, replica) => {
-                    contexts[client].0.merge(sets[replica].context());
+                    contexts[client].0.merge(&sets[replica].write_context());
                     let seen = histories[replica].seen.clone();
                     contexts[client].1.extend(seen);
                 }
                 Act::Write(client, replica) => {
                     let (context, seen) = &contexts[client];
-                    let dot = sets[replica].put(context, &(replica as u64), value).unwrap();
+                    let dot = sets[replica].put(context, &actors[replica], value).unwrap();
                     let history = &mut histories[replica];
                     history.values.retain(|dot, _| !seen.contains(dot));
                     history.seen.extend(seen);
@@ -73,7 +76,7 @@ proptest! {
                     history.values.insert(fresh, value);
                 }
                 Act::Delete(client, replica) => {
-                    sets[replica].delete(&contexts[client].0);
+                    sets[replica].delete(&contexts[client].0).unwrap();
                     let history = &mut histories[replica];
                     history.values.retain(|dot, _| !contexts[client].1.contains(dot));
                     history.seen.extend(&contexts[client].1);
@@ -94,17 +97,6 @@ proptest! {
                 prop_assert_eq!(seen as usize, history.seen.len());
             }
         }
-        let join = |one: usize, other: usize| {
-            let mut joined = sets[one].clone();
-            joined.join(&sets[other]);
-            joined
-        };
-        prop_assert_eq!(join(0, 1), join(1, 0));
-        prop_assert_eq!(join(2, 2), sets[2].clone());
-        let (mut left, mut right) = (join(0, 1), sets[0].clone());
-        left.sync(&sets[2]);
-        right.sync(&join(1, 2));
-        prop_assert_eq!(left, right);
     }
 }
 
@@ -125,11 +117,12 @@ fn writes_of_two_clients_leave_two_siblings_instead_of_one_per_write() {
     }
     assert_eq!(values.len(), 101);
 
+    let actor = Actor::from_id(1);
     let mut key = DvvSet::<usize, u64>::new();
     let mut contexts = [Clock::new(), Clock::new()];
     let mut max = 0;
     for write in 0..101_usize {
-        key.put(&contexts[write % 2].clone(), &1, write).unwrap();
+        key.put(&key.trim(&contexts[write % 2]), &actor, write).unwrap();
         contexts[write % 2] = key.context().clone();
         max = max.max(key.len());
     }
@@ -139,27 +132,27 @@ fn writes_of_two_clients_leave_two_siblings_instead_of_one_per_write() {
 
 #[test]
 fn a_client_that_never_reads_gets_an_error_at_the_limit() {
-    let mut key = DvvSet::<u8, u64>::new();
+    let actor = Actor::random();
+    let mut key = DvvSet::new();
     for value in 0..100 {
-        key.put(&Clock::new(), &1, value).unwrap();
+        key.put(&WriteContext::new(), &actor, value).unwrap();
     }
-    let error = key.put(&Clock::new(), &1, 100).unwrap_err();
+    let error = key.put(&WriteContext::new(), &actor, 100).unwrap_err();
     assert_eq!(error, PutError::TooManySiblings { max: 100 });
-    let all = key.context().clone();
-    key.put(&all, &1, 101).unwrap();
+    key.put(&key.write_context(), &actor, 101).unwrap();
     assert_eq!(key.len(), 1);
 }
 
 #[test]
 fn a_replica_that_lost_data_cannot_write_until_it_has_a_new_id() {
-    let actor = ActorId::random();
+    let actor = Actor::random();
     let mut key = DvvSet::new();
-    key.put(&VectorClock::new(), &actor, "old").unwrap();
-    let context = key.context().clone();
+    key.put(&WriteContext::new(), &actor, "old").unwrap();
+    let context = key.write_context();
     let mut wiped = DvvSet::new();
-    let error = wiped.put(&context, &actor, "new").unwrap_err();
+    let error = wiped.put(&context, &Actor::from_id(*actor.id()), "new").unwrap_err();
     assert_eq!(error, PutError::UnknownContext { seen: 1, known: 0 });
-    let renewed = ActorId::random();
+    let renewed = Actor::random();
     wiped.put(&context, &renewed, "new").unwrap();
     key.sync(&wiped);
     assert_eq!(key.values().collect::<Vec<_>>(), [&"new"]);
@@ -167,52 +160,62 @@ fn a_replica_that_lost_data_cannot_write_until_it_has_a_new_id() {
 
 #[test]
 fn no_write_is_lost_if_the_same_backup_is_restored_several_times() {
-    let values_with = |actor_at_start: fn() -> ActorId| {
+    let values_with = |actor_at_start: fn() -> Actor| {
         let mut backup = DvvSet::new();
-        backup.put(&VectorClock::new(), &actor_at_start(), 0).unwrap();
+        backup.put(&WriteContext::new(), &actor_at_start(), 0).unwrap();
         let mut other = backup.clone();
         for value in [1, 2, 3] {
             let mut restored = backup.clone();
-            restored.put(backup.context(), &actor_at_start(), value).unwrap();
+            restored.put(&backup.write_context(), &actor_at_start(), value).unwrap();
             other.sync(&restored);
         }
         other.len()
     };
-    assert_eq!(values_with(ActorId::random), 3);
-    assert_eq!(values_with(|| ActorId::from_bits(7)), 1, "a stored id loses writes");
+    assert_eq!(values_with(Actor::random), 3);
+    assert_eq!(
+        values_with(|| Actor::from_id(ActorId::from_bits(7))),
+        1,
+        "a stored id loses writes"
+    );
 }
 
-/// A key is written again after its tombstone was removed, and a client still has an old context.
+/// A key is written again after its tombstone was removed. A client still has an old context, and another
+/// replica the tombstone.
 #[test]
-fn count_from_protects_new_values_from_old_contexts() {
-    let survives = |first: Option<Dot<u64>>| {
-        let mut key = DvvSet::<&str, u64>::new();
-        key.put(&Clock::new(), &1, "deleted").unwrap();
-        let old = key.context().clone();
-        let mut key = DvvSet::new();
-        if let Some(first) = first {
-            key.count_from(&first);
-            assert!(key.is_empty());
-        }
-        key.put(&Clock::new(), &1, "new").unwrap();
-        // This client has not read "new".
-        key.put(&old, &1, "newest").unwrap();
-        key.values().any(|value| *value == "new")
-    };
-    assert!(!survives(None), "the dots from before the deletion are used again");
-    assert!(survives(Some(Dot::new(1, 1_000))));
-    let mut key = DvvSet::<u8, u64>::new();
-    key.put(&Clock::new(), &1, 1).unwrap();
-    key.count_from(&Dot::new(1, 1_000));
-    assert_eq!(key.context().get(&1), 1, "the actor has already written the key");
+fn nothing_from_before_the_removal_of_a_tombstone_covers_a_new_value() {
+    let actor = Actor::random();
+    let mut tombstone = DvvSet::new();
+    tombstone.put(&WriteContext::new(), &actor, "deleted").unwrap();
+    tombstone.delete(&tombstone.write_context()).unwrap();
+
+    let mut key = DvvSet::new();
+    key.put(&WriteContext::new(), &actor, "new").unwrap();
+    key.put(&key.trim(tombstone.context()), &actor, "newest").unwrap();
+    key.sync(&tombstone);
+
+    assert_eq!(key.values().collect::<Vec<_>>(), [&"new", &"newest"]);
+}
+
+#[test]
+fn a_forged_context_leaves_no_trace_and_deletes_nothing() {
+    let mut key = DvvSet::new();
+    key.put(&WriteContext::new(), &Actor::from_id(2), "first").unwrap();
+    let forged: Clock = [Dot::new(2, u64::MAX), Dot::new(3, 1)].into_iter().collect();
+    let context = key.trim(&forged);
+
+    assert_eq!(key.delete(&context), Err(DeleteError::UnknownContext));
+    assert_eq!(key.len(), 1);
+
+    key.put(&context, &Actor::from_id(1), "forged").unwrap();
+    assert!(key.context().iter().eq(&[Dot::new(1, 1), Dot::new(2, 1)]));
 }
 
 /// A known state could only be reached by replaying its writes.
 #[test]
 fn a_set_is_created_from_a_clock_and_siblings() {
     let mut original = DvvSet::<&str, u64>::new();
-    original.put(&Clock::new(), &2, "a").unwrap();
-    original.put(&Clock::new(), &1, "b").unwrap();
+    original.put(&WriteContext::new(), &Actor::from_id(2), "a").unwrap();
+    original.put(&WriteContext::new(), &Actor::from_id(1), "b").unwrap();
     let context = original.context().clone();
     let mut siblings: Vec<_> = original.siblings().map(|(dot, value)| (*dot, *value)).collect();
     siblings.reverse();

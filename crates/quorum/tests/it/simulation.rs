@@ -11,9 +11,9 @@ use std::time::Duration;
 
 use voussoir_core::internal::Random;
 use voussoir_quorum::{
-    ActorId, DvvSet, HintStore, Hints, Hlc, ManualClock, Nanos, QueryOp, QueryStep, Quorum,
-    ReadMode, ReadOp, ReadOutcome, ReadStep, ReplicaSet, Stamp, VectorClock, WriteOp, WriteOutcome,
-    WriteStep,
+    Actor, ActorId, DvvSet, HintStore, Hints, Hlc, ManualClock, Nanos, QueryOp, QueryStep, Quorum,
+    ReadMode, ReadOp, ReadOutcome, ReadStep, ReplicaSet, Stamp, WriteContext, WriteOp,
+    WriteOutcome, WriteStep,
 };
 
 const NODES: usize = 5;
@@ -36,7 +36,7 @@ enum Flaw {
 
 #[derive(Debug)]
 struct Node {
-    actor: ActorId,
+    actor: Actor,
     clock: Hlc,
     wall: ManualClock,
     skew: i64,
@@ -105,7 +105,7 @@ struct Cluster {
     next: usize,
     acknowledged: Vec<u32>,
     /// The context and the values that each client has read.
-    clients: [(VectorClock, Vec<u32>); 3],
+    clients: [(WriteContext, Vec<u32>); 3],
     replaced: Vec<u32>,
     seen: BTreeMap<usize, Seen>,
     trace: u64,
@@ -123,7 +123,7 @@ impl Cluster {
     fn new(seed: u64, flaw: Flaw) -> Self {
         let mut random = Random::seeded(seed);
         let node = |(node, wall): (usize, ManualClock)| Node {
-            actor: ActorId::from_bits(node as u64),
+            actor: Actor::from_id(ActorId::from_bits(node as u64)),
             clock: Hlc::builder()
                 .max_drift(Duration::from_secs(3600))
                 .clock(&wall)
@@ -228,12 +228,12 @@ impl Cluster {
                 if self.random.below(3) == 0 {
                     let from = self.random.below(3) as usize;
                     let (context, values) = &mut self.clients[client];
-                    context.merge(self.nodes[from].siblings.context());
+                    context.merge(&self.nodes[from].siblings.write_context());
                     values.extend(self.nodes[from].siblings.values());
                 }
                 // The client sends the context it last read, or none.
                 let blind = self.random.below(2) == 0;
-                let blank = <(VectorClock, Vec<u32>)>::default();
+                let blank = <(WriteContext, Vec<u32>)>::default();
                 let (context, values) = if blind { &blank } else { &self.clients[client] };
                 let Node { actor, siblings, .. } = &mut self.nodes[node];
                 if siblings.put_with_limit(10_000, context, actor, *value).is_err() {
@@ -324,7 +324,7 @@ impl Cluster {
                             self.nodes[node].clock.observe(newest.time).expect("within the hour");
                         }
                         let time = self.nodes[node].clock.tick().expect("within the hour");
-                        let register = (Stamp::new(time, self.nodes[node].actor), *value);
+                        let register = (Stamp::new(time, *self.nodes[node].actor.id()), *value);
                         let mut write = WriteOp::new(&quorum());
                         let up = self.up(node);
                         let WriteStep::Send(to) = write.start(up) else {
@@ -404,9 +404,9 @@ impl Cluster {
                 let wiped = &mut self.nodes[node];
                 wiped.siblings = Siblings::new();
                 wiped.hints = HintStore::new();
-                if self.flaw != Flaw::SameActor {
-                    wiped.actor = ActorId::from_bits(wiped.actor.to_bits() + NODES as u64);
-                }
+                let offset = if self.flaw == Flaw::SameActor { 0 } else { NODES as u64 };
+                wiped.actor =
+                    Actor::from_id(ActorId::from_bits(wiped.actor.id().to_bits() + offset));
             }
             _ => {}
         }
@@ -425,7 +425,7 @@ impl Cluster {
                 }
                 let pending: Vec<_> = self.nodes[from]
                     .hints
-                    .pending(&to)
+                    .pending(Nanos::ZERO, &to)
                     .map(|(id, set)| (id, set.clone()))
                     .collect();
                 for (_, set) in &pending {

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use voussoir::quorum::{ConfigError, MerkleTree, VectorClock};
+use voussoir::quorum::{ConfigError, MerkleTree};
 
 use crate::topology::{NodeId, Topology, position};
 
@@ -25,13 +25,13 @@ impl Trees {
     }
 
     /// Replaces the version of a key. The trees hold sums, so the order of the calls does not matter.
-    pub(super) fn update(&mut self, key: &[u8], old: &VectorClock, new: &VectorClock) {
+    pub(super) fn update(&mut self, key: &[u8], old: Option<&[u8]>, new: Option<&[u8]>) {
         let owners = self.topology.owners(key);
         if !owners.contains(&self.me) {
             return;
         }
         for (_, tree) in self.by_node.iter_mut().filter(|(node, _)| owners.contains(node)) {
-            let hash = |of: &VectorClock| (!of.is_empty()).then(|| tree.hash(key, &of.to_bytes()));
+            let hash = |version: Option<&[u8]>| version.map(|version| tree.hash(key, version));
             tree.update(position(key), hash(old), hash(new));
         }
     }

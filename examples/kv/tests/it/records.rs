@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
-use voussoir::quorum::{ActorId, Clock, DvvSet, HlcTime, VectorClock};
+use voussoir::quorum::{Actor, Clock, DvvSet, HlcTime, WriteContext};
 
 use crate::cluster::{Cluster, run, text};
 
@@ -13,7 +13,7 @@ async fn send(node: &str, view: Option<u64>, key: &str, ahead: Duration) -> Vec<
     let time = HlcTime::from_wall(Clock::wall().now().saturating_add(ahead));
     let item = [[time.to_bits(), 7, 0].map(u64::to_be_bytes).as_flattened(), b"sent"].concat();
     let mut record = DvvSet::new();
-    record.put(&VectorClock::new(), &ActorId::random(), item).unwrap();
+    record.put(&WriteContext::new(), &Actor::random(), item).unwrap();
     // The number of the request, and the variants `Request::Replica` and `Task::Store`.
     let frame = postcard::to_allocvec(&(1_u64, 0_u8, view, 1_u8, key, record.to_bytes())).unwrap();
     let mut stream = TcpStream::connect(node).await.unwrap();

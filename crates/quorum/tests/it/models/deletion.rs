@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use stateright::{Checker, Model, Property};
-use voussoir_quorum::{DvvSet, Nanos, TombstoneGc, VectorClock};
+use voussoir_quorum::{Actor, DvvSet, TombstoneGc, TombstoneStatus, WriteContext};
 
 const STAYS_DELETED: &str = "a deleted key does not come back";
 
@@ -17,7 +17,7 @@ pub(crate) enum Collect {
 #[derive(Clone, Debug)]
 struct World {
     collect: Collect,
-    gc: TombstoneGc<usize>,
+    gc: TombstoneGc,
 }
 
 type Key = DvvSet<u8, u64>;
@@ -26,9 +26,17 @@ type Key = DvvSet<u8, u64>;
 struct State {
     replicas: [Key; 3],
     hours: u8,
-    deleted: Option<u8>,
-    /// Whether a replica has repaired another one since it stored the tombstone.
-    repaired: [[bool; 3]; 3],
+    is_deleted: bool,
+    /// The hour in which each replica last changed.
+    changed: [u8; 3],
+}
+
+impl State {
+    fn status(&self, node: usize, tombstone: &Key) -> TombstoneStatus {
+        let ours = &self.replicas[node];
+        let age = Duration::from_secs(3600 * u64::from(self.hours - self.changed[node]));
+        TombstoneStatus::new(tombstone, Some((ours, age)).filter(|_| !ours.context().is_empty()))
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,17 +53,17 @@ impl Model for World {
 
     fn init_states(&self) -> Vec<State> {
         let mut key = Key::new();
-        key.put(&VectorClock::new(), &1, 7).expect("the first");
+        key.put(&WriteContext::new(), &Actor::from_id(1), 7).expect("the first");
         vec![State {
             replicas: [(); 3].map(|()| key.clone()),
             hours: 0,
-            deleted: None,
-            repaired: Default::default(),
+            is_deleted: false,
+            changed: [0; 3],
         }]
     }
 
     fn actions(&self, state: &State, actions: &mut Vec<Action>) {
-        if state.deleted.is_none() {
+        if !state.is_deleted {
             actions.push(Action::Delete);
         }
         for (from, to) in [(0, 1), (1, 0), (0, 2), (2, 0), (1, 2), (2, 1)] {
@@ -71,31 +79,35 @@ impl Model for World {
         let mut state = state.clone();
         match action {
             Action::Delete => {
-                let context = state.replicas[0].context().clone();
-                state.replicas[0].delete(&context);
-                state.deleted = Some(state.hours);
+                let context = state.replicas[0].write_context();
+                state.replicas[0].delete(&context).expect("not trimmed");
+                state.changed[0] = state.hours;
+                state.is_deleted = true;
             }
             Action::Sync(from, to) => {
-                let other = state.replicas[from].clone();
-                state.replicas[to].sync(&other);
-                state.repaired[from][to] |= is_tombstone(&other);
+                let before = state.replicas.clone();
+                state.replicas[to].sync(&before[from]);
+                if state.replicas != before {
+                    state.changed[to] = state.hours;
+                }
             }
             Action::Collect(at) => {
-                let hour = |hours: u8| Nanos::from_secs(3600 * u64::from(hours));
-                let (deleted, now) = (hour(state.deleted?), hour(state.hours));
-                if !is_tombstone(&state.replicas[at]) {
-                    return None;
-                }
-                let mut gc = self.gc.clone();
-                for (node, &since) in state.repaired[at].iter().enumerate() {
-                    gc.on_repaired(node, if since { now } else { deleted });
-                }
-                let others = match self.collect {
-                    Collect::WhenAllHaveIt => vec![(at + 1) % 3, (at + 2) % 3],
-                    Collect::ByAge => Vec::new(),
+                let tombstone = Some(state.replicas[at].clone()).filter(Key::is_tombstone)?;
+                let nodes = match self.collect {
+                    Collect::WhenAllHaveIt => 0..3,
+                    Collect::ByAge => at..at + 1,
                 };
-                gc.check(now, deleted, &others).ok()?;
-                state.replicas[at] = Key::new();
+
+                let mut sweep = self.gc.sweep(nodes.clone(), [&tombstone]);
+                sweep.next_round();
+                for node in nodes {
+                    sweep.on_reply(&node, &[state.status(node, &tombstone)]);
+                }
+
+                // Only this replica receives the removal. The others may follow at any time.
+                if sweep.next_round()?.removes(state.status(at, &tombstone)) {
+                    state.replicas[at] = Key::new();
+                }
             }
             Action::Hour => state.hours += 1,
         }
@@ -125,8 +137,4 @@ pub(crate) fn assert_stays_deleted(collect: Collect) {
 
 pub(crate) fn assert_resurrected(collect: Collect) {
     world(collect).checker().spawn_bfs().join().assert_any_discovery(STAYS_DELETED);
-}
-
-fn is_tombstone(set: &Key) -> bool {
-    set.is_empty() && !set.context().is_empty()
 }

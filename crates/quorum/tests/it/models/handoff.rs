@@ -55,7 +55,7 @@ enum Action {
 fn still_stored(acknowledged: bool) -> bool {
     let mut hints = HintStore::new();
     hints.push(Nanos::ZERO, "replica", (), 1).expect("it fits");
-    let (id, ()) = hints.pending(&"replica").next().expect("just added");
+    let (id, ()) = hints.pending(Nanos::ZERO, &"replica").next().expect("just added");
     if acknowledged {
         assert_eq!(hints.acknowledge(&"replica", id), 1);
         assert_eq!(hints.acknowledge(&"replica", id), 0, "acknowledging twice has no effect");

@@ -2,7 +2,7 @@
 //! them can lose its disk. No acknowledged value may disappear unless a later write has read it.
 
 use stateright::{Checker, Model, Property};
-use voussoir_quorum::{ActorId, DvvSet, VectorClock};
+use voussoir_quorum::{Actor, ActorId, DvvSet, WriteContext};
 
 const NOTHING_LOST: &str = "every acknowledged value exists, or was read and replaced";
 const FEW: &str = "there are no more siblings than writes";
@@ -26,7 +26,7 @@ type Key = DvvSet<u8>;
 struct State {
     replicas: [Key; 2],
     actors: [ActorId; 2],
-    contexts: [(VectorClock, u8); 2],
+    contexts: [(WriteContext, u8); 2],
     /// For each write, a bit mask of the writes that it replaced.
     writes: Vec<u8>,
     wiped: bool,
@@ -48,7 +48,7 @@ impl Model for World {
         vec![State {
             replicas: [Key::new(), Key::new()],
             actors: [1, 2].map(ActorId::from_bits),
-            contexts: [(VectorClock::new(), 0), (VectorClock::new(), 0)],
+            contexts: [(WriteContext::new(), 0), (WriteContext::new(), 0)],
             writes: Vec::new(),
             wiped: false,
         }]
@@ -75,13 +75,13 @@ impl Model for World {
             Action::Read(client, replica) => {
                 let key = &state.replicas[replica];
                 let seen = key.values().fold(0, |seen, value| seen | 1 << value);
-                state.contexts[client] = (key.context().clone(), state.contexts[client].1 | seen);
+                state.contexts[client] = (key.write_context(), state.contexts[client].1 | seen);
             }
             Action::Write(client, replica) => {
                 let (context, replaced) = state.contexts[client].clone();
                 let value = state.writes.len() as u8;
                 // Fails if the set can tell that the replica has lost its disk and needs a new id.
-                let actor = state.actors[replica];
+                let actor = Actor::from_id(state.actors[replica]);
                 state.replicas[replica].put(&context, &actor, value).ok()?;
                 state.writes.push(replaced);
             }

@@ -1,0 +1,125 @@
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::TombstoneStatus;
+
+/// How often a removal is sent. After that, a node is probably down, and a later sweep continues.
+const MAX_REMOVALS: u8 = 8;
+
+/// Coordinates the removal of a batch of tombstones from all nodes. [`TombstoneGc`](crate::TombstoneGc) has an example.
+///
+/// For each [`next_round`](Self::next_round), send the round and the [`tombstones`](Self::tombstones) to
+/// all nodes, and report their answers with [`on_reply`](Self::on_reply). Give each request a timeout.
+/// A sweep has at most 9 rounds, and usually 3.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[must_use = "a sweep removes nothing unless its rounds are carried out"]
+pub struct TombstoneSweep<N, T> {
+    grace: Duration,
+    nodes: BTreeSet<N>,
+    tombstones: Vec<T>,
+    /// For each tombstone, whether it takes part in the next round.
+    continues: Vec<bool>,
+    /// The nodes that have not answered in this round.
+    silent: BTreeSet<N>,
+    phase: Phase,
+}
+
+/// The request that a [`TombstoneSweep`] sends to all nodes. A node answers both with a [`TombstoneStatus`]
+/// for each tombstone.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(::serde::Serialize, ::serde::Deserialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
+#[non_exhaustive]
+pub enum SweepRound {
+    /// Report the status, and change nothing.
+    Ask,
+    /// Report the status, and then remove the key if [`removes`](Self::removes) says so.
+    Remove,
+}
+
+impl SweepRound {
+    /// Returns whether a node with this status must remove the key. No write of the key may come between
+    /// reading the status and the removal.
+    pub const fn removes(self, status: TombstoneStatus) -> bool {
+        matches!(self, Self::Remove) && status.is_stored()
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+enum Phase {
+    New,
+    Asking,
+    /// Sending the removal for this time, counted from 1.
+    Removing(u8),
+    Done,
+}
+
+impl<N: Ord + Clone, T> TombstoneSweep<N, T> {
+    pub(super) const fn new(grace: Duration, nodes: BTreeSet<N>, tombstones: Vec<T>) -> Self {
+        let silent = BTreeSet::new();
+        Self { grace, nodes, tombstones, continues: Vec::new(), silent, phase: Phase::New }
+    }
+
+    /// Ends the current round, and returns the next one, or `None` if the sweep is over.
+    pub fn next_round(&mut self) -> Option<SweepRound> {
+        self.phase = self.end_round();
+        if self.phase == Phase::Done || self.tombstones.is_empty() {
+            self.phase = Phase::Done;
+            return None;
+        }
+
+        // One objection keeps a tombstone from being removed, and one copy makes the removal repeat.
+        let is_asking = self.phase == Phase::Asking;
+        self.continues = vec![is_asking; self.tombstones.len()];
+        self.silent.clone_from(&self.nodes);
+
+        Some(if is_asking { SweepRound::Ask } else { SweepRound::Remove })
+    }
+
+    /// Returns the tombstones of the current round.
+    pub fn tombstones(&self) -> &[T] {
+        &self.tombstones
+    }
+
+    /// Reports the answer of a node in the current round: one status for each of the
+    /// [`tombstones`](Self::tombstones), in their order. An answer of another length is ignored.
+    pub fn on_reply(&mut self, node: &N, statuses: &[TombstoneStatus]) {
+        if statuses.len() != self.tombstones.len() || !self.silent.remove(node) {
+            return;
+        }
+
+        for (continues, status) in self.continues.iter_mut().zip(statuses) {
+            if self.phase == Phase::Asking {
+                *continues &= status.is_settled(self.grace);
+            } else {
+                // A repair may have copied the tombstone from this node to one that had removed it.
+                *continues |= status.is_stored();
+            }
+        }
+    }
+
+    /// Iterates over the nodes that have not answered in the last round. Log them after the sweep, because
+    /// no tombstone is removed until they answer.
+    pub fn silent(&self) -> impl ExactSizeIterator<Item = &N> {
+        self.silent.iter()
+    }
+
+    /// Drops the tombstones that need no further round, and returns the next phase.
+    fn end_round(&mut self) -> Phase {
+        let all_answered = self.silent.is_empty();
+        let next = match self.phase {
+            Phase::New => return Phase::Asking,
+            Phase::Asking if all_answered => Phase::Removing(1),
+            Phase::Removing(count) if count < MAX_REMOVALS => Phase::Removing(count + 1),
+            Phase::Asking | Phase::Removing(_) | Phase::Done => return Phase::Done,
+        };
+
+        // A node that has not answered may still have any of them.
+        if all_answered {
+            let mut continues = self.continues.iter();
+            self.tombstones.retain(|_| continues.next() == Some(&true));
+        }
+
+        next
+    }
+}

@@ -1,0 +1,38 @@
+//! Ignoring a changed copy causes a warning. This file does not compile if a warning is missing.
+
+#![deny(unfulfilled_lint_expectations)]
+
+use voussoir_quorum::{
+    ConfigError, DvvSet, HintStore, Hints, QueryOp, Quorum, ReadMode, ReadOp, TombstoneGc,
+    VectorClock, WriteOp,
+};
+
+#[expect(dead_code, reason = "only the compiler checks this function")]
+fn ignore_copies(
+    quorum: &Quorum,
+    set: &DvvSet<u8>,
+    clock: &VectorClock,
+) -> Result<(), ConfigError> {
+    #[expect(unused_must_use)]
+    WriteOp::new(quorum).hints(Hints::Keep, 1);
+
+    #[expect(unused_must_use)]
+    ReadOp::<u64>::new(quorum, ReadMode::Fast)?.joining(1);
+
+    #[expect(unused_must_use)]
+    QueryOp::<u64>::new(quorum).joining(1);
+
+    #[expect(unused_must_use)]
+    HintStore::<u8, u8>::new().max_bytes(1);
+
+    #[expect(unused_must_use)]
+    clock.common(clock);
+
+    #[expect(unused_must_use)]
+    set.trim(clock);
+
+    #[expect(unused_must_use)]
+    TombstoneGc::default().sweep([0], [set]);
+
+    Ok(())
+}
