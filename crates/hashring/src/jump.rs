@@ -18,7 +18,8 @@ use crate::node_table::NodeTable;
 ///
 /// let three = Jump::new(["shard-0", "shard-1", "shard-2"])?;
 /// let four = Jump::new(["shard-0", "shard-1", "shard-2", "shard-3"])?;
-/// let (before, after) = (three.get("user:42"), four.get("user:42"));
+/// let before = three.get("user:42");
+/// let after = four.get("user:42");
 /// assert!(before == after || after.is_some_and(|node| node.id() == "shard-3"));
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```

@@ -66,7 +66,8 @@
 //! at most 2^22 nodes.
 //!
 //! The same nodes, options, and keys give the same owners on every platform and in every version of this
-//! crate. The order of the nodes matters only for [`Jump`]. Keys are strings or bytes, and are hashed with XXH3 (64 bits, seed 0).
+//! crate. The order of the nodes matters only for [`Jump`]. Keys are strings or bytes, and are
+//! hashed with XXH3 (64 bits, seed 0).
 //!
 //! # Defaults
 //!

@@ -36,15 +36,15 @@ impl Node {
         Self { id: id.into(), weight: 1, zone: None, label: None }
     }
 
-    /// Returns the node with this weight. A node with weight 2 owns twice as many keys as one with weight 1, and a node
-    /// with weight 0 owns none.
+    /// Returns the node with this weight. A node with weight 2 owns twice as many keys as one with
+    /// weight 1, and a node with weight 0 owns none.
     #[must_use = "this returns a new node"]
     pub fn with_weight(self, weight: u32) -> Self {
         Self { weight, ..self }
     }
 
-    /// Returns the node in this zone, for example a rack or a data center. Replicas of a key are spread over as many
-    /// zones as possible. A node without a zone counts as a zone of its own.
+    /// Returns the node in this zone, for example a rack or a data center. Replicas of a key are
+    /// spread over as many zones as possible. A node without a zone counts as a zone of its own.
     #[must_use = "this returns a new node"]
     pub fn with_zone(self, zone: impl Into<Arc<str>>) -> Self {
         Self { zone: Some(zone.into()), ..self }

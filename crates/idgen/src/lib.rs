@@ -56,8 +56,9 @@
 //!
 //! # Clocks that misbehave
 //!
-//! A running generator never repeats an id, whatever the clock does. A [`ClockPolicy`] decides what happens if the ids of
-//! the current millisecond are used up, and another one what happens if the clock was set back:
+//! A running generator never repeats an id, whatever the clock does. A [`ClockPolicy`] decides
+//! what happens if the ids of the current millisecond are used up, and another one what happens if the
+//! clock was set back:
 //!
 //! | Policy | Effect |
 //! |---|---|

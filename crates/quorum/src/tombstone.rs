@@ -20,7 +20,7 @@ pub use sweep::{SweepRound, TombstoneSweep};
 /// 2. It tells every node to remove the tombstone, and repeats this until none has had it.
 ///
 /// While a node is down or cut off, the others keep their tombstones, however long that takes. A sweep that
-/// is interrupted does no harm: a later one removes the tombstone, about one grace period later at worst.
+/// is interrupted does no harm. But if the tombstone is then copied back, it stays for another grace period.
 ///
 /// A node that has lost its data must not answer before it has copied the data of the others. Never
 /// restore a backup that is older than the grace period.

@@ -188,7 +188,7 @@ async fn request_that_hangs_once_costs_no_caller_a_number_after_the_timeout() {
                 let results = callers.join_all().await;
                 let numbers: HashSet<_> = results.into_iter().flatten().flatten().collect();
 
-                // Only callers that leave before the timeout of 5 s can miss their number.
+                // Only callers that cancel before the timeout of 5 s can miss their number.
                 let too_early = Duration::from_secs(5).saturating_sub(patience);
                 let may_fail = if too_early.is_zero() {
                     0

@@ -159,7 +159,7 @@ fn check_version<S: Version + Debug>(states: &[S], delays: &[u8]) {
     check_semilattice(states, join);
     check_order(states);
 
-    // The first state stands for a replica that does not have the key.
+    // The first state is a placeholder for a replica that does not have the key.
     let mut versions: Vec<_> = states.iter().cloned().map(Some).collect();
     versions[0] = None;
     for replicas in versions.windows(3).chain(versions.chunks_exact(5)) {

@@ -196,6 +196,24 @@ fn nothing_from_before_the_removal_of_a_tombstone_covers_a_new_value() {
     assert_eq!(key.values().collect::<Vec<_>>(), [&"new", &"newest"]);
 }
 
+/// Another replica has brought the actor's old counter into the new set before the actor writes to it.
+#[test]
+fn an_old_counter_in_a_new_set_does_not_make_an_actor_reuse_a_dot() {
+    let actor = Actor::random();
+    let mut removed = DvvSet::new();
+    removed.put(&WriteContext::new(), &actor, "first").unwrap();
+    let older = removed.context().clone();
+    removed.put(&removed.trim(&older), &actor, "second").unwrap();
+    removed.delete(&removed.write_context()).unwrap();
+
+    let mut key = DvvSet::new();
+    key.put(&removed.trim(&older), &Actor::random(), "tea").unwrap();
+    key.put(&WriteContext::new(), &actor, "milk").unwrap();
+    key.sync(&removed);
+
+    assert!(key.values().any(|value| *value == "milk"));
+}
+
 #[test]
 fn a_forged_context_leaves_no_trace_and_deletes_nothing() {
     let mut key = DvvSet::new();
