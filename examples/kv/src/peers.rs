@@ -68,7 +68,7 @@ impl Peers {
     /// Returns [`Failure::Unavailable`] if the request was not sent, [`Failure::Indeterminate`] if there is no
     /// answer in time, or the error of the other node.
     pub(crate) async fn call(&self, to: &NodeId, request: Request) -> Outcome<Response> {
-        use Task::{Ages, Forget, HandOver, Hashes, Range};
+        use Task::{Forget, HandOver, Hashes, Range, Sweep};
 
         if self.cut_off.lock().contains(to) {
             return Err(unavailable(format!("{to} is cut off")));
@@ -76,7 +76,7 @@ impl Peers {
         let (traffic, limit) = match request {
             Request::Replica(
                 _,
-                HandOver(_) | Hashes { .. } | Range { .. } | Ages(_) | Forget(_),
+                HandOver(_) | Hashes { .. } | Range { .. } | Sweep(..) | Forget(_),
             ) => (Traffic::Bulk, BULK_TIMEOUT),
             // The other node waits for the replicas twice.
             Request::Write(..) => (Traffic::Commands, 3 * TIMEOUT),
