@@ -23,10 +23,11 @@ use http::header::CONTENT_LENGTH;
 use http::request::Parts;
 use http::{Method, StatusCode};
 
+use crate::download;
 use crate::error::{Error, Result};
+use crate::limits::hold_until_sent;
 use crate::path::FilePath;
 use crate::tree::Tree;
-use crate::{download, held};
 use changes::Change;
 pub(crate) use mount::Mount;
 use view::View;
