@@ -1,6 +1,10 @@
 //! Each signal changes the order, and the feed does not depend on the ranking.
 
+use std::time::{Duration, Instant};
+
+use futures_util::StreamExt;
 use futures_util::future::join_all;
+use futures_util::stream::FuturesUnordered;
 use serde_json::json;
 
 use crate::site::{EMPTY, PICTURE, Person, Site, VIDEO, id, ids};
@@ -45,6 +49,25 @@ async fn age_reactions_relationship_kind_and_diversity_decide() {
     let expected =
         vec![liked, of_friend, video, of_favorite, picture, newest, plain, further, yesterday, old];
     assert_eq!(top(&reader).await, ("ranked".to_owned(), expected));
+}
+
+#[tokio::test]
+async fn the_reads_of_one_account_wait_for_each_other_and_not_for_those_of_others() {
+    let mut site = Site::start(EMPTY).await;
+    site.nodes.truncate(1);
+    let ada = site.person("ada").await;
+    let bob = site.person("bob").await;
+    ada.set(json!({ "ranking": "hangs" })).await;
+
+    // Each read takes the 200 ms of the ranking, and four of them run concurrently.
+    let start = Instant::now();
+    let mut reads: FuturesUnordered<_> = (0..40).map(|_| top(&bob)).collect();
+    reads.next().await;
+    let of_bob = async { (reads.count().await, start.elapsed()).1 };
+    let of_ada = async { (top(&ada).await, start.elapsed()).1 };
+
+    let (bob_done, ada_done) = tokio::join!(of_bob, of_ada);
+    assert!(bob_done >= Duration::from_secs(2) && ada_done < bob_done, "{bob_done:?} {ada_done:?}");
 }
 
 #[tokio::test]

@@ -1,6 +1,7 @@
 use std::collections::HashSet;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
+use futures_util::FutureExt;
 use futures_util::future::join_all;
 use service::store::{Schema, Store, StoreError};
 use service_testing::Data;
@@ -62,6 +63,17 @@ async fn dropped_writes_do_not_stop_others() {
     }
     store.write(|connection| Box::pin(insert(connection, 100))).await.unwrap();
     assert!(count(&store).await >= 1);
+}
+
+#[tokio::test]
+async fn a_write_that_is_canceled_while_it_waits_does_not_run() {
+    let data = Data::new();
+    let store = open(&data, &[SCHEMA]).await;
+
+    // On this single thread, the writer cannot run before the future is dropped.
+    store.write(|connection| Box::pin(insert(connection, 1))).now_or_never();
+    store.write(|connection| Box::pin(insert(connection, 2))).await.unwrap();
+    assert_eq!(count(&store).await, 1);
 }
 
 #[tokio::test]
