@@ -72,7 +72,7 @@ async fn a_flood_is_exact_with_the_default_timeouts() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_flood_beyond_the_queue_timeout_is_denied_and_delays_only_its_own_key() {
+async fn a_flood_beyond_the_queue_timeout_is_denied_but_other_keys_are_not() {
     let Some(server) = Server::start(&[]) else { return };
     let proxy = Proxy::start(server.port(), LATENCY * 2).await;
 
@@ -82,7 +82,6 @@ async fn a_flood_beyond_the_queue_timeout_is_denied_and_delays_only_its_own_key(
         let limiter =
             SharedLimiter::builder(name, plan).when_down(when_down).build(&redis).unwrap();
         let others = async {
-            // Behind the whole flood, these would wait for longer than the queue timeout.
             tokio::time::sleep(LATENCY * 2).await;
             let lock = SharedLock::new(&redis);
             let (decision, job) = tokio::join!(limiter.check("bob"), lock.run("job", async |_| ()));
@@ -95,6 +94,24 @@ async fn a_flood_beyond_the_queue_timeout_is_denied_and_delays_only_its_own_key(
         assert_eq!(admitted as u64 + stats.overloaded_calls, FLOOD as u64, "{name}");
         assert_eq!((stats.outages, stats.fallback_decisions), (0, 0), "{name}");
     }
+}
+
+#[tokio::test]
+async fn another_key_overtakes_a_flood() {
+    let Some(server) = Server::start(&[]) else { return };
+    let proxy = Proxy::start(server.port(), LATENCY).await;
+    let redis = crate::patient(crate::try_connect(&proxy.url()).await.unwrap());
+    let limiter = options("100000/365day").build(&redis).unwrap();
+
+    let mut flood: Vec<_> = (0..FLOOD).map(|_| limiter.check("ada").boxed()).collect();
+    assert!(flood.iter_mut().all(|call| call.now_or_never().is_none()));
+    assert!(limiter.check("bob").await.is_allowed());
+
+    // Blocking stops the proxy, so the flood makes no more progress.
+    let stats: String = server.query("INFO commandstats");
+    let calls = stats.split("cmdstat_evalsha:calls=").nth(1).and_then(|it| it.split(',').next());
+    let served: usize = calls.unwrap().parse().unwrap();
+    assert!(served < FLOOD / 2, "{served} calls came first");
 }
 
 #[tokio::test]

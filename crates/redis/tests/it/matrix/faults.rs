@@ -119,7 +119,11 @@ impl Site {
     pub(super) async fn start(fault: &Fault, uses_tls: bool) -> Option<Self> {
         let certificates = if uses_tls { Some(Certificates::new()?) } else { None };
         let options = || {
-            let tls = certificates.iter().flat_map(|it| it.server_options(free_port()));
+            // Checking the certificates of clients would make the handshakes of all scenes keep a core busy.
+            let tls = certificates.iter().flat_map(|it| {
+                [it.server_options(free_port()), deployment::words("--tls-auth-clients no")]
+                    .concat()
+            });
             let durable = DURABLE.iter().filter(|_| fault.layout == Layout::DurableServer);
             tls.chain(durable.map(ToString::to_string)).collect::<Vec<_>>()
         };

@@ -75,5 +75,8 @@ fn note(periods: &Periods, due: Instant) {
 
 fn overlap(periods: &Periods, start: Instant, end: Instant) -> Duration {
     let periods = periods.lock().unwrap();
-    periods.iter().map(|&(from, to)| to.min(end).saturating_duration_since(from.max(start))).sum()
+    // The periods are in the order of their ends.
+    let first = periods.partition_point(|(_, to)| *to < start);
+    let near = periods[first..].iter().take_while(|(from, _)| *from < end);
+    near.map(|&(from, to)| to.min(end).saturating_duration_since(from.max(start))).sum()
 }
