@@ -1,12 +1,10 @@
 //! Follows the slots of a Redis Cluster.
 
-use std::collections::HashMap;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use redis::cluster_routing::Slot;
 use redis::{ConnectionAddr, Value, from_redis_value_ref};
 
 use super::endpoint::{Cause, ConnectError};
@@ -18,6 +16,27 @@ const INTERVAL: Duration = Duration::from_secs(10);
 
 /// Ranges of slots with their primaries.
 type Ranges = Vec<(RangeInclusive<u16>, ConnectionAddr)>;
+
+/// The first slot of each range with its primary, in ascending order. Never empty.
+pub(super) struct Slots(Vec<(u16, Node)>);
+
+impl Slots {
+    fn new(discovery: &Discovery, ranges: &Ranges) -> Self {
+        Self(
+            ranges
+                .iter()
+                .map(|(slots, primary)| (*slots.start(), discovery.node_at(primary)))
+                .collect(),
+        )
+    }
+
+    /// If no node has the slot of the key, it returns the one of the neighboring range, which then says so.
+    pub(super) fn node_for(&self, key: &[u8]) -> &Node {
+        let slot = slot(key);
+        let later = self.0.partition_point(|(first, _)| *first <= slot);
+        &self.0[later.saturating_sub(1)].1
+    }
+}
 
 pub(super) async fn follow(discovery: &Discovery) {
     let seeds = discovery.start_directories();
@@ -33,7 +52,7 @@ pub(super) async fn follow(discovery: &Discovery) {
         match first_answer(discovery, nodes).await {
             Ok(ranges) => {
                 if ranges != current {
-                    discovery.publish(routes(discovery, &ranges));
+                    discovery.publish(Routes::Cluster(Slots::new(discovery, &ranges)));
                 }
                 discovery.retain(ranges.iter().map(|(_, address)| address));
                 current = ranges;
@@ -108,11 +127,22 @@ fn resolve(host: &str, port: u16, asked: &ConnectionAddr) -> ConnectionAddr {
     }
 }
 
-fn routes(discovery: &Discovery, ranges: &Ranges) -> Routes {
-    let mut nodes = HashMap::new();
-    for (slots, address) in ranges {
-        let node = discovery.node_at(address);
-        nodes.extend(slots.clone().filter_map(Slot::new).map(|slot| (slot, node.clone())));
+/// Returns the slot of a key, as the specification of Redis Cluster defines it.
+fn slot(key: &[u8]) -> u16 {
+    let after_brace = key.iter().position(|byte| *byte == b'{').map(|open| &key[open + 1..]);
+    let tag = after_brace.and_then(|rest| Some(&rest[..rest.iter().position(|it| *it == b'}')?]));
+    let hashed = tag.filter(|tag| !tag.is_empty()).unwrap_or(key);
+    crc16::State::<crc16::XMODEM>::calculate(hashed) % 16_384
+}
+
+#[cfg(test)]
+mod tests {
+    use redis::cluster_routing::Slot;
+
+    #[test]
+    fn slots_are_those_of_the_redis_crate() {
+        for key in ["", "a", "{", "}", "{}", "{}a{b}", "a{b}c", "a{{b}}", "}a{b", "lock:{7}:{x}"] {
+            assert_eq!(Slot::new(super::slot(key.as_bytes())), Some(Slot::for_key(key)), "{key}");
+        }
     }
-    Routes::Cluster(nodes)
 }

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use futures_util::future::select;
 use parking_lot::Mutex;
-use redis::cluster_routing::Slot;
 use redis::{ConnectionAddr, Value};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
@@ -40,7 +39,7 @@ pub(super) enum Routes {
     /// No sentinel or node has answered yet.
     Failed(ConnectError),
     Server(Node),
-    Cluster(HashMap<Slot, Node>),
+    Cluster(cluster::Slots),
 }
 
 /// The nodes that run scripts, by their addresses.
@@ -175,11 +174,7 @@ impl Topology {
     fn node_for(&self, key: &[u8], limit: Duration) -> Result<Node, RedisError> {
         match &*self.routes.borrow() {
             Routes::Server(node) => Ok(node.clone()),
-            Routes::Cluster(slots) => {
-                // If no node has the slot, any node says so.
-                let node = slots.get(&Slot::for_key(key)).or_else(|| slots.values().next());
-                node.cloned().ok_or_else(|| RedisError::unavailable("the cluster has no slots"))
-            }
+            Routes::Cluster(slots) => Ok(slots.node_for(key).clone()),
             Routes::Failed(error) => Err(error.clone().into()),
             Routes::Unknown => {
                 let servers = &self.primaries.deployment;
