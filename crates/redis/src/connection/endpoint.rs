@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::io;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -57,16 +58,18 @@ pub(super) enum Cause {
 type Stream = Pin<Box<dyn AsyncStream + Send>>;
 
 impl Endpoint {
-    pub(super) async fn connect(self) -> Result<Link, ConnectError> {
+    /// Sets `has_answered` when the server has done its part of a TLS handshake.
+    pub(super) async fn connect(self, has_answered: Arc<AtomicBool>) -> Result<Link, ConnectError> {
         let limit = self.deployment.connect_timeout() + OVERTIME;
-        let result = timeout(limit, self.open_link()).await;
+        let result = timeout(limit, self.open_link(&has_answered)).await;
 
         let result = result.unwrap_or_else(|_| Err(ConnectError::silence(limit)));
         result.map_err(|error| error.at(&self.address))
     }
 
-    async fn open_link(&self) -> Result<Link, ConnectError> {
+    async fn open_link(&self, has_answered: &AtomicBool) -> Result<Link, ConnectError> {
         let (stream, socket) = self.open_stream().await?;
+        has_answered.store(self.deployment.tls.is_some(), Ordering::Relaxed);
 
         let config = AsyncConnectionConfig::new()
             .set_response_timeout(None)
