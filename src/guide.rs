@@ -7,6 +7,9 @@
 #[doc = include_str!("guide/endpoint.md")]
 pub mod protect_an_endpoint {}
 #[doc = include_str!("rustdoc-links.txt")]
+#[doc = include_str!("guide/frameworks.md")]
+pub mod rate_limits_in_other_frameworks {}
+#[doc = include_str!("rustdoc-links.txt")]
 #[doc = include_str!("guide/service.md")]
 pub mod call_an_unreliable_service {}
 #[doc = include_str!("rustdoc-links.txt")]
