@@ -50,7 +50,8 @@ proptest! {
             prop::collection::vec((select(&["x-key", "x-forwarded-for"][..]), "192\\.0\\.2\\.[12]"), 0..3),
         ), 1..12),
     ) {
-        let (layer, checker) = (rules(style), rules(style));
+        let layer = rules(style);
+        let checker = rules(style);
         for (method, target, peer, headers) in requests {
             let peer = peer.map(|peer| peer.parse::<SocketAddr>().unwrap());
             let mut request = Request::builder().method(method).uri(target);

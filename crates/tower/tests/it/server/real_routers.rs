@@ -78,7 +78,8 @@ fn try_spellings(command: &str) {
         result.unwrap_or_else(|error| panic!("{}: {error}", server.socket.display()));
 
         let Teeth { reached, unusual } = teeth.into_inner().unwrap();
-        let (reached, unusual) = (reached.len(), unusual.len());
+        let reached = reached.len();
+        let unusual = unusual.len();
         println!(
             "{}: {reached} spellings reached a handler, {unusual} beyond RFC 3986",
             server.socket.display()
