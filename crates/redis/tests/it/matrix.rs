@@ -198,7 +198,8 @@ impl Scene {
             failed.iter().filter(|it| !stalls.explain(it.start, it.end)).collect();
 
         if let [_, .., last] = unexplained[..] {
-            let (count, after) = (unexplained.len(), last.start - fault_end);
+            let count = unexplained.len();
+            let after = last.start - fault_end;
             violations
                 .push(format!("{count} calls failed, the last after {after:?}: {:?}", last.result));
         }

@@ -1,7 +1,7 @@
 //! The attempts to connect to one server.
 //!
 //! An attempt that is overdue may be lost, so another one starts. But it may also be only slow: after a restart, Redis
-//! has to finish the TLS handshakes of all clients on one thread. If they all started anew, none would ever finish. So
+//! has to finish the TLS handshakes of all clients on one thread. If they all started again, none would ever finish. So
 //! the first overdue attempt continues beside the new ones, and holds them back once the server has answered it.
 
 use std::sync::Arc;

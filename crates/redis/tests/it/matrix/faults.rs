@@ -24,7 +24,7 @@ enum Layout {
     Server,
     DurableServer,
     BehindProxy,
-    /// A primary and its replica, behind a proxy that stands for their name.
+    /// A primary and its replica, behind a proxy in place of their name.
     Pair,
     /// A primary, its replica, and a sentinel.
     Sentinel,
