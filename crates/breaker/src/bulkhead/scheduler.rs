@@ -184,9 +184,8 @@ impl Scheduler {
             Standing::Unkeyed if self.index.has_queued_key() => {
                 leaves_enough(all.in_use - self.index.keyed_held)
             }
-            Standing::Unkeyed => true,
             Standing::Keyed { permits, .. } if permits >= self.max_per_key => false,
-            Standing::Keyed { permits: 0, .. } => true,
+            Standing::Unkeyed | Standing::Keyed { permits: 0, .. } => true,
             Standing::Keyed { permits, is_slow } => {
                 let of_slow_keys = self.index.slow_held.saturating_add(slow_reserved);
                 let counted = if is_slow { of_slow_keys } else { permits };
