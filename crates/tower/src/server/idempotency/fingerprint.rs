@@ -121,7 +121,8 @@ impl Hasher {
     /// Adds a query or a URL-encoded form. Fields with the same name keep their order.
     fn form(&mut self, form: &[u8]) {
         let mut fields: Vec<&[u8]> = form.split(|byte| *byte == b'&').collect();
-        fields.sort_by_key(|field| before(field, b"="));
+        // Without the cache, each comparison with a long name would search it again, which takes quadratic time.
+        fields.sort_by_cached_key(|field| before(field, b"="));
 
         self.list(&fields);
     }
