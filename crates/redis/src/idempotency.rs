@@ -163,8 +163,15 @@ impl Entry {
             Ok(answer) => answer,
             Err(error) => {
                 drop(reply.send(Claim::Unavailable));
-                if !error.did_not_run() {
+                if error.did_not_run() {
+                    return;
+                }
+
+                if error.is_transient() {
                     self.report("withdraw", &[], None).await;
+                } else {
+                    // With a wrong ACL, the retries of all refused requests would add up and flood Redis.
+                    drop(self.run::<()>("withdraw", "").await);
                 }
                 return;
             }

@@ -175,3 +175,17 @@ async fn an_outage_that_outlasts_the_lease_lets_no_repeat_run() {
     }
     panic!("the response was not stored after the outage");
 }
+
+#[tokio::test]
+async fn a_claim_that_the_acl_refuses_leaves_no_retries_behind() {
+    let Some(server) = Server::start(&[]) else { return };
+    let redis = connect(&server).await;
+    let table = SharedIdempotencyTable::new(&redis, "test", 2);
+    run(&server, "ACL SETUSER default -@scripting");
+
+    assert!(matches!(claim(&table, "k").await, Claim::Unavailable));
+    sleep(Duration::from_millis(500)).await;
+
+    // The claim, and one attempt to withdraw it.
+    assert!(redis.stats().failed_calls <= 2, "{:?}", redis.stats());
+}
