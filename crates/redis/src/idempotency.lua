@@ -69,7 +69,10 @@ elseif operation == 'keep' then
 elseif holder == token then
     redis.call('DEL', entry)
     redis.call('ZREM', entries, entry)
-elseif operation == 'withdraw' then
-    -- The claim got no answer, so it may still wait in another connection. It must not take the key when it arrives.
+end
+
+if operation == 'withdraw' then
+    -- The claim got no answer, so a copy of it may still wait in another connection, even if one copy has run. It must
+    -- not take the key when it arrives.
     redis.call('SET', withdrawal, '', 'PX', 600000)
 end

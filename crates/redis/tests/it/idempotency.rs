@@ -189,3 +189,19 @@ async fn a_claim_that_the_acl_refuses_leaves_no_retries_behind() {
     // The claim, and one attempt to withdraw it.
     assert!(redis.stats().failed_calls <= 2, "{:?}", redis.stats());
 }
+
+#[test]
+fn a_late_copy_of_a_withdrawn_claim_does_not_take_the_key() {
+    let Some(server) = Server::start(&[]) else { return };
+    let mut connection = server.connection();
+
+    for operation in ["claim", "withdraw", "claim"] {
+        let mut command = redis::cmd("EVAL");
+        command.arg(include_str!("../../src/idempotency.lua"));
+        command.arg((3, ENTRY, "entries", "withdrawal"));
+        command.arg((operation, "abc", 60_000, 60_000, 2, 0));
+        command.exec(&mut connection).unwrap();
+    }
+
+    assert!(!connection.exists::<_, bool>(ENTRY).unwrap());
+}
