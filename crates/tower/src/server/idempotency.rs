@@ -97,7 +97,8 @@ const MAX_PAUSE: Duration = Duration::from_millis(100);
 /// | an interruption: status 504, the [handler timeout](Self::handler_timeout), or the death of the process | learn that the outcome is unknown |
 ///
 /// So **if a call of your handler times out, answer with status 504**: the call may still have its effect.
-/// [`rerun`](Self::rerun) changes the last two rows.
+/// [`rerun`](Self::rerun) changes the last two rows. The timeouts of `tower` and `tower-http` report an error or
+/// status 408, which frees the key, so never put them behind this layer.
 ///
 /// A request also runs again if the store has lost its key: after the retention time, after a restart of a process
 /// with an `IdempotencyTable`, or if Redis loses data. For an effect that happens exactly once in any case, commit the
@@ -237,7 +238,8 @@ impl IdempotencyLayer {
     /// Returns the counts of this layer and its clones.
     ///
     /// The layer also logs a warning with `tracing` for each unknown outcome, and once per minute while it refuses
-    /// keys because the store is full.
+    /// keys because the store is full. The requests of a process that was killed are neither logged nor counted as
+    /// unknown outcomes: only their repeats show, in [`conflicts`](IdempotencyStats::conflicts).
     pub fn stats(&self) -> IdempotencyStats {
         self.counters.get()
     }

@@ -34,7 +34,7 @@ pub struct IdempotencyStats {
     pub share_full: u64,
     /// Requests that got status 503, because the whole store was full.
     pub store_full: u64,
-    /// Requests that got status 503, because the store did not answer.
+    /// Requests that got status 503, because the store did not answer. A Redis that is out of memory counts here.
     pub store_unavailable: u64,
 }
 
