@@ -79,7 +79,8 @@ impl SharedIdempotencyTable {
     /// Creates a table. Tables with the same `name` share their responses.
     ///
     /// While a client has `keys_per_client` running or stored requests, its new keys get status 429, with the time
-    /// until one of them expires.
+    /// until one of them expires. The share counts keys and not bytes, so a client can store that many of the layer's
+    /// largest responses: 10,000 keys of 64 KiB take 625 MiB.
     pub fn new(redis: &Redis, name: &str, keys_per_client: u32) -> Self {
         Self {
             redis: redis.for_leases(),

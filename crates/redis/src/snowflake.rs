@@ -90,7 +90,8 @@ impl LeasedSnowflake {
     /// Leases a free worker and starts a task that renews the lease.
     ///
     /// **It also succeeds while Redis is down.** The task then leases a worker as soon as it can, and until then
-    /// [`next`](Self::next) returns [`NextError::NoLease`].
+    /// [`next`](Self::next) returns [`NextError::NoLease`]. To get this far, use [`Redis::connect_lazy`], because
+    /// [`Redis::connect`] fails while Redis is down.
     ///
     /// **The first call on an empty Redis takes one `ttl`**, and so does a call after a restart or a failover: Redis
     /// may have lost leases that are still in use. For development, choose a short `ttl`.
