@@ -118,6 +118,7 @@ mod retry;
 mod stats;
 #[cfg(feature = "ratelimit")]
 mod throttle;
+mod unknown_outcome;
 
 pub use self::backoff::Backoff;
 pub use self::bulkhead::{Bulkhead, builder::BulkheadBuilder, permit::BulkheadPermit};
@@ -138,4 +139,6 @@ pub use self::retry::Retry;
 pub use self::stats::{BreakerState, BreakerStats};
 #[cfg(feature = "ratelimit")]
 pub use self::throttle::source::IntoRateLimit;
+#[doc(hidden)]
+pub use unknown_outcome::watch_for_unknown_outcome;
 pub use voussoir_core::{Clock, ConfigError, ManualClock, Outcome};

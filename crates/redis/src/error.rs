@@ -39,9 +39,9 @@ pub enum RedisError {
         /// Whether the call had left the queue, so that Redis may still run it.
         was_sent: bool,
     },
-    /// Redis replied with an error, for example because it is out of memory. The source has the reason.
+    /// Redis replied with an error, for example because it is out of memory. The message has the reason.
     #[error("Redis: {0}")]
-    Failed(#[source] Box<dyn std::error::Error + Send + Sync>),
+    Failed(Box<dyn std::error::Error + Send + Sync>),
     /// The reply was not what the script returns. Another program may have written to the key.
     #[error("Redis sent an unexpected reply")]
     InvalidReply,

@@ -25,6 +25,7 @@ static ACQUIRE: Script = Script::new(include_str!("lock.lua")).idempotent();
 static RENEW: Script = Script::new(EXPIRE).idempotent().urgent();
 /// The repeat of a release would report that the lock was lost.
 static RELEASE: Script = Script::new(EXPIRE).urgent();
+static WITHDRAW: Script = Script::new(include_str!("lock_withdraw.lua")).idempotent().urgent();
 
 /// The right to an entry. Dropping the lease releases the entry in the background.
 pub(crate) struct Lease {
@@ -33,14 +34,25 @@ pub(crate) struct Lease {
     min_hold: Duration,
     /// The entry does not expire before this time.
     until: Instant,
-    /// How long the entry stays after its release. `None` if there is nothing to release.
-    remainder: Option<Duration>,
+    /// `None` if there is nothing to release.
+    cleanup: Option<Cleanup>,
+}
+
+/// What a lease must do when it is dropped.
+#[derive(Clone, Copy)]
+enum Cleanup {
+    /// The work has not begun, and Redis may not even have run the call that takes the lock.
+    Withdraw,
+    /// The entry stays for this time.
+    Release(Duration),
 }
 
 #[derive(Clone)]
 struct Entry {
     redis: Redis,
     key: String,
+    /// The key of the mark that `WITHDRAW` sets.
+    withdrawal: String,
     /// No other lease has the same.
     token: String,
 }
@@ -54,22 +66,29 @@ impl Lease {
         min_hold: Duration,
     ) -> Result<Option<(Self, u64)>, RedisError> {
         let group = Sha1::from(key).digest().bytes()[0] % GROUPS;
-        // The braces place both entries on the same node of a cluster.
-        let keys = [format!("lock:{{{group}}}:{key}"), format!("lock:{{{group}}}")];
+        // The braces place all entries on the same node of a cluster.
+        let fences = format!("lock:{{{group}}}");
         let token = format!("held by {:016x}", Random::from_entropy().next_u64());
+        let entry = Entry {
+            redis: redis.clone(),
+            key: format!("{fences}:{key}"),
+            withdrawal: format!("{fences} not {token}"),
+            token,
+        };
+        let keys = [entry.key.clone(), fences, entry.withdrawal.clone()];
 
         // The lease exists before its entry, so that the entry is also removed if the reply never arrives.
         let mut lease = Self {
-            entry: Entry { redis: redis.clone(), key: keys[0].clone(), token },
+            entry,
             ttl,
             min_hold,
             until: Instant::now() + ttl,
-            remainder: Some(Duration::ZERO),
+            cleanup: Some(Cleanup::Withdraw),
         };
         let fence = redis.run(&ACQUIRE, &keys, (&lease.entry.token, millis(lease.expiry()))).await;
 
         if fence.as_ref().map_or_else(RedisError::did_not_run, |fence| *fence == 0) {
-            lease.remainder = None;
+            lease.cleanup = None;
         }
         fence.map(|fence| (fence > 0).then_some((lease, fence)))
     }
@@ -82,7 +101,7 @@ impl Lease {
         if Instant::now() >= self.until {
             return Err(RedisError::LockLost);
         }
-        self.remainder = Some(self.min_hold);
+        self.cleanup = Some(Cleanup::Release(self.min_hold));
 
         let output = match select(pin!(self.until_lost()), pin!(work())).await {
             Either::Left(_) => return Err(RedisError::LockLost),
@@ -92,7 +111,7 @@ impl Lease {
 
         let was_held = self.entry.expire(&RELEASE, self.min_hold).await;
         if was_held.is_ok() {
-            self.remainder = None;
+            self.cleanup = None;
         }
         if was_held.unwrap_or(was_in_time) { Ok(output) } else { Err(RedisError::LockLost) }
     }
@@ -126,16 +145,23 @@ impl Lease {
 impl Drop for Lease {
     fn drop(&mut self) {
         // Without a runtime, the entry stays until it expires.
-        let (Some(remainder), Ok(runtime)) = (self.remainder, Handle::try_current()) else {
+        let (Some(cleanup), Ok(runtime)) = (self.cleanup, Handle::try_current()) else {
             return;
         };
 
         let entry = self.entry.clone();
         let pause = retry_pause(self.ttl);
         // After this time, a release would no longer shorten the life of the entry.
-        let end = Instant::now() + self.expiry().saturating_sub(remainder);
+        let end = Instant::now()
+            + match cleanup {
+                Cleanup::Withdraw => self.expiry(),
+                Cleanup::Release(_) => self.ttl,
+            };
         runtime.spawn(async move {
-            while entry.expire(&RELEASE, remainder).await.is_err() && Instant::now() < end {
+            // With a wrong ACL, the retries of all refused calls would add up and flood Redis.
+            while entry.clean_up(cleanup).await.is_err_and(|error| error.is_transient())
+                && Instant::now() < end
+            {
                 sleep(pause).await;
             }
         });
@@ -143,6 +169,15 @@ impl Drop for Lease {
 }
 
 impl Entry {
+    async fn clean_up(&self, cleanup: Cleanup) -> Result<bool, RedisError> {
+        match cleanup {
+            Cleanup::Withdraw => {
+                self.redis.run(&WITHDRAW, &[&self.key, &self.withdrawal], &self.token).await
+            }
+            Cleanup::Release(remainder) => self.expire(&RELEASE, remainder).await,
+        }
+    }
+
     async fn expire(&self, script: &'static Script, after: Duration) -> Result<bool, RedisError> {
         self.redis.run(script, &[&self.key], (&self.token, millis(after))).await
     }

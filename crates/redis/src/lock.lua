@@ -3,8 +3,10 @@
 -- Fencing tokens are times, so that they increase even if Redis loses its data. The last one is kept in case the
 -- clock is set back.
 --
--- KEYS: the lock, and the last fencing token of its group.
+-- KEYS: the lock, the last fencing token of its group, and a mark that the call with this token was withdrawn.
 -- ARGV: the token of the holder, and the expiry in milliseconds.
+if redis.call('EXISTS', KEYS[3]) == 1 then return 0 end
+
 local is_taken = redis.call('SET', KEYS[1], ARGV[1], 'NX', 'PX', ARGV[2])
 if not is_taken and redis.call('GET', KEYS[1]) ~= ARGV[1] then return 0 end
 

@@ -19,6 +19,7 @@ use crate::error::{AttemptError, ErrorClass};
 use crate::event::BreakerEvent;
 use crate::permit::Permit;
 use crate::retry::budget::Reservation;
+use crate::unknown_outcome;
 
 /// The data that all attempts of a call share.
 pub(super) struct Call<'a, E, C> {
@@ -139,7 +140,16 @@ impl<'a, E, C: Caller<E>> Call<'a, E, C> {
         running.end(AttemptFacts { time: self.time_limit(start), ..AttemptFacts::new(ending) });
         #[cfg(feature = "ratelimit")]
         self.inform_throttle(start, Some(class));
+        if class == ErrorClass::TimedOut && !self.is_idempotent() {
+            unknown_outcome::note();
+        }
         Err(Failure { cause, class, is_real: true })
+    }
+
+    /// Returns whether the work may be done twice.
+    pub(super) fn is_idempotent(&self) -> bool {
+        let by_options = || self.parts.retry.as_ref().is_some_and(|retry| retry.idempotent);
+        self.caller.is_idempotent().unwrap_or_else(by_options)
     }
 
     /// Checks that time is left, and asks the circuit breaker.

@@ -269,3 +269,23 @@ async fn attempts_during_an_outage_do_not_pile_up_tasks() {
     let tasks = tokio::runtime::Handle::current().metrics().num_alive_tasks();
     assert!(tasks < 100, "{tasks}");
 }
+
+#[test]
+fn a_call_that_arrives_after_its_withdrawal_does_not_take_the_lock() {
+    let Some(server) = Server::start(&[]) else { return };
+    let mut connection = server.connection();
+    let acquire = |token| {
+        let mut command = redis::cmd("EVAL");
+        command.arg(include_str!("../../src/lock.lua"));
+        command.arg((3, "lock", "fences", format!("not {token}"), token, 60_000));
+        command
+    };
+    let mut withdraw = redis::cmd("EVAL");
+    withdraw.arg((include_str!("../../src/lock_withdraw.lua"), 2, "lock", "not ada", "ada"));
+
+    assert!(acquire("ada").query::<u64>(&mut connection).unwrap() > 0);
+    withdraw.exec(&mut connection).unwrap();
+
+    assert_eq!(acquire("ada").query::<u64>(&mut connection).unwrap(), 0);
+    assert!(acquire("bob").query::<u64>(&mut connection).unwrap() > 0);
+}

@@ -28,7 +28,7 @@ use voussoir_core::{Claim, ClaimRequest, IdempotencyStore};
 
 use self::body::BufferedBody;
 use self::fingerprint::ContentFn;
-use self::key::IDEMPOTENCY_KEY;
+use self::key::{IDEMPOTENCY_KEY, Identity};
 use self::rerun::Rerun;
 use self::run::{Keep, Run};
 use self::stats::{Counters, IdempotencyStats};
@@ -94,9 +94,12 @@ const MAX_PAUSE: Duration = Duration::from_millis(100);
 /// | a final response: most statuses from 200 to 499 | get that response |
 /// | a rejection, such as status 307, 401, 415, 429, or 503 | run |
 /// | a failure: another status 5xx, an error, or a panic | run, so the handler must leave no effect behind |
-/// | an interruption: status 504, the [handler timeout](Self::handler_timeout), or the death of the process | learn that the outcome is unknown |
+/// | an interruption: status 504, the [handler timeout](Self::handler_timeout), the death of the process, or any failure after a call has timed out | learn that the outcome is unknown |
 ///
-/// So **if a call of your handler times out, answer with status 504**: the call may still have its effect.
+/// A call that times out may still have its effect. The layer notices that if the call is not idempotent, and goes
+/// through a [`Policy`](voussoir_breaker::Policy) or a [`PolicyLayer`](crate::PolicyLayer) in the task of the handler.
+/// **After any other timeout, answer with status 504.**
+///
 /// [`rerun`](Self::rerun) changes the last two rows. The timeouts of `tower` and `tower-http` report an error or
 /// status 408, which frees the key, so never put them behind this layer.
 ///
@@ -237,9 +240,8 @@ impl IdempotencyLayer {
 
     /// Returns the counts of this layer and its clones.
     ///
-    /// The layer also logs a warning with `tracing` for each unknown outcome, and once per minute while it refuses
-    /// keys because the store is full. The requests of a process that was killed are neither logged nor counted as
-    /// unknown outcomes: only their repeats show, in [`conflicts`](IdempotencyStats::conflicts).
+    /// The layer also logs a warning with `tracing` for each unknown outcome, with the key. For a full share, a full
+    /// store, and the keys of processes that have died, it logs at most one warning per minute each.
     pub fn stats(&self) -> IdempotencyStats {
         self.counters.get()
     }
@@ -258,16 +260,17 @@ impl IdempotencyLayer {
         let refuse = |reason| Refusal::new(reason, None);
         let (mut head, body) = request.into_parts();
         let key = key::unquote(&mut head.headers);
-        let key = key::hash(key.ok_or(refuse(RefusalReason::IdempotencyKeyInvalid))?);
+        let key = key.ok_or(refuse(RefusalReason::IdempotencyKeyInvalid))?;
         let client = key::hash(&*(self.client)(&head).ok_or(refuse(RefusalReason::KeyMissing))?);
 
         // Before the claim, so that an upload that stalls does not block its repeats.
         let mut body = BufferedBody::new(body);
         let data = body.read(self.max_request).await.map_err(refuse)?;
         let fingerprint = fingerprint::of(&head, data, self.content.as_deref());
+        let identity = Identity { client, key, fingerprint };
 
-        let run = match self.admit(&client, &key, &fingerprint).await? {
-            Admission::Run(keep) => Run::start(self, fingerprint, keep),
+        let run = match self.admit(&identity).await? {
+            Admission::Run(keep) => Run::start(self, identity, keep),
             Admission::Replay(response) => return Ok(Ok(response)),
         };
 
@@ -283,15 +286,12 @@ impl IdempotencyLayer {
     }
 
     /// Claims a key, and waits while another request has it.
-    async fn admit<B>(
-        &self,
-        client: &str,
-        key: &str,
-        fingerprint: &str,
-    ) -> Result<Admission<B>, Refusal> {
+    async fn admit<B>(&self, identity: &Identity) -> Result<Admission<B>, Refusal> {
+        let Identity { client, key, fingerprint } = identity;
+        let key_hash = key::hash(key);
         let counters = &self.counters;
         let size = record::max_size(fingerprint, self.max_response);
-        let mut request = ClaimRequest::new(client, key, size);
+        let mut request = ClaimRequest::new(client, &key_hash, size);
         request.takes_over = self.rerun >= Rerun::Interrupted;
 
         match self.claim_when_idle(request).await {
@@ -303,7 +303,7 @@ impl IdempotencyLayer {
                 Ok(Admission::Replay(response))
             }
             Claim::Running => Err(counters.refuse_repeat(RefusalReason::StillRunning)),
-            Claim::Abandoned => Err(counters.refuse_repeat(RefusalReason::OutcomeUnknown)),
+            Claim::Abandoned => Err(counters.refuse_abandoned(key)),
             Claim::ShareFull(wait) => Err(counters.refuse_key(RefusalReason::TooManyKeys, wait)),
             Claim::Full(wait) => Err(counters.refuse_key(RefusalReason::Overloaded, wait)),
             _ => {

@@ -15,6 +15,9 @@ use sha1_smol::Sha1;
 /// Each level of JSON is parsed once more, so deeper values count as the text that they are.
 const MAX_JSON_DEPTH: u32 = 16;
 
+/// Sorting needs memory for each field. So the fields after these count as the bytes that they are.
+const MAX_FIELDS: usize = 10_000;
+
 /// A function that returns what must be equal in a request and its repeats.
 pub(super) type ContentFn = dyn Fn(&Parts, &[u8]) -> Vec<u8> + Send + Sync;
 
@@ -120,7 +123,7 @@ impl Hasher {
 
     /// Adds a query or a URL-encoded form. Fields with the same name keep their order.
     fn form(&mut self, form: &[u8]) {
-        let mut fields: Vec<&[u8]> = form.split(|byte| *byte == b'&').collect();
+        let mut fields: Vec<&[u8]> = form.splitn(MAX_FIELDS, |byte| *byte == b'&').collect();
         // Without the cache, each comparison with a long name would search it again, which takes quadratic time.
         fields.sort_by_cached_key(|field| before(field, b"="));
 
@@ -134,7 +137,7 @@ impl Hasher {
         let mut start = 0;
         for end in memmem::find_iter(body, &delimiter) {
             // A delimiter begins a line. Anywhere else, the same bytes are content.
-            if end == 0 || body[..end].ends_with(b"\r\n") {
+            if parts.len() < MAX_FIELDS && (end == 0 || body[..end].ends_with(b"\r\n")) {
                 parts.push(&body[start..end]);
                 start = end + delimiter.len();
             }

@@ -5,6 +5,14 @@ use sha1_smol::Sha1;
 
 pub(super) const IDEMPOTENCY_KEY: &str = "idempotency-key";
 
+/// What a request has in common with its repeats.
+pub(super) struct Identity {
+    /// The hash of the client's name.
+    pub(super) client: String,
+    pub(super) key: HeaderValue,
+    pub(super) fingerprint: String,
+}
+
 /// Removes the quotes of the key, and returns it. Returns `None` if it is missing, repeated, or invalid.
 pub(super) fn unquote(headers: &mut HeaderMap) -> Option<HeaderValue> {
     let mut values = headers.get_all(IDEMPOTENCY_KEY).iter();

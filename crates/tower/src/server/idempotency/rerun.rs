@@ -10,7 +10,7 @@ use http::StatusCode;
 /// |---|---|---|
 /// | `Rejected` | status 503, or a status that asks the client to sign in, to correct its headers, to go elsewhere, or to try later | no effect before such a response |
 /// | `Failed` (default) | also any other status 5xx except 504, an error, or a panic | no effect before these, as with a transaction that rolls back |
-/// | `Interrupted` | also status 504, the [handler timeout](crate::IdempotencyLayer::handler_timeout), or the death of the process | to recognize the key itself |
+/// | `Interrupted` | also status 504, a failure after a call has timed out, the [handler timeout](crate::IdempotencyLayer::handler_timeout), or the death of the process | to recognize the key itself |
 ///
 /// After an ending that the level does not include, the key stays used, and repeats get status 409 with
 /// [`OutcomeUnknown`](crate::RefusalReason::OutcomeUnknown).

@@ -11,9 +11,10 @@ use http::Response;
 use http_body::Body;
 use tokio::time::timeout;
 use tower::BoxError;
-use voussoir_breaker::Deadline;
+use voussoir_breaker::{Deadline, watch_for_unknown_outcome};
 
 use super::body::BufferedBody;
+use super::key::Identity;
 use super::rerun::Rerun;
 use super::{IdempotencyLayer, record};
 use crate::response_future::BoxFuture;
@@ -25,20 +26,20 @@ pub(super) type Keep = Box<dyn FnOnce(Vec<u8>) -> BoxFuture<()> + Send>;
 /// A granted key. If the run is dropped before its end, as by a runtime that shuts down, it counts as interrupted.
 pub(super) struct Run {
     layer: IdempotencyLayer,
-    fingerprint: String,
+    identity: Identity,
     deadline: Deadline,
     keep: Option<Keep>,
 }
 
 impl Run {
-    pub(super) fn start(layer: IdempotencyLayer, fingerprint: String, keep: Keep) -> Self {
+    pub(super) fn start(layer: IdempotencyLayer, identity: Identity, keep: Keep) -> Self {
         layer.counters.update(|stats| {
             stats.started += 1;
             stats.running += 1;
         });
 
         let deadline = Deadline::within(layer.handler_timeout);
-        Self { layer, fingerprint, deadline, keep: Some(keep) }
+        Self { layer, identity, deadline, keep: Some(keep) }
     }
 
     pub(super) fn deadline(&self) -> Deadline {
@@ -53,7 +54,7 @@ impl Run {
     where
         B: Body<Data = Bytes, Error: Into<BoxError>>,
     {
-        let fingerprint = &self.fingerprint;
+        let fingerprint = &self.identity.fingerprint;
         let max_response = self.layer.max_response;
         let work = async move {
             let mut response = handler.await?.map(BufferedBody::new);
@@ -64,7 +65,9 @@ impl Run {
             Ok((response, ending))
         };
 
-        let (result, ending) = match timeout(self.deadline.remaining(), catch_panic(work)).await {
+        let mut has_timed_out_call = false;
+        let work = supervise(work, &mut has_timed_out_call);
+        let (result, ending) = match timeout(self.deadline.remaining(), work).await {
             Ok(Ok(Ok((response, ending)))) => (Ok(Ok(response)), ending),
             Ok(Ok(Err(error))) => (Ok(Err(error)), Err(Rerun::Failed)),
             Ok(Err(panic)) => (Err(panic), Err(Rerun::Failed)),
@@ -76,7 +79,9 @@ impl Run {
 
         let stored = match ending {
             Ok(record) => self.keep.take().map(|keep| keep(record)),
-            Err(_) if self.is_out_of_time() => self.end_without_response(Rerun::Interrupted),
+            Err(_) if has_timed_out_call || self.is_out_of_time() => {
+                self.end_without_response(Rerun::Interrupted)
+            }
             Err(level) => self.end_without_response(level),
         };
         if let Some(stored) = stored {
@@ -99,8 +104,11 @@ impl Run {
         }
 
         self.layer.counters.update(|stats| stats.unknown_outcomes += 1);
-        tracing::warn!("the outcome of a request with an idempotency key is unknown");
-        Some(keep(record::of_unknown_outcome(&self.fingerprint)))
+        tracing::warn!(
+            key = ?self.identity.key,
+            "the outcome of a request with an idempotency key is unknown"
+        );
+        Some(keep(record::of_unknown_outcome(&self.identity.fingerprint)))
     }
 }
 
@@ -111,10 +119,18 @@ impl Drop for Run {
     }
 }
 
-async fn catch_panic<F: Future>(future: F) -> thread::Result<F::Output> {
-    let mut future = pin!(future);
+/// Awaits a handler, catches its panic, and notes whether one of its calls through a policy has timed out.
+async fn supervise<F: Future>(
+    handler: F,
+    has_timed_out_call: &mut bool,
+) -> thread::Result<F::Output> {
+    let mut handler = pin!(handler);
     poll_fn(|context| {
-        match panic::catch_unwind(AssertUnwindSafe(|| future.as_mut().poll(context))) {
+        let poll = AssertUnwindSafe(|| handler.as_mut().poll(context));
+        let (polled, has_timed_out) = watch_for_unknown_outcome(|| panic::catch_unwind(poll));
+        *has_timed_out_call |= has_timed_out;
+
+        match polled {
             Ok(poll) => poll.map(Ok),
             Err(panic) => Poll::Ready(Err(panic)),
         }

@@ -2,17 +2,18 @@
 
 use std::time::Duration;
 
+use http::HeaderValue;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::server::refusal::{Refusal, RefusalReason};
 
-/// The shortest time between two warnings about a full store, so that no client can flood the log.
+/// The shortest time between two warnings of one kind, so that no client can flood the log.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Counts of what an [`IdempotencyLayer`](crate::IdempotencyLayer) and its clones have done.
 ///
-/// Alert on `unknown_outcomes`, because somebody must find out what has happened to these requests, and on
+/// Alert on `unknown_outcomes` and `abandoned`, because somebody must find out what has happened to these requests, and on
 /// `store_full` and `store_unavailable`, because the endpoint then refuses all new keys.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
@@ -28,6 +29,8 @@ pub struct IdempotencyStats {
     pub replayed: u64,
     /// Repeats that got status 409, because the first request is still running or has left no response.
     pub conflicts: u64,
+    /// Those among them whose first request was left behind by a process that has died or lost its connection.
+    pub abandoned: u64,
     /// Requests that got status 422, because their key was used for another request.
     pub reused_keys: u64,
     /// Requests that got status 429, because the share of their client was full.
@@ -41,7 +44,9 @@ pub struct IdempotencyStats {
 #[derive(Default)]
 pub(super) struct Counters {
     stats: Mutex<IdempotencyStats>,
-    last_warning: Mutex<Option<Instant>>,
+    share_full: Warning,
+    store_full: Warning,
+    abandoned: Warning,
 }
 
 impl Counters {
@@ -66,27 +71,46 @@ impl Counters {
         }
     }
 
-    /// Counts a new key for which the store has no capacity, and returns its refusal.
-    pub(super) fn refuse_key(&self, reason: RefusalReason, wait: Option<Duration>) -> Refusal {
-        let is_share = reason == RefusalReason::TooManyKeys;
-        if is_share {
-            self.update(|stats| stats.share_full += 1);
-        } else {
-            self.update(|stats| stats.store_full += 1);
+    /// Counts a repeat whose first request belongs to a process that has died, and returns its refusal.
+    pub(super) fn refuse_abandoned(&self, key: &HeaderValue) -> Refusal {
+        self.update(|stats| stats.abandoned += 1);
+        if self.abandoned.is_due() {
+            tracing::warn!(
+                ?key,
+                "a process has abandoned an idempotency key, so its outcome is unknown"
+            );
         }
 
-        if self.is_warning_due() {
-            let full = if is_share { "the share of a client" } else { "the store" };
+        self.refuse_repeat(RefusalReason::OutcomeUnknown)
+    }
+
+    /// Counts a new key for which the store has no capacity, and returns its refusal.
+    pub(super) fn refuse_key(&self, reason: RefusalReason, wait: Option<Duration>) -> Refusal {
+        let (warning, full) = if reason == RefusalReason::TooManyKeys {
+            self.update(|stats| stats.share_full += 1);
+            (&self.share_full, "the share of a client")
+        } else {
+            self.update(|stats| stats.store_full += 1);
+            (&self.store_full, "the store")
+        };
+
+        if warning.is_due() {
             tracing::warn!(retry_after = ?wait, "refusing new idempotency keys: {full} is full");
         }
         Refusal::new(reason, wait)
     }
+}
 
-    fn is_warning_due(&self) -> bool {
-        let mut last_warning = self.last_warning.lock();
-        let is_due = last_warning.is_none_or(|last| last.elapsed() >= WARNING_INTERVAL);
+/// When a warning was last logged.
+#[derive(Default)]
+struct Warning(Mutex<Option<Instant>>);
+
+impl Warning {
+    fn is_due(&self) -> bool {
+        let mut last = self.0.lock();
+        let is_due = last.is_none_or(|last| last.elapsed() >= WARNING_INTERVAL);
         if is_due {
-            *last_warning = Some(Instant::now());
+            *last = Some(Instant::now());
         }
         is_due
     }

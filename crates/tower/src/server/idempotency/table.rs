@@ -46,7 +46,6 @@ pub struct IdempotencyTable {
     entries: Arc<Mutex<Entries>>,
     capacity: u64,
     per_client: u64,
-    retention: Duration,
     clock: Clock,
 }
 
@@ -58,21 +57,24 @@ impl IdempotencyTable {
     /// requests, and a share of 64 KiB none.
     pub fn new(capacity: u64, per_client: u64) -> Self {
         Self {
-            entries: Arc::default(),
+            entries: Arc::new(Mutex::new(Entries {
+                retention: DEFAULT_RETENTION,
+                ..Entries::default()
+            })),
             capacity,
             per_client,
-            retention: DEFAULT_RETENTION,
             clock: Clock::system(),
         }
     }
 
-    /// Sets how long a response is kept after its request has ended, 24 hours by default.
+    /// Sets how long the table and its clones keep a response after its request has ended, 24 hours by default.
     ///
     /// A repeat that arrives later runs again, so choose a time that is longer than the retries of any client.
     #[must_use]
     #[doc(alias = "ttl")]
     pub fn retention(self, retention: Duration) -> Self {
-        Self { retention, ..self }
+        self.entries.lock().retention = retention;
+        self
     }
 
     /// Sets the clock by which responses expire.
@@ -134,7 +136,6 @@ impl fmt::Debug for IdempotencyTable {
         f.debug_struct("IdempotencyTable")
             .field("capacity", &self.capacity)
             .field("per_client", &self.per_client)
-            .field("retention", &self.retention)
             .finish_non_exhaustive()
     }
 }
@@ -147,6 +148,8 @@ struct Id {
 
 #[derive(Default)]
 struct Entries {
+    /// The same for all records, so that they expire in the order in which they were stored.
+    retention: Duration,
     /// The record of each key, or `None` while its request runs.
     records: HashMap<Id, Option<Vec<u8>>>,
     /// The keys that have a record, in the order of `total.expiries`.
@@ -166,7 +169,8 @@ impl Entries {
         self.change_usage(id, |usage| usage.reserved -= weight);
     }
 
-    fn store(&mut self, id: &Id, record: Vec<u8>, expiry: Nanos) {
+    fn store(&mut self, id: &Id, record: Vec<u8>, now: Nanos) {
+        let expiry = now.saturating_add(self.retention);
         let weight = OVERHEAD + record.len() as u64;
         self.records.insert(id.clone(), Some(record));
         self.oldest_first.push_back(id.clone());
@@ -247,12 +251,12 @@ struct Reservation {
 
 impl Drop for Reservation {
     fn drop(&mut self) {
-        let expiry = self.table.clock.now().saturating_add(self.table.retention);
+        let now = self.table.clock.now();
         let mut entries = self.table.entries.lock();
         entries.release(&self.id, self.weight);
 
         if let Some(record) = self.record.take() {
-            entries.store(&self.id, record, expiry);
+            entries.store(&self.id, record, now);
         }
     }
 }

@@ -1,16 +1,18 @@
 //! One key causes one charge, whatever times out.
 
+use std::convert::Infallible;
 use std::future::pending;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
 use std::time::Duration;
 
 use axum::{Extension, Router, routing::any};
+use futures_util::FutureExt;
 use http::StatusCode;
 use proptest::prelude::*;
 use tokio::time::{Instant, sleep, timeout};
 use tower::ServiceExt;
-use voussoir_breaker::{Bulkhead, Deadline};
+use voussoir_breaker::{Bulkhead, Deadline, Policy};
 use voussoir_tower::{BulkheadLayer, TimeoutLayer};
 
 use super::{SECOND, from, layer, send};
@@ -24,6 +26,8 @@ enum Limit {
     Deadline(StatusCode),
     /// It has a timeout of its own, and reports it with status 504.
     Own(Duration),
+    /// It calls through a policy with this timeout, and reports each failure with this status.
+    Policy(Duration, StatusCode),
     /// A `TimeoutLayer` sits directly in front of it.
     Layer(Duration),
 }
@@ -46,10 +50,12 @@ fn time() -> impl Strategy<Value = Duration> + Clone {
 }
 
 fn scene() -> impl Strategy<Value = Scene> {
-    let status = prop::sample::select(vec![408, 500, 502, 503, 504]);
+    let status = prop::sample::select(vec![408, 500, 502, 503, 504])
+        .prop_map(|status| StatusCode::from_u16(status).unwrap());
     let limit = prop_oneof![
         Just(Limit::None),
-        status.prop_map(|status| Limit::Deadline(StatusCode::from_u16(status).unwrap())),
+        status.clone().prop_map(Limit::Deadline),
+        (time(), status).prop_map(|(time, status)| Limit::Policy(time, status)),
         time().prop_map(Limit::Own),
         time().prop_map(Limit::Layer),
     ];
@@ -73,14 +79,20 @@ fn payments(scene: &Scene, charges: Arc<AtomicU32>, bulkhead: Bulkhead) -> Route
     let Scene { limit, charge, .. } = *scene;
     let pay = async move |Extension(deadline): Extension<Deadline>| {
         charges.fetch_add(1, SeqCst);
+        let charge = sleep(charge.unwrap_or(Duration::MAX));
         let (time, status) = match limit {
+            Limit::Policy(time, status) => {
+                let policy = Policy::builder().timeout(time).attempt_timeout(time).build().unwrap();
+                let charged = policy.call_once_async(charge.map(Ok::<(), Infallible>)).await;
+                return charged.map_or(status, |()| StatusCode::OK);
+            }
             Limit::Deadline(status) => {
                 (deadline.remaining().saturating_sub(Duration::from_millis(2)), status)
             }
             Limit::Own(time) => (time, StatusCode::GATEWAY_TIMEOUT),
             Limit::None | Limit::Layer(_) => (Duration::MAX, StatusCode::OK),
         };
-        let charged = timeout(time, sleep(charge.unwrap_or(Duration::MAX))).await;
+        let charged = timeout(time, charge).await;
         charged.map_or(status, |()| StatusCode::OK)
     };
 
@@ -113,7 +125,9 @@ async fn play(scene: Scene) {
 
     // Only the limits behind the layer may interrupt a charge.
     let shortest = match scene.limit {
-        Limit::Own(time) | Limit::Layer(time) => time.min(scene.handler_timeout),
+        Limit::Own(time) | Limit::Layer(time) | Limit::Policy(time, _) => {
+            time.min(scene.handler_timeout)
+        }
         Limit::None | Limit::Deadline(_) => scene.handler_timeout,
     };
     let charge = scene.charge.unwrap_or(Duration::MAX);
