@@ -182,6 +182,10 @@ impl Rate {
             capacity: plan.limits().iter().map(Limit::capacity).min(),
         }
     }
+
+    fn never_allows(&self, cost: u32) -> bool {
+        self.capacity.is_some_and(|capacity| cost > capacity)
+    }
 }
 
 impl State {
@@ -290,7 +294,7 @@ impl<'a> LineEntry<'a> {
 
         let is_hopeless = now >= self.give_up_at
             || state.pause.end() > self.give_up_at
-            || state.rate.capacity.is_some_and(|capacity| self.request.cost > capacity);
+            || state.rate.never_allows(self.request.cost);
         is_hopeless.then_some(Duration::ZERO)
     }
 
@@ -317,7 +321,9 @@ impl<'a> LineEntry<'a> {
         let now = self.throttle.clock.now();
         let mut state = self.throttle.state.lock();
 
-        let gap = state.rate.interval.unwrap_or_default().saturating_mul(self.request.cost);
+        // An attempt that the limiter will deny must not delay the following ones by its cost.
+        let cost = if state.rate.never_allows(self.request.cost) { 0 } else { self.request.cost };
+        let gap = state.rate.interval.unwrap_or_default().saturating_mul(cost);
         state.pause.try_start(now, gap)
     }
 

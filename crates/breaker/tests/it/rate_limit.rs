@@ -212,6 +212,18 @@ async fn a_call_without_a_chance_fails_immediately_even_behind_others() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_call_without_a_chance_delays_no_other_after_a_pause() {
+    let policy = limited("10/s").build().unwrap();
+    let start = Instant::now();
+    refused(&policy, SECOND).await;
+    sleep(SECOND).await;
+
+    let error = sent_at(&policy.with_cost(1_000), start).await.unwrap_err();
+    assert!(is_rate_limited(&error));
+    assert_eq!(sent_at(&policy, start).await, Ok(1_000));
+}
+
+#[tokio::test(start_paused = true)]
 async fn max_wait_bounds_the_wait() {
     for (max_wait, served) in [(0, 1), (250, 3)] {
         let policy = limited("10/s burst 1").rate_limit_max_wait(max_wait * MS).build().unwrap();
