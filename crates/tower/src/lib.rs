@@ -85,8 +85,8 @@
 //!
 //! * **Share limits between processes.** For that, pass the `SharedLimiter` of `voussoir::redis` to
 //!   [`RateLimitLayer`].
-//! * **Delay outgoing requests to stay below a limit.** Wait for
-//!   [`until_ready`](voussoir_ratelimit::RateLimiter::until_ready) before you send them.
+//! * **Find out the rate limit of a server.** To stay below it, give the policy of your [`PolicyLayer`] a
+//!   [`rate_limit`](voussoir_breaker::PolicyBuilder::rate_limit).
 //! * **Tracing, compression, CORS, and body limits.** `tower-http` has layers for these.
 //!
 //! # Features

@@ -88,7 +88,8 @@ use crate::service::Layered;
 ///
 /// Clients do not report redirects. The layer infers them from the way in which reqwest 0.13 and tower-http's
 /// `FollowRedirect` start their next request, and from a request body that was read before a connection failed. If you
-/// follow redirects in any other way, do that outside of this layer.
+/// follow redirects in any other way, do that outside of this layer. The same applies to middleware that sends the request
+/// from another task, because it hides the redirects of the client.
 ///
 /// A retry waits for as long as the server [asks](Classify::retry_after), plus the backoff. If that would pass the
 /// `timeout` of the policy, the response is the result.
@@ -124,7 +125,8 @@ use crate::service::Layered;
 /// ```
 ///
 /// * Middleware that you add after the layer runs for each attempt.
-/// * A body in memory can be repeated whatever its size. `replay_up_to` applies to streams.
+/// * A body in memory can be repeated whatever its size. `replay_up_to` applies to streams. But only a stream restarts
+///   the `attempt_timeout` while it is sent, so send large uploads as streams.
 /// * The errors of reqwest and of other middleware are returned as they are. A timeout or a rejection by the policy is an
 ///   `Error::Middleware`, which you can downcast to a [`RequestError`].
 /// * To pass a [`Deadline`](voussoir_breaker::Deadline), use `with_extension`.
