@@ -46,6 +46,11 @@ use crate::error::{AttemptError, CallError, ErrorClass};
 ///
 /// All parts of the policy apply, except for hedging. The timeout begins with the first attempt. After the call has
 /// ended, another attempt begins a new call.
+///
+/// # Cancel safety
+///
+/// If you drop the future of an attempt, as `select!` does, drop the loop, too. The loop does not count that attempt, so
+/// the next one would repeat the work, even if it is not idempotent.
 #[must_use = "a retry loop does nothing until you call `attempt`"]
 pub struct RetryLoop<E> {
     policy: Policy,
