@@ -71,7 +71,8 @@ impl ManualClock {
     /// thread is still running, so use a runtime with one thread if you assert exact times.
     ///
     /// Timeouts do not advance it. So unlike tokio's paused time, it lets a call wait for real I/O without timing out.
-    /// To cause a timeout, let the work sleep on this clock, or call [`advance`](Self::advance).
+    /// That holds only while no other task sleeps on this clock: the retry delay or the rate limit of a concurrent call
+    /// advances it for all. To cause a timeout, let the work sleep on this clock, or call [`advance`](Self::advance).
     ///
     /// ```
     /// use std::time::Duration;
