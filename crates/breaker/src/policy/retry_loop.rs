@@ -5,14 +5,16 @@
 
 use std::fmt;
 use std::ops::ControlFlow::{Break, Continue};
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use voussoir_core::Nanos;
 
 use super::Policy;
-use super::attempt::{Call, Mode};
+use super::attempt::{Call, Failure, Mode};
 use super::call::Progress;
 use super::caller::{Attempt, Closures};
+use crate::deadline::DeadlineExceeded;
 use crate::error::{AttemptError, CallError, ErrorClass};
 
 /// One call through a [`Policy`], whose attempts you make in a loop. [`Policy::retry_loop`] creates it.
@@ -49,8 +51,8 @@ use crate::error::{AttemptError, CallError, ErrorClass};
 ///
 /// # Cancel safety
 ///
-/// If you drop the future of an attempt, as `select!` does, drop the loop, too. The loop does not count that attempt, so
-/// the next one would repeat the work, even if it is not idempotent.
+/// You may drop the future of an attempt, as `select!` does. If its work had begun, the attempt counts as timed out. So
+/// the work runs again only if it is idempotent and attempts are left.
 #[must_use = "a retry loop does nothing until you call `attempt`"]
 pub struct RetryLoop<E> {
     policy: Policy,
@@ -104,15 +106,25 @@ impl<E> RetryLoop<E> {
             progress: Progress::new(),
         });
 
-        // Even a delay of zero lets other tasks run between the attempts.
-        if running.progress.round.number > 1 {
-            clock.sleep(running.next_attempt.saturating_duration_since(now)).await;
-            now = clock.now();
-        }
-
         let caller = Closures::new(classify, notify);
         let call = Call::since(running.start, &self.policy, Mode::Async, &caller);
-        let result = call.attempt(&running.progress.round, false, now, work).await;
+        let round = &running.progress.round;
+
+        let result = if round.is_sent.load(Relaxed) {
+            // The future of this attempt was dropped while its work ran.
+            Err(Failure {
+                cause: DeadlineExceeded.into(),
+                class: ErrorClass::TimedOut,
+                is_real: true,
+            })
+        } else {
+            // Even a delay of zero lets other tasks run between the attempts.
+            if round.number > 1 {
+                clock.sleep(running.next_attempt.saturating_duration_since(now)).await;
+                now = clock.now();
+            }
+            call.attempt(round, false, now, work).await
+        };
 
         match call.conclude(&mut running.progress, now, result) {
             Continue(delay) => {

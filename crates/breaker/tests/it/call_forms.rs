@@ -92,6 +92,30 @@ async fn a_retry_loop_keeps_its_delay_if_the_wait_is_canceled() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_retry_loop_counts_the_attempts_that_were_canceled() {
+    let cases = [
+        (Retry::new(MS), 1, StopReason::NotIdempotent),
+        (Retry::new(MS).idempotent(), 3, StopReason::MaxAttempts),
+    ];
+    for (retry, expected_runs, stop) in cases {
+        let mut call = Policy::builder().retry(retry).build().unwrap().retry_loop();
+        let mut runs = 0;
+
+        let result = loop {
+            let attempt = call.attempt(|_| {
+                runs += 1;
+                pending::<Result<(), ()>>()
+            });
+            if let Ok(Some(result)) = tokio::time::timeout(100 * MS, attempt).await {
+                break result;
+            }
+        };
+
+        assert_eq!((runs, result.unwrap_err().stop), (expected_runs, stop));
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_future_that_exists_once_runs_once_behind_all_parts() {
     let task = tokio::spawn(async {
         let path = String::from("/");
