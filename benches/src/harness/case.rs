@@ -115,30 +115,35 @@ impl Timed {
     }
 
     /// Expects every operation to answer "no".
+    #[must_use]
     pub fn denied(mut self) -> Self {
         self.answer = false;
         self
     }
 
     /// Runs the case with one thread only.
+    #[must_use]
     pub fn single(mut self) -> Self {
         self.threads = &[1];
         self
     }
 
     /// Shows `floor` beside the rows.
+    #[must_use]
     pub fn floor(mut self, floor: Floor) -> Self {
         self.floor = Some(floor);
         self
     }
 
     /// Adds a row for the allocations of an operation.
+    #[must_use]
     pub fn allocations(mut self) -> Self {
         self.allocations = true;
         self
     }
 
     /// Sets the minimum length of a round, for operations that depend on steps of the clock.
+    #[must_use]
     pub fn min_length(mut self, length: Duration) -> Self {
         self.min_length = length;
         self

@@ -45,18 +45,21 @@ impl<T> Backend<T> {
 
     /// Sets the share of calls in relation to the other backends. A backend with weight 0 gets no new
     /// calls, whatever the algorithm.
+    #[must_use]
     pub fn with_weight(self, weight: u32) -> Self {
         Self { weight, ..self }
     }
 
     /// Sets the priority. 0 is the highest: backends with a higher number only get calls if those with
     /// a lower number are not available, or if most calls [fail on all backends](crate::EjectionPolicy).
+    #[must_use]
     pub fn with_priority(self, priority: u8) -> Self {
         Self { priority, ..self }
     }
 
     /// Sets the zone. Among backends of the same priority, those in the [caller's zone](crate::BalancerBuilder::zone)
     /// are preferred.
+    #[must_use]
     pub fn with_zone(self, zone: impl Into<Arc<str>>) -> Self {
         Self { zone: Some(zone.into()), ..self }
     }

@@ -92,12 +92,14 @@ impl Nanos {
 
     /// Returns the time `later` after this one, at most [`Nanos::MAX`].
     #[inline]
+    #[must_use]
     pub const fn saturating_add(self, later: Duration) -> Self {
         Self(self.0.saturating_add(Self::from_duration(later).0))
     }
 
     /// Returns the time `earlier` before this one, at least [`Nanos::ZERO`].
     #[inline]
+    #[must_use]
     pub const fn saturating_sub(self, earlier: Duration) -> Self {
         Self(self.0.saturating_sub(Self::from_duration(earlier).0))
     }

@@ -36,6 +36,7 @@ impl TokenBucket {
 
     /// Sets how many tokens the bucket holds, which is the largest burst. By default, it holds the
     /// tokens of one period.
+    #[must_use]
     pub const fn burst(self, burst: u32) -> Self {
         Self(Gcra { burst, ..self.0 })
     }
@@ -47,6 +48,7 @@ impl TokenBucket {
 
     /// Sets how far [`force_consume`](crate::RateLimiter::force_consume) can overdraw the bucket, 0
     /// tokens by default. No request is allowed until the debt is paid.
+    #[must_use]
     pub const fn debt(self, debt: u32) -> Self {
         Self(Gcra { debt, ..self.0 })
     }
@@ -109,11 +111,13 @@ impl LeakyBucket {
     }
 
     /// Allows up to `burst` requests at once, without delaying any. It replaces a queue.
+    #[must_use]
     pub const fn burst(self, burst: u32) -> Self {
         Self(Gcra { burst, is_queue: false, ..self.0 })
     }
 
     /// Allows up to `queue` requests before their turn, and delays them until then. It replaces a burst.
+    #[must_use]
     pub const fn queue(self, queue: u32) -> Self {
         // One more than can wait: the request whose turn it is.
         Self(Gcra { burst: queue.saturating_add(1), is_queue: queue > 0, ..self.0 })

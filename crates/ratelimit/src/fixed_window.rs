@@ -64,16 +64,19 @@ impl FixedWindow {
     /// Lets clients save up unused requests, up to `burst`. Each new window then adds `limit` requests.
     ///
     /// It has no effect on anchored windows, or if `burst` is below the limit.
+    #[must_use]
     pub const fn burst(self, burst: u32) -> Self {
         if self.start.is_some() && burst >= self.rate.count { Self { burst, ..self } } else { self }
     }
 
     /// Moves the windows so that they begin `start` after midnight UTC.
+    #[must_use]
     pub const fn starting_at(self, start: Duration) -> Self {
         Self { start: Some((start.as_nanos() % self.rate.period as u128) as u64), ..self }
     }
 
     /// Begins each window with the first request after the last window ended.
+    #[must_use]
     pub const fn anchored(self) -> Self {
         Self { start: None, burst: self.rate.count, ..self }
     }

@@ -63,6 +63,7 @@ impl Plan {
     }
 
     /// Adds a limit that must also allow each request.
+    #[must_use]
     pub fn and(self, limit: impl Into<Limit>) -> Self {
         let mut plan = self.to_named_limits();
         plan.limits.push(limit.into());

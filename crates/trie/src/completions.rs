@@ -69,6 +69,7 @@ impl<'a, W: Weight> Completions<'a, W> {
 
     /// Tolerates typing errors. Call it before taking any hits; later calls have no effect.
     #[inline]
+    #[must_use]
     pub fn fuzzy(mut self, fuzzy: Fuzzy) -> Self {
         if !self.started && fuzzy != self.fuzzy {
             self.fuzzy = fuzzy;

@@ -70,12 +70,14 @@ impl Fuzzy {
     ///
     /// With 1, a search takes about a third of the time, and misses the 2% of misspellings that
     /// start with a wrong letter.
+    #[must_use]
     pub const fn first_letters(mut self, characters: u8) -> Self {
         self.first_letters = characters;
         self
     }
 
     /// Sorts the hits by weight alone, whatever their number of errors.
+    #[must_use]
     pub const fn by_weight(mut self) -> Self {
         self.by_weight = true;
         self

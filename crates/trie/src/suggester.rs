@@ -68,6 +68,7 @@ impl<B: AsRef<[u8]>, W: Weight> Suggester<B, W> {
     }
 
     /// Sets how many typing errors completions tolerate; none by default. Earlier clones keep their setting.
+    #[must_use]
     pub fn fuzzy(mut self, fuzzy: Fuzzy) -> Self {
         self.fuzzy = fuzzy;
         self

@@ -33,6 +33,7 @@ impl Page {
     }
 
     /// Adds tags to `<head>`, such as `<link rel="search" …>`.
+    #[must_use]
     pub fn with_head(self, tags: &str) -> Self {
         let page = String::from_utf8_lossy(&self.0);
         Self(page.replacen("</head>", &format!("{tags}</head>"), 1).into())

@@ -179,6 +179,7 @@ impl Running {
 
     /// Runs `task` when the system stops, after the last request, for example to write changes that
     /// are still in memory.
+    #[must_use]
     pub fn at_stop(mut self, task: impl Future<Output = ()> + Send + 'static) -> Self {
         self.last.push(Box::pin(task));
         self
@@ -191,6 +192,7 @@ impl Running {
     }
 
     /// Lets [`main`](crate::main) call `reload` after SIGHUP, instead of stopping the system.
+    #[must_use]
     pub fn at_hangup(self, reload: impl Fn() + Send + 'static) -> Self {
         Self { reload: Some(Box::new(reload)), ..self }
     }

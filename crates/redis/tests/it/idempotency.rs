@@ -129,10 +129,10 @@ async fn a_new_key_fits_after_the_wait_that_a_full_share_names() {
 }
 
 /// Claims the key `k` in a process that dies immediately afterwards.
-fn claim_and_die(url: String) {
+fn claim_and_die(url: &str) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let granted = runtime.block_on(async {
-        let redis = Redis::connect(&url).await.unwrap().with_timeout(Duration::from_secs(10));
+        let redis = Redis::connect(url).await.unwrap().with_timeout(Duration::from_secs(10));
         let table = SharedIdempotencyTable::new(&redis, "test", 2);
         claim(&table.with_lease(Duration::from_millis(200)).unwrap(), "k").await
     });
@@ -144,7 +144,7 @@ fn claim_and_die(url: String) {
 async fn the_key_of_a_dead_process_is_granted_again_only_on_request() {
     let Some(server) = Server::start(&[]) else { return };
     let url = server.url();
-    tokio::task::spawn_blocking(|| claim_and_die(url)).await.unwrap();
+    tokio::task::spawn_blocking(move || claim_and_die(&url)).await.unwrap();
 
     let table = table(&server, 3600).await;
     assert!(matches!(claim(&table, "k").await, Claim::Abandoned));

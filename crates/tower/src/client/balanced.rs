@@ -119,6 +119,7 @@ impl<S: Send + Sync + 'static> Balanced<S> {
     }
 
     /// Sets which responses and errors count as failures of a backend.
+    #[must_use]
     pub fn classify(self, classifier: impl Classify) -> Self {
         Self { classifier: Arc::new(classifier), ..self }
     }
@@ -127,6 +128,7 @@ impl<S: Send + Sync + 'static> Balanced<S> {
     ///
     /// The last argument contains the ids of the backends that earlier attempts of the request have used. Avoid
     /// them: after a refusal, the policy expects that the next attempt goes to another backend.
+    #[must_use]
     pub fn pick_by(
         self,
         pick: impl Fn(&Balancer<S>, &Parts, &[String]) -> Result<Pick<S>, NoBackend>

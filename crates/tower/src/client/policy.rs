@@ -229,11 +229,13 @@ impl PolicyLayer {
     }
 
     /// Sets which responses and errors are failures.
+    #[must_use]
     pub fn classify(self, classifier: impl Classify) -> Self {
         self.set(|options| options.classifier = Arc::new(classifier))
     }
 
     /// Sets which requests may be processed twice.
+    #[must_use]
     pub fn idempotent(self, idempotent: impl Fn(&Parts) -> bool + Send + Sync + 'static) -> Self {
         self.set(|options| options.idempotent = Arc::new(idempotent))
     }
@@ -243,6 +245,7 @@ impl PolicyLayer {
     ///
     /// Hedging a write is dangerous even if the write is idempotent: the attempt that loses can arrive after your next
     /// write, and undo it. A request with an `Idempotency-Key` is never hedged.
+    #[must_use]
     pub fn hedge_if(self, hedge_if: impl Fn(&Parts) -> bool + Send + Sync + 'static) -> Self {
         self.set(|options| options.hedge_if = Arc::new(hedge_if))
     }
@@ -257,11 +260,13 @@ impl PolicyLayer {
     /// Event streams (`text/event-stream`), gRPC responses, and upgrades have no timeout, because they may be silent for
     /// any time. Give a gRPC call a deadline instead.
     #[doc(alias("read_timeout", "idle_timeout"))]
+    #[must_use]
     pub fn body_timeout(self, timeout: Duration) -> Self {
         self.set(|options| options.body_timeout = Some(timeout))
     }
 
     /// Turns off the [`body_timeout`](Self::body_timeout), for streams of other types, such as the watches of Kubernetes.
+    #[must_use]
     pub fn no_body_timeout(self) -> Self {
         self.set(|options| options.body_timeout = None)
     }
@@ -269,6 +274,7 @@ impl PolicyLayer {
     /// Sets how many bytes of memory a request may use to keep its body for other attempts, 64 KiB by default.
     ///
     /// The data is copied to one buffer, so the limit holds however the body is split into frames. Trailers count, too.
+    #[must_use]
     pub fn replay_up_to(self, bytes: usize) -> Self {
         self.set(|options| options.replay_up_to = bytes)
     }
@@ -277,6 +283,7 @@ impl PolicyLayer {
     /// [rate limit](voussoir_breaker::PolicyBuilder::rate_limit) of its policy, 1 by default.
     ///
     /// `cost` can read a header, or an extension that you have added to the request.
+    #[must_use]
     pub fn cost(self, cost: impl Fn(&Parts) -> u32 + Send + Sync + 'static) -> Self {
         let policy_for = self.policy_for;
         let with_cost = move |request: &Parts| policy_for(request).with_cost(cost(request));
@@ -287,6 +294,7 @@ impl PolicyLayer {
     /// [`TimeoutLayer::header`](crate::TimeoutLayer::header).
     ///
     /// A request with a body gets only the time until its own deadline, if it has one.
+    #[must_use]
     pub fn timeout_header(self, name: HeaderName) -> Self {
         self.set(|options| options.timeout_header = Some(name))
     }

@@ -112,6 +112,7 @@ impl CacheLayer {
     ///
     /// The directive `stale-while-revalidate` of a response takes precedence. Responses with `must-revalidate` or
     /// `s-maxage` are never served after their time.
+    #[must_use]
     pub fn stale_while_revalidate(mut self, grace: Duration) -> Self {
         self.grace.while_revalidate = grace;
         self
@@ -122,12 +123,14 @@ impl CacheLayer {
     ///
     /// The directive `stale-if-error` of a response takes precedence, and the exceptions of
     /// [`stale_while_revalidate`](Self::stale_while_revalidate) apply.
+    #[must_use]
     pub fn stale_if_error(mut self, grace: Duration) -> Self {
         self.grace.if_error = grace;
         self
     }
 
     /// Sets the clock by which responses age. With [`Clock::wall`], they also age while the machine is suspended.
+    #[must_use]
     pub fn clock(self, clock: impl Into<Clock>) -> Self {
         Self { clock: clock.into(), ..self }
     }

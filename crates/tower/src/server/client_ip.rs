@@ -91,6 +91,7 @@ impl ClientSource {
     }
 
     /// Reads the header `Forwarded` (RFC 7239) instead of `X-Forwarded-For`.
+    #[must_use]
     pub fn forwarded(self) -> Self {
         Self { header: ProxyHeader::Forwarded, ..self }
     }

@@ -173,6 +173,7 @@ impl RateLimitLayer {
 
     /// Sets how to find the name of a request's [`Plan`]. Requests without a known plan get the first one. Rules use
     /// an [`attribute`](Self::attribute) instead.
+    #[must_use]
     pub fn plan(self, plan: impl Fn(&Parts) -> Option<&str> + Send + Sync + 'static) -> Self {
         self.set(|options| options.plan = Some(Arc::new(plan)))
     }
@@ -200,11 +201,13 @@ impl RateLimitLayer {
     /// let limits = RateLimitLayer::by_key(limiter, |request| Some(customer(request)?.name.as_str().into()))
     ///     .limit(|request| customer(request)?.quota);
     /// ```
+    #[must_use]
     pub fn limit(self, limit: impl Fn(&Parts) -> Option<Limit> + Send + Sync + 'static) -> Self {
         self.set(|options| options.limit = Some(Arc::new(limit)))
     }
 
     /// Finds clients behind proxies that you trust.
+    #[must_use]
     pub fn clients(self, clients: ClientSource) -> Self {
         self.set(|options| options.clients = clients)
     }
@@ -225,17 +228,20 @@ impl RateLimitLayer {
     /// });
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
+    #[must_use]
     pub fn peer(self, peer: impl Fn(&Parts) -> Option<IpAddr> + Send + Sync + 'static) -> Self {
         self.set(|options| options.peer = Arc::new(peer))
     }
 
     /// Sets the cost of a request, 1 by default.
+    #[must_use]
     pub fn cost(self, cost: impl Fn(&Parts) -> u32 + Send + Sync + 'static) -> Self {
         self.set(|options| options.cost = Some(Arc::new(cost)))
     }
 
     /// Lets rules use an attribute of the request, for example the plan of an authenticated
     /// customer.
+    #[must_use]
     pub fn attribute(
         self,
         name: impl Into<Box<str>>,
@@ -249,11 +255,13 @@ impl RateLimitLayer {
     ///
     /// If several layers limit a request, the headers describe the limit that refused it. If none did, they describe the
     /// limit with the fewest remaining requests.
+    #[must_use]
     pub fn headers(self, headers: HeaderStyle) -> Self {
         self.set(|options| options.headers = headers)
     }
 
     /// Lets all requests pass, to try out a limit. The limiter still notifies its observer.
+    #[must_use]
     pub fn shadow(self) -> Self {
         self.set(|options| options.shadow = true)
     }

@@ -61,11 +61,13 @@ impl TimeoutLayer {
 
     /// Reads the time that a client waits from a header with a number of milliseconds, such as
     /// Envoy's `x-envoy-expected-rq-timeout-ms`.
+    #[must_use]
     pub fn header(self, name: HeaderName) -> Self {
         Self { header: Some(name), ..self }
     }
 
     /// Sets the clock of the timeout and the [`Deadline`], [`Clock::system`] by default.
+    #[must_use]
     pub fn clock(self, clock: impl Into<Clock>) -> Self {
         Self { clock: clock.into(), ..self }
     }

@@ -68,23 +68,27 @@ impl Rule {
     /// Applies the rule only to this method. If you call it several times, all these methods share the limit.
     ///
     /// `GET` includes `HEAD`, because most servers answer both with the same handler.
+    #[must_use]
     pub fn method(mut self, method: impl Into<String>) -> Self {
         self.methods.push(method.into());
         self
     }
 
     /// Applies the rule only to these paths, in [all their spellings](PathPattern#spellings).
+    #[must_use]
     pub fn path(self, path: PathPattern) -> Self {
         Self { path: Some(path), ..self }
     }
 
     /// Applies the rule only to requests with this header. You can call it several times.
+    #[must_use]
     pub fn header(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
         self.headers.insert(name.into(), value.into());
         self
     }
 
     /// Applies the rule only to requests with this attribute. You can call it several times.
+    #[must_use]
     pub fn attribute(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
         self.attributes.insert(name.into(), value.into());
         self
@@ -92,16 +96,19 @@ impl Rule {
 
     /// Answers requests without the key with status 401. By default, they share one limit, so that clients cannot
     /// evade the limit by leaving out a header.
+    #[must_use]
     pub fn refuse_without_key(self) -> Self {
         Self { missing: MissingKey::Refuse, ..self }
     }
 
     /// Applies the rule only to requests that have the key.
+    #[must_use]
     pub fn skip_without_key(self) -> Self {
         Self { missing: MissingKey::Skip, ..self }
     }
 
     /// Sets whether the rule only reports denials, without denying requests.
+    #[must_use]
     pub fn shadow(self, shadow: bool) -> Self {
         Self { shadow, ..self }
     }

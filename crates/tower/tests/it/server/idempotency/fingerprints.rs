@@ -125,7 +125,7 @@ proptest! {
     fn a_form_is_a_repeat_exactly_if_its_fields_are_the_same(first in fields(), other in fields(), seed: u64) {
         let mut random = Random::seeded(seed);
         let mut reversed = first.clone();
-        reversed.values_mut().for_each(|values| values.reverse());
+        for values in reversed.values_mut() { values.reverse(); }
 
         for encode in [form, multipart] {
             for second in [&first, &reversed, &other] {

@@ -83,8 +83,8 @@ fn payments(scene: &Scene, charges: Arc<AtomicU32>, bulkhead: Bulkhead) -> Route
         let (time, status) = match limit {
             Limit::Policy(time, status) => {
                 let policy = Policy::builder().timeout(time).attempt_timeout(time).build().unwrap();
-                let charged = policy.call_once_async(charge.map(Ok::<(), Infallible>)).await;
-                return charged.map_or(status, |()| StatusCode::OK);
+                let result = policy.call_once_async(charge.map(Ok::<(), Infallible>)).await;
+                return result.map_or(status, |()| StatusCode::OK);
             }
             Limit::Deadline(status) => {
                 (deadline.remaining().saturating_sub(Duration::from_millis(2)), status)
@@ -92,8 +92,8 @@ fn payments(scene: &Scene, charges: Arc<AtomicU32>, bulkhead: Bulkhead) -> Route
             Limit::Own(time) => (time, StatusCode::GATEWAY_TIMEOUT),
             Limit::None | Limit::Layer(_) => (Duration::MAX, StatusCode::OK),
         };
-        let charged = timeout(time, charge).await;
-        charged.map_or(status, |()| StatusCode::OK)
+        let result = timeout(time, charge).await;
+        result.map_or(status, |()| StatusCode::OK)
     };
 
     let mut app = Router::new().route("/200", any(pay));
