@@ -61,6 +61,9 @@ pub(super) type RuleAndKey = (usize, String);
 /// * No spelling of a path, such as `/LOGIN` or `/%2Flogin`, evades a rule. If servers can read a request in
 ///   [several ways](crate::PathPattern#spellings), it must pass the rules of each reading. This includes a repeated
 ///   header, of which some servers read the first line and some the last.
+/// * Rules find the readings of a path before they count the request, which is costly for a crafted path. No rule counts
+///   a request that gets status 400 for too many readings. To limit this work, put a
+///   [`RateLimitLayer::new`](crate::RateLimitLayer::new) in front of the rules.
 /// * Rules believe what the request says. If you limit by an API key that nobody has checked, a
 ///   client gets a new limit with every key it invents.
 /// * If your server lets a header or a form field override the method, write its rules without methods.
