@@ -143,6 +143,9 @@ impl Bulkhead {
     /// Priorities are strict: as long as higher ones fill the bulkhead, lower ones starve. So do not let clients
     /// choose their priority.
     ///
+    /// A key has one share for all priorities. If its background calls have used it up, its urgent call waits even
+    /// though permits are free. To avoid that, give the background calls another key.
+    ///
     /// ```
     /// # mod voussoir { pub mod breaker { pub use voussoir_breaker::*; } }
     /// use voussoir::breaker::Bulkhead;
