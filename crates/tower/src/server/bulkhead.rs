@@ -108,6 +108,9 @@ impl BulkheadLayer {
     /// Sets how to find the [priority](Bulkhead::with_priority) of a request. 0 is the highest.
     ///
     /// Priorities order the requests that wait, so the bulkhead needs a queue.
+    ///
+    /// Priorities go before fairness: one client that floods a path of high priority pushes all requests of lower
+    /// priorities out of the queue. So give such a path a rate limit for each client.
     #[must_use]
     pub fn priority(self, priority: impl Fn(&Parts) -> u8 + Send + Sync + 'static) -> Self {
         Self { priority: Some(Arc::new(priority)), ..self }
