@@ -135,7 +135,8 @@ impl RateLimiter {
     /// nothing was taken. If a future is first in line but nobody polls it for 10 ms, the others can pass it.
     /// [`check`](Self::check) does not wait in line, so it can pass the waiting callers.
     ///
-    /// With a limit of 0, it waits for [`reconfigure`](Self::reconfigure). To set a deadline, use
+    /// With a limit of 0, it waits for [`reconfigure`](Self::reconfigure). With a [custom limit](Key::with_limit) of 0,
+    /// it waits forever. To get an error instead, or to set a deadline, use
     /// [`until_ready_within`](Self::until_ready_within).
     ///
     /// ```
