@@ -70,7 +70,8 @@
 //!
 //! # How can an id repeat?
 //!
-//! Only two generators with the same worker id can make the same id. A [`WorkerLease`] prevents all of these cases:
+//! Only two generators with the same worker id can make the same id. A [`WorkerLease`] prevents all of these cases,
+//! if each generator has a lease of its own. Two generators that are built from one lease make the same ids.
 //!
 //! | Cause | Without a lease |
 //! |---|---|
