@@ -124,6 +124,10 @@ impl<B: AsRef<[u8]>, W: Weight> Suggester<B, W> {
     /// The update is atomic, but no lock is held while `change` runs. If another writer changes the string
     /// in the meantime, `change` runs again with the new weight.
     ///
+    /// `change` sees only the current strings, but its result also replaces the weight in an index that is
+    /// [being built](Self::checkpoint). So `|old| old.map(…)` **removes a string that only the new index has**.
+    /// To add to a weight, use [`increase`](Self::increase).
+    ///
     /// # Errors
     ///
     /// Returns the errors of [`upsert`](Self::upsert).
