@@ -125,7 +125,7 @@ impl<B: AsRef<[u8]>, W: Weight> Suggester<B, W> {
     /// in the meantime, `change` runs again with the new weight.
     ///
     /// `change` sees only the current strings, but its result also replaces the weight in an index that is
-    /// [being built](Self::checkpoint). So `|old| old.map(…)` **removes a string that only the new index has**.
+    /// [being built](Self::checkpoint). If it returns `None` for a string that is not there, neither index changes.
     /// To add to a weight, use [`increase`](Self::increase).
     ///
     /// # Errors
@@ -184,6 +184,10 @@ impl<B: AsRef<[u8]>, W: Weight> Suggester<B, W> {
         loop {
             let seen = self.shared.state.load().get(&key);
             let change = decide(seen);
+            // `|old| old.map(…)` must not remove a string that only the next index has.
+            if seen.is_none() && matches!(change, Change::Replace(None)) {
+                return Ok(None);
+            }
 
             let mut journals = self.shared.journals.lock();
             if self.shared.state.load().get(&key) == seen {

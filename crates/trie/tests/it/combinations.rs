@@ -251,6 +251,9 @@ impl<'c, S: Score> Run<'c, S> {
             }
             Change::Update(number) => {
                 suggest.update(text, |_| number.map(|number| S::draw(number).1)).unwrap();
+                if number.is_none() && !was_there {
+                    return;
+                }
                 number.map_or(Logged::Remove, |number| Logged::Set(S::draw(number).0, None))
             }
             Change::UpdateWithPayload(number, payload) => {
