@@ -176,9 +176,8 @@ impl Scene {
     ) -> Verdict {
         let mut violations = Vec::from_iter(audit.err());
 
-        let wait = |it: &CallRecord| {
-            (it.end - it.start).saturating_sub(stalls.of_runtime(it.start, it.end))
-        };
+        let wait =
+            |it: &CallRecord| (it.end - it.start).saturating_sub(stalls.between(it.start, it.end));
         let longest = records.iter().map(wait).max().unwrap_or_default();
         if longest > cell.kind.deadline + SLACK {
             violations.push(format!("a call waited for {longest:?}"));

@@ -1,10 +1,11 @@
 //! An operator sees that Redis is unavailable, why, and that it is back.
 
 use std::io;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
-use tracing::subscriber::DefaultGuard;
+use tracing::Dispatch;
+use tracing::subscriber::{DefaultGuard, NoSubscriber};
 use voussoir_redis::Redis;
 
 use crate::server::Server;
@@ -16,6 +17,10 @@ struct Log(Mutex<Vec<u8>>);
 
 impl Log {
     fn start() -> (Arc<Self>, DefaultGuard) {
+        // With only one dispatcher, `tracing` turns a line off for good if another thread reaches it first.
+        static SECOND: OnceLock<Dispatch> = OnceLock::new();
+        SECOND.get_or_init(|| Dispatch::new(NoSubscriber::new()));
+
         let log = Arc::new(Self::default());
         let subscriber =
             tracing_subscriber::fmt().with_ansi(false).with_writer(log.clone()).finish();

@@ -56,9 +56,10 @@ impl Stalls {
         }
     }
 
-    /// Returns how long the runtime was stalled between two times.
-    pub(super) fn of_runtime(&self, start: Instant, end: Instant) -> Duration {
-        overlap(&self.runtime, start, end)
+    /// Returns how long the runtime and the servers were stalled between two times. A call may wait behind others while
+    /// a slow server keeps answering. A server that the fault itself stops is not watched yet.
+    pub(super) fn between(&self, start: Instant, end: Instant) -> Duration {
+        overlap(&self.runtime, start, end) + overlap(&self.servers, start, end)
     }
 
     /// Returns whether a stall may be the reason why a call has failed.
