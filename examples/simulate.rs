@@ -38,13 +38,13 @@ const CHECKED_SEEDS: Range<u64> = 0..300;
 const KNOWN_SEEDS: &[(u64, &str)] = &[
     (
         44,
-        "A spike and a noisy neighbor together exceed the rate limit. The neighbor's calls wait patiently and fill the \
-         line of the policy, while good callers cancel after 800 ms. The client has no keys and no `rate_limit_max_wait`.",
+        "A spike and a noisy neighbor together exceed the rate limit for minutes, and good callers cancel after 800 ms. \
+         The client waits for tokens, while the baseline is refused immediately. Keys for the callers hardly help.",
     ),
     (
         88,
-        "A noisy neighbor sends eight times the rate limit. As in seed 44, its calls fill the line of the policy, which \
-         stays too long for the good callers until 20 s after the trouble.",
+        "Half of the servers answer 429 with `Retry-After`, and a noisy neighbor sends eight times the rate limit. Good \
+         callers cancel after 800 ms, and all of them fail until 20 s after the trouble. Keys for the callers hardly help.",
     ),
     (
         136,

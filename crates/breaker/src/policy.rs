@@ -85,6 +85,9 @@ pub struct Policy {
     cost: u32,
     #[cfg(feature = "ratelimit")]
     priority: u8,
+    /// The hash of the key under which calls wait for the rate limit.
+    #[cfg(feature = "ratelimit")]
+    client: Option<u64>,
 }
 
 impl Policy {
@@ -257,9 +260,10 @@ impl Policy {
         }
     }
 
-    /// Returns the same policy for the calls of one client, which gets a [fair share](Bulkhead#fairness) of the bulkhead.
+    /// Returns the same policy for the calls of one client, which gets a [fair share](Bulkhead#fairness) of the bulkhead
+    /// and of the rate limit.
     ///
-    /// All keys share the other parts. So without a bulkhead, the key has no effect.
+    /// All keys share the other parts. So without these two, the key has no effect.
     ///
     /// ```
     /// # mod voussoir { pub mod breaker { pub use voussoir_breaker::*; } }
@@ -274,7 +278,12 @@ impl Policy {
     #[must_use]
     pub fn for_key(&self, key: &(impl Hash + ?Sized)) -> Self {
         let callers_bulkhead = self.bulkhead().map(|bulkhead| bulkhead.for_key(key));
-        Self { callers_bulkhead, ..self.clone() }
+        Self {
+            callers_bulkhead,
+            #[cfg(feature = "ratelimit")]
+            client: self.parts.throttle.as_ref().map(|throttle| throttle.client(key)),
+            ..self.clone()
+        }
     }
 
     /// Returns the same policy for calls that wait for the bulkhead and the rate limit with this
@@ -312,6 +321,8 @@ impl Policy {
             cost: 1,
             #[cfg(feature = "ratelimit")]
             priority: 0,
+            #[cfg(feature = "ratelimit")]
+            client: None,
         }
     }
 

@@ -8,6 +8,7 @@ pub(crate) mod source;
 
 use std::fmt;
 use std::future::poll_fn;
+use std::hash::{BuildHasher, Hash, RandomState};
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Poll, Waker};
@@ -35,6 +36,7 @@ const MIN_TIME_FOR_ATTEMPT: Duration = Duration::from_millis(10);
 pub(crate) struct Throttle {
     limiter: Arc<dyn RateLimit>,
     key: String,
+    client_hasher: RandomState,
     max_wait: Duration,
     clock: Clock,
     observer: Observer,
@@ -64,6 +66,8 @@ struct Rate {
 #[derive(Clone, Copy)]
 pub(crate) struct Request {
     pub(crate) cost: u32,
+    /// The hash of the client's key.
+    pub(crate) client: Option<u64>,
     pub(crate) priority: u8,
     pub(crate) kind: RequestKind,
     pub(crate) is_thread: bool,
@@ -122,6 +126,10 @@ impl Throttle {
             let time = end.saturating_duration_since(now);
             BreakerEvent::Paused { time }.send_to(&self.observer);
         }
+    }
+
+    pub(crate) fn client(&self, key: &(impl Hash + ?Sized)) -> u64 {
+        self.client_hasher.hash_one(key)
     }
 
     pub(crate) fn is_paused(&self) -> bool {
@@ -211,8 +219,7 @@ impl<'a> LineEntry<'a> {
     fn new(throttle: &'a Throttle, request: Request) -> Self {
         let arrival = throttle.clock.now();
         let mut state = throttle.state.lock();
-        let position =
-            state.line.next_position(request.priority, request.kind == RequestKind::Retry);
+        let position = state.line.join(&request);
 
         // In an overload, each call would otherwise reach the front at its last moment, and all would time out.
         let needed = state.peak_latency.saturating_mul(2).saturating_add(MIN_TIME_FOR_ATTEMPT);
@@ -250,6 +257,7 @@ impl<'a> LineEntry<'a> {
             throttle.ask_limiter(*request, max_wait).await?;
             // Tokens that arrive during a pause are given up. If they were used later, the rate could exceed the limit.
             if !throttle.is_paused() {
+                throttle.state.lock().line.serve(self.position);
                 return Ok(());
             }
         }
@@ -337,7 +345,7 @@ impl Drop for LineEntry<'_> {
     fn drop(&mut self) {
         let now = self.throttle.clock.now();
         let mut state = self.throttle.state.lock();
-        let _own = state.line.remove(self.position);
+        let _own = state.line.leave(self.position, &self.request);
         let interval = state.front_interval(now);
         let next = state.line.wake_front(interval);
         drop(state);

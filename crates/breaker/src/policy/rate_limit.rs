@@ -47,6 +47,7 @@ impl<E, C: Caller<E>> Call<'_, E, C> {
         let time_of_call = self.end.saturating_duration_since(self.start);
         let request = Request {
             cost: self.policy.cost,
+            client: self.policy.client,
             priority: self.policy.priority,
             kind,
             is_thread: self.mode == Mode::Blocking,

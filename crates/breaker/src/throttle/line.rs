@@ -3,14 +3,19 @@
 //! Only the attempts at the front use the limiter. The others wait here, so they keep their order across a pause, an
 //! urgent call can pass them, and a token wakes only one of them.
 //!
+//! Clients take turns by the cost of their attempts, as in self-clocked fair queueing (Golestani, 1994).
+//!
 //! A future can be held without being polled, as in `buffer_unordered`. So each waiter now and then tests the first
 //! one by waking it. One that does not react in time leaves the line, and returns to its position when it is polled.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::task::Waker;
 use std::time::Duration;
 
 use voussoir_core::Nanos;
+
+use super::{Request, RequestKind};
 
 /// How long a waiter has to react when it is tested. Its thread may be waiting for the CPU.
 pub(super) const GRACE: Duration = Duration::from_millis(100);
@@ -26,6 +31,17 @@ const MAX_AT_FRONT: usize = 64;
 pub(super) struct Line {
     waiters: BTreeMap<Position, Waiter>,
     arrivals: u64,
+    /// The clients that have attempts in the line. Attempts without a key count as one client.
+    backlogs: BTreeMap<Option<u64>, Backlog>,
+    /// The highest turn that has been served.
+    current_turn: u64,
+}
+
+#[derive(Default)]
+struct Backlog {
+    /// The cost of the client's attempts in the line. An attempt that leaves unserved is no longer charged.
+    cost: u64,
+    last_turn: u64,
 }
 
 /// The lowest position goes first.
@@ -33,6 +49,7 @@ pub(super) struct Line {
 pub(super) struct Position {
     priority: u8,
     is_first_attempt: bool,
+    turn: u64,
     arrival: u64,
 }
 
@@ -69,9 +86,24 @@ impl Waiter {
 }
 
 impl Line {
-    pub(super) fn next_position(&mut self, priority: u8, is_retry: bool) -> Position {
+    /// Returns the position of a new attempt, behind those of its client. It must [`leave`](Self::leave) in the end.
+    pub(super) fn join(&mut self, request: &Request) -> Position {
+        let backlog = self.backlogs.entry(request.client).or_default();
+        backlog.cost += charge(request);
+        backlog.last_turn = backlog.last_turn.max(self.current_turn.saturating_add(backlog.cost));
         self.arrivals += 1;
-        Position { priority, is_first_attempt: !is_retry, arrival: self.arrivals }
+
+        Position {
+            priority: request.priority,
+            is_first_attempt: request.kind != RequestKind::Retry,
+            turn: backlog.last_turn,
+            arrival: self.arrivals,
+        }
+    }
+
+    /// Notes that an attempt has got its tokens.
+    pub(super) fn serve(&mut self, position: Position) {
+        self.current_turn = self.current_turn.max(position.turn);
     }
 
     /// Notes that a future is being polled. Returns the entry that `waiter` replaces.
@@ -80,7 +112,14 @@ impl Line {
         self.waiters.insert(position, waiter)
     }
 
-    pub(super) fn remove(&mut self, position: Position) -> Option<Waiter> {
+    pub(super) fn leave(&mut self, position: Position, request: &Request) -> Option<Waiter> {
+        if let Entry::Occupied(mut backlog) = self.backlogs.entry(request.client) {
+            backlog.get_mut().cost -= charge(request);
+            if backlog.get().cost == 0 {
+                backlog.remove();
+            }
+        }
+
         self.waiters.remove(&position)
     }
 
@@ -146,4 +185,9 @@ impl Line {
             is_at_front
         })
     }
+}
+
+/// Even an attempt that costs nothing takes a turn, so a backlog is empty exactly if its cost is 0.
+fn charge(request: &Request) -> u64 {
+    request.cost.max(1).into()
 }

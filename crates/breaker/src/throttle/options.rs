@@ -1,5 +1,6 @@
 //! The options of a policy that concern its rate limit.
 
+use std::hash::RandomState;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -57,8 +58,10 @@ impl PolicyBuilder {
     /// tokens while there is still time for an attempt, which is twice the recent latency. So in an overload, the
     /// excess is rejected, and the other calls succeed.
     ///
-    /// An attempt keeps its permit of the bulkhead while it waits, so give the bulkhead a queue. With a bulkhead and
-    /// [`for_key`](crate::Policy::for_key), one client cannot fill the line ahead of all others.
+    /// If you call on behalf of several clients, name them with [`for_key`](crate::Policy::for_key). They then take
+    /// turns by the cost of their calls, so one of them cannot fill the line ahead of all others.
+    ///
+    /// An attempt keeps its permit of the bulkhead while it waits, so give the bulkhead a queue.
     ///
     /// # When the server asks for a wait
     ///
@@ -117,6 +120,7 @@ impl PolicyBuilder {
         Some(Throttle {
             limiter: source.limiter(&self.clock, 1),
             key: key.to_owned(),
+            client_hasher: RandomState::new(),
             max_wait: self.rate_limit_max_wait.unwrap_or(Duration::MAX),
             clock: self.clock.clone(),
             observer: self.observer.clone(),

@@ -420,6 +420,25 @@ async fn an_urgent_call_passes_all_but_the_first_waiting_call() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_flood_of_one_key_delays_another_key_by_a_few_calls() {
+    for (flood, cost) in [(10, 1), (1_000, 1), (100, 10)] {
+        let policy = limited("10/s").no_timeout().build().unwrap();
+        let noisy = policy.for_key("noisy").with_cost(cost);
+        let start = Instant::now();
+        for _ in 0..flood {
+            let noisy = noisy.clone();
+            tokio::spawn(async move { sent_at(&noisy, start).await });
+        }
+
+        for _ in 0..5 {
+            sleep(SECOND).await;
+            let waited = sent_at(&policy.for_key("quiet"), Instant::now()).await.unwrap();
+            assert!(waited <= u128::from(200 * cost + 100), "{flood} x {cost}: {waited} ms");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn futures_that_nobody_polls_do_not_block_the_line() {
     let policy = limited("10/s burst 1").build().unwrap();
     let start = Instant::now();

@@ -7,6 +7,7 @@ mod permit;
 mod redirect;
 
 use std::fmt;
+use std::hash::Hash;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -288,6 +289,17 @@ impl PolicyLayer {
         let policy_for = self.policy_for;
         let with_cost = move |request: &Parts| policy_for(request).with_cost(cost(request));
         Self { policy_for: Arc::new(with_cost), ..self }
+    }
+
+    /// Sets how to find the client on whose behalf a request is sent, such as a tenant. Clients get
+    /// [fair shares](Policy::for_key) of the policy's bulkhead and rate limit.
+    ///
+    /// All requests without a key count as one client.
+    #[must_use]
+    pub fn key<K: Hash>(self, key: impl Fn(&Parts) -> Option<K> + Send + Sync + 'static) -> Self {
+        let policy_for = self.policy_for;
+        let for_key = move |request: &Parts| policy_for(request).for_key(&key(request));
+        Self { policy_for: Arc::new(for_key), ..self }
     }
 
     /// Tells servers in this header how many milliseconds an attempt waits. See
