@@ -83,8 +83,8 @@ fn pause() -> Duration {
     Duration::from_millis(if is_long { 11_000 } else { 3_200 })
 }
 
-#[test]
 #[ignore = "takes more than a minute; `.ci/run` runs it"]
+#[test]
 fn each_type_recovers_from_each_fault_at_any_traffic_level() {
     let filter = std::env::var("VOUSSOIR_FAULT").unwrap_or_default();
     let faults: Vec<_> = FAULTS.iter().filter(|fault| fault.name.contains(&filter)).collect();
