@@ -6,7 +6,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use crate::node::{EXAMPLE_RULES, Node};
 use crate::servers::Server;
 
-async fn limits_logins(command: &str, config: &str) {
+/// `odd_status` is the answer of the service to the path `/a<b`, which depends on whether the proxy escapes it.
+async fn limits_logins(command: &str, config: &str, odd_status: u16) {
     let node = Node::start(EXAMPLE_RULES, "").await;
     let config =
         config.replace("127.0.0.1:7300", node.program.url("").trim_start_matches("http://"));
@@ -30,7 +31,7 @@ async fn limits_logins(command: &str, config: &str) {
         }
     }
     // Flask would route the first spelling to `/login`, and Express the second.
-    for (path, status) in [("/%2flogin", 429), ("/LOGIN", 429), ("/a<b", 200)] {
+    for (path, status) in [("/%2flogin", 429), ("/LOGIN", 429), ("/a<b", odd_status)] {
         assert_eq!(status_of_post(&proxy.address, path).await, status, "{path}");
     }
     assert_eq!(node.http.get(&url).send().await.unwrap().text().await.unwrap(), "ok");
@@ -49,8 +50,12 @@ async fn status_of_post(address: &str, path: &str) -> u16 {
 
 #[tokio::test]
 async fn caddy() {
-    limits_logins("caddy run --adapter caddyfile --config config", include_str!("../../Caddyfile"))
-        .await;
+    limits_logins(
+        "caddy run --adapter caddyfile --config config",
+        include_str!("../../Caddyfile"),
+        200,
+    )
+    .await;
 }
 
 #[tokio::test]
@@ -59,7 +64,8 @@ async fn nginx() {
         ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map(|it| format!("{it}_temp_path t;"));
     let http = format!("access_log off; {}\n{}", paths.concat(), include_str!("../../nginx.conf"));
     let config = format!("daemon off; master_process off; pid pid; events {{}} http {{ {http} }}");
-    limits_logins("nginx -e stderr -p . -c config", &config).await;
+    // If the limiter refused the path with 400, nginx would answer with 500.
+    limits_logins("nginx -e stderr -p . -c config", &config, 400).await;
 }
 
 #[tokio::test]

@@ -68,14 +68,15 @@ async fn without_redis_a_request_waits_once_and_when_down_decides() {
     for fault in ["-KILL", "-STOP", "slow"] {
         let Some(redis) = Server::redis().await else { return };
         let address = redis.slowed(2 * TIMEOUT * u32::from(fault == "slow")).await;
-        let cases = [("allow", 30), ("deny", 0), ("local:2", 10), ("local:1", 20)];
-        let cases = join_all(cases.map(async |(choice, expected)| {
+        // One after another: a start blocks this task, so a node would close the idle connection of an earlier one.
+        let mut cases = Vec::new();
+        for (choice, expected) in [("allow", 30), ("deny", 0), ("local:2", 10), ("local:1", 20)] {
             let options =
                 format!("--redis redis://{address} --redis-timeout 2s --when-down {choice}");
             let file = rules(&["10/day", "log 50/day", "90/day"]);
-            ([Node::start(&file, &options).await, Node::start(&file, &options).await], expected)
-        }));
-        let cases = cases.await;
+            let nodes = [Node::start(&file, &options).await, Node::start(&file, &options).await];
+            cases.push((nodes, expected));
+        }
         if fault != "slow" {
             redis.signal(fault);
         }
