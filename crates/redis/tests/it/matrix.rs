@@ -74,6 +74,8 @@ struct CallRecord {
 struct Verdict {
     summary: String,
     violations: Vec<String>,
+    /// Whether something was lost, or counted or run twice.
+    has_failed_audit: bool,
 }
 
 /// Returns the pause of rare traffic. It is longer than all timeouts of a call. That of the long run is also longer than
@@ -104,18 +106,42 @@ fn each_type_recovers_from_each_fault_at_any_traffic_level() {
         let mut threads = Vec::new();
         for (queue, (_, concurrency)) in queues.iter().zip(STAGES) {
             let next_scene = || queue.lock().unwrap().pop();
-            let play =
-                move || std::iter::from_fn(next_scene).flat_map(Scene::play).collect::<Vec<_>>();
+            let play = move || {
+                std::iter::from_fn(next_scene)
+                    .map(|scene| (scene, scene.play()))
+                    .collect::<Vec<_>>()
+            };
             threads.extend((0..concurrency).map(|_| scope.spawn(play)));
         }
         threads.into_iter().flat_map(|thread| thread.join().unwrap()).collect()
     });
 
-    let violations: Vec<_> = verdicts.iter().flat_map(|it| it.violations.clone()).collect();
-    assert!(violations.is_empty(), "in {} cells:\n{}", verdicts.len(), violations.join("\n"));
+    let mut violations = Vec::new();
+    for (scene, cells) in &verdicts {
+        violations.extend(scene.confirm(cells));
+    }
+    let cells: usize = verdicts.iter().map(|(_, cells)| cells.len()).sum();
+    assert!(violations.is_empty(), "in {cells} cells:\n{}", violations.join("\n"));
 }
 
 impl Scene {
+    /// Returns the violations of a scene that was played beside others.
+    ///
+    /// The servers of all scenes share the CPU and the disk. So if calls were only late, the scene is played once more
+    /// alone, and that verdict counts. Work that was lost or done twice gets no second chance.
+    fn confirm(self, cells: &[Verdict]) -> Vec<String> {
+        let violations = |cells: &[Verdict]| -> Vec<String> {
+            cells.iter().flat_map(|cell| cell.violations.clone()).collect()
+        };
+
+        let first = violations(cells);
+        if first.is_empty() || cells.iter().any(|cell| cell.has_failed_audit) {
+            return first;
+        }
+        println!("playing a scene again, alone, because of: {first:#?}");
+        violations(&self.play())
+    }
+
     fn play(self) -> Vec<Verdict> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         runtime.block_on(async {
@@ -174,6 +200,7 @@ impl Scene {
         stalls: &Stalls,
         audit: Result<(), String>,
     ) -> Verdict {
+        let has_failed_audit = audit.is_err();
         let mut violations = Vec::from_iter(audit.err());
 
         let wait =
@@ -212,6 +239,7 @@ impl Scene {
         let last_failure =
             failures.iter().map(|it| it.start.saturating_duration_since(fault_end)).max();
         Verdict {
+            has_failed_audit,
             summary: format!(
                 "{name} | {} of {} failed | {} of {} judged, {} in stalls | last after {} ms | longest {} ms",
                 failures.len(),
