@@ -110,8 +110,8 @@ async fn another_key_overtakes_a_flood() {
     // Blocking stops the proxy, so the flood makes no more progress.
     let stats: String = server.query("INFO commandstats");
     let calls = stats.split("cmdstat_evalsha:calls=").nth(1).and_then(|it| it.split(',').next());
-    let served: usize = calls.unwrap().parse().unwrap();
-    assert!(served < FLOOD / 2, "{served} calls came first");
+    let answered: usize = calls.unwrap().parse().unwrap();
+    assert!(answered < FLOOD / 2, "{answered} calls came first");
 }
 
 #[tokio::test]
