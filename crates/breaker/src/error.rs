@@ -305,7 +305,7 @@ impl fmt::Display for RateLimited {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum BulkheadError {
-    /// All permits are in use and the queue has no room for the call, or the limit is 0.
+    /// All permits are in use and the queue has no capacity for the call, or the limit is 0.
     #[error("bulkhead full")]
     Full,
     /// No permit became free in time.
