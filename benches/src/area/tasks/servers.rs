@@ -86,7 +86,7 @@ fn gateway(folder: &Path, listen: SocketAddr, upstream: SocketAddr) -> Result<Co
          upstream = [{{ id = 'only', url = 'http://{upstream}' }}]"
     );
     fs::write(folder.join("gateway.toml"), config)?;
-    let mut command = Command::new(build("examples/gateway")?);
+    let mut command = Command::new(build("examples/systems/gateway")?);
     command.current_dir(folder).args(["--workers", "1", "--config", "gateway.toml"]);
     Ok(command)
 }

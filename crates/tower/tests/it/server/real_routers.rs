@@ -22,7 +22,8 @@ use voussoir_tower::{
 
 use crate::support::{now, send};
 
-const SITES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../examples/clients/sites");
+const SITES: &str =
+    concat!(env!("CARGO_MANIFEST_DIR"), "/../../examples/systems/testing/clients/sites");
 
 #[test]
 fn no_spelling_reaches_a_handler_of_flask_uncounted() {
@@ -388,7 +389,8 @@ fn succeeds(command: &[&str]) -> bool {
     let output = Command::new(command[0]).args(&command[1..]).current_dir(SITES).output();
     let succeeds = output.is_ok_and(|output| output.status.success());
     if !succeeds {
-        let reason = format!("`{}` fails in examples/clients/sites", command.join(" "));
+        let reason =
+            format!("`{}` fails in examples/systems/testing/clients/sites", command.join(" "));
         assert!(env::var_os("CI").is_none(), "{reason}");
         voussoir_core::internal::report_skipped_test(&reason);
     }

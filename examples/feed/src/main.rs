@@ -1,7 +1,0 @@
-//! The command `feed`.
-
-#![forbid(unsafe_code)]
-
-fn main() -> std::process::ExitCode {
-    service::main(feed::start)
-}

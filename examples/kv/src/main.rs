@@ -1,5 +1,0 @@
-//! Starts the cluster, or one node of it.
-
-fn main() -> std::process::ExitCode {
-    service::main(kv::start)
-}

@@ -1,7 +1,0 @@
-//! The command `suggest`.
-
-#![forbid(unsafe_code)]
-
-fn main() -> std::process::ExitCode {
-    service::main(suggest::start)
-}

@@ -1,0 +1,98 @@
+//! The systems behind the gateway.
+
+use std::process::ExitCode;
+
+/// The route and the cluster of the arcade's own page.
+pub(crate) const PAGE: &str = "arcade";
+
+/// The description of a system.
+#[derive(Debug)]
+pub(crate) struct Entry {
+    /// Also the name of its host, its cluster, and its folder.
+    pub(crate) name: &'static str,
+    pub(crate) title: &'static str,
+    /// The port that the system also uses when it runs alone.
+    pub(crate) port: u16,
+    /// The path that the traffic of the page asks for. It needs no account and changes nothing.
+    pub(crate) visit: &'static str,
+    pub(crate) main: fn() -> ExitCode,
+}
+
+/// The systems that call another one, each with the system that it calls.
+pub(crate) const CALLS: &[(&str, &str)] = &[("chat", "notify"), ("video", "feed")];
+
+pub(crate) const CATALOG: &[Entry] = &[
+    Entry {
+        name: "shortener",
+        title: "URL shortener",
+        port: 7100,
+        visit: "/robots.txt",
+        main: || common::main(shortener::start),
+    },
+    Entry {
+        name: "suggest",
+        title: "Suggestions",
+        port: 7200,
+        visit: "/suggest?q=sytsem",
+        main: || common::main(suggest::start),
+    },
+    Entry {
+        name: "limiter",
+        title: "Rate limiter",
+        port: 7300,
+        visit: "/rules",
+        main: || common::main(limiter::start),
+    },
+    Entry {
+        name: "notify",
+        title: "Notifications",
+        port: 7400,
+        visit: "/",
+        main: || common::main(notify::start),
+    },
+    Entry {
+        name: "kv",
+        title: "Key-value store",
+        port: 7500,
+        visit: "/keys/greeting",
+        main: || common::main(kv::start),
+    },
+    Entry {
+        name: "chat",
+        title: "Chat",
+        port: 7800,
+        visit: "/",
+        main: || common::main(chat::start),
+    },
+    Entry {
+        name: "feed",
+        title: "News feed",
+        port: 7900,
+        visit: "/api/v1/instance",
+        main: || common::main(feed::start),
+    },
+    Entry {
+        name: "video",
+        title: "Video",
+        port: 8000,
+        visit: "/videos",
+        main: || common::main(video::start),
+    },
+    Entry {
+        name: "files",
+        title: "File storage",
+        port: 8100,
+        visit: "/",
+        main: || common::main(files::start),
+    },
+];
+
+pub(crate) fn find(name: &str) -> Result<&'static Entry, String> {
+    CATALOG.iter().find(|entry| entry.name == name).ok_or_else(|| unknown(name))
+}
+
+/// Returns the error for a name that no system has.
+pub(crate) fn unknown(name: &str) -> String {
+    let names: Vec<_> = CATALOG.iter().map(|entry| entry.name).collect();
+    format!("unknown system `{name}`: expected one of {}", names.join(", "))
+}

@@ -1,0 +1,86 @@
+//! The command line and the environment with which a system starts.
+
+use std::env::current_exe;
+use std::path::PathBuf;
+use std::process::Stdio;
+
+use common::Error;
+use gateway::Gateway;
+use tokio::process::Command;
+
+use crate::catalog::{CALLS, Entry};
+use crate::options::Options;
+use crate::secrets::Secrets;
+use crate::{child, routing};
+
+pub(crate) struct Launch {
+    program: PathBuf,
+    /// Each is `OPTION=VALUE` or `OPTION`.
+    options: Vec<String>,
+    /// The secrets are here, because every user of the machine can read a command line.
+    environment: Vec<(String, String)>,
+}
+
+impl Launch {
+    pub(crate) fn new(
+        Entry { name, port, .. }: &Entry,
+        options: &Options,
+        secrets: &Secrets,
+        gateway: &Gateway,
+    ) -> Result<Self, Error> {
+        let mut defaults = vec![
+            format!("listen=127.0.0.1:{port}"),
+            format!("register={}", routing::cluster_url(gateway, name)),
+        ];
+        let environment = [
+            (child::VARIABLE, (*name).to_owned()),
+            ("REGISTER_TOKEN", secrets.clusters[name].clone()),
+            ("DEMO_PASSWORD", secrets.password.clone()),
+            ("API_KEY", secrets.api_key.clone()),
+        ];
+        let mut environment = environment.map(|(name, value)| (name.to_owned(), value)).to_vec();
+        // `limiter` has no data, and `kv` does not look at the addresses of clients.
+        if *name != "limiter" {
+            defaults.push(format!("data={}", options.folder().join(name).display()));
+        }
+        if *name != "kv" {
+            defaults.push("trust=127.0.0.1/32".to_owned());
+        }
+        for (caller, callee) in CALLS {
+            let token = &secrets.callers[caller];
+            if name == caller {
+                defaults.push(format!("{callee}={}", routing::path_url(gateway, callee)));
+                environment.push((format!("{}_TOKEN", callee.to_uppercase()), token.clone()));
+            } else if name == callee {
+                environment.push(("SERVICE_TOKEN".to_owned(), format!("{caller}={token}")));
+            }
+        }
+
+        let mut options = options.of(name);
+        defaults.retain(|default| options.iter().all(|given| key(given) != key(default)));
+        options.extend(defaults);
+        Ok(Self { program: current_exe()?, options, environment })
+    }
+
+    pub(crate) fn command(&self) -> Command {
+        let mut command = Command::new(&self.program);
+        command.args(self.options.iter().map(|option| format!("--{option}")));
+        command.envs(self.environment.iter().cloned());
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        // Ctrl-C then only reaches the arcade, which stops the systems before the gateway.
+        #[cfg(unix)]
+        command.process_group(0);
+        command
+    }
+
+    /// Returns the option that moves the address in an error such as `cannot listen on 127.0.0.1:7100: …`.
+    pub(crate) fn option_of(&self, error: &str) -> Option<&'static str> {
+        let (address, _) = error.strip_prefix("cannot listen on ")?.split_once(": ")?;
+        // All other ports belong to Redis clients, or follow from theirs.
+        Some(if self.options.contains(&format!("listen={address}")) { "listen" } else { "resp" })
+    }
+}
+
+fn key(option: &str) -> &str {
+    option.split_once('=').map_or(option, |(key, _)| key)
+}

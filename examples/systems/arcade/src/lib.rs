@@ -1,0 +1,110 @@
+//! All example systems behind one gateway.
+//!
+//! This program contains all systems. It runs the gateway itself, and starts a copy of itself for each of the
+//! others, so that a system can crash alone.
+//!
+//! | module | task |
+//! |---|---|
+//! | `catalog` | the list of the systems |
+//! | `secrets` | the password and the tokens |
+//! | `routing` | the configuration of the gateway |
+//! | `launch`, `system` | the command line of a system, and its process |
+//! | `child` | what happens inside such a process |
+//! | `page`, `figures`, `traffic` | the page with its buttons, the numbers that it shows, and requests to count |
+
+#![forbid(unsafe_code)]
+
+mod catalog;
+mod child;
+mod figures;
+mod launch;
+mod options;
+mod page;
+mod routing;
+mod secrets;
+mod system;
+mod traffic;
+
+use std::fs::{self, File, TryLockError};
+use std::path::Path;
+use std::process::ExitCode;
+
+use clap::Parser;
+use common::{Error, Running, Shutdown};
+use futures_util::future::{join_all, try_join_all};
+use gateway::Gateway;
+
+use catalog::CATALOG;
+use launch::Launch;
+use options::Options;
+use page::Arcade;
+use secrets::Secrets;
+use system::System;
+use traffic::Traffic;
+
+/// Runs the program of this process: the arcade, or one of its systems.
+pub fn main() -> ExitCode {
+    if let Some(entry) = child::wanted() {
+        return child::run(entry);
+    }
+    let options = Options::parse();
+    let _log = common::start_log(std::io::stderr());
+    let runtime = tokio::runtime::Runtime::new().map_err(Error::from);
+    if let Err(error) = runtime.and_then(|runtime| runtime.block_on(run(&options))) {
+        eprintln!("error: {error}");
+        return ExitCode::FAILURE;
+    }
+    ExitCode::SUCCESS
+}
+
+async fn run(options: &Options) -> Result<(), Error> {
+    let mut signal = common::server::signals()?;
+    let _lock = lock(&options.folder())?;
+    let secrets = Secrets::open(&options.folder().join("secrets"))?;
+    let gateway = routing::start(options, &secrets).await?;
+    let mut systems = Vec::new();
+    for entry in CATALOG {
+        systems.push(System::new(entry, Launch::new(entry, options, &secrets, &gateway)?));
+    }
+    let (address, shutdown) = (([127, 0, 0, 1], 0).into(), Shutdown::default());
+    let traffic = Traffic::start(gateway.address(), &shutdown)?;
+    let arcade = Arcade::new(systems.clone(), traffic, &secrets.operator);
+    let page = Running::start(address, arcade.routes(&shutdown), shutdown).await?;
+    let page = page.register(routing::page_registration(&gateway, &secrets)?).await;
+
+    let start = async {
+        try_join_all(systems.iter().map(System::start)).await?;
+        welcome(&gateway, &secrets);
+        std::future::pending().await
+    };
+    let result = tokio::select! {
+        failure = start => failure,
+        () = arcade.watch(&gateway) => Ok(()),
+        _ = signal() => Ok(()),
+    };
+    // First the page, so that nobody starts a system again.
+    page.stop().await;
+    join_all(systems.iter().map(|system| system.stop())).await;
+    gateway.stop().await;
+    result
+}
+
+/// Keeps other arcades away from the folder, until the file is dropped or the process ends.
+fn lock(folder: &Path) -> Result<File, Error> {
+    let file = fs::create_dir_all(folder).and_then(|()| File::create(folder.join("lock")));
+    let reason = match file.map(|file| file.try_lock().map(|()| file)) {
+        Ok(Ok(file)) => return Ok(file),
+        Ok(Err(TryLockError::WouldBlock)) => "another arcade runs in it".to_owned(),
+        Ok(Err(TryLockError::Error(error))) | Err(error) => error.to_string(),
+    };
+    Err(format!("cannot use {}: {reason}. Choose another folder with --data", folder.display())
+        .into())
+}
+
+fn welcome(gateway: &Gateway, secrets: &Secrets) {
+    println!("password of ada and bob: {}", secrets.password);
+    println!("API key of shortener and suggest: {}", secrets.api_key);
+    // Browsers do not send a fragment, so the token stays out of the logs.
+    println!("open http://{}/#token={}", gateway.address(), secrets.operator);
+    println!("ready on http://{}", gateway.address());
+}

@@ -1,0 +1,126 @@
+//! The page, the events that keep it up to date, and its buttons.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use aws_lc_rs::constant_time::verify_slices_are_equal;
+use axum::extract::{Path, Request, State};
+use axum::middleware::map_request_with_state;
+use axum::routing::{get, post};
+use axum::{Json, Router};
+use common::events::History;
+use common::{Page, Problem, Shutdown, guard};
+use gateway::Gateway;
+use http::StatusCode;
+use http::header::AUTHORIZATION;
+use serde_json::{Value, json};
+
+use crate::catalog::{self, PAGE};
+use crate::figures::Window;
+use crate::system::System;
+use crate::traffic::Traffic;
+
+/// The number of samples that a new page gets.
+const SAMPLES: usize = 40;
+
+pub(crate) struct Arcade {
+    systems: Vec<Arc<System>>,
+    traffic: Traffic,
+    history: History,
+    /// The header `Authorization` that the buttons need.
+    authorization: String,
+}
+
+type Shared = State<Arc<Arcade>>;
+
+impl Arcade {
+    pub(crate) fn new(systems: Vec<Arc<System>>, traffic: Traffic, token: &str) -> Arc<Self> {
+        let (history, authorization) = (History::new(SAMPLES), format!("Bearer {token}"));
+        Arc::new(Self { systems, traffic, history, authorization })
+    }
+
+    pub(crate) fn routes(self: &Arc<Self>, shutdown: &Shutdown) -> Router {
+        let page = Page::new(
+            "voussoir arcade",
+            include_str!("page/style.css"),
+            include_str!("page/page.html"),
+            include_str!("page/page.js"),
+        );
+        let draining = shutdown.draining.clone();
+        let routes = Router::new()
+            .route("/systems/{name}/start", post(start))
+            .route("/systems/{name}/stop", post(stop))
+            .route("/traffic", post(send_traffic))
+            .route_layer(map_request_with_state(Arc::clone(self), authorize))
+            .route("/", get(page))
+            .route("/systems", get(async |arcade: Shared| Json(arcade.describe())))
+            .route("/events", get(async |arcade: Shared| arcade.history.response(draining)));
+        guard::console(routes, &[]).with_state(Arc::clone(self))
+    }
+
+    /// Sends a sample to the pages every second, and never returns.
+    pub(crate) async fn watch(&self, gateway: &Gateway) {
+        let mut windows: Vec<_> = self.systems.iter().map(|_| Window::default()).collect();
+        let mut of_all = Window::default();
+        loop {
+            let (now, mut routes, mut shown) = (Instant::now(), gateway.routes(), self.describe());
+            routes.retain(|(name, _)| name != PAGE);
+            for (system, window) in shown.iter_mut().zip(&mut windows) {
+                // A second route of a system has a name such as `notify/path`.
+                let own =
+                    routes.iter().filter(|it| it.0.split('/').next() == system["name"].as_str());
+                system["figures"] = json!(window.push(now, own.map(|(_, calls)| *calls)));
+            }
+            let all = json!({
+                "name": "gateway",
+                "title": "API gateway",
+                "state": "running",
+                "console": gateway.console_address(),
+                "figures": of_all.push(now, routes.iter().map(|(_, calls)| *calls)),
+            });
+            shown.insert(0, all);
+            self.history.push(json!(shown).to_string().into());
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+    }
+
+    fn describe(&self) -> Vec<Value> {
+        let describe = |system: &Arc<System>| {
+            let mut shown = json!(system.state());
+            (shown["name"], shown["title"]) = (system.entry.name.into(), system.entry.title.into());
+            shown
+        };
+        self.systems.iter().map(describe).collect()
+    }
+
+    fn system(&self, name: &str) -> Result<&Arc<System>, Problem> {
+        self.systems.iter().find(|system| system.entry.name == name).ok_or_else(|| {
+            Problem::new(StatusCode::NOT_FOUND, "arcade:unknown-system", catalog::unknown(name))
+        })
+    }
+}
+
+async fn authorize(arcade: Shared, request: Request) -> Result<Request, Problem> {
+    let given = request.headers().get(AUTHORIZATION).map_or(&[][..], |given| given.as_bytes());
+    verify_slices_are_equal(given, arcade.authorization.as_bytes()).map_err(|_| {
+        let detail = "The buttons need the token. Open the link that the arcade has printed.";
+        Problem::new(StatusCode::FORBIDDEN, "arcade:wrong-token", detail)
+    })?;
+    Ok(request)
+}
+
+async fn start(arcade: Shared, Path(name): Path<String>) -> Result<StatusCode, Problem> {
+    let failed = |error| Problem::new(StatusCode::CONFLICT, "arcade:start-failed", error);
+    arcade.system(&name)?.start().await.map_err(failed)?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+async fn stop(arcade: Shared, Path(name): Path<String>) -> Result<StatusCode, Problem> {
+    arcade.system(&name)?.stop().await;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+async fn send_traffic(arcade: Shared) -> StatusCode {
+    arcade.traffic.send();
+    StatusCode::NO_CONTENT
+}

@@ -1,0 +1,61 @@
+//! The gateway. It has a host and a cluster for each system, but no upstreams: the systems register themselves.
+
+use std::fmt::Write;
+
+use common::{Error, Registration};
+use gateway::{Config, Gateway};
+
+use crate::catalog::{CALLS, CATALOG, PAGE};
+use crate::options::Options;
+use crate::secrets::Secrets;
+
+/// The options that differ from the defaults.
+const COMMON: &str = "
+    # The default would refuse clients of WebDAV and video players.
+    limit.rate = '20000/s'
+    # The page of the limiter acts as a proxy, whose X-Forwarded-Uri the gateway would drop.
+    client.trusted_proxies = ['127.0.0.1/32']
+";
+
+pub(crate) async fn start(options: &Options, secrets: &Secrets) -> Result<Gateway, Error> {
+    let mut text = COMMON.to_owned();
+    for (name, token) in &secrets.clusters {
+        writeln!(text, "[cluster.{name}]\ntoken = '{token}'")?;
+    }
+    for name in CATALOG.iter().map(|entry| entry.name) {
+        writeln!(text, "[[route]]\nname = '{name}'\nhost = '{name}.localhost'\nto = '{name}'")?;
+    }
+    for (_, name) in CALLS {
+        writeln!(text, "[[route]]\nname = '{name}/path'\npath = '/{name}/*'\nto = '{name}'")?;
+        writeln!(text, "methods = ['POST']\nreplace_prefix = '/'")?;
+    }
+    writeln!(text, "[[route]]\nname = '{PAGE}'\nto = '{PAGE}'")?;
+
+    let mut config = Config::parse("gateway.toml", &text)?;
+    (config.listen, config.console.listen) = (options.listen, options.console);
+    config.console.token = Some(secrets.operator.clone());
+    config.log.requests.clone_from(&options.log_requests);
+    Gateway::start(config).await.map_err(|error| {
+        // The gateway names the options of its file.
+        let error = error.to_string().replace("`console.listen`", "--console");
+        format!("cannot start gateway: {}", error.replace("`listen`", "--listen")).into()
+    })
+}
+
+/// Returns the URL at which the servers of a cluster register.
+pub(crate) fn cluster_url(gateway: &Gateway, name: &str) -> String {
+    format!("http://{}/services/{name}", gateway.console_address())
+}
+
+/// Returns the URL at which other systems call a system, because they cannot find `NAME.localhost`.
+pub(crate) fn path_url(gateway: &Gateway, name: &str) -> String {
+    format!("http://{}/{name}", gateway.address())
+}
+
+pub(crate) fn page_registration(
+    gateway: &Gateway,
+    secrets: &Secrets,
+) -> Result<Registration, Error> {
+    let register = Some(cluster_url(gateway, PAGE).parse()?);
+    Ok(Registration { register, register_token: Some(secrets.clusters[PAGE].clone()) })
+}

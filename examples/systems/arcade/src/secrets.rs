@@ -1,0 +1,63 @@
+//! The password and the tokens. Each is a file that the first start creates, because the systems remember some
+//! of them.
+
+use std::collections::BTreeMap;
+use std::io::Write;
+use std::path::Path;
+use std::{fs, io};
+
+use common::Error;
+use rand::distr::{Alphanumeric, SampleString};
+use tempfile::NamedTempFile;
+
+use crate::catalog::{CALLS, CATALOG, PAGE};
+
+pub(crate) struct Secrets {
+    /// The password of the accounts `ada` and `bob` in all systems.
+    pub(crate) password: String,
+    /// The key for the systems that have no accounts.
+    pub(crate) api_key: String,
+    /// The token for the buttons of the page, and for the console of the gateway.
+    pub(crate) operator: String,
+    /// The token with which a system calls another one, by the name of the caller.
+    pub(crate) callers: BTreeMap<&'static str, String>,
+    /// The token of each cluster. With one for all, a system could take the requests of another.
+    pub(crate) clusters: BTreeMap<&'static str, String>,
+}
+
+impl Secrets {
+    pub(crate) fn open(folder: &Path) -> Result<Self, Error> {
+        let secret = |name: &str| {
+            let path = folder.join(name);
+            read_or_create(folder, &path)
+                .map_err(|error| format!("cannot use the secret {}: {error}", path.display()))
+        };
+        let clusters = CATALOG.iter().map(|entry| entry.name).chain([PAGE]);
+        let clusters = clusters.map(|name| Ok((name, secret(&format!("register-{name}"))?)));
+        let callers =
+            CALLS.iter().map(|(from, to)| Ok((*from, secret(&format!("{from}-to-{to}"))?)));
+        Ok(Self {
+            password: secret("password")?,
+            api_key: secret("api-key")?,
+            operator: secret("operator")?,
+            callers: callers.collect::<Result<_, String>>()?,
+            clusters: clusters.collect::<Result<_, String>>()?,
+        })
+    }
+}
+
+fn read_or_create(folder: &Path, path: &Path) -> io::Result<String> {
+    if !path.exists() {
+        fs::create_dir_all(folder)?;
+        // Only its owner can read a temporary file.
+        let mut file = NamedTempFile::new_in(folder)?;
+        file.write_all(Alphanumeric.sample_string(&mut rand::rng(), 20).as_bytes())?;
+        file.as_file().sync_all()?;
+        file.persist_noclobber(path)?;
+    }
+    let secret = fs::read_to_string(path)?.trim().to_owned();
+    if secret.is_empty() || !secret.bytes().all(|byte| byte.is_ascii_alphanumeric()) {
+        return Err(io::Error::other("expected letters and digits"));
+    }
+    Ok(secret)
+}

@@ -1,0 +1,175 @@
+//! Clients that others wrote pass through a gateway, and a browser uses the page.
+
+use gateway::{Config, Gateway};
+use serde_json::{Value, json};
+use testing::{client, eventually, has_clients, has_python, installed, ok, program, python, until};
+
+use crate::support::{Arcade, PASSWORD};
+
+/// Starts a gateway with one route for everything, for clients that cannot find `SYSTEM.localhost`. Returns its URL.
+async fn gateway_to(arcade: &Arcade, system: &str) -> String {
+    let config = format!(
+        "listen = '127.0.0.1:0'\nconsole.listen = '127.0.0.1:0'\nlimit.rate = '20000/s'\n\
+         [[upstream]]\nid = '{system}'\nurl = 'http://{}'",
+        arcade.state(system).await["address"].as_str().unwrap()
+    );
+    let gateway = Gateway::start(Config::parse("gateway.toml", &config).unwrap()).await.unwrap();
+    format!("http://{}", gateway.address())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_sdk_of_shlink_manages_links_through_a_gateway() {
+    let arcade = Arcade::start(&[]).await;
+    client("shlink.mjs", &[&gateway_to(&arcade, "shortener").await, &arcade.secret("api-key")]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn opensearch_gets_suggestions_through_a_gateway() {
+    let arcade = Arcade::start(&[]).await;
+    client("opensearch.mjs", &[&gateway_to(&arcade, "suggest").await]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mastodon_py_uses_the_feed_through_a_gateway() {
+    let arcade = Arcade::start(&[]).await;
+    python("feed.py", &["mastodon"], &[&gateway_to(&arcade, "feed").await]);
+}
+
+#[tokio::test]
+async fn a_browser_uses_the_page_of_the_limiter_under_its_host() {
+    let arcade = Arcade::start(&[]).await;
+    client("limiter-page.mjs", &[&arcade.host("limiter")]);
+}
+
+#[tokio::test]
+async fn a_browser_uses_the_page_of_kv_under_its_host() {
+    let arcade = Arcade::start(&[]).await;
+    // The page answers before the nodes have found each other, and the script expects that no command has failed.
+    until("all nodes of kv see each other", async || is_kv_ready(&arcade).await).await;
+
+    let port = arcade.ports.kv.to_string();
+    if program("redis-cli", &["-p", &port, "SET", "greeting", "hello"]).is_some() {
+        client("kv-page.mjs", &[&arcade.host("kv")]);
+    }
+}
+
+/// Reads the next sample of the page of `kv`, and returns whether all nodes are up and reach the others.
+async fn is_kv_ready(arcade: &Arcade) -> bool {
+    let mut events = arcade.request("kv", "GET /events").send().await.unwrap();
+    let mut text = String::new();
+    while !text.contains("event: sample") || !text.ends_with("\n\n") {
+        text.push_str(&String::from_utf8_lossy(&events.chunk().await.unwrap().unwrap()));
+    }
+
+    let (_, sample) = text.rsplit_once("data: ").unwrap();
+    let sample: Value = serde_json::from_str(sample.trim()).unwrap();
+    let nodes = sample["nodes"].as_array().unwrap();
+    let is_ready = |node: &Value| {
+        let status = &node["status"];
+        node["state"] == "up" && status["recovering"] == false && status["down"] == json!([])
+    };
+    !nodes.is_empty() && nodes.iter().all(is_ready)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn centrifuge_recovers_through_a_gateway() {
+    let arcade = Arcade::start(&[]).await;
+    let (url, ada) = (gateway_to(&arcade, "chat").await, arcade.token("chat").await);
+    let post = |line, body| ok(arcade.request("chat", line).bearer_auth(&ada).json(&body));
+    let other = post("POST /accounts", json!({ "name": "p0" })).await;
+    let group = post("POST /conversations", json!({ "title": "Group", "members": ["p0"] })).await;
+    let [other, group] = [&other["token"], &group["id"]].map(|text| text.as_str().unwrap());
+    client("chat.mjs", &[&url, &url, &ada, other, group]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn apprise_notifies_through_a_gateway() {
+    let arcade = Arcade::start(&[]).await;
+    if has_python(&["apprise"]) {
+        let url = gateway_to(&arcade, "notify").await + "/ada";
+        let url = url.replace("http://", &format!("ntfy://ada:{PASSWORD}@"));
+        program(
+            "python3",
+            &["-c", "from apprise.cli import main; main()", "-b", "Disk full", &url],
+        );
+        until("the message arrives", async || inbox(&arcade, "ada").await.contains("Disk full"))
+            .await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn litmus_and_rclone_store_files_through_a_gateway() {
+    let arcade = Arcade::start(&[]).await;
+    let (url, home) = (gateway_to(&arcade, "files").await + "/dav/", arcade.path(""));
+    let in_home =
+        |command: &[&str]| program("env", &[&["-C", home.to_str().unwrap()], command].concat());
+    // It fails if one of its tests does.
+    if installed("litmus") {
+        in_home(&["litmus", &url, "ada", PASSWORD]);
+    }
+    if let Some(password) = program("rclone", &["obscure", PASSWORD]) {
+        let server = format!(":webdav,url='{url}',user=ada,pass={}:copy", password.trim());
+        in_home(&["rclone", "copy", "arcade/secrets", &server]);
+        in_home(&["rclone", "check", "--download", "arcade/secrets", &server]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn tus_uploads_a_video_that_plays_and_appears_in_the_feed() {
+    let arcade = Arcade::start(&[]).await;
+    let Some(mut clip) = arcade.clip().filter(|_| has_clients()) else { return };
+    // A box that players skip makes the file large enough for the script to cut its connection.
+    let (path, size) = (arcade.path("large.mp4"), 10_000_000_u32);
+    clip.extend([&size.to_be_bytes()[..], b"free", &vec![0; size as usize - 8]].concat());
+    std::fs::write(&path, clip).unwrap();
+    let (url, token) = (gateway_to(&arcade, "video").await, arcade.token("video").await);
+    client("video-tus.mjs", &[&url, &token, path.to_str().unwrap()]);
+
+    let token = arcade.token("feed").await;
+    let posts = || ok(arcade.request("feed", "GET /api/v1/timelines/home").bearer_auth(&token));
+    eventually("the feed has the video", async || posts().await.to_string().contains("Grüße"))
+        .await;
+    let newest = async || ok(arcade.request("video", "GET /videos")).await[0]["id"].take();
+    until("the video is listed", async || newest().await != "sample").await;
+    client("video-players.mjs", &[&url, newest().await.as_str().unwrap()]);
+}
+
+async fn inbox(arcade: &Arcade, person: &str) -> String {
+    let request = arcade.request("notify", &format!("GET /{person}/json?poll=1&since=all"));
+    request.basic_auth(person, Some(PASSWORD)).send().await.unwrap().text().await.unwrap()
+}
+
+#[tokio::test]
+async fn a_chat_message_reaches_notify_with_one_trace_in_all_logs() {
+    let arcade = Arcade::start(&["--log-requests", "requests"]).await;
+    let token = arcade.token("chat").await;
+    arcade.create_chat_with_bob(&token).await;
+    arcade.write_to_bob(&token, "Are you there?").await;
+    let deliveries = async || {
+        let request = arcade.request("notify", "GET /people/bob/deliveries");
+        ok(request.basic_auth("bob", Some(PASSWORD))).await.to_string()
+    };
+    until("Bob has a push message", async || deliveries().await.contains("\"sent\"")).await;
+    assert!(deliveries().await.contains("Are you there?"));
+
+    // The client has sent no trace, so the gateway has started it.
+    let trace = |path: &str| {
+        let requests = arcade.read("requests");
+        let line = requests.lines().find(|line| line.contains(path))?;
+        Some(serde_json::from_str::<Value>(line).ok()?["trace"].as_str()?.to_owned())
+    };
+    until("the gateway logs the WebSocket", async || trace("/websocket").is_some()).await;
+    let id = trace("/websocket").unwrap();
+    until("the gateway logs the call of notify", async || trace("/events") == Some(id.clone()))
+        .await;
+    for system in ["chat |", "notify |"] {
+        let has_trace = |line: &str| line.trim_start().starts_with(system) && line.contains(&id);
+        until(system, async || arcade.read("log").lines().any(has_trace)).await;
+    }
+}
+
+#[tokio::test]
+async fn the_page_stops_a_system_while_the_others_answer() {
+    let arcade = Arcade::start(&[]).await;
+    client("arcade.mjs", &[&arcade.program.url("/"), &arcade.secret("operator")]);
+}

@@ -1,0 +1,85 @@
+//! A second node of a system comes and goes.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::{Duration, Instant};
+
+use serde_json::{Value, json};
+use testing::{Data, Program, eventually, ok, status, until};
+
+use crate::support::{ARCADE, Arcade};
+
+/// Returns what the gateway knows about a node.
+async fn upstream(arcade: &Arcade, node: &str) -> Option<Value> {
+    let all = ok(arcade.http.get(arcade.console("/upstreams"))).await;
+    all.as_array()?
+        .iter()
+        .find(|it| Some(&node["http://".len()..]) == it["address"].as_str())
+        .cloned()
+}
+
+/// Waits until a node that has just started answers requests, and returns its id.
+async fn gets_requests(arcade: &Arcade, node: &Program) -> Value {
+    let (start, url) = (Instant::now(), node.url(""));
+    let has_answered = async |count| {
+        let calls = upstream(arcade, &url).await.unwrap_or_default()["calls"].take();
+        calls["requests"].as_u64() > calls["failures"].as_u64().map(|failures| failures + count)
+    };
+    until("the node gets a request", async || has_answered(0).await).await;
+    println!("the node got requests after {:?}", start.elapsed());
+    assert!(start.elapsed() < Duration::from_secs(2));
+    until("the node has load", async || has_answered(100).await).await;
+    upstream(arcade, &url).await.unwrap()["id"].take()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_second_node_starts_stops_and_crashes_and_no_get_fails() {
+    let arcade = Arc::new(Arcade::start(&[]).await);
+    let shorten = arcade.request("shortener", "POST /shorten");
+    let link = ok(shorten.json(&json!({ "url": "https://example.com/" }))).await;
+    let visit = format!("GET /{}", link["code"].as_str().unwrap());
+    let is_done = Arc::new(AtomicBool::new(false));
+    let clients = [(); 8].map(|()| {
+        let (arcade, is_done, visit) = (Arc::clone(&arcade), Arc::clone(&is_done), visit.clone());
+        tokio::spawn(async move {
+            let mut requests = 0;
+            while !is_done.load(Relaxed) {
+                assert_eq!(status(arcade.request("shortener", &visit)).await, 302);
+                requests += 1;
+            }
+            requests
+        })
+    });
+
+    let token = format!("REGISTER_TOKEN={}", arcade.secret("register-shortener"));
+    let (folder, cluster) =
+        (arcade.path("arcade/shortener"), arcade.console("/services/shortener"));
+    let options =
+        ["--data", folder.to_str().unwrap(), "--trust", "127.0.0.1", "--register", &cluster];
+    let command = ["env", "ARCADE_SYSTEM=shortener", &token, ARCADE];
+    let start = || Program::start_command(&command, &Data::without_options(), &options);
+
+    let node = start();
+    gets_requests(&arcade, &node).await;
+    let url = node.url("");
+    node.stop();
+    assert_eq!(upstream(&arcade, &url).await, None);
+    let metrics = arcade.http.get(arcade.console("/metrics")).send().await.unwrap();
+    let metrics = metrics.text().await.unwrap();
+    assert!(metrics.contains("gateway_retries_total 0\n"), "a stop needs no retry:\n{metrics}");
+
+    let mut node = start();
+    let first = gets_requests(&arcade, &node).await;
+    node.kill();
+    let url = node.url("");
+    let state = async || upstream(&arcade, &url).await.unwrap_or_default()["state"].take();
+    until("the gateway avoids the node", async || state().await != "healthy").await;
+    node.restart();
+    assert_ne!(gets_requests(&arcade, &node).await, first);
+    node.kill();
+    eventually("the lease ends", async || state().await.is_null()).await;
+
+    is_done.store(true, Relaxed);
+    let requests: u64 = futures_util::future::try_join_all(clients).await.unwrap().iter().sum();
+    println!("all of {requests} requests succeeded");
+}

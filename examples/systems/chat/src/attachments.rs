@@ -1,0 +1,75 @@
+//! Pictures, videos, and voice notes. They travel over HTTP, so that they do not delay messages.
+
+use axum::Json;
+use axum::body::Body;
+use axum::extract::Path;
+use axum::response::IntoResponse;
+use common::Problem;
+use common::accounts::{Account, random_token};
+use common::objects::{ObjectError, safe_headers};
+use common::problem::{busy, invalid, within_limit};
+use futures_util::StreamExt;
+use http::header::{CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_TYPE};
+use http::{HeaderMap, StatusCode};
+use serde_json::json;
+
+use crate::app::Shared;
+use crate::id::Id;
+use crate::tables::attachments;
+
+const MAX_MIB: usize = 25;
+
+pub(crate) async fn upload(
+    app: Shared,
+    account: Account,
+    Path(id): Path<Id>,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<impl IntoResponse, Problem> {
+    app.authorize(&account, &id).await?;
+    let kind = media_type(&headers)
+        .ok_or_else(|| invalid("Content-Type", "a picture (not SVG), a video, or sound"))?;
+    let uploads = app.limits.running_uploads.for_key(&account.name);
+    let _permit = uploads.try_acquire().map_err(|error| busy("uploads", error))?;
+    within_limit(app.limits.uploads.check(&account.name), "uploads")?;
+
+    let mut size = 0;
+    let content = body.into_data_stream().map(move |part| {
+        let part = part.map_err(|_| invalid("body", "a complete upload"))?;
+        size += part.len();
+        if size > MAX_MIB << 20 {
+            let detail = format!("The attachment is too large: expected at most {MAX_MIB} MiB.");
+            return Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, "chat:too-large", detail));
+        }
+        Ok(part)
+    });
+    let attachment = random_token();
+    app.objects.put_stream(&object(&attachment), content).await?;
+    attachments::add(&app.store, &id, &attachment, &kind).await?;
+    Ok((StatusCode::CREATED, Json(json!({ "id": attachment }))))
+}
+
+pub(crate) async fn download(
+    app: Shared,
+    account: Account,
+    Path((id, attachment)): Path<(Id, String)>,
+    headers: HeaderMap,
+) -> Result<impl IntoResponse, Problem> {
+    app.authorize(&account, &id).await?;
+    let kind = attachments::content_type(&app.store, &id, &attachment).await?;
+    let kind = kind.ok_or_else(|| ObjectError::NotFound(attachment.clone()))?;
+    let response = app.objects.respond(&object(&attachment), &kind, &headers).await?;
+    // A cache in front of the server must not answer for people who are not members.
+    Ok(([(CACHE_CONTROL, "private, no-cache")], response))
+}
+
+/// Returns the type of an upload if browsers can show it safely.
+fn media_type(request: &HeaderMap) -> Option<String> {
+    let safe = safe_headers(request.get(CONTENT_TYPE)?.to_str().ok()?);
+    let kind = safe.get(CONTENT_TYPE)?.to_str().ok()?;
+    (safe.get(CONTENT_DISPOSITION)? == "inline" && kind.len() <= 100).then(|| kind.to_owned())
+}
+
+fn object(attachment: &str) -> String {
+    format!("attachments/{attachment}")
+}

@@ -1,0 +1,24 @@
+//! The routes that only the page with two phones needs. `--no-demo` removes them.
+
+use std::time::Duration;
+
+use axum::Json;
+use common::Problem;
+use common::accounts::Operator;
+use http::StatusCode;
+use serde_json::{Value, json};
+use tokio::time::Instant;
+
+use crate::app::Shared;
+
+/// Returns a token for the second phone, since a browser has only one cookie.
+pub(crate) async fn bob(app: Shared, _: Operator) -> Result<Json<Value>, Problem> {
+    let token = app.accounts.issue("bob", Some(Duration::from_secs(24 * 3600))).await?;
+    Ok(Json(json!({ "token": token })))
+}
+
+/// Drops all sockets of this node without a close frame, and refuses new ones for three seconds.
+pub(crate) async fn cut(app: Shared, _: Operator) -> StatusCode {
+    app.cut_until.send_replace(Instant::now() + Duration::from_secs(3));
+    StatusCode::NO_CONTENT
+}

@@ -1,0 +1,7 @@
+//! The command `chat`.
+
+#![forbid(unsafe_code)]
+
+fn main() -> std::process::ExitCode {
+    common::main(chat::start)
+}

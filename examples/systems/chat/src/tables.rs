@@ -1,0 +1,14 @@
+//! All statements.
+//!
+//! Each write begins with the row of its conversation, which stays locked until the commit. So the messages
+//! of a conversation and the changes of its members become visible in one order.
+
+pub(crate) mod attachments;
+pub(crate) mod conversations;
+mod entries;
+pub(crate) mod members;
+pub(crate) mod messages;
+
+use common::Schema;
+
+pub(crate) const SCHEMA: Schema = Schema::new("chat", &[include_str!("schema.sql")]);

@@ -1,0 +1,143 @@
+//! Clients that do not read, send too much, or send nonsense.
+
+use serde_json::json;
+use testing::{Data, Program, status};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio_tungstenite::tungstenite::Message;
+
+use crate::socket::Socket;
+use crate::support::{CHAT, http, new_group, start};
+
+#[tokio::test]
+async fn a_client_that_never_reads_is_closed_and_loses_nothing() {
+    let node = start(&Data::new(), &[]);
+    let (id, [ada, bob]) = new_group(&node).await;
+    let mut stuck = Socket::subscribed(&node, &bob, &id).await;
+    let mut healthy = Socket::subscribed(&node, &ada, &id).await;
+    let texts = (0..200).map(|number| format!("{number:<4000}"));
+    for text in texts.clone() {
+        healthy.say(&id, &text).await;
+        assert_eq!(healthy.text().await, text);
+    }
+    stuck.answers_pings = false;
+    assert_eq!(stuck.closed().await, 3008);
+    assert!(stuck.pushes.len() <= 24, "the server did not pause");
+    let mut again = Socket::subscribed(&node, &bob, &id).await;
+    for text in texts {
+        assert_eq!(again.text().await, text);
+    }
+}
+
+#[tokio::test]
+async fn a_flood_is_closed_while_others_talk() {
+    let node = start(&Data::new(), &[]);
+    let (id, [ada, first, second, third]) = new_group(&node).await;
+    let mut healthy = Socket::subscribed(&node, &ada, &id).await;
+    let commands = Message::text("{\"id\":1,\"x\":{}}\n".repeat(5000));
+    let (pongs, ping) = (Message::text("{}\n".repeat(5000)), Message::Ping(Vec::new().into()));
+    for (eve, frame, times) in [(first, commands, 1), (second, pongs, 1), (third, ping, 5000)] {
+        let mut flood = Socket::of(&node, &eve).await;
+        for _ in 0..times {
+            flood.send(frame.clone()).await;
+        }
+        let (code, _) = tokio::join!(flood.closed(), healthy.say(&id, &eve.name));
+        assert_eq!(code, 3013);
+        assert_eq!(healthy.text().await, eve.name);
+    }
+}
+
+#[tokio::test]
+async fn more_sockets_allow_no_more_messages() {
+    let node =
+        Program::start(CHAT, &Data::new(), &["--demo-password", "secret", "--limit", "2/day"]);
+    let (id, [ada, bob]) = new_group(&node).await;
+    let mut sockets = Vec::new();
+    for number in 0..32 {
+        sockets.push(Socket::of(&node, &ada).await);
+        let reply = sockets[number].say(&id, &number.to_string()).await;
+        assert_eq!(reply["code"] == 111, number >= 2);
+    }
+    assert_eq!(Socket::connect(&node.url(""), &ada).await.err(), Some(3013));
+    assert_eq!(Socket::of(&node, &bob).await.say(&id, "hello").await["offset"], 3);
+}
+
+#[tokio::test]
+async fn a_bad_frame_is_closed_with_its_reason() {
+    let node = start(&Data::new(), &[]);
+    let (_, [eve]) = new_group(&node).await;
+    let malformed =
+        ["", "{", "[]", r#"{"id":1}"#, r#"{"id":-1,"rpc":{}}"#, &"{\"a\":".repeat(9999)];
+    let others = [(Message::binary(vec![1]), 3501), (Message::text(" ".repeat(131_073)), 1009)];
+    for (frame, code) in malformed.map(|text| (text.into(), 3501)).into_iter().chain(others) {
+        let mut socket = Socket::of(&node, &eve).await;
+        socket.send(frame).await;
+        assert_eq!(socket.closed().await, code);
+    }
+    let invalid_utf8 = &b"\x81\x81\0\0\0\0\xff"[..];
+    let head_of_a_terabyte = b"\x81\xff\0\0\x01\0\0\0\0\0\0\0\0\0";
+    for (bytes, code) in [(invalid_utf8, 3501), (head_of_a_terabyte, 1009)] {
+        let mut socket = Socket::of(&node, &eve).await;
+        socket.stream.get_mut().write_all(bytes).await.unwrap();
+        assert_eq!(socket.closed().await, code);
+    }
+}
+
+#[tokio::test]
+async fn an_invalid_command_names_its_field_and_changes_nothing() {
+    let node = start(&Data::new(), &[]);
+    let (id, [eve]) = new_group(&node).await;
+    let mut socket = Socket::of(&node, &eve).await;
+    for (method, parameters, expected) in [
+        ("publish", json!({ "data": { "text": "a" } }), "`client_id`"),
+        ("publish", json!({ "data": { "client_id": "\0", "text": "a" } }), "`client_id`"),
+        ("publish", json!({ "data": { "client_id": "1" } }), "`text`"),
+        ("publish", json!({ "data": { "client_id": "1", "text": "a".repeat(4097) } }), "4096"),
+        ("publish", json!({ "data": { "client_id": "1", "attachment": "\0" } }), "`attachment`"),
+        ("publish", json!({ "data": { "client_id": "1", "user": "ada" } }), "`user`"),
+        ("history", json!({ "limit": 101 }), "`limit`"),
+        ("subscribe", json!({ "channel": "chat:\0" }), "conversation"),
+        ("subscribe", json!({ "channel": "news" }), "channel"),
+        ("rpc", json!({ "method": "shout" }), "`read`"),
+    ] {
+        let error = socket.call(method, &id, parameters).await;
+        assert!(error["code"] == 107 && error.to_string().contains(expected), "{error}");
+    }
+    assert_eq!(socket.say(&id, "valid").await["offset"], 1);
+}
+
+#[tokio::test]
+async fn slow_uploads_of_one_person_leave_room_for_others() {
+    let node = start(&Data::new(), &[]);
+    let (id, [ada, eve]) = new_group(&node).await;
+    let (host, token) = (node.url("").replace("http://", ""), &eve.token);
+    let head = format!(
+        "POST /conversations/{id}/attachments HTTP/1.1\r\nhost: {host}\r\n\
+         authorization: Bearer {token}\r\ncontent-type: image/png\r\n\
+         content-length: 9\r\nexpect: 100-continue\r\n\r\n"
+    );
+    let mut running = Vec::new();
+    for expected in [100, 100, 100, 100, 429] {
+        let (mut stream, mut line) = (TcpStream::connect(&host).await.unwrap(), [0; 12]);
+        stream.write_all(head.as_bytes()).await.unwrap();
+        stream.read_exact(&mut line).await.unwrap();
+        assert_eq!(String::from_utf8_lossy(&line), format!("HTTP/1.1 {expected}"));
+        running.push(stream);
+    }
+    assert_eq!(status(ada.upload(&node, &id, "image/png", b"picture")).await, 201);
+}
+
+#[tokio::test]
+async fn metrics_count_commands_but_take_no_names_from_clients() {
+    let node = start(&Data::new(), &[]);
+    let (id, [eve]) = new_group(&node).await;
+    let mut socket = Socket::of(&node, &eve).await;
+    socket.say(&id, "hello").await;
+    socket.say("ada.bob", "hello").await;
+    socket.call("invented", &id, json!({})).await;
+    let metrics = http().get(node.url("/metrics")).send().await.unwrap().text().await.unwrap();
+    for (route, class) in [("publish", "2xx"), ("publish", "4xx"), ("unknown", "4xx")] {
+        let line = format!("chat_responses_total{{route=\"{route}\",class=\"{class}\"}} 1\n");
+        assert!(metrics.contains(&line), "{metrics}");
+    }
+}

@@ -1,0 +1,95 @@
+//! Clients that others wrote, and the page.
+
+use std::fs;
+
+use gateway::{Config, Gateway};
+use testing::{Data, Program, client, program, python};
+use tokio::task::spawn_blocking;
+
+use crate::socket::Socket;
+use crate::support::{CHAT, Person, group, new_group, people, start};
+
+/// The clients lose their connection to `url`, and a second node takes messages meanwhile.
+async fn run_both_clients(data: &Data, node: &Program, url: &str) {
+    let second = start(data, &[]);
+    let members = [Person::operator(node).await, people(node, 0..1).await.remove(0)];
+    let [ada, bob] = &members;
+    let id = group(node, &members).await;
+    client("chat.mjs", &[url, &second.url(""), &ada.token, &bob.token, &id]);
+    let id = group(node, &members).await;
+    python("chat.py", &["centrifuge"], &[url, &second.url(""), &ada.token, &bob.token, &id]);
+}
+
+#[tokio::test]
+async fn the_clients_of_centrifugo_recover() {
+    let data = Data::new();
+    let node = start(&data, &[]);
+    run_both_clients(&data, &node, &node.url("")).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_clients_also_recover_through_the_gateway() {
+    let data = Data::new();
+    let node = start(&data, &[]);
+    let config = format!(
+        "listen = \"127.0.0.1:0\"\nconsole.listen = \"127.0.0.1:0\"\nlimit.rate = \"1000/s\"\n\
+         [[upstream]]\nid = \"chat\"\nurl = \"{}\"\n",
+        node.url("")
+    );
+    let gateway = Gateway::start(Config::parse("gateway.toml", &config).unwrap()).await.unwrap();
+    let url = format!("http://{}", gateway.address());
+    run_both_clients(&data, &node, &url).await;
+    client("chat-page.mjs", &[&url]);
+}
+
+#[tokio::test]
+async fn two_phones_in_a_browser_survive_a_cut() {
+    let node = start(&Data::new(), &[]);
+    client("chat-page.mjs", &[&node.url("")]);
+}
+
+#[tokio::test]
+async fn a_client_reloads_its_history_once_after_a_restore() {
+    let (data, place) = (Data::local(), Data::local());
+    let (mut node, backup) = (start(&data, &[]), place.folder().join("backup"));
+    let (id, [ada, bob]) = new_group(&node).await;
+    assert!(data.back_up(CHAT, &backup));
+    let mut socket = Socket::subscribed(&node, &ada, &id).await;
+    let arguments = [node.url(""), bob.token, id.clone()];
+    let mut script = spawn_blocking(move || {
+        client("chat-restore.mjs", &arguments.each_ref().map(String::as_str));
+    });
+    tokio::select! {
+        skipped = &mut script => return skipped.unwrap(),
+        _ = async { (socket.text().await, socket.text().await) } => node.kill(),
+    }
+    fs::remove_dir_all(data.folder()).unwrap();
+    fs::rename(backup, data.folder()).unwrap();
+    // Other messages take the numbers that the client has, so only the epoch reveals the restore.
+    let hidden = start(&data, &[]);
+    let mut socket = Socket::of(&hidden, &ada).await;
+    for text in ["a", "b", "c"] {
+        socket.say(&id, text).await;
+    }
+    node.restart();
+    script.await.unwrap();
+}
+
+#[tokio::test]
+async fn the_commands_of_the_readme_work() {
+    let node = start(&Data::new(), &[]);
+    let commands: Vec<_> =
+        include_str!("../../README.md").lines().filter(|line| line.starts_with("curl ")).collect();
+    let script =
+        commands.join("\n").replace("localhost:7800", &node.url("")).replace("PASSWORD", "secret");
+    if testing::installed("curl") {
+        let output = program("sh", &["-c", &script]).unwrap();
+        assert!(output.starts_with(r#"{"id":"ada.bob"}{"token":"#), "{output}");
+    }
+}
+
+#[tokio::test]
+async fn the_page_opens_more_conversations_than_a_socket_has_channels() {
+    let node = start(&Data::new(), &[]);
+    client("chat-many.mjs", &[&node.url(""), &Person::operator(&node).await.token]);
+}

@@ -1,0 +1,242 @@
+//! Crashes, restored backups, wrong clocks, and full disks.
+
+use std::net::TcpListener;
+use std::process::{Child, Command, Stdio};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::time::Duration;
+
+use futures_util::future::try_join_all;
+use serde_json::json;
+use testing::{Data, FakeClock, Program, SmallDisk, installed, is_long, program, until};
+use tokio::task::block_in_place;
+use tokio::time::{sleep, timeout};
+
+use crate::socket::{Closed, Socket, message};
+use crate::support::{CHAT, OPTIONS, Person, group, new_group, start};
+
+const WRITERS: usize = 20;
+
+/// A person who writes one message after another, and records all messages of the group.
+struct Writer {
+    person: Person,
+    id: String,
+    progress: Arc<Progress>,
+    acknowledged: Vec<(usize, String)>,
+    received: Vec<String>,
+}
+
+#[derive(Default)]
+struct Progress {
+    acknowledged: AtomicUsize,
+    rounds_left: AtomicUsize,
+}
+
+impl Writer {
+    async fn run(mut self, nodes: impl Iterator<Item = String>) -> Self {
+        let mut draft = Some(format!("{} 0", self.person.name));
+        for url in nodes {
+            match self.session(&url, &mut draft).await {
+                Ok(()) => break,
+                Err(_) => sleep(Duration::from_millis(50)).await,
+            }
+        }
+        self
+    }
+
+    /// Returns when the last message of each writer has arrived.
+    async fn session(&mut self, url: &str, draft: &mut Option<String>) -> Result<(), Closed> {
+        let mut socket = Socket::connect(url, &self.person).await?;
+        let position = json!({ "channel": format!("chat:{}", self.id), "recover": true, "offset": self.received.len() });
+        assert_eq!(socket.try_call("subscribe", position).await?["recovered"], true);
+        while draft.is_some()
+            || self.received.iter().filter(|text| text.ends_with("bye")).count() < WRITERS
+        {
+            if let Some(text) = draft.clone() {
+                let reply = socket.try_call("publish", message(&self.id, &text)).await?;
+                let Some(offset) = reply["offset"].as_u64() else { continue };
+                *draft = (!text.ends_with("bye")).then(|| {
+                    match self.progress.rounds_left.load(Relaxed) {
+                        0 => format!("{} bye", self.person.name),
+                        _ => format!("{} {offset}", self.person.name),
+                    }
+                });
+                self.acknowledged.push((offset as usize, text));
+                self.progress.acknowledged.fetch_add(1, Relaxed);
+            } else {
+                socket.read().await?;
+            }
+            for push in socket.pushes.drain(..) {
+                self.received.push(push["pub"]["data"]["text"].as_str().unwrap().to_owned());
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Kills a node every 3 s while 20 people write. All must get exactly the acknowledged messages, in their order.
+async fn write_during_crashes(nodes: &mut [Program], mut other_fault: impl FnMut()) {
+    let rounds = if is_long() { 21 } else { 3 };
+    let (id, people) = new_group::<WRITERS>(&nodes[0]).await;
+    let progress = Arc::new(Progress { rounds_left: rounds.into(), ..Progress::default() });
+    let urls: Vec<_> = nodes.iter().map(|node| node.url("")).collect();
+    let writers = try_join_all(people.into_iter().enumerate().map(|(index, person)| {
+        let (id, progress) = (id.clone(), Arc::clone(&progress));
+        let writer =
+            Writer { person, id, progress, acknowledged: Vec::new(), received: Vec::new() };
+        // Half of the people change their node after a failure. The others keep both nodes in use.
+        let nodes = urls.clone().into_iter().cycle().skip(index).step_by(1 + index / 10);
+        tokio::spawn(writer.run(nodes))
+    }));
+    for round in 0..rounds {
+        let before = progress.acknowledged.load(Relaxed);
+        sleep(Duration::from_secs(3)).await;
+        until("people write", async || progress.acknowledged.load(Relaxed) > before + WRITERS)
+            .await;
+        other_fault();
+        let node = &mut nodes[round % urls.len()];
+        node.kill();
+        block_in_place(|| node.restart());
+        progress.rounds_left.fetch_sub(1, Relaxed);
+    }
+    let writers = timeout(Duration::from_secs(120), writers).await.unwrap().unwrap();
+    let mut all: Vec<_> = writers.iter().flat_map(|writer| writer.acknowledged.clone()).collect();
+    all.sort();
+    println!("{} messages and {rounds} crashes", all.len());
+    for writer in writers {
+        assert!(writer.acknowledged.is_sorted());
+        assert!(
+            (1..).zip(writer.received).eq(all.iter().cloned()),
+            "{} differs",
+            writer.person.name
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn crashes_lose_and_repeat_nothing() {
+    write_during_crashes(&mut [start(&Data::new(), &[])], || {}).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn crashes_of_two_nodes_and_redis_lose_and_repeat_nothing() {
+    struct Redis(Child);
+
+    impl Drop for Redis {
+        fn drop(&mut self) {
+            let _ = (self.0.kill(), self.0.wait());
+        }
+    }
+
+    let (servers, data) = (Data::new(), Data::local());
+    let Some(store) = servers.postgres().filter(|_| installed("redis-server")) else {
+        return eprintln!("skipped: run it with .ci/with-servers");
+    };
+    let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port().to_string();
+    let start_redis = || {
+        let options = ["--bind", "127.0.0.1", "--save", "", "--port", &port];
+        Redis(Command::new("redis-server").args(options).stdout(Stdio::null()).spawn().unwrap())
+    };
+    let mut redis = Some(start_redis());
+    let options = ["--store", store, "--redis", &format!("redis://127.0.0.1:{port}")];
+    // Redis is down in every other round, and at the end.
+    let toggle_redis = || redis = redis.is_none().then(start_redis);
+    write_during_crashes(&mut [start(&data, &options), start(&data, &options)], toggle_redis).await;
+}
+
+#[tokio::test]
+async fn each_restore_makes_old_positions_invalid() {
+    let (data, place) = (Data::new(), Data::local());
+    let (node, backup) = (start(&data, &[]), place.folder().join("backup"));
+    let (id, [ada]) = new_group(&node).await;
+    let mut socket = Socket::of(&node, &ada).await;
+    socket.say(&id, "saved").await;
+    assert!(data.back_up(CHAT, &backup));
+    let mut epoch = socket.call("history", &id, json!({})).await["epoch"].take();
+    let mut recovers = async |node: Program, offset| {
+        let mut socket = Socket::of(&node, &ada).await;
+        let reply = socket
+            .call("subscribe", &id, json!({ "recover": true, "epoch": epoch, "offset": offset }))
+            .await;
+        epoch = reply["epoch"].clone();
+        reply["recovered"].as_bool().unwrap()
+    };
+    assert!(!recovers(node, 2).await);
+    assert!(recovers(start(&data, &[]), 1).await);
+    for last in [false, true] {
+        let restored = Data::new();
+        match restored.postgres() {
+            Some(url) => drop(program(
+                "psql",
+                &[url, "--file", backup.join("postgres.sql").to_str().unwrap()],
+            )),
+            None => drop(std::fs::copy(backup.join("chat.db"), restored.folder().join("chat.db"))),
+        }
+        assert!(!recovers(start(&restored, &[]), 1).await);
+        assert!(recovers(start(&restored, &[]), 1).await);
+        if last {
+            assert!(!recovers(start(&restored, &["--new-epoch"]), 1).await);
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_stop_asks_clients_to_connect_again() {
+    let node = start(&Data::new(), &[]);
+    let mut socket = Socket::of(&node, &Person::operator(&node).await).await;
+    node.stop();
+    assert_eq!(socket.closed().await, 3001);
+}
+
+#[tokio::test]
+async fn a_clock_that_jumps_by_a_year_changes_no_order() {
+    let Some(clock) = FakeClock::new("+0") else { return };
+    let node = clock.start(CHAT, &Data::new(), &OPTIONS);
+    let (id, [ada, bob]) = new_group(&node).await;
+    let (mut socket, offsets) =
+        (Socket::subscribed(&node, &ada, &id).await, ["+365d", "-365d", "+0"]);
+    for offset in offsets {
+        clock.set(offset);
+        socket.say(&id, offset).await;
+        assert_eq!(socket.text().await, offset);
+    }
+    let mut late = Socket::subscribed(&node, &bob, &id).await;
+    assert_eq!([late.text().await, late.text().await, late.text().await], offsets);
+}
+
+#[tokio::test]
+async fn a_full_disk_refuses_messages_and_leaves_no_gap() {
+    let Some((node, disk)) = SmallDisk::start(CHAT, &Data::local(), &OPTIONS) else { return };
+    let (id, [ada]) = new_group(&node).await;
+    let mut socket = Socket::of(&node, &ada).await;
+    socket.say(&id, "before").await;
+    disk.fill();
+    assert_eq!(socket.say(&id, "again").await["temporary"], true);
+    socket.call("subscribe", &id, json!({})).await;
+    assert_eq!(socket.text().await, "before");
+    disk.free();
+    assert_eq!(socket.say(&id, "again").await["offset"], 2);
+    assert_eq!(socket.text().await, "again");
+}
+
+#[tokio::test]
+async fn a_locked_conversation_does_not_delay_others() {
+    let data = Data::new();
+    let Some(url) = data.postgres() else {
+        return eprintln!("skipped: run it with .ci/with-servers");
+    };
+    let node = start(&data, &[]);
+    let (busy, people) = new_group::<WRITERS>(&node).await;
+    let quiet = group(&node, &people).await;
+    let store = common::Store::open(url, &[]).await.unwrap();
+    let mut transaction = store.pool().begin().await.unwrap();
+    let lock = sqlx::query("select id from conversations where id = $1 for update").bind(&busy);
+    lock.execute(&mut *transaction).await.unwrap();
+    let mut waiting = Vec::new();
+    for person in &people {
+        let mut socket = Socket::of(&node, person).await;
+        socket.send(json!({ "id": 1, "publish": message(&busy, "hello") }).to_string()).await;
+        waiting.push(socket);
+    }
+    assert_eq!(Socket::of(&node, &people[0]).await.say(&quiet, "hello").await["offset"], 1);
+}

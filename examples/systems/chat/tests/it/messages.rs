@@ -1,0 +1,193 @@
+//! Conversations while everything works.
+
+use serde_json::{Value, json};
+use testing::{Data, ok, status, until};
+
+use crate::socket::Socket;
+use crate::support::{group, new_group, people, start};
+
+#[tokio::test]
+async fn two_people_have_one_conversation() {
+    let node = start(&Data::new(), &[]);
+    let [ada, bob] = people(&node, 0..2).await.try_into().unwrap();
+    let mut reader = Socket::subscribed(&node, &bob, "@p1").await;
+    for (one, other) in [(&ada, &bob), (&bob, &ada)] {
+        let request =
+            one.request(&node, "POST /conversations").json(&json!({ "members": [other.name] }));
+        assert_eq!(ok(request).await["id"], "p0.p1");
+    }
+    assert_eq!(reader.push().await["pub"]["data"], json!({ "joined": "p0.p1" }));
+    reader.call("subscribe", "p0.p1", json!({})).await;
+    Socket::of(&node, &ada).await.say("p0.p1", "Grüße 👋").await;
+    let message = reader.push().await["pub"].take();
+    assert_eq!([&message["info"]["user"], &message["data"]["text"]], ["p0", "Grüße 👋"]);
+    assert_eq!(status(ada.request(&node, "PUT /conversations/p0.p1/members/bob")).await, 403);
+}
+
+#[tokio::test]
+async fn a_group_has_at_most_500_members() {
+    let node = start(&Data::new(), &[]);
+    let all = people(&node, 0..500).await;
+    let id = group(&node, &all).await;
+    Socket::of(&node, &all[0]).await.say(&id, "hello").await;
+    assert_eq!(Socket::subscribed(&node, &all[499], &id).await.text().await, "hello");
+
+    let change = |method, name| {
+        status(all[0].request(&node, &format!("{method} /conversations/{id}/members/{name}")))
+    };
+    assert_eq!(change("PUT", "bob").await, 422);
+    assert_eq!(change("DELETE", "p7").await, 204);
+    let mut both = <[_; 2]>::from(tokio::join!(change("PUT", "ada"), change("PUT", "bob")));
+    both.sort_unstable();
+    assert_eq!(both, [204, 422]);
+    let names: Vec<_> = all.iter().map(|person| person.name.as_str()).chain(["bob"]).collect();
+    let too_many = json!({ "title": "All", "members": names });
+    assert_eq!(status(all[0].request(&node, "POST /conversations").json(&too_many)).await, 422);
+}
+
+#[tokio::test]
+async fn a_repeat_gets_the_number_of_the_original() {
+    let node = start(&Data::new(), &[]);
+    let (id, [ada, bob]) = new_group(&node).await;
+    let (mut ada, mut bob) = (Socket::of(&node, &ada).await, Socket::of(&node, &bob).await);
+    for (text, offset) in [("a", 1), ("b", 2), ("a", 1)] {
+        assert_eq!(ada.say(&id, text).await["offset"], offset);
+    }
+    let other = json!({ "data": { "client_id": "a", "text": "different" } });
+    assert_eq!(ada.call("publish", &id, other).await["code"], 107);
+    assert_eq!(bob.say(&id, "a").await["offset"], 3);
+}
+
+#[tokio::test]
+async fn a_message_is_sent_then_delivered_then_read() {
+    let node = start(&Data::new(), &[]);
+    let (id, [ada, bob, eve]) = new_group(&node).await;
+    let mut sender = Socket::of(&node, &ada).await;
+    sender.call("subscribe", &id, json!({ "channel": format!("receipts:{id}") })).await;
+    assert_eq!(sender.push().await["pub"]["data"], json!({ "delivered": 0, "read": 0 }));
+    sender.say(&id, "one").await;
+
+    let mut reader = Socket::subscribed(&node, &bob, &id).await;
+    assert_eq!(reader.text().await, "one");
+    assert_eq!(ping(&mut reader).await, "{}");
+    sender.say(&id, "two").await;
+    assert_eq!(reader.text().await, "two");
+    // The slowest member decides, and a pong only confirms the messages before its ping.
+    Socket::of(&node, &eve).await.mark_read(&id, 2).await;
+    reader.send("{}").await;
+    assert_eq!(sender.push().await["pub"]["data"], json!({ "delivered": 1, "read": 0 }));
+
+    reader.answers_pings = false;
+    assert_eq!(reader.mark_read(&id, 3).await["code"], 107);
+    reader.mark_read(&id, 2).await;
+    assert_eq!(sender.push().await["pub"]["data"], json!({ "delivered": 2, "read": 2 }));
+}
+
+async fn ping(socket: &mut Socket) -> String {
+    futures_util::StreamExt::next(&mut socket.stream).await.unwrap().unwrap().to_string()
+}
+
+#[tokio::test]
+async fn an_app_that_opens_gets_everything_undelivered() {
+    let node = start(&Data::new(), &[]);
+    let (id, [ada, bob]) = new_group(&node).await;
+    let mut sender = Socket::of(&node, &ada).await;
+    sender.say(&id, "old").await;
+    let mut app = Socket::subscribed(&node, &bob, &id).await;
+    tokio::select! {
+        code = app.run() => panic!("closed with {code}"),
+        () = until("it is delivered", async || bob.delivered(&node, &id).await == 1) => drop(app),
+    }
+    for number in 0..400 {
+        sender.say(&id, &number.to_string()).await;
+    }
+    let list = ok(bob.request(&node, "GET /conversations")).await;
+    assert_eq!(
+        list,
+        json!([{ "id": id, "title": "Group", "owner": "p0", "last": 401, "delivered": 1, "read": 0 }])
+    );
+    let mut app = Socket::subscribed(&node, &bob, &id).await;
+    for number in 0..400 {
+        assert_eq!(app.text().await, number.to_string());
+    }
+}
+
+#[tokio::test]
+async fn history_has_pages_in_both_directions() {
+    let node = start(&Data::new(), &[]);
+    let (id, [ada]) = new_group(&node).await;
+    let mut socket = Socket::of(&node, &ada).await;
+    for text in ["a", "b", "c", "d", "e"] {
+        socket.say(&id, text).await;
+    }
+    for (query, expected) in [
+        (json!({}), ""),
+        (json!({ "limit": -1 }), "abcde"),
+        (json!({ "limit": 2, "reverse": true }), "ed"),
+        (json!({ "limit": 2, "since": { "offset": 1 } }), "bc"),
+        (json!({ "limit": 9, "since": { "offset": 4 }, "reverse": true }), "cba"),
+    ] {
+        let history = socket.call("history", &id, query).await;
+        let page = history["publications"].as_array().unwrap().iter();
+        assert_eq!(
+            page.filter_map(|message| message["data"]["text"].as_str()).collect::<String>(),
+            expected
+        );
+    }
+    for since in [json!({ "offset": i64::MAX }), json!({ "offset": -1 }), json!({ "epoch": "old" })]
+    {
+        assert_eq!(
+            socket.call("history", &id, json!({ "limit": 9, "since": since })).await["code"],
+            112
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_person_is_online_until_the_last_socket_ends() {
+    let data = Data::new();
+    let node = start(&data, &[]);
+    let (id, [ada, bob]) = new_group(&node).await;
+    let (mut phone, tablet) = (Socket::of(&node, &bob).await, Socket::of(&node, &bob).await);
+    phone.say(&id, "hello").await;
+    // A node that starts later must ask for the people of the others.
+    let second = data.options().iter().any(|option| option == "--redis").then(|| start(&data, &[]));
+    let socket = tokio::sync::Mutex::new(Socket::of(second.as_ref().unwrap_or(&node), &ada).await);
+    let is_online = async || {
+        socket.lock().await.call("presence", &id, json!({})).await["presence"]["p1"] != Value::Null
+    };
+    until("Bob is online", is_online).await;
+    for (mut device, stays_online) in [(phone, true), (tablet, false)] {
+        device.send("leave").await;
+        device.closed().await;
+        until("the presence is right", async || is_online().await == stays_online).await;
+    }
+}
+
+#[tokio::test]
+async fn pictures_videos_and_voice_notes_reach_the_members() {
+    let node = start(&Data::new(), &[]);
+    let (id, [ada, bob]) = new_group(&node).await;
+    let (mut sender, mut reader) =
+        (Socket::of(&node, &ada).await, Socket::subscribed(&node, &bob, &id).await);
+    for kind in ["image/png", "video/mp4", "audio/ogg"] {
+        let upload = ok(ada.upload(&node, &id, kind, b"0123456789")).await;
+        sender
+            .call(
+                "publish",
+                &id,
+                json!({ "data": { "client_id": kind, "attachment": upload["id"] } }),
+            )
+            .await;
+        let attachment = reader.push().await["pub"]["data"]["attachment"].take();
+        assert_eq!(attachment["type"], kind);
+        let request = bob.request(&node, &format!("GET {}", attachment["url"].as_str().unwrap()));
+        let part = request.header("range", "bytes=2-4").send().await.unwrap();
+        assert_eq!(part.headers()["content-type"], kind);
+        assert_eq!(part.text().await.unwrap(), "234");
+    }
+    for kind in ["text/html", "image/svg+xml"] {
+        assert_eq!(status(ada.upload(&node, &id, kind, b"<script>")).await, 422);
+    }
+    assert_eq!(status(ada.upload(&node, &id, "video/mp4", &vec![0; (25 << 20) + 1])).await, 413);
+}

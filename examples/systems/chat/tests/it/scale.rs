@@ -1,0 +1,150 @@
+//! The benchmarks of the README. They print figures, and only fail if a message is missing.
+//!
+//! Without `VOUSSOIR_LONG`, they run briefly with few sockets.
+
+use std::time::{Duration, Instant};
+
+use futures_util::future::try_join_all;
+use testing::{Data, is_long};
+use tokio::time::{sleep, sleep_until, timeout};
+
+use crate::socket::Socket;
+use crate::support::{group, people, start};
+
+fn size<T>(long: T, brief: T) -> T {
+    rlimit::increase_nofile_limit(u64::MAX).unwrap();
+    if is_long() { long } else { brief }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn latency_in_large_groups() {
+    let (members, seconds) = size((500, 30), (10, 1));
+    let node = start(&Data::new(), &[]);
+    let (all, zero) = (people(&node, 0..2 * members).await, Instant::now());
+    let (mut readers, mut writers) = (Vec::new(), Vec::new());
+    for members in all.chunks(members) {
+        let id = group(&node, members).await;
+        for person in members {
+            let socket = Socket::subscribed(&node, person, &id).await;
+            readers.push(tokio::spawn(latencies(socket, 10 * seconds, zero)));
+        }
+        for person in &members[..10] {
+            writers.push((Socket::of(&node, person).await, id.clone()));
+        }
+    }
+    let (start, cpu) = (Instant::now(), node.cpu());
+    for (index, (mut socket, id)) in (0..).zip(writers) {
+        tokio::spawn(async move {
+            for second in 0..seconds {
+                // The text is the planned time, so a writer that has to wait does not hide the delay.
+                let planned = start + Duration::from_millis(1000 * second + 50 * index);
+                sleep_until(planned.into()).await;
+                socket.say(&id, &format!("{:<100}", (planned - zero).as_micros())).await;
+            }
+        });
+    }
+    let mut times = try_join_all(readers).await.unwrap().concat();
+    times.sort();
+    let [median, p99] = [50, 99].map(|percent| times[times.len() * percent / 100]);
+    let cores = node.cpu().saturating_sub(cpu).div_duration_f64(start.elapsed());
+    let (sockets, deliveries) = (all.len(), times.len());
+    println!(
+        "{sockets} sockets, {deliveries} deliveries: median {median:.1?}, P99 {p99:.1?}, {cores:.2} cores"
+    );
+}
+
+async fn latencies(mut socket: Socket, messages: u64, zero: Instant) -> Vec<Duration> {
+    let mut times = Vec::new();
+    for offset in 1..=messages {
+        let message = socket.push().await["pub"].take();
+        assert_eq!(message["offset"], offset);
+        let planned = message["data"]["text"].as_str().unwrap().trim().parse().unwrap();
+        times.push((zero + Duration::from_micros(planned)).elapsed());
+    }
+    tokio::spawn(async move { socket.run().await });
+    times
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn memory_of_idle_sockets() {
+    let (count, idle) = size((1000, Duration::from_secs(30)), (2, Duration::from_millis(100)));
+    let node = start(&Data::new(), &[]);
+    let mut sockets = Vec::new();
+    for pair in people(&node, 0..count).await.chunks(2) {
+        let id = group(&node, pair).await;
+        for person in pair.iter().cycle().take(20) {
+            let socket =
+                timeout(Duration::from_secs(60), Socket::subscribed(&node, person, &id)).await;
+            let mut socket = socket.expect("`ulimit -Hn` is at least 20,000");
+            sockets.push(tokio::spawn(async move { socket.run().await }));
+        }
+    }
+    let cpu = node.cpu();
+    sleep(idle).await;
+    assert!(sockets.iter().all(|socket| !socket.is_finished()));
+    let cores = node.cpu().saturating_sub(cpu).div_duration_f64(idle);
+    println!(
+        "{} idle sockets: {} MB, {cores:.2} cores",
+        sockets.len(),
+        node.peak_memory() / 1_000_000
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn throughput_between_pairs() {
+    let (pairs, each) = size((100, 300), (2, 5));
+    let node = start(&Data::new(), &[]);
+    let mut talks = Vec::new();
+    for pair in people(&node, 0..2 * pairs).await.chunks(2) {
+        let id = group(&node, pair).await;
+        let mut writer = Socket::subscribed(&node, &pair[0], &id).await;
+        let mut reader = Socket::subscribed(&node, &pair[1], &id).await;
+        talks.push(async move {
+            for text in (0..each).map(|number| format!("{number:<100}")) {
+                writer.say(&id, &text).await;
+                assert_eq!(reader.text().await, text);
+            }
+        });
+    }
+    let (start, cpu, messages) = (Instant::now(), node.cpu(), (pairs * each) as f64);
+    try_join_all(talks.into_iter().map(tokio::spawn)).await.unwrap();
+    let [rate, per_core] =
+        [start.elapsed(), node.cpu().saturating_sub(cpu)].map(|time| messages / time.as_secs_f64());
+    let machines = 50e9 / 86_400.0 / rate;
+    println!(
+        "{rate:.0} messages per second, {per_core:.0} per core: {machines:.0} such machines for 50 billion per day"
+    );
+}
+
+/// Each node reads the hints of all others, even if it has no socket.
+#[cfg(feature = "redis")]
+#[tokio::test]
+async fn hints_of_other_nodes() {
+    use serde_json::json;
+
+    let Ok(redis) = std::env::var("TEST_REDIS") else {
+        return eprintln!("skipped: run it with .ci/with-servers");
+    };
+    let (node, hints) = (start(&Data::new(), &[]), size(100_000, 100));
+    let (id, [ada, bob]) = crate::support::new_group(&node).await;
+    // Bob's presence marks the end of the hints. It is only visible after he has written.
+    let mut writer = Socket::of(&node, &bob).await;
+    writer.say(&id, "hello").await;
+    writer.send("leave").await;
+    writer.closed().await;
+    let mut socket = Socket::of(&node, &ada).await;
+    let epoch = socket.call("history", &id, json!({})).await["epoch"].take();
+    let channel = common::channel::Channel::open(Some(&redis), "chat").unwrap();
+    let tell =
+        async |news| channel.send(&json!([epoch, "other", [news]]).to_string()).await.unwrap();
+    let cpu = node.cpu();
+    for _ in 0..hints {
+        tell(json!({ "Changed": id })).await;
+    }
+    tell(json!({ "Online": ["p1"] })).await;
+    while socket.call("presence_stats", &id, json!({})).await["num_users"] != 2 {
+        sleep(Duration::from_millis(50)).await;
+    }
+    let per_core = f64::from(hints) / node.cpu().saturating_sub(cpu).as_secs_f64();
+    println!("{per_core:.0} hints per second and core");
+}

@@ -1,0 +1,95 @@
+//! The code that the example systems share. It is not a framework: a system may ignore any module.
+//!
+//! | module | task |
+//! |---|---|
+//! | [`options`] | the command line: `--listen`, `--data`, `--store`, `--redis`, `--backup` |
+//! | [`server`] | start, serve HTTP, and stop without losing a request |
+//! | [`Registration`] | `--register`: join a cluster of the gateway, and leave it before the stop |
+//! | [`signals`] | traffic, errors, latency, saturation, and the service level objective, at `/metrics` |
+//! | [`trace`] | one id for a request in the logs of all systems |
+//! | [`problem`] | error responses (RFC 9457) |
+//! | [`guard`], [`origin`] | protection from pages of other sites, and a warning about unknown proxies |
+//! | [`robots`] | requests that statistics leave out |
+//! | [`page`], [`events`] | a page for the browser, and the events that keep it up to date |
+//! | [`resp`] | the protocol of Redis, for servers that speak it |
+//! | [`channel`] | messages to all nodes, through Redis |
+//! | `objects` (a feature) | uploads in a folder or in S3, and safe downloads |
+//! | `limits` (feature `redis`) | the connection for shared limits, which also starts while Redis is down |
+//! | `store` (a feature) | tables in SQLite or PostgreSQL, their versions, and one commit for many writes |
+//! | `epoch` (feature `store`) | a name that tells clients that a backup was restored |
+//! | `jobs` (feature `store`) | work that survives a crash, is repeated after failures, and is never lost |
+//! | `accounts` (a feature) | people, services, and operators, with passwords, tokens, and a form to sign in |
+//!
+//! A system is a library with a function `start`, and a program that passes it to [`main`]:
+//!
+//! ```no_run
+//! use axum::{Router, routing::get};
+//! use common::{Error, Options, Running, Shutdown};
+//!
+//! /// Says hello.
+//! #[derive(clap::Parser)]
+//! struct Hello {
+//!     #[command(flatten)]
+//!     service: Options,
+//! }
+//!
+//! async fn start(options: Hello) -> Result<Running, Error> {
+//!     let app = Router::new().route("/", get(async || "hello"));
+//!     Running::start(options.service.listen(7000), app, Shutdown::default()).await
+//! }
+//!
+//! fn main() -> std::process::ExitCode {
+//!     common::main(start)
+//! }
+//! ```
+//!
+//! The module `jobs` shows a system with a table and a job. Add a new system to the `members` in the
+//! `Cargo.toml` of the workspace.
+
+#![forbid(unsafe_code)]
+
+#[cfg(feature = "accounts")]
+pub mod accounts;
+pub mod channel;
+mod deadline;
+#[cfg(feature = "store")]
+pub mod epoch;
+pub mod events;
+#[cfg(feature = "store")]
+mod files;
+pub mod guard;
+#[cfg(feature = "store")]
+pub mod jobs;
+#[cfg(feature = "redis")]
+pub mod limits;
+mod log;
+#[cfg(feature = "objects")]
+pub mod objects;
+pub mod options;
+pub mod origin;
+pub mod page;
+pub mod problem;
+pub mod process;
+mod registration;
+pub mod resp;
+pub mod robots;
+pub mod server;
+pub mod signals;
+#[cfg(feature = "store")]
+pub mod store;
+pub mod trace;
+
+pub use log::{Log, start_log};
+#[cfg(feature = "objects")]
+pub use objects::Objects;
+pub use options::{Options, main};
+pub use page::Page;
+pub use problem::{JsonBody, Problem};
+pub use registration::Registration;
+pub use server::{Running, Shutdown};
+pub use signals::{Objective, Signals};
+#[cfg(feature = "store")]
+pub use store::{Schema, Store};
+
+/// The error of starting a system, which ends the program.
+pub type Error = Box<dyn std::error::Error + Send + Sync>;

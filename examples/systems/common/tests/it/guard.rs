@@ -1,0 +1,45 @@
+use axum::Router;
+use axum::body::Body;
+use axum::routing::any;
+use common::guard;
+use tower::ServiceExt;
+
+async fn status(method: &str, host: &str, headers: &[(&str, &str)]) -> u16 {
+    let app = guard::console(Router::new().route("/", any(async || ())), &["own.test".to_owned()]);
+    let mut request = http::Request::builder().method(method).header("host", host);
+    for &(name, value) in headers {
+        request = request.header(name, value);
+    }
+    app.oneshot(request.body(Body::empty()).unwrap()).await.unwrap().status().as_u16()
+}
+
+#[tokio::test]
+async fn pages_of_other_origins_can_link_but_not_act() {
+    for (header, expected) in [
+        (("user-agent", "curl"), 200),
+        (("sec-fetch-site", "same-origin"), 200),
+        (("sec-fetch-site", "same-site"), 403),
+        (("sec-fetch-site", "cross-site"), 403),
+        (("origin", "http://OWN.test:81"), 200),
+        (("origin", "http://own.test:82"), 403),
+        (("origin", "http://evil.test"), 403),
+        (("origin", "null"), 403),
+        (("referer", "http://own.test:81/page"), 200),
+        (("referer", "http://evil.test/own.test:81"), 403),
+    ] {
+        assert_eq!(status("POST", "own.test:81", &[header]).await, expected, "{header:?}");
+        let upgrade = [header, ("upgrade", "websocket")];
+        assert_eq!(status("GET", "own.test:81", &upgrade).await, expected, "{header:?}");
+        assert_eq!(status("GET", "own.test:81", &[header]).await, 200, "{header:?}");
+    }
+}
+
+#[tokio::test]
+async fn consoles_refuse_unknown_names() {
+    for (host, expected) in
+        [("evil.test", 403), ("localhost.evil.test", 403), ("localhost:1", 200), ("[::1]:1", 200)]
+    {
+        let origin = format!("http://{host}");
+        assert_eq!(status("GET", host, &[("origin", &origin)]).await, expected, "{host}");
+    }
+}

@@ -1,0 +1,131 @@
+//! Objects behave the same in a folder and in S3.
+
+use std::time::Duration;
+
+use axum::body::{Bytes, to_bytes};
+use common::objects::{self, ObjectError, Objects, safe_headers};
+use futures_util::{StreamExt, TryStreamExt, stream};
+use http::HeaderMap;
+use testing::Data;
+
+async fn open(data: &Data) -> Objects {
+    let options = objects::Options { objects: data.objects().map(Into::into) };
+    let service = common::Options { data: data.folder().into(), ..Default::default() };
+    options.open(&service, "test").await.unwrap()
+}
+
+async fn names(objects: &Objects, prefix: &str) -> Vec<String> {
+    let names = objects.list(prefix).map_ok(|entry| entry.name);
+    let mut names: Vec<_> = names.try_collect().await.unwrap();
+    names.sort();
+    names
+}
+
+#[tokio::test]
+async fn a_prefix_contains_only_its_own_objects() {
+    let data = Data::local().with_objects();
+    let objects = open(&data).await;
+    for name in ["v/7/a", "v/7/b/c", "v/70/a"] {
+        objects.put(name, name.into()).await.unwrap();
+    }
+    assert_eq!(names(&objects, "v/7/").await, ["v/7/a", "v/7/b/c"]);
+    for _ in 0..2 {
+        objects.delete_all("v/7").await.unwrap();
+        objects.delete("v/7/a").await.unwrap();
+    }
+    for name in ["", "/", "..", "v/../..", "v//70", "v\\70", "a#1"] {
+        assert!(matches!(objects.delete_all(name).await, Err(ObjectError::InvalidName(_))));
+    }
+    assert_eq!(names(&objects, "").await, ["v/70/a"]);
+    assert_eq!(objects.get("v/70/a").await.unwrap(), "v/70/a");
+    assert!(matches!(objects.get("v/7/a").await, Err(ObjectError::NotFound(_))));
+}
+
+fn six_megabytes() -> impl stream::Stream<Item = Result<Bytes, common::Error>> {
+    stream::iter(0..6).map(|byte| Ok(vec![byte; 1 << 20].into()))
+}
+
+#[tokio::test]
+async fn a_stream_is_stored_completely_or_not_at_all() {
+    let data = Data::local().with_objects();
+    let objects = open(&data).await;
+    assert_eq!(objects.put_stream("whole", six_megabytes()).await.unwrap(), 6 << 20);
+    assert_eq!(objects.get("whole").await.unwrap()[(5 << 20) - 1..][..2], [4, 5]);
+    let broken = six_megabytes().chain(stream::iter([Err("cut".into())]));
+    assert_eq!(objects.put_stream("half", broken).await.unwrap_err().to_string(), "cut");
+    assert_eq!(names(&objects, "").await, ["whole"]);
+}
+
+#[tokio::test]
+async fn half_written_files_are_deleted() {
+    let data = Data::local();
+    let objects = open(&data).await;
+    let files =
+        |name| data.folder().join("test-objects").join(name).read_dir().map_or(0, Iterator::count);
+    for folder in ["a", "b"] {
+        let name = format!("{folder}/half");
+        let mut put = Box::pin(objects.put_stream(&name, six_megabytes().chain(stream::pending())));
+        tokio::select! {
+            _ = &mut put => unreachable!(),
+            () = testing::until("the file exists", async || files(folder) == 1) => {}
+        }
+        // As in a crash, no destructor runs.
+        std::mem::forget(put);
+    }
+    objects.put("b/whole", "x".into()).await.unwrap();
+    objects.delete_all("a").await.unwrap();
+    objects.delete_unfinished(Duration::from_hours(1)).await.unwrap();
+    assert_eq!((files("a"), files("b")), (0, 2));
+    objects.delete_unfinished(Duration::ZERO).await.unwrap();
+    assert_eq!((files("b"), names(&objects, "").await), (1, vec!["b/whole".to_owned()]));
+}
+
+#[tokio::test]
+async fn responses_contain_the_requested_range() {
+    let data = Data::local().with_objects();
+    let objects = open(&data).await;
+    objects.put("a", "0123456789".into()).await.unwrap();
+    let whole = objects.respond("a", "video/mp4", &HeaderMap::new()).await.unwrap();
+    let etag = whole.headers()["etag"].to_str().unwrap();
+    for (range, condition, expected) in [
+        ("bytes=2-4", None, "206 bytes 2-4/10 234"),
+        ("bytes=8-", None, "206 bytes 8-9/10 89"),
+        ("bytes=-3", None, "206 bytes 7-9/10 789"),
+        ("bytes=9-18446744073709551615", None, "206 bytes 9-9/10 9"),
+        ("bytes=10-", None, "416 bytes */10 "),
+        ("bytes=4-2", None, "200  0123456789"),
+        ("bytes=0-1,3-4", None, "200  0123456789"),
+        ("bytes=0-0", Some(("if-range", etag)), "206 bytes 0-0/10 0"),
+        ("bytes=0-0", Some(("if-range", "\"old\"")), "200  0123456789"),
+        ("bytes=0-0", Some(("if-none-match", etag)), "304  "),
+    ] {
+        let mut request = HeaderMap::new();
+        for (name, value) in condition.into_iter().chain([("range", range)]) {
+            request.insert(name, value.parse().unwrap());
+        }
+        let (head, body) = objects.respond("a", "video/mp4", &request).await.unwrap().into_parts();
+        let part = head.headers.get("content-range").map_or("", |part| part.to_str().unwrap());
+        let body = to_bytes(body, 10).await.unwrap();
+        assert_eq!(format!("{} {part} {}", head.status.as_u16(), body.escape_ascii()), expected);
+    }
+}
+
+#[test]
+fn browsers_show_only_pictures_sound_and_video() {
+    for (given, sent, disposition) in [
+        ("audio/webm; codecs=opus", "audio/webm", "inline"),
+        ("image/png;a=b,text/html", "image/png", "inline"),
+        ("image/png,text/html", "application/octet-stream", "attachment"),
+        ("IMAGE/SVG+XML", "image/svg+xml", "attachment"),
+        ("video/x+xml", "video/x+xml", "attachment"),
+        ("text/html", "text/html", "attachment"),
+        ("text/javascript", "application/octet-stream", "attachment"),
+    ] {
+        let headers = safe_headers(given);
+        assert_eq!(
+            [&headers["content-type"], &headers["content-disposition"]],
+            [sent, disposition]
+        );
+        assert_eq!(headers["x-content-type-options"], "nosniff");
+    }
+}

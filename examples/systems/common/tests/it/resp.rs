@@ -1,0 +1,20 @@
+//! The protocol of Redis.
+
+use std::time::{Duration, Instant};
+
+use bytes::{BufMut, BytesMut};
+use common::resp::Parser;
+
+#[test]
+fn a_long_command_can_arrive_byte_by_byte() {
+    let text = format!("*200000\r\n{}*1\r\n$0\r\n\r\n", "$1\r\na\r\n".repeat(200_000));
+    let (mut parser, mut input, mut commands) = (Parser::default(), BytesMut::new(), Vec::new());
+    let start = Instant::now();
+    for byte in text.bytes() {
+        input.put_u8(byte);
+        commands.extend(parser.next_command(&mut input).unwrap());
+        // A parser that starts again for each byte reads more than 10^11 arguments.
+        assert!(start.elapsed() < Duration::from_secs(60));
+    }
+    assert!(commands == [vec!["a"; 200_000], vec![""]]);
+}

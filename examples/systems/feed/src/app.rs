@@ -1,0 +1,167 @@
+//! The state that all requests share, and the caches in front of the tables.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use common::accounts::{self, Accounts};
+use common::channel::{Channel, Message};
+use common::jobs::{self, Jobs};
+use common::{Error, Objects, Store};
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use voussoir::breaker::{Bulkhead, Policy};
+use voussoir::cache::Cache;
+use voussoir::ratelimit::RateLimiter;
+
+use crate::error::{FeedError, Result};
+use crate::ids::Ids;
+use crate::options::Options;
+use crate::tables::{self, Change, Changed, Person, Post, Tables};
+
+/// The longest time for which a node shows old data if a message of the channel is lost.
+const TTL: Duration = Duration::from_secs(30);
+
+/// The extractor of handlers.
+pub(crate) type Shared = axum::extract::State<Arc<App>>;
+
+pub(crate) struct App {
+    pub(crate) tables: Tables,
+    pub(crate) accounts: Accounts,
+    pub(crate) objects: Objects,
+    pub(crate) jobs: Jobs,
+    pub(crate) ids: Ids,
+    pub(crate) ranking: Policy,
+    pub(crate) ranking_fault: Mutex<Fault>,
+    /// The reads of one account must not fill the queue for the connections to the database.
+    pub(crate) reads: Bulkhead,
+    pub(crate) uploads: Bulkhead,
+    pub(crate) quota: u64,
+    changes: RateLimiter,
+    posts: Cache<i64, Arc<Post>>,
+    people: Cache<i64, Arc<Person>>,
+    channel: Option<Channel>,
+}
+
+/// A fault that an operator causes on this node, to see the feed without its ranking.
+#[derive(Clone, Copy, Default, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Fault {
+    #[default]
+    Works,
+    Hangs,
+    Fails,
+}
+
+impl App {
+    pub(crate) async fn open(options: &Options) -> Result<Self, Error> {
+        let schemas = [accounts::SCHEMA, jobs::SCHEMA, tables::SCHEMA];
+        let store = Store::open(&options.service.store("feed")?, &schemas).await?;
+        let redis = options.service.redis.as_deref();
+        // Rankings get half of the connections to the database, so that plain feeds always find one.
+        let rankings = Bulkhead::builder(store.pick(2, 8)).queue(64);
+        let reads = Bulkhead::builder(64).max_per_key(4).queue(1024);
+        Ok(Self {
+            channel: redis.map(|url| Channel::open(Some(url), "feed")).transpose()?,
+            accounts: Accounts::new(store.clone(), "feed", &options.accounts)?,
+            objects: options.objects.open(&options.service, "feed").await?,
+            jobs: Jobs::new(store.clone()),
+            ids: Ids::start(redis).await?,
+            ranking: Policy::builder()
+                .timeout(options.ranking_timeout)
+                .bulkhead(rankings)
+                .build()?,
+            ranking_fault: Mutex::default(),
+            reads: reads.max_wait(Duration::from_secs(10)).build(),
+            uploads: Bulkhead::builder(16).max_per_key(4).build(),
+            quota: options.quota,
+            changes: RateLimiter::new(options.limit),
+            posts: Cache::builder(100_000).ttl(TTL).build()?,
+            people: Cache::builder(100_000).ttl(TTL).build()?,
+            tables: Tables(store),
+        })
+    }
+
+    /// Counts changes against the limit of a person.
+    pub(crate) fn count_changes(&self, person: i64, changes: u32) -> Result<()> {
+        let decision = self.changes.check_n(&person, changes).into_result();
+        decision.map(drop).map_err(|denied| match denied.retry_after_secs() {
+            Some(seconds) => FeedError::TooMany(seconds),
+            None => FeedError::Forbidden("The limit of this server is too low for this request."),
+        })
+    }
+
+    /// Returns the posts that exist, and the posts that they boost.
+    pub(crate) async fn posts(&self, ids: &[i64]) -> Result<HashMap<i64, Arc<Post>>> {
+        let load =
+            |ids: Vec<i64>| self.posts.get_many_or_load_async(ids, |ids| self.tables.posts(ids));
+        let mut posts = load(ids.to_vec()).await.map_err(FeedError::unavailable)?;
+        let boosted = posts.values().filter_map(|post| post.boost_of).collect();
+        posts.extend(load(boosted).await.map_err(FeedError::unavailable)?);
+        Ok(posts)
+    }
+
+    /// Returns a post. For a boost, returns the post that it shows.
+    pub(crate) async fn original(&self, id: i64) -> Result<Arc<Post>> {
+        let posts = self.posts(&[id]).await?;
+        posts.into_values().find(|post| post.boost_of.is_none()).ok_or(FeedError::NotFound("post"))
+    }
+
+    pub(crate) async fn people(&self, ids: Vec<i64>) -> Result<HashMap<i64, Arc<Person>>> {
+        let people = self.people.get_many_or_load_async(ids, |ids| self.tables.people(ids));
+        people.await.map_err(FeedError::unavailable)
+    }
+
+    /// Returns the id of a person. An account becomes a person when its name is first used.
+    pub(crate) async fn person_named(&self, name: &str) -> Result<Option<i64>> {
+        let known = self.tables.person_named(name).await?;
+        if known.is_some() || self.accounts.role(name).await?.is_none() {
+            return Ok(known);
+        }
+        self.tables.add_person(self.ids.next().await?, name).await?;
+        self.tables.person_named(name).await
+    }
+
+    /// Runs a transaction, and then removes the changed rows from the caches of all nodes.
+    pub(crate) async fn write<T: Send + 'static>(
+        self: &Arc<Self>,
+        change: impl Change<T>,
+    ) -> Result<T> {
+        let app = Arc::clone(self);
+        // In a task, so that a client that leaves cannot keep a deleted post in the caches.
+        let task = tokio::spawn(async move {
+            let (result, changed) = app.tables.write(change).await?;
+            app.forget(&changed);
+            app.jobs.wake();
+            if let Some(channel) = &app.channel
+                && let Err(error) = channel.send(&serde_json::json!(changed).to_string()).await
+            {
+                tracing::warn!(%error, "cannot tell the other nodes about a change");
+            }
+            Ok(result)
+        });
+        task.await.map_err(FeedError::unavailable)?
+    }
+
+    /// Removes the rows that other nodes change from the caches.
+    pub(crate) async fn listen(&self) {
+        let Some(channel) = &self.channel else { return };
+        let receive = |message| match message {
+            Message::Text(text) => self.forget(&serde_json::from_str(&text).unwrap_or_default()),
+            Message::Missed => {
+                self.posts.clear();
+                self.people.clear();
+            }
+        };
+        channel.listen(receive).await;
+    }
+
+    fn forget(&self, changed: &Changed) {
+        for id in &changed.posts {
+            self.posts.remove(id);
+        }
+        for id in &changed.people {
+            self.people.remove(id);
+        }
+    }
+}

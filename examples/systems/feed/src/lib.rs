@@ -1,0 +1,68 @@
+//! A news feed for Mastodon clients, built with voussoir.
+//!
+//! A post takes this way through the code:
+//!
+//! 1. `api::caller` finds the author, and `api::publish` checks the post.
+//! 2. `tables::publish` stores it, and decides between push and pull.
+//! 3. `work` runs the job that pushes it, with the statements of `tables::timelines`.
+//!
+//! A page of the feed takes this way:
+//!
+//! 1. `tables::lists` merges the reader's timeline with the posts that are pulled.
+//! 2. `ranking` sorts the ids, if the reader asks for that.
+//! 3. `api::entities` turns them into Mastodon's JSON, through the caches of `app`.
+
+#![forbid(unsafe_code)]
+
+mod api;
+mod app;
+mod console;
+mod demo;
+mod error;
+mod ids;
+mod options;
+mod ranking;
+mod tables;
+mod work;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use common::{Error, Objective, Running, Shutdown, Signals};
+
+use app::App;
+pub use options::Options;
+
+const OBJECTIVE: Objective = Objective { share: 0.999, within: Duration::from_millis(500) };
+
+/// Starts the service.
+///
+/// # Errors
+///
+/// Returns an error if an option is invalid, or if the address or a server is not available.
+pub async fn start(options: Options) -> Result<Running, Error> {
+    let app = Arc::new(App::open(&options).await?);
+    let welcome = app.accounts.set_up(&options.accounts).await?;
+    if let Some(followers) = options.pull_from {
+        app.tables.set_pull_from(followers).await?;
+    }
+    if !options.accounts.no_demo {
+        let people = options.people.into();
+        app.write(move |write| Box::pin(demo::fill(write, people))).await?;
+    }
+    if options.rebuild {
+        work::rebuild(&app).await?;
+    }
+
+    let routes = api::routes().merge(console::routes()).with_state(Arc::clone(&app));
+    let signals = Signals::new("feed", OBJECTIVE);
+    let routes = api::ignore_final_slash(signals.watch(app.accounts.serve(routes)));
+    let shutdown = Shutdown::default();
+    let running = Running::start(options.service.listen(7900), routes, shutdown.clone()).await?;
+    shutdown.spawn(work::run(Arc::clone(&app)));
+    welcome.print(running.address());
+    Ok(running.at_stop(async move {
+        app.ids.release().await;
+        tracing::info!("{signals}");
+    }))
+}

@@ -1,0 +1,7 @@
+//! The command `feed`.
+
+#![forbid(unsafe_code)]
+
+fn main() -> std::process::ExitCode {
+    common::main(feed::start)
+}

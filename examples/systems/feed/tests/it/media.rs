@@ -1,0 +1,134 @@
+//! Pictures and videos.
+
+use futures_util::{StreamExt, future::join_all};
+use serde_json::Value;
+use testing::{answer, ok, until};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+
+use crate::site::{EMPTY, FILE_HEAD, FORM, HTTP, PICTURE, Person, Site, VIDEO, id, ids};
+
+fn url(post: &Value) -> &str {
+    post["media_attachments"][0]["url"].as_str().unwrap()
+}
+
+#[tokio::test]
+async fn the_content_decides_the_type_and_videos_can_seek() {
+    let site = Site::start(EMPTY).await;
+    let ada = site.person("ada").await;
+    for file in ["<svg onload='alert(1)'/>", "<html><script>alert(1)</script>", ""] {
+        assert_eq!(answer(ada.upload(file.as_bytes())).await.0, 422);
+    }
+    let post = ada.post_file(&[VIDEO, &vec![0; 6 << 20], b"end"].concat()).await;
+    assert_eq!(post["media_attachments"][0]["type"], "video");
+    let end = HTTP.get(url(&post)).header("range", "bytes=-3").send().await.unwrap();
+    assert_eq!(end.headers()["content-type"], "video/mp4");
+    assert_eq!(end.headers()["x-content-type-options"], "nosniff");
+    assert_eq!(end.text().await.unwrap(), "end");
+    ada.post(r#""media":[{"#).await;
+    assert_eq!(
+        ids(&ada.get(&format!("accounts/{}/statuses?only_media=1", ada.id)).await),
+        [id(&post)]
+    );
+}
+
+#[tokio::test]
+async fn files_without_a_post_are_deleted() {
+    let mut site = Site::start(EMPTY).await;
+    let ada = site.person("ada").await;
+    let (kept, deleted) = (ada.post_file(PICTURE).await, ada.post_file(PICTURE).await);
+    ok(ada.upload(PICTURE)).await;
+    site.sql("update media set expires = expires - 86400000").await;
+    let recent = ok(ada.upload(PICTURE)).await;
+    ada.delete(id(&deleted)).await;
+    assert_eq!(answer(HTTP.get(url(&deleted))).await.0, 404);
+    site.crash();
+    until("two files are left", async || site.objects.list("").count().await == 2).await;
+    for url in [url(&kept), recent["url"].as_str().unwrap()] {
+        assert_eq!(HTTP.get(url).send().await.unwrap().bytes().await.unwrap(), PICTURE);
+    }
+}
+
+#[tokio::test]
+async fn one_person_cannot_fill_the_disk() {
+    let site = Site::start(&["--no-demo", "--quota", "1MB"]).await;
+    let (ada, bob) = (site.person("ada").await, site.person("bob").await);
+    let file = [VIDEO, &vec![0; 400 << 10]].concat();
+    let post = bob.post_file(&file).await;
+    let answers = join_all((0..4).map(|_| answer(bob.upload(&file)))).await;
+    let mut statuses: Vec<_> = answers.iter().map(|(status, _)| *status).collect();
+    statuses.sort_unstable();
+    assert_eq!(statuses, [200, 422, 422, 422]);
+    assert_eq!(site.objects.list("").count().await, 2);
+    ada.post_file(&file).await;
+    bob.delete(id(&post)).await;
+    bob.post_file(&file).await;
+}
+
+async fn connect(site: &Site) -> TcpStream {
+    TcpStream::connect(&site.nodes[0].url("")["http://".len()..]).await.unwrap()
+}
+
+/// Sends bytes, and returns the status of the response, which may arrive earlier.
+async fn status_after(socket: &mut TcpStream, bytes: &[u8]) -> u16 {
+    let ((mut response, mut request), mut line) = (socket.split(), [0; 12]);
+    let _ = tokio::join!(request.write_all(bytes), response.read_exact(&mut line));
+    String::from_utf8_lossy(&line["HTTP/1.1 ".len()..]).parse().unwrap()
+}
+
+/// Sends the start of an upload of 100 MB.
+async fn begin_upload(site: &Site, person: &Person, start: &str) -> TcpStream {
+    let mut socket = connect(site).await;
+    let head = format!(
+        "POST /api/v1/media HTTP/1.1\r\nhost: a\r\nauthorization: Bearer {}\r\ncontent-type: {FORM}\r\n\
+         content-length: 100000000\r\n\r\n{start}",
+        person.token
+    );
+    socket.write_all(&[head.as_bytes(), PICTURE].concat()).await.unwrap();
+    socket
+}
+
+#[tokio::test]
+async fn uploads_that_never_end_harm_only_their_sender() {
+    let mut site = Site::start(EMPTY).await;
+    site.nodes.truncate(1);
+    let (ada, bob) = (site.person("ada").await, site.person("bob").await);
+    let mut sockets = join_all((0..4).map(|_| begin_upload(&site, &bob, FILE_HEAD))).await;
+    until("the uploads run", async || site.sql("select id from media").await.len() == 4).await;
+    assert_eq!(answer(bob.upload(PICTURE)).await.0, 429);
+    ada.post_file(PICTURE).await;
+
+    assert_eq!(status_after(&mut sockets[0], &vec![0; 41 << 20]).await, 413);
+    assert_eq!(site.objects.list("").count().await, 1);
+    bob.post_file(PICTURE).await;
+}
+
+#[tokio::test]
+async fn a_form_that_never_reaches_its_file_is_refused_early() {
+    let site = Site::start(EMPTY).await;
+    let bob = site.person("bob").await;
+    for start in ["no boundary", "--cut\r\nendless: header"] {
+        let mut socket = begin_upload(&site, &bob, start).await;
+        assert_eq!(status_after(&mut socket, &vec![b'x'; 4 << 20]).await, 400);
+    }
+}
+
+#[tokio::test]
+async fn clients_that_never_read_block_nobody() {
+    let mut site = Site::start(EMPTY).await;
+    site.nodes.truncate(1);
+    let ada = site.person("ada").await;
+    // More bytes than a socket buffers, and more clients than connections to the database.
+    let file = [VIDEO, &vec![0; 12 << 20]].concat();
+    let post = ada.post_file(&file).await;
+    let request = format!("GET {} HTTP/1.1\r\nhost: a\r\n\r\n", url(&post));
+    let mut sockets = join_all((0..20).map(|_| connect(&site))).await;
+    for socket in &mut sockets {
+        assert_eq!(status_after(socket, request.as_bytes()).await, 200);
+    }
+    let download = HTTP.get(url(&post)).send().await.unwrap();
+    assert_eq!(download.bytes().await.unwrap().len(), file.len());
+    ada.delete(id(&post)).await;
+    let next = ada.post_file(PICTURE).await;
+    assert_eq!(ada.feed().await, [id(&next)]);
+}

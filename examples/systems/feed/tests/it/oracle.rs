@@ -1,0 +1,172 @@
+//! Feeds equal those of a naive model, whatever is pushed or pulled.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+
+use fastrand::Rng;
+use futures_util::future::join_all;
+use serde_json::json;
+use testing::{Program, answer, ok, until};
+
+use crate::site::{EMPTY, FEED, Person, Site, id, ids};
+
+/// The acknowledged changes.
+#[derive(Default)]
+struct Model {
+    /// The author of each post, and the post that it shows.
+    posts: BTreeMap<i64, (i64, i64)>,
+    follows: BTreeSet<(i64, i64)>,
+}
+
+impl Model {
+    fn feed(&self, reader: i64) -> Vec<i64> {
+        let posts = self.posts.iter().rev().filter(|(_, (author, shown))| {
+            self.posts.contains_key(shown)
+                && (*author == reader || self.follows.contains(&(reader, *author)))
+        });
+        posts.map(|(id, _)| *id).collect()
+    }
+}
+
+/// A person changes only own posts and follows, so the order among people does not matter for the model.
+async fn act(me: &Person, people: &[Person], model: &RefCell<Model>, random: &mut Rng) {
+    let other = random.choice(people).unwrap();
+    let posts: Vec<_> =
+        model.borrow().posts.iter().map(|(id, (author, _))| (*id, *author)).collect();
+    let own = posts.iter().rev().filter(|(_, author)| *author == me.id).nth(random.usize(..3));
+    match (random.u8(..11), own, random.choice(&posts)) {
+        (0..3, ..) if other.id != me.id => {
+            me.follow(other).await;
+            model.borrow_mut().follows.insert((me.id, other.id));
+        }
+        (3..6, ..) => {
+            ok(me.request("POST", &format!("accounts/{}/unfollow", other.id))).await;
+            model.borrow_mut().follows.remove(&(me.id, other.id));
+        }
+        (6, Some((post, _)), _) => {
+            let (status, _) = answer(me.request("DELETE", &format!("statuses/{post}"))).await;
+            let (_, shown) = model.borrow_mut().posts.remove(post).unwrap();
+            assert!(status == 200 || (status == 404 && shown != *post), "{status}");
+        }
+        (7, _, Some((post, _))) => {
+            match answer(me.request("POST", &format!("statuses/{post}/reblog"))).await {
+                (200, boost) => {
+                    model.borrow_mut().posts.insert(id(&boost), (me.id, id(&boost["reblog"])));
+                }
+                (status, _) => assert_eq!(status, 404),
+            }
+        }
+        _ => {
+            let post = me.post("random").await;
+            model.borrow_mut().posts.insert(post, (me.id, post));
+        }
+    }
+}
+
+async fn timelines(site: &Site) -> [Vec<i64>; 2] {
+    let column =
+        async |name| site.sql(&format!("select {name} from timelines order by person, post")).await;
+    [column("person").await, column("post").await]
+}
+
+#[tokio::test]
+async fn random_changes_give_the_feeds_of_the_model_and_so_does_a_rebuild() {
+    let seed = fastrand::u64(..);
+    println!("seed {seed}");
+    let site = Site::start(EMPTY).await;
+    let people =
+        join_all(["ada", "b", "c", "d", "e", "f", "g"].map(|name| site.person(name))).await;
+    let (model, mut random) = (RefCell::default(), Rng::with_seed(seed));
+    let check = async || {
+        for person in &people {
+            assert_eq!(person.feed().await, Model::feed(&model.borrow(), person.id));
+        }
+    };
+    // People have about three followers, so they often cross the lines 3 and 4.
+    for line in [3, 0, 4, 100] {
+        people[0].set(json!({ "pull_from": line })).await;
+        let actors = people.iter().map(|me| (me, random.fork())).map(async |(me, mut random)| {
+            for _ in 0..25 {
+                act(me, &people, &model, &mut random).await;
+            }
+        });
+        join_all(actors).await;
+        site.settle().await;
+        check().await;
+    }
+    let crossed = "select author from posts group by author having count(distinct delivery) = 2";
+    assert!(!site.sql(crossed).await.is_empty());
+    let miscounted = "select id from people where posts <> (select count(*) from visible where author = people.id)
+                      or followers <> (select count(*) from follows where followed = people.id)";
+    assert!(site.sql(miscounted).await.is_empty());
+
+    let before = timelines(&site).await;
+    site.sql("update timelines set post = -post").await;
+    assert_ne!(timelines(&site).await, before);
+    Program::start(FEED, &site.data, &["--no-demo", "--rebuild"]).stop();
+    assert_eq!(timelines(&site).await, before);
+    check().await;
+}
+
+#[tokio::test]
+async fn paging_during_new_posts_neither_skips_nor_repeats_one() {
+    let site = Site::start(&[EMPTY, &["--pull-from", "2"]].concat()).await;
+    let reader = site.person("ada").await;
+    let authors = join_all(["b", "c", "d", "e"].map(|name| site.person(name))).await;
+    join_all(authors.iter().map(|author| reader.follow(author))).await;
+    authors[1].follow(&authors[0]).await;
+
+    let (all, is_writing) = (RefCell::new(BTreeSet::new()), Cell::new(true));
+    let write = async {
+        let writers = authors.iter().cycle().take(8).map(async |author| {
+            for _ in 0..20 {
+                let post = author.post("new").await;
+                all.borrow_mut().insert(post);
+            }
+        });
+        join_all(writers).await;
+        is_writing.set(false);
+    };
+    let forward = async |limit| {
+        let mut seen = Vec::new();
+        loop {
+            let (was_writing, newest) = (is_writing.get(), seen.last().unwrap_or(&0));
+            let page =
+                ids(&reader.get(&format!("timelines/home?limit={limit}&min_id={newest}")).await);
+            if page.is_empty() && !was_writing {
+                return seen;
+            }
+            seen.extend(page.into_iter().rev());
+        }
+    };
+    let backward = async {
+        let mut passes = Vec::new();
+        while is_writing.get() {
+            passes.push(reader.feed().await);
+        }
+        passes
+    };
+    let ((), small, large, passes) = tokio::join!(write, forward(3), forward(80), backward);
+    let all = Vec::from_iter(all.take());
+    assert_eq!((all.len(), &small, &large), (160, &all, &all));
+    for pass in passes {
+        assert!(pass.iter().rev().eq(&all[..pass.len()]));
+    }
+}
+
+#[tokio::test]
+async fn old_posts_leave_the_timelines_but_not_the_feed() {
+    let mut site = Site::start(EMPTY).await;
+    let (ada, bob) = (site.person("ada").await, site.person("bob").await);
+    ada.follow(&bob).await;
+    let mut posts = Vec::new();
+    for _ in 0..20 {
+        posts.insert(0, bob.post("hello").await);
+    }
+    site.settle().await;
+    site.sql(&format!("update posts set created = 1 where id <= {}", posts[10])).await;
+    site.crash();
+    until("timelines are trimmed", async || timelines(&site).await[1].len() == 10).await;
+    assert_eq!(ada.feed().await, posts);
+    assert_eq!(ids(&ada.get("timelines/home?min_id=0&limit=5").await), posts[15..]);
+}

@@ -1,0 +1,162 @@
+//! The nodes of a test, their database, and people who send requests to them.
+
+use std::sync::LazyLock;
+
+use clap::Parser;
+use common::accounts::{Accounts, Role};
+use common::{Objects, Store};
+use reqwest::{Client, RequestBuilder};
+use serde_json::{Value, json};
+use sqlx::AssertSqlSafe;
+use testing::{Data, Program, eventually, ok};
+
+pub(crate) const FEED: &str = env!("CARGO_BIN_EXE_feed");
+pub(crate) const PICTURE: &[u8] = include_bytes!("../../src/page/avatar.png");
+pub(crate) const VIDEO: &[u8] = b"\0\0\0\x18ftypisom and so on";
+pub(crate) const EMPTY: &[&str] = &["--no-demo", "--limit", "100000/s"];
+
+/// Keeps no connections, because each test has its own runtime, and tests kill nodes.
+pub(crate) static HTTP: LazyLock<Client> =
+    LazyLock::new(|| Client::builder().pool_max_idle_per_host(0).no_proxy().build().unwrap());
+
+pub(crate) struct Site {
+    pub(crate) nodes: Vec<Program>,
+    pub(crate) data: Data,
+    pub(crate) objects: Objects,
+    pub(crate) accounts: Accounts,
+    pub(crate) store: Store,
+}
+
+impl Site {
+    pub(crate) async fn start(options: &[&str]) -> Self {
+        let data = Data::new().with_objects();
+        Self::of(Program::start_nodes(FEED, &data, options), data).await
+    }
+
+    pub(crate) async fn of(nodes: Vec<Program>, data: Data) -> Self {
+        let options = feed::Options::parse_from([&[FEED.to_owned()], data.options()].concat());
+        let store = Store::open(&options.service.store("feed").unwrap(), &[]).await.unwrap();
+        let accounts = Accounts::new(store.clone(), "feed", &options.accounts).unwrap();
+        let objects = options.objects.open(&options.service, "feed").await.unwrap();
+        Self { nodes, data, objects, accounts, store }
+    }
+
+    /// Creates the account if necessary. `ada` is an operator.
+    pub(crate) async fn person(&self, name: &str) -> Person {
+        if self.accounts.role(name).await.unwrap().is_none() {
+            let role = if name == "ada" { Role::Operator } else { Role::Person };
+            self.accounts.add(name, role, None).await.unwrap();
+        }
+        Person::new(&self.nodes, self.accounts.issue(name, None).await.unwrap()).await
+    }
+
+    /// Runs a statement, and returns its first column.
+    pub(crate) async fn sql(&self, text: &str) -> Vec<i64> {
+        sqlx::query_scalar(AssertSqlSafe(text)).fetch_all(self.store.pool()).await.unwrap()
+    }
+
+    /// Waits until the jobs are done. After a crash, their leases must end first.
+    pub(crate) async fn settle(&self) {
+        eventually("all jobs end", async || self.sql("select count(*) from jobs").await == [0])
+            .await;
+    }
+
+    pub(crate) fn crash(&mut self) {
+        self.nodes.iter_mut().for_each(Program::kill);
+        self.nodes.iter_mut().for_each(Program::restart);
+    }
+}
+
+/// Sends each request to a random node.
+#[derive(Clone)]
+pub(crate) struct Person {
+    pub(crate) id: i64,
+    pub(crate) token: String,
+    urls: Vec<String>,
+}
+
+impl Person {
+    pub(crate) async fn new(nodes: &[Program], token: String) -> Self {
+        let person = Self { id: 0, token, urls: nodes.iter().map(|node| node.url("")).collect() };
+        Self { id: id(&person.get("accounts/verify_credentials").await), ..person }
+    }
+
+    /// A path without a slash at its start is below `/api/v1/`.
+    pub(crate) fn request(&self, method: &str, path: &str) -> RequestBuilder {
+        let node = fastrand::choice(&self.urls).unwrap();
+        let api = if path.starts_with('/') { "" } else { "/api/v1/" };
+        HTTP.request(method.parse().unwrap(), format!("{node}{api}{path}")).bearer_auth(&self.token)
+    }
+
+    pub(crate) async fn get(&self, path: &str) -> Value {
+        ok(self.request("GET", path)).await
+    }
+
+    pub(crate) fn draft(&self, fields: &Value) -> RequestBuilder {
+        self.request("POST", "statuses").json(fields)
+    }
+
+    pub(crate) async fn post(&self, text: &str) -> i64 {
+        id(&ok(self.draft(&json!({ "status": text }))).await)
+    }
+
+    pub(crate) async fn reply(&self, post: i64) -> i64 {
+        id(&ok(self.draft(&json!({ "status": "reply", "in_reply_to_id": post }))).await)
+    }
+
+    pub(crate) async fn post_file(&self, file: &[u8]) -> Value {
+        let upload = ok(self.upload(file)).await;
+        ok(self.draft(&json!({ "media_ids": [upload["id"]] }))).await
+    }
+
+    pub(crate) fn upload(&self, file: &[u8]) -> RequestBuilder {
+        let request = self.request("POST", "/api/v2/media").header("content-type", FORM);
+        request.body([FILE_HEAD.as_bytes(), file, b"\r\n--cut--\r\n"].concat())
+    }
+
+    pub(crate) async fn react(&self, post: i64, action: &str) -> Value {
+        ok(self.request("POST", &format!("statuses/{post}/{action}"))).await
+    }
+
+    pub(crate) async fn delete(&self, post: i64) {
+        ok(self.request("DELETE", &format!("statuses/{post}"))).await;
+    }
+
+    pub(crate) async fn follow(&self, other: &Self) {
+        ok(self.request("POST", &format!("accounts/{}/follow", other.id))).await;
+    }
+
+    /// Changes settings on all nodes.
+    pub(crate) async fn set(&self, settings: Value) {
+        for url in &self.urls {
+            ok(HTTP.patch(format!("{url}/settings")).bearer_auth(&self.token).json(&settings))
+                .await;
+        }
+    }
+
+    /// Reads the whole feed in small pages, through the header `Link`.
+    pub(crate) async fn feed(&self) -> Vec<i64> {
+        let (mut all, mut request) = (Vec::new(), self.request("GET", "timelines/home?limit=7"));
+        loop {
+            let response = request.send().await.unwrap().error_for_status().unwrap();
+            let Some(links) = response.headers().get("link") else { return all };
+            let next = links.to_str().unwrap().split(['<', '>']).nth(1).unwrap();
+            request = HTTP.get(next).bearer_auth(&self.token);
+            all.extend(ids(&response.json().await.unwrap()));
+        }
+    }
+}
+
+pub(crate) const FORM: &str = "multipart/form-data; boundary=cut";
+
+/// Calls each file a picture.
+pub(crate) const FILE_HEAD: &str = "--cut\r\ncontent-disposition: form-data; name=\"file\"; \
+                                    filename=\"a.png\"\r\ncontent-type: image/png\r\n\r\n";
+
+pub(crate) fn id(entity: &Value) -> i64 {
+    entity["id"].as_str().unwrap().parse().unwrap()
+}
+
+pub(crate) fn ids(entities: &Value) -> Vec<i64> {
+    entities.as_array().unwrap().iter().map(id).collect()
+}

@@ -1,0 +1,255 @@
+//! Invalid input, and clients that take more than their share.
+
+use std::slice;
+
+use common::Store;
+use futures_util::future::{join_all, select_all};
+use serde_json::json;
+use sqlx::AssertSqlSafe;
+use testing::{Data, eventually, ok, status};
+use tokio::net::TcpStream;
+
+use crate::support::{Device, Site, bytes, each, hash, random, read_status, start, text};
+use crate::webdav::LOCK;
+
+#[tokio::test]
+async fn invalid_input_names_its_field_and_changes_nothing() {
+    let site = Site::start(&[]);
+    let ada = site.device("ada").await;
+    ada.save("/a/file", "text", None).await;
+    let before = (ada.cursor().await, ada.used().await);
+    let put = |name: &str, value: &str| ada.request("PUT /dav/a/file").header(name, value);
+    let xml = |method: &str, body: String| ada.request(&format!("{method} /dav/a/file")).body(body);
+    let property = format!(
+        r#"<propertyupdate xmlns="DAV:"><set><prop><a xmlns="x">{}</a></prop></set></propertyupdate>"#,
+        "a".repeat(5000)
+    );
+    let utf16 = "<a/>".chars().flat_map(|char| [char, '\0']).collect();
+    let long_path = format!("/{}", "a".repeat(200)).repeat(6);
+    for (request, expected, words) in [
+        (
+            ada.request(&format!("MKCOL /dav/{}", "a".repeat(256))),
+            400,
+            "`path`: expected names of at most 255",
+        ),
+        (ada.list_of(&long_path, &[], None), 422, "`path`: expected at most 1024"),
+        (ada.request("PUT /dav/a%0Ab"), 400, "`path`"),
+        (ada.request("GET /files/%FF"), 422, "`path`"),
+        (ada.request("GET /folders?after=%00"), 422, "`path`"),
+        (ada.request("GET /changes?since=7"), 422, "`since`"),
+        (ada.request("DELETE /versions?versoin=1"), 400, "versoin"),
+        (ada.request("POST /versions/a/file"), 422, "`version`"),
+        (ada.request("PUT /chunks/abc"), 422, "`hash`"),
+        (ada.chunk(""), 422, "`body`"),
+        (ada.chunk(vec![0; 8_000_001]), 413, "8000000 bytes"),
+        (ada.request("POST /missing").body(r#"["'; drop table chunks"]"#), 400, "`hash`"),
+        (ada.list_of("/b", &vec![hash("text"); 25_001], None), 413, "25000 chunks"),
+        (ada.list_of("/a/file/b", &[], None), 409, "`/a/file` is not a folder"),
+        (
+            ada.request("PUT /files/b").json(&json!({ "chunks": [], "modified": -1 })),
+            422,
+            "`modified`",
+        ),
+        (put("x-oc-mtime", "9223372036854775807"), 400, "`X-OC-Mtime`"),
+        (put("content-range", "bytes 0-0/4"), 400, "`Content-Range`"),
+        (put("if", "(<urn:open"), 400, "`If`"),
+        (put("if", "([\"])"), 400, "`If`"),
+        (put("if-match", "\""), 412, ""),
+        (put("x-expected-entity-length", "20000000001"), 507, "20000000000 bytes"),
+        (ada.request("PROPFIND /dav").header("depth", "infinity"), 403, "`Depth`"),
+        (ada.request("MOVE /dav/a"), 400, "`Destination`"),
+        (xml("PROPFIND", "<a>".repeat(5000)), 413, "256 tags"),
+        (xml("PROPFIND", " ".repeat(20_000)), 413, "16384 bytes"),
+        (xml("LOCK", "<!DOCTYPE a [<!ENTITY b 'c'>]><a/>".to_owned()), 400, "DOCTYPE"),
+        (xml("PROPFIND", utf16), 400, "UTF-8"),
+        (xml("PROPPATCH", property), 413, "4096 bytes"),
+    ] {
+        let response = request.send().await.unwrap();
+        let (status, detail) = (response.status(), response.text().await.unwrap());
+        assert!(status == expected && detail.contains(words), "{words}: {status} {detail}");
+    }
+    assert_eq!((ada.cursor().await, ada.used().await), before);
+}
+
+#[tokio::test]
+async fn clients_that_neither_read_nor_finish_only_block_their_own_account() {
+    let node = start(&Data::new().with_objects(), &["--trust", "127.0.0.1"]);
+    let device = async |name| Device::of(slice::from_ref(&node), name).await;
+    let (ada, bob, chunk) = (device("ada").await, device("bob").await, random(1, 1_000_000));
+    bytes(bob.chunk(&chunk)).await;
+    bytes(bob.list_of("/huge", &vec![hash(&chunk); 5000], None)).await;
+    bob.put("/small", "text").await;
+
+    let mut stuck = Vec::new();
+    for _ in 0..8 {
+        stuck.push(begin_download(&bob, "/dav/huge", "").await);
+    }
+    for _ in 0..8 {
+        stuck.push(bob.begin_put("/never", "content-length: 1000000\r\n").await);
+    }
+    // These are more than all people together may run.
+    let queued = [
+        fill_queue(&bob, "PUT /dav/never", "content-length: 1\r\n").await,
+        fill_queue(&bob, "GET /dav/huge", "").await,
+    ];
+    for line in ["POST /missing", "PUT /files/never"] {
+        assert_eq!(bob.status(line).await, 429);
+    }
+    ada.put("/file", "text").await;
+    assert_eq!(ada.get("/file").await, b"text");
+    assert!(node.peak_memory() < 200_000_000, "{} bytes", node.peak_memory());
+
+    drop((queued, stuck));
+    eventually("Bob can download", async || bob.status("GET /dav/small").await == 200).await;
+    assert_eq!(bob.paths("").await, ["/huge", "/small"]);
+}
+
+#[tokio::test]
+async fn ten_strangers_block_neither_a_link_nor_its_owner() {
+    let node = [start(&Data::new().with_objects(), &["--trust", "127.0.0.1"])];
+    let (bob, chunk) = (Device::of(&node, "bob").await, random(1, 1_000_000));
+    bytes(bob.chunk(&chunk)).await;
+    bytes(bob.list_of("/huge", &vec![hash(&chunk); 100], None)).await;
+    bob.put("/small", "text").await;
+    let (link, other) = (bob.share("/huge").await, bob.share("/small").await);
+
+    let mut stuck = Vec::new();
+    for stranger in 0..10 {
+        let address = format!("x-forwarded-for: 192.0.2.{stranger}\r\n");
+        for _ in 0..6 {
+            stuck.push(begin_download(&bob, &link, &address).await);
+        }
+    }
+    begin_download(&bob, &link, "").await;
+    assert_eq!(text(bob.anonymous(&format!("GET {other}"))).await, "text");
+    assert_eq!(bob.get("/small").await, b"text");
+}
+
+/// Reads only the head of the response.
+async fn begin_download(device: &Device, url: &str, headers: &str) -> TcpStream {
+    let mut connection = device.raw(&format!("GET {url}"), headers).await;
+    assert_eq!(read_status(&mut connection).await, 200);
+    connection
+}
+
+#[tokio::test]
+async fn listings_that_nobody_reads_block_neither_other_visitors_nor_other_people() {
+    let data = Data::new().with_objects();
+    let node = [start(&data, &["--trust", "127.0.0.1"])];
+    let (ada, bob) = (Device::of(&node, "ada").await, Device::of(&node, "bob").await);
+    bob.save("/big/file", "text", None).await;
+    // A listing of this folder does not fit into the buffers of a connection.
+    let fill = format!(
+        "with recursive numbers(n) as (select 1 union all select n + 1 from numbers where n < 20000) \
+         insert into files select 'bob', 1, '/big/{}' || n, 'folder', '', 0, 0, 0, '/big', '[]' from numbers",
+        "#".repeat(240)
+    );
+    let store = Store::open(&data.store("files"), &[]).await.unwrap();
+    store.execute(sqlx::query(AssertSqlSafe(fill))).await.unwrap();
+    let link = bob.share("/big").await;
+
+    let mut stuck = Vec::new();
+    for (url, limit) in [(link.as_str(), 6), ("/dav/big", 8)] {
+        for _ in 0..limit {
+            let mut connection = bob.raw(&format!("PROPFIND {url}"), "depth: 1\r\n").await;
+            assert_eq!(read_status(&mut connection).await, 207);
+            stuck.push(connection);
+        }
+    }
+    let _queued = [
+        fill_queue(&bob, &format!("PROPFIND {link}"), "").await,
+        fill_queue(&bob, "PROPFIND /dav", "").await,
+    ];
+    assert_eq!(bob.status("GET /folders").await, 429);
+    let other = ada.anonymous(&format!("GET {link}/file")).header("x-forwarded-for", "192.0.2.1");
+    assert_eq!(text(other).await, "text");
+    ada.ok("PROPFIND /dav").await;
+}
+
+/// Sends one request more than a queue takes, and checks that the first response is a refusal.
+async fn fill_queue(device: &Device, line: &str, headers: &str) -> Vec<TcpStream> {
+    let mut connections = join_all((0..257).map(|_| device.raw(line, headers))).await;
+    let responses = connections.iter_mut().map(|connection| Box::pin(read_status(connection)));
+    assert_eq!(select_all(responses).await.0, 429, "{line}");
+    connections
+}
+
+#[tokio::test]
+async fn locks_links_and_the_work_of_one_request_are_bounded() {
+    let site = Site::start(&[]);
+    let ada = site.device("ada").await;
+    ada.save("/big/file", "text", None).await;
+    let store = Store::open(&site.data.store("files"), &[]).await.unwrap();
+    for (count, insert) in [
+        (99_999, "files select 'ada', 1, '/big/' || n, 'folder', '', 0, 0, 0, '/big', '[]'"),
+        (1000, "shares select 'ada', '/' || n, 't' || n"),
+        (
+            256,
+            &format!(
+                "locks select 'ada', 't' || n, '/' || n, 0, 0, '', {} + 600000",
+                store.now_sql()
+            ),
+        ),
+    ] {
+        let fill = format!(
+            "with recursive numbers(n) as (select 1 union all select n + 1 from numbers where n < {count}) \
+             insert into {insert} from numbers"
+        );
+        store.execute(sqlx::query(AssertSqlSafe(fill))).await.unwrap();
+    }
+    assert_eq!(ada.status("DELETE /dav/big").await, 413);
+    assert_eq!(status(ada.request("COPY /dav/big").header("destination", "/dav/copy")).await, 413);
+    assert_eq!(ada.status("PUT /shares/big").await, 413);
+    assert_eq!(status(ada.request("LOCK /dav/new").body(LOCK)).await, 413);
+    assert_eq!(ada.paths("").await, ["/big"]);
+}
+
+#[tokio::test]
+async fn a_purge_of_many_long_files_needs_little_memory() {
+    let node = [start(&Data::new().with_objects(), &[])];
+    let ada = Device::of(&node, "ada").await;
+    bytes(ada.chunk("a")).await;
+    let mut etag = None;
+    for count in 20_000..20_016 {
+        let saved = ok(ada.list_of("/file", &vec![hash("a"); count], etag.as_deref())).await;
+        etag = saved["etag"].as_str().map(String::from);
+    }
+    let before = node[0].peak_memory();
+    eventually("all are purged", async || ada.status("DELETE /versions").await == 200).await;
+    assert_eq!(each(&ada.json("GET /versions").await, "etag"), [etag.unwrap()]);
+    assert_eq!(text(ada.request("GET /dav/file").header("range", "bytes=20012-")).await, "aaa");
+    let growth = node[0].peak_memory() - before;
+    assert!(growth < 50_000_000, "{growth} bytes");
+}
+
+#[tokio::test]
+async fn the_limit_counts_each_person_and_each_visitor() {
+    let node = [start(&Data::new(), &["--limit", "5/h", "--trust", "127.0.0.1"])];
+    let (ada, bob) = (Device::of(&node, "ada").await, Device::of(&node, "bob").await);
+    ada.put("/file", "text").await;
+    let visit = format!("GET {}", ada.share("/file").await);
+    for _ in 0..5 {
+        text(ada.anonymous(&visit)).await;
+    }
+    assert_eq!(status(ada.anonymous(&visit)).await, 429);
+    assert_eq!(status(ada.anonymous("GET /s/guessed")).await, 429);
+    text(ada.anonymous(&visit).header("x-forwarded-for", "192.0.2.1")).await;
+    for _ in 0..3 {
+        ada.get("/file").await;
+    }
+    let refused = ada.request("GET /folders").send().await.unwrap();
+    assert!(refused.status() == 429 && refused.headers().contains_key("retry-after"));
+    assert_eq!(bob.status("GET /folders").await, 200);
+}
+
+#[tokio::test]
+async fn a_stop_answers_the_waiting_devices() {
+    let node = start(&Data::new(), &[]);
+    let ada = Device::of(slice::from_ref(&node), "ada").await;
+    // Two requests arrive together, so the response to the first shows that the server has the second.
+    let wait = ada.head(&format!("GET /changes?since={}", ada.cursor().await), "");
+    let mut waiting = ada.send(&(ada.head("HEAD /changes", "") + &wait)).await;
+    assert_eq!(read_status(&mut waiting).await, 200);
+    node.stop();
+    assert_eq!(read_status(&mut waiting).await, 200);
+}

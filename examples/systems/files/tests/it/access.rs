@@ -1,0 +1,181 @@
+//! Other people, visitors of links, and pages of other sites.
+
+use serde_json::json;
+use testing::status;
+
+use crate::support::{Site, bytes, each, hash, read_status, text};
+
+#[tokio::test]
+async fn a_second_person_gets_nothing_with_the_names_of_the_first() {
+    let site = Site::start(&[]);
+    // Ada is an operator, which gives her no access either.
+    let (owner, other) = (site.device("bob").await, site.device("ada").await);
+    let version = owner.save("/a/secret", "text", None).await["version"].clone();
+    let (link, before) = (owner.share("/a").await, owner.json("GET /versions").await);
+    for line in [
+        "GET /folders/a",
+        "GET /files/a/secret",
+        &format!("GET /files/a/secret?version={version}"),
+        &format!("POST /versions/a/secret?version={version}"),
+        "DELETE /files/a",
+        "PUT /shares/a",
+        "DELETE /shares/a",
+        "GET /dav/a/secret",
+        "PROPFIND /dav/a",
+        "PROPPATCH /dav/a",
+        "DELETE /dav/a",
+        "COPY /dav/a",
+        "MOVE /dav/a",
+    ] {
+        assert_eq!(
+            status(other.request(line).header("destination", "/dav/b")).await,
+            404,
+            "{line}"
+        );
+        assert_eq!(status(other.anonymous(line)).await, 401, "{line}");
+    }
+    assert_eq!(other.json("GET /versions/a").await, json!([]));
+    assert_eq!(other.json("GET /shares").await, json!([]));
+    assert_eq!(other.json("DELETE /versions/a").await["purged"], 0);
+    assert_eq!(other.status(&format!("GET /changes?since={}", owner.cursor().await)).await, 410);
+    assert_eq!(owner.json("GET /versions").await, before);
+    assert_eq!(text(other.anonymous(&format!("GET {link}/secret"))).await, "text");
+}
+
+#[tokio::test]
+async fn a_hash_gives_away_neither_a_chunk_nor_its_existence() {
+    let site = Site::start(&[]);
+    let (ada, bob) = (site.device("ada").await, site.device("bob").await);
+    ada.put("/file", "secret").await;
+    ada.get("/file").await;
+    for content in ["secret", "absent"] {
+        let (hashes, used) = ([hash(content)], bob.used().await);
+        assert_eq!(bob.missing(&hashes).await, hashes);
+        assert_eq!(status(bob.list_of("/file", &hashes, None)).await, 409);
+        assert_eq!(
+            status(bob.request(&format!("PUT /chunks/{}", hashes[0])).body("forged")).await,
+            422
+        );
+        assert_eq!(bob.missing(&hashes).await, hashes);
+        bytes(bob.chunk(content)).await;
+        assert_eq!(bob.used().await, used + 518);
+    }
+    assert_eq!(ada.get("/file").await, b"secret");
+}
+
+#[tokio::test]
+async fn no_path_and_no_destination_leaves_a_tree_or_a_shared_folder() {
+    let site = Site::start(&[]);
+    let ada = site.device("ada").await;
+    for path in ["/open/file", "/opener/secret", "/secret"] {
+        ada.save(path, "text", None).await;
+    }
+    let (link, other) = (ada.share("/open").await, ada.share("/opener").await);
+    let before = ada.cursor().await;
+    let ways = [
+        "/../secret",
+        "/%2e%2e/secret",
+        "/..%2fsecret",
+        "/..%5csecret",
+        "/../../dav/secret",
+        "er/secret",
+        "/%00",
+    ];
+    let other = format!("/../..{other}/secret");
+    for way in ways.into_iter().chain([other.as_str()]) {
+        for method in ["GET", "PROPFIND"] {
+            let status =
+                read_status(&mut ada.raw(&format!("{method} {link}{way}"), "").await).await;
+            assert!([400, 403, 404].contains(&status), "{method} {way}: {status}");
+        }
+    }
+    for to in [
+        "/dav/../bob/x",
+        "/dav/%2e%2e/x",
+        "/davx",
+        "/x",
+        "http://files/dav/../../x",
+        &format!("{link}/x"),
+    ] {
+        assert_eq!(
+            status(ada.request("COPY /dav/secret").header("destination", to)).await,
+            403,
+            "{to}"
+        );
+    }
+    assert_eq!(read_status(&mut ada.raw("GET /files/open/../secret", "").await).await, 422);
+    for method in ["PUT", "DELETE", "MKCOL", "COPY", "MOVE", "PROPPATCH", "LOCK", "PATCH", "POST"] {
+        let request = ada
+            .request(&format!("{method} {link}/file"))
+            .header("destination", format!("{link}/x"));
+        assert_eq!(status(request).await, 405, "{method}");
+    }
+    assert_eq!(ada.cursor().await, before);
+}
+
+#[tokio::test]
+async fn a_link_shares_a_file_or_folder_until_it_is_revoked() {
+    let site = Site::start(&[]);
+    let ada = site.device("ada").await;
+    ada.save("/private/open/file", "old", None).await;
+    ada.put("/private/open/file", "new").await;
+    let (folder, file) = (ada.share("/private/open").await, ada.share("/private/open/file").await);
+    let visit = |line: String| ada.anonymous(&line).header("depth", "1");
+    assert_eq!(text(visit(format!("GET {file}?version=3"))).await, "new");
+    assert_eq!(text(visit(format!("GET {folder}/file"))).await, "new");
+    for method in ["GET", "PROPFIND"] {
+        let listing = text(visit(format!("{method} {folder}"))).await;
+        assert!(
+            listing.contains(&format!("{folder}/file")) && !listing.contains("private"),
+            "{listing}"
+        );
+    }
+
+    ada.ok("DELETE /shares/private/open").await;
+    assert_eq!(status(visit(format!("GET {folder}/file"))).await, 404);
+    assert_eq!(each(&ada.json("GET /shares").await, "url"), [&file]);
+    // A later file with the same name is not shared.
+    ada.ok("DELETE /files/private").await;
+    ada.save("/private/open/file", "secret", None).await;
+    assert_eq!(status(visit(format!("GET {file}"))).await, 404);
+}
+
+#[tokio::test]
+async fn a_page_of_another_site_changes_nothing() {
+    let site = Site::start(&[]);
+    let ada = site.device("ada").await;
+    ada.put("/file", "old").await;
+    ada.put("/file", "new").await;
+    let before = (ada.json("GET /versions").await, ada.used().await);
+    let chunk = format!("PUT /chunks/{}", hash("[]"));
+    let lines =
+        ["PUT /dav/file", "DELETE /dav/file", "MKCOL /dav/x", "PUT /files/x", "DELETE /files/file"];
+    let more = [
+        "POST /missing",
+        &chunk,
+        "POST /versions/file?version=1",
+        "DELETE /versions",
+        "PUT /shares/file",
+    ];
+    for line in lines.into_iter().chain(more) {
+        let request = ada.request(line).header("origin", "https://evil.example").body("[]");
+        assert_eq!(status(request).await, 403, "{line}");
+    }
+    assert_eq!((ada.json("GET /versions").await, ada.used().await), before);
+}
+
+#[tokio::test]
+async fn uploaded_pages_cannot_run() {
+    let site = Site::start(&[]);
+    let ada = site.device("ada").await;
+    for path in ["/a.html", "/a.svg", "/a.js"] {
+        ada.put(path, "<script>alert(1)</script>").await;
+        for url in [format!("/dav{path}"), format!("/files{path}"), ada.share(path).await] {
+            let response = ada.request(&format!("GET {url}")).send().await.unwrap();
+            let header = |name: &str| response.headers()[name].to_str().unwrap();
+            assert!(header("content-disposition").starts_with("attachment; filename*=UTF-8''a."));
+            assert!(header("content-security-policy").contains("sandbox"));
+            assert_eq!(header("cache-control"), "private, no-cache");
+        }
+    }
+}

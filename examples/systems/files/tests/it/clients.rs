@@ -1,0 +1,187 @@
+//! Clients that others wrote, and the page.
+
+use std::fs::{self, File};
+use std::path::Path;
+use std::process::Command;
+use std::sync::LazyLock;
+use std::time::{Duration, SystemTime};
+
+use gateway::{Config, Gateway};
+use testing::{Data, client, installed, program};
+
+use crate::support::{Site, folder, random};
+
+/// Starts a gateway in front of all nodes, and returns its URL.
+async fn gateway(site: &Site) -> (Gateway, String) {
+    let upstreams = site.nodes.iter().enumerate();
+    let upstreams = upstreams
+        .map(|(id, node)| format!("[[upstream]]\nid = \"n{id}\"\nurl = \"{}\"\n", node.url("")));
+    let config = format!(
+        "listen = \"127.0.0.1:0\"\nconsole.listen = \"127.0.0.1:0\"\nlimit.rate = \"1000/s\"\n{}",
+        upstreams.collect::<Vec<_>>().concat()
+    );
+    let gateway = Gateway::start(Config::parse("gateway.toml", &config).unwrap()).await.unwrap();
+    let url = format!("http://{}", gateway.address());
+    (gateway, url)
+}
+
+/// Runs rclone, for which `server:` is a WebDAV server. Returns its output.
+pub(crate) fn rclone(url: &str, home: &Path, arguments: &str) -> String {
+    // The result is random, and bisync would take another one for another server.
+    static PASSWORD: LazyLock<String> =
+        LazyLock::new(|| program("rclone", &["obscure", "secret"]).unwrap());
+    let settings = [
+        ("TYPE", "webdav"),
+        ("URL", url),
+        ("VENDOR", "owncloud"),
+        ("USER", "ada"),
+        ("PASS", PASSWORD.trim()),
+    ];
+    let mut command = Command::new("rclone");
+    command.envs(settings.map(|(name, value)| (format!("RCLONE_CONFIG_SERVER_{name}"), value)));
+    command.current_dir(home).env("HOME", home).args(["--retries=1", "--low-level-retries=1"]);
+    let output = command.args(arguments.split(' ')).output().unwrap();
+    assert!(
+        output.status.success(),
+        "rclone {arguments}: {}",
+        String::from_utf8_lossy(&output.stderr)
+    );
+    String::from_utf8(output.stdout).unwrap()
+}
+
+fn litmus(url: &str) {
+    let place = Data::local();
+    let (logs, url) = (place.folder().to_str().unwrap(), format!("{url}/dav/"));
+    if installed("litmus") {
+        let output = program("env", &["-C", logs, "litmus", &url, "ada", "secret"]).unwrap();
+        let passed = output
+            .lines()
+            .filter_map(|line| line.split_once("tests run: ")?.1.split_once(" passed"));
+        assert_eq!(
+            passed.map(|(count, _)| count.parse::<u32>().unwrap()).sum::<u32>(),
+            104,
+            "{output}"
+        );
+    }
+}
+
+fn sync_two_folders(url: &str) {
+    if !installed("rclone") {
+        return;
+    }
+    let place = Data::local();
+    let (laptop, phone) = (folder(&place, "laptop"), folder(&place, "phone"));
+    let rclone = |arguments: &str| rclone(&format!("{url}/dav"), place.folder(), arguments);
+    // rclone compares times, of which WebDAV has only the seconds.
+    let write = |path: &Path, content: &[u8], hours_ago: u64| {
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, content).unwrap();
+        File::open(path)
+            .unwrap()
+            .set_modified(SystemTime::now() - Duration::from_secs(3600 * hours_ago))
+            .unwrap();
+    };
+    for name in ["both", "edited", "deleted", "a/50% #1_x", "a/b/橋 جسر", "a/b/?&+"] {
+        write(&laptop.join(name), name.as_bytes(), 9);
+    }
+    write(&laptop.join("large"), &random(1, 10_000_000), 9);
+    write(&laptop.join("empty"), b"", 9);
+    rclone("copy laptop server:shared");
+    rclone("sync server:shared phone");
+    rclone("check --download laptop server:shared");
+    rclone("check laptop phone");
+
+    for device in ["laptop", "phone"] {
+        rclone(&format!("bisync --resync {device} server:shared"));
+    }
+    // Both devices work offline.
+    for (device, text, hours_ago) in
+        [(&laptop, "from the laptop", 2), (&phone, "from the phone", 1)]
+    {
+        write(&device.join("both"), text.as_bytes(), hours_ago);
+        write(&device.join("new"), text.as_bytes(), hours_ago);
+    }
+    write(&phone.join("edited"), b"the edit", 1);
+    fs::remove_file(laptop.join("edited")).unwrap();
+    fs::remove_file(laptop.join("deleted")).unwrap();
+    for device in ["laptop", "phone", "laptop"] {
+        rclone(&format!("bisync {device} server:shared"));
+    }
+    rclone("check laptop phone");
+    let read = |name: &str| fs::read_to_string(laptop.join(name)).ok();
+    for name in ["both", "new"] {
+        let texts = [1, 2].map(|side| read(&format!("{name}..path{side}")).unwrap());
+        assert_eq!(texts, ["from the phone", "from the laptop"]);
+    }
+    assert_eq!((read("edited").as_deref(), read("deleted")), (Some("the edit"), None));
+}
+
+#[test]
+fn litmus_passes_and_rclone_syncs() {
+    let site = Site::start(&[]);
+    litmus(&site.nodes[0].url(""));
+    sync_two_folders(&site.nodes[0].url(""));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn litmus_and_rclone_also_work_through_the_gateway() {
+    let site = Site::start(&[]);
+    let (_gateway, url) = gateway(&site).await;
+    litmus(&url);
+    sync_two_folders(&url);
+}
+
+/// rclone sends no condition, so the server cannot tell a conflict from an edit.
+#[tokio::test]
+async fn a_content_that_rclone_overwrites_stays_in_the_history() {
+    if !installed("rclone") {
+        return;
+    }
+    let site = Site::start(&[]);
+    let ada = site.device("ada").await;
+    ada.put("/edited", "base").await;
+    for (device, node) in ["laptop", "phone"].into_iter().zip(site.nodes.iter().cycle()) {
+        for name in ["edited", "created"] {
+            fs::write(folder(&site.data, device).join(name), device).unwrap();
+        }
+        rclone(&node.url("/dav"), site.data.folder(), &format!("copy {device} server:"));
+    }
+    for path in ["/edited", "/created"] {
+        assert_eq!(ada.get(path).await, b"phone");
+        let overwritten = &ada.json(&format!("GET /versions{path}")).await[1]["version"];
+        assert_eq!(ada.ok(&format!("GET /files{path}?version={overwritten}")).await, "laptop");
+    }
+}
+
+#[test]
+fn the_page_sends_only_the_changed_chunk_of_100_mb() {
+    let site = Site::start(&[]);
+    client(
+        "files-page.mjs",
+        &[&site.nodes[0].url(""), folder(&site.data, "dropped").to_str().unwrap()],
+    );
+}
+
+#[test]
+fn the_commands_of_the_readme_work() {
+    let site = Site::start(&[]);
+    let home = folder(&site.data, "home");
+    fs::write(folder(&site.data, "home/Documents").join("notes.txt"), "three arches").unwrap();
+    let lines =
+        include_str!("../../README.md").split("```").skip(1).step_by(2).flat_map(str::lines);
+    let script: Vec<_> =
+        lines.filter(|line| line.starts_with("curl ") || line.starts_with("rclone ")).collect();
+    let script = script
+        .join("\n")
+        .replace("http://localhost:8100", &site.nodes[0].url(""))
+        .replace("PASSWORD", "secret");
+    if installed("curl") && installed("rclone") {
+        let home = home.to_str().unwrap();
+        let output =
+            program("env", &["-C", home, &format!("HOME={home}"), "sh", "-ec", &script]).unwrap();
+        assert!(
+            output.contains(r#""kind":"file""#) && output.contains(r#""url":"/s/"#),
+            "{output}"
+        );
+    }
+}

@@ -1,0 +1,263 @@
+//! Crashes, a full disk, a wrong clock, damaged chunks, and backups.
+
+use std::cell::{Cell, RefCell};
+use std::time::Duration;
+use std::{fs, slice};
+
+use futures_util::future::join_all;
+use reqwest::RequestBuilder;
+use testing::{Data, FakeClock, SmallDisk, eventually, status, until};
+use tokio::time::sleep;
+
+use crate::support::{
+    Device, FILES, OPTIONS, SWEEP_OFTEN, Site, bytes, expire_chunks, hash, object_names, objects,
+    random, run, start,
+};
+use crate::webdav::LOCK;
+
+async fn succeeds(request: RequestBuilder) -> bool {
+    request.send().await.is_ok_and(|response| response.status().is_success())
+}
+
+fn assert_intact(data: &Data) {
+    let verified = run(data, &["--verify"]);
+    assert!(verified.status.success(), "{verified:?}");
+}
+
+/// Uploads of the same few contents race with the sweep, which deletes these contents after each purge.
+#[tokio::test]
+async fn crashes_during_uploads_and_deletions_lose_nothing() {
+    let mut site = Site::start(&SWEEP_OFTEN);
+    let ada = site.device("ada").await;
+    let (acknowledged, is_over) = (RefCell::new(Vec::new()), Cell::new(false));
+    let content =
+        |seed: u64| random(seed, if seed.is_multiple_of(16) { 9_000_000 } else { 30_000 });
+    let writers = (0..3).map(async |writer| {
+        for step in (0..).take_while(|_| !is_over.get()) {
+            // Contents that stay are unique, so that the others remain free to be deleted.
+            let kept = step % 4 == 0;
+            let seed = if kept { 1000 + 3 * step + writer } else { step % 40 };
+            let path = format!("/{seed}-{writer}-{step}");
+            if !succeeds(ada.request(&format!("PUT /dav{path}")).body(content(seed))).await {
+                sleep(Duration::from_millis(50)).await;
+            } else if kept {
+                acknowledged.borrow_mut().push(path);
+            } else {
+                if let Ok(response) = ada.request(&format!("GET /dav{path}")).send().await {
+                    assert_eq!(response.status(), 200);
+                }
+                succeeds(ada.request(&format!("DELETE /dav{path}"))).await;
+                succeeds(ada.request("DELETE /versions")).await;
+            }
+        }
+    });
+    let crashes = async {
+        for round in 0..6 {
+            let goal = acknowledged.borrow().len() + 5;
+            eventually("more files are saved, and purged chunks expire", async || {
+                // SQLite does not queue other processes, so the writers can keep this one out.
+                expire_chunks(&site.data, "state = 'purged'").await.is_ok()
+                    && acknowledged.borrow().len() >= goal
+            })
+            .await;
+            sleep(Duration::from_millis(fastrand::u64(..500))).await;
+            let count = site.nodes.len();
+            site.nodes[round % count].kill();
+            site.nodes[round % count].restart();
+        }
+        is_over.set(true);
+    };
+    tokio::join!(join_all(writers), crashes);
+
+    let versions = ada.all_versions().await;
+    for (path, bytes) in &versions {
+        assert!(*bytes == content(path[1..].split('-').next().unwrap().parse().unwrap()), "{path}");
+    }
+    assert!(
+        acknowledged.take().iter().all(|path| versions.iter().any(|version| version.0 == *path))
+    );
+    assert_intact(&site.data);
+
+    // No crash has left an object or a part of the quota behind.
+    for path in ada.paths("").await {
+        ada.ok(&format!("DELETE /files{path}")).await;
+    }
+    ada.ok("DELETE /versions").await;
+    expire_chunks(&site.data, "true").await.unwrap();
+    eventually("all is gone", async || {
+        ada.used().await == 0 && object_names(&site.data).await.is_empty()
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_sweep_that_is_killed_continues_after_the_restart() {
+    let mut site = Site::start(&SWEEP_OFTEN);
+    let ada = site.device("ada").await;
+    ada.put("/file", "text").await;
+    let chunks: Vec<_> = (0..60).map(|number| number.to_string()).collect();
+    for some in chunks.chunks(6) {
+        join_all(some.iter().map(|chunk| bytes(ada.chunk(chunk)))).await;
+    }
+    expire_chunks(&site.data, "true").await.unwrap();
+    until("the sweep begins", async || object_names(&site.data).await.len() <= chunks.len()).await;
+    for node in &mut site.nodes {
+        node.kill();
+    }
+    for node in &mut site.nodes {
+        node.restart();
+    }
+    // No upload may rely on a chunk whose object is gone or about to go.
+    let hashes: Vec<_> = chunks.iter().map(hash).collect();
+    assert_eq!(ada.missing(&hashes).await, hashes);
+    eventually("the sweep ends", async || object_names(&site.data).await.len() == 1).await;
+    eventually("the quota is free", async || ada.used().await == 3 * 512 + 4).await;
+    assert_eq!(ada.get("/file").await, b"text");
+}
+
+#[tokio::test]
+async fn a_full_disk_refuses_uploads_and_keeps_all_versions() {
+    let Some((node, disk)) = SmallDisk::start(FILES, &Data::local(), &OPTIONS) else { return };
+    let ada = Device::of(slice::from_ref(&node), "ada").await;
+    ada.put("/file", random(1, 2_000_000)).await;
+    let before = ada.all_versions().await;
+    disk.fill();
+    assert_eq!(status(ada.request("PUT /dav/file").body(random(3, 100_000))).await, 503);
+    assert_eq!(status(ada.chunk(random(3, 100_000))).await, 503);
+    assert!(ada.all_versions().await == before);
+    disk.free();
+    ada.put("/file", "new").await;
+    let before = ada.all_versions().await;
+    assert_eq!(before.len(), 2);
+
+    // This upload fills the disk itself. It comes last, because its chunks stay for a day.
+    assert!(!succeeds(ada.request("PUT /dav/file").body(random(2, 70_000_000))).await);
+    assert!(ada.all_versions().await == before);
+}
+
+#[tokio::test]
+async fn a_clock_that_jumps_by_a_year_loses_no_version() {
+    let (Some(clock), data) = (FakeClock::new("+0"), Data::local()) else { return };
+    let node = clock.start(FILES, &data, &[&OPTIONS[..], &SWEEP_OFTEN].concat());
+    let ada = Device::of(slice::from_ref(&node), "ada").await;
+    ada.put("/file", "first").await;
+    ada.put("/file", "second").await;
+    bytes(ada.chunk("unfinished")).await;
+
+    clock.set("+365d");
+    eventually("the unfinished upload expires", async || object_names(&data).await.len() == 2)
+        .await;
+    assert_eq!(status(ada.list_of("/other", &[hash("unfinished")], None)).await, 409);
+    ada.put("/file", "third").await;
+    bytes(ada.request("LOCK /dav/file").body(LOCK)).await;
+
+    clock.set("-365d");
+    ada.put("/file", "fourth").await;
+    let contents: Vec<_> = ada.all_versions().await.into_iter().map(|version| version.1).collect();
+    assert_eq!(contents, [&b"fourth"[..], b"third", b"second", b"first"]);
+    assert_intact(&data);
+}
+
+#[tokio::test]
+async fn a_damaged_chunk_gives_an_error_until_it_is_uploaded_again() {
+    let site = Site::start(&[]);
+    let (ada, objects) = (site.device("ada").await, objects(&site.data).await);
+    for chunk in ["good", "flipped", "lost"] {
+        bytes(ada.chunk(chunk)).await;
+    }
+    let files = [
+        ("/good", &["good"][..]),
+        ("/late", &["good", "flipped"]),
+        ("/early", &["flipped"]),
+        ("/lost", &["lost"]),
+    ];
+    for (path, chunks) in files {
+        bytes(ada.list_of(path, &chunks.iter().map(hash).collect::<Vec<_>>(), None)).await;
+    }
+    assert_intact(&site.data);
+    for name in object_names(&site.data).await {
+        if name.contains(&hash("flipped")) {
+            objects.put(&name, "flopped".into()).await.unwrap();
+        } else if name.contains(&hash("lost")) {
+            objects.delete(&name).await.unwrap();
+        }
+    }
+    assert_eq!(ada.status("GET /dav/early").await, 500);
+    assert!(async { ada.request("GET /dav/late").send().await?.bytes().await }.await.is_err());
+    assert_eq!(bytes(ada.request("GET /dav/late").header("range", "bytes=0-3")).await, b"good");
+    let hashes = ["flipped", "lost"].map(hash);
+    assert_eq!(ada.missing(&hashes).await, hashes[..1]);
+
+    let verified = run(&site.data, &["--verify"]);
+    let mut lines: Vec<_> = str::from_utf8(&verified.stdout).unwrap().lines().collect();
+    lines.sort_unstable();
+    let expected = ["/early (version 3)", "/late (version 2)", "/lost (version 4)"];
+    assert_eq!(lines, expected.map(|version| format!("damaged: ada {version}")));
+    assert!(!verified.status.success());
+
+    ada.put("/early", "flipped").await;
+    ada.put("/lost", "lost").await;
+    assert_eq!(ada.get("/late").await, b"goodflipped");
+    assert_intact(&site.data);
+}
+
+#[cfg(unix)]
+#[tokio::test]
+async fn verify_names_all_files_that_the_disk_cannot_read() {
+    let data = Data::local();
+    let node = [start(&data, &[])];
+    let ada = Device::of(&node, "ada").await;
+    for path in ["/a", "/b"] {
+        ada.put(path, path).await;
+    }
+    // Like a bad sector, a link to itself gives an error.
+    for name in object_names(&data).await {
+        let path = data.folder().join("files-objects").join(name);
+        fs::remove_file(&path).unwrap();
+        std::os::unix::fs::symlink(&path, &path).unwrap();
+    }
+    let named = String::from_utf8(run(&data, &["--verify"]).stdout).unwrap();
+    assert!(named.contains("ada /a (") && named.contains("ada /b ("), "{named}");
+    ada.put("/a", "/a").await;
+    assert_eq!(ada.get("/a").await, b"/a");
+}
+
+#[tokio::test]
+async fn an_old_database_is_complete_and_devices_notice_its_restore() {
+    let (data, place) = (Data::local(), Data::local());
+    let mut node = start(&data, &[]);
+    let (ada, backup) =
+        (Device::of(slice::from_ref(&node), "ada").await, place.folder().join("backup"));
+    ada.put("/file", "saved").await;
+    bytes(ada.chunk("unused")).await;
+    expire_chunks(&data, "true").await.unwrap();
+    assert!(data.back_up(FILES, &backup));
+    ada.ok("DELETE /files/file").await;
+    let cursor = ada.cursor().await;
+    ada.ok("DELETE /versions").await;
+    // A node sweeps when it starts.
+    node.kill();
+    node.restart();
+    eventually("the unused chunk is deleted", async || object_names(&data).await.len() == 1).await;
+
+    // Only the database returns, as with objects in S3.
+    node.kill();
+    for end in ["", "-wal", "-shm"] {
+        let _ = fs::remove_file(data.folder().join(format!("files.db{end}")));
+    }
+    fs::copy(backup.join("files.db"), data.folder().join("files.db")).unwrap();
+    node.restart();
+    assert_eq!(ada.get("/file").await, b"saved");
+    ada.put("/other", "unused").await;
+    assert_eq!(ada.get("/other").await, b"unused");
+    // The new version has the number in the cursor, so only the epoch reveals the restore.
+    assert_eq!(ada.status(&format!("GET /changes?since={cursor}")).await, 410);
+    assert_eq!(ada.status(&format!("DELETE /files/other?since={cursor}")).await, 410);
+
+    // The whole backup needs nothing from the old folder.
+    node.kill();
+    fs::remove_dir_all(data.folder()).unwrap();
+    fs::rename(backup, data.folder()).unwrap();
+    node.restart();
+    assert_eq!(ada.all_versions().await, [("/file".to_owned(), b"saved".to_vec())]);
+}

@@ -1,0 +1,255 @@
+//! Nodes, devices, and their requests.
+
+use std::path::PathBuf;
+use std::process::{Command, Output};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use clap::Parser;
+use common::Objects;
+use futures_util::TryStreamExt;
+use reqwest::{Client, RequestBuilder};
+use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
+use sqlx::{AnyConnection, AssertSqlSafe, Connection};
+use testing::{Data, Program, ok, status};
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+use tokio::net::TcpStream;
+
+pub(crate) const FILES: &str = env!("CARGO_BIN_EXE_files");
+pub(crate) const OPTIONS: [&str; 2] = ["--demo-password", "secret"];
+
+/// Makes each node sweep ten times per second.
+pub(crate) const SWEEP_OFTEN: [&str; 2] = ["--keep-purged", "0s"];
+
+/// One node with SQLite and a folder, or two nodes with the servers of the environment.
+pub(crate) struct Site {
+    pub(crate) data: Data,
+    pub(crate) nodes: Vec<Program>,
+}
+
+impl Site {
+    pub(crate) fn start(options: &[&str]) -> Self {
+        let data = Data::new().with_objects();
+        let nodes = Program::start_nodes(FILES, &data, &[&OPTIONS, options].concat());
+        Self { data, nodes }
+    }
+
+    pub(crate) async fn device(&self, name: &str) -> Device {
+        Device::of(&self.nodes, name).await
+    }
+}
+
+pub(crate) fn start(data: &Data, options: &[&str]) -> Program {
+    Program::start(FILES, data, &[&OPTIONS, options].concat())
+}
+
+/// Runs the program to its end, such as for `--verify`.
+pub(crate) fn run(data: &Data, options: &[&str]) -> Output {
+    Command::new(FILES).args(data.options()).args(options).output().unwrap()
+}
+
+pub(crate) async fn objects(data: &Data) -> Objects {
+    let options = files::Options::parse_from([&["files".to_owned()], data.options()].concat());
+    options.objects.open(&options.service, "files").await.unwrap()
+}
+
+pub(crate) async fn object_names(data: &Data) -> Vec<String> {
+    objects(data).await.list("").map_ok(|object| object.name).try_collect().await.unwrap()
+}
+
+/// Ends the time for which some chunks are kept. With a short `--keep-uploads`, a slow upload would expire too.
+pub(crate) async fn expire_chunks(data: &Data, condition: &str) -> sqlx::Result<()> {
+    sqlx::any::install_default_drivers();
+    let mut connection = AnyConnection::connect(&data.store("files")).await?;
+    // Like each write of a node, this one locks the owners first.
+    let update = format!(
+        "begin; update owners set seq = seq; update chunks set keep_until = 0 where {condition}; commit"
+    );
+    sqlx::raw_sql(AssertSqlSafe(update)).execute(&mut connection).await?;
+    connection.close().await
+}
+
+/// Returns a new folder that ends with the data.
+pub(crate) fn folder(data: &Data, name: &str) -> PathBuf {
+    let folder = data.folder().join(name);
+    std::fs::create_dir_all(&folder).unwrap();
+    folder
+}
+
+pub(crate) fn random(seed: u64, size: usize) -> Vec<u8> {
+    let mut bytes = vec![0; size];
+    fastrand::Rng::with_seed(seed).fill(&mut bytes);
+    bytes
+}
+
+pub(crate) fn hash(bytes: impl AsRef<[u8]>) -> String {
+    hex::encode(Sha256::digest(bytes))
+}
+
+/// Keeps no connection, because nodes restart.
+pub(crate) fn http() -> Client {
+    Client::builder().tls_certs_only([]).pool_max_idle_per_host(0).build().unwrap()
+}
+
+pub(crate) async fn bytes(request: RequestBuilder) -> Vec<u8> {
+    let response = request.send().await.unwrap();
+    assert!(response.status().is_success(), "{}: {:?}", response.status(), response.text().await);
+    response.bytes().await.unwrap().into()
+}
+
+pub(crate) async fn text(request: RequestBuilder) -> String {
+    String::from_utf8(bytes(request).await).unwrap()
+}
+
+/// Returns one field of each object in a list.
+pub(crate) fn each<'v>(list: &'v Value, field: &str) -> Vec<&'v str> {
+    list.as_array().unwrap().iter().map(|item| item[field].as_str().unwrap()).collect()
+}
+
+/// Reads the status of a response from a connection.
+pub(crate) async fn read_status(connection: &mut TcpStream) -> u16 {
+    let mut lines = BufReader::with_capacity(1, connection).lines();
+    let first = lines.next_line().await.unwrap().unwrap();
+    while !lines.next_line().await.unwrap().unwrap().is_empty() {}
+    first[9..12].parse().unwrap()
+}
+
+/// A device of a person. It sends each request to the next node.
+#[derive(Clone)]
+pub(crate) struct Device {
+    pub(crate) token: String,
+    urls: Vec<String>,
+    requests: Arc<AtomicUsize>,
+}
+
+impl Device {
+    pub(crate) async fn of(nodes: &[Program], name: &str) -> Self {
+        let request = http().post(nodes[0].url("/account/tokens")).basic_auth(name, Some("secret"));
+        let token = ok(request).await["token"].as_str().unwrap().to_owned();
+        Self {
+            token,
+            urls: nodes.iter().map(|node| node.url("")).collect(),
+            requests: Arc::default(),
+        }
+    }
+
+    fn next_url(&self) -> &str {
+        &self.urls[self.requests.fetch_add(1, Ordering::Relaxed) % self.urls.len()]
+    }
+
+    /// Begins a request such as `GET /folders`, without the token.
+    pub(crate) fn anonymous(&self, line: &str) -> RequestBuilder {
+        let (method, path) = line.split_once(' ').unwrap();
+        http().request(method.parse().unwrap(), format!("{}{path}", self.next_url()))
+    }
+
+    pub(crate) fn request(&self, line: &str) -> RequestBuilder {
+        self.anonymous(line).bearer_auth(&self.token)
+    }
+
+    /// Sends the head of a request as it is. reqwest would remove `..` from the path.
+    pub(crate) async fn raw(&self, line: &str, headers: &str) -> TcpStream {
+        self.send(&self.head(line, headers)).await
+    }
+
+    pub(crate) fn head(&self, line: &str, headers: &str) -> String {
+        let token = &self.token;
+        format!("{line} HTTP/1.1\r\nhost: files\r\nauthorization: Bearer {token}\r\n{headers}\r\n")
+    }
+
+    pub(crate) async fn send(&self, text: &str) -> TcpStream {
+        let mut connection = TcpStream::connect(&self.next_url()["http://".len()..]).await.unwrap();
+        connection.write_all(text.as_bytes()).await.unwrap();
+        connection
+    }
+
+    /// Sends the head of an upload, and waits until the server asks for its body.
+    pub(crate) async fn begin_put(&self, path: &str, headers: &str) -> TcpStream {
+        let headers = format!("expect: 100-continue\r\n{headers}");
+        let mut connection = self.raw(&format!("PUT /dav{path}"), &headers).await;
+        assert_eq!(read_status(&mut connection).await, 100);
+        connection
+    }
+
+    pub(crate) async fn ok(&self, line: &str) -> String {
+        text(self.request(line)).await
+    }
+
+    pub(crate) async fn json(&self, line: &str) -> Value {
+        ok(self.request(line)).await
+    }
+
+    pub(crate) async fn status(&self, line: &str) -> u16 {
+        status(self.request(line)).await
+    }
+
+    /// Uploads with WebDAV, and returns the `ETag` without its quotes.
+    pub(crate) async fn put(&self, path: &str, content: impl Into<Vec<u8>>) -> String {
+        let response =
+            self.request(&format!("PUT /dav{path}")).body(content.into()).send().await.unwrap();
+        assert!(response.status().is_success(), "{:?}", response.text().await);
+        response.headers()["etag"].to_str().unwrap().replace('"', "")
+    }
+
+    pub(crate) async fn get(&self, path: &str) -> Vec<u8> {
+        bytes(self.request(&format!("GET /dav{path}"))).await
+    }
+
+    pub(crate) fn chunk(&self, content: impl AsRef<[u8]>) -> RequestBuilder {
+        self.request(&format!("PUT /chunks/{}", hash(&content))).body(content.as_ref().to_vec())
+    }
+
+    pub(crate) fn list_of(
+        &self,
+        path: &str,
+        chunks: &[String],
+        base: Option<&str>,
+    ) -> RequestBuilder {
+        self.request(&format!("PUT /files{path}")).json(&json!({ "chunks": chunks, "base": base }))
+    }
+
+    /// Uploads as the page does, and returns the new entry.
+    pub(crate) async fn save(&self, path: &str, content: &str, base: Option<&str>) -> Value {
+        bytes(self.chunk(content)).await;
+        ok(self.list_of(path, &[hash(content)], base)).await
+    }
+
+    pub(crate) async fn missing(&self, hashes: &[String]) -> Vec<String> {
+        serde_json::from_value(ok(self.request("POST /missing").json(hashes)).await).unwrap()
+    }
+
+    pub(crate) async fn paths(&self, folder: &str) -> Vec<String> {
+        let listing = self.json(&format!("GET /folders{folder}")).await;
+        each(&listing["entries"], "path").into_iter().map(String::from).collect()
+    }
+
+    pub(crate) async fn used(&self) -> u64 {
+        self.json("GET /folders").await["used"].as_u64().unwrap()
+    }
+
+    pub(crate) async fn cursor(&self) -> String {
+        self.json("GET /changes").await["cursor"].as_str().unwrap().to_owned()
+    }
+
+    pub(crate) async fn share(&self, path: &str) -> String {
+        self.json(&format!("PUT /shares{path}")).await["url"].as_str().unwrap().to_owned()
+    }
+
+    /// Returns the path and the content of each version of each file, newest first.
+    pub(crate) async fn all_versions(&self) -> Vec<(String, Vec<u8>)> {
+        let (mut all, mut before) = (Vec::new(), i64::MAX);
+        while let Value::Array(page) = self.json(&format!("GET /versions?before={before}")).await
+            && let Some(last) = page.last()
+        {
+            before = last["version"].as_i64().unwrap();
+            for file in page.iter().filter(|version| version["kind"] == "file") {
+                let path = file["path"].as_str().unwrap().to_owned();
+                let request =
+                    self.request(&format!("GET /files{path}?version={}", file["version"]));
+                all.push((path, bytes(request).await));
+            }
+        }
+        all
+    }
+}

@@ -1,0 +1,135 @@
+//! The command line.
+
+use std::io::stdout;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use clap::Parser;
+use common::server::{self, Signal};
+use tokio::runtime::Builder;
+
+use crate::config::Config;
+use crate::demo::{Demo, Traffic};
+use crate::explain::explain;
+use crate::listener;
+#[cfg(unix)]
+use crate::restart;
+use crate::server::Gateway;
+
+/// An API gateway that limits clients, balances load, and shows the traffic live.
+///
+/// Without a configuration file, it runs a demo with four servers of its own.
+#[derive(Debug, Parser)]
+#[command(name = "gateway", version)]
+struct Options {
+    /// Configuration file
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
+    /// Address for clients [default: 127.0.0.1:8080]
+    #[arg(long, value_name = "ADDRESS:PORT")]
+    listen: Option<SocketAddr>,
+    /// Address of the console [default: 127.0.0.1:9090]
+    #[arg(long, value_name = "ADDRESS:PORT")]
+    console: Option<SocketAddr>,
+    /// Check the configuration file and exit
+    #[arg(long, requires = "config")]
+    check: bool,
+    /// Say what would happen to a request, such as 'GET /orders/1' 'Host: shop.example', and exit
+    #[arg(long, requires = "config", conflicts_with = "check", num_args = 1.., value_name = "LINE")]
+    explain: Vec<String>,
+    /// Redis server in which several gateways count their limits together
+    #[arg(long, value_name = "URL", env = "GATEWAY_REDIS", hide_env_values = true)]
+    redis: Option<String>,
+    /// Number of threads [default: one per core]
+    #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u16).range(1..=1024))]
+    workers: Option<u16>,
+    /// Traffic of the demo
+    #[arg(long, value_name = "LEVEL", default_value = "calm")]
+    traffic: Traffic,
+}
+
+/// Runs the command line of the process.
+pub fn run() -> ExitCode {
+    listener::inherit();
+    let options = Options::parse();
+    let _log = common::start_log(stdout());
+    match run_with(&options) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            eprintln!("error: {error}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn run_with(options: &Options) -> Result<(), common::Error> {
+    let mut config = options.config.as_deref().map(Config::load).transpose()?.unwrap_or_default();
+    if !options.explain.is_empty() {
+        return explain(&config, &options.explain).map(|text| println!("{text}"));
+    }
+    if options.check {
+        config.expired.map_or(Ok(()), Err)?;
+        println!("the configuration is valid");
+        return Ok(());
+    }
+    config.listen = options.listen.unwrap_or(config.listen);
+    config.console.listen = options.console.unwrap_or(config.console.listen);
+    // With one worker, the main thread does all the work and hands nothing to other threads.
+    let mut runtime = match options.workers {
+        Some(1) => Builder::new_current_thread(),
+        _ => Builder::new_multi_thread(),
+    };
+    if let Some(workers) = options.workers {
+        runtime.worker_threads(workers.into());
+    }
+    let runtime = runtime.enable_all().build()?;
+    let result = runtime.block_on(serve(config, options));
+    // A log that nobody reads, or a name server that hangs, must not keep the process alive.
+    runtime.shutdown_timeout(Duration::from_secs(2));
+    result
+}
+
+async fn serve(mut config: Config, options: &Options) -> Result<(), common::Error> {
+    config.expired.iter().for_each(|error| tracing::error!("{error}"));
+    if let Some(url) = &options.redis {
+        config.redis = Some(common::limits::connect(url).await?);
+    }
+    let mut signal = server::signals()?;
+    #[cfg(unix)]
+    let restart_signals = restart::signals()?;
+    let shows_token = config.console.token.is_none();
+    let gateway = match config.file {
+        Some(_) => Gateway::start(config).await?,
+        None => Gateway::start_demo(config, Demo::start(options.traffic).await?).await?,
+    };
+    println!("gateway  http://{}/", gateway.address());
+    // The token follows `#`, so the browser does not send it and no server logs it.
+    let token =
+        if shows_token { format!("#token={}", gateway.console_token()) } else { String::new() };
+    println!("console  http://{}/{token}", gateway.console_address());
+    #[cfg(unix)]
+    let restarts = restart::run(restart_signals, gateway.listeners());
+    #[cfg(not(unix))]
+    let restarts = std::future::pending();
+    let reloads = async {
+        // A closed terminal stops the demo.
+        while signal().await == Signal::Hangup && options.config.is_some() {
+            match gateway.reload() {
+                Ok(ignored) if ignored.is_empty() => tracing::info!("reloaded the configuration"),
+                Ok(ignored) => tracing::warn!("reloaded in part: {ignored:?} need a restart"),
+                Err(error) => tracing::error!("kept the old configuration: {error}"),
+            }
+        }
+    };
+    tokio::select! {
+        () = restarts => {}
+        () = reloads => {}
+    }
+    tracing::info!("stopping");
+    if !gateway.stop().await {
+        tracing::warn!("canceled the requests that did not end in time");
+    }
+    Ok(())
+}

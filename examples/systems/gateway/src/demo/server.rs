@@ -1,0 +1,80 @@
+//! A server of the demo. You can kill and revive it.
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::time::{Duration, Instant};
+
+use axum::Router;
+use axum::body::Bytes;
+use axum::routing::get;
+use common::{Error, Running, Shutdown};
+use http::header::CONTENT_TYPE;
+use http::{StatusCode, Uri};
+use parking_lot::Mutex;
+use serde_json::json;
+use tokio::time::sleep;
+
+/// A server on its own port.
+#[derive(Debug)]
+pub(crate) struct Server {
+    pub(super) id: &'static str,
+    pub(super) address: SocketAddr,
+    app: Router,
+    running: Mutex<Option<Shutdown>>,
+}
+
+impl Server {
+    /// Starts a server that needs `delay` to three times `delay` milliseconds for a response.
+    pub(super) async fn start(id: &'static str, delay: u64) -> Result<Self, Error> {
+        let address = (Ipv4Addr::LOCALHOST, 0).into();
+        let mut server = Self { id, address, app: app(id, delay), running: Mutex::default() };
+        server.address = server.run().await?;
+        Ok(server)
+    }
+
+    /// Returns whether the server is running.
+    pub(crate) fn is_running(&self) -> bool {
+        self.running.lock().is_some()
+    }
+
+    /// Stops the server as a crash would: closes its port and all connections.
+    pub(crate) async fn kill(&self) {
+        let running = self.running.lock().take();
+        if let Some(shutdown) = running {
+            shutdown.run(Duration::ZERO).await;
+        }
+    }
+
+    /// Starts the server again on its port.
+    pub(crate) async fn revive(&self) -> Result<(), Error> {
+        if !self.is_running() {
+            self.run().await?;
+        }
+        Ok(())
+    }
+
+    async fn run(&self) -> Result<SocketAddr, Error> {
+        let shutdown = Shutdown::default();
+        let running = Running::start(self.address, self.app.clone(), shutdown.clone()).await?;
+        *self.running.lock() = Some(shutdown);
+        Ok(running.address())
+    }
+}
+
+/// Greets all requests. For 7 seconds of every 30, `flaky` fails most of them.
+fn app(id: &'static str, delay: u64) -> Router {
+    let started = Instant::now();
+    // hyper closes the connection if the body is not read.
+    let greet = async move |uri: Uri, _: Bytes| {
+        sleep(Duration::from_millis(rand::random_range(delay..3 * delay))).await;
+        let is_failing = (12..19).contains(&(started.elapsed().as_secs() % 30));
+        let failures = if is_failing { 0.67 } else { 0.02 };
+        let (status, message) = if id == "flaky" && rand::random_bool(failures) {
+            (StatusCode::INTERNAL_SERVER_ERROR, "sorry")
+        } else {
+            (StatusCode::OK, "hello")
+        };
+        let answer = json!({ "upstream": id, "path": uri.path(), "message": message });
+        (status, [(CONTENT_TYPE, "application/json")], format!("{answer}\n"))
+    };
+    Router::new().route("/healthz", get(async || "ok")).fallback(greet)
+}

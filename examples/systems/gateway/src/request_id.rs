@@ -1,0 +1,81 @@
+//! Numbers the requests. The number is in two headers, which name a request in the logs of all servers that
+//! it passes: `X-Request-Id`, and `traceparent` for tracing tools.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use common::trace::{TRACEPARENT, is_valid};
+use http::{HeaderMap, HeaderName, HeaderValue};
+use voussoir::ConfigError;
+use voussoir::idgen::{Base62, ClockPolicy, Layout, Snowflake, SnowflakeId};
+
+/// The name of the header.
+pub(crate) const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
+
+/// Creates a number for each request.
+#[derive(Debug)]
+pub(crate) struct RequestIds {
+    ids: Snowflake,
+    /// A random number, so that several gateways create different ids.
+    gateway: u64,
+}
+
+/// The number of a request.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RequestNumber {
+    gateway: u64,
+    id: u64,
+}
+
+impl RequestIds {
+    pub(crate) fn new() -> Result<Self, ConfigError> {
+        // Requests never wait for the clock. Ids of the future do no harm.
+        let borrow = ClockPolicy::Borrow { at_most: Duration::MAX };
+        let ids = Snowflake::builder(Layout::TWITTER)
+            .worker(0)
+            .when_exhausted(borrow)
+            .when_clock_behind(borrow)
+            .build()?;
+        Ok(Self { ids, gateway: rand::random() })
+    }
+
+    pub(crate) fn next(&self) -> RequestNumber {
+        // The ids last until the year 2080.
+        let id = self.ids.next().map_or(1, SnowflakeId::to_u64);
+        RequestNumber { gateway: self.gateway, id }
+    }
+}
+
+impl RequestNumber {
+    /// Returns the id of a request, which sorts by time, such as `1ptWyK4WgZU-5tXaP0kQz1b`. If the client
+    /// sent an id that belongs in a log, returns that one.
+    pub(crate) fn get_or_insert(self, headers: &mut HeaderMap) -> HeaderValue {
+        let mut given = headers.get_all(REQUEST_ID).iter();
+        if let (Some(id), None) = (given.next(), given.next())
+            && is_plain(id.as_bytes())
+        {
+            return id.clone();
+        }
+        let text = Base62::encode_fixed;
+        let id = [text(self.id).as_bytes(), b"-", text(self.gateway).as_bytes()].concat();
+        let id = HeaderValue::from_maybe_shared(Bytes::from(id)).expect("letters and digits");
+        headers.insert(REQUEST_ID, id.clone());
+        id
+    }
+
+    /// Starts a trace for a request that belongs to none, so that the log and the traces of the upstreams have
+    /// the same id. Other traces pass through unchanged, because the gateway exports no spans.
+    pub(crate) fn start_trace(self, headers: &mut HeaderMap) {
+        if !headers.get(TRACEPARENT).is_some_and(|given| is_valid(given.as_bytes())) {
+            let header = format!("00-{:016x}{id:016x}-{id:016x}-01", self.gateway, id = self.id);
+            headers.insert(TRACEPARENT, header.try_into().expect("letters and digits"));
+            headers.remove("tracestate");
+        }
+    }
+}
+
+/// Returns whether an id has 1 to 128 characters that need no quotes in any log format.
+fn is_plain(id: &[u8]) -> bool {
+    let is_plain = |byte: &u8| byte.is_ascii_alphanumeric() || b"-_.:+/=@~".contains(byte);
+    (1..=128).contains(&id.len()) && id.iter().all(is_plain)
+}

@@ -1,0 +1,164 @@
+//! Starts and stops a gateway.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use common::{Error, Shutdown};
+use futures_util::FutureExt;
+use tokio::net::TcpListener;
+use tokio::time::timeout;
+use voussoir::idgen::Base62;
+
+use crate::call_metrics::Calls;
+use crate::config::Config;
+use crate::demo::Demo;
+use crate::state::State;
+use crate::{console, dashboard, demo, discovery, inbound, listener};
+
+/// How long idle connections stay open when the gateway stops, because a request may already be on its
+/// way.
+const IDLE_TIME: Duration = Duration::from_secs(1);
+
+/// A running gateway. It runs until you call [`stop`](Self::stop), even if you drop this value.
+#[derive(Debug)]
+pub struct Gateway {
+    address: SocketAddr,
+    tls_address: Option<SocketAddr>,
+    console_address: SocketAddr,
+    /// Copies of all listeners, for a new process.
+    listeners: Vec<std::net::TcpListener>,
+    /// Begins before the shutdown of the `state`, and only closes the listeners.
+    closing: Shutdown,
+    state: Arc<State>,
+}
+
+impl Gateway {
+    /// Starts a gateway.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if an address is not available or the configuration is invalid.
+    pub async fn start(config: Config) -> Result<Self, Error> {
+        Self::start_with(config, None).await
+    }
+
+    /// Starts a gateway in front of the servers of the demo, which replace the configured ones.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if an address is not available or the configuration is invalid.
+    pub async fn start_demo(mut config: Config, demo: Demo) -> Result<Self, Error> {
+        demo.configure(&mut config);
+        Self::start_with(config, Some(demo)).await
+    }
+
+    async fn start_with(mut config: Config, demo: Option<Demo>) -> Result<Self, Error> {
+        if config.console.token.is_none() {
+            config.console.token = Some(Base62::encode_fixed(rand::random()));
+        }
+        let mut copies = Vec::new();
+        let (listener, address) = listen(config.listen, "listen", &mut copies).await?;
+        let (console, console_address) =
+            listen(config.console.listen, "console.listen", &mut copies).await?;
+        let tls = match config.tls.listen {
+            Some(address) => Some(listen(address, "tls.listen", &mut copies).await?),
+            None => None,
+        };
+        listener::close_unused();
+        let state = Arc::new(State::new(config, demo)?);
+        state.shutdown.spawn(dashboard::take_samples(Arc::clone(&state)));
+        state.shutdown.spawn(discovery::expire(Arc::clone(&state)));
+        if let Some(demo) = &state.demo {
+            demo::clients::start(address, &demo.traffic, &state);
+        }
+        let closing =
+            Shutdown { connections: state.shutdown.connections.clone(), ..Shutdown::default() };
+        // Its connections do not count as those of clients.
+        let of_console = Shutdown { draining: closing.draining.clone(), ..Shutdown::default() };
+        closing.spawn(of_console.serve(console, console::app(Arc::clone(&state))));
+        let accept = |listener, scheme| {
+            let (shutdown, state) = (closing.clone(), Arc::clone(&state));
+            closing.spawn(async move {
+                let serve =
+                    |stream, peer| inbound::serve(stream, peer, scheme, Arc::clone(&state)).boxed();
+                shutdown.accept(listener, &serve).await;
+            });
+        };
+        accept(listener, "http");
+        let tls_address = tls.as_ref().map(|(_, address)| *address);
+        if let Some((listener, _)) = tls {
+            accept(listener, "https");
+        }
+        Ok(Self { address, tls_address, console_address, listeners: copies, closing, state })
+    }
+
+    /// Returns the address for clients.
+    pub fn address(&self) -> SocketAddr {
+        self.address
+    }
+
+    /// Returns the address for clients that use TLS.
+    pub fn tls_address(&self) -> Option<SocketAddr> {
+        self.tls_address
+    }
+
+    /// Returns the address of the console.
+    pub fn console_address(&self) -> SocketAddr {
+        self.console_address
+    }
+
+    /// Returns copies of all listeners.
+    #[cfg(unix)]
+    pub(crate) fn listeners(&self) -> &[std::net::TcpListener] {
+        &self.listeners
+    }
+
+    /// Returns the token that the console requires for commands.
+    pub fn console_token(&self) -> &str {
+        self.state.console.token.as_deref().unwrap_or_default()
+    }
+
+    /// Returns the name of each route, and the requests that it has answered so far.
+    pub fn routes(&self) -> Vec<(String, Calls)> {
+        let plan = self.state.plan.load();
+        plan.routes.iter().map(|it| (it.config.name.clone(), it.metrics.counts())).collect()
+    }
+
+    /// Reads the configuration file again, without interrupting a request. The addresses, the console, and
+    /// the timeouts for clients stay as they are. Returns those of these options that the file has changed.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the file is invalid. The gateway then continues with the old configuration.
+    pub fn reload(&self) -> Result<Vec<&'static str>, Error> {
+        self.state.reload()
+    }
+
+    /// Stops the gateway, and returns whether all running requests ended in the configured time. The
+    /// others are canceled.
+    pub async fn stop(self) -> bool {
+        // A balancer in front may not know yet that the gateway stops.
+        tokio::time::sleep(self.state.timeouts.shutdown_delay).await;
+        drop(self.listeners);
+        self.closing.draining.cancel();
+        // From now on, responses close their connections.
+        let Shutdown { connections, .. } = &self.state.shutdown;
+        connections.close();
+        // Closing idle connections at once would lose requests that are on their way.
+        let _ = timeout(IDLE_TIME.min(self.state.timeouts.shutdown), connections.wait()).await;
+        self.state.shutdown.run(self.state.timeouts.shutdown).await
+    }
+}
+
+async fn listen(
+    address: SocketAddr,
+    option: &'static str,
+    copies: &mut Vec<std::net::TcpListener>,
+) -> Result<(TcpListener, SocketAddr), Error> {
+    let error = |error| format!("cannot listen on {address} (option `{option}`): {error}");
+    let listener = listener::listen(address).await.map_err(error)?;
+    let address = listener.local_addr().map_err(error)?;
+    copies.push(listener.try_clone().map_err(error)?);
+    Ok((TcpListener::from_std(listener).map_err(error)?, address))
+}

@@ -1,0 +1,152 @@
+//! How requests are distributed, whatever happens to the upstreams.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::sync::atomic::{AtomicU32, Ordering};
+
+use futures_util::future::join_all;
+use http::{Response, StatusCode};
+use hyper::server::conn::http2;
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use tokio::net::TcpListener;
+
+use crate::observe::until_metric;
+use crate::support::{
+    NO_PROBES, ONLY_CALLS, Upstream, full, gateway, get, read, request, send, status, text, until,
+    upstream,
+};
+
+/// An upstream that fails 60 % of its requests.
+async fn failing() -> Upstream {
+    let count = AtomicU32::new(0);
+    Upstream::start(move |_| {
+        let fails = count.fetch_add(1, Ordering::Relaxed) % 5 < 3;
+        async move { if fails { status(StatusCode::INTERNAL_SERVER_ERROR) } else { text("ok") } }
+    })
+    .await
+}
+
+#[tokio::test]
+async fn every_algorithm_soon_avoids_a_failing_upstream() {
+    for algorithm in ["round_robin", "random", "least_connections", "power_of_two", "peak_ewma"] {
+        let (a, b) = (failing().await, Upstream::named("b").await);
+        let options = NO_PROBES.replace("round_robin", algorithm);
+        let gateway = gateway(&options, &[a.address, b.address]).await;
+        let mut failures = 0;
+        for _ in 0..200 {
+            failures += u32::from(get(&gateway, "/").await.status.is_server_error());
+        }
+        // After 13 calls, of which 9 have failed, the failures are 5 ahead.
+        assert!(failures <= 9, "{algorithm}: {failures} requests failed");
+    }
+}
+
+#[tokio::test]
+async fn an_upstream_that_is_down_is_ejected_even_if_clients_choose_it() {
+    for balance in ["hash = 'path'\nload_bound = 1.25", "cookie = 'server'"] {
+        let a = Upstream::start(|_| async { status(StatusCode::INTERNAL_SERVER_ERROR) }).await;
+        let b = Upstream::named("b").await;
+        let gateway = gateway(&format!("[balance]\n{balance}\n"), &[a.address, b.address]).await;
+        let visit = async |number| {
+            let request = request(&format!("/{number}")).header("cookie", "server=a");
+            read(send(&gateway, request.body(full("")).unwrap()).await).await.body
+        };
+        testing::until(balance, async || {
+            join_all((0..20).map(visit)).await.iter().all(|body| body == "b")
+        })
+        .await;
+        assert_eq!(upstream(&gateway, "a").await["state"], "ejected");
+    }
+}
+
+#[tokio::test]
+async fn upstreams_in_the_same_zone_are_preferred() {
+    let (near, far) = (Upstream::named("near").await, Upstream::named("far").await);
+    let options = format!(
+        "[health]\ninterval = \"20ms\"\n[balance]\nzone = \"eu\"\n\
+         [[upstream]]\nid = \"far\"\nzone = \"us\"\nurl = \"http://{}\"\n\
+         [[upstream]]\nid = \"near\"\nzone = \"eu\"\nurl = \"http://{}\"\n",
+        far.address, near.address
+    );
+    let gateway = gateway(&options, &[]).await;
+    for _ in 0..20 {
+        assert_eq!(get(&gateway, "/").await.body, "near");
+    }
+    drop(near);
+    until(&gateway, "near", "state", "unhealthy").await;
+    assert_eq!(get(&gateway, "/").await.body, "far");
+}
+
+#[tokio::test]
+async fn an_upstream_can_speak_http2() {
+    let listener = TcpListener::bind(("127.0.0.1", 0)).await.unwrap();
+    let address = listener.local_addr().unwrap();
+    tokio::spawn(async move {
+        let service = service_fn(async |request: http::Request<hyper::body::Incoming>| {
+            let answer = format!("{:?} {}", request.version(), request.uri());
+            Ok::<_, Infallible>(Response::new(full(answer)))
+        });
+        // One connection is enough for all requests, also for those that are sent before it is open.
+        let (stream, _) = listener.accept().await.unwrap();
+        let server = http2::Builder::new(TokioExecutor::new());
+        server.serve_connection(TokioIo::new(stream), service).await
+    });
+    let upstream =
+        format!("{ONLY_CALLS}[[upstream]]\nid = \"a\"\nhttp2 = true\nurl = \"http://{address}\"\n");
+    let gateway = gateway(&upstream, &[]).await;
+    for answer in join_all((0..20).map(|_| get(&gateway, "/x?y"))).await {
+        assert_eq!(answer.body, "HTTP/2.0 http://gateway.test/x?y");
+    }
+}
+
+#[tokio::test]
+async fn round_robin_honors_weights() {
+    let (heavy, light) = (Upstream::named("heavy").await, Upstream::named("light").await);
+    let options = format!(
+        "[balance]\nalgorithm = \"round_robin\"\n\
+         [[upstream]]\nid = \"heavy\"\nweight = 3\nurl = \"http://{}\"\n",
+        heavy.address
+    );
+    let gateway = gateway(&options, &[light.address]).await;
+    join_all((0..20).map(|_| get(&gateway, "/"))).await;
+    assert_eq!((heavy.requests(), light.requests()), (15, 5));
+}
+
+#[tokio::test]
+async fn injected_faults_reach_clients_and_eject_no_upstream() {
+    let server = Upstream::named("a").await;
+    let options = "[[route]]\nname = 'test'\nfaults = { error_rate = 0.5 }\n";
+    let gateway = gateway(options, &[server.address]).await;
+    for _ in 0..100 {
+        get(&gateway, "/").await;
+    }
+    assert!((10..90).contains(&server.requests()));
+    until_metric(&gateway, "gateway_retries_total 0").await;
+    until(&gateway, "a", "state", "healthy").await;
+}
+
+#[tokio::test]
+async fn a_browser_stays_at_one_upstream_of_each_cluster() {
+    let (one, two) = (Upstream::named("one").await, Upstream::named("two").await);
+    let options = format!(
+        "[balance]\nalgorithm = 'round_robin'\ncookie = 'server'\n[client]\ntrusted_proxies = ['127.0.0.1/32']\n\
+         [[route]]\nname = 'api'\npath = '/api'\nto = 'api'\n[[route]]\nname = 'pages'\n\
+         [[upstream]]\nid = 'c'\ncluster = 'api'\nurl = 'http://{}'\n\
+         [[upstream]]\nid = 'd'\ncluster = 'api'\nurl = 'http://{}'\n",
+        one.address, two.address
+    );
+    let gateway = gateway(&options, &[one.address, two.address]).await;
+    let (mut jar, mut servers) = (BTreeMap::new(), BTreeMap::new());
+    for path in ["/", "/api"].repeat(4) {
+        let cookies = jar.values().fold("name=Zoë".to_owned(), |all, it| format!("{all}; {it}"));
+        let request = request(path).header("cookie", cookies).header("x-forwarded-proto", "https");
+        let answer = read(send(&gateway, request.body(full("")).unwrap()).await).await;
+        if let Some(cookie) = answer.header("set-cookie") {
+            assert!(cookie.ends_with("; Secure"), "{cookie}");
+            let before = |end| cookie.split(end).next().unwrap().to_owned();
+            assert_eq!(jar.insert(before('='), before(';')), None, "a cookie was replaced");
+        }
+        assert_eq!(*servers.entry(path).or_insert(answer.body.clone()), answer.body);
+    }
+}

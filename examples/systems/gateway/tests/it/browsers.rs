@@ -1,0 +1,93 @@
+//! CORS and compression.
+
+use http::Response;
+
+use crate::fairness::{http2, target};
+use crate::observe::why;
+use crate::support::{KEY, Upstream, ask, full, gateway, read};
+
+const SHOP: (&str, &str) = ("origin", "https://shop.test");
+const GZIP: (&str, &str) = ("accept-encoding", "gzip");
+
+/// Answers with a long body whose type is the path, and allows all origins.
+async fn files() -> Upstream {
+    Upstream::start(async |request| {
+        let response = Response::builder()
+            .header("content-type", &request.uri().path()[1..])
+            .header("cache-control", "max-age=600")
+            .header("access-control-allow-origin", "*")
+            .header("etag", "\"1\"");
+        response.body(full("hello".repeat(1000))).unwrap()
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn chromium_calls_a_protected_route_only_from_an_allowed_site() {
+    let (server, site, stranger) = (files().await, files().await, files().await);
+    let [site, stranger] = [&site, &stranger].map(|it| format!("http://{}", it.address));
+    let route = "[[route]]\nmethods = ['PUT']\nauth = true\ncompress = true";
+    let options = format!("{KEY}{route}\ncors.origins = ['{site}']");
+    let gateway = gateway(&options, &[server.address]).await;
+    testing::client("cors.mjs", &[&format!("http://{}", gateway.address()), &site, &stranger]);
+    assert!(server.requests() <= 1, "only the allowed call reaches the upstream");
+}
+
+#[tokio::test]
+async fn only_preflight_requests_need_no_key() {
+    for (option, status, forwarded) in
+        [("cors.origins = ['*']", 200, 0), ("forward_preflight = true", 200, 1), ("", 401, 0)]
+    {
+        let server = files().await;
+        let options = format!("{KEY}[[route]]\nauth = true\n{option}");
+        let gateway = gateway(&options, &[server.address]).await;
+        let preflight = [SHOP, ("access-control-request-method", "PUT")];
+        let answer = ask(&gateway, "OPTIONS /", &preflight).await;
+        assert_eq!(answer.status, status, "{option}");
+        assert!(answer.header("x-request-id").is_some());
+        assert_eq!(ask(&gateway, "GET /", &preflight).await.status, 401, "{option}");
+        assert_eq!(ask(&gateway, "OPTIONS /", &[SHOP]).await.status, 401, "{option}");
+        assert_eq!(server.requests(), forwarded, "{option}");
+    }
+}
+
+#[tokio::test]
+async fn a_stored_response_gets_the_origin_and_the_encoding_of_each_client() {
+    let server = files().await;
+    let options = "[[route]]\ncache = true\ncompress = true\ncors.origins = ['https://shop.test']";
+    let gateway = gateway(options, &[server.address]).await;
+    let names = ["access-control-allow-origin", "content-encoding", "etag"];
+    let first = ask(&gateway, "GET /text/html", &[SHOP, GZIP]).await;
+    assert_eq!(names.map(|it| first.header(it)), [Some(SHOP.1), Some("gzip"), Some("W/\"1\"")]);
+    assert!(first.body.len() < 1000);
+    let second = ask(&gateway, "GET /text/html", &[("origin", "https://evil.test")]).await;
+    assert_eq!(names.map(|it| second.header(it)), [None, None, Some("\"1\"")]);
+    assert_eq!((second.body.len(), server.requests()), (5000, 1));
+    for (answer, cached) in [(first, false), (second, true)] {
+        assert_eq!(why(&gateway, answer.header("x-request-id").unwrap()).await["cached"], cached);
+    }
+    let same = ask(&gateway, "GET /text/html", &[GZIP, ("if-none-match", "W/\"1\"")]).await;
+    assert_eq!((same.status.as_u16(), same.header("vary")), (304, Some("accept-encoding")));
+    for line in ["GET /text/event-stream", "GET /video/mp4"] {
+        assert_eq!(ask(&gateway, line, &[GZIP]).await.body.len(), 5000, "{line}");
+    }
+}
+
+#[tokio::test]
+async fn browsers_do_not_store_refusals() {
+    let server = files().await;
+    let route = "[[route]]\nlimit.rate = '1/h'\nresponse_headers.cache-control = 'max-age=9'";
+    let gateway = gateway(route, &[server.address]).await;
+    for expected in ["max-age=9", "no-store"] {
+        assert_eq!(ask(&gateway, "GET /", &[]).await.header("cache-control"), Some(expected));
+    }
+}
+
+#[tokio::test]
+async fn a_refusal_of_head_has_no_body_with_http2() {
+    let gateway = gateway("[[route]]\npath = '/other'", &[files().await.address]).await;
+    let (mut client, mut request) = (http2(gateway.address()).await, target("/"));
+    *request.method_mut() = http::Method::HEAD;
+    let answer = read(client.send_request(request).await.unwrap()).await;
+    assert_eq!((answer.status.as_u16(), &*answer.body), (404, ""));
+}

@@ -1,0 +1,237 @@
+//! Servers that register themselves.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+
+use axum::Router;
+use common::{Registration, Running, Shutdown};
+use futures_util::FutureExt;
+use gateway::{Config, Gateway};
+use http::{Request, StatusCode};
+use http_body_util::{BodyExt, StreamBody};
+use serde_json::Value;
+use testing::until;
+use tokio::io::AsyncReadExt;
+use tokio::net::TcpListener;
+use tokio::sync::Semaphore;
+
+use crate::fairness::http2;
+use crate::lifecycle::refuses;
+use crate::reload::{Configured, config};
+use crate::support::{
+    Answer, Upstream, console, console_request, free_address, full, get, read, send_from, text,
+    upstream,
+};
+
+pub(crate) const TOKEN: &str = "the-token-of-default";
+pub(crate) const OPEN: &str =
+    "limit.enabled = false\n[cluster.default]\ntoken = 'the-token-of-default'\n";
+
+/// Sends a request such as `PUT default/a`.
+pub(crate) async fn call(gateway: &Gateway, line: &str, token: &str, body: String) -> Answer {
+    let (method, path) = line.split_once(' ').unwrap();
+    let request = console_request(method, &format!("/services/{path}"));
+    let request = request.header("authorization", format!("Bearer {token}")).body(full(body));
+    read(send_from([127, 0, 0, 1], gateway.console_address(), request.unwrap()).await).await
+}
+
+pub(crate) async fn register(gateway: &Gateway, id: &str, port: u16) -> StatusCode {
+    call(gateway, &format!("PUT default/{id}"), TOKEN, format!("{{\"port\":{port}}}")).await.status
+}
+
+pub(crate) async fn ids(gateway: &Gateway) -> Vec<String> {
+    let all: Vec<Value> = serde_json::from_str(&console(gateway, "/upstreams").await.body).unwrap();
+    all.iter().map(|upstream| upstream["id"].as_str().unwrap().to_owned()).collect()
+}
+
+/// Starts a system as `--register` does. Its address differs from the one that it would send from by default.
+async fn system(console: std::net::SocketAddr, app: Router) -> Running {
+    let register = format!("http://{console}/services/default").parse().ok();
+    let running = Running::start(([127, 0, 0, 7], 0).into(), app, Shutdown::default()).await;
+    running.unwrap().register(Registration { register, register_token: Some(TOKEN.into()) }).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_server_registers_and_leaves_without_losing_a_request() {
+    let release = Arc::new(Semaphore::new(0));
+    let released = Arc::clone(&release);
+    let server = Upstream::start(move |_| {
+        let released = Arc::clone(&released);
+        async move { released.acquire().await.map(|_| text("late")).unwrap() }
+    });
+    let (server, configured) = (server.await, Configured::start(&config(OPEN, &[])).await);
+    let gateway = &configured.gateway;
+    assert_eq!(get(gateway, "/").await.status, 503);
+    assert_eq!(register(gateway, "a", server.address.port()).await, 201);
+    assert_eq!(register(gateway, "a", server.address.port()).await, 204);
+
+    let (running, ()) = tokio::join!(get(gateway, "/"), async {
+        until("the request arrives", async || server.requests() == 1).await;
+        // An operator who has drained a server waits for this number.
+        register(gateway, "b", 1).await;
+        call(gateway, "DELETE default/b", TOKEN, String::new()).await;
+        assert_eq!(upstream(gateway, "default.a").await["in_flight"], 1);
+        assert_eq!(call(gateway, "DELETE default/a", TOKEN, String::new()).await.status, 204);
+        assert!(get(gateway, "/").await.body.contains("no-upstream"));
+        release.add_permits(1);
+    });
+    assert_eq!(running.body, "late");
+}
+
+#[tokio::test]
+async fn invalid_registrations_change_nothing() {
+    let fixed = "[[upstream]]\nid = 'default.fixed'\nurl = 'http://127.0.0.1:1'";
+    let configured = Configured::start(&config(&format!("{OPEN}{fixed}"), &[])).await;
+    let (gateway, long) = (&configured.gateway, "a".repeat(65));
+    for (id, body, status, hint) in [
+        ("a", r#"{"port":0}"#, 400, "nonzero"),
+        ("a", r#"{"port":65536}"#, 400, "65536"),
+        ("a", r#"{"port":1,"host":"10.0.0.1"}"#, 400, "unknown field `host`"),
+        ("a%22b", r#"{"port":1}"#, 400, "invalid id"),
+        (&long, r#"{"port":1}"#, 400, "up to 64"),
+        ("fixed", r#"{"port":2}"#, 409, "expected another id"),
+    ] {
+        let answer = call(gateway, &format!("PUT default/{id}"), TOKEN, body.into()).await;
+        assert!(answer.status == status && answer.body.contains(hint), "{id} {body}: {answer:?}");
+    }
+    call(gateway, "DELETE default/fixed", TOKEN, String::new()).await;
+    assert_eq!(ids(gateway).await, ["default.fixed"]);
+}
+
+#[tokio::test]
+async fn a_full_cluster_only_takes_a_new_process_at_a_known_address() {
+    let options = format!("health.type = 'off'\n{OPEN}lease = '1h'");
+    let configured = Configured::start(&config(&options, &[])).await;
+    for port in 1..=256 {
+        assert_eq!(register(&configured.gateway, &port.to_string(), port).await, 201);
+    }
+    assert_eq!(register(&configured.gateway, "new", 257).await, 409);
+    assert_eq!(register(&configured.gateway, "new", 1).await, 201);
+    assert_eq!(ids(&configured.gateway).await[0], "default.2");
+}
+
+#[tokio::test]
+async fn servers_that_come_and_go_disturb_no_other_and_leave_nothing_behind() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let checks = "health = { interval = '1h', timeout = '30m' }\nbalance.hash = 'path'";
+    let options = format!("{checks}\n{OPEN}lease = '1h'");
+    let configured = Configured::start(&config(&options, &[])).await;
+    let gateway = &configured.gateway;
+    register(gateway, "hangs", listener.local_addr().unwrap().port()).await;
+    let (mut check, _) = listener.accept().await.unwrap();
+    for id in 0..10 {
+        register(gateway, &format!("brief{id}"), 1).await;
+    }
+    assert!(listener.accept().now_or_never().is_none(), "a second check");
+
+    for id in ["brief9", "hangs"] {
+        call(gateway, &format!("DELETE default/{id}"), TOKEN, String::new()).await;
+    }
+    let has_metrics = async || console(gateway, "/metrics").await.body.contains("\"default.");
+    until("the metrics are gone", async || !has_metrics().await).await;
+    check.read_to_end(&mut Vec::new()).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_lease_ends_unless_it_is_renewed() {
+    let configured = Configured::start(&config(&format!("{OPEN}lease = '2s'"), &[])).await;
+    let gateway = &configured.gateway;
+    register(gateway, "renewed", 1).await;
+    register(gateway, "silent", 2).await;
+    until("the lease ends", async || {
+        assert_eq!(register(gateway, "renewed", 1).await, 204);
+        ids(gateway).await == ["default.renewed"]
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn registrations_survive_a_reload_but_not_a_new_token() {
+    let (server, configured) =
+        (Upstream::named("a").await, Configured::start(&config(OPEN, &[])).await);
+    let gateway = &configured.gateway;
+    register(gateway, "a", server.address.port()).await;
+    let changed = config(&format!("balance.hash = 'path'\n{OPEN}"), &[]);
+    configured.reload(&changed);
+    assert_eq!(get(gateway, "/").await.body, "a");
+
+    configured.reload(&changed.replace(TOKEN, "a-token-that-nobody-stole"));
+    assert_eq!(get(gateway, "/").await.status, 503);
+    assert_eq!(register(gateway, "a", server.address.port()).await, 401);
+}
+
+#[tokio::test]
+async fn a_slow_client_cannot_claim_grpc_to_occupy_a_registered_server() {
+    let options = format!("timeouts.request_body = '200ms'\n{OPEN}lease = '1h'");
+    let (server, configured) =
+        (Upstream::named("a").await, Configured::start(&config(&options, &[])).await);
+    register(&configured.gateway, "a", server.address.port()).await;
+    let silent = StreamBody::new(futures_util::stream::pending());
+    let liar = Request::post("http://a/").header("content-type", "application/grpc");
+    let mut client = http2(configured.gateway.address()).await;
+    client.send_request(liar.body(BodyExt::boxed(silent)).unwrap()).await.unwrap();
+    assert_eq!(server.requests(), 0);
+}
+
+#[tokio::test]
+async fn a_registration_keeps_the_limits_and_the_caches() {
+    let calls = Arc::new(AtomicU32::new(0));
+    let count =
+        async move || ([("cache-control", "max-age=600")], calls.fetch_add(1, Relaxed).to_string());
+    let more = "[cluster.other]\ntoken = 'the-token-of-the-other'\n\
+        [[route]]\nname = 'other'\npath = '/other'\nto = 'other'\nlimit = { rate = '1/h' }\n\
+        [[route]]\ncache = true";
+    let configured = Configured::start(&config(&format!("{OPEN}{more}"), &[])).await;
+    let gateway = &configured.gateway;
+    let app = Router::new().route("/", axum::routing::get(count));
+    let _system = system(gateway.console_address(), app).await;
+    assert_eq!(get(gateway, "/").await.body, "0");
+    assert_eq!(get(gateway, "/other").await.status, 503);
+    call(gateway, "PUT other/a", "the-token-of-the-other", r#"{"port":1}"#.into()).await;
+    register(gateway, "a", 1).await;
+    assert_eq!(get(gateway, "/").await.body, "0");
+    assert_eq!(get(gateway, "/other").await.status, 429);
+}
+
+#[tokio::test]
+async fn a_system_waits_for_the_gateway_returns_after_its_restart_and_leaves() {
+    let address = free_address(77);
+    let text = config(&format!("{OPEN}lease = '1h'"), &[]);
+    let mut config = Config::parse("test.toml", &text).unwrap();
+    config.console.listen = address;
+    let running = system(address, Router::new().fallback(async || "here")).await;
+    let start = async || {
+        until("the port is free", async || std::net::TcpListener::bind(address).is_ok()).await;
+        let gateway = Gateway::start(config.clone()).await.unwrap();
+        until("the system registers", async || get(&gateway, "/").await.body == "here").await;
+        gateway
+    };
+    start().await.stop().await;
+    let gateway = start().await;
+    running.stop().await;
+    assert!(ids(&gateway).await.is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_dashboard_follows_a_server_that_comes_and_goes() {
+    let configured = Configured::start(&config(&format!("{OPEN}lease = '1h'"), &[])).await;
+    let (server, gateway) = (Upstream::named("a").await, &configured.gateway);
+    let [console, clients] =
+        [gateway.console_address(), gateway.address()].map(|it| format!("http://{it}"));
+    let port = server.address.port().to_string();
+    testing::client("gateway-discovery.mjs", &[&console, &clients, TOKEN, &port]);
+}
+
+#[test]
+fn options_for_discovery_that_cannot_work_are_refused() {
+    let shared = format!("console.token = '{TOKEN}'\n[cluster.default]\ntoken = '{TOKEN}'");
+    for (text, hint) in [
+        ("[cluster.default]\ntoken = 'short'", "16 or more characters"),
+        (&format!("{OPEN}lease = '1s'"), "2s or more"),
+        (&format!("{OPEN}[cluster.other]\nlease = '5s'"), "expected `token`"),
+        (&format!("{OPEN}health.type = 'grpc'"), "and no `token`"),
+        (&shared, "another token than the console's"),
+    ] {
+        refuses(text, text.lines().count(), text.lines().last().unwrap(), hint);
+    }
+}

@@ -1,0 +1,224 @@
+//! One client never harms others with its connections, its uploads, or the memory for its responses.
+
+use std::future::pending;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use gateway::Gateway;
+use http::{Request, Response};
+use http_body_util::BodyExt;
+use hyper::client::conn::http2::{Builder, SendRequest};
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpSocket, TcpStream};
+use tokio::time::{sleep, timeout};
+
+use crate::observe::{Process, until_metric, why};
+use crate::slow_readers;
+use crate::support::{Body, Upstream, full, gateway, get, read, request, send_from, text, until};
+
+const HANG: &str = "GET /hang HTTP/1.1\r\nhost: a\r\n\r\n";
+
+/// Connects with HTTP/2 and without TLS.
+pub(crate) async fn http2(to: SocketAddr) -> SendRequest<Body> {
+    let stream = TcpStream::connect(to).await.unwrap();
+    stream.set_nodelay(true).unwrap();
+    let mut options = Builder::new(TokioExecutor::new());
+    options.initial_stream_window_size(1 << 16).initial_connection_window_size(1 << 30);
+    let (sender, connection) = options.handshake(TokioIo::new(stream)).await.unwrap();
+    tokio::spawn(connection);
+    sender
+}
+
+pub(crate) fn target(path: &str) -> Request<Body> {
+    Request::get(format!("http://a.test{path}")).body(full("")).unwrap()
+}
+
+async fn connect(host: u8, gateway: &Gateway, bytes: &str) -> TcpStream {
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.bind(([127, 0, 0, host], 0).into()).unwrap();
+    let mut stream = socket.connect(gateway.address()).await.unwrap();
+    stream.write_all(bytes.as_bytes()).await.unwrap();
+    stream
+}
+
+async fn assert_closed(stream: &mut TcpStream) {
+    let end = timeout(Duration::from_secs(20), stream.read_to_end(&mut Vec::new())).await;
+    assert!(end.is_ok(), "the connection stays open");
+}
+
+/// An upstream that answers with the length of the request body, but never for `/hang`.
+async fn counting() -> Upstream {
+    Upstream::start(|request| async {
+        if request.uri() == "/hang" {
+            pending::<()>().await;
+        }
+        match request.collect().await {
+            Ok(body) => Response::new(full(body.to_bytes().len().to_string())),
+            Err(_) => text("broken"),
+        }
+    })
+    .await
+}
+
+#[tokio::test]
+async fn the_longest_idle_connection_makes_room_and_busy_ones_stay() {
+    let server = counting().await;
+    let gateway = gateway("[bounds]\nconnections = 3\n", &[server.address]).await;
+    let _busy = connect(2, &gateway, HANG).await;
+    until(&gateway, "a", "in_flight", 1).await;
+    let (mut older, mut newer) = (connect(3, &gateway, "").await, connect(4, &gateway, "").await);
+    let _next = connect(5, &gateway, HANG).await;
+    assert_closed(&mut older).await;
+    newer.write_all(HANG.as_bytes()).await.unwrap();
+    until(&gateway, "a", "in_flight", 3).await;
+    assert_closed(&mut connect(6, &gateway, "").await).await;
+    until_metric(&gateway, "gateway_problems_total{type=\"too-many-connections\"} 1").await;
+}
+
+#[tokio::test]
+async fn one_address_gets_at_most_half_of_the_connections() {
+    let server = counting().await;
+    let gateway = gateway("[bounds]\nconnections = 4\n", &[server.address]).await;
+    let _busy = (connect(2, &gateway, HANG).await, connect(2, &gateway, HANG).await);
+    until(&gateway, "a", "in_flight", 2).await;
+    assert_closed(&mut connect(2, &gateway, "").await).await;
+    assert_eq!(get(&gateway, "/").await.status, 200);
+}
+
+#[tokio::test]
+async fn the_running_requests_of_an_address_are_limited_unless_it_is_a_proxy() {
+    let server = counting().await;
+    for (proxies, status) in [("", 429), ("'127.0.0.1/32'", 200)] {
+        let options =
+            format!("[bounds]\nper_client = 2\n[client]\ntrusted_proxies = [{proxies}]\n");
+        let gateway = gateway(&options, &[server.address]).await;
+        let mut client = http2(gateway.address()).await;
+        let running = [(); 2].map(|()| client.send_request(target("/hang")));
+        until(&gateway, "a", "in_flight", 2).await;
+        assert_eq!(client.send_request(target("/")).await.unwrap().status(), status);
+        let other = request("/").body(full("")).unwrap();
+        assert_eq!(send_from([127, 0, 0, 2], gateway.address(), other).await.status(), 200);
+        drop(running);
+        until(&gateway, "a", "in_flight", 0).await;
+        assert_eq!(client.send_request(target("/")).await.unwrap().status(), 200);
+    }
+}
+
+#[tokio::test]
+async fn the_unread_end_of_a_response_counts_as_a_running_request() {
+    let server = Upstream::named("more than one byte").await;
+    let gateway = gateway("[bounds]\nper_client = 2\n", &[server.address]).await;
+    let stream = TokioIo::new(TcpStream::connect(gateway.address()).await.unwrap());
+    let mut options = Builder::new(TokioExecutor::new());
+    let (mut client, connection) =
+        options.initial_stream_window_size(1).handshake(stream).await.unwrap();
+    tokio::spawn(connection);
+    let mut unread = Vec::new();
+    for status in [200, 200, 429] {
+        unread.push(client.send_request(target("/")).await.unwrap());
+        assert_eq!(unread.last().unwrap().status(), status);
+    }
+    drop(unread);
+    testing::until("room", || async { get(&gateway, "/").await.status == 200 }).await;
+}
+
+#[tokio::test]
+async fn an_idle_http2_connection_is_closed_although_it_answers_pings() {
+    let server = slow_readers::large().await;
+    let gateway =
+        gateway("[timeouts]\nrequest_head = '1s'\nsend = '500ms'\n", &[server.address]).await;
+    let mut client = http2(gateway.address()).await;
+    assert_eq!(read(client.send_request(target("/late")).await.unwrap()).await.body, "late");
+    testing::until("the end of the connection", || async { client.is_closed() }).await;
+}
+
+#[tokio::test]
+async fn slow_small_uploads_occupy_neither_an_upstream_nor_a_bulkhead() {
+    let server = counting().await;
+    let gateway = gateway("[policy]\nbulkhead = { limit = 1 }\n", &[server.address]).await;
+    let head = "POST / HTTP/1.1\r\nhost: a\r\nconnection: close\r\n";
+    let known = connect(2, &gateway, &format!("{head}content-length: 2\r\n\r\nx")).await;
+    let chunked =
+        connect(2, &gateway, &format!("{head}transfer-encoding: chunked\r\n\r\n2\r\nx")).await;
+    let silent = http_body_util::StreamBody::new(futures_util::stream::pending()).boxed();
+    let liar = Request::post("http://a/").header("content-type", "application/grpc").body(silent);
+    let mut client = http2(gateway.address()).await;
+    let _liar = client.send_request(liar.unwrap());
+    until_metric(&gateway, "gateway_route_in_flight{route=\"default\"} 3").await;
+    assert_eq!(get(&gateway, "/").await.status, 200);
+    assert_eq!(server.requests(), 1);
+    for (mut client, rest) in [(known, "x"), (chunked, "x\r\n0\r\n\r\n")] {
+        client.write_all(rest.as_bytes()).await.unwrap();
+        let mut answer = String::new();
+        client.read_to_string(&mut answer).await.unwrap();
+        assert!(answer.ends_with("\r\n\r\n2"), "{answer}");
+    }
+}
+
+#[tokio::test]
+async fn uploads_must_keep_the_lowest_speed() {
+    let server = counting().await;
+    let options = "[timeouts]\nrequest_body = '2s'\n";
+    let gateway = &gateway(options, &[server.address]).await;
+    // A fast start earns no time for later.
+    let uploads = [("small", 0, 1, 408), ("large", 200_000, 1, 408), ("steady", 0, 5000, 200)];
+    join_all(uploads.map(|(id, start, part, status)| async move {
+        let length = start + 40 * part;
+        let head =
+            format!("POST / HTTP/1.1\r\nhost: a\r\nx-request-id: {id}\r\ncontent-length: {length}");
+        let mut client = connect(2, gateway, &format!("{head}\r\n\r\n{}", "x".repeat(start))).await;
+        for _ in 0..40 {
+            sleep(Duration::from_millis(100)).await;
+            let _ = client.write_all(&vec![b'x'; part]).await;
+        }
+        assert_eq!(why(gateway, id).await["status"], status, "{id}");
+    }))
+    .await;
+}
+
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn an_unread_response_needs_little_memory() {
+    let (server, folder) = (slow_readers::large().await, tempfile::tempdir().unwrap());
+    let process = Process::start(&[], folder.path(), "", server.address);
+    let memory = || process.metric("process_resident_memory_bytes");
+    let (before, mut client) = (memory().await, http2(process.address).await);
+    let mut unread = Vec::new();
+    for _ in 0..100 {
+        let mut body = client.send_request(target("/")).await.unwrap().into_body();
+        // Buffers grow while data flows.
+        for _ in 0..40 {
+            body.frame().await.unwrap().unwrap();
+        }
+        unread.push(body);
+    }
+    let each = (memory().await - before) / 100.0;
+    println!("{each} bytes for each response");
+    assert!(each < 500_000.0);
+}
+
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn a_stored_response_is_not_copied_for_each_client_that_reads_nothing() {
+    let server = Upstream::start(async |_| {
+        let response = Response::builder().header("cache-control", "max-age=600");
+        response.body(full(vec![0; 4_000_000])).unwrap()
+    })
+    .await;
+    let folder = tempfile::tempdir().unwrap();
+    let process = Process::start(&[], folder.path(), "all_routes.cache = true", server.address);
+    process.get("/").await;
+    let memory = || process.metric("process_resident_memory_bytes");
+    let (before, mut unread) = (memory().await, Vec::new());
+    for _ in 0..50 {
+        let mut client = TcpStream::connect(process.address).await.unwrap();
+        client.write_all(b"GET / HTTP/1.1\r\nhost: gateway.test\r\n\r\n").await.unwrap();
+        client.read_u8().await.unwrap();
+        unread.push(client);
+    }
+    assert_eq!(server.requests(), 1);
+    let each = (memory().await - before) / 50.0;
+    assert!(each < 1_000_000.0, "{each} bytes for each client");
+}

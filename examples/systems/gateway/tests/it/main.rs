@@ -1,0 +1,33 @@
+//! Tests of a whole gateway between real clients and servers.
+
+mod applications;
+mod auth;
+mod balance;
+mod browsers;
+mod cache;
+mod check;
+mod console;
+mod dashboard;
+mod discovery;
+mod discovery_tokens;
+mod fairness;
+mod forwarding;
+mod grpc;
+mod issuer;
+mod lifecycle;
+mod limits;
+mod no_silence;
+mod observe;
+mod pool;
+mod proxy;
+#[path = "../../../../../crates/tower/tests/it/raw_codec.rs"]
+mod raw_codec;
+mod redis;
+mod reload;
+mod resilience;
+#[cfg(unix)]
+mod restart;
+mod routes;
+mod slow_readers;
+mod support;
+mod tls;

@@ -1,0 +1,247 @@
+//! Every request and every state has its reason in the log, the metrics, and the console.
+
+use std::future::pending;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::{Duration, Instant};
+
+use futures_util::future::join_all;
+use futures_util::{StreamExt, stream};
+use http::{Request, Response, StatusCode};
+use http_body::Frame;
+use http_body_util::{BodyExt, StreamBody};
+use serde_json::json;
+use tokio::time::{sleep, timeout};
+
+use crate::observe::{Process, assert_fields, until_metric, why};
+use crate::support::{
+    Body, ONLY_CALLS, STRICT, Upstream, closed_port, console, full, gateway, get, read, request,
+    send, send_raw, status, text, until, upstream,
+};
+
+fn with_id(path: &str, id: &str) -> Request<Body> {
+    request(path).header("x-request-id", id).body(full("")).unwrap()
+}
+
+#[tokio::test]
+async fn the_console_shows_route_client_limit_and_attempts_of_a_request() {
+    let server = Upstream::named("spare").await;
+    let options = format!(
+        "{ONLY_CALLS}[limit]\nrate = '1/h'\n[[route]]\nname = 'all'\ncompress = true\n\
+         [[upstream]]\nid = 'spare'\npriority = 1\nurl = 'http://{}'\n",
+        server.address
+    );
+    let gateway = gateway(&options, &[closed_port()]).await;
+    let answer = get(&gateway, "/x?y").await;
+    let id = answer.header("x-request-id").unwrap();
+    let entry = why(&gateway, id).await;
+    let expected = json!({
+        "route": "all", "client": "127.0.0.1", "path": "/x?y", "upstream": "spare",
+        "limit": answer.header("ratelimit"), "status": 200, "end": "complete", "reason": null,
+    });
+    assert_fields(&entry, &expected);
+    assert!(entry["attempts"][0]["error"].as_str().unwrap().contains("refused"), "{entry}");
+    assert_fields(&entry["attempts"][1], &json!({ "upstream": "spare", "status": 200 }));
+    assert_eq!(console(&gateway, &format!("/requests/{id}")).await.status, 401, "no token");
+
+    send(&gateway, with_id("/", "second")).await;
+    assert_fields(
+        &why(&gateway, "second").await,
+        &json!({ "problem": "rate-limited", "attempts": [] }),
+    );
+}
+
+#[tokio::test]
+async fn a_client_that_gives_up_leaves_its_route_and_upstream() {
+    let hung = Upstream::start(|_| pending()).await;
+    let gateway = gateway("", &[hung.address]).await;
+    tokio::select! {
+        _ = send(&gateway, with_id("/", "left")) => unreachable!(),
+        () = until(&gateway, "a", "in_flight", 1) => {}
+    }
+    let expected = json!({ "status": 499, "route": "default", "upstream": "a", "end": "client" });
+    assert_fields(&why(&gateway, "left").await, &expected);
+    until_metric(&gateway, "gateway_route_responses_total{route=\"default\",code=\"499\"} 1").await;
+    until_metric(&gateway, "gateway_route_unanswered_total{route=\"default\"} 1").await;
+    until_metric(&gateway, "gateway_upstream_unanswered_total{upstream=\"a\"} 1").await;
+}
+
+#[tokio::test]
+async fn impatient_clients_reveal_an_upstream_that_hangs() {
+    let (hung, well) = (Upstream::start(|_| pending()).await, Upstream::named("well").await);
+    let options = "[balance]\nalgorithm = 'round_robin'\n";
+    let gateway = gateway(options, &[hung.address, well.address]).await;
+    testing::until("the ejection", || async {
+        join_all((0..12).map(|_| timeout(Duration::from_secs(2), get(&gateway, "/")))).await;
+        upstream(&gateway, "a").await["state"] == "ejected"
+    })
+    .await;
+    let state = upstream(&gateway, "a").await;
+    assert!(state["reason"].as_str().unwrap().contains("without a response"), "{state}");
+}
+
+#[tokio::test]
+async fn a_request_waits_only_once_for_an_upstream_that_hangs() {
+    let hung = Upstream::start(|_| pending()).await;
+    let gateway = gateway("[timeouts]\nresponse = '200ms'\n", &[hung.address]).await;
+    assert_eq!(send(&gateway, with_id("/", "late")).await.status(), 504);
+    let entry = why(&gateway, "late").await;
+    assert_eq!(entry["attempts"].as_array().unwrap().len(), 1, "{entry}");
+    assert_fields(
+        &entry,
+        &json!({ "upstream": "a", "reason": "no response within `timeouts.response`" }),
+    );
+}
+
+#[tokio::test]
+async fn a_body_that_hangs_is_cut_but_events_may_pause() {
+    let server = Upstream::start(|request| async move {
+        let has_events = request.uri() == "/events";
+        let pauses = stream::iter([0, if has_events { 2 } else { 3600 }]);
+        let parts = pauses.then(|pause| async move {
+            sleep(Duration::from_secs(pause)).await;
+            Ok(Frame::data("part".into()))
+        });
+        let kind = if has_events { "text/event-stream" } else { "text/plain" };
+        Response::builder()
+            .header("content-type", kind)
+            .body(BodyExt::boxed(StreamBody::new(parts)))
+            .unwrap()
+    })
+    .await;
+    let options = format!("[timeouts]\nresponse_body = '1200ms'\n{STRICT}");
+    let gateway = gateway(&options, &[server.address]).await;
+    assert_eq!(get(&gateway, "/events").await.body, "partpart");
+    let response = send(&gateway, with_id("/", "cut")).await;
+    let expected = json!({ "status": 200, "end": "upstream", "problem": "incomplete-response" });
+    assert_fields(&why(&gateway, "cut").await, &expected);
+    assert!(response.collect().await.is_err());
+    until(&gateway, "a", "state", "ejected").await;
+}
+
+#[tokio::test]
+async fn requests_that_the_parser_refuses_are_counted() {
+    let gateway = gateway("[bounds]\nhead = 100000\n", &[closed_port()]).await;
+    for (head, status, name) in [
+        ("GET / HTTP/1.1\r\nno colon\r\n\r\n".to_owned(), " 400 ", "bad-request"),
+        (format!("GET /{} HTTP/1.1\r\n\r\n", "x".repeat(70_000)), " 414 ", "path-too-long"),
+        (format!("GET / HTTP/1.1\r\n{}\r\n", "a: b\r\n".repeat(200)), " 431 ", "head-too-large"),
+    ] {
+        assert!(send_raw(&gateway, &head).await.contains(status), "{name}");
+        until_metric(&gateway, &format!("gateway_problems_total{{type=\"{name}\"}} 1")).await;
+    }
+    let large = Request::get("http://a/").header("cookie", "a".repeat(110_000)).body(full(""));
+    let mut client = crate::fairness::http2(gateway.address()).await;
+    let answer = read(client.send_request(large.unwrap()).await.unwrap()).await;
+    assert!(answer.body.contains("head-too-large"));
+    until_metric(&gateway, "gateway_requests_denied_total 4").await;
+    until_metric(&gateway, "gateway_requests_allowed_total 0").await;
+}
+
+#[tokio::test]
+async fn each_kind_of_health_check_gives_its_reason() {
+    let server = Upstream::start(|request| async move {
+        match (request.uri().path(), request.headers()["host"] == "shop.example") {
+            ("/ready", true) => text("ok"),
+            ("/ready", false) => status(StatusCode::SERVICE_UNAVAILABLE),
+            _ => status(StatusCode::NOT_FOUND),
+        }
+    })
+    .await;
+    for (options, address, state, reason) in [
+        ("path = '/missing'", server.address, "healthy", "GET /missing → 404"),
+        ("path = '/ready'", server.address, "unhealthy", "GET /ready → 503"),
+        ("path = '/ready'\nhost = 'shop.example'", server.address, "healthy", "GET /ready → 200"),
+        ("type = 'tcp'", server.address, "healthy", "accepted"),
+        ("type = 'tcp'", closed_port(), "unhealthy", "refused"),
+        ("type = 'off'", closed_port(), "healthy", "not checked"),
+    ] {
+        let gateway =
+            gateway(&format!("[health]\nunhealthy_after = 1\n{options}\n"), &[address]).await;
+        testing::until(reason, || async {
+            let status = upstream(&gateway, "a").await;
+            status["state"] == state && status["reason"].as_str().unwrap().contains(reason)
+        })
+        .await;
+    }
+}
+
+#[tokio::test]
+async fn the_log_names_each_cause_once_per_second() {
+    let (folder, started) = (tempfile::tempdir().unwrap(), Instant::now());
+    let mut process = Process::start(&[], folder.path(), "", closed_port());
+    for _ in 0..100 {
+        process.get("/").await;
+    }
+    let seconds = started.elapsed().as_secs() as usize;
+    let unhealthy = "gateway_upstream_state{upstream=\"a\",state=\"unhealthy\"}";
+    testing::until(unhealthy, || async { process.metric(unhealthy).await > 0.0 }).await;
+    process.terminate();
+    let log = std::io::read_to_string(process.child.stdout.take().unwrap()).unwrap();
+    assert!((1..=seconds + 1).contains(&log.matches("connect-failed").count()), "{log}");
+    assert!(log.contains("`a` is unhealthy: GET /healthz → Connection refused"), "{log}");
+}
+
+#[tokio::test]
+async fn the_log_shows_the_opening_of_a_breaker_but_not_its_probes() {
+    let folder = tempfile::tempdir().unwrap();
+    let options =
+        "policy.breaker = { consecutive_failures = 1, half_open_calls = 1, open_for = '1ms' }";
+    let mut process = Process::start(&[], folder.path(), options, closed_port());
+    for _ in 0..10 {
+        assert_eq!(process.get("/").await.status, 502, "each request is a probe");
+        sleep(Duration::from_millis(5)).await;
+    }
+
+    process.terminate();
+    let log = std::io::read_to_string(process.child.stdout.take().unwrap()).unwrap();
+    assert_eq!(log.matches("the breaker is").count(), 1, "{log}");
+}
+
+#[tokio::test]
+async fn an_upstream_that_keeps_leaving_and_returning_does_not_flood_the_log() {
+    let calls = AtomicU32::new(0);
+    let flapping = Upstream::start(move |_| {
+        let fails = calls.fetch_add(1, Ordering::Relaxed).is_multiple_of(2);
+        async move { if fails { status(StatusCode::INTERNAL_SERVER_ERROR) } else { text("ok") } }
+    })
+    .await;
+    let well = Upstream::named("well").await;
+    let options = format!(
+        "balance.algorithm = 'round_robin'\nejection = {{ failures = 1, base_duration = '1ms' }}\n\
+         [[upstream]]\nid = 'well'\nurl = 'http://{}'",
+        well.address
+    );
+    let folder = tempfile::tempdir().unwrap();
+    let started = Instant::now();
+    let mut process = Process::start(&[], folder.path(), &options, flapping.address);
+    testing::eventually("ten ejections", async || {
+        join_all((0..50).map(|_| process.get("/"))).await;
+        process.metric("gateway_ejections_total").await >= 10.0
+    })
+    .await;
+
+    process.terminate();
+    let log = std::io::read_to_string(process.child.stdout.take().unwrap()).unwrap();
+    let allowed = 3 + started.elapsed().as_secs() as usize / 10;
+    assert!((3..=allowed).contains(&log.matches("too many requests failed").count()), "{log}");
+}
+
+#[tokio::test]
+async fn the_gateway_serves_and_stops_if_nobody_reads_the_log() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut process = Process::start(&[], folder.path(), "log.requests = '-'", closed_port());
+    let work = async {
+        // These lines fill the pipe. A second later, there is also a warning that cannot be written.
+        for _ in 0..200 {
+            assert_eq!(process.get(&"/x".repeat(500)).await.status, 502);
+        }
+        sleep(Duration::from_secs(1)).await;
+        assert_eq!(process.get("/").await.status, 502);
+        assert!(process.metric("gateway_requests_allowed_total").await > 200.0);
+        process.terminate();
+        while process.child.try_wait().unwrap().is_none() {
+            sleep(Duration::from_millis(20)).await;
+        }
+    };
+    timeout(Duration::from_secs(60), work).await.expect("the gateway stands still");
+}

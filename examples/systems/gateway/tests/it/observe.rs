@@ -1,0 +1,94 @@
+//! Reads what a gateway says about requests.
+
+use std::io::{BufRead, BufReader};
+use std::net::SocketAddr;
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+
+use gateway::Gateway;
+use serde_json::Value;
+
+use crate::support::{
+    Answer, console, console_request, full, read, request, send_from, send_to_console,
+};
+
+/// Waits until the request with this id has ended, and returns what the console knows about it.
+pub(crate) async fn why(gateway: &Gateway, id: &str) -> Value {
+    let ask = || {
+        let token = format!("Bearer {}", gateway.console_token());
+        let request = console_request("GET", &format!("/requests/{id}"));
+        send_to_console(gateway, request.header("authorization", token))
+    };
+    testing::until(id, || async { ask().await.status == 200 }).await;
+    serde_json::from_str::<Value>(&ask().await.body).unwrap()[0].take()
+}
+
+#[track_caller]
+pub(crate) fn assert_fields(entry: &Value, expected: &Value) {
+    for (field, value) in expected.as_object().unwrap() {
+        assert_eq!(entry[field], *value, "{field} in {entry}");
+    }
+}
+
+/// Waits until the metrics contain this line.
+pub(crate) async fn until_metric(gateway: &Gateway, line: &str) {
+    let has_line =
+        || async { console(gateway, "/metrics").await.body.lines().any(|it| it == line) };
+    testing::until(line, has_line).await;
+}
+
+/// The program in its own process. Nobody reads its output after the addresses.
+pub(crate) struct Process {
+    pub(crate) child: Child,
+    pub(crate) address: SocketAddr,
+    console: SocketAddr,
+}
+
+impl Process {
+    /// Starts the program in a folder. The `wrapper` is a command that executes its arguments.
+    pub(crate) fn start(
+        wrapper: &[&str],
+        folder: &Path,
+        options: &str,
+        upstream: impl std::fmt::Display,
+    ) -> Self {
+        let config = format!(
+            "console.listen = '127.0.0.1:0'\nlimit.enabled = false\ntimeouts.connect = '20s'\n{options}\n\
+             [[upstream]]\nid = 'a'\nurl = 'http://{upstream}'"
+        );
+        std::fs::write(folder.join("gateway.toml"), config).unwrap();
+        let mut child = Command::new("env")
+            .args(wrapper)
+            .arg(env!("CARGO_BIN_EXE_gateway"))
+            .args("--config gateway.toml --listen 127.0.0.1:0 --workers 1".split(' '))
+            .current_dir(folder)
+            .stdout(Stdio::piped())
+            .spawn()
+            .unwrap();
+        let lines = BufReader::with_capacity(1, child.stdout.as_mut().unwrap()).lines();
+        let mut addresses = lines.filter_map(|line| line.unwrap().split('/').nth(2)?.parse().ok());
+        let (address, console) = (addresses.next().unwrap(), addresses.next().unwrap());
+        Self { child, address, console }
+    }
+
+    pub(crate) async fn get(&self, path: &str) -> Answer {
+        read(send_from([127, 0, 0, 1], self.address, request(path).body(full("")).unwrap()).await)
+            .await
+    }
+
+    pub(crate) async fn metric(&self, name: &str) -> f64 {
+        let request = console_request("GET", "/metrics").body(full("")).unwrap();
+        let text = read(send_from([127, 0, 0, 1], self.console, request).await).await.body;
+        text.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok()).expect(name)
+    }
+
+    pub(crate) fn terminate(&self) {
+        assert!(Command::new("kill").arg(self.child.id().to_string()).status().unwrap().success());
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        let _ = (self.child.kill(), self.child.wait());
+    }
+}

@@ -1,0 +1,189 @@
+//! Connections to upstreams that are full, dead, or closing, and names whose addresses change.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use gateway::Gateway;
+use http::Response;
+use http_body_util::BodyExt;
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::Notify;
+use tokio::time::timeout;
+
+use crate::fairness::{http2, target};
+use crate::observe::{Process, why};
+use crate::support::{full, gateway, get, read, request, send};
+
+/// Serves each connection with a function, which also gets its number.
+async fn server<F: Future<Output = ()> + Send + 'static>(
+    serve: impl Fn(u32, TcpStream) -> F + Send + 'static,
+) -> SocketAddr {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    tokio::spawn(async move {
+        for number in 0.. {
+            let (stream, _) = listener.accept().await.unwrap();
+            tokio::spawn(serve(number, stream));
+        }
+    });
+    address
+}
+
+/// Answers up to 10 requests at once with their bodies. `/watch` never ends, and `/large` has 4 MB.
+async fn echo(stream: &mut TcpStream) {
+    let mut options = h2::server::Builder::new();
+    let mut connection = options.max_concurrent_streams(10).handshake(stream).await.unwrap();
+    while let Some(Ok((mut request, mut respond))) = connection.accept().await {
+        tokio::spawn(async move {
+            let mut body = respond.send_response(Response::new(()), false).unwrap();
+            let data = match request.uri().path() {
+                "/watch" => std::future::pending().await,
+                "/large" => vec![0; 4 << 20].into(),
+                _ => request.body_mut().data().await.map_or("empty".into(), Result::unwrap),
+            };
+            let _ = body.send_data(data, true);
+        });
+    }
+}
+
+async fn in_front_of(server: SocketAddr, timeouts: &str) -> Gateway {
+    let options = format!(
+        "[health]\ntype = 'off'\n[timeouts]\nconnect = '20s'\n{timeouts}\n\
+         [[upstream]]\nid = 'a'\nhttp2 = true\nurl = 'http://{server}'\n"
+    );
+    gateway(&options, &[]).await
+}
+
+#[tokio::test]
+async fn full_connections_and_unread_responses_do_not_stop_other_requests() {
+    let server = server(|_, mut stream| async move { echo(&mut stream).await }).await;
+    for (path, count) in [("/watch", 35), ("/large", 9)] {
+        let gateway = in_front_of(server, "").await;
+        let mut client = http2(gateway.address()).await;
+        let open = join_all((0..count).map(|_| client.send_request(target(path)))).await;
+        assert!(open.iter().all(|response| response.as_ref().unwrap().status() == 200));
+        let other = timeout(Duration::from_secs(30), get(&gateway, "/large")).await;
+        assert_eq!(other.expect(path).body.len(), 4 << 20);
+    }
+}
+
+/// Returns a server, and the signal after which its open connections stay silent.
+async fn behind_firewall() -> (SocketAddr, Arc<Notify>) {
+    let signal = Arc::new(Notify::new());
+    let forget = Arc::clone(&signal);
+    let address = server(move |_, mut stream| {
+        let forget = Arc::clone(&forget);
+        async move {
+            tokio::select! {
+                biased;
+                () = forget.notified() => std::future::pending().await,
+                () = echo(&mut stream) => {}
+            }
+        }
+    });
+    (address.await, signal)
+}
+
+#[tokio::test]
+async fn a_silent_connection_gets_no_more_requests() {
+    let (server, forget) = behind_firewall().await;
+    let gateway = in_front_of(server, "response = '2s'").await;
+    assert_eq!(get(&gateway, "/").await.status, 200);
+    forget.notify_waiters();
+    assert_eq!(get(&gateway, "/").await.status, 504);
+    assert_eq!(get(&gateway, "/").await.status, 200);
+}
+
+#[tokio::test]
+async fn pings_end_the_streams_of_a_silent_connection() {
+    let (server, forget) = behind_firewall().await;
+    let gateway = in_front_of(server, "ping = '100ms'\nresponse = '2s'").await;
+    let watch = send(&gateway, request("/watch").body(full("")).unwrap()).await;
+    forget.notify_waiters();
+    assert!(timeout(Duration::from_secs(30), watch.collect()).await.unwrap().is_err());
+}
+
+#[tokio::test]
+async fn a_post_is_sent_again_only_if_the_server_has_not_processed_it() {
+    const SETTINGS: &[u8] = &[0, 0, 0, 4, 0, 0, 0, 0, 0];
+    let reset = |reason| vec![0, 0, 4, 3, 0, 0, 0, 0, 1, 0, 0, 0, reason];
+    let go_away = |last_id| vec![0, 0, 8, 7, 0, 0, 0, 0, 0, 0, 0, 0, last_id, 0, 0, 0, 0];
+    for (name, frame, status) in [
+        ("refused-stream", reset(7), 200),
+        ("above-last-id", go_away(0), 200),
+        ("internal-error", reset(2), 502),
+        ("at-last-id", go_away(1), 502),
+    ] {
+        let server = server(move |number, mut stream| {
+            let frame = frame.clone();
+            async move {
+                if number > 0 {
+                    return echo(&mut stream).await;
+                }
+                stream.write_all(SETTINGS).await.unwrap();
+                let mut received = Vec::new();
+                while !received.ends_with(b"an order") {
+                    received.push(stream.read_u8().await.unwrap());
+                }
+                stream.write_all(&frame).await.unwrap();
+                stream.shutdown().await.unwrap();
+                let _ = stream.read_to_end(&mut received).await;
+            }
+        });
+        let gateway = in_front_of(server.await, "").await;
+        let post = request("/").method("POST").header("x-request-id", name).body(full("an order"));
+        let answer = read(send(&gateway, post.unwrap()).await).await;
+        assert_eq!(answer.status, status, "{}", why(&gateway, name).await);
+        if status == 200 {
+            assert_eq!(answer.body, "an order");
+        }
+    }
+}
+
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn requests_follow_all_addresses_of_a_name() {
+    let allowed = std::process::Command::new("unshare").args(["-rm", "true"]).status();
+    if !testing::require(allowed.is_ok_and(|it| it.success()), "`unshare -rm` fails") {
+        return;
+    }
+    let mut port = 0;
+    for host in ["1", "2", "3"] {
+        let listener = TcpListener::bind(format!("127.0.22.{host}:{port}")).await.unwrap();
+        port = listener.local_addr().unwrap().port();
+        let app = axum::Router::new().fallback(async move || host);
+        tokio::spawn(common::Shutdown::default().serve(listener, app));
+    }
+    let folder = tempfile::tempdir().unwrap();
+    let write = |file, text| std::fs::write(folder.path().join(file), text).unwrap();
+    write("nsswitch.conf", "hosts: files\n");
+    // Nothing listens on the last address.
+    write("hosts", "127.0.22.1 api.test\n127.0.22.2 api.test\n127.0.22.9 api.test\n");
+    // Only this process sees the two files.
+    let mount = "for f in hosts nsswitch.conf; do mount --bind $f /etc/$f; done; exec \"$@\"";
+    let wrapper = ["RESOLV_MULTI=on", "unshare", "-rm", "sh", "-ec", mount, "sh"];
+    let mut process =
+        Process::start(&wrapper, folder.path(), "[policy]", format!("api.test:{port}"));
+    let log = tokio::process::ChildStdout::from_std(process.child.stdout.take().unwrap()).unwrap();
+    let hosts = || async {
+        let mut hosts = BTreeSet::new();
+        for _ in 0..12 {
+            hosts.insert(process.get("/").await.body);
+        }
+        String::from_iter(hosts)
+    };
+    assert_eq!(hosts().await, "12");
+    write("hosts", "127.0.22.3 api.test\n");
+    testing::until("the new address", || async { hosts().await == "3" }).await;
+
+    write("hosts", "");
+    let mut lines = BufReader::new(log).lines();
+    let warning =
+        async { while !lines.next_line().await.unwrap().unwrap().contains("cannot resolve") {} };
+    timeout(Duration::from_secs(30), warning).await.unwrap();
+    assert_eq!(hosts().await, "3", "the last addresses stay");
+}

@@ -1,0 +1,126 @@
+//! Starts a local cluster, and serves the page that shows its nodes and breaks them.
+
+mod processes;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::extract::{Path, State};
+use axum::routing::{get, post};
+use axum::{Json, Router};
+use common::events::History;
+use common::{Error, Page, Problem, Running, Shutdown};
+use futures_util::future::join_all;
+use http::StatusCode;
+use parking_lot::Mutex;
+use serde_json::{Value, json};
+use tokio::time::sleep;
+
+use crate::admin;
+use crate::message::{Request, Response, Task};
+use crate::options::Kv;
+use crate::time::wall;
+use crate::topology::{Members, Topology, position};
+use processes::{Action, Processes};
+
+/// How often the page gets news.
+const INTERVAL: Duration = Duration::from_millis(500);
+
+struct Launcher {
+    processes: Processes,
+    topology: Mutex<Topology>,
+    history: History,
+}
+
+/// Starts a cluster.
+pub(crate) async fn start(options: Kv) -> Result<Running, Error> {
+    let address = options.listen.unwrap_or(([127, 0, 0, 1], 7500).into());
+    let launcher = Arc::new(Launcher {
+        processes: Processes::start(options.clone()).await?,
+        topology: Mutex::new(Topology::new(Members::default())?),
+        history: History::new(1),
+    });
+    let shutdown = Shutdown::default();
+    shutdown.spawn(watch(Arc::clone(&launcher)));
+    let page = Page::new(
+        "voussoir key-value store",
+        include_str!("page/style.css"),
+        include_str!("page/page.html"),
+        include_str!("page/page.js"),
+    );
+    let (shown, draining) = (Arc::clone(&launcher), shutdown.draining.clone());
+    let app = Router::new()
+        .route("/", get(page))
+        .route("/events", get(async move || shown.history.response(draining)))
+        .route("/ring", get(ring))
+        .route("/keys/{key}", get(key))
+        .route("/actions", post(act))
+        .with_state(Arc::clone(&launcher));
+    let app = common::guard::console(app, &options.host);
+    let running = Running::start(address, app, shutdown).await?;
+    Ok(running.at_stop(async move { launcher.processes.stop().await }))
+}
+
+/// Asks all members how they are, including those on other machines, and tells the page.
+async fn watch(launcher: Arc<Launcher>) {
+    let (processes, mut members) = (&launcher.processes, Members::default());
+    loop {
+        let local = processes.all();
+        let remote = members.present().map(|it| &it.node).filter(|node| !local.contains(node));
+        let nodes: Vec<_> = local.iter().chain(remote).cloned().collect();
+        let statuses = join_all(nodes.iter().map(|it| admin::status(&processes.peers, it))).await;
+        for status in statuses.iter().flatten() {
+            if members.view.merge(&status.view)
+                && let Ok(topology) = Topology::new(members.clone())
+            {
+                *launcher.topology.lock() = topology;
+            }
+        }
+        let shown = nodes.iter().zip(statuses).map(|(node, status)| {
+            let at = processes.clients(node).filter(|_| local.contains(node));
+            let (runs, state) = (at.is_none() || processes.runs(node), members.view.state(node));
+            json!({ "node": node, "clients": at, "runs": runs, "state": state, "status": status.ok() })
+        });
+        let (shown, ring): (Vec<_>, _) = (shown.collect(), members.view.version().to_string());
+        let news = json!({ "nodes": shown, "ring": ring, "time": wall() });
+        launcher.history.push(news.to_string().into());
+        sleep(INTERVAL).await;
+    }
+}
+
+async fn act(launcher: State<Arc<Launcher>>, action: Json<Action>) -> Result<StatusCode, Problem> {
+    tracing::info!(action = ?action.0, "requested");
+    let done = launcher.processes.act(action.0).await;
+    done.map(|()| StatusCode::NO_CONTENT)
+        .map_err(|error| Problem::new(StatusCode::CONFLICT, "kv:action-failed", error.to_string()))
+}
+
+/// Returns the ranges of the ring: where each ends, as a share of the circle, and the node that owns it.
+async fn ring(State(launcher): State<Arc<Launcher>>) -> Json<Value> {
+    let topology = launcher.topology.lock();
+    let ranges = topology.ring.ranges().map(|(range, node)| (share(range.through()), node.id()));
+    Json(json!(ranges.collect::<Vec<_>>()))
+}
+
+/// Returns where a key is on the ring, and what each of its replicas has.
+async fn key(State(launcher): State<Arc<Launcher>>, Path(key): Path<String>) -> Json<Value> {
+    let owners = launcher.topology.lock().owners(key.as_bytes());
+    let replicas = owners.into_iter().map(async |node| {
+        let request = Request::Replica(None, Task::Read { key: key.clone().into(), values: true });
+        let Ok(Response::Record(record)) = launcher.processes.peers.call(&node, request).await
+        else {
+            return json!({ "node": node, "answers": false, "values": [] });
+        };
+        let values = record.iter().flat_map(|record| record.0.values()).filter_map(|item| {
+            let text = format!("{:.80}", String::from_utf8_lossy(&item.value(wall())?));
+            Some(json!({ "value": text, "written": item.stamp().time.millis() }))
+        });
+        json!({ "node": node, "answers": true, "values": values.collect::<Vec<_>>() })
+    });
+    let replicas = join_all(replicas).await;
+    Json(json!({ "position": share(position(key.as_bytes())), "replicas": replicas }))
+}
+
+fn share(position: u64) -> f64 {
+    position as f64 / u64::MAX as f64
+}

@@ -1,0 +1,173 @@
+//! The nodes of a local cluster, as processes of their own.
+
+use std::net::{SocketAddr, TcpListener};
+use std::process::Stdio;
+use std::time::Duration;
+
+use common::Error;
+use futures_util::future::{join_all, try_join_all};
+use parking_lot::Mutex;
+use serde::Deserialize;
+use tokio::process::{Child, Command};
+use tokio::time::{sleep, timeout};
+
+use crate::admin;
+use crate::message::Request;
+use crate::options::{HTTP_PORTS, Kv};
+use crate::peers::Peers;
+use crate::topology::NodeId;
+
+/// The file with the addresses of the nodes.
+const LIST: &str = "cluster.json";
+
+/// The distance between the ports of a node for clients and for other nodes.
+const PEER_PORTS: u16 = 100;
+
+pub(super) struct Processes {
+    options: Kv,
+    pub(super) peers: Peers,
+    /// The address of a node stays the same after a restart.
+    children: Mutex<Vec<(NodeId, Child)>>,
+}
+
+/// A button of the page. It names a node by its index.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Action {
+    /// Ends a process at once, as `kill -9` does.
+    Kill(usize),
+    /// Starts a process again.
+    Start(usize),
+    /// Removes a running or dead node from the cluster.
+    Leave(usize),
+    /// Adds a new node.
+    Join,
+    /// Cuts the connections between these nodes and the others. An empty list restores them.
+    Partition(Vec<usize>),
+}
+
+impl Processes {
+    /// Starts the nodes of an earlier run, or those of a new cluster.
+    pub(super) async fn start(options: Kv) -> Result<Self, Error> {
+        std::fs::create_dir_all(&options.data)?;
+        let list = std::fs::read(options.data.join(LIST));
+        let this = Self { options, peers: Peers::default(), children: Mutex::default() };
+        let (option, nodes): (_, Vec<_>) = if let Ok(list) = list {
+            ("--join", serde_json::from_slice(&list)?)
+        } else {
+            let nodes = (0..this.options.nodes).map(|index| this.address(index));
+            ("--members", nodes.collect::<Result<_, _>>()?)
+        };
+        nodes.iter().try_for_each(|node| this.spawn(node, option, &nodes))?;
+        try_join_all(nodes.iter().map(|node| this.wait_for(node))).await?;
+        this.save()?;
+        Ok(this)
+    }
+
+    /// Closes the standard input of the nodes, which then stop. The remaining ones are killed.
+    pub(super) async fn stop(&self) {
+        let mut children = std::mem::take(&mut *self.children.lock());
+        let stopped = join_all(children.iter_mut().map(|(_, child)| child.wait()));
+        let _ = timeout(Duration::from_secs(20), stopped).await;
+    }
+
+    pub(super) fn all(&self) -> Vec<NodeId> {
+        self.children.lock().iter().map(|(node, _)| node.clone()).collect()
+    }
+
+    pub(super) fn runs(&self, node: &str) -> bool {
+        let mut children = self.children.lock();
+        children.iter_mut().any(|(id, child)| id == node && matches!(child.try_wait(), Ok(None)))
+    }
+
+    pub(super) async fn act(&self, action: Action) -> Result<(), Error> {
+        let nodes = self.all();
+        let node = |index: usize| nodes.get(index).ok_or("unknown node");
+        match action {
+            Action::Kill(index) => {
+                self.children.lock().get_mut(index).ok_or("unknown node")?.1.start_kill()?;
+                while self.runs(node(index)?) {
+                    sleep(Duration::from_millis(5)).await;
+                }
+            }
+            Action::Start(index) => {
+                if !self.runs(node(index)?) {
+                    self.spawn(node(index)?, "--join", &nodes)?;
+                }
+                self.wait_for(node(index)?).await?;
+            }
+            Action::Leave(index) => {
+                let request = Request::Remove { node: node(index)?.clone(), force: false };
+                let running = nodes.iter().find(|node| self.runs(node)).ok_or("no node runs")?;
+                admin::call(&self.peers, running, request).await?;
+            }
+            Action::Join => {
+                let new = self.address(nodes.len().try_into()?)?;
+                self.spawn(&new, "--join", &nodes)?;
+                self.save()?;
+                self.wait_for(&new).await?;
+            }
+            Action::Partition(group) => {
+                for (index, node) in nodes.iter().enumerate() {
+                    let is_apart = |other: &usize| group.contains(other) != group.contains(&index);
+                    let apart = (0..nodes.len()).filter(is_apart).map(|at| nodes[at].clone());
+                    // Nodes that do not run have no connections.
+                    let _ = self.peers.call(node, Request::CutOff(apart.collect())).await;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the address of the node with this index.
+    fn address(&self, index: u16) -> Result<NodeId, Error> {
+        let resp = self.options.resp;
+        let port = resp.port().checked_add(PEER_PORTS + index).filter(|_| index < HTTP_PORTS);
+        let ip = if resp.ip().is_unspecified() { [127, 0, 0, 1].into() } else { resp.ip() };
+        Ok(SocketAddr::new(ip, port.ok_or("no ports are left above --resp")?).to_string())
+    }
+
+    /// Returns the address of a node for clients.
+    pub(super) fn clients(&self, node: &str) -> Option<SocketAddr> {
+        let port = node.parse::<SocketAddr>().ok()?.port().checked_sub(PEER_PORTS)?;
+        Some((self.options.resp.ip(), port).into())
+    }
+
+    /// Starts the process of a node, which replaces an earlier one. `option` says what `nodes` are.
+    fn spawn(&self, node: &NodeId, option: &str, nodes: &[NodeId]) -> Result<(), Error> {
+        // Otherwise, the node of another cluster could answer instead.
+        TcpListener::bind(node).map_err(|error| format!("cannot listen on {node}: {error}"))?;
+        let clients = self.clients(node).ok_or_else(|| format!("invalid node {node} in {LIST}"))?;
+        let folder = self.options.data.join((clients.port() + PEER_PORTS).to_string());
+        let mut command = Command::new(std::env::current_exe()?);
+        command.env("RUST_LOG", std::env::var("RUST_LOG").unwrap_or_else(|_| "warn".to_owned()));
+        command.args(["--supervised", "--data"]).arg(folder);
+        command.args(["--node", node, "--resp", &clients.to_string()]);
+        let grace = voussoir::duration::text(self.options.grace).to_string();
+        command.args(["--grace", &grace, option, &nodes.join(",")]);
+        let child =
+            command.stdin(Stdio::piped()).stdout(Stdio::null()).kill_on_drop(true).spawn()?;
+        let mut children = self.children.lock();
+        match children.iter_mut().find(|(known, _)| known == node) {
+            Some((_, earlier)) => *earlier = child,
+            None => children.push((node.clone(), child)),
+        }
+        Ok(())
+    }
+
+    /// Remembers the nodes for the next start.
+    fn save(&self) -> Result<(), Error> {
+        Ok(std::fs::write(self.options.data.join(LIST), serde_json::to_vec(&self.all())?)?)
+    }
+
+    /// Waits until a node answers.
+    async fn wait_for(&self, node: &NodeId) -> Result<(), Error> {
+        while admin::status(&self.peers, node).await.is_err() {
+            if !self.runs(node) {
+                return Err(format!("{node} has ended; see its messages above").into());
+            }
+            sleep(Duration::from_millis(50)).await;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,90 @@
+//! The figures of one node, for Prometheus and for the page.
+
+use std::sync::atomic::AtomicU64;
+use std::time::Duration;
+
+use common::signals::BUCKETS;
+use parking_lot::Mutex;
+use prometheus_client::encoding::text::encode;
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::family::Family;
+use prometheus_client::metrics::gauge::ConstGauge;
+use prometheus_client::metrics::histogram::Histogram;
+use prometheus_client::registry::Registry;
+
+use crate::message::{Failure, Status};
+
+type Peer = [(&'static str, String); 1];
+
+pub(crate) struct Metrics {
+    pub(crate) commands: Counter,
+    pub(crate) seconds: Counter<f64, AtomicU64>,
+    pub(crate) failures: Counter,
+    pub(crate) last_failure: Mutex<Option<String>>,
+    pub(crate) repairs: Counter,
+    pub(crate) future_records: Counter,
+    latency: Histogram,
+    peer_failures: Family<Peer, Counter>,
+    peer_latency: Family<Peer, Histogram, fn() -> Histogram>,
+}
+
+impl Metrics {
+    pub(crate) fn new() -> Self {
+        Self {
+            commands: Counter::default(),
+            seconds: Counter::default(),
+            failures: Counter::default(),
+            last_failure: Mutex::default(),
+            repairs: Counter::default(),
+            future_records: Counter::default(),
+            latency: Histogram::new(BUCKETS),
+            peer_failures: Family::default(),
+            peer_latency: Family::new_with_constructor(|| Histogram::new(BUCKETS)),
+        }
+    }
+
+    /// Counts a command. An invalid one is not a failure, so that clients cannot raise an alarm.
+    pub(crate) fn on_command(&self, time: Duration, failure: Option<&Failure>) {
+        self.commands.inc();
+        self.seconds.inc_by(time.as_secs_f64());
+        self.latency.observe(time.as_secs_f64());
+        if let Some(failure @ (Failure::Unavailable(_) | Failure::Indeterminate(_))) = failure {
+            self.failures.inc();
+            *self.last_failure.lock() = Some(failure.to_string());
+        }
+    }
+
+    /// Counts a request to another node.
+    pub(crate) fn on_request(&self, to: &str, time: Duration, failed: bool) {
+        let peer = [("peer", to.to_owned())];
+        self.peer_latency.get_or_create(&peer).observe(time.as_secs_f64());
+        self.peer_failures.get_or_create(&peer).inc_by(failed.into());
+    }
+
+    /// Returns the text for `/metrics`.
+    pub(crate) fn text(&self, status: &Status) -> String {
+        let mut registry = Registry::default();
+        common::process::register_usage(&mut registry);
+        let all = registry.sub_registry_with_prefix("kv");
+        all.register("commands", "Commands of clients", self.commands.clone());
+        all.register("failures", "Valid commands that failed", self.failures.clone());
+        all.register("latency_seconds", "Time of commands", self.latency.clone());
+        all.register("peer_failures", "Failed requests to a node", self.peer_failures.clone());
+        all.register("peer_latency_seconds", "Time of requests", self.peer_latency.clone());
+        all.register("repairs", "Records that a replica lacked", self.repairs.clone());
+        all.register("future_records", "Records that were refused", self.future_records.clone());
+        for (name, help, value) in [
+            ("copies", "Keys on this node", status.keys),
+            ("hints", "Writes kept for others", status.hints.iter().map(|hints| hints.1).sum()),
+            ("peers_down", "Nodes that do not answer", status.down.len()),
+            ("recovering", "1 while this replica answers no reads", status.recovering.into()),
+            ("wrong_clock", "1 while most clocks disagree", status.wrong_clock.is_some().into()),
+        ] {
+            all.register(name, help, ConstGauge::new(value as u64));
+        }
+        let mut text = String::new();
+        // Writing to memory does not fail.
+        let _ = encode(&mut text, &registry);
+        text
+    }
+}

@@ -1,0 +1,142 @@
+//! How a replica answers, and the rule that both nodes must know the same members.
+
+use std::sync::Arc;
+
+use common::Error;
+
+use crate::item::{Record, Records};
+use crate::message::{Heartbeat, Outcome, Request, Response, Task, unavailable};
+use crate::node::Node;
+use crate::store::PAGE;
+use crate::time::wall;
+use crate::topology::{NodeId, Topology, position};
+
+impl Node {
+    /// Gives a task to a replica, which can be this node. Fails if `topology` turns out to be outdated.
+    pub(crate) async fn ask(
+        &self,
+        topology: &Topology,
+        to: &NodeId,
+        task: Task,
+    ) -> Outcome<Response> {
+        let version = Some(topology.version);
+        loop {
+            let response = if *to == self.me {
+                self.serve(version, task.clone()).await?
+            } else {
+                self.call(to, Request::Replica(version, task.clone())).await?
+            };
+            let Response::Members(theirs) = response else { return Ok(response) };
+            self.learn(&theirs).map_err(unavailable)?;
+            if self.topology().version != topology.version {
+                return Err(unavailable("the members have changed"));
+            }
+            // The other node is the one that is behind.
+            self.call(to, Request::Members(topology.members.clone())).await?;
+        }
+    }
+
+    /// Carries out a task, or returns the members if the sender has another version of them.
+    pub(crate) async fn serve(&self, version: Option<u64>, task: Task) -> Outcome<Response> {
+        let agrees = |topology: &Topology| version.is_none_or(|theirs| theirs == topology.version);
+        let topology = self.topology();
+        if agrees(&topology) {
+            let response = self.carry_out(topology, task).await;
+            // A new replica may have copied this node's data while the write was on its way to the disk.
+            if agrees(&self.topology()) {
+                return response.map_err(|error| unavailable(format!("{}: {error}", self.me)));
+            }
+        }
+        Ok(Response::Members(self.topology().members.clone()))
+    }
+
+    async fn carry_out(&self, topology: Arc<Topology>, task: Task) -> Result<Response, Error> {
+        let disk = &self.store.disk;
+        Ok(match task {
+            Task::Read { .. } | Task::Keys { .. } | Task::Sweep(..) if self.is_recovering() => {
+                return Err("the node is recovering".into());
+            }
+            Task::Read { key, values: true } => Response::Record(disk.get(&key)?),
+            Task::Read { key, .. } => {
+                Response::Record(disk.get(&key)?.as_ref().map(Record::header))
+            }
+            Task::Store(key, record) => match self.merge(vec![(key, record)]).await?.refused {
+                0 => Response::Done,
+                _ => return Err("the record is from the future".into()),
+            },
+            Task::HandOver(records) => Response::Refused(self.merge(records).await?.refused),
+            Task::Hashes { with, of } => {
+                let tree = self.store.tree(topology, &with).await?;
+                let children: Option<_> = of.iter().map(|it| tree.children(*it).copied()).collect();
+                Response::Hashes(tree.root(), children.ok_or("unknown tree node")?)
+            }
+            Task::Range { with, range, after } => {
+                let (mut records, last) = disk.range(&range, after.as_deref(), PAGE)?;
+                if let Some(with) = with {
+                    records.retain(|(key, _)| topology.owners(key).contains(&with));
+                }
+                Response::Range(records, last)
+            }
+            Task::Keys { from, limit } => {
+                let (records, last) = disk.range(&(from..=u64::MAX), None, limit)?;
+                let now = self.time.now();
+                let keys = records.into_iter().filter(|(_, record)| record.value(now).is_some());
+                let keys = keys.map(|(key, _)| (position(&key), key)).collect();
+                Response::Keys(keys, last.and_then(|key| position(&key).checked_add(1)))
+            }
+            Task::Sweep(round, tombstones) => {
+                Response::Tombstones(self.answer_sweep(round, tombstones).await?)
+            }
+            Task::Forget(records) => {
+                self.forget(records).await?;
+                Response::Done
+            }
+            Task::Heartbeat => {
+                Response::Heartbeat(Heartbeat { time: wall(), progress: *self.progress.lock() })
+            }
+            Task::Status => Response::Status(Box::new(self.status())),
+        })
+    }
+
+    /// Merges records into the store, and waits until they are on the disk. Leaves out records from the
+    /// future, because no node could overwrite them.
+    pub(crate) async fn merge(&self, records: Records) -> Result<Merged, Error> {
+        let (mut merged, mut last, now) = (Merged::default(), 0, self.time.now());
+        for (key, record) in records {
+            if self.time.is_future(record.time()) {
+                tracing::warn!(?key, "refused a record from the future: use REPAIR on its key");
+                self.metrics.future_records.inc();
+                merged.refused += 1;
+                continue;
+            }
+            let ((), batch) = self.store.update(&key, now, |ours| ours.0.sync(&record.0))?;
+            last = last.max(batch);
+            merged.changed += u64::from(batch > 0);
+        }
+        self.store.durable(last).await;
+        Ok(merged)
+    }
+
+    /// Removes the records that have not changed, and waits until they are gone from the disk.
+    pub(crate) async fn forget(&self, records: Records) -> Result<(), Error> {
+        let mut last = 0;
+        for (key, record) in records {
+            let ((), batch) = self.store.update(&key, self.time.now(), |ours| {
+                if ours.version() == record.version() {
+                    *ours = Record::default();
+                }
+            })?;
+            last = last.max(batch);
+        }
+
+        self.store.durable(last).await;
+        Ok(())
+    }
+}
+
+/// The numbers of records that were new, and that were from the future.
+#[derive(Default)]
+pub(crate) struct Merged {
+    pub(crate) changed: u64,
+    refused: usize,
+}

@@ -1,0 +1,193 @@
+//! The records of a node, with one `fsync` for many writes.
+//!
+//! Reads return only what is on the disk. A replica therefore never reports a write that a crash could
+//! take back, and the process can end at any moment.
+
+mod disk;
+mod trees;
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use common::Error;
+use parking_lot::{Condvar, Mutex, MutexGuard};
+use tokio::sync::watch;
+use voussoir::quorum::MerkleTree;
+
+use crate::item::Record;
+use crate::topology::{NodeId, Topology};
+pub(crate) use disk::{Disk, PAGE, PAGE_BYTES, START_EMPTY, Saved};
+use trees::Trees;
+
+/// The shortest time between two `fsync`. Virtual disks often limit the number of operations per second. With
+/// more of them, some writes would wait for 20 ms.
+const SYNC_INTERVAL: Duration = Duration::from_millis(4);
+
+/// The size of the changes that may wait for a slow disk.
+const MAX_QUEUED: usize = 256 << 20;
+
+/// The store of one node.
+pub(crate) struct Store {
+    pub(crate) disk: Disk,
+    me: NodeId,
+    queue: Mutex<Queue>,
+    more: Condvar,
+    /// The number of the last batch on the disk.
+    written: watch::Sender<u64>,
+    /// Held while the disk and the trees differ by a batch.
+    writing: Mutex<()>,
+    trees: Mutex<Option<Trees>>,
+    /// The version of the topology for which the trees are complete. Held while they are built.
+    built: Mutex<Option<u64>>,
+}
+
+/// Changes that are not on the disk yet.
+#[derive(Default)]
+struct Queue {
+    next: Batch,
+    /// The batch that is being written, and its number.
+    current: Arc<Batch>,
+    number: u64,
+    keys: usize,
+}
+
+#[derive(Default)]
+struct Batch {
+    /// For each key, the version before this batch, and the new record.
+    changes: HashMap<Bytes, (Option<Vec<u8>>, Record)>,
+    bytes: usize,
+    time: u64,
+}
+
+impl Store {
+    /// Counts the keys, and starts the thread that writes.
+    pub(crate) fn start(disk: Disk, me: NodeId) -> Result<Arc<Self>, Error> {
+        let keys = disk.snapshot().map(|entry| Ok(usize::from(entry?.1.exists())));
+        let keys = keys.sum::<Result<_, Error>>()?;
+        let store = Arc::new(Self {
+            disk,
+            me,
+            queue: Mutex::new(Queue { keys, ..Queue::default() }),
+            more: Condvar::new(),
+            written: watch::Sender::new(0),
+            writing: Mutex::default(),
+            trees: Mutex::default(),
+            built: Mutex::default(),
+        });
+        let writer = Arc::clone(&store);
+        thread::Builder::new().name("store".to_owned()).spawn(move || writer.write_batches())?;
+        Ok(store)
+    }
+
+    /// Returns the number of keys, including those that have expired.
+    pub(crate) fn keys(&self) -> usize {
+        self.queue.lock().keys
+    }
+
+    /// Changes the record of a key. Returns the result of `change`, and the number of the batch that writes
+    /// the record, or 0 if it is on the disk already.
+    pub(crate) fn update<T>(
+        &self,
+        key: &Bytes,
+        now: u64,
+        change: impl FnOnce(&mut Record) -> T,
+    ) -> Result<(T, u64), Error> {
+        let Queue { next, current, number, keys } = &mut *self.queue.lock();
+        if next.bytes > MAX_QUEUED {
+            return Err("too many writes wait for the disk".into());
+        }
+        let (old, batch) = match (next.changes.get(key), current.changes.get(key)) {
+            (Some((_, record)), _) => (record.clone(), *number + 1),
+            (None, Some((_, record))) => (record.clone(), *number),
+            (None, None) => (self.disk.get(key)?.unwrap_or_default(), 0),
+        };
+        let mut record = old.clone();
+        let result = change(&mut record);
+        if record == old {
+            return Ok((result, batch));
+        }
+        *keys = *keys + usize::from(record.exists()) - usize::from(old.exists());
+        next.bytes += key.len() + record.size();
+        next.time = next.time.max(now);
+        next.changes.entry(key.clone()).or_insert_with(|| (old.version(), old)).1 = record;
+        self.more.notify_one();
+        Ok((result, *number + 1))
+    }
+
+    /// Waits until a batch is on the disk.
+    pub(crate) async fn durable(&self, batch: u64) {
+        // The sender lives as long as the store.
+        let _ = self.written.subscribe().wait_for(|written| *written >= batch).await;
+    }
+
+    /// Returns the hashes of the keys that this node shares with another one.
+    pub(crate) async fn tree(
+        self: &Arc<Self>,
+        topology: Arc<Topology>,
+        other: &str,
+    ) -> Result<MerkleTree, Error> {
+        let (store, other) = (Arc::clone(self), other.to_owned());
+        let tree = move || {
+            let (mut built, version) = (store.built.lock(), Some(topology.version));
+            if built.take() != version {
+                store.build(Trees::new(topology, store.me.clone())?)?;
+            }
+            *built = version;
+            let _writing = store.writing.lock();
+            let tree = store.trees.lock().as_ref().and_then(|all| all.by_node.get(&other).cloned());
+            Ok(tree.ok_or("the node is not a member")?)
+        };
+        tokio::task::spawn_blocking(tree).await?
+    }
+
+    /// Fills empty trees from a snapshot. Writes continue, and add their changes to the same trees.
+    fn build(&self, empty: Trees) -> Result<(), Error> {
+        let writing = self.writing.lock();
+        let snapshot = self.disk.snapshot();
+        *self.trees.lock() = Some(empty);
+        drop(writing);
+        for entry in snapshot {
+            let (key, record) = entry?;
+            if let Some(trees) = &mut *self.trees.lock() {
+                trees.update(&key, None, record.version().as_deref());
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes batches forever. Everything that arrives during an `fsync` and the pause after it is in the next
+    /// batch.
+    fn write_batches(&self) {
+        let (mut queue, mut synced) = (self.queue.lock(), Instant::now());
+        loop {
+            self.more.wait_while(&mut queue, |queue| queue.next.changes.is_empty());
+            let pause = SYNC_INTERVAL.saturating_sub(synced.elapsed());
+            MutexGuard::unlocked(&mut queue, || thread::sleep(pause));
+            synced = Instant::now();
+            let batch = Arc::new(std::mem::take(&mut queue.next));
+            queue.current = Arc::clone(&batch);
+            queue.number += 1;
+            MutexGuard::unlocked(&mut queue, || self.write(&batch));
+            queue.current = Arc::default();
+            self.written.send_replace(queue.number);
+        }
+    }
+
+    fn write(&self, batch: &Batch) {
+        let _writing = self.writing.lock();
+        let records = batch.changes.iter().map(|(key, (_, record))| (key, record));
+        if let Err(error) = self.disk.write(batch.time, records) {
+            // Nothing after this would be safe. After a restart, the other replicas help.
+            eprintln!("error: cannot write to the disk: {error}");
+            std::process::abort();
+        }
+        if let Some(trees) = &mut *self.trees.lock() {
+            for (key, (before, record)) in &batch.changes {
+                trees.update(key, before.as_deref(), record.version().as_deref());
+            }
+        }
+    }
+}

@@ -1,0 +1,136 @@
+//! Removes the records of keys that were deleted long ago, and of keys that other nodes store now.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use common::Error;
+use futures_util::future::join_all;
+use tokio::time::sleep;
+use voussoir::quorum::{SweepRound, TombstoneStatus};
+
+use crate::item::{Record, Records};
+use crate::message::{Response, Task};
+use crate::node::Node;
+use crate::store::PAGE;
+use crate::topology::Topology;
+
+/// The number of sweeps within the grace period: one every 10 minutes by default.
+const SWEEPS: u32 = 1440;
+
+impl Node {
+    /// Sweeps from time to time, and after each change of the members.
+    pub(crate) async fn sweep_regularly(self: Arc<Self>, grace: Duration) {
+        let mut swept = (Instant::now(), None);
+        loop {
+            sleep(Duration::from_secs(1)).await;
+            let topology = self.topology();
+            let is_due = swept.0.elapsed() > grace / SWEEPS || swept.1 != Some(topology.version);
+            // A node that was removed may have values whose tombstones are gone.
+            if is_due && topology.nodes.contains(&self.me) {
+                swept = (Instant::now(), Some(topology.version));
+                if let Err(error) = self.sweep(&topology).await {
+                    tracing::info!(%error, "cannot remove old records now");
+                }
+            }
+        }
+    }
+
+    async fn sweep(&self, topology: &Topology) -> Result<(), Error> {
+        self.save(|saved| saved.ran = self.time.now())?;
+        let mut after = None;
+        loop {
+            let (records, last) = self.store.disk.range(&(0..=u64::MAX), after.as_deref(), PAGE)?;
+            let (foreign, ours) = records.into_iter().partition(|(key, _)| {
+                topology.plan(key).is_ok_and(|plan| !plan.nodes().contains(&self.me))
+            });
+            self.give_away(topology, foreign).await?;
+            self.remove_tombstones(topology, ours).await?;
+            let Some(last) = last else { return Ok(()) };
+            after = Some(last);
+            tokio::task::yield_now().await;
+        }
+    }
+
+    /// Sends records to their replicas, and removes those that all their replicas have stored.
+    async fn give_away(&self, topology: &Topology, mut records: Records) -> Result<(), Error> {
+        records.retain(|(_, record)| !self.time.is_future(record.time()));
+        for owner in &topology.nodes {
+            let owns = |key: &[u8]| topology.owners(key).contains(owner);
+            let theirs: Records = records.iter().filter(|(key, _)| owns(key)).cloned().collect();
+            if !theirs.is_empty()
+                && self.links.is_up(owner)
+                && let Response::Refused(0) =
+                    self.ask(topology, owner, Task::HandOver(theirs)).await?
+            {
+                continue;
+            }
+            records.retain(|(key, _)| !owns(key));
+        }
+        self.ask(topology, &self.me, Task::Forget(records)).await?;
+        Ok(())
+    }
+
+    /// Removes the tombstones among `records` from all nodes, as soon as nothing can bring their keys back.
+    async fn remove_tombstones(&self, topology: &Topology, records: Records) -> Result<(), Error> {
+        let mut old = Records::new();
+        for (key, record) in records {
+            if record.dead_since(self.time.now()).is_some()
+                && let TombstoneStatus::Stored { age, .. } = self.tombstone_status(&key, &record)?
+                && age > self.tombstones.grace()
+            {
+                old.push((key, record.header()));
+            }
+        }
+
+        // Ask all nodes: one that was cut off may still have keys that it no longer owns.
+        let mut sweep = self.tombstones.sweep(&topology.nodes, old);
+        while let Some(round) = sweep.next_round() {
+            let task = &Task::Sweep(round, sweep.tombstones().to_vec());
+            let up = topology.nodes.iter().filter(|node| self.links.is_up(node));
+            let ask = |node| async move { (node, self.ask(topology, node, task.clone()).await) };
+
+            for (node, response) in join_all(up.map(ask)).await {
+                if let Ok(Response::Tombstones(statuses)) = response {
+                    sweep.on_reply(&node, &statuses);
+                }
+            }
+        }
+
+        for node in sweep.silent() {
+            tracing::debug!(node, "keeping tombstones, because a node does not answer");
+        }
+        Ok(())
+    }
+
+    /// Answers one round of a sweep, which this node or another one runs.
+    pub(crate) async fn answer_sweep(
+        &self,
+        round: SweepRound,
+        tombstones: Records,
+    ) -> Result<Vec<TombstoneStatus>, Error> {
+        let mut statuses = Vec::new();
+        let mut removed = Records::new();
+        for (key, tombstone) in tombstones {
+            let status = self.tombstone_status(&key, &tombstone)?;
+            statuses.push(status);
+            if round.removes(status) {
+                removed.push((key, tombstone));
+            }
+        }
+
+        self.forget(removed).await?;
+        Ok(statuses)
+    }
+
+    /// Compares a tombstone with the record on the disk. An expired value is a tombstone from its expiry on.
+    fn tombstone_status(&self, key: &[u8], tombstone: &Record) -> Result<TombstoneStatus, Error> {
+        let Some((stored, ours)) = self.store.disk.get_dated(key)? else {
+            return Ok(TombstoneStatus::Absent);
+        };
+
+        let now = self.time.now();
+        let since = ours.dead_since(now).unwrap_or(now).max(stored);
+        let age = Duration::from_millis(now.saturating_sub(since));
+        Ok(TombstoneStatus::new(&tombstone.version(), Some((&ours.version(), age))))
+    }
+}

@@ -1,0 +1,59 @@
+//! Clocks that jump.
+
+use redis::Value;
+use testing::eventually;
+
+use crate::cluster::{run, text};
+use crate::lab::{Lab, client, each_key, expect_keys};
+
+#[tokio::test]
+async fn a_node_with_a_wrong_clock_says_so_and_no_command_fails() {
+    let Some(mut lab) = Lab::start(5, &[]).await else { return };
+    for offset in ["+365d", "-2", "+0"] {
+        lab.set_clock(1, offset);
+        for node in [1, 2] {
+            each_key(node, &format!("SET @ {offset} EX 1000")).await;
+        }
+        expect_keys(1, Some(offset)).await;
+        let is_wrong = u64::from(offset != "+0");
+        eventually("it knows", async || lab.metric(&[1], "kv_wrong_clock").await == is_wrong).await;
+        assert_eq!(lab.metric(&[2, 3, 4, 5], "kv_wrong_clock").await, 0);
+        eventually("it says so", async || lab.log(1).contains("s ahead of the other nodes")).await;
+    }
+    lab.kill(1);
+    lab.set_clock(1, "+1h");
+    lab.join(1);
+    lab.until_ready(&lab.running()).await;
+    each_key(1, "SET @ once").await;
+    each_key(1, "SET @ twice").await;
+    assert_eq!(lab.metric(&lab.running(), "kv_future_records_total").await, 0);
+}
+
+#[tokio::test]
+async fn records_from_the_future_do_not_spread_or_stop_a_recovery_and_can_be_repaired() {
+    let Some(mut lab) = Lab::start(3, &[]).await else { return };
+    each_key(1, "SET @ fine").await;
+    let mut client = client(1).await;
+    // If all clocks are wrong, no node can know.
+    for offset in ["+1h", "+0"] {
+        (1..=3).for_each(|node| lab.set_clock(node, offset));
+        eventually("all agree", async || lab.metric(&[1, 2, 3], "kv_wrong_clock").await == 0).await;
+        let command = format!("CONSISTENCY ALL SET at{offset} value");
+        eventually("it is written", async || run(&mut client.clone(), &command).await.is_ok())
+            .await;
+    }
+    let error = run(&mut client, "SET at+1h other").await.unwrap_err().to_string();
+    assert!(error.contains("use REPAIR"), "{error}");
+
+    lab.kill(3);
+    std::fs::remove_dir_all(lab.folder(3)).unwrap();
+    lab.join(3);
+    lab.until_ready(&[1, 2, 3]).await;
+    assert_eq!(lab.metric(&[3], "kv_copies").await + 1, lab.metric(&[1], "kv_copies").await);
+    eventually("the log names the key", async || lab.log(3).contains("at+1h")).await;
+
+    assert_eq!(run(&mut client, "REPAIR at+1h at+0 unknown").await, Ok(Value::Int(1)));
+    assert_eq!(text(&mut client, "GET at+1h").await.as_deref(), Some("value"));
+    run(&mut client, "SET at+1h other").await.unwrap();
+    assert_eq!(text(&mut client, "GET at+1h").await.as_deref(), Some("other"));
+}

@@ -1,0 +1,284 @@
+//! What happens when processes die and networks break.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use futures_util::future::join_all;
+use serde_json::json;
+use testing::until;
+use tokio::task::JoinHandle;
+use voussoir::quorum::VectorClock;
+
+use crate::cluster::{Cluster, connect, run, siblings, text};
+
+/// For each key, the last number that was acknowledged and the last one that was sent. Also the number of
+/// errors.
+type Written = (HashMap<String, (u64, u64)>, u64);
+
+/// 16 clients that write to all nodes.
+struct Load {
+    addresses: Vec<String>,
+    stop: Arc<AtomicBool>,
+    writers: Vec<JoinHandle<Written>>,
+}
+
+impl Load {
+    async fn start(cluster: &Cluster) -> Self {
+        let (mut addresses, stop) = (Vec::new(), Arc::new(AtomicBool::new(false)));
+        for node in 0..5 {
+            addresses.push(cluster.address(node).await);
+        }
+        let write = |writer| tokio::spawn(write(addresses.clone(), writer, Arc::clone(&stop)));
+        Self { writers: (0..16).map(write).collect(), addresses, stop }
+    }
+
+    fn stop(&self) {
+        self.stop.store(true, Ordering::Relaxed);
+    }
+
+    /// Checks that no acknowledged write is lost. Returns the approximate number of acknowledged writes, and
+    /// the number of errors.
+    async fn check(self, cluster: &Cluster) -> (u64, u64) {
+        let mut client = cluster.connect(0).await.unwrap();
+        let (mut acknowledged, mut failed) = (0, 0);
+        for writer in self.writers {
+            let (keys, errors) = writer.await.unwrap();
+            failed += errors;
+            for (key, (last, sent)) in keys {
+                let found = text(&mut client, &format!("GET {key}")).await;
+                let found: u64 = found.map_or(0, |found| found.parse().unwrap());
+                // A write without an answer may or may not have taken effect.
+                let is_kept = (last..=sent).contains(&found);
+                assert!(is_kept, "{key}: {last} was acknowledged, found {found}");
+                acknowledged += last / 20;
+            }
+        }
+        (acknowledged, failed)
+    }
+}
+
+/// Writes numbers to keys of its own until it is told to stop.
+async fn write(addresses: Vec<String>, writer: usize, stop: Arc<AtomicBool>) -> Written {
+    let (mut keys, mut errors, mut connection) = (HashMap::new(), 0, None);
+    for number in 1.. {
+        if stop.load(Ordering::Relaxed) {
+            break;
+        }
+        if connection.is_none() {
+            connection =
+                connect(&addresses[(writer + number as usize) % addresses.len()]).await.ok();
+        }
+        let key = format!("{writer}:{}", number % 20);
+        let (acknowledged, sent) = keys.entry(key.clone()).or_insert((0, 0));
+        *sent = number;
+        let Some(client) = &mut connection else { continue };
+        if run(client, &format!("SET {key} {number}")).await.is_ok() {
+            *acknowledged = number;
+            continue;
+        }
+        errors += 1;
+        connection = None;
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+    (keys, errors)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_acknowledged_write_is_lost_when_a_node_is_killed_every_two_seconds() {
+    let cluster = Cluster::start().await;
+    let load = Load::start(&cluster).await;
+
+    for round in 0..8 {
+        let start = Instant::now();
+        cluster.kill(round % 5).await;
+        tokio::time::sleep(Duration::from_millis(500)).await;
+        cluster.restart(round % 5).await;
+        cluster.until_recovered().await;
+        tokio::time::sleep(Duration::from_secs(2).saturating_sub(start.elapsed())).await;
+    }
+    load.stop();
+    let (acknowledged, failed) = load.check(&cluster).await;
+    eprintln!("about {acknowledged} writes acknowledged, {failed} without an answer, none lost");
+    assert!(acknowledged > 1_000);
+}
+
+#[tokio::test]
+async fn a_node_that_was_down_gets_the_writes_that_it_missed() {
+    let cluster = Cluster::start().await;
+    let mut client = cluster.connect(0).await.unwrap();
+    cluster.kill(4).await;
+    for index in 0..200 {
+        run(&mut client, &format!("SET key:{index} {index}")).await.unwrap();
+    }
+    let hints = async || {
+        let nodes = cluster.nodes().await;
+        let hints = nodes.iter().filter_map(|node| node["status"]["hints"].as_array());
+        hints.flatten().filter_map(|hint| hint[1].as_u64()).sum::<u64>()
+    };
+    assert!(hints().await > 50, "about 120 of the 200 keys have a replica on each node");
+    cluster.restart(4).await;
+    until("the hints are handed over", async || hints().await == 0).await;
+    cluster.until_recovered().await;
+    for index in 0..200 {
+        for replica in cluster.replicas(&format!("key:{index}")).await {
+            assert_eq!(replica["values"][0]["value"], index.to_string(), "{replica}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_node_recovers_even_if_another_one_stays_down() {
+    let cluster = Cluster::start().await;
+    cluster.kill(3).await;
+    cluster.kill(4).await;
+    cluster.restart(3).await;
+    until("the node has recovered and knows that the other one is down", async || {
+        let nodes = cluster.nodes().await;
+        let status = &nodes[3]["status"];
+        status["recovering"] == false && status["down"] == json!([nodes[4]["node"]])
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_node_that_has_lost_its_disk_gets_its_data_back() {
+    let cluster = Cluster::start().await;
+    let mut client = cluster.connect(0).await.unwrap();
+    for index in 0..100 {
+        run(&mut client, &format!("SET key:{index} {index}")).await.unwrap();
+    }
+    let address = cluster.nodes().await[2]["node"].as_str().unwrap().to_owned();
+    cluster.kill(2).await;
+    let (_, port) = address.split_once(':').unwrap();
+    std::fs::remove_dir_all(cluster.data.folder().join(port)).unwrap();
+    cluster.restart(2).await;
+    for index in 0..100 {
+        until("the node answers reads", async || {
+            let replicas = cluster.replicas(&format!("key:{index}")).await;
+            replicas.iter().all(|replica| replica["answers"] == true)
+        })
+        .await;
+        for replica in cluster.replicas(&format!("key:{index}")).await {
+            assert_eq!(replica["values"][0]["value"], index.to_string(), "{replica}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_frozen_node_slows_down_the_others_only_until_it_is_detected() {
+    let cluster = Cluster::start().await;
+    let mut client = cluster.connect(0).await.unwrap();
+    cluster.signal(4, "-STOP").await;
+    until("100 writes in a row take less than a second each", async || {
+        let mut client = client.clone();
+        for index in 0..100 {
+            let start = Instant::now();
+            let written = run(&mut client, &format!("SET key:{index} {index}")).await;
+            if written.is_err() || start.elapsed() > Duration::from_secs(1) {
+                return false;
+            }
+        }
+        true
+    })
+    .await;
+    cluster.signal(4, "-CONT").await;
+    cluster.until_all_up(5).await;
+    assert_eq!(text(&mut client, "GET key:7").await.as_deref(), Some("7"));
+}
+
+#[tokio::test]
+async fn deleted_keys_are_forgotten_after_a_while_and_do_not_come_back() {
+    let cluster = Cluster::start_with(&["--grace", "4s"]).await;
+    let mut client = cluster.connect(0).await.unwrap();
+    run(&mut client, "SET key value").await.unwrap();
+    run(&mut client, "DEL key").await.unwrap();
+    let (never_written, _) = siblings(&mut client, "other").await;
+    assert_ne!(siblings(&mut client, "key").await.0, never_written, "deleted just now");
+    // Reads repair replicas, which must not bring the mark of the deletion back.
+    until("no replica knows the key", async || {
+        siblings(&mut client.clone(), "key").await.0 == never_written
+    })
+    .await;
+    run(&mut client, "SET key again").await.unwrap();
+    assert_eq!(text(&mut client, "GET key").await.as_deref(), Some("again"));
+
+    // The node may have keys that the others have deleted and forgotten.
+    cluster.kill(4).await;
+    tokio::time::sleep(Duration::from_secs(4)).await;
+    let error = cluster.try_to(&json!({ "start": 4 })).await;
+    assert!(error.contains("has ended"), "{error}");
+}
+
+#[tokio::test]
+async fn no_process_survives_the_launcher() {
+    let mut cluster = Cluster::start().await;
+    let address = cluster.address(0).await;
+    cluster.program.kill();
+    until("the node has stopped", async || connect(&address).await.is_err()).await;
+}
+
+#[tokio::test]
+async fn both_sides_of_a_partition_accept_writes_and_merge_them_without_loss() {
+    let cluster = Cluster::start().await;
+    let (key, left, right) = cluster.key_on_both_sides().await;
+    let (mut left, mut right) =
+        (cluster.connect(left).await.unwrap(), cluster.connect(right).await.unwrap());
+    let (token, _) = siblings(&mut left, &key).await;
+
+    cluster.cut().await;
+    run(&mut left, &format!("CONSISTENCY ONE VSET {key} milk {token}")).await.unwrap();
+    run(&mut right, &format!("CONSISTENCY ONE VSET {key} eggs {token}")).await.unwrap();
+
+    cluster.act(json!({ "partition": [] })).await;
+    until("both values are on all replicas", async || {
+        let replicas = cluster.replicas(&key).await;
+        replicas.iter().all(|replica| replica["values"].as_array().unwrap().len() == 2)
+    })
+    .await;
+    let (token, both) = siblings(&mut left, &key).await;
+    assert_eq!(both, ["eggs", "milk"]);
+    run(&mut left, &format!("VSET {key} eggs+milk {token}")).await.unwrap();
+    assert_eq!(siblings(&mut right, &key).await.1, ["eggs+milk"]);
+}
+
+#[tokio::test]
+async fn a_cluster_under_load_stops_at_once_and_keeps_its_data() {
+    let mut cluster = Cluster::start().await;
+    let load = Load::start(&cluster).await;
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    cluster.program.signal("-TERM");
+    // After 20 seconds, the launcher would kill the nodes, and this test would fail.
+    until("all nodes have stopped", async || {
+        join_all(load.addresses.iter().map(|address| connect(address)))
+            .await
+            .iter()
+            .all(Result::is_err)
+    })
+    .await;
+    load.stop();
+
+    cluster.program.restart();
+    cluster.until_all_up(5).await;
+    load.check(&cluster).await;
+}
+
+/// A node cannot tell a proper stop from a restored backup.
+#[tokio::test]
+async fn a_node_writes_as_a_new_actor_after_a_proper_stop() {
+    let mut cluster = Cluster::start().await;
+    run(&mut cluster.connect(0).await.unwrap(), "SET key before").await.unwrap();
+    let nodes = join_all((0..5).map(|node| cluster.address(node))).await;
+    cluster.program.signal("-TERM");
+    until("all nodes have stopped", async || {
+        join_all(nodes.iter().map(|node| connect(node))).await.iter().all(Result::is_err)
+    })
+    .await;
+    cluster.program.restart();
+    cluster.until_all_up(5).await;
+    let mut client = cluster.connect(0).await.unwrap();
+    run(&mut client, "SET key after").await.unwrap();
+    let (token, values) = siblings(&mut client, "key").await;
+    assert_eq!((token.parse::<VectorClock>().unwrap().len(), values), (2, vec!["after".into()]));
+}

@@ -1,0 +1,81 @@
+//! The rules of the file, and their reload.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use common::Error;
+use parking_lot::Mutex;
+use serde_json::{Value, json};
+use voussoir::tower::{Rule, RuleSet, Rules};
+
+use crate::backend::Backend;
+
+/// The name under which all nodes count the rules in Redis.
+const LIMITER_NAME: &str = "rules";
+
+pub(crate) struct RuleFile {
+    pub(crate) rules: Rules,
+    path: Option<PathBuf>,
+    backend: Backend,
+    /// Why the last reload has failed.
+    error: Mutex<Option<String>>,
+}
+
+impl RuleFile {
+    pub(crate) fn open(path: Option<PathBuf>, backend: Backend) -> Result<Self, Error> {
+        let rules = Rules::new(read(path.as_deref())?, {
+            let backend = backend.clone();
+            move |rule| backend.limiter(LIMITER_NAME, rule.plan())
+        })?;
+        Ok(Self { rules, path, backend, error: None.into() })
+    }
+
+    /// Reads the file again. If it is invalid, the old rules stay in force.
+    pub(crate) fn reload(&self) {
+        let result = self.replace().inspect(|()| tracing::info!("reloaded the rules"));
+        let error = result.err().inspect(|error| tracing::error!("keeping the old rules: {error}"));
+        *self.error.lock() = error.map(|error| error.to_string());
+    }
+
+    pub(crate) fn status(&self) -> Value {
+        let stats = self.rules.stats().into_iter();
+        let counts: BTreeMap<_, _> =
+            stats.map(|rule| (rule.name, [rule.allowed, rule.denied])).collect();
+
+        json!({ "rules": self.rules.rule_set().rules(), "counts": counts, "error": *self.error.lock() })
+    }
+
+    fn replace(&self) -> Result<(), Error> {
+        let new = read(self.path.as_deref())?;
+        for old in self.rules.rule_set().rules() {
+            if let Some(rule) = new.rules().iter().find(|rule| rule.name() == old.name()) {
+                self.refuse_second_burst(old, rule)?;
+            }
+        }
+
+        for restarted in self.rules.reconfigure(new)? {
+            tracing::info!("{restarted}");
+        }
+        Ok(())
+    }
+
+    /// Tries a change on a spare limiter, which reports whether it would lose its counts. Only one in Redis can.
+    fn refuse_second_burst(&self, old: &Rule, new: &Rule) -> Result<(), Error> {
+        let has_counts = !old.limit().refill_time().is_zero();
+        let spare = self.backend.limiter(LIMITER_NAME, old.plan())?;
+
+        if has_counts && !spare.reconfigure(new.plan().into())?.is_empty() {
+            let expected = "expected its old algorithm and period, or a new name";
+            return Err(
+                format!("rule `{}` would start anew in Redis: {expected}", new.name()).into()
+            );
+        }
+        Ok(())
+    }
+}
+
+fn read(path: Option<&Path>) -> Result<RuleSet, Error> {
+    let Some(path) = path else { return Ok(toml::from_str(include_str!("../rules.toml"))?) };
+    let read = || Ok(toml::from_str(&std::fs::read_to_string(path)?)?);
+    read().map_err(|error: Error| format!("cannot read {}: {error}", path.display()).into())
+}

@@ -1,0 +1,75 @@
+//! `CL.THROTTLE key max_burst count period [quantity]`, the command of redis-cell. Each call brings its own limit.
+
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use bytes::Bytes;
+use common::{Error, resp::Reply};
+use voussoir::ConfigError;
+use voussoir::ratelimit::{Key, Limit, RateLimit, TokenBucket};
+
+use crate::backend::Backend;
+
+/// The longest period of a limiter, in seconds.
+const MAX_PERIOD: u32 = 10_000 * 86_400;
+
+pub(crate) struct Throttle(Box<dyn RateLimit>);
+
+impl Throttle {
+    pub(crate) fn new(backend: &Backend) -> Result<Self, ConfigError> {
+        // No key is counted under this plan, because each one has a limit of its own.
+        backend.limiter("throttle", Limit::Blocked.into()).map(Self)
+    }
+
+    /// Answers `CL.THROTTLE`.
+    pub(crate) async fn run(&self, arguments: &[Bytes]) -> Result<Reply, Error> {
+        let ([key, max_burst, count, period] | [key, max_burst, count, period, _]) = arguments
+        else {
+            return Err("expected CL.THROTTLE key max_burst count period [quantity]".into());
+        };
+        let quantity = arguments.get(4).map_or(Ok(1), |it| number("quantity", it, 0..=u32::MAX))?;
+        let max_burst = number("max_burst", max_burst, 0..=u32::MAX - 1)?;
+        let count = number("count", count, 1..=u32::MAX)?;
+        let period = Duration::from_secs(number("period", period, 1..=MAX_PERIOD)?.into());
+
+        let id = id(key);
+        let limit = TokenBucket::new(count, period).burst(max_burst + 1);
+        let (decision, _) = self.0.check(&Key::new(id.as_str()).with_limit(limit), quantity).await;
+
+        let retry_after = decision.into_result().err().and_then(|denied| denied.retry_after_secs());
+        let figures = [
+            i64::from(!decision.is_allowed()),
+            decision.limit().into(),
+            decision.remaining().into(),
+            retry_after.map_or(-1, u64::cast_signed),
+            decision.reset_after().as_secs_f64().ceil() as i64,
+        ];
+        Ok(Reply::Array(figures.map(Reply::Integer).into()))
+    }
+
+    /// Answers `DEL key [key ...]`: gives each key its whole limit, and returns how many of them had a count.
+    pub(crate) async fn remove(&self, keys: &[Bytes]) -> Result<Reply, Error> {
+        let mut removed = 0;
+        for key in keys {
+            let was_held = self.0.remove(&Key::new(id(key).as_str())).await?;
+            removed += i64::from(was_held);
+        }
+        Ok(Reply::Integer(removed))
+    }
+}
+
+/// Returns one character for each byte, so that keys that are not UTF-8 stay different.
+fn id(key: &[u8]) -> String {
+    key.iter().copied().map(char::from).collect()
+}
+
+fn number(name: &'static str, text: &[u8], range: RangeInclusive<u32>) -> Result<u32, ConfigError> {
+    let text = String::from_utf8_lossy(text);
+    text.parse().ok().filter(|number| range.contains(number)).ok_or_else(|| {
+        ConfigError::new(
+            name,
+            format!("`{text:.40}`"),
+            format!("{} to {}", range.start(), range.end()),
+        )
+    })
+}

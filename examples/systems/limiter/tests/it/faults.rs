@@ -1,0 +1,125 @@
+//! Two nodes with wrong clocks, crashes, and a Redis that fails.
+
+use std::time::{Duration, Instant, UNIX_EPOCH};
+
+use futures_util::future::join_all;
+use testing::{FakeClock, until};
+
+use crate::node::{Node, allowed, rules};
+use crate::servers::Server;
+
+/// A token bucket for 100 requests per day that takes the time from its caller.
+const NAIVE: &str = "
+local state, now = redis.call('HMGET', KEYS[1], 'tokens', 'time'), tonumber(ARGV[1])
+local tokens = math.min(100, (state[1] or 100) + math.max(0, now - (state[2] or now)) * 100 / 86400)
+local allowed = tokens >= 1 and 1 or 0
+redis.call('HSET', KEYS[1], 'tokens', tokens - allowed, 'time', now)
+return allowed";
+
+/// Asks about a request. Returns whether it is allowed, and the time of the node in seconds.
+async fn ask(node: &Node, client: u8) -> (bool, u64) {
+    let answer = node.question(client, "/").send().await.unwrap();
+    let time = httpdate::parse_http_date(answer.headers()["date"].to_str().unwrap()).unwrap();
+    (answer.status() == 200, time.duration_since(UNIX_EPOCH).unwrap().as_secs())
+}
+
+#[tokio::test]
+async fn two_nodes_admit_exactly_the_limit_whatever_their_clocks_say() {
+    let (Some(redis), Some(clock)) = (Server::redis().await, FakeClock::new("+0")) else { return };
+    let (file, options) = (rules(&["100/day"]), redis.options());
+    let ahead = Node::start_with(Some(&clock), &file, &options).await;
+    let nodes = [Node::start(&file, &options).await, ahead];
+    let client = redis::Client::open(format!("redis://{}", redis.address)).unwrap();
+    let (script, mut connection) = (redis::Script::new(NAIVE), client.get_connection().unwrap());
+
+    for (client, seconds) in [(1, 0), (2, 30), (3, 365 * 86_400)] {
+        clock.set(&format!("+{seconds}"));
+        let (mut ours, mut naive) = (0, 0);
+        for node in nodes.iter().cycle().take(400) {
+            let (is_allowed, time) = ask(node, client).await;
+            ours += u32::from(is_allowed);
+            naive += script.key(client).arg(time).invoke::<u32>(&mut connection).unwrap();
+        }
+        println!("clocks {seconds} s apart: ours admits {ours} of 400, the naive script {naive}");
+        assert_eq!(ours, 100);
+        assert_eq!(naive.cmp(&100), seconds.cmp(&0));
+        assert_eq!(allowed(&nodes, 10 + client, 200).await, 100, "with concurrent requests");
+    }
+    let replies =
+        nodes.iter().cycle().take(20).map(|node| node.throttle::<[i64; 5]>("ada 6 1 3600"));
+    assert_eq!(replies.filter(|reply| matches!(reply, Ok([0, ..]))).count(), 7);
+}
+
+#[tokio::test]
+async fn a_node_that_is_killed_forgets_nothing() {
+    let Some(redis) = Server::redis().await else { return };
+    let file = rules(&["100/day"]);
+    for expected in [60, 40, 0] {
+        let mut nodes = [Node::start(&file, &redis.options()).await];
+        assert_eq!(allowed(&nodes, 1, 60).await, expected);
+        nodes[0].program.kill();
+    }
+}
+
+/// `scale` measures the times with the default of 50 ms, which needs a quiet machine.
+#[tokio::test(flavor = "multi_thread")]
+async fn without_redis_a_request_waits_once_and_when_down_decides() {
+    const TIMEOUT: Duration = Duration::from_secs(2);
+    for fault in ["-KILL", "-STOP", "slow"] {
+        let Some(redis) = Server::redis().await else { return };
+        let address = redis.slowed(2 * TIMEOUT * u32::from(fault == "slow")).await;
+        // One after another: a start blocks this task, so a node would close the idle connection of an earlier one.
+        let mut cases = Vec::new();
+        for (choice, expected) in [("allow", 30), ("deny", 0), ("local:2", 10), ("local:1", 20)] {
+            let options =
+                format!("--redis redis://{address} --redis-timeout 2s --when-down {choice}");
+            let file = rules(&["10/day", "log 50/day", "90/day"]);
+            let nodes = [Node::start(&file, &options).await, Node::start(&file, &options).await];
+            cases.push((nodes, expected));
+        }
+        if fault != "slow" {
+            redis.signal(fault);
+        }
+        join_all(cases.iter().map(async |(nodes, expected)| {
+            let start = Instant::now();
+            nodes[0].allows(1).await;
+            assert!(start.elapsed() < 2 * TIMEOUT, "{fault}: {:?}", start.elapsed());
+            assert_eq!(allowed(nodes, 2, 30).await, *expected, "{fault}");
+        }))
+        .await;
+        if fault == "-STOP" {
+            redis.signal("-CONT");
+            until("a node with `deny` uses Redis again", || cases[1].0[0].allows(3)).await;
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn callers_that_share_a_connection_wait_for_a_slow_redis_together() {
+    const DELAY: Duration = Duration::from_secs(2);
+    let Some(redis) = Server::redis().await else { return };
+    let options = redis.options().replace(&redis.address, &redis.slowed(DELAY).await);
+    let (node, mut pipeline) = (Node::start(&rules(&[]), &options).await, redis::pipe());
+    // Redis learns the script.
+    node.throttle::<()>("ada 0 1 60").unwrap();
+    for caller in 0..100 {
+        pipeline.cmd("CL.THROTTLE").arg((caller, 99, 1, 3600, caller));
+    }
+    let start = Instant::now();
+    let replies: Vec<[i64; 5]> = pipeline.query(&mut node.connection()).unwrap();
+    assert!(start.elapsed() < 2 * DELAY);
+    assert!(replies.iter().map(|it| 100 - it[2]).eq(0..100));
+}
+
+#[tokio::test]
+async fn a_node_starts_while_redis_is_down() {
+    let nodes = [Node::start(&rules(&["10/day"]), "--redis redis://127.0.0.1:1").await];
+    assert_eq!(allowed(&nodes, 1, 30).await, 10);
+
+    let metrics = nodes[0].http.get(nodes[0].program.url("/metrics")).send().await.unwrap();
+    let metrics = metrics.text().await.unwrap();
+    for line in ["redis_available 0", "redis_outages_total 1", "redis_fallback_decisions_total 30"]
+    {
+        assert!(metrics.lines().any(|it| it == line), "{line} is missing in {metrics}");
+    }
+}

@@ -1,0 +1,91 @@
+//! Servers of others: Redis, which tests can break, and proxies.
+
+use std::process::{Child, Command, Stdio};
+use std::time::Duration;
+
+use tempfile::TempDir;
+use testing::{installed, until};
+use tokio::io::{AsyncReadExt, AsyncWriteExt, copy};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep_until};
+
+/// A server on a free port. Ends with this value.
+pub(crate) struct Server {
+    pub(crate) address: String,
+    process: Child,
+    _folder: TempDir,
+}
+
+impl Server {
+    /// Runs a command in a folder with the file `config`, in which port 7380 is replaced.
+    pub(crate) async fn start(command: &str, config: &str) -> Option<Self> {
+        let (name, arguments) = command.split_once(' ').unwrap();
+        let address = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
+        let (folder, port) = (TempDir::new().unwrap(), address.port());
+        let config =
+            config.replace(":7380", &format!(":{port}")).replace(" 7380", &format!(" {port}"));
+        std::fs::write(folder.path().join("config"), config).unwrap();
+        let mut command = Command::new(name);
+        command.args(arguments.split(' ')).current_dir(&folder).env("HOME", folder.path());
+        let process = installed(name).then(|| command.stdout(Stdio::null()).spawn().unwrap())?;
+        let server = Self { address: address.to_string(), process, _folder: folder };
+        until("the server listens", || async { TcpStream::connect(address).await.is_ok() }).await;
+        Some(server)
+    }
+
+    pub(crate) async fn redis() -> Option<Self> {
+        Self::start("redis-server config", "bind 127.0.0.1\nport 7380\nsave ''").await
+    }
+
+    /// Returns the options of a node for this Redis, with a timeout that a busy machine does not reach.
+    pub(crate) fn options(&self) -> String {
+        format!("--redis redis://{} --redis-timeout 10s", self.address)
+    }
+
+    pub(crate) fn signal(&self, signal: &str) {
+        let id = self.process.id().to_string();
+        assert!(Command::new("kill").args([signal, &id]).status().unwrap().success());
+    }
+
+    /// Returns an address at which scripts reach the server only after a delay.
+    pub(crate) async fn slowed(&self, delay: Duration) -> String {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let (address, target) = (listener.local_addr().unwrap(), self.address.clone());
+        tokio::spawn(async move {
+            while let (Ok((client, _)), Ok(server)) =
+                (listener.accept().await, TcpStream::connect(&target).await)
+            {
+                tokio::spawn(forward(client, server, delay));
+            }
+        });
+        address.to_string()
+    }
+}
+
+async fn forward(mut client: TcpStream, mut server: TcpStream, delay: Duration) {
+    let _ = (client.set_nodelay(true), server.set_nodelay(true));
+    let ((mut commands, mut client), (mut replies, mut server)) = (client.split(), server.split());
+    let (sender, mut delayed) = mpsc::channel(10_000);
+    let read = async {
+        let mut buffer = vec![0; 1 << 16];
+        while let Ok(length @ 1..) = commands.read(&mut buffer).await {
+            let is_script = buffer[..length].windows(4).any(|word| word == b"EVAL");
+            let due = Instant::now() + delay * u32::from(is_script);
+            sender.send((due, buffer[..length].to_vec())).await.unwrap();
+        }
+    };
+    let write = async {
+        while let Some((due, bytes)) = delayed.recv().await {
+            sleep_until(due).await;
+            let _ = server.write_all(&bytes).await;
+        }
+    };
+    tokio::select! { () = read => {}, () = write => {}, _ = copy(&mut replies, &mut client) => {} }
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        let _ = (self.process.kill(), self.process.wait());
+    }
+}

@@ -1,0 +1,105 @@
+//! Strangers, other sites, and invalid input change nothing.
+
+use serde_json::json;
+use testing::{answer, eventually};
+
+use crate::receiver::{Behavior, Receiver};
+use crate::system::System;
+
+#[tokio::test]
+async fn no_route_serves_another_person_or_another_site() {
+    let system = System::start("", &[]).await;
+    let eve = system.add_account("eve", "person").await;
+    let shop = system.add_account("shop", "service").await;
+    for (line, body, is_for_services) in [
+        ("POST /events", system.shipped(7), true),
+        ("POST /", json!({ "topic": system.person }), true),
+        ("PUT /NAME", json!("hello"), true),
+        ("GET /people/NAME", json!(null), true),
+        ("PUT /people/NAME/addresses", json!({}), true),
+        ("PUT /people/eve/addresses", json!({ "email": "victim@example.com" }), true),
+        ("PUT /people/NAME/quiet", json!(null), true),
+        (
+            "PUT /people/NAME/preferences",
+            json!({ "type": "*", "channel": "sms", "mode": "off" }),
+            true,
+        ),
+        ("GET /people/NAME/deliveries", json!(null), false),
+        ("GET /NAME/json?poll=1", json!(null), false),
+        ("GET /NAME/sse?poll=1", json!(null), false),
+        ("GET /templates/code", json!(null), false),
+        ("PUT /templates/code", json!({}), false),
+        ("GET /providers", json!(null), false),
+        ("PUT /providers/sms-1/broken", json!(true), false),
+        ("GET /dead-letters", json!(null), false),
+        ("POST /dead-letters/replay", json!(null), false),
+        ("POST /dead-letters/7/replay", json!(null), false),
+        ("POST /accounts", json!({ "name": "root", "role": "operator" }), false),
+    ] {
+        let request = || system.anonymous(line).json(&body);
+        assert_eq!(answer(request()).await.0, 401, "{line}");
+        assert_eq!(answer(request().bearer_auth(&eve)).await.0, 403, "{line}");
+        let (status, _) = answer(request().bearer_auth(&shop)).await;
+        assert!(if is_for_services { status < 300 } else { status == 403 }, "{line}: {status}");
+        if !line.starts_with("GET") {
+            let foreign = system.request(line).header("origin", "http://evil.example").json(&body);
+            assert_eq!(answer(foreign).await.0, 403, "{line}");
+        }
+    }
+    let to_herself = async || answer(system.anonymous("POST /eve").bearer_auth(&eve)).await.0;
+    let statuses = futures_util::future::join_all((0..130).map(|_| to_herself())).await;
+    assert!(statuses.contains(&200) && statuses.contains(&429));
+}
+
+#[tokio::test]
+async fn invalid_input_is_refused_with_the_name_of_the_field() {
+    let system = System::start("", &[]).await;
+    let event = |field: &str, value| {
+        let mut event = system.shipped(7);
+        event[field] = value;
+        ("POST /events", event)
+    };
+    let quiet =
+        |zone, to| ("PUT /people/NAME/quiet", json!({ "zone": zone, "from": "22:00", "to": to }));
+    for ((line, body), expected) in [
+        (event("person", json!("nobody")), "person `nobody`"),
+        (event("person", json!("\0")), "no person"),
+        (event("type", json!("digest")), "type `digest`"),
+        (event("type", json!("\0")), "no type"),
+        (event("data", json!({})), "order"),
+        (event("data", json!({ "order": null })), "order"),
+        (event("data", json!({ "order": 7, "color": 1 })), "data.color"),
+        (event("data", json!({ "order": "\0" })), "U+0000"),
+        (event("data", json!({ "order": "x".repeat(5000) })), "4096"),
+        (event("data", json!({ "order": "x".repeat(66_000) })), "65536"),
+        (event("priority", json!(6)), "priority"),
+        (event("tags", json!(["a,b"])), "tags"),
+        (event("urgent", json!(true)), "urgent"),
+        (("POST /NAME?delay=1h", json!("later")), "delay"),
+        (("POST /NAME?e=cy@example.com", json!("forward")), "`e`"),
+        (("GET /NAME/json?since=%00", json!(null)), "since"),
+        (("PUT /templates/new", json!({ "sms": { "text": "{{" } })), "template"),
+        (("PUT /people/NAME/addresses", json!({ "email": "a@b.c\r\nBcc: d@e.f" })), "email"),
+        (("PUT /people/NAME/addresses", json!({ "phone": "call me" })), "phone"),
+        (quiet("Europe/Atlantis", "07:00"), "Atlantis"),
+        (quiet("+01:00", "07:00"), "zone"),
+        (quiet("UTC", "22:00"), "`to`"),
+    ] {
+        let (status, problem) = answer(system.request(line).json(&body)).await;
+        assert!(
+            status / 100 == 4 && problem["detail"].to_string().contains(expected),
+            "{expected}: {problem}"
+        );
+    }
+    assert!(system.list("GET /people/NAME/deliveries").await.is_empty());
+}
+
+#[tokio::test]
+async fn a_full_queue_refuses_all_but_urgent_events() {
+    let receiver = Receiver::start(Behavior::Hangs).await;
+    let system = System::start(&receiver.provider("sms", ""), &["--max-queued", "20"]).await;
+    system.send("sms", 3, 0..20).await;
+    eventually("the queue is full", async || answer(system.request("POST /NAME")).await.0 == 503)
+        .await;
+    system.send("sms", 5, 0..1).await;
+}

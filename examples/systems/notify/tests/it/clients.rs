@@ -1,0 +1,31 @@
+//! Programs that others wrote send and receive, unchanged.
+
+use testing::{Data, client, installed, python};
+
+use crate::system::PROGRAM;
+
+fn run_python(script: &str, modules: &[&str]) {
+    let data = Data::new();
+    let options = data.options().iter().map(String::as_str);
+    let command: Vec<_> = [PROGRAM].into_iter().chain(options).collect();
+    if installed("curl") {
+        python(script, modules, &command);
+    }
+}
+
+#[test]
+fn apprise_and_curl_send_while_aiosmtpd_and_standardwebhooks_receive() {
+    run_python("notify.py", &["aiosmtpd", "apprise", "standardwebhooks"]);
+}
+
+#[test]
+fn providers_with_tls_need_a_valid_certificate() {
+    if installed("openssl") {
+        run_python("notify_tls.py", &["aiosmtpd"]);
+    }
+}
+
+#[test]
+fn the_page_shows_a_failover_and_a_replay() {
+    client("notify.mjs", &[PROGRAM, Data::local().folder().to_str().unwrap()]);
+}

@@ -1,0 +1,121 @@
+//! Crashes, wrong clocks, backups, and full disks lose nothing that was acknowledged.
+
+use std::cell::RefCell;
+use std::collections::HashSet;
+use std::time::Duration;
+
+use futures_util::{StreamExt, stream};
+use serde_json::{Value, json};
+use testing::{Data, FakeClock, Program, SmallDisk, answer, eventually, is_long};
+
+use crate::receiver::{Behavior, Receiver};
+use crate::system::{PATIENT, PROGRAM, System};
+
+#[tokio::test]
+async fn five_crashes_leave_one_delivery_for_each_event_and_channel() {
+    let events = if is_long() { 20_000 } else { 600 };
+    let receiver = Receiver::start(Behavior::Works).await;
+    let providers =
+        ["push", "sms", "mail"].map(|channel| receiver.provider(channel, "concurrency = 8"));
+    let system = System::start(&providers.concat(), &["--push-per-hour", "30000"]).await;
+    let (database, system) = (system.database().await, RefCell::new(system));
+    let send = async |order: usize| loop {
+        let request = system.borrow().request("POST /events").header("idempotency-key", order);
+        let request = request.json(&system.borrow().shipped(order));
+        match async { request.send().await?.error_for_status()?.json::<Value>().await }.await {
+            Ok(accepted) => break accepted["id"].as_str().unwrap().to_owned(),
+            Err(error) => assert!(error.status().is_none_or(|status| status == 503), "{error}"),
+        }
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    };
+    let crashes = async {
+        let mut in_flight = HashSet::new();
+        for crash in 1..=5 {
+            receiver.wait_for(crash * events / 4).await;
+            let node = crash % system.borrow().nodes.len();
+            system.borrow_mut().nodes[node].kill();
+            let leased =
+                sqlx::query_scalar::<_, String>("select payload from jobs where attempts > 0");
+            in_flight.extend(leased.fetch_all(&database).await.unwrap());
+            system.borrow_mut().nodes[node].restart();
+        }
+        in_flight
+    };
+    let ids = stream::iter(0..events).map(send).buffer_unordered(32).collect::<HashSet<_>>();
+    let (ids, in_flight) = tokio::join!(ids, crashes);
+    let system = system.into_inner();
+    system.settle().await;
+
+    assert_eq!((ids.len(), system.inbox("all").await.len()), (events, events));
+    let expected = ids.iter().flat_map(|id| ["push", "sms", "mail"].map(|to| format!("{id}-{to}")));
+    let (log, mut seen) = (receiver.log(), HashSet::new());
+    assert!(log.ids == expected.collect(), "got {} ids", log.ids.len());
+    for id in log.messages.iter().map(|message| message["id"].to_string()) {
+        assert!(in_flight.contains(&id) || seen.insert(id), "a finished delivery was repeated");
+    }
+    println!("{events} events, {} repeats", log.messages.len() - log.ids.len());
+}
+
+#[tokio::test]
+async fn a_clock_that_jumps_by_a_year_loses_and_stalls_nothing() {
+    let Some(clock) = FakeClock::new("+0") else { return };
+    let receiver = Receiver::start(Behavior::Status(429)).await;
+    let providers = format!("{PATIENT}{}", receiver.provider("sms", ""));
+    let start = |data: &Data, options: &[&str]| Some(vec![clock.start(PROGRAM, data, options)]);
+    let system = System::start_with(Data::new(), &providers, &[], start).await.unwrap();
+    for (offset, order) in [("+0", 0), ("+365d", 0), ("+365d", 1), ("+0", 2), ("-365d", 3)] {
+        clock.set(offset);
+        let request = system.request("POST /events").header("idempotency-key", order);
+        assert_eq!(answer(request.json(&system.shipped(order))).await.0, 202);
+        let calls = receiver.log().calls.len();
+        eventually("an attempt fails", async || receiver.log().calls.len() > calls).await;
+    }
+    receiver.log().behavior = Behavior::Works;
+    system.settle().await;
+    assert_eq!((system.inbox("all").await.len(), receiver.log().ids.len()), (4, 4));
+}
+
+#[tokio::test]
+async fn a_restored_backup_sends_the_same_ids_and_readers_go_on() {
+    let receiver = Receiver::start(Behavior::Status(429)).await;
+    let providers = format!("{PATIENT}{}", receiver.provider("sms", ""));
+    let start = |data: &Data, options: &[&str]| Some(vec![Program::start(PROGRAM, data, options)]);
+    let mut system = System::start_with(Data::local(), &providers, &[], start).await.unwrap();
+    system.send("sms", 3, 0..3).await;
+    let elsewhere = Data::local();
+    let backup = elsewhere.folder().join("backup");
+    assert!(system.data.back_up(PROGRAM, &backup));
+    receiver.log().behavior = Behavior::Works;
+    let lost = system.ok("POST /NAME", json!("after the backup")).await;
+    system.wait_for(4, "sent").await;
+
+    system.nodes[0].kill();
+    std::fs::remove_dir_all(system.data.folder()).unwrap();
+    std::fs::rename(backup, system.data.folder()).unwrap();
+    system.nodes[0].restart();
+    system.settle().await;
+    assert_eq!(receiver.texts("sms").len(), 6);
+    assert_eq!(receiver.log().ids.len(), 3);
+    system.send("app", 3, 7..8).await;
+    system.settle().await;
+    assert_eq!(system.inbox(lost["id"].as_str().unwrap()).await[0]["message"], "<7>");
+}
+
+#[tokio::test]
+async fn a_full_disk_refuses_events_and_loses_none() {
+    let (receiver, mut disk) = (Receiver::start(Behavior::Works).await, None);
+    let start = |data: &Data, options: &[&str]| {
+        let (program, small) = SmallDisk::start(PROGRAM, data, options)?;
+        disk = Some(small);
+        Some(vec![program])
+    };
+    let system = System::start_with(Data::local(), &receiver.for_all_channels(), &[], start).await;
+    let Some((system, disk)) = system.zip(disk) else { return };
+    system.ok("POST /events", system.shipped(1)).await;
+    disk.fill();
+    assert_eq!(answer(system.request("POST /events").json(&system.shipped(2))).await.0, 503);
+    disk.free();
+    system.ok("POST /events", system.shipped(3)).await;
+    system.wait_for(8, "sent").await;
+    assert_eq!(receiver.log().ids.len(), 6);
+}

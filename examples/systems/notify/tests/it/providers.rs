@@ -1,0 +1,207 @@
+//! Providers that fail, hang, or are slow.
+
+use std::cell::Cell;
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use serde_json::json;
+use testing::{Data, Program, eventually, is_long};
+
+use crate::receiver::{Behavior, Receiver};
+use crate::system::{PROGRAM, System};
+
+/// Only long runs check this time, because they have the machine to themselves.
+const REQUIRED: Duration = Duration::from_secs(30);
+
+#[tokio::test]
+async fn the_second_provider_takes_over() {
+    let count = if is_long() { 2000 } else { 150 };
+    for behavior in [Behavior::FailsSixOfTen, Behavior::Hangs, Behavior::LosesConnection] {
+        let (first, second) =
+            (Receiver::start(behavior).await, Receiver::start(Behavior::Works).await);
+        // With one attempt, no message can wait for a retry.
+        let providers = first.provider("sms", "timeout = '5s'") + &second.provider("sms", "");
+        let system = System::start(&format!("attempts = 1\n{providers}"), &[]).await;
+        let start = Instant::now();
+        system.send("sms", 3, 0..count).await;
+        system.settle().await;
+        println!("{behavior:?}: {count} messages in {:.1?}", start.elapsed());
+        assert!(!is_long() || start.elapsed() < REQUIRED);
+        assert!(system.list("GET /dead-letters").await.is_empty());
+        assert_eq!(first.log().ids.union(&second.log().ids).count(), count, "{behavior:?}");
+    }
+}
+
+/// Returns whether the breaker of the first provider is closed, on the node whose turn it is.
+async fn is_closed(system: &System) -> bool {
+    system.list("GET /providers").await[0]["breaker"] == "closed"
+}
+
+#[tokio::test]
+async fn a_provider_that_is_down_is_skipped_until_it_is_back() {
+    let first = Receiver::start(Behavior::Status(500)).await;
+    let second = Receiver::start(Behavior::Works).await;
+    let providers = first.provider("sms", "") + &second.provider("sms", "");
+    let system = System::start(&format!("attempts = 1\n{providers}"), &[]).await;
+    let sent = Cell::new(0);
+    let send_more = async || {
+        let before = sent.replace(sent.get() + 10);
+        system.send("sms", 3, before..sent.get()).await;
+        system.settle().await;
+    };
+
+    eventually("messages skip the first provider", async || {
+        send_more().await;
+        first.log().calls.len() < sent.get()
+    })
+    .await;
+    assert_eq!(second.log().ids.len(), sent.get());
+
+    first.log().behavior = Behavior::Works;
+    eventually("the first provider takes messages again", async || {
+        send_more().await;
+        !first.log().ids.is_empty()
+    })
+    .await;
+    assert_eq!(first.log().ids.len() + second.log().ids.len(), sent.get());
+}
+
+/// An open breaker costs a message an attempt, so it must not stay open much longer than the outage lasts.
+#[tokio::test]
+async fn a_short_outage_of_the_only_provider_leaves_no_dead_letter() {
+    let only = Receiver::start(Behavior::Status(500)).await;
+    let providers = format!("attempts = 8\nbackoff = '1s'\n{}", only.provider("sms", ""));
+    let system = System::start(&providers, &[]).await;
+    system.send("sms", 3, 0..60).await;
+    eventually("the breaker opens", async || !is_closed(&system).await).await;
+
+    only.log().behavior = Behavior::Works;
+    system.settle().await;
+    assert!(system.list("GET /dead-letters").await.is_empty());
+    assert_eq!(only.log().ids.len(), 60);
+}
+
+#[tokio::test]
+async fn the_only_provider_keeps_its_messages_while_it_takes_some_of_them() {
+    let only = Receiver::start(Behavior::FailsSixOfTen).await;
+    let providers = format!("attempts = 50\nbackoff = '1ms'\n{}", only.provider("sms", ""));
+    let system = System::start(&providers, &[]).await;
+    system.send("sms", 3, 0..60).await;
+    system.settle().await;
+
+    assert_eq!(only.log().ids.len(), 60);
+    // Each attempt has reached the provider, of whose calls the last two of five succeed.
+    assert_eq!(only.log().calls.len(), 150);
+    assert!(is_closed(&system).await);
+}
+
+#[tokio::test]
+async fn a_provider_gets_no_more_than_its_concurrency_and_its_rate_limit() {
+    let (hanging, limited) =
+        (Receiver::start(Behavior::Hangs).await, Receiver::start(Behavior::Works).await);
+    let providers = hanging.provider("sms", "concurrency = 3")
+        + &limited.provider("sms", "rate_limit = '10/s burst 1'");
+    let (system, start) = (System::start(&providers, &[]).await, Instant::now());
+    system.send("sms", 3, 0..50).await;
+    eventually("all are sent", async || {
+        hanging.log().calls.len() + limited.log().calls.len() == 50
+    })
+    .await;
+    let nodes = system.nodes.len();
+    assert!(hanging.log().calls.len() <= 3 * nodes);
+    for (before, call) in limited.log().calls.iter().enumerate() {
+        assert!(before / nodes <= (*call - start).as_millis() as usize / 100);
+    }
+}
+
+#[tokio::test]
+async fn waiting_for_a_slow_provider_does_not_flood_the_one_that_declined() {
+    let (first, slow) =
+        (Receiver::start(Behavior::Status(429)).await, Receiver::start(Behavior::Works).await);
+    let providers =
+        first.provider("sms", "") + &slow.provider("sms", "rate_limit = '30/min burst 1'");
+    let system = System::start(&format!("backoff = '1h'\n{providers}"), &[]).await;
+    system.send("sms", 3, 0..4).await;
+    slow.wait_for(4).await;
+    assert_eq!(first.log().calls.len(), 4);
+}
+
+#[tokio::test]
+async fn dead_letters_are_replayed_without_the_other_channels() {
+    let (sms, well) =
+        (Receiver::start(Behavior::Status(429)).await, Receiver::start(Behavior::Works).await);
+    let providers = sms.provider("sms", "") + &well.provider("mail", "");
+    let system = System::start(&format!("attempts = 2\nbackoff = '1ms'\n{providers}"), &[]).await;
+    for order in 0..3 {
+        system.ok("POST /events", system.shipped(order)).await;
+    }
+    system.settle().await;
+    system.wait_for(3, "failed").await;
+    assert_eq!(sms.log().calls.len(), 6);
+    sms.log().behavior = Behavior::Works;
+    let dead = system.list("GET /dead-letters").await.remove(0);
+    assert!(dead["error"].as_str().unwrap().contains("429"));
+    system
+        .ok(&format!("POST /dead-letters/{}/replay", dead["id"].as_str().unwrap()), json!(null))
+        .await;
+    assert_eq!(system.ok("POST /dead-letters/replay", json!(null)).await["replayed"], 2);
+    system.settle().await;
+    assert_eq!((sms.texts("sms").len(), well.texts("mail").len()), (3, 3));
+}
+
+#[tokio::test]
+async fn unknown_numbers_end_the_delivery_and_leave_the_breaker_closed() {
+    let (first, second) =
+        (Receiver::start(Behavior::Status(422)).await, Receiver::start(Behavior::Works).await);
+    let providers = first.provider("sms", "concurrency = 1\nbreaker.consecutive_failures = 1")
+        + &second.provider("sms", "rate_limit = '0/s'");
+    let system = System::start(&providers, &[]).await;
+    system.send("sms", 3, 0..20).await;
+    system.wait_for(20, "unreachable").await;
+    assert_eq!(first.log().calls.len(), 20);
+    assert!(is_closed(&system).await);
+}
+
+#[tokio::test]
+async fn a_backlog_of_mails_does_not_delay_urgent_messages() {
+    let receiver = Receiver::start(Behavior::Works).await;
+    let providers =
+        receiver.provider("mail", "rate_limit = '2/s burst 1'") + &receiver.provider("push", "");
+    let system = System::start(&providers, &[]).await;
+    let backlog = if is_long() { 20_000 } else { 600 };
+    system.send("mail", 3, 0..backlog).await;
+    for channel in ["push", "mail"] {
+        let (before, start) = (receiver.texts("mail").len(), Instant::now());
+        system.send(channel, 5, backlog..backlog + 1).await;
+        eventually("it arrives", async || {
+            receiver.texts(channel).contains(&format!("<{backlog}>"))
+        })
+        .await;
+        let log = receiver.log();
+        let urgent = log.messages.iter().rposition(|message| message["priority"] == 5).unwrap();
+        println!("urgent {channel} behind {backlog} mails: {:.1?}", log.calls[urgent] - start);
+        assert!(!is_long() || log.calls[urgent] - start < REQUIRED);
+        // In one queue, the rest of the backlog would come first.
+        assert!(2 * (urgent - before) < backlog - before, "{} mails came first", urgent - before);
+    }
+}
+
+#[test]
+fn the_example_file_is_valid_and_mistakes_are_named() {
+    let data = Data::local();
+    Program::start(PROGRAM, &data, &["--providers", "providers.toml", "--no-demo"]).stop();
+    let file = data.folder().join("wrong.toml");
+    for (right, wrong, expected) in [
+        ("rate_limit =", "speed =", "unknown field `speed`"),
+        ("second-sms", "first-sms", "two providers"),
+        ("\"whsec_", "\"", "invalid secret"),
+        ("https:", "smtp:", "\"first-sms\": invalid url"),
+        ("min_calls = 20", "min_calls = 0", "min_calls"),
+    ] {
+        std::fs::write(&file, include_str!("../../providers.toml").replace(right, wrong)).unwrap();
+        let output =
+            Command::new(PROGRAM).args(data.options()).arg("--providers").arg(&file).output();
+        let errors = String::from_utf8(output.unwrap().stderr).unwrap();
+        assert!(errors.contains(expected), "{errors}");
+    }
+}

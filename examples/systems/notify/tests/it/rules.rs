@@ -1,0 +1,203 @@
+//! Each message takes the right channel at the right time.
+
+use jiff::{Timestamp, ToSpan};
+use serde_json::json;
+use testing::{Data, FakeClock, Program, answer, eventually};
+
+use crate::receiver::{Behavior, Receiver};
+use crate::system::{PATIENT, PROGRAM, System};
+
+async fn start(options: &[&str]) -> (System, Receiver) {
+    let receiver = Receiver::start(Behavior::Works).await;
+    (System::start(&format!("{PATIENT}{}", receiver.for_all_channels()), options).await, receiver)
+}
+
+/// Makes the digests due that would wait for an hour.
+async fn end_digests(system: &System) {
+    let update = sqlx::query("update jobs set due = 0 where attempts = 0");
+    update.execute(&system.database().await).await.unwrap();
+    system.settle().await;
+}
+
+async fn begin_quiet_hours(system: &System) {
+    let now = Timestamp::now().in_tz("Asia/Kathmandu").unwrap().time();
+    let [from, to] = [-1, 1].map(|hours| (now + hours.hours()).strftime("%H:%M").to_string());
+    system.set("quiet", json!({ "zone": "Asia/Kathmandu", "from": from, "to": to })).await;
+}
+
+#[tokio::test]
+async fn an_event_takes_each_channel_once_per_key() {
+    let (system, receiver) = start(&[]).await;
+    let post = |token: &str, order| {
+        let request = system.anonymous("POST /events").bearer_auth(token);
+        answer(request.header("idempotency-key", "7").json(&system.shipped(order)))
+    };
+    let shop = system.add_account("shop", "service").await;
+    let answers = futures_util::future::join_all((0..10).map(|_| post(&shop, 7))).await;
+    assert!(answers.iter().all(|answer| answer.0 == 202 && *answer == answers[0]), "{answers:?}");
+    assert_eq!(post(&shop, 8).await.0, 422);
+    system.settle().await;
+    assert_eq!(receiver.texts("push"), ["Order 7 is on its way."]);
+    assert_eq!(receiver.texts("sms"), ["Your order 7 has left our warehouse."]);
+    assert_eq!((receiver.texts("mail").len(), system.inbox("all").await.len()), (1, 1));
+    assert_eq!(post(&system.operator_token, 8).await.0, 202, "each account has its own keys");
+    system.ok("PUT /templates/shipped", json!({ "sms": { "text": "{{ parcel }}" } })).await;
+    assert_eq!(post(&shop, 7).await, answers[0], "a repeat does not depend on the template");
+}
+
+#[tokio::test]
+async fn the_sixth_push_message_is_in_exactly_one_digest() {
+    let (mut system, receiver) = start(&[]).await;
+    // Further attempts must not count again.
+    receiver.log().behavior = Behavior::Status(429);
+    system.send("push", 3, 0..20).await;
+    system.wait_for(15, "digested").await;
+    receiver.log().behavior = Behavior::Works;
+    system.wait_for(5, "sent").await;
+    system.crash();
+    system.send("push", 3, 20..21).await;
+    system.wait_for(16, "digested").await;
+    end_digests(&system).await;
+    let (pushes, mails) = (receiver.texts("push"), receiver.texts("mail"));
+    assert_eq!((pushes.len(), mails.len()), (5, 1));
+    let all = pushes.concat() + &mails[0];
+    assert!((0..21).all(|n| all.matches(&format!("<{n}>")).count() == 1), "{all}");
+    system.send("push", 5, 21..22).await;
+    system.wait_for(7, "sent").await;
+}
+
+#[tokio::test]
+async fn digests_that_close_while_messages_join_lose_nothing() {
+    let (system, receiver) = start(&["--digest-after", "1ms", "--push-per-hour", "0"]).await;
+    system.send("push", 3, 0..250).await;
+    system.settle().await;
+    let all = receiver.texts("mail").concat();
+    assert!((0..250).all(|n| all.matches(&format!("<{n}>")).count() == 1), "{all}");
+}
+
+#[tokio::test]
+async fn a_digest_that_cannot_be_mailed_becomes_an_in_app_message() {
+    let (system, receiver) = start(&["--push-per-hour", "0"]).await;
+    // The first digest meets an unknown address, and the second one an opt-out.
+    receiver.log().behavior = Behavior::Status(422);
+    for (n, mode) in [(0, "now"), (1, "off")] {
+        system.send("push", 3, n..n + 1).await;
+        system.wait_for(n + 1, "digested").await;
+        system.prefer("*", "mail", mode).await;
+        end_digests(&system).await;
+        assert_eq!(system.inbox("all").await[n]["message"], format!("* <{n}>\n"));
+    }
+    assert_eq!(receiver.log().calls.len(), 1);
+}
+
+#[tokio::test]
+async fn a_digest_has_each_text_of_an_event_once() {
+    let (system, receiver) = start(&[]).await;
+    for channel in ["push", "mail", "app"] {
+        system.prefer("*", channel, "digest").await;
+    }
+    system.ok("POST /events", system.shipped(7)).await;
+    system.wait_for(3, "digested").await;
+    end_digests(&system).await;
+    let digest = receiver.texts("mail").concat();
+    assert!(digest.lines().count() == 2 && digest.contains("on its way to you"), "{digest}");
+}
+
+#[tokio::test]
+async fn preferences_choose_channel_and_frequency() {
+    let (system, receiver) = start(&[]).await;
+    system.prefer("*", "push", "digest").await;
+    system.prefer("*", "sms", "digest").await;
+    system.prefer("shipped", "sms", "now").await;
+    system.prefer("*", "mail", "off").await;
+    system.prefer("shipped", "mail", "now").await;
+    system.prefer("shipped", "app", "digest").await;
+    system.ok("POST /events", system.shipped(7)).await;
+    system.wait_for(2, "digested").await;
+    end_digests(&system).await;
+    assert_eq!((receiver.texts("sms").len(), receiver.texts("mail").len()), (1, 0));
+    // Without mail, the digest is an in-app message.
+    assert_eq!(
+        system.inbox("all").await[0]["message"],
+        "* Order shipped: Order 7 is on its way.\n"
+    );
+}
+
+#[tokio::test]
+async fn an_opt_out_stops_queued_messages() {
+    let (down, well) =
+        (Receiver::start(Behavior::Status(500)).await, Receiver::start(Behavior::Works).await);
+    let providers = [
+        down.provider("sms", ""),
+        well.provider("push", "rate_limit = '0/s'"),
+        well.provider("mail", ""),
+    ];
+    let system = System::start(&format!("{PATIENT}{}", providers.concat()), &[]).await;
+    // They wait for another attempt, for the rate limit, and in a digest.
+    system.send("sms", 5, 0..1).await;
+    system.send("push", 3, 0..6).await;
+    system.wait_for(1, "digested").await;
+    eventually("an attempt fails", async || !down.log().calls.is_empty()).await;
+    system.prefer("*", "sms", "off").await;
+    system.prefer("push", "push", "off").await;
+    end_digests(&system).await;
+    system.wait_for(7, "stopped").await;
+    assert!(well.log().calls.is_empty());
+}
+
+#[tokio::test]
+async fn quiet_hours_hold_all_but_urgent_and_in_app_messages() {
+    let (system, receiver) = start(&[]).await;
+    begin_quiet_hours(&system).await;
+    system.ok("POST /events", system.shipped(7)).await;
+    system.send("sms", 5, 0..1).await;
+    system.wait_for(3, "held").await;
+    system.wait_for(2, "sent").await;
+    assert_eq!(receiver.texts("sms"), ["<0>"]);
+    system.prefer("*", "mail", "off").await;
+    system.set("quiet", json!(null)).await;
+    system.wait_for(4, "sent").await;
+    system.wait_for(1, "stopped").await;
+}
+
+#[tokio::test]
+async fn quiet_hours_end_on_time_when_the_clocks_change() {
+    let Some(clock) = FakeClock::new("+0") else { return };
+    let set = |time: &str| {
+        let offset = time.parse::<Timestamp>().unwrap().duration_since(Timestamp::now());
+        clock.set(&format!("{:+}", offset.as_secs()));
+    };
+    let receiver = Receiver::start(Behavior::Works).await;
+    let start = |data: &Data, options: &[&str]| Some(vec![clock.start(PROGRAM, data, options)]);
+    let system =
+        System::start_with(Data::local(), &receiver.for_all_channels(), &[], start).await.unwrap();
+    system.set("quiet", json!({ "zone": "Europe/Berlin", "from": "22:00", "to": "07:00" })).await;
+    for (evening, early, morning) in [
+        ("2027-03-27T23:00+01", "2027-03-28T06:50+02", "2027-03-28T07:00+02"),
+        ("2027-10-30T23:00+02", "2027-10-31T06:50+01", "2027-10-31T07:00+01"),
+    ] {
+        for (held, time) in [(1, evening), (2, early)] {
+            set(time);
+            system.send("sms", 3, 0..1).await;
+            system.wait_for(held, "held").await;
+        }
+        set(morning);
+        system.settle().await;
+    }
+    assert_eq!(receiver.texts("sms").len(), 4);
+}
+
+#[tokio::test]
+async fn quiet_hours_that_are_removed_right_after_the_decision_hold_nothing() {
+    let receiver = Receiver::start(Behavior::Works).await;
+    let start = |data: &Data, options: &[&str]| Some(vec![Program::start(PROGRAM, data, options)]);
+    let system =
+        System::start_with(Data::local(), &receiver.for_all_channels(), &[], start).await.unwrap();
+    begin_quiet_hours(&system).await;
+    // The trigger stands for a request between the decision and its write, whose release finds nothing.
+    let race = "delete from jobs; create trigger race before update on deliveries \
+                when new.state = 'held' begin update people set zone = null; end";
+    sqlx::raw_sql(race).execute(&system.database().await).await.unwrap();
+    system.send("sms", 3, 0..1).await;
+    system.wait_for(1, "sent").await;
+}

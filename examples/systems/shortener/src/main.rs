@@ -1,0 +1,7 @@
+//! The command `shortener`.
+
+#![forbid(unsafe_code)]
+
+fn main() -> std::process::ExitCode {
+    common::main(shortener::start)
+}

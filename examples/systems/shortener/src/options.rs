@@ -1,0 +1,31 @@
+//! The command line.
+
+use clap::Parser;
+use url::Url;
+use voussoir::ratelimit::Limit;
+use voussoir::tower::Network;
+
+/// A URL shortener.
+#[derive(Clone, Debug, Parser)]
+#[command(name = "shortener", version)]
+pub struct Options {
+    /// Options of every system.
+    #[command(flatten)]
+    pub service: common::Options,
+    /// Start of short URLs, such as `https://sho.rt` [default: the address that the client used]
+    #[arg(long, value_name = "URL")]
+    pub public_url: Option<Url>,
+    /// How many links a client may create
+    #[arg(long, value_name = "LIMIT", default_value = "60/min burst 60")]
+    pub limit: Limit,
+    /// Proxies whose header X-Forwarded-For names the client, such as 10.0.0.0/8
+    #[arg(long, value_name = "NETWORK")]
+    pub trust: Vec<Network>,
+    /// Key for the team page and the API of Shlink, which are closed without one
+    #[arg(long, value_name = "KEY", env = "API_KEY", hide_env_values = true)]
+    #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    pub api_key: Option<String>,
+    /// Allow only clients with the key to create links and read statistics
+    #[arg(long, requires = "api_key")]
+    pub private: bool,
+}

@@ -1,0 +1,147 @@
+use std::collections::HashMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use serde_json::{Value, json};
+use sqlx::Connection;
+use testing::{Data, is_long, until};
+
+use crate::{client, code, example, open, start};
+
+/// Two nodes share a database. Both are killed again and again while clients create links.
+#[tokio::test(flavor = "multi_thread")]
+async fn kill_9_loses_no_acknowledged_link_and_repeats_no_code() {
+    let data = Data::new();
+    let mut nodes = [start(&data, &[]), start(&data, &[])];
+    let addresses = nodes.each_ref().map(|node| node.url("/shorten"));
+    let done = AtomicBool::new(false);
+    let clients = (0..16_usize).map(async |number| {
+        let (client, mut created) = (client(), Vec::new());
+        for link in 0.. {
+            if done.load(Ordering::Relaxed) {
+                break;
+            }
+            let target = format!("https://example.com/{number}/{link}");
+            let request = client.post(&addresses[number % 2]).json(&json!({ "url": target }));
+            match request.send().await {
+                Ok(response) if response.status() == 201 => {
+                    // A client that has read the status, but not the code, knows nothing.
+                    if let Ok(answer) = response.json::<Value>().await {
+                        created.push((answer["code"].as_str().unwrap().to_owned(), target));
+                    }
+                }
+                _ => tokio::time::sleep(Duration::from_millis(20)).await,
+            }
+        }
+        created
+    });
+    let kills = async {
+        for kill in 0..6 {
+            tokio::time::sleep(Duration::from_millis(700)).await;
+            nodes[kill % 2].kill();
+            nodes[kill % 2].restart();
+        }
+        done.store(true, Ordering::Relaxed);
+    };
+    let (created, ()) = tokio::join!(join_all(clients), kills);
+    let created: Vec<_> = created.into_iter().flatten().collect();
+    println!("{} links were created during 6 kills", created.len());
+    assert!(created.len() > 100, "only {} links", created.len());
+    let codes: HashMap<_, _> = created.iter().cloned().collect();
+    assert_eq!(codes.len(), created.len(), "a code was given twice");
+    for (code, target) in &codes {
+        assert_eq!(open(&nodes[0], code).await, (302, target.clone()));
+    }
+}
+
+/// Without Redis, a node notices after a minute.
+#[tokio::test]
+async fn all_nodes_notice_a_change_at_once() {
+    let data = Data::new();
+    if !data.options().contains(&"--redis".to_owned()) {
+        println!("not without Redis");
+        return;
+    }
+    let nodes = [(); 2].map(|()| start(&data, &["--api-key", "secret"]));
+    assert_eq!(open(&nodes[1], "sale").await.0, 404);
+    let alias = json!({ "url": "https://example.com/sale", "alias": "sale" });
+    code(&nodes[0], alias).await;
+    until("the other node finds the alias", async || open(&nodes[1], "sale").await.0 == 302).await;
+    let delete =
+        client().delete(nodes[1].url("/rest/v3/short-urls/sale")).header("x-api-key", "secret");
+    assert_eq!(delete.send().await.unwrap().status(), 204);
+    until("the first node has forgotten it", async || open(&nodes[0], "sale").await.0 == 404).await;
+}
+
+#[tokio::test]
+async fn an_alias_may_look_like_a_later_code() {
+    // The codes of a database depend on its secret, so learn the next ones from a copy of the file.
+    let data = Data::new();
+    if data.postgres().is_some() {
+        println!("only with SQLite");
+        return;
+    }
+    let first = start(&data, &[]);
+    code(&first, example("")).await;
+    first.stop();
+    let copy = Data::new();
+    for file in std::fs::read_dir(data.folder()).unwrap() {
+        let file = file.unwrap();
+        std::fs::copy(file.path(), copy.folder().join(file.file_name())).unwrap();
+    }
+    let next = code(&start(&copy, &[]), example("")).await;
+    let node = start(&data, &[]);
+    code(&node, json!({ "url": "https://example.com/alias", "alias": next })).await;
+    let other = code(&node, example("other")).await;
+    assert_ne!(other, next);
+    assert_eq!(open(&node, &next).await.1, "https://example.com/alias");
+    assert_eq!(open(&node, &other).await.1, "https://example.com/other");
+}
+
+#[tokio::test]
+async fn a_popular_link_works_without_the_database() {
+    let data = Data::new();
+    if data.postgres().is_some() || !is_long() {
+        println!("only with SQLite and VOUSSOIR_LONG, because it takes more than a minute");
+        return;
+    }
+    let node = start(&data, &[]);
+    let code = code(&node, example("")).await;
+    assert_eq!(open(&node, &code).await.0, 302);
+    lose_links(&data).await;
+    for _ in 0..140 {
+        assert_eq!(open(&node, &code).await.0, 302);
+        tokio::time::sleep(Duration::from_millis(500)).await;
+    }
+}
+
+/// Another node may have created the link since this one looked for it.
+#[tokio::test]
+async fn no_link_is_called_unknown_without_the_database() {
+    let data = Data::new();
+    if data.postgres().is_some() {
+        println!("only with SQLite");
+        return;
+    }
+    let node = start(&data, &[]);
+    assert_eq!(open(&node, "launch").await.0, 404);
+    lose_links(&data).await;
+    tokio::time::sleep(Duration::from_millis(1100)).await;
+    assert_eq!(open(&node, "launch").await.0, 503);
+}
+
+async fn lose_links(data: &Data) {
+    sqlx::any::install_default_drivers();
+    let file = format!("sqlite:{}", data.folder().join("shortener.db").display());
+    let mut database = sqlx::AnyConnection::connect(&file).await.unwrap();
+    sqlx::query("alter table urls rename to lost").execute(&mut database).await.unwrap();
+}
+
+#[cfg(feature = "redis")]
+#[tokio::test]
+async fn a_node_works_while_redis_is_down() {
+    let node = start(&Data::local(), &["--redis", "redis://127.0.0.1:1"]);
+    code(&node, json!({ "url": "https://example.com/", "alias": "sale" })).await;
+    assert_eq!(open(&node, "sale").await.0, 302);
+}

@@ -1,0 +1,83 @@
+use std::fs;
+
+use common::{Schema, Store};
+use serde_json::json;
+use testing::{Data, program, until};
+
+use crate::{PROGRAM, api, clicks, client, code, example, open, shorten, start};
+
+#[tokio::test]
+async fn after_a_stop_one_file_contains_all_links() {
+    let (data, copy) = (Data::local(), Data::local());
+    let node = start(&data, &[]);
+    let code = code(&node, example("")).await;
+    open(&node, &code).await;
+    // With another connection, SQLite does not complete the file on its own.
+    let _reader = database(&data, &[]).await;
+    node.stop();
+    fs::copy(data.folder().join("shortener.db"), copy.folder().join("shortener.db")).unwrap();
+    assert_eq!(clicks(&start(&copy, &[]), &code).await, 1);
+}
+
+#[tokio::test]
+async fn a_backup_of_a_running_node_can_be_restored() {
+    let (data, restored) = (Data::new(), Data::new());
+    let node = start(&data, &[]);
+    let code = code(&node, example("")).await;
+    fs::write(data.folder().join("key"), "other files").unwrap();
+    let backup = |data: &Data| data.back_up(PROGRAM, restored.folder());
+    fs::remove_dir(restored.folder()).unwrap();
+    assert!(!backup(&Data::local()), "an empty folder was backed up");
+    assert!(backup(&data));
+    assert!(!backup(&data), "a backup was overwritten");
+    let dump = restored.folder().join("postgres.sql");
+    if dump.exists() {
+        program("psql", &[&restored.store(""), "--file", dump.to_str().unwrap()]);
+    }
+    assert_eq!(open(&start(&restored, &[]), &code).await.0, 302);
+    assert_eq!(fs::read_to_string(restored.folder().join("key")).unwrap(), "other files");
+}
+
+/// The first version had no table of versions.
+#[tokio::test]
+async fn a_popular_link_of_the_first_version_is_migrated_and_deleted_in_portions() {
+    const ROWS: &str = "insert into urls values ('old', 'https://example.com/old', 1, null, 0);
+        insert into urls values ('ended', 'https://example.com/', 1, 2, 0);
+        with recursive n(id) as (select 1 union all select id + 1 from n where id < 5000)
+        insert into clicks select id, 'old', 2, '', '', '' from n;
+        insert into clicks_by_minute values ('old', 0, 5000)";
+    let data = Data::new();
+    let first = Schema::new("first", &[include_str!("../../src/schema/1.sql"), ROWS]);
+    let store = database(&data, &[first]).await;
+    store.execute(sqlx::query("drop table schemas")).await.unwrap();
+
+    let node = start(&data, &["--api-key", "secret"]);
+    let takeover = json!({ "url": "https://evil.test/", "alias": "ended" });
+    assert_eq!(shorten(&node, takeover).await.status(), 409);
+    assert_eq!(clicks(&node, "old").await, 5_000);
+    assert_eq!(open(&node, "old").await, (302, "https://example.com/old".to_owned()));
+    assert_eq!(api(&node, "DELETE", "short-urls/old", json!({})).await.0, 204);
+    let left = "select (select count(*) from clicks) + (select count(*) from clicks_by_minute)";
+    let left = async || sqlx::query_scalar::<_, i64>(left).fetch_one(store.pool()).await.unwrap();
+    until("all clicks are deleted", async || left().await == 0).await;
+}
+
+#[tokio::test]
+async fn the_log_warns_once_of_a_proxy_that_is_not_trusted() {
+    for (trusted, warnings) in [("10.0.0.1", 1), ("127.0.0.1", 0)] {
+        let data = Data::local();
+        let log = data.folder().join("log");
+        let command =
+            ["sh", "-c", "RUST_LOG=warn exec \"$@\" 2>\"$0\"", log.to_str().unwrap(), PROGRAM];
+        let node = testing::Program::start_command(&command, &data, &["--trust", trusted]);
+        for _ in 0..3 {
+            client().get(node.url("/")).header("x-forwarded-for", "10.1.1.1").send().await.unwrap();
+        }
+        node.stop();
+        assert_eq!(fs::read_to_string(log).unwrap().matches("--trust 127.0.0.1").count(), warnings);
+    }
+}
+
+async fn database(data: &Data, schemas: &[Schema]) -> Store {
+    Store::open(&data.store("shortener"), schemas).await.unwrap()
+}

@@ -1,0 +1,188 @@
+use std::time::{Duration, Instant};
+
+use reqwest::header::{CACHE_CONTROL, USER_AGENT};
+use serde_json::{Value, json};
+use testing::{Data, until};
+
+use crate::{clicks, client, code, example, open, shorten, start};
+
+#[tokio::test]
+async fn a_code_has_seven_characters_and_redirects() {
+    let node = start(&Data::new(), &[]);
+    let [first, second] = [code(&node, example("a")).await, code(&node, example("b")).await];
+    for code in [&first, &second] {
+        assert!(code.len() == 7 && code.bytes().all(|byte| byte.is_ascii_alphanumeric()), "{code}");
+    }
+    assert_ne!(first, second);
+    assert_eq!(open(&node, &first).await, (302, "https://example.com/a".to_owned()));
+    assert_eq!(open(&node, "unknown").await.0, 404);
+    node.stop();
+}
+
+#[tokio::test]
+async fn a_new_alias_works_at_once_and_only_once() {
+    let node = start(&Data::new(), &[]);
+    assert_eq!(open(&node, "sale").await.0, 404);
+    let link = json!({ "url": "https://example.com/sale", "alias": "sale" });
+    assert_eq!(code(&node, link.clone()).await, "sale");
+    assert_eq!(open(&node, "sale").await, (302, "https://example.com/sale".to_owned()));
+    let again = shorten(&node, link).await;
+    assert_eq!(again.status(), 409);
+    assert_eq!(again.json::<Value>().await.unwrap()["detail"], "This alias is taken.");
+}
+
+#[tokio::test]
+async fn an_expired_link_is_gone_and_its_code_is_free() {
+    let node = start(&Data::new(), &[]);
+    let url = "https://example.com/";
+    let start = Instant::now();
+    let code = code(&node, json!({ "url": url, "expires_in": 2, "permanent": true })).await;
+    let response = client().get(node.url(&format!("/{code}"))).send().await.unwrap();
+    if start.elapsed() < Duration::from_secs(1) {
+        assert_eq!(response.status(), 301);
+        // Browsers must not remember the redirect for longer than the link exists.
+        assert_eq!(response.headers()[CACHE_CONTROL], "private, max-age=1");
+    }
+    until("the link has expired", async || open(&node, &code).await.0 == 410).await;
+    assert!(start.elapsed() >= Duration::from_secs(2));
+    assert_eq!(shorten(&node, json!({ "url": url, "alias": code })).await.status(), 201);
+    assert_eq!(open(&node, &code).await.0, 302);
+}
+
+#[tokio::test]
+async fn parameters_are_passed_on() {
+    let node = start(&Data::new(), &[]);
+    let code = code(&node, example("?sign=a%20b&from=web#top")).await;
+    let target = open(&node, &format!("{code}/?from=mail&x=%0d%0a")).await.1;
+    assert_eq!(target, "https://example.com/?sign=a%20b&from=mail&x=%0d%0a#top");
+}
+
+#[tokio::test]
+async fn invalid_links_are_refused_with_a_reason() {
+    let node = start(&Data::new(), &[]);
+    for (link, reason) in [
+        (json!({ "url": "javascript:alert(1)" }), "expected http or https"),
+        (json!({ "url": "example.com" }), "Invalid URL"),
+        (json!({ "url": node.url("/abc") }), "itself a short URL"),
+        (
+            json!({ "url": node.url("/abc").replace("127.0.0.1", "localhost") }),
+            "itself a short URL",
+        ),
+        (json!({ "url": "https://bank.example@evil.example/" }), "user name"),
+        (json!({ "url": format!("https://example.com/{}", "a".repeat(9_000)) }), "at most 8000"),
+        (json!({ "url": "https://example.com", "alias": "a b" }), "Invalid alias"),
+        (json!({ "url": "https://example.com", "alias": "metrics" }), "path of this service"),
+        (json!({ "url": "https://example.com", "expires_in": 0 }), "expected a nonzero u32"),
+        (json!({ "url": "https://example.com", "ttl": 5 }), "unknown field `ttl`"),
+    ] {
+        let response = shorten(&node, link.clone()).await;
+        assert_eq!(response.status(), 400, "{link}");
+        assert_eq!(response.headers()["content-type"], "application/problem+json");
+        let detail = response.json::<Value>().await.unwrap()["detail"].to_string();
+        assert!(detail.contains(reason), "{link}: {detail}");
+    }
+}
+
+#[tokio::test]
+async fn visitors_of_a_missing_link_see_a_page() {
+    let node = start(&Data::new(), &[]);
+    let visit = client().get(node.url("/unknown")).header("accept", "text/html,*/*;q=0.8");
+    let response = visit.send().await.unwrap();
+    assert_eq!(response.status(), 404);
+    assert!(response.text().await.unwrap().contains("<h1>This link does not exist</h1>"));
+}
+
+#[tokio::test]
+async fn only_people_count_as_clicks() {
+    let node = start(&Data::new(), &[]);
+    let code = code(&node, example("")).await;
+    let url = node.url(&format!("/{code}"));
+    for agent in [
+        "Slackbot-LinkExpanding 1.0",
+        "WhatsApp/2.23",
+        "curl/8.5",
+        "Mozilla/5.0 (compatible; Googlebot/2.1)",
+    ] {
+        assert_eq!(
+            client().get(&url).header(USER_AGENT, agent).send().await.unwrap().status(),
+            302
+        );
+    }
+    assert_eq!(client().head(&url).send().await.unwrap().status(), 302);
+    client().get(&url).header("sec-purpose", "prefetch").send().await.unwrap();
+    for _ in 0..3 {
+        let visit = client().get(&url).header("referer", "https://news.example/today?id=1");
+        visit.header(USER_AGENT, "Mozilla/5.0 (CUBOT X30) Firefox/140.0").send().await.unwrap();
+    }
+    until("the clicks are stored", async || clicks(&node, &code).await >= 3).await;
+    let statistics = client().get(node.url(&format!("/{code}.json"))).send().await.unwrap();
+    let statistics = &statistics.json::<Value>().await.unwrap()["clicks"];
+    assert_eq!(statistics["total"], 3);
+    assert_eq!(statistics["hours"][23], 3);
+    assert_eq!(statistics["referrers"], json!([["news.example", 3]]));
+    assert_eq!(statistics["agents"], json!([["Firefox", 3]]));
+    assert_eq!(statistics["networks"], 1);
+}
+
+#[tokio::test]
+async fn a_stop_stores_the_last_clicks() {
+    let data = Data::new();
+    let node = start(&data, &[]);
+    let code = code(&node, example("")).await;
+    for _ in 0..20 {
+        open(&node, &code).await;
+    }
+    node.stop();
+    assert_eq!(clicks(&start(&data, &[]), &code).await, 20);
+}
+
+#[tokio::test]
+async fn a_client_cannot_create_links_without_end() {
+    let data = Data::new();
+    let path = env!("CARGO_BIN_EXE_shortener");
+    let node = testing::Program::start(path, &data, &["--limit", "3/h"]);
+    let mut refused = None;
+    for _ in 0..4 {
+        refused = Some(shorten(&node, example("")).await);
+    }
+    let refused = refused.unwrap();
+    assert_eq!(refused.status(), 429);
+    assert!(refused.headers().contains_key("retry-after"));
+}
+
+#[tokio::test]
+async fn a_new_link_does_not_inherit_clicks() {
+    let node = start(&Data::new(), &["--api-key", "secret"]);
+    let link = json!({ "url": "https://example.com/", "alias": "sale" });
+    code(&node, link.clone()).await;
+    // These clicks are not stored yet when the link is deleted.
+    for _ in 0..5 {
+        open(&node, "sale").await;
+    }
+    let delete = client().delete(node.url("/rest/v3/short-urls/sale"));
+    assert_eq!(delete.header("x-api-key", "secret").send().await.unwrap().status(), 204);
+    code(&node, link).await;
+    open(&node, "sale").await;
+    until("the new click is stored", async || clicks(&node, "sale").await > 0).await;
+    assert_eq!(clicks(&node, "sale").await, 1);
+}
+
+#[tokio::test]
+async fn short_urls_can_share_a_domain_with_a_site() {
+    let node = start(&Data::new(), &["--public-url", "https://example.com/s/"]);
+    let response = shorten(&node, example("page")).await;
+    assert_eq!(response.status(), 201);
+    let short = response.json::<Value>().await.unwrap()["short_url"].clone();
+    assert!(short.as_str().unwrap().starts_with("https://example.com/s/"), "{short}");
+    assert_eq!(shorten(&node, json!({ "url": short })).await.status(), 400);
+}
+
+#[tokio::test]
+async fn pages_of_other_sites_cannot_create_links() {
+    let node = start(&Data::new(), &[]);
+    for (site, status) in [("cross-site", 403), ("same-origin", 201)] {
+        let request = client().post(node.url("/shorten")).header("sec-fetch-site", site);
+        let response = request.body(example("").to_string()).send().await.unwrap();
+        assert_eq!(response.status(), status);
+    }
+}

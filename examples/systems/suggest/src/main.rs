@@ -1,0 +1,7 @@
+//! The command `suggest`.
+
+#![forbid(unsafe_code)]
+
+fn main() -> std::process::ExitCode {
+    common::main(suggest::start)
+}

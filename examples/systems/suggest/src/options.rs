@@ -1,0 +1,39 @@
+//! The command line.
+
+use std::path::PathBuf;
+
+use clap::Parser;
+use http::HeaderValue;
+use url::Url;
+use voussoir::tower::Network;
+
+/// Search suggestions.
+#[derive(Clone, Debug, Parser)]
+#[command(name = "suggest", version)]
+pub struct Options {
+    /// Options of every system.
+    #[command(flatten)]
+    pub service: common::Options,
+    /// Phrases to start with, as lines of a phrase, a tab, and its popularity [default: a small list]
+    #[arg(long, value_name = "FILE")]
+    pub words: Option<PathBuf>,
+    /// How many people must search for a phrase before it is suggested
+    #[arg(long, value_name = "NUMBER", default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
+    pub min_people: u32,
+    /// Website that may use the suggestions, such as `https://shop.example`. Can be repeated
+    #[arg(long, value_name = "URL", value_parser = origin)]
+    pub origin: Vec<HeaderValue>,
+    /// Proxies whose header X-Forwarded-For names the client, such as 10.0.0.0/8
+    #[arg(long, value_name = "NETWORK")]
+    pub trust: Vec<Network>,
+    /// Secret for commands and hashes, the same for all nodes [default: the file `key` in the data folder]
+    #[arg(long, value_name = "KEY", env = "API_KEY", hide_env_values = true)]
+    pub api_key: Option<String>,
+}
+
+/// Returns the origin of a URL as browsers write it.
+fn origin(url: &str) -> Result<HeaderValue, &'static str> {
+    let origin = Url::parse(url).ok().map(|url| url.origin()).filter(url::Origin::is_tuple);
+    let origin = origin.and_then(|origin| origin.ascii_serialization().parse().ok());
+    origin.ok_or("expected a URL such as https://shop.example")
+}

@@ -1,0 +1,84 @@
+use reqwest::Client;
+use serde_json::{Value, json};
+use testing::Data;
+
+use crate::{command, people_search, start, suggest};
+
+#[tokio::test]
+async fn typing_errors_and_the_order_of_words_do_not_matter() {
+    let node = start(&Data::new(), &[]);
+    for typed in ["s", "SYST", "sytsem", "zystem", "design syst", " systém des"] {
+        let suggestions = suggest(&node, typed).await;
+        assert_eq!(suggestions[0], "system design", "{typed}: {suggestions:?}");
+    }
+    node.stop();
+}
+
+#[tokio::test]
+async fn own_searches_come_earlier() {
+    let node = start(&Data::new(), &[]);
+    assert_eq!(suggest(&node, "sym").await[..2], ["symbol", "symphony"]);
+    let query = json!({ "q": "sym", "recent": ["tea", "Symphony"] });
+    let request = Client::new().post(node.url("/complete")).json(&query);
+    let answer: Value = request.send().await.unwrap().json().await.unwrap();
+    assert_eq!(answer["suggestions"][0], json!({ "text": "symphony", "spans": [[0, 3]] }));
+    assert_eq!(answer["suggestions"][1]["text"], "symbol");
+}
+
+#[tokio::test]
+async fn new_searches_move_a_phrase_up_at_once() {
+    let node = start(&Data::new(), &["--min-people", "2"]);
+    people_search(&node, 0..1, "quokka news").await;
+    assert_eq!(suggest(&node, "quokka").await, Vec::<String>::new());
+    people_search(&node, 0..4, "quokka photos").await;
+    people_search(&node, 0..9, "Quokka  News").await;
+    assert_eq!(suggest(&node, "quokka").await, ["quokka news", "quokka photos"]);
+    people_search(&node, 10..30, "quokka photos").await;
+    assert_eq!(suggest(&node, "quokka").await, ["quokka photos", "quokka news"]);
+}
+
+#[tokio::test]
+async fn invisible_characters_do_not_make_another_phrase() {
+    let node = start(&Data::new(), &["--min-people", "2"]);
+    people_search(&node, 0..1, "quokka photos").await;
+    people_search(&node, 1..2, "quokka \0 photos").await;
+    assert_eq!(suggest(&node, "quokka").await, ["quokka photos"]);
+}
+
+#[tokio::test]
+async fn any_text_can_be_searched() {
+    let node = start(&Data::new(), &["--min-people", "1"]);
+    for text in [
+        "",
+        " ",
+        "a\0b\u{7f}",
+        "'; drop table searches; --",
+        "%_\\",
+        "🦀 crab",
+        &"long ".repeat(999),
+    ] {
+        people_search(&node, 0..1, text).await;
+        suggest(&node, text).await;
+    }
+    assert_eq!(suggest(&node, "🦀").await, ["🦀 crab"]);
+}
+
+#[tokio::test]
+async fn typing_errors_are_corrected_in_every_word() {
+    let node = start(&Data::new(), &["--min-people", "1"]);
+    for phrase in ["weather amsterdam", "weather in rome", "cheap carpets İstanbul"] {
+        people_search(&node, 0..1, phrase).await;
+    }
+    // First as new phrases, then from the index.
+    for _ in 0..2 {
+        for (typed, expected) in [
+            ("weather in amstredam", "weather amsterdam"),
+            ("chaep carptes istnabul", "cheap carpets istanbul"),
+            ("istambul carpts", "cheap carpets istanbul"),
+            ("desing", "system design"),
+        ] {
+            assert_eq!(suggest(&node, typed).await.first().map(String::as_str), Some(expected));
+        }
+        assert_eq!(command(&node, "/rebuild", "").await, 200);
+    }
+}

@@ -1,0 +1,33 @@
+use std::process::Command;
+
+use testing::{Data, client};
+
+use crate::{KEY, PROGRAM, start};
+
+#[tokio::test]
+async fn a_browser_completes_as_you_type() {
+    let node = start(&Data::new(), &[]);
+    client("suggest.mjs", &[&node.url("/")]);
+}
+
+#[tokio::test]
+async fn the_description_and_the_answers_follow_opensearch() {
+    let node = start(&Data::new(), &[]);
+    client("opensearch.mjs", &[&node.url("/")]);
+}
+
+#[test]
+fn two_lines_add_suggestions_to_a_shop_and_an_operator_moderates_them() {
+    let node = start(&Data::new(), &["--origin", "http://Shop.test/", "--min-people", "2"]);
+    client("suggest-site.mjs", &[&node.url(""), KEY]);
+}
+
+#[test]
+fn an_operator_learns_which_feature_is_missing() {
+    let (data, mut command) = (Data::local(), Command::new(PROGRAM));
+    command.args(data.options()).args(["--store", "postgres://127.0.0.1:1/none"]);
+    let output = command.output().unwrap();
+    let error = String::from_utf8(output.stderr).unwrap();
+    assert!(!output.status.success());
+    assert_eq!(error.contains("feature"), cfg!(not(feature = "postgres")), "{error}");
+}

@@ -1,0 +1,160 @@
+use std::fs;
+
+use reqwest::Client;
+use serde_json::json;
+use testing::{Data, FakeClock, status, until};
+
+use crate::{
+    KEY, OPTIONS, PROGRAM, command, files_contain, people_search, search, searches, start, suggest,
+};
+
+#[tokio::test]
+async fn only_what_five_people_asked_for_is_suggested() {
+    let node = start(&Data::new(), &[]);
+    for _ in 0..3 {
+        people_search(&node, 0..4, "quokka").await;
+    }
+    assert_eq!(suggest(&node, "quokka").await, Vec::<String>::new());
+    assert_eq!(command(&node, "/rebuild", "").await, 200);
+    assert_eq!(suggest(&node, "quokka").await, Vec::<String>::new());
+    people_search(&node, 4..5, "quokka").await;
+    assert_eq!(suggest(&node, "quokka").await, ["quokka"]);
+}
+
+#[tokio::test]
+async fn rare_searches_and_people_are_stored_only_as_hashes() {
+    let data = Data::new();
+    let node = start(&data, &[]);
+    people_search(&node, 0..4, "my password is quokka").await;
+    people_search(&node, 0..5, "quokka photos").await;
+    let contains = |text| files_contain(&data, text);
+    assert!(contains("quokka photos"));
+    assert!(!contains("password"));
+    assert!(!contains("10.0.0."));
+    assert!(!contains("cookie0"));
+}
+
+#[tokio::test]
+async fn a_person_counts_once_an_hour() {
+    let node = start(&Data::new(), &[]);
+    people_search(&node, 0..12, "quokka news").await;
+    people_search(&node, 0..5, "quokka photos").await;
+    for _ in 0..20 {
+        people_search(&node, 0..1, "quokka photos").await;
+    }
+    assert_eq!(suggest(&node, "quokka").await, ["quokka news", "quokka photos"]);
+    assert_eq!(command(&node, "/rebuild", "").await, 200);
+    assert_eq!(suggest(&node, "quokka").await, ["quokka news", "quokka photos"]);
+}
+
+#[tokio::test]
+async fn a_suggestion_does_not_stay_popular_because_it_is_suggested() {
+    let node = start(&Data::new(), &[]);
+    people_search(&node, 0..5, "quokka photos").await;
+    for person in 100..150 {
+        let picked = json!({ "q": "quokka photos", "picked": true });
+        assert_eq!(status(search(&Client::new(), &node.url("/search"), person, picked)).await, 204);
+    }
+    people_search(&node, 0..20, "quokka news").await;
+    assert_eq!(suggest(&node, "quokka").await, ["quokka news", "quokka photos"]);
+    assert_eq!(command(&node, "/rebuild", "").await, 200);
+    assert_eq!(suggest(&node, "quokka").await, ["quokka news", "quokka photos"]);
+}
+
+#[tokio::test]
+async fn neither_many_addresses_nor_many_cookies_make_many_people() {
+    let Some(clock) = FakeClock::new("+0") else { return };
+    let node = clock.start(PROGRAM, &Data::new(), &OPTIONS);
+    let (client, url) = (Client::new(), node.url("/search"));
+    for day in 0..6 {
+        clock.set(&format!("+{day}d"));
+        for (address, body) in [
+            (day, json!({ "q": "quokka phone", "person": "same" })),
+            (day, json!({ "q": "quokka without cookies", "person": "" })),
+            (0, json!({ "q": "quokka private windows", "person": day.to_string() })),
+            (day, json!({ "q": "quokka people" })),
+        ] {
+            assert_eq!(status(search(&client, &url, address, body)).await, 204);
+        }
+    }
+    assert_eq!(suggest(&node, "quokka").await, ["quokka people"]);
+}
+
+#[tokio::test]
+async fn addresses_and_long_numbers_are_never_published() {
+    let node = start(&Data::new(), &["--min-people", "1"]);
+    for text in
+        ["555 010", "٥٥٥-٠١٠", "jane@corp", "jane＠example.com", "jane @ example.com", "12345"]
+    {
+        people_search(&node, 0..1, &format!("quokka {text}")).await;
+    }
+    assert_eq!(suggest(&node, "quokka").await, ["quokka 12345"]);
+}
+
+#[tokio::test]
+async fn robots_prefetches_and_other_pages_do_not_count() {
+    let data = Data::new();
+    let node = start(&data, &["--min-people", "1"]);
+    let (client, url) = (Client::new(), node.url("/search?q=quokka"));
+    let from = |site| client.get(&url).header("sec-fetch-site", site);
+    for request in [
+        client.get(&url),
+        from("cross-site"),
+        from("none").header("sec-purpose", "prefetch"),
+        from("none").header("user-agent", "Googlebot/2.1"),
+        client.head(&url).header("sec-fetch-site", "none"),
+    ] {
+        assert_eq!(status(request).await, 200);
+    }
+    assert_eq!(searches(&data).await, 0);
+    let counts = async || status(from("none")).await == 200 && searches(&data).await == 1;
+    until("a search from the address bar counts", counts).await;
+}
+
+#[tokio::test]
+async fn a_blocked_phrase_disappears_at_once() {
+    let data = Data::new();
+    let mut node = start(&data, &[]);
+    assert_eq!(suggest(&node, "system des").await[0], "system design");
+    let stranger = Client::new().post(node.url("/block")).body("system design");
+    assert_eq!(stranger.bearer_auth(KEY.to_uppercase()).send().await.unwrap().status(), 403);
+    assert_eq!(suggest(&node, "system des").await[0], "system design");
+    assert_eq!(command(&node, "/block", "System Design").await, 200);
+    for typed in ["system des", "sytsem", "design"] {
+        assert!(!suggest(&node, typed).await.contains(&"system design".to_owned()), "{typed}");
+    }
+    node.kill();
+    node.restart();
+    assert!(!suggest(&node, "system des").await.contains(&"system design".to_owned()));
+    assert_eq!(command(&node, "/unblock", "system design").await, 200);
+    assert_eq!(suggest(&node, "system des").await[0], "system design");
+}
+
+#[tokio::test]
+async fn all_nodes_follow_searches_and_blocks() {
+    let data = Data::new();
+    let nodes = [(); 2].map(|()| start(&data, &[]));
+    people_search(&nodes[1], 0..2, "quokka").await;
+    people_search(&nodes[0], 2..5, "quokka").await;
+    assert_eq!(suggest(&nodes[0], "quokka").await, ["quokka"]);
+    until("the other node has the phrase", async || {
+        suggest(&nodes[1], "quokka").await == ["quokka"]
+    })
+    .await;
+    assert_eq!(command(&nodes[1], "/block", "quokka").await, 200);
+    until("the first node blocks the phrase", async || {
+        suggest(&nodes[0], "quokka").await.is_empty()
+    })
+    .await;
+}
+
+#[cfg(unix)]
+#[tokio::test]
+async fn only_the_operator_can_read_the_key() {
+    use std::os::unix::fs::PermissionsExt;
+
+    let data = Data::new();
+    let _node = testing::Program::start(env!("CARGO_BIN_EXE_suggest"), &data, &[]);
+    let mode = fs::metadata(data.folder().join("key")).unwrap().permissions().mode();
+    assert_eq!(mode & 0o077, 0, "{mode:o}");
+}

@@ -1,0 +1,7 @@
+//! The command `video`.
+
+#![forbid(unsafe_code)]
+
+fn main() -> std::process::ExitCode {
+    common::main(video::start)
+}

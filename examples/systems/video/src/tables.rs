@@ -1,0 +1,14 @@
+//! All statements.
+
+pub(crate) mod comments;
+pub(crate) mod likes;
+mod parts;
+pub(crate) mod queues;
+pub(crate) mod steps;
+pub(crate) mod subscriptions;
+mod turns;
+pub(crate) mod uploads;
+pub(crate) mod videos;
+
+pub(crate) const SCHEMA: common::Schema =
+    common::Schema::new("video", &[include_str!("schema.sql"), turns::TABLE]);

@@ -1,0 +1,47 @@
+//! The limit of ffmpeg's memory.
+
+use std::fs;
+
+use testing::eventually;
+
+use crate::support::{Person, new_data, start_nodes};
+use crate::tools::{TINY, Tools, clip};
+
+#[tokio::test]
+async fn a_tiny_file_cannot_take_more_memory_than_the_limit() {
+    // Silence for a gap of half an hour takes more than 600 MB.
+    let gap = "-f lavfi -i sine=duration=1 -af asetpts=PTS+floor(2*T)*1800/TB -c:a flac";
+    let Some(gap) = clip(&format!("{TINY} {gap} a.mkv")) else { return };
+    let large = clip("-f lavfi -i color=size=3840x2160:rate=1 -frames 1 -c:v mjpeg a.avi").unwrap();
+    let (node, _worker) = start_nodes(&new_data(), &["--memory-limit", "600MB"]);
+    let ada = Person::new(&node, "ada").await;
+    for file in [gap, large] {
+        let video = ada.until(&ada.upload("Bomb", &file).await, "failed").await;
+        assert_eq!(video["error"], "The file needs more memory than the limit of 600 MB.");
+    }
+}
+
+#[tokio::test]
+async fn ffprobe_has_the_same_limit_of_memory() {
+    let Some(tools) = Tools::with_ffmpeg("") else { return };
+    tools.wrap("ffprobe", "ulimit -d >$here/limit");
+    let node = tools.start(&new_data(), &["--memory-limit", "1024MB"]);
+    let ada = Person::new(&node, "ada").await;
+    ada.until(&ada.upload("Letter", b"Dear Ada").await, "failed").await;
+    assert_eq!(fs::read_to_string(tools.path("limit")).unwrap(), "1000000\n");
+}
+
+#[tokio::test]
+async fn many_cores_get_no_more_threads_which_would_need_more_memory() {
+    let endless_on_64_cores = r#"set -- -cpucount 64 -re -stream_loop -1 "$@""#;
+    let Some(tools) = Tools::with_ffmpeg(endless_on_64_cores) else { return };
+    let file = clip(&format!("{TINY} -f lavfi -i sine=duration=3 a.mp4")).unwrap();
+    let node = tools.start(&new_data(), &[]);
+    let ada = Person::new(&node, "ada").await;
+    let id = ada.upload("Small", &file).await;
+    let percent = async || ada.video(&id).await["steps"][2]["percent"].as_u64();
+    eventually("the encoders run", async || percent().await > Some(0)).await;
+    let threads = fs::read_dir(format!("/proc/{}/task", tools.last_ffmpeg().unwrap()));
+    let threads = threads.unwrap().count();
+    assert!(threads < 64, "{threads} threads");
+}

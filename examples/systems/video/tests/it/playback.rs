@@ -1,0 +1,157 @@
+//! The cache, and the limits of viewers.
+
+use std::time::{Duration, Instant};
+
+use futures_util::future::join_all;
+use gateway::{Config, Gateway};
+use testing::{Data, Program, eventually, status};
+use tokio::io::AsyncReadExt;
+
+use crate::support::{
+    NO_WORKER, Person, SAMPLE, download, http, new_data, object_reads, objects, send_raw, start,
+    text, until_nothing_is_left_over,
+};
+use crate::tools::tiny_clip;
+
+/// Adds the file `large.mp4` to the sample, and returns its content.
+async fn add_large_file(data: &Data, size: usize) -> Vec<u8> {
+    let content: Vec<_> = (0..=250).collect::<Vec<u8>>().repeat(size / 251);
+    let name = format!("{}/large.mp4", &SAMPLE[1..]);
+    objects(data).await.put(&name, content.clone().into()).await.unwrap();
+    content
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_thousand_readers_of_a_segment_cause_one_read() {
+    let node = start(&new_data(), &["--workers", "0", "--trust", "127.0.0.1", "--bandwidth", "0"]);
+    let (client, url) = (http(), node.url(&format!("{SAMPLE}/1-3.m4s")));
+    // In two waves, because a process often has only 1,024 files.
+    for wave in 0..2 {
+        let readers = (0..500).map(async |reader| {
+            let address = format!("10.{wave}.{}.{}", reader / 256, reader % 256);
+            let response = client.get(&url).header("x-forwarded-for", address).send().await;
+            assert!(
+                response.unwrap().bytes().await.unwrap()
+                    == include_bytes!("../../sample/clip/1-3.m4s")[..]
+            );
+        });
+        join_all(readers).await;
+    }
+    assert_eq!(object_reads(&node).await, 1);
+}
+
+/// Returns how many reads the start of a video causes.
+async fn reads_for_start(node: &Program, files: &str) -> u64 {
+    let before = object_reads(node).await;
+    for file in ["master.m3u8", "media_0.m3u8", "0-0.m4s", "0-1.m4s"] {
+        download(node, &format!("{files}{file}")).await;
+    }
+    object_reads(node).await - before
+}
+
+#[tokio::test]
+async fn new_and_popular_videos_are_pushed_and_others_pulled() {
+    let (Some(file), data) = (tiny_clip(), new_data()) else { return };
+    let (worker, edge) = (start(&data, &[]), start(&data, &NO_WORKER));
+    let ada = Person::new(&worker, "ada").await;
+    let video = ada.publish("New", &file).await;
+    until_nothing_is_left_over(&data, &video).await;
+    assert_eq!(reads_for_start(&worker, text(&video["files"])).await, 0);
+    assert_eq!(reads_for_start(&edge, text(&video["files"])).await, 4);
+
+    assert_eq!(status(ada.request("PUT /videos/sample/like")).await, 204);
+    // Two manifests, and three files each for two versions and the sound.
+    eventually("the edge has loaded the sample", async || object_reads(&edge).await == 4 + 11)
+        .await;
+    assert_eq!(reads_for_start(&edge, &format!("{SAMPLE}/")).await, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn edges_behind_the_gateway_share_the_segments() {
+    let data = new_data();
+    let edges = [start(&data, &NO_WORKER), start(&data, &NO_WORKER)];
+    let upstreams = edges.iter().enumerate();
+    let upstreams = upstreams
+        .map(|(id, edge)| format!("[[upstream]]\nid = \"e{id}\"\nurl = \"{}\"\n", edge.url("")));
+    let config = "listen = \"127.0.0.1:0\"\nconsole.listen = \"127.0.0.1:0\"\n\
+                  limit.rate = \"1000/s\"\nbalance.hash = \"path\"\n";
+    let config =
+        Config::parse("gateway.toml", &(config.to_owned() + &upstreams.collect::<String>()));
+    let gateway = Gateway::start(config.unwrap()).await.unwrap();
+    // Asks three times for each of 20 segments.
+    for at in (0..20).flat_map(|at| [at; 3]) {
+        let url = format!("http://{}{SAMPLE}/{}-{}.m4s", gateway.address(), at / 5, at % 5);
+        assert_eq!(status(http().get(url)).await, 200);
+    }
+    let reads = [object_reads(&edges[0]).await, object_reads(&edges[1]).await];
+    assert!(reads[0] + reads[1] == 20 && !reads.contains(&0), "{reads:?}");
+}
+
+#[tokio::test]
+async fn ranges_cross_the_blocks_of_the_cache() {
+    let data = new_data();
+    let node = start(&data, &["--workers", "0", "--bandwidth", "0"]);
+    let (content, path) = (add_large_file(&data, 5 << 20).await, format!("{SAMPLE}/large.mp4"));
+    let end = content.len();
+    for (range, bytes) in [
+        ("0-0", 0..1),
+        ("2097151-2097152", 2_097_151..2_097_153),
+        ("2097152-", 2_097_152..end),
+        ("-5", end - 5..end),
+        ("0-99999999999", 0..end),
+    ] {
+        let request = http().get(node.url(&path)).header("range", format!("bytes={range}"));
+        assert!(request.send().await.unwrap().bytes().await.unwrap() == content[bytes], "{range}");
+    }
+    let beyond = http().get(node.url(&path)).header("range", format!("bytes={}-", u64::MAX));
+    assert_eq!(status(beyond).await, 416);
+    assert_eq!(object_reads(&node).await, 3);
+}
+
+#[tokio::test]
+async fn the_downloads_of_a_viewer_share_one_bandwidth() {
+    let data = new_data();
+    let node = start(&data, &["--workers", "0", "--bandwidth", "1000"]);
+    add_large_file(&data, 31_500).await;
+    // Each round needs at least a second. A choice above the limit of the node does not raise it.
+    for (prefix, downloads) in [("", 4), ("/kbit/10000", 4), ("/kbit/300", 2)] {
+        let (path, start) = (format!("{prefix}{SAMPLE}/large.mp4"), Instant::now());
+        join_all((0..downloads).map(|_| download(&node, &path))).await;
+        assert!(start.elapsed() > Duration::from_millis(900), "{prefix}");
+    }
+    assert_eq!(status(http().get(node.url(&format!("/kbit/7{SAMPLE}/0-1.m4s")))).await, 422);
+    assert_eq!(status(http().get(node.url(&format!("{SAMPLE}/0-1.m4s%2Fa.jpg")))).await, 404);
+}
+
+#[tokio::test]
+async fn a_viewer_who_never_reads_delays_no_other_and_takes_little_memory() {
+    let data = new_data();
+    let node = start(&data, &["--workers", "0", "--trust", "127.0.0.1"]);
+    add_large_file(&data, 20 << 20).await;
+    let (before, mut stalled) = (node.peak_memory(), Vec::new());
+    let request = format!("GET {SAMPLE}/large.mp4 HTTP/1.1\r\nhost: localhost\r\n\r\n");
+    for _ in 0..64 {
+        stalled.push(send_raw(&node, &request).await);
+        stalled.last_mut().unwrap().read_u8().await.unwrap();
+    }
+    let segment = || http().get(node.url(&format!("{SAMPLE}/0-1.m4s")));
+    let other = segment().header("x-forwarded-for", "10.0.0.1");
+    assert_eq!(tokio::join!(status(segment()), status(other)), (429, 200));
+    assert!(node.peak_memory() - before < 100 << 20);
+}
+
+#[tokio::test]
+async fn a_deleted_video_leaves_all_nodes_and_does_not_come_back() {
+    let data = new_data();
+    let (mut first, second) = (start(&data, &NO_WORKER), start(&data, &NO_WORKER));
+    let segment = |node: &Program| status(http().get(node.url(&format!("{SAMPLE}/0-1.m4s"))));
+    assert_eq!((segment(&first).await, segment(&second).await), (200, 200));
+    let ada = Person::new(&first, "ada").await;
+    assert_eq!(status(ada.request("DELETE /videos/sample")).await, 204);
+    assert_eq!(segment(&first).await, 404);
+    eventually("the other node refuses", async || segment(&second).await == 404).await;
+    until_nothing_is_left_over(&data, &serde_json::json!({ "id": "sample" })).await;
+    first.kill();
+    first.restart();
+    assert_eq!(segment(&first).await, 404);
+}

@@ -1,0 +1,121 @@
+//! The rules of tus, and the limits of uploads.
+
+use futures_util::future::join_all;
+use testing::{Data, eventually, ok, status};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+use crate::support::{NO_WORKER, Person, http, names_below, new_data, objects, send_raw, start};
+
+/// Joins the objects of an upload.
+pub(crate) async fn original(data: &Data, id: &str) -> Vec<u8> {
+    let mut names = names_below(data, &format!("uploads/{id}")).await;
+    names.sort_by_key(|name| name.split(['/', '-']).nth(2).unwrap().parse::<u64>().unwrap());
+    let (objects, mut original) = (objects(data).await, Vec::new());
+    for name in names {
+        // A request that has lost a race deletes its object.
+        original.extend_from_slice(&objects.get(&name).await.unwrap_or_default());
+    }
+    original
+}
+
+#[tokio::test]
+async fn another_node_continues_after_the_last_byte_of_a_broken_connection() {
+    let data = new_data();
+    let (first, second) = (start(&data, &NO_WORKER), start(&data, &NO_WORKER));
+    let ada = Person::new(&first, "ada").await;
+    let (file, sent): (Vec<_>, _) =
+        ((0..9_usize << 20).map(|at| (at % 251) as u8).collect(), 8_500_000);
+    let id = ada.create("Large", file.len()).await;
+    let head = ada.patch_head(&id, &format!("content-length: {}", file.len()));
+    send_raw(&first, &head).await.write_all(&file[..sent]).await.unwrap();
+
+    let ada = ada.at(&second);
+    eventually("the bytes are stored", async || ada.offset(&id).await == sent).await;
+    assert_eq!(status(ada.patch(&id, sent, &file[sent..])).await, 204);
+    assert_eq!(ada.video(&id).await["state"], "waiting");
+    assert!(original(&data, &id).await == file);
+}
+
+#[tokio::test]
+async fn only_one_of_several_requests_at_one_offset_counts() {
+    let data = new_data();
+    let node = start(&data, &NO_WORKER);
+    let ada = Person::new(&node, "ada").await;
+    let id = ada.create("Race", 100).await;
+    let bodies = [&b"a"[..], b"bb", b"ccc", b"dddd"];
+    let statuses = join_all(bodies.map(|body| status(ada.patch(&id, 0, body)))).await;
+    let length = ada.offset(&id).await;
+    assert_eq!(statuses, bodies.map(|body| if body.len() == length { 204 } else { 409 }));
+    assert_eq!(original(&data, &id).await, bodies[length - 1]);
+}
+
+#[tokio::test]
+async fn invalid_requests_name_their_field_and_change_nothing() {
+    let node = start(&new_data(), &["--workers", "0", "--quota", "1MB"]);
+    let ada = Person::new(&node, "ada").await;
+    let id = ada.create("Cat", 10).await;
+    let create = |length| ada.request("POST /uploads").header("upload-length", length);
+    let patch = format!("PATCH /uploads/{id}");
+    for (request, expected, field) in [
+        (http().post(node.url("/uploads")), 412, "Tus-Resumable"),
+        (create("0"), 422, "Upload-Length"),
+        (create("-1"), 422, "Upload-Length"),
+        (create("99999999999999999999"), 422, "Upload-Length"),
+        (create("9223372036854775807"), 413, "1000000 bytes"),
+        (create("1").header("upload-metadata", "title ???"), 422, "Upload-Metadata"),
+        (create("1").header("upload-metadata", "a".repeat(4097)), 422, "4096"),
+        (ada.creation(&"a".repeat(256), 1), 422, "255"),
+        (ada.creation("a\0b", 1), 422, "title"),
+        (ada.request(&patch).header("upload-offset", 0).body("a"), 415, "Content-Type"),
+        (ada.patch(&id, 3, b"a"), 409, "Upload-Offset"),
+        (ada.patch(&id, 0, &[0; 11]), 413, "Upload-Length"),
+        (ada.patch("%00", 0, b"a"), 400, "id"),
+    ] {
+        let response = request.send().await.unwrap();
+        let (status, text) = (response.status(), response.text().await.unwrap());
+        assert!(status == expected && text.contains(field), "{status} {text}, expected {field}");
+    }
+    let chunks = "a\r\n0123456789\r\n1\r\n!\r\n0\r\n\r\n";
+    let request = ada.patch_head(&id, "transfer-encoding: chunked") + chunks;
+    let mut line = [0; 12];
+    send_raw(&node, &request).await.read_exact(&mut line).await.unwrap();
+    assert_eq!(&line, b"HTTP/1.1 413");
+    assert_eq!(ada.offset(&id).await, 0);
+    let unfinished = ok(ada.request("GET /unfinished")).await;
+    assert_eq!(unfinished.as_array().unwrap().len(), 1);
+}
+
+#[tokio::test]
+async fn simultaneous_uploads_cannot_pass_the_quota_and_a_deletion_frees_it() {
+    let node = start(&new_data(), &["--workers", "0", "--quota", "1MB"]);
+    let ada = Person::new(&node, "ada").await;
+    let id = ada.create("First", 400_000).await;
+    let mut statuses = join_all((0..8).map(|_| status(ada.creation("More", 400_000)))).await;
+    statuses.sort_unstable();
+    assert_eq!(statuses, [201, 413, 413, 413, 413, 413, 413, 413]);
+    assert_eq!(status(ada.request(&format!("DELETE /uploads/{id}"))).await, 204);
+    assert_eq!(status(ada.creation("Again", 400_000)).await, 201);
+}
+
+#[tokio::test]
+async fn a_person_has_at_most_20_unfinished_videos() {
+    let node = start(&new_data(), &NO_WORKER);
+    let ada = Person::new(&node, "ada").await;
+    for _ in 0..20 {
+        ada.create("One", 1).await;
+    }
+    assert_eq!(status(ada.creation("More", 1)).await, 409);
+    Person::new(&node, "bob").await.create("Other", 1).await;
+}
+
+#[tokio::test]
+async fn uploads_that_never_finish_do_not_stop_other_people() {
+    let node = start(&new_data(), &NO_WORKER);
+    let (ada, bob) = (Person::new(&node, "ada").await, Person::new(&node, "bob").await);
+    let (id, mut stalled) = (ada.create("Endless", 100).await, Vec::new());
+    for _ in 0..70 {
+        stalled.push(send_raw(&node, &(ada.patch_head(&id, "content-length: 100") + "a")).await);
+    }
+    eventually("Ada has to wait", async || status(ada.patch(&id, 0, b"")).await == 429).await;
+    bob.upload("Other", b"content").await;
+}
