@@ -1,11 +1,16 @@
 //! One handle that tells the time and waits. Code that read one clock and waited with another one
 //! would spin as soon as a test controls only one of them.
 
+mod instant;
 pub(crate) mod manual;
-pub(crate) mod system;
+#[cfg_attr(target_os = "linux", path = "clock/linux.rs")]
+#[cfg_attr(not(target_os = "linux"), path = "clock/portable.rs")]
+mod os;
+mod system;
 
 use std::fmt;
 use std::future::pending;
+use std::mem::discriminant;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,23 +43,54 @@ use manual::ManualClock;
 /// | async retries and other delays that take no real time | [`ManualClock::auto_advance`] |
 /// | the time and the timer of another runtime | [`Clock::new`] |
 ///
+/// # Precision
+///
+/// Reading the exact time takes longer than the rest of a rate limit check. So on Linux, limiters, caches, breakers, and
+/// balancers with [`Clock::system`] read the kernel's coarse clock (`CLOCK_MONOTONIC_COARSE`) where a few milliseconds
+/// do not matter. It advances once per tick of the kernel, usually every 4 ms. They allow for a *lag* of eight ticks,
+/// usually 32 ms, after which the kernel has replaced a core that failed to advance it.
+///
+/// | The coarse clock can | It never |
+/// |---|---|
+/// | make a token a few milliseconds early, and `retry_after` as much too long | lets a key exceed its limit in the long run |
+/// | make a cache entry expire early, by up to the lag | serves an entry that has expired |
+/// | round the latency that a breaker sees to a tick | rejects a caller who has waited for `retry_after` |
+///
+/// Timeouts, ids, leaky buckets, and the window algorithms always use the exact time, so their guarantees are exact. So
+/// does everything with another clock, on another operating system, or in a build with tokio's feature `test-util`.
+/// Cargo turns that feature on for benchmarks too if it is among your dev-dependencies, which makes them slower than
+/// your service.
+///
 /// # Limits
 ///
 /// On Linux, [`Clock::system`] stands still while the machine is suspended. If something must
 /// expire on a laptop that sleeps, use [`Clock::wall`].
 ///
+/// On Linux, [`Clock::system`] does not call the C library, so `faketime` does not move it. It does move [`Clock::wall`].
+///
 /// In browsers (`wasm32-unknown-unknown`), the standard library panics when it reads the time. Pass the
 /// browser's time and timer to [`Clock::new`].
-#[derive(Clone, Default)]
+#[derive(Clone)]
 pub struct Clock(Source);
 
-#[derive(Clone, Default)]
+#[derive(Clone)]
 enum Source {
-    #[default]
-    System,
+    Os,
+    /// Replaces `Os` if tests can pause the time.
+    #[cfg(feature = "tokio")]
+    Tokio,
     Wall,
     Manual(ManualClock),
     Custom(Arc<Custom>),
+    Ticking(Arc<Ticking>),
+}
+
+/// Another clock with a simulated coarse reading.
+struct Ticking {
+    exact: Clock,
+    /// In nanoseconds, at least 1.
+    tick: u64,
+    lag: Duration,
 }
 
 struct Custom {
@@ -67,13 +103,32 @@ pub(crate) type BoxedSleep = Pin<Box<dyn Future<Output = ()> + Send>>;
 impl Clock {
     /// Returns the monotonic clock of the operating system. This is the default.
     ///
-    /// Its times mean nothing outside this process. With the feature `tokio`, it is the clock of the
-    /// current runtime, so it follows the paused time of tests.
+    /// Its times mean nothing outside this process. With the feature `tokio`, it follows the paused time of
+    /// tests. See also [Precision](Self#precision).
     ///
     /// Without this feature, or outside a tokio runtime, it waits with `futures-timer`. That crate
     /// works with every runtime, and starts one thread at the first wait of the process.
     pub const fn system() -> Self {
-        Self(Source::System)
+        #[cfg(feature = "tokio")]
+        if system::TOKIO_CAN_PAUSE {
+            return Self(Source::Tokio);
+        }
+        Self(Source::Os)
+    }
+
+    /// Returns what [`system`](Self::system) returns in a build without tokio's `test-util`, for tests and benchmarks.
+    #[doc(hidden)]
+    pub const fn unpausable() -> Self {
+        Self(Source::Os)
+    }
+
+    /// Returns this clock with a [`recent`](Self::recent) time that is rounded down to a multiple of `tick`, for tests.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_tick(self, tick: Duration, lag: Duration) -> Self {
+        let lag = lag.max(tick);
+        let tick = Nanos::from_duration(tick).as_nanos().max(1);
+        Self(Source::Ticking(Arc::new(Ticking { exact: self, tick, lag })))
     }
 
     /// Returns the clock that shows the time of day, counted from 1970-01-01 00:00 UTC.
@@ -115,10 +170,29 @@ impl Clock {
     #[inline]
     pub fn now(&self) -> Nanos {
         match &self.0 {
-            Source::System => system::now(),
+            Source::Os => os::now(),
             Source::Wall => system::time_of_day(),
-            Source::Manual(clock) => clock.now(),
-            Source::Custom(clock) => (clock.now)(),
+            _ => self.simulated_now(),
+        }
+    }
+
+    /// Returns a time that is at most [`lag`](Self::lag) before [`now`](Self::now), and much faster to read.
+    ///
+    /// It can be earlier than a time that `now` has returned before. Whoever refuses something that ends within `lag`
+    /// of this time must decide again with `now`.
+    #[doc(hidden)]
+    #[inline]
+    pub fn recent(&self) -> Nanos {
+        if matches!(self.0, Source::Os) { os::recent() } else { self.simulated_recent() }
+    }
+
+    /// Returns how old [`recent`](Self::recent) can be. If it is not zero, the clock never goes back.
+    #[doc(hidden)]
+    pub fn lag(&self) -> Duration {
+        match &self.0 {
+            Source::Os => os::lag(),
+            Source::Ticking(clock) => clock.lag,
+            _ => Duration::ZERO,
         }
     }
 
@@ -131,11 +205,11 @@ impl Clock {
     /// With the feature `tokio`, [`Clock::system`] panics inside a runtime that was built without
     /// `enable_time`, as all timers of tokio do. `#[tokio::main]` and `#[tokio::test]` enable it.
     pub async fn sleep(&self, time: Duration) {
-        match &self.0 {
-            Source::System => system::sleep(time).await,
+        match self.exact_source() {
             Source::Wall => system::sleep_without_runtime(time).await,
             Source::Manual(clock) => clock.sleep(time).await,
             Source::Custom(clock) => (clock.sleep)(time).await,
+            _ => system::sleep(time).await,
         }
     }
 
@@ -155,9 +229,7 @@ impl Clock {
             return pending().await;
         }
         #[cfg(feature = "tokio")]
-        if matches!(self.0, Source::System)
-            && let Some(timer) = system::tokio_timer(end)
-        {
+        if let Some(timer) = self.tokio_timer(end) {
             return timer.await;
         }
         self.timer(end.saturating_duration_since(self.now())).await;
@@ -166,7 +238,7 @@ impl Clock {
     /// Returns the nanoseconds from this clock's time to the time of day. A manual clock is its own time of day.
     #[doc(hidden)]
     pub fn offset_to_time_of_day(&self) -> i64 {
-        if matches!(self.0, Source::Wall | Source::Manual(_)) {
+        if matches!(self.exact_source(), Source::Wall | Source::Manual(_)) {
             return 0;
         }
         let now = self.now().as_nanos();
@@ -174,7 +246,50 @@ impl Clock {
     }
 
     pub(crate) fn as_manual(&self) -> Option<&ManualClock> {
-        if let Source::Manual(clock) = &self.0 { Some(clock) } else { None }
+        if let Source::Manual(clock) = self.exact_source() { Some(clock) } else { None }
+    }
+
+    #[cfg(feature = "tokio")]
+    fn tokio_timer(&self, end: Nanos) -> Option<tokio::time::Sleep> {
+        let moment = match self.exact_source() {
+            Source::Os => os::moment(),
+            Source::Tokio => instant::moment(),
+            _ => return None,
+        };
+        system::tokio_timer(moment, end)
+    }
+
+    /// Not inlined, so that the code of callers only contains the clocks of a service.
+    #[inline(never)]
+    fn simulated_now(&self) -> Nanos {
+        match &self.0 {
+            Source::Os | Source::Wall => self.now(),
+            #[cfg(feature = "tokio")]
+            Source::Tokio => system::time_of_tokio(),
+            Source::Manual(clock) => clock.now(),
+            Source::Custom(clock) => (clock.now)(),
+            Source::Ticking(clock) => clock.exact.now(),
+        }
+    }
+
+    #[inline(never)]
+    fn simulated_recent(&self) -> Nanos {
+        let now = self.now().as_nanos();
+        let tick = if let Source::Ticking(clock) = &self.0 { clock.tick } else { 1 };
+        Nanos::from_nanos(now - now % tick)
+    }
+
+    fn exact_source(&self) -> &Source {
+        match &self.0 {
+            Source::Ticking(clock) => clock.exact.exact_source(),
+            source => source,
+        }
+    }
+}
+
+impl Default for Clock {
+    fn default() -> Self {
+        Self::system()
     }
 }
 
@@ -182,10 +297,10 @@ impl Clock {
 impl PartialEq for Clock {
     fn eq(&self, other: &Self) -> bool {
         match (&self.0, &other.0) {
-            (Source::System, Source::System) | (Source::Wall, Source::Wall) => true,
             (Source::Manual(one), Source::Manual(other)) => one.is_clone_of(other),
             (Source::Custom(one), Source::Custom(other)) => Arc::ptr_eq(one, other),
-            _ => false,
+            (Source::Ticking(one), Source::Ticking(other)) => Arc::ptr_eq(one, other),
+            (one, other) => discriminant(one) == discriminant(other),
         }
     }
 }
@@ -199,10 +314,13 @@ impl From<&ManualClock> for Clock {
 impl fmt::Debug for Clock {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.0 {
-            Source::System => f.write_str("Clock::system()"),
+            Source::Os => f.write_str("Clock::system()"),
+            #[cfg(feature = "tokio")]
+            Source::Tokio => f.write_str("Clock::system()"),
             Source::Wall => f.write_str("Clock::wall()"),
             Source::Manual(clock) => clock.fmt(f),
             Source::Custom(_) => f.write_str("Clock::new(..)"),
+            Source::Ticking(clock) => write!(f, "{:?}.with_tick(..)", clock.exact),
         }
     }
 }

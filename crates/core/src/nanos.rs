@@ -68,6 +68,7 @@ impl Nanos {
     /// assert_eq!(Nanos::from_system_time(time).to_system_time(), time);
     /// assert_eq!(Nanos::from_system_time(UNIX_EPOCH - Duration::from_secs(1)), Nanos::ZERO);
     /// ```
+    #[inline]
     pub fn from_system_time(time: SystemTime) -> Self {
         Self::from_duration(time.duration_since(UNIX_EPOCH).unwrap_or_default())
     }

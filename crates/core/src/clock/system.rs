@@ -1,48 +1,47 @@
-//! The time of the operating system, and the timers that wait for it.
+//! The time of day, the time of tokio, and the timers that wait for real time.
 
-use std::sync::LazyLock;
-use std::time::Duration;
-use std::time::{Instant, SystemTime, UNIX_EPOCH};
+#[cfg(feature = "tokio")]
+use std::time::Instant;
+use std::time::{Duration, SystemTime};
 
+use super::instant::YEAR;
 use crate::Nanos;
-
-const YEAR: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
 /// Timers panic if their end does not fit into an `Instant`. tokio also uses 30 years for "never".
 const LONGEST_SLEEP: Duration = YEAR.saturating_mul(30);
 
-/// Some platforms have no `Instant` before the start of the machine, so the origin is not stored.
-static FIRST_READING: LazyLock<Instant> = LazyLock::new(Instant::now);
-
-#[inline]
-pub(crate) fn now() -> Nanos {
-    #[cfg(feature = "tokio")]
-    let now = tokio::time::Instant::now().into_std();
-    #[cfg(not(feature = "tokio"))]
-    let now = Instant::now();
-    since_origin(now)
-}
-
-/// Converts an `Instant` to the time since the origin, which lies a year before the first reading.
+/// Whether tokio is built with its feature `test-util`, so that tests can pause its time.
 ///
-/// A test can pause tokio's time before the first reading of the process. With a later origin, its clock
-/// would show 0 until it has caught up.
-#[inline]
-fn since_origin(instant: Instant) -> Nanos {
-    let first = Nanos::from_duration(YEAR);
-    match instant.checked_duration_since(*FIRST_READING) {
-        Some(later) => first.saturating_add(later),
-        None => first.saturating_sub(FIRST_READING.saturating_duration_since(instant)),
+/// A crate cannot ask for the features of another one. But only with that feature does the import contain a function
+/// `pause`, which hides ours.
+#[cfg(feature = "tokio")]
+#[allow(dead_code, unused_imports, clippy::wildcard_imports)]
+pub(super) const TOKIO_CAN_PAUSE: bool = {
+    const fn returns_nothing<R>(_: fn() -> R) -> bool {
+        size_of::<R>() == 0
     }
+    fn pause() -> u8 {
+        0
+    }
+    {
+        use tokio::time::*;
+        returns_nothing(pause)
+    }
+};
+
+/// Returns the time of the current runtime, which stands still while it is paused.
+#[cfg(feature = "tokio")]
+pub(super) fn time_of_tokio() -> Nanos {
+    super::instant::since_origin(tokio::time::Instant::now().into_std())
 }
 
 /// Returns the time since 1970, or 0 if the machine's clock shows an earlier time.
 #[inline]
-pub(crate) fn time_of_day() -> Nanos {
-    Nanos::from_duration(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default())
+pub(super) fn time_of_day() -> Nanos {
+    Nanos::from_system_time(SystemTime::now())
 }
 
-pub(crate) async fn sleep(time: Duration) {
+pub(super) async fn sleep(time: Duration) {
     // Any crate in a build can turn the feature on, and tokio's timer panics outside a runtime.
     #[cfg(feature = "tokio")]
     if tokio::runtime::Handle::try_current().is_ok() {
@@ -51,27 +50,18 @@ pub(crate) async fn sleep(time: Duration) {
     sleep_without_runtime(time).await;
 }
 
-/// Creates a timer without reading the clock. Returns `None` outside a runtime, and if `end` is very early or late.
+/// Creates a timer without reading the clock, from one `moment` as a time of that clock and as an `Instant`.
+///
+/// Returns `None` outside a runtime, and if `end` is very early or late.
 #[cfg(feature = "tokio")]
-pub(crate) fn tokio_timer(end: Nanos) -> Option<tokio::time::Sleep> {
+pub(super) fn tokio_timer(moment: (Nanos, Instant), end: Nanos) -> Option<tokio::time::Sleep> {
     tokio::runtime::Handle::try_current().ok()?;
-    let since_first = end.as_duration().checked_sub(YEAR).filter(|&time| time <= LONGEST_SLEEP)?;
-    Some(tokio::time::sleep_until((*FIRST_READING + since_first).into()))
+
+    let (time, instant) = moment;
+    let later = Duration::from_nanos(end.as_nanos().checked_sub(time.as_nanos())?);
+    (later <= LONGEST_SLEEP).then(|| tokio::time::sleep_until((instant + later).into()))
 }
 
-pub(crate) async fn sleep_without_runtime(time: Duration) {
+pub(super) async fn sleep_without_runtime(time: Duration) {
     futures_timer::Delay::new(time.min(LONGEST_SLEEP)).await;
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    #[cfg(unix)]
-    fn time_also_passes_before_the_first_reading() {
-        let (now, day) = (Instant::now(), YEAR / 365);
-        let yesterday = since_origin(now.checked_sub(day).unwrap());
-        assert_eq!(since_origin(now).saturating_duration_since(yesterday), day);
-    }
 }

@@ -1,0 +1,17 @@
+//! The monotonic clock of operating systems that have no coarse reading: [`Instant`].
+
+use std::time::{Duration, Instant};
+
+pub(super) use self::now as recent;
+#[cfg(feature = "tokio")]
+pub(super) use super::instant::moment;
+use crate::Nanos;
+
+#[inline]
+pub(super) fn now() -> Nanos {
+    super::instant::since_origin(Instant::now())
+}
+
+pub(super) fn lag() -> Duration {
+    Duration::ZERO
+}
