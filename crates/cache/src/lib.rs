@@ -117,6 +117,7 @@ mod shared_load;
 mod stats;
 mod steady_time;
 mod wakers;
+mod weak;
 pub mod write_behind;
 
 pub use builder::CacheBuilder;
@@ -126,3 +127,4 @@ pub use event::{CacheEvent, RemovalCause};
 pub use policy::EvictionPolicy;
 pub use stats::CacheStats;
 pub use voussoir_core::{Clock, ConfigError, ManualClock};
+pub use weak::WeakCache;

@@ -73,6 +73,9 @@ struct Shared {
 
 type Observer = voussoir_core::internal::Observer<dyn Fn(&RedisError) + Send + Sync>;
 
+/// The longest pause between two attempts of a connection that recovers eagerly.
+pub(crate) const EAGER_PAUSE: Duration = Duration::from_millis(40);
+
 const DEFAULT_TIMEOUT: Duration = Duration::from_millis(50);
 const DEFAULT_QUEUE_TIMEOUT: Duration = Duration::from_secs(2);
 const LEASE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -159,6 +162,12 @@ impl Redis {
     /// Returns a connection for locks and workers, which have more time than a request.
     pub(crate) fn for_leases(&self) -> Self {
         Self { timeout: self.timeout.max(LEASE_TIMEOUT), ..self.clone() }
+    }
+
+    /// Makes this connection and its clones find the end of an outage within about 100 ms, with more attempts.
+    #[cfg(feature = "cache")]
+    pub(crate) fn recover_eagerly(&self) {
+        self.shared.deployment.make_eager();
     }
 
     /// Counts a decision that a limiter has made by its `WhenDown`.

@@ -1,4 +1,4 @@
-//! Rate limits, locks, and unique ids that many processes share through Redis.
+//! Rate limits, locks, unique ids, and cache invalidation that many processes share through Redis.
 //!
 //! ```no_run
 //! # mod voussoir { pub use voussoir_ratelimit as ratelimit; pub use voussoir_redis as redis; }
@@ -34,6 +34,7 @@
 //! | a scheduled job that runs on one machine | [`SharedLock::with_min_hold`] |
 //! | a `POST` that runs once, whichever server gets its repeats | [`SharedIdempotencyTable`] |
 //! | Snowflake ids without configured worker numbers | [`LeasedSnowflake`] |
+//! | a changed row that leaves the in-process caches of all servers | [`CacheInvalidator`], with the feature `cache` |
 //!
 //! # Limits
 //!
@@ -78,7 +79,7 @@
 //! This user can use all types of the crate, and no keys of other programs:
 //!
 //! ```text
-//! ACL SETUSER app on >secret ~limit:* ~lock:* ~workers:* ~idempotency:* +@read +@write +@scripting +@connection -@dangerous +time +info +cluster|slots
+//! ACL SETUSER app on >secret ~limit:* ~lock:* ~workers:* ~idempotency:* ~invalidation:* +@read +@write +@scripting +@connection -@dangerous +time +info +cluster|slots
 //! ```
 //!
 //! [`Redis::connect`] names the permissions that are missing. Only [`LeasedSnowflake`] needs `+info`, and only a cluster
@@ -102,7 +103,8 @@
 //! | This process gets more requests than it can check | They wait in a [fair queue](Redis#overload), and are denied after 2 s. |
 //!
 //! What is lost or evicted is as if it had never happened: a client gets its tokens again, a lock or a scheduled job is
-//! free for a second holder, and the repeat of a request runs again. Only ids stay unique. The pages of the other types
+//! free for a second holder, and the repeat of a request runs again. Only ids stay unique, and caches
+//! are cleared. The pages of the other types
 //! list their failures, too.
 //!
 //! # Metrics and logs
@@ -126,17 +128,22 @@
 //!
 //! * **Limits with a queue** delay requests, but callers in different processes do not wait in line.
 //! * **Passwords that rotate**, such as the tokens of AWS IAM or Microsoft Entra ID.
+//! * **Cached values in Redis.** Each node loads its own, and only their removals are shared.
 //! * **Other databases.** Implement [`RateLimit`](voussoir_ratelimit::RateLimit) for yours.
 
+#![cfg_attr(not(feature = "cache"), doc = "\n[`CacheInvalidator`]: crate")]
 // As a module of `voussoir`, this page would have a dead link "All Items".
 #![doc = "\n<style>#all-types { display: none }</style>"]
 #![forbid(unsafe_code)]
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 mod connection;
+mod counter;
 mod denials;
 mod error;
 mod idempotency;
+#[cfg(feature = "cache")]
+mod invalidation;
 mod lease;
 mod limiter;
 mod lock;
@@ -147,6 +154,8 @@ mod workers;
 pub use connection::{Redis, RedisStats};
 pub use error::{RedisError, WorkerError};
 pub use idempotency::SharedIdempotencyTable;
+#[cfg(feature = "cache")]
+pub use invalidation::{CacheInvalidator, CacheInvalidatorBuilder, InvalidatorStats};
 pub use limiter::{SharedLimiter, WhenDown, builder::SharedLimiterBuilder};
 pub use lock::SharedLock;
 pub use snowflake::LeasedSnowflake;

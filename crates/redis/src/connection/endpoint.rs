@@ -4,11 +4,11 @@ use std::collections::HashMap;
 use std::io;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::{Either, select, select_ok};
+use parking_lot::Mutex;
 use redis::aio::{AsyncStream, MultiplexedConnection};
 use redis::{AsyncConnectionConfig, ConnectionAddr, ErrorKind, RedisConnectionInfo, Value};
 use socket2::{SockRef, Socket, TcpKeepalive};
@@ -55,21 +55,32 @@ pub(super) enum Cause {
     Setup,
 }
 
+/// How far an attempt to connect has come.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Stage {
+    Resolving,
+    /// It waits for the server, and has caused it hardly any work.
+    Connecting,
+    /// It has begun a TLS handshake.
+    Handshaking,
+    /// The server has done its part of the TLS handshake.
+    Answered,
+}
+
 type Stream = Pin<Box<dyn AsyncStream + Send>>;
 
 impl Endpoint {
-    /// Sets `has_answered` when the server has done its part of a TLS handshake.
-    pub(super) async fn connect(self, has_answered: Arc<AtomicBool>) -> Result<Link, ConnectError> {
+    /// Connects, and keeps `stage` up to date.
+    pub(super) async fn connect(self, stage: Arc<Mutex<Stage>>) -> Result<Link, ConnectError> {
         let limit = self.deployment.connect_timeout() + OVERTIME;
-        let result = timeout(limit, self.open_link(&has_answered)).await;
+        let result = timeout(limit, self.open_link(&stage)).await;
 
         let result = result.unwrap_or_else(|_| Err(ConnectError::silence(limit)));
         result.map_err(|error| error.at(&self.address))
     }
 
-    async fn open_link(&self, has_answered: &AtomicBool) -> Result<Link, ConnectError> {
-        let (stream, socket) = self.open_stream().await?;
-        has_answered.store(self.deployment.tls.is_some(), Ordering::Relaxed);
+    async fn open_link(&self, stage: &Mutex<Stage>) -> Result<Link, ConnectError> {
+        let (stream, socket) = self.open_stream(stage).await?;
 
         let config = AsyncConnectionConfig::new()
             .set_response_timeout(None)
@@ -91,7 +102,7 @@ impl Endpoint {
     }
 
     /// Returns a stream, and a second handle of its socket.
-    async fn open_stream(&self) -> Result<(Stream, Socket), ConnectError> {
+    async fn open_stream(&self, stage: &Mutex<Stage>) -> Result<(Stream, Socket), ConnectError> {
         #[cfg(unix)]
         if let ConnectionAddr::Unix(path) = &self.address {
             let stream = tokio::net::UnixStream::connect(path).await?;
@@ -107,6 +118,7 @@ impl Endpoint {
         if attempts.is_empty() {
             return Err(ConnectError::new(Cause::Refusal, "the name has no address"));
         }
+        *stage.lock() = Stage::Connecting;
         let (stream, _) = select_ok(attempts).await?;
 
         stream.set_nodelay(true)?;
@@ -115,7 +127,12 @@ impl Endpoint {
         socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE))?;
 
         let stream: Stream = match &self.deployment.tls {
-            Some(tls) => Box::pin(tls.connect(host, stream).await?),
+            Some(tls) => {
+                *stage.lock() = Stage::Handshaking;
+                let stream = tls.connect(host, stream).await?;
+                *stage.lock() = Stage::Answered;
+                Box::pin(stream)
+            }
             None => Box::pin(stream),
         };
         Ok((stream, socket))

@@ -1,12 +1,12 @@
 //! What an operator sees of the connection: its statistics, its metrics, and two lines in the log for each outage.
 
 use std::collections::HashSet;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use crate::counter::Counter;
 use crate::error::RedisError;
 
 const TARGET: &str = "voussoir::redis";
@@ -53,7 +53,7 @@ struct Down {
 
 impl Health {
     pub(super) fn new(servers: String) -> Self {
-        let counter = |name, help| Counter::new(name, help, &servers);
+        let counter = |name, help| Counter::new(name, help, ("servers", &servers));
         let health = Self {
             down: Mutex::default(),
             changes: Notify::new(),
@@ -97,7 +97,7 @@ impl Health {
         drop(down);
 
         if is_new {
-            self.outages.increment(&self.servers);
+            self.outages.add(1);
             self.export_availability();
             self.changes.notify_one();
             tracing::warn!(target: TARGET, servers = self.servers, reason, "Redis is unavailable");
@@ -127,18 +127,18 @@ impl Health {
     }
 
     pub(super) fn count_fallback(&self) {
-        self.fallback_decisions.increment(&self.servers);
+        self.fallback_decisions.add(1);
     }
 
     pub(super) fn count_error(&self, error: &RedisError) {
         match error {
-            RedisError::Overloaded { .. } => self.overloaded_calls.increment(&self.servers),
-            _ => self.failed_calls.increment(&self.servers),
+            RedisError::Overloaded { .. } => self.overloaded_calls.add(1),
+            _ => self.failed_calls.add(1),
         }
     }
 
     pub(super) fn count_connection(&self) {
-        self.connections.increment(&self.servers);
+        self.connections.add(1);
     }
 
     #[cfg_attr(not(feature = "metrics"), expect(clippy::unused_self))]
@@ -149,39 +149,5 @@ impl Health {
             metrics::gauge!("redis_available", "servers" => self.servers.clone())
                 .set(u8::from(self.is_available()));
         }
-    }
-}
-
-/// A counter of [`RedisStats`] that also counts in the recorder of `metrics`.
-struct Counter {
-    #[cfg(feature = "metrics")]
-    name: &'static str,
-    count: AtomicU64,
-}
-
-#[cfg_attr(not(feature = "metrics"), expect(unused_variables))]
-impl Counter {
-    fn new(name: &'static str, help: &'static str, servers: &str) -> Self {
-        #[cfg(feature = "metrics")]
-        {
-            metrics::describe_counter!(name, help);
-            // A series that starts at 0 shows its first increase.
-            metrics::counter!(name, "servers" => servers.to_owned()).increment(0);
-        }
-        Self {
-            #[cfg(feature = "metrics")]
-            name,
-            count: AtomicU64::new(0),
-        }
-    }
-
-    fn increment(&self, servers: &str) {
-        self.count.fetch_add(1, Ordering::Relaxed);
-        #[cfg(feature = "metrics")]
-        metrics::counter!(self.name, "servers" => servers.to_owned()).increment(1);
-    }
-
-    fn get(&self) -> u64 {
-        self.count.load(Ordering::Relaxed)
     }
 }

@@ -10,7 +10,7 @@ end
 
 -- The commands that the scripts call with a key, and how many arguments follow the key.
 local commands = {
-  DEL = 0, EXISTS = 0, GET = 0, HGET = 1, HSET = 2, PERSIST = 0, PEXPIRE = 1, PTTL = 0, SET = 1,
+  DEL = 0, EXISTS = 0, GET = 0, HDEL = 1, HGET = 1, HSET = 2, PERSIST = 0, PEXPIRE = 1, PTTL = 0, SET = 1,
   ZADD = 2, ZCOUNT = 2, ZPOPMAX = 0, ZRANGE = 2, ZREM = 1, ZREMRANGEBYSCORE = 2,
 }
 local missing = {}
@@ -24,7 +24,7 @@ need('+time', can('TIME'))
 
 -- A refusal does not say whether the command or the key is the reason, so each is tried with all of the others.
 local usable_prefixes = {}
-local prefixes = { 'limit:', 'lock:', 'workers:', 'idempotency:' }
+local prefixes = { 'limit:', 'lock:', 'workers:', 'idempotency:', 'invalidation:' }
 for command, count in pairs(commands) do
   local is_allowed = false
   for _, prefix in ipairs(prefixes) do

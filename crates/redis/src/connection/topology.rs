@@ -23,6 +23,7 @@ use crate::error::RedisError;
 
 /// How often to ask for the primaries during an outage, and at most.
 const SHORTEST_INTERVAL: Duration = Duration::from_millis(250);
+const EAGER_INTERVAL: Duration = Duration::from_millis(80);
 
 /// A call follows this many redirections immediately. After that, the nodes disagree, and it pauses between them.
 const QUICK_REDIRECTIONS: u32 = 3;
@@ -289,7 +290,9 @@ impl Discovery {
 
     /// Waits for `interval`, or less if there is an outage or a redirection.
     pub(super) async fn pause(&self, interval: Duration) {
-        sleep(SHORTEST_INTERVAL).await;
+        let is_eager = self.primaries.deployment.is_eager() && !self.is_available();
+        sleep(if is_eager { EAGER_INTERVAL } else { SHORTEST_INTERVAL }).await;
+
         if self.is_available() {
             let change = self.primaries.health.changes.notified();
             let _ = tokio::time::timeout(interval.saturating_sub(SHORTEST_INTERVAL), change).await;

@@ -6,6 +6,8 @@ mod custom;
 mod deployment;
 mod faults;
 mod idempotency;
+#[cfg(feature = "cache")]
+mod invalidation;
 mod limits;
 mod lock;
 mod matrix;

@@ -8,11 +8,13 @@
 //!
 //! Add a type in `clients`, and a fault in `faults`. Run the matrix with
 //! `cargo test -p voussoir-redis --all-features --test it -- --ignored --test-threads 1 --nocapture`.
-//! `VOUSSOIR_FAULT=restart` plays only the faults with this text in their names. `VOUSSOIR_LONG=1` makes rare traffic
-//! rarer, and `VOUSSOIR_VALKEY=1` uses Valkey.
+//! `VOUSSOIR_FAULT=restart` plays only the faults with this text in their names, and `VOUSSOIR_KIND=lock` only such
+//! types. `VOUSSOIR_LONG=1` makes rare traffic rarer, and `VOUSSOIR_VALKEY=1` uses Valkey.
 
 pub(crate) mod clients;
 mod faults;
+#[cfg(feature = "cache")]
+mod processes;
 mod stalls;
 
 use std::sync::{Arc, Mutex};
@@ -154,9 +156,10 @@ impl Scene {
 
     async fn play_on(self, mut site: Site) -> Vec<Verdict> {
         let url = site.url.clone();
+        let filter = std::env::var("VOUSSOIR_KIND").unwrap_or_default();
         let mut cells = Vec::new();
         for &traffic in self.traffic {
-            for kind in KINDS {
+            for kind in KINDS.iter().filter(|kind| kind.name.contains(&filter)) {
                 // One handshake at a time, so that a busy machine finishes each of them.
                 cells.push(Cell::start(kind, traffic, crate::try_connect(&url).await.unwrap()));
             }

@@ -27,6 +27,9 @@ enum Fault {
 }
 
 impl Proxy {
+    /// The target whose connections never get an answer.
+    pub(crate) const NOWHERE: u16 = 0;
+
     /// Forwards to the port `target`, and delays each reply by `latency`.
     pub(crate) async fn start(target: u16, latency: Duration) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -77,6 +80,10 @@ async fn forward(
     latency: Duration,
     fault: watch::Receiver<Fault>,
 ) -> std::io::Result<()> {
+    if port == Proxy::NOWHERE {
+        return tokio::io::copy(&mut client, &mut tokio::io::sink()).await.map(drop);
+    }
+
     let mut server = TcpStream::connect(("127.0.0.1", port)).await?;
     client.set_nodelay(true)?;
     server.set_nodelay(true)?;

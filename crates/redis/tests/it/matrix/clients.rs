@@ -1,5 +1,8 @@
 //! The types that use Redis, each with one kind of call and an audit. All have their default timeouts.
 
+#[cfg(feature = "cache")]
+mod removals;
+
 use std::collections::{HashMap, HashSet};
 use std::convert::Infallible;
 use std::sync::{Arc, Mutex};
@@ -61,6 +64,13 @@ pub(crate) const KINDS: &[Kind] = &[
         start: Ids::starting,
     },
     Kind { name: "idempotency", deadline: TWO_CALLS, busy_rate: 40, start: Payments::start },
+    #[cfg(feature = "cache")]
+    Kind {
+        name: "invalidation",
+        deadline: removals::DEADLINE,
+        busy_rate: 20,
+        start: removals::start,
+    },
 ];
 
 fn started(client: impl Client + 'static) -> BoxFuture<'static, Arc<dyn Client>> {

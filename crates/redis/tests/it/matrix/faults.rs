@@ -97,6 +97,25 @@ pub(super) const FAULTS: &[Fault] = &[
     }),
 ];
 
+/// Faults for cache invalidation only. The other types do not promise to survive a loss of data, or to find the end of a
+/// partition immediately.
+#[cfg(feature = "cache")]
+pub(super) const INVALIDATION_FAULTS: &[Fault] = &[
+    Fault::new("no fault", Layout::Server, |_| {}),
+    Fault::new("FLUSHALL", Layout::Server, |site| site.servers[0].run("FLUSHALL")),
+    Fault::new("restart without data", Layout::Server, |site| {
+        site.servers[0].kill();
+        sleep(OUTAGE);
+        site.servers[0].restart();
+    }),
+    Fault::new("partition", Layout::BehindProxy, |site| {
+        site.proxy().set_target(Proxy::NOWHERE);
+        site.proxy().drop_silently();
+        sleep(OUTAGE);
+        site.proxy().set_target(site.servers[0].port());
+    }),
+];
+
 impl Fault {
     const fn new(name: &'static str, layout: Layout, inject: fn(&mut Site)) -> Self {
         Self { name, layout, is_silent: false, inject }

@@ -1,0 +1,88 @@
+//! What an operator sees of an invalidator.
+
+use std::time::Duration;
+
+use crate::counter::Counter;
+
+#[cfg(feature = "metrics")]
+const STALENESS: &str = "cache_invalidation_staleness_seconds";
+#[cfg(feature = "metrics")]
+const PENDING: &str = "cache_invalidation_pending";
+
+/// The state and the counters of a [`CacheInvalidator`](crate::CacheInvalidator). The counters start at 0 and only grow.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize))]
+#[non_exhaustive]
+pub struct InvalidatorStats {
+    /// The time since this node has last read the log to its end, or since its start. It has applied all removals that
+    /// reached Redis before then. While Redis works, this is at most about the poll interval.
+    #[cfg_attr(feature = "serde", serde(with = "voussoir_core::duration"))]
+    pub staleness: Duration,
+    /// The removals of this node that Redis has not confirmed yet.
+    pub pending: u64,
+    /// The removals that Redis has confirmed. Those of the same key count as one if they waited together.
+    pub sent: u64,
+    /// The removals of other nodes that this node has applied.
+    pub received: u64,
+    /// How often this node has cleared its cache because it may have missed a removal. Its start does not count.
+    pub resets: u64,
+    /// How often this node has cleared the caches of the others because it could not deliver a key: its outbox was full,
+    /// the key was too long, or Redis has lost it.
+    pub escalations: u64,
+}
+
+pub(super) struct Counters {
+    #[cfg(feature = "metrics")]
+    name: String,
+    pub(super) sent: Counter,
+    pub(super) received: Counter,
+    pub(super) resets: Counter,
+    pub(super) escalations: Counter,
+}
+
+impl Counters {
+    pub(super) fn new(name: &str) -> Self {
+        #[cfg(feature = "metrics")]
+        {
+            metrics::describe_gauge!(STALENESS, "Time since the cache was last up to date.");
+            metrics::describe_gauge!(PENDING, "Removals that have not reached Redis.");
+        }
+
+        let counter = |metric, help| Counter::new(metric, help, ("cache", name));
+        Self {
+            #[cfg(feature = "metrics")]
+            name: name.to_owned(),
+            sent: counter("cache_invalidation_sent_total", "Removals sent to Redis."),
+            received: counter("cache_invalidation_received_total", "Removals of other nodes."),
+            resets: counter(
+                "cache_invalidation_resets_total",
+                "Times that the cache was cleared because it may have missed a removal.",
+            ),
+            escalations: counter(
+                "cache_invalidation_escalations_total",
+                "Times that other nodes were cleared because a key could not be delivered.",
+            ),
+        }
+    }
+
+    pub(super) fn stats(&self, staleness: Duration, pending: u64) -> InvalidatorStats {
+        InvalidatorStats {
+            staleness,
+            pending,
+            sent: self.sent.get(),
+            received: self.received.get(),
+            resets: self.resets.get(),
+            escalations: self.escalations.get(),
+        }
+    }
+
+    /// Sets the gauges.
+    #[cfg_attr(not(feature = "metrics"), expect(unused_variables, clippy::unused_self))]
+    pub(super) fn export(&self, stats: &InvalidatorStats) {
+        #[cfg(feature = "metrics")]
+        {
+            metrics::gauge!(STALENESS, "cache" => self.name.clone()).set(stats.staleness);
+            metrics::gauge!(PENDING, "cache" => self.name.clone()).set(stats.pending as f64);
+        }
+    }
+}

@@ -1,0 +1,195 @@
+//! The task that sends the removals of this node, and applies those of the others.
+
+use std::hash::Hash;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::select;
+use serde::de::DeserializeOwned;
+use tokio::time::{Instant, sleep_until, timeout_at};
+use voussoir_cache::{Cache, WeakCache};
+
+use super::log::{Log, Update};
+use super::outbox::ALL;
+use super::{CacheInvalidatorBuilder, Shared, TARGET};
+use crate::connection::EAGER_PAUSE;
+use crate::error::RedisError;
+
+/// For this time after a failure, the task polls more often, because other nodes are about to deliver their outboxes.
+const RECOVERY: Duration = Duration::from_secs(1);
+
+/// How long the task tries to deliver the outbox of a cache that has been dropped.
+const LAST_DELIVERY: Duration = Duration::from_secs(600);
+
+pub(super) struct Task<K, V> {
+    pub(super) cache: WeakCache<K, V>,
+    pub(super) shared: Arc<Shared>,
+    pub(super) options: CacheInvalidatorBuilder,
+}
+
+/// What the task has achieved.
+pub(super) struct Progress {
+    started_at: Instant,
+    /// When the last call began that read the log to its end.
+    synced_at: Option<Instant>,
+    /// The ticket of the last removal that Redis has confirmed.
+    pub(super) delivered: u64,
+    /// Why the last call has failed, if it has.
+    pub(super) failure: Option<String>,
+}
+
+impl Progress {
+    pub(super) fn new() -> Self {
+        Self { started_at: Instant::now(), synced_at: None, delivered: 0, failure: None }
+    }
+
+    pub(super) fn has_synced_since(&self, time: Instant) -> bool {
+        self.synced_at.is_some_and(|synced_at| synced_at >= time)
+    }
+
+    pub(super) fn up_to_date_at(&self) -> Instant {
+        self.synced_at.unwrap_or(self.started_at)
+    }
+}
+
+impl<K: Hash + Eq + DeserializeOwned, V> Task<K, V> {
+    pub(super) async fn run(self, log: Log) {
+        // Side by side, because a call can wait for longer than `max_staleness`.
+        select(pin!(self.follow(log)), pin!(self.bound_staleness())).await;
+    }
+
+    /// Calls Redis until the cache has been dropped and its removals are delivered.
+    async fn follow(&self, mut log: Log) {
+        let mut in_use_at = Instant::now();
+        let mut recovering_until = Instant::now();
+        let mut has_warned = false;
+
+        loop {
+            let now = Instant::now();
+            if self.cache.upgrade().is_some() {
+                in_use_at = now;
+            } else if self.shared.outbox.lock().len() == 0 || now > in_use_at + LAST_DELIVERY {
+                return;
+            }
+
+            let result = self.exchange(&mut log).await;
+            self.shared.counters.export(&self.shared.stats());
+
+            match result {
+                Ok(has_more) => {
+                    has_warned = false;
+                    if !has_more {
+                        let due = now + self.poll_interval(now < recovering_until);
+                        let _ = timeout_at(due, self.shared.wake.notified()).await;
+                    }
+                }
+                Err(error) => {
+                    // The connection itself logs outages.
+                    if !error.is_transient() && !has_warned {
+                        has_warned = true;
+                        let cache = &self.shared.name;
+                        tracing::warn!(target: TARGET, cache, %error, "cache invalidation fails");
+                    }
+                    self.note_failure(error);
+
+                    // New removals do not end this pause, or each of them would cause a call that fails.
+                    recovering_until = Instant::now() + RECOVERY;
+                    sleep_until(now + EAGER_PAUSE).await;
+                }
+            }
+        }
+    }
+
+    fn poll_interval(&self, is_recovering: bool) -> Duration {
+        let interval = self.options.poll_interval;
+        if is_recovering { interval.min(EAGER_PAUSE) } else { interval }
+    }
+
+    /// Makes one call. Returns whether there is more to send or to read.
+    async fn exchange(&self, log: &mut Log) -> Result<bool, RedisError> {
+        let shared = &self.shared;
+        let began_at = Instant::now();
+        let is_first = !log.has_position();
+        let batch = shared.outbox.lock().batch();
+
+        let update = log.exchange(&batch.text).await?;
+        shared.outbox.lock().confirm();
+        shared.counters.sent.add(batch.len);
+
+        if update.has_lost_write {
+            shared.escalate("Redis has lost a removal of this node");
+        }
+        match self.cache.upgrade() {
+            Some(cache) if is_first => cache.clear(),
+            Some(cache) => self.apply(&update, &cache),
+            None => {}
+        }
+
+        shared.progress.send_modify(|progress| {
+            progress.failure = None;
+            progress.delivered = progress.delivered.max(batch.ticket);
+            // After a lost write, a flush must also wait for the next call, which repairs the loss.
+            if update.is_at_end && !update.has_lost_write {
+                progress.synced_at = Some(began_at);
+            }
+        });
+        Ok(!update.is_at_end || shared.outbox.lock().len() > 0)
+    }
+
+    fn apply(&self, update: &Update, cache: &Cache<K, V>) {
+        if update.has_gap {
+            return self
+                .reset(cache, "the log no longer has the last entry that this node has read");
+        }
+
+        let lines = update.batches.iter().flat_map(|batch| batch.split(|byte| *byte == b'\n'));
+        for line in lines.filter(|line| !line.is_empty()) {
+            self.shared.counters.received.add(1);
+
+            // The rest of the update was in the log before the cache is cleared, so clearing covers it.
+            if line == ALL.as_bytes() {
+                return cache.clear();
+            }
+            let Ok(key) = serde_json::from_slice::<K>(line) else {
+                return self.reset(cache, "another node has removed a key of another type");
+            };
+            cache.remove(&key);
+        }
+    }
+
+    /// Clears the cache whenever it has been neither synced nor cleared for `max_staleness`. Never returns.
+    async fn bound_staleness(&self) {
+        let Some(max_staleness) = self.options.max_staleness else {
+            return std::future::pending().await;
+        };
+
+        let mut cleared_at = Instant::now();
+        loop {
+            let due = self.shared.progress.borrow().up_to_date_at().max(cleared_at) + max_staleness;
+            if Instant::now() < due {
+                sleep_until(due).await;
+                continue;
+            }
+
+            cleared_at = Instant::now();
+            if let Some(cache) = self.cache.upgrade() {
+                self.reset(&cache, "this node could not read the log for max_staleness");
+            }
+        }
+    }
+
+    fn reset(&self, cache: &Cache<K, V>, reason: &str) {
+        cache.clear();
+        self.shared.counters.resets.add(1);
+        tracing::warn!(target: TARGET, cache = self.shared.name, reason, "cleared the cache");
+    }
+
+    fn note_failure(&self, error: RedisError) {
+        let reason = match error {
+            RedisError::Unavailable { reason } => reason,
+            error => error.to_string(),
+        };
+        self.shared.progress.send_modify(|progress| progress.failure = Some(reason));
+    }
+}

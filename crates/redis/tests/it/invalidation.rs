@@ -1,0 +1,374 @@
+//! What cache invalidation delivers, and when it clears a cache instead. The matrix checks how soon.
+
+use std::collections::HashMap;
+use std::convert::Infallible;
+use std::hash::Hash;
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::de::DeserializeOwned;
+use tokio::sync::oneshot;
+use voussoir_cache::{Cache, ManualClock};
+use voussoir_core::internal::Random;
+use voussoir_redis::{CacheInvalidator, Redis, RedisError};
+
+use crate::eventually;
+use crate::server::Server;
+
+const LOG: &str = "invalidation:{test}";
+const PATIENCE: Duration = Duration::from_secs(60);
+const DAY: Duration = Duration::from_secs(24 * 3600);
+
+type Node<K = u32> = CacheInvalidator<K, u32>;
+
+/// Connects as a user of its own, whom [`cut_off`] can lock out.
+fn connect_as(server: &Server, user: &str) -> Redis {
+    server.run(&format!("ACL SETUSER {user} on >secret ~invalidation:* +@all"));
+    let url = server.url().replace("://", &format!("://{user}:secret@"));
+    crate::patient(Redis::connect_lazy(&url).unwrap())
+}
+
+fn cut_off(server: &Server, user: &str, is_cut_off: bool) {
+    let sign = if is_cut_off { '-' } else { '+' };
+    server.run(&format!("ACL SETUSER {user} {sign}@scripting"));
+}
+
+async fn start<K>(server: &Server, user: &str) -> Node<K>
+where
+    K: Hash + Eq + DeserializeOwned + Send + Sync + 'static,
+{
+    let node = CacheInvalidator::start(&connect_as(server, user), "test", &Cache::new(1_000));
+    flush(&node).await;
+    node
+}
+
+/// Starts a node that calls Redis only to send a removal, or in a flush.
+async fn start_without_polls(server: &Server, user: &str, cache: &Cache<u32, u32>) -> Node {
+    let options = CacheInvalidator::builder("test").poll_interval(DAY);
+    let node = options.start(&connect_as(server, user), cache).unwrap();
+    flush(&node).await;
+    node
+}
+
+async fn flush<K>(node: &Node<K>) {
+    node.flush(PATIENCE).await.unwrap();
+}
+
+fn snapshot(server: &Server) -> Option<Vec<u8>> {
+    server.query(&format!("DUMP {LOG}"))
+}
+
+/// Takes the log back to an earlier state, as a failover to a lagging replica does.
+fn restore(server: &Server, snapshot: Option<&[u8]>) {
+    let Some(snapshot) = snapshot else { return server.run("FLUSHALL") };
+    let mut command = redis::cmd("RESTORE");
+    command.arg(LOG).arg(0).arg(snapshot).arg("REPLACE").exec(&mut server.connection()).unwrap();
+}
+
+/// Removes distinct keys that take about `kibibytes` in the log.
+fn remove_long_keys(node: &Node<String>, round: u32, kibibytes: u32) {
+    for number in 0..kibibytes {
+        node.remove(&format!("{round} {number:01000}"));
+    }
+}
+
+/// Nodes read and change a database, while they are cut off and while Redis loses data.
+#[tokio::test]
+async fn no_node_keeps_an_old_value_whatever_redis_loses() {
+    let Some(server) = Server::start(&[]) else { return };
+    let seeds = if std::env::var_os("VOUSSOIR_LONG").is_some() { 1_000 } else { 40 };
+    let users = ["a", "b", "c"];
+
+    for seed in 0..seeds {
+        let mut random = Random::seeded(seed);
+        let mut below = |bound: usize| (random.next_u64() % bound as u64) as usize;
+        let mut nodes = Vec::new();
+        for user in users {
+            nodes.push(start_without_polls(&server, user, &Cache::new(1_000)).await);
+        }
+
+        let mut database = HashMap::<u32, u32>::new();
+        let mut snapshots = vec![snapshot(&server)];
+        let mut are_cut_off = [false; 3];
+        let loses_data = seed % 4 != 0;
+
+        for _ in 0..40 {
+            let index = below(3);
+            let node = &nodes[index];
+            let key = below(20) as u32;
+
+            match below(12) {
+                0..=2 => {
+                    for key in 0..20 {
+                        let load = |key| Ok::<_, Infallible>(*database.entry(key).or_default());
+                        node.cache().get_or_load(&key, load).unwrap();
+                    }
+                }
+                3..=6 => {
+                    *database.entry(key).or_default() += 1;
+                    node.remove(&key);
+                }
+                7 => {
+                    are_cut_off[index] = !are_cut_off[index];
+                    cut_off(&server, users[index], are_cut_off[index]);
+                }
+                8 => snapshots.push(snapshot(&server)),
+                9 if loses_data && below(8) == 0 => restore(&server, None),
+                9 if loses_data => restore(&server, snapshots[below(snapshots.len())].as_deref()),
+                _ => {}
+            }
+            if !are_cut_off[index] && below(3) > 0 {
+                flush(node).await;
+            }
+        }
+
+        for user in users {
+            cut_off(&server, user, false);
+        }
+        // The first round delivers all outboxes, and the second one reads them.
+        for node in nodes.iter().chain(&nodes) {
+            flush(node).await;
+        }
+
+        for node in &nodes {
+            for (key, value) in node.cache().iter() {
+                assert_eq!(value, database[&key], "seed {seed}: key {key} is old");
+            }
+            let stats = node.stats();
+            let has_cleared = stats.resets + stats.escalations > 0;
+            assert!(loses_data || !has_cleared, "seed {seed}: cleared without a loss: {stats:?}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_removal_reaches_only_its_key_and_its_name_and_carries_no_value() {
+    let Some(server) = Server::start(&[]) else { return };
+    let writer = start::<(Arc<str>, u8)>(&server, "a").await;
+    let reader = start::<(Arc<str>, u8)>(&server, "b").await;
+    let stranger = CacheInvalidator::start(&connect_as(&server, "c"), "other", &Cache::new(10));
+    flush(&stranger).await;
+
+    let keys = ["", "*", "two\nlines", "\"ü\" \0", "stays"].map(|text| (Arc::from(text), 1));
+    for node in [&writer, &reader, &stranger] {
+        for key in &keys {
+            node.cache().insert(key.clone(), 987_654_321);
+        }
+    }
+    for key in &keys[..4] {
+        assert_eq!(writer.remove(key), Some(987_654_321));
+    }
+    // A node does not read its own removals back, so it can store the new value.
+    writer.cache().insert(keys[0].clone(), 2);
+
+    for node in [&writer, &reader, &stranger] {
+        flush(node).await;
+    }
+    assert_eq!([&writer, &reader, &stranger].map(|node| node.cache().len()), [2, 1, 5]);
+    assert_eq!((writer.stats().sent, reader.stats().received), (4, 4));
+
+    let log: Vec<String> = server.query(&format!("HVALS {LOG}"));
+    assert!(!log.concat().contains("987654321"));
+    assert!(server.query::<i64>(&format!("TTL {LOG}")) > 0);
+
+    writer.clear();
+    eventually("the reader is cleared", async || reader.cache().is_empty()).await;
+}
+
+#[tokio::test]
+async fn a_removed_value_returns_neither_as_a_stale_one_nor_through_a_running_load() {
+    let Some(server) = Server::start(&[]) else { return };
+    let writer = start::<u32>(&server, "a").await;
+    let clock = ManualClock::new();
+    let cache = Cache::builder(10).ttl(PATIENCE).keep_stale(DAY).clock(&clock).build().unwrap();
+    let reader = start_without_polls(&server, "b", &cache).await;
+
+    let ways: [&dyn Fn(); 3] =
+        [&|| _ = writer.remove(&7), &|| writer.clear(), &|| server.run("FLUSHALL")];
+    for remove in ways {
+        cache.insert(7, 1);
+        clock.advance(2 * PATIENCE);
+        assert_eq!(cache.get_stale(&7), Some(1));
+
+        let (finish, old_row) = oneshot::channel();
+        let mut load = Box::pin(cache.get_or_load_async(&7, |_| old_row));
+        assert!(futures_util::poll!(&mut load).is_pending());
+
+        remove();
+        flush(&writer).await;
+        flush(&reader).await;
+        finish.send(1).unwrap();
+        load.await.unwrap();
+        assert_eq!(cache.get_stale(&7), None);
+    }
+}
+
+#[tokio::test]
+async fn a_removal_that_a_failover_loses_still_reaches_a_node_that_never_saw_it() {
+    let Some(server) = Server::start(&[]) else { return };
+    let writer = start_without_polls(&server, "a", &Cache::new(10)).await;
+    let reader = start_without_polls(&server, "b", &Cache::new(10)).await;
+    reader.cache().insert(7, 1);
+
+    let replica = snapshot(&server);
+    writer.remove(&7);
+    flush(&writer).await;
+    restore(&server, replica.as_deref());
+
+    flush(&writer).await;
+    flush(&reader).await;
+    assert_eq!(reader.cache().get(&7), None);
+    assert_eq!(writer.stats().escalations, 1);
+}
+
+#[tokio::test]
+async fn the_log_is_bounded_and_only_a_node_that_falls_out_of_it_is_cleared() {
+    let Some(server) = Server::start(&[]) else { return };
+    let writer = start::<String>(&server, "a").await;
+    let present = start::<String>(&server, "b").await;
+    let absent = start::<String>(&server, "c").await;
+    absent.remove("an entry that will be trimmed");
+    flush(&absent).await;
+    cut_off(&server, "c", true);
+
+    for node in [&present, &absent] {
+        node.cache().insert("stays".to_owned(), 1);
+    }
+    for round in 0..10 {
+        remove_long_keys(&writer, round, 200);
+        flush(&writer).await;
+        flush(&present).await;
+    }
+    let bytes = server.query::<Vec<String>>(&format!("HVALS {LOG}")).concat().len();
+    assert!((900_000..1 << 20).contains(&bytes), "{bytes}");
+
+    cut_off(&server, "c", false);
+    flush(&absent).await;
+    flush(&present).await;
+    assert_eq!((absent.cache().len(), absent.stats().resets), (0, 1));
+    assert_eq!((present.cache().len(), present.stats().received), (1, 2_001));
+}
+
+#[tokio::test]
+async fn the_outbox_is_bounded_and_what_does_not_fit_clears_the_others() {
+    let Some(server) = Server::start(&[]) else { return };
+    let writer = start::<String>(&server, "a").await;
+    let reader = start::<String>(&server, "b").await;
+
+    cut_off(&server, "a", true);
+    for _ in 0..10 {
+        remove_long_keys(&writer, 0, 200);
+    }
+    assert_eq!((writer.stats().pending, writer.stats().escalations), (200, 0));
+
+    reader.cache().insert("last".to_owned(), 1);
+    remove_long_keys(&writer, 1, 200);
+    writer.remove("last");
+    assert_eq!((writer.stats().pending, writer.stats().escalations), (1, 1));
+
+    eventually("a flush names the reason", async || {
+        let error = writer.flush(Duration::from_millis(10)).await.unwrap_err();
+        matches!(error, RedisError::Unavailable { .. }) && error.to_string().contains("permission")
+    })
+    .await;
+
+    cut_off(&server, "a", false);
+    flush(&writer).await;
+    flush(&reader).await;
+    assert!(reader.cache().is_empty());
+    assert_eq!(writer.stats().pending, 0);
+}
+
+#[tokio::test]
+async fn a_key_that_cannot_be_sent_or_read_clears_the_cache() {
+    let Some(server) = Server::start(&[]) else { return };
+    let writer = start::<String>(&server, "a").await;
+    let same = start::<String>(&server, "b").await;
+    let older = start::<u32>(&server, "c").await;
+    older.cache().insert(7, 1);
+
+    writer.remove("7");
+    eventually("the older node is cleared", async || older.stats().resets == 1).await;
+    assert!(older.cache().is_empty());
+
+    // The first of these is the longest key that is sent.
+    for (length, escalations) in [(8_190, 0), (8_191, 1)] {
+        let key = "x".repeat(length);
+        same.cache().insert(key.clone(), 1);
+        writer.remove(&key);
+        eventually("the long key is gone", async || same.cache().is_empty()).await;
+        assert_eq!(writer.stats().escalations, escalations);
+    }
+}
+
+#[tokio::test]
+async fn nodes_start_while_redis_is_down() {
+    let Some(mut server) = Server::start(&[]) else { return };
+    server.kill();
+    let redis = crate::patient(Redis::connect_lazy(&server.url()).unwrap());
+    let node = CacheInvalidator::start(&redis, "test", &Cache::<u32, u32>::new(10));
+
+    node.cache().insert(1, 1);
+    node.remove(&2);
+    assert!(node.flush(Duration::from_millis(100)).await.is_err());
+    assert_eq!(node.cache().get(&1), Some(1));
+    assert!(node.stats().staleness >= Duration::from_millis(100));
+
+    server.restart();
+    flush(&node).await;
+    assert_eq!((node.cache().len(), node.stats().sent), (0, 1));
+}
+
+#[tokio::test]
+async fn max_staleness_clears_the_cache_again_and_again_while_a_call_hangs() {
+    let Some(server) = Server::start(&[]) else { return };
+    let redis = Redis::connect_lazy(&server.url()).unwrap().with_timeout(DAY);
+    let cache = Cache::<u32, u32>::new(10);
+
+    let options = CacheInvalidator::builder("test");
+    assert!(options.clone().poll_interval(Duration::ZERO).start(&redis, &cache).is_err());
+    assert!(options.clone().max_staleness(Duration::MAX).start(&redis, &cache).is_err());
+    let node = options.max_staleness(Duration::from_millis(200)).start(&redis, &cache).unwrap();
+    flush(&node).await;
+
+    server.signal("-STOP");
+    for _ in 0..2 {
+        cache.insert(7, 1);
+        eventually("the cache is cleared", async || cache.is_empty()).await;
+    }
+}
+
+#[tokio::test]
+async fn the_task_lives_as_long_as_the_cache_and_its_removals() {
+    let Some(server) = Server::start(&[]) else { return };
+    let cache = start::<u32>(&server, "a").await.cache().clone();
+    cache.insert(7, 1);
+
+    let writer = start::<u32>(&server, "b").await;
+    writer.remove(&7);
+    drop(writer);
+    eventually("the key is gone", async || cache.is_empty()).await;
+
+    drop(cache);
+    let tasks = || tokio::runtime::Handle::current().metrics().num_alive_tasks();
+    eventually("all tasks have ended", async || tasks() == 0).await;
+}
+
+#[tokio::test]
+async fn a_damaged_log_clears_the_caches_and_works_again() {
+    let Some(server) = Server::start(&[]) else { return };
+    let writer = start_without_polls(&server, "a", &Cache::new(10)).await;
+    let reader = start_without_polls(&server, "b", &Cache::new(10)).await;
+
+    for damage in ["HDEL {} 2", "HDEL {} range", "HSET {} range nonsense", "HSET {} 2 nonsense"] {
+        reader.cache().insert(1, 1);
+        for key in [1, 2] {
+            writer.remove(&key);
+            flush(&writer).await;
+        }
+        server.run(&damage.replace("{}", LOG));
+
+        flush(&reader).await;
+        assert!(reader.cache().is_empty(), "{damage}");
+    }
+}
