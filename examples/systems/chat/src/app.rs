@@ -7,7 +7,7 @@ use axum::extract::State;
 use common::accounts::{self, Account, Accounts};
 use common::objects::Objects;
 use common::problem::within_limit;
-use common::{Error, Objective, Problem, Shutdown, Signals, Store, epoch, jobs};
+use common::{Error, Metrics, Objective, Problem, Shutdown, Store, epoch, jobs};
 use tokio::sync::watch;
 use tokio::time::Instant;
 use voussoir::breaker::{Bulkhead, BulkheadPermit};
@@ -30,7 +30,7 @@ pub(crate) type Shared = State<Arc<App>>;
 pub(crate) struct App {
     pub(crate) options: Options,
     pub(crate) shutdown: Shutdown,
-    pub(crate) signals: Signals,
+    pub(crate) metrics: Metrics,
     pub(crate) store: Store,
     pub(crate) epoch: String,
     pub(crate) accounts: Accounts,
@@ -70,7 +70,7 @@ impl App {
         let writers = Bulkhead::builder(u32::MAX).max_per_key(store.pick(64, 2)).queue(10_000);
         Ok(Self {
             shutdown: Shutdown::default(),
-            signals: Signals::new("chat", OBJECTIVE),
+            metrics: Metrics::new("chat", OBJECTIVE),
             accounts: Accounts::new(store.clone(), "chat", &options.accounts)?,
             objects: options.objects.open(&options.service, "chat").await?,
             history: History::new(store.clone())?,

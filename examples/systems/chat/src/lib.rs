@@ -67,7 +67,7 @@ pub async fn start(options: Options) -> Result<Running, Error> {
     if !app.options.accounts.no_demo {
         router = router.route("/demo/bob", post(demo::bob)).route("/demo/cut", post(demo::cut));
     }
-    let router = app.signals.watch(app.accounts.serve(router.with_state(Arc::clone(&app))));
+    let router = app.metrics.watch(app.accounts.serve(router.with_state(Arc::clone(&app))));
 
     let running =
         Running::start(app.options.service.listen(7800), router, app.shutdown.clone()).await?;
@@ -75,7 +75,7 @@ pub async fn start(options: Options) -> Result<Running, Error> {
     welcome.print(running.address());
     Ok(running.at_stop(async move {
         let _ = tokio::time::timeout(FLUSH_TIMEOUT, app.receipts.flush()).await;
-        tracing::info!("{}", app.signals);
+        tracing::info!("{}", app.metrics);
     }))
 }
 

@@ -5,7 +5,7 @@
 //! | [`options`] | the command line: `--listen`, `--data`, `--store`, `--redis`, `--backup` |
 //! | [`server`] | start, serve HTTP, and stop without losing a request |
 //! | [`Registration`] | `--register`: join a cluster of the gateway, and leave it before the stop |
-//! | [`signals`] | traffic, errors, latency, saturation, and the service level objective, at `/metrics` |
+//! | [`metrics`] | traffic, errors, latency, saturation, and the service level objective, at `/metrics` |
 //! | [`trace`] | one id for a request in the logs of all systems |
 //! | [`problem`] | error responses (RFC 9457) |
 //! | [`guard`], [`origin`] | protection from pages of other sites, and a warning about unknown proxies |
@@ -63,6 +63,7 @@ pub mod jobs;
 #[cfg(feature = "redis")]
 pub mod limits;
 mod log;
+pub mod metrics;
 #[cfg(feature = "objects")]
 pub mod objects;
 pub mod options;
@@ -74,12 +75,12 @@ mod registration;
 pub mod resp;
 pub mod robots;
 pub mod server;
-pub mod signals;
 #[cfg(feature = "store")]
 pub mod store;
 pub mod trace;
 
 pub use log::{Log, start_log};
+pub use metrics::{Metrics, Objective};
 #[cfg(feature = "objects")]
 pub use objects::Objects;
 pub use options::{Options, main};
@@ -87,7 +88,6 @@ pub use page::Page;
 pub use problem::{JsonBody, Problem};
 pub use registration::Registration;
 pub use server::{Running, Shutdown};
-pub use signals::{Objective, Signals};
 #[cfg(feature = "store")]
 pub use store::{Schema, Store};
 

@@ -28,7 +28,7 @@ mod work;
 use std::sync::Arc;
 use std::time::Duration;
 
-use common::{Error, Objective, Running, Shutdown, Signals};
+use common::{Error, Metrics, Objective, Running, Shutdown};
 
 use app::App;
 pub use options::Options;
@@ -55,14 +55,14 @@ pub async fn start(options: Options) -> Result<Running, Error> {
     }
 
     let routes = api::routes().merge(console::routes()).with_state(Arc::clone(&app));
-    let signals = Signals::new("feed", OBJECTIVE);
-    let routes = api::ignore_final_slash(signals.watch(app.accounts.serve(routes)));
+    let metrics = Metrics::new("feed", OBJECTIVE);
+    let routes = api::ignore_final_slash(metrics.watch(app.accounts.serve(routes)));
     let shutdown = Shutdown::default();
     let running = Running::start(options.service.listen(7900), routes, shutdown.clone()).await?;
     shutdown.spawn(work::run(Arc::clone(&app)));
     welcome.print(running.address());
     Ok(running.at_stop(async move {
         app.ids.release().await;
-        tracing::info!("{signals}");
+        tracing::info!("{metrics}");
     }))
 }

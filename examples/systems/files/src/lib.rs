@@ -33,7 +33,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::accounts::Accounts;
-use common::{Error, Objective, Running, Signals};
+use common::{Error, Metrics, Objective, Running};
 
 use app::App;
 pub use options::Options;
@@ -50,13 +50,13 @@ pub async fn start(options: Options) -> Result<Running, Error> {
     let app = Arc::new(App::open(&options).await?);
     let accounts = Accounts::new(app.store.clone(), "files", &options.accounts)?;
     let welcome = accounts.set_up(&options.accounts).await?;
-    let signals = Signals::new("files", OBJECTIVE);
-    let router = accounts.serve(routes::all(&app, &signals));
+    let metrics = Metrics::new("files", OBJECTIVE);
+    let router = accounts.serve(routes::all(&app, &metrics));
 
     let running =
         Running::start(options.service.listen(8100), router, app.shutdown.clone()).await?;
     app.shutdown.spawn(sweep::run(Arc::clone(&app), options.keep_uploads.min(options.keep_purged)));
     app.shutdown.clone().spawn(async move { app.news.run().await });
     welcome.print(running.address());
-    Ok(running.at_stop(async move { tracing::info!("{signals}") }))
+    Ok(running.at_stop(async move { tracing::info!("{metrics}") }))
 }

@@ -13,14 +13,14 @@ use axum::Router;
 use axum::middleware::map_response;
 use axum::response::Response;
 use axum::routing::{MethodRouter, any, get, post, put};
-use common::{Page, Signals, accounts};
+use common::{Metrics, Page, accounts};
 use http::HeaderValue;
 use http::header::CACHE_CONTROL;
 
 use crate::app::App;
 use crate::{cutting, dav};
 
-pub(crate) fn all(app: &Arc<App>, signals: &Signals) -> Router {
+pub(crate) fn all(app: &Arc<App>, metrics: &Metrics) -> Router {
     let routes = Router::new()
         .route("/", get(page()))
         .route("/missing", post(uploads::missing))
@@ -37,7 +37,7 @@ pub(crate) fn all(app: &Arc<App>, signals: &Signals) -> Router {
         .merge(subtree(dav::PREFIX, any(dav::serve)));
     // A request that waits for changes is not slow, so it does not count for the objective.
     let waiting = Router::new().route("/changes", get(changes::wait)).with_state(Arc::clone(app));
-    signals.watch(routes.with_state(Arc::clone(app))).merge(waiting).layer(map_response(private))
+    metrics.watch(routes.with_state(Arc::clone(app))).merge(waiting).layer(map_response(private))
 }
 
 /// Routes a prefix and all paths below it.

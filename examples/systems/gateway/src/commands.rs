@@ -7,7 +7,7 @@ use axum::extract::{self, Path};
 use axum::response::IntoResponse;
 use clap::ValueEnum;
 use common::Problem;
-use common::signals::OPEN_METRICS;
+use common::metrics::OPEN_METRICS;
 use http::StatusCode;
 use http::header::CONTENT_TYPE;
 use serde_json::{Value, json};

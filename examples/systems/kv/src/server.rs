@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use axum::extract::State;
 use axum::routing::get;
 use axum::{Json, Router};
-use common::signals::OPEN_METRICS;
+use common::metrics::OPEN_METRICS;
 use common::{Error, Running, Shutdown};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};

@@ -22,7 +22,7 @@ use std::time::Duration;
 use axum::middleware::map_request_with_state;
 use axum::routing::{any, get, post};
 use axum::{Json, Router};
-use common::{Error, Objective, Page, Running, Shutdown, Signals};
+use common::{Error, Metrics, Objective, Page, Running, Shutdown};
 use futures_util::FutureExt;
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
@@ -71,7 +71,7 @@ pub async fn start(options: Options) -> Result<Running, Error> {
     if let Backend::Redis(redis, _) = &backend {
         common::limits::register_metrics(&mut registry, redis);
     }
-    let router = Signals::with_registry(registry, "limiter", OBJECTIVE).watch(router);
+    let router = Metrics::with_registry(registry, "limiter", OBJECTIVE).watch(router);
 
     let shutdown = Shutdown::default();
     let running = Running::start(options.listen, router, shutdown.clone()).await?;

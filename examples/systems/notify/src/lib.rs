@@ -37,7 +37,7 @@ use axum::Router;
 use axum::extract::DefaultBodyLimit;
 use axum::middleware::map_response;
 use axum::routing::{get, post};
-use common::{Error, Objective, Page, Running, Signals, Store, accounts, jobs};
+use common::{Error, Metrics, Objective, Page, Running, Store, accounts, jobs};
 
 pub use options::Options;
 
@@ -75,11 +75,11 @@ pub async fn start(options: Options) -> Result<Running, Error> {
         .merge(operators::routes())
         .layer((map_response(problems::name_body_limit), DefaultBodyLimit::max(problems::MAX_BODY)))
         .with_state(Arc::clone(&app));
-    let signals = Signals::new("notify", OBJECTIVE);
-    let router = signals.watch(app.accounts.serve(router));
+    let metrics = Metrics::new("notify", OBJECTIVE);
+    let router = metrics.watch(app.accounts.serve(router));
     let running =
         Running::start(app.options.service.listen(7400), router, app.shutdown.clone()).await?;
     work::start(&app);
     welcome.print(running.address());
-    Ok(running.at_stop(async move { tracing::info!("{signals}") }))
+    Ok(running.at_stop(async move { tracing::info!("{metrics}") }))
 }

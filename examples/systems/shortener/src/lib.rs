@@ -40,7 +40,7 @@ use std::time::Duration;
 use axum::Router;
 use axum::middleware::{map_request_with_state, map_response};
 use axum::routing::{get, post};
-use common::{Error, Objective, Running, Shutdown, Signals, guard};
+use common::{Error, Metrics, Objective, Running, Shutdown, guard};
 use voussoir::ratelimit::RateLimiter;
 use voussoir::tower::RateLimitLayer;
 
@@ -74,11 +74,11 @@ pub async fn start(options: Options) -> Result<Running, Error> {
         .route("/{*code}", get(redirect::answer))
         .with_state(Arc::clone(&app))
         .merge(shlink::routes(Arc::clone(&app)));
-    let signals = Signals::new("shortener", OBJECTIVE);
-    let router = guard::warn_of_proxies(signals.watch(router), move |peer| clients.trusts(peer));
+    let metrics = Metrics::new("shortener", OBJECTIVE);
+    let router = guard::warn_of_proxies(metrics.watch(router), move |peer| clients.trusts(peer));
     let running = Running::start(app.options.service.listen(7100), router, shutdown).await?;
     Ok(running.at_stop(async move {
         app.clicks.flush().await;
-        tracing::info!("{signals}");
+        tracing::info!("{metrics}");
     }))
 }

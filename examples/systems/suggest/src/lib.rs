@@ -26,7 +26,7 @@ mod text;
 
 use std::time::Duration;
 
-use common::{Error, Objective, Running, Shutdown, Signals, guard};
+use common::{Error, Metrics, Objective, Running, Shutdown, guard};
 
 use crate::app::App;
 pub use options::Options;
@@ -48,8 +48,8 @@ pub async fn start(options: Options) -> Result<Running, Error> {
     shutdown.spawn(app.clone().follow(app.store.now().await?));
     let (address, clients) = (app.options.service.listen(7200), app.clients.clone());
     let routes = routes::routes(&app).merge(moderation::routes(&app)).with_state(app);
-    let signals = Signals::new("suggest", OBJECTIVE);
-    let routes = guard::warn_of_proxies(signals.watch(routes), move |peer| clients.trusts(peer));
+    let metrics = Metrics::new("suggest", OBJECTIVE);
+    let routes = guard::warn_of_proxies(metrics.watch(routes), move |peer| clients.trusts(peer));
     let running = Running::start(address, routes, shutdown).await?;
-    Ok(running.at_stop(async move { tracing::info!("{signals}") }))
+    Ok(running.at_stop(async move { tracing::info!("{metrics}") }))
 }

@@ -7,7 +7,7 @@ use axum::extract::State;
 use common::accounts::{self, Account, Accounts};
 use common::jobs::{self, Jobs};
 use common::problem::within_limit;
-use common::{Error, Objective, Objects, Problem, Shutdown, Signals, Store};
+use common::{Error, Metrics, Objective, Objects, Problem, Shutdown, Store};
 use voussoir::breaker::Bulkhead;
 use voussoir::ratelimit::RateLimiter;
 
@@ -30,7 +30,7 @@ pub(crate) type Shared = State<Arc<App>>;
 pub(crate) struct App {
     pub(crate) options: Options,
     pub(crate) shutdown: Shutdown,
-    pub(crate) signals: Signals,
+    pub(crate) metrics: Metrics,
     pub(crate) store: Store,
     pub(crate) jobs: Jobs,
     pub(crate) accounts: Accounts,
@@ -51,7 +51,7 @@ impl App {
         let objects = options.objects.open(&options.service, "video").await?;
         Ok(Self {
             shutdown: Shutdown::default(),
-            signals: Signals::new("video", OBJECTIVE),
+            metrics: Metrics::new("video", OBJECTIVE),
             jobs: Jobs::new(store.clone()),
             accounts: Accounts::new(store.clone(), "video", &options.accounts)?,
             edge: Edge::new(store.clone(), objects.clone(), options.cache)?,

@@ -58,7 +58,7 @@ pub async fn start(options: Options) -> Result<Running, Error> {
         .merge(videos::routes())
         .merge(reactions::routes())
         .merge(playback::routes());
-    let router = app.signals.watch(app.accounts.serve(router.with_state(Arc::clone(&app))));
+    let router = app.metrics.watch(app.accounts.serve(router.with_state(Arc::clone(&app))));
     let running =
         Running::start(app.options.service.listen(8000), router, app.shutdown.clone()).await?;
 
@@ -66,7 +66,7 @@ pub async fn start(options: Options) -> Result<Running, Error> {
     app.shutdown.spawn(app.catalog.clone().follow(app.edge.clone()));
     app.shutdown.spawn(app.like_counts.run());
     welcome.print(running.address());
-    Ok(running.at_stop(async move { tracing::info!("{}", app.signals) }))
+    Ok(running.at_stop(async move { tracing::info!("{}", app.metrics) }))
 }
 
 async fn status(app: Shared) -> Json<Value> {

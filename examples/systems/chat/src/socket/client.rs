@@ -58,8 +58,8 @@ impl<'a> Client<'a> {
         let status = |answer: &Answer| {
             answer.as_ref().err().map_or(StatusCode::OK, |problem| problem.status)
         };
-        let signals = &self.app.signals;
-        Ok(command.reply(signals.measure(route, self.run(command), status).await))
+        let metrics = &self.app.metrics;
+        Ok(command.reply(metrics.measure(route, self.run(command), status).await))
     }
 
     /// Stores the receipts for all messages before the last ping.

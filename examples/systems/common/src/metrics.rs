@@ -45,12 +45,12 @@ pub fn register<M: Metric + Clone + Default>(all: &mut Registry, name: &str, hel
     metric
 }
 
-/// The signals of a system. Cloning is cheap.
+/// The metrics of a system. Cloning is cheap.
 #[derive(Clone, Debug)]
-pub struct Signals(Arc<Metrics>);
+pub struct Metrics(Arc<Inner>);
 
 #[derive(Debug)]
-struct Metrics {
+struct Inner {
     objective: Objective,
     requests: Counter,
     met: Counter,
@@ -60,19 +60,19 @@ struct Metrics {
     registry: Registry,
 }
 
-impl Signals {
-    /// Creates the signals. Their names start with the name of the system, next to those of the process.
+impl Metrics {
+    /// Creates the metrics. Their names start with the name of the system, next to those of the process.
     pub fn new(system: &str, objective: Objective) -> Self {
         Self::with_registry(crate::process::registry(), system, objective)
     }
 
-    /// Like [`new`](Self::new), but adds the signals to a [registry](crate::process::registry) that has other metrics.
+    /// Like [`new`](Self::new), but adds the metrics to a [registry](crate::process::registry) that has other metrics.
     pub fn with_registry(mut registry: Registry, system: &str, objective: Objective) -> Self {
         let all = registry.sub_registry_with_prefix(system);
         let latency = Family::new_with_constructor((|| Histogram::new(BUCKETS)) as fn() -> _);
         let help = "Time to the head of the response";
         all.register_with_unit("latency", help, Unit::Seconds, latency.clone());
-        Self(Arc::new(Metrics {
+        Self(Arc::new(Inner {
             objective,
             requests: register(all, "requests", "Requests that count for the objective"),
             met: register(all, "objective_met", "Requests that succeeded in time"),
@@ -86,7 +86,7 @@ impl Signals {
     /// Watches all routes of `app`, and adds the routes `/metrics` for Prometheus and `/healthz`, which
     /// answers while the process works.
     pub fn watch(&self, app: Router) -> Router {
-        let text = get(async |State(signals): State<Self>| signals.text());
+        let text = get(async |State(metrics): State<Self>| metrics.text());
         app.route_layer(middleware::from_fn_with_state(self.clone(), measure))
             .route("/metrics", text.with_state(self.clone()))
             .route("/healthz", get(async || "ok"))
@@ -125,9 +125,9 @@ impl Signals {
 }
 
 /// Says how well the system has met its objective since it started.
-impl fmt::Display for Signals {
+impl fmt::Display for Metrics {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Metrics { objective: Objective { share, within }, requests, met, .. } = &*self.0;
+        let Inner { objective: Objective { share, within }, requests, met, .. } = &*self.0;
         let (met, all) = (met.get(), requests.get());
         // A request may have ended in between.
         let missed = all.saturating_sub(met) as f64 / all.max(1) as f64;
@@ -144,7 +144,7 @@ impl fmt::Display for Signals {
 }
 
 /// Counts a request when it ends, also if its client gives up.
-struct InFlight<'a>(&'a Metrics);
+struct InFlight<'a>(&'a Inner);
 
 impl Drop for InFlight<'_> {
     fn drop(&mut self) {
@@ -154,10 +154,10 @@ impl Drop for InFlight<'_> {
 }
 
 async fn measure(
-    signals: State<Signals>,
+    metrics: State<Metrics>,
     route: MatchedPath,
     request: Request,
     next: Next,
 ) -> Response {
-    signals.measure(route.as_str(), next.run(request), Response::status).await
+    metrics.measure(route.as_str(), next.run(request), Response::status).await
 }

@@ -4,7 +4,7 @@ use axum::Router;
 use axum::body::Body;
 use axum::http::{Request, StatusCode};
 use axum::routing::{get, post};
-use common::{Objective, Problem, Running, Shutdown, Signals};
+use common::{Metrics, Objective, Problem, Running, Shutdown};
 use http_body_util::BodyExt;
 use testing::is_long;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -12,12 +12,12 @@ use tokio::net::TcpStream;
 use tower::ServiceExt;
 
 #[tokio::test]
-async fn signals_count_each_route_and_the_objective() {
+async fn metrics_count_each_route_and_the_objective() {
     let objective = Objective { share: 0.9, within: Duration::from_secs(5) };
-    let signals = Signals::new("test", objective);
+    let metrics = Metrics::new("test", objective);
     let broken = async || Problem::new(StatusCode::BAD_GATEWAY, "test:broken", "Out of order.");
     let app = Router::new().route("/users/{id}", get(async || "ada")).route("/broken", get(broken));
-    let app = signals.watch(app);
+    let app = metrics.watch(app);
     for path in ["/users/1", "/users/2", "/broken", "/users/3", "/unknown"] {
         let request = Request::get(path).body(Body::empty()).unwrap();
         app.clone().oneshot(request).await.unwrap();
@@ -37,7 +37,7 @@ async fn signals_count_each_route_and_the_objective() {
     }
     let expected = "75.000% of 4 requests succeeded within 5s (objective: 90.0%), \
                     0% of the error budget is left";
-    assert_eq!(signals.to_string(), expected);
+    assert_eq!(metrics.to_string(), expected);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -60,11 +60,11 @@ async fn a_stop_waits_for_running_requests_and_then_for_the_last_tasks() {
 
 #[tokio::test]
 async fn a_request_whose_client_gives_up_misses_the_objective() {
-    let signals = Signals::new("test", Objective { share: 0.9, within: Duration::from_secs(5) });
-    let app = signals.watch(Router::new().route("/", get(std::future::pending::<()>)));
+    let metrics = Metrics::new("test", Objective { share: 0.9, within: Duration::from_secs(5) });
+    let app = metrics.watch(Router::new().route("/", get(std::future::pending::<()>)));
     let request = app.oneshot(Request::get("/").body(Body::empty()).unwrap());
     tokio::time::timeout(Duration::from_millis(50), request).await.unwrap_err();
-    assert!(signals.to_string().starts_with("0.000% of 1 requests"), "{signals}");
+    assert!(metrics.to_string().starts_with("0.000% of 1 requests"), "{metrics}");
 }
 
 /// Otherwise, a few clients could use up all connections.
