@@ -51,7 +51,9 @@
 #[cfg(feature = "accounts")]
 pub mod accounts;
 pub mod channel;
+pub mod client;
 mod deadline;
+pub mod disk;
 #[cfg(feature = "store")]
 pub mod epoch;
 pub mod events;

@@ -1,0 +1,68 @@
+//! The client on whose behalf a task works.
+//!
+//! Shared resources, such as the database, give each client a fair share. They ask for [`Client::current`], so no
+//! handler has to pass it on: the server sets it for each request, and a worker for each job.
+
+use std::fmt;
+use std::sync::Arc;
+
+tokio::task_local! {
+    static CURRENT: Option<Client>;
+}
+
+/// An account, or the network of an anonymous client. Cloning is cheap.
+///
+/// ```
+/// use common::client::Client;
+///
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() {
+/// let seen = Client::account("ada").scope(async { Client::current() }).await;
+/// assert_eq!(seen, Some(Client::account("ada")));
+/// # }
+/// ```
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Client(Arc<str>);
+
+impl Client {
+    /// Returns the client that has authenticated as this account.
+    pub fn account(name: &str) -> Self {
+        Self(format!("account:{name}").into())
+    }
+
+    /// Returns the client that stands for all anonymous requests from this network.
+    pub fn network(network: impl fmt::Display) -> Self {
+        Self(format!("network:{network}").into())
+    }
+
+    /// Restores a client from [`as_str`](Self::as_str).
+    pub fn from_stored(stored: &str) -> Self {
+        Self(stored.into())
+    }
+
+    /// Returns the client of the running task, or `None` for the node's own background work.
+    pub fn current() -> Option<Self> {
+        CURRENT.try_with(Clone::clone).ok().flatten()
+    }
+
+    /// Runs `work` on behalf of this client. Tasks that it spawns need [`inherit`].
+    pub fn scope<F: Future>(self, work: F) -> impl Future<Output = F::Output> {
+        CURRENT.scope(Some(self), work)
+    }
+
+    /// Returns the kind and the name, such as `account:ada`.
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+}
+
+impl fmt::Display for Client {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+/// Makes `work` keep the current client when another task runs it, as after `tokio::spawn`.
+pub fn inherit<F: Future>(work: F) -> impl Future<Output = F::Output> {
+    CURRENT.scope(Client::current(), work)
+}
