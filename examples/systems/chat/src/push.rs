@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use common::jobs::{self, Job, Jobs, Work};
+use common::jobs::{Job, Jobs, Work};
 use common::{Error, Store, trace};
 use futures_util::{StreamExt, stream};
 use http::StatusCode;
@@ -46,7 +46,7 @@ impl Push {
 
     /// Returns the time for the job of a new message.
     pub(crate) fn due(&self) -> i64 {
-        jobs::now() + jobs::millis(self.delay)
+        common::time::now() + common::time::millis(self.delay)
     }
 
     pub(crate) async fn run(self) {

@@ -32,7 +32,7 @@
 //!     let write = store.write(|connection| {
 //!         Box::pin(async move {
 //!             let insert = sqlx::query("insert into entries(at, text) values ($1, $2)");
-//!             insert.bind(jobs::now()).bind(text.clone()).execute(&mut *connection).await?;
+//!             insert.bind(common::time::now()).bind(text.clone()).execute(&mut *connection).await?;
 //!             jobs::add(connection, "entries", &text).await
 //!         })
 //!     });
@@ -61,7 +61,6 @@ use parking_lot::Mutex;
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::sync::Notify;
 
-pub use self::clock::{millis, now};
 pub use self::job::{Job, add, add_at};
 pub use self::keys::{Key, first_result, first_time};
 pub use self::work::{Failed, Work};

@@ -7,6 +7,7 @@
 //! | [`Registration`] | `--register`: join a cluster of the gateway, and leave it before the stop |
 //! | [`metrics`] | traffic, errors, latency, saturation, and the service level objective, at `/metrics` |
 //! | [`trace`] | one id for a request in the logs of all systems |
+//! | [`time`] | the time of day in milliseconds |
 //! | [`problem`] | error responses (RFC 9457) |
 //! | [`guard`], [`origin`] | protection from pages of other sites, and a warning about unknown proxies |
 //! | [`robots`] | requests that statistics leave out |
@@ -79,6 +80,7 @@ pub mod robots;
 pub mod server;
 #[cfg(feature = "store")]
 pub mod store;
+pub mod time;
 pub mod trace;
 
 pub use log::{Log, start_log};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use common::jobs::now;
+use common::time::now;
 use fastrand::Rng;
 
 use crate::error::Result;

@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use common::jobs::now;
+use common::time::now;
 
 use crate::app::{App, Fault};
 use crate::error::{FeedError, Result};

@@ -1,7 +1,7 @@
 //! A delivery: one message to one person on one channel.
 
 use common::accounts::random_token;
-use common::jobs::now;
+use common::time::now;
 use serde::{Deserialize, Serialize};
 
 /// The default priority. Priorities range from 1 to 5, as in ntfy.

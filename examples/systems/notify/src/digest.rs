@@ -3,7 +3,8 @@
 use std::collections::HashSet;
 
 use common::Error;
-use common::jobs::{Job, now};
+use common::jobs::Job;
+use common::time::now;
 
 use crate::app::App;
 use crate::delivery::{Channel, DIGEST, Delivery, Mode, NORMAL, new_event_id};

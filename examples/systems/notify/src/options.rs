@@ -33,6 +33,6 @@ impl Options {
     /// Returns the time for which a digest collects messages, in milliseconds.
     pub(crate) fn digest_millis(&self) -> i64 {
         let default = Duration::from_secs(if self.providers.is_some() { 3600 } else { 15 });
-        common::jobs::millis(self.digest_after.unwrap_or(default))
+        common::time::millis(self.digest_after.unwrap_or(default))
     }
 }

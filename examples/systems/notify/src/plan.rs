@@ -2,7 +2,7 @@
 //! the start of quiet hours also stops messages that are queued.
 
 use common::Error;
-use common::jobs::now;
+use common::time::now;
 use voussoir::ratelimit::Key;
 
 use crate::app::App;

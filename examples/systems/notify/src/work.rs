@@ -6,7 +6,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use common::Error;
-use common::jobs::{Job, Work, now};
+use common::jobs::{Job, Work};
+use common::time::now;
 
 use crate::app::App;
 use crate::delivery::{Channel, DIGEST, Delivery, State};

@@ -4,8 +4,9 @@
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
-use common::jobs::{self, Jobs, now};
+use common::jobs::{self, Jobs};
 use common::store::{Store, StoreError};
+use common::time::now;
 use common::{origin, robots};
 use http::Method;
 use http::header::{REFERER, USER_AGENT};

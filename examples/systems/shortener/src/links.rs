@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use common::channel::{Channel, Message};
-use common::jobs::{Jobs, now};
+use common::jobs::Jobs;
+use common::time::now;
 use common::{Error, Problem, Store};
 
 use crate::check::is_code;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
 use common::Problem;
-use common::jobs::now;
+use common::time::now;
 use http::StatusCode;
 use http::header::{ACCEPT, CACHE_CONTROL, LOCATION};
 

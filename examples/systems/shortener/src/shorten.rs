@@ -5,7 +5,7 @@ use std::num::NonZero;
 use axum::Json;
 use axum::extract::Request;
 use axum::response::IntoResponse;
-use common::jobs::now;
+use common::time::now;
 use common::{JsonBody, Problem};
 use http::StatusCode;
 use http::header::LOCATION;

@@ -2,7 +2,7 @@
 
 use common::problem::{forbidden, invalid};
 use common::store::{Statement, StoreError};
-use common::{Problem, Store, jobs};
+use common::{Problem, Store};
 use serde::Serialize;
 use serde_json::json;
 use sqlx::{AnyConnection, Row};
@@ -173,8 +173,10 @@ fn join(store: &Store, id: &Id, actor: &str, people: &[String]) -> [Statement; 3
     let for_all = |statement| {
         with_entries(store, statement, people.iter().map(|name| (Id::inbox(name), name)))
     };
-    let tell =
-        for_all(tell).bind(actor).bind(json!({ "joined": id }).to_string()).bind(jobs::now());
+    let tell = for_all(tell)
+        .bind(actor)
+        .bind(json!({ "joined": id }).to_string())
+        .bind(common::time::now());
     [for_all(add).bind(id.as_str()), for_all(count), tell]
 }
 

@@ -52,7 +52,7 @@ pub(crate) async fn add(
             let seq: i64 =
                 sqlx::query_scalar(count).bind(id.as_str()).fetch_one(&mut *connection).await?;
             let insert = sqlx::query(insert).bind(id.as_str()).bind(sender).bind(seq);
-            let insert = insert.bind(client_id).bind(data).bind(jobs::now());
+            let insert = insert.bind(client_id).bind(data).bind(common::time::now());
             if insert.execute(&mut *connection).await?.rows_affected() == 0 {
                 // The error gives the number back.
                 return Err(sqlx::Error::RowNotFound);

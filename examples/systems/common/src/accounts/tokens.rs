@@ -9,7 +9,7 @@ use sqlx::Row;
 use super::account::{Account, Proof, Role};
 use super::directory::Accounts;
 use super::error::AccountError;
-use crate::jobs::{millis, now};
+use crate::time::{millis, now};
 
 /// The purpose of tokens. The purposes of codes are hashes, so a code is never a token.
 pub(super) const ACCESS: &str = "access";

@@ -6,7 +6,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use serde::Serialize;
 use sqlx::AnyConnection;
 
-use super::clock::{now, timed_in};
+use super::clock::timed_in;
+use crate::time::now;
 
 /// Adds a job to a queue, as part of a [write](crate::Store::write). Call [`wake`](super::Jobs::wake)
 /// after the write.

@@ -11,10 +11,11 @@ use sqlx::{FromRow, any::AnyRow};
 use tokio::sync::{Notify, Semaphore, mpsc};
 use tokio::time::{sleep, timeout};
 
-use super::clock::{millis, timed};
+use super::clock::timed;
 use super::job::{Job, add};
 use super::work::{Failed, Work};
 use crate::store::{Store, StoreError};
+use crate::time::millis;
 
 /// The largest number of jobs that one statement leases.
 const BATCH: usize = 32;

@@ -136,13 +136,13 @@ fn hang(
 
 #[tokio::test]
 async fn a_job_waits_until_it_is_due_also_after_the_clock_went_back() {
-    let (data, due) = (Data::new(), jobs::now() + 2500);
+    let (data, due) = (Data::new(), common::time::now() + 2500);
     let store = with_job(&data, due).await;
     let a_year_ahead =
         "update jobs set due = due + 31536000000, scheduled = scheduled + 31536000000";
     store.execute(sqlx::query(a_year_ahead)).await.unwrap();
     hang(&store, "work", Work::default())().await;
-    assert!(jobs::now() >= due);
+    assert!(common::time::now() >= due);
 }
 
 #[tokio::test]

@@ -99,7 +99,7 @@ async fn token(app: Shared, network: Client, params: Params) -> Result<impl Into
         "access_token": format!("{access}.{secret}"), "token_type": "Bearer",
         // Clients give up if a scope that they ask for by default is missing.
         "scope": if access == WRITE { "read write follow push" } else { "read" },
-        "created_at": common::jobs::now() / 1000,
+        "created_at": common::time::now() / 1000,
     });
     Ok(([(CACHE_CONTROL, "no-store")], Json(token)))
 }

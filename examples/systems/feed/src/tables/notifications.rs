@@ -1,6 +1,6 @@
 //! Tells people about new followers, mentions, and reactions.
 
-use common::jobs::now;
+use common::time::now;
 
 use super::database::{Tables, Write, sql};
 use crate::error::Result;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use common::jobs::now;
+use common::time::now;
 
 use super::database::{Tables, Write, sql};
 use super::{notifications::notify, timelines};

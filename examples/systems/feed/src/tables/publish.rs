@@ -1,6 +1,7 @@
 //! Adds and deletes posts. Replies and boosts are posts too.
 
-use common::jobs::{self, Key, now};
+use common::jobs::{self, Key};
+use common::time::now;
 use serde_json::json;
 
 use super::database::{Write, sql};

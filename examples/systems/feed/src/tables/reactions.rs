@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use common::jobs::now;
+use common::time::now;
 use voussoir::trie::{Decay, Nanos};
 
 use super::database::{Tables, Write, sql};

@@ -114,7 +114,7 @@ async fn one_author_cannot_fill_the_timelines() {
     let many = format!(
         "with recursive numbers(n) as (select 1 union all select n + 1 from numbers where n < 999)
          insert into posts(id, author, created, content, delivery) select n, {}, {}, '{{}}', 'pushed' from numbers",
-        bot.id, common::jobs::now()
+        bot.id, common::time::now()
     );
     site.sql(&many).await;
     let (_, last) = (bot.post("pushed").await, bot.post("pulled").await);

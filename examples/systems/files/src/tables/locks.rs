@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use common::{Store, jobs};
+use common::Store;
 use sqlx::FromRow;
 use sqlx::any::AnyRow;
 
@@ -71,13 +71,13 @@ impl Write<'_> {
         );
         let insert = insert.bind(new.token).bind(new.path.as_str());
         let insert = insert.bind(i64::from(new.shared)).bind(i64::from(new.deep)).bind(new.holder);
-        self.execute(insert.bind(self.now + jobs::millis(new.timeout))).await.map(drop)
+        self.execute(insert.bind(self.now + common::time::millis(new.timeout))).await.map(drop)
     }
 
     /// Lets a lock end after `timeout`. Zero ends it at once.
     pub(crate) async fn set_timeout(&mut self, token: &str, timeout: Duration) -> Result<()> {
         let update = self.query("update locks set expires = $3 where owner = $1 and token = $2");
-        let expires = if timeout.is_zero() { 0 } else { self.now + jobs::millis(timeout) };
+        let expires = if timeout.is_zero() { 0 } else { self.now + common::time::millis(timeout) };
         match self.execute(update.bind(token).bind(expires)).await? {
             0 => Err(Error::Changed),
             _ => Ok(()),

@@ -1,7 +1,7 @@
 //! A transaction on the tree of one person, and the quota.
 
+use common::Store;
 use common::store::Statement;
-use common::{Store, jobs};
 use futures_util::future::BoxFuture;
 use serde::Serialize;
 use sqlx::any::AnyRow;
@@ -43,8 +43,8 @@ impl From<&Options> for Terms {
     fn from(options: &Options) -> Self {
         Self {
             quota: options.quota.cast_signed(),
-            keep_uploads: jobs::millis(options.keep_uploads),
-            keep_purged: jobs::millis(options.keep_purged),
+            keep_uploads: common::time::millis(options.keep_uploads),
+            keep_purged: common::time::millis(options.keep_purged),
         }
     }
 }

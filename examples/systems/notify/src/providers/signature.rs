@@ -1,7 +1,7 @@
 //! Signatures as in the Standard Webhooks specification, for webhooks and for callbacks.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use common::jobs::now;
+use common::time::now;
 use hmac::{Hmac, KeyInit, Mac};
 use http::HeaderMap;
 use sha2::Sha256;

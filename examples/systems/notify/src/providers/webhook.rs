@@ -1,7 +1,7 @@
 //! Sends a message as a signed HTTP request.
 
 use common::Error;
-use common::jobs::now;
+use common::time::now;
 use common::trace::TRACEPARENT;
 use http::header::CONTENT_TYPE;
 use reqwest::{Client, Url, redirect};

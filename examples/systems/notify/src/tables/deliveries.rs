@@ -1,7 +1,8 @@
 //! Adds deliveries, and changes their states.
 
 use common::Store;
-use common::jobs::{self, Job, Key, now};
+use common::jobs::{self, Job, Key};
+use common::time::now;
 use sqlx::AnyConnection;
 
 use super::columns::{Record, Stored, delivery, name, parse, records, select};

@@ -1,7 +1,8 @@
 //! A digest is a delivery that is due later. Until then, other deliveries can join it.
 
 use common::Store;
-use common::jobs::{Job, now};
+use common::jobs::Job;
+use common::time::now;
 
 use super::columns::{Record, Stored, records, select};
 use super::deliveries;

@@ -2,7 +2,8 @@
 //! hours can release them earlier.
 
 use common::Store;
-use common::jobs::{self, Job, now};
+use common::jobs::{self, Job};
+use common::time::now;
 
 use super::columns::{Stored, delivery, person};
 use super::deliveries;

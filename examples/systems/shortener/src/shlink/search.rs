@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use common::jobs::now;
+use common::time::now;
 
 use super::error::Answer;
 use super::links::describe;

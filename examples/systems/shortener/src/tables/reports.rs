@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use common::jobs::now;
 use common::store::{Statement, Store, StoreError};
+use common::time::now;
 use sqlx::any::AnyRow;
 use sqlx::{AssertSqlSafe, FromRow, Row};
 use tokio::sync::Semaphore;

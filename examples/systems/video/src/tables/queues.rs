@@ -28,5 +28,5 @@ pub(crate) enum Cleanup {
 pub(super) async fn sweep(db: &mut AnyConnection, id: &Id) -> sqlx::Result<()> {
     let sweep = Cleanup::Sweep(id.clone());
     jobs::add(db, CLEANUP, &sweep).await?;
-    jobs::add_at(db, CLEANUP, &sweep, jobs::now().saturating_add(LATER)).await
+    jobs::add_at(db, CLEANUP, &sweep, common::time::now().saturating_add(LATER)).await
 }
