@@ -7,7 +7,7 @@ use axum::extract::State;
 use common::accounts::{self, Account, Accounts};
 use common::objects::Objects;
 use common::problem::within_limit;
-use common::{Error, Metrics, Objective, Problem, Shutdown, Store, epoch, jobs};
+use common::{Error, Metrics, Objective, Problem, Shutdown, Store, jobs};
 use tokio::sync::watch;
 use tokio::time::Instant;
 use voussoir::breaker::{Bulkhead, BulkheadPermit};
@@ -61,9 +61,12 @@ pub(crate) struct Limits {
 
 impl App {
     pub(crate) async fn open(options: Options) -> Result<Self, Error> {
-        let schemas = [tables::SCHEMA, accounts::SCHEMA, jobs::SCHEMA, epoch::SCHEMA];
+        let schemas = [tables::SCHEMA, accounts::SCHEMA, jobs::SCHEMA];
         let store = Store::open(&options.service.store("chat")?, &schemas).await?;
-        let epoch = epoch::current(&store, options.new_epoch).await?;
+        if options.new_epoch {
+            store.db().renew_epoch().await?;
+        }
+        let epoch = store.db().identity().epoch;
         let peers = Arc::new(Peers::new(options.service.redis.as_deref(), &epoch)?);
         let presence = Arc::new(Presence::new(Arc::clone(&peers))?);
         let hub = Arc::new(Hub::new(store.clone(), Arc::clone(&peers), Arc::clone(&presence)));

@@ -62,7 +62,8 @@ impl fmt::Display for Client {
     }
 }
 
-/// Makes `work` keep the current client when another task runs it, as after `tokio::spawn`.
+/// Makes `work` keep the current client when another task runs it, as after `tokio::spawn`. It also keeps the
+/// access to the [reserve of disk space](crate::disk).
 pub fn inherit<F: Future>(work: F) -> impl Future<Output = F::Output> {
-    CURRENT.scope(Client::current(), work)
+    CURRENT.scope(Client::current(), crate::disk::inherit(work))
 }

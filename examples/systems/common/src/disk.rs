@@ -6,11 +6,11 @@
 use std::io;
 use std::path::Path;
 
-/// The bytes that ordinary database writes leave free.
+/// The bytes that ordinary database writes leave free. On a disk below 1 GiB, they leave a sixteenth of it.
 pub const RESERVE: u64 = 64 << 20;
 
 tokio::task_local! {
-    static MAY_USE_RESERVE: ();
+    static MAY_USE_RESERVE: bool;
 }
 
 /// Returns the bytes that an unprivileged process can still write to the file system of `path`. Outside of Unix, it
@@ -29,12 +29,26 @@ pub fn free_bytes(path: &Path) -> io::Result<u64> {
     path.metadata().map(|_| u64::MAX)
 }
 
+/// Returns the [`RESERVE`] for the file system of `path`.
+pub fn reserve_of(path: &Path) -> u64 {
+    #[cfg(unix)]
+    if let Ok(usage) = rustix::fs::statvfs(path) {
+        return RESERVE.min(usage.f_blocks.saturating_mul(usage.f_frsize) / 16);
+    }
+    RESERVE
+}
+
 /// Lets the database writes of `work` use the [`RESERVE`]. Use it for sign-in, revocation, and deletion.
 pub fn with_reserve<F: Future>(work: F) -> impl Future<Output = F::Output> {
-    MAY_USE_RESERVE.scope((), work)
+    MAY_USE_RESERVE.scope(true, work)
 }
 
 /// Returns whether the running task is within [`with_reserve`].
 pub fn may_use_reserve() -> bool {
-    MAY_USE_RESERVE.try_with(|()| ()).is_ok()
+    MAY_USE_RESERVE.try_with(|may| *may).unwrap_or(false)
+}
+
+/// Gives `work` the same access to the reserve that the running task has.
+pub(crate) fn inherit<F: Future>(work: F) -> impl Future<Output = F::Output> {
+    MAY_USE_RESERVE.scope(may_use_reserve(), work)
 }

@@ -59,7 +59,7 @@ async fn copy_all(data: &Path, store: Option<&str>, target: &Path) -> Result<(),
         let vacuum = sqlx::query("vacuum into $1").bind(copy.to_str().ok_or("invalid path")?);
         vacuum.execute(&mut database.connect().await?).await?;
         let mut copy = SqliteConnectOptions::new().filename(copy).connect().await?;
-        crate::epoch::remove(&mut copy).await?;
+        sqlx::query("delete from epoch").execute(&mut copy).await?;
         copy.close().await?;
     }
     // After the database, because systems store a file before the row that refers to it.

@@ -16,8 +16,9 @@
 //! | [`channel`] | messages to all nodes, through Redis |
 //! | `objects` (a feature) | uploads in a folder or in S3, and safe downloads |
 //! | `limits` (feature `redis`) | the connection for shared limits, which also starts while Redis is down |
-//! | `store` (a feature) | tables in SQLite or PostgreSQL, their versions, and one commit for many writes |
-//! | `epoch` (feature `store`) | a name that tells clients that a backup was restored |
+//! | `db` (feature `store`) | typed rows and transactions in SQLite or PostgreSQL, with deadlines and fair shares |
+//! | `store` (a feature) | the old interface to `db`, for the queries of sqlx |
+//! | [`client`], [`disk`] | the client that a task works for, and the reserve of free disk space |
 //! | `jobs` (feature `store`) | work that survives a crash, is repeated after failures, and is never lost |
 //! | `accounts` (a feature) | people, services, and operators, with passwords, tokens, and a form to sign in |
 //!
@@ -53,10 +54,10 @@
 pub mod accounts;
 pub mod channel;
 pub mod client;
+#[cfg(feature = "store")]
+pub mod db;
 mod deadline;
 pub mod disk;
-#[cfg(feature = "store")]
-pub mod epoch;
 pub mod events;
 #[cfg(feature = "store")]
 mod files;
@@ -83,6 +84,8 @@ pub mod store;
 pub mod time;
 pub mod trace;
 
+#[cfg(feature = "store")]
+pub use db::{Db, Schema};
 pub use log::{Log, start_log};
 pub use metrics::{Metrics, Objective};
 #[cfg(feature = "objects")]
@@ -93,7 +96,7 @@ pub use problem::{JsonBody, Problem};
 pub use registration::Registration;
 pub use server::{Running, Shutdown};
 #[cfg(feature = "store")]
-pub use store::{Schema, Store};
+pub use store::Store;
 
 /// The error of starting a system, which ends the program.
 pub type Error = Box<dyn std::error::Error + Send + Sync>;

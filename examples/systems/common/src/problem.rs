@@ -125,10 +125,3 @@ impl<S: Send + Sync, T: DeserializeOwned> FromRequest<S> for JsonBody<T> {
         serde_json::from_slice(&body).map(Self).map_err(|error| invalid_json(&error))
     }
 }
-
-#[cfg(feature = "store")]
-impl From<crate::store::StoreError> for Problem {
-    fn from(error: crate::store::StoreError) -> Self {
-        Self::unavailable(error)
-    }
-}

@@ -13,13 +13,15 @@ use tokio::runtime::Handle;
 /// The unit of the times in `/proc`.
 const TICKS_PER_SECOND: f64 = 100.0;
 
-/// Returns a registry with the start time and the [usage](register_usage).
+/// Returns a registry with the start time, the [usage](register_usage), and the metrics of the database.
 pub fn registry() -> Registry {
     let mut all = Registry::default();
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let start = ConstGauge::new(now.as_secs_f64());
     all.register("process_start_time_seconds", "Start since 1970", start);
     register_usage(&mut all);
+    #[cfg(feature = "store")]
+    all.register_collector(Box::new(crate::db::metrics::Metrics));
     all
 }
 

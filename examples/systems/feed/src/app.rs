@@ -7,7 +7,7 @@ use std::time::Duration;
 use common::accounts::{self, Accounts};
 use common::channel::{Channel, Message};
 use common::jobs::{self, Jobs};
-use common::{Error, Objects, Store};
+use common::{Error, Objects, Store, client};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use voussoir::breaker::{Bulkhead, Policy};
@@ -59,7 +59,7 @@ impl App {
         let store = Store::open(&options.service.store("feed")?, &schemas).await?;
         let redis = options.service.redis.as_deref();
         // Rankings get half of the connections to the database, so that plain feeds always find one.
-        let rankings = Bulkhead::builder(store.pick(2, 8)).queue(64);
+        let rankings = Bulkhead::builder(store.pick(2, 4)).queue(64);
         let reads = Bulkhead::builder(64).max_per_key(4).queue(1024);
         Ok(Self {
             channel: redis.map(|url| Channel::open(Some(url), "feed")).transpose()?,
@@ -129,7 +129,7 @@ impl App {
     ) -> Result<T> {
         let app = Arc::clone(self);
         // In a task, so that a client that leaves cannot keep a deleted post in the caches.
-        let task = tokio::spawn(async move {
+        let task = tokio::spawn(client::inherit(async move {
             let (result, changed) = app.tables.write(change).await?;
             app.forget(&changed);
             app.jobs.wake();
@@ -139,7 +139,7 @@ impl App {
                 tracing::warn!(%error, "cannot tell the other nodes about a change");
             }
             Ok(result)
-        });
+        }));
         task.await.map_err(FeedError::unavailable)?
     }
 

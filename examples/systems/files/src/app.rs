@@ -1,7 +1,7 @@
 //! The state that all requests share.
 
 use bytes::Bytes;
-use common::{Error, Objects, Shutdown, Store, epoch};
+use common::{Error, Objects, Shutdown, Store};
 use voussoir::cache::Cache;
 
 use crate::limits::Limits;
@@ -27,10 +27,13 @@ pub(crate) struct App {
 impl App {
     pub(crate) async fn open(options: &Options) -> Result<Self, Error> {
         let store = tables::open(&options.service.store("files")?).await?;
+        if options.new_epoch {
+            store.db().renew_epoch().await?;
+        }
         let weigh = |_: &String, chunk: &Bytes| ENTRY_WEIGHT.max(chunk.len() as u64);
         Ok(Self {
             shutdown: Shutdown::default(),
-            epoch: epoch::current(&store, options.new_epoch).await?,
+            epoch: store.db().identity().epoch,
             terms: options.into(),
             objects: options.objects.open(&options.service, "files").await?,
             cache: Cache::builder(options.cache).weigher(weigh).build()?,

@@ -14,7 +14,7 @@ pub(crate) mod versions;
 pub(crate) mod write;
 
 use common::store::StoreError;
-use common::{Schema, Store, accounts, epoch};
+use common::{Schema, Store, accounts};
 
 const TABLES: Schema = Schema::new("files", &[include_str!("schema.sql")]);
 
@@ -28,7 +28,7 @@ const BYTE_ORDER: Schema = Schema::new(
 );
 
 pub(crate) async fn open(url: &str) -> Result<Store, StoreError> {
-    let mut schemas = vec![TABLES, accounts::SCHEMA, epoch::SCHEMA];
+    let mut schemas = vec![TABLES, accounts::SCHEMA];
     schemas.extend(url.starts_with("postgres").then_some(BYTE_ORDER));
-    Store::open(url, &schemas).await
+    Ok(Store::open(url, &schemas).await?)
 }

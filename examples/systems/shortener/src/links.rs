@@ -34,8 +34,9 @@ impl Links {
     /// Returns the link with a name, which may have expired.
     pub(crate) async fn find(&self, name: &str) -> Result<Found, Problem> {
         let load = || {
-            let (connection, name) = (self.store.pool().acquire(), name.to_owned());
-            async move { Ok(links::find(&mut *connection.await?, &name).await?.map(Arc::new)) }
+            let store = self.store.clone();
+            let name = name.to_owned();
+            async move { Ok(links::find(store.pool(), &name).await?.map(Arc::new)) }
         };
         self.memory.find(name, load).await.map_err(Problem::unavailable)
     }

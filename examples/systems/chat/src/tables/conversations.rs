@@ -1,11 +1,12 @@
 //! Creates and lists conversations, and changes who is in them.
 
+use common::db::Tx;
 use common::problem::{forbidden, invalid};
 use common::store::{Statement, StoreError};
 use common::{Problem, Store};
 use serde::Serialize;
 use serde_json::json;
-use sqlx::{AnyConnection, Row};
+use sqlx::Row;
 
 use super::entries::with_entries;
 use crate::id::Id;
@@ -147,10 +148,7 @@ pub(crate) async fn remove_member(
 }
 
 /// Begins a change of the members. Returns the owner and the members.
-async fn lock(
-    connection: &mut AnyConnection,
-    id: &Id,
-) -> sqlx::Result<(Option<String>, Vec<String>)> {
+async fn lock(connection: &mut Tx, id: &Id) -> sqlx::Result<(Option<String>, Vec<String>)> {
     let update = "update conversations set members_version = members_version + 1 where id = $1 returning owner";
     let owner =
         sqlx::query_scalar(update).bind(id.as_str()).fetch_optional(&mut *connection).await?;
@@ -181,7 +179,7 @@ fn join(store: &Store, id: &Id, actor: &str, people: &[String]) -> [Statement; 3
 }
 
 async fn execute_all<const N: usize>(
-    connection: &mut AnyConnection,
+    connection: &mut Tx,
     statements: [Statement; N],
 ) -> sqlx::Result<()> {
     for statement in statements {

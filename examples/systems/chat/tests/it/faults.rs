@@ -231,7 +231,7 @@ async fn a_locked_conversation_does_not_delay_others() {
     let store = common::Store::open(url, &[]).await.unwrap();
     let mut transaction = store.pool().begin().await.unwrap();
     let lock = sqlx::query("select id from conversations where id = $1 for update").bind(&busy);
-    lock.execute(&mut *transaction).await.unwrap();
+    lock.execute(&mut transaction).await.unwrap();
     let mut waiting = Vec::new();
     for person in &people {
         let mut socket = Socket::of(&node, person).await;

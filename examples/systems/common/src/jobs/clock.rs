@@ -1,8 +1,9 @@
 //! Statements with the clock of the database, so that a node with a wrong clock takes no jobs too early.
 
-use sqlx::{AnyConnection, AssertSqlSafe};
+use sqlx::AssertSqlSafe;
 
-use crate::store::{POSTGRES_NOW, SQLITE_NOW, Statement, Store};
+use crate::db::Tx;
+use crate::store::{Statement, Store};
 
 /// Creates a statement in which `NOW` stands for the milliseconds since 1970.
 pub(super) fn timed(store: &Store, statement: &str) -> Statement {
@@ -10,7 +11,7 @@ pub(super) fn timed(store: &Store, statement: &str) -> Statement {
 }
 
 /// Like [`timed`], but within a write.
-pub(super) fn timed_in(connection: &AnyConnection, statement: &str) -> Statement {
-    let clock = if connection.backend_name() == "SQLite" { SQLITE_NOW } else { POSTGRES_NOW };
+pub(super) fn timed_in(connection: &Tx, statement: &str) -> Statement {
+    let clock = connection.dialect().now();
     sqlx::query(AssertSqlSafe(statement.replace("NOW", clock)))
 }

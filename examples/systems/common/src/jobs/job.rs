@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use serde::Serialize;
-use sqlx::AnyConnection;
 
 use super::clock::timed_in;
+use crate::db::Tx;
 use crate::time::now;
 
 /// Adds a job to a queue, as part of a [write](crate::Store::write). Call [`wake`](super::Jobs::wake)
@@ -16,7 +16,7 @@ use crate::time::now;
 ///
 /// Returns an error if the database refuses the row.
 pub async fn add(
-    connection: &mut AnyConnection,
+    connection: &mut Tx,
     queue: &'static str,
     payload: &impl Serialize,
 ) -> sqlx::Result<()> {
@@ -29,7 +29,7 @@ pub async fn add(
 ///
 /// Returns an error if the database refuses the row.
 pub async fn add_at(
-    connection: &mut AnyConnection,
+    connection: &mut Tx,
     queue: &'static str,
     payload: &impl Serialize,
     due: i64,
@@ -65,7 +65,7 @@ impl Job {
     ///
     /// Returns [`sqlx::Error::RowNotFound`] if another worker has taken over the job. Pass the error on,
     /// so that the write is undone.
-    pub async fn finish(&self, connection: &mut AnyConnection) -> sqlx::Result<()> {
+    pub async fn finish(&self, connection: &mut Tx) -> sqlx::Result<()> {
         let delete = sqlx::query("delete from jobs where id = $1 and attempts = $2");
         let delete = delete.bind(&self.id).bind(i64::from(self.attempt));
         if delete.execute(connection).await?.rows_affected() == 0 {

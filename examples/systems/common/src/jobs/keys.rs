@@ -2,9 +2,8 @@
 
 use std::sync::atomic::{AtomicU8, Ordering};
 
-use sqlx::AnyConnection;
-
 use super::clock::timed_in;
+use crate::db::Tx;
 
 /// The shortest time for which a key is remembered, in milliseconds.
 const MEMORY: i64 = 7 * 24 * 3600 * 1000;
@@ -29,7 +28,7 @@ pub enum Key {
 ///
 /// Returns an error if the database is not available.
 pub async fn first_time(
-    connection: &mut AnyConnection,
+    connection: &mut Tx,
     account: &str,
     key: &str,
     result: &str,
@@ -57,7 +56,7 @@ pub async fn first_time(
 ///
 /// Returns an error if the database is not available.
 pub async fn first_result(
-    connection: &mut AnyConnection,
+    connection: impl sqlx::AnyExecutor<'_>,
     account: &str,
     key: &str,
 ) -> sqlx::Result<Option<String>> {

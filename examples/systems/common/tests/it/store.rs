@@ -1,10 +1,11 @@
 use std::collections::HashSet;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
+use common::db::Tx;
 use common::store::{Schema, Store, StoreError};
 use futures_util::FutureExt;
 use futures_util::future::join_all;
-use sqlx::{AnyConnection, AssertSqlSafe, Row};
+use sqlx::{AssertSqlSafe, Row};
 use testing::Data;
 
 const NOTES: &str = "create table notes(id bigint primary key, text text not null)";
@@ -20,10 +21,10 @@ async fn try_open(data: &Data, schemas: &[Schema]) -> Result<Store, StoreError> 
     let store =
         options.iter().position(|option| option == "--store").map(|at| options[at + 1].clone());
     let options = common::Options { data: data.folder().into(), store, ..Default::default() };
-    Store::open(&options.store("a name?").unwrap(), schemas).await
+    Ok(Store::open(&options.store("a name?").unwrap(), schemas).await?)
 }
 
-async fn insert(connection: &mut AnyConnection, id: i64) -> sqlx::Result<()> {
+async fn insert(connection: &mut Tx, id: i64) -> sqlx::Result<()> {
     let insert = sqlx::query("insert into notes(id, text) values ($1, 'a')").bind(id);
     insert.execute(connection).await.map(drop)
 }

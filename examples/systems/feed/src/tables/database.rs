@@ -1,11 +1,12 @@
 //! Reads and transactions, with short forms for the many statements that have only numbers as parameters.
 
 use common::Store;
+use common::db::Tx;
 use common::store::Statement;
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use sqlx::any::AnyRow;
-use sqlx::{AnyConnection, AssertSqlSafe, FromRow, Row};
+use sqlx::{AssertSqlSafe, FromRow, Row};
 
 use crate::error::{FeedError, Result};
 
@@ -74,7 +75,7 @@ pub(crate) struct Changed {
 ///
 /// To avoid deadlocks, it locks people in ascending order, then posts in descending order, and then the settings.
 pub(crate) struct Write<'a> {
-    pub(crate) connection: &'a mut AnyConnection,
+    pub(crate) connection: &'a mut Tx,
     pub(super) is_postgres: bool,
     pub(super) changed: &'a mut Changed,
 }

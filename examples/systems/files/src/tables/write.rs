@@ -1,11 +1,12 @@
 //! A transaction on the tree of one person, and the quota.
 
 use common::Store;
+use common::db::Tx;
 use common::store::Statement;
 use futures_util::future::BoxFuture;
 use serde::Serialize;
 use sqlx::any::AnyRow;
-use sqlx::{AnyConnection, AssertSqlSafe, FromRow};
+use sqlx::{AssertSqlSafe, FromRow};
 use voussoir::breaker::BulkheadPermit;
 
 use crate::error::{Error, Result};
@@ -58,7 +59,7 @@ pub(crate) struct Counters {
 }
 
 pub(crate) struct Write<'c> {
-    connection: &'c mut AnyConnection,
+    connection: &'c mut Tx,
     pub(super) owner: String,
     pub(super) terms: Terms,
     pub(super) counters: Counters,
@@ -112,7 +113,7 @@ impl Write<'_> {
     }
 
     pub(super) fn pick<T>(&self, sqlite: T, postgres: T) -> T {
-        if self.connection.backend_name() == "SQLite" { sqlite } else { postgres }
+        self.connection.pick(sqlite, postgres)
     }
 
     /// Returns the end of a condition: a column has one of the values of `$2`, which is a [`list`].

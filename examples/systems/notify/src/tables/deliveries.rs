@@ -1,9 +1,9 @@
 //! Adds deliveries, and changes their states.
 
 use common::Store;
+use common::db::Tx;
 use common::jobs::{self, Job, Key};
 use common::time::now;
-use sqlx::AnyConnection;
 
 use super::columns::{Record, Stored, delivery, name, parse, records, select};
 use super::people;
@@ -19,8 +19,7 @@ pub(crate) struct Once {
 
 impl Once {
     pub(crate) async fn first_result(&self, store: &Store) -> Stored<Option<String>> {
-        let mut connection = store.pool().acquire().await?;
-        Ok(jobs::first_result(&mut connection, &self.account, &self.key).await?)
+        Ok(jobs::first_result(store.pool(), &self.account, &self.key).await?)
     }
 }
 
@@ -47,11 +46,7 @@ pub(crate) async fn add(
     write.await
 }
 
-pub(super) async fn insert(
-    connection: &mut AnyConnection,
-    delivery: &Delivery,
-    due: i64,
-) -> sqlx::Result<()> {
+pub(super) async fn insert(connection: &mut Tx, delivery: &Delivery, due: i64) -> sqlx::Result<()> {
     let Delivery { id, channel, person, kind, priority, title, text, tags, at, trace } = delivery;
     let insert = "insert into deliveries(id, channel, person, type, priority, title, text, tags, at, trace) \
                   values ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10)";
@@ -98,7 +93,7 @@ pub(crate) async fn end(
 
 /// Like [`end`], but within a write. Keeps the state of a callback that was faster than the provider's answer.
 pub(super) async fn settle(
-    connection: &mut AnyConnection,
+    connection: &mut Tx,
     job: &Job,
     id: &str,
     state: State,

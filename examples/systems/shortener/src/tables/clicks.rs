@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use common::db::Tx;
 use common::store::StoreError;
 use sqlx::any::AnyRow;
-use sqlx::{AnyConnection, AssertSqlSafe, Row as _};
+use sqlx::{AssertSqlSafe, Row as _};
 use voussoir::cache::write_behind::{BatchError, Store, Write};
 
 /// The queue of the ids of deleted links whose clicks are still stored.
@@ -56,7 +57,7 @@ const ROWS: usize = 32;
 
 /// Stores clicks and counts them, except those on deleted links. Does not count a click again that an
 /// earlier attempt has stored.
-pub(crate) async fn insert(db: &mut AnyConnection, clicks: Vec<(i64, Click)>) -> sqlx::Result<()> {
+pub(crate) async fn insert(db: &mut Tx, clicks: Vec<(i64, Click)>) -> sqlx::Result<()> {
     // All nodes add to the counts in the same order, so that none waits for another in a circle.
     let mut counts = BTreeMap::new();
     for clicks in clicks.chunks(ROWS) {
@@ -120,14 +121,14 @@ pub(super) fn read(row: &AnyRow) -> sqlx::Result<Click> {
 }
 
 /// Returns the number of clicks of a link.
-pub(crate) async fn total(db: &mut AnyConnection, link: &str) -> sqlx::Result<i64> {
+pub(crate) async fn total(db: &mut Tx, link: &str) -> sqlx::Result<i64> {
     let select =
         "select cast(coalesce(sum(clicks), 0) as bigint) from clicks_by_minute where link = $1";
     sqlx::query_scalar(select).bind(link).fetch_one(db).await
 }
 
 /// Deletes a portion of the clicks of a link, and returns their number. The counts go with the last portion.
-pub(crate) async fn delete(db: &mut AnyConnection, link: String) -> sqlx::Result<u64> {
+pub(crate) async fn delete(db: &mut Tx, link: String) -> sqlx::Result<u64> {
     let delete = "delete from clicks where id in (select id from clicks where link = $1 limit $2)";
     let delete = sqlx::query(delete).bind(&link).bind(PORTION.cast_signed());
     let deleted = delete.execute(&mut *db).await?.rows_affected();

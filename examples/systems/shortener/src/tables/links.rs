@@ -1,9 +1,10 @@
 //! The statements for single links. The caller of a change provides the transaction.
 
+use common::db::Tx;
 use common::jobs;
 use serde_json::json;
 use sqlx::any::AnyRow;
-use sqlx::{AnyConnection, AssertSqlSafe, Result, Row};
+use sqlx::{AssertSqlSafe, Result, Row};
 
 use super::clicks::DELETED;
 use crate::link::Link;
@@ -38,19 +39,19 @@ pub(super) fn read(row: &AnyRow) -> Result<Link> {
     })
 }
 
-pub(crate) async fn find(db: &mut AnyConnection, name: &str) -> Result<Option<Link>> {
+pub(crate) async fn find(db: impl sqlx::AnyExecutor<'_>, name: &str) -> Result<Option<Link>> {
     let select = AssertSqlSafe(format!("select {COLUMNS} from urls where name = $1"));
     sqlx::query(select).bind(name).fetch_optional(db).await?.as_ref().map(read).transpose()
 }
 
 /// Like [`find`], but other changes of the link wait until the transaction ends.
-pub(crate) async fn lock(db: &mut AnyConnection, name: &str) -> Result<Option<Link>> {
+pub(crate) async fn lock(db: &mut Tx, name: &str) -> Result<Option<Link>> {
     sqlx::query("update urls set url = url where name = $1").bind(name).execute(&mut *db).await?;
     find(db, name).await
 }
 
 /// Adds a link, or changes the link with its id. Returns false if another link has its name.
-pub(crate) async fn save(db: &mut AnyConnection, link: &Link) -> Result<bool> {
+pub(crate) async fn save(db: &mut Tx, link: &Link) -> Result<bool> {
     const SAVE: &str = "insert into urls(id, name, domain, created_at, url, title, rules, starts_at, \
             expires_at, max_clicks, forward_query, crawlable, permanent, by_team) \
         values ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14) \
@@ -76,11 +77,7 @@ pub(crate) async fn save(db: &mut AnyConnection, link: &Link) -> Result<bool> {
 
 /// Creates, edits, replaces, or deletes a [locked](lock) link, and tells all nodes. Returns false if
 /// another transaction has just taken the name.
-pub(crate) async fn replace(
-    db: &mut AnyConnection,
-    old: Option<&Link>,
-    new: Option<&Link>,
-) -> Result<bool> {
+pub(crate) async fn replace(db: &mut Tx, old: Option<&Link>, new: Option<&Link>) -> Result<bool> {
     if let Some(Link { id, .. }) = old {
         sqlx::query("delete from tags where link = $1").bind(id).execute(&mut *db).await?;
         if new.is_none_or(|new| new.id != *id) {

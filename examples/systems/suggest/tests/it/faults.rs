@@ -105,7 +105,8 @@ async fn visitors_do_not_notice_a_locked_database() {
     let data = Data::local();
     let node = start(&data, &[]);
     let store = common::Store::open(&data.store("suggest"), &[]).await.unwrap();
-    let _lock = store.pool().begin_with("begin immediate").await.unwrap();
+    let mut lock = store.db().begin().await.unwrap();
+    lock.execute(common::db::sql!("select 1")).await.unwrap();
     let search = Client::new().get(node.url("/search?q=quokka")).header("sec-fetch-site", "none");
     assert_eq!(status(search).await, 200);
     assert_eq!(suggest(&node, "syst").await[0], "system design");

@@ -1,14 +1,14 @@
 //! Parts of statements that several tables need.
 
 use common::Store;
+use common::db::Tx;
 use common::store::{Statement, StoreError};
-use sqlx::AnyConnection;
 
 pub(super) type Result<T, E = StoreError> = std::result::Result<T, E>;
 
 /// Returns the next value of the counter. Its row stays locked, so readers see the values in their order.
 /// Call it first in a write, so that all writes lock their rows in one order.
-pub(super) async fn next_number(db: &mut AnyConnection) -> sqlx::Result<i64> {
+pub(super) async fn next_number(db: &mut Tx) -> sqlx::Result<i64> {
     sqlx::query_scalar("update counter set value = value + 1 returning value").fetch_one(db).await
 }
 

@@ -1,8 +1,8 @@
 //! The jobs that writes add.
 
+use common::db::Tx;
 use common::jobs::{self, Failed};
 use serde::{Deserialize, Serialize};
-use sqlx::AnyConnection;
 
 use crate::id::Id;
 
@@ -25,7 +25,7 @@ pub(crate) enum Cleanup {
 }
 
 /// Adds a sweep, and a second one for objects that a frozen node stores after the first.
-pub(super) async fn sweep(db: &mut AnyConnection, id: &Id) -> sqlx::Result<()> {
+pub(super) async fn sweep(db: &mut Tx, id: &Id) -> sqlx::Result<()> {
     let sweep = Cleanup::Sweep(id.clone());
     jobs::add(db, CLEANUP, &sweep).await?;
     jobs::add_at(db, CLEANUP, &sweep, common::time::now().saturating_add(LATER)).await

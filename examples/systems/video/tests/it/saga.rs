@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use clap::Parser;
 use common::Store;
 use futures_util::future::join_all;
-use sqlx::{AssertSqlSafe, Executor};
+use sqlx::{AnyConnection, AssertSqlSafe, Connection, Executor};
 use testing::{Data, eventually, ok, status};
 use tokio::net::TcpSocket;
 
@@ -44,7 +44,10 @@ async fn crash_in(step: usize, file: &[u8], one_at_a_time: &tokio::sync::Mutex<(
     let (turn, data) = (one_at_a_time.lock().await, new_data());
     let mut worker = start(&data, &[]);
     let store = Store::open(&data.store("video"), &[]).await.unwrap();
-    let (mut db, (add, remove)) = (store.pool().acquire().await.unwrap(), trap(&data, step));
+    // The trap of PostgreSQL needs one session.
+    sqlx::any::install_default_drivers();
+    let mut db = AnyConnection::connect(&data.store("video")).await.unwrap();
+    let (add, remove) = trap(&data, step);
     db.execute(AssertSqlSafe(add)).await.unwrap();
 
     let ada = Person::new(&worker, "ada").await;

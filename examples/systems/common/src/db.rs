@@ -1,0 +1,349 @@
+//! The data layer: typed rows and transactions, with the same SQL for SQLite and PostgreSQL.
+//!
+//! ```
+//! use common::db::{self, Db, DbError, Schema, sql};
+//!
+//! const SCHEMA: Schema = Schema::new("notes", &[
+//!     "create table notes(id bigint primary key, text text not null, state text not null);
+//!      create table tags(note bigint not null, tag text not null)",
+//! ]);
+//!
+//! db::id!(NoteId);
+//!
+//! enum State {
+//!     Draft,
+//!     Published,
+//! }
+//! db::text_enum!(State { Draft = "draft", Published = "published" });
+//!
+//! struct Note {
+//!     id: NoteId,
+//!     text: String,
+//!     state: State,
+//! }
+//! db::from_row!(Note { id, text, state });
+//!
+//! async fn add(db: &Db, id: NoteId, text: &str, tags: &[&str]) -> Result<(), DbError> {
+//!     let state = State::Draft;
+//!     let tags = db::rows(tags.iter().map(|tag| (id, tag)));
+//!
+//!     let mut tx = db.begin().await?;
+//!     tx.execute(sql!("insert into notes values (:id, :text, :state)", id, text, state)).await?;
+//!     tx.execute(sql!("insert into tags(note, tag) values :tags", tags)).await?;
+//!     tx.commit().await
+//! }
+//!
+//! async fn find(db: &Db, ids: &[NoteId]) -> Result<Vec<Note>, DbError> {
+//!     db.all(sql!("select * from notes where id in :ids", ids = db::list(ids))).await
+//! }
+//!
+//! # #[tokio::main(flavor = "current_thread")]
+//! # async fn main() -> Result<(), DbError> {
+//! # let data = testing::Data::local();
+//! # let url = format!("sqlite://{}/notes.db?mode=rwc", data.folder().display());
+//! let db = Db::open(&url, &[SCHEMA]).await?;
+//! add(&db, NoteId(1), "Buy milk", &["home", "urgent"]).await?;
+//! assert_eq!(find(&db, &[NoteId(1), NoteId(2)]).await?[0].text, "Buy milk");
+//! # Ok(()) }
+//! ```
+//!
+//! [`sql!`] describes the portable SQL, and [`ToSql`] the types of columns.
+//!
+//! # Fairness
+//!
+//! Reads and writes have separate connections, so writes that wait for a lock never delay a read. Each set is behind a
+//! fair [`Bulkhead`](voussoir::breaker::Bulkhead), whose key is the [current client](crate::client): the client that
+//! has used the connections for the least time goes next. A statement runs in a task that holds the permit, so a
+//! client that disconnects still pays for the work that it has started.
+//!
+//! | | reads | writes |
+//! |---|---|---|
+//! | SQLite | 4 connections | 1 connection, with group commit |
+//! | PostgreSQL | 8 connections | 8 connections |
+//!
+//! With SQLite, writes that grow the file leave a [reserve](crate::disk) of disk space.
+//!
+//! # Deadlines
+//!
+//! | Wait | Limit | Afterward |
+//! |---|---|---|
+//! | for a free connection | 10 s | [`DbError::Busy`] |
+//! | for a new connection | 5 s | [`DbError::Timeout`]; after 3 failures, a circuit breaker fails fast for 1 s |
+//! | for a statement | 5 s | the database cancels it |
+//! | for any answer | 6 s | the connection is closed, and so are the idle ones |
+//! | for a lock | 2 s (SQLite: 4 s) | [`DbError::Timeout`] |
+//! | between the statements of a transaction | 5 s | the database rolls it back |
+//!
+//! Lock waits are shorter than the life of an idle transaction. So if a node freezes, its waiting transactions end
+//! before the one that has the lock, and the other nodes wait for one timeout instead of one for each of them.
+//!
+//! # Metrics
+//!
+//! `/metrics` has `db_up`, `db_nodes`, `db_errors_total` by `kind`, `db_round_trips_total`, and `db_wait_seconds`.
+
+mod connection;
+mod dialect;
+mod error;
+mod health;
+mod identity;
+pub(crate) mod metrics;
+mod nodes;
+mod pool;
+mod row;
+mod schema;
+mod statement;
+mod tx;
+mod value;
+mod work;
+mod writer;
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio_util::sync::{CancellationToken, DropGuard};
+
+use self::connection::Connector;
+pub(crate) use self::connection::{Arguments, Output, Statement};
+pub(crate) use self::dialect::Dialect;
+pub use self::error::DbError;
+use self::health::Health;
+pub use self::health::all_up;
+pub use self::identity::Identity;
+use self::pool::Pool;
+pub use self::row::{FromRow, Row};
+pub use self::schema::Schema;
+pub use self::statement::{Parameter, Sql, ToParameter, ToRow, list, rows};
+pub use self::tx::Tx;
+pub use self::value::{FromSql, Json, ToSql, Type, Value};
+use self::work::{Outcome, Work};
+use self::writer::Writer;
+#[doc(inline)]
+pub use crate::{
+    __db_from_row as from_row, __db_id as id, __db_newtype as newtype, __db_sql as sql,
+    __db_text_enum as text_enum,
+};
+use crate::{Error, disk};
+
+/// The default time for one statement.
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A database. Cloning is cheap.
+///
+/// A single statement needs no transaction, and takes one round trip. Reads see every write that has returned, and a
+/// write returns when it is durable. If you drop the future of a write, the write happens completely or not at all.
+#[derive(Clone)]
+pub struct Db {
+    shared: Arc<Shared>,
+    limits: Limits,
+}
+
+struct Shared {
+    connector: Arc<Connector>,
+    reads: Arc<Pool>,
+    writes: Writes,
+    health: Arc<Health>,
+    identity: Mutex<Identity>,
+    /// Ends the background tasks when the last handle is dropped.
+    closed: CancellationToken,
+    _close_on_drop: DropGuard,
+}
+
+enum Writes {
+    Sqlite(Arc<Writer>),
+    Postgres(Arc<Pool>),
+}
+
+/// The options of one handle.
+#[derive(Clone, Copy, Debug)]
+struct Limits {
+    timeout: Duration,
+    disk_reserve: u64,
+}
+
+impl Db {
+    /// Opens a database, such as `sqlite:///directory/file.db?mode=rwc` or `postgres://user@host/name`, and runs the
+    /// missing steps of the schemas. If a step fails, the database stays as it was.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the database is not available within 10 s, refuses a step, or is newer than a schema.
+    pub async fn open(url: &str, schemas: &[Schema]) -> Result<Self, DbError> {
+        let connector = Arc::new(Connector::new(url)?);
+        let first = connector.connect_at_start().await?;
+
+        let (readers, writes) = match connector.dialect() {
+            Dialect::Sqlite => (4, Writes::Sqlite(Writer::new(&connector))),
+            Dialect::Postgres => (8, Writes::Postgres(Pool::new(&connector, 8))),
+        };
+        let disk_reserve = connector.file().map_or(0, disk::reserve_of);
+        let closed = CancellationToken::new();
+        let shared = Shared {
+            reads: Pool::new(&connector, readers),
+            writes,
+            health: Health::watch(&connector, first, &closed),
+            connector,
+            identity: Mutex::default(),
+            _close_on_drop: closed.clone().drop_guard(),
+            closed,
+        };
+        let limits = Limits { timeout: TIMEOUT, disk_reserve };
+        let db = Self { shared: Arc::new(shared), limits };
+
+        // A node must be able to start on a nearly full disk, or nobody could make space.
+        let setup = db.with_disk_reserve(0);
+        schema::migrate(&setup, &[&[identity::SCHEMA], schemas].concat()).await?;
+        *db.shared.identity.lock() = identity::load(&setup).await?;
+        Ok(db)
+    }
+
+    /// Returns the same database with another time for each statement, from 10 ms to a day. Use it for bulk work.
+    ///
+    /// With PostgreSQL, a statement waits for a lock for two fifths of this time.
+    #[must_use]
+    pub fn with_timeout(&self, timeout: Duration) -> Self {
+        let timeout = timeout.clamp(Duration::from_millis(10), Duration::from_hours(24));
+        Self { limits: Limits { timeout, ..self.limits }, ..self.clone() }
+    }
+
+    /// Returns the same database, whose writes leave these bytes free instead of [`disk::RESERVE`]. Only SQLite has a
+    /// reserve.
+    #[must_use]
+    pub fn with_disk_reserve(&self, bytes: u64) -> Self {
+        Self { limits: Limits { disk_reserve: bytes, ..self.limits }, ..self.clone() }
+    }
+
+    /// Runs a statement, and returns how many rows it has changed.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the database refuses the statement or is not available.
+    pub async fn execute(&self, sql: Sql) -> Result<u64, DbError> {
+        Ok(self.query(sql).await?.changed)
+    }
+
+    /// Runs a statement, and returns its first row.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`DbError::NoRow`] if there is none, and the errors of [`all`](Self::all).
+    pub async fn one<T: FromRow>(&self, sql: Sql) -> Result<T, DbError> {
+        self.optional(sql).await?.ok_or(DbError::NoRow)
+    }
+
+    /// Runs a statement, and returns its first row, if there is one.
+    ///
+    /// # Errors
+    ///
+    /// Returns the errors of [`all`](Self::all).
+    pub async fn optional<T: FromRow>(&self, sql: Sql) -> Result<Option<T>, DbError> {
+        self.query(sql).await?.decode().next().transpose()
+    }
+
+    /// Runs a statement, and returns its rows. The statement may be a write with `returning`.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the database refuses the statement or is not available, or if a row is not a `T`.
+    pub async fn all<T: FromRow>(&self, sql: Sql) -> Result<Vec<T>, DbError> {
+        self.query(sql).await?.decode().collect()
+    }
+
+    /// Waits for the client's turn, and begins a transaction.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`DbError::Busy`] if no connection becomes free in time.
+    pub async fn begin(&self) -> Result<Tx, DbError> {
+        let (commands, work) = Work::transaction();
+        Ok(Tx::new(self.dialect(), commands, self.start(work).await?))
+    }
+
+    /// Returns the milliseconds since 1970 by the clock of the database, like `now_ms()` in a statement. Use it to
+    /// decide what to delete, so that one node with a wrong clock cannot delete the data of all.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the database is not available.
+    pub async fn now(&self) -> Result<i64, DbError> {
+        self.one(sql!("select now_ms()")).await
+    }
+
+    /// Returns whether the database has answered the latest health check. A background task checks each second, on a
+    /// connection of its own, so an overload does not count as an outage. SQLite is always up.
+    pub fn is_up(&self) -> bool {
+        self.shared.health.is_up()
+    }
+
+    /// Returns the names that tell this database from others, and from its own backups.
+    pub fn identity(&self) -> Identity {
+        self.shared.identity.lock().clone()
+    }
+
+    /// Begins a new [epoch](Identity::epoch). Use it after a restore or a failover that has lost commits.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the database is not available.
+    pub async fn renew_epoch(&self) -> Result<(), DbError> {
+        let epoch = identity::renew_epoch(self).await?;
+        self.shared.identity.lock().epoch = epoch;
+        Ok(())
+    }
+
+    /// Makes sure that all nodes of this database have Redis, or that this is the only one. Call it at the start if
+    /// two nodes without Redis would lose data.
+    ///
+    /// Only the option counts, so an unreachable Redis does not prevent a start. Neither does a crashed node, because
+    /// its claim is a lock that ends with its process, or 5 s after its machine has gone silent. If such a node comes
+    /// back and finds its place taken, it refuses writes from its next check on, which runs each second.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if a conflicting node still runs after 8 s, or if the database is not available.
+    pub async fn join_nodes(&self, has_redis: bool) -> Result<(), Error> {
+        let Shared { connector, health, closed, .. } = &*self.shared;
+        nodes::join(connector, health, has_redis, closed).await
+    }
+
+    pub(crate) fn dialect(&self) -> Dialect {
+        self.shared.connector.dialect()
+    }
+
+    async fn query(&self, sql: Sql) -> Result<Output, DbError> {
+        self.run(self.dialect().translate(sql)?).await
+    }
+
+    pub(crate) async fn run(&self, statement: Statement) -> Result<Output, DbError> {
+        if statement.is_read() {
+            return self.shared.reads.start(Work::Statement(statement), self.limits).await?.await;
+        }
+        self.start(Work::Statement(statement)).await?.await
+    }
+
+    /// Waits for the client's turn, and starts a write.
+    async fn start(&self, work: Work) -> Result<Outcome, DbError> {
+        if self.shared.health.is_displaced() {
+            return Err(DbError::unavailable(nodes::CONFLICT).counted());
+        }
+
+        match &self.shared.writes {
+            Writes::Sqlite(writer) => writer.start(work, self.limits).await,
+            Writes::Postgres(pool) => pool.start(work, self.limits).await,
+        }
+    }
+}
+
+/// Leaves out the URL, which may contain a password.
+impl fmt::Debug for Db {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Db").field("dialect", &self.dialect()).finish_non_exhaustive()
+    }
+}
+
+/// For the macros.
+#[doc(hidden)]
+pub mod __private {
+    pub use serde;
+}

@@ -1,0 +1,435 @@
+//! One connection, on which every wait has a deadline.
+//!
+//! The pool of sqlx does not fit: it pings each returned connection, which costs a round trip and has no deadline, and
+//! its queue is not fair.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use futures_util::TryStreamExt;
+use parking_lot::Mutex;
+use sqlx::any::{AnyArguments, AnyRow};
+use sqlx::sqlite::SqliteConnectOptions;
+use sqlx::{AssertSqlSafe, ConnectOptions, Database, Either, Encode, Executor, SqliteConnection};
+use tokio::time::timeout;
+use voussoir::breaker::CircuitBreaker;
+
+use super::dialect::tokens;
+use super::{DbError, Dialect, FromRow, FromSql, Row, TIMEOUT, Type, Value, metrics};
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How long the start waits for a database that is starting too.
+const START_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The time beyond its timeout in which the database must report that it has canceled a statement.
+const GRACE: Duration = Duration::from_secs(1);
+
+/// The time for a statement that needs no work, such as a health check.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A statement in the dialect of the database.
+pub(crate) struct Statement {
+    text: String,
+    arguments: Arguments,
+}
+
+pub(crate) enum Arguments {
+    /// The text is not prepared, and may have several statements.
+    None,
+    Typed(Vec<Argument>),
+    /// From the old `Store`.
+    Untyped(AnyArguments),
+}
+
+pub(crate) enum Argument {
+    One(Type, Value),
+    /// Only for PostgreSQL.
+    Array(Type, Vec<Value>),
+}
+
+/// The result of a statement.
+#[derive(Clone, Default)]
+pub(crate) struct Output {
+    pub(crate) rows: Vec<AnyRow>,
+    pub(crate) changed: u64,
+}
+
+impl Statement {
+    pub(crate) fn new(text: impl Into<String>, arguments: Arguments) -> Self {
+        Self { text: text.into(), arguments }
+    }
+
+    pub(super) fn script(text: impl Into<String>) -> Self {
+        Self::new(text, Arguments::None)
+    }
+
+    /// Returns whether the statement neither changes nor locks rows.
+    pub(super) fn is_read(&self) -> bool {
+        let writes = |(_, word)| is_one_of(word, &["insert", "update", "delete", "share"]);
+        self.starts_with(&["select", "with", "explain"]) && !tokens(&self.text).any(writes)
+    }
+
+    /// Returns whether SQLite cannot run the statement within a transaction.
+    pub(super) fn is_maintenance(&self) -> bool {
+        self.starts_with(&["vacuum", "pragma"])
+    }
+
+    fn starts_with(&self, keywords: &[&str]) -> bool {
+        tokens(&self.text).next().is_some_and(|(_, word)| is_one_of(word, keywords))
+    }
+}
+
+fn is_one_of(word: &str, keywords: &[&str]) -> bool {
+    keywords.iter().any(|keyword| word.eq_ignore_ascii_case(keyword))
+}
+
+impl Output {
+    pub(super) fn decode<T: FromRow>(self) -> impl Iterator<Item = Result<T, DbError>> {
+        self.rows.into_iter().map(|row| T::from_row(&Row(row)))
+    }
+}
+
+/// Opens the connections to one database.
+pub(super) struct Connector {
+    options: Options,
+    /// Hears only about attempts to connect, so that the slow statements of one client cannot open it.
+    breaker: CircuitBreaker,
+    /// Rises when a connection breaks. The older ones have most likely broken too, as in a failover, so they are
+    /// closed instead of costing one timeout each.
+    generation: AtomicU64,
+}
+
+enum Options {
+    Sqlite(Box<SqliteConnectOptions>),
+    #[cfg(feature = "postgres")]
+    Postgres(Box<sqlx::postgres::PgConnectOptions>),
+}
+
+impl Connector {
+    pub(super) fn new(url: &str) -> Result<Self, DbError> {
+        let options = match url.split(':').next() {
+            Some("sqlite") => {
+                let options = url.parse::<SqliteConnectOptions>()?;
+                Options::Sqlite(Box::new(options.busy_timeout(Duration::from_secs(4))))
+            }
+            #[cfg(feature = "postgres")]
+            Some("postgres" | "postgresql") => Options::Postgres(Box::new(url.parse()?)),
+            #[cfg(not(feature = "postgres"))]
+            Some("postgres" | "postgresql") => {
+                return Err(DbError::invalid("build with `--features postgres` to use PostgreSQL"));
+            }
+            _ => return Err(DbError::invalid("expected a URL with `sqlite:` or `postgres:`")),
+        };
+
+        let breaker = CircuitBreaker::builder()
+            .consecutive_failures(3)
+            .open_for(Duration::from_secs(1))
+            .half_open_calls(1)
+            .build()
+            .map_err(DbError::invalid)?;
+        Ok(Self { options, breaker, generation: AtomicU64::new(0) })
+    }
+
+    pub(super) fn dialect(&self) -> Dialect {
+        if self.file().is_some() { Dialect::Sqlite } else { Dialect::Postgres }
+    }
+
+    /// Returns the file of SQLite.
+    #[cfg_attr(not(feature = "postgres"), allow(clippy::unnecessary_wraps))]
+    pub(super) fn file(&self) -> Option<&Path> {
+        match &self.options {
+            Options::Sqlite(options) => Some(options.get_filename()),
+            #[cfg(feature = "postgres")]
+            Options::Postgres(_) => None,
+        }
+    }
+
+    /// Opens a connection, or fails fast if the last attempts have failed.
+    pub(super) async fn connect(self: &Arc<Self>) -> Result<Connection, DbError> {
+        let permit =
+            self.breaker.try_acquire().map_err(|open| DbError::unavailable(open).counted())?;
+
+        let connection = self.connect_anyway().await;
+        match connection {
+            Ok(_) => permit.success(),
+            Err(_) => permit.failure(),
+        }
+        connection
+    }
+
+    /// Opens the first connection.
+    pub(super) async fn connect_at_start(self: &Arc<Self>) -> Result<Connection, DbError> {
+        let deadline = Instant::now() + START_TIMEOUT;
+        loop {
+            match self.connect_anyway().await {
+                Err(DbError::Unavailable(_) | DbError::Timeout) if Instant::now() < deadline => {
+                    tokio::time::sleep(Duration::from_millis(100)).await;
+                }
+                result => return result,
+            }
+        }
+    }
+
+    /// Opens a connection, even if the circuit breaker is open.
+    pub(super) async fn connect_anyway(self: &Arc<Self>) -> Result<Connection, DbError> {
+        let generation = self.generation.load(Ordering::Relaxed);
+        let driver = match timeout(CONNECT_TIMEOUT, Box::pin(self.open_driver())).await {
+            Ok(driver) => driver.map_err(|error| DbError::from(error).counted())?,
+            Err(_) => return Err(DbError::Timeout.counted()),
+        };
+
+        Ok(Connection {
+            driver: Some(driver),
+            connector: Arc::clone(self),
+            generation,
+            timeout: TIMEOUT,
+            last_used: Instant::now(),
+        })
+    }
+
+    async fn open_driver(&self) -> sqlx::Result<Driver> {
+        match &self.options {
+            Options::Sqlite(options) => {
+                let mut connection = options.connect().await?;
+                // Without `secure_delete`, deleted rows stay readable in the file. Without the size limit, one large
+                // write would leave a large log for good.
+                let settings = "pragma journal_mode = wal; pragma synchronous = full; \
+                                pragma secure_delete = on; pragma journal_size_limit = 8388608";
+                connection.execute(settings).await?;
+
+                let deadline = Arc::new(Mutex::new(Instant::now()));
+                let watched = Arc::clone(&deadline);
+                let may_continue = move || Instant::now() < *watched.lock();
+                connection.lock_handle().await?.set_progress_handler(10_000, may_continue);
+                Ok(Driver::Sqlite { connection, deadline })
+            }
+            #[cfg(feature = "postgres")]
+            Options::Postgres(options) => {
+                let mut connection = options.connect().await?;
+                // Otherwise, a statement that was planned for an empty queue reads all rows of a full one.
+                // A scan that has no index now looks expensive, which must not start the compiler.
+                let planner = "set enable_seqscan = off; set jit = off";
+                connection
+                    .execute(AssertSqlSafe(format!("{planner}; {}", timeouts(TIMEOUT))))
+                    .await?;
+                Ok(Driver::Postgres(connection))
+            }
+        }
+    }
+}
+
+/// Returns the settings with which PostgreSQL keeps the deadlines, even if this node freezes.
+fn timeouts(statement: Duration) -> String {
+    // A statement can wait twice for one row: for its place in the queue, and then for the holder.
+    let lock = (statement * 2 / 5).as_millis();
+    let idle = idle_timeout(statement).as_millis();
+    format!(
+        "set statement_timeout = {}; set lock_timeout = {lock}; \
+         set idle_in_transaction_session_timeout = {idle}",
+        statement.as_millis()
+    )
+}
+
+/// Returns how long a transaction may hold its locks between two statements.
+pub(super) fn idle_timeout(statement: Duration) -> Duration {
+    statement.min(TIMEOUT)
+}
+
+pub(super) struct Connection {
+    /// `None` after the connection has broken.
+    driver: Option<Driver>,
+    connector: Arc<Connector>,
+    generation: u64,
+    timeout: Duration,
+    last_used: Instant,
+}
+
+enum Driver {
+    Sqlite {
+        connection: SqliteConnection,
+        /// SQLite interrupts the running statement at this time.
+        deadline: Arc<Mutex<Instant>>,
+    },
+    #[cfg(feature = "postgres")]
+    Postgres(sqlx::PgConnection),
+}
+
+impl Connection {
+    /// Returns whether neither this connection nor a contemporary has broken.
+    pub(super) fn is_usable(&self) -> bool {
+        let is_current = self.generation == self.connector.generation.load(Ordering::Relaxed);
+        self.driver.is_some() && is_current
+    }
+
+    pub(super) fn idle_for(&self) -> Duration {
+        self.last_used.elapsed()
+    }
+
+    pub(super) fn timeout(&self) -> Duration {
+        self.timeout
+    }
+
+    /// Sets the time for each statement. Call it outside of a transaction.
+    pub(super) async fn set_timeout(&mut self, timeout: Duration) -> Result<(), DbError> {
+        if timeout != self.timeout && self.connector.dialect() == Dialect::Postgres {
+            self.check(Statement::script(timeouts(timeout))).await?;
+        }
+        self.timeout = timeout;
+        Ok(())
+    }
+
+    pub(super) async fn run(&mut self, statement: Statement) -> Result<Output, DbError> {
+        self.run_within(statement, self.timeout + GRACE).await
+    }
+
+    pub(super) async fn script(&mut self, text: &'static str) -> Result<Output, DbError> {
+        self.run(Statement::script(text)).await
+    }
+
+    /// Runs a statement that needs no work, so that a silent connection is noticed sooner.
+    pub(super) async fn check(&mut self, statement: Statement) -> Result<Output, DbError> {
+        self.run_within(statement, CHECK_TIMEOUT).await
+    }
+
+    /// Like [`check`](Self::check), but returns the only value of the result.
+    pub(super) async fn ask<T: FromSql>(&mut self, text: &'static str) -> Result<T, DbError> {
+        let output = self.check(Statement::script(text)).await?;
+        output.decode().next().unwrap_or(Err(DbError::NoRow))
+    }
+
+    pub(super) fn close(&mut self) {
+        self.driver = None;
+    }
+
+    async fn run_within(
+        &mut self,
+        statement: Statement,
+        time: Duration,
+    ) -> Result<Output, DbError> {
+        // If this future is dropped, the connection closes instead of staying in an unknown state.
+        let Some(mut driver) = self.driver.take() else {
+            return Err(DbError::unavailable("the connection is closed"));
+        };
+
+        metrics::count_round_trip();
+        let answer = timeout(time, driver.run(statement, self.timeout)).await;
+        self.last_used = Instant::now();
+
+        let (result, is_broken) = match answer {
+            Ok(Ok(output)) => (Ok(output), false),
+            Ok(Err(error)) => {
+                let error = DbError::from(error);
+                let is_broken = matches!(error, DbError::Unavailable(_));
+                (Err(error), is_broken)
+            }
+            Err(_) => (Err(DbError::Timeout), true),
+        };
+        if is_broken {
+            self.connector.generation.fetch_max(self.generation + 1, Ordering::Relaxed);
+        } else {
+            self.driver = Some(driver);
+        }
+        result.map_err(DbError::counted)
+    }
+}
+
+impl Driver {
+    async fn run(&mut self, statement: Statement, time: Duration) -> sqlx::Result<Output> {
+        let Statement { text, arguments } = statement;
+        let text = AssertSqlSafe(text);
+
+        match self {
+            Self::Sqlite { connection, deadline } => {
+                *deadline.lock() = Instant::now() + time;
+                let arguments = match arguments {
+                    Arguments::None => None,
+                    Arguments::Typed(all) => Some(encode::<sqlx::Sqlite>(all, |_, _, _| {
+                        Err("SQLite has no arrays".into())
+                    })),
+                    Arguments::Untyped(all) => Some(all.convert_into()),
+                };
+                let arguments = arguments.transpose().map_err(sqlx::Error::Encode)?;
+
+                let mut results = connection.fetch_many((text, arguments));
+                let mut output = Output::default();
+                while let Some(result) = results.try_next().await? {
+                    match result {
+                        Either::Left(done) => output.changed += done.rows_affected(),
+                        Either::Right(row) => output.rows.push(AnyRow::try_from(&row)?),
+                    }
+                }
+                Ok(output)
+            }
+            #[cfg(feature = "postgres")]
+            Self::Postgres(connection) => {
+                let arguments = match arguments {
+                    Arguments::None => None,
+                    Arguments::Typed(all) => Some(encode::<sqlx::Postgres>(all, add_array)),
+                    Arguments::Untyped(all) => Some(all.convert_into()),
+                };
+                let arguments = arguments.transpose().map_err(sqlx::Error::Encode)?;
+
+                // To the end, because a statement can still fail after its last row, when it commits.
+                let mut results = connection.fetch_many((text, arguments));
+                let mut output = Output::default();
+                while let Some(result) = results.try_next().await? {
+                    match result {
+                        Either::Left(done) => output.changed += done.rows_affected(),
+                        Either::Right(row) => output.rows.push(AnyRow::try_from(&row)?),
+                    }
+                }
+                Ok(output)
+            }
+        }
+    }
+}
+
+type Encoded<T = ()> = Result<T, crate::Error>;
+
+fn encode<D: Database>(
+    arguments: Vec<Argument>,
+    add_array: impl Fn(&mut D::Arguments, Type, Vec<Value>) -> Encoded,
+) -> Encoded<D::Arguments>
+where
+    Option<i64>: sqlx::Type<D> + Encode<'static, D>,
+    Option<f64>: sqlx::Type<D> + Encode<'static, D>,
+    Option<String>: sqlx::Type<D> + Encode<'static, D>,
+    Option<Vec<u8>>: sqlx::Type<D> + Encode<'static, D>,
+{
+    use sqlx::Arguments as _;
+
+    let mut encoded = D::Arguments::default();
+    for argument in arguments {
+        match argument {
+            Argument::One(Type::Integer, value) => encoded.add(Option::<i64>::from_sql(value)?),
+            Argument::One(Type::Real, value) => encoded.add(Option::<f64>::from_sql(value)?),
+            Argument::One(Type::Text, value) => encoded.add(Option::<String>::from_sql(value)?),
+            Argument::One(Type::Bytes, value) => encoded.add(Option::<Vec<u8>>::from_sql(value)?),
+            Argument::Array(column, values) => add_array(&mut encoded, column, values),
+        }?;
+    }
+    Ok(encoded)
+}
+
+#[cfg(feature = "postgres")]
+fn add_array(
+    encoded: &mut sqlx::postgres::PgArguments,
+    column: Type,
+    values: Vec<Value>,
+) -> Encoded {
+    use sqlx::Arguments as _;
+
+    fn array<T: FromSql>(values: Vec<Value>) -> Result<Vec<Option<T>>, DbError> {
+        values.into_iter().map(Option::from_sql).collect()
+    }
+
+    match column {
+        Type::Integer => encoded.add(array::<i64>(values)?),
+        Type::Real => encoded.add(array::<f64>(values)?),
+        Type::Text => encoded.add(array::<String>(values)?),
+        Type::Bytes => encoded.add(array::<Vec<u8>>(values)?),
+    }
+}

@@ -1,0 +1,125 @@
+//! What can go wrong, in the terms that a caller decides by.
+
+use std::sync::Arc;
+
+use http::StatusCode;
+use thiserror::Error;
+use voussoir::breaker::BulkheadError;
+
+use super::metrics;
+use crate::{Problem, problem};
+
+type Cause = Arc<dyn std::error::Error + Send + Sync>;
+
+/// The error of a statement or a transaction. Cloning is cheap, so a cache can give it to all who wait for a load.
+#[derive(Clone, Debug, Error)]
+#[non_exhaustive]
+pub enum DbError {
+    /// The database cannot be reached, or cannot work right now. A write may have happened.
+    #[error("the database is not available: {0}")]
+    Unavailable(Cause),
+    /// A [deadline](super#deadlines) has passed. A write may have happened.
+    #[error("the database did not answer in time")]
+    Timeout,
+    /// No connection became free in time. The statement did not run.
+    #[error("the database is busy: {0}")]
+    Busy(BulkheadError),
+    /// The disk is full, or only its [reserve](crate::disk) is left. Nothing was stored.
+    #[error("the disk of the database is full")]
+    DiskFull,
+    /// A row with the same unique key exists. Nothing was stored.
+    #[error("the database already has this row: {0}")]
+    Duplicate(Cause),
+    /// The statement was expected to return a row.
+    #[error("the database has returned no row")]
+    NoRow,
+    /// A statement, a value, or an option is wrong, so a retry does not help.
+    #[error("cannot use the database: {0}")]
+    Invalid(Cause),
+}
+
+impl DbError {
+    /// Creates [`Invalid`](Self::Invalid), for example in an implementation of [`FromSql`](super::FromSql).
+    pub fn invalid(cause: impl Into<crate::Error>) -> Self {
+        Self::Invalid(cause.into().into())
+    }
+
+    pub(super) fn unavailable(cause: impl Into<crate::Error>) -> Self {
+        Self::Unavailable(cause.into().into())
+    }
+
+    /// Counts the error in the metrics.
+    pub(super) fn counted(self) -> Self {
+        metrics::count_error(match self {
+            Self::Unavailable(_) => "unavailable",
+            Self::Timeout => "timeout",
+            Self::Busy(_) => "busy",
+            Self::DiskFull => "disk_full",
+            Self::Invalid(_) => "invalid",
+            // These are answers, not faults.
+            Self::Duplicate(_) | Self::NoRow => return self,
+        });
+        self
+    }
+}
+
+impl From<sqlx::Error> for DbError {
+    fn from(error: sqlx::Error) -> Self {
+        match error {
+            sqlx::Error::Database(_) => from_database(error),
+            sqlx::Error::RowNotFound => Self::NoRow,
+            sqlx::Error::Io(_)
+            | sqlx::Error::Tls(_)
+            | sqlx::Error::Protocol(_)
+            | sqlx::Error::WorkerCrashed => Self::unavailable(error),
+            _ => Self::invalid(error),
+        }
+    }
+}
+
+/// Reads the [codes of SQLite](https://sqlite.org/rescode.html) and
+/// [those of PostgreSQL](https://www.postgresql.org/docs/current/errcodes-appendix.html).
+fn from_database(error: sqlx::Error) -> DbError {
+    let Some(answer) = error.as_database_error() else { return DbError::invalid(error) };
+    if answer.is_unique_violation() {
+        return DbError::Duplicate(Arc::new(error));
+    }
+    let code = answer.code().unwrap_or_default().into_owned();
+
+    if answer.try_downcast_ref::<sqlx::sqlite::SqliteError>().is_some() {
+        // The lowest byte is the primary code.
+        return match code.parse().map(|code: u32| code & 0xff) {
+            // Busy, or interrupted.
+            Ok(5 | 9) => DbError::Timeout,
+            Ok(13) => DbError::DiskFull,
+            // Out of memory, or an I/O error.
+            Ok(7 | 10) => DbError::unavailable(error),
+            _ => DbError::invalid(error),
+        };
+    }
+
+    // A lost connection, a deadlock, a lack of resources, a shutdown, or a standby.
+    let transient = ["08", "40", "53", "57", "58", "25P03", "25006"];
+    match code.as_str() {
+        // The timeout of a statement, or of a lock.
+        "57014" | "55P03" => DbError::Timeout,
+        "53100" => DbError::DiskFull,
+        _ if transient.iter().any(|class| code.starts_with(class)) => DbError::unavailable(error),
+        _ => DbError::invalid(error),
+    }
+}
+
+/// Answers with 429 if the client has used up its share, with 507 if the disk is full, and otherwise with 503.
+impl From<DbError> for Problem {
+    fn from(error: DbError) -> Self {
+        match error {
+            DbError::Busy(error) => problem::busy("requests", error),
+            DbError::DiskFull => {
+                tracing::error!(%error, "cannot answer a request");
+                let detail = "The server has no space for more data.";
+                Self::new(StatusCode::INSUFFICIENT_STORAGE, "disk-full", detail)
+            }
+            _ => Self::unavailable(error),
+        }
+    }
+}

@@ -1,0 +1,63 @@
+//! The names that tell a database from others, from its restored backups, and from its copies.
+
+use super::{Db, DbError, Schema, sql};
+
+/// A backup keeps the row of `identity`, and leaves out the row of `epoch`.
+pub(super) const SCHEMA: Schema = Schema::new(
+    "epoch",
+    &[
+        "create table epoch(id bigint primary key, name text not null)",
+        "create table identity(id bigint primary key, name text not null)",
+    ],
+);
+
+/// The names of a database, from [`Db::identity`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Identity {
+    /// A random name that the database gets when it is created. Its backups have the same.
+    pub id: String,
+    /// A random name for the history of the database. Each restored backup gets a new one.
+    ///
+    /// After a restore, counters give out old numbers again. A client that keeps a number together with its epoch can
+    /// tell that the number has lost its meaning.
+    pub epoch: String,
+    /// Where the database is: the path of the SQLite file, or the ids of PostgreSQL's cluster and of the database in
+    /// it. It tells a plain copy from the original, and stays the same after a failover to a physical standby.
+    pub place: String,
+}
+
+pub(super) async fn load(db: &Db) -> Result<Identity, DbError> {
+    let select = sql!("select identity.name, epoch.name from identity, epoch");
+
+    let (id, epoch) = if let Some(names) = db.optional(select.clone()).await? {
+        names
+    } else {
+        let mut tx = db.begin().await?;
+        let insert = "insert into identity(id, name) values (1, :name) on conflict do nothing";
+        tx.execute(sql!(insert, name = random_name()?)).await?;
+        let insert = "insert into epoch(id, name) values (1, :name) on conflict do nothing";
+        tx.execute(sql!(insert, name = random_name()?)).await?;
+        tx.commit().await?;
+        db.one(select).await?
+    };
+    Ok(Identity { id, epoch, place: place(db).await? })
+}
+
+pub(super) async fn renew_epoch(db: &Db) -> Result<String, DbError> {
+    db.one(sql!("update epoch set name = :name returning name", name = random_name()?)).await
+}
+
+async fn place(db: &Db) -> Result<String, DbError> {
+    if let Some(file) = db.shared.connector.file() {
+        return Ok(file.canonicalize().map_err(DbError::unavailable)?.display().to_string());
+    }
+
+    let select = "select system_identifier || '/' || oid from pg_control_system(), pg_database \
+                  where datname = current_database()";
+    db.one(sql!(select)).await
+}
+
+fn random_name() -> Result<String, DbError> {
+    Ok(format!("{:016x}", getrandom::u64().map_err(DbError::unavailable)?))
+}

@@ -1,0 +1,105 @@
+//! The claim by which a node without Redis keeps other nodes out.
+//!
+//! It is a read-write lock: nodes with Redis share it, and a node without Redis holds it alone. Unlike a row, a lock
+//! ends with the process that holds it.
+
+use std::fs::{File, TryLockError};
+use std::path::Path;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
+
+use super::connection::{Connection, Connector};
+use super::health::{END_IF_SILENT, Health, INTERVAL};
+use super::{DbError, Statement};
+use crate::Error;
+
+pub(super) const CONFLICT: &str = "another node uses this database, and at least one of the two \
+                                   has no `--redis`: stop the other node, or give `--redis` to both";
+
+/// Longer than PostgreSQL keeps the lock of a silent node.
+const PATIENCE: Duration = Duration::from_secs(8);
+
+enum Claim {
+    File { _locked: File },
+    Session(Connection),
+}
+
+pub(super) async fn join(
+    connector: &Arc<Connector>,
+    health: &Arc<Health>,
+    has_redis: bool,
+    closed: &CancellationToken,
+) -> Result<(), Error> {
+    let deadline = Instant::now() + PATIENCE;
+    let claim = loop {
+        match try_claim(connector, has_redis).await? {
+            Some(claim) => break claim,
+            None if Instant::now() < deadline => sleep(INTERVAL / 4).await,
+            None => return Err(CONFLICT.into()),
+        }
+    };
+
+    let keep = keep(claim, Arc::clone(connector), Arc::clone(health), has_redis);
+    tokio::spawn(closed.clone().run_until_cancelled_owned(keep));
+    Ok(())
+}
+
+/// Holds the claim, and takes it again if its connection breaks.
+async fn keep(claim: Claim, connector: Arc<Connector>, health: Arc<Health>, has_redis: bool) {
+    let mut claim = Some(claim);
+    loop {
+        match &mut claim {
+            Some(Claim::File { .. }) => std::future::pending().await,
+            Some(Claim::Session(connection)) => {
+                while connection.ask::<i64>("select 1").await.is_ok() {
+                    sleep(INTERVAL).await;
+                }
+            }
+            None => sleep(INTERVAL / 4).await,
+        }
+        drop(claim.take());
+
+        // An error says nothing about other nodes.
+        if let Ok(new) = try_claim(&connector, has_redis).await {
+            claim = new;
+            let was_displaced = health.set_displaced(claim.is_none());
+            if claim.is_none() && !was_displaced {
+                tracing::error!("refusing writes: {CONFLICT}");
+            }
+        }
+    }
+}
+
+async fn try_claim(connector: &Arc<Connector>, has_redis: bool) -> Result<Option<Claim>, DbError> {
+    if let Some(database) = connector.file() {
+        return lock_file(database, has_redis).map_err(DbError::unavailable);
+    }
+
+    let mut connection = connector.connect_anyway().await?;
+    connection.check(Statement::script(END_IF_SILENT)).await?;
+
+    // Locks with two keys never collide with those of `Tx::lock`.
+    let lock = if has_redis {
+        "select pg_try_advisory_lock_shared(1, 1)"
+    } else {
+        "select pg_try_advisory_lock(1, 1)"
+    };
+    let is_locked: bool = connection.ask(lock).await?;
+    Ok(is_locked.then_some(Claim::Session(connection)))
+}
+
+/// Locks a file beside the database. Closing a second handle of the database itself would drop the locks of SQLite.
+fn lock_file(database: &Path, has_redis: bool) -> std::io::Result<Option<Claim>> {
+    let mut path = database.canonicalize()?.into_os_string();
+    path.push("-nodes");
+    let file = File::create(path)?;
+
+    match if has_redis { file.try_lock_shared() } else { file.try_lock() } {
+        Ok(()) => Ok(Some(Claim::File { _locked: file })),
+        Err(TryLockError::WouldBlock) => Ok(None),
+        Err(TryLockError::Error(error)) => Err(error),
+    }
+}

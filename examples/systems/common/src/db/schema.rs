@@ -1,0 +1,98 @@
+//! Tables that change from one version of a program to the next.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use super::{Db, DbError, Sql, Statement, sql};
+
+/// A step may rewrite a large table, and other nodes that start wait for it.
+const STEP_TIMEOUT: Duration = Duration::from_hours(1);
+
+const VERSIONS: &str = "select name, version from schemas";
+
+/// The tables of a system or of a shared module, as the steps that have led to them.
+///
+/// The database remembers how many steps of each schema it has run, and runs the others when it is
+/// opened. To change a table, append a step. Never change a step that has been released.
+///
+/// ```
+/// # use common::Schema;
+/// const SCHEMA: Schema = Schema::new("notes", &[
+///     "create table notes(text text not null)",
+///     "alter table notes add column author text",
+/// ]);
+/// ```
+#[derive(Clone, Copy, Debug)]
+pub struct Schema {
+    name: &'static str,
+    steps: &'static [&'static str],
+}
+
+impl Schema {
+    /// Creates a schema. Its name must be unique in the database. A step may have several statements.
+    pub const fn new(name: &'static str, steps: &'static [&'static str]) -> Self {
+        Self { name, steps }
+    }
+
+    /// Returns the steps that a database with these versions has not run.
+    fn missing(
+        self,
+        versions: &HashMap<String, usize>,
+    ) -> Result<&'static [&'static str], DbError> {
+        let Self { name, steps } = self;
+        let version = versions.get(name).copied().unwrap_or(0);
+
+        steps.get(version..).ok_or_else(|| {
+            DbError::invalid(format!(
+                "the schema `{name}` has version {version}, expected at most {}: \
+                 use a newer program, or restore a backup",
+                steps.len()
+            ))
+        })
+    }
+}
+
+/// Runs the missing steps of all schemas in one transaction.
+pub(super) async fn migrate(db: &Db, schemas: &[Schema]) -> Result<(), DbError> {
+    if is_current(db, schemas).await? {
+        return Ok(());
+    }
+
+    let mut tx = db.with_timeout(STEP_TIMEOUT).begin().await?;
+    // Several nodes may start concurrently, and PostgreSQL then fails to create a table.
+    tx.lock("schemas").await?;
+    let create =
+        "create table if not exists schemas(name text primary key, version bigint not null)";
+    tx.execute(sql!(create)).await?;
+
+    for schema in schemas {
+        let versions = tx.all(sql!(VERSIONS)).await?.into_iter().collect();
+        for &step in schema.missing(&versions)? {
+            tx.run(Statement::script(step)).await?;
+        }
+
+        let update = "insert into schemas(name, version) values (:name, :version) \
+                      on conflict(name) do update set version = :version";
+        tx.execute(sql!(update, name = schema.name, version = schema.steps.len())).await?;
+    }
+    tx.commit().await
+}
+
+/// Only reads, so that an ordinary start waits for no lock.
+async fn is_current(db: &Db, schemas: &[Schema]) -> Result<bool, DbError> {
+    let has_versions = Sql::per_dialect(
+        "select count(*) from sqlite_schema where name = 'schemas'",
+        "select to_regclass('schemas') is not null",
+    );
+    if !db.one::<bool>(has_versions).await? {
+        return Ok(false);
+    }
+
+    let versions = db.all(sql!(VERSIONS)).await?.into_iter().collect();
+    for schema in schemas {
+        if !schema.missing(&versions)?.is_empty() {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}

@@ -1,0 +1,108 @@
+//! What a client does with a connection: one statement, or one transaction.
+//!
+//! The work runs in a task of its own, which holds the connection and the permit. So whenever the caller drops its
+//! future, the running statement still ends, the transaction is rolled back, and the client pays for both.
+
+use std::time::{Duration, Instant};
+
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::timeout;
+use tracing::Instrument;
+use voussoir::breaker::{Bulkhead, BulkheadPermit};
+
+use super::connection::{Connection, idle_timeout};
+use super::{DbError, Output, Statement, metrics};
+use crate::client::Client;
+
+/// How long a client waits for its turn.
+pub(super) const MAX_WAIT: Duration = Duration::from_secs(10);
+
+/// The result of work that has started.
+pub(super) type Outcome = BoxFuture<'static, Result<Output, DbError>>;
+
+pub(super) type Hook = Box<dyn FnOnce() + Send>;
+
+pub(super) enum Work {
+    Statement(Statement),
+    Transaction(mpsc::UnboundedReceiver<Command>),
+}
+
+/// What a [`Tx`](super::Tx) tells its task. Closing the channel rolls back.
+pub(super) enum Command {
+    /// If the statement fails, there is no reply, and the [`Outcome`] has the error.
+    Run(Statement, oneshot::Sender<Output>),
+    AfterCommit(Hook),
+    Commit,
+}
+
+/// Work that only lacks its commit.
+#[derive(Default)]
+pub(super) struct Finished {
+    output: Output,
+    hooks: Vec<Hook>,
+}
+
+impl Work {
+    pub(super) fn transaction() -> (mpsc::UnboundedSender<Command>, Self) {
+        let (sender, receiver) = mpsc::unbounded_channel();
+        (sender, Self::Transaction(receiver))
+    }
+
+    /// Runs the statements. The caller begins the transaction, and rolls it back after an error.
+    pub(super) async fn run(self, connection: &mut Connection) -> Result<Finished, DbError> {
+        let mut finished = Finished::default();
+        let mut commands = match self {
+            Self::Statement(statement) => {
+                return Ok(Finished { output: connection.run(statement).await?, ..finished });
+            }
+            Self::Transaction(commands) => commands,
+        };
+
+        loop {
+            match timeout(idle_timeout(connection.timeout()), commands.recv()).await {
+                Ok(Some(Command::Run(statement, reply))) => {
+                    reply.send(connection.run(statement).await?).ok();
+                }
+                Ok(Some(Command::AfterCommit(hook))) => finished.hooks.push(hook),
+                Ok(Some(Command::Commit)) => return Ok(finished),
+                Ok(None) => return Err(DbError::invalid("the transaction was rolled back")),
+                Err(_) => return Err(DbError::Timeout.counted()),
+            }
+        }
+    }
+}
+
+impl Finished {
+    pub(super) fn committed(self) -> Output {
+        for hook in self.hooks {
+            hook();
+        }
+        self.output
+    }
+}
+
+/// Creates the queue for a number of connections.
+pub(super) fn turns(connections: u32) -> Bulkhead {
+    Bulkhead::builder(connections).queue(4096).max_wait(MAX_WAIT).build()
+}
+
+/// Waits for the turn of the current client.
+pub(super) async fn take_turn(turns: &Bulkhead) -> Result<BulkheadPermit, DbError> {
+    let started = Instant::now();
+    let turn = match Client::current() {
+        Some(client) => turns.for_key(&client).acquire_async().await,
+        None => turns.acquire_async().await,
+    };
+
+    metrics::record_wait(started.elapsed());
+    turn.map_err(|error| DbError::Busy(error).counted())
+}
+
+pub(super) fn spawn(
+    work: impl Future<Output = Result<Output, DbError>> + Send + 'static,
+) -> Outcome {
+    let task = tokio::spawn(work.in_current_span());
+    task.map(|joined| joined.map_err(DbError::unavailable)?).boxed()
+}

@@ -1,0 +1,127 @@
+//! The only connection that writes to SQLite.
+//!
+//! Clients take turns. A commit waits for the disk, so a write leaves it to a later one if others wait (group commit).
+
+mod batch;
+mod slow;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::sync::oneshot;
+use tokio::time::{Instant, sleep, sleep_until};
+use voussoir::breaker::{Bulkhead, BulkheadError, BulkheadPermit};
+
+use self::batch::Batch;
+use self::slow::SlowClients;
+use super::connection::Connector;
+use super::work::{self, MAX_WAIT, Outcome, Work};
+use super::{DbError, Limits, Output};
+use crate::client::Client;
+use crate::disk;
+
+/// How long a finished write lets others join its commit.
+const MAX_COMMIT_DELAY: Duration = Duration::from_millis(20);
+
+pub(super) struct Writer {
+    turns: Bulkhead,
+    /// Only the write whose turn it is, and commits that are due, wait for this lock.
+    batch: tokio::sync::Mutex<Batch>,
+    slow: Mutex<SlowClients>,
+}
+
+impl Writer {
+    pub(super) fn new(connector: &Arc<Connector>) -> Arc<Self> {
+        let batch = tokio::sync::Mutex::new(Batch::new(connector));
+        Arc::new(Self { turns: work::turns(1), batch, slow: Mutex::default() })
+    }
+
+    /// Waits for the client's turn, and starts the work.
+    pub(super) async fn start(
+        self: &Arc<Self>,
+        work: Work,
+        mut limits: Limits,
+    ) -> Result<Outcome, DbError> {
+        if disk::may_use_reserve() {
+            limits.disk_reserve = 0;
+        }
+
+        let client = Client::current();
+        let turn = self.take_turn(client.as_ref()).await?;
+        Ok(work::spawn(Arc::clone(self).write(work, limits, client, turn)))
+    }
+
+    async fn take_turn(&self, client: Option<&Client>) -> Result<BulkheadPermit, DbError> {
+        let deadline = Instant::now() + MAX_WAIT;
+        let mut turn = work::take_turn(&self.turns).await?;
+
+        loop {
+            let Some(end) = self.slow.lock().pause_of(client, Instant::now()) else {
+                return Ok(turn);
+            };
+            drop(turn);
+
+            let next_turn = async {
+                sleep_until(end).await;
+                work::take_turn(&self.turns).await
+            };
+            let too_late = |_| DbError::Busy(BulkheadError::ShareUsedUp).counted();
+            turn = tokio::time::timeout_at(deadline, next_turn).await.map_err(too_late)??;
+        }
+    }
+
+    async fn write(
+        self: Arc<Self>,
+        work: Work,
+        limits: Limits,
+        client: Option<Client>,
+        turn: BulkheadPermit,
+    ) -> Result<Output, DbError> {
+        let mut batch = self.batch.lock().await;
+
+        // Finished writes must not wait for a slow one. They would even be lost if SQLite interrupted it.
+        let is_slow = self.slow.lock().contains(client.as_ref(), Instant::now());
+        if is_slow {
+            batch.commit().await;
+        }
+
+        let started = Instant::now();
+        let result = batch.add(work, limits, self.turns.waiting() == 0).await;
+        self.slow.lock().record(client, started, Instant::now());
+
+        // Even a failed write waits for the commit, because it may have failed due to an earlier write of the batch.
+        let commit = batch.subscribe();
+        if self.turns.waiting() == 0 || started.elapsed() >= MAX_COMMIT_DELAY {
+            batch.commit().await;
+        }
+        drop(batch);
+        drop(turn);
+
+        if let Some(commit) = commit {
+            self.wait_for(commit).await?;
+        }
+        Ok(result?.committed())
+    }
+
+    /// Waits until another write commits, or commits itself if that takes too long.
+    async fn wait_for(
+        &self,
+        mut commit: oneshot::Receiver<Result<(), DbError>>,
+    ) -> Result<(), DbError> {
+        let overdue = async {
+            sleep(MAX_COMMIT_DELAY).await;
+            self.batch.lock().await
+        };
+
+        let result = tokio::select! {
+            biased;
+            result = &mut commit => result,
+            mut batch = overdue => {
+                batch.commit().await;
+                commit.await
+            }
+        };
+        result.map_err(DbError::unavailable)?
+    }
+}

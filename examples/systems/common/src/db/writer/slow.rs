@@ -1,0 +1,67 @@
+//! The clients whose writes are slow.
+//!
+//! Fair turns are not enough for a single connection, because a running write cannot be preempted. A client that always
+//! has a slow write waiting would take each gap, and so delay every write of the others. Therefore, while others are
+//! active, it pauses after a slow write for as long as that write took.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::client::Client;
+
+const SLOW: Duration = Duration::from_millis(50);
+
+/// How long a client counts as slow, or as active.
+const MEMORY: Duration = Duration::from_secs(10);
+
+/// The longest pause. It leaves time to get a turn afterward.
+const MAX_PAUSE: Duration = Duration::from_secs(5);
+
+#[derive(Default)]
+pub(super) struct SlowClients {
+    /// The last slow write of each client. Only `MEMORY / SLOW` of them fit into the time that they are kept.
+    writes: HashMap<Client, SlowWrite>,
+    /// The last two different clients that have written, and when. The latest is first.
+    active: [Option<(Client, Instant)>; 2],
+}
+
+struct SlowWrite {
+    ended: Instant,
+    took: Duration,
+}
+
+impl SlowClients {
+    /// Notes a write. The node's own work has no client, and never pauses.
+    pub(super) fn record(&mut self, client: Option<Client>, started: Instant, ended: Instant) {
+        let Some(client) = client else { return };
+
+        let took = ended - started;
+        if took >= SLOW {
+            self.writes.retain(|_, write| ended < write.ended + MEMORY);
+            self.writes.insert(client.clone(), SlowWrite { ended, took });
+        }
+
+        if self.active[0].as_ref().is_some_and(|(latest, _)| *latest != client) {
+            self.active.swap(0, 1);
+        }
+        self.active[0] = Some((client, ended));
+    }
+
+    pub(super) fn contains(&self, client: Option<&Client>, now: Instant) -> bool {
+        let write = client.and_then(|client| self.writes.get(client));
+        write.is_some_and(|write| now < write.ended + MEMORY)
+    }
+
+    /// Returns when the pause of a client ends, if it must pause now.
+    pub(super) fn pause_of(&self, client: Option<&Client>, now: Instant) -> Option<Instant> {
+        let client = client?;
+        let write = self.writes.get(client)?;
+        let end = write.ended + write.took.min(MAX_PAUSE);
+
+        let mut active = self.active.iter().flatten();
+        let has_company = active.any(|(other, seen)| other != client && now < *seen + MEMORY);
+        (has_company && now < end).then_some(end)
+    }
+}
