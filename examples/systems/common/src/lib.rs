@@ -14,6 +14,8 @@
 //! | [`page`], [`events`] | a page for the browser, and the events that keep it up to date |
 //! | [`resp`] | the protocol of Redis, for servers that speak it |
 //! | [`channel`] | messages to all nodes, through Redis |
+//! | [`OptionalRedis`] | the connection of a system that also runs without Redis |
+//! | `invalidation` (feature `store`) | removes a key from the caches of all nodes |
 //! | `objects` (a feature) | uploads in a folder or in S3, and safe downloads |
 //! | `limits` (feature `redis`) | the connection for shared limits, which also starts while Redis is down |
 //! | `db` (feature `store`) | typed rows and transactions in SQLite or PostgreSQL, with deadlines and fair shares |
@@ -63,6 +65,8 @@ pub mod events;
 mod files;
 pub mod guard;
 #[cfg(feature = "store")]
+pub mod invalidation;
+#[cfg(feature = "store")]
 pub mod jobs;
 #[cfg(feature = "redis")]
 pub mod limits;
@@ -70,6 +74,7 @@ mod log;
 pub mod metrics;
 #[cfg(feature = "objects")]
 pub mod objects;
+mod optional_redis;
 pub mod options;
 pub mod origin;
 pub mod page;
@@ -90,6 +95,7 @@ pub use log::{Log, start_log};
 pub use metrics::{Metrics, Objective};
 #[cfg(feature = "objects")]
 pub use objects::Objects;
+pub use optional_redis::OptionalRedis;
 pub use options::{Options, main};
 pub use page::Page;
 pub use problem::{JsonBody, Problem};

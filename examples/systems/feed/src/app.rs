@@ -5,10 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::accounts::{self, Accounts};
-use common::channel::{Channel, Message};
+use common::invalidation::Invalidator;
 use common::jobs::{self, Jobs};
-use common::{Error, Objects, Store, client};
+use common::{Error, Objects, OptionalRedis, Store, client};
 use parking_lot::Mutex;
+use prometheus_client::registry::Registry;
 use serde::{Deserialize, Serialize};
 use voussoir::breaker::{Bulkhead, Policy};
 use voussoir::cache::Cache;
@@ -19,8 +20,11 @@ use crate::ids::Ids;
 use crate::options::Options;
 use crate::tables::{self, Change, Changed, Person, Post, Tables};
 
-/// The longest time for which a node shows old data if a message of the channel is lost.
+/// The longest time for which a node shows old data if another node cannot deliver its invalidation.
 const TTL: Duration = Duration::from_secs(30);
+
+/// The longest time for which a node shows old data while it cannot reach Redis.
+const MAX_STALENESS: Option<Duration> = Some(Duration::from_secs(4));
 
 /// The extractor of handlers.
 pub(crate) type Shared = axum::extract::State<Arc<App>>;
@@ -40,7 +44,9 @@ pub(crate) struct App {
     changes: RateLimiter,
     posts: Cache<i64, Arc<Post>>,
     people: Cache<i64, Arc<Person>>,
-    channel: Option<Channel>,
+    posts_invalidator: Invalidator<i64, Arc<Post>>,
+    people_invalidator: Invalidator<i64, Arc<Person>>,
+    redis: OptionalRedis,
 }
 
 /// A fault that an operator causes on this node, to see the feed without its ranking.
@@ -57,16 +63,21 @@ impl App {
     pub(crate) async fn open(options: &Options) -> Result<Self, Error> {
         let schemas = [accounts::SCHEMA, jobs::SCHEMA, tables::SCHEMA];
         let store = Store::open(&options.service.store("feed")?, &schemas).await?;
-        let redis = options.service.redis.as_deref();
+        let redis = OptionalRedis::connect(options.service.redis.as_deref()).await?;
+        let posts = Cache::builder(100_000).ttl(TTL).build()?;
+        let people = Cache::builder(100_000).ttl(TTL).build()?;
+        let db = store.db();
+
         // Rankings get half of the connections to the database, so that plain feeds always find one.
         let rankings = Bulkhead::builder(store.pick(2, 4)).queue(64);
         let reads = Bulkhead::builder(64).max_per_key(4).queue(1024);
         Ok(Self {
-            channel: redis.map(|url| Channel::open(Some(url), "feed")).transpose()?,
+            posts_invalidator: Invalidator::start(&redis, db, "posts", &posts, MAX_STALENESS)?,
+            people_invalidator: Invalidator::start(&redis, db, "people", &people, MAX_STALENESS)?,
             accounts: Accounts::new(store.clone(), "feed", &options.accounts)?,
             objects: options.objects.open(&options.service, "feed").await?,
             jobs: Jobs::new(store.clone()),
-            ids: Ids::start(redis).await?,
+            ids: Ids::start(&redis).await?,
             ranking: Policy::builder()
                 .timeout(options.ranking_timeout)
                 .bulkhead(rankings)
@@ -76,8 +87,9 @@ impl App {
             uploads: Bulkhead::builder(16).max_per_key(4).build(),
             quota: options.quota,
             changes: RateLimiter::new(options.limit),
-            posts: Cache::builder(100_000).ttl(TTL).build()?,
-            people: Cache::builder(100_000).ttl(TTL).build()?,
+            posts,
+            people,
+            redis,
             tables: Tables(store),
         })
     }
@@ -131,37 +143,30 @@ impl App {
         // In a task, so that a client that leaves cannot keep a deleted post in the caches.
         let task = tokio::spawn(client::inherit(async move {
             let (result, changed) = app.tables.write(change).await?;
-            app.forget(&changed);
+            app.invalidate(&changed);
             app.jobs.wake();
-            if let Some(channel) = &app.channel
-                && let Err(error) = channel.send(&serde_json::json!(changed).to_string()).await
-            {
-                tracing::warn!(%error, "cannot tell the other nodes about a change");
-            }
             Ok(result)
         }));
         task.await.map_err(FeedError::unavailable)?
     }
 
-    /// Removes the rows that other nodes change from the caches.
-    pub(crate) async fn listen(&self) {
-        let Some(channel) = &self.channel else { return };
-        let receive = |message| match message {
-            Message::Text(text) => self.forget(&serde_json::from_str(&text).unwrap_or_default()),
-            Message::Missed => {
-                self.posts.clear();
-                self.people.clear();
-            }
-        };
-        channel.listen(receive).await;
+    /// Delivers the last invalidations of a node that stops.
+    pub(crate) async fn flush(&self) {
+        tokio::join!(self.posts_invalidator.flush(), self.people_invalidator.flush());
     }
 
-    fn forget(&self, changed: &Changed) {
+    pub(crate) fn register_metrics(&self, registry: &mut Registry) {
+        self.redis.register_metrics(registry);
+        self.posts_invalidator.register_metrics(registry);
+        self.people_invalidator.register_metrics(registry);
+    }
+
+    fn invalidate(&self, changed: &Changed) {
         for id in &changed.posts {
-            self.posts.remove(id);
+            self.posts_invalidator.remove(id);
         }
         for id in &changed.people {
-            self.people.remove(id);
+            self.people_invalidator.remove(id);
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use common::Error;
+use common::{Error, OptionalRedis};
 use voussoir::idgen::{ClockPolicy, Layout, Snowflake};
 #[cfg(feature = "redis")]
 use voussoir::redis::LeasedSnowflake;
@@ -23,15 +23,14 @@ pub(crate) enum Ids {
 
 impl Ids {
     #[cfg_attr(not(feature = "redis"), allow(unused_variables, clippy::unused_async))]
-    pub(crate) async fn start(redis: Option<&str>) -> Result<Self, Error> {
+    pub(crate) async fn start(redis: &OptionalRedis) -> Result<Self, Error> {
         // A clock that is set back must not stop all posts. Times are stored apart from the ids.
         let policy = ClockPolicy::Borrow { at_most: Duration::MAX };
         let builder = Snowflake::builder(LAYOUT).when_clock_behind(policy);
         #[cfg(feature = "redis")]
-        if let Some(url) = redis {
+        if let Some(redis) = redis.get() {
             tracing::info!("leasing a worker number, which takes {LEASE:?} if Redis is empty");
-            let redis = common::limits::connect(url).await?;
-            return Ok(Self::Leased(LeasedSnowflake::start(&redis, "feed", builder, LEASE).await?));
+            return Ok(Self::Leased(LeasedSnowflake::start(redis, "feed", builder, LEASE).await?));
         }
         Ok(Self::Alone(builder.worker(0).build()?))
     }

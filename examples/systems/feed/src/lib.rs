@@ -55,13 +55,16 @@ pub async fn start(options: Options) -> Result<Running, Error> {
     }
 
     let routes = api::routes().merge(console::routes()).with_state(Arc::clone(&app));
-    let metrics = Metrics::new("feed", OBJECTIVE);
+    let mut registry = common::process::registry();
+    app.register_metrics(&mut registry);
+    let metrics = Metrics::with_registry(registry, "feed", OBJECTIVE);
     let routes = api::ignore_final_slash(metrics.watch(app.accounts.serve(routes)));
     let shutdown = Shutdown::default();
     let running = Running::start(options.service.listen(7900), routes, shutdown.clone()).await?;
     shutdown.spawn(work::run(Arc::clone(&app)));
     welcome.print(running.address());
     Ok(running.at_stop(async move {
+        app.flush().await;
         app.ids.release().await;
         tracing::info!("{metrics}");
     }))

@@ -30,7 +30,7 @@ pub(crate) async fn run(app: Arc<App>) {
             tokio::time::sleep(Duration::from_secs(60)).await;
         }
     };
-    tokio::join!(jobs, upkeep, app.listen());
+    tokio::join!(jobs, upkeep);
 }
 
 /// Makes all timelines again. Other nodes may be running.

@@ -4,7 +4,6 @@ use common::Store;
 use common::db::Tx;
 use common::store::Statement;
 use futures_util::future::BoxFuture;
-use serde::{Deserialize, Serialize};
 use sqlx::any::AnyRow;
 use sqlx::{AssertSqlSafe, FromRow, Row};
 
@@ -65,7 +64,7 @@ impl Tables {
 }
 
 /// The rows that caches must forget.
-#[derive(Default, Serialize, Deserialize)]
+#[derive(Default)]
 pub(crate) struct Changed {
     pub(crate) people: Vec<i64>,
     pub(crate) posts: Vec<i64>,

@@ -3,6 +3,7 @@
 mod attacks;
 mod clients;
 mod faults;
+mod invalidation;
 mod login;
 mod media;
 mod oracle;

@@ -1,0 +1,52 @@
+//! The connection to Redis of a system that also runs without one.
+
+use prometheus_client::registry::Registry;
+#[cfg(feature = "redis")]
+use voussoir::redis::Redis;
+
+use crate::Error;
+
+/// The connection that `--redis` names, if any. The type also exists without the feature `redis`, so that a system needs
+/// `cfg` only where it uses Redis itself.
+#[derive(Clone, Debug)]
+pub struct OptionalRedis {
+    #[cfg(feature = "redis")]
+    redis: Option<Redis>,
+}
+
+impl OptionalRedis {
+    /// Connects if there is a URL, or later if Redis is down.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the URL, the password, or the ACL is wrong, or if this program was built without the feature
+    /// `redis`.
+    #[cfg_attr(not(feature = "redis"), expect(clippy::unused_async))]
+    pub async fn connect(url: Option<&str>) -> Result<Self, Error> {
+        match url {
+            #[cfg(feature = "redis")]
+            Some(url) => Ok(Self { redis: Some(crate::limits::connect(url).await?) }),
+            #[cfg(not(feature = "redis"))]
+            Some(_) => Err("cannot use --redis: build with `--features redis`".into()),
+            None => Ok(Self {
+                #[cfg(feature = "redis")]
+                redis: None,
+            }),
+        }
+    }
+
+    /// Returns the connection, if there is one.
+    #[cfg(feature = "redis")]
+    pub fn get(&self) -> Option<&Redis> {
+        self.redis.as_ref()
+    }
+
+    /// Adds the metrics of the connection, if there is one. Their names start with `redis`.
+    #[cfg_attr(not(feature = "redis"), expect(unused_variables))]
+    pub fn register_metrics(&self, registry: &mut Registry) {
+        #[cfg(feature = "redis")]
+        if let Some(redis) = &self.redis {
+            crate::limits::register_metrics(registry, redis);
+        }
+    }
+}
