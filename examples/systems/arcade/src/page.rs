@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
+use axum::Json;
 use axum::extract::{Path, Request, State};
 use axum::middleware::map_request_with_state;
-use axum::routing::{get, post};
-use axum::{Json, Router};
 use common::events::History;
+use common::routes::{Routes, get, post};
 use common::{Page, Problem, Shutdown, guard};
 use gateway::Gateway;
 use http::StatusCode;
@@ -39,7 +39,7 @@ impl Arcade {
         Arc::new(Self { systems, traffic, history, authorization })
     }
 
-    pub(crate) fn routes(self: &Arc<Self>, shutdown: &Shutdown) -> Router {
+    pub(crate) fn routes(self: &Arc<Self>, shutdown: &Shutdown) -> Routes {
         let page = Page::new(
             "voussoir arcade",
             include_str!("page/style.css"),
@@ -47,14 +47,17 @@ impl Arcade {
             include_str!("page/page.js"),
         );
         let draining = shutdown.draining.clone();
-        let routes = Router::new()
+        let routes = Routes::new()
             .route("/systems/{name}/start", post(start))
             .route("/systems/{name}/stop", post(stop))
             .route("/traffic", post(send_traffic))
             .route_layer(map_request_with_state(Arc::clone(self), authorize))
             .route("/", get(page))
             .route("/systems", get(async |arcade: Shared| Json(arcade.describe())))
-            .route("/events", get(async |arcade: Shared| arcade.history.response(draining)));
+            .route(
+                "/events",
+                get(async |arcade: Shared| arcade.history.response(draining)).stream(),
+            );
         guard::console(routes, &[]).with_state(Arc::clone(self))
     }
 

@@ -17,7 +17,7 @@ use crate::app::Shared;
 use crate::id::Id;
 use crate::tables::attachments;
 
-const MAX_MIB: usize = 25;
+pub(crate) const MAX_BODY: u64 = 25 << 20;
 
 pub(crate) async fn upload(
     app: Shared,
@@ -33,16 +33,8 @@ pub(crate) async fn upload(
     let _permit = uploads.try_acquire().map_err(|error| busy("uploads", error))?;
     within_limit(app.limits.uploads.check(&account.name), "uploads")?;
 
-    let mut size = 0;
-    let content = body.into_data_stream().map(move |part| {
-        let part = part.map_err(|_| invalid("body", "a complete upload"))?;
-        size += part.len();
-        if size > MAX_MIB << 20 {
-            let detail = format!("The attachment is too large: expected at most {MAX_MIB} MiB.");
-            return Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, "chat:too-large", detail));
-        }
-        Ok(part)
-    });
+    let content = body.into_data_stream();
+    let content = content.map(|part| part.map_err(|_| invalid("body", "a complete upload")));
     let attachment = random_token();
     app.objects.put_stream(&object(&attachment), content).await?;
     attachments::add(&app.store, &id, &attachment, &kind).await?;

@@ -34,9 +34,8 @@ mod tables;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Router;
-use axum::routing::{get, post, put};
-use common::{Error, Page, Running, accounts};
+use common::routes::{Routes, delete, get, post, put};
+use common::{Error, Page, Running, Server, accounts};
 
 use app::App;
 pub use options::Options;
@@ -53,24 +52,32 @@ pub async fn start(options: Options) -> Result<Running, Error> {
     let app = Arc::new(App::open(options).await?);
     let welcome = app.accounts.set_up(&app.options.accounts).await?;
 
-    let mut router = Router::new()
+    let mut router = Routes::new()
         .route("/", get(page()))
-        .route("/connection/websocket", get(socket::upgrade))
-        .route("/conversations", get(conversations::list).post(conversations::create))
+        .route("/connection/websocket", get(socket::upgrade).stream())
+        .route("/conversations", [get(conversations::list), post(conversations::create)])
         .route("/conversations/{id}/members", get(conversations::members))
         .route(
             "/conversations/{id}/members/{name}",
-            put(conversations::add).delete(conversations::remove),
+            [put(conversations::add), delete(conversations::remove)],
         )
-        .route("/conversations/{id}/attachments", post(attachments::upload))
-        .route("/conversations/{id}/attachments/{attachment}", get(attachments::download));
+        .route(
+            "/conversations/{id}/attachments",
+            post(attachments::upload).transfer().max_body(attachments::MAX_BODY),
+        )
+        .route(
+            "/conversations/{id}/attachments/{attachment}",
+            get(attachments::download).transfer(),
+        );
     if !app.options.accounts.no_demo {
         router = router.route("/demo/bob", post(demo::bob)).route("/demo/cut", post(demo::cut));
     }
-    let router = app.metrics.watch(app.accounts.serve(router.with_state(Arc::clone(&app))));
+    let router = router.with_state(Arc::clone(&app));
 
+    let server =
+        Server::new(&app.options.service.server).metrics(&app.metrics).accounts(&app.accounts);
     let running =
-        Running::start(app.options.service.listen(7800), router, app.shutdown.clone()).await?;
+        server.start(app.options.service.listen(7800), router, app.shutdown.clone()).await?;
     app.spawn_tasks();
     welcome.print(running.address());
     Ok(running.at_stop(async move {

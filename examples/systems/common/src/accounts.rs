@@ -1,21 +1,21 @@
 //! People, services, and operators, who prove who they are with a password or a token.
 //!
 //! ```no_run
-//! use axum::{Router, routing::get};
+//! use common::routes::{Routes, get};
 //! use common::accounts::{self, Account, AccountOptions, Accounts};
-//! use common::{Error, Options, Page, Running, Shutdown, Store};
+//! use common::{Error, Options, Page, Running, Server, Shutdown, Store};
 //!
 //! async fn start(options: Options, people: AccountOptions) -> Result<Running, Error> {
 //!     let store = Store::open(&options.store("hello")?, &[accounts::SCHEMA]).await?;
-//!     let accounts = Accounts::new(store, "hello", &people)?;
+//!     let accounts = Accounts::new(store, "hello")?;
 //!     let welcome = accounts.set_up(&people).await?;
 //!     let script = "const { name } = await signedIn; document.body.append(`Hello, ${name}`);";
 //!     let page = Page::new("Hello", "", "<header></header>", script).with_head(accounts::SIGN_IN);
-//!     let app = Router::new()
+//!     let app = Routes::new()
 //!         .route("/", get(async || page))
 //!         .route("/name", get(async |account: Account| account.name));
-//!     let app = accounts.serve(app);
-//!     let running = Running::start(options.listen(7000), app, Shutdown::default()).await?;
+//!     let server = Server::new(&options.server).accounts(&accounts);
+//!     let running = server.start(options.listen(7000), app, Shutdown::default()).await?;
 //!     welcome.print(running.address());
 //!     Ok(running)
 //! }
@@ -40,7 +40,7 @@ mod routes;
 mod set_up;
 mod tokens;
 
-pub use account::{Account, Client, Role, is_name};
+pub use account::{Account, Role, is_name};
 pub use directory::Accounts;
 pub use error::AccountError;
 pub use extract::Operator;

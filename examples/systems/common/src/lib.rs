@@ -3,13 +3,14 @@
 //! | module | task |
 //! |---|---|
 //! | [`options`] | the command line: `--listen`, `--data`, `--store`, `--redis`, `--backup` |
-//! | [`server`] | start, serve HTTP, and stop without losing a request |
+//! | [`routes`] | the routes of a system, each with its cost and its bounds |
+//! | [`server`] | serve HTTP with a fair share for each client, and stop without losing a request |
 //! | [`Registration`] | `--register`: join a cluster of the gateway, and leave it before the stop |
 //! | [`metrics`] | traffic, errors, latency, saturation, and the service level objective, at `/metrics` |
 //! | [`trace`] | one id for a request in the logs of all systems |
 //! | [`time`] | the time of day in milliseconds |
 //! | [`problem`] | error responses (RFC 9457) |
-//! | [`guard`], [`origin`] | protection from pages of other sites, and a warning about unknown proxies |
+//! | [`guard`], [`origin`] | protection from pages of other sites |
 //! | [`robots`] | requests that statistics leave out |
 //! | [`page`], [`events`] | a page for the browser, and the events that keep it up to date |
 //! | [`resp`] | the protocol of Redis, for servers that speak it |
@@ -20,13 +21,13 @@
 //! | `store` (a feature) | the old interface to `db`, for the queries of sqlx |
 //! | [`client`], [`disk`] | the client that a task works for, and the reserve of free disk space |
 //! | `jobs` (feature `store`) | work that survives a crash, is repeated after failures, and is never lost |
-//! | `accounts` (a feature) | people, services, and operators, with passwords, tokens, and a form to sign in |
+//! | `accounts` (a feature) | users, services, and operators, with passwords, tokens, and a form to sign in |
 //!
 //! A system is a library with a function `start`, and a program that passes it to [`main`]:
 //!
 //! ```no_run
-//! use axum::{Router, routing::get};
-//! use common::{Error, Options, Running, Shutdown};
+//! use common::routes::{Routes, get};
+//! use common::{Error, Options, Running, Server, Shutdown};
 //!
 //! /// Says hello.
 //! #[derive(clap::Parser)]
@@ -36,8 +37,9 @@
 //! }
 //!
 //! async fn start(options: Hello) -> Result<Running, Error> {
-//!     let app = Router::new().route("/", get(async || "hello"));
-//!     Running::start(options.service.listen(7000), app, Shutdown::default()).await
+//!     let routes = Routes::new().route("/", get(async || "hello"));
+//!     let server = Server::new(&options.service.server);
+//!     server.start(options.service.listen(7000), routes, Shutdown::default()).await
 //! }
 //!
 //! fn main() -> std::process::ExitCode {
@@ -56,7 +58,6 @@ pub mod channel;
 pub mod client;
 #[cfg(feature = "store")]
 pub mod db;
-mod deadline;
 pub mod disk;
 pub mod events;
 #[cfg(feature = "store")]
@@ -78,6 +79,7 @@ pub mod process;
 mod registration;
 pub mod resp;
 pub mod robots;
+pub mod routes;
 pub mod server;
 #[cfg(feature = "store")]
 pub mod store;
@@ -94,7 +96,8 @@ pub use options::{Options, main};
 pub use page::Page;
 pub use problem::{JsonBody, Problem};
 pub use registration::Registration;
-pub use server::{Running, Shutdown};
+pub use routes::Routes;
+pub use server::{ClientInfo, Running, Server, ServerOptions, Shutdown};
 #[cfg(feature = "store")]
 pub use store::Store;
 

@@ -5,11 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use axum::Router;
-use axum::extract::{MatchedPath, Request, State};
-use axum::middleware::{self, Next};
-use axum::response::{IntoResponse, Response};
-use axum::routing::get;
+use axum::response::IntoResponse;
 use http::StatusCode;
 use http::header::CONTENT_TYPE;
 use prometheus_client::encoding::text::encode;
@@ -18,6 +14,8 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::{Metric, Registry, Unit};
+
+use crate::server::Rejections;
 
 /// The content type that Prometheus expects, from the `OpenMetrics` specification.
 pub const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
@@ -45,7 +43,7 @@ pub fn register<M: Metric + Clone + Default>(all: &mut Registry, name: &str, hel
     metric
 }
 
-/// The metrics of a system. Cloning is cheap.
+/// The metrics of a system, for [`Server::metrics`](crate::Server::metrics). Cloning is cheap.
 #[derive(Clone, Debug)]
 pub struct Metrics(Arc<Inner>);
 
@@ -57,6 +55,7 @@ struct Inner {
     in_flight: Gauge,
     responses: Family<Labels<2>, Counter>,
     latency: Family<Labels<1>, Histogram, fn() -> Histogram>,
+    rejections: Rejections,
     registry: Registry,
 }
 
@@ -72,6 +71,9 @@ impl Metrics {
         let latency = Family::new_with_constructor((|| Histogram::new(BUCKETS)) as fn() -> _);
         let help = "Time to the head of the response";
         all.register_with_unit("latency", help, Unit::Seconds, latency.clone());
+        let rejections = Rejections::default();
+        rejections.register(all);
+
         Self(Arc::new(Inner {
             objective,
             requests: register(all, "requests", "Requests that count for the objective"),
@@ -79,17 +81,9 @@ impl Metrics {
             in_flight: register(all, "in_flight", "Requests in flight"),
             responses: register(all, "responses", "Responses by route and status class"),
             latency,
+            rejections,
             registry,
         }))
-    }
-
-    /// Watches all routes of `app`, and adds the routes `/metrics` for Prometheus and `/healthz`, which
-    /// answers while the process works.
-    pub fn watch(&self, app: Router) -> Router {
-        let text = get(async |State(metrics): State<Self>| metrics.text());
-        app.route_layer(middleware::from_fn_with_state(self.clone(), measure))
-            .route("/metrics", text.with_state(self.clone()))
-            .route("/healthz", get(async || "ok"))
     }
 
     /// Counts `work` as a request, such as a command on a WebSocket. Each `route` stays in memory, so
@@ -107,17 +101,28 @@ impl Metrics {
         let output = work.await;
         let passed = started.elapsed();
         drop(running);
-        let (route, status) = (route.to_owned(), status(&output));
+
+        let status = status(&output);
         if !status.is_server_error() && passed <= metrics.objective.within {
             metrics.met.inc();
         }
-        let class = format!("{}xx", status.as_u16() / 100);
-        metrics.latency.get_or_create(&[("route", route.clone())]).observe(passed.as_secs_f64());
-        metrics.responses.get_or_create(&[("route", route), ("class", class)]).inc();
+        metrics.latency.get_or_create(&[("route", route.to_owned())]).observe(passed.as_secs_f64());
+        self.count_response(route, status);
         output
     }
 
-    fn text(&self) -> Result<impl IntoResponse + use<>, StatusCode> {
+    /// Returns the counters of refused requests, for the [`Connections`](crate::server::Connections) of another port.
+    pub fn rejections(&self) -> &Rejections {
+        &self.0.rejections
+    }
+
+    /// Counts a response, but not for the objective.
+    pub(crate) fn count_response(&self, route: &str, status: StatusCode) {
+        let class = format!("{}xx", status.as_u16() / 100);
+        self.0.responses.get_or_create(&[("route", route.to_owned()), ("class", class)]).inc();
+    }
+
+    pub(crate) fn text(&self) -> Result<impl IntoResponse + use<>, StatusCode> {
         let mut text = String::new();
         encode(&mut text, &self.0.registry).map_err(|_| StatusCode::INTERNAL_SERVER_ERROR)?;
         Ok(([(CONTENT_TYPE, OPEN_METRICS)], text))
@@ -151,13 +156,4 @@ impl Drop for InFlight<'_> {
         self.0.in_flight.dec();
         self.0.requests.inc();
     }
-}
-
-async fn measure(
-    metrics: State<Metrics>,
-    route: MatchedPath,
-    request: Request,
-    next: Next,
-) -> Response {
-    metrics.measure(route.as_str(), next.run(request), Response::status).await
 }

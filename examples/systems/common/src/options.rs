@@ -7,7 +7,7 @@ use std::process::ExitCode;
 
 use clap::{ArgMatches, Args, Command, FromArgMatches, Parser};
 
-use crate::server::Signal;
+use crate::server::{ServerOptions, Signal};
 use crate::{Error, Registration, Running, server, start_log};
 
 /// Options of every system. All of them are optional.
@@ -30,6 +30,9 @@ pub struct Options {
     #[cfg(feature = "store")]
     #[arg(long, value_name = "FOLDER")]
     pub backup: Option<PathBuf>,
+    /// The limits of clients.
+    #[command(flatten)]
+    pub server: ServerOptions,
 }
 
 impl Options {

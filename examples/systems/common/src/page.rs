@@ -2,47 +2,74 @@
 
 use axum::body::Bytes;
 use axum::response::{Html, IntoResponse, Response};
+use base64::prelude::{BASE64_STANDARD, Engine};
 use http::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY};
+use sha2::{Digest, Sha256};
 
 /// Colors, cards, buttons, and text in a light and a dark theme.
 pub const STYLE: &str = include_str!("page/style.css");
 
 const HELPERS: &str = include_str!("page/shared.js");
 
-/// Makes browsers refuse to load anything that the page does not need.
-const POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'; script-src 'unsafe-inline'; \
-                      connect-src 'self'; img-src 'self' data: blob:; media-src 'self' blob:; \
-                      frame-ancestors 'none'";
+/// Makes browsers refuse to load anything that the page does not need. The hashes of its scripts follow.
+const POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'; connect-src 'self'; \
+                      img-src 'self' data: blob:; media-src 'self' blob:; \
+                      base-uri 'none'; frame-ancestors 'none'; script-src";
 
 /// A page. Cloning it is cheap, so a route can be `get(async || page)`.
+///
+/// Its content security policy allows only its own scripts, by their hashes. So a script that an attacker injects does
+/// not run, and neither does an attribute such as `onclick`.
 #[derive(Clone, Debug)]
-pub struct Page(Bytes);
+pub struct Page {
+    html: Bytes,
+    policy: String,
+}
 
 impl Page {
     /// Creates a page from its title, a style that follows [`STYLE`], the content of `<body>`, and a
     /// script. The script can use the helpers of `page/shared.js`, such as `$`, `element`, and `fetchJson`.
     pub fn new(title: &str, style: &str, body: &str, script: &str) -> Self {
-        let page = format!(
+        let html = format!(
             "<!doctype html>\n<html lang=\"en\">\n<head>\n<meta charset=\"utf-8\">\n\
              <meta name=\"viewport\" content=\"width=device-width\">\n<title>{title}</title>\n\
              <link rel=\"icon\" href=\"data:,\">\n<style>\n{STYLE}{style}</style>\n\
-             <script>\n{HELPERS}</script>\n</head>\n\
-             <body>\n{body}<script type=\"module\">\n{script}</script>\n</body>\n</html>\n"
+             <script>{HELPERS}</script>\n</head>\n\
+             <body>\n{body}<script type=\"module\">{script}</script>\n</body>\n</html>\n"
         );
-        Self(page.into())
+
+        let mut page = Self { html: html.into(), policy: POLICY.to_owned() };
+        page.allow(HELPERS);
+        page.allow(script);
+        page
     }
 
-    /// Adds tags to `<head>`, such as `<link rel="search" …>`.
+    /// Adds tags to `<head>`, such as `<link rel="search" …>`. Their scripts may run, so they must be a constant.
     #[must_use]
-    pub fn with_head(self, tags: &str) -> Self {
-        let page = String::from_utf8_lossy(&self.0);
-        Self(page.replacen("</head>", &format!("{tags}</head>"), 1).into())
+    pub fn with_head(mut self, tags: &'static str) -> Self {
+        let html = String::from_utf8_lossy(&self.html);
+        self.html = html.replacen("</head>", &format!("{tags}</head>"), 1).into();
+
+        for element in tags.split("<script").skip(1) {
+            let content =
+                element.split_once('>').and_then(|(_, rest)| rest.split_once("</script>"));
+            if let Some((script, _)) = content {
+                self.allow(script);
+            }
+        }
+        self
+    }
+
+    fn allow(&mut self, script: &str) {
+        // Browsers normalize line breaks before they compute the hash, and Git may have converted ours.
+        let hash = BASE64_STANDARD.encode(Sha256::digest(script.replace("\r\n", "\n")));
+        self.policy.extend([" 'sha256-", &hash, "'"]);
     }
 }
 
 impl IntoResponse for Page {
     fn into_response(self) -> Response {
-        ([(CONTENT_SECURITY_POLICY, POLICY), (CACHE_CONTROL, "no-cache")], Html(self.0))
-            .into_response()
+        let policy = [(CONTENT_SECURITY_POLICY, self.policy)];
+        (policy, [(CACHE_CONTROL, "no-cache")], Html(self.html)).into_response()
     }
 }

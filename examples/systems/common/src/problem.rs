@@ -5,11 +5,11 @@ use std::fmt;
 use axum::body::Bytes;
 use axum::extract::{FromRequest, Request};
 use axum::response::IntoResponse;
-use http::header::CONTENT_TYPE;
-use http::{HeaderValue, Response, StatusCode};
+use http::header::{CONTENT_TYPE, RETRY_AFTER};
+use http::{HeaderName, HeaderValue, Response, StatusCode};
 use serde::de::DeserializeOwned;
 use voussoir::breaker::BulkheadError;
-use voussoir::ratelimit::Decision;
+use voussoir::ratelimit::{Decision, Denied};
 
 use crate::origin;
 
@@ -22,12 +22,29 @@ pub struct Problem {
     pub kind: String,
     /// An explanation of the failure, and a hint for the client.
     pub detail: String,
+    /// More header fields for the response, such as `Retry-After`.
+    pub headers: Vec<(HeaderName, HeaderValue)>,
 }
 
 impl Problem {
     /// Creates the problem `urn:voussoir:NAME`, such as `urn:voussoir:shortener:unknown-code`.
     pub fn new(status: StatusCode, name: &str, detail: impl Into<String>) -> Self {
-        Self { status, kind: format!("urn:voussoir:{name}"), detail: detail.into() }
+        let kind = format!("urn:voussoir:{name}");
+        Self { status, kind, detail: detail.into(), headers: Vec::new() }
+    }
+
+    /// Adds a header field to the response, or replaces it.
+    #[must_use]
+    pub fn with_header(mut self, name: HeaderName, value: HeaderValue) -> Self {
+        self.headers.retain(|(other, _)| *other != name);
+        self.headers.push((name, value));
+        self
+    }
+
+    /// Tells the client how many seconds to wait. Without it, the server sends 1 with status 429 and 503.
+    #[must_use]
+    pub fn with_retry_after(self, seconds: u64) -> Self {
+        self.with_header(RETRY_AFTER, seconds.into())
     }
 
     /// Logs why a request failed, and asks the client to try again later.
@@ -55,6 +72,7 @@ impl Problem {
         *response.status_mut() = self.status;
         let content_type = HeaderValue::from_static("application/problem+json");
         response.headers_mut().insert(CONTENT_TYPE, content_type);
+        response.headers_mut().extend(self.headers.iter().cloned());
         response
     }
 }
@@ -62,6 +80,18 @@ impl Problem {
 impl IntoResponse for Problem {
     fn into_response(self) -> axum::response::Response {
         self.response().map(Into::into)
+    }
+}
+
+impl From<Denied> for Problem {
+    fn from(denied: Denied) -> Self {
+        too_many("requests", denied.retry_after_secs().unwrap_or(1))
+    }
+}
+
+impl From<BulkheadError> for Problem {
+    fn from(error: BulkheadError) -> Self {
+        busy("requests", error)
     }
 }
 
@@ -85,7 +115,7 @@ pub fn forbidden(detail: &str) -> Problem {
 /// Refuses a request above a limit. `what` is a plural, such as `uploads`, and `seconds` is the time to wait.
 pub fn too_many(what: &str, seconds: u64) -> Problem {
     let detail = format!("There were too many {what}. Try again in {seconds} s.");
-    Problem::new(StatusCode::TOO_MANY_REQUESTS, "too-many", detail)
+    Problem::new(StatusCode::TOO_MANY_REQUESTS, "too-many", detail).with_retry_after(seconds)
 }
 
 /// Refuses a request that got no permit: with 429 if its client has too many, and otherwise with 503. `what` is a
@@ -93,7 +123,11 @@ pub fn too_many(what: &str, seconds: u64) -> Problem {
 pub fn busy(what: &str, error: BulkheadError) -> Problem {
     match error {
         BulkheadError::ShareUsedUp => too_many(&format!("{what} at the same time"), 1),
-        _ => Problem::unavailable(error),
+        // Metrics count these. A line in the log for each would add to the overload.
+        _ => {
+            let detail = format!("The service has too many {what}. Try again later.");
+            Problem::new(StatusCode::SERVICE_UNAVAILABLE, "overloaded", detail).with_retry_after(1)
+        }
     }
 }
 

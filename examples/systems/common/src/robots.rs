@@ -1,4 +1,4 @@
-//! Recognizes requests that no person has asked for, so that statistics can leave them out.
+//! Recognizes requests that no user has asked for, so that statistics can leave them out.
 
 use http::HeaderMap;
 use http::header::USER_AGENT;

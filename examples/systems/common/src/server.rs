@@ -1,260 +1,215 @@
-//! Serves HTTP, and stops gracefully. First, the server accepts nothing new while running requests
-//! end. Then the remaining ones are canceled.
+//! Serves HTTP with limits that no route can forget, and stops gracefully.
+//!
+//! A *client* is a verified account, or else a network: an IPv4 address, or the /56 of an IPv6 address. Its request
+//! passes these steps, before any middleware of the system:
+//!
+//! | Step | Default for each client | Beyond it |
+//! |---|---|---|
+//! | [connections](Connections) | 1,024 for each network; trusted proxies have no limit | 429, and the connection closes |
+//! | rate limit | 200 per second with bursts of 1,000, by [cost](crate::routes::Route::cost) | 429 |
+//! | sizes | 16 KiB of headers, 8 KiB for a field and for the URI, 260 bytes for `Host` | 431, 414, or 400 |
+//! | open requests, until the response is sent | 32; [streams](crate::routes::Route::stream) have 256 of their own | waits for 10 s, then 429 |
+//! | body | 256 KiB, at least 1 KiB/s, pauses of at most 30 s | 413 or 408 |
+//! | running handlers | 8 | waits for 10 s, then 429 |
+//! | deadline | 30 s until the response headers | 503 |
+//!
+//! Operators change the shares with [`ServerOptions`], and systems change the rest for each
+//! [`Route`](crate::routes::Route). Each node counts for itself. Every 429 and 503 has `Retry-After`.
+//!
+//! A handler runs to its end even if its client disconnects, and keeps its permits until then. Otherwise, a client
+//! could start any amount of work. If work outlives the handler, move the `Extension<RequestPermit>` into it.
 
-use std::convert::Infallible;
-use std::io;
+mod admission;
+mod body;
+mod client_info;
+mod connections;
+mod head;
+mod http1;
+mod options;
+mod rejection;
+mod running;
+mod shares;
+mod shutdown;
+mod signal;
+
 use std::net::SocketAddr;
-use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::time::Duration;
 
-use axum::Router;
-use axum::body::Body;
-use axum::extract::ConnectInfo;
-use futures_util::FutureExt;
-use futures_util::future::BoxFuture;
-use http::Request;
-use hyper::body::Incoming;
-use hyper::server::conn::http1::{self, UpgradeableConnection};
-use hyper::service::service_fn;
-use hyper_util::rt::{TokioIo, TokioTimer};
-use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Semaphore, oneshot};
-use tokio_util::io::InspectReader;
-use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
+use axum::body::Bytes;
+use axum::extract::DefaultBodyLimit;
+use axum::handler::Handler;
+use axum::middleware::from_fn_with_state;
+use http::header::CONTENT_TYPE;
+use http::{Method, StatusCode};
+use tokio::net::TcpListener;
 
-use crate::{Error, Registration, deadline, trace};
+use self::admission::Admission;
+pub use self::client_info::ClientInfo;
+use self::client_info::Clients;
+pub use self::connections::{Connections, Protocol};
+use self::http1::Http1;
+pub use self::options::ServerOptions;
+pub use self::rejection::Rejections;
+pub use self::running::Running;
+use self::shares::Shares;
+pub use self::shutdown::Shutdown;
+pub use self::signal::{Signal, signals};
+use crate::routes::{Kind, Route, RouteLimits, get};
+use crate::{Error, Metrics, Problem, Routes};
 
-/// The time that a client may take to send the head of a request.
-const HEAD_TIMEOUT: Duration = Duration::from_secs(10);
+/// The path of the list of all routes.
+const ROUTE_LIST: &str = "/.well-known/routes";
 
-/// The time that running requests get to end when the system stops.
-const STOP_TIMEOUT: Duration = Duration::from_secs(10);
+/// The name of a part without which a node is useless, and whether that part works.
+type Need = (&'static str, Box<dyn Fn() -> bool + Send + Sync>);
 
-/// The progress of the shutdown, which all tasks share.
-#[derive(Clone, Debug, Default)]
-pub struct Shutdown {
-    /// Canceled when the shutdown begins.
-    pub draining: CancellationToken,
-    /// Canceled when the time for running requests is over.
-    pub canceled: CancellationToken,
-    /// The connections of clients.
-    pub connections: TaskTracker,
-}
-
-impl Shutdown {
-    /// Runs a background task until the shutdown begins.
-    pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        let task: BoxFuture<'static, ()> = Box::pin(task);
-        tokio::spawn(self.draining.clone().run_until_cancelled_owned(task));
-    }
-
-    /// Shuts down, and returns whether all requests ended within `timeout`.
-    pub async fn run(&self, timeout: Duration) -> bool {
-        self.draining.cancel();
-        self.connections.close();
-        let ended = tokio::time::timeout(timeout, self.connections.wait()).await.is_ok();
-        self.canceled.cancel();
-        self.connections.wait().await;
-        ended
-    }
-
-    /// Serves `app` until the shutdown begins. Handlers can extract `ConnectInfo<SocketAddr>`.
-    ///
-    /// A WebSocket counts as a connection until its handler drops it. The handler should close it when
-    /// [`draining`](Self::draining) is canceled.
-    pub async fn serve(self, listener: TcpListener, app: Router) {
-        self.accept(listener, &|stream, client| {
-            Box::pin(self.clone().serve_connection(stream, client, app.clone()))
-        })
-        .await;
-    }
-
-    async fn serve_connection(self, stream: TcpStream, client: SocketAddr, app: Router) {
-        // Disconnects a client that accepts no data for a minute, as nginx does.
-        #[cfg(target_os = "linux")]
-        let _ = socket2::SockRef::from(&stream).set_tcp_user_timeout(Some(Duration::from_secs(60)));
-        // After an upgrade, the stream outlives hyper's connection. It owns `open`, so `closed` ends with it.
-        let (open, closed) = oneshot::channel::<()>();
-        let stream = InspectReader::new(stream, move |_| _ = &open);
-
-        let service = service_fn(move |mut request: Request<Incoming>| {
-            request.extensions_mut().insert(ConnectInfo(client));
-            let header = request.headers().get(trace::TRACEPARENT);
-            let traceparent = header.and_then(|header| header.to_str().ok()).map(String::from);
-            let response = deadline::respond(app.clone(), request.map(Body::new));
-            trace::within(traceparent, response).map(Ok::<_, Infallible>)
-        });
-        let connection = http1::Builder::new()
-            .timer(TokioTimer::new())
-            .header_read_timeout(HEAD_TIMEOUT)
-            .serve_connection(TokioIo::new(stream), service)
-            .with_upgrades();
-        self.clone().run_connection(connection, UpgradeableConnection::graceful_shutdown).await;
-        self.canceled.run_until_cancelled(closed).await;
-    }
-
-    /// Accepts connections until the shutdown begins, and runs the future that `connection` creates
-    /// for each of them. Use it instead of [`serve`](Self::serve) for TLS and HTTP/2.
-    ///
-    /// Raises the limit of open files, which is often only 1,024. This listener uses at most half of it, so
-    /// that many clients cannot keep the system from opening its own files.
-    pub async fn accept(
-        &self,
-        listener: TcpListener,
-        connection: &(dyn Fn(TcpStream, SocketAddr) -> BoxFuture<'static, ()> + Sync),
-    ) {
-        let files = rlimit::increase_nofile_limit(u64::MAX).unwrap_or(1024);
-        let slots = Arc::new(Semaphore::new((files as usize / 2).min(Semaphore::MAX_PERMITS)));
-        let next = async || (Arc::clone(&slots).acquire_owned().await, listener.accept().await);
-        while let Some((slot, accepted)) = self.draining.run_until_cancelled(next()).await {
-            match accepted {
-                Ok((stream, client)) => {
-                    // Fails if the client has already left.
-                    if stream.set_nodelay(true).is_ok() {
-                        let connection = connection(stream, client);
-                        self.connections.spawn(async move { (connection.await, slot) });
-                    }
-                }
-                // Usually, there are too many open files. Wait until other connections are closed.
-                Err(error) => {
-                    tracing::warn!(%error, "cannot accept a connection");
-                    tokio::time::sleep(Duration::from_millis(100)).await;
-                }
-            }
-        }
-    }
-
-    /// Runs a connection of hyper until it ends. During a shutdown, it ends after its running requests,
-    /// which `finish` asks for.
-    pub async fn run_connection<C>(self, connection: C, finish: impl FnOnce(Pin<&mut C>))
-    where
-        C: Future<Output = hyper::Result<()>>,
-    {
-        let mut connection = pin!(connection);
-        let result = tokio::select! {
-            biased;
-            result = connection.as_mut() => result,
-            () = self.draining.cancelled() => {
-                finish(connection.as_mut());
-                self.canceled.run_until_cancelled(connection).await.unwrap_or(Ok(()))
-            }
-        };
-        if let Err(error) = result {
-            tracing::debug!(%error, "connection to a client failed");
-        }
-    }
-}
-
-/// A running system. It runs until you call [`stop`](Self::stop), even if you drop this value.
+/// A builder for the HTTP server of a system.
+///
+/// It adds `GET /readyz` (see [`needs`](Self::needs)), and `GET /.well-known/routes`, which lists all routes with their
+/// limits. Handlers can extract [`ClientInfo`] and `ConnectInfo<SocketAddr>`.
 #[allow(missing_debug_implementations)]
-pub struct Running {
-    address: SocketAddr,
-    shutdown: Shutdown,
-    /// Ends the registration at a gateway.
-    leave: Option<BoxFuture<'static, ()>>,
-    last: Vec<BoxFuture<'static, ()>>,
-    pub(crate) reload: Option<Box<dyn Fn() + Send>>,
+#[must_use]
+pub struct Server {
+    options: ServerOptions,
+    metrics: Option<Metrics>,
+    rejections: Rejections,
+    needs: Vec<Need>,
+    ignores_trailing_slash: bool,
+    #[cfg(feature = "accounts")]
+    accounts: Option<crate::accounts::Accounts>,
 }
 
-impl Running {
-    /// Starts to serve `app`. Handlers can extract `ConnectInfo<SocketAddr>`. Other tasks of the system can
-    /// share the shutdown.
+impl Server {
+    /// Creates a server with these limits.
+    pub fn new(options: &ServerOptions) -> Self {
+        Self {
+            options: options.clone(),
+            metrics: None,
+            rejections: Rejections::default(),
+            needs: Vec::new(),
+            ignores_trailing_slash: false,
+            #[cfg(feature = "accounts")]
+            accounts: None,
+        }
+    }
+
+    /// Measures all routes and counts rejections. Adds `/metrics` for Prometheus, and `/healthz`, which answers while
+    /// the process works.
+    pub fn metrics(self, metrics: &Metrics) -> Self {
+        Self { metrics: Some(metrics.clone()), ..self.rejections(metrics.rejections()) }
+    }
+
+    /// Counts rejections here. It is for a system that serves `/metrics` itself.
+    pub fn rejections(self, rejections: &Rejections) -> Self {
+        Self { rejections: rejections.clone(), ..self }
+    }
+
+    /// Makes the extractors of [`accounts`](crate::accounts) work, and adds its routes.
+    #[cfg(feature = "accounts")]
+    pub fn accounts(self, accounts: &crate::accounts::Accounts) -> Self {
+        Self { accounts: Some(accounts.clone()), ..self }
+    }
+
+    /// Makes `/readyz` fail while `is_up` returns `false`. It must not block.
+    ///
+    /// Name only a part without which the node can serve nothing useful. Nodes usually share their dependencies, so a
+    /// load balancer would remove all of them, although they could still answer from their caches.
+    pub fn needs(
+        mut self,
+        part: &'static str,
+        is_up: impl Fn() -> bool + Send + Sync + 'static,
+    ) -> Self {
+        self.needs.push((part, Box::new(is_up)));
+        self
+    }
+
+    /// Treats `/users/` like `/users`.
+    pub fn ignore_trailing_slash(self) -> Self {
+        Self { ignores_trailing_slash: true, ..self }
+    }
+
+    /// Starts to serve `routes`. Other tasks of the system can share the shutdown.
     ///
     /// # Errors
     ///
     /// Returns an error if the address is not available.
     pub async fn start(
+        self,
         address: SocketAddr,
-        app: Router,
+        routes: impl Into<Routes>,
         shutdown: Shutdown,
-    ) -> Result<Self, Error> {
+    ) -> Result<Running, Error> {
         let listener = TcpListener::bind(address).await;
         let listener = listener.map_err(|error| format!("cannot listen on {address}: {error}"))?;
         let address = listener.local_addr()?;
-        tokio::spawn(shutdown.clone().serve(listener, app));
-        Ok(Self { address, shutdown, leave: None, last: Vec::new(), reload: None })
+
+        tokio::spawn(self.serve::<Routes>(listener, routes.into(), shutdown.clone()));
+        Ok(Running::new(address, shutdown))
     }
 
-    /// Runs `task` when the system stops, after the last request, for example to write changes that
-    /// are still in memory.
-    #[must_use]
-    pub fn at_stop(mut self, task: impl Future<Output = ()> + Send + 'static) -> Self {
-        self.last.push(Box::pin(task));
-        self
-    }
+    /// Serves `routes` on a listener that is already open, until the shutdown begins.
+    pub fn serve<R: Into<Routes>>(
+        mut self,
+        listener: TcpListener,
+        routes: R,
+        shutdown: Shutdown,
+    ) -> impl Future<Output = ()> + use<R> {
+        let Routes { router, table } = self.add_own_routes(routes.into());
 
-    /// Registers the system at a gateway, if the options name one. Returns after the first attempt.
-    pub async fn register(self, options: Registration) -> Self {
-        let leave = options.start(self.address).await.map(FutureExt::boxed);
-        Self { leave, ..self }
-    }
+        let connections = Connections::new(&self.options).rejections(&self.rejections);
+        let admission = Arc::new(Admission {
+            table,
+            clients: Clients::new(self.options.clients()),
+            shares: Shares::new(&self.options),
+            metrics: self.metrics,
+            rejections: self.rejections,
+            shutdown: shutdown.clone(),
+        });
+        // The limit of the route replaces axum's.
+        let layers =
+            (from_fn_with_state(admission, admission::respond), DefaultBodyLimit::disable());
+        let http = Http1 {
+            router: router.layer(layers).with_state(()),
+            ignores_trailing_slash: self.ignores_trailing_slash,
+            shutdown: shutdown.clone(),
+        };
 
-    /// Lets [`main`](crate::main) call `reload` after SIGHUP, instead of stopping the system.
-    #[must_use]
-    pub fn at_hangup(self, reload: impl Fn() + Send + 'static) -> Self {
-        Self { reload: Some(Box::new(reload)), ..self }
-    }
-
-    /// Returns the address for clients.
-    pub fn address(&self) -> SocketAddr {
-        self.address
-    }
-
-    /// Stops the system, and returns whether all running requests ended in time. The others are
-    /// canceled.
-    pub async fn stop(self) -> bool {
-        if let Some(leave) = self.leave {
-            leave.await;
+        async move {
+            let serve = |stream, peer| Box::pin(http.clone().serve(stream, peer)) as _;
+            connections.accept(listener, Protocol::Http, &shutdown, &serve).await;
         }
-        let ended = self.shutdown.run(STOP_TIMEOUT).await;
-        for task in self.last {
-            task.await;
+    }
+
+    fn add_own_routes(&mut self, mut routes: Routes) -> Routes {
+        #[cfg(feature = "accounts")]
+        if let Some(accounts) = &self.accounts {
+            routes = accounts.add_routes(routes);
         }
-        ended
+
+        if let Some(metrics) = self.metrics.clone() {
+            routes = routes
+                .route("/metrics", monitoring(async move || metrics.text()).cost(2))
+                .route("/healthz", monitoring(async || "ok"));
+        }
+
+        let needs: Arc<[Need]> = std::mem::take(&mut self.needs).into();
+        routes = routes.route("/readyz", monitoring(async move || readiness(&needs)));
+
+        // The list contains itself.
+        let mut table = routes.table.clone();
+        let limits = RouteLimits { kind: Kind::Monitoring, ..RouteLimits::default() };
+        table.add(ROUTE_LIST, Some(Method::GET), limits);
+        let list = Bytes::from(table.to_json().to_string());
+        routes.route(ROUTE_LIST, monitoring(([(CONTENT_TYPE, "application/json")], list)))
     }
 }
 
-/// A request of the operator to the process.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Signal {
-    /// SIGINT, SIGTERM, or Ctrl-C: stop gracefully.
-    Stop,
-    /// SIGHUP: a terminal sends it when it closes, and operators of servers to reload the configuration.
-    Hangup,
+fn monitoring<T: 'static>(handler: impl Handler<T, ()>) -> Route {
+    get(handler).kind(Kind::Monitoring)
 }
 
-/// Catches the signals of the process. Returns a function that waits for the next one.
-///
-/// # Errors
-///
-/// Returns an error if the operating system does not allow it.
-#[cfg(unix)]
-pub fn signals() -> io::Result<impl AsyncFnMut() -> Signal> {
-    use tokio::signal::unix::{SignalKind, signal};
-
-    let mut interrupt = signal(SignalKind::interrupt())?;
-    let mut terminate = signal(SignalKind::terminate())?;
-    let mut hangup = signal(SignalKind::hangup())?;
-    Ok(async move || {
-        tokio::select! {
-            _ = interrupt.recv() => Signal::Stop,
-            _ = terminate.recv() => Signal::Stop,
-            _ = hangup.recv() => Signal::Hangup,
-        }
-    })
-}
-
-/// Returns a function that waits for Ctrl-C.
-///
-/// # Errors
-///
-/// Never returns an error.
-#[cfg(not(unix))]
-pub fn signals() -> io::Result<impl AsyncFnMut() -> Signal> {
-    Ok(async || {
-        drop(tokio::signal::ctrl_c().await);
-        Signal::Stop
-    })
+fn readiness(needs: &[Need]) -> Result<&'static str, Problem> {
+    let Some((part, _)) = needs.iter().find(|(_, is_up)| !is_up()) else { return Ok("ok") };
+    let detail = format!("This node cannot work without its {part}.");
+    Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, "not-ready", detail))
 }

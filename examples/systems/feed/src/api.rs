@@ -17,15 +17,14 @@ mod timelines;
 
 use std::sync::Arc;
 
-use axum::Router;
-use axum::extract::{DefaultBodyLimit, Request};
-use tower::ServiceExt;
+use axum::extract::DefaultBodyLimit;
+use common::Routes;
 
 use crate::app::App;
 use crate::error::FeedError;
 
-pub(crate) fn routes() -> Router<Arc<App>> {
-    Router::new()
+pub(crate) fn routes() -> Routes<Arc<App>> {
+    Routes::new()
         .merge(instance::routes())
         .merge(oauth::routes())
         .merge(people::routes())
@@ -35,17 +34,4 @@ pub(crate) fn routes() -> Router<Arc<App>> {
         .merge(media::routes())
         .fallback(async || FeedError::NotFound("route"))
         .layer(DefaultBodyLimit::max(params::MAX_BODY))
-}
-
-/// Treats `/api/v1/instance/` like `/api/v1/instance`, as Mastodon does. Clients rely on that.
-pub(crate) fn ignore_final_slash(routes: Router) -> Router {
-    Router::new().fallback_service(routes.map_request(|mut request: Request| {
-        let uri = request.uri();
-        if let Some(path) = uri.path().strip_suffix('/').filter(|path| !path.is_empty())
-            && let Ok(uri) = format!("{path}?{}", uri.query().unwrap_or_default()).parse()
-        {
-            *request.uri_mut() = uri;
-        }
-        request
-    }))
 }

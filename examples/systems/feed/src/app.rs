@@ -63,7 +63,7 @@ impl App {
         let reads = Bulkhead::builder(64).max_per_key(4).queue(1024);
         Ok(Self {
             channel: redis.map(|url| Channel::open(Some(url), "feed")).transpose()?,
-            accounts: Accounts::new(store.clone(), "feed", &options.accounts)?,
+            accounts: Accounts::new(store.clone(), "feed")?,
             objects: options.objects.open(&options.service, "feed").await?,
             jobs: Jobs::new(store.clone()),
             ids: Ids::start(redis).await?,

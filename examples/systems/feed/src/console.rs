@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use axum::Json;
 use axum::extract::Path;
-use axum::routing::get;
-use axum::{Json, Router};
 use common::accounts::{Operator, SIGN_IN};
+use common::routes::{Routes, get, patch};
 use common::{JsonBody, Page};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -13,14 +13,14 @@ use serde_json::{Value, json};
 use crate::app::{App, Fault, Shared};
 use crate::error::{FeedError, Result};
 
-pub(crate) fn routes() -> Router<Arc<App>> {
+pub(crate) fn routes() -> Routes<Arc<App>> {
     let script = concat!(include_str!("page/feed.js"), include_str!("page/console.js"));
     let page =
         Page::new("Feed", include_str!("page/feed.css"), include_str!("page/feed.html"), script);
     let page = page.with_head(SIGN_IN);
-    Router::new()
+    Routes::new()
         .route("/", get(async || page))
-        .route("/settings", get(settings).patch(change))
+        .route("/settings", [get(settings), patch(change)])
         .route("/reach/{post}", get(reach))
 }
 

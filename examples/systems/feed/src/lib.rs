@@ -28,7 +28,7 @@ mod work;
 use std::sync::Arc;
 use std::time::Duration;
 
-use common::{Error, Metrics, Objective, Running, Shutdown};
+use common::{Error, Metrics, Objective, Running, Server, Shutdown};
 
 use app::App;
 pub use options::Options;
@@ -56,9 +56,13 @@ pub async fn start(options: Options) -> Result<Running, Error> {
 
     let routes = api::routes().merge(console::routes()).with_state(Arc::clone(&app));
     let metrics = Metrics::new("feed", OBJECTIVE);
-    let routes = api::ignore_final_slash(metrics.watch(app.accounts.serve(routes)));
+    // Clients of Mastodon rely on `/api/v1/instance/`.
+    let server = Server::new(&options.service.server)
+        .metrics(&metrics)
+        .accounts(&app.accounts)
+        .ignore_trailing_slash();
     let shutdown = Shutdown::default();
-    let running = Running::start(options.service.listen(7900), routes, shutdown.clone()).await?;
+    let running = server.start(options.service.listen(7900), routes, shutdown.clone()).await?;
     shutdown.spawn(work::run(Arc::clone(&app)));
     welcome.print(running.address());
     Ok(running.at_stop(async move {

@@ -9,43 +9,44 @@ mod versions;
 
 use std::sync::Arc;
 
-use axum::Router;
 use axum::middleware::map_response;
 use axum::response::Response;
-use axum::routing::{MethodRouter, any, get, post, put};
-use common::{Metrics, Page, accounts};
+use common::routes::{Route, Routes, any, delete, get, post, put};
+use common::{Page, accounts};
 use http::HeaderValue;
 use http::header::CACHE_CONTROL;
 
 use crate::app::App;
 use crate::{cutting, dav};
 
-pub(crate) fn all(app: &Arc<App>, metrics: &Metrics) -> Router {
-    let routes = Router::new()
+pub(crate) fn all(app: &Arc<App>) -> Routes {
+    let list_of_chunks = |route: Route<_>| route.transfer().max_body(uploads::MAX_JSON as u64);
+    let versions = [get(versions::list), post(versions::restore), delete(versions::purge)];
+
+    Routes::new()
         .route("/", get(page()))
-        .route("/missing", post(uploads::missing))
-        .route("/chunks/{hash}", put(uploads::chunk))
-        .route("/files/{*path}", get(files::download).put(uploads::save).delete(files::delete))
-        .merge(subtree("/folders", get(files::list)))
-        .merge(subtree(
-            "/versions",
-            get(versions::list).post(versions::restore).delete(versions::purge),
-        ))
+        .route("/missing", list_of_chunks(post(uploads::missing)))
+        .route("/chunks/{hash}", put(uploads::chunk).transfer().max_body(cutting::MAX_CHUNK as u64))
+        .route("/files/{*path}", get(files::download).transfer())
+        .route("/files/{*path}", [list_of_chunks(put(uploads::save)), delete(files::delete)])
+        .merge(subtree("/folders", &[get(files::list)]))
+        .merge(subtree("/versions", &versions))
         .route("/shares", get(links::list))
-        .route("/shares/{*path}", put(links::share).delete(links::revoke))
-        .merge(subtree("/s/{token}", any(links::visit)))
-        .merge(subtree(dav::PREFIX, any(dav::serve)));
-    // A request that waits for changes is not slow, so it does not count for the objective.
-    let waiting = Router::new().route("/changes", get(changes::wait)).with_state(Arc::clone(app));
-    metrics.watch(routes.with_state(Arc::clone(app))).merge(waiting).layer(map_response(private))
+        .route("/shares/{*path}", [put(links::share), delete(links::revoke)])
+        .merge(subtree("/s/{token}", &[any(links::visit).transfer()]))
+        // The quota bounds the size of a file.
+        .merge(subtree(dav::PREFIX, &[any(dav::serve).transfer().max_body(u64::MAX)]))
+        .route("/changes", get(changes::wait).stream())
+        .layer(map_response(private))
+        .with_state(Arc::clone(app))
 }
 
 /// Routes a prefix and all paths below it.
-fn subtree(prefix: &str, handlers: MethodRouter<Arc<App>>) -> Router<Arc<App>> {
-    Router::new()
-        .route(prefix, handlers.clone())
-        .route(&format!("{prefix}/"), handlers.clone())
-        .route(&format!("{prefix}/{{*path}}"), handlers)
+fn subtree(prefix: &str, routes: &[Route<Arc<App>>]) -> Routes<Arc<App>> {
+    Routes::new()
+        .route(prefix, routes.to_vec())
+        .route(&format!("{prefix}/"), routes.to_vec())
+        .route(&format!("{prefix}/{{*path}}"), routes.to_vec())
 }
 
 /// Keeps caches from answering for other people or for a revoked link, and other sites from embedding files.

@@ -3,12 +3,11 @@
 
 use std::sync::Arc;
 
-use axum::Router;
 use axum::extract::{self, Request};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
-use axum::routing::{get, post, put};
 use common::origin;
+use common::routes::{Routes, delete, get, post, put};
 use http::StatusCode;
 use http::header::WWW_AUTHENTICATE;
 
@@ -18,16 +17,18 @@ use crate::state::State;
 use crate::{commands, dashboard, discovery};
 
 /// Returns the pages and commands of the console.
-pub(crate) fn app(state: Arc<State>) -> Router {
+pub(crate) fn app(state: Arc<State>) -> Routes {
     let page = dashboard::page();
-    Router::new()
+    Routes::new()
         .route("/", get(async || page))
-        .route("/events", get(dashboard::events))
+        .route("/events", get(dashboard::events).stream())
         .route("/metrics", get(commands::metrics))
         .route("/healthz", get(async || "ok"))
         .route("/requests/{id}", get(commands::requests))
         .route("/reload", post(commands::reload))
-        .route("/services/{cluster}/{id}", put(discovery::register).delete(discovery::leave))
+        // Each server renews its lease every second, and many of them can share an address.
+        .route("/services/{cluster}/{id}", put(discovery::register).unlimited())
+        .route("/services/{cluster}/{id}", delete(discovery::leave))
         .route("/upstreams", get(commands::upstreams))
         .route("/upstreams/{id}/{command}", post(commands::run))
         .route("/traffic/{level}", post(commands::set_traffic))

@@ -117,7 +117,9 @@ impl Problem {
             Self::RateLimited => "https://iana.org/assignments/http-problem-types#quota-exceeded",
             _ => &format!("urn:voussoir:gateway:{name}"),
         };
-        let mut response = common::Problem { status, kind: kind.to_owned(), detail }.response();
+        let mut response =
+            common::Problem { status, kind: kind.to_owned(), detail, headers: Vec::new() }
+                .response();
         if let Self::Guessing { seconds } = self {
             response.headers_mut().insert(RETRY_AFTER, seconds.into());
         }

@@ -4,13 +4,15 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use common::{Error, Shutdown};
+use common::server::{Connections, Protocol};
+use common::{Error, Server, ServerOptions, Shutdown};
 use futures_util::FutureExt;
 use tokio::net::TcpListener;
 use tokio::time::timeout;
 use voussoir::idgen::Base62;
 
 use crate::call_metrics::Calls;
+use crate::client::Peer;
 use crate::config::Config;
 use crate::demo::Demo;
 use crate::state::State;
@@ -76,13 +78,22 @@ impl Gateway {
             Shutdown { connections: state.shutdown.connections.clone(), ..Shutdown::default() };
         // Its connections do not count as those of clients.
         let of_console = Shutdown { draining: closing.draining.clone(), ..Shutdown::default() };
-        closing.spawn(of_console.serve(console, console::app(Arc::clone(&state))));
+        let server = Server::new(&ServerOptions::default());
+        closing.spawn(server.serve(console, console::app(Arc::clone(&state)), of_console));
+
+        // `bounds.per_client` applies later. This share matters if open files run out before `bounds.connections`.
+        let trusting = Arc::clone(&state);
+        let connections = Connections::without_cap(move |address| {
+            trusting.plan.load().addresses.trusts(&Peer::new(address, "http"))
+        });
         let accept = |listener, scheme| {
             let (shutdown, state) = (closing.clone(), Arc::clone(&state));
+            let connections = connections.clone();
+            let protocol = if scheme == "http" { Protocol::Http } else { Protocol::Other };
             closing.spawn(async move {
                 let serve =
                     |stream, peer| inbound::serve(stream, peer, scheme, Arc::clone(&state)).boxed();
-                shutdown.accept(listener, &serve).await;
+                connections.accept(listener, protocol, &shutdown, &serve).await;
             });
         };
         accept(listener, "http");

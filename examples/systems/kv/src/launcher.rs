@@ -5,11 +5,11 @@ mod processes;
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::Json;
 use axum::extract::{Path, State};
-use axum::routing::{get, post};
-use axum::{Json, Router};
 use common::events::History;
-use common::{Error, Page, Problem, Running, Shutdown};
+use common::routes::{Routes, get, post};
+use common::{Error, Page, Problem, Running, Server, Shutdown};
 use futures_util::future::join_all;
 use http::StatusCode;
 use parking_lot::Mutex;
@@ -49,15 +49,15 @@ pub(crate) async fn start(options: Kv) -> Result<Running, Error> {
         include_str!("page/page.js"),
     );
     let (shown, draining) = (Arc::clone(&launcher), shutdown.draining.clone());
-    let app = Router::new()
+    let app = Routes::new()
         .route("/", get(page))
-        .route("/events", get(async move || shown.history.response(draining)))
+        .route("/events", get(async move || shown.history.response(draining)).stream())
         .route("/ring", get(ring))
         .route("/keys/{key}", get(key))
         .route("/actions", post(act))
         .with_state(Arc::clone(&launcher));
     let app = common::guard::console(app, &options.host);
-    let running = Running::start(address, app, shutdown).await?;
+    let running = Server::new(&options.server).start(address, app, shutdown).await?;
     Ok(running.at_stop(async move { launcher.processes.stop().await }))
 }
 

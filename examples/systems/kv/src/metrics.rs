@@ -4,6 +4,7 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use common::metrics::BUCKETS;
+use common::server::Rejections;
 use parking_lot::Mutex;
 use prometheus_client::encoding::text::encode;
 use prometheus_client::metrics::counter::Counter;
@@ -23,6 +24,7 @@ pub(crate) struct Metrics {
     pub(crate) last_failure: Mutex<Option<String>>,
     pub(crate) repairs: Counter,
     pub(crate) future_records: Counter,
+    pub(crate) rejections: Rejections,
     latency: Histogram,
     peer_failures: Family<Peer, Counter>,
     peer_latency: Family<Peer, Histogram, fn() -> Histogram>,
@@ -37,6 +39,7 @@ impl Metrics {
             last_failure: Mutex::default(),
             repairs: Counter::default(),
             future_records: Counter::default(),
+            rejections: Rejections::default(),
             latency: Histogram::new(BUCKETS),
             peer_failures: Family::default(),
             peer_latency: Family::new_with_constructor(|| Histogram::new(BUCKETS)),
@@ -71,6 +74,7 @@ impl Metrics {
         all.register("latency_seconds", "Time of commands", self.latency.clone());
         all.register("peer_failures", "Failed requests to a node", self.peer_failures.clone());
         all.register("peer_latency_seconds", "Time of requests", self.peer_latency.clone());
+        self.rejections.register(all);
         all.register("repairs", "Records that a replica lacked", self.repairs.clone());
         all.register("future_records", "Records that were refused", self.future_records.clone());
         for (name, help, value) in [

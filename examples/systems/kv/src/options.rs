@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{ArgGroup, value_parser};
+use common::ServerOptions;
 
 use crate::topology::NodeId;
 
@@ -56,6 +57,9 @@ pub struct Kv {
     /// Time for which all replicas remember a deleted key. Older data folders and backups are refused
     #[arg(long, value_name = "DURATION", default_value = "10d", value_parser = grace)]
     pub grace: Duration,
+    /// The limits of clients.
+    #[command(flatten)]
+    pub server: ServerOptions,
     /// End when the standard input is closed, because the cluster has ended
     #[arg(long, hide = true)]
     pub supervised: bool,

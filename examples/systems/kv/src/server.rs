@@ -4,11 +4,12 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use axum::Json;
 use axum::extract::State;
-use axum::routing::get;
-use axum::{Json, Router};
 use common::metrics::OPEN_METRICS;
-use common::{Error, Running, Shutdown};
+use common::routes::{Routes, get};
+use common::server::{Connections, Protocol};
+use common::{Error, Running, Server, ServerOptions, Shutdown};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
 use http::header::CONTENT_TYPE;
@@ -49,14 +50,17 @@ pub(crate) async fn start(me: NodeId, options: Kv) -> Result<Running, Error> {
     let (others, clients) = (listen(&me).await?, listen(&options.resp.to_string()).await?);
     let http = ([127, 0, 0, 1], options.resp.port().saturating_add(HTTP_PORTS)).into();
     let app = common::guard::console(routes(&node), &options.host);
-    let running = Running::start(options.listen.unwrap_or(http), app, shutdown.clone()).await?;
+    let server = Server::new(&options.server).rejections(&node.metrics.rejections);
+    let running = server.start(options.listen.unwrap_or(http), app, shutdown.clone()).await?;
 
-    accept(&shutdown, &node, others, |node, stream| {
+    accept(&shutdown, &node, &options.server, (others, Protocol::Other), |node, stream| {
         Box::pin(peers::serve(stream, move |request| answer(Arc::clone(&node), request)))
     });
     // Check the members and the clock before the first command.
     join_all(node.topology().others(&me).iter().map(|other| node.heartbeat(other))).await;
-    accept(&shutdown, &node, clients, |node, stream| Box::pin(clients::serve(node, stream)));
+    accept(&shutdown, &node, &options.server, (clients, Protocol::Resp), |node, stream| {
+        Box::pin(clients::serve(node, stream))
+    });
 
     shutdown.spawn(Arc::clone(&node).watch_members());
     shutdown.spawn(Arc::clone(&node).compare_in_turns());
@@ -122,7 +126,14 @@ async fn listen(address: &str) -> Result<TcpListener, String> {
     TcpListener::bind(address).await.map_err(|error| format!("cannot listen on {address}: {error}"))
 }
 
-fn accept(shutdown: &Shutdown, node: &Arc<Node>, listener: TcpListener, serve: Serve) {
+fn accept(
+    shutdown: &Shutdown,
+    node: &Arc<Node>,
+    options: &ServerOptions,
+    (listener, protocol): (TcpListener, Protocol),
+    serve: Serve,
+) {
+    let connections = Connections::new(options).rejections(&node.metrics.rejections);
     let (shutdown, node) = (shutdown.clone(), Arc::clone(node));
     tokio::spawn(async move {
         let serve = |stream: TcpStream, _| {
@@ -132,7 +143,7 @@ fn accept(shutdown: &Shutdown, node: &Arc<Node>, listener: TcpListener, serve: S
             // The protocols cannot announce the end, so the shutdown ends all connections.
             shutdown.draining.clone().run_until_cancelled_owned(connection).map(drop).boxed()
         };
-        shutdown.accept(listener, &serve).await;
+        connections.accept(listener, protocol, &shutdown, &serve).await;
     });
 }
 
@@ -157,11 +168,11 @@ async fn answer(node: Arc<Node>, request: Request) -> Outcome<Response> {
     }
 }
 
-fn routes(node: &Arc<Node>) -> Router {
+fn routes(node: &Arc<Node>) -> Routes {
     let metrics = async |node: State<Arc<Node>>| {
         ([(CONTENT_TYPE, OPEN_METRICS)], node.metrics.text(&node.status()))
     };
-    Router::new()
+    Routes::new()
         .route("/", get(async |node: State<Arc<Node>>| Json(node.status())))
         .route("/metrics", get(metrics))
         .route("/healthz", get(async || "ok"))

@@ -16,17 +16,19 @@ mod options;
 mod rule_file;
 mod throttle;
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::Json;
 use axum::middleware::map_request_with_state;
-use axum::routing::{any, get, post};
-use axum::{Json, Router};
-use common::{Error, Metrics, Objective, Page, Running, Shutdown};
+use common::routes::{Routes, any, get, post};
+use common::server::{Connections, Protocol};
+use common::{Error, Metrics, Objective, Page, Running, Server, Shutdown};
 use futures_util::FutureExt;
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
-use voussoir::tower::{ClientSource, RateLimitLayer, TrustedProxies};
+use voussoir::tower::{ClientSource, RateLimitLayer};
 
 pub use options::Options;
 
@@ -46,7 +48,7 @@ pub async fn start(options: Options) -> Result<Running, Error> {
     let backend = Backend::open(&options).await?;
     let throttle = Arc::new(Throttle::new(&backend)?);
     let file = Arc::new(RuleFile::open(options.rules.clone(), backend.clone())?);
-    let clients = ClientSource::new(TrustedProxies::networks(options.trust));
+    let clients = options.server.clients();
     let listener = TcpListener::bind(options.resp).await;
     let listener =
         listener.map_err(|error| format!("cannot listen on {}: {error}", options.resp))?;
@@ -59,8 +61,9 @@ pub async fn start(options: Options) -> Result<Running, Error> {
         include_str!("page/page.html"),
         include_str!("page/page.js"),
     );
-    let router = Router::new()
-        .route("/check", any(forward_auth::check).with_state(limits))
+    let router = Routes::new()
+        // Only trusted proxies may ask, and they ask for all of their clients. The body is never read.
+        .route("/check", any(forward_auth::check).with_state(limits).unlimited().max_body(u64::MAX))
         .route("/rules", get(async move || Json(shown.status())))
         .route_layer(map_request_with_state(clients.clone(), forward_auth::only_trusted))
         .route("/resp", get(async move || Json(resp.port())))
@@ -71,16 +74,19 @@ pub async fn start(options: Options) -> Result<Running, Error> {
     if let Backend::Redis(redis, _) = &backend {
         common::limits::register_metrics(&mut registry, redis);
     }
-    let router = Metrics::with_registry(registry, "limiter", OBJECTIVE).watch(router);
+    let metrics = Metrics::with_registry(registry, "limiter", OBJECTIVE);
+    let server = Server::new(&options.server).metrics(&metrics);
+    let connections = Connections::new(&options.server).rejections(metrics.rejections());
 
     let shutdown = Shutdown::default();
-    let running = Running::start(options.listen, router, shutdown.clone()).await?;
-    tokio::spawn(serve_redis_clients(listener, throttle, clients, shutdown));
+    let running = server.start(options.listen, router, shutdown.clone()).await?;
+    tokio::spawn(serve_redis_clients(listener, connections, throttle, clients, shutdown));
     Ok(if options.rules.is_some() { running.at_hangup(move || file.reload()) } else { running })
 }
 
 async fn serve_redis_clients(
     listener: TcpListener,
+    connections: Connections,
     throttle: Arc<Throttle>,
     clients: ClientSource,
     shutdown: Shutdown,
@@ -94,7 +100,7 @@ async fn serve_redis_clients(
             connection::serve(stream, &throttle, &shared).await
         })
     };
-    shutdown
-        .accept(listener, &|it, peer| serve(it, clients.trusts(peer.ip())).map(drop).boxed())
-        .await;
+    let serve =
+        |stream, peer: SocketAddr| serve(stream, clients.trusts(peer.ip())).map(drop).boxed();
+    connections.accept(listener, Protocol::Resp, &shutdown, &serve).await;
 }

@@ -4,13 +4,17 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use common::ServerOptions;
 use voussoir::duration;
 use voussoir::redis::WhenDown;
-use voussoir::tower::Network;
+
+const TRUST: &str =
+    "Networks of the proxies and services that may ask, and whose X-Forwarded-For counts";
 
 /// A rate limiter for proxies and Redis clients.
 #[derive(Clone, Debug, clap::Parser)]
 #[command(name = "limiter", version)]
+#[command(mut_arg("trust", |trust| trust.default_values(["127.0.0.1/32", "::1/128"]).help(TRUST)))]
 pub struct Options {
     /// Address for proxies and the page
     #[arg(long, value_name = "ADDRESS:PORT", default_value = "127.0.0.1:7300")]
@@ -21,9 +25,6 @@ pub struct Options {
     /// Rules in TOML, which SIGHUP reloads [default: example rules]
     #[arg(long, value_name = "FILE")]
     pub rules: Option<PathBuf>,
-    /// Networks of the proxies and services that may ask, and whose X-Forwarded-For counts
-    #[arg(long, value_name = "NETWORK", default_values = ["127.0.0.1/32", "::1/128"])]
-    pub trust: Vec<Network>,
     /// Redis, in which several nodes count together, such as `redis://host`
     #[arg(long, value_name = "URL")]
     pub redis: Option<String>,
@@ -33,6 +34,9 @@ pub struct Options {
     /// Without an answer of Redis: `allow`, `deny`, or `local:N` to allow one Nth of each limit
     #[arg(long, value_name = "CHOICE", default_value = "local:1", value_parser = when_down)]
     pub when_down: WhenDown,
+    /// The limits of clients.
+    #[command(flatten)]
+    pub server: ServerOptions,
 }
 
 fn when_down(text: &str) -> Result<WhenDown, &'static str> {

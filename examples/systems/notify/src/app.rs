@@ -43,7 +43,7 @@ impl App {
     pub(crate) async fn new(options: Options, store: Store) -> Result<Self, Error> {
         Ok(Self {
             jobs: Jobs::new(store.clone()),
-            accounts: Accounts::new(store.clone(), "notify", &options.accounts)?,
+            accounts: Accounts::new(store.clone(), "notify")?,
             providers: Providers::read(options.providers.as_deref())?,
             shutdown: Shutdown::default(),
             push_limit: push_limit(&options, &store).await?,

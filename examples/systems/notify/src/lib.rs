@@ -33,11 +33,10 @@ mod work;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Router;
 use axum::extract::DefaultBodyLimit;
 use axum::middleware::map_response;
-use axum::routing::{get, post};
-use common::{Error, Metrics, Objective, Page, Running, Store, accounts, jobs};
+use common::routes::{Routes, get, post, put};
+use common::{Error, Metrics, Objective, Page, Running, Server, Store, accounts, jobs};
 
 pub use options::Options;
 
@@ -65,20 +64,20 @@ pub async fn start(options: Options) -> Result<Running, Error> {
         include_str!("page/home.js"),
     )
     .with_head(accounts::SIGN_IN);
-    let router = Router::new()
-        .route("/", get(async || page).post(publish::json).put(publish::json))
+    let router = Routes::new()
+        .route("/", [get(async || page), post(publish::json), put(publish::json)])
         .route("/events", post(events::post))
         .route("/callbacks/{provider}", post(callbacks::post))
-        .route("/{topic}", post(publish::text).put(publish::text))
-        .route("/{topic}/{format}", get(subscribe::stream))
+        .route("/{topic}", [post(publish::text), put(publish::text)])
+        .route("/{topic}/{format}", get(subscribe::stream).stream())
         .merge(people::routes())
         .merge(operators::routes())
         .layer((map_response(problems::name_body_limit), DefaultBodyLimit::max(problems::MAX_BODY)))
         .with_state(Arc::clone(&app));
     let metrics = Metrics::new("notify", OBJECTIVE);
-    let router = metrics.watch(app.accounts.serve(router));
+    let server = Server::new(&app.options.service.server).metrics(&metrics).accounts(&app.accounts);
     let running =
-        Running::start(app.options.service.listen(7400), router, app.shutdown.clone()).await?;
+        server.start(app.options.service.listen(7400), router, app.shutdown.clone()).await?;
     work::start(&app);
     welcome.print(running.address());
     Ok(running.at_stop(async move { tracing::info!("{metrics}") }))

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use axum::Json;
 use axum::extract::Path;
 use axum::middleware::from_extractor;
-use axum::routing::{get, post, put};
-use axum::{Json, Router};
 use common::accounts::{Operator, is_name};
 use common::jobs::DeadJob;
 use common::problem::invalid;
+use common::routes::{Routes, get, post, put};
 use common::{JsonBody, Problem};
 use serde_json::{Value, json};
 
@@ -19,9 +19,9 @@ use crate::providers::Provider;
 use crate::tables;
 use crate::templates::{self, Contents};
 
-pub(crate) fn routes() -> Router<Arc<App>> {
-    Router::new()
-        .route("/templates/{type}", get(show_templates).put(set_templates))
+pub(crate) fn routes() -> Routes<Arc<App>> {
+    Routes::new()
+        .route("/templates/{type}", [get(show_templates), put(set_templates)])
         .route("/providers", get(providers))
         .route("/providers/{name}/broken", put(set_broken))
         .route("/dead-letters", get(dead_letters))

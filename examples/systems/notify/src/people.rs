@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use axum::Json;
 use axum::extract::{Path, Query};
-use axum::routing::{get, put};
-use axum::{Json, Router};
 use common::accounts::{Account, Role};
 use common::problem::{forbidden, invalid};
+use common::routes::{Routes, get, put};
 use common::{JsonBody, Problem};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -19,8 +19,8 @@ use crate::quiet::QuietHours;
 use crate::tables::people::{self, RELEASES};
 use crate::tables::{Record, deliveries};
 
-pub(crate) fn routes() -> Router<Arc<App>> {
-    Router::new()
+pub(crate) fn routes() -> Routes<Arc<App>> {
+    Routes::new()
         .route("/people/{name}", get(show))
         .route("/people/{name}/addresses", put(set_addresses))
         .route("/people/{name}/quiet", put(set_quiet))

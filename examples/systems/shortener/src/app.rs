@@ -17,7 +17,7 @@ use subtle::ConstantTimeEq;
 use url::Url;
 use voussoir::cache::Cache;
 use voussoir::ratelimit::{RateLimiter, TokenBucket};
-use voussoir::tower::{ClientSource, TrustedProxies};
+use voussoir::tower::ClientSource;
 
 use crate::clicks::Clicks;
 use crate::domains::Domains;
@@ -57,7 +57,7 @@ impl App {
             clicks: Clicks::new(store.clone(), jobs)?,
             domains: Domains::open(store.clone()).await?,
             reports: Reports::new(store.clone()),
-            clients: ClientSource::new(TrustedProxies::networks(options.trust.iter().copied())),
+            clients: options.service.server.clients(),
             statistics: Cache::builder(1_000).ttl(STATISTICS_FOR).build()?,
             guesses: RateLimiter::new(TokenBucket::per_minute(30)),
             options,

@@ -40,7 +40,7 @@ use std::time::Duration;
 use axum::Router;
 use axum::middleware::{map_request_with_state, map_response};
 use axum::routing::{get, post};
-use common::{Error, Metrics, Objective, Running, Shutdown, guard};
+use common::{Error, Metrics, Objective, Running, Server, Shutdown, guard};
 use voussoir::ratelimit::RateLimiter;
 use voussoir::tower::RateLimitLayer;
 
@@ -67,16 +67,17 @@ pub async fn start(options: Options) -> Result<Running, Error> {
     let admit = map_request_with_state(Arc::clone(&app), shorten::admit);
     let shorten = Router::new()
         .route("/shorten", once.layer((admit, limits, map_response(repeats::explain))));
-    let router = guard::same_origin(shorten)
+    let router = Router::new()
         .route("/", get(redirect::home))
         .route("/team", get(async || page::TEAM.clone()))
         .route("/robots.txt", get(redirect::robots))
         .route("/{*code}", get(redirect::answer))
         .with_state(Arc::clone(&app))
         .merge(shlink::routes(Arc::clone(&app)));
+    let router = guard::same_origin(shorten.into()).with_state(Arc::clone(&app)).merge(router);
     let metrics = Metrics::new("shortener", OBJECTIVE);
-    let router = guard::warn_of_proxies(metrics.watch(router), move |peer| clients.trusts(peer));
-    let running = Running::start(app.options.service.listen(7100), router, shutdown).await?;
+    let server = Server::new(&app.options.service.server).metrics(&metrics);
+    let running = server.start(app.options.service.listen(7100), router, shutdown).await?;
     Ok(running.at_stop(async move {
         app.clicks.flush().await;
         tracing::info!("{metrics}");

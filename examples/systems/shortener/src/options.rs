@@ -3,7 +3,6 @@
 use clap::Parser;
 use url::Url;
 use voussoir::ratelimit::Limit;
-use voussoir::tower::Network;
 
 /// A URL shortener.
 #[derive(Clone, Debug, Parser)]
@@ -18,9 +17,6 @@ pub struct Options {
     /// How many links a client may create
     #[arg(long, value_name = "LIMIT", default_value = "60/min burst 60")]
     pub limit: Limit,
-    /// Proxies whose header X-Forwarded-For names the client, such as 10.0.0.0/8
-    #[arg(long, value_name = "NETWORK")]
-    pub trust: Vec<Network>,
     /// Key for the team page and the API of Shlink, which are closed without one
     #[arg(long, value_name = "KEY", env = "API_KEY", hide_env_values = true)]
     #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]

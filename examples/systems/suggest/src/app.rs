@@ -8,7 +8,7 @@ use common::{Error, Store};
 use tokio::sync::{Mutex, RwLock};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
-use voussoir::tower::{ClientSource, TrustedProxies};
+use voussoir::tower::ClientSource;
 
 use crate::blocks::{Blocks, block};
 use crate::key::Key;
@@ -60,7 +60,7 @@ impl App {
         let app = Self {
             store: tables::open(&options.service.store("suggest")?, &key).await?,
             suggestions: Suggestions::new(Blocks::new(key.clone(), Vec::new()))?,
-            clients: ClientSource::new(TrustedProxies::networks(options.trust.iter().copied())),
+            clients: options.service.server.clients(),
             blocked: Mutex::default(),
             built: Mutex::default(),
             learning: RwLock::default(),

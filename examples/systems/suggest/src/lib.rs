@@ -26,7 +26,7 @@ mod text;
 
 use std::time::Duration;
 
-use common::{Error, Metrics, Objective, Running, Shutdown, guard};
+use common::{Error, Metrics, Objective, Running, Server, Shutdown};
 
 use crate::app::App;
 pub use options::Options;
@@ -46,10 +46,11 @@ pub async fn start(options: Options) -> Result<Running, Error> {
     let app = App::open(options).await?;
     let shutdown = Shutdown::default();
     shutdown.spawn(app.clone().follow(app.store.now().await?));
-    let (address, clients) = (app.options.service.listen(7200), app.clients.clone());
+    let address = app.options.service.listen(7200);
+    let server = Server::new(&app.options.service.server);
     let routes = routes::routes(&app).merge(moderation::routes(&app)).with_state(app);
     let metrics = Metrics::new("suggest", OBJECTIVE);
-    let routes = guard::warn_of_proxies(metrics.watch(routes), move |peer| clients.trusts(peer));
-    let running = Running::start(address, routes, shutdown).await?;
+    let server = server.metrics(&metrics);
+    let running = server.start(address, routes, shutdown).await?;
     Ok(running.at_stop(async move { tracing::info!("{metrics}") }))
 }

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use axum::Json;
 use axum::extract::{RawQuery, Request, State};
 use axum::middleware::map_request_with_state;
-use axum::routing::{get, post};
-use axum::{Json, Router};
+use common::routes::{Routes, get, post};
 use common::{Page, Problem, guard};
 use http::StatusCode;
 use serde_json::{Value, json};
@@ -17,10 +17,10 @@ use crate::text;
 
 type Answer = Result<Json<Value>, Problem>;
 
-pub(crate) fn routes(app: &Arc<App>) -> Router<Arc<App>> {
+pub(crate) fn routes(app: &Arc<App>) -> Routes<Arc<App>> {
     let (style, body) = (include_str!("page/moderation.css"), include_str!("page/moderation.html"));
     let page = Page::new("Moderation", style, body, include_str!("page/moderation.js"));
-    let commands = Router::new()
+    let commands = Routes::new()
         .route("/phrases", post(list))
         .route("/block", post(block))
         .route("/unblock", post(unblock))

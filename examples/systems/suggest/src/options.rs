@@ -5,7 +5,6 @@ use std::path::PathBuf;
 use clap::Parser;
 use http::HeaderValue;
 use url::Url;
-use voussoir::tower::Network;
 
 /// Search suggestions.
 #[derive(Clone, Debug, Parser)]
@@ -23,9 +22,6 @@ pub struct Options {
     /// Website that may use the suggestions, such as `https://shop.example`. Can be repeated
     #[arg(long, value_name = "URL", value_parser = origin)]
     pub origin: Vec<HeaderValue>,
-    /// Proxies whose header X-Forwarded-For names the client, such as 10.0.0.0/8
-    #[arg(long, value_name = "NETWORK")]
-    pub trust: Vec<Network>,
     /// Secret for commands and hashes, the same for all nodes [default: the file `key` in the data folder]
     #[arg(long, value_name = "KEY", env = "API_KEY", hide_env_values = true)]
     pub api_key: Option<String>,

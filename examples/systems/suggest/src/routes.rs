@@ -4,11 +4,11 @@ use std::net::SocketAddr;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
+use axum::Json;
 use axum::body::Bytes;
 use axum::extract::{ConnectInfo, DefaultBodyLimit, Query, State};
 use axum::response::IntoResponse;
-use axum::routing::{get, post};
-use axum::{Json, Router};
+use common::routes::{Routes, get, post};
 use common::{Error, Page, Problem, origin, robots};
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, COOKIE, ORIGIN};
 use http::{HeaderMap, Method, StatusCode};
@@ -61,16 +61,16 @@ impl Parameters {
     }
 }
 
-pub(crate) fn routes(app: &App) -> Router<Arc<App>> {
+pub(crate) fn routes(app: &App) -> Routes<Arc<App>> {
     let script =
         [(CONTENT_TYPE, "text/javascript; charset=utf-8"), (CACHE_CONTROL, "max-age=3600")];
-    Router::new()
+    Routes::new()
         .route("/", get(async || PAGE.clone()))
         .route("/suggest.js", get((script, WIDGET)))
         .route("/complete", post(complete))
         .route("/suggest", get(suggest))
         .route("/opensearch.xml", get(description))
-        .route("/search", get(results).post(search))
+        .route("/search", [get(results), post(search)])
         .layer(DefaultBodyLimit::max(MAX_BODY))
         .layer(
             CorsLayer::new().allow_origin(app.options.origin.clone()).allow_headers([CONTENT_TYPE]),

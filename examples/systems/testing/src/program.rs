@@ -15,12 +15,13 @@ use tokio::net::TcpSocket;
 pub struct Data {
     folder: Arc<TempDir>,
     options: Vec<String>,
+    has_client_limits: bool,
 }
 
 impl Data {
     /// Creates an empty place, on the servers that the environment names.
     pub fn new() -> Self {
-        let Self { folder, mut options } = Self::local();
+        let Self { folder, mut options, has_client_limits } = Self::local();
         if let Ok(server) = std::env::var("TEST_STORE") {
             // The name of the folder is unique, but contains a dot.
             let name = folder.path().file_name().unwrap().to_str().unwrap().replace('.', "test_");
@@ -34,19 +35,26 @@ impl Data {
         if let Ok(redis) = std::env::var("TEST_REDIS") {
             options.extend(["--redis".to_owned(), redis]);
         }
-        Self { folder, options }
+        Self { folder, options, has_client_limits }
     }
 
     /// Creates an empty folder, and uses no servers.
     pub fn local() -> Self {
         let folder = TempDir::new().unwrap();
         let options = vec!["--data".to_owned(), folder.path().to_str().unwrap().to_owned()];
-        Self { folder: Arc::new(folder), options }
+        Self { folder: Arc::new(folder), options, has_client_limits: false }
     }
 
     /// Creates an empty folder, for a program that has no option `--data`.
     pub fn without_options() -> Self {
         Self { options: Vec::new(), ..Self::local() }
+    }
+
+    /// Keeps the default limits of each client. Otherwise, programs start with `NO_CLIENT_LIMITS=true`, because a test
+    /// sends the load of many users from one address. To run any test with limits, set that variable to `false`.
+    #[must_use]
+    pub fn with_client_limits(self) -> Self {
+        Self { has_client_limits: true, ..self }
     }
 
     /// Adds `--objects` with an empty place in S3, if the environment names a bucket.
@@ -110,7 +118,7 @@ pub struct Program {
     command: Vec<String>,
     options: Vec<String>,
     /// Keeps the folder.
-    _data: Data,
+    data: Data,
     process: Child,
     pub(crate) address: SocketAddr,
     /// Keeps the port while the program is down.
@@ -136,8 +144,8 @@ impl Program {
         let options: Vec<_> = data.options.iter().cloned().chain(options).collect();
 
         let (free, reservation) = reserve_port();
-        let (process, address) = start(&command, &options, free);
-        Self { command, options, _data: data.clone(), process, address, _reservation: reservation }
+        let (process, address) = start(&command, &options, free, data);
+        Self { command, options, data: data.clone(), process, address, _reservation: reservation }
     }
 
     /// Returns the URL of a path, such as `/metrics`.
@@ -174,7 +182,7 @@ impl Program {
 
     /// Starts the program again on the same address, and waits until it is ready.
     pub fn restart(&mut self) {
-        (self.process, _) = start(&self.command, &self.options, self.address);
+        (self.process, _) = start(&self.command, &self.options, self.address, &self.data);
     }
 
     /// Sends a signal, such as `-STOP`.
@@ -211,11 +219,21 @@ fn reserve_port() -> (SocketAddr, Option<TcpSocket>) {
     (address, cfg!(target_os = "linux").then_some(socket))
 }
 
-fn start(words: &[String], options: &[String], listen: SocketAddr) -> (Child, SocketAddr) {
+fn start(
+    words: &[String],
+    options: &[String],
+    listen: SocketAddr,
+    data: &Data,
+) -> (Child, SocketAddr) {
     let path = words.join(" ");
     let listen = listen.to_string();
     let mut command = Command::new(&words[0]);
     command.args(&words[1..]).args(["--listen", &listen]).args(options).stdout(Stdio::piped());
+    if data.has_client_limits {
+        command.env_remove("NO_CLIENT_LIMITS");
+    } else if std::env::var_os("NO_CLIENT_LIMITS").is_none() {
+        command.env("NO_CLIENT_LIMITS", "true");
+    }
     // A program that watches its input then ends with the test, even if the test is killed.
     command.stdin(Stdio::piped());
     let mut process = command.spawn().unwrap_or_else(|error| panic!("{path}: {error}"));

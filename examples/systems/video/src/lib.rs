@@ -31,9 +31,9 @@ mod videos;
 
 use std::sync::Arc;
 
-use axum::routing::get;
-use axum::{Json, Router};
-use common::{Error, Page, Running, accounts};
+use axum::Json;
+use common::routes::{Routes, get};
+use common::{Error, Page, Running, Server, accounts};
 use serde_json::{Value, json};
 
 use app::{App, Shared};
@@ -51,16 +51,18 @@ pub async fn start(options: Options) -> Result<Running, Error> {
         sample::add(&app.store, &app.objects).await?;
     }
 
-    let router = Router::new()
+    let router = Routes::new()
         .route("/", get(page()))
         .route("/status", get(status))
         .merge(uploads::routes())
         .merge(videos::routes())
         .merge(reactions::routes())
         .merge(playback::routes());
-    let router = app.metrics.watch(app.accounts.serve(router.with_state(Arc::clone(&app))));
+    let router = router.with_state(Arc::clone(&app));
+    let server =
+        Server::new(&app.options.service.server).metrics(&app.metrics).accounts(&app.accounts);
     let running =
-        Running::start(app.options.service.listen(8000), router, app.shutdown.clone()).await?;
+        server.start(app.options.service.listen(8000), router, app.shutdown.clone()).await?;
 
     app.shutdown.spawn(saga::run(Arc::clone(&app)));
     app.shutdown.spawn(app.catalog.clone().follow(app.edge.clone()));

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use common::Problem;
-use common::accounts::Client;
 use common::problem::{invalid, too_many};
 use voussoir::breaker::{Bulkhead, BulkheadPermit};
 use voussoir::ratelimit::{RateLimiter, TokenBucket};
@@ -51,7 +50,7 @@ impl Pace {
     /// Waits until the viewer may begin a download. A chosen bandwidth applies in addition to that of the node.
     pub(crate) async fn admit(
         &self,
-        viewer: Client,
+        viewer: String,
         chosen: Option<u32>,
     ) -> Result<Paced, Problem> {
         let chosen = chosen.map(|kbit| {
@@ -68,7 +67,7 @@ impl Pace {
 
 /// A running download.
 pub(crate) struct Paced {
-    viewer: Client,
+    viewer: String,
     rates: Vec<Rate>,
     _permit: BulkheadPermit,
 }

@@ -4,14 +4,13 @@ use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
-use axum::Router;
 use axum::body::{Body, Bytes};
 use axum::extract::Path;
 use axum::response::IntoResponse;
-use axum::routing::get;
+use common::ClientInfo;
 use common::Problem;
-use common::accounts::Client;
 use common::objects::Download;
+use common::routes::{Routes, get};
 use futures_util::stream;
 use http::HeaderMap;
 use http::header::{ACCESS_CONTROL_ALLOW_ORIGIN, CACHE_CONTROL};
@@ -24,11 +23,11 @@ use crate::media;
 use crate::pace::Paced;
 use crate::problems::unknown;
 
-pub(crate) fn routes() -> Router<Arc<App>> {
+pub(crate) fn routes() -> Routes<Arc<App>> {
     // The bandwidth is part of the path, so that it also applies to the relative addresses in a playlist.
-    Router::new()
-        .route("/videos/{id}/{attempt}/{file}", get(send))
-        .route("/kbit/{kbit}/videos/{id}/{attempt}/{file}", get(send))
+    Routes::new()
+        .route("/videos/{id}/{attempt}/{file}", get(send).transfer())
+        .route("/kbit/{kbit}/videos/{id}/{attempt}/{file}", get(send).transfer())
 }
 
 #[derive(Deserialize)]
@@ -41,12 +40,12 @@ struct Address {
 
 async fn send(
     app: Shared,
-    viewer: Client,
+    viewer: ClientInfo,
     Path(Address { kbit, id, attempt, file }): Path<Address>,
     headers: HeaderMap,
 ) -> Result<impl IntoResponse, Problem> {
     let content_type = media::content_type(&file).ok_or_else(|| unknown("file"))?;
-    let paced = app.pace.admit(viewer, kbit).await?;
+    let paced = app.pace.admit(viewer.network().to_owned(), kbit).await?;
     if app.edge.published(&id).await? != attempt {
         return Err(unknown("video"));
     }

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use axum::Json;
 use axum::extract::{Path, Query};
-use axum::routing::{delete, get, put};
-use axum::{Json, Router};
 use common::accounts::{Account, is_name};
+use common::routes::{Routes, delete, get, post, put};
 use common::{JsonBody, Problem};
 use http::{Method, StatusCode};
 use serde::Deserialize;
@@ -23,12 +23,12 @@ const MAX_COMMENT: usize = 2000;
 
 type Done = Result<StatusCode, Problem>;
 
-pub(crate) fn routes() -> Router<Arc<App>> {
-    Router::new()
-        .route("/videos/{id}/like", put(like).delete(like))
-        .route("/videos/{id}/comments", get(list_comments).post(comment))
+pub(crate) fn routes() -> Routes<Arc<App>> {
+    Routes::new()
+        .route("/videos/{id}/like", [put(like), delete(like)])
+        .route("/videos/{id}/comments", [get(list_comments), post(comment)])
         .route("/videos/{id}/comments/{number}", delete(delete_comment))
-        .route("/subscriptions/{owner}", put(subscribe).delete(subscribe))
+        .route("/subscriptions/{owner}", [put(subscribe), delete(subscribe)])
 }
 
 async fn like(app: Shared, account: Account, method: Method, Path(id): Path<Id>) -> Done {

@@ -4,16 +4,15 @@
 
 use std::sync::Arc;
 
-use axum::Router;
 use axum::body::Body;
 use axum::extract::{Path, Request};
 use axum::middleware::{Next, from_fn};
 use axum::response::{IntoResponse, Response};
-use axum::routing::{head, post};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::{Bytes, BytesMut};
 use common::accounts::Account;
 use common::problem::{busy, invalid};
+use common::routes::{Route, Routes, delete, head, options, patch, post};
 use common::{Problem, origin};
 use futures_util::StreamExt;
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
@@ -36,10 +35,13 @@ const MAX_PARTS: i64 = 20_000;
 
 type Answer = Result<Response, Problem>;
 
-pub(crate) fn routes() -> Router<Arc<App>> {
-    Router::new()
-        .route("/uploads", post(create).options(describe))
-        .route("/uploads/{id}", head(offset).patch(append).delete(videos::delete).post(overridden))
+pub(crate) fn routes() -> Routes<Arc<App>> {
+    // `Upload-Length` bounds the body.
+    let upload = |route: Route<_>| route.transfer().max_body(u64::MAX);
+    Routes::new()
+        .route("/uploads", [post(create), options(describe)])
+        .route("/uploads/{id}", [head(offset), delete(videos::remove)])
+        .route("/uploads/{id}", [upload(patch(append)), upload(post(overridden))])
         .route_layer(from_fn(check_version))
 }
 
@@ -112,7 +114,7 @@ async fn append(app: Shared, account: Account, Path(id): Path<Id>, request: Requ
 async fn overridden(app: Shared, account: Account, id: Path<Id>, request: Request) -> Answer {
     match header(request.headers(), "x-http-method-override") {
         "PATCH" => append(app, account, id, request).await,
-        "DELETE" => Ok(videos::delete(app, account, id).await?.into_response()),
+        "DELETE" => Ok(videos::remove(app, account, id).await?.into_response()),
         _ => Err(invalid("X-HTTP-Method-Override", "PATCH or DELETE")),
     }
 }

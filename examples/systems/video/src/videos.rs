@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use axum::Json;
 use axum::extract::{Path, Query};
-use axum::routing::{get, post};
-use axum::{Json, Router};
 use common::Problem;
 use common::accounts::Account;
+use common::routes::{Routes, delete, get, post};
 use http::StatusCode;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -21,10 +21,10 @@ use crate::tables::{likes, subscriptions, uploads};
 
 type Answer = Result<Json<Value>, Problem>;
 
-pub(crate) fn routes() -> Router<Arc<App>> {
-    Router::new()
+pub(crate) fn routes() -> Routes<Arc<App>> {
+    Routes::new()
         .route("/videos", get(published))
-        .route("/videos/{id}", get(one).delete(delete))
+        .route("/videos/{id}", [get(one), delete(remove)])
         .route("/videos/{id}/retry", post(retry))
         .route("/subscribed", get(subscribed))
         .route("/unfinished", get(unfinished))
@@ -77,7 +77,7 @@ async fn one(app: Shared, account: Option<Account>, Path(id): Path<Id>) -> Answe
     Ok(Json(answer))
 }
 
-pub(crate) async fn delete(
+pub(crate) async fn remove(
     app: Shared,
     account: Account,
     Path(id): Path<Id>,

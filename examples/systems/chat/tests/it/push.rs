@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::http::{HeaderMap, StatusCode};
 use axum::{Json, Router, routing::post};
-use common::{Running, Shutdown};
+use common::Shutdown;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use testing::{Data, Program, until};
@@ -23,7 +23,8 @@ async fn notify(status: StatusCode) -> (String, Arc<Mutex<Vec<(HeaderMap, Value)
         status
     };
     let app = Router::new().route("/events", post(record));
-    let server = Running::start(([127, 0, 0, 1], 0).into(), app, Shutdown::default()).await;
+    let server = common::Server::new(&common::ServerOptions::unlimited());
+    let server = server.start(([127, 0, 0, 1], 0).into(), app, Shutdown::default()).await;
     (format!("http://{}", server.unwrap().address()), requests)
 }
 

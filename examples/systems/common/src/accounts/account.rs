@@ -61,14 +61,3 @@ pub fn is_name(text: &str) -> bool {
     let allowed = |byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_' | b'-');
     (1..=32).contains(&text.len()) && text.bytes().all(allowed)
 }
-
-/// An extractor for the network of the client, whose wrong passwords are counted together.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Client(pub(super) String);
-
-impl Client {
-    /// Returns the network as a key for other limits.
-    pub fn as_str(&self) -> &str {
-        &self.0
-    }
-}

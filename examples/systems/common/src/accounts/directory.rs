@@ -5,11 +5,9 @@ use std::time::Duration;
 
 use sha2::{Digest, Sha256};
 use voussoir::cache::Cache;
-use voussoir::tower::{ClientSource, TrustedProxies};
 
-use super::account::{Account, Client, Proof, Role, is_name};
+use super::account::{Account, Proof, Role, is_name};
 use super::error::AccountError;
-use super::options::AccountOptions;
 use super::passwords::{Guesses, Hasher};
 use crate::{Error, Store};
 
@@ -25,7 +23,6 @@ pub(super) struct Directory {
     pub(super) store: Store,
     /// Cookies ignore ports, so each system needs its own name.
     pub(super) cookie: String,
-    pub(super) clients: ClientSource,
     pub(super) hasher: Hasher,
     guesses: Guesses,
     /// Accounts by the hash of `secret`, client, name, and password.
@@ -39,13 +36,12 @@ impl Accounts {
     /// # Errors
     ///
     /// Returns an error if the operating system has no random numbers.
-    pub fn new(store: Store, system: &str, options: &AccountOptions) -> Result<Self, Error> {
+    pub fn new(store: Store, system: &str) -> Result<Self, Error> {
         let mut secret = [0; 32];
         getrandom::fill(&mut secret)?;
         Ok(Self(Arc::new(Directory {
             store,
             cookie: format!("{system}_session"),
-            clients: ClientSource::new(TrustedProxies::networks(options.trust.iter().copied())),
             hasher: Hasher::new(),
             guesses: Guesses::new(),
             verified: Cache::builder(10_000).ttl(CACHED_FOR).build()?,
@@ -95,9 +91,9 @@ impl Accounts {
         &self,
         name: &str,
         password: &str,
-        client: &Client,
+        client: &crate::ClientInfo,
     ) -> Result<Account, AccountError> {
-        let (Directory { guesses, verified, secret, .. }, Client(client)) = (&*self.0, client);
+        let (Directory { guesses, verified, secret, .. }, client) = (&*self.0, client.network());
         if !is_name(name) {
             return Err(AccountError::Unauthorized);
         }
@@ -107,7 +103,7 @@ impl Accounts {
             Sha256::new_with_prefix(secret).chain_update(format!("{client} {name} {password}"));
         let key: [u8; 32] = key.finalize().into();
         let account = verified.get_or_load_async(&key, |_| {
-            let (accounts, client) = (self.clone(), client.clone());
+            let (accounts, client) = (self.clone(), client.to_owned());
             let (name, password) = (name.to_owned(), password.to_owned());
             async move {
                 accounts.0.guesses.count(&client, &name)?;

@@ -1,15 +1,14 @@
 //! Finds the account of a request.
 
-use std::net::SocketAddr;
-
-use axum::extract::{ConnectInfo, FromRequestParts, OptionalFromRequestParts};
+use axum::extract::{FromRequestParts, OptionalFromRequestParts};
 use base64::prelude::{BASE64_STANDARD, Engine};
-use http::header::{AUTHORIZATION, COOKIE, UPGRADE};
+use http::header::{AUTHORIZATION, UPGRADE};
 use http::request::Parts;
 
-use super::account::{Account, Client, Role};
+use super::account::{Account, Role};
 use super::directory::Accounts;
 use super::error::AccountError;
+use crate::ClientInfo;
 
 /// An extractor for an [`Account`] that refuses all but operators.
 #[derive(Clone, Debug)]
@@ -45,29 +44,34 @@ impl<S: Sync> FromRequestParts<S> for Operator {
     }
 }
 
-impl<S: Sync> FromRequestParts<S> for Client {
-    type Rejection = AccountError;
+async fn account(request: &Parts) -> Result<Option<Account>, AccountError> {
+    let accounts = accounts(request)?;
+    let info: &ClientInfo = request.extensions.get().ok_or_else(not_served)?;
 
-    async fn from_request_parts(request: &mut Parts, _: &S) -> Result<Self, AccountError> {
-        Ok(accounts(request)?.client(request))
+    let authorization = request.headers.get(AUTHORIZATION);
+    let account = if let Some(header) = authorization {
+        accounts.by_authorization(header.to_str().unwrap_or_default(), info).await
+    } else if let Some(token) = info.cookie(&accounts.0.cookie) {
+        accounts.by_token(token).await
+    } else {
+        return Ok(None);
+    };
+
+    match &account {
+        Ok(account) if account.role == Role::Service => info.verified_service(&account.name),
+        Ok(account) => info.verified(&account.name),
+        Err(AccountError::Unauthorized) => info.rejected(),
+        Err(_) => {}
+    }
+
+    match account {
+        Err(AccountError::Unauthorized) if authorization.is_none() => Ok(None),
+        account => account.map(Some),
     }
 }
 
-async fn account(request: &Parts) -> Result<Option<Account>, AccountError> {
-    let accounts = accounts(request)?;
-    if let Some(header) = request.headers.get(AUTHORIZATION) {
-        let header = header.to_str().unwrap_or_default();
-        return accounts.by_authorization(header, &accounts.client(request)).await.map(Some);
-    }
-    let cookies = request.headers.get_all(COOKIE).iter();
-    let token = cookies
-        .flat_map(|line| str::from_utf8(line.as_bytes()).unwrap_or_default().split(';'))
-        .find_map(|cookie| cookie.trim().strip_prefix(&accounts.0.cookie)?.strip_prefix('='));
-    let Some(token) = token else { return Ok(None) };
-    match accounts.by_token(token).await {
-        Err(AccountError::Unauthorized) => Ok(None),
-        result => result.map(Some),
-    }
+fn not_served() -> AccountError {
+    AccountError::unavailable("the server lacks `Server::accounts`")
 }
 
 /// Returns the accounts, unless a page of another origin tries to write or to open a socket.
@@ -76,8 +80,7 @@ fn accounts(request: &Parts) -> Result<&Accounts, AccountError> {
     if acts && crate::origin::is_foreign(&request.headers) {
         return Err(AccountError::CrossSite);
     }
-    let missing = || AccountError::unavailable("the route is not inside of `Accounts::serve`");
-    request.extensions.get().ok_or_else(missing)
+    request.extensions.get().ok_or_else(not_served)
 }
 
 impl Accounts {
@@ -90,7 +93,7 @@ impl Accounts {
     pub async fn by_authorization(
         &self,
         header: &str,
-        client: &Client,
+        client: &ClientInfo,
     ) -> Result<Account, AccountError> {
         let (scheme, value) = header.split_once(' ').unwrap_or_default();
         if scheme.eq_ignore_ascii_case("bearer") {
@@ -103,13 +106,5 @@ impl Accounts {
             Some((name, password)) => self.by_password(name, password, client).await,
             None => Err(AccountError::Unauthorized),
         }
-    }
-
-    fn client(&self, request: &Parts) -> Client {
-        let peer = request.extensions.get::<ConnectInfo<SocketAddr>>().map(|peer| peer.ip());
-        let address = self.0.clients.address(peer, &request.headers);
-        Client(
-            address.map(|address| self.0.clients.network(address).to_string()).unwrap_or_default(),
-        )
     }
 }

@@ -1,7 +1,5 @@
 //! The command line of systems with accounts.
 
-use voussoir::tower::Network;
-
 use super::account::Role;
 
 /// Options for accounts. All of them are optional.
@@ -26,7 +24,4 @@ pub struct AccountOptions {
     /// Add a service with this token of at least 16 characters, which replaces its other tokens
     #[arg(long, value_name = "NAME=TOKEN", env = "SERVICE_TOKEN", hide_env_values = true)]
     pub service_token: Vec<String>,
-    /// Proxies whose header X-Forwarded-For names the client, such as 10.0.0.0/8
-    #[arg(long, value_name = "NETWORK")]
-    pub trust: Vec<Network>,
 }

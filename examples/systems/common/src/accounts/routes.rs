@@ -2,17 +2,17 @@
 
 use std::time::Duration;
 
+use crate::routes::{Routes, delete, get, post};
+use axum::Json;
 use axum::extract::{Request, State};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
-use axum::routing::{get, post};
-use axum::{Json, Router};
 use http::header::{CACHE_CONTROL, ORIGIN, REFERER, SET_COOKIE, WWW_AUTHENTICATE};
 use http::{HeaderMap, HeaderValue, StatusCode};
 use serde::Deserialize;
 use serde_json::json;
 
-use super::account::{Account, Client, Proof, Role};
+use super::account::{Account, Proof, Role};
 use super::directory::Accounts;
 use super::error::AccountError;
 use super::extract::Operator;
@@ -35,16 +35,14 @@ impl Accounts {
     /// | `POST /account/tokens` | returns a new `{"token"}` |
     /// | `DELETE /account/tokens` | revokes all tokens and cookies of the account |
     /// | `POST /accounts` | lets operators add `{"name"}`, with an optional `role` and `password`; returns `{"token"}` |
-    pub fn serve(&self, app: Router) -> Router {
+    pub(crate) fn add_routes(&self, app: Routes) -> Routes {
         let me = async |account: Option<Account>| ([(CACHE_CONTROL, "no-store")], Json(account));
-        let routes = Router::new()
+        let routes = Routes::new()
             .route("/account", get(me))
-            .route("/account/session", post(sign_in).delete(sign_out))
-            .route("/account/tokens", post(issue).delete(revoke_all))
+            .route("/account/session", [post(sign_in), delete(sign_out)])
+            .route("/account/tokens", [post(issue), delete(revoke_all)])
             .route("/accounts", post(add));
-        let (app, clients) = (app.merge(routes.with_state(self.clone())), self.0.clients.clone());
-        let app = app.layer(from_fn_with_state(self.clone(), provide));
-        crate::guard::warn_of_proxies(app, move |peer| clients.trusts(peer))
+        app.merge(routes.with_state(self.clone())).layer(from_fn_with_state(self.clone(), provide))
     }
 
     fn cookie(&self, token: &str, lifetime: Duration) -> String {
@@ -73,7 +71,7 @@ enum SignIn {
 
 async fn sign_in(
     State(accounts): State<Accounts>,
-    client: Client,
+    client: crate::ClientInfo,
     headers: HeaderMap,
     JsonBody(proof): JsonBody<SignIn>,
 ) -> Answer {

@@ -9,7 +9,7 @@ function element(tag, properties, ...children) {
   return made;
 }
 
-// Returns the JSON of a response, or `null`. An error has a `message` for people, the `type` of the problem, and the
+// Returns the JSON of a response, or `null`. An error has a `message` for users, the `type` of the problem, and the
 // `status` and the `headers` of the response, if there was one.
 async function fetchJson(path, options) {
   const response = await fetch(path, options).catch(() => null);

@@ -1,8 +1,8 @@
 use std::time::Duration;
 
 use axum::{Router, routing::any};
-use common::accounts::{self, Account, AccountError, AccountOptions, Accounts, Client, Role};
-use common::{Running, Shutdown, Store};
+use common::accounts::{self, Account, AccountError, AccountOptions, Accounts, Role};
+use common::{ClientInfo, Running, Server, ServerOptions, Shutdown, Store};
 use reqwest::{Method, RequestBuilder};
 use testing::{Data, status};
 
@@ -20,16 +20,15 @@ impl System {
     async fn start() -> Self {
         let data = Data::new();
         let store = open(&data, &[accounts::SCHEMA]).await;
-        let options = AccountOptions {
-            demo_password: Some("secret".to_owned()),
-            trust: vec!["127.0.0.1/32".parse().unwrap()],
-            ..Default::default()
-        };
-        let accounts = Accounts::new(store.clone(), "test", &options).unwrap();
+        let options =
+            AccountOptions { demo_password: Some("secret".to_owned()), ..Default::default() };
+        let accounts = Accounts::new(store.clone(), "test").unwrap();
         drop(accounts.set_up(&options).await.unwrap());
         let app = Router::new().route("/name", any(async |account: Account| account.name));
-        let running =
-            Running::start(([127, 0, 0, 1], 0).into(), accounts.serve(app), Shutdown::default());
+        let trust = vec!["127.0.0.1/32".parse().unwrap()];
+        let server =
+            Server::new(&ServerOptions { trust, ..Default::default() }).accounts(&accounts);
+        let running = server.start(([127, 0, 0, 1], 0).into(), app, Shutdown::default());
         Self {
             accounts,
             store,
@@ -127,8 +126,17 @@ async fn options_replace_passwords_and_the_tokens_of_services() {
         drop(accounts.set_up(&options).await.unwrap());
     }
     assert!(accounts.by_token("the-second-long-token").await.unwrap().acts_for("ada"));
-    assert!(!accounts.by_password("bob", "new", &Client::default()).await.unwrap().acts_for("ada"));
-    accounts.by_password("bob", "secret", &Client::default()).await.unwrap_err();
+    assert!(
+        !accounts
+            .by_password("bob", "new", &ClientInfo::from(std::net::IpAddr::from([192, 0, 2, 1])))
+            .await
+            .unwrap()
+            .acts_for("ada")
+    );
+    accounts
+        .by_password("bob", "secret", &ClientInfo::from(std::net::IpAddr::from([192, 0, 2, 1])))
+        .await
+        .unwrap_err();
     accounts.by_token("the-first-long-token").await.unwrap_err();
     accounts.by_token(&stolen).await.unwrap_err();
 }

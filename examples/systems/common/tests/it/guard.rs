@@ -1,16 +1,17 @@
-use axum::Router;
-use axum::body::Body;
-use axum::routing::any;
-use common::guard;
-use tower::ServiceExt;
+use common::routes::{Routes, any};
+use common::{Running, Shutdown, guard};
 
 async fn status(method: &str, host: &str, headers: &[(&str, &str)]) -> u16 {
-    let app = guard::console(Router::new().route("/", any(async || ())), &["own.test".to_owned()]);
-    let mut request = http::Request::builder().method(method).header("host", host);
+    let routes = Routes::new().route("/", any(async || ()));
+    let routes = guard::console(routes, &["own.test".to_owned()]);
+    let running = Running::start(([127, 0, 0, 1], 0).into(), routes, Shutdown::default()).await;
+
+    let url = format!("http://{}", running.unwrap().address());
+    let mut request = reqwest::Client::new().request(method.parse().unwrap(), url);
     for &(name, value) in headers {
         request = request.header(name, value);
     }
-    app.oneshot(request.body(Body::empty()).unwrap()).await.unwrap().status().as_u16()
+    testing::status(request.header("host", host)).await
 }
 
 #[tokio::test]

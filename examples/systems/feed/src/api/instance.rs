@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use axum::{Json, Router, routing::get};
+use axum::Json;
+use common::routes::{Routes, get};
 use http::{HeaderMap, header::CONTENT_TYPE};
 use serde_json::json;
 
@@ -11,9 +12,9 @@ use super::{caller::origin, entities::Answer};
 use super::{form::MAX_UPLOAD, media::TYPES};
 use crate::app::App;
 
-pub(super) fn routes() -> Router<Arc<App>> {
+pub(super) fn routes() -> Routes<Arc<App>> {
     let avatar = ([(CONTENT_TYPE, "image/png")], include_bytes!("../page/avatar.png"));
-    let mut routes = Router::new()
+    let mut routes = Routes::new()
         .route("/api/v1/instance", get(instance))
         .route("/api/v2/instance", get(instance))
         .route("/avatar.png", get(async || avatar));

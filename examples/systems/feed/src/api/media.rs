@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
+use axum::Json;
 use axum::body::Bytes;
 use axum::extract::multipart::Field;
 use axum::extract::{DefaultBodyLimit, Path, Request};
 use axum::response::IntoResponse;
-use axum::routing::{get, post};
-use axum::{Json, Router};
 use common::accounts::random_token;
+use common::routes::{Routes, get, post, put};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use http::{HeaderMap, header::CACHE_CONTROL};
 
@@ -36,14 +36,15 @@ pub(super) const TYPES: [(&str, usize, &[u8]); 9] = [
     ("video/webm", 0, b"\x1a\x45\xdf\xa3"),
 ];
 
-pub(super) fn routes() -> Router<Arc<App>> {
+pub(super) fn routes() -> Routes<Arc<App>> {
     // With room for the description and the headers of the parts.
-    let upload = post(upload).layer(DefaultBodyLimit::max(MAX_UPLOAD + 8192));
-    Router::new()
+    let max = MAX_UPLOAD + 8192;
+    let upload = post(upload).transfer().max_body(max as u64).layer(DefaultBodyLimit::max(max));
+    Routes::new()
         .route("/api/v1/media", upload.clone())
         .route("/api/v2/media", upload)
-        .route("/api/v1/media/{id}", get(show).put(describe))
-        .route("/media/{name}", get(download))
+        .route("/api/v1/media/{id}", [get(show), put(describe)])
+        .route("/media/{name}", get(download).transfer())
 }
 
 async fn upload(caller: Caller, request: Request) -> Answer {

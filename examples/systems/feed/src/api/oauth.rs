@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use axum::Json;
 use axum::response::IntoResponse;
-use axum::routing::{get, post};
-use axum::{Json, Router};
+use common::ClientInfo;
 use common::Page;
-use common::accounts::{Account, AccountError, Client, SIGN_IN, random_token};
+use common::accounts::{Account, AccountError, SIGN_IN, random_token};
+use common::routes::{Routes, get, post};
 use http::header::CACHE_CONTROL;
 use serde_json::json;
 
@@ -19,15 +20,15 @@ use crate::error::{FeedError, Result};
 /// The `redirect_uri` of apps into which people paste the code.
 const NO_REDIRECT: &str = "urn:ietf:wg:oauth:2.0:oob";
 
-pub(super) fn routes() -> Router<Arc<App>> {
+pub(super) fn routes() -> Routes<Arc<App>> {
     let (body, script) =
         (include_str!("../page/authorize.html"), include_str!("../page/authorize.js"));
     let page = Page::new("Feed", include_str!("../page/feed.css"), body, script).with_head(SIGN_IN);
-    Router::new()
+    Routes::new()
         .route("/api/v1/apps", post(register))
-        .route("/oauth/authorize", get(async || page).post(authorize))
+        .route("/oauth/authorize", [get(async || page), post(authorize)])
         .route("/oauth/question", get(question))
-        .route("/oauth/token", post(token))
+        .route("/oauth/token", post(token).cost(10))
         .route("/oauth/revoke", post(revoke))
 }
 
@@ -67,7 +68,7 @@ async fn authorize(app: Shared, account: Account, params: Params) -> Answer {
     Ok(Json(json!({ "redirect": url.as_str() })))
 }
 
-async fn token(app: Shared, network: Client, params: Params) -> Result<impl IntoResponse> {
+async fn token(app: Shared, network: ClientInfo, params: Params) -> Result<impl IntoResponse> {
     let client = OAuthClient::verified(&params)?;
     let get = |name| params.get(name).unwrap_or_default();
     let (access, name) = match get("grant_type") {

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use axum::routing::{get, post};
-use axum::{Json, Router, extract::Path, response::Response};
+use axum::{Json, extract::Path, response::Response};
+use common::routes::{Routes, get, post};
 use serde_json::{Value, json};
 
 use super::{caller::Caller, entities::Answer, paging::Paging, params::Params};
@@ -11,9 +11,9 @@ use crate::app::App;
 use crate::error::{FeedError, Result};
 use crate::tables::{List, Reaction, people};
 
-pub(super) fn routes() -> Router<Arc<App>> {
+pub(super) fn routes() -> Routes<Arc<App>> {
     let list = |list: List| get(|caller, owner, paging| page(caller, list, owner, paging));
-    Router::new()
+    Routes::new()
         .route("/api/v1/accounts/verify_credentials", get(own))
         .route("/api/v1/accounts/lookup", get(look_up))
         .route("/api/v1/accounts/search", get(search))

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use axum::{Router, extract::Path, routing::post};
+use axum::extract::Path;
+use common::routes::{Routes, post};
 use http::HeaderMap;
 
 use super::params::{Params, check_text};
@@ -16,8 +17,8 @@ pub(super) const MAX_CHARACTERS: usize = 500;
 pub(super) const MAX_MEDIA: usize = 4;
 const MAX_MENTIONS: usize = 20;
 
-pub(super) fn routes() -> Router<Arc<App>> {
-    Router::new()
+pub(super) fn routes() -> Routes<Arc<App>> {
+    Routes::new()
         .route("/api/v1/statuses", post(create))
         .route("/api/v1/statuses/{id}/reblog", post(boost))
 }

@@ -2,17 +2,17 @@
 
 use std::sync::Arc;
 
-use axum::routing::{get, post};
-use axum::{Json, Router, extract::Path};
+use axum::{Json, extract::Path};
+use common::routes::{Routes, delete, get, post};
 use serde_json::json;
 
 use super::{caller::Caller, entities::Answer};
 use crate::app::App;
 use crate::tables::{publish, reactions};
 
-pub(super) fn routes() -> Router<Arc<App>> {
-    Router::new()
-        .route("/api/v1/statuses/{id}", get(show).delete(delete))
+pub(super) fn routes() -> Routes<Arc<App>> {
+    Routes::new()
+        .route("/api/v1/statuses/{id}", [get(show), delete(remove)])
         .route("/api/v1/statuses/{id}/context", get(thread))
         .route("/api/v1/statuses/{id}/favourite", post(like))
         .route("/api/v1/statuses/{id}/unfavourite", post(unlike))
@@ -30,7 +30,7 @@ async fn thread(caller: Caller, Path(id): Path<i64>) -> Answer {
     Ok(Json(json!({ "ancestors": ancestors, "descendants": descendants })))
 }
 
-async fn delete(caller: Caller, Path(id): Path<i64>) -> Answer {
+async fn remove(caller: Caller, Path(id): Path<i64>) -> Answer {
     let mut status = caller.status(id).await?;
     // Clients offer the plain text for a new draft.
     status["text"] = json!(caller.app.original(id).await?.content.text);

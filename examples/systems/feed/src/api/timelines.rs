@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use axum::response::{IntoResponse, Response};
-use axum::routing::{get, post};
-use axum::{Json, Router, extract::Path};
+use axum::{Json, extract::Path};
+use common::routes::{Routes, get, post};
 use serde_json::json;
 
 use super::{caller::Caller, entities::Answer, paging::Paging};
@@ -13,10 +13,10 @@ use crate::error::Result;
 use crate::ranking;
 use crate::tables::{List, NOTIFICATION_KINDS};
 
-pub(super) fn routes() -> Router<Arc<App>> {
+pub(super) fn routes() -> Routes<Arc<App>> {
     // Mastodon has no ranked feed, but its clients can show lists.
     let lists = json!([{ "id": "1", "title": "Top", "replies_policy": "followed" }]);
-    Router::new()
+    Routes::new()
         .route("/api/v1/timelines/home", get(home))
         .route("/api/v1/lists", get(async || Json(lists)))
         .route("/api/v1/timelines/list/1", get(top))

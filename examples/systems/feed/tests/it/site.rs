@@ -36,7 +36,7 @@ impl Site {
     pub(crate) async fn of(nodes: Vec<Program>, data: Data) -> Self {
         let options = feed::Options::parse_from([&[FEED.to_owned()], data.options()].concat());
         let store = Store::open(&options.service.store("feed").unwrap(), &[]).await.unwrap();
-        let accounts = Accounts::new(store.clone(), "feed", &options.accounts).unwrap();
+        let accounts = Accounts::new(store.clone(), "feed").unwrap();
         let objects = options.objects.open(&options.service, "feed").await.unwrap();
         Self { nodes, data, objects, accounts, store }
     }

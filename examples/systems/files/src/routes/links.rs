@@ -6,8 +6,8 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::{Query, Request, State};
 use axum::response::{IntoResponse, Response};
+use common::ClientInfo;
 use common::Page;
-use common::accounts::Client;
 use http::{Method, StatusCode};
 
 use super::files::After;
@@ -41,12 +41,12 @@ pub(super) async fn revoke(tree: Tree, path: FilePath) -> Result<StatusCode> {
 /// Visitors have no account, so their limits count by address.
 pub(super) async fn visit(
     State(app): State<Arc<App>>,
-    client: Client,
+    client: ClientInfo,
     Query(page): Query<After>,
     request: Request,
 ) -> Result<Response> {
-    app.limits.count_request(client.as_str())?;
-    let permit = app.limits.visitors.for_key(client.as_str()).acquire_async().await?;
+    app.limits.count_request(client.network())?;
+    let permit = app.limits.visitors.for_key(client.network()).acquire_async().await?;
     let response = serve(app, page, request).await.map_err(Error::for_webdav)?;
     Ok(hold_until_sent(response, permit))
 }

@@ -23,7 +23,7 @@ use crate::tree::Tree;
 use crate::upload::read_all;
 
 const MAX_COPIES: u32 = 100;
-const MAX_JSON: usize = 2_000_000;
+pub(super) const MAX_JSON: usize = 2_000_000;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]

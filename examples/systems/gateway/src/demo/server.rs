@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use axum::Router;
 use axum::body::Bytes;
 use axum::routing::get;
-use common::{Error, Running, Shutdown};
+use common::{Error, ServerOptions, Shutdown};
 use http::header::CONTENT_TYPE;
 use http::{StatusCode, Uri};
 use parking_lot::Mutex;
@@ -54,7 +54,9 @@ impl Server {
 
     async fn run(&self) -> Result<SocketAddr, Error> {
         let shutdown = Shutdown::default();
-        let running = Running::start(self.address, self.app.clone(), shutdown.clone()).await?;
+        // The gateway limits the clients.
+        let server = common::Server::new(&ServerOptions::unlimited());
+        let running = server.start(self.address, self.app.clone(), shutdown.clone()).await?;
         *self.running.lock() = Some(shutdown);
         Ok(running.address())
     }

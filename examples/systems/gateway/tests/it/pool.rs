@@ -156,7 +156,8 @@ async fn requests_follow_all_addresses_of_a_name() {
         let listener = TcpListener::bind(format!("127.0.22.{host}:{port}")).await.unwrap();
         port = listener.local_addr().unwrap().port();
         let app = axum::Router::new().fallback(async move || host);
-        tokio::spawn(common::Shutdown::default().serve(listener, app));
+        let server = common::Server::new(&common::ServerOptions::unlimited());
+        tokio::spawn(server.serve(listener, app, common::Shutdown::default()));
     }
     let folder = tempfile::tempdir().unwrap();
     let write = |file, text| std::fs::write(folder.path().join(file), text).unwrap();

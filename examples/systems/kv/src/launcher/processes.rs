@@ -145,6 +145,10 @@ impl Processes {
         command.args(["--node", node, "--resp", &clients.to_string()]);
         let grace = voussoir::duration::text(self.options.grace).to_string();
         command.args(["--grace", &grace, option, &nodes.join(",")]);
+        let server = &self.options.server;
+        command.arg(format!("--client-connections={}", server.client_connections));
+        command.args(server.trust.iter().map(|network| format!("--trust={network}")));
+        command.args(server.no_client_limits.then_some("--no-client-limits"));
         let child =
             command.stdin(Stdio::piped()).stdout(Stdio::null()).kill_on_drop(true).spawn()?;
         let mut children = self.children.lock();

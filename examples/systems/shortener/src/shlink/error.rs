@@ -14,7 +14,7 @@ const TYPES: &str = "https://shlink.io/api/error/";
 pub(super) type Answer<T = Json<Value>> = Result<T, Problem>;
 
 pub(super) fn problem(status: StatusCode, name: &str, detail: &str) -> Problem {
-    Problem { status, kind: format!("{TYPES}{name}"), detail: detail.to_owned() }
+    Problem { kind: format!("{TYPES}{name}"), ..Problem::new(status, name, detail) }
 }
 
 /// Creates the problem for an unknown `short-url`, `tag`, or `domain`.

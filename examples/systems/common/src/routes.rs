@@ -1,0 +1,143 @@
+//! The routes of a system, each with its limits.
+//!
+//! [`Routes`] is an axum `Router` that remembers what it contains. So the [`Server`](crate::Server) can limit each
+//! route, and list all of them at `/.well-known/routes`. A route cannot forget its limits: it can only change them.
+//!
+//! ```
+//! use common::routes::{Routes, delete, get, put};
+//!
+//! # async fn show() {} async fn remove() {} async fn upload() {} async fn events() {}
+//! let routes: Routes = Routes::new()
+//!     .route("/notes/{id}", [get(show), delete(remove).cost(5)])
+//!     .route("/notes/{id}/image", put(upload).transfer().max_body(20_000_000))
+//!     .route("/events", get(events).stream());
+//! ```
+
+mod route;
+mod table;
+
+use std::convert::Infallible;
+
+use axum::Router;
+use axum::extract::Request;
+use axum::handler::Handler;
+use axum::response::IntoResponse;
+use tower::{Layer, Service};
+
+pub use route::{Route, any, delete, get, head, options, patch, post, put};
+pub(crate) use table::{Kind, RouteLimits, Table};
+
+/// A router with a list of its routes. `S` is the state that the handlers still need.
+#[derive(Clone, Debug)]
+#[must_use]
+pub struct Routes<S = ()> {
+    pub(crate) router: Router<S>,
+    pub(crate) table: Table,
+}
+
+/// Middleware that fits around any route, as axum requires it.
+pub trait Middleware:
+    Layer<
+        axum::routing::Route,
+        Service: Service<Request, Response: IntoResponse, Error = Infallible, Future: Send>
+                     + Clone
+                     + Send
+                     + Sync,
+    > + Clone
+    + Send
+    + Sync
+    + 'static
+{
+}
+
+impl<L> Middleware for L where
+    L: Layer<
+            axum::routing::Route,
+            Service: Service<Request, Response: IntoResponse, Error = Infallible, Future: Send>
+                         + Clone
+                         + Send
+                         + Sync,
+        > + Clone
+        + Send
+        + Sync
+        + 'static
+{
+}
+
+impl<S: Clone + Send + Sync + 'static> Routes<S> {
+    /// Creates a router without routes.
+    pub fn new() -> Self {
+        Self { router: Router::new(), table: Table::default() }
+    }
+
+    /// Adds one [`Route`], or an array with one for each method.
+    ///
+    /// # Panics
+    ///
+    /// Panics if the path is invalid, or if it already has a handler for a method.
+    pub fn route(mut self, path: &str, routes: impl IntoIterator<Item = Route<S>>) -> Self {
+        for Route { method, handler, limits } in routes {
+            self.router = self.router.route(path, handler);
+            self.table.add(path, method, limits);
+        }
+        self
+    }
+
+    /// Sets the handler for all other paths. It has the default limits, and is listed with the path `*`.
+    pub fn fallback<H: Handler<T, S>, T: 'static>(mut self, handler: H) -> Self {
+        self.router = self.router.fallback(handler);
+        self.table.add(table::FALLBACK, None, RouteLimits::default());
+        self
+    }
+
+    /// Adds other routes.
+    ///
+    /// # Panics
+    ///
+    /// Panics if both have a handler for the same method and path.
+    pub fn merge(mut self, other: impl Into<Self>) -> Self {
+        let other = other.into();
+        self.router = self.router.merge(other.router);
+        self.table.extend("", other.table);
+        self
+    }
+
+    /// Adds other routes below a prefix, such as `/api/v1`.
+    ///
+    /// # Panics
+    ///
+    /// Panics if the prefix is `/` or invalid, or if a route exists already.
+    pub fn nest(mut self, prefix: &str, other: Self) -> Self {
+        self.router = self.router.nest(prefix, other.router);
+        self.table.extend(prefix, other.table);
+        self
+    }
+
+    /// Wraps the routes that exist so far, and the fallback. The limits of the server apply first.
+    pub fn layer(self, layer: impl Middleware) -> Self {
+        Self { router: self.router.layer(layer), table: self.table }
+    }
+
+    /// Like [`layer`](Self::layer), but leaves out the fallback.
+    pub fn route_layer(self, layer: impl Middleware) -> Self {
+        Self { router: self.router.route_layer(layer), table: self.table }
+    }
+
+    /// Provides the state of the handlers.
+    pub fn with_state<S2>(self, state: S) -> Routes<S2> {
+        Routes { router: self.router.with_state(state), table: self.table }
+    }
+}
+
+impl<S: Clone + Send + Sync + 'static> Default for Routes<S> {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
+/// Gives all routes of a plain router the default limits. It cannot list them, so the list says that it is incomplete.
+impl<S> From<Router<S>> for Routes<S> {
+    fn from(router: Router<S>) -> Self {
+        Self { router, table: Table::incomplete() }
+    }
+}

@@ -1,0 +1,184 @@
+//! The middleware around all routes, which takes a request through the limits to its handler.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::{Body, HttpBody};
+use axum::extract::{MatchedPath, Request, State};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use http::header::RETRY_AFTER;
+use http::{HeaderValue, Method, StatusCode};
+use voussoir::tower::{PermitBody, RequestPermit};
+
+use super::body::{self, Deadline};
+use super::client_info::Clients;
+use super::rejection::{Rejection, Rejections};
+use super::shares::Shares;
+use super::{ClientInfo, Shutdown, head};
+use crate::routes::{Kind, RouteLimits, Table};
+use crate::{Metrics, Problem, disk, trace};
+
+/// The delay of a 429 of the rate limit. Even refusals take CPU time, and a client that ignores `Retry-After` could
+/// otherwise ask for as many as the server can produce.
+const REJECTION_DELAY: Duration = Duration::from_millis(250);
+
+/// A response with more bytes in memory counts as running until it is sent. So a client that never reads holds
+/// at most 8 such responses, and 24 MiB of smaller ones.
+const LARGE_RESPONSE: u64 = 1 << 20;
+
+pub(super) struct Admission {
+    pub(super) table: Table,
+    pub(super) clients: Clients,
+    pub(super) shares: Shares,
+    pub(super) metrics: Option<Metrics>,
+    pub(super) rejections: Rejections,
+    pub(super) shutdown: Shutdown,
+}
+
+pub(super) async fn respond(
+    State(admission): State<Arc<Admission>>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let path = request.extensions().get::<MatchedPath>().cloned();
+    let path = path.as_ref().map(MatchedPath::as_str);
+    let route = admission.table.find(request.method(), path);
+    let info = admission.clients.identify(&request);
+    let metrics = admission.metrics.as_ref().zip(path).filter(|_| route.kind != Kind::Monitoring);
+
+    // These refusals do not count for the objective, or any client could use up the error budget.
+    if let Err(rejection) = admission.shares.check_rate(&info, route) {
+        let response = admission.reject(rejection);
+        if let Some((metrics, path)) = metrics {
+            metrics.count_response(path, response.status());
+        }
+        tokio::time::sleep(REJECTION_DELAY).await;
+        return response;
+    }
+
+    let response = async {
+        let response = admission.admit(request, next, route, info).await;
+        response.unwrap_or_else(|rejection| admission.reject(rejection))
+    };
+    let mut response = match metrics {
+        Some((metrics, path)) if route.kind == Kind::Stream => {
+            let response = response.await;
+            metrics.count_response(path, response.status());
+            response
+        }
+        Some((metrics, path)) => metrics.measure(path, response, Response::status).await,
+        None => response.await,
+    };
+
+    if let StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE = response.status() {
+        response.headers_mut().entry(RETRY_AFTER).or_insert(HeaderValue::from_static("1"));
+    }
+    response
+}
+
+impl Admission {
+    async fn admit(
+        &self,
+        request: Request,
+        next: Next,
+        route: RouteLimits,
+        info: ClientInfo,
+    ) -> Result<Response, Rejection> {
+        head::check(&request)?;
+        body::check_length(request.body(), route)?;
+
+        let deadline = Deadline::new(route.timeout);
+        let open = deadline.run(self.shares.open(&info, route.kind)).await??;
+
+        let (mut parts, body) = request.into_parts();
+        let body = match route.kind {
+            Kind::Transfer | Kind::Unlimited => body::bounded(body, route, &deadline),
+            _ => body::buffered(body, route, &deadline).await?,
+        };
+        let running = deadline.run(self.shares.run(&info, route.kind)).await??;
+
+        if let Some(permit) = running.as_ref().or(open.as_ref()) {
+            parts.extensions.insert(permit.clone());
+        }
+        parts.extensions.insert(info.clone());
+        let request = Request::from_parts(parts, body);
+        // In a box, so that the futures around it stay small while the request waits.
+        let work = Box::pin(async move {
+            let response = handle(request, next, &info, &deadline).await?;
+            Ok(hold_until_sent(response, open, running))
+        });
+
+        match route.kind {
+            Kind::Request | Kind::Transfer => self.run_to_its_end(work).await,
+            Kind::Stream | Kind::Monitoring | Kind::Unlimited => work.await,
+        }
+    }
+
+    /// Runs `work` in its own task. hyper cancels a request whose client disconnects, which would release the permits
+    /// while the queries and threads of the handler go on.
+    async fn run_to_its_end(
+        &self,
+        work: impl Future<Output = Result<Response, Rejection>> + Send + 'static,
+    ) -> Result<Response, Rejection> {
+        let work = self.shutdown.canceled.clone().run_until_cancelled_owned(work);
+        match self.shutdown.connections.spawn(work).await {
+            Ok(Some(result)) => result,
+            Ok(None) => Ok(Problem::unavailable("the system has stopped").into_response()),
+            // The panic is in the log already.
+            Err(_) => {
+                let detail = "The request has failed because of a bug.";
+                Ok(Problem::new(StatusCode::INTERNAL_SERVER_ERROR, "bug", detail).into_response())
+            }
+        }
+    }
+
+    fn reject(&self, Rejection { reason, problem }: Rejection) -> Response {
+        self.rejections.count(reason);
+        problem.into_response()
+    }
+}
+
+/// Calls the handler, with the trace and the client of the request.
+async fn handle(
+    request: Request,
+    next: Next,
+    info: &ClientInfo,
+    deadline: &Deadline,
+) -> Result<Response, Rejection> {
+    let traceparent = request.headers().get(trace::TRACEPARENT);
+    let traceparent = traceparent.and_then(|header| header.to_str().ok()).map(String::from);
+    let frees_space = request.method() == Method::DELETE;
+
+    let handler = Box::pin(async {
+        let response = next.run(request);
+        // Users must be able to make room on a full disk.
+        if frees_space { disk::with_reserve(response).await } else { response.await }
+    });
+    let handler = info.client().clone().scope(deadline.run(handler));
+    let response = trace::within(traceparent, handler).await?;
+
+    // Whatever the handler has made of the error, the client must learn that its body was cut.
+    deadline.body_error().map_or(Ok(response), Err)
+}
+
+fn hold_until_sent(
+    mut response: Response,
+    open: Option<RequestPermit>,
+    running: Option<RequestPermit>,
+) -> Response {
+    let Some(open) = open else { return response };
+    if response.status() == StatusCode::SWITCHING_PROTOCOLS {
+        // The connection takes the permit from here.
+        response.extensions_mut().insert(open);
+        return response;
+    }
+
+    let hold = |body, permit| Body::new(PermitBody::new(body, permit).until_sent());
+    response.map(|body| match running {
+        Some(running) if body.size_hint().lower() > LARGE_RESPONSE => {
+            hold(hold(body, running), open)
+        }
+        _ => hold(body, open),
+    })
+}

@@ -1,0 +1,292 @@
+//! Bounds the size and the time of a request body, and keeps the time of the client out of the request's deadline.
+//!
+//! A body that is too slow ends with an error, and its handler goes on. So a resumable upload can keep what it has.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use axum::body::{Body, Bytes};
+use futures_util::StreamExt;
+use http::StatusCode;
+use hyper::body::{Body as HttpBody, Frame, SizeHint};
+use parking_lot::Mutex;
+use tokio::time::{Instant, Sleep, sleep_until, timeout};
+
+use super::rejection::{Reason, Rejection};
+use crate::Problem;
+use crate::routes::RouteLimits;
+
+/// The longest pause in a body.
+const MAX_PAUSE: Duration = Duration::from_secs(30);
+
+/// The lowest average speed, in bytes per second. It can be low, because a slow body only holds its client's share.
+const MIN_SPEED: f64 = 1024.0;
+
+/// The deadline of a request, which its body extends. Clones share it.
+#[derive(Clone)]
+pub(super) struct Deadline {
+    timeout: Duration,
+    state: Arc<Mutex<State>>,
+}
+
+struct State {
+    /// When the timeout begins. While the server waits for the client, it is in the future.
+    start: Instant,
+    body_error: Option<Rejection>,
+}
+
+impl Deadline {
+    pub(super) fn new(timeout: Duration) -> Self {
+        let state = State { start: Instant::now(), body_error: None };
+        Self { timeout, state: Arc::new(Mutex::new(state)) }
+    }
+
+    /// Runs `work` until the deadline.
+    pub(super) async fn run<T>(&self, work: impl Future<Output = T>) -> Result<T, Rejection> {
+        let mut work = std::pin::pin!(work);
+        loop {
+            // The body moves the deadline in both directions, but never to less than a whole timeout from now.
+            let left = self.timeout.saturating_sub(self.start().elapsed());
+            if left.is_zero() {
+                let error = format_args!("no response within {:?}", self.timeout);
+                let problem = Problem::unavailable(error);
+                return Err(Rejection { reason: Reason::Deadline, problem });
+            }
+
+            if let Ok(output) = timeout(left, &mut work).await {
+                return Ok(output);
+            }
+        }
+    }
+
+    /// Returns why the server has ended the body, if it has.
+    pub(super) fn body_error(&self) -> Option<Rejection> {
+        self.state.lock().body_error.clone()
+    }
+
+    fn start(&self) -> Instant {
+        self.state.lock().start
+    }
+
+    fn restart_at(&self, start: Instant) {
+        self.state.lock().start = start;
+    }
+}
+
+/// Refuses a body whose `Content-Length` is too large, before the client sends it.
+pub(super) fn check_length(body: &Body, route: RouteLimits) -> Result<(), Rejection> {
+    if body.size_hint().lower() > route.max_body { Err(too_large(route.max_body)) } else { Ok(()) }
+}
+
+/// Returns a stream that ends with an error if the body is too large or too slow.
+pub(super) fn bounded(body: Body, route: RouteLimits, deadline: &Deadline) -> Body {
+    if body.is_end_stream() {
+        return body;
+    }
+
+    Body::new(BoundedBody {
+        body,
+        max: route.max_body,
+        received: 0,
+        patience: MAX_PAUSE,
+        timer: None,
+        deadline: deadline.clone(),
+    })
+}
+
+/// Reads a whole body into memory. The deadline stands still meanwhile.
+pub(super) async fn buffered(
+    body: Body,
+    route: RouteLimits,
+    deadline: &Deadline,
+) -> Result<Body, Rejection> {
+    if body.is_end_stream() {
+        return Ok(body);
+    }
+    let start = deadline.start();
+    let began = Instant::now();
+
+    // Copies, because each small chunk would keep a whole read buffer alive.
+    let mut content = Vec::new();
+    let mut chunks = bounded(body, route, deadline).into_data_stream();
+    while let Some(chunk) = chunks.next().await {
+        let chunk = chunk.map_err(|_| deadline.body_error().unwrap_or_else(incomplete))?;
+        content.extend_from_slice(&chunk);
+    }
+
+    deadline.restart_at(start + began.elapsed());
+    Ok(content.into())
+}
+
+struct BoundedBody {
+    body: Body,
+    max: u64,
+    received: u64,
+    /// How much longer the client may make the server wait. Each byte adds to it.
+    patience: Duration,
+    /// Runs while the reader waits for the client. A slow handler is not the fault of the client.
+    timer: Option<Pin<Box<Sleep>>>,
+    deadline: Deadline,
+}
+
+impl BoundedBody {
+    /// Waits until the client has used up the patience.
+    fn poll_timer(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        let timer = self.timer.get_or_insert_with(|| {
+            let end = Instant::now() + self.patience;
+            self.deadline.restart_at(end);
+            Box::pin(sleep_until(end))
+        });
+        timer.as_mut().poll(context)
+    }
+
+    fn count(&mut self, bytes: usize) {
+        let now = Instant::now();
+        self.deadline.restart_at(now);
+        self.received = self.received.saturating_add(bytes as u64);
+
+        let left = self.timer.take().map_or(self.patience, |timer| timer.deadline() - now);
+        let earned = Duration::from_secs_f64(bytes as f64 / MIN_SPEED);
+        self.patience = (left + earned).min(MAX_PAUSE);
+    }
+
+    fn fail(&self, rejection: Rejection) -> axum::Error {
+        let error = axum::Error::new(rejection.problem.detail.clone());
+        self.deadline.state.lock().body_error = Some(rejection);
+        error
+    }
+}
+
+impl HttpBody for BoundedBody {
+    type Data = Bytes;
+    type Error = axum::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+        // Otherwise, a reader that goes on after an error would get a body with a gap.
+        if let Some(rejection) = self.deadline.body_error() {
+            return Poll::Ready(Some(Err(self.fail(rejection))));
+        }
+
+        let Poll::Ready(next) = Pin::new(&mut self.body).poll_frame(context) else {
+            ready!(self.poll_timer(context));
+            return Poll::Ready(Some(Err(self.fail(too_slow()))));
+        };
+
+        let data = next.as_ref().and_then(|frame| frame.as_ref().ok()?.data_ref());
+        self.count(data.map_or(0, Bytes::len));
+        if self.received > self.max {
+            return Poll::Ready(Some(Err(self.fail(too_large(self.max)))));
+        }
+        Poll::Ready(next)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.received <= self.max && self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}
+
+fn too_large(max: u64) -> Rejection {
+    let detail = format!("The body is too large: expected at most {max} bytes.");
+    let problem = Problem::new(StatusCode::PAYLOAD_TOO_LARGE, "body-too-large", detail);
+    Rejection { reason: Reason::Body, problem }
+}
+
+fn too_slow() -> Rejection {
+    let detail = format!(
+        "The body must arrive with at least {MIN_SPEED} bytes per second, \
+         and pause for at most {MAX_PAUSE:?}."
+    );
+    let problem = Problem::new(StatusCode::REQUEST_TIMEOUT, "slow-body", detail);
+    Rejection { reason: Reason::SlowBody, problem }
+}
+
+fn incomplete() -> Rejection {
+    let problem =
+        Problem::new(StatusCode::BAD_REQUEST, "unreadable-body", "The body is incomplete.");
+    Rejection { reason: Reason::Body, problem }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::stream;
+    use tokio::time::sleep;
+
+    use super::*;
+
+    /// Sends 100 chunks, one each second, and then ends or goes silent.
+    fn line(chunk: usize, goes_silent: bool) -> Body {
+        let chunks = stream::iter(0..100).then(move |_| async move {
+            sleep(Duration::from_secs(1)).await;
+            Ok::<_, axum::Error>(vec![0; chunk])
+        });
+        Body::from_stream(chunks.chain(stream::pending().take(goes_silent.into())))
+    }
+
+    /// Reads a body, and then works. Returns the bytes that the handler has kept, the rejection, and the seconds.
+    async fn upload(body: Body, work: u64) -> (Option<usize>, Option<Reason>, u64) {
+        let route = RouteLimits { max_body: 1_000_000, ..RouteLimits::default() };
+        let deadline = Deadline::new(route.timeout);
+        let mut chunks = bounded(body, route, &deadline).into_data_stream();
+        let handler = async {
+            let mut kept = 0;
+            while let Some(Ok(chunk)) = chunks.next().await {
+                kept += chunk.len();
+            }
+            sleep(Duration::from_secs(work)).await;
+            kept
+        };
+
+        let start = Instant::now();
+        let kept = deadline.run(handler).await;
+        let rejection = kept.clone().err().or(deadline.body_error());
+        (kept.ok(), rejection.map(|it| it.reason), start.elapsed().as_secs())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_quarter_of_300_kbit_is_fast_enough_and_the_deadline_begins_after_it() {
+        assert_eq!(upload(line(9375, false), 29).await, (Some(937_500), None, 129));
+        assert_eq!(upload(line(9375, false), 31).await, (None, Some(Reason::Deadline), 130));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_handler_keeps_what_has_arrived_before_a_silence() {
+        assert_eq!(
+            upload(line(9375, true), 29).await,
+            (Some(937_500), Some(Reason::SlowBody), 159)
+        );
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn one_byte_per_second_is_too_slow() {
+        assert_eq!(upload(line(1, false), 0).await, (Some(30), Some(Reason::SlowBody), 30));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_body_without_a_length_ends_at_its_limit() {
+        assert_eq!(
+            upload(line(100_000, false), 0).await,
+            (Some(1_000_000), Some(Reason::Body), 11)
+        );
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_deadline_stands_still_while_a_body_is_buffered() {
+        let route = RouteLimits::default();
+        let deadline = Deadline::new(route.timeout);
+        sleep(Duration::from_secs(10)).await;
+        drop(buffered(line(2000, false), route, &deadline).await.unwrap());
+
+        let start = Instant::now();
+        deadline.run(std::future::pending::<()>()).await.unwrap_err();
+        assert_eq!(start.elapsed().as_secs(), 20);
+    }
+}

@@ -1,0 +1,187 @@
+//! Finds the client for which a request counts: a verified account, or else a network.
+//!
+//! Verifying a token takes a query, which itself needs a limit. So the server never verifies anything. It remembers
+//! the credentials that handlers have verified recently, and counts all other requests for their network. An invented
+//! token therefore gets no share of its own. This memory only selects a share, and never grants access.
+
+use std::hash::{BuildHasher, Hash, Hasher, RandomState};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::extract::{ConnectInfo, FromRequestParts, Request};
+use http::header::{AUTHORIZATION, COOKIE};
+use http::request::Parts;
+use http::{HeaderMap, HeaderName, HeaderValue};
+use voussoir::cache::Cache;
+use voussoir::ratelimit::{RateLimiter, TokenBucket};
+use voussoir::tower::ClientSource;
+
+use crate::Problem;
+use crate::client::Client;
+
+/// The headers that can prove an account.
+const CREDENTIALS: [HeaderName; 3] = [AUTHORIZATION, COOKIE, HeaderName::from_static("x-api-key")];
+
+/// How long credentials count for their account after they were last verified.
+const REMEMBERED_FOR: Duration = Duration::from_secs(10);
+
+/// An extractor for the origin of a request. Cloning is cheap.
+#[derive(Clone)]
+#[allow(missing_debug_implementations)]
+pub struct ClientInfo(Arc<Inner>);
+
+struct Inner {
+    address: IpAddr,
+    network: String,
+    identity: Identity,
+    cookies: Vec<HeaderValue>,
+    /// The fingerprint of the request's credentials, and the place to remember them.
+    credentials: Option<(u64, Cache<u64, Identity>)>,
+}
+
+#[derive(Clone)]
+struct Identity {
+    client: Client,
+    is_service: bool,
+}
+
+impl ClientInfo {
+    /// Returns the address of the client, also behind trusted proxies.
+    pub fn address(&self) -> IpAddr {
+        self.0.address
+    }
+
+    /// Returns the IPv4 address or the IPv6 prefix, as a key for other limits.
+    pub fn network(&self) -> &str {
+        &self.0.network
+    }
+
+    /// Returns the client whose share the request uses. Never base a permission on it, because it may be stale.
+    pub fn client(&self) -> &Client {
+        &self.0.identity.client
+    }
+
+    /// Returns the value of a cookie.
+    pub fn cookie(&self, name: &str) -> Option<&str> {
+        let lines = self.0.cookies.iter().filter_map(|line| str::from_utf8(line.as_bytes()).ok());
+        lines
+            .flat_map(|line| line.split(';'))
+            .find_map(|cookie| cookie.trim().strip_prefix(name)?.strip_prefix('='))
+    }
+
+    /// Records that `Authorization`, `Cookie`, or `X-Api-Key` has proved an account. For 10 s, requests with the same
+    /// values count for that account instead of their network. The extractor `Account` calls it for you.
+    ///
+    /// Do not call it for a secret from the body or the URI: other users may send the same headers.
+    pub fn verified(&self, account: &str) {
+        self.remember(Identity { client: Client::account(account), is_service: false });
+    }
+
+    /// Like [`verified`](Self::verified), but the account gets the higher rate limit of services.
+    pub fn verified_service(&self, account: &str) {
+        self.remember(Identity { client: Client::account(account), is_service: true });
+    }
+
+    /// Records that the credentials are not valid, so that a revoked token cannot use up the share of its account.
+    pub fn rejected(&self) {
+        if let Some((fingerprint, verified)) = &self.0.credentials {
+            verified.remove(fingerprint);
+        }
+    }
+
+    pub(super) fn is_service(&self) -> bool {
+        self.0.identity.is_service
+    }
+
+    fn remember(&self, identity: Identity) {
+        if let Some((fingerprint, verified)) = &self.0.credentials {
+            verified.insert(*fingerprint, identity);
+        }
+    }
+}
+
+/// Creates an anonymous client, for calls outside of a request.
+impl From<IpAddr> for ClientInfo {
+    fn from(address: IpAddr) -> Self {
+        let network = ClientSource::default().network(address).to_string();
+        let identity = Identity { client: Client::network(&network), is_service: false };
+        Self(Arc::new(Inner { address, network, identity, cookies: Vec::new(), credentials: None }))
+    }
+}
+
+impl<S: Sync> FromRequestParts<S> for ClientInfo {
+    type Rejection = Problem;
+
+    async fn from_request_parts(request: &mut Parts, _: &S) -> Result<Self, Problem> {
+        let info = request.extensions.get().cloned();
+        info.ok_or_else(|| Problem::unavailable("the route is not served by `Server`"))
+    }
+}
+
+/// What the server knows about its clients.
+pub(super) struct Clients {
+    source: ClientSource,
+    verified: Cache<u64, Identity>,
+    /// Its secret seed keeps clients from finding the fingerprint of others.
+    hasher: RandomState,
+    /// Any client can cause a warning, so they have a limit.
+    warnings: RateLimiter,
+}
+
+impl Clients {
+    pub(super) fn new(source: ClientSource) -> Self {
+        let verified = Cache::builder(100_000).ttl(REMEMBERED_FOR).build();
+        Self {
+            source,
+            verified: verified.expect("the options are valid"),
+            hasher: RandomState::new(),
+            warnings: RateLimiter::new(TokenBucket::per_hour(6).burst(1)),
+        }
+    }
+
+    pub(super) fn identify(&self, request: &Request) -> ClientInfo {
+        let headers = request.headers();
+        let peer = request.extensions().get::<ConnectInfo<SocketAddr>>();
+        let peer = peer.map_or(Ipv4Addr::UNSPECIFIED.into(), |peer| peer.ip().to_canonical());
+        self.warn_of_unknown_proxy(peer, headers);
+
+        let address = self.source.address(Some(peer), headers).unwrap_or(peer);
+        let network = self.source.network(address).to_string();
+        let fingerprint = self.fingerprint(headers);
+        let identity = fingerprint
+            .and_then(|fingerprint| self.verified.get(&fingerprint))
+            .unwrap_or_else(|| Identity { client: Client::network(&network), is_service: false });
+
+        ClientInfo(Arc::new(Inner {
+            address,
+            network,
+            identity,
+            cookies: headers.get_all(COOKIE).iter().cloned().collect(),
+            credentials: fingerprint.map(|fingerprint| (fingerprint, self.verified.clone())),
+        }))
+    }
+
+    /// Returns a hash of all credentials, or `None` if the request has none.
+    fn fingerprint(&self, headers: &HeaderMap) -> Option<u64> {
+        let mut hasher = None;
+        for name in CREDENTIALS {
+            for value in headers.get_all(&name) {
+                (&name, value).hash(hasher.get_or_insert_with(|| self.hasher.build_hasher()));
+            }
+        }
+        hasher.map(|hasher| hasher.finish())
+    }
+
+    fn warn_of_unknown_proxy(&self, peer: IpAddr, headers: &HeaderMap) {
+        if headers.contains_key("x-forwarded-for")
+            && !self.source.trusts(peer)
+            && self.warnings.check("proxy").is_allowed()
+        {
+            tracing::warn!(
+                "ignored X-Forwarded-For from {peer}, so all its clients count as one: \
+                 if it is your proxy, add `--trust {peer}`"
+            );
+        }
+    }
+}

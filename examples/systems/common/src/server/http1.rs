@@ -1,0 +1,88 @@
+//! Serves one HTTP/1 connection.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use axum::Router;
+use axum::extract::ConnectInfo;
+use futures_util::TryFutureExt;
+use http::{Request, Uri};
+use hyper::body::Incoming;
+use hyper::server::conn::http1::{self, UpgradeableConnection};
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use parking_lot::Mutex;
+use tokio::net::TcpStream;
+use tokio::sync::oneshot;
+use tokio_util::io::InspectReader;
+use tower::ServiceExt;
+use voussoir::tower::RequestPermit;
+
+use super::{Shutdown, head};
+
+/// The time that a client may take to send the headers of a request. It also ends idle connections.
+const HEAD_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The largest read buffer. hyper's default of 400 kB would let one network hold 400 MB.
+const MAX_BUFFER: usize = 32 << 10;
+
+#[derive(Clone)]
+pub(super) struct Http1 {
+    pub(super) router: Router,
+    pub(super) ignores_trailing_slash: bool,
+    pub(super) shutdown: Shutdown,
+}
+
+impl Http1 {
+    pub(super) async fn serve(self, stream: TcpStream, peer: SocketAddr) {
+        #[cfg(target_os = "linux")]
+        limit_unread_data(&stream);
+
+        // After an upgrade, the stream outlives hyper's connection. It owns `open`, so `closed` ends with it.
+        let (open, closed) = oneshot::channel::<()>();
+        let stream = InspectReader::new(stream, move |_| _ = &open);
+        let upgrade_permit = &Mutex::new(None::<RequestPermit>);
+
+        let service = service_fn(|mut request: Request<Incoming>| {
+            request.extensions_mut().insert(ConnectInfo(peer));
+            if self.ignores_trailing_slash {
+                remove_trailing_slash(request.uri_mut());
+            }
+
+            let response = self.router.clone().oneshot(request);
+            response.map_ok(move |mut response| {
+                *upgrade_permit.lock() = response.extensions_mut().remove();
+                response
+            })
+        });
+        let connection = http1::Builder::new()
+            .timer(TokioTimer::new())
+            .header_read_timeout(HEAD_TIMEOUT)
+            .max_header_size(head::MAX_HEAD)
+            .max_buf_size(MAX_BUFFER)
+            // Otherwise, hyper may copy a response into its buffer, and release the permit before it is sent.
+            .writev(true)
+            .serve_connection(TokioIo::new(stream), service)
+            .with_upgrades();
+
+        let finish = UpgradeableConnection::graceful_shutdown;
+        self.shutdown.clone().run_connection(connection, finish).await;
+        self.shutdown.canceled.run_until_cancelled(closed).await;
+    }
+}
+
+/// Bounds what a client that never reads holds in the kernel, and disconnects it after a minute, as nginx does.
+#[cfg(target_os = "linux")]
+fn limit_unread_data(stream: &TcpStream) {
+    let socket = socket2::SockRef::from(stream);
+    let _ = socket.set_tcp_notsent_lowat(128 << 10);
+    let _ = socket.set_tcp_user_timeout(Some(Duration::from_secs(60)));
+}
+
+fn remove_trailing_slash(uri: &mut Uri) {
+    if let Some(path) = uri.path().strip_suffix('/').filter(|path| !path.is_empty())
+        && let Ok(shorter) = format!("{path}?{}", uri.query().unwrap_or_default()).parse()
+    {
+        *uri = shorter;
+    }
+}

@@ -1,0 +1,135 @@
+//! The rate limits and the fair bulkheads, in which each client has a share.
+
+use std::time::Duration;
+
+use voussoir::breaker::{Bulkhead, BulkheadError};
+use voussoir::ratelimit::{Limit, RateLimiter};
+use voussoir::tower::RequestPermit;
+
+use super::connections::max_connections;
+use super::rejection::{Reason, Rejection};
+use super::{ClientInfo, ServerOptions};
+use crate::routes::{Kind, RouteLimits};
+use crate::{Problem, problem};
+
+/// The longest wait for a permit. Two waits in a row leave the handler a third of the default deadline.
+const MAX_WAIT: Duration = Duration::from_secs(10);
+
+/// The requests that may wait for a bulkhead. If it overflows, the client with the most waiting requests loses one.
+const QUEUE: u32 = 4096;
+
+pub(super) struct Shares {
+    is_off: bool,
+    clients: Rate,
+    services: Rate,
+    /// Requests from their headers until the last byte of their response. It bounds memory.
+    open: Bulkhead,
+    /// Requests whose handler runs, and which do not wait for their client. It bounds work.
+    running: Bulkhead,
+    streams: Bulkhead,
+    monitoring: Bulkhead,
+}
+
+struct Rate {
+    limiter: RateLimiter,
+    capacity: u32,
+}
+
+impl Rate {
+    fn new(limit: Limit) -> Self {
+        Self { limiter: RateLimiter::new(limit), capacity: limit.capacity() }
+    }
+}
+
+impl Shares {
+    pub(super) fn new(options: &ServerOptions) -> Self {
+        let running = u32::from(options.client_requests);
+        let queued = |share: u32, clients: u32| {
+            let builder = Bulkhead::builder(share * clients).max_per_key(share);
+            builder.queue(QUEUE).max_wait(MAX_WAIT).build()
+        };
+        // Streams leave a fifth of the connections to requests.
+        let streams = Bulkhead::builder(max_connections() / 5 * 4);
+
+        Self {
+            is_off: options.no_client_limits,
+            clients: Rate::new(options.client_rate),
+            services: Rate::new(options.service_rate),
+            open: queued(4 * running, 128),
+            running: queued(running, 32),
+            streams: streams.max_per_key(options.client_streams).build(),
+            monitoring: queued(4, 32),
+        }
+    }
+
+    pub(super) fn check_rate(
+        &self,
+        info: &ClientInfo,
+        route: RouteLimits,
+    ) -> Result<(), Rejection> {
+        if self.is_off || route.kind == Kind::Unlimited {
+            return Ok(());
+        }
+
+        let rate = if info.is_service() { &self.services } else { &self.clients };
+        // A flood through an untrusted proxy must not fail the health checks of that proxy.
+        let key = (info.client().as_str(), route.kind == Kind::Monitoring);
+        // A low limit must not close expensive routes for good.
+        let cost = route.cost.min(rate.capacity).max(1);
+
+        match rate.limiter.check_n(&key, cost).into_result() {
+            Ok(_) => Ok(()),
+            Err(denied) => Err(Rejection { reason: Reason::Rate, problem: denied.into() }),
+        }
+    }
+
+    /// Returns the permit that a request holds until its response is sent.
+    pub(super) async fn open(
+        &self,
+        info: &ClientInfo,
+        kind: Kind,
+    ) -> Result<Option<RequestPermit>, Rejection> {
+        match kind {
+            Kind::Request | Kind::Transfer => {
+                self.acquire(&self.open, info, Reason::Requests).await
+            }
+            Kind::Stream => self.acquire(&self.streams, info, Reason::Streams).await,
+            Kind::Monitoring => self.acquire(&self.monitoring, info, Reason::Requests).await,
+            Kind::Unlimited => Ok(None),
+        }
+    }
+
+    /// Returns the permit that a request holds while its handler runs.
+    pub(super) async fn run(
+        &self,
+        info: &ClientInfo,
+        kind: Kind,
+    ) -> Result<Option<RequestPermit>, Rejection> {
+        if kind != Kind::Request {
+            return Ok(None);
+        }
+        self.acquire(&self.running, info, Reason::Requests).await
+    }
+
+    async fn acquire(
+        &self,
+        bulkhead: &Bulkhead,
+        info: &ClientInfo,
+        reason: Reason,
+    ) -> Result<Option<RequestPermit>, Rejection> {
+        if self.is_off {
+            return Ok(None);
+        }
+
+        match bulkhead.for_key(info.client()).acquire_async().await {
+            Ok(permit) => Ok(Some(permit.into())),
+            Err(error @ BulkheadError::ShareUsedUp) => {
+                let what = if reason == Reason::Streams { "streams" } else { "requests" };
+                Err(Rejection { reason, problem: problem::busy(what, error) })
+            }
+            Err(error) => {
+                Err(Rejection { reason: Reason::Overload, problem: Problem::from(error) })
+            }
+        }
+    }
+}
