@@ -1,8 +1,9 @@
 //! Runs clients that others wrote. If one is missing, the test says that it is skipped, and fails in CI.
 
-use std::env;
+use std::io::{Write, stderr};
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::{env, thread};
 
 /// Runs a script of `examples/systems/testing/clients` with Node.js. The script must print `passed` at its end.
 pub fn client(script: &str, arguments: &[&str]) {
@@ -51,9 +52,16 @@ pub fn has_python(modules: &[&str]) -> bool {
 pub fn require(is_there: bool, otherwise: &str) -> bool {
     if !is_there {
         assert!(env::var_os("CI").is_none(), "CI skips no test, but: {otherwise}");
-        eprintln!("skipped: {otherwise}");
+        skip(otherwise);
     }
     is_there
+}
+
+/// Prints the name of the running test, and why it checks nothing or less than usual.
+pub fn skip(reason: &str) {
+    let line = format!("SKIPPED {}: {reason}\n", thread::current().name().unwrap_or("a test"));
+    // `cargo test` hides the output of `eprintln!` if a test passes.
+    _ = stderr().write_all(line.as_bytes());
 }
 
 fn folder() -> PathBuf {

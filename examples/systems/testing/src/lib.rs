@@ -3,6 +3,8 @@
 //! By default, each test has its own SQLite file. If `TEST_STORE` contains the address of a PostgreSQL
 //! server, each test creates a database there instead. `TEST_REDIS` contains the address of a Redis server.
 //! `TEST_OBJECTS` names a bucket of S3.
+//!
+//! With the feature `conformance`, the module of that name has the suite that attacks every system.
 
 // As in a test, everything that fails here panics.
 #![allow(clippy::missing_panics_doc)]
@@ -11,12 +13,14 @@
 use std::time::{Duration, Instant};
 
 mod clients;
+#[cfg(feature = "conformance")]
+pub mod conformance;
 mod faults;
 mod load;
 mod program;
 mod requests;
 
-pub use clients::{client, has_clients, has_python, installed, program, python, require};
+pub use clients::{client, has_clients, has_python, installed, program, python, require, skip};
 pub use faults::{FakeClock, SmallDisk};
 pub use load::{Load, load};
 pub use program::{Data, Program};

@@ -1,6 +1,7 @@
 //! Tests of the program `shortener`, as clients see it.
 
 mod clients;
+mod conformance;
 mod faults;
 mod files;
 mod links;

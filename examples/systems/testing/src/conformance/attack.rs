@@ -1,0 +1,271 @@
+//! The ways in which one client misbehaves.
+
+use std::future::pending;
+use std::sync::Arc;
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+use std::{fmt, io};
+
+use bytes::Bytes;
+use fastrand::Rng;
+use futures_util::future::try_join_all;
+use tokio::io::{AsyncWriteExt, copy, sink};
+use tokio::net::TcpSocket;
+use tokio::time::sleep;
+
+use super::background::Background;
+use super::client::{Client, Response};
+use super::connection::{Connection, Opened, encode, send_http2, write};
+use super::deployment::MAX_FILES;
+use super::request::{Protocol, Request};
+
+/// The connections of an attack. That is far more than the database connections or the permits of any system.
+const CONNECTIONS: usize = 200;
+
+/// The concurrent streams on a connection of HTTP/2 that reads its responses.
+const STREAMS: usize = 4;
+
+/// The most requests that a client sends on one connection without reading a response.
+const UNREAD: usize = 200;
+
+/// The pause between the bytes of a trickled body.
+const TRICKLE: Duration = Duration::from_millis(200);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Attack {
+    /// Sends requests as fast as the server answers. Keeps endless responses open.
+    Flood,
+    /// Sends a request, and closes the connection, or resets the stream, within a few milliseconds.
+    Disconnect,
+    /// Sends half of a body, and then one byte now and then.
+    Trickle,
+    /// Sends requests, and reads no response.
+    NeverRead,
+    /// Opens as many connections as the server may have files, and keeps them alive.
+    Hoard,
+}
+
+impl fmt::Display for Attack {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Flood => "floods",
+            Self::Disconnect => "disconnects early",
+            Self::Trickle => "trickles its body",
+            Self::NeverRead => "never reads",
+            Self::Hoard => "hoards connections",
+        })
+    }
+}
+
+/// A running attack. It ends with this value.
+pub(super) struct Attacker {
+    shared: Arc<Shared>,
+    connections: usize,
+    _thread: Background,
+}
+
+struct Shared {
+    attack: Attack,
+    client: Client,
+    request: Request,
+    /// How many of the connections have been tried.
+    started: AtomicUsize,
+    answers: AtomicUsize,
+    successes: AtomicUsize,
+    /// The first answer that no client may get.
+    violation: Mutex<Option<String>>,
+}
+
+impl Attacker {
+    pub(super) fn start(attack: Attack, client: Client, request: Request, mut random: Rng) -> Self {
+        let connections = if attack == Attack::Hoard { MAX_FILES } else { CONNECTIONS };
+        let shared = Arc::new(Shared {
+            attack,
+            client,
+            request,
+            started: AtomicUsize::new(0),
+            answers: AtomicUsize::new(0),
+            successes: AtomicUsize::new(0),
+            violation: Mutex::new(None),
+        });
+
+        let for_tasks = Arc::clone(&shared);
+        let thread = Background::start(async move {
+            for index in 0..connections {
+                tokio::spawn(Arc::clone(&for_tasks).run(random.fork()));
+                // If all connected together, they would overflow the queue of the listener. The probe would then wait
+                // a second for the kernel, however well the system behaves.
+                if index % 32 == 31 {
+                    sleep(Duration::from_millis(20)).await;
+                }
+            }
+        });
+        Self { shared, connections, _thread: thread }
+    }
+
+    /// Returns whether the attack has its full strength.
+    pub(super) fn has_started(&self) -> bool {
+        self.shared.started.load(Ordering::Relaxed) == self.connections
+    }
+
+    pub(super) fn answers(&self) -> usize {
+        self.shared.answers.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn successes(&self) -> usize {
+        self.shared.successes.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn violation(&self) -> Option<String> {
+        self.shared.violation.lock().unwrap().clone()
+    }
+}
+
+impl Shared {
+    /// Keeps one connection busy, and opens a new one whenever it ends.
+    async fn run(self: Arc<Self>, mut random: Rng) {
+        self.started.fetch_add(1, Ordering::Relaxed);
+        loop {
+            _ = self.use_connection(&mut random).await;
+            let pause = if self.attack == Attack::Hoard { 1_000..3_000 } else { 50..250 };
+            sleep(Duration::from_millis(random.u64(pause))).await;
+        }
+    }
+
+    async fn use_connection(&self, random: &mut Rng) -> io::Result<()> {
+        let socket = TcpSocket::new_v4()?;
+        if self.attack == Attack::NeverRead {
+            // Otherwise, the client's kernel would read megabytes for it.
+            socket.set_recv_buffer_size(1)?;
+        }
+        // A server sees a reset differently from an orderly close.
+        if self.attack != Attack::Disconnect || random.bool() {
+            socket.set_zero_linger()?;
+        }
+        let stream = self.client.connect_with(socket, &self.request).await?;
+
+        let opened = if (self.attack, self.request.protocol) == (Attack::NeverRead, Protocol::Http2)
+        {
+            Opened::Ready(Connection::http2(stream, 0).await?)
+        } else {
+            Connection::open(stream, &self.client.fill(&self.request)).await?
+        };
+        let connection = match opened {
+            Opened::Ready(connection) => connection,
+            Opened::Refused(response) => {
+                self.record(&response);
+                return Ok(());
+            }
+        };
+
+        match self.attack {
+            Attack::Flood => self.flood(connection).await,
+            Attack::Hoard => self.repeat(connection, Duration::from_secs(5)).await,
+            Attack::Disconnect => self.disconnect(connection, random).await,
+            Attack::Trickle => self.trickle(connection).await,
+            Attack::NeverRead => self.never_read(connection).await,
+        }
+    }
+
+    async fn flood(&self, connection: Connection) -> io::Result<()> {
+        let Connection::Http2(sender) = &connection else {
+            return self.repeat(connection, Duration::ZERO).await;
+        };
+        let stream = |_| self.repeat(Connection::Http2(sender.clone()), Duration::ZERO);
+        try_join_all((0..STREAMS).map(stream)).await.map(drop)
+    }
+
+    async fn repeat(&self, mut connection: Connection, pause: Duration) -> io::Result<()> {
+        loop {
+            let message = self.client.fill(&self.request);
+            let response = connection.exchange(&message).await?;
+            self.record(&response);
+
+            if let Connection::Serial(reader, _) = &mut connection {
+                if message.is_endless && response.status == 200 {
+                    return copy(reader, &mut sink()).await.map(drop);
+                }
+                // After an early answer, the rest of the body may not have been sent.
+                if response.status >= 400 && message.body.iter().any(|part| part.len() > 1 << 15) {
+                    return Ok(());
+                }
+            }
+            if !pause.is_zero() {
+                sleep(pause).await;
+            }
+        }
+    }
+
+    async fn disconnect(&self, connection: Connection, random: &mut Rng) -> io::Result<()> {
+        let message = self.client.fill(&self.request);
+        match connection {
+            Connection::Serial(_reader, mut writer) => {
+                write(&mut writer, &encode(&message)).await?;
+                sleep(Duration::from_millis(random.u64(0..20))).await;
+                Ok(())
+            }
+            Connection::Http2(sender) => loop {
+                let _stream = send_http2(&sender, &message, true).await?;
+                sleep(Duration::from_millis(random.u64(0..100))).await;
+            },
+        }
+    }
+
+    async fn trickle(&self, connection: Connection) -> io::Result<()> {
+        let mut message = self.client.fill(&self.request);
+        // JSON, XML, and RESP all survive spaces at the end. A request without a body gets one.
+        let mut body = message.body.concat();
+        body.resize(2 * body.len() + 200, b' ');
+        let fast = body.len() / 2;
+        let slow = body.len() - fast;
+
+        match connection {
+            Connection::Serial(_reader, mut writer) => {
+                message.body = vec![body.into()];
+                let bytes = encode(&message).concat();
+                let (start, end) = bytes.split_at(bytes.len() - slow);
+                writer.write_all(start).await?;
+                for &byte in end {
+                    sleep(TRICKLE).await;
+                    writer.write_u8(byte).await?;
+                }
+            }
+            Connection::Http2(sender) => {
+                let (_response, mut stream) = send_http2(&sender, &message, false).await?;
+                let mut rest = Bytes::from(body);
+                stream.send_data(rest.split_to(fast), false).map_err(io::Error::other)?;
+                while !rest.is_empty() {
+                    sleep(TRICKLE).await;
+                    stream.send_data(rest.split_to(1), false).map_err(io::Error::other)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn never_read(&self, mut connection: Connection) -> io::Result<()> {
+        let mut streams = Vec::new();
+        for _ in 0..UNREAD {
+            let message = self.client.fill(&self.request);
+            match &mut connection {
+                Connection::Serial(_, writer) => write(writer, &encode(&message)).await?,
+                Connection::Http2(sender) => {
+                    streams.push(send_http2(sender, &message, true).await?)
+                }
+            }
+            sleep(Duration::from_millis(10)).await;
+        }
+        pending().await
+    }
+
+    fn record(&self, response: &Response) {
+        self.answers.fetch_add(1, Ordering::Relaxed);
+        self.successes.fetch_add(usize::from(response.status < 400), Ordering::Relaxed);
+
+        let crash = (response.status == 500).then(|| response.to_string());
+        if let Some(violation) = crash.or(response.check_retry_after().err()) {
+            self.violation.lock().unwrap().get_or_insert(violation);
+        }
+    }
+}

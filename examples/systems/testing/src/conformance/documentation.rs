@@ -1,0 +1,213 @@
+//! Documentation: the commands of the README run in their order, with only binaries, hosts, and ports substituted.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::process::Command;
+use std::{env, fs};
+
+use tempfile::TempDir;
+
+use super::Result;
+use super::ports::{MAX_PORTS, PortRange};
+use super::process::{Process, is_listening, output};
+use super::readme::{self, Step};
+use super::server::{Server, s3_env};
+use super::system::{Dependency, Description};
+use crate::skip;
+
+/// How the READMEs name each server.
+const SERVERS: [(Dependency, &str); 3] = [
+    (Dependency::Postgres, "postgres://user:password@host"),
+    (Dependency::Redis, "redis://host"),
+    (Dependency::S3, "s3://bucket"),
+];
+
+pub(super) fn play(description: &Description) -> Result<String> {
+    let readme = fs::read_to_string(description.directory.join("README.md"))?;
+    let steps = readme::steps(&readme, &description.name);
+    ensure!(!steps.is_empty(), "the README has no commands");
+
+    let mut reader = Reader::new(description)?;
+    reader.run_script(&description.readme_setup, "")?;
+    for step in &steps {
+        reader.follow(step).map_err(|error| format!("`{}`: {error}", step.script))?;
+    }
+    Ok(format!("{} steps", steps.len()))
+}
+
+/// A reader who types the commands.
+struct Reader<'a> {
+    description: &'a Description,
+    /// The running programs, by the address of `--listen`.
+    nodes: BTreeMap<SocketAddr, Process>,
+    servers: BTreeMap<Dependency, Server>,
+    /// For each default port, the ports that replace it and the following ones.
+    ports: Vec<(u16, PortRange)>,
+    directory: TempDir,
+}
+
+impl<'a> Reader<'a> {
+    fn new(description: &'a Description) -> Result<Self> {
+        let mut ports = Vec::new();
+        for &(_, default) in &description.ports {
+            ports.push((default, PortRange::reserve(MAX_PORTS)?));
+        }
+        let directory = TempDir::new()?;
+        Ok(Self { description, nodes: BTreeMap::new(), servers: BTreeMap::new(), ports, directory })
+    }
+
+    fn follow(&mut self, step: &Step) -> Result {
+        let words: Vec<_> = step.script.split_whitespace().collect();
+        let variables = words.iter().take_while(|word| word.contains('=')).count();
+        let is_program = match &words[variables..] {
+            ["cargo", subcommand, arguments @ ..] => {
+                self.check_cargo(subcommand, arguments)?;
+                if *subcommand != "run" {
+                    return Ok(());
+                }
+                true
+            }
+            command => command.first() == Some(&self.description.name.as_str()),
+        };
+
+        let Some(script) = self.substitute(&step.script)? else {
+            skip(&format!("this build lacks a feature for `{}`", step.script));
+            return Ok(());
+        };
+        if !is_program {
+            return self.run_script(&script, &step.output);
+        }
+
+        let options = match words[variables] {
+            "cargo" => script.split_once(" -- ").map_or("", |(_, options)| options),
+            name => script.split_once(name).map_or("", |(_, options)| options),
+        };
+        self.start_program(&words[..variables].join(" "), options)
+    }
+
+    /// Checks that the package, the features, and the tests exist. A test cannot afford to run Cargo.
+    fn check_cargo(&self, subcommand: &str, arguments: &[&str]) -> Result {
+        let manifest = fs::read_to_string(self.description.directory.join("Cargo.toml"))?;
+        let has_name = |name| manifest.contains(&format!("name = \"{name}\""));
+        let has_feature = |name| manifest.contains(&format!("\n{name} = ["));
+
+        let mut arguments = arguments.iter();
+        while let Some(&argument) = arguments.next() {
+            let mut value = || arguments.next().copied().unwrap_or_default();
+            let exists = match argument {
+                "--" if subcommand == "run" => break,
+                "-p" | "--test" => has_name(value()),
+                "--features" => value().split(',').all(has_feature),
+                "--test-threads" => value().parse::<u8>().is_ok(),
+                "--" | "--release" | "--all-features" | "--nocapture" | "--ignored" => true,
+                filter => {
+                    let tests = output(Command::new(env::current_exe()?).args(["--list", filter]))?;
+                    subcommand == "test" && tests.contains(": test")
+                }
+            };
+            ensure!(exists, "Cargo would not find what `{argument}` names");
+        }
+        Ok(())
+    }
+
+    /// Replaces hosts and ports, and starts the servers that the script names. Returns `None` if the description lacks
+    /// one of them.
+    fn substitute(&mut self, script: &str) -> Result<Option<String>> {
+        let replace_port = |port| self.address(port).map(|address| address.port());
+        let mut script =
+            readme::replace_numbers(script, replace_port).replace("0.0.0.0", "127.0.0.1");
+
+        for (kind, name) in SERVERS {
+            let Some((_, rest)) = script.split_once(name) else { continue };
+            if !self.description.needs(kind) {
+                return Ok(None);
+            }
+
+            if !self.servers.contains_key(&kind) {
+                let server = Server::start(kind)?;
+                if kind == Dependency::Postgres {
+                    server.create_database(rest.split(['/', ' ']).nth(1).unwrap_or_default())?;
+                }
+                self.servers.insert(kind, server);
+            }
+            let address = self.servers[&kind].address().to_string();
+            script = script.replace(name, &name.replace("host", &address));
+        }
+        Ok(Some(script))
+    }
+
+    /// Returns the address that replaces a port of the README.
+    fn address(&self, port: u16) -> Option<SocketAddr> {
+        let offsets = self
+            .ports
+            .iter()
+            .filter_map(|(default, range)| Some((port.checked_sub(*default)?, range)));
+        let (offset, range) = offsets.min_by_key(|&(offset, _)| offset)?;
+        (offset < MAX_PORTS).then(|| range.address(offset))
+    }
+
+    /// Runs the program until it listens, or until it has done a task such as `--backup`.
+    fn start_program(&mut self, variables: &str, options: &str) -> Result {
+        let mut options = options.to_owned();
+        for &(option, default) in &self.description.ports {
+            if !options.contains(option) {
+                let address = self.address(default).expect("each default has a range");
+                options = format!("{option} {address} {options}");
+            }
+        }
+        let listen = options.split_whitespace().skip_while(|word| *word != "--listen").nth(1);
+        let listen: SocketAddr = listen.unwrap_or_default().parse()?;
+
+        let is_task = options.contains("--backup");
+        if !is_task && let Some(mut earlier) = self.nodes.remove(&listen) {
+            earlier.stop()?;
+        }
+
+        let program = self.description.program.display();
+        let script = format!("{variables} exec '{program}' {options}");
+        let mut process = self.spawn(&script, &format!("{}-{is_task}.log", listen.port()))?;
+        match process.wait(|| !is_task && is_listening(listen))? {
+            None => _ = self.nodes.insert(listen, process),
+            Some(status) => {
+                ensure!(status.success(), "it failed with {status}\n{}", process.tail());
+            }
+        }
+        Ok(())
+    }
+
+    fn run_script(&self, script: &str, shown: &str) -> Result {
+        // By default, curl succeeds with any status. That is right only where the README is about the status.
+        let shows_errors = script.contains("http_code") || shown.starts_with("HTTP/1.1 4");
+        let settings = if shows_errors { "silent" } else { "silent\nshow-error\nfail" };
+        fs::write(self.directory.path().join(".curlrc"), settings)?;
+
+        let mut process = self.spawn(script, "script.log")?;
+        let status = process.wait(|| false)?.expect("it has ended");
+        ensure!(status.success(), "it failed with {status}\n{}", process.tail());
+
+        // Values such as ids differ in each run, but the names of the JSON fields must not.
+        let printed = process.output();
+        let fields = shown
+            .split_inclusive("\":")
+            .filter_map(|part| part.strip_suffix("\":")?.rsplit('"').next());
+        for field in fields {
+            ensure!(
+                printed.contains(&format!("\"{field}\":")),
+                "the field `{field}` is missing from {printed}"
+            );
+        }
+        Ok(())
+    }
+
+    fn spawn(&self, script: &str, log: &str) -> Result<Process> {
+        let home = self.directory.path();
+        let mut command = Process::command(home);
+        command.args(["bash", "-e", "-o", "pipefail", "-c", script]);
+        // Clients such as rclone write their settings there.
+        command.env("HOME", home).env("CURL_HOME", home).envs(self.description.env.clone());
+        if let Some(server) = self.servers.get(&Dependency::S3) {
+            command.envs(s3_env(server.address()));
+        }
+        Process::start(command, home.join(log))
+    }
+}

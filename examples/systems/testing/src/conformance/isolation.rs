@@ -1,0 +1,186 @@
+//! Isolation: while one client attacks a route, the probe never fails and stays fast, and memory and disk stay bounded.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use fastrand::Rng;
+use tokio::time::sleep;
+
+use super::attack::{Attack, Attacker};
+use super::client::Exchange;
+use super::deployment::Deployment;
+use super::request::Request;
+use super::route::{Access, Route};
+use super::system::{Role, System};
+use super::{Result, largest};
+
+/// The bar for the median latency of each request of the probe.
+const LATENCY: Duration = Duration::from_millis(300);
+
+/// The same without optimization. Such a build is about ten times slower.
+const UNOPTIMIZED_LATENCY: Duration = Duration::from_secs(3);
+
+/// By how many bytes the memory of a node may grow, beyond its caches.
+const MEMORY: u64 = 100_000_000;
+
+/// The least number of times that the probe runs during an attack, and the pause after each.
+const ROUNDS: usize = 5;
+const PAUSE: Duration = Duration::from_millis(150);
+
+/// A flood lasts until it has this many answers, so that a slow machine does not make it harmless, but at most so long.
+/// That uses up the default burst of a client.
+const FLOOD_ANSWERS: usize = 1_200;
+const FLOOD_TIME: Duration = Duration::from_secs(4);
+
+pub(super) async fn play(
+    deployment: &mut Deployment<'_, impl System>,
+    route: &Route,
+    random: &mut Rng,
+) -> Result<String> {
+    let scout = deployment.user(0, route.role()).await?;
+    let largest = largest::request(&scout, route).await?;
+    let mut latency = Duration::ZERO;
+
+    let memory = Memory::of(deployment)?;
+    for attack in [Attack::Flood, Attack::Disconnect, Attack::Trickle, Attack::NeverRead] {
+        let withstood =
+            withstand(deployment, attack, route.role(), &route.request, &memory, random);
+        let outcome =
+            withstood.await.map_err(|error| format!("while a client {attack}, {error}"))?;
+        latency = latency.max(outcome.latency);
+    }
+    let growth = memory.growth(deployment)?;
+
+    // Only a node that has stopped has stored everything, and has merged the log of SQLite into its file.
+    deployment.stop_nodes()?;
+    let before = deployment.stored()?;
+    deployment.start_nodes(&[])?;
+
+    let memory = Memory::of(deployment)?;
+    let withstood = withstand(deployment, Attack::Flood, route.role(), &largest, &memory, random);
+    let outcome = withstood.await;
+    let outcome =
+        outcome.map_err(|error| format!("while a client sends the largest fields, {error}"))?;
+    let growth = growth.max(memory.growth(deployment)?);
+
+    deployment.stop_nodes()?;
+    let stored = deployment.stored()?.saturating_sub(before);
+    let quota = route.quota.unwrap_or(deployment.description.quota);
+    ensure!(
+        stored <= quota,
+        "a client has stored {stored} bytes with {} of the largest requests: expected at most {quota}",
+        outcome.answers
+    );
+
+    Ok(format!(
+        "median {} ms, memory +{} MB, disk +{} kB by {} of {} large requests",
+        latency.max(outcome.latency).as_millis(),
+        growth / 1_000_000,
+        stored / 1_000,
+        outcome.successes,
+        outcome.answers
+    ))
+}
+
+/// Attacks each port with idle connections.
+pub(super) async fn hoard_connections(deployment: &Deployment<'_, impl System>) -> Result<String> {
+    let mut routes: Vec<_> = deployment.description.routes.iter().collect();
+    routes.sort_by_key(|route| {
+        (route.request.port, route.path != "/healthz", route.access != Access::Public)
+    });
+    routes.dedup_by_key(|route| route.request.port);
+
+    let memory = Memory::of(deployment)?;
+    let mut random = Rng::with_seed(0);
+    let mut latency = Duration::ZERO;
+    for Route { request, .. } in routes {
+        let withstood =
+            withstand(deployment, Attack::Hoard, Role::User, request, &memory, &mut random);
+        let context =
+            |error| format!("while a client hoards connections to {}, {error}", request.port);
+        latency = latency.max(withstood.await.map_err(context)?.latency);
+    }
+    Ok(format!("median {} ms", latency.as_millis()))
+}
+
+struct Outcome {
+    /// The median of the probe's slowest request.
+    latency: Duration,
+    answers: usize,
+    successes: usize,
+}
+
+/// Runs the probe during an attack. Both are new users of the first node, with all of their limits left.
+async fn withstand(
+    deployment: &Deployment<'_, impl System>,
+    attack: Attack,
+    role: Role,
+    request: &Request,
+    memory: &Memory,
+    random: &mut Rng,
+) -> Result<Outcome> {
+    let probe = deployment.user(0, Role::User).await?;
+    let client = deployment.user(0, role).await?;
+    let attacker = Attacker::start(attack, client, request.clone(), random.fork());
+    while !attacker.has_started() {
+        sleep(Duration::from_millis(10)).await;
+    }
+
+    let start = Instant::now();
+    let is_weak = || attack == Attack::Flood && attacker.answers() < FLOOD_ANSWERS;
+    let mut rounds = 0;
+    while rounds < ROUNDS || (is_weak() && start.elapsed() < FLOOD_TIME) {
+        let probed = deployment.system.probe(&probe).await;
+        probed.map_err(|error| format!("the probe failed: {error}"))?;
+        memory.growth(deployment)?;
+        rounds += 1;
+        sleep(PAUSE).await;
+    }
+    if let Some(violation) = attacker.violation() {
+        return Err(format!("it got {violation}").into());
+    }
+
+    let bar = if deployment.description.is_optimized { LATENCY } else { UNOPTIMIZED_LATENCY };
+    let (latency, line) = slowest_median(probe.take_log()).ok_or("the probe sent no request")?;
+    ensure!(
+        latency < bar,
+        "the probe's `{line}` has a median latency of {latency:.0?}: expected {bar:?}"
+    );
+    Ok(Outcome { latency, answers: attacker.answers(), successes: attacker.successes() })
+}
+
+/// One median of all requests would let fast reads hide slow writes.
+fn slowest_median(log: Vec<Exchange>) -> Option<(Duration, String)> {
+    let mut latencies = BTreeMap::<_, Vec<_>>::new();
+    for exchange in log {
+        latencies.entry(exchange.line).or_default().push(exchange.latency);
+    }
+
+    let medians = latencies.into_iter().map(|(line, mut latencies)| {
+        latencies.sort_unstable();
+        (latencies[latencies.len() / 2], line)
+    });
+    medians.max()
+}
+
+/// The memory of each node before the attacks.
+struct Memory(Vec<u64>);
+
+impl Memory {
+    fn of(deployment: &Deployment<'_, impl System>) -> Result<Self> {
+        let nodes = deployment.nodes.iter();
+        nodes.map(|node| node.process().memory("VmRSS")).collect::<Result<_>>().map(Self)
+    }
+
+    /// Returns by how much the peak of a node exceeds it, or an error if that is too much.
+    fn growth(&self, deployment: &Deployment<'_, impl System>) -> Result<u64> {
+        let mut growth = 0;
+        for (node, before) in deployment.nodes.iter().zip(&self.0) {
+            growth = growth.max(node.process().memory("VmHWM")?.saturating_sub(*before));
+        }
+
+        let bar = MEMORY + deployment.description.caches;
+        ensure!(growth < bar, "memory grew by {growth} bytes: expected less than {bar}");
+        Ok(growth)
+    }
+}

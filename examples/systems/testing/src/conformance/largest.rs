@@ -1,0 +1,100 @@
+//! Finds the largest fields that a route accepts. The suite asks the server, because a description would only know the
+//! bounds that its author has thought of.
+
+use super::Result;
+use super::client::Client;
+use super::request::{MAX_TEXT, ORDINARY_TEXT, Protocol, Request};
+use super::route::Route;
+
+/// Lengths just below the usual bounds.
+const LENGTHS: [usize; 15] = [
+    ORDINARY_TEXT,
+    48,
+    100,
+    230,
+    480,
+    950,
+    1_950,
+    3_950,
+    7_900,
+    15_000,
+    60_000,
+    250_000,
+    1_000_000,
+    2_000_000,
+    MAX_TEXT,
+];
+
+/// No DNS name with a port is as long, and systems copy `Host` into each URL of a response.
+const MAX_HOST: usize = 300;
+
+/// Returns the example of a route with its own fields, the query, and the usual headers as large as possible.
+pub(super) async fn request(scout: &Client, route: &Route) -> Result<Request> {
+    let mut request = route.request.clone();
+    while request.with_text(ORDINARY_TEXT).is_some() {
+        let with_text = |length| request.with_text(length).expect("it has a `{text}`");
+        request = with_text(longest(scout, route, with_text).await?.unwrap_or(ORDINARY_TEXT));
+    }
+    if request.protocol == Protocol::Resp {
+        return Ok(request);
+    }
+
+    // Zeros before the port make `Host` longer, but it still names this server.
+    let server = scout.server(&request);
+    let host = |length: usize| format!("{}:{}{}", server.ip(), "0".repeat(length), server.port());
+    let with_host = |length| request.clone().header("host", &host(length));
+    if let Some(length) = longest(scout, route, with_host).await? {
+        ensure!(length <= MAX_HOST, "the server accepts a `Host` of {length} bytes");
+        request = with_host(length);
+    }
+
+    let paddings: [fn(Request) -> Request; 3] = [
+        |request| request.header("user-agent", "Firefox/{text}"),
+        |request| request.header("referer", "https://example.com/{text}"),
+        |mut request| {
+            request.target.push(if request.target.contains('?') { '&' } else { '?' });
+            request.target.push_str("padding={text}");
+            request
+        },
+    ];
+    for pad in paddings {
+        let padded = pad(request.clone());
+        let with_text = |length| padded.with_text(length).expect("it has a `{text}`");
+        if let Some(length) = longest(scout, route, with_text).await? {
+            ensure!(length < 1_000_000, "the server accepts {length} bytes in the request headers");
+            request = with_text(length);
+        }
+    }
+    Ok(request)
+}
+
+/// Returns the greatest length that the server accepts.
+async fn longest(
+    scout: &Client,
+    route: &Route,
+    with_length: impl Fn(usize) -> Request,
+) -> Result<Option<usize>> {
+    let mut accepted = None;
+    let mut lengths = &LENGTHS[..];
+    while !lengths.is_empty() {
+        let middle = lengths.len() / 2;
+        if is_accepted(scout, route, with_length(lengths[middle])).await? {
+            accepted = Some(lengths[middle]);
+            lengths = &lengths[middle + 1..];
+        } else {
+            lengths = &lengths[..middle];
+        }
+    }
+    Ok(accepted)
+}
+
+async fn is_accepted(scout: &Client, route: &Route, request: Request) -> Result<bool> {
+    let is_http = matches!(request.protocol, Protocol::Http1 | Protocol::Http2);
+    // A server may close the connection instead of answering. New addresses avoid the limits for anonymous clients.
+    let Ok(response) = scout.moved().send(request).await else { return Ok(false) };
+    ensure!(response.status != 500, "a large field got {response}");
+
+    // An earlier attempt may have deleted the thing, or revoked the credentials.
+    let is_used_up = is_http && matches!(response.status, 401 | 404 | 409 | 410);
+    Ok(route.is_success(response.status) || is_used_up)
+}

@@ -1,0 +1,219 @@
+//! What a system tells the suite about itself.
+
+use std::env;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use super::client::Client;
+use super::request::LISTEN;
+use super::route::Route;
+use super::{Result, routes};
+use crate::require;
+
+/// A system under test: its description, and what its users do.
+// Each scene runs on one thread, so the futures need not be `Send`.
+#[allow(async_fn_in_trait)]
+pub trait System: Sync {
+    /// Returns how to start the system, and its routes.
+    fn describe(&self) -> Description;
+
+    /// Gives a new client its own account and credentials, and creates what the examples of the routes name.
+    ///
+    /// If the client stores a value as `secret`, no other client may ever get it in a response.
+    async fn sign_up(&self, client: &mut Client, role: Role) -> Result;
+
+    /// Does once what a well-behaved user does, and checks the answers.
+    ///
+    /// The probe should need each dependency, so that it notices one that has not recovered. It runs up to five times
+    /// per second, for up to ten seconds.
+    async fn probe(&self, client: &Client) -> Result;
+
+    /// Revokes the credentials of a client. Returns a client for each kind of credential that must not work anymore.
+    async fn revoke(&self, _client: Client) -> Result<Vec<Client>> {
+        Ok(Vec::new())
+    }
+
+    /// Returns the routes that the running system has, such as `GET /links/{code}`, with `*` for any method.
+    ///
+    /// By default, these are the routes that `common` reports.
+    async fn routes(&self, client: &Client) -> Result<Vec<String>> {
+        routes::reported_routes(client).await
+    }
+}
+
+/// The rights of a client.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Role {
+    /// An ordinary user.
+    User,
+    /// A user who manages the system.
+    Operator,
+}
+
+/// A server that the nodes of a cluster need.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Dependency {
+    /// The database of `--store`.
+    Postgres,
+    /// The server of `--redis`.
+    Redis,
+    /// The bucket of `--objects`.
+    S3,
+    /// Another node of the system.
+    Peer,
+}
+
+/// How to start a system, what it promises, and its routes.
+#[derive(Clone, Debug)]
+#[must_use]
+pub struct Description {
+    pub(super) name: String,
+    pub(super) program: PathBuf,
+    pub(super) is_optimized: bool,
+    pub(super) directory: PathBuf,
+    pub(super) options: Vec<String>,
+    pub(super) low_rate_limit: Vec<String>,
+    pub(super) env: Vec<(String, String)>,
+    pub(super) ports: Vec<(&'static str, u16)>,
+    pub(super) peer_port: Option<&'static str>,
+    pub(super) nodes: usize,
+    pub(super) dependencies: Vec<(Dependency, &'static str)>,
+    pub(super) routes: Vec<Route>,
+    pub(super) has_http2: bool,
+    pub(super) deadline: Duration,
+    pub(super) lease: Duration,
+    pub(super) caches: u64,
+    pub(super) quota: u64,
+    pub(super) readme_setup: String,
+}
+
+impl Description {
+    /// Describes a program, given its path, the directory of its package, and the default port of `--listen`.
+    ///
+    /// If `VOUSSOIR_RELEASE` names a directory, the suite runs the program of the same name from there.
+    pub fn new(program: impl AsRef<Path>, directory: impl Into<PathBuf>, port: u16) -> Self {
+        let program = program.as_ref();
+        let name = program.file_name().expect("the path of a program").to_string_lossy();
+        let release = env::var_os("VOUSSOIR_RELEASE").map(|path| Path::new(&path).join(&*name));
+        let release = release.filter(|path| {
+            require(path.is_file(), &format!("there is no release build of {name}"))
+        });
+        Self {
+            name: name.into_owned(),
+            is_optimized: release.is_some() || !cfg!(debug_assertions),
+            program: std::path::absolute(release.as_deref().unwrap_or(program)).unwrap(),
+            directory: directory.into(),
+            options: Vec::new(),
+            low_rate_limit: vec!["--client-rate".to_owned(), "1/min burst 10".to_owned()],
+            env: Vec::new(),
+            ports: vec![(LISTEN, port)],
+            peer_port: None,
+            nodes: 2,
+            dependencies: Vec::new(),
+            routes: Vec::new(),
+            has_http2: false,
+            deadline: Duration::from_secs(30),
+            lease: Duration::ZERO,
+            caches: 0,
+            quota: 1_000_000,
+            readme_setup: String::new(),
+        }
+    }
+
+    /// Adds options for each node. The suite adds the ports, `--store`, `--redis`, and `--objects`. It starts each node
+    /// in a new directory.
+    pub fn options(mut self, options: &[&str]) -> Self {
+        self.options.extend(options.iter().map(ToString::to_string));
+        self
+    }
+
+    /// Sets the options with which a client may send at most 20 requests per minute. The default is `--client-rate` of
+    /// `common`. With them, the suite checks that each route has a rate limit, however slow the machine is.
+    pub fn low_rate_limit(mut self, options: &[&str]) -> Self {
+        self.low_rate_limit = options.iter().map(ToString::to_string).collect();
+        self
+    }
+
+    /// Sets an environment variable for each node, and for the commands of the README.
+    pub fn env(mut self, name: &str, value: &str) -> Self {
+        self.env.push((name.to_owned(), value.to_owned()));
+        self
+    }
+
+    /// Adds a port, given the option that takes its address, such as `--resp`, and its default.
+    pub fn port(mut self, option: &'static str, default: u16) -> Self {
+        self.ports.push((option, default));
+        self
+    }
+
+    /// Sets the size of a cluster whose nodes talk to each other, and the option that takes their address for that.
+    ///
+    /// Each node gets a proxy in front of this port. In the [options](Self::options), `{peer}` becomes the address of
+    /// the node's own proxy, and `{peers}` the addresses of all, separated by commas.
+    pub fn peers(mut self, nodes: usize, option: &'static str) -> Self {
+        self.nodes = nodes;
+        self.peer_port = Some(option);
+        self
+    }
+
+    /// Adds a dependency of the cluster, and the metric that shows its faults. The suite adds up all series of
+    /// `/metrics` that contain `metric`. During a fault, the sum must differ from that before it.
+    ///
+    /// Without dependencies, the suite tests only a single node.
+    pub fn depends_on(mut self, dependency: Dependency, metric: &'static str) -> Self {
+        self.dependencies.push((dependency, metric));
+        self
+    }
+
+    /// Adds routes.
+    pub fn routes(mut self, routes: impl IntoIterator<Item = Route>) -> Self {
+        self.routes.extend(routes);
+        self
+    }
+
+    /// Says that the HTTP routes also speak HTTP/2 without TLS, so that the suite attacks them with both versions.
+    pub fn http2(mut self) -> Self {
+        self.has_http2 = true;
+        self
+    }
+
+    /// Sets the time within which the system answers every request. The default is 30 s, as in `common`.
+    pub fn deadline(mut self, deadline: Duration) -> Self {
+        self.deadline = deadline;
+        self
+    }
+
+    /// Sets the documented wait for a lease, which a recovery may take in addition to its 15 s.
+    pub fn lease(mut self, lease: Duration) -> Self {
+        self.lease = lease;
+        self
+    }
+
+    /// Sets the size of the configured caches in bytes, by which memory may grow in addition to 100 MB.
+    pub fn caches(mut self, bytes: u64) -> Self {
+        self.caches = bytes;
+        self
+    }
+
+    /// Sets how many bytes one client and the probe together can store during an attack. The default is 1 MB.
+    pub fn quota(mut self, bytes: u64) -> Self {
+        self.quota = bytes;
+        self
+    }
+
+    /// Sets a shell script that creates the files that the README expects its reader to have, such as `cat.mp4`.
+    pub fn readme_setup(mut self, script: &str) -> Self {
+        script.clone_into(&mut self.readme_setup);
+        self
+    }
+
+    pub(super) fn needs(&self, dependency: Dependency) -> bool {
+        self.dependencies.iter().any(|&(other, _)| other == dependency)
+    }
+
+    /// Returns the port that serves `/metrics`.
+    pub(super) fn metrics_port(&self) -> &'static str {
+        let route = self.routes.iter().find(|route| route.path == "/metrics");
+        route.map_or(LISTEN, |route| route.request.port)
+    }
+}
