@@ -24,7 +24,7 @@ type Sample = BTreeMap<&'static str, [u64; 3]>;
 #[tokio::test]
 async fn memory_files_and_tasks_level_off_under_mixed_load() {
     if !is_long() {
-        return;
+        return testing::skip("set VOUSSOIR_LONG=1");
     }
     let seconds = std::env::var("ARCADE_SECONDS").map_or(1200, |text| text.parse().unwrap());
     let duration = Duration::from_secs(seconds);

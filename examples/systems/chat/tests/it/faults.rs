@@ -130,7 +130,7 @@ async fn crashes_of_two_nodes_and_redis_lose_and_repeat_nothing() {
 
     let (servers, data) = (Data::new(), Data::local());
     let Some(store) = servers.postgres().filter(|_| installed("redis-server")) else {
-        return eprintln!("skipped: run it with .ci/with-servers");
+        return testing::skip("run it with .ci/with-servers");
     };
     let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port().to_string();
     let start_redis = || {
@@ -223,7 +223,7 @@ async fn a_full_disk_refuses_messages_and_leaves_no_gap() {
 async fn a_locked_conversation_does_not_delay_others() {
     let data = Data::new();
     let Some(url) = data.postgres() else {
-        return eprintln!("skipped: run it with .ci/with-servers");
+        return testing::skip("run it with .ci/with-servers");
     };
     let node = start(&data, &[]);
     let (busy, people) = new_group::<WRITERS>(&node).await;

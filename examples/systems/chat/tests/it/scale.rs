@@ -123,7 +123,7 @@ async fn hints_of_other_nodes() {
     use serde_json::json;
 
     let Ok(redis) = std::env::var("TEST_REDIS") else {
-        return eprintln!("skipped: run it with .ci/with-servers");
+        return testing::skip("run it with .ci/with-servers");
     };
     let (node, hints) = (start(&Data::new(), &[]), size(100_000, 100));
     let (id, [ada, bob]) = crate::support::new_group(&node).await;

@@ -75,7 +75,7 @@ async fn a_clock_that_jumps_by_a_year_neither_loses_nor_reorders_posts() {
 #[tokio::test]
 async fn a_node_with_a_wrong_clock_makes_no_ids_outside_its_lease() {
     if std::env::var_os("TEST_REDIS").is_none() {
-        return eprintln!("skipped: leases need TEST_REDIS");
+        return testing::skip("leases need TEST_REDIS");
     }
     let Some(clock) = FakeClock::new("+0") else { return };
     let site = Site::start(EMPTY).await;

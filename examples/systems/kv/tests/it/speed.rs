@@ -58,7 +58,7 @@ impl Drop for Redis {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_speed_is_measured_beside_one_redis_server() {
     if !is_long() {
-        println!("only with VOUSSOIR_LONG, because it takes a minute");
+        testing::skip("only with VOUSSOIR_LONG, because it takes a minute");
         return;
     }
     let cluster = Cluster::start().await;

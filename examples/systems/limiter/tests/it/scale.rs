@@ -17,7 +17,7 @@ const TIME: Duration = Duration::from_secs(4);
 #[tokio::test(flavor = "multi_thread")]
 async fn speed() {
     if !is_long() {
-        return eprintln!("skipped: set VOUSSOIR_LONG=1");
+        return testing::skip("set VOUSSOIR_LONG=1");
     }
     let Some(redis) = Server::redis().await else { return };
     for (place, options) in [("memory", String::new()), ("Redis", redis.options())] {

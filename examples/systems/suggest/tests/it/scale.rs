@@ -123,7 +123,7 @@ async fn answers_do_not_read_all_phrases_of_equal_popularity() {
 #[tokio::test]
 async fn new_phrases_reach_another_node_within_a_second() {
     if !is_long() {
-        return println!("only with VOUSSOIR_LONG, because it needs a quiet machine");
+        return testing::skip("only with VOUSSOIR_LONG, because it needs a quiet machine");
     }
     let data = Data::new();
     let nodes = [(); 2].map(|()| start(&data, &[]));

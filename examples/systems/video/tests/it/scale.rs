@@ -14,7 +14,7 @@ use crate::tools::clip;
 fn is_long() -> bool {
     let is_long = testing::is_long();
     if !is_long {
-        eprintln!("skipped: set VOUSSOIR_LONG=1");
+        testing::skip("set VOUSSOIR_LONG=1");
     }
     is_long
 }
@@ -34,7 +34,10 @@ async fn transcoding_and_playback_at_one_megabit() {
         "-f lavfi -i testsrc2=size=1280x720:rate=30,noise=alls=20:allf=t -f lavfi -i anoisesrc \
          -t {SECONDS} -preset ultrafast -b:v 3M a.mp4"
     );
-    let Some(file) = is_long().then(|| clip(&source)).flatten() else { return };
+    if !is_long() {
+        return testing::skip("set VOUSSOIR_LONG=1");
+    }
+    let Some(file) = clip(&source) else { return };
     let node = start(&new_data(), &[]);
     let video = Person::new(&node, "ada").await.publish("Noise", &file).await;
     let cost = cpu_of_children(&node) / SECONDS;
@@ -50,7 +53,7 @@ async fn transcoding_and_playback_at_one_megabit() {
 async fn memory_of_a_large_upload() {
     const MIB: usize = 2048;
     if !is_long() {
-        return;
+        return testing::skip("set VOUSSOIR_LONG=1");
     }
     let node = start(&new_data(), &NO_WORKER);
     let ada = Person::new(&node, "ada").await;
