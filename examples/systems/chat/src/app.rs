@@ -74,7 +74,7 @@ impl App {
         Ok(Self {
             shutdown: Shutdown::default(),
             metrics: Metrics::new("chat", OBJECTIVE),
-            accounts: Accounts::new(store.clone(), "chat")?,
+            accounts: Accounts::new(store.db().clone(), "chat")?,
             objects: options.objects.open(&options.service, "chat").await?,
             history: History::new(store.clone())?,
             receipts: receipts::new(store.clone(), Arc::clone(&hub))?,

@@ -12,8 +12,8 @@ use tokio::time::Instant;
 use crate::app::Shared;
 
 /// Returns a token for the second phone, since a browser has only one cookie.
-pub(crate) async fn bob(app: Shared, _: Operator) -> Result<Json<Value>, Problem> {
-    let token = app.accounts.issue("bob", Some(Duration::from_secs(24 * 3600))).await?;
+pub(crate) async fn bob(app: Shared, operator: Operator) -> Result<Json<Value>, Problem> {
+    let token = app.accounts.impersonate(&operator, "bob", Duration::from_secs(24 * 3600)).await?;
     Ok(Json(json!({ "token": token })))
 }
 

@@ -13,6 +13,7 @@ use std::time::Duration;
 use axum::extract::ws::{WebSocket, WebSocketUpgrade};
 use axum::response::Response;
 use common::accounts::{Account, AccountError};
+use common::client::Client;
 use common::{Problem, trace};
 use http::StatusCode;
 use tokio::time::{Instant, timeout};
@@ -72,8 +73,11 @@ async fn connect(
             _ => Close::UNAVAILABLE,
         })?,
     };
+
+    // A socket outlives its request, so it must name the client whose share of the database it uses.
+    let client = Client::account(&account.name);
     tokio::select! {
-        end = session::run(app, &account.name, wire, command) => end,
+        end = client.scope(session::run(app, &account.name, wire, command)) => end,
         () = app.accounts.revoked(&account) => Err(Close::UNAUTHORIZED),
     }
 }

@@ -1,14 +1,15 @@
-//! People, services, and operators, who prove who they are with a password or a token.
+//! Users, services, and operators, who prove who they are with a password or a token.
 //!
 //! ```no_run
 //! use common::routes::{Routes, get};
 //! use common::accounts::{self, Account, AccountOptions, Accounts};
-//! use common::{Error, Options, Page, Running, Server, Shutdown, Store};
+//! use common::{Error, Options, Page, Running, Server, Shutdown};
+//! use common::db::Db;
 //!
-//! async fn start(options: Options, people: AccountOptions) -> Result<Running, Error> {
-//!     let store = Store::open(&options.store("hello")?, &[accounts::SCHEMA]).await?;
-//!     let accounts = Accounts::new(store, "hello")?;
-//!     let welcome = accounts.set_up(&people).await?;
+//! async fn start(options: Options, users: AccountOptions) -> Result<Running, Error> {
+//!     let db = Db::open(&options.store("hello")?, &[accounts::SCHEMA]).await?;
+//!     let accounts = Accounts::new(db, "hello")?;
+//!     let welcome = accounts.set_up(&users).await?;
 //!     let script = "const { name } = await signedIn; document.body.append(`Hello, ${name}`);";
 //!     let page = Page::new("Hello", "", "<header></header>", script).with_head(accounts::SIGN_IN);
 //!     let app = Routes::new()
@@ -27,15 +28,42 @@
 //! | check a token or a password that arrives inside a protocol | [`Accounts::by_token`], [`Accounts::by_password`] |
 //! | end a long connection when its token is revoked | [`Accounts::revoked`] |
 //! | be an OAuth server | [`Accounts::issue_code`], [`Accounts::redeem`], [`Accounts::issue_to_app`], [`Accounts::revoke`] |
-//! | let people sign in on a page | [`SIGN_IN`] |
-//! | add accounts and tokens from outside | [`AccountOptions`], and the routes of [`Accounts::serve`] |
+//! | let users sign in on a page | [`SIGN_IN`] |
+//! | add accounts and tokens from outside | [`AccountOptions`], and the routes below |
+//!
+//! # Routes
+//!
+//! [`Server::accounts`](crate::Server::accounts) adds these routes:
+//!
+//! | Route | Effect |
+//! |---|---|
+//! | `GET /account` | returns `{"name", "role"}`, or `null` |
+//! | `POST /account/session` | sets the cookie for `{"name", "password"}`, or for the `{"code"}` of a link |
+//! | `DELETE /account/session` | revokes the cookie or the token of the request, and the tokens that it has created |
+//! | `POST /account/tokens` | returns a new `{"token"}` |
+//! | `DELETE /account/tokens` | revokes all tokens and cookies of the account |
+//! | `PUT /account/password` | takes `{"current_password", "new_password"}`, and revokes all tokens and other cookies |
+//! | `POST /accounts` | lets operators add `{"name"}`, with an optional `role` and `password`; returns `{"token"}` |
+//! | `PATCH /accounts/{name}` | lets operators set `{"disabled"}`, which also revokes all tokens |
+//! | `DELETE /accounts/{name}/tokens` | lets operators revoke all tokens and cookies of an account |
+//!
+//! # Revocation
+//!
+//! After a revocation, no node accepts a new request with an earlier token, and a running request cannot create one.
+//! Sockets, uploads, and long polls end within 10 s.
+//!
+//! A revocation does not undo what an account has done, such as sharing a file or adding an account, and does not
+//! interrupt a download. The next start with the same `--service-token` adds that token again.
 
 mod account;
 mod directory;
 mod error;
 mod extract;
+mod guesses;
+mod middleware;
 mod options;
 mod passwords;
+mod revocation;
 mod routes;
 mod set_up;
 mod tokens;
@@ -43,13 +71,15 @@ mod tokens;
 pub use account::{Account, Role, is_name};
 pub use directory::Accounts;
 pub use error::AccountError;
-pub use extract::Operator;
+pub use extract::{Operator, record};
 pub use options::AccountOptions;
 pub use set_up::Welcome;
 pub use tokens::random_token;
 
+use crate::db::Schema;
+
 /// The tables of this module. Add them to the schema of the system.
-pub const SCHEMA: crate::Schema = crate::Schema::new("accounts", &[TABLES]);
+pub const SCHEMA: Schema = Schema::new("accounts", &[TABLES, REVOCATIONS]);
 
 const TABLES: &str = "
 create table accounts(name text primary key, role text not null, password text);
@@ -63,8 +93,25 @@ create table account_tokens(
 create index account_tokens_account on account_tokens(account, issued);
 ";
 
+const REVOCATIONS: &str = "
+update accounts set role = 'user' where role = 'person';
+alter table accounts add column generation bigint not null default 0;
+alter table accounts add column disabled bigint not null default 0;
+alter table account_tokens add column grantor text;
+alter table account_tokens add column parent text;
+create index account_tokens_grantor on account_tokens(grantor);
+create index account_tokens_parent on account_tokens(parent);
+create table account_devices(
+    account text not null,
+    hash text not null,
+    is_browser bigint not null,
+    expires bigint not null,
+    primary key (account, hash)
+);
+";
+
 /// Tags for [`Page::with_head`](crate::Page::with_head) that ask for name and password if necessary, and add
-/// a button for signing out to `<header>`. In the script of the page, `await signedIn` returns `{ name, role }`.
+/// buttons for changing the password and for signing out to `<header>`. In the script of the page, `await signedIn` returns `{ name, role }`.
 ///
 /// If the page has a `<button id="ask-sign-in" hidden>`, guests see the page, and the form waits for that button.
 pub const SIGN_IN: &str = include_str!("accounts/sign_in.html");

@@ -74,7 +74,7 @@ impl App {
         Ok(Self {
             posts_invalidator: Invalidator::start(&redis, db, "posts", &posts, MAX_STALENESS)?,
             people_invalidator: Invalidator::start(&redis, db, "people", &people, MAX_STALENESS)?,
-            accounts: Accounts::new(store.clone(), "feed")?,
+            accounts: Accounts::new(store.db().clone(), "feed")?,
             objects: options.objects.open(&options.service, "feed").await?,
             jobs: Jobs::new(store.clone()),
             ids: Ids::start(&redis).await?,

@@ -62,6 +62,7 @@ pub async fn start(options: Options) -> Result<Running, Error> {
     let server = Server::new(&options.service.server)
         .metrics(&metrics)
         .accounts(&app.accounts)
+        .needs("database", common::db::all_up)
         .ignore_trailing_slash();
     let shutdown = Shutdown::default();
     let running = server.start(options.service.listen(7900), routes, shutdown.clone()).await?;

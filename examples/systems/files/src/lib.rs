@@ -48,12 +48,15 @@ const OBJECTIVE: Objective = Objective { share: 0.99, within: Duration::from_sec
 /// Returns an error if an option is invalid, or if the address, the database, or the objects are not available.
 pub async fn start(options: Options) -> Result<Running, Error> {
     let app = Arc::new(App::open(&options).await?);
-    let accounts = Accounts::new(app.store.clone(), "files")?;
+    let accounts = Accounts::new(app.store.db().clone(), "files")?;
     let welcome = accounts.set_up(&options.accounts).await?;
     let metrics = Metrics::new("files", OBJECTIVE);
     let router = routes::all(&app);
 
-    let server = Server::new(&options.service.server).metrics(&metrics).accounts(&accounts);
+    let server = Server::new(&options.service.server)
+        .metrics(&metrics)
+        .accounts(&accounts)
+        .needs("database", common::db::all_up);
     let running = server.start(options.service.listen(8100), router, app.shutdown.clone()).await?;
     app.shutdown.spawn(sweep::run(Arc::clone(&app), options.keep_uploads.min(options.keep_purged)));
     app.shutdown.clone().spawn(async move { app.news.run().await });

@@ -43,7 +43,7 @@ impl App {
     pub(crate) async fn new(options: Options, store: Store) -> Result<Self, Error> {
         Ok(Self {
             jobs: Jobs::new(store.clone()),
-            accounts: Accounts::new(store.clone(), "notify")?,
+            accounts: Accounts::new(store.db().clone(), "notify")?,
             providers: Providers::read(options.providers.as_deref())?,
             shutdown: Shutdown::default(),
             push_limit: push_limit(&options, &store).await?,
@@ -78,7 +78,7 @@ impl App {
 
     /// Counts a request that adds jobs, so that a person cannot fill the queues of all.
     pub(crate) fn count_request(&self, account: &Account) -> Result<(), Problem> {
-        if account.role != Role::Person {
+        if account.role != Role::User {
             return Ok(());
         }
         within_limit(self.requests.check(&account.name), "requests (a person has 60 per hour)")

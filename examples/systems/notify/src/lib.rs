@@ -75,7 +75,10 @@ pub async fn start(options: Options) -> Result<Running, Error> {
         .layer((map_response(problems::name_body_limit), DefaultBodyLimit::max(problems::MAX_BODY)))
         .with_state(Arc::clone(&app));
     let metrics = Metrics::new("notify", OBJECTIVE);
-    let server = Server::new(&app.options.service.server).metrics(&metrics).accounts(&app.accounts);
+    let server = Server::new(&app.options.service.server)
+        .metrics(&metrics)
+        .accounts(&app.accounts)
+        .needs("database", common::db::all_up);
     let running =
         server.start(app.options.service.listen(7400), router, app.shutdown.clone()).await?;
     work::start(&app);

@@ -42,7 +42,7 @@ async fn set_addresses(
     JsonBody(addresses): JsonBody<Addresses>,
 ) -> Result<(), Problem> {
     // With the address of a stranger, a person could send messages to others.
-    if account.role == Role::Person {
+    if account.role == Role::User {
         return Err(forbidden("Only services and operators change addresses."));
     }
     app.authorize(&account, &name).await?;

@@ -53,7 +53,7 @@ impl App {
             shutdown: Shutdown::default(),
             metrics: Metrics::new("video", OBJECTIVE),
             jobs: Jobs::new(store.clone()),
-            accounts: Accounts::new(store.clone(), "video")?,
+            accounts: Accounts::new(store.db().clone(), "video")?,
             edge: Edge::new(store.clone(), objects.clone(), options.cache)?,
             pace: Pace::new(options.bandwidth),
             catalog: Catalog::new(store.clone())?,

@@ -59,8 +59,10 @@ pub async fn start(options: Options) -> Result<Running, Error> {
         .merge(reactions::routes())
         .merge(playback::routes());
     let router = router.with_state(Arc::clone(&app));
-    let server =
-        Server::new(&app.options.service.server).metrics(&app.metrics).accounts(&app.accounts);
+    let server = Server::new(&app.options.service.server)
+        .metrics(&app.metrics)
+        .accounts(&app.accounts)
+        .needs("database", common::db::all_up);
     let running =
         server.start(app.options.service.listen(8000), router, app.shutdown.clone()).await?;
 

@@ -1,6 +1,8 @@
-//! An account and its rights.
+//! An account, its rights, and how it was proved.
 
 use serde::{Deserialize, Serialize};
+
+use crate::db;
 
 /// The sender of a request. As an extractor, it accepts `Authorization: Bearer`, `Authorization: Basic`, and
 /// the cookie of the system. It refuses writes and upgrades that come from pages of other origins.
@@ -11,20 +13,49 @@ pub struct Account {
     /// The rights.
     pub role: Role,
     #[serde(skip)]
+    pub(super) generation: Generation,
+    #[serde(skip)]
     pub(super) proof: Proof,
 }
 
-/// The hash of the secret that the sender has shown.
+db::id!(
+    /// The number of revocations that an account had when it was proved. An older proof creates no tokens.
+    pub(super) Generation
+);
+
+/// The hash of a token, a code, or the cookie of a known browser.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct TokenHash(pub(super) String);
+db::newtype!(TokenHash(String));
+
+/// What the sender has shown.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Proof {
-    Password(String),
-    Token(String),
+    /// The password, or the word of the command line.
+    Password,
+    /// A cookie from signing in.
+    Session(TokenHash),
+    /// A token that does not depend on another one.
+    Token(TokenHash),
+    /// A token that was created with another token or a session, and ends with it.
+    Derived(TokenHash),
+    /// A code that is now used up. What it creates ends with the token that has created the code.
+    Code { parent: Option<TokenHash> },
+}
+
+impl Proof {
+    pub(super) fn token(&self) -> Option<&TokenHash> {
+        match self {
+            Self::Session(hash) | Self::Token(hash) | Self::Derived(hash) => Some(hash),
+            Self::Password | Self::Code { .. } => None,
+        }
+    }
 }
 
 impl Account {
-    /// Returns whether this account is the person `name`, a service, or an operator.
+    /// Returns whether this account is the user `name`, a service, or an operator.
     pub fn acts_for(&self, name: &str) -> bool {
-        self.role != Role::Person || self.name == name
+        self.role != Role::User || self.name == name
     }
 }
 
@@ -34,29 +65,17 @@ impl Account {
 pub enum Role {
     /// Acts only for itself.
     #[default]
-    Person,
+    #[serde(alias = "person")]
+    User,
     /// Also acts for other accounts.
     Service,
     /// Also changes the system.
     Operator,
 }
 
-impl Role {
-    pub(super) fn name(self) -> &'static str {
-        match self {
-            Self::Person => "person",
-            Self::Service => "service",
-            Self::Operator => "operator",
-        }
-    }
+db::text_enum!(Role { User = "user", Service = "service", Operator = "operator" });
 
-    /// Reads a stored role. An unknown role has the fewest rights.
-    pub(super) fn from_name(name: &str) -> Self {
-        clap::ValueEnum::from_str(name, false).unwrap_or_default()
-    }
-}
-
-/// Returns whether a text has 1 to 32 characters out of `a-z`, `0-9`, `_`, and `-`.
+/// Returns whether a string has 1 to 32 characters out of `a-z`, `0-9`, `_`, and `-`.
 pub fn is_name(text: &str) -> bool {
     let allowed = |byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_' | b'-');
     (1..=32).contains(&text.len()) && text.bytes().all(allowed)

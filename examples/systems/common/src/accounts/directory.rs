@@ -1,18 +1,12 @@
-//! Adds accounts, and finds them by name and password.
+//! Adds accounts, and finds them by name.
 
 use std::sync::Arc;
-use std::time::Duration;
-
-use sha2::{Digest, Sha256};
-use voussoir::cache::Cache;
 
 use super::account::{Account, Proof, Role, is_name};
 use super::error::AccountError;
-use super::passwords::{Guesses, Hasher};
-use crate::{Error, Store};
-
-/// The time for which a correct password is not hashed again. WebDAV clients send it with each request.
-const CACHED_FOR: Duration = Duration::from_secs(10);
+use super::passwords::Passwords;
+use crate::Error;
+use crate::db::{Db, sql};
 
 /// The accounts of a database. Cloning is cheap.
 #[derive(Clone)]
@@ -20,14 +14,10 @@ const CACHED_FOR: Duration = Duration::from_secs(10);
 pub struct Accounts(pub(super) Arc<Directory>);
 
 pub(super) struct Directory {
-    pub(super) store: Store,
-    /// Cookies ignore ports, so each system needs its own name.
-    pub(super) cookie: String,
-    pub(super) hasher: Hasher,
-    guesses: Guesses,
-    /// Accounts by the hash of `secret`, client, name, and password.
-    verified: Cache<[u8; 32], Account>,
-    secret: [u8; 32],
+    pub(super) db: Db,
+    /// Cookies ignore ports, so their names start with that of the system.
+    pub(super) system: String,
+    pub(super) passwords: Passwords,
 }
 
 impl Accounts {
@@ -36,20 +26,12 @@ impl Accounts {
     /// # Errors
     ///
     /// Returns an error if the operating system has no random numbers.
-    pub fn new(store: Store, system: &str) -> Result<Self, Error> {
-        let mut secret = [0; 32];
-        getrandom::fill(&mut secret)?;
-        Ok(Self(Arc::new(Directory {
-            store,
-            cookie: format!("{system}_session"),
-            hasher: Hasher::new(),
-            guesses: Guesses::new(),
-            verified: Cache::builder(10_000).ttl(CACHED_FOR).build()?,
-            secret,
-        })))
+    pub fn new(db: Db, system: &str) -> Result<Self, Error> {
+        let passwords = Passwords::new()?;
+        Ok(Self(Arc::new(Directory { db, system: system.to_owned(), passwords })))
     }
 
-    /// Adds an account. Without a password, the account can only use tokens.
+    /// Adds an account, and returns it for [`issue`](Self::issue). Without a password, it can only use tokens.
     ///
     /// # Errors
     ///
@@ -59,84 +41,48 @@ impl Accounts {
         name: &str,
         role: Role,
         password: Option<&str>,
-    ) -> Result<(), AccountError> {
+    ) -> Result<Account, AccountError> {
         if !is_name(name) {
             return Err(AccountError::InvalidName);
         }
         let hash = match password {
-            Some(password) => Some(self.0.hasher.hash(password).await?),
+            Some(password) => Some(self.0.passwords.hash(password).await?),
             None => None,
         };
-        let insert =
-            "insert into accounts(name, role, password) values ($1, $2, $3) on conflict do nothing";
-        let insert = sqlx::query(insert).bind(name.to_owned()).bind(role.name()).bind(hash);
-        if self.0.store.execute(insert).await? == 1 { Ok(()) } else { Err(AccountError::NameTaken) }
+
+        let insert = sql!(
+            "insert into accounts(name, role, password) values (:name, :role, :hash)
+             on conflict do nothing returning generation",
+            name,
+            role,
+            hash
+        );
+        let generation = self.0.db.optional(insert).await?.ok_or(AccountError::NameTaken)?;
+        Ok(Account { name: name.to_owned(), role, generation, proof: Proof::Password })
     }
 
-    /// Returns the role of an account, or `None` if the account does not exist.
+    /// Returns the role of an account, even of a disabled one, or `None` if the account does not exist.
     ///
     /// # Errors
     ///
     /// Returns an error if the database is not available.
     pub async fn role(&self, name: &str) -> Result<Option<Role>, AccountError> {
-        Ok(self.row(name).await?.map(|(role, _)| role))
-    }
-
-    /// Returns the account with this name and password.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if the password is wrong, or if there were too many wrong passwords.
-    pub async fn by_password(
-        &self,
-        name: &str,
-        password: &str,
-        client: &crate::ClientInfo,
-    ) -> Result<Account, AccountError> {
-        let (Directory { guesses, verified, secret, .. }, client) = (&*self.0, client.network());
-        if !is_name(name) {
-            return Err(AccountError::Unauthorized);
-        }
-        // Otherwise, a client over its limit could go on guessing the passwords in the cache.
-        guesses.peek(client, name)?;
-        let key =
-            Sha256::new_with_prefix(secret).chain_update(format!("{client} {name} {password}"));
-        let key: [u8; 32] = key.finalize().into();
-        let account = verified.get_or_load_async(&key, |_| {
-            let (accounts, client) = (self.clone(), client.to_owned());
-            let (name, password) = (name.to_owned(), password.to_owned());
-            async move {
-                accounts.0.guesses.count(&client, &name)?;
-                let account = accounts.verify(&name, &password).await;
-                if account != Err(AccountError::Unauthorized) {
-                    accounts.0.guesses.refund(&client, &name);
-                }
-                account
-            }
-        });
-        account.await.map_err(|error| {
-            error.loader_error().cloned().unwrap_or_else(|| AccountError::unavailable(error))
-        })
-    }
-
-    async fn verify(&self, name: &str, password: &str) -> Result<Account, AccountError> {
-        let (role, hash) = self.row(name).await?.unwrap_or_default();
-        let is_correct = self.0.hasher.verify(password, hash.clone()).await?;
-        let hash = hash.filter(|_| is_correct).ok_or(AccountError::Unauthorized)?;
-        Ok(Account { name: name.to_owned(), role, proof: Proof::Password(hash) })
-    }
-
-    /// Returns the role and the hash of the password.
-    pub(super) async fn row(
-        &self,
-        name: &str,
-    ) -> Result<Option<(Role, Option<String>)>, AccountError> {
         if !is_name(name) {
             return Ok(None);
         }
-        let select = sqlx::query_as("select role, password from accounts where name = $1");
-        let row: Option<(String, _)> =
-            select.bind(name).fetch_optional(self.0.store.pool()).await?;
-        Ok(row.map(|(role, hash)| (Role::from_name(&role), hash)))
+        Ok(self.0.db.optional(sql!("select role from accounts where name = :name", name)).await?)
+    }
+
+    /// Returns an account without any proof. It is for the command line and for tests, never for a request.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`AccountError::Unauthorized`] if the account does not exist or is disabled.
+    pub async fn without_proof(&self, name: &str) -> Result<Account, AccountError> {
+        let select =
+            sql!("select role, generation from accounts where name = :name and disabled = 0", name);
+        let (role, generation) =
+            self.0.db.optional(select).await?.ok_or(AccountError::Unauthorized)?;
+        Ok(Account { name: name.to_owned(), role, generation, proof: Proof::Password })
     }
 }

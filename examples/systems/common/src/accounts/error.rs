@@ -1,12 +1,12 @@
 //! The reasons for refusing a request, and their responses.
 
 use axum::response::{IntoResponse, Response};
-use http::StatusCode;
-use http::header::{RETRY_AFTER, WWW_AUTHENTICATE};
+use http::header::WWW_AUTHENTICATE;
+use http::{HeaderValue, StatusCode};
 use thiserror::Error;
 
 use crate::Problem;
-use crate::store::StoreError;
+use crate::db::DbError;
 
 /// The error of finding or changing an account.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -32,55 +32,62 @@ pub enum AccountError {
     /// The name of a new account is in use.
     #[error("An account with this name exists.")]
     NameTaken,
+    /// An operator has named an account that does not exist.
+    #[error("There is no account with this name.")]
+    UnknownAccount,
+    /// An operator has tried to disable their own account.
+    #[error("Operators cannot disable their own account.")]
+    OwnAccount,
+    /// A token that was created with another token or a session has tried to create one.
+    #[error("This token cannot create other tokens. Use the password.")]
+    DerivedToken,
     /// The database is not available, or too many passwords wait for their check.
-    #[error("cannot check or change an account: {0}")]
-    Unavailable(String),
+    #[error("cannot check or change an account: {}", .0.detail)]
+    Unavailable(Problem),
 }
 
 impl AccountError {
     pub(super) fn unavailable(error: impl std::fmt::Display) -> Self {
-        Self::Unavailable(format!("{error}"))
+        Self::Unavailable(Problem::unavailable(error))
     }
 }
 
-impl From<StoreError> for AccountError {
-    fn from(error: StoreError) -> Self {
-        Self::unavailable(error)
-    }
-}
-
-impl From<sqlx::Error> for AccountError {
-    fn from(error: sqlx::Error) -> Self {
-        Self::unavailable(error)
+impl From<DbError> for AccountError {
+    fn from(error: DbError) -> Self {
+        Self::Unavailable(error.into())
     }
 }
 
 impl From<AccountError> for Problem {
     fn from(error: AccountError) -> Self {
-        let (status, name) = match error {
-            AccountError::Unauthorized => (StatusCode::UNAUTHORIZED, "unauthorized"),
-            AccountError::TooManyGuesses(_) => (StatusCode::TOO_MANY_REQUESTS, "too-many-guesses"),
-            AccountError::CrossSite => (StatusCode::FORBIDDEN, "cross-site"),
-            AccountError::NotOperator => (StatusCode::FORBIDDEN, "not-operator"),
-            AccountError::InvalidName => (StatusCode::BAD_REQUEST, "invalid-name"),
-            AccountError::InvalidPassword => (StatusCode::BAD_REQUEST, "invalid-password"),
-            AccountError::NameTaken => (StatusCode::CONFLICT, "name-taken"),
-            AccountError::Unavailable(_) => return Self::unavailable(error),
-        };
-        Self::new(status, name, error.to_string())
+        let detail = error.to_string();
+        let problem = |status, name| Self::new(status, name, detail);
+
+        match error {
+            AccountError::Unauthorized => {
+                // WebDAV clients send their password only after this challenge.
+                let challenge = HeaderValue::from_static(r#"Basic realm="voussoir""#);
+                problem(StatusCode::UNAUTHORIZED, "unauthorized")
+                    .with_header(WWW_AUTHENTICATE, challenge)
+            }
+            AccountError::TooManyGuesses(seconds) => {
+                problem(StatusCode::TOO_MANY_REQUESTS, "too-many-guesses").with_retry_after(seconds)
+            }
+            AccountError::CrossSite => problem(StatusCode::FORBIDDEN, "cross-site"),
+            AccountError::NotOperator => problem(StatusCode::FORBIDDEN, "not-operator"),
+            AccountError::InvalidName => problem(StatusCode::BAD_REQUEST, "invalid-name"),
+            AccountError::InvalidPassword => problem(StatusCode::BAD_REQUEST, "invalid-password"),
+            AccountError::NameTaken => problem(StatusCode::CONFLICT, "name-taken"),
+            AccountError::UnknownAccount => problem(StatusCode::NOT_FOUND, "unknown-account"),
+            AccountError::OwnAccount => problem(StatusCode::CONFLICT, "own-account"),
+            AccountError::DerivedToken => problem(StatusCode::FORBIDDEN, "derived-token"),
+            AccountError::Unavailable(problem) => problem,
+        }
     }
 }
 
 impl IntoResponse for AccountError {
     fn into_response(self) -> Response {
-        let header = match self {
-            // WebDAV clients send their password only after this challenge.
-            Self::Unauthorized => {
-                Some([(WWW_AUTHENTICATE, r#"Basic realm="voussoir""#.to_owned())])
-            }
-            Self::TooManyGuesses(seconds) => Some([(RETRY_AFTER, seconds.to_string())]),
-            _ => None,
-        };
-        (header, Problem::from(self)).into_response()
+        Problem::from(self).into_response()
     }
 }

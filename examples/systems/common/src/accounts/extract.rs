@@ -8,6 +8,7 @@ use http::request::Parts;
 use super::account::{Account, Role};
 use super::directory::Accounts;
 use super::error::AccountError;
+use super::middleware::Context;
 use crate::ClientInfo;
 
 /// An extractor for an [`Account`] that refuses all but operators.
@@ -45,24 +46,19 @@ impl<S: Sync> FromRequestParts<S> for Operator {
 }
 
 async fn account(request: &Parts) -> Result<Option<Account>, AccountError> {
-    let accounts = accounts(request)?;
+    let accounts = &context(request)?.accounts;
     let info: &ClientInfo = request.extensions.get().ok_or_else(not_served)?;
 
     let authorization = request.headers.get(AUTHORIZATION);
     let account = if let Some(header) = authorization {
         accounts.by_authorization(header.to_str().unwrap_or_default(), info).await
-    } else if let Some(token) = info.cookie(&accounts.0.cookie) {
+    } else if let Some(token) = info.cookie(&accounts.session_cookie()) {
         accounts.by_token(token).await
     } else {
         return Ok(None);
     };
 
-    match &account {
-        Ok(account) if account.role == Role::Service => info.verified_service(&account.name),
-        Ok(account) => info.verified(&account.name),
-        Err(AccountError::Unauthorized) => info.rejected(),
-        Err(_) => {}
-    }
+    record(request, &account);
 
     match account {
         Err(AccountError::Unauthorized) if authorization.is_none() => Ok(None),
@@ -70,12 +66,28 @@ async fn account(request: &Parts) -> Result<Option<Account>, AccountError> {
     }
 }
 
+/// Tells the server what the credentials in the headers of a request have proved. The request then ends after a
+/// revocation, and the next ones use the share of the account. Call it if you verify a header without the extractors.
+pub fn record(request: &Parts, outcome: &Result<Account, AccountError>) {
+    let Some(info) = request.extensions.get::<ClientInfo>() else { return };
+    match outcome {
+        Ok(account) if account.role == Role::Service => info.verified_service(&account.name),
+        Ok(account) => info.verified(&account.name),
+        Err(AccountError::Unauthorized) => info.rejected(),
+        Err(_) => {}
+    }
+
+    if let (Ok(account), Some(context)) = (outcome, request.extensions.get::<Context>()) {
+        context.verified.get_or_init(|| account.clone());
+    }
+}
+
 fn not_served() -> AccountError {
     AccountError::unavailable("the server lacks `Server::accounts`")
 }
 
-/// Returns the accounts, unless a page of another origin tries to write or to open a socket.
-fn accounts(request: &Parts) -> Result<&Accounts, AccountError> {
+/// Returns the context, unless a page of another origin tries to write or to open a socket.
+fn context(request: &Parts) -> Result<&Context, AccountError> {
     let acts = !request.method.is_safe() || request.headers.contains_key(UPGRADE);
     if acts && crate::origin::is_foreign(&request.headers) {
         return Err(AccountError::CrossSite);

@@ -18,7 +18,7 @@ pub struct AccountOptions {
     /// Role of the accounts of --add-account
     #[arg(long, value_enum, default_value_t, requires = "add_account")]
     pub role: Role,
-    /// Print a new password for an account, and revoke its tokens
+    /// Print a new password for an account, enable it, and revoke its tokens
     #[arg(long, value_name = "NAME")]
     pub reset_password: Vec<String>,
     /// Add a service with this token of at least 16 characters, which replaces its other tokens

@@ -1,91 +1,195 @@
-//! Hashes passwords, and limits how fast clients can guess them.
+//! Hashes and verifies passwords.
+
+use std::time::Duration;
 
 use argon2::Argon2;
 use argon2::password_hash::{PasswordHasher, PasswordVerifier};
+use sha2::{Digest, Sha256};
 use voussoir::breaker::Bulkhead;
-use voussoir::ratelimit::{Decision, RateLimiter, TokenBucket};
+use voussoir::cache::Cache;
 
+use super::account::{Account, Generation, Proof, Role, is_name};
+use super::directory::Accounts;
 use super::error::AccountError;
+use super::guesses::{Guesser, Guesses, Standing};
+use super::tokens::hash;
+use crate::client::Client;
+use crate::db::{self, sql};
+use crate::{ClientInfo, Error, problem};
 
-/// Runs Argon2 off the async threads.
-pub(super) struct Hasher(Bulkhead);
+/// The time for which a correct password is not hashed again. WebDAV clients send it with each request.
+const CACHED_FOR: Duration = Duration::from_secs(10);
 
-impl Hasher {
-    pub(super) fn new() -> Self {
-        // Each hash takes a core and 19 MiB.
-        Self(Bulkhead::builder(2).queue(128).build())
+/// The longest wait for a thread that hashes.
+const MAX_WAIT: Duration = Duration::from_secs(10);
+
+/// Known clients have priority 0, so that strangers cannot crowd them out.
+const LOW_PRIORITY: u8 = 1;
+
+pub(super) struct Passwords {
+    /// Each hash takes a core and 19 MiB.
+    threads: Bulkhead,
+    guesses: Guesses,
+    /// The pairs of a password and a stored hash that match. It holds no rights: a new password has a new hash.
+    matches: Cache<[u8; 32], ()>,
+    /// Keeps the keys of `matches` from being fast hashes of passwords.
+    secret: [u8; 32],
+}
+
+/// An enabled account with a password, and what it knows of the client.
+struct PasswordRow {
+    role: Role,
+    generation: Generation,
+    password: String,
+    known_browsers: i64,
+    known_networks: i64,
+}
+db::from_row!(PasswordRow { role, generation, password, known_browsers, known_networks });
+
+impl Accounts {
+    /// Returns the account with this name and password.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the password is wrong, or if there were too many wrong passwords.
+    pub async fn by_password(
+        &self,
+        name: &str,
+        password: &str,
+        client: &ClientInfo,
+    ) -> Result<Account, AccountError> {
+        if !is_name(name) {
+            return Err(AccountError::Unauthorized);
+        }
+
+        let browser = hash(client.cookie(&self.device_cookie(name)).unwrap_or_default());
+        let network = hash(client.network());
+        let select = sql!(
+            "select role, generation, password,
+                 (select count(*) from account_devices where account = name and hash = :browser
+                     and is_browser = 1 and expires > now_ms()) as known_browsers,
+                 (select count(*) from account_devices where account = name and hash = :network
+                     and is_browser = 0 and expires > now_ms()) as known_networks
+             from accounts where name = :name and disabled = 0 and password is not null",
+            name,
+            browser,
+            network
+        );
+        let row: Option<PasswordRow> = self.0.db.optional(select).await?;
+
+        let (standing, id) = match &row {
+            Some(row) if row.known_browsers > 0 => (Standing::KnownBrowser, &*browser.0),
+            Some(row) if row.known_networks > 0 => (Standing::KnownNetwork, client.network()),
+            _ => (Standing::Stranger, client.network()),
+        };
+        let guesser = Guesser { id: id.to_owned(), account: name.to_owned(), standing };
+        self.verify(guesser, password, row.as_ref().map(|row| row.password.clone())).await?;
+
+        let PasswordRow { role, generation, known_networks, .. } =
+            row.ok_or(AccountError::Unauthorized)?;
+        let account = Account { name: name.to_owned(), role, generation, proof: Proof::Password };
+        if known_networks == 0 {
+            // Reading must also work while the database cannot write. The next request tries again.
+            let _ = self.remember(&account, &network, false).await;
+        }
+        Ok(account)
     }
 
+    /// Compares a password with a stored hash. Concurrent requests with the same password share the work.
+    async fn verify(
+        &self,
+        guesser: Guesser,
+        password: &str,
+        stored: Option<String>,
+    ) -> Result<(), AccountError> {
+        let Passwords { guesses, matches, secret, .. } = &self.0.passwords;
+        // Otherwise, a client over its limit could go on guessing the passwords in the cache.
+        guesses.peek(&guesser)?;
+
+        let pair = format!("{} {} {stored:?} {password}", guesser.id, guesser.account);
+        let key: [u8; 32] = Sha256::new_with_prefix(secret).chain_update(pair).finalize().into();
+        let matched = matches.get_or_load_async(&key, |_| {
+            let accounts = self.clone();
+            let password = password.to_owned();
+            async move { accounts.0.passwords.guess(&guesser, password, stored).await }
+        });
+
+        matched.await.map_err(|error| {
+            error.loader_error().cloned().unwrap_or_else(|| AccountError::unavailable(error))
+        })
+    }
+}
+
+impl Passwords {
+    pub(super) fn new() -> Result<Self, Error> {
+        let mut secret = [0; 32];
+        getrandom::fill(&mut secret)?;
+
+        Ok(Self {
+            threads: Bulkhead::builder(2).max_per_key(1).queue(128).max_wait(MAX_WAIT).build(),
+            guesses: Guesses::new(),
+            matches: Cache::builder(10_000).ttl(CACHED_FOR).build()?,
+            secret,
+        })
+    }
+
+    /// Hashes a new password, within the share of the current client.
     pub(super) async fn hash(&self, password: &str) -> Result<String, AccountError> {
         if !(1..=1024).contains(&password.len()) {
             return Err(AccountError::InvalidPassword);
         }
+
         let password = password.as_bytes().to_vec();
-        let hash = self.run(move || Argon2::default().hash_password(&password)).await?;
+        let share = self.threads.for_key(&Client::current()).with_priority(LOW_PRIORITY);
+        let hash = run(&share, move || Argon2::default().hash_password(&password)).await?;
         Ok(hash.map_err(AccountError::unavailable)?.to_string())
     }
 
-    pub(super) async fn verify(
+    async fn guess(
         &self,
-        password: &str,
-        hash: Option<String>,
-    ) -> Result<bool, AccountError> {
-        let password = password.as_bytes().to_vec();
-        self.run(move || {
-            let Some(hash) = hash else {
-                // The time of the answer must not tell which names exist.
-                let _ = std::hint::black_box(Argon2::default().hash_password(&password));
-                return false;
-            };
-            Argon2::default().verify_password(&password, hash.as_str()).is_ok()
-        })
-        .await
-    }
+        guesser: &Guesser,
+        password: String,
+        stored: Option<String>,
+    ) -> Result<(), AccountError> {
+        self.guesses.count(guesser)?;
 
-    async fn run<T: Send + 'static>(
-        &self,
-        work: impl FnOnce() -> T + Send + 'static,
-    ) -> Result<T, AccountError> {
-        let permit = self.0.acquire_async().await.map_err(AccountError::unavailable)?;
-        // The thread holds the permit, because it goes on if the client leaves.
-        let work = tokio::task::spawn_blocking(move || (work(), permit).0);
-        work.await.map_err(AccountError::unavailable)
+        // All browsers of an account share a key, because its owner can create any number of them.
+        let share = match guesser.standing {
+            Standing::Stranger => self.threads.for_key(&guesser.id).with_priority(LOW_PRIORITY),
+            _ => self.threads.for_key(&guesser.account),
+        };
+        let is_correct = run(&share, move || is_match(&password, stored.as_deref())).await;
+
+        if is_correct == Ok(false) {
+            return Err(AccountError::Unauthorized);
+        }
+        self.guesses.refund(guesser);
+        is_correct.map(drop)
     }
 }
 
-/// The wrong passwords that this node has seen. One client alone cannot use up the limit of a name, so it
-/// cannot lock out a person at another address.
-pub(super) struct Guesses {
-    pairs: RateLimiter,
-    clients: RateLimiter,
-    names: RateLimiter,
+fn is_match(password: &str, stored: Option<&str>) -> bool {
+    let Some(stored) = stored else {
+        // The time of the answer must not tell which names exist.
+        let _ = std::hint::black_box(Argon2::default().hash_password(password.as_bytes()));
+        return false;
+    };
+    Argon2::default().verify_password(password.as_bytes(), stored).is_ok()
 }
 
-impl Guesses {
-    pub(super) fn new() -> Self {
-        let limiter = |guesses| RateLimiter::new(TokenBucket::per_minute(guesses));
-        Self { pairs: limiter(10), clients: limiter(60), names: limiter(100) }
-    }
+/// Runs Argon2 off the async threads.
+async fn run<T: Send + 'static>(
+    share: &Bulkhead,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, AccountError> {
+    let permit = share.acquire_async().await;
+    let permit =
+        permit.map_err(|error| AccountError::Unavailable(problem::busy("sign-ins", error)))?;
 
-    pub(super) fn peek(&self, client: &str, name: &str) -> Result<(), AccountError> {
-        allow(self.pairs.peek(&(client, name)))
-    }
-
-    /// Counts a guess before it is checked, so that parallel guesses cannot exceed the limit.
-    pub(super) fn count(&self, client: &str, name: &str) -> Result<(), AccountError> {
-        allow(self.pairs.check(&(client, name)))?;
-        allow(self.clients.check(client))?;
-        allow(self.names.check(name))
-    }
-
-    pub(super) fn refund(&self, client: &str, name: &str) {
-        self.pairs.refund(&(client, name), 1);
-        self.clients.refund(client, 1);
-        self.names.refund(name, 1);
-    }
-}
-
-fn allow(decision: Decision) -> Result<(), AccountError> {
-    let Err(denied) = decision.into_result() else { return Ok(()) };
-    Err(AccountError::TooManyGuesses(denied.retry_after_secs().unwrap_or(1)))
+    // The thread holds the permit, because it goes on if the request is canceled.
+    let work = tokio::task::spawn_blocking(move || {
+        let _permit = permit;
+        work()
+    });
+    work.await.map_err(AccountError::unavailable)
 }

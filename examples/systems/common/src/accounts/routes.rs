@@ -1,14 +1,13 @@
-//! The routes for signing in and out, for tokens, and for new accounts.
+//! The routes for signing in and out, for passwords and tokens, and for operators.
 
 use std::time::Duration;
 
-use crate::routes::{Routes, delete, get, post};
 use axum::Json;
-use axum::extract::{Request, State};
-use axum::middleware::{Next, from_fn_with_state};
-use axum::response::{IntoResponse, Response};
-use http::header::{CACHE_CONTROL, ORIGIN, REFERER, SET_COOKIE, WWW_AUTHENTICATE};
-use http::{HeaderMap, HeaderValue, StatusCode};
+use axum::extract::{Path, State};
+use axum::middleware::from_fn_with_state;
+use axum::response::{AppendHeaders, IntoResponse, Response};
+use http::header::{CACHE_CONTROL, ORIGIN, SET_COOKIE};
+use http::{HeaderMap, HeaderName, StatusCode};
 use serde::Deserialize;
 use serde_json::json;
 
@@ -16,50 +15,66 @@ use super::account::{Account, Proof, Role};
 use super::directory::Accounts;
 use super::error::AccountError;
 use super::extract::Operator;
+use super::guesses::KNOWN_FOR;
+use super::middleware;
 use super::set_up::LINK;
-use crate::JsonBody;
+use super::tokens::{hash, random_token};
+use crate::routes::{Routes, delete, get, patch, post, put};
+use crate::{ClientInfo, JsonBody, disk};
 
 /// The time for which a browser stays signed in.
 const SESSION: Duration = Duration::from_secs(30 * 24 * 3600);
 
+/// The cost of a request that writes, and of one that also hashes a password.
+const WRITE: u32 = 5;
+const HASH: u32 = 20;
+
 type Answer = Result<Response, AccountError>;
 
 impl Accounts {
-    /// Makes the extractors work in all routes of `app`, and adds these routes:
-    ///
-    /// | Route | Effect |
-    /// |---|---|
-    /// | `GET /account` | returns `{"name", "role"}`, or `null` |
-    /// | `POST /account/session` | sets the cookie for `{"name", "password"}`, or for the `{"code"}` of a link |
-    /// | `DELETE /account/session` | revokes the cookie or the token of the request |
-    /// | `POST /account/tokens` | returns a new `{"token"}` |
-    /// | `DELETE /account/tokens` | revokes all tokens and cookies of the account |
-    /// | `POST /accounts` | lets operators add `{"name"}`, with an optional `role` and `password`; returns `{"token"}` |
-    pub(crate) fn add_routes(&self, app: Routes) -> Routes {
+    /// Makes the extractors work in all routes of a system, and adds those of this module.
+    pub(crate) fn add_routes(&self, system: Routes) -> Routes {
         let me = async |account: Option<Account>| ([(CACHE_CONTROL, "no-store")], Json(account));
         let routes = Routes::new()
             .route("/account", get(me))
-            .route("/account/session", [post(sign_in), delete(sign_out)])
-            .route("/account/tokens", [post(issue), delete(revoke_all)])
-            .route("/accounts", post(add));
-        app.merge(routes.with_state(self.clone())).layer(from_fn_with_state(self.clone(), provide))
+            .route("/account/session", [post(sign_in).cost(HASH), delete(sign_out).cost(WRITE)])
+            .route("/account/tokens", [post(issue).cost(WRITE), delete(revoke_own).cost(WRITE)])
+            .route("/account/password", put(change_password).cost(2 * HASH))
+            .route("/accounts", post(add).cost(WRITE))
+            .route("/accounts/{name}", patch(change).cost(WRITE))
+            .route("/accounts/{name}/tokens", delete(revoke_other).cost(WRITE));
+
+        let routes = system.merge(routes.with_state(self.clone()));
+        routes.layer(from_fn_with_state(self.clone(), middleware::provide))
     }
 
-    fn cookie(&self, token: &str, lifetime: Duration) -> String {
-        let (name, seconds) = (&self.0.cookie, lifetime.as_secs());
-        format!("{name}={token}; Path=/; Max-Age={seconds}; HttpOnly; SameSite=Lax")
+    pub(super) fn session_cookie(&self) -> String {
+        format!("{}_session", self.0.system)
+    }
+
+    /// Returns the cookies of a new session, which also make the browser known.
+    async fn start_session(
+        &self,
+        account: &Account,
+        headers: &HeaderMap,
+    ) -> Result<AppendHeaders<[(HeaderName, String); 2]>, AccountError> {
+        // Users must be able to sign in on a full disk, in order to delete something.
+        let session = disk::with_reserve(self.issue(account, Some(SESSION))).await?;
+        let device = random_token();
+        disk::with_reserve(self.remember(account, &hash(&device), true)).await?;
+
+        let origin = headers.get(ORIGIN);
+        let is_secure = origin.is_some_and(|origin| origin.as_bytes().starts_with(b"https:"));
+        let flags = if is_secure { "; Secure" } else { "" };
+        let session = cookie(&self.session_cookie(), &session, "/", SESSION);
+        let device = cookie(&self.device_cookie(&account.name), &device, "/account", KNOWN_FOR);
+        Ok(AppendHeaders([(SET_COOKIE, session + flags), (SET_COOKIE, device + flags)]))
     }
 }
 
-async fn provide(State(accounts): State<Accounts>, mut request: Request, next: Next) -> Response {
-    let from_page = request.headers().contains_key(REFERER);
-    request.extensions_mut().insert(accounts);
-    let mut response = next.run(request).await;
-    // With `Basic`, the browser would cover the page with a dialog of its own.
-    if from_page && let Some(challenge) = response.headers_mut().get_mut(WWW_AUTHENTICATE) {
-        *challenge = HeaderValue::from_static("Bearer");
-    }
-    response
+fn cookie(name: &str, value: &str, path: &str, lifetime: Duration) -> String {
+    let seconds = lifetime.as_secs();
+    format!("{name}={value}; Path={path}; Max-Age={seconds}; HttpOnly; SameSite=Lax")
 }
 
 #[derive(Deserialize)]
@@ -70,40 +85,65 @@ enum SignIn {
 }
 
 async fn sign_in(
-    State(accounts): State<Accounts>,
-    client: crate::ClientInfo,
+    accounts: State<Accounts>,
+    client: ClientInfo,
     headers: HeaderMap,
     JsonBody(proof): JsonBody<SignIn>,
 ) -> Answer {
-    let name = match proof {
+    let account = match proof {
         SignIn::Password { name, password } => {
-            accounts.by_password(&name, &password, &client).await?.name
+            accounts.by_password(&name, &password, &client).await?
         }
-        SignIn::Link { code } => accounts.redeem(&code, LINK).await?,
+        SignIn::Link { code } => disk::with_reserve(accounts.redeem(&code, LINK)).await?,
     };
-    let token = accounts.issue(&name, Some(SESSION)).await?;
-    let mut cookie = accounts.cookie(&token, SESSION);
-    if headers.get(ORIGIN).is_some_and(|origin| origin.as_bytes().starts_with(b"https:")) {
-        cookie.push_str("; Secure");
-    }
-    Ok(([(SET_COOKIE, cookie)], Json(accounts.by_token(&token).await?)).into_response())
+
+    let cookies = accounts.start_session(&account, &headers).await?;
+    Ok((cookies, Json(account)).into_response())
 }
 
-async fn sign_out(State(accounts): State<Accounts>, account: Option<Account>) -> Answer {
-    if let Some(Account { proof: Proof::Token(hash), .. }) = account {
+async fn sign_out(accounts: State<Accounts>, account: Option<Account>) -> Answer {
+    if let Some(hash) = account.as_ref().and_then(|account| account.proof.token()) {
         accounts.revoke_hash(hash).await?;
     }
-    Ok((StatusCode::NO_CONTENT, [(SET_COOKIE, accounts.cookie("", Duration::ZERO))])
-        .into_response())
+
+    let expired = cookie(&accounts.session_cookie(), "", "/", Duration::ZERO);
+    Ok((StatusCode::NO_CONTENT, [(SET_COOKIE, expired)]).into_response())
 }
 
-async fn issue(State(accounts): State<Accounts>, account: Account) -> Answer {
-    new_token(&accounts, &account.name).await
+async fn issue(accounts: State<Accounts>, account: Account) -> Answer {
+    let token = accounts.issue(&account, None).await?;
+    let body = Json(json!({ "token": token }));
+    Ok((StatusCode::CREATED, [(CACHE_CONTROL, "no-store")], body).into_response())
 }
 
-async fn revoke_all(State(accounts): State<Accounts>, account: Account) -> Answer {
+async fn revoke_own(accounts: State<Accounts>, account: Account) -> Answer {
     accounts.revoke_all(&account.name).await?;
     Ok(StatusCode::NO_CONTENT.into_response())
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct NewPassword {
+    current_password: String,
+    new_password: String,
+}
+
+async fn change_password(
+    accounts: State<Accounts>,
+    Account { name, proof, .. }: Account,
+    client: ClientInfo,
+    headers: HeaderMap,
+    JsonBody(NewPassword { current_password, new_password }): JsonBody<NewPassword>,
+) -> Answer {
+    let account =
+        accounts.change_password(&name, &current_password, &new_password, &client).await?;
+
+    // The browser that has changed the password stays signed in.
+    let cookies = match proof {
+        Proof::Session(_) => Some(accounts.start_session(&account, &headers).await?),
+        _ => None,
+    };
+    Ok((StatusCode::NO_CONTENT, cookies, ()).into_response())
 }
 
 #[derive(Deserialize)]
@@ -116,15 +156,42 @@ struct NewAccount {
 }
 
 async fn add(
-    State(accounts): State<Accounts>,
+    accounts: State<Accounts>,
     _: Operator,
     JsonBody(new): JsonBody<NewAccount>,
 ) -> Answer {
-    accounts.add(&new.name, new.role, new.password.as_deref()).await?;
-    new_token(&accounts, &new.name).await
+    let account = accounts.add(&new.name, new.role, new.password.as_deref()).await?;
+    issue(accounts, account).await
 }
 
-async fn new_token(accounts: &Accounts, name: &str) -> Answer {
-    let token = accounts.issue(name, None).await?;
-    Ok((StatusCode::CREATED, Json(json!({ "token": token }))).into_response())
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Change {
+    disabled: bool,
+}
+
+async fn change(
+    accounts: State<Accounts>,
+    Operator(operator): Operator,
+    Path(name): Path<String>,
+    JsonBody(Change { disabled }): JsonBody<Change>,
+) -> Answer {
+    // There may be no other operator who could undo it.
+    if disabled && name == operator.name {
+        return Err(AccountError::OwnAccount);
+    }
+
+    accounts.set_disabled(&name, disabled).await?;
+    tracing::info!(account = name, operator = operator.name, disabled, "changed an account");
+    Ok(StatusCode::NO_CONTENT.into_response())
+}
+
+async fn revoke_other(
+    accounts: State<Accounts>,
+    Operator(operator): Operator,
+    Path(name): Path<String>,
+) -> Answer {
+    accounts.revoke_all(&name).await?;
+    tracing::info!(account = name, operator = operator.name, "revoked all tokens of an account");
+    Ok(StatusCode::NO_CONTENT.into_response())
 }

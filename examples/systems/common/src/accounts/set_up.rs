@@ -2,12 +2,13 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 
-use super::account::Role;
+use super::account::{Account, Role};
 use super::directory::Accounts;
 use super::error::AccountError;
 use super::options::AccountOptions;
-use super::tokens::{ACCESS, hash, random_token};
+use super::tokens::{ACCESS, Grant, hash, random_token};
 use crate::Error;
+use crate::db::sql;
 
 /// The purpose of the code in a link that signs in.
 pub(super) const LINK: &str = "sign-in link";
@@ -38,10 +39,11 @@ impl Accounts {
     ///
     /// Returns an error if an option is invalid or the database is not available.
     pub async fn set_up(&self, options: &AccountOptions) -> Result<Welcome, Error> {
-        let any = sqlx::query("select name from accounts limit 1");
-        let is_demo = !options.no_demo && any.fetch_optional(self.0.store.pool()).await?.is_none();
+        let any: Option<String> =
+            self.0.db.optional(sql!("select name from accounts limit 1")).await?;
+        let is_demo = !options.no_demo && any.is_none();
         let mut new =
-            if is_demo { vec![("ada", Role::Operator), ("bob", Role::Person)] } else { vec![] };
+            if is_demo { vec![("ada", Role::Operator), ("bob", Role::User)] } else { vec![] };
         new.extend(options.add_account.iter().map(|name| (name.as_str(), options.role)));
         let password =
             || options.demo_password.clone().unwrap_or_else(|| random_token().split_off(12));
@@ -49,7 +51,7 @@ impl Accounts {
         for (name, role) in new {
             let password = password();
             match self.add(name, role, Some(&password)).await {
-                Ok(()) => links.push(self.announce(name, &password, options).await?),
+                Ok(account) => links.push(self.announce(account, &password, options).await?),
                 Err(AccountError::NameTaken) => tracing::info!(name, "the account exists already"),
                 Err(error) => {
                     return Err(format!("cannot add the account {name:?}: {error}").into());
@@ -58,8 +60,8 @@ impl Accounts {
         }
         for name in &options.reset_password {
             let password = password();
-            self.reset(name, &password).await?;
-            links.push(self.announce(name, &password, options).await?);
+            let account = self.reset(name, &password).await?;
+            links.push(self.announce(account, &password, options).await?);
         }
         for service in &options.service_token {
             self.add_service(service).await?;
@@ -67,26 +69,29 @@ impl Accounts {
         Ok(Welcome(links))
     }
 
-    /// Prints a random password at once, because the rest of the start may fail.
+    /// Prints a random password immediately, because the rest of the start may fail.
     async fn announce(
         &self,
-        name: &str,
+        account: Account,
         password: &str,
         options: &AccountOptions,
     ) -> Result<(String, String), Error> {
         if options.demo_password.is_none() {
-            println!("password of {name}: {password}");
+            println!("password of {}: {password}", account.name);
         }
-        Ok((name.to_owned(), self.issue_code(name, LINK).await?))
+
+        let code = self.issue_code(&account, LINK).await?;
+        Ok((account.name, code))
     }
 
-    async fn reset(&self, name: &str, password: &str) -> Result<(), Error> {
-        let hash = self.0.hasher.hash(password).await?;
-        let update = sqlx::query("update accounts set password = $2 where name = $1");
-        if self.0.store.execute(update.bind(name.to_owned()).bind(hash)).await? == 0 {
-            return Err(format!("cannot reset the password: there is no account {name:?}").into());
-        }
-        Ok(self.revoke_all(name).await?)
+    /// Also enables the account, so that the command line can always let an operator back in.
+    async fn reset(&self, name: &str, password: &str) -> Result<Account, Error> {
+        let reset = async {
+            self.set_disabled(name, false).await?;
+            self.set_password(&self.without_proof(name).await?, password).await
+        };
+        let error = |error| format!("cannot reset the password of {name:?}: {error}").into();
+        reset.await.map_err(error)
     }
 
     async fn add_service(&self, option: &str) -> Result<(), Error> {
@@ -98,14 +103,27 @@ impl Accounts {
         {
             return Err(format!("cannot add the service {name:?}: {error}").into());
         }
-        self.insert(token.to_owned(), name, ACCESS.to_owned(), None).await?;
+
+        let service = match self.without_proof(name).await {
+            Err(AccountError::Unauthorized) => {
+                tracing::warn!(name, "ignored --service-token, because the service is disabled");
+                return Ok(());
+            }
+            service => service?,
+        };
+        self.insert(token.to_owned(), Grant::by(&service, ACCESS)?).await?;
         if self.by_token(token).await?.name != name {
             return Err(
                 format!("the token of the service {name:?} belongs to another account").into()
             );
         }
-        let others = sqlx::query("delete from account_tokens where account = $1 and hash <> $2");
-        self.0.store.execute(others.bind(name.to_owned()).bind(hash(token))).await?;
+
+        let others = sql!(
+            "delete from account_tokens where account = :name and hash <> :hash",
+            name,
+            hash = hash(token)
+        );
+        self.0.db.execute(others).await?;
         Ok(())
     }
 }

@@ -4,21 +4,18 @@ use std::time::Duration;
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use sha2::{Digest, Sha256};
-use sqlx::Row;
 
-use super::account::{Account, Proof, Role};
+use super::account::{Account, Generation, Proof, Role, TokenHash};
 use super::directory::Accounts;
 use super::error::AccountError;
-use crate::time::{millis, now};
+use super::extract::Operator;
+use crate::db::{self, sql};
 
 /// The purpose of tokens. The purposes of codes are hashes, so a code is never a token.
 pub(super) const ACCESS: &str = "access";
 
 /// The lifetime of a code, as RFC 6749 recommends.
 const CODE_LIFETIME: Duration = Duration::from_secs(600);
-
-/// The time between two checks of [`Accounts::revoked`].
-const RECHECK: Duration = Duration::from_secs(10);
 
 /// Returns 128 random bits as 32 hexadecimal digits.
 ///
@@ -31,127 +28,204 @@ pub fn random_token() -> String {
     format!("{:032x}", u128::from_le_bytes(bytes))
 }
 
-pub(super) fn hash(token: &str) -> String {
-    BASE64_URL_SAFE_NO_PAD.encode(Sha256::digest(token))
+pub(super) fn hash(token: &str) -> TokenHash {
+    TokenHash(BASE64_URL_SAFE_NO_PAD.encode(Sha256::digest(token)))
 }
 
-// All of these methods fail if the database is not available.
+/// The terms of a new token.
+pub(super) struct Grant<'a> {
+    /// The account whose proof creates the token. Its revocation ends the token.
+    grantor: &'a Account,
+    /// The account that the token opens.
+    account: &'a str,
+    /// The token with which the new one ends.
+    parent: Option<&'a TokenHash>,
+    purpose: &'a str,
+    lifetime: Option<Duration>,
+}
+
+impl<'a> Grant<'a> {
+    pub(super) fn by(grantor: &'a Account, purpose: &'a str) -> Result<Self, AccountError> {
+        let parent = match &grantor.proof {
+            Proof::Password => None,
+            Proof::Session(hash) | Proof::Token(hash) => Some(hash),
+            Proof::Code { parent } => parent.as_ref(),
+            // Without chains, one query can tell whether a token is valid.
+            Proof::Derived(_) => return Err(AccountError::DerivedToken),
+        };
+        Ok(Self { grantor, account: &grantor.name, parent, purpose, lifetime: None })
+    }
+}
+
+/// A valid token, and its account.
+pub(super) struct TokenRow {
+    name: String,
+    role: Role,
+    generation: Generation,
+    purpose: String,
+    expires: Option<i64>,
+    parent: Option<TokenHash>,
+}
+db::from_row!(TokenRow { name, role, generation, purpose, expires, parent });
+
+// All of these methods fail if the database is not available, and with `Unauthorized` after a revocation.
 #[allow(clippy::missing_errors_doc)]
 impl Accounts {
-    /// Returns a new token for an account. An account keeps its newest 1,000 tokens with a lifetime, and
-    /// its newest 1,000 without.
+    /// Returns a new token for an account. If a token or a session has proved the account, the new token ends with
+    /// it, and cannot create further tokens.
+    ///
+    /// An account keeps its newest 1,000 tokens of each kind: with and without a lifetime, derived and not.
     pub async fn issue(
         &self,
-        name: &str,
+        account: &Account,
         lifetime: Option<Duration>,
     ) -> Result<String, AccountError> {
-        self.insert(random_token(), name, ACCESS.to_owned(), lifetime).await
+        self.insert(random_token(), Grant { lifetime, ..Grant::by(account, ACCESS)? }).await
+    }
+
+    /// Returns a token with which an operator acts as another account. A revocation of either account ends it.
+    pub async fn impersonate(
+        &self,
+        Operator(operator): &Operator,
+        account: &str,
+        lifetime: Duration,
+    ) -> Result<String, AccountError> {
+        // Otherwise, the token would open an account that gets this name later.
+        self.role(account).await?.ok_or(AccountError::UnknownAccount)?;
+
+        let grant = Grant { account, lifetime: Some(lifetime), ..Grant::by(operator, ACCESS)? };
+        self.insert(random_token(), grant).await
     }
 
     /// Returns the account of a token, or [`AccountError::Unauthorized`].
     pub async fn by_token(&self, token: &str) -> Result<Account, AccountError> {
-        self.by_hash(hash(token), ACCESS).await
+        self.by_purpose(token, ACCESS).await
     }
 
     /// Returns a new token for an app of a third party. Only [`by_app_token`](Self::by_app_token) with the
     /// same `scope` accepts it, so the app cannot create other tokens.
-    pub async fn issue_to_app(&self, name: &str, scope: &str) -> Result<String, AccountError> {
-        self.insert(random_token(), name, format!("app {scope}"), None).await
+    pub async fn issue_to_app(
+        &self,
+        account: &Account,
+        scope: &str,
+    ) -> Result<String, AccountError> {
+        self.insert(random_token(), Grant::by(account, &format!("app {scope}"))?).await
     }
 
-    /// Returns the account of an app's token. It has only the rights of a person, and cannot keep a
-    /// connection open with [`revoked`](Self::revoked).
+    /// Returns the account of an app's token. It has only the rights of a user.
     pub async fn by_app_token(&self, token: &str, scope: &str) -> Result<Account, AccountError> {
-        let account = self.by_hash(hash(token), &format!("app {scope}")).await?;
-        Ok(Account { role: Role::Person, ..account })
-    }
-
-    /// Revokes a token on all nodes.
-    pub async fn revoke(&self, token: &str) -> Result<(), AccountError> {
-        self.revoke_hash(hash(token)).await
-    }
-
-    /// Revokes all tokens, cookies, and codes of an account.
-    pub async fn revoke_all(&self, name: &str) -> Result<(), AccountError> {
-        let delete = sqlx::query("delete from account_tokens where account = $1");
-        Ok(self.0.store.execute(delete.bind(name.to_owned())).await.map(drop)?)
-    }
-
-    /// Waits until the token or the password of a connection is no longer valid. Checks every 10 seconds.
-    pub async fn revoked(&self, account: &Account) {
-        loop {
-            tokio::time::sleep(RECHECK).await;
-            // In a box, so that idle connections stay small.
-            if Box::pin(self.is_revoked(account)).await {
-                return;
-            }
-        }
+        let account = self.by_purpose(token, &format!("app {scope}")).await?;
+        Ok(Account { role: Role::User, proof: Proof::Derived(hash(token)), ..account })
     }
 
     /// Returns a code that works once, for 10 minutes, and only for the same `purpose`, such as the id and
     /// the redirect URI of an OAuth client.
-    pub async fn issue_code(&self, name: &str, purpose: &str) -> Result<String, AccountError> {
-        self.insert(random_token(), name, hash(purpose), Some(CODE_LIFETIME)).await
-    }
-
-    /// Uses up a code. Returns the name of its account, or [`AccountError::Unauthorized`].
-    pub async fn redeem(&self, code: &str, purpose: &str) -> Result<String, AccountError> {
-        let delete = "delete from account_tokens where hash = $1 and purpose = $2 and expires > $3 \
-                      returning account";
-        let delete = sqlx::query(delete).bind(hash(code)).bind(hash(purpose)).bind(now());
-        Ok(self.0.store.fetch(delete).await?.ok_or(AccountError::Unauthorized)?.try_get(0)?)
-    }
-
-    async fn is_revoked(&self, account: &Account) -> bool {
-        match &account.proof {
-            Proof::Token(hash) => {
-                self.by_hash(hash.clone(), ACCESS).await == Err(AccountError::Unauthorized)
-            }
-            Proof::Password(hash) => {
-                let row = self.row(&account.name).await;
-                row.is_ok_and(|row| row != Some((account.role, Some(hash.clone()))))
-            }
+    pub async fn issue_code(
+        &self,
+        account: &Account,
+        purpose: &str,
+    ) -> Result<String, AccountError> {
+        let purpose = hash(purpose).0;
+        let mut grant = Grant { lifetime: Some(CODE_LIFETIME), ..Grant::by(account, &purpose)? };
+        // Users sign in only to authorize an app, and expect it to keep working after they sign out.
+        if let Proof::Session(_) = account.proof {
+            grant.parent = None;
         }
+        self.insert(random_token(), grant).await
     }
 
-    async fn by_hash(&self, hash: String, purpose: &str) -> Result<Account, AccountError> {
-        let select = "select name, role from account_tokens join accounts on name = account \
-                      where hash = $1 and purpose = $2 and (expires is null or expires > $3)";
-        let select = sqlx::query_as(select).bind(&hash).bind(purpose).bind(now());
-        let row: Option<(String, String)> = select.fetch_optional(self.0.store.pool()).await?;
-        let (name, role) = row.ok_or(AccountError::Unauthorized)?;
-        Ok(Account { name, role: Role::from_name(&role), proof: Proof::Token(hash) })
+    /// Uses up a code. Returns its account, or [`AccountError::Unauthorized`].
+    pub async fn redeem(&self, code: &str, purpose: &str) -> Result<Account, AccountError> {
+        // One statement, so that the generation is one in which the code was valid.
+        let delete = sql!(
+            "delete from account_tokens where hash = :code and purpose = :purpose and expires > now_ms()
+             returning account, parent,
+                 (select role from accounts where name = account_tokens.account),
+                 (select generation from accounts where name = account_tokens.account)",
+            code = hash(code),
+            purpose = hash(purpose)
+        );
+        let (name, parent, role, generation) =
+            self.0.db.optional(delete).await?.ok_or(AccountError::Unauthorized)?;
+        Ok(Account { name, role, generation, proof: Proof::Code { parent } })
     }
 
-    pub(super) async fn revoke_hash(&self, hash: String) -> Result<(), AccountError> {
-        let delete = sqlx::query("delete from account_tokens where hash = $1").bind(hash);
-        Ok(self.0.store.execute(delete).await.map(drop)?)
+    async fn by_purpose(&self, token: &str, purpose: &str) -> Result<Account, AccountError> {
+        let hash = hash(token);
+        let row = self.valid_token(&hash).await?.filter(|row| row.purpose == purpose);
+        let TokenRow { name, role, generation, expires, parent, .. } =
+            row.ok_or(AccountError::Unauthorized)?;
+
+        let proof = match (parent, expires) {
+            (Some(_), _) => Proof::Derived(hash),
+            (None, Some(_)) => Proof::Session(hash),
+            (None, None) => Proof::Token(hash),
+        };
+        Ok(Account { name, role, generation, proof })
     }
 
+    /// Returns a token unless it has expired, or its parent has ended, or its account is disabled.
+    pub(super) async fn valid_token(
+        &self,
+        hash: &TokenHash,
+    ) -> Result<Option<TokenRow>, AccountError> {
+        let select = sql!(
+            "select name, role, generation, token.purpose, token.expires, token.parent
+             from account_tokens token
+             join accounts on name = token.account
+             left join account_tokens origin on origin.hash = token.parent
+             where token.hash = :hash and disabled = 0
+                 and (token.expires is null or token.expires > now_ms())
+                 and (token.parent is null or origin.hash is not null)
+                 and (origin.expires is null or origin.expires > now_ms())",
+            hash
+        );
+        Ok(self.0.db.optional(select).await?)
+    }
+
+    /// Stores a token, unless its grantor was revoked after it was proved.
     pub(super) async fn insert(
         &self,
         token: String,
-        name: &str,
-        purpose: String,
-        lifetime: Option<Duration>,
+        Grant { grantor, account, parent, purpose, lifetime }: Grant<'_>,
     ) -> Result<String, AccountError> {
-        // Otherwise, the token would open an account that gets this name later.
-        self.role(name).await?.ok_or(AccountError::Unauthorized)?;
-        let expires = lifetime.map(|time| now() + millis(time));
-        let trim = "delete from account_tokens where hash in (select hash from account_tokens \
-                    where account = $1 and (expires is null) = (cast($2 as bigint) is null) \
-                    order by issued desc limit 100 offset 999)";
-        let trim = sqlx::query(trim).bind(name.to_owned()).bind(expires);
-        let insert = "insert into account_tokens(hash, account, purpose, issued, expires) \
-                      values ($1, $2, $3, $4, $5) on conflict do nothing";
-        let insert = sqlx::query(insert).bind(hash(&token)).bind(name.to_owned()).bind(purpose);
-        let write = self.0.store.write(move |connection| {
-            Box::pin(async move {
-                trim.execute(&mut *connection).await?;
-                insert.bind(now()).bind(expires).execute(connection).await
-            })
-        });
-        write.await?;
+        let mut tx = self.0.db.begin().await?;
+
+        // A revocation updates this row first. So it either comes before the lock, or sees the new token.
+        let is_current = sql!(
+            "select generation from accounts where name = :name and generation = :generation and disabled = 0
+             for share",
+            name = grantor.name,
+            generation = grantor.generation
+        );
+        tx.optional::<Generation>(is_current).await?.ok_or(AccountError::Unauthorized)?;
+
+        let trim = sql!(
+            "delete from account_tokens where hash in (
+                 select hash from account_tokens
+                 where account = :account and (expires is null) = (:lifetime is null)
+                     and (parent is null) = (:parent is null)
+                 order by issued desc limit 100 offset 999)",
+            account,
+            lifetime,
+            parent
+        );
+        tx.execute(trim).await?;
+
+        let insert = sql!(
+            "insert into account_tokens(hash, account, grantor, parent, purpose, issued, expires)
+             values (:hash, :account, :grantor, :parent, :purpose, now_ms(), now_ms() + :lifetime)
+             on conflict do nothing",
+            hash = hash(&token),
+            account,
+            grantor = grantor.name,
+            parent,
+            purpose,
+            lifetime
+        );
+        tx.execute(insert).await?;
+
+        tx.commit().await?;
         Ok(token)
     }
 }

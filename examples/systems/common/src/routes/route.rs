@@ -16,7 +16,7 @@ use super::{Kind, Middleware, RouteLimits};
 #[derive(Clone, Debug)]
 #[must_use]
 pub struct Route<S = ()> {
-    /// `None` stands for all methods.
+    /// `None` means all methods.
     pub(super) method: Option<Method>,
     pub(super) handler: MethodRouter<S>,
     pub(super) limits: RouteLimits,

@@ -48,7 +48,7 @@ impl Default for RouteLimits {
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Table {
-    /// The methods of each path. `None` stands for all methods.
+    /// The methods of each path. `None` means all methods.
     paths: BTreeMap<String, Vec<(Option<Method>, RouteLimits)>>,
     has_unlisted_routes: bool,
 }

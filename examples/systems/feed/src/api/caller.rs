@@ -3,8 +3,7 @@
 use std::sync::Arc;
 
 use axum::extract::FromRequestParts;
-use common::ClientInfo;
-use common::accounts::Account;
+use common::accounts::{self, Account};
 use http::{HeaderMap, header::AUTHORIZATION, request::Parts};
 use voussoir::breaker::BulkheadPermit;
 
@@ -33,10 +32,9 @@ impl FromRequestParts<Arc<App>> for Caller {
     async fn from_request_parts(request: &mut Parts, app: &Arc<App>) -> Result<Self> {
         let is_change = !request.method.is_safe();
         let account = if let Some((access, secret)) = token_of_app(&request.headers) {
-            let account = app.accounts.by_app_token(secret, access).await?;
-            if let Some(info) = request.extensions.get::<ClientInfo>() {
-                info.verified(&account.name);
-            }
+            let account = app.accounts.by_app_token(secret, access).await;
+            accounts::record(request, &account);
+            let account = account?;
             if is_change && access != WRITE {
                 return Err(FeedError::Forbidden("This app may only read."));
             }

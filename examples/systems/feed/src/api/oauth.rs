@@ -58,7 +58,7 @@ async fn authorize(app: Shared, account: Account, params: Params) -> Answer {
         return Err(FeedError::OAuth("invalid_request", "`code_challenge_method` must be S256."));
     }
     let purpose = purpose(&client, &params, access, challenge)?;
-    let code = format!("{access}.{}", app.accounts.issue_code(&account.name, &purpose).await?);
+    let code = format!("{access}.{}", app.accounts.issue_code(&account, &purpose).await?);
     let mut url = client.redirect(&params)?;
     if url.as_str() == NO_REDIRECT {
         return Ok(Json(json!({ "code": code })));
@@ -71,12 +71,12 @@ async fn authorize(app: Shared, account: Account, params: Params) -> Answer {
 async fn token(app: Shared, network: ClientInfo, params: Params) -> Result<impl IntoResponse> {
     let client = OAuthClient::verified(&params)?;
     let get = |name| params.get(name).unwrap_or_default();
-    let (access, name) = match get("grant_type") {
+    let (access, account) = match get("grant_type") {
         "password" => {
             // Clients ask for a mail address.
             let name = get("username").split('@').next().unwrap_or_default();
             let account = app.accounts.by_password(name, get("password"), &network).await;
-            (access(&params), account.map(|account| account.name))
+            (access(&params), account)
         }
         "authorization_code" => {
             let (access, code) = get("code").split_once('.').unwrap_or_default();
@@ -89,13 +89,13 @@ async fn token(app: Shared, network: ClientInfo, params: Params) -> Result<impl 
             return Err(FeedError::OAuth("unsupported_grant_type", expected));
         }
     };
-    if name == Err(AccountError::Unauthorized) {
+    if account == Err(AccountError::Unauthorized) {
         return Err(FeedError::OAuth(
             "invalid_grant",
             "The name, the password, or the code is wrong.",
         ));
     }
-    let secret = app.accounts.issue_to_app(&name?, access).await?;
+    let secret = app.accounts.issue_to_app(&account?, access).await?;
     let token = json!({
         "access_token": format!("{access}.{secret}"), "token_type": "Bearer",
         // Clients give up if a scope that they ask for by default is missing.

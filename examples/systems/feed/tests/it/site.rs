@@ -36,7 +36,7 @@ impl Site {
     pub(crate) async fn of(nodes: Vec<Program>, data: Data) -> Self {
         let options = feed::Options::parse_from([&[FEED.to_owned()], data.options()].concat());
         let store = Store::open(&options.service.store("feed").unwrap(), &[]).await.unwrap();
-        let accounts = Accounts::new(store.clone(), "feed").unwrap();
+        let accounts = Accounts::new(store.db().clone(), "feed").unwrap();
         let objects = options.objects.open(&options.service, "feed").await.unwrap();
         Self { nodes, data, objects, accounts, store }
     }
@@ -44,10 +44,11 @@ impl Site {
     /// Creates the account if necessary. `ada` is an operator.
     pub(crate) async fn person(&self, name: &str) -> Person {
         if self.accounts.role(name).await.unwrap().is_none() {
-            let role = if name == "ada" { Role::Operator } else { Role::Person };
+            let role = if name == "ada" { Role::Operator } else { Role::User };
             self.accounts.add(name, role, None).await.unwrap();
         }
-        Person::new(&self.nodes, self.accounts.issue(name, None).await.unwrap()).await
+        let account = self.accounts.without_proof(name).await.unwrap();
+        Person::new(&self.nodes, self.accounts.issue(&account, None).await.unwrap()).await
     }
 
     /// Runs a statement, and returns its first column.

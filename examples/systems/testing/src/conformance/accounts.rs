@@ -18,7 +18,7 @@ const PASSWORD: &str = "a-long-password";
 
 /// Returns the routes for sessions, tokens, passwords, and the management of accounts.
 pub fn routes() -> Vec<Route> {
-    let new_password = json!({ "old_password": PASSWORD, "new_password": "new-{text}" });
+    let new_password = json!({ "current_password": PASSWORD, "new_password": "new-{text}" });
     let new_account = json!({ "name": "{unique}", "password": "new-{text}" });
     vec![
         Route::public("GET /account"),
@@ -77,7 +77,7 @@ pub async fn revoke(client: Client) -> Result<Vec<Client>> {
         client.on_next_node().ok("GET /account").await?.field("/name")?;
     }
 
-    let change = json!({ "old_password": PASSWORD, "new_password": "another-password" });
+    let change = json!({ "current_password": PASSWORD, "new_password": "another-password" });
     client.ok(Request::new("PUT /account/password").json(&change)).await?;
     with_password(&client, name, "another-password").ok("DELETE /account/tokens").await?;
     Ok(clients)

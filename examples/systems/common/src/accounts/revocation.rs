@@ -1,0 +1,143 @@
+//! Ends the rights of an account, on all nodes.
+//!
+//! A request checks its proof first, and creates a token later. So deleting the tokens is not enough: a thief who asks
+//! for new ones in a loop would keep the account. Each revocation therefore raises the *generation* of the account,
+//! each proof carries the generation in which it was checked, and an older proof creates nothing. No node caches a
+//! right, so the next request is refused everywhere.
+
+use std::time::Duration;
+
+use super::account::{Account, Proof, TokenHash, is_name};
+use super::directory::Accounts;
+use super::error::AccountError;
+use super::tokens::hash;
+use crate::db::{Tx, sql};
+use crate::{ClientInfo, disk};
+
+/// The time between two checks of a long connection or request.
+pub(super) const RECHECK: Duration = Duration::from_secs(10);
+
+// All of these methods fail if the database is not available.
+#[allow(clippy::missing_errors_doc)]
+impl Accounts {
+    /// Revokes a token, and those that were created with it.
+    pub async fn revoke(&self, token: &str) -> Result<(), AccountError> {
+        self.revoke_hash(&hash(token)).await
+    }
+
+    /// Revokes all tokens, sessions, and codes of an account, and ends its connections.
+    pub async fn revoke_all(&self, name: &str) -> Result<(), AccountError> {
+        disk::with_reserve(async {
+            let mut tx = self.0.db.begin().await?;
+            revoke_all(&mut tx, name).await?;
+            Ok(tx.commit().await?)
+        })
+        .await
+    }
+
+    /// Disables an account and revokes its tokens, or enables it again. Its data stays.
+    pub async fn set_disabled(&self, name: &str, disabled: bool) -> Result<(), AccountError> {
+        self.role(name).await?.ok_or(AccountError::UnknownAccount)?;
+
+        disk::with_reserve(async {
+            let mut tx = self.0.db.begin().await?;
+            let update = sql!(
+                "update accounts set disabled = :disabled where name = :name and disabled <> :disabled",
+                name,
+                disabled
+            );
+            if tx.execute(update).await? > 0 {
+                revoke_all(&mut tx, name).await?;
+            }
+            Ok(tx.commit().await?)
+        })
+        .await
+    }
+
+    /// Replaces the password of an account, and revokes all of its tokens. Returns the account, newly proved.
+    ///
+    /// It needs the current password, so that a stolen token cannot take the account from its owner.
+    pub async fn change_password(
+        &self,
+        name: &str,
+        current: &str,
+        new: &str,
+        client: &ClientInfo,
+    ) -> Result<Account, AccountError> {
+        let account = self.by_password(name, current, client).await?;
+        self.set_password(&account, new).await
+    }
+
+    /// Waits until the token or the password of a connection is no longer valid. Checks every 10 seconds.
+    ///
+    /// While the database is not available, the connection stays open (it fails open).
+    pub async fn revoked(&self, account: &Account) {
+        loop {
+            tokio::time::sleep(RECHECK).await;
+            // In a box, so that idle connections stay small.
+            if Box::pin(self.is_revoked(account)).await {
+                return;
+            }
+        }
+    }
+
+    pub(super) async fn is_revoked(&self, account: &Account) -> bool {
+        if let Some(hash) = account.proof.token() {
+            return matches!(self.valid_token(hash).await, Ok(None));
+        }
+
+        match self.without_proof(&account.name).await {
+            Ok(current) => current.generation != account.generation,
+            Err(error) => error == AccountError::Unauthorized,
+        }
+    }
+
+    pub(super) async fn revoke_hash(&self, hash: &TokenHash) -> Result<(), AccountError> {
+        let delete = sql!("delete from account_tokens where hash = :hash or parent = :hash", hash);
+        disk::with_reserve(self.0.db.execute(delete)).await?;
+        Ok(())
+    }
+
+    pub(super) async fn set_password(
+        &self,
+        account: &Account,
+        password: &str,
+    ) -> Result<Account, AccountError> {
+        let Account { name, role, generation, .. } = account;
+        let hash = self.0.passwords.hash(password).await?;
+
+        disk::with_reserve(async {
+            let mut tx = self.0.db.begin().await?;
+            let update = sql!(
+                "update accounts set password = :hash where name = :name and generation = :generation",
+                hash,
+                name,
+                generation
+            );
+            if tx.execute(update).await? == 0 {
+                return Err(AccountError::Unauthorized);
+            }
+
+            revoke_all(&mut tx, name).await?;
+            // A thief who knew the old password must not keep extra guesses at the new one.
+            tx.execute(sql!("delete from account_devices where account = :name", name)).await?;
+            let generation =
+                tx.one(sql!("select generation from accounts where name = :name", name)).await?;
+            tx.commit().await?;
+
+            Ok(Account { name: name.clone(), role: *role, generation, proof: Proof::Password })
+        })
+        .await
+    }
+}
+
+async fn revoke_all(tx: &mut Tx, name: &str) -> Result<(), AccountError> {
+    let raise = sql!("update accounts set generation = generation + 1 where name = :name", name);
+    if !is_name(name) || tx.execute(raise).await? == 0 {
+        return Err(AccountError::UnknownAccount);
+    }
+
+    let delete = sql!("delete from account_tokens where account = :name or grantor = :name", name);
+    tx.execute(delete).await?;
+    Ok(())
+}
