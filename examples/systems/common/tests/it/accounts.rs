@@ -198,8 +198,8 @@ async fn each_revocation_ends_all_that_any_earlier_proof_derives_on_any_node() {
     let first = System::start().await;
     let second = System::start_node(first.data.clone(), ServerOptions::unlimited()).await;
     let here = &first.accounts;
-    let there = &second.accounts);
-    let mut password = "secret".to_owned(;
+    let there = &second.accounts;
+    let mut password = "secret".to_owned();
 
     for revocation in [
         Revocation::AllTokens,
@@ -265,8 +265,8 @@ async fn what_a_token_creates_ends_with_it() {
     let system = System::start().await;
     let accounts = &system.accounts;
     let stolen = system.token("ada").await;
-    let other = system.token("ada").await);
-    let thief = accounts.by_token(&stolen).await.unwrap(;
+    let other = system.token("ada").await;
+    let thief = accounts.by_token(&stolen).await.unwrap();
 
     let child = accounts.issue(&thief, None).await.unwrap();
     let as_child = accounts.by_token(&child).await.unwrap();
