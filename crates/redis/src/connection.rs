@@ -13,6 +13,7 @@ mod endpoint;
 mod health;
 mod link;
 mod node;
+mod pubsub;
 mod queue;
 mod script;
 mod sentinel;

@@ -102,7 +102,10 @@ impl Endpoint {
     }
 
     /// Returns a stream, and a second handle of its socket.
-    async fn open_stream(&self, stage: &Mutex<Stage>) -> Result<(Stream, Socket), ConnectError> {
+    pub(super) async fn open_stream(
+        &self,
+        stage: &Mutex<Stage>,
+    ) -> Result<(Stream, Socket), ConnectError> {
         #[cfg(unix)]
         if let ConnectionAddr::Unix(path) = &self.address {
             let stream = tokio::net::UnixStream::connect(path).await?;

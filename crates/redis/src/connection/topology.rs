@@ -112,6 +112,15 @@ impl Topology {
         Ok(self.primaries.all())
     }
 
+    /// Returns the address of the server that gets the commands without a key.
+    pub(super) async fn address_without_key(
+        &self,
+        limit: Duration,
+    ) -> Result<ConnectionAddr, RedisError> {
+        self.wait_while(limit, |routes| matches!(routes, Routes::Unknown)).await;
+        Ok(self.node_for(&[], limit)?.address().clone())
+    }
+
     /// Sends a request, and follows its redirections.
     async fn follow(
         &self,

@@ -5,14 +5,18 @@ use std::time::Duration;
 
 use axum::extract::State;
 use common::accounts::{self, Account, Accounts};
+use common::broadcast::Event;
+use common::jobs::Jobs;
 use common::objects::Objects;
 use common::problem::within_limit;
+use common::quota::{self, Quota};
 use common::{Error, Metrics, Objective, Problem, Shutdown, Store, jobs};
 use tokio::sync::watch;
 use tokio::time::Instant;
 use voussoir::breaker::{Bulkhead, BulkheadPermit};
 use voussoir::ratelimit::{RateLimiter, TokenBucket};
 
+use crate::attachments;
 use crate::history::History;
 use crate::hub::Hub;
 use crate::id::Id;
@@ -35,6 +39,8 @@ pub(crate) struct App {
     pub(crate) epoch: String,
     pub(crate) accounts: Accounts,
     pub(crate) objects: Objects,
+    pub(crate) quota: Quota,
+    pub(crate) jobs: Jobs,
     pub(crate) hub: Arc<Hub>,
     pub(crate) presence: Arc<Presence>,
     pub(crate) history: History,
@@ -43,7 +49,7 @@ pub(crate) struct App {
     pub(crate) limits: Limits,
     /// The end of the outage that the demo has asked for.
     pub(crate) cut_until: watch::Sender<Instant>,
-    peers: Arc<Peers>,
+    peers: Peers,
     writers: Bulkhead,
 }
 
@@ -61,21 +67,27 @@ pub(crate) struct Limits {
 
 impl App {
     pub(crate) async fn open(options: Options) -> Result<Self, Error> {
-        let schemas = [tables::SCHEMA, accounts::SCHEMA, jobs::SCHEMA];
+        let schemas = [tables::SCHEMA, accounts::SCHEMA, jobs::SCHEMA, quota::SCHEMA];
         let store = Store::open(&options.service.store("chat")?, &schemas).await?;
         if options.new_epoch {
             store.db().renew_epoch().await?;
         }
         let epoch = store.db().identity().epoch;
-        let peers = Arc::new(Peers::new(options.service.redis.as_deref(), &epoch)?);
-        let presence = Arc::new(Presence::new(Arc::clone(&peers))?);
-        let hub = Arc::new(Hub::new(store.clone(), Arc::clone(&peers), Arc::clone(&presence)));
+        let shutdown = Shutdown::default();
+        let peers =
+            Peers::open(options.service.redis.as_deref(), &format!("chat:{epoch}"), &shutdown)?;
+        let presence = Arc::new(Presence::new(peers.clone())?);
+        let hub = Arc::new(Hub::new(store.clone(), peers.clone(), Arc::clone(&presence)));
         let writers = Bulkhead::builder(u32::MAX).max_per_key(store.pick(64, 2)).queue(10_000);
         Ok(Self {
-            shutdown: Shutdown::default(),
             metrics: Metrics::new("chat", OBJECTIVE),
             accounts: Accounts::new(store.db().clone(), "chat")?,
-            objects: options.objects.open(&options.service, "chat").await?,
+            objects: options
+                .objects
+                .open(&options.service, store.db(), attachments::LAYOUT)
+                .await?,
+            quota: Quota::new(options.quota),
+            jobs: Jobs::start(store.db(), &shutdown),
             history: History::new(store.clone())?,
             receipts: receipts::new(store.clone(), Arc::clone(&hub))?,
             push: Push::new(&options, &store)?,
@@ -89,6 +101,7 @@ impl App {
             writers: writers.max_wait(Duration::from_secs(10)).build(),
             cut_until: watch::Sender::new(Instant::now()),
             options,
+            shutdown,
             store,
             epoch,
             hub,
@@ -100,12 +113,11 @@ impl App {
     pub(crate) fn spawn_tasks(self: &Arc<Self>) {
         self.shutdown.spawn(self.receipts.run());
         if let Some(push) = self.push.clone() {
-            self.shutdown.spawn(push.run());
+            push.spawn(&self.jobs);
         }
         let app = Arc::clone(self);
         self.shutdown.spawn(async move {
-            let peers = app.peers.run(|node, news| app.hear(node, news));
-            tokio::join!(app.hub.follow(), app.hub.poll(), app.presence.announce(), peers);
+            tokio::join!(app.hub.follow(), app.hub.poll(), app.presence.announce(), app.listen());
         });
     }
 
@@ -119,6 +131,21 @@ impl App {
     /// while it waits for the conversation's row, so one busy group could take all connections.
     pub(crate) async fn write_permit(&self, id: &Id) -> Result<BulkheadPermit, Problem> {
         self.writers.for_key(id).acquire_async().await.map_err(Problem::unavailable)
+    }
+
+    async fn listen(&self) {
+        let mut events = self.peers.subscribe();
+        loop {
+            match events.next().await {
+                Event::Local(_) => {}
+                Event::Remote { hint, node } => self.hear(&node.to_string(), hint),
+                // The hub polls for missed messages anyway.
+                Event::Lost => {
+                    self.peers.send(News::Connected);
+                    self.presence.announce_now();
+                }
+            }
+        }
     }
 
     fn hear(&self, node: &str, news: News) {

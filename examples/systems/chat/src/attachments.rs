@@ -1,13 +1,14 @@
 //! Pictures, videos, and voice notes. They travel over HTTP, so that they do not delay messages.
 
 use axum::Json;
-use axum::body::Body;
+use axum::body::{Body, HttpBody};
 use axum::extract::Path;
 use axum::response::IntoResponse;
 use common::Problem;
 use common::accounts::{Account, random_token};
-use common::objects::{ObjectError, safe_headers};
+use common::objects::{Layout, ObjectError, is_hex, safe_headers};
 use common::problem::{busy, invalid, within_limit};
+use common::quota::QuotaError;
 use futures_util::StreamExt;
 use http::header::{CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_TYPE};
 use http::{HeaderMap, StatusCode};
@@ -15,9 +16,14 @@ use serde_json::json;
 
 use crate::app::Shared;
 use crate::id::Id;
-use crate::tables::attachments;
+use crate::tables::attachments::{self, Upload};
 
 pub(crate) const MAX_BODY: u64 = 25 << 20;
+
+pub(crate) const LAYOUT: Layout = Layout {
+    system: "chat",
+    is_own: |parts| matches!(parts, ["attachments", token] if is_hex(token, 32)),
+};
 
 pub(crate) async fn upload(
     app: Shared,
@@ -32,12 +38,25 @@ pub(crate) async fn upload(
     let uploads = app.limits.running_uploads.for_key(&account.name);
     let _permit = uploads.try_acquire().map_err(|error| busy("uploads", error))?;
     within_limit(app.limits.uploads.check(&account.name), "uploads")?;
+    let announced = body.size_hint().lower().min(MAX_BODY);
+    app.quota.check(app.store.db(), &account.name, announced).await?;
 
     let content = body.into_data_stream();
     let content = content.map(|part| part.map_err(|_| invalid("body", "a complete upload")));
     let attachment = random_token();
-    app.objects.put_stream(&object(&attachment), content).await?;
-    attachments::add(&app.store, &id, &attachment, &kind).await?;
+    let size = app.objects.put_stream(&object(&attachment), content).await?;
+
+    let upload =
+        Upload { id: &attachment, conversation: &id, owner: &account.name, kind: &kind, size };
+    let added = attachments::add(app.store.db(), app.quota, upload).await;
+    // After any other error, the row may exist.
+    if let Err(QuotaError::Exceeded { .. }) = added
+        && let Err(error) = app.objects.delete(&object(&attachment)).await
+    {
+        tracing::warn!(%error, attachment, "cannot delete an upload that exceeds the quota");
+    }
+    added?;
+
     Ok((StatusCode::CREATED, Json(json!({ "id": attachment }))))
 }
 

@@ -36,7 +36,7 @@ pub(crate) type SharedSnapshot = Arc<Mutex<Snapshot>>;
 
 pub(crate) struct Hub {
     store: Store,
-    peers: Arc<Peers>,
+    peers: Peers,
     presence: Arc<Presence>,
     snapshots: Mutex<HashMap<Id, Weak<Mutex<Snapshot>>>>,
     stale: Mutex<HashSet<Id>>,
@@ -44,7 +44,7 @@ pub(crate) struct Hub {
 }
 
 impl Hub {
-    pub(crate) fn new(store: Store, peers: Arc<Peers>, presence: Arc<Presence>) -> Self {
+    pub(crate) fn new(store: Store, peers: Peers, presence: Arc<Presence>) -> Self {
         Self {
             store,
             peers,
@@ -74,7 +74,7 @@ impl Hub {
     /// Tells all nodes about a write.
     pub(crate) fn changed(&self, id: &Id) {
         self.mark_stale(id.clone());
-        self.peers.tell(News::Changed(id.clone()));
+        self.peers.send(News::Changed(id.clone()));
     }
 
     pub(crate) fn mark_stale(&self, id: Id) {

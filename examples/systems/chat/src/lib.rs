@@ -68,7 +68,8 @@ pub async fn start(options: Options) -> Result<Running, Error> {
         .route(
             "/conversations/{id}/attachments/{attachment}",
             get(attachments::download).transfer(),
-        );
+        )
+        .merge(app.jobs.routes());
     if !app.options.accounts.no_demo {
         router = router.route("/demo/bob", post(demo::bob)).route("/demo/cut", post(demo::cut));
     }

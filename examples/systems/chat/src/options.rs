@@ -19,6 +19,9 @@ pub struct Options {
     /// The place for attachments.
     #[command(flatten)]
     pub objects: common::objects::Options,
+    /// Space for the attachments of each user
+    #[arg(long, value_name = "SIZE", default_value = "1GB", value_parser = common::options::size)]
+    pub quota: u64,
     /// Messages that a person may send to one node
     #[arg(long, value_name = "LIMIT", default_value = "5/s burst 50")]
     pub limit: Limit,

@@ -21,7 +21,7 @@ const ANNOUNCE_EVERY: Duration = Duration::from_secs(20);
 const TTL: Duration = Duration::from_secs(60);
 
 pub(crate) struct Presence {
-    peers: Arc<Peers>,
+    peers: Peers,
     /// The wake-up of each socket, by person.
     local: Mutex<HashMap<String, Vec<Arc<Notify>>>>,
     /// The nodes of each person, with the time of their last announcement.
@@ -37,7 +37,7 @@ pub(crate) struct Online<'a> {
 }
 
 impl Presence {
-    pub(crate) fn new(peers: Arc<Peers>) -> Result<Self, Error> {
+    pub(crate) fn new(peers: Peers) -> Result<Self, Error> {
         let remote = Cache::builder(1_000_000).ttl(TTL).build()?;
         Ok(Self { peers, local: Mutex::default(), remote, asked: Notify::new() })
     }
@@ -47,7 +47,7 @@ impl Presence {
         let mut local = self.local.lock();
         let sockets = local.entry(person.to_owned()).or_default();
         match sockets.len() {
-            0 => self.peers.tell(News::Online(vec![person.to_owned()])),
+            0 => self.peers.send(News::Online(vec![person.to_owned()])),
             MAX_SOCKETS_PER_PERSON.. => return None,
             _ => {}
         }
@@ -87,7 +87,7 @@ impl Presence {
             let _ = timeout(ANNOUNCE_EVERY, self.asked.notified()).await;
             // Under the lock, so that the list cannot come after the news that one of its people has left.
             let local = self.local.lock();
-            self.peers.tell(News::Online(local.keys().cloned().collect()));
+            self.peers.send(News::Online(local.keys().cloned().collect()));
         }
     }
 
@@ -108,7 +108,7 @@ impl Drop for Online<'_> {
         sockets.retain(|wake| !Arc::ptr_eq(wake, &self.wake));
         if sockets.is_empty() {
             local.remove(self.person);
-            self.presence.peers.tell(News::Offline(self.person.to_owned()));
+            self.presence.peers.send(News::Offline(self.person.to_owned()));
         }
     }
 }

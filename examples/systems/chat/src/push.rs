@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use common::jobs::{Job, Jobs, Work};
+use common::jobs::{Attempt, JobError, Jobs, QueueOptions};
 use common::{Error, Store, trace};
 use futures_util::{StreamExt, stream};
 use http::StatusCode;
@@ -13,9 +13,9 @@ use serde_json::{Value, json};
 
 use crate::options::Options;
 use crate::tables::members;
-use crate::tables::messages::{self, Message, PUSH_QUEUE, PushJob};
+use crate::tables::messages::{self, Message, PushJob};
 
-/// With the default pauses, the attempts cover an hour. After that, a push message is of little use.
+/// With the default pauses, the attempts cover an hour.
 const ATTEMPTS: u32 = 16;
 
 #[derive(Clone)]
@@ -49,14 +49,19 @@ impl Push {
         common::time::now() + common::time::millis(self.delay)
     }
 
-    pub(crate) async fn run(self) {
-        let work = Work { attempts: ATTEMPTS, ..Work::default() };
-        let attempt =
-            |push: PushJob, job| trace::within(push.traceparent.clone(), self.attempt(push, job));
-        Jobs::new(self.store.clone()).run_with(PUSH_QUEUE, work, attempt).await;
+    pub(crate) fn spawn(self, jobs: &Jobs) {
+        let options = QueueOptions { attempts: ATTEMPTS, ..QueueOptions::default() };
+        jobs.spawn(options, move |job: PushJob, attempt| {
+            let push = self.clone();
+            trace::within(job.traceparent.clone(), async move { push.attempt(job, attempt).await })
+        });
     }
 
-    async fn attempt(&self, PushJob { id, seq, .. }: PushJob, job: Job) -> Result<(), Error> {
+    async fn attempt(
+        &self,
+        PushJob { id, seq, .. }: PushJob,
+        job: Attempt,
+    ) -> Result<(), JobError> {
         let message = messages::range(&self.store, &id, seq..=seq).await?.pop();
         let message = message.ok_or("the message does not exist")?;
         let mut members = members::all(&self.store, &id).await?;
@@ -72,12 +77,12 @@ impl Push {
         Ok(())
     }
 
-    async fn send(&self, job: &Job, person: String, data: &Value) -> reqwest::Result<()> {
+    async fn send(&self, job: &Attempt, person: String, data: &Value) -> reqwest::Result<()> {
         let mut request = self
             .client
             .post(self.events.clone())
             .bearer_auth(&self.token)
-            .header("idempotency-key", format!("{} {person}", job.id))
+            .header("idempotency-key", format!("{} {person}", job.id()))
             .json(&json!({ "type": "message", "person": person, "data": data }));
         if let Some(traceparent) = trace::current() {
             request = request.header(trace::TRACEPARENT, traceparent);

@@ -11,4 +11,9 @@ pub(crate) mod messages;
 
 use common::Schema;
 
-pub(crate) const SCHEMA: Schema = Schema::new("chat", &[include_str!("schema.sql")]);
+pub(crate) const SCHEMA: Schema =
+    Schema::new("chat", &[include_str!("schema.sql"), ATTACHMENT_OWNERS]);
+
+/// Older attachments have no owner, and count for no quota.
+const ATTACHMENT_OWNERS: &str = "alter table attachments add column owner text;
+                                 alter table attachments add column size bigint;";

@@ -1,211 +1,162 @@
-//! Work that must happen although processes crash and other services fail.
+//! A job queue for work that must happen although processes crash and other services fail.
 //!
-//! A job is a row that is added in the same transaction as the change that causes it (an *outbox*), so
-//! neither exists without the other. A worker leases jobs that are due. If it crashes, the lease ends and
-//! another worker takes them, so a job may run more than once. If its effect is a write, call
-//! [`Job::finish`] in that write, and the effect happens once.
-//! A job that fails again and again is kept as a *dead letter* until you [`replay`](Jobs::replay) it.
-//!
-//! This guest book stores each entry together with the job that sends it to somebody:
+//! A job is a row that is added in the same transaction as the change that causes it (a *transactional outbox*), so
+//! neither exists without the other. This guest book stores each entry together with the job that sends it to somebody:
 //!
 //! ```no_run
-//! use axum::{Router, extract::State, routing::post};
-//! use common::jobs::{self, Jobs};
-//! use common::{Error, JsonBody, Options, Problem, Running, Schema, Shutdown, Store};
+//! use common::db::{Db, sql};
+//! use common::jobs::{self, Job, Jobs, QueueOptions};
+//! use common::{Problem, Shutdown};
+//! use serde::{Deserialize, Serialize};
 //!
-//! const SCHEMA: Schema =
-//!     Schema::new("guests", &["create table entries(at bigint not null, text text not null)"]);
-//!
-//! async fn start(options: Options) -> Result<Running, Error> {
-//!     let store = Store::open(&options.store("guests")?, &[SCHEMA, jobs::SCHEMA]).await?;
-//!     let (shutdown, jobs) = (Shutdown::default(), Jobs::new(store.clone()));
-//!     let worker = jobs.clone();
-//!     shutdown.spawn(async move { worker.run("entries", send).await });
-//!     let app = Router::new().route("/entries", post(add)).with_state((store, jobs));
-//!     Running::start(options.listen(7000), app, shutdown).await
+//! #[derive(Serialize, Deserialize)]
+//! struct SendEntry {
+//!     text: String,
 //! }
 //!
-//! async fn add(
-//!     State((store, jobs)): State<(Store, Jobs)>,
-//!     JsonBody(text): JsonBody<String>,
-//! ) -> Result<(), Problem> {
-//!     let write = store.write(|connection| {
-//!         Box::pin(async move {
-//!             let insert = sqlx::query("insert into entries(at, text) values ($1, $2)");
-//!             insert.bind(common::time::now()).bind(text.clone()).execute(&mut *connection).await?;
-//!             jobs::add(connection, "entries", &text).await
-//!         })
+//! impl Job for SendEntry {
+//!     const QUEUE: &str = "entries";
+//! }
+//!
+//! async fn add_entry(db: &Db, text: String) -> Result<(), Problem> {
+//!     let mut tx = db.begin().await?;
+//!     tx.execute(sql!("insert into entries(text) values (:text)", text)).await?;
+//!     jobs::enqueue(&mut tx, &SendEntry { text }).await?;
+//!     Ok(tx.commit().await?)
+//! }
+//!
+//! // The database was opened with `jobs::SCHEMA`.
+//! fn start_workers(db: &Db, shutdown: &Shutdown) {
+//!     let jobs = Jobs::start(db, shutdown);
+//!     jobs.spawn(QueueOptions::default(), async |job: SendEntry, _attempt| {
+//!         println!("{}", job.text); // stands for a request to another service
+//!         Ok(())
 //!     });
-//!     write.await?;
-//!     jobs.wake();
-//!     Ok(())
-//! }
-//!
-//! async fn send(text: String) -> Result<(), Error> {
-//!     println!("{text}"); // stands for a request to another service
-//!     Ok(())
 //! }
 //! ```
+//!
+//! # The life of a job
+//!
+//! 1. It is *scheduled* until it is due, and then *waiting*. [`NewJob`] sets its delay, owner, cost, key, and expiry.
+//! 2. A worker leases it. If more jobs wait than workers are free, their owners get equal shares of the total cost.
+//! 3. If the handler succeeds, the job is deleted. If it fails, the job is scheduled again: see [`JobError`].
+//! 4. After its last attempt, it is a *dead letter*, which an operator can [list](Jobs::dead_letters),
+//!    [retry](Jobs::retry_dead), or [delete](Jobs::delete_dead).
+//!
+//! If a worker crashes, its leases end and another worker takes its jobs, so a job runs *at least once*. If its effect
+//! is a write, call [`Attempt::finish`] in that transaction, and the effect happens exactly once. A graceful shutdown
+//! repeats nothing that ends within [`QueueOptions::stop_timeout`].
+//!
+//! # Metrics
+//!
+//! Each has the label `queue`. The gauges count the jobs of all nodes, and are a few seconds old.
+//!
+//! | Metric | Meaning |
+//! |---|---|
+//! | `jobs_scheduled`, `jobs_waiting`, `jobs_running`, `jobs_dead` | the number of jobs in each state |
+//! | `jobs_oldest_wait_seconds` | how long the oldest waiting job has been due |
+//! | `jobs_attempts_total` | this node's attempts by `outcome`: `done`, `failed`, `postponed`, `dead`, `expired`, or `lost` |
 
-mod clock;
-mod job;
+mod attempt;
+mod dead_letters;
+mod enqueue;
 mod keys;
-mod work;
+mod options;
+mod outcome;
+#[cfg(feature = "accounts")]
+mod routes;
+mod scheduler;
+mod stats;
 mod worker;
 
-use std::collections::HashMap;
-use std::fmt;
-use std::sync::Arc;
-
-use parking_lot::Mutex;
+use futures_util::FutureExt;
 use serde::{Serialize, de::DeserializeOwned};
-use tokio::sync::Notify;
 
-pub use self::job::{Job, add, add_at};
+pub use self::attempt::{Attempt, JobError, finish_all};
+pub use self::dead_letters::{Dead, DeadLetter};
+pub use self::enqueue::{NewJob, enqueue, enqueue_all};
 pub use self::keys::{Key, first_result, first_time};
-pub use self::work::{Failed, Work};
+pub use self::options::QueueOptions;
+pub use self::stats::QueueStats;
+pub(crate) use self::stats::register_metrics;
 use self::worker::Worker;
-use crate::store::{Schema, Store, StoreError};
+use crate::db::{Db, Schema};
+use crate::{Shutdown, disk};
 
 /// The tables of this module. Add them to the schema of the system.
-pub const SCHEMA: Schema = Schema::new("jobs", &[TABLES, KEYS_BY_ACCOUNT]);
-
-const TABLES: &str = "
-create table if not exists jobs(
-    id text primary key,
-    queue text not null,
-    payload text not null,
-    due bigint not null,
-    attempts bigint not null default 0,
-    dead bigint not null default 0,
-    error text
+pub const SCHEMA: Schema = Schema::new(
+    "jobs",
+    &[
+        include_str!("jobs/migrations/1-jobs.sql"),
+        include_str!("jobs/migrations/2-keys.sql"),
+        include_str!("jobs/migrations/3-turns.sql"),
+    ],
 );
-create index if not exists jobs_due on jobs(queue, dead, due);
-create table if not exists seen(key text primary key, at bigint not null);
-";
 
-const KEYS_BY_ACCOUNT: &str = "
-drop table seen;
-alter table jobs add column scheduled bigint not null default 0;
-create index jobs_dead on jobs(due) where dead = 1;
-create table idempotency_keys(
-    account text not null,
-    key text not null,
-    result text not null,
-    at bigint not null,
-    primary key(account, key)
-);
-create index idempotency_keys_at on idempotency_keys(at);
-";
+/// A kind of work. It is stored as JSON, so a new version of the type must still read the old form.
+pub trait Job: Serialize + DeserializeOwned + Send + 'static {
+    /// The name of the queue. No other type may use it.
+    const QUEUE: &'static str;
 
-/// The jobs of a database. Cloning is cheap.
-#[derive(Clone, Debug)]
-pub struct Jobs {
-    store: Store,
-    added: Arc<Mutex<HashMap<&'static str, Arc<Notify>>>>,
+    /// Returns a job to enqueue when this one dies or expires, in the same transaction. Use it to undo work: unlike the
+    /// handler, it also hears of a last attempt that crashed or timed out.
+    fn when_given_up(self, error: &str) -> Option<NewJob> {
+        let _ = error;
+        None
+    }
 }
 
-/// A job that failed too often.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct DeadJob {
-    /// The id for [`Jobs::replay`].
-    pub id: String,
-    /// The queue.
-    pub queue: String,
-    /// The payload as JSON.
-    pub payload: String,
-    /// The number of attempts.
-    pub attempts: i64,
-    /// The error of the last attempt.
-    pub error: String,
+/// The job queues of a database. Cloning is cheap.
+#[derive(Clone, Debug)]
+pub struct Jobs {
+    db: Db,
+    shutdown: Shutdown,
 }
 
 impl Jobs {
-    /// Creates the jobs of a database whose schema contains [`SCHEMA`].
-    pub fn new(store: Store) -> Self {
-        Self { store, added: Arc::default() }
+    /// Starts to keep the metrics of a database whose schema contains [`SCHEMA`].
+    pub fn start(db: &Db, shutdown: &Shutdown) -> Self {
+        let jobs = Self { db: db.clone(), shutdown: shutdown.clone() };
+        shutdown.spawn(disk::with_reserve(jobs.clone().monitor()));
+        jobs
     }
 
-    /// Wakes the workers of this process. The workers of other processes look for jobs each second.
-    pub fn wake(&self) {
-        self.added.lock().values().for_each(|added| added.notify_one());
-    }
-
-    /// Like [`wake`](Self::wake), but only for one queue, which saves a query for each other queue.
-    pub fn wake_queue(&self, queue: &str) {
-        if let Some(added) = self.added.lock().get(queue) {
-            added.notify_one();
-        }
-    }
-
-    /// Runs the jobs of a queue with the default [`Work`]. Never returns.
-    pub async fn run<T, F, E>(&self, queue: &'static str, run: impl Fn(T) -> F)
-    where
-        T: DeserializeOwned,
-        F: Future<Output = Result<(), E>>,
-        E: fmt::Display,
-    {
-        self.run_with(queue, Work::default(), |payload, _| run(payload)).await;
-    }
-
-    /// Runs the jobs of a queue, several at once. Never returns.
+    /// Runs the jobs of a type in the background, until the shutdown.
     ///
-    /// An attempt fails if `run` returns an error, panics, or takes too long. Its future is dropped if
-    /// another worker has taken over the job. All attempts share one task, so they must not block.
-    pub async fn run_with<T, F, E>(
+    /// An attempt runs in a task of its own, as the [`Client`](crate::client::Client) that owns the job. It fails if the
+    /// handler returns an error, panics, or times out. It is canceled if another worker has taken over the job.
+    pub fn spawn<J, F>(
         &self,
-        queue: &'static str,
-        work: Work,
-        run: impl Fn(T, Job) -> F,
+        options: QueueOptions,
+        handler: impl Fn(J, Attempt) -> F + Send + Sync + 'static,
     ) where
-        T: DeserializeOwned,
-        F: Future<Output = Result<(), E>>,
-        E: fmt::Display,
+        J: Job,
+        F: Future<Output = Result<(), JobError>> + Send + 'static,
     {
-        let added = Arc::clone(self.added.lock().entry(queue).or_default());
-        Worker { store: &self.store, queue, work }.run(&added, run).await;
-    }
-
-    /// Returns the oldest 100 dead jobs.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if the database is not available.
-    pub async fn dead(&self) -> Result<Vec<DeadJob>, StoreError> {
-        let select = "select id, queue, payload, attempts, error from jobs where dead = 1 \
-                      order by due, id limit 100";
-        let rows = sqlx::query_as(select).fetch_all(self.store.pool()).await?;
-        let dead = rows.into_iter().map(|(id, queue, payload, attempts, error)| DeadJob {
-            id,
-            queue,
-            payload,
-            attempts,
-            error,
+        self.spawn_batches(options, 1, move |mut batch| {
+            let (job, attempt) = batch.swap_remove(0);
+            handler(job, attempt)
         });
-        Ok(dead.collect())
     }
 
-    /// Gives a dead job all its attempts again. Returns whether there is a dead job with this id.
+    /// Like [`spawn`](Self::spawn), but the handler gets 1 to `size` jobs, so that it can read and
+    /// [finish](finish_all) them together. It never waits for a batch to fill.
     ///
-    /// # Errors
-    ///
-    /// Returns an error if the database is not available.
-    pub async fn replay(&self, id: String) -> Result<bool, StoreError> {
-        let update = "update jobs set dead = 0, attempts = 0, due = 0 where id = $1 and dead = 1";
-        let found = self.store.execute(sqlx::query(update).bind(id)).await? == 1;
-        self.wake();
-        Ok(found)
-    }
+    /// The result applies to each job that the handler has neither finished nor [failed](Attempt::fail).
+    pub fn spawn_batches<J, F>(
+        &self,
+        options: QueueOptions,
+        size: usize,
+        handler: impl Fn(Vec<(J, Attempt)>) -> F + Send + Sync + 'static,
+    ) where
+        J: Job,
+        F: Future<Output = Result<(), JobError>> + Send + 'static,
+    {
+        let handler = Box::new(move |batch| handler(batch).boxed());
+        let worker = Worker::new(self, options, size, handler);
 
-    /// Replays all dead jobs, and returns their number.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if the database is not available.
-    pub async fn replay_all(&self) -> Result<u64, StoreError> {
-        let update = "update jobs set dead = 0, attempts = 0, due = 0 where dead = 1";
-        let count = self.store.execute(sqlx::query(update)).await?;
-        self.wake();
-        Ok(count)
+        // Unlike `Shutdown::spawn`, this makes the shutdown wait for the worker.
+        let run = self.shutdown.canceled.clone().run_until_cancelled_owned(worker.run());
+        self.shutdown.connections.spawn(disk::with_reserve(run));
     }
 }

@@ -14,15 +14,17 @@
 //! | [`robots`] | requests that statistics leave out |
 //! | [`page`], [`events`] | a page for the browser, and the events that keep it up to date |
 //! | [`resp`] | the protocol of Redis, for servers that speak it |
+//! | [`broadcast`] | hints that wake readers on all nodes |
 //! | [`channel`] | messages to all nodes, through Redis |
 //! | [`OptionalRedis`] | the connection of a system that also runs without Redis |
 //! | `invalidation` (feature `store`) | removes a key from the caches of all nodes |
-//! | `objects` (a feature) | uploads in a folder or in S3, and safe downloads |
+//! | `objects` (a feature) | uploads in a directory or in S3, their owner, and safe downloads |
+//! | `quota` (feature `store`) | a limit for the bytes that each account stores |
 //! | `limits` (feature `redis`) | the connection for shared limits, which also starts while Redis is down |
 //! | `db` (feature `store`) | typed rows and transactions in SQLite or PostgreSQL, with deadlines and fair shares |
 //! | `store` (a feature) | the old interface to `db`, for the queries of sqlx |
 //! | [`client`], [`disk`] | the client that a task works for, and the reserve of free disk space |
-//! | `jobs` (feature `store`) | work that survives a crash, is repeated after failures, and is never lost |
+//! | `jobs` (feature `store`) | a job queue with fair scheduling, retries, and dead letters |
 //! | `accounts` (a feature) | users, services, and operators, with passwords, tokens, and a form to sign in |
 //!
 //! A system is a library with a function `start`, and a program that passes it to [`main`]:
@@ -56,6 +58,7 @@
 
 #[cfg(feature = "accounts")]
 pub mod accounts;
+pub mod broadcast;
 pub mod channel;
 pub mod client;
 #[cfg(feature = "store")]
@@ -81,6 +84,8 @@ pub mod origin;
 pub mod page;
 pub mod problem;
 pub mod process;
+#[cfg(feature = "store")]
+pub mod quota;
 mod registration;
 pub mod resp;
 pub mod robots;
@@ -91,6 +96,7 @@ pub mod store;
 pub mod time;
 pub mod trace;
 
+pub use broadcast::Broadcast;
 #[cfg(feature = "store")]
 pub use db::{Db, Schema};
 pub use log::{Log, start_log};

@@ -1,62 +1,119 @@
-//! Pictures, videos, and other large values, in a folder or in S3.
+//! Images, videos, and other large values, in a directory or in S3.
 //!
 //! An object has a name such as `videos/7/1.m4s`. It is visible only when it is complete and on the disk.
 //! A prefix consists of whole parts of a name: `videos/7` does not contain `videos/70/1.m4s`.
+//!
+//! # Ownership
+//!
+//! A location has a [mark](MARK) that names its database. Only that database deletes objects, and only those whose
+//! names fit the system's [`Layout`].
+//!
+//! | The location | [`Options::open`] |
+//! |---|---|
+//! | is empty | marks it |
+//! | has no mark, is the default directory, and holds only names of the layout | marks it: an older version wrote it |
+//! | has any other content and no mark | fails |
+//! | belongs to another system or database | fails |
+//! | belongs to the database of which this one is a restored backup or a copy | reads and adds objects, but deletes and replaces none |
+//! | is the copy within a backup | marks it |
+//!
+//! The error or the warning names the value of `--take-over-objects` that makes this database the owner. The former
+//! owner then stops deleting, even if it is running.
+//!
+//! # Deadlines and space
+//!
+//! Each call has a timeout, and so has each piece of a stream. After five timeouts or failed connections in a row, a
+//! circuit breaker makes calls fail fast. The metrics are `objects_up`, `objects_owned`, and `objects_calls_total`.
+//!
+//! In a directory, a write fails if it would leave less than `--keep-free` on the disk. For a limit per account, see
+//! [`quota`](crate::quota).
 
+mod calls;
+mod directory;
 mod download;
 mod error;
-mod folder;
+mod mark;
+mod options;
+mod reserve;
+#[cfg(test)]
+mod tests;
 
 use std::io;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime};
 
 use axum::body::{Body, Bytes};
 use axum::response::Response;
-use futures_util::stream::BoxStream;
+use futures_util::stream::{self, BoxStream};
 use futures_util::{Stream, StreamExt, TryStreamExt};
 use http::HeaderMap;
-use object_store::buffered::BufWriter;
-use object_store::local::LocalFileSystem;
 use object_store::path::Path;
-use object_store::{GetOptions, ObjectMeta, ObjectStore, ObjectStoreExt};
-use tokio::io::AsyncWriteExt;
+use object_store::{GetOptions, MultipartUpload, ObjectMeta, ObjectStore, ObjectStoreExt};
+use object_store::{PutPayload, PutPayloadMut};
 
-use crate::Error;
-pub use download::{Download, safe_headers};
-pub use error::ObjectError;
+use self::calls::Calls;
+pub(crate) use self::calls::register_metrics;
+pub use self::download::{Download, safe_headers};
+pub use self::error::ObjectError;
+use self::mark::Owner;
+pub use self::mark::{MARK, release_copy};
+pub use self::options::Options;
+use self::reserve::Reserve;
 
 type Result<T, E = ObjectError> = std::result::Result<T, E>;
 
 /// The smallest part of an upload that S3 accepts. With its 10,000 parts, an object has up to 52 GB.
 const PART: usize = 5 << 20;
 
-/// The option of systems that store objects.
-#[derive(Clone, Debug, Default, clap::Args)]
-#[group(skip)]
-pub struct Options {
-    /// Place for uploads: a folder, or `s3://bucket/prefix` with the usual `AWS_*` variables [default: in
-    /// the data folder]
-    #[arg(long, value_name = "URL")]
-    pub objects: Option<String>,
+/// The objects of a system. Cloning is cheap.
+#[derive(Clone, Debug)]
+pub struct Objects(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    store: Arc<dyn ObjectStore>,
+    /// `None` for S3.
+    directory: Option<PathBuf>,
+    layout: Layout,
+    /// What the mark must say. `None` if it is ignored.
+    owner: Option<Owner>,
+    /// What it said at the last look.
+    is_owned: AtomicBool,
+    reserve: Reserve,
+    calls: Calls,
 }
 
-impl Options {
-    /// Opens the given place, or the folder `name-objects` in the data folder.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if the place cannot be used.
-    pub async fn open(&self, service: &crate::Options, name: &str) -> Result<Objects, Error> {
-        match self.objects.as_deref() {
-            Some(url) if url.contains("://") => Objects::in_s3(url).await,
-            Some(folder) => Objects::in_folder(folder.into()),
-            None => Objects::in_folder(service.data.join(format!("{name}-objects"))),
-        }
+/// The names that a system gives to its objects. It can write and delete no others.
+///
+/// ```
+/// use common::objects::{Layout, is_hex};
+///
+/// const LAYOUT: Layout = Layout {
+///     system: "chat",
+///     is_own: |parts| matches!(parts, ["attachments", token] if is_hex(token, 32)),
+/// };
+/// ```
+#[derive(Clone, Copy, Debug)]
+pub struct Layout {
+    /// The name of the system.
+    pub system: &'static str,
+    /// Returns whether the system may have chosen a name, which is split at each `/`.
+    pub is_own: fn(&[&str]) -> bool,
+}
+
+impl Layout {
+    fn contains(self, name: &str) -> bool {
+        path(name).is_ok() && (self.is_own)(&name.split('/').collect::<Vec<_>>())
     }
+}
+
+/// Returns whether a part of a name consists of `length` hexadecimal digits.
+pub fn is_hex(part: &str, length: usize) -> bool {
+    part.len() == length && part.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
 /// The description of an object.
@@ -76,90 +133,70 @@ impl From<ObjectMeta> for Entry {
     }
 }
 
-/// A place for objects. Cloning it is cheap.
-#[derive(Clone, Debug)]
-pub struct Objects {
-    store: Arc<dyn ObjectStore>,
-    folder: Option<Arc<PathBuf>>,
-}
-
 // `ObjectError` describes the errors, which are the same for all operations.
 #[allow(clippy::missing_errors_doc)]
 impl Objects {
-    fn in_folder(folder: PathBuf) -> Result<Self, Error> {
-        std::fs::create_dir_all(&folder)
-            .map_err(|error| format!("cannot create the folder {}: {error}", folder.display()))?;
-        let store = LocalFileSystem::new_with_prefix(&folder)?.with_fsync(true);
-        Ok(Self { store: Arc::new(store), folder: Some(Arc::new(folder)) })
-    }
-
-    #[cfg(feature = "s3")]
-    async fn in_s3(url: &str) -> Result<Self, Error> {
-        use object_store::aws::AmazonS3Builder;
-        use object_store::prefix::PrefixStore;
-
-        let invalid = || format!("invalid place {url:?}: expected a folder or s3://bucket/prefix");
-        let place = url.strip_prefix("s3://").ok_or_else(invalid)?;
-        let (bucket, prefix) = place.split_once('/').unwrap_or((place, ""));
-        let bucket = AmazonS3Builder::from_env().with_bucket_name(bucket).build()?;
-        let store = PrefixStore::new(bucket, Path::parse(prefix)?);
-        // A wrong key stops the start, and not the first upload.
-        store.list(None).try_next().await.map_err(|error| format!("cannot use {url}: {error}"))?;
-        Ok(Self { store: Arc::new(store), folder: None })
-    }
-
-    #[cfg(not(feature = "s3"))]
-    #[allow(clippy::unused_async)]
-    async fn in_s3(url: &str) -> Result<Self, Error> {
-        Err(format!("cannot use {url}: build the program with `--features s3`").into())
-    }
-
-    /// Creates or replaces an object.
+    /// Creates or replaces an object of a few megabytes.
     pub async fn put(&self, name: &str, content: Bytes) -> Result<()> {
-        self.store.put(&path(name)?, content.into()).await?;
-        Ok(())
+        let path = self.writable(name).await?;
+        self.put_whole(&path, content.into()).await
     }
 
-    /// Like `put`, but holds at most about 15 MiB in memory. Returns the size.
+    /// Like `put`, but for any size. Holds about 5 MiB in memory, and returns the size.
     ///
-    /// If the stream fails, nothing is stored, and its error is returned.
+    /// If the stream fails, nothing is stored, and its error is returned. The time that the stream takes does not count
+    /// for the timeout.
     pub async fn put_stream<E: From<ObjectError>>(
         &self,
         name: &str,
         content: impl Stream<Item = Result<Bytes, E>>,
     ) -> Result<u64, E> {
-        let mut writer =
-            BufWriter::with_capacity(self.store.clone(), path(name)?, PART).with_max_concurrency(2);
-        let (mut content, mut size) = (pin!(content), 0);
-        loop {
-            let bytes = match content.try_next().await {
-                Ok(Some(bytes)) => bytes,
-                Ok(None) => break,
-                Err(error) => {
-                    // The error of the stream says more than an error of the cleanup.
-                    let _ = writer.abort().await;
-                    return Err(error);
-                }
-            };
-            size += bytes.len() as u64;
-            // Copies the bytes, since a short slice can keep a large buffer of the connection alive.
-            writer.write_all(&bytes).await.map_err(ObjectError::from)?;
+        let path = self.writable(name).await?;
+        let mut parts = Parts { content: pin!(content.fuse()), rest: Bytes::new(), size: 0 };
+
+        let first = parts.next().await?;
+        if first.content_length() < PART {
+            self.put_whole(&path, first).await?;
+            return Ok(parts.size);
         }
-        writer.shutdown().await.map_err(ObjectError::from)?;
-        Ok(size)
+
+        let Shared { store, calls, .. } = &*self.0;
+        let mut upload = calls.run("put", store.put_multipart(&path)).await?;
+        let send = async {
+            let mut part = first;
+            while part.content_length() > 0 {
+                self.put_part(&mut *upload, part).await?;
+                part = parts.next().await?;
+            }
+            calls.run("put", upload.complete()).await?;
+            Ok(parts.size)
+        };
+
+        let result = send.await;
+        if result.is_err() {
+            // In a task, so that a storage that hangs does not cost the caller a second timeout.
+            let objects = self.clone();
+            tokio::spawn(async move { objects.0.calls.run("delete", upload.abort()).await });
+        }
+        result
     }
 
-    /// Returns the content of an object.
+    /// Returns the content of an object of a few megabytes.
     pub async fn get(&self, name: &str) -> Result<Bytes> {
-        Ok(self.store.get(&path(name)?).await?.bytes().await?)
+        let path = path(name)?;
+        self.0.calls.run("get", async { self.0.store.get(&path).await?.bytes().await }).await
     }
 
     /// Returns a range of an object, and the size of the whole object. The range may end after the object.
     pub async fn get_range(&self, name: &str, range: Range<u64>) -> Result<(Bytes, u64)> {
-        let options = GetOptions::new().with_range(Some(range));
-        let object = self.store.get_opts(&path(name)?, options).await?;
-        let size = object.meta.size;
-        Ok((object.bytes().await?, size))
+        let path = path(name)?;
+        let read = async {
+            let options = GetOptions::new().with_range(Some(range));
+            let object = self.0.store.get_opts(&path, options).await?;
+            let size = object.meta.size;
+            object.bytes().await.map(|bytes| (bytes, size))
+        };
+        self.0.calls.run("get", read).await
     }
 
     /// Returns the content of an object, or a range of it, piece by piece.
@@ -169,15 +206,18 @@ impl Objects {
         range: Option<Range<u64>>,
     ) -> Result<BoxStream<'static, Result<Bytes>>> {
         if range.as_ref().is_some_and(Range::is_empty) {
-            return Ok(futures_util::stream::empty().boxed());
+            return Ok(stream::empty().boxed());
         }
-        let object = self.store.get_opts(&path(name)?, GetOptions::new().with_range(range)).await?;
-        Ok(object.into_stream().err_into().boxed())
+
+        let path = path(name)?;
+        let open = self.0.store.get_opts(&path, GetOptions::new().with_range(range));
+        let object = self.0.calls.run("get", open).await?;
+        Ok(self.with_deadlines("get", object.into_stream()))
     }
 
     /// Returns the description of an object.
     pub async fn entry(&self, name: &str) -> Result<Entry> {
-        Ok(self.store.head(&path(name)?).await?.into())
+        Ok(self.head(&path(name)?).await?.into())
     }
 
     /// Answers a request for an object that is never replaced: see [`Download`].
@@ -187,57 +227,184 @@ impl Objects {
         content_type: &str,
         request: &HeaderMap,
     ) -> Result<Response> {
-        let meta = self.store.head(&path(name)?).await?;
+        let meta = self.head(&path(name)?).await?;
         let download = Download::new(request, meta.size, content_type, meta.e_tag.as_deref());
+
         let content = self.stream(name, Some(download.range())).await?;
         Ok(download.response(Body::from_stream(content)))
     }
 
     /// Returns the objects below a prefix, in any order. The empty prefix contains all objects.
     pub fn list(&self, prefix: &str) -> BoxStream<'static, Result<Entry>> {
-        match (!prefix.is_empty()).then(|| path(prefix)).transpose() {
-            Ok(prefix) => self.store.list(prefix.as_ref()).map_ok(Entry::from).err_into().boxed(),
-            Err(error) => futures_util::stream::iter([Err(error)]).boxed(),
-        }
+        let prefix = match (!prefix.is_empty()).then(|| path(prefix)).transpose() {
+            Ok(prefix) => prefix,
+            Err(error) => return stream::iter([Err(error)]).boxed(),
+        };
+
+        let entries = self.with_deadlines("list", self.0.store.list(prefix.as_ref()));
+        entries.map_ok(Entry::from).try_filter(|it| std::future::ready(it.name != MARK)).boxed()
     }
 
     /// Deletes an object, if it exists.
     pub async fn delete(&self, name: &str) -> Result<()> {
-        match self.store.delete(&path(name)?).await {
-            Err(object_store::Error::NotFound { .. }) => Ok(()),
-            result => Ok(result?),
+        let path = self.own_path(name)?;
+        self.check_owner().await?;
+
+        match self.0.calls.run("delete", self.0.store.delete(&path)).await {
+            Err(ObjectError::NotFound(_)) => Ok(()),
+            result => result,
         }
     }
 
     /// Deletes all objects below a prefix, and the half-written files that a crash has left there.
     pub async fn delete_all(&self, prefix: &str) -> Result<()> {
+        let Shared { store, directory, layout, calls, .. } = &*self.0;
+        let layout = *layout;
         let prefix = path(prefix)?;
-        if let Some(folder) = &self.folder {
-            let folder = folder.join(prefix.as_ref());
-            return blocking(move || folder::delete_all(&folder)).await;
+        self.check_owner().await?;
+
+        if let Some(root) = directory.clone() {
+            let delete = blocking(move || directory::delete_all(&root, prefix.as_ref(), layout));
+            return calls.run("delete", delete).await;
         }
-        let names = self.store.list(Some(&prefix)).map_ok(|meta| meta.location).boxed();
-        Ok(self.store.delete_stream(names).map_ok(drop).try_collect().await?)
+
+        // S3 deletes up to 1,000 objects in one call.
+        let mut pages = self.list(prefix.as_ref()).try_chunks(1000);
+        while let Some(mut page) = pages.try_next().await.map_err(|error| error.1)? {
+            page.retain(|entry| layout.contains(&entry.name));
+            let paths = stream::iter(page).map(|entry| Ok(entry.name.into())).boxed();
+            calls.run("delete", store.delete_stream(paths).try_collect::<Vec<_>>()).await?;
+        }
+        Ok(())
     }
 
-    /// Deletes all half-written files that have not changed for some time.
+    /// Deletes all half-written files that have not changed for some time. It visits each file, so it has no timeout:
+    /// call it only in the background.
     ///
     /// Does nothing in S3, where the bucket's rule `AbortIncompleteMultipartUpload` has this task.
     pub async fn delete_unfinished(&self, unchanged_for: Duration) -> Result<()> {
-        let Some(folder) = self.folder.clone() else { return Ok(()) };
-        blocking(move || folder::delete_unfinished(&folder, unchanged_for)).await
+        let Some(root) = self.0.directory.clone() else { return Ok(()) };
+        let layout = self.0.layout;
+        self.check_owner().await?;
+
+        blocking(move || directory::delete_unfinished(&root, layout, unchanged_for)).await
+    }
+
+    /// Returns whether the storage works, by the latest calls and a probe every few seconds.
+    pub fn is_up(&self) -> bool {
+        self.0.calls.is_up()
+    }
+
+    /// Returns whether this database [owned](self#ownership) the objects a few seconds ago.
+    pub fn is_owned(&self) -> bool {
+        self.0.is_owned.load(Ordering::Relaxed)
+    }
+
+    fn own_path(&self, name: &str) -> Result<Path> {
+        let path = path(name)?;
+        self.0
+            .layout
+            .contains(name)
+            .then_some(path)
+            .ok_or_else(|| ObjectError::Foreign(name.into()))
+    }
+
+    /// Replacing an object destroys it too, so only the owner may do that.
+    async fn writable(&self, name: &str) -> Result<Path> {
+        let path = self.own_path(name)?;
+        if self.is_owned() {
+            return Ok(path);
+        }
+
+        match self.head(&path).await {
+            Err(ObjectError::NotFound(_)) => Ok(path),
+            Err(error) => Err(error),
+            Ok(_) => Err(ObjectError::NotOwner),
+        }
+    }
+
+    async fn head(&self, path: &Path) -> Result<ObjectMeta> {
+        self.0.calls.run("head", self.0.store.head(path)).await
+    }
+
+    async fn put_whole(&self, path: &Path, content: PutPayload) -> Result<()> {
+        let size = content.content_length();
+        self.write(size, self.0.store.put(path, content)).await.map(drop)
+    }
+
+    async fn put_part(&self, upload: &mut dyn MultipartUpload, part: PutPayload) -> Result<()> {
+        self.write(part.content_length(), async { upload.put_part(part).await }).await
+    }
+
+    /// Runs a write of `size` bytes, unless it would use the reserve of the disk.
+    async fn write<T>(
+        &self,
+        size: usize,
+        write: impl Future<Output = object_store::Result<T>>,
+    ) -> Result<T> {
+        let write = async {
+            let _claim = match &self.0.directory {
+                Some(directory) => Some(self.0.reserve.claim(directory, size as u64).await?),
+                None => None,
+            };
+            write.await.map_err(ObjectError::from)
+        };
+        self.0.calls.run("put", write).await
+    }
+
+    /// Ends a stream with an error if it stalls. The time that its reader takes does not count.
+    fn with_deadlines<T: Send + 'static>(
+        &self,
+        operation: &'static str,
+        pieces: BoxStream<'static, object_store::Result<T>>,
+    ) -> BoxStream<'static, Result<T>> {
+        let next = move |(objects, mut pieces): (Self, BoxStream<'static, _>)| async move {
+            let piece = objects.0.calls.next_piece(operation, pieces.try_next()).await?;
+            Ok(piece.map(|piece| (piece, (objects, pieces))))
+        };
+        stream::try_unfold((self.clone(), pieces), next).boxed()
     }
 }
 
-/// Accepts only names that mean the same in all file systems and in S3, and that stay in the folder.
+/// Cuts a stream into parts of exactly [`PART`] bytes, because some S3 servers demand equal parts.
+struct Parts<S> {
+    content: S,
+    rest: Bytes,
+    size: u64,
+}
+
+impl<E, S: Stream<Item = Result<Bytes, E>> + Unpin> Parts<S> {
+    /// Returns a shorter part at the end, and then empty ones.
+    async fn next(&mut self) -> Result<PutPayload, E> {
+        let mut part = PutPayloadMut::new().with_block_size(64 << 10);
+        while part.content_length() < PART {
+            if self.rest.is_empty() {
+                let Some(piece) = self.content.try_next().await? else { break };
+                self.size += piece.len() as u64;
+                self.rest = piece;
+            }
+
+            // Copies the bytes, since a short slice can keep a large buffer of the connection alive.
+            let length = self.rest.len().min(PART - part.content_length());
+            part.extend_from_slice(&self.rest.split_to(length));
+        }
+        Ok(part.freeze())
+    }
+}
+
+/// Accepts only names that mean the same in all file systems and in S3, and that stay in the directory.
 fn path(name: &str) -> Result<Path> {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"/._-".contains(&byte);
     let is_valid = name.len() <= 240 && name.bytes().all(is_plain);
+
     // `parse` refuses `.`, `..`, and empty parts.
-    let path = Path::parse(name).ok().filter(|path| is_valid && !path.as_ref().is_empty());
+    let path =
+        Path::parse(name).ok().filter(|path| is_valid && !["", MARK].contains(&path.as_ref()));
     path.ok_or_else(|| ObjectError::InvalidName(name.to_owned()))
 }
 
-async fn blocking(work: impl FnOnce() -> io::Result<()> + Send + 'static) -> Result<()> {
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> Result<T> {
     Ok(tokio::task::spawn_blocking(work).await.map_err(io::Error::from)??)
 }

@@ -13,7 +13,7 @@ use tokio::runtime::Handle;
 /// The unit of the times in `/proc`.
 const TICKS_PER_SECOND: f64 = 100.0;
 
-/// Returns a registry with the start time, the [usage](register_usage), and the metrics of the database.
+/// Returns a registry with the start time, the [usage](register_usage), and the metrics of this crate's modules.
 pub fn registry() -> Registry {
     let mut all = Registry::default();
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
@@ -22,6 +22,12 @@ pub fn registry() -> Registry {
     register_usage(&mut all);
     #[cfg(feature = "store")]
     all.register_collector(Box::new(crate::db::metrics::Metrics));
+    #[cfg(feature = "store")]
+    crate::jobs::register_metrics(&mut all);
+    #[cfg(feature = "objects")]
+    crate::objects::register_metrics(&mut all);
+    #[cfg(feature = "redis")]
+    crate::broadcast::register_metrics(&mut all);
     all
 }
 

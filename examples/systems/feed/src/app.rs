@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use common::accounts::{self, Accounts};
 use common::invalidation::Invalidator;
-use common::jobs::{self, Jobs};
+use common::jobs;
+use common::objects::{Layout, is_hex};
 use common::{Error, Objects, OptionalRedis, Store, client};
 use parking_lot::Mutex;
 use prometheus_client::registry::Registry;
@@ -19,6 +20,9 @@ use crate::error::{FeedError, Result};
 use crate::ids::Ids;
 use crate::options::Options;
 use crate::tables::{self, Change, Changed, Person, Post, Tables};
+
+const LAYOUT: Layout =
+    Layout { system: "feed", is_own: |parts| matches!(parts, [token] if is_hex(token, 32)) };
 
 /// The longest time for which a node shows old data if another node cannot deliver its invalidation.
 const TTL: Duration = Duration::from_secs(30);
@@ -33,7 +37,6 @@ pub(crate) struct App {
     pub(crate) tables: Tables,
     pub(crate) accounts: Accounts,
     pub(crate) objects: Objects,
-    pub(crate) jobs: Jobs,
     pub(crate) ids: Ids,
     pub(crate) ranking: Policy,
     pub(crate) ranking_fault: Mutex<Fault>,
@@ -75,8 +78,7 @@ impl App {
             posts_invalidator: Invalidator::start(&redis, db, "posts", &posts, MAX_STALENESS)?,
             people_invalidator: Invalidator::start(&redis, db, "people", &people, MAX_STALENESS)?,
             accounts: Accounts::new(store.db().clone(), "feed")?,
-            objects: options.objects.open(&options.service, "feed").await?,
-            jobs: Jobs::new(store.clone()),
+            objects: options.objects.open(&options.service, store.db(), LAYOUT).await?,
             ids: Ids::start(&redis).await?,
             ranking: Policy::builder()
                 .timeout(options.ranking_timeout)
@@ -144,7 +146,6 @@ impl App {
         let task = tokio::spawn(client::inherit(async move {
             let (result, changed) = app.tables.write(change).await?;
             app.invalidate(&changed);
-            app.jobs.wake();
             Ok(result)
         }));
         task.await.map_err(FeedError::unavailable)?

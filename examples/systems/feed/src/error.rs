@@ -5,6 +5,7 @@ use std::fmt::Display;
 use axum::Json;
 use axum::response::{IntoResponse, Response};
 use common::accounts::AccountError;
+use common::db::DbError;
 use common::objects::ObjectError;
 use common::{Problem, store::StoreError};
 use http::{StatusCode, header::RETRY_AFTER};
@@ -55,6 +56,12 @@ impl From<BulkheadError> for FeedError {
             BulkheadError::ShareUsedUp => Self::TooMany(1),
             _ => Self::unavailable(error),
         }
+    }
+}
+
+impl From<DbError> for FeedError {
+    fn from(error: DbError) -> Self {
+        Self::Store(error.into())
     }
 }
 

@@ -66,7 +66,7 @@ pub async fn start(options: Options) -> Result<Running, Error> {
         .ignore_trailing_slash();
     let shutdown = Shutdown::default();
     let running = server.start(options.service.listen(7900), routes, shutdown.clone()).await?;
-    shutdown.spawn(work::run(Arc::clone(&app)));
+    work::start(&app, &shutdown);
     welcome.print(running.address());
     Ok(running.at_stop(async move {
         app.flush().await;

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use common::jobs::{Job, Work};
+use common::Shutdown;
+use common::jobs::{Attempt, Jobs, QueueOptions};
 
 use crate::app::App;
 use crate::error::Result;
@@ -15,22 +16,26 @@ const DAY: i64 = 24 * 3600 * 1000;
 /// The number of days for which a post stays in timelines.
 const TIMELINE_DAYS: i64 = 14;
 
-/// Never returns.
-pub(crate) async fn run(app: Arc<App>) {
+pub(crate) fn start(app: &Arc<App>, shutdown: &Shutdown) {
+    shutdown.spawn(upkeep(Arc::clone(app)));
+
     // These jobs fail only while the database does, so they never give up.
-    let work = Work { workers: 4, attempts: u32::MAX, ..Work::default() };
-    let jobs = app.jobs.run_with(timelines::QUEUE, work, |task, job| {
-        app.write(move |write| Box::pin(perform(write, task, job)))
+    let options = QueueOptions { workers: 4, attempts: u32::MAX, ..QueueOptions::default() };
+    let app = Arc::clone(app);
+    Jobs::start(app.tables.0.db(), shutdown).spawn(options, move |task, job| {
+        let app = Arc::clone(&app);
+        async move { Ok(app.write(move |write| Box::pin(perform(write, task, job))).await?) }
     });
-    let upkeep = async {
-        for minute in (0..24 * 60).cycle() {
-            if let Err(error) = clean_up(&app, minute == 0).await {
-                tracing::warn!(%error, "cannot remove old rows and files");
-            }
-            tokio::time::sleep(Duration::from_secs(60)).await;
+}
+
+/// Never returns.
+async fn upkeep(app: Arc<App>) {
+    for minute in (0..24 * 60).cycle() {
+        if let Err(error) = clean_up(&app, minute == 0).await {
+            tracing::warn!(%error, "cannot remove old rows and files");
         }
-    };
-    tokio::join!(jobs, upkeep);
+        tokio::time::sleep(Duration::from_secs(60)).await;
+    }
 }
 
 /// Makes all timelines again. Other nodes may be running.
@@ -44,7 +49,7 @@ pub(crate) async fn rebuild(app: &Arc<App>) -> Result<()> {
 }
 
 /// Ends a job in the same transaction as its effect, so that a crash neither loses nor repeats the effect.
-async fn perform(write: Write<'_>, task: Task, job: Job) -> Result<()> {
+async fn perform(write: Write<'_>, task: Task, job: Attempt) -> Result<()> {
     job.finish(write.connection).await?;
     match task {
         Task::Push { post, author, after } => timelines::push(write, post, author, after).await,

@@ -1,11 +1,11 @@
 //! The state that all requests share.
 
 use bytes::Bytes;
-use common::{Error, Objects, Shutdown, Store};
+use common::{Broadcast, Error, Objects, Shutdown, Store};
 use voussoir::cache::Cache;
 
+use crate::chunks;
 use crate::limits::Limits;
-use crate::news::News;
 use crate::options::Options;
 use crate::tables::{self, write::Terms};
 
@@ -21,7 +21,8 @@ pub(crate) struct App {
     /// Chunks that have matched their hash, by the name of their object.
     pub(crate) cache: Cache<String, Bytes>,
     pub(crate) limits: Limits,
-    pub(crate) news: News,
+    /// Wakes the devices of a user after a change.
+    pub(crate) changes: Broadcast<String>,
 }
 
 impl App {
@@ -31,14 +32,16 @@ impl App {
             store.db().renew_epoch().await?;
         }
         let weigh = |_: &String, chunk: &Bytes| ENTRY_WEIGHT.max(chunk.len() as u64);
+        let shutdown = Shutdown::default();
+        let channel = format!("files:{}", store.db().identity().id);
         Ok(Self {
-            shutdown: Shutdown::default(),
             epoch: store.db().identity().epoch,
             terms: options.into(),
-            objects: options.objects.open(&options.service, "files").await?,
+            objects: options.objects.open(&options.service, store.db(), chunks::LAYOUT).await?,
             cache: Cache::builder(options.cache).weigher(weigh).build()?,
             limits: Limits::new(options.limit, &store),
-            news: News::new(options.service.redis.as_deref())?,
+            changes: Broadcast::open(options.service.redis.as_deref(), &channel, &shutdown)?,
+            shutdown,
             store,
         })
     }

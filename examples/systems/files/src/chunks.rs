@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use common::Objects;
 use common::accounts::random_token;
-use common::objects::ObjectError;
+use common::objects::{Layout, ObjectError, is_hex};
 
 use crate::app::App;
 use crate::error::{Error, Result};
@@ -13,6 +13,15 @@ use crate::hash::Hash;
 use crate::tables::chunks::set_damaged;
 use crate::tables::contents::Part;
 use crate::tree::Tree;
+
+pub(crate) const LAYOUT: Layout = Layout {
+    system: "files",
+    is_own: |parts| {
+        let [_owner, start, file] = parts else { return false };
+        let Some((hash, token)) = file.split_once('-') else { return false };
+        is_hex(hash, 64) && hash[..2] == **start && is_hex(token, 32)
+    },
+};
 
 /// Stores a chunk that matches `hash`, unless the person has it.
 pub(crate) async fn store(tree: &Tree, hash: Hash, bytes: Bytes) -> Result<()> {

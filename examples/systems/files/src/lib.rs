@@ -5,7 +5,7 @@
 //! 1. The page cuts it and sends the missing chunks to `routes::uploads`. For a client of `dav`, `upload` cuts it.
 //! 2. `chunks` writes each object, and `tables::chunks` follows its state.
 //! 3. One write of `tree` stores the list of chunks (`tables::contents`) as a new version (`tables::files`).
-//! 4. `news` wakes the other devices, which wait in `routes::changes`.
+//! 4. A broadcast wakes the other devices, which wait in `routes::changes`.
 //! 5. `download` reads the chunks of a range, and checks each hash.
 //! 6. After the owner has purged the version, `sweep` deletes its chunks.
 
@@ -19,7 +19,6 @@ mod download;
 mod error;
 mod hash;
 mod limits;
-mod news;
 mod options;
 mod path;
 mod routes;
@@ -59,7 +58,6 @@ pub async fn start(options: Options) -> Result<Running, Error> {
         .needs("database", common::db::all_up);
     let running = server.start(options.service.listen(8100), router, app.shutdown.clone()).await?;
     app.shutdown.spawn(sweep::run(Arc::clone(&app), options.keep_uploads.min(options.keep_purged)));
-    app.shutdown.clone().spawn(async move { app.news.run().await });
     welcome.print(running.address());
     Ok(running.at_stop(async move { tracing::info!("{metrics}") }))
 }

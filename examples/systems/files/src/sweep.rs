@@ -34,6 +34,11 @@ pub(crate) async fn run(app: Arc<App>, keep: Duration) {
 }
 
 async fn sweep_all(app: &Arc<App>) -> Result<()> {
+    // A copy of the database does not know which chunks the original uses.
+    if !app.objects.is_owned() {
+        return Ok(());
+    }
+
     for (owner,) in owners_to_sweep(&app.store).await? {
         report(sweep(&Tree::of(app, owner)).await);
     }

@@ -55,7 +55,7 @@ impl Tree {
         let written = write::run(self.store(), self.owner.clone(), self.app.terms, permit, change);
         let (value, has_new_versions) = written.await?;
         if has_new_versions {
-            self.app.news.tell(&self.owner);
+            self.app.changes.send(self.owner.clone());
         }
         Ok(value)
     }

@@ -6,10 +6,8 @@ use std::sync::atomic::AtomicI64;
 use common::accounts::{Account, Accounts, Role};
 use common::jobs::Jobs;
 use common::problem::{forbidden, within_limit};
-use common::{Error, Problem, Shutdown, Store};
-use tokio::sync::Notify;
+use common::{Broadcast, Error, Problem, Shutdown, Store};
 use voussoir::breaker::Bulkhead;
-use voussoir::cache::Cache;
 use voussoir::ratelimit::{RateLimit, RateLimiter, SlidingWindowLog, TokenBucket};
 
 use crate::options::Options;
@@ -30,26 +28,28 @@ pub(crate) struct App {
     pub(crate) providers: Providers,
     pub(crate) shutdown: Shutdown,
     pub(crate) push_limit: Box<dyn RateLimit>,
-    /// The number of jobs of all nodes, a few seconds ago.
+    /// The number of pending jobs of all nodes, a few seconds ago.
     pub(crate) queued: AtomicI64,
     /// Limits the streams of each person on this node.
     pub(crate) streams: Bulkhead,
     /// Wakes these streams when the person has a new in-app message.
-    pub(crate) added: Cache<String, Arc<Notify>>,
+    pub(crate) added: Broadcast<String>,
     requests: RateLimiter,
 }
 
 impl App {
     pub(crate) async fn new(options: Options, store: Store) -> Result<Self, Error> {
+        let shutdown = Shutdown::default();
+        let channel = format!("notify:{}", store.db().identity().id);
         Ok(Self {
-            jobs: Jobs::new(store.clone()),
+            jobs: Jobs::start(store.db(), &shutdown),
             accounts: Accounts::new(store.db().clone(), "notify")?,
             providers: Providers::read(options.providers.as_deref())?,
-            shutdown: Shutdown::default(),
             push_limit: push_limit(&options, &store).await?,
             queued: AtomicI64::new(0),
             streams: Bulkhead::builder(u32::MAX).max_per_key(MAX_STREAMS).build(),
-            added: Cache::new(100_000),
+            added: Broadcast::open(options.service.redis.as_deref(), &channel, &shutdown)?,
+            shutdown,
             requests: RateLimiter::new(TokenBucket::per_hour(60)),
             options,
             store,

@@ -1,6 +1,7 @@
 //! A delivery: one message to one person on one channel.
 
 use common::accounts::random_token;
+use common::jobs::{Job, NewJob};
 use common::time::now;
 use serde::{Deserialize, Serialize};
 
@@ -40,9 +41,18 @@ impl Delivery {
         self.priority == URGENT
     }
 
-    pub(crate) fn queue(&self) -> &'static str {
-        self.channel.queues()[usize::from(self.is_urgent())]
+    pub(crate) fn job(&self) -> NewJob {
+        let queue = self.channel.queues()[usize::from(self.is_urgent())];
+        NewJob::new(&Deliver(self.id.clone())).queue(queue)
     }
+}
+
+/// The job that sends the delivery with this id. Each channel and priority has a queue of its own.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Deliver(pub(crate) String);
+
+impl Job for Deliver {
+    const QUEUE: &str = "app";
 }
 
 /// Returns an id that sorts by time and cannot be guessed.

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use common::Error;
-use common::jobs::Job;
+use common::jobs::Attempt;
 use common::time::now;
 
 use crate::app::App;
@@ -13,7 +13,7 @@ use crate::tables::digests;
 /// Moves a delivery into the next digest of its person.
 pub(crate) async fn join(
     app: &App,
-    job: Job,
+    job: Attempt,
     Delivery { id, person, .. }: Delivery,
 ) -> Result<(), Error> {
     let new = Delivery {

@@ -77,11 +77,7 @@ async fn add(
     app.count_request(account)?;
     let deliveries = deliveries_of(app, id, event).await?;
     check_room(app, event)?;
-    let queues: Vec<_> = deliveries.iter().map(Delivery::queue).collect();
     let key = deliveries::add(&app.store, deliveries, once).await?;
-    for queue in queues {
-        app.jobs.wake_queue(queue);
-    }
     if key == Key::New && trace::current().is_some() {
         tracing::info!(event = id, "accepted an event");
     }

@@ -72,6 +72,7 @@ pub async fn start(options: Options) -> Result<Running, Error> {
         .route("/{topic}/{format}", get(subscribe::stream).stream())
         .merge(people::routes())
         .merge(operators::routes())
+        .merge(app.jobs.routes())
         .layer((map_response(problems::name_body_limit), DefaultBodyLimit::max(problems::MAX_BODY)))
         .with_state(Arc::clone(&app));
     let metrics = Metrics::new("notify", OBJECTIVE);

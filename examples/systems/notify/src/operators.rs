@@ -1,4 +1,4 @@
-//! The routes for operators: templates, providers, and dead letters.
+//! The routes for operators: templates and providers.
 
 use std::sync::Arc;
 
@@ -6,11 +6,10 @@ use axum::Json;
 use axum::extract::Path;
 use axum::middleware::from_extractor;
 use common::accounts::{Operator, is_name};
-use common::jobs::DeadJob;
 use common::problem::invalid;
-use common::routes::{Routes, get, post, put};
+use common::routes::{Routes, get, put};
 use common::{JsonBody, Problem};
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use crate::app::{App, Shared};
 use crate::delivery::DIGEST;
@@ -24,9 +23,6 @@ pub(crate) fn routes() -> Routes<Arc<App>> {
         .route("/templates/{type}", [get(show_templates), put(set_templates)])
         .route("/providers", get(providers))
         .route("/providers/{name}/broken", put(set_broken))
-        .route("/dead-letters", get(dead_letters))
-        .route("/dead-letters/replay", post(replay_all))
-        .route("/dead-letters/{id}/replay", post(replay))
         .route_layer(from_extractor::<Operator>())
 }
 
@@ -60,17 +56,4 @@ async fn set_broken(
 ) -> Result<(), Problem> {
     let found = app.providers.named(&name).is_some_and(|provider| provider.set_broken(broken));
     if found { Ok(()) } else { Err(unknown("demo provider", &name)) }
-}
-
-async fn dead_letters(app: Shared) -> Result<Json<Vec<DeadJob>>, Problem> {
-    Ok(Json(app.jobs.dead().await?))
-}
-
-async fn replay(app: Shared, Path(id): Path<String>) -> Result<(), Problem> {
-    let found = is_name(&id) && app.jobs.replay(id.clone()).await?;
-    if found { Ok(()) } else { Err(unknown("dead letter", &id)) }
-}
-
-async fn replay_all(app: Shared) -> Result<Json<Value>, Problem> {
-    Ok(Json(json!({ "replayed": app.jobs.replay_all().await? })))
 }

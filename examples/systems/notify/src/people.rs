@@ -16,7 +16,7 @@ use crate::delivery::DIGEST;
 use crate::person::{Addresses, Preference};
 use crate::problems::check_text;
 use crate::quiet::QuietHours;
-use crate::tables::people::{self, RELEASES};
+use crate::tables::people;
 use crate::tables::{Record, deliveries};
 
 pub(crate) fn routes() -> Routes<Arc<App>> {
@@ -78,7 +78,6 @@ async fn set_quiet(
         }
     }
     people::set_quiet(&app.store, name, quiet.as_ref()).await?;
-    app.jobs.wake_queue(RELEASES);
     Ok(())
 }
 

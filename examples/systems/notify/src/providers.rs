@@ -12,7 +12,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use common::Error;
-use common::jobs::Work;
+use common::jobs::QueueOptions;
 use voussoir::breaker::Backoff;
 
 use self::config::Config;
@@ -73,17 +73,17 @@ impl Providers {
     }
 
     /// Returns the options for the queues of a channel.
-    pub(crate) fn work(&self, channel: Channel) -> Work {
+    pub(crate) fn work(&self, channel: Channel) -> QueueOptions {
         // Providers that hang cannot occupy all workers.
         let workers = 32 + self.of(channel).map(|provider| provider.concurrency).sum::<usize>();
         // Each call has a timeout, and waiting for a low rate limit is not a failure.
         let timeout = Duration::from_secs(3600);
-        Work {
+        QueueOptions {
             workers,
             timeout,
             backoff: self.backoff.clone(),
             attempts: self.attempts,
-            ..Work::default()
+            ..QueueOptions::default()
         }
     }
 

@@ -9,13 +9,14 @@ use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
 use common::Problem;
 use common::accounts::{Account, is_name};
+use common::broadcast::Watch;
 use common::problem::{invalid, too_many};
 use common::store::StoreError;
 use common::time::{millis, now};
 use futures_util::stream::{self, StreamExt};
 use http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use serde_json::{Value, json};
-use tokio::sync::Notify;
+use tokio::time::{Instant, timeout_at};
 use voussoir::breaker::BulkheadPermit;
 
 use crate::app::{App, MAX_STREAMS, Shared};
@@ -24,11 +25,11 @@ use crate::ntfy::{Message, Parameters};
 use crate::problems::unknown;
 use crate::tables::{deliveries, inbox};
 
-/// The time after which a stream notices the messages of other nodes.
+/// The time after which a stream notices the messages of other nodes, if no Redis connects them.
 const POLL: Duration = Duration::from_secs(1);
 
-/// The number of polls without a message until a sign of life, which keeps proxies from closing the stream.
-const KEEPALIVE: u32 = 25;
+/// The time without a message until a sign of life, which keeps proxies from closing the stream.
+const KEEPALIVE: Duration = Duration::from_secs(25);
 
 struct Reader {
     app: Arc<App>,
@@ -37,7 +38,7 @@ struct Reader {
     seq: i64,
     is_poll: bool,
     is_sse: bool,
-    added: Arc<Notify>,
+    added: Watch<String>,
     _permit: BulkheadPermit,
 }
 
@@ -57,7 +58,7 @@ pub(crate) async fn stream(
     let since = parameters.get(&["last-event-id", "since", "si"]);
     let since = since.as_deref().unwrap_or(if is_poll { "all" } else { "none" });
     let seq = first_seq(&app, &topic, since).await?;
-    let added = app.added.get_or_insert_with(&topic, |_| Arc::default());
+    let added = app.added.watch(topic.clone());
     let full = |_| too_many(&format!("streams (a person can have {MAX_STREAMS})"), 1);
     let permit = app.streams.for_key(&topic).try_acquire().map_err(full)?;
     let reader =
@@ -99,8 +100,10 @@ async fn first_seq(App { store, .. }: &App, topic: &str, since: &str) -> Result<
 impl Reader {
     /// Waits for the next lines. Returns `None` at the end of a poll.
     async fn next(&mut self) -> Result<Option<String>, StoreError> {
-        for _ in 0..KEEPALIVE {
-            let added = self.added.notified();
+        let must_poll = self.app.store.pick(false, self.app.options.service.redis.is_none());
+        let keepalive = Instant::now() + KEEPALIVE;
+
+        while Instant::now() < keepalive {
             let records = inbox::after(&self.app.store, &self.topic, self.seq).await?;
             if let Some(seq) = records.last().and_then(|last| last.seq) {
                 self.seq = seq;
@@ -110,7 +113,8 @@ impl Reader {
             if self.is_poll {
                 return Ok(None);
             }
-            let _ = tokio::time::timeout(POLL, added).await;
+            let next_read = if must_poll { Instant::now() + POLL } else { keepalive };
+            let _ = timeout_at(next_read, self.added.changed()).await;
         }
         Ok(Some(self.signal("keepalive")))
     }

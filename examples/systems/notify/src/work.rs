@@ -5,35 +5,41 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use common::Error;
-use common::jobs::{Job, Work};
+use common::jobs::{Attempt, JobError, QueueOptions, QueueStats};
 use common::time::now;
 
 use crate::app::App;
-use crate::delivery::{Channel, DIGEST, Delivery, State};
+use crate::delivery::{Channel, DIGEST, Deliver, Delivery, State};
 use crate::digest;
 use crate::plan::{self, Plan};
 use crate::providers::{Failures, SendError};
-use crate::tables::people::{self, RELEASES};
+use crate::tables::people::{self, Release};
 use crate::tables::{deliveries, digests, held, inbox, upkeep};
 
 pub(crate) fn start(app: &Arc<App>) {
     for channel in Channel::ALL {
         for queue in channel.queues() {
-            app.shutdown.spawn(run_queue(Arc::clone(app), channel, queue));
+            let options = QueueOptions { queue: Some(queue), ..app.providers.work(channel) };
+            let shared = Arc::clone(app);
+            app.jobs.spawn(options, move |Deliver(id), job| {
+                let app = Arc::clone(&shared);
+                async move { deliver(&app, id, job).await }
+            });
         }
     }
-    app.shutdown.spawn(run_releases(Arc::clone(app)));
+
+    let shared = Arc::clone(app);
+    app.jobs.spawn(QueueOptions::default(), move |Release(person), job| {
+        let app = Arc::clone(&shared);
+        async move { release(&app, person, job).await }
+    });
+
     app.shutdown.spawn(count_queued(Arc::clone(app)));
     app.shutdown.spawn(delete_old(Arc::clone(app)));
 }
 
-async fn run_queue(app: Arc<App>, channel: Channel, queue: &'static str) {
-    app.jobs.run_with(queue, app.providers.work(channel), |id, job| deliver(&app, id, job)).await;
-}
-
 /// Makes one attempt of a delivery.
-async fn deliver(app: &App, id: String, job: Job) -> Result<(), Error> {
+async fn deliver(app: &App, id: String, job: Attempt) -> Result<(), JobError> {
     let store = &app.store;
     let mut failures = Failures::default();
     let (state, provider) = loop {
@@ -48,12 +54,12 @@ async fn deliver(app: &App, id: String, job: Job) -> Result<(), Error> {
         let (plan, delivery) = (plan::decide(app, &record).await?, record.delivery);
         match plan {
             Plan::End(state) => return give_up(app, job, delivery, state).await,
-            Plan::Digest => return digest::join(app, job, delivery).await,
+            Plan::Digest => return Ok(digest::join(app, job, delivery).await?),
             Plan::Hold => return Ok(held::hold(store, job, delivery).await?),
             Plan::Inbox => {
-                let added = app.added.get(&delivery.person);
+                let person = delivery.person.clone();
                 inbox::add(store, job, delivery).await?;
-                added.inspect(|added| added.notify_waiters());
+                app.added.send(person);
                 return Ok(());
             }
             Plan::Send { to } => match app.providers.send(&delivery, &to, &mut failures).await {
@@ -61,10 +67,14 @@ async fn deliver(app: &App, id: String, job: Job) -> Result<(), Error> {
                 Err(SendError::UnknownAddress) => {
                     return give_up(app, job, delivery, State::Unreachable).await;
                 }
+                // A call that began late in a shutdown would be canceled, and then repeated.
+                Err(SendError::Busy) if app.shutdown.draining.is_cancelled() => {
+                    return Err(JobError::postpone(Duration::ZERO));
+                }
                 // Decide again, because the person may have opted out during the wait.
                 Err(SendError::Busy) => {}
                 Err(error) => {
-                    if job.is_last {
+                    if job.is_last() {
                         deliveries::fail(store, &id).await?;
                     }
                     return Err(error.into());
@@ -76,7 +86,12 @@ async fn deliver(app: &App, id: String, job: Job) -> Result<(), Error> {
 }
 
 /// Ends a delivery that cannot take its channel.
-async fn give_up(app: &App, job: Job, delivery: Delivery, state: State) -> Result<(), Error> {
+async fn give_up(
+    app: &App,
+    job: Attempt,
+    delivery: Delivery,
+    state: State,
+) -> Result<(), JobError> {
     // A digest also contains messages of other channels, which the person still wants.
     if delivery.kind == DIGEST && delivery.channel == Channel::Mail {
         return Ok(digests::move_to_app(&app.store, job, delivery).await?);
@@ -84,22 +99,18 @@ async fn give_up(app: &App, job: Job, delivery: Delivery, state: State) -> Resul
     Ok(deliveries::end(&app.store, job, delivery.id, state, None).await?)
 }
 
-async fn run_releases(app: Arc<App>) {
-    app.jobs.run_with(RELEASES, Work::default(), |person, job| release(&app, person, job)).await;
-}
-
-async fn release(app: &App, person: String, job: Job) -> Result<(), Error> {
+async fn release(app: &App, person: String, job: Attempt) -> Result<(), JobError> {
     let quiet = people::find(&app.store, &person).await?.quiet;
     held::release(&app.store, job, person, quiet.and_then(|quiet| quiet.end(now()))).await?;
-    app.jobs.wake();
     Ok(())
 }
 
 async fn count_queued(app: Arc<App>) {
     loop {
         // Without the database, no event is accepted anyway.
-        if let Ok(queued) = upkeep::queued(&app.store).await {
-            app.queued.store(queued, Relaxed);
+        if let Ok(queues) = app.jobs.stats().await {
+            let queued: u64 = queues.iter().map(QueueStats::pending).sum();
+            app.queued.store(queued.cast_signed(), Relaxed);
         }
         tokio::time::sleep(Duration::from_secs(3)).await;
     }

@@ -47,10 +47,10 @@ pub(crate) struct App {
 }
 
 impl App {
-    pub(crate) async fn open(options: Options) -> Result<Self, Error> {
+    pub(crate) async fn open(options: Options, shutdown: &common::Shutdown) -> Result<Self, Error> {
         let url = options.service.store("shortener")?;
         let store = Store::open(&url, &[jobs::SCHEMA, tables::SCHEMA]).await?;
-        let jobs = Jobs::new(store.clone());
+        let jobs = Jobs::start(store.db(), shutdown);
         let channel = Channel::open(options.service.redis.as_deref(), "shortener")?;
         Ok(Self {
             links: Links::open(store.clone(), jobs.clone(), channel).await?,

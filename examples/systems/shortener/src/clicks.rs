@@ -4,7 +4,7 @@
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
-use common::jobs::{self, Jobs};
+use common::jobs::{self, Jobs, QueueOptions};
 use common::store::{Store, StoreError};
 use common::time::now;
 use common::{origin, robots};
@@ -15,7 +15,7 @@ use voussoir::cache::write_behind::WriteBehind;
 use voussoir::tower::Network;
 
 use crate::link::Link;
-use crate::tables::clicks::{self, Click, DELETED, PORTION, Table};
+use crate::tables::clicks::{self, Click, DeleteClicks, PORTION, Table};
 use crate::tables::links;
 use crate::visit::Visit;
 
@@ -94,15 +94,18 @@ impl Clicks {
     /// Stores the clicks that wait, and deletes the clicks of deleted links. Never returns.
     pub(crate) async fn run(&self) {
         // Each portion is a job of its own, because the time of a job is limited.
-        let delete = |link: String| {
-            self.store.write(|db| {
-                Box::pin(async move {
-                    let is_done = clicks::delete(db, link.clone()).await? < PORTION;
-                    if is_done { Ok(()) } else { jobs::add(db, DELETED, &link).await }
-                })
-            })
-        };
-        tokio::join!(self.queue.run(), self.jobs.run(DELETED, delete));
+        let store = self.store.clone();
+        self.jobs.spawn(QueueOptions::default(), move |job: DeleteClicks, _| {
+            let store = store.clone();
+            async move {
+                let mut tx = store.db().begin().await?;
+                if clicks::delete(&mut tx, job.0.clone()).await? >= PORTION {
+                    jobs::enqueue(&mut tx, &job).await?;
+                }
+                Ok(tx.commit().await?)
+            }
+        });
+        self.queue.run().await;
     }
 
     /// Stores all clicks, unless the database does not answer.

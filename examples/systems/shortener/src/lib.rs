@@ -56,8 +56,8 @@ const OBJECTIVE: Objective = Objective { share: 0.999, within: Duration::from_mi
 ///
 /// Returns an error if an option is invalid, or if the address or the database is not available.
 pub async fn start(options: Options) -> Result<Running, Error> {
-    let app = Arc::new(App::open(options).await?);
     let shutdown = Shutdown::default();
+    let app = Arc::new(App::open(options, &shutdown).await?);
     shutdown.spawn(Arc::clone(&app).run());
 
     let clients = app.clients.clone();

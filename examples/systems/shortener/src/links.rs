@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use common::channel::{Channel, Message};
-use common::jobs::Jobs;
+use common::jobs::{Jobs, QueueOptions};
 use common::time::now;
 use common::{Error, Problem, Store};
 
@@ -11,7 +11,7 @@ use crate::check::is_code;
 use crate::codes::Codes;
 use crate::link::Link;
 use crate::memory::{Found, Memory};
-use crate::tables::links::{self, CHANGES};
+use crate::tables::links::{self, Announce};
 
 /// The number of taken codes after which a node gives up.
 const ATTEMPTS: usize = 100;
@@ -84,17 +84,21 @@ impl Links {
         });
         let has_changed = write.await?;
         self.memory.0.remove(&key);
-        self.jobs.wake();
         Ok(has_changed)
     }
 
     /// Tells the other nodes which links have changed, and forgets the links that they have changed.
     pub(crate) async fn follow(&self) {
-        let announce = |name: String| async move { self.channel.send(&name).await };
+        let channel = self.channel.clone();
+        self.jobs.spawn(QueueOptions::default(), move |Announce(name), _| {
+            let channel = channel.clone();
+            async move { Ok(channel.send(&name).await?) }
+        });
+
         let listen = self.channel.listen(|message| match message {
             Message::Text(name) => drop(self.memory.0.remove(&name)),
             Message::Missed => self.memory.0.clear(),
         });
-        tokio::join!(self.jobs.run(CHANGES, announce), listen);
+        listen.await;
     }
 }

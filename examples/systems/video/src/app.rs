@@ -14,6 +14,7 @@ use voussoir::ratelimit::RateLimiter;
 use crate::catalog::Catalog;
 use crate::edge::Edge;
 use crate::feed::Feed;
+use crate::id;
 use crate::likes::{self, LikeCounts};
 use crate::options::Options;
 use crate::pace::Pace;
@@ -48,11 +49,12 @@ impl App {
     pub(crate) async fn open(options: Options) -> Result<Self, Error> {
         let schemas = [tables::SCHEMA, accounts::SCHEMA, jobs::SCHEMA];
         let store = Store::open(&options.service.store("video")?, &schemas).await?;
-        let objects = options.objects.open(&options.service, "video").await?;
+        let objects = options.objects.open(&options.service, store.db(), id::LAYOUT).await?;
+        let shutdown = Shutdown::default();
         Ok(Self {
-            shutdown: Shutdown::default(),
             metrics: Metrics::new("video", OBJECTIVE),
-            jobs: Jobs::new(store.clone()),
+            jobs: Jobs::start(store.db(), &shutdown),
+            shutdown,
             accounts: Accounts::new(store.db().clone(), "video")?,
             edge: Edge::new(store.clone(), objects.clone(), options.cache)?,
             pace: Pace::new(options.bandwidth),

@@ -3,9 +3,21 @@
 use std::fmt;
 
 use common::accounts::random_token;
+use common::objects::{Layout, is_hex};
 use serde::{Deserialize, Serialize};
 
 const LENGTH: usize = 16;
+
+/// The objects below [`Id::original`] and [`Id::files`].
+pub(crate) const LAYOUT: Layout = Layout {
+    system: "video",
+    is_own: |parts| match parts {
+        ["uploads", video, _part] => is_hex(video, LENGTH),
+        ["videos", "sample", "1", _file] => true,
+        ["videos", video, attempt, _file] => is_hex(video, LENGTH) && is_hex(attempt, LENGTH),
+        _ => false,
+    },
+};
 
 /// A name that is safe in a URL, in the name of an object, and in the database.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]

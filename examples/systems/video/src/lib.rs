@@ -66,7 +66,7 @@ pub async fn start(options: Options) -> Result<Running, Error> {
     let running =
         server.start(app.options.service.listen(8000), router, app.shutdown.clone()).await?;
 
-    app.shutdown.spawn(saga::run(Arc::clone(&app)));
+    app.shutdown.spawn(saga::start(Arc::clone(&app)));
     app.shutdown.spawn(app.catalog.clone().follow(app.edge.clone()));
     app.shutdown.spawn(app.like_counts.run());
     welcome.print(running.address());

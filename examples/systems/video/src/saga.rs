@@ -10,30 +10,34 @@ mod run;
 use std::sync::Arc;
 use std::time::Duration;
 
-use common::Error;
-use common::jobs::{Failed, Job, Work};
+use common::jobs::{Attempt, JobError, QueueOptions};
 
 use self::run::Run;
 use crate::app::App;
 use crate::ffmpeg::{self, Failure};
 use crate::id::Id;
-use crate::tables::queues::{CLEANUP, SAGA};
+use crate::tables::queues::{Failed, Saga};
 use crate::tables::{steps, videos};
 
 /// The time for all steps but ffmpeg.
 const TRANSFER_TIME: Duration = Duration::from_secs(3600);
 
-/// Runs the jobs of this node, and never returns.
-pub(crate) async fn run(app: Arc<App>) {
+/// Starts the workers of this node.
+pub(crate) async fn start(app: Arc<App>) {
     // A cleanup must not die, or its video would never reach an end.
-    let work = Work { timeout: TRANSFER_TIME, attempts: u32::MAX, ..Work::default() };
-    let cleanups =
-        app.jobs.run_with(CLEANUP, work, |cleanup, job| cleanup::run(&app, cleanup, job));
-    tokio::join!(cleanups, transcode(&app));
+    let options =
+        QueueOptions { timeout: TRANSFER_TIME, attempts: u32::MAX, ..QueueOptions::default() };
+    let shared = Arc::clone(&app);
+    app.jobs.spawn(options, move |cleanup, job| {
+        let app = Arc::clone(&shared);
+        async move { Ok(cleanup::run(&app, cleanup, job).await?) }
+    });
+
+    start_transcoding(&app).await;
 }
 
 /// Takes no job without ffmpeg, so uploads wait for its installation or for another node.
-async fn transcode(app: &App) {
+async fn start_transcoding(app: &Arc<App>) {
     if app.options.workers == 0 {
         return;
     }
@@ -44,17 +48,22 @@ async fn transcode(app: &App) {
     while !ffmpeg::is_installed() {
         tokio::time::sleep(Duration::from_secs(3)).await;
     }
-    let work = Work {
+    let options = QueueOptions {
         workers: app.options.workers.into(),
         timeout: app.options.time_limit.saturating_add(TRANSFER_TIME),
         attempts: app.options.attempts,
-        when_dead: Some(CLEANUP),
-        ..Work::default()
+        // A transcoding would not end in time, and repeating it has no visible effect.
+        stop_timeout: Duration::ZERO,
+        ..QueueOptions::default()
     };
-    app.jobs.run_with(SAGA, work, |id, job| attempt(app, id, job)).await;
+    let shared = Arc::clone(app);
+    app.jobs.spawn(options, move |Saga(id), job| {
+        let app = Arc::clone(&shared);
+        async move { attempt(&app, id, job).await }
+    });
 }
 
-async fn attempt(app: &App, id: Id, job: Job) -> Result<(), Error> {
+async fn attempt(app: &App, id: Id, job: Attempt) -> Result<(), JobError> {
     let result = match videos::find(&app.store, &id).await? {
         Some(video) => Run::all_steps(app, video).await,
         // An earlier attempt may have stored files after the deletion.
@@ -65,8 +74,7 @@ async fn attempt(app: &App, id: Id, job: Job) -> Result<(), Error> {
         Err(Failure::File(error)) => {
             steps::give_up(&app.store, Failed { payload: id, error }, job).await?;
         }
-        Err(Failure::Service(error)) => return Err(error),
+        Err(Failure::Service(error)) => return Err(error.into()),
     }
-    app.jobs.wake();
     Ok(())
 }

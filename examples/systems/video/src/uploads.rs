@@ -20,7 +20,6 @@ use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use crate::app::{App, Shared};
 use crate::id::Id;
 use crate::problems::{conflict, line, too_large, unknown};
-use crate::tables::queues::SAGA;
 use crate::tables::uploads::{self, Creation, MAX_UNFINISHED, Upload};
 use crate::videos;
 
@@ -152,9 +151,6 @@ async fn store_part(app: &App, id: &Id, upload: &mut Upload, part: Bytes) -> Res
         return Err(conflict("Another request has continued or deleted this upload."));
     }
     (upload.received, upload.parts) = (end, upload.parts + 1);
-    if end == upload.length {
-        app.jobs.wake_queue(SAGA);
-    }
     Ok(())
 }
 

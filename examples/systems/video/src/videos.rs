@@ -85,7 +85,6 @@ pub(crate) async fn remove(
     let video = find(&app, &id, |video| video.owner == account.name).await?;
     videos::delete(&app.store, id).await?;
     app.edge.withdraw(&video.id);
-    app.jobs.wake();
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -95,7 +94,6 @@ async fn retry(app: Shared, account: Account, Path(id): Path<Id>) -> Result<Stat
     if !videos::retry(&app.store, id).await? {
         return Err(conflict("Only a video that has failed can be tried again."));
     }
-    app.jobs.wake();
     Ok(StatusCode::NO_CONTENT)
 }
 

@@ -1,19 +1,38 @@
-//! The conversation and the type of each attachment.
+//! The conversation, the owner, and the type of each attachment.
 
 use common::Store;
 use common::accounts::is_name;
+use common::db::{Db, sql};
+use common::quota::{Quota, QuotaError};
 use common::store::StoreError;
 
 use crate::id::Id;
 
-pub(crate) async fn add(
-    store: &Store,
-    id: &Id,
-    attachment: &str,
-    content_type: &str,
-) -> Result<(), StoreError> {
-    let insert = sqlx::query("insert into attachments(id, conversation, type) values ($1, $2, $3)");
-    store.execute(insert.bind(attachment).bind(id.as_str()).bind(content_type)).await.map(drop)
+pub(crate) struct Upload<'a> {
+    pub(crate) id: &'a str,
+    pub(crate) conversation: &'a Id,
+    pub(crate) owner: &'a str,
+    pub(crate) kind: &'a str,
+    pub(crate) size: u64,
+}
+
+/// Adds an attachment, unless it exceeds the quota of its owner.
+pub(crate) async fn add(db: &Db, quota: Quota, upload: Upload<'_>) -> Result<(), QuotaError> {
+    let Upload { id, conversation, owner, kind, size } = upload;
+    let insert = sql!(
+        "insert into attachments(id, conversation, type, owner, size)
+         values (:id, :conversation, :kind, :owner, :size)",
+        id,
+        conversation = conversation.as_str(),
+        kind,
+        owner,
+        size
+    );
+
+    let mut tx = db.begin().await?;
+    quota.charge(&mut tx, owner, size).await?;
+    tx.execute(insert).await?;
+    Ok(tx.commit().await?)
 }
 
 /// Returns the type of an attachment if it belongs to this conversation.

@@ -1,15 +1,19 @@
 //! The messages. Those of a conversation have the numbers 1, 2, 3, and so on, without a gap.
 
 use std::ops::RangeInclusive;
+use std::time::Duration;
 
+use common::client::Client;
+use common::jobs::{self, Job, NewJob};
 use common::store::StoreError;
-use common::{Store, jobs, trace};
+use common::{Store, trace};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::id::Id;
 
-pub(crate) const PUSH_QUEUE: &str = "push";
+/// After this time, a push message is of little use.
+const PUSH_TTL: Duration = Duration::from_secs(3600);
 
 #[derive(Clone)]
 pub(crate) struct NewMessage {
@@ -33,6 +37,10 @@ pub(crate) struct PushJob {
     pub(crate) traceparent: Option<String>,
 }
 
+impl Job for PushJob {
+    const QUEUE: &str = "push";
+}
+
 /// Stores a message with its job, and returns its number. Returns `None` and changes nothing if the sender is
 /// not a member or has used the `client_id` before.
 pub(crate) async fn add(
@@ -51,15 +59,15 @@ pub(crate) async fn add(
         Box::pin(async move {
             let seq: i64 =
                 sqlx::query_scalar(count).bind(id.as_str()).fetch_one(&mut *connection).await?;
-            let insert = sqlx::query(insert).bind(id.as_str()).bind(sender).bind(seq);
+            let insert = sqlx::query(insert).bind(id.as_str()).bind(&sender).bind(seq);
             let insert = insert.bind(client_id).bind(data).bind(common::time::now());
             if insert.execute(&mut *connection).await?.rows_affected() == 0 {
                 // The error gives the number back.
                 return Err(sqlx::Error::RowNotFound);
             }
             if let Some(due) = push_at {
-                jobs::add_at(connection, PUSH_QUEUE, &PushJob { id, seq, traceparent }, due)
-                    .await?;
+                let job = NewJob::new(&PushJob { id, seq, traceparent }).at(due).ttl(PUSH_TTL);
+                jobs::enqueue(connection, job.owner(Client::account(&sender))).await?;
             }
             Ok(seq)
         })

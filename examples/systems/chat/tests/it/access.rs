@@ -149,3 +149,17 @@ async fn a_stranger_sees_no_presence_before_an_answer() {
         assert_eq!(eve.call("presence", id, json!({})).await["presence"]["p1"]["user"], "p1");
     }
 }
+
+#[tokio::test]
+async fn uploads_end_at_the_quota_of_their_owner() {
+    let data = Data::local();
+    let node = start(&data, &["--quota", "10kB"]);
+    let (id, [ada, bob]) = new_group(&node).await;
+    let upload = |user: &Person| status(user.upload(&node, &id, "image/png", &[0; 5000]));
+
+    let mut statuses = futures_util::future::join_all((0..4).map(|_| upload(&ada))).await;
+    statuses.sort_unstable();
+    assert_eq!(statuses, [201, 201, 507, 507]);
+    assert_eq!(upload(&bob).await, 201);
+    assert_eq!(data.folder().join("chat-objects/attachments").read_dir().unwrap().count(), 3);
+}

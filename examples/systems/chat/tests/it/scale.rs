@@ -118,6 +118,7 @@ async fn throughput_between_pairs() {
 
 /// Each node reads the hints of all others, even if it has no socket.
 #[cfg(feature = "redis")]
+#[cfg(feature = "redis")]
 #[tokio::test]
 async fn hints_of_other_nodes() {
     use serde_json::json;
@@ -134,9 +135,14 @@ async fn hints_of_other_nodes() {
     writer.closed().await;
     let mut socket = Socket::of(&node, &ada).await;
     let epoch = socket.call("history", &id, json!({})).await["epoch"].take();
-    let channel = common::channel::Channel::open(Some(&redis), "chat").unwrap();
-    let tell =
-        async |news| channel.send(&json!([epoch, "other", [news]]).to_string()).await.unwrap();
+    // A `Broadcast` would merge the equal hints.
+    let redis =
+        common::limits::connect(&redis).await.unwrap().with_timeout(Duration::from_secs(20));
+    let channel = format!("broadcast:chat:{}", epoch.as_str().unwrap());
+    let tell = async |news| {
+        let message = json!({ "node": 7, "lost": false, "hints": [news] }).to_string();
+        redis.publish(&channel, message.as_bytes()).await.unwrap();
+    };
     let cpu = node.cpu();
     for _ in 0..hints {
         tell(json!({ "Changed": id })).await;

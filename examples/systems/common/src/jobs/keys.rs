@@ -2,8 +2,7 @@
 
 use std::sync::atomic::{AtomicU8, Ordering};
 
-use super::clock::timed_in;
-use crate::db::Tx;
+use crate::db::{Db, DbError, Sql, Tx, sql};
 
 /// The shortest time for which a key is remembered, in milliseconds.
 const MEMORY: i64 = 7 * 24 * 3600 * 1000;
@@ -22,29 +21,37 @@ pub enum Key {
 }
 
 /// Remembers the key of an account for a week, together with `result`, such as the id of a new post. Call
-/// it in the same [write](crate::Store::write) as the effect that must happen only once.
+/// it in the same transaction as the effect that must happen only once.
 ///
 /// # Errors
 ///
 /// Returns an error if the database is not available.
 pub async fn first_time(
-    connection: &mut Tx,
+    tx: &mut Tx,
     account: &str,
     key: &str,
     result: &str,
-) -> sqlx::Result<Key> {
-    let insert = "insert into idempotency_keys(account, key, result, at) values ($1, $2, $3, NOW) \
-                  on conflict do nothing";
-    let insert = timed_in(connection, insert).bind(account).bind(key).bind(result);
-    if insert.execute(&mut *connection).await?.rows_affected() == 0 {
-        let first = first_result(connection, account, key).await?;
-        return first.map(Key::Used).ok_or(sqlx::Error::RowNotFound);
+) -> Result<Key, DbError> {
+    let insert = sql!(
+        "insert into idempotency_keys(account, key, result, at) values (:account, :key, :result, now_ms())
+         on conflict do nothing",
+        account,
+        key,
+        result
+    );
+    if tx.execute(insert).await? == 0 {
+        return tx.one(select_result(account, key)).await.map(Key::Used);
     }
+
     if ADDED.fetch_add(1, Ordering::Relaxed) == u8::MAX {
         // Only the oldest keys, so that a clock that jumps ahead does not remove all keys at once.
-        let delete = "delete from idempotency_keys where (account, key) in \
-                      (select account, key from idempotency_keys where at < NOW - $1 order by at limit 512)";
-        timed_in(connection, delete).bind(MEMORY).execute(connection).await?;
+        let delete = sql!(
+            "delete from idempotency_keys where (account, key) in (
+                 select account, key from idempotency_keys where at < now_ms() - :memory order by at limit 512
+             )",
+            memory = MEMORY
+        );
+        tx.execute(delete).await?;
     }
     Ok(Key::New)
 }
@@ -55,11 +62,14 @@ pub async fn first_time(
 /// # Errors
 ///
 /// Returns an error if the database is not available.
-pub async fn first_result(
-    connection: impl sqlx::AnyExecutor<'_>,
-    account: &str,
-    key: &str,
-) -> sqlx::Result<Option<String>> {
-    let select = "select result from idempotency_keys where account = $1 and key = $2";
-    sqlx::query_scalar(select).bind(account).bind(key).fetch_optional(connection).await
+pub async fn first_result(db: &Db, account: &str, key: &str) -> Result<Option<String>, DbError> {
+    db.optional(select_result(account, key)).await
+}
+
+fn select_result(account: &str, key: &str) -> Sql {
+    sql!(
+        "select result from idempotency_keys where account = :account and key = :key",
+        account,
+        key
+    )
 }

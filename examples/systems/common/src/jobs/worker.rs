@@ -1,191 +1,274 @@
-//! Leases the jobs of one queue, runs them, and stores how they ended.
+//! Runs the jobs of one queue. Three loops lease jobs, renew the leases, and store the outcomes. Each serves all jobs
+//! that are ready for it with one statement, so the round trips per job fall as the load rises.
 
-use std::fmt;
+use std::collections::{HashMap, HashSet};
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use futures_util::{FutureExt, StreamExt, stream::FuturesUnordered};
-use serde::de::DeserializeOwned;
-use sqlx::{FromRow, any::AnyRow};
-use tokio::sync::{Notify, Semaphore, mpsc};
-use tokio::time::{sleep, timeout};
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
+use tokio::sync::{Semaphore, mpsc};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio_util::sync::CancellationToken;
 
-use super::clock::timed;
-use super::job::{Job, add};
-use super::work::{Failed, Work};
-use crate::store::{Store, StoreError};
-use crate::time::millis;
+use super::attempt::{Attempt, JobError};
+use super::outcome::{self, Outcome};
+use super::scheduler::{self, Scheduler};
+use super::{Job, Jobs, QueueOptions, enqueue, stats};
+use crate::client::Client;
+use crate::db::Db;
+use crate::{Shutdown, disk};
 
-/// The largest number of jobs that one statement leases.
-const BATCH: usize = 32;
-
-/// The time between two looks at a queue, if nothing wakes the worker.
+/// The time between two looks at a queue if nothing wakes the worker, and between two calls that fail.
 const POLL: Duration = Duration::from_secs(1);
 
-pub(super) struct Worker<'a> {
-    pub(super) store: &'a Store,
-    pub(super) queue: &'static str,
-    pub(super) work: Work,
+/// The shortest time between two looks at a queue that was empty, so that a stream of jobs is leased in batches.
+const LINGER: Duration = Duration::from_millis(10);
+
+/// The largest number of jobs that one statement leases.
+const MAX_LEASED: usize = 1024;
+
+type Handler<J> =
+    Box<dyn Fn(Vec<(J, Attempt)>) -> BoxFuture<'static, Result<(), JobError>> + Send + Sync>;
+
+/// The outcomes of one call of the handler.
+type Outcomes = Vec<(Attempt, Outcome)>;
+
+pub(super) struct Worker<J> {
+    db: Db,
+    shutdown: Shutdown,
+    queue: &'static str,
+    options: QueueOptions,
+    batch_size: usize,
+    handler: Handler<J>,
+    /// A batch keeps its permit until its outcomes are stored.
+    free: Semaphore,
+    /// The leases by job and token, each with the signal that cancels its batch.
+    leases: Mutex<HashMap<(String, i64), (Attempt, CancellationToken)>>,
 }
 
-impl Worker<'_> {
-    /// Runs jobs forever. Leases only as many as can start at once, so other nodes get the rest.
-    pub(super) async fn run<T, F, E>(&self, added: &Notify, run: impl Fn(T, Job) -> F)
-    where
-        T: DeserializeOwned,
-        F: Future<Output = Result<(), E>>,
-        E: fmt::Display,
-    {
-        let free = Semaphore::new(self.work.workers);
-        let (sender, mut leased) = mpsc::channel(BATCH);
-        let lease = async {
-            loop {
-                drop(free.acquire().await);
-                let wanted = free.available_permits().min(BATCH);
-                let jobs = self.lease(wanted).await.unwrap_or_else(|error| {
-                    tracing::warn!(%error, queue = self.queue, "cannot look for jobs");
-                    Vec::new()
-                });
-                let found = free.forget_permits(jobs.len());
-                for job in jobs {
-                    drop(sender.send(job).await);
-                }
-                if found < wanted {
-                    let _ = timeout(POLL, added.notified()).await;
-                }
-            }
-        };
-        let attempts = async {
-            let mut running = FuturesUnordered::new();
-            loop {
-                tokio::select! {
-                    Some((payload, job)) = leased.recv() => running.push(self.attempt(payload, job, &run)),
-                    Some(()) = running.next() => free.add_permits(1),
-                }
-            }
-        };
-        tokio::join!(attempts, lease, self.follow_clock());
+impl<J: Job> Worker<J> {
+    pub(super) fn new(
+        jobs: &Jobs,
+        options: QueueOptions,
+        batch_size: usize,
+        handler: Handler<J>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            db: jobs.db.clone(),
+            shutdown: jobs.shutdown.clone(),
+            queue: options.queue.unwrap_or(J::QUEUE),
+            batch_size: batch_size.clamp(1, MAX_LEASED),
+            handler,
+            free: Semaphore::new(options.workers.min(Semaphore::MAX_PERMITS)),
+            leases: Mutex::default(),
+            options,
+        })
     }
 
-    /// Takes jobs that are due, and returns them with their payloads.
-    async fn lease(&self, count: usize) -> Result<Vec<(String, Job)>, StoreError> {
-        const DUE: &str =
-            "select id from jobs where queue = $1 and dead = 0 and due <= NOW order by due";
-        // Look first, because a write of SQLite excludes all others.
-        let due = timed(self.store, &format!("{DUE} limit 1")).bind(self.queue);
-        if due.fetch_optional(self.store.pool()).await?.is_none() {
-            return Ok(Vec::new());
+    /// Returns after the shutdown has begun, when all leases have ended.
+    pub(super) async fn run(self: Arc<Self>) {
+        stats::announce(self.queue);
+        let (ended, outcomes) = mpsc::unbounded_channel();
+
+        tokio::select! {
+            _ = async { tokio::join!(self.lease(ended), self.store(outcomes)) } => {}
+            () = self.renew() => {}
         }
-        // Without the array, PostgreSQL may run the inner query again and lease too many jobs.
-        let (among, end) =
-            self.store.pick(("in (", ")"), ("= any(array(", "for update skip locked))"));
-        let update = format!(
-            "update jobs set due = NOW + $2, scheduled = NOW, attempts = attempts + 1 \
-             where id {among}{DUE} limit {count} {end} returning id, payload, attempts"
-        );
-        let update = timed(self.store, &update).bind(self.queue).bind(millis(self.work.lease));
-        let rows = self.store.write(|connection| Box::pin(update.fetch_all(connection))).await?;
-        let job = |row: &AnyRow| {
-            let (id, payload, attempt): (String, String, i64) = FromRow::from_row(row)?;
-            let attempt = u32::try_from(attempt).unwrap_or(u32::MAX);
-            let is_last = attempt >= self.work.attempts;
-            Ok((payload, Job { id, attempt, is_last, finished: Arc::default() }))
-        };
-        rows.iter().map(job).collect()
     }
 
-    /// Runs a job, and stores the result.
-    async fn attempt<T, F, E>(&self, payload: String, job: Job, run: &impl Fn(T, Job) -> F)
-    where
-        T: DeserializeOwned,
-        F: Future<Output = Result<(), E>>,
-        E: fmt::Display,
-    {
-        let attempt = async {
-            // A worker that crashes does not store an error.
-            if job.attempt > self.work.attempts {
-                return Err("the worker crashed".to_owned());
+    /// Leases only as many jobs as can start immediately, so that other nodes get the rest.
+    async fn lease(self: &Arc<Self>, ended: mpsc::UnboundedSender<Outcomes>) {
+        let draining = &self.shutdown.draining;
+        let mut scheduler = Scheduler::new(&self.db, self.queue, &self.options);
+        let mut enqueued = enqueue::signal(self.queue);
+
+        while draining.run_until_cancelled(self.free.acquire()).await.map(drop).is_some() {
+            let started = Instant::now();
+            let wanted =
+                self.free.available_permits().min(MAX_LEASED / self.batch_size) * self.batch_size;
+            enqueued.mark_unchanged();
+
+            // The shutdown does not cancel this call, because nobody would return the jobs that it has leased.
+            let attempts = scheduler.lease(wanted).await.unwrap_or_else(|error| {
+                tracing::warn!(%error, queue = self.queue, "cannot look for jobs");
+                Vec::new()
+            });
+            for batch in attempts.chunks(self.batch_size) {
+                self.start(batch.to_vec(), ended.clone());
             }
-            let invalid = |error| format!("invalid payload: {error}");
-            let attempt = run(serde_json::from_str(&payload).map_err(invalid)?, job.clone());
-            match timeout(self.work.timeout, AssertUnwindSafe(attempt).catch_unwind()).await {
-                Ok(Ok(result)) => result.map_err(|error| error.to_string()),
-                Ok(Err(_)) => Err("the attempt panicked".to_owned()),
-                Err(_) => Err("the attempt took too long".to_owned()),
+
+            if attempts.len() < wanted {
+                draining.run_until_cancelled(timeout(POLL, enqueued.changed())).await;
+                sleep_until(started + LINGER).await;
             }
+        }
+    }
+
+    fn start(self: &Arc<Self>, attempts: Vec<Attempt>, ended: mpsc::UnboundedSender<Outcomes>) {
+        self.free.forget_permits(1);
+        let lost = CancellationToken::new();
+        let leases = attempts.iter().map(|it| (key(it), (it.clone(), lost.clone())));
+        self.leases.lock().extend(leases);
+
+        let worker = Arc::clone(self);
+        let run = async move { drop(ended.send(worker.attempt(attempts, &lost).await)) };
+        tokio::spawn(disk::with_reserve(
+            self.shutdown.canceled.clone().run_until_cancelled_owned(run),
+        ));
+    }
+
+    /// Passes those jobs of a batch that should run to the handler.
+    async fn attempt(&self, attempts: Vec<Attempt>, lost: &CancellationToken) -> Outcomes {
+        let mut outcomes = Vec::new();
+        let mut batch = Vec::new();
+        for attempt in attempts {
+            match self.prepare(&attempt) {
+                Ok(job) => batch.push((job, attempt)),
+                Err(outcome) => outcomes.push((attempt, outcome)),
+            }
+        }
+        if batch.is_empty() {
+            return outcomes;
+        }
+
+        let attempts: Vec<_> = batch.iter().map(|(_, attempt)| attempt.clone()).collect();
+        let out_of_time = async {
+            self.shutdown.draining.cancelled().await;
+            sleep(self.options.stop_timeout).await;
         };
         let result = tokio::select! {
-            result = attempt => result,
-            () = self.renew(&job) => return tracing::warn!(job.id, "another worker took over a job"),
+            biased;
+            result = self.call_handler(batch) => result,
+            () = out_of_time => Err(JobError::postpone(Duration::ZERO)),
+            () = lost.cancelled() => Err(JobError::postpone(Duration::ZERO)),
         };
-        let stored = match result {
-            Ok(()) if job.is_finished() => Ok(()),
-            Ok(()) => {
-                let delete = sqlx::query("delete from jobs where id = $1").bind(job.id);
-                self.store.execute(delete).await.map(drop)
-            }
-            Err(error) => self.fail(&payload, job, &error).await,
+
+        for attempt in attempts {
+            let outcome = if self.leases.lock().contains_key(&key(&attempt)) {
+                Outcome::of(&attempt, result.clone(), &self.options)
+            } else {
+                Outcome::Lost
+            };
+            outcomes.push((attempt, outcome));
+        }
+        outcomes
+    }
+
+    /// Returns the job, or the reason why it does not run.
+    fn prepare(&self, attempt: &Attempt) -> Result<J, Outcome> {
+        if self.shutdown.draining.is_cancelled() {
+            return Err(Outcome::Postponed(Duration::ZERO));
+        }
+        if attempt.0.is_expired {
+            return Err(Outcome::Expired);
+        }
+        // A worker that crashes does not store an error.
+        if attempt.number() > self.options.attempts {
+            return Err(Outcome::Dead("the worker crashed".to_owned()));
+        }
+
+        // Not permanent, because a node with a newer version may understand the job.
+        serde_json::from_str(&attempt.0.payload).map_err(|error| {
+            Outcome::of(attempt, Err(format!("invalid payload: {error}").into()), &self.options)
+        })
+    }
+
+    async fn call_handler(&self, batch: Vec<(J, Attempt)>) -> Result<(), JobError> {
+        let owner = &batch[0].1.0.owner;
+        let has_one_owner = !owner.is_empty() && batch.iter().all(|(_, it)| it.0.owner == *owner);
+        let client = has_one_owner.then(|| Client::from_stored(owner));
+
+        let call = async { (self.handler)(batch).await };
+        let call = match client {
+            Some(client) => client.scope(call).left_future(),
+            None => call.right_future(),
         };
-        if let Err(error) = stored {
-            tracing::warn!(%error, "cannot store the result of a job, so it will run again");
+        match timeout(self.options.timeout, AssertUnwindSafe(call).catch_unwind()).await {
+            Ok(Ok(result)) => result,
+            Ok(Err(_)) => Err("the attempt panicked".into()),
+            Err(_) => Err("the attempt took too long".into()),
         }
     }
 
-    /// Renews the lease again and again. Returns when another worker has the job.
-    async fn renew(&self, job: &Job) {
-        loop {
-            sleep(self.work.lease / 3).await;
-            let update =
-                "update jobs set due = NOW + $3, scheduled = NOW where id = $1 and attempts = $2";
-            let update =
-                timed(self.store, update).bind(job.id.clone()).bind(i64::from(job.attempt));
-            match self.store.execute(update.bind(millis(self.work.lease))).await {
-                Ok(0) if !job.is_finished() => return,
-                Ok(_) => {}
-                Err(error) => tracing::warn!(%error, job.id, "cannot renew the lease of a job"),
+    /// Returns when the leasing and all attempts have ended.
+    async fn store(&self, mut ended: mpsc::UnboundedReceiver<Outcomes>) {
+        let mut batches = Vec::new();
+        while let count @ 1.. = ended.recv_many(&mut batches, MAX_LEASED / self.batch_size).await {
+            let outcomes: Outcomes = batches.drain(..).flatten().collect();
+            for (attempt, outcome) in &outcomes {
+                self.report(attempt, outcome);
+            }
+
+            // Giving up would repeat work that is done.
+            while let Err(error) = outcome::store::<J>(&self.db, &outcomes).await {
+                tracing::warn!(%error, queue = self.queue, "cannot store the outcomes of jobs yet");
+                sleep(POLL).await;
+            }
+
+            for (attempt, _) in &outcomes {
+                self.leases.lock().remove(&key(attempt));
+            }
+            self.free.add_permits(count);
+            if self.options.max_per_owner.is_some() {
+                enqueue::wake(self.queue);
             }
         }
     }
 
-    /// Plans the next attempt or marks the job as dead, unless another worker has leased it since.
-    async fn fail(&self, payload: &str, job: Job, error: &str) -> Result<(), StoreError> {
-        tracing::warn!(error, queue = self.queue, job.id, job.attempt, "a job failed");
-        // Errors quote other servers, and PostgreSQL cannot store the character 0.
-        let error: String = error.chars().filter(|&c| c != '\0').take(2000).collect();
-        let pause = if job.is_last { 0 } else { millis(self.work.backoff.delay(job.attempt)) };
-        let update = "update jobs set due = NOW + $3, scheduled = NOW, dead = $4, error = $5 \
-                      where id = $1 and attempts = $2";
-        let update = timed(self.store, update).bind(job.id).bind(i64::from(job.attempt));
-        let update = update.bind(pause).bind(i64::from(job.is_last)).bind(error.clone());
-        let next = self.work.when_dead.filter(|_| job.is_last);
-        let payload: serde_json::Value = serde_json::from_str(payload).unwrap_or_default();
-        let write = self.store.write(move |connection| {
-            Box::pin(async move {
-                match (update.execute(&mut *connection).await?.rows_affected(), next) {
-                    (1, Some(queue)) => add(connection, queue, &Failed { payload, error }).await,
-                    _ => Ok(()),
-                }
-            })
-        });
-        write.await
+    fn report(&self, attempt: &Attempt, outcome: &Outcome) {
+        let queue = self.queue;
+        stats::count(queue, outcome);
+
+        let job = attempt.id();
+        match outcome {
+            Outcome::Done | Outcome::Postponed(_) => {}
+            Outcome::Failed { error, .. } => {
+                tracing::warn!(error, queue, job, attempt = attempt.number(), "a job failed");
+            }
+            Outcome::Dead(error) => tracing::error!(error, queue, job, "a job failed for good"),
+            Outcome::Expired => tracing::info!(queue, job, "a job expired"),
+            Outcome::Lost => tracing::warn!(queue, job, "another worker took over a job"),
+        }
     }
 
-    /// Moves jobs back together with the clock. Otherwise, a clock that was a year ahead would leave jobs
-    /// that wait for a year.
-    async fn follow_clock(&self) {
-        // The clock may have changed before the start.
-        let mut latest = i64::MAX;
+    /// Renews all leases again and again, and cancels the batches that have lost one.
+    async fn renew(&self) {
         loop {
-            let update = "update jobs set due = due - scheduled + NOW, scheduled = NOW \
-                          where queue = $1 and dead = 0 and due > NOW and scheduled > NOW";
-            let move_back = || self.store.execute(timed(self.store, update).bind(self.queue));
-            if let Ok(now) = self.store.now().await
-                && (now >= latest || move_back().await.is_ok())
+            sleep(self.options.lease / 3).await;
+            let attempts: Vec<_> = self.leases.lock().values().map(|(it, _)| it.clone()).collect();
+            if attempts.is_empty() {
+                continue;
+            }
+
+            let renewed: HashSet<_> = match scheduler::renew(
+                &self.db,
+                &attempts,
+                self.options.lease,
+            )
+            .await
             {
-                latest = now;
+                Ok(renewed) => renewed.into_iter().collect(),
+                Err(error) => {
+                    tracing::warn!(%error, queue = self.queue, "cannot renew the leases of jobs");
+                    continue;
+                }
+            };
+            for attempt in attempts {
+                if !renewed.contains(&key(&attempt))
+                    && !attempt.0.is_finishing.load(Ordering::SeqCst)
+                    && let Some((_, lost)) = self.leases.lock().remove(&key(&attempt))
+                {
+                    lost.cancel();
+                }
             }
-            sleep(POLL).await;
         }
     }
+}
+
+fn key(attempt: &Attempt) -> (String, i64) {
+    (attempt.id().to_owned(), attempt.0.token)
 }

@@ -1,6 +1,7 @@
 //! The error of all operations on objects.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use http::StatusCode;
 
@@ -15,9 +16,42 @@ pub enum ObjectError {
     /// The object does not exist.
     #[error("the object {0} does not exist")]
     NotFound(String),
-    /// The disk or S3 failed.
+    /// The name does not fit the system's [`Layout`](super::Layout), so the object must not be written or deleted.
+    #[error("{0:?} is not a name of this system's objects")]
+    Foreign(String),
+    /// This database is a copy, so it must not delete or replace objects.
+    #[error("another copy of this database owns the objects: see --take-over-objects")]
+    NotOwner,
+    /// The write would use the reserve of the disk.
+    #[error("the disk has {free} free bytes, and uploads must leave {reserve} (--keep-free)")]
+    DiskFull {
+        /// The free bytes.
+        free: u64,
+        /// The bytes that must stay free.
+        reserve: u64,
+    },
+    /// The disk or S3 has not answered in this time. A write may still happen.
+    #[error("the object storage has not answered within {0:?}")]
+    Timeout(Duration),
+    /// The disk or S3 failed, or the circuit breaker is open.
     #[error("cannot use the objects: {0}")]
     Unavailable(Arc<dyn std::error::Error + Send + Sync>),
+}
+
+impl ObjectError {
+    /// Returns whether the connection to S3 has failed.
+    #[cfg(feature = "s3")]
+    pub(super) fn is_outage(&self) -> bool {
+        let Self::Unavailable(error) = self else { return false };
+        std::iter::successors(error.source(), |cause| cause.source())
+            .any(<dyn std::error::Error>::is::<object_store::client::HttpError>)
+    }
+
+    #[cfg(not(feature = "s3"))]
+    #[allow(clippy::unused_self)]
+    pub(super) fn is_outage(&self) -> bool {
+        false
+    }
 }
 
 impl From<object_store::Error> for ObjectError {
@@ -41,7 +75,7 @@ impl From<ObjectError> for Problem {
             ObjectError::InvalidName(_) | ObjectError::NotFound(_) => {
                 Self::new(StatusCode::NOT_FOUND, "unknown-object", "This file does not exist.")
             }
-            ObjectError::Unavailable(_) => Self::unavailable(error),
+            _ => Self::unavailable(error),
         }
     }
 }

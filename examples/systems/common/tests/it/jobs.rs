@@ -1,176 +1,326 @@
-use std::collections::HashMap;
-use std::sync::Arc;
+//! The job queue, in SQLite and in PostgreSQL.
+
+mod generated;
+
 use std::time::Duration;
 
-use common::Store;
-use common::jobs::{self, Failed, Job, Jobs, Key, Work};
-use parking_lot::Mutex;
+use common::client::Client;
+use common::db::{Db, DbError, Schema, sql};
+use common::jobs::{self, Attempt, Dead, Job, JobError, Jobs, Key, NewJob, QueueOptions};
+use common::{Shutdown, time};
+use serde::{Deserialize, Serialize};
 use testing::{Data, until};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::timeout;
+use voussoir::breaker::Backoff;
 
-use crate::store::open;
+const PATIENCE: Duration = Duration::from_secs(20);
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_job_runs_until_it_succeeds_and_then_never_again() {
-    let data = Data::new();
-    let jobs = Jobs::new(open(&data, &[jobs::SCHEMA]).await);
-    let store = open(&data, &[jobs::SCHEMA]).await;
-    let ran = Arc::new(Mutex::new(HashMap::<u32, u32>::new()));
-    // Two processes would work in the same way.
-    for jobs in [jobs.clone(), Jobs::new(store.clone())] {
-        let ran = Arc::clone(&ran);
-        tokio::spawn(async move {
-            let run = async |number: u32| {
-                *ran.lock().entry(number).or_default() += 1;
-                // Number 7 fails at first.
-                if number == 7 && ran.lock()[&7] == 1 { Err("not yet") } else { Ok(()) }
-            };
-            jobs.run("numbers", run).await;
-        });
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+struct Number(u32);
+
+impl Job for Number {
+    const QUEUE: &str = "numbers";
+
+    fn when_given_up(self, error: &str) -> Option<NewJob> {
+        Some(NewJob::new(&Undo(self.0, error.to_owned())))
     }
-    for number in 0..50_u32 {
-        store
-            .write(move |connection| {
-                Box::pin(async move { jobs::add(connection, "numbers", &number).await })
-            })
-            .await
-            .unwrap();
-    }
-    jobs.wake();
-    until("all jobs are done", async || {
-        let left = sqlx::query("select id from jobs").fetch_optional(store.pool()).await.unwrap();
-        left.is_none()
-    })
-    .await;
-    for (number, times) in &*ran.lock() {
-        assert_eq!(*times, if *number == 7 { 2 } else { 1 }, "number {number}");
-    }
-    assert_eq!(ran.lock().len(), 50);
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_job_that_always_fails_becomes_a_dead_letter_that_can_be_replayed() {
-    let data = Data::new();
-    let store = open(&data, &[jobs::SCHEMA]).await;
-    let jobs = Jobs::new(store.clone());
-    // The last of five attempts is next.
-    store
-        .write(|connection| {
-            Box::pin(async {
-                jobs::add(connection, "mail", &"ada@example.com").await?;
-                sqlx::query("update jobs set attempts = 4").execute(connection).await
-            })
-        })
-        .await
-        .unwrap();
-    let works = Arc::new(Mutex::new(false));
-    let (worker, fixed) = (jobs.clone(), Arc::clone(&works));
-    tokio::spawn(async move {
-        let run = async |_: String| if *fixed.lock() { Ok(()) } else { Err("mailbox full") };
-        worker.run("mail", run).await;
-    });
-    until("the job is dead", async || !jobs.dead().await.unwrap().is_empty()).await;
-    let dead = jobs.dead().await.unwrap().remove(0);
-    assert_eq!((dead.error.as_str(), dead.attempts), ("mailbox full", 5));
-    assert_eq!(dead.payload, "\"ada@example.com\"");
-    *works.lock() = true;
-    tokio::time::sleep(Duration::from_millis(50)).await;
-    assert_eq!(jobs.dead().await.unwrap().len(), 1, "a dead job does not run by itself");
-    assert!(jobs.replay(dead.id.clone()).await.unwrap());
-    until("the job is done", async || {
-        let left = sqlx::query("select id from jobs").fetch_optional(store.pool()).await.unwrap();
-        left.is_none()
-    })
-    .await;
-    assert!(!jobs.replay(dead.id).await.unwrap());
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+struct Undo(u32, String);
+
+impl Job for Undo {
+    const QUEUE: &str = "undo";
+}
+
+async fn open(data: &Data) -> Db {
+    Db::open(&data.store("jobs"), &[jobs::SCHEMA]).await.unwrap()
+}
+
+async fn enqueue(db: &Db, new: impl IntoIterator<Item = NewJob>) {
+    let new = new.into_iter().collect();
+    let mut tx = db.begin().await.unwrap();
+    jobs::enqueue_all(&mut tx, new).await.unwrap();
+    tx.commit().await.unwrap();
+}
+
+fn number(number: u32) -> NewJob {
+    NewJob::new(&Number(number))
+}
+
+async fn pending(db: &Db) -> i64 {
+    db.one(sql!("select count(*) from jobs where dead = 0")).await.unwrap()
+}
+
+/// A running attempt. It ends when the test sends its result, and hangs if the test drops it.
+struct Call<J> {
+    job: J,
+    attempt: Attempt,
+    client: Option<Client>,
+    result: oneshot::Sender<Result<(), JobError>>,
+}
+
+/// A node whose attempts the test controls.
+struct Node<J> {
+    jobs: Jobs,
+    shutdown: Shutdown,
+    calls: mpsc::UnboundedReceiver<Call<J>>,
+}
+
+impl<J: Job> Node<J> {
+    fn start(db: &Db, options: QueueOptions) -> Self {
+        let shutdown = Shutdown::default();
+        let jobs = Jobs::start(db, &shutdown);
+        let (sender, calls) = mpsc::unbounded_channel();
+
+        jobs.spawn(options, move |job, attempt| {
+            let (result, answer) = oneshot::channel();
+            drop(sender.send(Call { job, attempt, client: Client::current(), result }));
+            async {
+                let Ok(result) = answer.await else { return std::future::pending().await };
+                result
+            }
+        });
+        Self { jobs, shutdown, calls }
+    }
+
+    async fn next(&mut self) -> Call<J> {
+        timeout(PATIENCE, self.calls.recv()).await.unwrap().unwrap()
+    }
 }
 
 #[tokio::test]
 async fn a_key_belongs_to_its_account_and_keeps_the_first_result() {
     let data = Data::new();
-    let store = open(&data, &[jobs::SCHEMA]).await;
-    let used = async |account: &'static str, key: &'static str, result: &'static str| {
-        let write = store
-            .write(move |connection| Box::pin(jobs::first_time(connection, account, key, result)));
-        write.await.unwrap()
+    let db = open(&data).await;
+    let used = async |account, key, result| {
+        let mut tx = db.begin().await.unwrap();
+        let used = jobs::first_time(&mut tx, account, key, result).await.unwrap();
+        if result != "rolled back" {
+            tx.commit().await.unwrap();
+        }
+        used
     };
+
     assert_eq!(used("ada", "7", "first").await, Key::New);
     assert_eq!(used("ada", "7", "second").await, Key::Used("first".to_owned()));
     assert_eq!(used("bob", "7", "third").await, Key::New);
-    // A write that fails does not use the key up.
-    let failed = store.write(|connection| {
-        Box::pin(async {
-            assert_eq!(jobs::first_time(connection, "ada", "8", "").await?, Key::New);
-            Err::<(), _>(sqlx::Error::RowNotFound)
-        })
-    });
-    failed.await.unwrap_err();
+    assert_eq!(used("ada", "8", "rolled back").await, Key::New);
     assert_eq!(used("ada", "8", "").await, Key::New);
 }
 
-async fn with_job(data: &Data, due: i64) -> Store {
-    let store = open(data, &[jobs::SCHEMA]).await;
-    store
-        .write(move |connection| Box::pin(jobs::add_at(connection, "work", &7, due)))
-        .await
-        .unwrap();
-    store
-}
-
-/// Starts a worker whose attempts never end. Returns each payload and attempt.
-fn hang(
-    store: &Store,
-    queue: &'static str,
-    work: Work,
-) -> impl AsyncFnMut() -> (serde_json::Value, Job) {
-    let (jobs, (sender, mut attempts)) = (Jobs::new(store.clone()), mpsc::unbounded_channel());
-    let run = move |payload, job| {
-        drop(sender.send((payload, job)));
-        std::future::pending::<Result<(), String>>()
-    };
-    tokio::spawn(async move { jobs.run_with(queue, work, run).await });
-    async move || {
-        tokio::time::timeout(Duration::from_secs(20), attempts.recv()).await.unwrap().unwrap()
-    }
-}
-
 #[tokio::test]
-async fn a_job_waits_until_it_is_due_also_after_the_clock_went_back() {
-    let (data, due) = (Data::new(), common::time::now() + 2500);
-    let store = with_job(&data, due).await;
-    let a_year_ahead =
-        "update jobs set due = due + 31536000000, scheduled = scheduled + 31536000000";
-    store.execute(sqlx::query(a_year_ahead)).await.unwrap();
-    hang(&store, "work", Work::default())().await;
-    assert!(common::time::now() >= due);
-}
-
-#[tokio::test]
-async fn a_long_attempt_renews_its_lease() {
+async fn the_jobs_of_an_older_version_survive_the_migration() {
+    const OLD: Schema = Schema::new(
+        "jobs",
+        &[
+            include_str!("../../src/jobs/migrations/1-jobs.sql"),
+            include_str!("../../src/jobs/migrations/2-keys.sql"),
+        ],
+    );
     let data = Data::new();
-    let store = with_job(&data, 0).await;
-    hang(&store, "work", Work { workers: 1, lease: Duration::from_millis(300), ..Work::default() })().await;
-    let due = async || -> i64 {
-        sqlx::query_scalar("select due from jobs").fetch_one(store.pool()).await.unwrap()
-    };
+    let old = Db::open(&data.store("jobs"), &[OLD]).await.unwrap();
+    let insert = sql!(
+        "insert into jobs(id, queue, payload, due, attempts, dead, error)
+         values ('a', 'numbers', '1', 5, 2, 0, null), ('b', 'numbers', '2', 5, 5, 1, 'broken')"
+    );
+    old.execute(insert).await.unwrap();
+
+    let mut node = Node::start(&open(&data).await, QueueOptions::default());
+    let call = node.next().await;
+    assert_eq!((call.job, call.attempt.number()), (Number(1), 3));
+    assert_eq!(node.jobs.dead_letters(Dead::All, None).await.unwrap()[0].error, "broken");
+}
+
+#[tokio::test]
+async fn a_job_waits_until_it_is_due_even_if_the_clock_went_back() {
+    let data = Data::new();
+    let db = open(&data).await;
+    let due = time::now() + 2000;
+    enqueue(&db, [number(7).at(due)]).await;
+    let a_year_ahead =
+        sql!("update jobs set due = due + 31536000000, scheduled = scheduled + 31536000000");
+    db.execute(a_year_ahead).await.unwrap();
+
+    Node::<Number>::start(&db, QueueOptions::default()).next().await;
+    assert!(time::now() >= due);
+}
+
+#[tokio::test]
+async fn an_attempt_renews_its_lease_and_is_canceled_if_it_loses_it() {
+    let data = Data::new();
+    let db = open(&data).await;
+    enqueue(&db, [number(7)]).await;
+    let options =
+        QueueOptions { workers: 1, lease: Duration::from_millis(300), ..QueueOptions::default() };
+    let mut node = Node::<Number>::start(&db, options);
+    let mut call = node.next().await;
+
+    let due = async || -> i64 { db.one(sql!("select due from jobs")).await.unwrap() };
     let first = due().await;
     until("the lease is renewed", async || due().await > first + 600).await;
+    assert!(!call.result.is_closed());
+
+    db.execute(sql!("update jobs set lease = 2, due = due + 60000")).await.unwrap();
+    timeout(PATIENCE, call.result.closed()).await.unwrap();
+    let mut tx = db.begin().await.unwrap();
+    assert!(matches!(call.attempt.finish(&mut tx).await, Err(DbError::NoRow)));
 }
 
 #[tokio::test]
 async fn a_last_attempt_that_hangs_is_reported_and_old_attempts_cannot_finish() {
     let data = Data::new();
-    let store = with_job(&data, 0).await;
-    let timeout = Duration::from_millis(20);
-    let work = Work { attempts: 2, timeout, when_dead: Some("undo"), ..Work::default() };
-    let mut next = hang(&store, "work", work);
-    let (first, second) = (next().await.1, next().await.1);
-    assert_eq!((first.attempt, first.is_last, second.attempt, second.is_last), (1, false, 2, true));
-    let (failed, undo) = hang(&store, "undo", Work::default())().await;
-    let expected = Failed { payload: 7, error: "the attempt took too long".to_owned() };
-    assert_eq!(serde_json::from_value::<Failed<u8>>(failed).unwrap(), expected);
-    for (job, finishes) in [(first, false), (undo.clone(), true), (undo, false)] {
-        let write = store.write(|connection| Box::pin(async move { job.finish(connection).await }));
-        assert_eq!(write.await.is_ok(), finishes);
+    let db = open(&data).await;
+    enqueue(&db, [number(7)]).await;
+    let options = QueueOptions {
+        attempts: 2,
+        timeout: Duration::from_millis(20),
+        backoff: Backoff::from(Duration::from_millis(1)),
+        ..QueueOptions::default()
+    };
+
+    let mut node = Node::<Number>::start(&db, options);
+    let first = node.next().await.attempt;
+    let second = node.next().await.attempt;
+    assert_eq!((first.number(), first.is_last()), (1, false));
+    assert_eq!((second.number(), second.is_last()), (2, true));
+
+    let undo = Node::start(&db, QueueOptions::default()).next().await;
+    assert_eq!(Undo(7, "the attempt took too long".to_owned()), undo.job);
+
+    // A retry starts at the first attempt again, so its number cannot be the fencing token.
+    node.shutdown.run(PATIENCE).await;
+    assert_eq!(node.jobs.retry_dead(Dead::Id(first.id())).await.unwrap(), 1);
+    let retry = Node::<Number>::start(&db, QueueOptions::default()).next().await.attempt;
+    for (attempt, finishes) in [(&first, false), (&retry, true), (&retry, false)] {
+        let mut tx = db.begin().await.unwrap();
+        assert_eq!(attempt.finish(&mut tx).await.is_ok(), finishes);
+        tx.commit().await.unwrap();
     }
+}
+
+#[tokio::test]
+async fn a_shutdown_waits_for_attempts_and_returns_the_jobs_that_take_too_long() {
+    let data = Data::new();
+    let db = open(&data).await;
+    enqueue(&db, [number(1), number(2)]).await;
+    let options = QueueOptions {
+        attempts: 1,
+        lease: Duration::from_secs(3600),
+        stop_timeout: Duration::from_secs(1),
+        ..QueueOptions::default()
+    };
+    let mut node = Node::<Number>::start(&db, options.clone());
+    let quick = node.next().await;
+    let slow = node.next().await;
+
+    node.shutdown.draining.cancel();
+    tokio::task::yield_now().await;
+    quick.result.send(Ok(())).unwrap();
+    enqueue(&db, [number(3)]).await;
+    assert!(node.shutdown.run(PATIENCE).await);
+    assert!(node.calls.try_recv().is_err());
+    assert_eq!(pending(&db).await, 2);
+
+    let mut next = Node::<Number>::start(&db, options);
+    let calls = [next.next().await, next.next().await];
+    assert!(calls.iter().any(|call| call.job == slow.job && call.attempt.number() == 1));
+}
+
+#[tokio::test]
+async fn jobs_with_a_key_are_merged_until_an_attempt_begins() {
+    let data = Data::new();
+    let db = open(&data).await;
+    enqueue(&db, [number(1).key("bob"), number(2).key("bob")]).await;
+    enqueue(&db, [number(3).key("bob"), number(4).key("bob").queue("other")]).await;
+    assert_eq!(pending(&db).await, 2);
+
+    let mut node = Node::<Number>::start(&db, QueueOptions::default());
+    assert_eq!(node.next().await.job, Number(1));
+    enqueue(&db, [number(5).key("bob")]).await;
+    assert_eq!(node.next().await.job, Number(5));
+}
+
+#[tokio::test]
+async fn an_owner_has_at_most_its_number_of_running_jobs_on_all_nodes() {
+    let data = Data::new();
+    let db = open(&data).await;
+    let eve = Client::account("eve");
+    eve.clone().scope(async { enqueue(&db, (0..10).map(number)).await }).await;
+
+    let options = QueueOptions { max_per_owner: Some(1), ..QueueOptions::default() };
+    let mut first = Node::<Number>::start(&db, options.clone());
+    let running = first.next().await;
+    assert_eq!(running.client, Some(eve));
+
+    let mut second = Node::<Number>::start(&open(&data).await, options);
+    let mut next = async || {
+        tokio::select! { call = first.next() => call, call = second.next() => call }
+    };
+    enqueue(&db, [number(100).owner(Client::account("ada")).cost(1000)]).await;
+    assert_eq!(next().await.job, Number(100));
+
+    running.result.send(Ok(())).unwrap();
+    assert_eq!(next().await.job, Number(1));
+    let leased: i64 = db.one(sql!("select count(*) from jobs where lease <> 0")).await.unwrap();
+    assert_eq!(leased, 2);
+}
+
+#[tokio::test]
+async fn dead_letters_are_paged_retried_and_deleted_and_do_not_count_as_waiting() {
+    let data = Data::new();
+    let db = open(&data).await;
+    enqueue(&db, (0..1150).map(|n| number(n).queue(if n < 1100 { "sms" } else { "mail" }))).await;
+    db.execute(sql!("update jobs set dead = 1, error = 'broken'")).await.unwrap();
+    let jobs = Jobs::start(&db, &Shutdown::default());
+    let counts = async || {
+        let stats = jobs.stats().await.unwrap();
+        stats.iter().map(|queue| (queue.pending(), queue.dead)).collect::<Vec<_>>()
+    };
+    assert_eq!(counts().await, [(0, 50), (0, 1100)]);
+
+    let mut letters: Vec<jobs::DeadLetter> = Vec::new();
+    loop {
+        let after = letters.last().map(|last| last.id.as_str());
+        let page = jobs.dead_letters(Dead::Queue("sms"), after).await.unwrap();
+        if page.is_empty() {
+            break;
+        }
+        letters.extend(page);
+    }
+    assert!(letters.iter().map(|it| it.payload.parse::<u32>().unwrap()).eq(0..1100));
+
+    // Of the old ones, the newest 1,000 stay.
+    db.execute(sql!("update jobs set due = 0")).await.unwrap();
+    until("old dead letters expire", async || counts().await == [(0, 50), (0, 950)]).await;
+
+    assert_eq!(jobs.delete_dead(Dead::Id(&letters[1099].id)).await.unwrap(), 1);
+    assert_eq!(jobs.retry_dead(Dead::Queue("mail")).await.unwrap(), 50);
+    assert_eq!(jobs.delete_dead(Dead::All).await.unwrap(), 949);
+    assert_eq!(counts().await, [(50, 0)]);
+}
+
+#[tokio::test]
+async fn stats_and_metrics_show_each_state() {
+    let data = Data::new();
+    let db = open(&data).await;
+    let job = |n| number(n).queue("measured");
+    enqueue(&db, (0..5).map(job).chain([job(5).delay(Duration::from_secs(3600))])).await;
+    db.execute(sql!("update jobs set due = due - 60000")).await.unwrap();
+
+    let options = QueueOptions { queue: Some("measured"), workers: 1, ..QueueOptions::default() };
+    let mut node = Node::<Number>::start(&db, options);
+    node.next().await.result.send(Err(JobError::permanent("a\0b"))).unwrap();
+    let _running = node.next().await;
+
+    let stats = node.jobs.stats().await.unwrap().remove(0);
+    assert_eq!((stats.scheduled, stats.waiting, stats.running, stats.dead), (1, 3, 1, 1));
+    assert!(stats.oldest_wait >= Duration::from_secs(60));
+
+    // The gauges are those of the last database that this process has counted, so only their presence is certain.
+    let mut text = String::new();
+    prometheus_client::encoding::text::encode(&mut text, &common::process::registry()).unwrap();
+    assert!(text.contains(r#"jobs_attempts_total{queue="measured",outcome="dead"} 1"#), "{text}");
+    assert!(text.contains(r#"jobs_waiting{queue="measured"}"#), "{text}");
 }

@@ -1,6 +1,7 @@
 //! Tests of the parts that all systems share.
 
 mod accounts;
+mod broadcast;
 mod channel;
 mod guard;
 mod jobs;
@@ -8,6 +9,7 @@ mod limits;
 mod metrics;
 mod objects;
 mod page;
+mod quota;
 mod resp;
 mod server;
 mod sqlx_errors;

@@ -1,17 +1,29 @@
-//! Objects behave the same in a folder and in S3.
+//! Objects behave the same in a directory and in S3.
+
+mod ownership;
 
 use std::time::Duration;
 
 use axum::body::{Bytes, to_bytes};
-use common::objects::{self, ObjectError, Objects, safe_headers};
+use common::db::Db;
+use common::objects::{self, Layout, ObjectError, Objects, safe_headers};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use http::HeaderMap;
 use testing::Data;
 
+const LAYOUT: Layout =
+    Layout { system: "test", is_own: |parts| parts.iter().all(|part| !part.contains('.')) };
+
 async fn open(data: &Data) -> Objects {
-    let options = objects::Options { objects: data.objects().map(Into::into) };
+    let options =
+        objects::Options { objects: data.objects().map(Into::into), ..Default::default() };
+    open_with(data, &options).await.unwrap()
+}
+
+async fn open_with(data: &Data, options: &objects::Options) -> Result<Objects, common::Error> {
     let service = common::Options { data: data.folder().into(), ..Default::default() };
-    options.open(&service, "test").await.unwrap()
+    let db = Db::open(&data.store("test"), &[]).await?;
+    options.open(&service, &db, LAYOUT).await
 }
 
 async fn names(objects: &Objects, prefix: &str) -> Vec<String> {
@@ -54,6 +66,24 @@ async fn a_stream_is_stored_completely_or_not_at_all() {
     let broken = six_megabytes().chain(stream::iter([Err("cut".into())]));
     assert_eq!(objects.put_stream("half", broken).await.unwrap_err().to_string(), "cut");
     assert_eq!(names(&objects, "").await, ["whole"]);
+}
+
+#[tokio::test]
+async fn uploads_leave_the_reserve_free_and_do_not_stop_reads_or_deletions() {
+    let data = Data::local();
+    open(&data).await.put("old", "x".into()).await.unwrap();
+    let options = objects::Options { keep_free: Some(u64::MAX), ..Default::default() };
+    let objects = open_with(&data, &options).await.unwrap();
+
+    for _ in 0..10 {
+        assert!(matches!(objects.put("new", "x".into()).await, Err(ObjectError::DiskFull { .. })));
+    }
+    let error = objects.put_stream("new", six_megabytes()).await.unwrap_err();
+    assert!(matches!(error.downcast_ref(), Some(ObjectError::DiskFull { .. })));
+
+    assert_eq!(objects.get("old").await.unwrap(), "x");
+    objects.delete("old").await.unwrap();
+    assert!(names(&objects, "").await.is_empty());
 }
 
 #[tokio::test]

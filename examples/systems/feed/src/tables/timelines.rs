@@ -1,12 +1,10 @@
 //! Writes timelines. Once the jobs are done, a timeline contains exactly the rows of [`ROWS`].
 
-use common::jobs;
+use common::jobs::{self, Job};
 use serde::{Deserialize, Serialize};
 
 use super::database::{Write, sql};
 use crate::error::Result;
-
-pub(crate) const QUEUE: &str = "timelines";
 
 /// The number of followers that one job serves. Other writes get their turn between two jobs.
 const FOLLOWERS: i64 = 1000;
@@ -27,9 +25,13 @@ pub(crate) enum Task {
     DeleteBoosts { post: i64 },
 }
 
+impl Job for Task {
+    const QUEUE: &str = "timelines";
+}
+
 impl Task {
     pub(super) async fn add(self, write: &mut Write<'_>) -> Result<()> {
-        Ok(jobs::add(write.connection, QUEUE, &self).await?)
+        Ok(jobs::enqueue(write.connection, &self).await?)
     }
 }
 

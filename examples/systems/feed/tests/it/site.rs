@@ -37,7 +37,8 @@ impl Site {
         let options = feed::Options::parse_from([&[FEED.to_owned()], data.options()].concat());
         let store = Store::open(&options.service.store("feed").unwrap(), &[]).await.unwrap();
         let accounts = Accounts::new(store.db().clone(), "feed").unwrap();
-        let objects = options.objects.open(&options.service, "feed").await.unwrap();
+        let objects =
+            Objects::open_unchecked(&options.objects.location(&options.service, "feed")).unwrap();
         Self { nodes, data, objects, accounts, store }
     }
 

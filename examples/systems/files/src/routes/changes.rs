@@ -22,10 +22,10 @@ pub(super) async fn wait(tree: Tree, Query(since): Query<Since>) -> Result<Json<
     };
     let (app, deadline) = (&tree.app, Instant::now() + MAX_WAIT);
     let _permit = app.limits.watchers.for_key(&tree.owner).acquire_async().await?;
-    let (signal, mut is_over) = (app.news.of(&tree.owner), false);
+    // Watches before the read, so that a change between the two is not missed.
+    let mut watch = app.changes.watch(tree.owner.clone());
+    let mut is_over = false;
     loop {
-        // Listens before the read, so that a change between the two is not missed.
-        let woken = signal.notified();
         let changes = versions::after(&app.store, &tree.owner, seen).await?;
         // Checks after the read, so that a purge between the two is not missed.
         let known = counters(&app.store, &tree.owner).await?;
@@ -36,7 +36,8 @@ pub(super) async fn wait(tree: Tree, Query(since): Query<Since>) -> Result<Json<
             let cursor = cursor::at(&tree, changes.last().map_or(seen, |last| last.version));
             return Ok(Json(json!({ "cursor": cursor, "changes": changes })));
         }
-        let woken = timeout_at(deadline, app.shutdown.draining.run_until_cancelled(woken)).await;
+        let woken =
+            timeout_at(deadline, app.shutdown.draining.run_until_cancelled(watch.changed())).await;
         is_over = !matches!(woken, Ok(Some(())));
     }
 }

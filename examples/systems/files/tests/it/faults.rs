@@ -161,7 +161,7 @@ async fn a_clock_that_jumps_by_a_year_loses_no_version() {
 #[tokio::test]
 async fn a_damaged_chunk_gives_an_error_until_it_is_uploaded_again() {
     let site = Site::start(&[]);
-    let (ada, objects) = (site.device("ada").await, objects(&site.data).await);
+    let (ada, objects) = (site.device("ada").await, objects(&site.data));
     for chunk in ["good", "flipped", "lost"] {
         bytes(ada.chunk(chunk)).await;
     }

@@ -49,13 +49,13 @@ pub(crate) fn run(data: &Data, options: &[&str]) -> Output {
     Command::new(FILES).args(data.options()).args(options).output().unwrap()
 }
 
-pub(crate) async fn objects(data: &Data) -> Objects {
+pub(crate) fn objects(data: &Data) -> Objects {
     let options = files::Options::parse_from([&["files".to_owned()], data.options()].concat());
-    options.objects.open(&options.service, "files").await.unwrap()
+    Objects::open_unchecked(&options.objects.location(&options.service, "files")).unwrap()
 }
 
 pub(crate) async fn object_names(data: &Data) -> Vec<String> {
-    objects(data).await.list("").map_ok(|object| object.name).try_collect().await.unwrap()
+    objects(data).list("").map_ok(|object| object.name).try_collect().await.unwrap()
 }
 
 /// Ends the time for which some chunks are kept. With a short `--keep-uploads`, a slow upload would expire too.

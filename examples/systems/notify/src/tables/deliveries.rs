@@ -2,7 +2,7 @@
 
 use common::Store;
 use common::db::Tx;
-use common::jobs::{self, Job, Key};
+use common::jobs::{self, Attempt, Key};
 use common::time::now;
 
 use super::columns::{Record, Stored, delivery, name, parse, records, select};
@@ -19,7 +19,7 @@ pub(crate) struct Once {
 
 impl Once {
     pub(crate) async fn first_result(&self, store: &Store) -> Stored<Option<String>> {
-        Ok(jobs::first_result(store.pool(), &self.account, &self.key).await?)
+        Ok(jobs::first_result(store.db(), &self.account, &self.key).await?)
     }
 }
 
@@ -29,6 +29,7 @@ pub(crate) async fn add(
     deliveries: Vec<Delivery>,
     once: Option<Once>,
 ) -> Stored<Key> {
+    let new_jobs = deliveries.iter().map(Delivery::job).collect();
     let write = store.write(|connection| {
         Box::pin(async move {
             if let Some(Once { account, key, result }) = once
@@ -38,22 +39,22 @@ pub(crate) async fn add(
                 return Ok(used);
             }
             for delivery in &deliveries {
-                insert(connection, delivery, 0).await?;
+                insert(connection, delivery).await?;
             }
+            jobs::enqueue_all(connection, new_jobs).await?;
             Ok(Key::New)
         })
     });
     write.await
 }
 
-pub(super) async fn insert(connection: &mut Tx, delivery: &Delivery, due: i64) -> sqlx::Result<()> {
+pub(super) async fn insert(connection: &mut Tx, delivery: &Delivery) -> sqlx::Result<()> {
     let Delivery { id, channel, person, kind, priority, title, text, tags, at, trace } = delivery;
     let insert = "insert into deliveries(id, channel, person, type, priority, title, text, tags, at, trace) \
                   values ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10)";
     let insert = sqlx::query(insert).bind(id).bind(name(channel)).bind(person).bind(kind);
     let insert = insert.bind(priority).bind(title).bind(text).bind(tags.join(",")).bind(at);
-    insert.bind(trace.clone()).execute(&mut *connection).await?;
-    jobs::add_at(connection, delivery.queue(), id, due).await
+    insert.bind(trace.clone()).execute(&mut *connection).await.map(drop)
 }
 
 pub(crate) async fn find(store: &Store, id: &str) -> Stored<Option<Record>> {
@@ -80,7 +81,7 @@ pub(crate) async fn fail(store: &Store, id: &str) -> Stored<()> {
 /// Ends a delivery and its job.
 pub(crate) async fn end(
     store: &Store,
-    job: Job,
+    job: Attempt,
     id: String,
     state: State,
     provider: Option<String>,
@@ -94,7 +95,7 @@ pub(crate) async fn end(
 /// Like [`end`], but within a write. Keeps the state of a callback that was faster than the provider's answer.
 pub(super) async fn settle(
     connection: &mut Tx,
-    job: &Job,
+    job: &Attempt,
     id: &str,
     state: State,
     provider: Option<String>,

@@ -1,7 +1,7 @@
 //! A digest is a delivery that is due later. Until then, other deliveries can join it.
 
 use common::Store;
-use common::jobs::Job;
+use common::jobs::{self, Attempt};
 use common::time::now;
 
 use super::columns::{Record, Stored, records, select};
@@ -16,7 +16,7 @@ const CLOSE: &str = "delete from digests where person = $1 and id = $2";
 /// Moves a delivery into the open digest of its person. Without an open digest, `new` becomes one.
 pub(crate) async fn join(
     store: &Store,
-    job: Job,
+    job: Attempt,
     id: String,
     new: Delivery,
     due: i64,
@@ -30,7 +30,8 @@ pub(crate) async fn join(
             let open = sqlx::query_as(open).bind(&new.person).bind(&new.id);
             let (digest, size): (String, i64) = open.fetch_one(&mut *connection).await?;
             if size == 1 {
-                deliveries::insert(connection, &new, due).await?;
+                deliveries::insert(connection, &new).await?;
+                jobs::enqueue(connection, new.job().at(due)).await?;
             } else if size == MAX_SIZE {
                 sqlx::query(CLOSE)
                     .bind(&new.person)
@@ -57,7 +58,7 @@ pub(crate) async fn set_content(store: &Store, digest: &Delivery) -> Stored<()> 
 }
 
 /// Replaces a closed digest with one for the in-app messages.
-pub(crate) async fn move_to_app(store: &Store, job: Job, mail: Delivery) -> Stored<()> {
+pub(crate) async fn move_to_app(store: &Store, job: Attempt, mail: Delivery) -> Stored<()> {
     let id = Channel::App.delivery_id(mail.event());
     let delete = sqlx::query("delete from deliveries where id = $1").bind(&mail.id);
     let update = sqlx::query("update deliveries set digest = $2 where digest = $1");
@@ -68,7 +69,8 @@ pub(crate) async fn move_to_app(store: &Store, job: Job, mail: Delivery) -> Stor
             job.finish(connection).await?;
             delete.execute(&mut *connection).await?;
             update.execute(&mut *connection).await?;
-            deliveries::insert(connection, &digest, 0).await
+            deliveries::insert(connection, &digest).await?;
+            Ok(jobs::enqueue(connection, digest.job()).await?)
         })
     });
     write.await

@@ -2,15 +2,15 @@
 //! hours can release them earlier.
 
 use common::Store;
-use common::jobs::{self, Job};
+use common::jobs::{self, Attempt, NewJob};
 use common::time::now;
 
 use super::columns::{Stored, delivery, person};
 use super::deliveries;
-use super::people::RELEASES;
+use super::people::Release;
 use crate::delivery::{Delivery, State};
 
-pub(crate) async fn hold(store: &Store, job: Job, delivery: Delivery) -> Stored<()> {
+pub(crate) async fn hold(store: &Store, job: Attempt, delivery: Delivery) -> Stored<()> {
     // The quiet hours may have changed since the decision. The update locks them until the commit.
     let lock = sqlx::query("update people set zone = zone where name = $1 returning *");
     let lock = lock.bind(&delivery.person);
@@ -19,7 +19,7 @@ pub(crate) async fn hold(store: &Store, job: Job, delivery: Delivery) -> Stored<
             deliveries::settle(connection, &job, &delivery.id, State::Held, None).await?;
             let quiet = person(&lock.fetch_one(&mut *connection).await?)?.quiet;
             let until = quiet.and_then(|quiet| quiet.end(now())).unwrap_or_else(now);
-            jobs::add_at(connection, RELEASES, &delivery.person, until).await
+            Ok(jobs::enqueue(connection, NewJob::new(&Release(delivery.person)).at(until)).await?)
         })
     });
     write.await
@@ -28,7 +28,7 @@ pub(crate) async fn hold(store: &Store, job: Job, delivery: Delivery) -> Stored<
 /// Queues the held deliveries of a person again, or plans that for `later`.
 pub(crate) async fn release(
     store: &Store,
-    job: Job,
+    job: Attempt,
     person: String,
     later: Option<i64>,
 ) -> Stored<()> {
@@ -38,15 +38,18 @@ pub(crate) async fn release(
         Box::pin(async move {
             job.finish(connection).await?;
             if let Some(due) = later {
-                return jobs::add_at(connection, RELEASES, &person, due).await;
+                return Ok(jobs::enqueue(connection, NewJob::new(&Release(person)).at(due)).await?);
             }
             let update = sqlx::query(update).bind(&person);
             let rows = update.fetch_all(&mut *connection).await?;
+            let mut next = Vec::new();
             for row in &rows {
-                let delivery = delivery(row)?;
-                jobs::add(connection, delivery.queue(), &delivery.id).await?;
+                next.push(delivery(row)?.job());
             }
-            if rows.is_empty() { Ok(()) } else { jobs::add(connection, RELEASES, &person).await }
+            if !rows.is_empty() {
+                next.push(NewJob::new(&Release(person)));
+            }
+            Ok(jobs::enqueue_all(connection, next).await?)
         })
     });
     write.await

@@ -1,13 +1,13 @@
 //! In-app messages: deliveries with a number that counts up for each person.
 
 use common::Store;
-use common::jobs::Job;
+use common::jobs::Attempt;
 
 use super::columns::{Record, Stored, records, select};
 use super::deliveries;
 use crate::delivery::{Delivery, State};
 
-pub(crate) async fn add(store: &Store, job: Job, delivery: Delivery) -> Stored<()> {
+pub(crate) async fn add(store: &Store, job: Attempt, delivery: Delivery) -> Stored<()> {
     // The row stays locked until the commit, so the numbers become visible in order.
     let next = "insert into people(name, last_seq) values ($1, 1) \
                 on conflict(name) do update set last_seq = people.last_seq + 1 returning last_seq";

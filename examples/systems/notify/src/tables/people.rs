@@ -1,7 +1,9 @@
 //! The addresses, quiet hours, and preferences of people.
 
+use common::Store;
+use common::jobs::{self, Job};
 use common::store::Statement;
-use common::{Store, jobs};
+use serde::{Deserialize, Serialize};
 use sqlx::{Row, any::AnyRow};
 
 use super::columns::{self, Stored, name, parse};
@@ -9,8 +11,13 @@ use crate::delivery::{Channel, Mode};
 use crate::person::{Addresses, Person, Preference};
 use crate::quiet::QuietHours;
 
-/// The queue with the names of people whose quiet hours may have ended.
-pub(crate) const RELEASES: &str = "releases";
+/// The job for a user whose quiet hours may have ended.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Release(pub(crate) String);
+
+impl Job for Release {
+    const QUEUE: &str = "releases";
+}
 
 pub(crate) async fn find(store: &Store, person: &str) -> Stored<Person> {
     let select = sqlx::query("select * from people where name = $1").bind(person);
@@ -38,7 +45,7 @@ pub(crate) async fn set_quiet(
     let write = store.write(|connection| {
         Box::pin(async move {
             upsert.execute(&mut *connection).await?;
-            jobs::add(connection, RELEASES, &person).await
+            Ok(jobs::enqueue(connection, &Release(person)).await?)
         })
     });
     write.await

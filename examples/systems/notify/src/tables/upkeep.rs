@@ -6,10 +6,6 @@ use super::columns::Stored;
 
 const HOUR: i64 = 3_600_000;
 
-pub(crate) async fn queued(store: &Store) -> Stored<i64> {
-    Ok(sqlx::query_scalar("select count(*) from jobs").fetch_one(store.pool()).await?)
-}
-
 /// Returns how many push messages each person got in the last hour.
 pub(crate) async fn recent_pushes(store: &Store) -> Stored<Vec<(String, i64)>> {
     let select =

@@ -32,6 +32,8 @@ async fn no_route_serves_another_person_or_another_site() {
         ("GET /providers", json!(null), false),
         ("PUT /providers/sms-1/broken", json!(true), false),
         ("GET /dead-letters", json!(null), false),
+        ("DELETE /dead-letters", json!(null), false),
+        ("DELETE /dead-letters/7", json!(null), false),
         ("POST /dead-letters/replay", json!(null), false),
         ("POST /dead-letters/7/replay", json!(null), false),
         ("POST /accounts", json!({ "name": "root", "role": "operator" }), false),

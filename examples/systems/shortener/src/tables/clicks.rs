@@ -8,8 +8,13 @@ use sqlx::any::AnyRow;
 use sqlx::{AssertSqlSafe, Row as _};
 use voussoir::cache::write_behind::{BatchError, Store, Write};
 
-/// The queue of the ids of deleted links whose clicks are still stored.
-pub(crate) const DELETED: &str = "deleted links";
+/// The job that deletes the clicks of the link with this id.
+#[derive(serde::Serialize, serde::Deserialize)]
+pub(crate) struct DeleteClicks(pub(crate) String);
+
+impl common::jobs::Job for DeleteClicks {
+    const QUEUE: &str = "deleted links";
+}
 
 /// The most clicks that one transaction deletes. With SQLite, all other writes wait for it.
 pub(crate) const PORTION: u64 = 2_000;

@@ -1,16 +1,22 @@
 //! The statements for single links. The caller of a change provides the transaction.
 
 use common::db::Tx;
-use common::jobs;
+use common::jobs::{self, Job};
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 use sqlx::any::AnyRow;
 use sqlx::{AssertSqlSafe, Result, Row};
 
-use super::clicks::DELETED;
+use super::clicks::DeleteClicks;
 use crate::link::Link;
 
-/// The queue of the names of links that have changed.
-pub(crate) const CHANGES: &str = "changed links";
+/// The job that tells the other nodes the name of a link that has changed.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Announce(pub(crate) String);
+
+impl Job for Announce {
+    const QUEUE: &str = "changed links";
+}
 
 /// The columns that [`read`] needs.
 pub(super) const COLUMNS: &str =
@@ -82,11 +88,11 @@ pub(crate) async fn replace(db: &mut Tx, old: Option<&Link>, new: Option<&Link>)
         sqlx::query("delete from tags where link = $1").bind(id).execute(&mut *db).await?;
         if new.is_none_or(|new| new.id != *id) {
             sqlx::query("delete from urls where id = $1").bind(id).execute(&mut *db).await?;
-            jobs::add(db, DELETED, id).await?;
+            jobs::enqueue(db, &DeleteClicks(id.clone())).await?;
         }
     }
     if let Some(link) = old.or(new) {
-        jobs::add(db, CHANGES, &link.name()).await?;
+        jobs::enqueue(db, &Announce(link.name())).await?;
     }
     if let Some(link) = new { save(db, link).await } else { Ok(true) }
 }

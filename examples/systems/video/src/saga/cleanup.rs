@@ -1,15 +1,15 @@
 //! Undoes a saga that has failed, and deletes the objects that a video no longer needs. Both can be repeated.
 
 use common::Error;
-use common::jobs::{Failed, Job};
+use common::jobs;
 
 use crate::app::App;
 use crate::id::Id;
-use crate::tables::queues::Cleanup;
+use crate::tables::queues::{Cleanup, Failed};
 use crate::tables::steps::{self, Attempt, Step};
 use crate::tables::{uploads, videos};
 
-pub(super) async fn run(app: &App, cleanup: Cleanup, job: Job) -> Result<(), Error> {
+pub(super) async fn run(app: &App, cleanup: Cleanup, job: jobs::Attempt) -> Result<(), Error> {
     match cleanup {
         Cleanup::Undo(failed) => undo(app, failed, job).await,
         Cleanup::Sweep(id) => sweep(app, &id).await,
@@ -17,7 +17,7 @@ pub(super) async fn run(app: &App, cleanup: Cleanup, job: Job) -> Result<(), Err
 }
 
 /// Undoes the steps in reverse order. The original stays, so that the owner can try again.
-async fn undo(app: &App, failed: Failed<Id>, job: Job) -> Result<(), Error> {
+async fn undo(app: &App, failed: Failed, job: jobs::Attempt) -> Result<(), Error> {
     let video = videos::find(&app.store, &failed.payload).await?;
     if let Some(name) = video.and_then(|video| video.attempt) {
         let attempt = Attempt { video: failed.payload.clone(), name };
@@ -35,7 +35,6 @@ async fn undo(app: &App, failed: Failed<Id>, job: Job) -> Result<(), Error> {
         }
     }
     steps::fail(&app.store, failed, job).await?;
-    app.jobs.wake();
     Ok(())
 }
 

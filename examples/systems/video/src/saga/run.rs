@@ -94,7 +94,10 @@ impl<'a> Run<'a> {
     /// Joins the parts of the original in a new folder.
     async fn fetch(&self) -> Result<Folder> {
         // Files of earlier attempts must not fill the disk.
-        delete_dead_attempts(self.app, &self.attempt.video).await?;
+        // A copy of the database may delete nothing. Its sweep catches up after it has taken over the objects.
+        if self.app.objects.is_owned() {
+            delete_dead_attempts(self.app, &self.attempt.video).await?;
+        }
         let folder = Folder::create(&self.app.options.service.data).await?;
         let mut original = File::create(folder.path().join(ORIGINAL)).await?;
         let parts = uploads::parts(&self.app.store, &self.attempt.video).await?;

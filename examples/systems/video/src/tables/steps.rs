@@ -1,12 +1,12 @@
 //! The progress of a saga. Each write of a step names its attempt, so a worker that was replaced changes nothing.
 
 use common::Store;
-use common::jobs::{self, Failed, Job};
+use common::jobs;
 use common::store::Statement;
 use serde::Serialize;
 
 use super::parts::{Result, next_number};
-use super::queues::{self, CLEANUP, Cleanup};
+use super::queues::{self, Cleanup, Failed};
 use super::turns;
 use crate::id::Id;
 use crate::media::Media;
@@ -118,30 +118,35 @@ impl Attempt {
 }
 
 /// Ends a saga that has succeeded, and gives up the original.
-pub(crate) async fn complete(store: &Store, id: Id, job: Job) -> Result<()> {
+pub(crate) async fn complete(store: &Store, id: Id, job: jobs::Attempt) -> Result<()> {
     let delete = sqlx::query("delete from parts where video = $1").bind(id.to_string());
     finish_with(store, delete, id, job).await
 }
 
 /// Ends a saga whose file would fail in each further attempt.
-pub(crate) async fn give_up(store: &Store, failed: Failed<Id>, job: Job) -> Result<()> {
+pub(crate) async fn give_up(store: &Store, failed: Failed, job: jobs::Attempt) -> Result<()> {
     let write = store.write(|db| {
         Box::pin(async move {
             job.finish(db).await?;
-            jobs::add(db, CLEANUP, &Cleanup::Undo(failed)).await
+            Ok(jobs::enqueue(db, &Cleanup::Undo(failed)).await?)
         })
     });
     write.await
 }
 
 /// Ends the job that has undone a saga, and shows the reason to the owner.
-pub(crate) async fn fail(store: &Store, failed: Failed<Id>, job: Job) -> Result<()> {
+pub(crate) async fn fail(store: &Store, failed: Failed, job: jobs::Attempt) -> Result<()> {
     let update = sqlx::query("update videos set state = 'failed', error = $2 where id = $1");
     let update = update.bind(failed.payload.to_string()).bind(failed.error);
     finish_with(store, update, failed.payload, job).await
 }
 
-async fn finish_with(store: &Store, statement: Statement, id: Id, job: Job) -> Result<()> {
+async fn finish_with(
+    store: &Store,
+    statement: Statement,
+    id: Id,
+    job: jobs::Attempt,
+) -> Result<()> {
     let write = store.write(|db| {
         Box::pin(async move {
             job.finish(db).await?;

@@ -4,7 +4,7 @@
 use common::db::Tx;
 use common::jobs;
 
-use super::queues::SAGA;
+use super::queues::Saga;
 use crate::id::Id;
 
 pub(super) const TABLE: &str = "create table turns(owner text primary key, video text unique)";
@@ -19,7 +19,7 @@ pub(super) async fn begin(db: &mut Tx, owner: &str) -> sqlx::Result<()> {
         where owner = $1 and video is null returning video";
     sqlx::query(LOCK).bind(owner).execute(&mut *db).await?;
     match sqlx::query_scalar(BEGIN).bind(owner).fetch_optional(&mut *db).await? {
-        Some(Some::<String>(id)) => jobs::add(db, SAGA, &Id::known(id)).await,
+        Some(Some::<String>(id)) => Ok(jobs::enqueue(db, &Saga(Id::known(id))).await?),
         _ => Ok(()),
     }
 }

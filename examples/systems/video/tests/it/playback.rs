@@ -17,7 +17,7 @@ use crate::tools::tiny_clip;
 async fn add_large_file(data: &Data, size: usize) -> Vec<u8> {
     let content: Vec<_> = (0..=250).collect::<Vec<u8>>().repeat(size / 251);
     let name = format!("{}/large.mp4", &SAMPLE[1..]);
-    objects(data).await.put(&name, content.clone().into()).await.unwrap();
+    objects(data).put(&name, content.clone().into()).await.unwrap();
     content
 }
 

@@ -135,7 +135,7 @@ async fn a_lost_original_ends_with_a_reason() {
     let node = start(&data, &NO_WORKER);
     let ada = Person::new(&node, "ada").await;
     let id = ada.upload("Lost", &file).await;
-    objects(&data).await.delete_all("uploads").await.unwrap();
+    objects(&data).delete_all("uploads").await.unwrap();
     let _worker = start(&data, &[]);
     assert!(text(&ada.until(&id, "failed").await["error"]).contains("original is lost"));
 }

@@ -104,7 +104,7 @@ async fn cached_segments_against_nginx() {
     // About two seconds in 360p and in 1080p.
     for kilobytes in [150, 1000] {
         let path = format!("{SAMPLE}/{kilobytes}.m4s");
-        objects(&data).await.put(&path[1..], vec![7; 1000 * kilobytes].into()).await.unwrap();
+        objects(&data).put(&path[1..], vec![7; 1000 * kilobytes].into()).await.unwrap();
         let ours = requests_per_second(&node.url(&path));
         let theirs = requests_per_second(&format!("http://{address}{path}"));
         println!("{kilobytes} kB: {ours:.0}/s, nginx {theirs:.0}/s, ratio {:.2}", ours / theirs);

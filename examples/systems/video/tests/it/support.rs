@@ -65,14 +65,15 @@ pub(crate) async fn send_raw(node: &Program, text: &str) -> TcpStream {
     stream
 }
 
-pub(crate) async fn objects(data: &Data) -> Objects {
+pub(crate) fn objects(data: &Data) -> Objects {
     let service = common::Options { data: data.folder().into(), ..Default::default() };
-    let options = objects::Options { objects: data.objects().map(String::from) };
-    options.open(&service, "video").await.unwrap()
+    let options =
+        objects::Options { objects: data.objects().map(String::from), ..Default::default() };
+    Objects::open_unchecked(&options.location(&service, "video")).unwrap()
 }
 
 pub(crate) async fn names_below(data: &Data, prefix: &str) -> Vec<String> {
-    objects(data).await.list(prefix).map_ok(|entry| entry.name).try_collect().await.unwrap()
+    objects(data).list(prefix).map_ok(|entry| entry.name).try_collect().await.unwrap()
 }
 
 /// Waits until only the published files of a video are left.

@@ -10,7 +10,7 @@ use crate::support::{NO_WORKER, Person, http, names_below, new_data, objects, se
 pub(crate) async fn original(data: &Data, id: &str) -> Vec<u8> {
     let mut names = names_below(data, &format!("uploads/{id}")).await;
     names.sort_by_key(|name| name.split(['/', '-']).nth(2).unwrap().parse::<u64>().unwrap());
-    let (objects, mut original) = (objects(data).await, Vec::new());
+    let (objects, mut original) = (objects(data), Vec::new());
     for name in names {
         // A request that has lost a race deletes its object.
         original.extend_from_slice(&objects.get(&name).await.unwrap_or_default());

@@ -1,0 +1,49 @@
+//! Publish and subscribe on any deployment. The reference systems build their broadcast on it. It is hidden because it
+//! exposes a type of the `redis` crate, and leaves the recovery of a subscription to the caller.
+
+use redis::aio::PubSub;
+
+use super::Redis;
+use super::call::{Request, Timeouts};
+use super::endpoint::{ConnectError, Endpoint, Role, Stage};
+use crate::error::RedisError;
+
+impl Redis {
+    /// Sends a message to the current subscribers of a channel.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if Redis is not available. The message may have been sent.
+    #[doc(hidden)]
+    pub async fn publish(&self, channel: &str, message: &[u8]) -> Result<(), RedisError> {
+        let mut command = redis::cmd("PUBLISH");
+        command.arg(channel).arg(message);
+
+        let timeouts = Timeouts::new(self.timeout);
+        self.topology().call(Request::command(command), timeouts).await.map(drop)
+    }
+
+    /// Subscribes on a new connection to the server that [`publish`](Self::publish) currently uses.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if Redis is not available, or has not answered within the timeout.
+    #[doc(hidden)]
+    pub async fn subscribe(&self, channel: &str) -> Result<PubSub, RedisError> {
+        let endpoint = Endpoint {
+            deployment: self.shared.deployment.clone(),
+            address: self.topology().address_without_key(self.timeout).await?,
+            role: Role::Primary,
+        };
+        let subscribe = async {
+            let (stream, _) = endpoint.open_stream(&Stage::Resolving.into()).await?;
+            let mut connection = PubSub::new(&endpoint.deployment.login, stream).await?;
+            connection.subscribe(channel).await?;
+            Ok(connection)
+        };
+
+        let result = tokio::time::timeout(self.timeout, subscribe).await;
+        let result = result.unwrap_or_else(|_| Err(ConnectError::silence(self.timeout)));
+        result.map_err(|error| error.at(&endpoint.address).into())
+    }
+}

@@ -1,0 +1,138 @@
+//! Jobs that have failed for good, and wait for an operator.
+
+use serde::Serialize;
+
+use super::{Jobs, enqueue};
+use crate::db::{self, DbError, Sql, sql};
+
+/// The number of dead letters on a page.
+const PAGE: usize = 100;
+
+/// The number of dead letters that one statement changes, so that other writes get their turn.
+const CHUNK: usize = 1000;
+
+/// Dead letters expire after this many milliseconds.
+const RETENTION: i64 = 30 * 24 * 3600 * 1000;
+
+/// A job that has failed for good. It does not count as waiting, and is deleted after 30 days, unless it is among the
+/// newest 1,000.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct DeadLetter {
+    /// The id of the job.
+    pub id: String,
+    /// The queue.
+    pub queue: String,
+    /// The job as JSON.
+    pub payload: String,
+    /// The number of attempts.
+    pub attempts: i64,
+    /// The error of the last attempt.
+    pub error: String,
+    /// The time of the last attempt, in milliseconds since 1970.
+    pub died_at: i64,
+}
+
+db::from_row!(DeadLetter { id, queue, payload, attempts, error, died_at });
+
+/// A selection of dead letters.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Dead<'a> {
+    /// Those of all queues.
+    All,
+    /// Those of one queue.
+    Queue(&'a str),
+    /// The one with this id.
+    Id(&'a str),
+}
+
+impl Dead<'_> {
+    /// Returns the end of a `select` of the next `count` dead letters.
+    fn after(self, after: &str, count: usize) -> Sql {
+        let mut select = sql!("from jobs where dead = 1 and id > :after", after);
+        match self {
+            Self::All => {}
+            Self::Queue(queue) => select.push(sql!("and queue = :queue", queue)),
+            Self::Id(id) => select.push(sql!("and id = :id", id)),
+        }
+        select.push(sql!("order by id limit :count", count));
+        select
+    }
+}
+
+// Each method fails only if the database does.
+#[allow(clippy::missing_errors_doc)]
+impl Jobs {
+    /// Returns up to 100 dead letters in the order in which they were enqueued. For the next page, pass the last id as
+    /// `after`.
+    pub async fn dead_letters(
+        &self,
+        which: Dead<'_>,
+        after: Option<&str>,
+    ) -> Result<Vec<DeadLetter>, DbError> {
+        let mut select = sql!(
+            "select id, queue, payload, attempts, coalesce(error, '') as error, due as died_at"
+        );
+        select.push(which.after(after.unwrap_or_default(), PAGE));
+        self.db.all(select).await
+    }
+
+    /// Gives dead letters all their attempts again, and returns their number.
+    pub async fn retry_dead(&self, which: Dead<'_>) -> Result<u64, DbError> {
+        self.change_dead(which, |ids| {
+            sql!(
+                "update jobs set dead = 0, attempts = 0, due = now_ms(), scheduled = now_ms()
+                 where dead = 1 and id in :ids returning queue",
+                ids = db::list(ids)
+            )
+        })
+        .await
+    }
+
+    /// Deletes dead letters, and returns their number.
+    pub async fn delete_dead(&self, which: Dead<'_>) -> Result<u64, DbError> {
+        self.change_dead(which, |ids| {
+            sql!(
+                "delete from jobs where dead = 1 and id in :ids returning queue",
+                ids = db::list(ids)
+            )
+        })
+        .await
+    }
+
+    /// Goes through the ids only once, because a retried job may die again meanwhile.
+    async fn change_dead(
+        &self,
+        which: Dead<'_>,
+        change: impl Fn(&[String]) -> Sql,
+    ) -> Result<u64, DbError> {
+        let mut after = String::new();
+        let mut count = 0;
+        loop {
+            let mut select = sql!("select id");
+            select.push(which.after(&after, CHUNK));
+            let ids: Vec<String> = self.db.all(select).await?;
+            let Some(last) = ids.last() else { return Ok(count) };
+
+            for queue in self.db.all::<String>(change(&ids)).await? {
+                enqueue::wake(&queue);
+                count += 1;
+            }
+            after.clone_from(last);
+        }
+    }
+
+    /// Deletes some old dead letters. The newest stay, so a clock that jumps ahead does not delete all.
+    pub(super) async fn expire_dead(&self) -> Result<u64, DbError> {
+        let delete = sql!(
+            "delete from jobs where id in array(
+                 select id from jobs
+                 where dead = 1 and due < now_ms() - :retention
+                     and id < (select id from jobs where dead = 1 order by id desc limit 1 offset 999)
+                 order by id limit :count for update skip locked
+             )",
+            retention = RETENTION,
+            count = CHUNK
+        );
+        self.db.execute(delete).await
+    }
+}

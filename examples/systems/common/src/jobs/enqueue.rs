@@ -1,0 +1,158 @@
+//! Adds jobs within a transaction, and wakes the workers after its commit.
+
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::hash::{BuildHasher, RandomState};
+use std::sync::LazyLock;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::sync::watch;
+
+use super::Job;
+use crate::client::Client;
+use crate::db::{self, DbError, Tx, sql};
+use crate::time::{millis, now};
+
+/// The signal of each queue that has workers in this process. The workers of other processes poll.
+static SIGNALS: LazyLock<Mutex<HashMap<&str, watch::Sender<()>>>> = LazyLock::new(Mutex::default);
+
+/// A job with its options, such as `NewJob::new(&job).delay(time).cost(500)`.
+#[derive(Clone, Debug)]
+#[must_use]
+pub struct NewJob {
+    queue: &'static str,
+    payload: Result<String, String>,
+    owner: Option<Client>,
+    cost: u32,
+    delay: Duration,
+    ttl: Option<Duration>,
+    key: Option<String>,
+}
+
+impl NewJob {
+    /// Creates a job that is due immediately, costs 1, and belongs to the [current client](Client::current).
+    pub fn new<J: Job>(job: &J) -> Self {
+        Self {
+            queue: J::QUEUE,
+            payload: serde_json::to_string(job).map_err(|error| error.to_string()),
+            owner: Client::current(),
+            cost: 1,
+            delay: Duration::ZERO,
+            ttl: None,
+            key: None,
+        }
+    }
+
+    /// Sets whose share of the workers the job uses. All jobs without an owner have one share together.
+    pub fn owner(self, owner: Client) -> Self {
+        Self { owner: Some(owner), ..self }
+    }
+
+    /// Sets the estimated work, at least 1, in any unit that the whole queue uses, such as recipients or CPU seconds.
+    pub fn cost(self, cost: u32) -> Self {
+        Self { cost: cost.max(1), ..self }
+    }
+
+    /// Sets the time before the first attempt. The job may start up to a second later.
+    pub fn delay(self, delay: Duration) -> Self {
+        Self { delay, ..self }
+    }
+
+    /// Like [`delay`](Self::delay), but takes the milliseconds since 1970 by the clock of this node.
+    pub fn at(self, due: i64) -> Self {
+        self.delay(Duration::from_millis(due.saturating_sub(now()).try_into().unwrap_or(0)))
+    }
+
+    /// Lets the job expire this long after it was enqueued. Instead of its next attempt, it is then deleted, even if it
+    /// is a dead letter that an operator retries.
+    pub fn ttl(self, ttl: Duration) -> Self {
+        Self { ttl: Some(ttl), ..self }
+    }
+
+    /// Drops this job if the queue has one with the same key whose first attempt has not begun. That attempt sees all
+    /// that this transaction writes, so one job can serve many changes.
+    pub fn key(self, key: impl Into<String>) -> Self {
+        Self { key: Some(key.into()), ..self }
+    }
+
+    /// Chooses another queue than [`Job::QUEUE`], so that urgent or short jobs have
+    /// [workers of their own](super::QueueOptions::queue).
+    pub fn queue(self, queue: &'static str) -> Self {
+        Self { queue, ..self }
+    }
+}
+
+impl<J: Job> From<&J> for NewJob {
+    fn from(job: &J) -> Self {
+        Self::new(job)
+    }
+}
+
+/// Adds a job, which is a reference to a [`Job`], or a [`NewJob`].
+///
+/// # Errors
+///
+/// Returns an error if the database is not available, or if the job cannot be written as JSON.
+pub fn enqueue(
+    tx: &mut Tx,
+    job: impl Into<NewJob>,
+) -> impl Future<Output = Result<(), DbError>> + Send {
+    enqueue_all(tx, vec![job.into()])
+}
+
+/// Adds any number of jobs of any types in one statement.
+///
+/// # Errors
+///
+/// Returns the errors of [`enqueue`].
+pub async fn enqueue_all(tx: &mut Tx, mut jobs: Vec<NewJob>) -> Result<(), DbError> {
+    if jobs.is_empty() {
+        return Ok(());
+    }
+
+    // A statement must not meet a key twice, and two statements must lock their keys in the same order.
+    let mut keys = HashSet::new();
+    jobs.retain(|job| job.key.clone().is_none_or(|key| keys.insert((job.queue, key))));
+    jobs.sort_by_cached_key(|job| job.key.clone().map(|key| (job.queue, key)));
+
+    // With the time in front, a commit changes few pages of the index.
+    let time = now();
+    let mut rows = Vec::with_capacity(jobs.len());
+    for (job, number) in jobs.iter().zip(random() >> 1..) {
+        let id = format!("{time:011x}{number:016x}");
+        let payload = job.payload.clone().map_err(DbError::invalid)?;
+        let owner = job.owner.as_ref().map_or("", Client::as_str);
+        let ttl = job.ttl.map(millis);
+        rows.push((id, job.queue, payload, owner, job.cost, millis(job.delay), ttl, &job.key));
+    }
+
+    // The update only locks the waiting job, so that no worker leases it before this transaction ends.
+    let insert = sql!(
+        "with new(id, queue, payload, owner, cost, delay, ttl, key) as (values :rows)
+         insert into jobs(id, queue, payload, owner, cost, scheduled, due, expires, key)
+         select id, queue, payload, owner, cost, now_ms(), now_ms() + delay, now_ms() + ttl, key
+         from new where true
+         on conflict(queue, key) where key is not null do update set cost = jobs.cost",
+        rows = db::rows(rows)
+    );
+    tx.execute(insert).await?;
+
+    let due = jobs.iter().filter(|job| job.delay.is_zero());
+    let queues: BTreeSet<_> = due.map(|job| job.queue).collect();
+    tx.after_commit(move || queues.into_iter().for_each(wake));
+    Ok(())
+}
+
+pub(super) fn signal(queue: &'static str) -> watch::Receiver<()> {
+    SIGNALS.lock().entry(queue).or_default().subscribe()
+}
+
+pub(super) fn wake(queue: &str) {
+    if let Some(signal) = SIGNALS.lock().get(queue) {
+        signal.send_replace(());
+    }
+}
+
+pub(super) fn random() -> u64 {
+    RandomState::new().hash_one(())
+}

@@ -1,0 +1,204 @@
+//! Chooses the jobs that run next, by self-clocked fair queueing (Golestani, 1994).
+//!
+//! A waiting job gets a *turn*: its cost, added to the last turn of its owner, or to the turn that the queue has
+//! reached if that is later. Workers lease the lowest turns. So owners get equal shares of the total cost, a newcomer
+//! passes the backlog of others, and an expensive job starts when the queue has done that much other work.
+//!
+//! Turns are only given out while there is a backlog. They are negative, so that one index sorts the jobs with a turn
+//! before the others, which it sorts by their due time. Without a backlog, leasing is thus a single statement.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::QueueOptions;
+use super::attempt::{Attempt, Lease};
+use super::enqueue::random;
+use crate::db::{self, Db, DbError, Sql, sql};
+use crate::time::millis;
+
+const FIRST_TURN: i64 = -(1 << 62);
+
+/// The number of jobs that get their turns in one statement.
+const TURNS_PER_STATEMENT: u64 = 2000;
+
+/// The longest time for which a new job waits behind the whole backlog, if workers become free meanwhile.
+const TURNS_INTERVAL: Duration = Duration::from_millis(100);
+
+pub(super) struct Scheduler<'a> {
+    db: &'a Db,
+    queue: &'static str,
+    options: &'a QueueOptions,
+    /// Whether the last lease may have left jobs behind.
+    has_backlog: bool,
+    next_turns: Instant,
+    /// The latest turn that this worker has leased, until the database knows it.
+    reached: Option<i64>,
+}
+
+struct JobRow {
+    id: String,
+    payload: String,
+    owner: String,
+    attempts: i64,
+    leased_turn: Option<i64>,
+    is_expired: bool,
+}
+
+db::from_row!(JobRow { id, payload, owner, attempts, leased_turn, is_expired });
+
+impl<'a> Scheduler<'a> {
+    pub(super) fn new(db: &'a Db, queue: &'static str, options: &'a QueueOptions) -> Self {
+        Self { db, queue, options, has_backlog: true, next_turns: Instant::now(), reached: None }
+    }
+
+    /// Leases up to `count` jobs, in the order of their turns.
+    pub(super) async fn lease(&mut self, count: usize) -> Result<Vec<Attempt>, DbError> {
+        if self.has_backlog && self.next_turns <= Instant::now() {
+            self.give_turns().await?;
+            self.next_turns = Instant::now() + TURNS_INTERVAL;
+        }
+
+        // A backlog may also grow while the statement fails.
+        self.has_backlog = true;
+        let token = (random() | 1).cast_signed();
+        let mut jobs: Vec<JobRow> = match self.options.max_per_owner {
+            None => self.db.all(self.take(token, count, sql!(""))).await?,
+            Some(max) => self.take_within_limit(token, count, max).await?,
+        };
+        self.has_backlog = jobs.len() == count || self.options.max_per_owner.is_some();
+        self.reached = self.reached.max(jobs.iter().filter_map(|job| job.leased_turn).max());
+
+        jobs.sort_by(|a, b| {
+            (a.leased_turn.unwrap_or(0), &a.id).cmp(&(b.leased_turn.unwrap_or(0), &b.id))
+        });
+        Ok(jobs.into_iter().map(|job| self.attempt(job, token)).collect())
+    }
+
+    /// Gives a turn to each job that is due.
+    async fn give_turns(&mut self) -> Result<(), DbError> {
+        let queue = self.queue;
+        if let Some(turn) = self.reached {
+            let advance = sql!(
+                "insert into job_queues(queue, turn) values (:queue, :turn)
+                 on conflict(queue) do update set turn = greatest(job_queues.turn, :turn)",
+                queue,
+                turn
+            );
+            self.db.execute(advance).await?;
+            self.reached = None;
+        }
+
+        // The bound lets the workers go on if jobs arrive faster than they get turns.
+        for _ in 0..50 {
+            let update = sql!(
+                "with new as (
+                     select id, owner, cost, due from jobs
+                     where queue = :queue and dead = 0 and coalesce(turn, due) between 0 and now_ms()
+                     order by coalesce(turn, due) limit :count for update skip locked
+                 ), turns as (
+                     select id,
+                         greatest(
+                             coalesce((select turn from job_queues where queue = :queue), :first),
+                             coalesce((select max(turn) from jobs
+                                       where queue = :queue and owner = new.owner and turn is not null), :first)
+                         ) + cast(sum(cost) over (partition by owner order by due, id) as bigint) as turn
+                     from new
+                 )
+                 update jobs set turn = least(turns.turn, -1) from turns where jobs.id = turns.id",
+                queue,
+                first = FIRST_TURN,
+                count = TURNS_PER_STATEMENT
+            );
+            if self.db.execute(update).await? < TURNS_PER_STATEMENT {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Leases one job after the other, because each may bring its owner to the limit.
+    async fn take_within_limit(
+        &self,
+        token: i64,
+        count: usize,
+        max: u32,
+    ) -> Result<Vec<JobRow>, DbError> {
+        let mut tx = self.db.begin().await?;
+        tx.lock(&format!("jobs:{}", self.queue)).await?;
+
+        let mut jobs = Vec::new();
+        while jobs.len() < count {
+            let below_limit = sql!(
+                "and owner not in (
+                      select owner from jobs where queue = :queue and lease <> 0 and due > now_ms()
+                      group by owner having count(*) >= :max
+                  )",
+                queue = self.queue,
+                max
+            );
+            let Some(job) = tx.optional(self.take(token, 1, below_limit)).await? else { break };
+            jobs.push(job);
+        }
+
+        tx.commit().await?;
+        Ok(jobs)
+    }
+
+    fn take(&self, token: i64, count: usize, condition: Sql) -> Sql {
+        let mut update = sql!(
+            "update jobs
+             set lease = :token, due = now_ms() + :duration, scheduled = now_ms(), attempts = attempts + 1,
+                 leased_turn = turn, turn = null, key = null
+             where id in array(
+                 select id from jobs where queue = :queue and dead = 0 and coalesce(turn, due) <= now_ms()",
+            token,
+            duration = millis(self.options.lease),
+            queue = self.queue
+        );
+        update.push(condition);
+        update.push(sql!(
+            "order by coalesce(turn, due) limit :count for update skip locked
+             )
+             returning id, payload, owner, attempts, leased_turn, coalesce(expires <= now_ms(), false) as is_expired",
+            count
+        ));
+        update
+    }
+
+    fn attempt(&self, job: JobRow, token: i64) -> Attempt {
+        let number = u32::try_from(job.attempts).unwrap_or(u32::MAX);
+        Attempt(Arc::new(Lease {
+            id: job.id,
+            token,
+            number,
+            is_last: number >= self.options.attempts,
+            is_expired: job.is_expired,
+            owner: job.owner,
+            payload: job.payload,
+            is_finishing: false.into(),
+            is_finished: false.into(),
+            error: None.into(),
+        }))
+    }
+}
+
+/// Extends leases, and returns the ids and tokens of those that are still valid. Skips jobs that are being finished.
+pub(super) async fn renew(
+    db: &Db,
+    attempts: &[Attempt],
+    duration: Duration,
+) -> Result<Vec<(String, i64)>, DbError> {
+    let update = sql!(
+        "with held(id, lease) as (values :rows)
+         update jobs set due = now_ms() + :duration, scheduled = now_ms(), turn = null
+         where id in array(
+             select id from jobs where (id, lease) in (select id, lease from held) for update skip locked
+         )
+         returning id, lease",
+        rows = db::rows(attempts.iter().map(|attempt| (attempt.id(), attempt.0.token))),
+        duration = millis(duration)
+    );
+    db.all(update).await
+}

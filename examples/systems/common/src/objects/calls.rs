@@ -1,0 +1,112 @@
+//! The timeout and the circuit breaker around each call to the storage, and their metrics.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, LazyLock};
+use std::time::Duration;
+
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::family::Family;
+use prometheus_client::metrics::gauge::Gauge;
+use prometheus_client::registry::Registry;
+use voussoir::breaker::{AttemptError, CircuitBreaker, ConfigError, Policy};
+
+use super::{ObjectError, Result};
+
+type Labels<const N: usize> = [(&'static str, &'static str); N];
+
+static CALLS: LazyLock<Family<Labels<2>, Counter>> = LazyLock::new(Family::default);
+static UP: LazyLock<Family<Labels<1>, Gauge>> = LazyLock::new(Family::default);
+pub(super) static OWNED: LazyLock<Family<Labels<1>, Gauge>> = LazyLock::new(Family::default);
+
+pub(crate) fn register_metrics(all: &mut Registry) {
+    let all = all.sub_registry_with_prefix("objects");
+    all.register("up", "0 while the storage does not answer", UP.clone());
+    all.register("owned", "0 if this database may not delete objects", OWNED.clone());
+    all.register("calls", "Calls to the storage by operation and outcome", CALLS.clone());
+}
+
+#[derive(Debug)]
+pub(super) struct Calls {
+    system: &'static str,
+    policy: Policy,
+    timeout: Duration,
+    is_up: AtomicBool,
+}
+
+impl Calls {
+    pub(super) fn new(system: &'static str, timeout: Duration) -> Result<Self, ConfigError> {
+        let breaker =
+            CircuitBreaker::builder().consecutive_failures(5).open_for(Duration::from_secs(1));
+        let policy = Policy::builder().timeout(timeout).breaker(breaker).build()?;
+
+        Ok(Self { system, policy, timeout, is_up: AtomicBool::new(true) })
+    }
+
+    /// Makes a call. Only an outage counts for the breaker. An error that the storage has answered does not, because
+    /// otherwise a full disk or one client's invalid ranges would stop all reads.
+    pub(super) async fn run<T, E: Into<ObjectError>>(
+        &self,
+        operation: &'static str,
+        call: impl Future<Output = Result<T, E>>,
+    ) -> Result<T> {
+        let answer = Box::pin(async {
+            match call.await.map_err(Into::into) {
+                Err(error) if error.is_outage() => Err(error),
+                answer => Ok(answer),
+            }
+        });
+
+        let (outcome, result) = match self.policy.call_once_async(answer).await {
+            Ok(answer @ (Ok(_) | Err(ObjectError::NotFound(_)))) => ("ok", answer),
+            Ok(answer @ Err(ObjectError::DiskFull { .. })) => ("disk_full", answer),
+            Ok(answer) => ("error", answer),
+            Err(error) => {
+                self.set_up(false);
+                match error.cause {
+                    AttemptError::Inner(error) => ("error", Err(error)),
+                    AttemptError::Open(open) => {
+                        ("breaker_open", Err(ObjectError::Unavailable(Arc::new(open))))
+                    }
+                    _ => ("timeout", Err(ObjectError::Timeout(self.timeout))),
+                }
+            }
+        };
+        count(operation, outcome);
+        result
+    }
+
+    /// Waits for the next piece of a stream. It does not ask the breaker, so a download that still works goes on.
+    pub(super) async fn next_piece<T>(
+        &self,
+        operation: &'static str,
+        piece: impl Future<Output = object_store::Result<T>>,
+    ) -> Result<T> {
+        if let Ok(piece) = tokio::time::timeout(self.timeout, piece).await {
+            return Ok(piece.inspect_err(|_| count(operation, "error"))?);
+        }
+
+        count(operation, "timeout");
+        if let Some(Ok(permit)) = self.policy.breaker().map(CircuitBreaker::try_acquire) {
+            permit.failure();
+        }
+        Err(ObjectError::Timeout(self.timeout))
+    }
+
+    pub(super) fn is_up(&self) -> bool {
+        self.is_up.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn set_up(&self, is_up: bool) {
+        UP.get_or_create(&[("system", self.system)]).set(is_up.into());
+
+        match (self.is_up.swap(is_up, Ordering::Relaxed), is_up) {
+            (true, false) => tracing::warn!("the object storage is not available"),
+            (false, true) => tracing::info!("the object storage is available again"),
+            _ => {}
+        }
+    }
+}
+
+fn count(operation: &'static str, outcome: &'static str) {
+    CALLS.get_or_create(&[("operation", operation), ("outcome", outcome)]).inc();
+}

@@ -1,0 +1,141 @@
+//! Chooses and opens the location of the objects.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::time::Duration;
+
+use object_store::ObjectStore;
+use object_store::local::LocalFileSystem;
+
+use super::calls::Calls;
+use super::mark::Owner;
+use super::reserve::Reserve;
+use super::{Layout, Objects, Shared};
+use crate::db::Db;
+use crate::{Error, disk};
+
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The options of systems that store objects.
+#[derive(Clone, Debug, Default, clap::Args)]
+#[group(skip)]
+pub struct Options {
+    /// Location for uploads: an empty directory, or `s3://bucket/prefix` with the usual `AWS_*` variables [default:
+    /// in the data directory]
+    #[arg(long, value_name = "URL")]
+    pub objects: Option<String>,
+    /// Make this database the owner of the objects, so that it deletes those that it does not know. The log or the
+    /// error of a start without this option names the value
+    #[arg(long, value_name = "MARK")]
+    pub take_over_objects: Option<String>,
+    /// Time in which the storage must answer a call, or take 8 MiB [default: 10s]
+    #[arg(long, value_name = "DURATION", value_parser = voussoir::duration::parse)]
+    pub objects_timeout: Option<Duration>,
+    /// Space that uploads leave free on the disk [default: 128 MiB, or an eighth of a small disk]
+    #[arg(long, value_name = "SIZE", value_parser = crate::options::size)]
+    pub keep_free: Option<u64>,
+}
+
+impl Options {
+    /// Opens the objects of a database: in the given location, or in the directory `SYSTEM-objects` of the data
+    /// directory.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the location is not available, or if it [belongs to somebody else](super#ownership).
+    pub async fn open(
+        &self,
+        service: &crate::Options,
+        db: &Db,
+        layout: Layout,
+    ) -> Result<Objects, Error> {
+        let location = self.location(service, layout.system);
+        let open = async {
+            if !location.contains("://") {
+                std::fs::create_dir_all(&location)?;
+            }
+            let database = db.identity();
+            let mut shared = self.connect(&location, layout)?;
+            shared.owner = Some(Owner::new(&database, shared.directory.as_deref()));
+
+            let objects = Objects(Arc::new(shared));
+            let take_over = self.take_over_objects.as_deref();
+            objects.claim(&database, take_over, self.objects.is_none()).await?;
+            Ok(objects)
+        };
+
+        open.await
+            .map_err(|error: Error| format!("cannot store objects in {location}: {error}").into())
+    }
+
+    /// Returns the directory or the URL that [`open`](Self::open) uses.
+    pub fn location(&self, service: &crate::Options, system: &str) -> String {
+        let private = || service.data.join(format!("{system}-objects")).display().to_string();
+        self.objects.clone().unwrap_or_else(private)
+    }
+
+    fn connect(&self, location: &str, layout: Layout) -> Result<Shared, Error> {
+        let (store, directory): (Arc<dyn ObjectStore>, _) = if location.contains("://") {
+            (connect_to_s3(location)?, None)
+        } else {
+            let directory = PathBuf::from(location).canonicalize()?;
+            let store = LocalFileSystem::new_with_prefix(&directory)?.with_fsync(true);
+            (Arc::new(store), Some(directory))
+        };
+
+        // More than the reserve of the database, so that uploads stop first.
+        let default_reserve = 2 * directory.as_deref().map_or(0, disk::reserve_of);
+
+        Ok(Shared {
+            store,
+            directory,
+            layout,
+            owner: None,
+            is_owned: AtomicBool::new(true),
+            reserve: Reserve::new(self.keep_free.unwrap_or(default_reserve)),
+            calls: Calls::new(layout.system, self.objects_timeout.unwrap_or(DEFAULT_TIMEOUT))?,
+        })
+    }
+}
+
+impl Objects {
+    /// Opens an existing directory or `s3://bucket/prefix` for a backup or a test. Ignores the mark, so nothing keeps
+    /// the caller from deleting the objects of others.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the directory does not exist, or if the URL is invalid.
+    pub fn open_unchecked(location: &str) -> Result<Self, Error> {
+        let layout = Layout { system: "unchecked", is_own: |_| true };
+        let shared = Options::default().connect(location, layout);
+
+        Ok(Self(Arc::new(shared.map_err(|error| format!("cannot open {location}: {error}"))?)))
+    }
+}
+
+#[cfg(feature = "s3")]
+fn connect_to_s3(url: &str) -> Result<Arc<dyn ObjectStore>, Error> {
+    use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey::Client};
+    use object_store::path::Path;
+    use object_store::prefix::PrefixStore;
+    use object_store::{ClientConfigKey, RetryConfig};
+
+    let location = url.strip_prefix("s3://").ok_or("expected a directory or s3://bucket/prefix")?;
+    let (bucket, prefix) = location.split_once('/').unwrap_or((location, ""));
+
+    let bucket = AmazonS3Builder::from_env()
+        .with_bucket_name(bucket)
+        .with_retry(RetryConfig { max_retries: 3, ..RetryConfig::default() })
+        // This timeout includes the time that a slow viewer needs for the body. `Calls` has the deadlines.
+        .with_config(Client(ClientConfigKey::Timeout), "1day")
+        // After a failover, each idle connection may be silent, and would cost one call its whole timeout.
+        .with_config(Client(ClientConfigKey::PoolIdleTimeout), "5s")
+        .build()?;
+    Ok(Arc::new(PrefixStore::new(bucket, Path::parse(prefix)?)))
+}
+
+#[cfg(not(feature = "s3"))]
+fn connect_to_s3(_: &str) -> Result<Arc<dyn ObjectStore>, Error> {
+    Err("build the program with `--features s3`".into())
+}

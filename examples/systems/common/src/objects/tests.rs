@@ -1,0 +1,87 @@
+//! The deadlines, with a storage that stalls in paused time.
+
+use object_store::memory::InMemory;
+use object_store::throttle::{ThrottleConfig, ThrottledStore};
+use tokio::time::{Instant, sleep};
+
+use super::*;
+
+const TIMEOUT: Duration = Duration::from_secs(10);
+const FOREVER: Duration = Duration::from_secs(1_000_000);
+
+async fn open() -> (Objects, Arc<ThrottledStore<InMemory>>) {
+    let store = Arc::new(ThrottledStore::new(InMemory::new(), ThrottleConfig::default()));
+    let objects = Objects(Arc::new(Shared {
+        store: store.clone(),
+        directory: None,
+        layout: Layout { system: "test", is_own: |_| true },
+        owner: None,
+        is_owned: AtomicBool::new(true),
+        reserve: Reserve::new(0),
+        calls: Calls::new("test", TIMEOUT).unwrap(),
+    }));
+
+    objects.put("a/b", "content".into()).await.unwrap();
+    (objects, store)
+}
+
+async fn call(objects: &Objects, operation: usize) -> Result<()> {
+    let large = stream::iter([Ok(vec![0; PART + 1].into())]);
+    match operation {
+        0 => objects.get("a/b").await.map(drop),
+        1 => objects.get_range("a/b", 0..3).await.map(drop),
+        2 => objects.stream("a/b", None).await?.try_collect::<Vec<_>>().await.map(drop),
+        3 => objects.list("a").try_collect::<Vec<_>>().await.map(drop),
+        4 => objects.put("c", "".into()).await,
+        5 => objects.put_stream("c", large).await.map(drop),
+        6 => objects.delete("c").await,
+        _ => objects.delete_all("a").await,
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_operation_ends_at_its_deadline_if_the_answer_or_the_body_stalls() {
+    let body = ThrottleConfig {
+        wait_get_per_byte: FOREVER,
+        wait_list_per_entry: FOREVER,
+        wait_put_per_call: FOREVER,
+        wait_delete_per_call: FOREVER,
+        ..ThrottleConfig::default()
+    };
+    let answer = ThrottleConfig { wait_get_per_call: FOREVER, wait_list_per_call: FOREVER, ..body };
+
+    for stall in [body, answer] {
+        for operation in 0..8 {
+            let (objects, store) = open().await;
+            store.config_mut(|config| *config = stall);
+
+            let started = Instant::now();
+            let result = call(&objects, operation).await;
+            assert!(matches!(result, Err(ObjectError::Timeout(_))), "{operation}: {result:?}");
+            assert_eq!(started.elapsed().as_secs(), TIMEOUT.as_secs(), "{operation}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_breaker_opens_for_an_outage_but_not_for_bad_requests_or_slow_clients() {
+    let (objects, store) = open().await;
+    for _ in 0..50 {
+        objects.get_range("a/b", 100..200).await.unwrap_err();
+    }
+    let slow = stream::once(sleep(FOREVER)).map(|()| Ok::<_, ObjectError>("x".into()));
+    objects.put_stream("slow", slow).await.unwrap();
+
+    store.config_mut(|config| config.wait_get_per_call = FOREVER);
+    for _ in 0..5 {
+        objects.get("a/b").await.unwrap_err();
+    }
+    let started = Instant::now();
+    objects.get("a/b").await.unwrap_err();
+    assert_eq!(started.elapsed(), Duration::ZERO);
+    assert!(!objects.is_up());
+
+    store.config_mut(|config| *config = ThrottleConfig::default());
+    sleep(Duration::from_secs(2)).await;
+    objects.get("a/b").await.unwrap();
+}

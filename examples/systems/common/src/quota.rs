@@ -1,0 +1,115 @@
+//! A limit for the bytes that each account stores.
+//!
+//! Charge and release in the transaction that adds or deletes the row of an object. The usage is then always the sum of
+//! these rows, on all nodes and after each crash.
+//!
+//! ```no_run
+//! # async fn example(db: common::db::Db) -> Result<(), common::Problem> {
+//! use common::quota::Quota;
+//!
+//! let quota = Quota::new(1_000_000_000);
+//!
+//! let mut tx = db.begin().await?;
+//! quota.charge(&mut tx, "ada", 25_000).await?;
+//! // Insert the row of the upload here.
+//! tx.commit().await?;
+//! # Ok(()) }
+//! ```
+
+use http::StatusCode;
+
+use crate::Problem;
+use crate::db::{Db, DbError, Schema, Tx, sql};
+
+/// The table of this module. Add it to the schema of the system.
+pub const SCHEMA: Schema = Schema::new(
+    "quota",
+    &["create table storage_usage(account text primary key, bytes bigint not null)"],
+);
+
+/// The smallest charge. A file takes a block of the disk and a row, even if it is empty.
+pub const MIN_SIZE: u64 = 4096;
+
+/// The bytes that one account may store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Quota {
+    limit: u64,
+}
+
+/// The reason why an object cannot be charged.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum QuotaError {
+    /// The object does not fit. Nothing was charged.
+    #[error("This exceeds the quota of {limit} bytes.")]
+    Exceeded {
+        /// The quota in bytes.
+        limit: u64,
+    },
+    /// The database is not available.
+    #[error(transparent)]
+    Db(#[from] DbError),
+}
+
+// Apart from `QuotaError::Exceeded`, each method fails only if the database does.
+#[allow(clippy::missing_errors_doc)]
+impl Quota {
+    /// Creates a quota of at most 2^61 bytes. An account that already stores more can only release.
+    pub fn new(limit: u64) -> Self {
+        Self { limit: limit.min(1 << 61) }
+    }
+
+    /// Returns the bytes that an account uses.
+    pub async fn used(self, db: &Db, account: &str) -> Result<u64, DbError> {
+        let select = sql!("select bytes from storage_usage where account = :account", account);
+        Ok(db.optional(select).await?.unwrap_or(0))
+    }
+
+    /// Fails if an object would not fit now. Use it to reject an upload before its body is read.
+    pub async fn check(self, db: &Db, account: &str, size: u64) -> Result<(), QuotaError> {
+        let total = self.used(db, account).await?.saturating_add(size.max(MIN_SIZE));
+        if total <= self.limit { Ok(()) } else { Err(self.exceeded()) }
+    }
+
+    /// Adds an object of `size` bytes to the usage, unless it does not fit.
+    pub async fn charge(self, tx: &mut Tx, account: &str, size: u64) -> Result<(), QuotaError> {
+        let size = size.max(MIN_SIZE);
+        if size > self.limit {
+            return Err(self.exceeded());
+        }
+
+        let add = sql!(
+            "insert into storage_usage(account, bytes) values (:account, :size)
+             on conflict(account) do update set bytes = storage_usage.bytes + :size
+             where storage_usage.bytes + :size <= :limit",
+            account,
+            size,
+            limit = self.limit
+        );
+        if tx.execute(add).await? == 1 { Ok(()) } else { Err(self.exceeded()) }
+    }
+
+    /// Undoes one [`charge`](Self::charge) of `size` bytes.
+    pub async fn release(self, tx: &mut Tx, account: &str, size: u64) -> Result<(), DbError> {
+        let subtract = sql!(
+            "update storage_usage set bytes = greatest(0, bytes - :size) where account = :account",
+            account,
+            size = size.max(MIN_SIZE)
+        );
+        tx.execute(subtract).await.map(drop)
+    }
+
+    fn exceeded(self) -> QuotaError {
+        QuotaError::Exceeded { limit: self.limit }
+    }
+}
+
+impl From<QuotaError> for Problem {
+    fn from(error: QuotaError) -> Self {
+        match error {
+            QuotaError::Exceeded { .. } => {
+                Self::new(StatusCode::INSUFFICIENT_STORAGE, "quota", error.to_string())
+            }
+            QuotaError::Db(error) => error.into(),
+        }
+    }
+}

@@ -1,0 +1,152 @@
+//! Nothing is deleted because of its location alone.
+
+use std::path::Path;
+use std::time::Duration;
+
+use common::db::Db;
+use common::objects::{self, Layout, MARK, ObjectError, Objects, Options};
+use testing::Data;
+
+use super::{LAYOUT, names, open_with};
+
+/// A location outside of all data directories: in S3 if there is one.
+fn shared(place: &Data) -> Options {
+    let directory = || place.folder().display().to_string();
+    let objects = Some(place.objects().map_or_else(directory, String::from));
+    Options { objects, ..Options::default() }
+}
+
+fn taking_over(options: &Options, mark: &str) -> Options {
+    Options { take_over_objects: Some(mark.to_owned()), ..options.clone() }
+}
+
+/// Returns the value of `--take-over-objects` that the error for a new database names.
+async fn current_mark(options: &Options) -> String {
+    let error = open_with(&Data::local(), options).await.unwrap_err().to_string();
+    error.rsplit_once("--take-over-objects ").unwrap().1.trim_end_matches('`').to_owned()
+}
+
+/// Copies a database as an operator would without `--backup`. The copy has the same epoch.
+fn copy_of(data: &Data, is_local: bool) -> Data {
+    let copy = if is_local { Data::local() } else { Data::new() };
+    if let Some((from, to)) = data.postgres().zip(copy.postgres()) {
+        testing::program("sh", &["-c", "pg_dump \"$0\" | psql --quiet \"$1\"", from, to]);
+    }
+    let from = format!("{}/.", data.folder().display());
+    testing::program("cp", &["-r", &from, copy.folder().to_str().unwrap()]);
+    copy
+}
+
+async fn assert_destroys_nothing(objects: &Objects) {
+    let results = [
+        objects.delete("v/precious").await,
+        objects.delete_all("v").await,
+        objects.put("v/precious", "".into()).await,
+    ];
+    assert!(results.iter().all(|it| matches!(it, Err(ObjectError::NotOwner))), "{results:?}");
+    assert_eq!(objects.get("v/precious").await.unwrap(), "precious");
+}
+
+fn write_files(root: &Path, names: &[&str]) {
+    for name in names {
+        std::fs::create_dir_all(root.join(name).parent().unwrap()).unwrap();
+        std::fs::write(root.join(name), "mine").unwrap();
+    }
+}
+
+#[tokio::test]
+async fn a_copy_of_the_database_deletes_nothing_until_it_takes_over() {
+    let place = Data::local().with_objects();
+    let options = shared(&place);
+    let data = Data::new();
+    let original = open_with(&data, &options).await.unwrap();
+    original.put("v/precious", "precious".into()).await.unwrap();
+    assert!(open_with(&data, &options).await.unwrap().is_owned(), "a second node");
+
+    let copy = copy_of(&data, false);
+    let guest = open_with(&copy, &options).await.unwrap();
+    assert_destroys_nothing(&guest).await;
+    guest.put("v/new", "new".into()).await.unwrap();
+
+    let take_over = taking_over(&options, &current_mark(&options).await);
+    open_with(&copy, &take_over).await.unwrap();
+    guest.delete("v/new").await.unwrap();
+    assert_destroys_nothing(&original).await;
+
+    // The option has stayed in a script, with which somebody tests the next backup.
+    assert_destroys_nothing(&open_with(&copy_of(&copy, false), &take_over).await.unwrap()).await;
+}
+
+#[tokio::test]
+async fn the_objects_in_a_copied_data_directory_belong_to_the_copy() {
+    let data = Data::local();
+    let original = open_with(&data, &Options::default()).await.unwrap();
+    original.put("v/precious", "precious".into()).await.unwrap();
+
+    let copy = copy_of(&data, true);
+    let objects = Some(data.folder().join("test-objects").display().to_string());
+    assert_destroys_nothing(
+        &open_with(&copy, &Options { objects, ..Options::default() }).await.unwrap(),
+    )
+    .await;
+    open_with(&copy, &Options::default()).await.unwrap().delete_all("v").await.unwrap();
+
+    // A backup has a new epoch.
+    let backup = copy_of(&data, true);
+    let db = Db::open(&backup.store("test"), &[]).await.unwrap();
+    db.execute(common::db::sql!("delete from epoch")).await.unwrap();
+    assert_destroys_nothing(&open_with(&backup, &Options::default()).await.unwrap()).await;
+    objects::release_copy(&backup.folder().join("test-objects")).unwrap();
+    open_with(&backup, &Options::default()).await.unwrap().delete_all("v").await.unwrap();
+
+    assert_eq!(names(&original, "").await, ["v/precious"]);
+}
+
+#[tokio::test]
+async fn content_without_a_mark_is_refused_and_foreign_names_survive_its_adoption() {
+    let place = Data::local().with_objects();
+    let options = shared(&place);
+    let raw = Objects::open_unchecked(options.objects.as_ref().unwrap()).unwrap();
+    let data = Data::new();
+
+    // Even a name of the layout may be that of another installation.
+    for name in ["v/old", "v/notes.txt"] {
+        raw.put(name, "".into()).await.unwrap();
+        assert_eq!(current_mark(&options).await, "unmarked");
+    }
+
+    let objects = open_with(&data, &taking_over(&options, "unmarked")).await.unwrap();
+    objects.delete_all("v").await.unwrap();
+    assert!(matches!(objects.delete("v/notes.txt").await, Err(ObjectError::Foreign(_))));
+    assert!(matches!(objects.delete(MARK).await, Err(ObjectError::InvalidName(_))));
+    assert_eq!(names(&objects, "").await, ["v/notes.txt"]);
+
+    // Two systems can share a database, but not their objects.
+    let db = Db::open(&data.store("test"), &[]).await.unwrap();
+    let other = Layout { system: "other", ..LAYOUT };
+    options.open(&common::Options::default(), &db, other).await.unwrap_err();
+}
+
+#[tokio::test]
+async fn the_default_directory_is_adopted_only_if_all_names_fit_and_keeps_foreign_files() {
+    let foreign =
+        ["Invoice #12.pdf", "code/C# notes.txt", "v/report.txt#1", "v/7/a#b", "v/7/a.txt"];
+    for name in foreign {
+        let data = Data::local();
+        write_files(&data.folder().join("test-objects"), &["v/old", name]);
+        let error = open_with(&data, &Options::default()).await.unwrap_err();
+        assert!(error.to_string().contains(name), "{error}");
+    }
+
+    let data = Data::local();
+    let root = data.folder().join("test-objects");
+    write_files(&root, &["v/old", "v/half#1"]);
+    let objects = open_with(&data, &Options::default()).await.unwrap();
+
+    write_files(&root, &foreign);
+    objects.delete_unfinished(Duration::ZERO).await.unwrap();
+    assert!(!root.join("v/half#1").exists());
+    objects.delete_all("v").await.unwrap();
+    assert!(!root.join("v/old").exists());
+    assert!(foreign.iter().all(|name| root.join(name).exists()));
+}
