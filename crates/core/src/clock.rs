@@ -142,7 +142,7 @@ impl Clock {
     /// Creates a clock from two functions of a runtime or a simulator.
     ///
     /// Both must use the same time: when the future of `sleep(time)` completes, `now` must have advanced
-    /// by at least `time`.
+    /// by at least `time`. `now` can run while a lock is held, so it must not call what it is the clock of.
     ///
     /// ```
     /// # mod voussoir { pub use voussoir_core::{self as time, *}; }

@@ -23,6 +23,9 @@ use crate::rate::{Rate, constructors};
 ///
 /// At most `burst + rate × t` requests are allowed in any time t. The rate is exact, even if tokens are
 /// not whole nanoseconds apart.
+///
+/// If the bucket is the only limit of its plan and takes at least a second to fill, checks use the
+/// [coarse clock](crate::Clock#precision). Then t includes the age of that clock, usually a few milliseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct TokenBucket(pub(crate) Gcra);
 

@@ -2,10 +2,9 @@
 //!
 //! Each new key looks for a few idle ones to remove, so there is no background task.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-
 use hashbrown::HashTable;
+
+use crate::capacity::Capacity;
 
 /// The slots that a new key searches for idle keys. A table that has grown has at most 16/7 slots per key,
 /// so the search covers it before half as many new keys have arrived.
@@ -17,9 +16,7 @@ const SLOTS_WHEN_FULL: usize = 128;
 #[derive(Clone)]
 pub(crate) struct Counts<C> {
     entries: HashTable<(u64, C)>,
-    /// The number of keys in this map and its clones in the other shards.
-    keys: Arc<AtomicUsize>,
-    pub(crate) max_keys: usize,
+    pub(crate) capacity: Capacity,
     /// Where the search for idle keys continues.
     next_slot: usize,
 }
@@ -27,7 +24,7 @@ pub(crate) struct Counts<C> {
 impl<C: Default> Counts<C> {
     /// Creates an empty map. Its clones hold at most `max_keys` keys together.
     pub(crate) fn new(max_keys: usize) -> Self {
-        Self { entries: HashTable::new(), keys: Arc::default(), max_keys, next_slot: 0 }
+        Self { entries: HashTable::new(), capacity: Capacity::new(max_keys), next_slot: 0 }
     }
 
     #[inline]
@@ -44,20 +41,20 @@ impl<C: Default> Counts<C> {
         is_idle: impl Fn(&mut C) -> bool,
         change: impl FnOnce(&mut C) -> R,
     ) -> Option<R> {
-        let is_full = self.keys.load(Relaxed) >= self.max_keys;
-        self.remove_idle(if is_full { SLOTS_WHEN_FULL } else { SLOTS_PER_INSERT }, &is_idle);
-        if self.keys.fetch_add(1, Relaxed) >= self.max_keys {
-            self.keys.fetch_sub(1, Relaxed);
+        let slots = if self.capacity.is_full() { SLOTS_WHEN_FULL } else { SLOTS_PER_INSERT };
+        self.remove_idle(slots, &is_idle);
+        if !self.capacity.take() {
             return None;
         }
 
         let mut count = C::default();
         let result = change(&mut count);
         if is_idle(&mut count) {
-            self.keys.fetch_sub(1, Relaxed);
+            self.capacity.free();
         } else {
             self.entries.insert_unique(hash, (hash, count), |entry| entry.0);
         }
+        self.capacity.share();
         Some(result)
     }
 
@@ -65,7 +62,7 @@ impl<C: Default> Counts<C> {
     pub(crate) fn find_or_insert(&mut self, hash: u64) -> &mut C {
         let entry = self.entries.entry(hash, |entry| entry.0 == hash, |entry| entry.0);
         let entry = entry.or_insert_with(|| {
-            self.keys.fetch_add(1, Relaxed);
+            self.capacity.force_take();
             (hash, C::default())
         });
         &mut entry.into_mut().1
@@ -76,7 +73,8 @@ impl<C: Default> Counts<C> {
             return false;
         };
         entry.remove();
-        self.keys.fetch_sub(1, Relaxed);
+        self.capacity.free();
+        self.capacity.share();
         true
     }
 
@@ -102,7 +100,7 @@ impl<C: Default> Counts<C> {
                 && is_idle(&mut entry.get_mut().1)
             {
                 entry.remove();
-                self.keys.fetch_sub(1, Relaxed);
+                self.capacity.free();
             }
         }
 

@@ -162,6 +162,7 @@ impl Decision {
     }
 
     /// Calls `wait` only if `cost` is at most `limit`.
+    #[inline]
     pub(crate) fn denied(
         limit: u32,
         cost: u32,
@@ -188,7 +189,8 @@ impl Denied {
     /// Returns how long to wait before retrying, or `None` if the request can never be allowed.
     ///
     /// The time is exact: if nobody else uses the key, the same request is allowed after this time and
-    /// denied one nanosecond earlier. After a wait behind other callers, it is only an estimate.
+    /// denied one nanosecond earlier. With the [coarse clock](crate::Clock#precision), it can be a few milliseconds too
+    /// long, but never too short. After a wait behind other callers, it is only an estimate.
     pub fn retry_after(&self) -> Option<Duration> {
         (!self.decision.exceeds_capacity()).then(|| self.decision.wait())
     }

@@ -93,6 +93,7 @@ mod limiter;
 mod answer;
 mod bucket;
 mod builder;
+mod capacity;
 mod convert;
 mod counts;
 mod custom;

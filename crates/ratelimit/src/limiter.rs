@@ -10,7 +10,7 @@ use std::time::Duration;
 use crossbeam_utils::CachePadded;
 use parking_lot::{Mutex, MutexGuard};
 use voussoir_core::internal::block_on;
-use voussoir_core::{Clock, ConfigError};
+use voussoir_core::{Clock, ConfigError, Nanos};
 
 use crate::answer::Answer;
 use crate::builder::{Options, RateLimiterBuilder};
@@ -84,6 +84,8 @@ struct Shared {
     clock: Clock,
     /// The nanoseconds from the time of `clock` to the time of day.
     offset: i64,
+    /// The lag of the coarse clock in nanoseconds, or 0 if `clock` has none.
+    lag: u64,
     observer: Observer,
     waiting: WaitLines,
     /// Locked during `reconfigure`, so that all shards end with the same options.
@@ -111,7 +113,7 @@ impl RateLimiter {
         let hash = self.hash(key.id());
         match key.scope {
             Scope::Plan(name) if self.shared.observer.is_empty() => {
-                self.update(hash, name, |plan, state, now| plan.check(state, now, n))
+                self.check_plan(hash, name, n, |_| ()).0
             }
             scope => self.check_and_notify(hash, scope, n).0,
         }
@@ -284,7 +286,7 @@ impl RateLimiter {
         options.validate()?;
 
         let mut plans = self.shared.plans.lock();
-        let old_max_keys = self.shared.shards[0].lock().custom.max_keys;
+        let old_max_keys = self.shared.shards[0].lock().custom.capacity.max();
         let max_keys = options.max_keys.unwrap_or(old_max_keys);
         let empty = empty_tables(&options.plans, max_keys);
         let sources = table::sources(&plans, &options.plans);
@@ -294,8 +296,7 @@ impl RateLimiter {
             let mut shard = shard.lock();
             shard.set_max_keys(max_keys);
             if has_new_plans {
-                shard.time = self.now();
-                let now = shard.time;
+                let now = self.exact_time(&mut shard);
                 shard.tables = table::reconfigured(&mut shard.tables, &empty, &sources, now);
             }
         }
@@ -344,13 +345,18 @@ impl RateLimiter {
         let processors = available_parallelism().map_or(1, usize::from);
         let shards = (processors * 64).min(max_keys / 256).clamp(1, 1024).next_power_of_two();
         let tables = empty_tables(&plans, max_keys);
-        let empty = Shard { time: 0, tables, custom: Counts::new(max_keys) };
+        let custom = Counts::new(max_keys);
+        let empty_shard = || {
+            let tables = tables.iter().map(Table::for_shard).collect();
+            Shard { time: 0, tables, custom: custom.clone() }
+        };
 
         let shared = Shared {
-            shards: (0..shards).map(|_| Mutex::new(empty.clone()).into()).collect(),
+            shards: (0..shards).map(|_| Mutex::new(empty_shard()).into()).collect(),
             custom_overflow: Mutex::new(Counts::new(MAX_OVERFLOW_LIMITS)),
             hasher: ahash::RandomState::new(),
             offset: clock.offset_to_time_of_day(),
+            lag: Nanos::from_duration(clock.lag()).as_nanos(),
             waiting: WaitLines::local(clock.clone()),
             clock,
             observer,
@@ -361,12 +367,77 @@ impl RateLimiter {
 
     fn check_and_notify(&self, hash: u64, scope: Scope<&str>, n: u32) -> (Decision, Plan) {
         let (decision, plan) = match scope {
-            Scope::Plan(name) => self
-                .update(hash, name, |plan, state, now| (plan.check(state, now, n), plan.clone())),
+            Scope::Plan(name) => self.check_plan(hash, name, n, Plan::clone),
             Scope::Custom(_) => self.apply_to_hash(hash, scope, Operation::Check, n),
         };
         self.notify(decision, &plan);
         (decision, plan)
+    }
+
+    /// Checks a key under a plan, with the coarse clock if that is enough. `keep` takes what the caller needs of the plan.
+    #[inline(always)]
+    #[expect(
+        clippy::inline_always,
+        reason = "the compiler drops the figures that the caller does not read"
+    )]
+    fn check_plan<P>(
+        &self,
+        hash: u64,
+        name: Option<&str>,
+        n: u32,
+        keep: impl Fn(&Plan) -> P,
+    ) -> (Decision, P) {
+        let lag = self.shared.lag;
+        let mut shard = self.shard(hash).lock();
+        let Shard { time, tables, .. } = &mut *shard;
+        let table = table::of_plan(tables, name);
+
+        if lag > 0
+            && let Some(bucket) = &table.coarse_bucket
+        {
+            *time = self.time_of_day(self.shared.clock.recent()).max(*time);
+            if let Some(state) = table.states.find(hash)
+                && let Some(decision) = bucket.check_coarsely(state, *time, lag, n)
+            {
+                return (decision, keep(&table.plan));
+            }
+        }
+        self.check_exactly(shard, hash, name, n, keep)
+    }
+
+    #[inline(never)]
+    fn check_exactly<P>(
+        &self,
+        mut shard: MutexGuard<'_, Shard>,
+        hash: u64,
+        name: Option<&str>,
+        n: u32,
+        keep: impl Fn(&Plan) -> P,
+    ) -> (Decision, P) {
+        let check = |plan: &Plan, state: &mut State, now| (plan.check(state, now, n), keep(plan));
+        let now = self.exact_time(&mut shard);
+        let table = table::of_plan(&mut shard.tables, name);
+        if let Some(checked) = table.update(hash, now, check) {
+            return checked;
+        }
+
+        // There is no space. Each shard remembers a denial for a moment, so that a flood of keys does not make all
+        // threads wait for the lock of their shared state.
+        if let Some(denial) = table.repeat_overflow_denial(now, self.shared.lag, n) {
+            return (denial, keep(&table.plan));
+        }
+        drop(shard);
+
+        let (decision, kept, time) = self.update_overflow(name, |plan, state, now| {
+            let (decision, kept) = check(plan, state, now);
+            (decision, kept, now)
+        });
+        if !decision.is_allowed() && self.shared.lag > 0 {
+            let mut shard = self.shard(hash).lock();
+            table::of_plan(&mut shard.tables, name).overflow_denial =
+                Some(Box::new((decision, time)));
+        }
+        (decision, kept)
     }
 
     async fn wait(&self, hash: u64, scope: Scope<&str>, request: Wait) -> Result<(), Denied> {
@@ -443,7 +514,6 @@ impl RateLimiter {
     /// Returns the locked shard of a key, and the time.
     #[inline]
     fn lock_shard(&self, hash: u64) -> (MutexGuard<'_, Shard>, u64) {
-        // The CPU cannot load the state while it reads the clock, so the clock comes first.
         let now = self.now();
         let mut shard = self.shard(hash).lock();
 
@@ -453,6 +523,13 @@ impl RateLimiter {
         (shard, now)
     }
 
+    /// Reads the exact time for an operation on a shard that is already locked.
+    #[inline]
+    fn exact_time(&self, shard: &mut Shard) -> u64 {
+        shard.time = self.now();
+        shard.time
+    }
+
     /// Returns the hash of a key, and its plan or limit.
     fn resolve<'a>(&self, key: &'a (impl AsKey + ?Sized)) -> (u64, Scope<&'a str>) {
         let key = key.as_key();
@@ -460,6 +537,7 @@ impl RateLimiter {
     }
 
     #[expect(clippy::manual_hash_one, reason = "on nightly, it differs for `str` and `Arc<str>`")]
+    #[inline]
     fn hash(&self, key: &(impl Hash + ?Sized)) -> u64 {
         let mut hasher = self.shared.hasher.build_hasher();
         key.hash(&mut hasher);
@@ -472,15 +550,19 @@ impl RateLimiter {
         &self.shared.shards[(hash >> 40) as usize & (self.shared.shards.len() - 1)]
     }
 
-    /// Returns the time of day. It stands still in the year 2262, so that no algorithm overflows.
     #[inline]
     fn now(&self) -> u64 {
-        let now = self.shared.clock.now().as_nanos();
-        now.saturating_add_signed(self.shared.offset).min(u64::MAX / 2)
+        self.time_of_day(self.shared.clock.now())
+    }
+
+    /// Converts a time of the clock. The result stands still in the year 2262, so that no algorithm overflows.
+    #[inline]
+    fn time_of_day(&self, time: Nanos) -> u64 {
+        time.as_nanos().saturating_add_signed(self.shared.offset).min(u64::MAX / 2)
     }
 
     fn notify(&self, decision: Decision, plan: &Plan) {
-        if decision.cost() > 0 {
+        if !self.shared.observer.is_empty() && decision.cost() > 0 {
             let event = LimiterEvent::new(decision, plan.name());
             self.shared.observer.notify(|observe| observe(&event));
         }

@@ -88,6 +88,14 @@ impl Plan {
         }
     }
 
+    /// Returns a copy with its own reference count, so that the clones in different shards write different memory.
+    pub(crate) fn unshared(&self) -> Self {
+        match &self.0 {
+            Storage::Inline(..) => self.clone(),
+            Storage::Shared(_) => Self::shared(self.to_named_limits()),
+        }
+    }
+
     fn shared(plan: NamedLimits) -> Self {
         Self(Storage::Shared(Arc::new(plan)))
     }

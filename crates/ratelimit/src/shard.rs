@@ -8,9 +8,9 @@ use crate::operation::Operation;
 use crate::state::State;
 use crate::table::Table;
 
-#[derive(Clone)]
 pub(crate) struct Shard {
-    /// The time of the current or the last operation.
+    /// The time of the current or the last operation. The coarse clock can be behind it, and such a reading would look like
+    /// a clock that was set back.
     pub(crate) time: u64,
     /// One table for each plan.
     pub(crate) tables: Vec<Table>,
@@ -28,9 +28,9 @@ impl Shard {
     }
 
     pub(crate) fn set_max_keys(&mut self, max_keys: usize) {
-        self.custom.max_keys = max_keys;
+        self.custom.capacity.set_max(max_keys);
         for table in &mut self.tables {
-            table.states.max_keys = max_keys;
+            table.states.capacity.set_max(max_keys);
         }
     }
 

@@ -1,23 +1,61 @@
 //! The keys of one plan, and what a new plan inherits from old ones. Each shard has one table for each plan.
 
+use std::time::Duration;
+
 use crate::convert::{self, convert};
 use crate::counts::Counts;
+use crate::decision::Decision;
+use crate::gcra::Gcra;
+use crate::limit::Limit;
 use crate::plan::Plan;
 use crate::rate_limit::RestartedLimit;
 use crate::state::{Algorithm, State};
 
-#[derive(Clone)]
+/// A token bucket that takes this long to fill can use the coarse clock, because a tick is a small part of its burst.
+const MIN_COARSE_REFILL_TIME: Duration = Duration::from_secs(1);
+
 pub(crate) struct Table {
-    pub(crate) plan: Plan,
     pub(crate) states: Counts<State>,
+    /// The only limit of the plan, if it can use the coarse clock.
+    pub(crate) coarse_bucket: Option<Gcra>,
+    pub(crate) plan: Plan,
     /// The state that all keys without space share. Only that of the first shard is used.
     pub(crate) overflow: State,
+    /// The last denial of a key of this shard by that shared state, and its time.
+    pub(crate) overflow_denial: Option<Box<(Decision, u64)>>,
 }
 
 impl Table {
-    /// Creates an empty table. Its clones hold at most `max_keys` keys together.
+    /// Creates an empty table. Those that [`for_shard`](Self::for_shard) returns hold at most `max_keys` keys together.
     pub(crate) fn new(plan: Plan, max_keys: usize) -> Self {
-        Self { plan, states: Counts::new(max_keys), overflow: State::Unused }
+        Self::with_states(plan, Counts::new(max_keys))
+    }
+
+    /// Returns a copy of an empty table for one shard.
+    pub(crate) fn for_shard(&self) -> Self {
+        Self::with_states(self.plan.unshared(), self.states.clone())
+    }
+
+    fn with_states(plan: Plan, states: Counts<State>) -> Self {
+        let coarse_bucket = match plan.limits() {
+            [limit @ Limit::TokenBucket(bucket)] => {
+                (limit.refill_time() >= MIN_COARSE_REFILL_TIME).then_some(bucket.0)
+            }
+            _ => None,
+        };
+        Self { states, coarse_bucket, plan, overflow: State::Unused, overflow_denial: None }
+    }
+
+    /// Repeats the last denial of a key without space, if it still holds and is younger than `max_age` nanoseconds.
+    pub(crate) fn repeat_overflow_denial(
+        &self,
+        now: u64,
+        max_age: u64,
+        cost: u32,
+    ) -> Option<Decision> {
+        let (denial, time) = **self.overflow_denial.as_ref()?;
+        let age = Duration::from_nanos(now.checked_sub(time).filter(|age| *age < max_age)?);
+        (denial.cost() == cost && age < denial.wait()).then(|| denial.after(age))
     }
 
     /// Calls `change` with the plan and the state of a key. Returns `None` if the key is new and there is no space.
@@ -62,7 +100,7 @@ pub(crate) fn of_plan<'a>(tables: &'a mut [Table], name: Option<&str>) -> &'a mu
     &mut tables[position.unwrap_or(0)]
 }
 
-/// Returns the new tables of a shard: a clone of `empty`, which has one table for each new plan, with the counts of
+/// Returns the new tables of a shard: a copy of `empty`, which has one table for each new plan, with the counts of
 /// their [`sources`] in `old`.
 pub(crate) fn reconfigured(
     old: &mut [Table],
@@ -70,7 +108,7 @@ pub(crate) fn reconfigured(
     sources: &[Vec<usize>],
     now: u64,
 ) -> Vec<Table> {
-    let mut tables = empty.to_vec();
+    let mut tables: Vec<_> = empty.iter().map(Table::for_shard).collect();
     for (table, sources) in tables.iter_mut().zip(sources) {
         for &source in sources {
             table.inherit(&mut old[source], now);

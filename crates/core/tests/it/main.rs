@@ -5,4 +5,5 @@ mod clocks;
 mod duration;
 mod failure_window;
 mod observer;
+mod real_clock;
 mod silence;

@@ -1,6 +1,7 @@
 //! The integration tests of `voussoir-ratelimit`, in one binary: each module checks one claim.
 
 mod accuracy;
+mod coarse_clock;
 #[cfg(feature = "tokio")]
 mod composition;
 mod custom;
@@ -14,6 +15,7 @@ mod oracle;
 #[cfg(feature = "tokio")]
 mod pacing;
 mod plans;
+mod real_clock;
 mod text;
 #[cfg(feature = "tokio")]
 mod waiting;

@@ -1,0 +1,35 @@
+//! The clocks of the operating system agree with each other. The gate also runs this file without `test-util`.
+
+use std::time::{Duration, Instant};
+
+use voussoir_core::Clock;
+
+#[test]
+fn the_recent_time_never_goes_back_and_is_at_most_the_lag_behind() {
+    let clock = Clock::unpausable();
+    let lag = clock.lag();
+    assert_eq!(lag.is_zero(), cfg!(not(target_os = "linux")));
+
+    let start = Instant::now();
+    let mut last = clock.recent();
+    while start.elapsed() < Duration::from_millis(200) {
+        let before = clock.now();
+        let recent = clock.recent();
+        assert!(last <= recent && recent <= clock.now());
+        assert!(before.saturating_duration_since(recent) <= lag, "{recent} at {before}");
+        last = recent;
+    }
+}
+
+/// Timers get an `Instant`, which is converted from the time of the clock.
+#[tokio::test]
+async fn a_timeout_is_never_early() {
+    let clock = Clock::unpausable();
+    for micros in [1, 900, 3_000, 20_000] {
+        let time = Duration::from_micros(micros);
+        let start = Instant::now();
+        let never = std::pin::pin!(std::future::pending::<()>());
+        assert!(voussoir_core::internal::timeout(&clock, time, never).await.is_err());
+        assert!((time..Duration::from_secs(10)).contains(&start.elapsed()), "{time:?}");
+    }
+}

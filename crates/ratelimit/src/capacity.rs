@@ -1,0 +1,81 @@
+//! The bound on the keys of all shards together.
+//!
+//! One counter for all shards would be written by each new key, so a flood of keys would slow all cores down. Instead, a
+//! shard takes several places at a time while there are plenty, and reuses those of the keys that it evicts.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+/// The places that a shard takes at a time while at least half of all places are free. That half has 64 places or more for
+/// each shard, so the shards use up their spare places before the limiter is full.
+const BATCH: usize = 16;
+
+/// One shard's view of the places for keys. Clones share the bound.
+#[derive(Clone)]
+pub(crate) struct Capacity {
+    /// The places of all shards, including their spare ones.
+    taken: Arc<AtomicUsize>,
+    max: usize,
+    /// The places that this shard has taken, but does not use.
+    spare: usize,
+}
+
+impl Capacity {
+    pub(crate) fn new(max: usize) -> Self {
+        Self { taken: Arc::default(), max, spare: 0 }
+    }
+
+    pub(crate) fn max(&self) -> usize {
+        self.max
+    }
+
+    pub(crate) fn set_max(&mut self, max: usize) {
+        self.max = max;
+        self.return_all_spares();
+    }
+
+    pub(crate) fn is_full(&self) -> bool {
+        self.spare == 0 && self.taken.load(Relaxed) >= self.max
+    }
+
+    /// Takes a place for a new key. Returns `false` if there is none.
+    pub(crate) fn take(&mut self) -> bool {
+        // After the bound was lowered, evicted keys must not be replaced.
+        if self.taken.load(Relaxed) > self.max {
+            self.return_all_spares();
+        }
+
+        if self.spare == 0 {
+            let batch = |taken| if taken + BATCH <= self.max / 2 { BATCH } else { 1 };
+            let add = |taken| (taken < self.max).then(|| taken + batch(taken));
+            let Ok(taken) = self.taken.fetch_update(Relaxed, Relaxed, add) else { return false };
+            self.spare = batch(taken);
+        }
+        self.spare -= 1;
+        true
+    }
+
+    /// Takes a place even if there is none.
+    pub(crate) fn force_take(&mut self) {
+        self.taken.fetch_add(1, Relaxed);
+    }
+
+    /// Frees the place of a key. Call [`share`](Self::share) before you unlock the shard.
+    pub(crate) fn free(&mut self) {
+        self.spare += 1;
+    }
+
+    /// Returns the spare places if other shards may need them.
+    pub(crate) fn share(&mut self) {
+        if self.spare > 2 * BATCH || self.taken.load(Relaxed) > self.max / 2 {
+            self.return_all_spares();
+        }
+    }
+
+    fn return_all_spares(&mut self) {
+        if self.spare > 0 {
+            self.taken.fetch_sub(self.spare, Relaxed);
+            self.spare = 0;
+        }
+    }
+}

@@ -1,0 +1,155 @@
+//! The coarse clock keeps the promises on the page of `Clock`, even if it is as old as it may be.
+
+use std::time::Duration;
+
+use voussoir_core::internal::Random;
+use voussoir_ratelimit::{Clock, Limit, ManualClock, RateLimiter};
+
+use crate::{plan, retry_after, size};
+
+const LAG: Duration = Duration::from_millis(32);
+
+fn coarse(clock: &ManualClock, limits: &str, max_keys: usize) -> RateLimiter {
+    let clock = Clock::from(clock).with_tick(LAG, LAG);
+    RateLimiter::builder(plan("default", limits)).max_keys(max_keys).clock(clock).build().unwrap()
+}
+
+/// Returns no time, less than a tick, or many ticks.
+fn pause(random: &mut Random) -> Duration {
+    let longest = [1, 2_000, 40_000, 1_500_000][random.below(4) as usize];
+    Duration::from_micros(random.below_u64(longest))
+}
+
+/// Returns a bucket that takes at least a second to fill, with its rate per second and its burst.
+fn slow_bucket(random: &mut Random) -> (String, u32, u32) {
+    let rate = [1, 7, 100, 5_000][random.below(4) as usize];
+    let burst = rate * [1, 1, 3][random.below(3) as usize];
+    (format!("{rate}/s burst {burst} debt {}", random.below(2) * 50), rate, burst)
+}
+
+#[test]
+fn a_caller_who_has_waited_for_retry_after_is_allowed() {
+    let mut denials = 0;
+    for seed in 0..size(200, 20_000) {
+        let mut random = Random::seeded(seed);
+        let (limits, _, burst) = slow_bucket(&mut random);
+        let clock = ManualClock::new();
+        // With space for no key, the state that such keys share decides.
+        let limiter = coarse(&clock, &limits, 1);
+        if seed % 3 == 0 {
+            limiter.force_consume("other", u32::MAX);
+        }
+
+        for step in 0..100 {
+            clock.advance(pause(&mut random));
+            let cost = 1 + random.below(burst);
+            if random.below(10) == 0 {
+                limiter.force_consume("ada", cost);
+            }
+
+            let Some(wait) = retry_after(limiter.check_n("ada", cost)) else { continue };
+            denials += 1;
+            clock.advance(wait);
+            assert!(limiter.check_n("ada", cost).is_allowed(), "seed {seed}, step {step}");
+        }
+    }
+    assert!(denials > 1_000, "only {denials} denials");
+}
+
+#[test]
+fn no_span_of_time_gets_more_than_the_burst_and_the_tokens_of_that_time_and_the_lag() {
+    for seed in 0..size(100, 5_000) {
+        let mut random = Random::seeded(seed);
+        let (limits, rate, burst) = slow_bucket(&mut random);
+        let clock = ManualClock::new();
+        let limiter = coarse(&clock, &limits, 10);
+
+        // The tokens that an exact bucket would lack, in nanoseconds times the rate.
+        let mut level: u128 = 0;
+        let bound = u128::from(burst) * 1_000_000_000 + LAG.as_nanos() * u128::from(rate);
+        for step in 0..3_000 {
+            // Long stretches of short pauses keep the bucket empty, where an error would add up.
+            let time =
+                if step % 1_000 < 50 { pause(&mut random) } else { pause(&mut random) / 400 };
+            clock.advance(time);
+            level = level.saturating_sub(time.as_nanos() * u128::from(rate));
+
+            // A peek reads the exact time, so the next coarse reading is behind it.
+            if random.below(3) == 0 {
+                let _ = limiter.peek("ada");
+            }
+            let cost = 1 + random.below(burst / 50 + 1);
+            if limiter.check_n("ada", cost).is_allowed() {
+                level += u128::from(cost) * 1_000_000_000;
+            }
+            assert!(level <= bound, "seed {seed}, step {step}, {limits}");
+        }
+    }
+}
+
+#[test]
+fn a_request_is_denied_only_if_the_exact_time_denies_it() {
+    let mut stale_answers = 0;
+    for seed in 0..size(100, 5_000) {
+        let mut random = Random::seeded(seed);
+        let (limits, _, burst) = slow_bucket(&mut random);
+        let clock = ManualClock::new();
+        let limiter = coarse(&clock, &limits, 10);
+
+        for step in 0..300 {
+            clock.advance(pause(&mut random));
+            let cost = 1 + random.below(burst);
+            let Some(wait) = retry_after(limiter.check_n("ada", cost)) else { continue };
+
+            let exact = retry_after(limiter.peek_n("ada", cost));
+            let exact = exact.unwrap_or_else(|| panic!("seed {seed}, step {step}"));
+            assert!((exact..=exact + LAG).contains(&wait), "seed {seed}, step {step}");
+            stale_answers += usize::from(wait > exact);
+        }
+    }
+    assert!(stale_answers > 0, "the limiter never used the coarse clock");
+}
+
+#[test]
+fn all_other_limits_decide_as_with_the_exact_clock() {
+    let all = [
+        "fixed 5/s",
+        "fixed 5/s anchored",
+        "sliding 5/s",
+        "log 5/s",
+        "leaky 1/2s",
+        "leaky 5/s queue 9",
+        "20/s burst 3",
+        "5/s, fixed 20/10s",
+    ];
+    for (seed, limits) in (0..).zip(all) {
+        let mut random = Random::seeded(seed);
+        let (exact, clock) = crate::manual(limits);
+        let limiter = coarse(&clock, limits, 10);
+        for step in 0..2_000 {
+            clock.advance(pause(&mut random));
+            assert_eq!(limiter.check("ada"), exact.check("ada"), "{limits}, step {step}");
+        }
+    }
+}
+
+#[test]
+fn keys_without_space_get_their_shared_limit_and_no_more() {
+    let clock = ManualClock::new();
+    let limiter = coarse(&clock, "1/day debt 1000", 1_000);
+    for key in 0..1_000 {
+        assert!(limiter.check(&key).is_allowed());
+    }
+    assert_eq!(limiter.len(), 1_000);
+    let allowed =
+        |keys: std::ops::Range<u32>| keys.filter(|key| limiter.check(key).is_allowed()).count();
+
+    assert_eq!(allowed(1_000..2_000), 1);
+    // A remembered denial hides a refund for at most the lag.
+    limiter.refund(&5_000, 1);
+    clock.advance(LAG);
+    assert_eq!(allowed(2_000..3_000), 1);
+
+    limiter.reconfigure(Limit::Unlimited).unwrap();
+    assert_eq!(allowed(3_000..4_000), 1_000);
+}

@@ -1,0 +1,78 @@
+//! Threads share a limiter with the clocks of the operating system. The gate also runs this file without `test-util`.
+
+use std::ops::Range;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use voussoir_ratelimit::{Clock, RateLimiter, TokenBucket};
+
+const THREADS: u64 = 4;
+
+fn limiter(bucket: TokenBucket, max_keys: usize) -> RateLimiter {
+    RateLimiter::builder(bucket).max_keys(max_keys).clock(Clock::unpausable()).build().unwrap()
+}
+
+fn sum_of_threads(count: impl Fn(u64) -> usize + Sync) -> usize {
+    thread::scope(|scope| {
+        let count = &count;
+        let threads: Vec<_> =
+            (0..THREADS).map(|thread| scope.spawn(move || count(thread))).collect();
+        threads.into_iter().map(|thread| thread.join().unwrap()).sum()
+    })
+}
+
+#[test]
+fn threads_get_exactly_the_burst() {
+    let limiter = limiter(TokenBucket::per_day(1).burst(100_000), 10);
+    let allowed = |_| (0..50_000).filter(|_| limiter.check("all").is_allowed()).count();
+    assert_eq!(sum_of_threads(allowed), 100_000);
+}
+
+#[test]
+fn threads_get_no_more_than_the_rate() {
+    let limiter = limiter(TokenBucket::per_second(5_000), 10);
+    let start = Instant::now();
+    let allowed = sum_of_threads(|_| {
+        let is_running = |_: &_| start.elapsed() < Duration::from_millis(500);
+        (0..).take_while(is_running).filter(|_| limiter.check("all").is_allowed()).count()
+    });
+
+    let time = start.elapsed() + Clock::unpausable().lag();
+    assert!(allowed as f64 <= 5_000.0 * (1.0 + time.as_secs_f64()), "{allowed} in {time:?}");
+}
+
+#[test]
+fn nobody_is_denied_after_waiting_for_retry_after() {
+    let limiter = limiter(TokenBucket::per_second(100), 10);
+    let denied_again = sum_of_threads(|key| {
+        // The waits range from less than the lag to more.
+        let is_denied_again = |cost: &u32| {
+            limiter.force_consume(&key, 100);
+            let Err(denied) = limiter.check_n(&key, *cost).into_result() else { return false };
+            thread::sleep(denied.retry_after().unwrap());
+            !limiter.check_n(&key, *cost).is_allowed()
+        };
+        (1..=6).cycle().take(18).filter(is_denied_again).count()
+    });
+    assert_eq!(denied_again, 0);
+}
+
+#[test]
+fn a_flood_of_keys_fills_exactly_max_keys() {
+    const MAX_KEYS: usize = 40_000;
+    let limiter = limiter(TokenBucket::per_day(1), MAX_KEYS);
+    let keys = |thread: u64, range: Range<u64>| range.map(move |key| (thread, key));
+    let flood = |range: Range<u64>| {
+        sum_of_threads(|thread| {
+            keys(thread, range.clone()).filter(|key| limiter.check(key).is_allowed()).count()
+        })
+    };
+
+    // The keys without space share one more token.
+    assert_eq!(flood(0..12_000), MAX_KEYS + 1);
+    assert_eq!(limiter.len(), MAX_KEYS);
+
+    let remove = |thread| keys(thread, 0..12_000).filter(|key| limiter.remove(key)).count();
+    assert_eq!(sum_of_threads(remove), MAX_KEYS);
+    assert_eq!(flood(12_000..24_000), MAX_KEYS);
+}

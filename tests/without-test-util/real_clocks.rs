@@ -1,0 +1,14 @@
+//! All other tests are built with tokio's `test-util`, with which `Clock::system` never reads the coarse clock.
+
+#[path = "../../crates/core/tests/it/real_clock.rs"]
+mod core;
+#[path = "../../crates/ratelimit/tests/it/real_clock.rs"]
+mod ratelimit;
+
+use voussoir_core::Clock;
+
+#[test]
+#[ignore = "holds only if this package is built alone"]
+fn the_default_clock_is_that_of_the_operating_system() {
+    assert_eq!(Clock::default(), Clock::unpausable());
+}
