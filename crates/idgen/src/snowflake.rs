@@ -3,16 +3,19 @@ mod rules;
 mod waiting;
 
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
+use std::sync::{Arc, OnceLock};
 use std::thread;
 
-use parking_lot::Mutex;
 use voussoir_core::{Clock, ConfigError, Nanos};
 
 use crate::{Layout, NextError, SnowflakeId, WorkerLease};
 pub use builder::SnowflakeBuilder;
 use rules::Rules;
 use waiting::Waiting;
+
+/// The state of a closed generator. It lies beyond the end of every layout.
+const CLOSED: u64 = u64::MAX;
 
 /// A generator of unique, increasing ids. Call [`next`](Self::next), or [`next_async`](Self::next_async)
 /// in async code.
@@ -24,7 +27,7 @@ use waiting::Waiting;
 /// lists [all ways to repeat an id](crate#how-can-an-id-repeat).
 ///
 /// Each call takes constant time, allocates nothing, and costs one reading of the clock and one
-/// lock.
+/// compare-and-swap.
 ///
 /// ```
 /// # mod voussoir { pub use voussoir_idgen as idgen; }
@@ -41,23 +44,27 @@ pub struct Snowflake(Arc<Shared>);
 
 #[derive(Debug)]
 struct Shared {
-    state: Mutex<State>,
+    /// The first unused id in the form of [`rules`], or [`CLOSED`].
+    free: AtomicU64,
+    /// The end of the layout or of the lease. It only grows.
+    end: AtomicU64,
+    /// The last value of `free` before the generator was closed.
+    free_at_close: OnceLock<u64>,
     rules: Rules,
     lease: Option<WorkerLease>,
     clock: Clock,
 }
 
-#[derive(Debug)]
-struct State {
-    /// The unused ids in the form of [`rules`], up to the end of the layout or of the lease.
-    free: Range<u64>,
-    is_closed: bool,
-}
-
 impl Snowflake {
     fn new(rules: Rules, free: Range<u64>, lease: Option<WorkerLease>, clock: Clock) -> Self {
-        let state = Mutex::new(State { free, is_closed: false });
-        Self(Arc::new(Shared { state, rules, lease, clock }))
+        Self(Arc::new(Shared {
+            free: free.start.into(),
+            end: free.end.into(),
+            free_at_close: OnceLock::new(),
+            rules,
+            lease,
+            clock,
+        }))
     }
 
     /// Returns the next id. With [`ClockPolicy::Wait`](crate::ClockPolicy::Wait), which is the
@@ -66,6 +73,7 @@ impl Snowflake {
     /// # Errors
     ///
     /// See [`NextError`].
+    #[inline]
     pub fn next(&self) -> Result<SnowflakeId, NextError> {
         let mut waiting = Waiting::new(&self.0.rules);
         loop {
@@ -103,7 +111,10 @@ impl Snowflake {
     /// [`resume_from`](SnowflakeBuilder::resume_from) at the next start. Then ids stay unique even if the
     /// clock is set back in between. A [`WorkerLease`] gives the same protection after a crash.
     pub fn high_water(&self) -> Nanos {
-        self.0.rules.high_water(self.0.state.lock().free.start)
+        match self.0.free.load(SeqCst) {
+            CLOSED => self.close(),
+            free => self.0.rules.high_water(free),
+        }
     }
 
     /// Ends the generator and returns its [`high_water`](Self::high_water), even if other threads
@@ -111,8 +122,8 @@ impl Snowflake {
     ///
     /// This is final: later calls fail with [`NextError::Closed`], and the lease cannot be extended.
     pub fn close(&self) -> Nanos {
-        self.0.state.lock().is_closed = true;
-        self.high_water()
+        let free = self.0.free_at_close.get_or_init(|| self.0.free.swap(CLOSED, SeqCst));
+        self.0.rules.high_water(*free)
     }
 
     /// Makes ids until the end of a renewed lease.
@@ -132,25 +143,40 @@ impl Snowflake {
             return Err(invalid("a renewal of the generator's lease"));
         }
 
-        let mut state = self.0.state.lock();
-        if state.is_closed {
+        if self.0.free.load(SeqCst) == CLOSED {
             return Err(invalid("no renewal, because the generator is closed"));
         }
 
-        state.free.end = state.free.end.max(self.0.rules.state_until(renewed.until()));
+        self.0.end.fetch_max(self.0.rules.state_until(renewed.until()), SeqCst);
         Ok(())
     }
 
+    #[inline]
     fn try_next(&self) -> Result<SnowflakeId, NextError> {
-        let Shared { state, rules, clock, .. } = &*self.0;
-        let State { free, is_closed } = &mut *state.lock();
-        if *is_closed {
-            return Err(NextError::Closed { high_water: rules.high_water(free.start) });
+        let Shared { free, end, rules, clock, .. } = &*self.0;
+
+        // The clock comes first, so that other threads have little time to change the state before the swap.
+        let mut now = clock.now();
+        let mut state = free.load(SeqCst);
+        let mut is_time_newer_than_state = false;
+
+        while state != CLOSED {
+            match rules.claim(state, end.load(SeqCst), now) {
+                Ok(next) => match free.compare_exchange(state, next + 1, SeqCst, SeqCst) {
+                    Ok(_) => return Ok(rules.id(next)),
+                    Err(changed) => {
+                        state = changed;
+                        is_time_newer_than_state = false;
+                    }
+                },
+                Err(refused) if is_time_newer_than_state => return Err(refused),
+                // Next to later ids, an older reading looks like a clock that was set back.
+                Err(_) => {
+                    now = clock.now();
+                    is_time_newer_than_state = true;
+                }
+            }
         }
-        // A thread that read the clock before the lock could see later ids, and report a clock that
-        // was set back.
-        let next = rules.claim(free.start, free.end, clock.now())?;
-        free.start = next + 1;
-        Ok(rules.id(next))
+        Err(NextError::Closed { high_water: self.close() })
     }
 }

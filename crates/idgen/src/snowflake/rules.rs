@@ -86,6 +86,7 @@ impl Rules {
 
     /// Returns the state of the next id at `now`, or the reason why there is none. `free` is the
     /// state, and `end` the first state out of bounds.
+    #[inline]
     pub(crate) fn claim(&self, free: u64, end: u64, now: Nanos) -> Result<u64, NextError> {
         let Some(timestamp) = self.layout.timestamp(now) else {
             let by = self.layout.epoch().saturating_duration_since(now);
@@ -135,6 +136,7 @@ impl Rules {
     }
 
     /// Returns the error for an id with the timestamp `last`, which is too far ahead of the clock.
+    #[cold]
     fn too_early(&self, free: u64, last: u64, now: Nanos, is_behind: bool) -> NextError {
         let tolerated = last.saturating_sub(self.max_lead_behind);
         // The larger lead ends as soon as ordinary borrowing explains the distance again.
@@ -151,6 +153,7 @@ impl Rules {
         NextError::ClockBehind { by: last_made.saturating_duration_since(now), retry_after }
     }
 
+    #[cold]
     fn out_of_bounds(&self, end: u64) -> NextError {
         if end >= self.end() {
             return NextError::EndOfTime { end: self.layout.end() };
