@@ -3,6 +3,8 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
+use crossbeam_utils::CachePadded;
+use parking_lot::{Mutex, MutexGuard};
 use sha1_smol::Digest;
 use voussoir_core::Nanos;
 use voussoir_ratelimit::{Decision, Denied, Plan};
@@ -12,6 +14,17 @@ use crate::stored_plan::StoredPlan;
 /// Other processes can return tokens, and Redis can restart, so all denials are forgotten after this time.
 /// That also bounds their memory.
 pub(crate) const LIFETIME: Duration = Duration::from_secs(1);
+
+/// The denials of a limiter, in shards, so that threads with different keys rarely wait for each other.
+#[derive(Default)]
+pub(crate) struct ShardedDenials(Box<[CachePadded<Mutex<Denials>>; 32]>);
+
+impl ShardedDenials {
+    /// Locks the shard of a key.
+    pub(crate) fn lock(&self, key: Digest) -> MutexGuard<'_, Denials> {
+        self.0[usize::from(key.bytes()[0]) % self.0.len()].lock()
+    }
+}
 
 #[derive(Default)]
 pub(crate) struct Denials {

@@ -5,7 +5,8 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::{Mutex, RwLock};
+use arc_swap::{ArcSwap, Guard};
+use parking_lot::Mutex;
 use sha1_smol::{Digest, Sha1};
 use tokio::runtime::Handle;
 use voussoir_core::internal::block_on;
@@ -18,7 +19,7 @@ use voussoir_ratelimit::{
 
 use self::builder::SharedLimiterBuilder;
 use crate::connection::Redis;
-use crate::denials::{self, Denial, Denials};
+use crate::denials::{self, Denial, ShardedDenials};
 use crate::error::RedisError;
 use crate::stored_plan::{self, StoredPlan};
 
@@ -46,8 +47,10 @@ pub struct SharedLimiter(Arc<Shared>);
 struct Shared {
     redis: Redis,
     name: String,
-    config: RwLock<Config>,
-    denials: Mutex<Denials>,
+    config: ArcSwap<Config>,
+    /// Locked during `reconfigure`, so that `config` and `local` end with the same plans.
+    reconfiguring: Mutex<()>,
+    denials: ShardedDenials,
     /// Follows the counts of Redis, and decides for [`WhenDown::Local`].
     local: RateLimiter,
     waiting: WaitLines,
@@ -62,7 +65,7 @@ struct Shared {
 /// The options that `reconfigure` replaces.
 #[derive(Default)]
 struct Config {
-    plans: Vec<Arc<StoredPlan>>,
+    plans: Vec<StoredPlan>,
     when_down: WhenDown,
 }
 
@@ -70,8 +73,9 @@ struct Config {
 struct Target<'a> {
     key: Key<'a>,
     hash: Digest,
-    stored: Arc<StoredPlan>,
-    when_down: WhenDown,
+    /// Unlike a lock or a clone of the `Arc`, the guard writes nothing that other threads use.
+    config: Guard<Arc<Config>>,
+    custom: Option<StoredPlan>,
 }
 
 type Observer = voussoir_core::internal::Observer<dyn Fn(&LimiterEvent<'_>) + Send + Sync>;
@@ -192,7 +196,7 @@ impl SharedLimiter {
         n: u32,
     ) -> Result<(), RedisError> {
         let target = self.target(string_key(key));
-        let result = target.stored.change(&self.0.redis, target.hash, Operation::Refund, n).await;
+        let result = target.stored().change(&self.0.redis, target.hash, Operation::Refund, n).await;
 
         let n = if result.is_ok() { n } else { target.local_cost(n) };
         self.0.local.refund(&target.key, n);
@@ -212,14 +216,14 @@ impl SharedLimiter {
     ) -> Result<(), RedisError> {
         let target = self.target(string_key(key));
         let operation = Operation::ForceConsume;
-        let result = target.stored.change(&self.0.redis, target.hash, operation, n).await;
+        let result = target.stored().change(&self.0.redis, target.hash, operation, n).await;
 
-        if let WhenDown::Local { nodes } = target.when_down {
+        if let WhenDown::Local { nodes } = target.config.when_down {
             let n = if result.is_ok() { n } else { n.saturating_mul(nodes) };
             self.0.local.force_consume(&target.key, n);
         }
         // A remembered denial would now ask for too short a wait.
-        self.0.denials.lock().remove(target.hash);
+        self.0.denials.lock(target.hash).remove(target.hash);
         result
     }
 
@@ -237,8 +241,8 @@ impl SharedLimiter {
     ) -> Result<bool, RedisError> {
         let id = string_key(key).id();
         let hash = Sha1::from(id).digest();
-        let plans = self.0.config.read().plans.clone();
-        let result = stored_plan::remove(&self.0.redis, &self.0.name, &plans, hash).await;
+        let config = self.0.config.load_full();
+        let result = stored_plan::remove(&self.0.redis, &self.0.name, &config.plans, hash).await;
 
         self.0.local.remove(id);
         self.tokens_returned(id, hash);
@@ -276,8 +280,9 @@ impl SharedLimiter {
         let limiter = Self(Arc::new(Shared {
             redis: redis.clone(),
             name: builder.name.clone(),
-            config: RwLock::default(),
-            denials: Mutex::default(),
+            config: ArcSwap::default(),
+            reconfiguring: Mutex::new(()),
+            denials: ShardedDenials::default(),
             local: local.into_builder().build()?,
             waiting: WaitLines::remote(clock.clone(), denials::LIFETIME),
             hasher: RandomState::new(),
@@ -297,16 +302,16 @@ impl SharedLimiter {
         if when_down == Some(WhenDown::Local { nodes: 0 }) {
             return Err(ConfigError::new("nodes", 0, "1 or more"));
         }
-        let store = |plan| StoredPlan::new(&self.0.name, plan).map(Arc::new);
+        let store = |plan| StoredPlan::new(&self.0.name, plan);
         let plans: Vec<_> = options.plans().iter().map(store).collect::<Result<_, _>>()?;
 
-        // Excludes other calls of `reconfigure`, but no checks.
-        let mut config = self.0.config.upgradable_read();
+        let reconfiguring = self.0.reconfiguring.lock();
+        let config = self.0.config.load_full();
         self.0.local.reconfigure(options)?;
         let restarted = plans.iter().flat_map(|plan| plan.restarted(&config.plans)).collect();
         let when_down = when_down.unwrap_or(config.when_down);
-        config.with_upgraded(|config| *config = Config { plans, when_down });
-        drop(config);
+        self.0.config.store(Arc::new(Config { plans, when_down }));
+        drop(reconfiguring);
 
         self.0.waiting.retry_all();
         Ok(restarted)
@@ -331,7 +336,7 @@ impl SharedLimiter {
 
     async fn decide(&self, key: Key<'_>, operation: Operation, n: u32) -> (Decision, Plan) {
         let target = self.target(key);
-        let decision = if target.stored.needs_redis(n) {
+        let decision = if target.stored().needs_redis(n) {
             match self.ask(&target, operation, n).await {
                 Ok(decision) => decision,
                 // Redis works, so a flood must not switch off the shared limit.
@@ -339,9 +344,9 @@ impl SharedLimiter {
                 Err(_) => self.decide_alone(&target, operation, n),
             }
         } else {
-            Decision::strictest(target.stored.uncounted(n))
+            Decision::strictest(target.stored().uncounted(n))
         };
-        (decision, target.stored.plan.clone())
+        (decision, target.stored().plan.clone())
     }
 
     async fn ask(
@@ -351,12 +356,13 @@ impl SharedLimiter {
         n: u32,
     ) -> Result<Decision, RedisError> {
         let Shared { redis, denials, local, clock, .. } = &*self.0;
-        let Target { key, hash, stored, when_down } = target;
+        let Target { key, hash, config, .. } = target;
+        let stored = target.stored();
         let is_check = operation == Operation::Check;
 
         let asked = clock.now();
         let epoch = {
-            let mut denials = denials.lock();
+            let mut denials = denials.lock(*hash);
             if is_check && let Some(denied) = denials.get(*hash, stored, n, asked) {
                 return Ok(denied);
             }
@@ -366,12 +372,12 @@ impl SharedLimiter {
         let decision = stored.decide(redis, *hash, operation, n).await?;
         if is_check && let Err(denied) = decision.into_result() {
             let denial = Denial::new(stored, denied, asked, clock.now());
-            denials.lock().insert(*hash, denial, epoch);
+            denials.lock(*hash).insert(*hash, denial, epoch);
         }
 
         // Otherwise, each process would grant a whole burst when Redis fails.
         let is_counted = operation != Operation::Peek && (is_check || decision.is_allowed());
-        if is_counted && matches!(when_down, WhenDown::Local { .. }) {
+        if is_counted && matches!(config.when_down, WhenDown::Local { .. }) {
             let excess = local.peek_n(key, 0).remaining().saturating_sub(decision.remaining());
             local.force_consume(key, excess);
         }
@@ -380,30 +386,24 @@ impl SharedLimiter {
 
     /// Decides on a request for which Redis has failed.
     fn decide_alone(&self, target: &Target<'_>, operation: Operation, n: u32) -> Decision {
-        let Target { key, stored, when_down, .. } = target;
+        let Target { key, config, .. } = target;
         self.0.redis.count_fallback();
 
-        match when_down {
+        match config.when_down {
             WhenDown::Local { .. } => self.0.local.apply(key, operation, target.local_cost(n)).0,
             WhenDown::Deny => target.refuse(n),
-            WhenDown::Allow => Decision::strictest(stored.uncounted(n)),
+            WhenDown::Allow => Decision::strictest(target.stored().uncounted(n)),
         }
     }
 
     fn target<'a>(&self, key: Key<'a>) -> Target<'a> {
         let hash = Sha1::from(key.id()).digest();
-        let custom = key.limit().map(|limit| Arc::new(StoredPlan::custom(&self.0.name, limit)));
-
-        let config = self.0.config.read();
-        let stored = custom.unwrap_or_else(|| {
-            let named = config.plans.iter().find(|stored| Some(stored.plan.name()) == key.plan());
-            Arc::clone(named.unwrap_or(&config.plans[0]))
-        });
-        Target { key, hash, stored, when_down: config.when_down }
+        let custom = key.limit().map(|limit| StoredPlan::custom(&self.0.name, limit));
+        Target { key, hash, config: self.0.config.load(), custom }
     }
 
     fn tokens_returned(&self, id: &str, hash: Digest) {
-        self.0.denials.lock().remove(hash);
+        self.0.denials.lock(hash).remove(hash);
         self.0.waiting.retry_key(self.0.hasher.hash_one(id));
     }
 
@@ -416,19 +416,26 @@ impl SharedLimiter {
 }
 
 impl Target<'_> {
+    /// Returns the custom limit of the key, or else its plan.
+    fn stored(&self) -> &StoredPlan {
+        let plans = &self.config.plans;
+        let named = || plans.iter().find(|stored| Some(stored.plan.name()) == self.key.plan());
+        self.custom.as_ref().or_else(named).unwrap_or(&plans[0])
+    }
+
     /// Denies a request on which Redis has not decided, unless it costs nothing.
     fn refuse(&self, n: u32) -> Decision {
         const WAIT: Duration = Duration::from_secs(1);
         if n == 0 {
-            return Decision::strictest(self.stored.uncounted(n));
+            return Decision::strictest(self.stored().uncounted(n));
         }
-        Decision::deny(self.stored.plan.limits()[0].capacity(), n, 0, WAIT, WAIT)
+        Decision::deny(self.stored().plan.limits()[0].capacity(), n, 0, WAIT, WAIT)
     }
 
     /// Each process charges for all of them, so that together they stay within the limit.
     fn local_cost(&self, n: u32) -> u32 {
-        let WhenDown::Local { nodes } = self.when_down else { return 0 };
-        n.saturating_mul(nodes).min(self.stored.capacity())
+        let WhenDown::Local { nodes } = self.config.when_down else { return 0 };
+        n.saturating_mul(nodes).min(self.stored().capacity())
     }
 }
 

@@ -1,270 +1,264 @@
 -- Applies an operation to all limits of a key, or to none. Times are in microseconds.
 --
--- ARGV: the operation, the cost, `plan` or `custom`, and one string for each limit:
---   its algorithm, count, period, burst, debt, and start (-1 for none).
+-- ARGV: one string for the request (its operation, `plan` or `custom`, and its cost), and one for each limit (its
+--   algorithm, count, period, burst, debt, and start, or -1). Words end with a zero byte, and numbers are doubles.
 -- Operations: `check`, `peek`, `take` (for until_ready), `take_late` (after a sleep), `refund`, and `force`.
 --   The cost of those that decide is at most each burst.
 -- KEYS: one for each limit of a plan. A custom limit has one for its state, and one for a log.
--- Reply: for each limit its wait (0 if it allows the request), remaining tokens, reset, and delay.
+-- Reply: one string of doubles, with the wait (0 if it allows the request), the remaining tokens, the reset, and the
+--   delay of each limit.
 --
--- States hold tokens and times, so they stay valid if a limit changes. A state from the future, after the
--- clock was set back, is moved to the present. Otherwise, a denied request stores nothing.
-local call, min, max, floor, ceil = redis.call, math.min, math.max, math.floor, math.ceil
+-- A state is three doubles, followed by the limit if it is a custom one. States hold tokens and times, so they stay valid
+-- if a limit changes. A state from the future, after the clock was set back, is moved to the present. Otherwise, a denied
+-- request stores nothing.
+--
+-- Redis runs this whole text for each call, and each function, table, or number as text costs about as much as a whole
+-- algorithm. That is why the algorithms are branches of one function, and why rare functions are defined where they run.
 local time = redis.call('TIME')
 local now = time[1] * 1000000 + time[2]
-local operation, cost, is_custom = ARGV[1], tonumber(ARGV[2]), ARGV[3] == 'custom'
-local is_take = operation == 'take' or operation == 'take_late'
-local is_deciding = operation ~= 'refund' and operation ~= 'force'
-local is_read_only = operation == 'peek' or cost == 0
+local operation, scope, cost = struct.unpack('<ssd', ARGV[1])
 
-local LONGEST = 2 ^ 53
--- As in `gcra.rs` of voussoir-ratelimit.
-local MAX_LAG = 16000
+-- Works out what happens if `n` tokens, or as many as fit, are added to the state `a, b, c` of a limit. A negative `n`
+-- returns tokens. The results are:
+--   left: the tokens that are left before
+--   wait: the time until `wanted` tokens are left, if fewer are
+--   reset: the time until the whole limit is available before
+--   delay: the time that a queue delays the request
+--   is_moved: whether the state is from the future
+--   the reset and the state afterwards, and for a log the function that changes it: the arguments of `store`
+local function evaluate(limit, log_key, a, b, c, n, wanted)
+    local name, count, period, burst, debt, start = struct.unpack('<sddddd', limit)
+    local min, max = math.min, math.max
 
-local function parse(text, key)
-    local name, count, period, burst, debt, start = string.match(text, '(%a+) (%d+) (%d+) (%d+) (%d+) (%S+)')
-    return {
-        text = text, key = key, log_key = is_custom and KEYS[2] or key,
-        name = name == 'queue' and 'bucket' or name, is_queue = name == 'queue',
-        count = tonumber(count), period = tonumber(period), burst = tonumber(burst), debt = tonumber(debt),
-        start = start ~= '-1' and tonumber(start),
-    }
-end
+    if name == 'bucket' or name == 'queue' then
+        local at, stored, lag = a, b, c
+        local depth = burst + debt
+        -- Below 0, it says by how much the bucket has overflowed.
+        local level = at == 0 and 0 or min(depth, min(depth, stored) - (now - at) * count / period)
+        local used = level > 0 and level or 0
 
-local function ttl(reset) return string.format('%.0f', min(reset, LONGEST) / 1000 + 1000) end
-
--- A state is three numbers. That of a custom limit is followed by the text of the limit.
-local function read(key)
-    local state = call('GET', key)
-    if not state then return 0, 0, 0 end
-    local a, b, c, rest = struct.unpack('>ddd', state)
-    return a, b, c, string.sub(state, rest)
-end
-
-local function write(limit, reset, a, b, c)
-    if limit.is_trial then return end
-    local state = struct.pack('>ddd', a, b, c) .. (is_custom and limit.text or '')
-    call('SET', limit.key, state, 'PX', ttl(reset))
-end
-
--- Each algorithm takes a limit and its state, and returns a counter:
---   left: the tokens that are left
---   wait(n): the time until `n` tokens are left, if fewer are
---   reset(n): the time until the whole limit is available after `n` more tokens
---   add(n): counts `n` tokens or as many as fit, or returns them if `n` is negative
---   state(): the present state
-local algorithms = {}
-
-function algorithms.bucket(limit, at, stored, lag)
-    local count, period, burst = limit.count, limit.period, limit.burst
-    local depth = burst + limit.debt
-    -- Below 0, it says by how much the bucket has overflowed.
-    local level = at == 0 and 0 or min(depth, min(depth, stored) - (now - at) * count / period)
-    local used = max(0, level)
-
-    local function reset(n) return max(0, used + n) * period / count end
-    local function add(n)
-        if not is_take then
-            n = min(n, depth - used)
-            return write(limit, reset(n), now, max(0, used + n), 0)
+        local new_level
+        if n > 0 and (operation == 'take' or operation == 'take_late') then
+            -- Waiting callers catch up with what a late timer has cost them, up to 16 ms as in `gcra.rs`.
+            local overdue = (used - level) * period / count
+            if overdue > 16000 then lag = 0 elseif operation == 'take_late' then lag = overdue end
+            new_level = max(level, -lag * count / period) + n
+        else
+            if n > depth - used then n = depth - used elseif n < -used then n = -used end
+            new_level, lag = used + n, 0
         end
 
-        -- Waiting callers catch up with what a late timer has cost them.
-        local overdue = (used - level) * period / count
-        if overdue > MAX_LAG then lag = 0 elseif operation == 'take_late' then lag = overdue end
-        write(limit, reset(n), now, max(level, -lag * count / period) + n, lag)
-    end
-
-    if at > now then add(0) end
-    return {
         -- Fractions of tokens are not exact.
-        left = burst - used + 1e-9, reset = reset, add = add,
-        wait = function(n) return reset(n - burst) end,
-        state = function() return now, used, 0 end,
-    }
-end
+        local left = burst - used + 1e-9
+        local wait = (used + (wanted - burst)) * period / count
+        local reset = used * period / count
+        local delay = name == 'queue' and n > 0 and reset or 0
+        return left, wait, reset, delay, at > now, (used + n) * period / count, now, new_level, lag
 
-function algorithms.fixed(limit, stored_end, used)
-    local count, period, burst, start = limit.count, limit.period, limit.burst, limit.start
-    local ends = now + period - (start and (now - start) % period or 0)
-    used = min(used, burst)
-    if stored_end <= now then
-        used = max(0, used - (floor((now - stored_end) / period) + 1) * count)
-    elseif used > 0 and not start then
-        ends = min(ends, stored_end)
+    elseif name == 'fixed' then
+        local stored_end, used = a, min(b, burst)
+        local ends = now + period - (start >= 0 and (now - start) % period or 0)
+        if stored_end <= now then
+            used = max(0, used - (math.floor((now - stored_end) / period) + 1) * count)
+        elseif used > 0 and start < 0 then
+            ends = min(ends, stored_end)
+        end
+        local new_used = max(0, min(used + n, burst))
+
+        -- Each window returns `count` tokens at its end.
+        local begun = ends - now - period
+        local wait = begun + math.ceil((used + wanted - burst) / count) * period
+        local reset = used > 0 and begun + math.ceil(used / count) * period or 0
+        local new_reset = new_used > 0 and begun + math.ceil(new_used / count) * period or 0
+        local is_moved = used > 0 and stored_end ~= ends and stored_end > now
+        return burst - used, wait, reset, 0, is_moved, new_reset, ends, new_used, 0
+
+    elseif name == 'sliding' then
+        local at, used, previous = a, b, c
+        local rest = period - now % period
+        local age = math.floor(now / period) - math.floor(at / period)
+        if age > 0 then used, previous = 0, age == 1 and used or 0 end
+        local new_used = used + min(n, max(0, count - used))
+
+        local left = max(0, count - used - math.ceil(previous * rest / period))
+        local wait = used + wanted <= count and rest - (count - used - wanted) * period / previous
+            or rest + period - (count - wanted) * period / used
+        local reset_of_previous = previous > 0 and rest or 0
+        local reset = used > 0 and rest + period or reset_of_previous
+        local new_reset = new_used > 0 and rest + period or reset_of_previous
+        -- A refund beyond this window goes to the previous one.
+        return left, wait, reset, 0, age < 0, new_reset, now, max(0, new_used), max(0, previous + min(0, new_used))
     end
 
-    local function reset(n) return used + n > 0 and ends - now + (ceil((used + n) / count) - 1) * period or 0 end
-    local function add(n)
-        n = min(n, burst - used)
-        write(limit, reset(n), ends, max(0, used + n), 0)
-    end
-
-    if used > 0 and stored_end ~= ends and stored_end > now then add(0) end
-    return {
-        left = burst - used, reset = reset, add = add,
-        wait = function(n) return reset(n - burst) end,
-        state = function() return ends, used, 0 end,
-    }
-end
-
-function algorithms.sliding(limit, at, used, previous)
-    local count, period = limit.count, limit.period
-    local rest, age = period - now % period, floor(now / period) - floor(at / period)
-    if age > 0 then used, previous = 0, age == 1 and used or 0 end
-
-    local function wait(n)
-        if used + n <= count then return rest - (count - used - n) * period / previous end
-        return rest + period - (count - n) * period / used
-    end
-    local function reset(n) return used + n > 0 and rest + period or previous > 0 and rest or 0 end
-    local function add(n)
-        n = min(n, max(0, count - used))
-        write(limit, reset(n), now, max(0, used + n), max(0, previous + min(0, used + n)))
-    end
-
-    if age < 0 then add(0) end
-    return {
-        left = max(0, count - used - ceil(previous * rest / period)), wait = wait, reset = reset, add = add,
-        state = function() return now, used, previous end,
-    }
-end
-
--- A sorted set with the times of requests as scores. Each member holds the sum of all costs before and after
--- its request, so that no step has to read the whole log.
-function algorithms.log(limit)
-    local key, count, period = limit.log_key, limit.count, limit.period
+    -- A log is a sorted set with the times of requests as scores. Each member holds the sum of all costs before and after
+    -- its request, so that no step has to read the whole log.
     local function entry(index)
-        local found = call('ZRANGE', key, index, index, 'WITHSCORES')
+        local found = redis.call('ZRANGE', log_key, index, index, 'WITHSCORES')
         if not found[1] then return now - period, 0, 0 end
         return tonumber(found[2]), struct.unpack('>dd', found[1])
     end
-    local function keep_limit()
-        if is_custom then write(limit, period, 0, 0, 0) end
-    end
     local function push(at, before, after)
-        call('ZADD', key, at, struct.pack('>dd', before, after))
-        call('PEXPIRE', key, ttl(period))
-        keep_limit()
+        redis.call('ZADD', log_key, at, struct.pack('>dd', before, after))
+        redis.call('PEXPIRE', log_key, string.format('%.0f', period / 1000 + 1000))
     end
 
-    call('ZREMRANGEBYSCORE', key, '-inf', now - period)
+    redis.call('ZREMRANGEBYSCORE', log_key, '-inf', now - period)
     local _, first = entry(0)
     local newest, _, last = entry(-1)
     if newest > now then
-        call('ZREMRANGEBYSCORE', key, now, '+inf')
+        redis.call('ZREMRANGEBYSCORE', log_key, now, '+inf')
         local _, _, kept = entry(-1)
         push(now, max(first, kept), last)
     end
     local left = max(0, count - (last - first))
+    n = min(n, left)
 
-    local function wait(n)
-        local low, high = 0, last - first + n - count - 1
+    local wait = 0
+    if wanted > left then
+        local low, high = 0, last - first + wanted - count - 1
         while low < high do
-            local middle = floor((low + high) / 2)
+            local middle = math.floor((low + high) / 2)
             local _, _, after = entry(middle)
-            if after == 0 or last - after + n <= count then high = middle else low = middle + 1 end
+            if after == 0 or last - after + wanted <= count then high = middle else low = middle + 1 end
         end
-        return entry(low) + period - now
+        wait = entry(low) + period - now
     end
-    local function add(n)
-        n = min(n, left)
+
+    local function change_log()
         if n > 0 then return push(now, last, last + n) end
-        if n == 0 then return keep_limit() end
+        if n == 0 then return end
         repeat
             local at, before = entry(-1)
-            call('ZPOPMAX', key)
+            redis.call('ZPOPMAX', log_key)
             if before < last + n then push(at, before, last + n) end
         until before <= max(first, last + n)
     end
-
-    return {
-        left = left, wait = wait, add = add,
-        reset = function(n) return n > 0 and period or min(newest, now) + period - now end,
-        state = function() return 0, 0, 0 end,
-    }
+    local reset = min(newest, now) + period - now
+    return left, wait, reset, 0, newest > now, n > 0 and period or reset, 0, 0, 0, change_log
 end
 
-local function open(limit)
-    if limit.name == 'log' then return algorithms.log(limit) end
-    return algorithms[limit.name](limit, read(limit.key))
+-- Stores a state until a second after its reset. `custom_limit` is nil for a plan.
+local function store(key, custom_limit, reset, a, b, c, change_log)
+    if change_log then
+        change_log()
+        if not custom_limit then return end
+    end
+
+    local state = struct.pack('>ddd', a, b, c)
+    local millis = reset / 1000 + 1000
+    -- `%d` is faster, but has only 32 bits on some machines.
+    local expiry = millis < 2 ^ 31 and string.format('%d', millis) or string.format('%.0f', math.min(millis, 2 ^ 43))
+    redis.call('SET', key, custom_limit and state .. custom_limit or state, 'PX', expiry)
 end
 
--- Returns a counter of `new` with the `used` tokens of `counter`, which belongs to `old`.
-local function carry_over(old, counter, used, new)
-    new.is_trial = is_read_only
-    local has_same_windows = old.name == new.name and old.period == new.period and old.start == new.start
-    local changed
+local is_custom = scope == 'custom'
+local is_deciding = operation ~= 'refund' and operation ~= 'force'
+local is_read_only = operation == 'peek' or cost == 0
 
-    if has_same_windows or (old.name == 'bucket' and new.name == 'bucket') then
-        changed = algorithms[new.name](new, counter.state())
-    elseif new.name == 'bucket' or new.name == 'sliding' then
-        changed = algorithms[new.name](new, now, used, 0)
-    elseif new.name == 'fixed' or is_read_only then
+-- Follows `custom.rs` of voussoir-ratelimit. Gets the limit of the request, and the one that the key has had with its
+-- state. Returns the limit under which tokens come back, its state, and by how much the capacity is larger than its burst.
+local change_limit = is_custom and function(new, old, a, b, c)
+    local function fields(limit)
+        local name, count, period, burst, _, start = struct.unpack('<sddddd', limit)
+        return { name = name == 'queue' and 'bucket' or name, count = count, period = period, burst = burst, start = start }
+    end
+    local function without_debt(name, count, period, burst)
+        return struct.pack('<sddddd', name, count, period, burst, 0, -1)
+    end
+
+    local from, to = fields(old), fields(new)
+    local left, _, _, _, is_moved, old_reset, present_a, present_b, present_c = evaluate(old, KEYS[2], a, b, c, 0, 0)
+    if is_moved then store(KEYS[1], old, old_reset, present_a, present_b, present_c) end
+
+    local used = from.burst - math.floor(left)
+    if used == 0 then return new, 0, 0, 0, 0 end
+
+    local fits = used + (is_deciding and cost or 0) <= to.burst
+    local is_faster = to.count * from.period > from.count * to.period
+    if operation == 'refund' or not (fits or is_faster) then return old, a, b, c, to.burst - from.burst end
+
+    -- Tokens above the new capacity come back evenly, at the new rate.
+    local more_capacity = math.min(0, to.burst - used)
+    if more_capacity < 0 then
+        new = without_debt('bucket', to.count, to.period, used)
+        to = fields(new)
+    end
+
+    local has_same_windows = from.name == to.name and from.period == to.period and from.start == to.start
+    local added = 0
+    if has_same_windows or (from.name == 'bucket' and to.name == 'bucket') then
+        a, b, c = present_a, present_b, present_c
+    elseif to.name == 'bucket' or to.name == 'sliding' then
+        a, b, c = now, used, 0
+    elseif to.name == 'fixed' then
+        a, b, c = now + to.period, used, 0
+    elseif is_read_only then
         -- A log with one entry decides like an anchored window, which a peek need not store.
-        changed = algorithms.fixed(new, now + new.period, used)
+        new = without_debt('fixed', to.count, to.period, to.burst)
+        a, b, c = now + to.period, used, 0
     else
-        call('DEL', new.log_key)
-        algorithms.log(new).add(used)
-        return algorithms.log(new)
+        redis.call('DEL', KEYS[2])
+        added = used
     end
 
+    local _, _, _, _, _, reset, new_a, new_b, new_c, change_log = evaluate(new, KEYS[2], a, b, c, added, 0)
     if not is_read_only then
-        if old.name == 'log' and new.name ~= 'log' then call('DEL', old.log_key) end
-        changed.add(0)
+        if from.name == 'log' and to.name ~= 'log' then redis.call('DEL', KEYS[2]) end
+        store(KEYS[1], new, reset, new_a, new_b, new_c, change_log)
     end
-    return changed
+    return new, new_a, new_b, new_c, more_capacity
 end
 
--- Returns a counter that has the capacity of `new`, while its tokens come back under `old`.
-local function with_capacity(old, counter, new)
-    local more = new.burst - old.burst
-    return {
-        left = floor(counter.left) + more, reset = counter.reset, add = counter.add,
-        wait = function(n) return counter.wait(n - more) end,
-    }
-end
+local limits = is_custom and 1 or #KEYS
+local added = operation == 'refund' and -cost or cost
+local reply, is_allowed, waiting_changes = '', true, nil
 
--- Follows `custom.rs` of voussoir-ratelimit.
-local function open_custom(new)
-    local a, b, c, text = read(new.key)
-    if not text or text == new.text then return algorithms[new.name](new, a, b, c) end
+for i = 1, limits do
+    local key, limit = KEYS[i], ARGV[1 + i]
+    local log_key = is_custom and KEYS[2] or key
+    local a, b, c, more_capacity = 0, 0, 0, 0
 
-    local old = parse(text, new.key)
-    local counter = algorithms[old.name](old, a, b, c)
-    local used = old.burst - floor(counter.left)
-    if used == 0 then return algorithms[new.name](new, 0, 0, 0) end
-
-    local fits = used + (is_deciding and cost or 0) <= new.burst
-    local is_faster = new.count * old.period > old.count * new.period
-    if operation == 'refund' or not (fits or is_faster) then return with_capacity(old, counter, new) end
-    if used <= new.burst then return carry_over(old, counter, used, new) end
-
-    local even = parse(string.format('bucket %.0f %.0f %.0f 0 -1', new.count, new.period, used), new.key)
-    return with_capacity(even, carry_over(old, counter, used, even), new)
-end
-
-local reply, counters, is_allowed = {}, {}, true
-for i = 1, is_custom and 1 or #KEYS do
-    local limit = parse(ARGV[3 + i], KEYS[i])
-    local counter = is_custom and open_custom(limit) or open(limit)
-    local left = max(0, floor(counter.left))
-    counters[i] = counter
-
-    if not is_deciding then
-        reply[i] = {}
-    elseif cost <= left then
-        local delay = limit.is_queue and cost > 0 and counter.reset(0) or 0
-        is_allowed = is_allowed and not (is_take and delay > 0)
-        reply[i] = { 0, left - cost, counter.reset(cost), delay }
-    else
-        is_allowed = false
-        reply[i] = { max(1, counter.wait(cost)), left, counter.reset(0), 0 }
+    -- The key of a plan's log holds the sorted set.
+    local state = (is_custom or struct.unpack('s', limit) ~= 'log') and redis.call('GET', key)
+    if state then
+        a, b, c = struct.unpack('>ddd', state)
+        if is_custom and string.sub(state, 25) ~= limit then
+            limit, a, b, c, more_capacity = change_limit(limit, string.sub(state, 25), a, b, c)
+        end
     end
-    for j, figure in ipairs(reply[i]) do reply[i][j] = ceil(min(figure, LONGEST)) end
+    local custom_limit = is_custom and limit
+
+    local wanted = is_deciding and cost > 0 and cost - more_capacity or 0
+    local left, wait, reset, delay, is_moved, new_reset, new_a, new_b, new_c, change_log =
+        evaluate(limit, log_key, a, b, c, added, wanted)
+    if is_moved then store(key, custom_limit, select(6, evaluate(limit, log_key, a, b, c, 0, 0))) end
+
+    if is_deciding then
+        left = left - left % 1 + more_capacity
+        if left < 0 then left = 0 end
+
+        if cost <= left then
+            -- Waiting callers reserve no place in a queue.
+            is_allowed = is_allowed and (delay == 0 or operation == 'check')
+            reply = reply .. struct.pack('<dddd', 0, left - cost, new_reset, delay)
+        else
+            is_allowed = false
+            reply = reply .. struct.pack('<dddd', math.max(1, wait), left, reset, 0)
+        end
+    end
+
+    -- Only the last limit knows that all of them allow the request.
+    if is_allowed and not is_read_only then
+        if i == limits then
+            store(key, custom_limit, new_reset, new_a, new_b, new_c, change_log)
+        else
+            waiting_changes = waiting_changes or {}
+            waiting_changes[i] = { new_reset, new_a, new_b, new_c, change_log }
+        end
+    end
 end
 
-if is_allowed and not is_read_only then
-    for _, counter in ipairs(counters) do counter.add(operation == 'refund' and -cost or cost) end
+if is_allowed and waiting_changes then
+    for i, change in ipairs(waiting_changes) do store(KEYS[i], nil, unpack(change)) end
 end
-return is_deciding and reply or {}
+return reply

@@ -1,6 +1,5 @@
 //! A plan as the script `limits.lua` sees it: its keys, its arguments, and its reply.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use sha1_smol::Digest;
@@ -14,8 +13,8 @@ use crate::error::RedisError;
 static LIMITS: Script = Script::new(include_str!("limits.lua"));
 static REMOVE: Script = Script::new("return redis.call('DEL', unpack(KEYS))");
 
-/// The wait, the remaining tokens, the reset, and the delay of one limit. Times are in microseconds.
-type Reply = (u64, u32, u64, u64);
+/// The script replies with four doubles for each limit: the wait, the remaining tokens, the reset, and the delay.
+const REPLY_BYTES: usize = 4 * size_of::<f64>();
 
 pub(crate) struct StoredPlan {
     pub(crate) plan: Plan,
@@ -33,7 +32,7 @@ struct StoredLimit {
     /// The position in the plan.
     index: usize,
     /// The algorithm, the count, the period, the burst, the debt, and the start.
-    argument: String,
+    argument: Vec<u8>,
 }
 
 impl StoredPlan {
@@ -88,7 +87,7 @@ impl StoredPlan {
     }
 
     /// Returns the limits whose keys in Redis none of the `old` plans uses.
-    pub(crate) fn restarted(&self, old: &[Arc<Self>]) -> impl Iterator<Item = RestartedLimit> {
+    pub(crate) fn restarted(&self, old: &[Self]) -> impl Iterator<Item = RestartedLimit> {
         let is_new = |suffix| !old.iter().any(|old| old.suffixes.contains(suffix));
         let new = self.stored.iter().zip(&self.suffixes).filter(move |(_, suffix)| is_new(*suffix));
         new.map(|(new, _)| RestartedLimit::new(self.plan.name(), self.plan.limits()[new.index]))
@@ -103,12 +102,14 @@ impl StoredPlan {
         cost: u32,
     ) -> Result<Decision, RedisError> {
         let reply = self.run(redis, key, operation, cost).await?;
-        if reply.len() != self.stored.len() {
+        if reply.len() != self.stored.len() * REPLY_BYTES {
             return Err(RedisError::InvalidReply);
         }
 
         let mut decisions: Vec<_> = self.uncounted(cost).collect();
-        for (stored, (wait, remaining, reset, delay)) in self.stored.iter().zip(reply) {
+        for (stored, reply) in self.stored.iter().zip(reply.as_chunks().0) {
+            let [wait, remaining, reset, delay] = unpack(reply);
+            let remaining = u32::try_from(remaining).map_err(|_| RedisError::InvalidReply)?;
             let capacity = self.plan.limits()[stored.index].capacity();
             let [wait, reset, delay] = [wait, reset, delay].map(Duration::from_micros);
             decisions[stored.index] = if wait.is_zero() {
@@ -143,7 +144,7 @@ impl StoredPlan {
         key: Digest,
         operation: Operation,
         cost: u32,
-    ) -> Result<Vec<Reply>, RedisError> {
+    ) -> Result<Vec<u8>, RedisError> {
         let operation = match operation {
             Operation::Check => "check",
             Operation::Peek => "peek",
@@ -152,11 +153,12 @@ impl StoredPlan {
             Operation::Refund => "refund",
             Operation::ForceConsume => "force",
         };
-        let kind = if self.is_custom { "custom" } else { "plan" };
+        let scope = if self.is_custom { "custom" } else { "plan" };
+        let request = pack(&[operation, scope], &[cost.into()]);
         let limits: Vec<_> = self.stored.iter().map(|limit| &limit.argument).collect();
 
         let keys = keys(key, &self.suffixes);
-        redis.run(&LIMITS, &keys, (operation, cost, kind, limits)).await
+        redis.run(&LIMITS, &keys, (request, limits)).await
     }
 }
 
@@ -165,7 +167,7 @@ impl StoredPlan {
 pub(crate) async fn remove(
     redis: &Redis,
     name: &str,
-    plans: &[Arc<StoredPlan>],
+    plans: &[StoredPlan],
     key: Digest,
 ) -> Result<bool, RedisError> {
     let mut suffixes = custom_suffixes(name);
@@ -197,7 +199,7 @@ fn algorithm(limit: &Limit) -> Option<&'static str> {
 }
 
 /// Returns the string that describes `limit` to the script. The period is rounded up to microseconds.
-fn argument(limit: &Limit) -> Option<String> {
+fn argument(limit: &Limit) -> Option<Vec<u8>> {
     let name = match limit {
         Limit::LeakyBucket(bucket) if bucket.is_queue() => "queue",
         _ => algorithm(limit)?,
@@ -208,6 +210,19 @@ fn argument(limit: &Limit) -> Option<String> {
 
     let debt = if let Limit::TokenBucket(bucket) = limit { bucket.max_debt() } else { 0 };
     let start = if let Limit::FixedWindow(window) = limit { window.start() } else { None };
-    let start = start.map_or(-1, |start| start.as_micros().cast_signed());
-    Some(format!("{name} {count} {period} {burst} {debt} {start}"))
+    let start = start.map_or(-1.0, |start| start.as_micros() as f64);
+    Some(pack(&[name], &[count.into(), period as f64, burst.into(), debt.into(), start]))
+}
+
+/// Joins words and numbers for `struct.unpack`, because Lua is slow at reading numbers from text.
+fn pack(words: &[&str], numbers: &[f64]) -> Vec<u8> {
+    let words = words.iter().flat_map(|word| word.bytes().chain([0]));
+    words.chain(numbers.iter().flat_map(|number| number.to_le_bytes())).collect()
+}
+
+/// Reads the reply for one limit, and rounds its figures up. Times are in microseconds.
+#[expect(clippy::cast_sign_loss, reason = "the cast saturates")]
+fn unpack(reply: &[u8; REPLY_BYTES]) -> [u64; 4] {
+    let (numbers, _) = reply.as_chunks();
+    std::array::from_fn(|index| f64::from_le_bytes(numbers[index]).ceil() as u64)
 }

@@ -14,14 +14,15 @@ use crate::{options, plan};
 pub(crate) fn connect_with_clock(server: &Server, clock: &ManualClock) -> Redis {
     let script = include_str!("../../src/limits.lua")
         .replace("redis.call('TIME')", "{ 0, ARGV[#ARGV] }")
-        .replace("+ 1000)", "+ 1e9)");
+        .replace("/ 1000 + 1000", "/ 1000 + 1e9");
     let hash: String =
         redis::cmd("SCRIPT").arg("LOAD").arg(script).query(&mut server.connection()).unwrap();
     let clock = clock.clone();
 
     let url = crate::proxy::rewriting(server, move |words| {
         // Other scripts, such as that of `remove`, get neither of these words.
-        if words.iter().any(|word| word == b"plan" || word == b"custom") {
+        let mut parts = words.iter().flat_map(|word| word.split(|byte| *byte == 0));
+        if parts.any(|part| part == b"plan" || part == b"custom") {
             words.splice(..2, ["EVALSHA".into(), hash.clone().into()]);
             words.push((clock.now().as_nanos() / 1000).to_string().into());
         }
