@@ -146,7 +146,9 @@ pub use self::server::idempotency::{
     IdempotencyLayer, body::BufferedBody, rerun::Rerun, stats::IdempotencyStats,
     table::IdempotencyTable,
 };
-pub use self::server::rate_limit::{RateLimitLayer, head::RequestHead, verdict::RateLimitVerdict};
+pub use self::server::rate_limit::{
+    RateLimitLayer, future::RateLimitFuture, head::RequestHead, verdict::RateLimitVerdict,
+};
 pub use self::server::refusal::{Refusal, RefusalReason};
 pub use self::server::rules::readings::path_readings;
 pub use self::server::rules::set::{RuleOrder, RuleSet};

@@ -112,6 +112,7 @@ impl ClientSource {
     /// Returns the address of the client that sent a request, or `None` if no address is known.
     ///
     /// `peer` is the other end of the connection, or `None` for a Unix socket.
+    #[inline]
     pub fn address(&self, peer: Option<IpAddr>, headers: &HeaderMap) -> Option<IpAddr> {
         let name = match self.header {
             ProxyHeader::XForwardedFor => X_FORWARDED_FOR,
@@ -152,6 +153,7 @@ impl ClientSource {
     /// IPv4 addresses inside IPv6 addresses count as IPv4: `::ffff:a.b.c.d`, NAT64, Teredo, and 6to4. Otherwise, all
     /// clients of a translator would share one limit. Behind a local translator, `64:ff9b:1::/48`, each address is a
     /// client.
+    #[inline]
     pub fn network(&self, address: IpAddr) -> Network {
         Network::of_client(address, self.ipv6_prefix)
     }

@@ -1,5 +1,6 @@
 //! The layer that limits how often clients may send requests.
 
+pub(crate) mod future;
 pub(crate) mod head;
 pub(crate) mod verdict;
 
@@ -14,11 +15,11 @@ use http::{Request, Response};
 use tower::{Layer, Service, ServiceExt};
 use voussoir_ratelimit::{Answer, Decision, Key, Limit, Plan, RateLimit};
 
+use self::future::RateLimitFuture;
 use self::head::RequestHead;
 use self::verdict::RateLimitVerdict;
 use crate::grpc;
 use crate::request_fn::{KeyFn, RequestFn, RequestText};
-use crate::response_future::ResponseFuture;
 use crate::server::client_ip::{self, ClientSource, network::Network};
 use crate::server::headers::HeaderStyle;
 use crate::server::refusal::{Refusal, RefusalReason};
@@ -304,10 +305,12 @@ impl RateLimitLayer {
 }
 
 impl Options {
+    #[inline]
     fn ask(&self, request: &Parts, path: &str) -> Asked {
         self.ask_limiters(request, path).inspect_err(|reason| self.log(*reason))
     }
 
+    #[inline]
     fn ask_limiters(&self, request: &Parts, path: &str) -> Asked {
         let cost = self.cost.as_ref().map_or(1, |cost| cost(request));
 
@@ -333,6 +336,7 @@ impl Options {
     }
 
     /// Returns the key `id` with the limit or the plan of the request.
+    #[inline]
     fn key<'a>(&self, id: &'a str, request: &'a Parts) -> Key<'a> {
         let key = Key::new(id);
         if let Some(limit) = self.limit.as_ref().and_then(|limit| limit(request)) {
@@ -342,6 +346,7 @@ impl Options {
         plan.map_or(key, |plan| key.with_plan(plan))
     }
 
+    #[inline]
     fn client(&self, request: &Parts) -> Option<Network> {
         let address = self.clients.address((self.peer)(request), &request.headers)?;
         Some(self.clients.network(address))
@@ -377,7 +382,7 @@ where
 {
     type Response = Response<B>;
     type Error = S::Error;
-    type Future = ResponseFuture<B, S::Error>;
+    type Future = RateLimitFuture<S::Future, B, S::Error>;
 
     fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
         self.inner.poll_ready(context)
@@ -396,11 +401,11 @@ where
             Ok(Answer::Now(Some(Checked { decision, plan, slots })))
                 if decision.is_allowed() && slots.is_empty() && !shadow =>
             {
-                ResponseFuture::new(with_headers(self.inner.call(request), style, decision, plan))
+                RateLimitFuture::allowed(self.inner.call(request), style, decision, plan)
             }
             asked => {
                 let service = self.take_ready();
-                ResponseFuture::new(wait_or_refuse(service, request, asked, style, shadow))
+                RateLimitFuture::boxed(wait_or_refuse(service, request, asked, style, shadow))
             }
         }
     }
@@ -461,22 +466,9 @@ where
     // A connection may close during a wait, so `oneshot` checks again whether the service is ready.
     let response = service.oneshot(request);
     match settled.limit {
-        Some((decision, plan)) => with_headers(response, style, decision, plan).await,
+        Some((decision, plan)) => RateLimitFuture::allowed(response, style, decision, plan).await,
         None => response.await,
     }
-}
-
-async fn with_headers<B, E>(
-    response: impl Future<Output = Result<Response<B>, E>>,
-    style: HeaderStyle,
-    decision: Decision,
-    plan: Plan,
-) -> Result<Response<B>, E> {
-    let mut result = response.await;
-    if let Ok(response) = &mut result {
-        style.write_if_stricter(response, &plan, decision);
-    }
-    result
 }
 
 impl fmt::Debug for RateLimitLayer {

@@ -140,7 +140,8 @@ impl Rules {
         request: RuleRequest<'_>,
         cost: u32,
     ) -> Result<Answer<Option<Checked>>, RefusalReason> {
-        let current = self.0.current.load_full();
+        // Unlike a clone of the `Arc`, the guard writes nothing that other threads use.
+        let current = self.0.current.load();
         let keys = current.set.keys(request)?;
         Ok(Answer::later(share_timeout(async move { current.check(&keys, cost).await })))
     }

@@ -65,6 +65,7 @@ impl SlotLimiter {
     }
 
     /// Gives a request the earliest abandoned slot of its queue, or else asks the limiter.
+    #[inline]
     pub(crate) fn check(&self, key: &Key<'_>, cost: u32) -> Answer<Checked> {
         let abandoned = &self.abandoned;
         // The length of a slot depends on the cost.
@@ -110,6 +111,7 @@ impl Checked {
 }
 
 impl AbandonedSlots {
+    #[inline]
     fn reserve(
         self: &Arc<Self>,
         (decision, plan): (Decision, Plan),

@@ -47,6 +47,7 @@ impl Network {
     }
 
     /// Returns the network that counts as one client. `ipv6_prefix` is at most 128.
+    #[inline]
     pub(super) fn of_client(address: IpAddr, ipv6_prefix: u8) -> Self {
         let IpAddr::V6(v6) = address.to_canonical() else { return address.into() };
         let bits = v6.to_bits();
@@ -68,6 +69,7 @@ impl Network {
     }
 
     /// Calls `read` with the text of `Display`. For an IPv4 client, it neither allocates nor uses a formatter.
+    #[inline]
     pub(crate) fn with_text<R>(self, read: impl FnOnce(&str) -> R) -> R {
         let (IpAddr::V4(address), 32) = (self.lowest, self.prefix) else {
             return read(&self.to_string());
@@ -87,6 +89,7 @@ impl Network {
 
 /// Creates a network of one address.
 impl From<IpAddr> for Network {
+    #[inline]
     fn from(address: IpAddr) -> Self {
         let lowest = address.to_canonical();
         Self { lowest, prefix: bits(lowest) }
