@@ -22,21 +22,30 @@ use Bar::{Figure, Near, NoGoal, Times};
 #[rustfmt::skip]
 const GOALS: &[(&str, &str, Bar)] = &[
     ("tasks", "whole service, lookups",         Times(1.10)),
-    ("tasks", "whole service, outgoing calls",  Times(0.97)),
+    ("tasks", "whole service, outgoing calls",  Times(1.0)),
     ("tasks", "gateway and nginx",              Times(0.7)),
     ("tasks", "gateway and Pingora",            Times(1.3)),
     ("tasks", "gateway and *",                  NoGoal),
+    ("tasks", "limited request *",              Times(1.2)),
     ("tasks", "*",                              Times(1.0)),
 
     ("growth", "*10^7 keys, longest insertion", Times(1.0 / 3.0)),
-    ("growth", "*10^7 keys, lookups",           Times(0.9)),
+    ("growth", "limiter, 10^7 keys, lookups",   Times(0.7)),
     ("growth", "*10^7 keys, lookups, 16 threads", Times(0.9)),
     ("growth", "*10^7 keys, memory",            Times(1.5)),
 
-    ("ratelimit", "keyed allow *defaults",      Times(1.0)),
-    // These rows compare our algorithms with each other, and a check in Redis with a plain command.
+    ("ratelimit", "one key *, defaults",        Times(0.8)),
+    ("ratelimit", "keyed *u64, defaults",       Times(1.0)),
+    ("ratelimit", "keyed *String, defaults",    Times(0.65)),
+    // These rows compare with limiters that have no keys, and our algorithms with each other.
+    ("ratelimit", "direct *",                   NoGoal),
     ("ratelimit", "algorithm *",                NoGoal),
+    ("redis", "server time of a check",         Times(1.5)),
     ("redis", "*",                              NoGoal),
+    ("idgen", "20-bit sequence, std clock",     Times(1.1)),
+
+    ("cache", "hit, defaults",                  Times(1.15)),
+    ("cache", "churn, defaults",                Times(1.4)),
     ("cache", "misses on recorded traces",      Figure(54.6)),
     ("cache", "misses of W-TinyLFU on recorded traces", Figure(54.0)),
     ("cache", "misses on traces of services",   Figure(34.0)),

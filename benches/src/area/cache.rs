@@ -6,6 +6,7 @@
 use alloc::sync::Arc;
 use core::cell::Cell;
 use core::sync::atomic::{AtomicU64, Ordering};
+use core::time::Duration;
 use std::path::Path;
 use std::sync::LazyLock;
 
@@ -48,6 +49,7 @@ fn cases(inputs: &Inputs) -> Vec<Case> {
         let tiny_lfu = feed.shared("voussoir", work, ours(capacity, EvictionPolicy::TinyLfu));
         cases.push(Timed::new(format!("{name}, W-TinyLFU"), tiny_lfu, peers).into());
     }
+    cases.extend([hit_with_ttl(feed), read_through_misses(feed)]);
     cases.extend(
         [EvictionPolicy::S3Fifo, EvictionPolicy::TinyLfu]
             .map(|policy| memory(policy, inputs.large * 10)),
@@ -62,6 +64,39 @@ fn cases(inputs: &Inputs) -> Vec<Case> {
         }));
     }
     cases
+}
+
+/// `quick_cache` has no time to live.
+fn hit_with_ttl(feed: &Feed) -> Case {
+    let ttl = Duration::from_secs(3600);
+    let capacity = feed.capacity as u64;
+    let ours: Cache<u64, u64> = Cache::builder(capacity).ttl(ttl).build().expect("valid options");
+    let moka = moka::sync::Cache::<u64, u64>::builder().max_capacity(capacity).time_to_live(ttl);
+
+    let peers = vec![feed.shared("moka", Work::Hit, moka.build())];
+    Timed::new("hit, with a ttl", feed.shared("voussoir", Work::Hit, ours), peers).into()
+}
+
+/// The rows "read-through" repeat their keys in a cycle, and a miss takes longer than a hit. So they need this figure.
+fn read_through_misses(feed: &Feed) -> Case {
+    fn of_second_cycle(cache: &impl Shared, keys: &[u64]) -> f64 {
+        let is_missing = |key: &&u64| {
+            let is_missing = !cache.contains(**key);
+            if is_missing {
+                cache.put(**key);
+            }
+            is_missing
+        };
+        let [_, misses] = [(); 2].map(|()| keys.iter().filter(is_missing).count());
+        100.0 * misses as f64 / keys.len() as f64
+    }
+
+    let Feed { capacity, through, .. } = feed.clone();
+    let measure = move || {
+        let ours = of_second_cycle(&Cache::new(capacity as u64), &through);
+        [ours, of_second_cycle(&Quick::new(capacity), &through)]
+    };
+    Computed::pair("read-through, misses", Unit::Percent, "quick_cache", measure).into()
 }
 
 /// The traces that were recorded in running services.

@@ -1,14 +1,13 @@
 //! Limiters and caches that grow to millions of keys, compared with `governor` and `quick_cache`.
 //!
 //! A table that grows stops all requests of its shard, so the longest insertion matters. Keys are numbers,
-//! and all crates use their defaults. Each figure is the best of three runs, which both sides make in turns.
+//! and all crates use their defaults. Both tables exist at the same time, and take turns at the lookups.
 
 use alloc::rc::Rc;
-use core::cell::LazyCell;
+use core::cell::{Cell, LazyCell};
 use core::num::NonZeroU32;
 use core::time::Duration;
 use std::thread;
-use std::time::Instant;
 
 use governor::Quota;
 use voussoir::cache::Cache;
@@ -16,6 +15,7 @@ use voussoir::ratelimit::{RateLimiter, TokenBucket};
 
 use super::Area;
 use crate::harness::case::{Case, Computed};
+use crate::harness::round::{cpu_time, in_turns};
 use crate::harness::row::Unit;
 use crate::inputs::{Inputs, SplitMix, mix};
 
@@ -24,47 +24,56 @@ pub const AREA: Area = Area { name: "growth", about: "tables with millions of ke
 
 const ROWS: [(&str, Unit); 4] = [
     ("longest insertion", Unit::Millis),
-    ("lookups", Unit::MegaLookupsPerSecond),
+    ("lookups", Unit::NanosPerOperation),
     ("lookups, 16 threads", Unit::MegaLookupsPerSecond),
     ("memory", Unit::BytesPerEntry),
 ];
 
-/// The figures of one run, in the order of [`ROWS`].
-type Figures = [f64; ROWS.len()];
+/// Our figure and that of the peer, in the order of [`ROWS`].
+type Figures = [[f64; 2]; ROWS.len()];
 
-/// The lookups of all threads in one measurement.
-const LOOKUPS: usize = 1_600_000;
+/// The lookups of one thread in one round.
+const LOOKUPS: usize = 100_000;
+
+/// Reading the CPU time takes longer than an insertion, so this many are timed together.
+const INSERTIONS_PER_READING: u64 = 64;
 
 /// With one more token per hour, no key is denied, and none becomes idle and can be dropped.
 const BURST: NonZeroU32 = NonZeroU32::new(1000).unwrap();
 
 fn cases(inputs: &Inputs) -> Vec<Case> {
     let exponents = if inputs.quick { 5..=5 } else { 5..=7 };
+    let rounds = if inputs.quick { 1 } else { 21 };
+
     let mut cases = Vec::new();
     for exponent in exponents {
-        cases.extend(rows("limiter", exponent, "governor", [our_limiter, governor]));
-        cases.extend(rows("cache", exponent, "quick_cache", [our_cache, quick_cache]));
+        cases.extend(rows("limiter", exponent, rounds, "governor", [our_limiter, governor]));
+        cases.extend(rows("cache", exponent, rounds, "quick_cache", [our_cache, quick_cache]));
     }
     cases
 }
 
-fn rows(table: &str, exponent: u32, peer: &str, sides: [fn(u64) -> Figures; 2]) -> Vec<Case> {
-    let run_both = move |()| sides.map(|run| run(10_u64.pow(exponent)));
-    let runs = Rc::new(LazyCell::new(move || [(); 3].map(run_both)));
+fn rows(
+    table: &str,
+    exponent: u32,
+    rounds: usize,
+    peer: &str,
+    sides: [fn(u64) -> Filled; 2],
+) -> Vec<Case> {
+    let measure = move || compare(&sides.map(|fill| fill(10_u64.pow(exponent))), rounds);
+    let figures = Rc::new(LazyCell::new(measure));
     let row = |(index, (name, unit)): (usize, (&str, Unit))| {
-        let runs = Rc::clone(&runs);
-        let better = if unit.is_rate() { f64::max } else { f64::min };
-        let best =
-            move |side: usize| runs.iter().map(|run| run[side][index]).fold(f64::NAN, better);
+        let figures = Rc::clone(&figures);
         let name = format!("{table}, 10^{exponent} keys, {name}");
-        Computed::pair(name, unit, peer, move || [0, 1].map(best)).into()
+        Computed::try_pair(name, unit, peer, move || (**figures).clone().map(|all| all[index]))
+            .into()
     };
     ROWS.into_iter().enumerate().map(row).collect()
 }
 
-fn our_limiter(keys: u64) -> Figures {
+fn our_limiter(keys: u64) -> Filled {
     let builder = RateLimiter::builder(TokenBucket::per_hour(1).burst(BURST.get()));
-    run(
+    fill(
         keys,
         || builder.max_keys(capacity(keys)).build().expect("the limit is valid"),
         |limiter, key| limiter.check(&key),
@@ -72,8 +81,8 @@ fn our_limiter(keys: u64) -> Figures {
     )
 }
 
-fn governor(keys: u64) -> Figures {
-    run(
+fn governor(keys: u64) -> Filled {
+    fill(
         keys,
         || governor::RateLimiter::keyed(Quota::per_hour(NonZeroU32::MIN).allow_burst(BURST)),
         |limiter, key| limiter.check_key(&key),
@@ -81,8 +90,8 @@ fn governor(keys: u64) -> Figures {
     )
 }
 
-fn our_cache(keys: u64) -> Figures {
-    run(
+fn our_cache(keys: u64) -> Filled {
+    fill(
         keys,
         || Cache::<u64, u64>::new(capacity(keys) as u64),
         |cache, key| cache.insert(key, key),
@@ -90,8 +99,8 @@ fn our_cache(keys: u64) -> Figures {
     )
 }
 
-fn quick_cache(keys: u64) -> Figures {
-    run(
+fn quick_cache(keys: u64) -> Filled {
+    fill(
         keys,
         || quick_cache::sync::Cache::new(capacity(keys)),
         |cache, key| cache.insert(key, key),
@@ -99,46 +108,82 @@ fn quick_cache(keys: u64) -> Figures {
     )
 }
 
-/// Leaves room, because some shards get more keys than others.
+/// Leaves spare capacity, because some shards get more keys than others.
 fn capacity(keys: u64) -> usize {
     keys as usize * 5 / 4
 }
 
-/// Fills a new table, and then looks up its keys.
-fn run<T: Sync, R>(
+/// A table with all its keys.
+struct Filled {
+    longest_insertion: Duration,
+    bytes_per_key: f64,
+    /// Looks up [`LOOKUPS`] keys that a seed selects, and returns how many are missing.
+    count_misses: Box<dyn Fn(u64) -> usize + Sync>,
+}
+
+fn fill<T: Sync + 'static, R>(
     keys: u64,
     create: impl FnOnce() -> T,
     insert: impl Fn(&T, u64) -> R,
-    find: impl Fn(&T, u64) -> bool + Sync,
-) -> Figures {
-    let (mut table, mut longest) = (None, Duration::ZERO);
+    find: impl Fn(&T, u64) -> bool + Sync + 'static,
+) -> Filled {
+    let mut table = None;
+    let mut longest_insertion = Duration::ZERO;
     let allocated = allocation_counter::measure(|| {
         let table = table.insert(create());
-        for key in (0..keys).map(mix) {
-            let start = Instant::now();
-            insert(table, key);
-            longest = longest.max(start.elapsed());
+        let mut start = cpu_time();
+        for number in 0..keys {
+            insert(table, mix(number));
+            if (keys - 1 - number).is_multiple_of(INSERTIONS_PER_READING) {
+                let end = cpu_time();
+                longest_insertion = longest_insertion.max(end.saturating_sub(start));
+                start = end;
+            }
         }
     });
+
     let table = table.expect("the closure has run");
-    let [one, many] = [1, 16].map(|threads| lookups(keys, threads, |key| find(&table, key)));
-    [longest.as_secs_f64() * 1e3, one, many, allocated.bytes_current as f64 / keys as f64]
+    let count_misses = move |seed| {
+        let mut random = SplitMix::new(seed);
+        (0..LOOKUPS).filter(|_| !find(&table, mix(random.below(keys)))).count()
+    };
+    let bytes_per_key = allocated.bytes_current as f64 / keys as f64;
+    Filled { longest_insertion, bytes_per_key, count_misses: Box::new(count_misses) }
 }
 
-/// Returns million lookups of random keys per second, or NaN if more than 1% of them find nothing.
-fn lookups(keys: u64, threads: usize, find: impl Fn(u64) -> bool + Sync) -> f64 {
-    let count_misses = &|seed| {
-        let mut random = SplitMix::new(seed as u64);
-        (0..LOOKUPS / threads).filter(|_| !find(mix(random.below(keys)))).count()
-    };
-    let start = Instant::now();
-    let misses: usize = thread::scope(|scope| {
-        let workers: Vec<_> =
-            (0..threads).map(|seed| scope.spawn(move || count_misses(seed))).collect();
-        workers.into_iter().map(|worker| worker.join().expect("lookups do not panic")).sum()
+fn compare(tables: &[Filled; 2], rounds: usize) -> Result<Figures, String> {
+    if tables.iter().any(|table| (table.count_misses)(0) > LOOKUPS / 100) {
+        return Err("a table has lost more than 1% of its keys".to_owned());
+    }
+
+    // Each round has other keys, which the CPU's caches do not hold yet.
+    let seed = Cell::new(0);
+    let [ours, peer] = tables.each_ref().map(|table| {
+        || {
+            seed.set(seed.get() + 1);
+            (table.count_misses)(seed.get());
+        }
     });
-    let rate = LOOKUPS as f64 / start.elapsed().as_secs_f64() / 1e6;
-    if misses > LOOKUPS / 100 { f64::NAN } else { rate }
+    let lookup = in_turns(rounds, [&ours, &peer]).map(|time| time / LOOKUPS as f64);
+
+    Ok([
+        tables.each_ref().map(|table| table.longest_insertion.as_secs_f64() * 1e3),
+        lookup,
+        tables.each_ref().map(rate_of_threads),
+        tables.each_ref().map(|table| table.bytes_per_key),
+    ])
+}
+
+/// Returns the million lookups per second of 16 threads.
+fn rate_of_threads(table: &Filled) -> f64 {
+    const THREADS: u64 = 16;
+    let start = std::time::Instant::now();
+    thread::scope(|scope| {
+        for thread in 0..THREADS {
+            scope.spawn(move || (table.count_misses)(1_000 + thread));
+        }
+    });
+    (THREADS as usize * LOOKUPS) as f64 / start.elapsed().as_secs_f64() / 1e6
 }
 
 #[cfg(test)]
@@ -147,10 +192,15 @@ mod tests {
 
     #[test]
     fn a_run_notices_one_slow_insertion_lost_keys_and_memory() {
-        let insert = |_: &_, key| (key == mix(7)).then(|| thread::sleep(Duration::from_millis(5)));
-        let [longest, one, many, memory] =
-            run(10, || vec![0_u8; 80], insert, |_, key| key != mix(3));
-        assert!(longest >= 5.0 && one.is_nan() && many.is_nan());
-        assert!((memory - 8.0).abs() < 1e-9, "{memory}");
+        let insert = |_: &_, key| {
+            let end = cpu_time() + Duration::from_millis(5);
+            while key == mix(7) && cpu_time() < end {}
+        };
+        let table = || fill(10, || vec![0_u8; 80], insert, |_, key| key != mix(3));
+
+        let filled = table();
+        assert!(filled.longest_insertion >= Duration::from_millis(5));
+        assert!((filled.bytes_per_key - 8.0).abs() < 1e-9, "{}", filled.bytes_per_key);
+        assert!(compare(&[filled, table()], 1).is_err());
     }
 }

@@ -1,13 +1,9 @@
 //! Ids, compared with `ferroid`, and their text, compared with `base62` and `sqids`.
 
 use core::hint::black_box;
-use core::sync::atomic::{AtomicU64, Ordering};
 use core::time::Duration;
-use std::sync::LazyLock;
-use std::thread;
 
 use ferroid::generator::{AtomicSnowflakeGenerator, LockSnowflakeGenerator};
-use ferroid::id::SnowflakeTwitterId;
 use ferroid::time::{TWITTER_EPOCH, TimeSource};
 use voussoir::idgen::{Base62, ClockPolicy, Layout, ShortCode, Snowflake};
 use voussoir::time::{Clock, Nanos};
@@ -21,7 +17,7 @@ use crate::inputs::{Inputs, SplitMix};
 pub const AREA: Area = Area { name: "idgen", about: "ids, and short text for them", cases };
 
 fn cases(_: &Inputs) -> Vec<Case> {
-    let mut cases = vec![default_layout(), wide_layout(), std_clock()];
+    let mut cases = vec![std_clock()];
     cases.extend(base62());
     cases.extend(short_codes());
     cases.into_iter().map(Case::from).collect()
@@ -43,41 +39,6 @@ fn wide() -> Layout {
 
 const BORROW: ClockPolicy = ClockPolicy::Borrow { at_most: Duration::from_secs(1) };
 
-/// A clock that advances by 500 ns with each reading: half of the ids that the layout of Twitter allows.
-/// A generator therefore never waits, and only its own work is timed.
-#[derive(Debug, Default)]
-struct Steady(AtomicU64);
-
-impl TimeSource<u64> for Steady {
-    #[inline]
-    fn current_millis(&self) -> u64 {
-        let nanos = self.0.load(Ordering::Relaxed) + 500;
-        self.0.store(nanos, Ordering::Relaxed);
-        nanos / 1_000_000
-    }
-}
-
-/// A clock that another thread updates every millisecond, so that reading it is one load.
-#[derive(Clone, Copy, Debug)]
-struct Cached;
-
-static MILLIS: LazyLock<AtomicU64> = LazyLock::new(|| {
-    thread::spawn(|| {
-        loop {
-            thread::sleep(Duration::from_millis(1));
-            MILLIS.store(System.current_millis(), Ordering::Relaxed);
-        }
-    });
-    AtomicU64::new(System.current_millis())
-});
-
-impl TimeSource<u64> for Cached {
-    #[inline]
-    fn current_millis(&self) -> u64 {
-        MILLIS.load(Ordering::Relaxed)
-    }
-}
-
 /// The clock of the operating system, read for each id.
 #[derive(Clone, Copy, Debug)]
 struct System;
@@ -88,12 +49,6 @@ impl TimeSource<u64> for System {
     }
 }
 
-/// Returns a clock that reads the same source as the peer. No case waits for it.
-fn clock(time: impl TimeSource<u64> + Send + Sync + 'static) -> Clock {
-    let epoch = TWITTER_EPOCH.as_millis() as u64;
-    Clock::new(move || Nanos::from_millis(epoch + time.current_millis()), |_| async {})
-}
-
 fn ours(ids: Snowflake) -> Contestant {
     Contestant::each("voussoir", move |_| ids.next().is_ok_and(|id| id.to_u64() != 0))
 }
@@ -102,14 +57,9 @@ fn spin<T>(_: T) {
     core::hint::spin_loop();
 }
 
-fn twitter<T: TimeSource<u64> + Send + Sync + 'static>(time: T) -> Contestant {
-    let ids = AtomicSnowflakeGenerator::<SnowflakeTwitterId, T>::new(1, time);
-    Contestant::each("ferroid atomic", move |_| ids.next_id(spin).to_raw() != 0)
-}
-
-fn wide_peers<T: TimeSource<u64> + Send + Sync + 'static>(time: fn() -> T) -> Vec<Contestant> {
-    let atomic = AtomicSnowflakeGenerator::<WideId, T>::new(1, time());
-    let lock = LockSnowflakeGenerator::<WideId, T>::new(1, time());
+fn wide_peers() -> Vec<Contestant> {
+    let atomic = AtomicSnowflakeGenerator::<WideId, System>::new(1, System);
+    let lock = LockSnowflakeGenerator::<WideId, System>::new(1, System);
     vec![
         Contestant::each("ferroid atomic", move |_| atomic.next_id(spin).to_raw() != 0),
         Contestant::each("ferroid lock", move |_| {
@@ -118,26 +68,11 @@ fn wide_peers<T: TimeSource<u64> + Send + Sync + 'static>(time: fn() -> T) -> Ve
     ]
 }
 
-/// Times the default layout and policy without waiting for the clock.
-fn default_layout() -> Timed {
-    let builder = Snowflake::builder(Layout::TWITTER).worker(1).clock(clock(Steady::default()));
-    let ids = builder.build().expect("valid options");
-    let peers = vec![twitter(Steady::default())];
-    Timed::new("Twitter layout, steady clock", ours(ids), peers).single().floor(Floor::FetchAdd)
-}
-
-fn wide_layout() -> Timed {
-    let builder = Snowflake::builder(wide()).worker(1).when_exhausted(BORROW);
-    let ids = builder.clock(clock(Cached)).build().expect("valid options");
-    let case = Timed::new("20-bit sequence, cached clock", ours(ids), wide_peers(|| Cached));
-    case.floor(Floor::FetchAdd).allocations()
-}
-
 fn std_clock() -> Timed {
     let ids = Snowflake::builder(wide()).worker(1).when_exhausted(BORROW).build();
     let ids = ids.expect("valid options");
-    let case = Timed::new("20-bit sequence, std clock", ours(ids), wide_peers(|| System));
-    case.floor(Floor::SystemTime)
+    let case = Timed::new("20-bit sequence, std clock", ours(ids), wide_peers());
+    case.floor(Floor::SystemTime).allocations()
 }
 
 /// Returns random ids, most of which have 11 digits.

@@ -2,6 +2,9 @@
 //!
 //! All limiters have the same limit. It is either so high that nothing is denied, or used up for an hour.
 
+use alloc::sync::Arc;
+use core::hint::black_box;
+use core::net::{IpAddr, Ipv6Addr};
 use core::num::NonZeroU32;
 use core::time::Duration;
 
@@ -21,8 +24,9 @@ pub const AREA: Area =
 fn cases(inputs: &Inputs) -> Vec<Case> {
     let mut cases = Vec::new();
     for rule in [Rule::Plenty, Rule::UsedUp] {
-        cases.push(direct(rule));
+        cases.extend([one_key(rule), direct(rule)]);
     }
+    cases.push(with_figures());
     cases.extend(algorithms());
     let by_number = Requests::zipf(numbers(inputs.large));
     let by_string = Requests::zipf(strings(inputs.large));
@@ -30,7 +34,11 @@ fn cases(inputs: &Inputs) -> Vec<Case> {
         cases.push(keyed("u64", &by_number, rule));
         cases.push(keyed("String", &by_string, rule));
     }
-    cases.push(memory("keyed u64, memory", &by_number));
+
+    let address = |number: &u64| IpAddr::from(Ipv6Addr::from_bits((*number).into()));
+    cases.push(memory("u64", by_number.keys()));
+    cases.push(memory("IpAddr", &by_number.keys().iter().map(address).collect()));
+    cases.push(memory("String", by_string.keys()));
     cases
 }
 
@@ -84,7 +92,21 @@ impl Rule {
     }
 }
 
-/// One limit for everybody, which is a constant key for us.
+/// A keyed limiter whose requests all have the same key.
+fn one_key(rule: Rule) -> Case {
+    let ours = RateLimiter::new(rule.ours());
+    let dashmap = governor::RateLimiter::dashmap(rule.governor());
+    let hashmap = governor::RateLimiter::hashmap(rule.governor());
+
+    let ours = rule.contestant("voussoir", move || ours.check("all").is_allowed());
+    let peers = vec![
+        rule.contestant("governor", move || dashmap.check_key(&"all").is_ok()),
+        rule.contestant("governor, HashMap", move || hashmap.check_key(&"all").is_ok()),
+    ];
+    rule.timed(format!("one key {}, defaults", rule.verb()), ours, peers).floor(Floor::Lock).into()
+}
+
+/// The same against limiters without keys, which need no hash, no table, and no lock.
 fn direct(rule: Rule) -> Case {
     let (ours, governor) =
         (RateLimiter::new(rule.ours()), governor::RateLimiter::direct(rule.governor()));
@@ -97,13 +119,26 @@ fn direct(rule: Rule) -> Case {
         .expect("the limit is valid");
     let ours = rule.contestant("voussoir", move || ours.check("all").is_allowed());
     let peers = vec![
-        rule.contestant("governor", move || governor.check().is_ok()),
+        rule.contestant("governor, direct", move || governor.check().is_ok()),
         rule.contestant("ratelimit", move || ratelimit.try_wait().is_ok()),
     ];
     rule.timed(format!("direct {}, defaults", rule.verb()), ours, peers)
-        .floor(Floor::InstantCas)
+        .floor(Floor::Cas)
         .allocations()
         .into()
+}
+
+/// The other rows only ask whether a request is allowed, so the compiler drops the figures for headers.
+fn with_figures() -> Case {
+    let rule = Rule::Plenty;
+    let ours = RateLimiter::new(rule.ours());
+    let governor = governor::RateLimiter::dashmap(rule.governor())
+        .with_middleware::<governor::middleware::StateInformationMiddleware>();
+
+    let ours = rule.contestant("voussoir", move || black_box(ours.check("all")).is_allowed());
+    let remaining = move || governor.check_key(&"all").map(|it| it.remaining_burst_capacity());
+    let peer = rule.contestant("governor", move || black_box(remaining()).is_ok());
+    Timed::new("one key, with the remaining tokens", ours, vec![peer]).single().into()
 }
 
 /// Compares our algorithms with our token bucket. No request is denied.
@@ -148,17 +183,18 @@ fn keyed<K: Clone + core::fmt::Debug + Eq + core::hash::Hash + Send + Sync + 'st
         requests.contestant("governor, HashMap", move |key| hashmap.check_key(key).is_ok()),
     ];
     let name = format!("keyed {} {kind}, defaults", rule.verb());
-    rule.timed(name, ours, peers).floor(Floor::InstantCas).allocations().into()
+    rule.timed(name, ours, peers).floor(Floor::Lock).allocations().into()
 }
 
 /// The memory of a limiter after every key has made one request.
 fn memory<K: Clone + core::fmt::Debug + Eq + core::hash::Hash + Send + Sync + 'static>(
-    name: &str,
-    requests: &Requests<K>,
+    kind: &str,
+    keys: &Arc<[K]>,
 ) -> Case {
-    let (keys, same_keys) = (requests.keys().clone(), requests.keys().clone());
+    let same_keys = Arc::clone(keys);
+    let keys = Arc::clone(keys);
     Computed {
-        name: name.to_owned(),
+        name: format!("keyed {kind}, memory"),
         unit: Unit::BytesPerEntry,
         ours: Figure::memory("voussoir", keys.len(), move || {
             let limiter = RateLimiter::new(Rule::UsedUp.ours());

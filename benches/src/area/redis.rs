@@ -1,4 +1,4 @@
-//! Limits in Redis, compared with plain commands and with the least that a script for a limit can do.
+//! Limits in Redis, compared with the least that a script for a limit can do.
 //!
 //! Needs the program `redis-server`. Without it, the area has no rows.
 
@@ -53,12 +53,12 @@ fn cases(_: &Inputs) -> Vec<Case> {
         case(
             "round trip of a check",
             nanos("voussoir", |it| it.trips[CHECK]),
-            vec![nanos("SET", |it| it.trips[SET])],
+            vec![nanos("TIME, GET, and SET", |it| it.trips[FLOOR])],
         ),
         case(
             "server time of a check",
             nanos("voussoir", |it| it.server[CHECK]),
-            vec![nanos("least script", |it| it.server[FLOOR]), nanos("SET", |it| it.server[SET])],
+            vec![nanos("TIME, GET, and SET", |it| it.server[FLOOR])],
         ),
         case(
             "round trip of three limits",
@@ -74,15 +74,14 @@ fn cases(_: &Inputs) -> Vec<Case> {
 }
 
 const CHECK: usize = 0;
-const SET: usize = 1;
-const FLOOR: usize = 2;
-const THREE: usize = 3;
+const FLOOR: usize = 1;
+const THREE: usize = 2;
 
 /// Medians in nanoseconds, in the order of the constants above.
 #[derive(Debug)]
 struct Measured {
-    trips: [f64; 4],
-    server: [f64; 4],
+    trips: [f64; 3],
+    server: [f64; 3],
 }
 
 /// A server that ends with this value.
@@ -144,11 +143,6 @@ impl Calls {
         let result = match kind {
             CHECK => return assert!(self.one.check(key).await.is_allowed()),
             THREE => return assert!(self.three.check(key).await.is_allowed()),
-            SET => {
-                let mut set = redis::cmd("SET");
-                set.arg(key).arg("12345678").arg("PX").arg(11_000);
-                set.exec_async(&mut connection).await
-            }
             _ => {
                 let mut call = redis::cmd("EVALSHA");
                 call.arg(&self.least).arg(1).arg(key).arg(11_000);
@@ -179,9 +173,9 @@ fn measure() -> Measured {
                 Err(_) => tokio::time::sleep(Duration::from_millis(20)).await,
             }
         };
-        let (mut trips, mut times) = ([const { Vec::new() }; 4], [const { Vec::new() }; 4]);
+        let (mut trips, mut times) = ([const { Vec::new() }; 3], [const { Vec::new() }; 3]);
         for _ in 0..ROUNDS {
-            for kind in [CHECK, SET, FLOOR, THREE] {
+            for kind in [CHECK, FLOOR, THREE] {
                 let start = Instant::now();
                 for index in 0..ROUND_TRIPS {
                     calls.call(kind, &format!("{kind}-{index}")).await;

@@ -21,6 +21,7 @@ use crate::completion::data::{self, Weighted};
 use crate::completion::latency::{self, Latency};
 use crate::completion::peers::{self, Similar};
 use crate::harness::case::{Case, Computed, Figure};
+use crate::harness::round::in_turns;
 use crate::harness::row::Unit;
 use crate::inputs::{Inputs, SplitMix};
 
@@ -177,21 +178,27 @@ fn texts<'a>(hits: impl Iterator<Item = Hit<'a>>) -> Vec<String> {
     hits.take(10).map(|hit| hit.key()).collect()
 }
 
-/// The mean time for each of the first letters that somebody types.
+/// The mean time for 20,000 prefixes of 1 to 8 characters. A few hundred would stay in the CPU's caches.
 ///
 /// The strings are created only after the timed rows. Creating them frees millions of blocks, and `malloc` would sort
 /// these during the first row that needs new memory.
 pub(super) fn ten_completions(inputs: &Inputs) -> Case {
-    let mean = |name: &'static str| {
-        let inputs = inputs.clone();
-        let time = move |length| {
-            let all = completions(&Strings::of(&inputs), length);
-            all.iter().find(|it| it.name == name).map_or(f64::NAN, |it| (it.measure)().mean)
-        };
-        Figure::new(name, move || (1..=LONGEST).map(&time).sum::<f64>() / LONGEST as f64)
+    let inputs = inputs.clone();
+    let measure = move || {
+        let strings = Strings::of(&inputs);
+        let of_length = |length| data::prefixes(&strings.list, length, 20_000 / LONGEST);
+        let mut prefixes: Vec<_> = (1..=LONGEST).flat_map(of_length).collect();
+        SplitMix::new(1).shuffle(&mut prefixes);
+
+        let index = strings.index();
+        let weighted = strings.weighted.get_or_init(|| weighted_of(&strings.list));
+        let ours = || prefixes.iter().for_each(|it| drop(black_box(texts(index.complete(it)))));
+        let peer = || prefixes.iter().for_each(|it| drop(black_box(weighted.search(it))));
+        in_turns(if inputs.quick { 1 } else { 21 }, [&ours, &peer])
+            .map(|time| time / prefixes.len() as f64)
     };
-    let peers = ["fst", "sorted Vec", "pruning_radix_trie", "weighted_trie"].map(mean);
-    nanos("ten completions with texts".to_owned(), mean("voussoir"), peers.into())
+    Computed::pair("ten completions with texts", Unit::NanosPerOperation, "weighted_trie", measure)
+        .into()
 }
 
 fn prefixes(strings: &Arc<Strings>, length: usize) -> [Case; 2] {

@@ -43,10 +43,10 @@ pub fn run(area: &Area, inputs: &Inputs, plan: Plan, part: &str) -> Vec<Row> {
                     rows.push(timed_row(area, case, threads, &mut measurements));
                 }
                 if case.allocations {
-                    rows.push(computed_row(area, &allocations(case)));
+                    rows.extend(computed_row(area, &allocations(case)));
                 }
             }
-            Case::Computed(case) => rows.push(computed_row(area, case)),
+            Case::Computed(case) => rows.extend(computed_row(area, case)),
         }
     }
     rows.iter_mut().for_each(bars::judge);
@@ -119,9 +119,20 @@ fn timed_row(
     Row { floor, invalid, ..Row::new(area.name, timed_name(case, threads), unit, ours, figures) }
 }
 
-fn computed_row(area: &Area, case: &Computed) -> Row {
-    let peers = case.peers.iter().map(|peer| (peer.name.clone(), (peer.compute)())).collect();
-    Row::new(area.name, case.name.clone(), case.unit, (case.ours.compute)(), peers)
+/// Leaves out what could not be measured, and says so in one line.
+fn computed_row(area: &Area, case: &Computed) -> Option<Row> {
+    let compute = |figure: &Figure| match (figure.compute)() {
+        Ok(value) if !value.is_nan() => Some(value),
+        failed => {
+            let reason = failed.err().unwrap_or_else(|| format!("no result for {}", figure.name));
+            println!("{}, {}: skipped: {reason}", area.name, case.name);
+            None
+        }
+    };
+
+    let ours = compute(&case.ours)?;
+    let peers = case.peers.iter().filter_map(|peer| Some((peer.name.clone(), compute(peer)?)));
+    Some(Row::new(area.name, case.name.clone(), case.unit, ours, peers.collect()))
 }
 
 fn allocations_name(case: &Timed) -> String {
@@ -154,6 +165,28 @@ fn allocations_per_operation(contestant: &Contestant) -> f64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::harness::report::Report;
+
+    #[test]
+    fn what_cannot_be_measured_is_never_printed_as_a_number() {
+        let area = Area {
+            name: "area",
+            about: "",
+            cases: |_| {
+                let pair =
+                    |name, result| Computed::try_pair(name, Unit::Millis, "peer", || result).into();
+                vec![
+                    pair("missing program", Err("no cmake".to_owned())),
+                    pair("ours fails", Ok([f64::NAN, 1.0])),
+                    pair("peer fails", Ok([1.0, f64::NAN])),
+                ]
+            },
+        };
+
+        let rows = run(&area, &Inputs::TINY, Plan::QUICK, "");
+        assert_eq!(rows.iter().map(|row| &row.case).collect::<Vec<_>>(), ["peer fails"]);
+        assert!(!Report { title: "", rows: &rows }.to_string().contains("NaN"));
+    }
 
     #[test]
     fn an_allocation_in_every_second_operation_counts_half() {

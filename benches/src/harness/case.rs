@@ -177,10 +177,21 @@ impl Computed {
         peer: &str,
         measure: impl FnOnce() -> [f64; 2] + 'static,
     ) -> Self {
+        Self::try_pair(name, unit, peer, || Ok(measure()))
+    }
+
+    /// Like [`pair`](Self::pair), but `measure` can say why it cannot measure.
+    pub fn try_pair(
+        name: impl Into<String>,
+        unit: Unit,
+        peer: &str,
+        measure: impl FnOnce() -> Result<[f64; 2], String> + 'static,
+    ) -> Self {
         let figures = Rc::new(LazyCell::new(measure));
-        let figure = |name, index: usize| {
+        let figure = |name: &str, index: usize| {
             let figures = Rc::clone(&figures);
-            Figure::new(name, move || figures[index])
+            let compute = move || (**figures).clone().map(|figures| figures[index]);
+            Figure { name: name.to_owned(), compute: Box::new(compute) }
         };
         Self { name: name.into(), unit, ours: figure("voussoir", 0), peers: vec![figure(peer, 1)] }
     }
@@ -190,14 +201,14 @@ impl Computed {
 pub struct Figure {
     /// The name shown in the table.
     pub name: String,
-    /// Computes the figure.
-    pub compute: Box<dyn Fn() -> f64>,
+    /// Computes the figure, or says why it cannot.
+    pub compute: Box<dyn Fn() -> Result<f64, String>>,
 }
 
 impl Figure {
     /// Creates a figure from a function that computes it.
     pub fn new(name: impl Into<String>, compute: impl Fn() -> f64 + 'static) -> Self {
-        Self { name: name.into(), compute: Box::new(compute) }
+        Self { name: name.into(), compute: Box::new(move || Ok(compute())) }
     }
 
     /// Creates a figure for the bytes that `build` allocates and keeps, per entry.
@@ -262,6 +273,6 @@ mod tests {
             drop(vec![0_u8; 999]);
             vec![0_u64; 10]
         });
-        assert!(((figure.compute)() - 8.0).abs() < 1e-9);
+        assert!(((figure.compute)().unwrap() - 8.0).abs() < 1e-9);
     }
 }

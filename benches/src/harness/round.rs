@@ -181,9 +181,26 @@ impl<'a> Lane<'a> {
 /// Returns the time for which this thread has run. Time in which other processes use the processor does not
 /// count.
 #[expect(clippy::cast_sign_loss, reason = "the time is not negative")]
-fn cpu_time() -> Duration {
+pub fn cpu_time() -> Duration {
     let time = clock_gettime(ClockId::ThreadCPUTime);
     Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
+}
+
+/// Runs two tasks in turns, and returns their CPU time in nanoseconds in the round with the median ratio.
+pub fn in_turns(rounds: usize, tasks: [&dyn Fn(); 2]) -> [f64; 2] {
+    let round = |round: usize| {
+        let mut times = [0.0; 2];
+        for side in [round % 2, 1 - round % 2] {
+            let start = cpu_time();
+            tasks[side]();
+            times[side] = cpu_time().saturating_sub(start).as_nanos() as f64;
+        }
+        times
+    };
+
+    let mut rounds: Vec<_> = (0..rounds.max(1)).map(round).collect();
+    rounds.sort_by(|one, other| (one[0] / one[1]).total_cmp(&(other[0] / other[1])));
+    rounds[rounds.len() / 2]
 }
 
 /// Returns million operations per second.

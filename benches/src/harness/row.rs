@@ -6,10 +6,10 @@ use std::io;
 use std::path::Path;
 use std::thread;
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 /// The unit of a row's figures.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
 pub enum Unit {
     /// Nanoseconds per operation, with one thread.
     #[serde(rename = "ns/op")]
@@ -81,11 +81,11 @@ pub struct Row {
     pub unit: Unit,
     /// Our figure.
     pub ours: f64,
-    /// The best peer's figure.
+    /// The best peer's figure. It is null in the file if there is no peer.
     pub best: f64,
     /// The name of the best peer.
     pub peer: String,
-    /// `ours / best`, or null if the best is zero.
+    /// `ours / best`, or null if there is no peer or the best is zero.
     pub ratio: Option<f64>,
     /// The least that any implementation needs.
     pub floor: Option<f64>,
@@ -119,7 +119,7 @@ impl Row {
             ours,
             best,
             peer,
-            ratio: (best != 0.0).then(|| ours / best),
+            ratio: (best > 0.0).then(|| ours / best),
             floor: None,
             bar: String::new(),
             met: None,

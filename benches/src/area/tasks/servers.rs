@@ -7,7 +7,7 @@
 use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::time::Duration;
 
 use voussoir_benches_service::{
@@ -42,25 +42,23 @@ fn case(
     measure: impl Future<Output = Result<[f64; 2], Error>> + 'static,
 ) -> Case {
     let run = || tokio::runtime::Runtime::new()?.block_on(measure);
-    let report = move |error| {
-        println!("{name}: cannot measure: {error}");
-        [f64::NAN; 2]
-    };
-    Computed::pair(name, Unit::RequestsPerCpuSecond, peer, move || run().unwrap_or_else(report))
-        .into()
+    let measure = || run().map_err(|error| error.to_string());
+    Computed::try_pair(name, Unit::RequestsPerCpuSecond, peer, measure).into()
 }
 
-/// Builds the package in a folder of the repository, and returns its program.
+/// Builds the package in a directory of the repository, and returns its program.
 fn build(package: &str) -> Result<PathBuf, Error> {
     let output = Command::new("cargo")
         .args(["build", "--release", "--locked", "--message-format=json-render-diagnostics"])
         .current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(package))
-        .stderr(Stdio::inherit())
         .output()?;
+
+    let log = String::from_utf8_lossy(&output.stderr);
+    let error = log.lines().find(|line| line.starts_with("error")).unwrap_or("it has no program");
     serde_json::Deserializer::from_slice(&output.stdout)
         .into_iter::<serde_json::Value>()
         .find_map(|message| Some(message.ok()?["executable"].as_str()?.into()))
-        .ok_or_else(|| format!("cannot build {package}").into())
+        .ok_or_else(|| format!("cannot build {package}: {error}").into())
 }
 
 /// Writes the configuration of a proxy into a folder, and returns the command that starts it.
@@ -72,7 +70,9 @@ async fn compare_gateway(peer: Proxy) -> Result<[f64; 2], Error> {
         let listen = free_address()?;
         Server::start(&mut proxy(folder.path(), listen, upstream)?, listen).await
     };
-    let servers = [start(gateway).await?, start(peer).await?];
+    // The peer comes first, so that a missing one costs no build of the gateway.
+    let peer = start(peer).await?;
+    let servers = [start(gateway).await?, peer];
     // Traefik listens before it has read its routes.
     tokio::time::sleep(Duration::from_secs(3)).await;
     compare(servers, "/hello", 64).await
@@ -101,7 +101,17 @@ fn nginx(folder: &Path, listen: SocketAddr, upstream: SocketAddr) -> Result<Comm
              upstream only {{ server {upstream}; keepalive 256; keepalive_requests 100000000; }}
              server {{
                  listen {listen};
-                 location / {{ proxy_pass http://only; proxy_http_version 1.1; proxy_set_header Connection ''; }}
+                 location / {{
+                     proxy_pass http://only;
+                     proxy_http_version 1.1;
+                     proxy_set_header Connection '';
+                     # The headers that the gateway adds.
+                     proxy_set_header X-Forwarded-For $proxy_add_x_forwarded_for;
+                     proxy_set_header X-Forwarded-Proto $scheme;
+                     proxy_set_header X-Request-Id $request_id;
+                     proxy_set_header Via '1.1 nginx';
+                     add_header X-Request-Id $request_id;
+                 }}
              }}
          }}"
     );
@@ -112,6 +122,7 @@ fn nginx(folder: &Path, listen: SocketAddr, upstream: SocketAddr) -> Result<Comm
 }
 
 fn pingora(_: &Path, listen: SocketAddr, upstream: SocketAddr) -> Result<Command, Error> {
+    Command::new("cmake").output().map_err(|_| "Pingora needs cmake, which is not installed")?;
     let mut command = Command::new(build("benches/pingora")?);
     command.args([listen.to_string(), upstream.to_string()]);
     Ok(command)

@@ -1,0 +1,105 @@
+//! The file that the scoreboard writes.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::Path;
+
+use serde::{Deserialize, Serialize};
+use voussoir_benches::harness::row::Unit;
+
+#[derive(Deserialize, Serialize)]
+pub(crate) struct Board {
+    machine: String,
+    rows: Vec<Row>,
+}
+
+/// The fields of a row that the page needs.
+#[derive(Clone, Deserialize, Serialize)]
+pub(crate) struct Row {
+    area: String,
+    case: String,
+    pub(crate) unit: Unit,
+    pub(crate) ours: f64,
+    pub(crate) best: Option<f64>,
+    pub(crate) peer: String,
+    pub(crate) floor: Option<f64>,
+}
+
+impl Row {
+    /// Returns our time or memory divided by that of the best peer, so that less is better in all units.
+    pub(crate) fn cost_ratio(&self) -> Option<f64> {
+        let best = self.best.filter(|best| *best > 0.0)?;
+        Some(if self.unit.is_rate() { best / self.ours } else { self.ours / best })
+    }
+}
+
+impl Board {
+    pub(crate) fn read(path: &Path) -> Result<Self, String> {
+        let describe =
+            |error: &dyn std::error::Error| format!("cannot read {}: {error}", path.display());
+        let json = fs::read_to_string(path).map_err(|error| describe(&error))?;
+        serde_json::from_str(&json).map_err(|error| describe(&error))
+    }
+
+    pub(crate) fn find(&self, area: &str, case: &str) -> Option<&Row> {
+        self.rows.iter().find(|row| row.area == area && row.case == case)
+    }
+
+    /// Replaces each row that `runs` have with the one that has the median ratio, or the worse of the middle two.
+    pub(crate) fn take_medians(&mut self, runs: &[Self]) {
+        let mut by_name: BTreeMap<_, Vec<&Row>> = BTreeMap::new();
+        for row in runs.iter().flat_map(|run| &run.rows) {
+            by_name.entry((&row.area, &row.case)).or_default().push(row);
+        }
+
+        self.rows.retain(|row| !by_name.contains_key(&(&row.area, &row.case)));
+        for mut rows in by_name.into_values() {
+            let cost = |row: &Row| row.cost_ratio().unwrap_or(row.ours);
+            rows.sort_by(|one, other| cost(one).total_cmp(&cost(other)));
+            self.rows.push(rows[rows.len() / 2].clone());
+        }
+
+        if let Some(run) = runs.last() {
+            self.machine.clone_from(&run.machine);
+        }
+    }
+
+    /// Returns a board with only these rows.
+    pub(crate) fn only<'a>(&self, rows: impl Iterator<Item = &'a Row>) -> Self {
+        Self { machine: self.machine.clone(), rows: rows.cloned().collect() }
+    }
+
+    /// Writes one row per line, so that a new measurement gives a readable diff. Figures get six digits, which survive
+    /// being read and written again.
+    pub(crate) fn to_json(&self) -> serde_json::Result<String> {
+        let round = |figure: f64| format!("{figure:.5e}").parse().unwrap_or(figure);
+        let line = |row: &Row| {
+            let best = row.best.map(round);
+            let floor = row.floor.map(round);
+            serde_json::to_string(&Row { ours: round(row.ours), best, floor, ..row.clone() })
+        };
+
+        let rows: Vec<_> = self.rows.iter().map(line).collect::<Result<_, _>>()?;
+        let machine = serde_json::to_string(&self.machine)?;
+        Ok(format!("{{\"machine\":{machine},\"rows\":[\n{}\n]}}\n", rows.join(",\n")))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_run_with_the_median_ratio_counts() {
+        let run = |(ours, best): (u32, u32)| -> Board {
+            let row = serde_json::json!({
+                "area": "a", "case": "c", "unit": "ns/op", "ours": ours, "best": best, "peer": "p",
+            });
+            serde_json::from_value(serde_json::json!({ "machine": "m", "rows": [row] })).unwrap()
+        };
+
+        let mut board = run((1, 100));
+        board.take_medians(&[(30, 10), (20, 40), (90, 45)].map(run));
+        assert_eq!(board.rows.iter().map(Row::cost_ratio).collect::<Vec<_>>(), [Some(2.0)]);
+    }
+}

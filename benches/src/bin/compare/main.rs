@@ -1,0 +1,75 @@
+//! Writes the tables and the chart of `docs/COMPARE.md` from the figures in `docs/scoreboard.json`:
+//!
+//! ```text
+//! cargo run --release -p voussoir-benches --bin compare                   # after a change to the page
+//! cargo run --release -p voussoir-benches --bin compare -- 1.json 2.json  # after new runs of `scoreboard --json`
+//! ```
+//!
+//! With files, each of their rows first replaces the stored one with the run that has the median ratio.
+
+mod board;
+mod chart;
+mod page;
+
+use std::error::Error;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use self::board::Board;
+
+const BOARD: &str = "docs/scoreboard.json";
+const PAGE: &str = "docs/COMPARE.md";
+const CHART: &str = "docs/compare.svg";
+/// Rustdoc copies no files, so its version of the page gets the chart as a link that contains it.
+const CHART_FOR_RUSTDOC: &str = "src/rustdoc-chart.txt";
+
+fn main() -> ExitCode {
+    let runs: Vec<_> = std::env::args_os().skip(1).map(PathBuf::from).collect();
+    match update(&runs) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            eprintln!("{error}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn update(runs: &[PathBuf]) -> Result<(), Box<dyn Error>> {
+    let mut board = Board::read(&in_repository(BOARD))?;
+    let runs: Vec<_> = runs.iter().map(|run| Board::read(run)).collect::<Result<_, _>>()?;
+    board.take_medians(&runs);
+
+    for (file, content) in files(&board)? {
+        fs::write(in_repository(file), content)?;
+    }
+    Ok(())
+}
+
+/// Returns the name and the content of each file that shows the figures.
+fn files(board: &Board) -> Result<[(&'static str, String); 4], Box<dyn Error>> {
+    let (page, tables) = page::fill(&fs::read_to_string(in_repository(PAGE))?, board)?;
+    let chart = chart::draw(&tables);
+    let link = format!("[chart of all ratios]: {}\n\n", chart::data_url(&chart));
+
+    let shown = board.only(tables.iter().flat_map(|table| &table.lines).map(|line| line.row));
+    Ok([(BOARD, shown.to_json()?), (PAGE, page), (CHART, chart), (CHART_FOR_RUSTDOC, link)])
+}
+
+fn in_repository(file: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(file)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_page_shows_the_stored_figures() {
+        let board = Board::read(&in_repository(BOARD)).unwrap();
+        for (file, content) in files(&board).unwrap() {
+            let stored = fs::read_to_string(in_repository(file)).unwrap();
+            assert!(stored == content, "{file} is out of date: run the program `compare`");
+        }
+    }
+}

@@ -1,0 +1,87 @@
+//! Fills the tables of the page. A comment in front of each table says what it shows:
+//!
+//! ```text
+//! <!-- scoreboard: TITLE IN THE CHART
+//! AREA | CASE | LABEL
+//! -->
+//! ```
+
+use std::fmt::Write as _;
+
+use voussoir_benches::harness::report::number;
+use voussoir_benches::harness::row::Unit;
+
+use crate::board::{Board, Row};
+
+pub(crate) struct Table<'a> {
+    pub(crate) title: String,
+    pub(crate) lines: Vec<Line<'a>>,
+}
+
+pub(crate) struct Line<'a> {
+    pub(crate) label: String,
+    pub(crate) row: &'a Row,
+}
+
+/// Returns the page with the figures of `board`, and its tables.
+pub(crate) fn fill<'a>(page: &str, board: &'a Board) -> Result<(String, Vec<Table<'a>>), String> {
+    let mut filled = String::new();
+    let mut tables = Vec::new();
+    let mut lines = page.lines().peekable();
+
+    while let Some(line) = lines.next() {
+        let _ = writeln!(filled, "{line}");
+        let Some(title) = line.strip_prefix("<!-- scoreboard: ") else { continue };
+
+        let mut table = Table { title: title.to_owned(), lines: Vec::new() };
+        for line in lines.by_ref().take_while(|line| *line != "-->") {
+            let _ = writeln!(filled, "{line}");
+            table.lines.push(parse(line, board)?);
+        }
+
+        // The old table, with the blank lines around it.
+        while lines.next_if(|line| line.is_empty() || line.starts_with('|')).is_some() {}
+        let _ = write!(filled, "-->\n\n{}\n", markdown(&table));
+        tables.push(table);
+    }
+    Ok((filled, tables))
+}
+
+fn parse<'a>(line: &str, board: &'a Board) -> Result<Line<'a>, String> {
+    let [area, case, label] = line.split(" | ").collect::<Vec<_>>()[..] else {
+        return Err(format!("invalid row {line:?}: expected AREA | CASE | LABEL"));
+    };
+    let row =
+        board.find(area, case).ok_or_else(|| format!("no run has the row {area} | {case}"))?;
+    Ok(Line { label: label.to_owned(), row })
+}
+
+fn markdown(table: &Table<'_>) -> String {
+    let mut markdown = String::from("| | voussoir | best other | ratio |\n|---|---|---|---|\n");
+    for Line { label, row } in &table.lines {
+        let ours = with_unit(row.ours, row.unit);
+        let other = match (row.best, row.floor) {
+            (Some(best), _) => format!("{} ({})", with_unit(best, row.unit), row.peer),
+            (None, Some(floor)) => format!("none; the floor is {}", with_unit(floor, row.unit)),
+            (None, None) => "none".to_owned(),
+        };
+        let ratio = row.cost_ratio().map(|ratio| format!("{ratio:.2}")).unwrap_or_default();
+        let _ = writeln!(markdown, "| {label} | {ours} | {other} | {ratio} |");
+    }
+    markdown
+}
+
+fn with_unit(figure: f64, unit: Unit) -> String {
+    match unit {
+        Unit::NanosPerOperation if figure >= 1e6 => format!("{} ms", number(figure / 1e6)),
+        Unit::NanosPerOperation if figure >= 1e3 => format!("{} µs", number(figure / 1e3)),
+        Unit::NanosPerOperation => format!("{} ns", number(figure)),
+        Unit::MegaOperationsPerSecond | Unit::MegaLookupsPerSecond => {
+            format!("{} M/s", number(figure))
+        }
+        Unit::RequestsPerCpuSecond => format!("{} k/s", number(figure / 1e3)),
+        Unit::BytesPerEntry => format!("{} bytes", number(figure)),
+        Unit::Percent => format!("{}%", number(figure)),
+        _ => format!("{} {}", number(figure), unit.text()),
+    }
+}
