@@ -55,7 +55,7 @@ fn cache() {
     use voussoir::cache::Cache;
 
     let cache = Cache::<u32, u32>::builder(10).build().expect("valid");
-    assert_eq!(cache.get_or_load(&1, |_| Ok::<_, ()>(2)), Ok(2));
+    assert_eq!(cache.get_or_load(&1, |_| Ok::<_, String>(2)), Ok(2));
     assert_eq!(cache.get(&1), Some(2));
 }
 

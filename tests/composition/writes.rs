@@ -16,13 +16,15 @@ struct Table {
     rows: Arc<Mutex<HashMap<u32, u32>>>,
 }
 
+impl Table {
+    async fn read(&self, key: u32) -> Result<Option<u32>, &'static str> {
+        self.service.call_with_policy(key).await.or(Err("down"))?;
+        Ok(self.rows.lock().expect("no panic").get(&key).copied())
+    }
+}
+
 impl Store<u32, u32> for Table {
     type Error = &'static str;
-
-    async fn read(&self, key: &u32) -> Result<Option<u32>, Self::Error> {
-        self.service.call_with_policy(*key).await.or(Err("down"))?;
-        Ok(self.rows.lock().expect("no panic").get(key).copied())
-    }
 
     async fn write_batch(&self, writes: &[Write<u32, u32>]) -> Result<(), BatchError<Self::Error>> {
         self.service.call_with_policy(0).await.or(Err("down"))?;
@@ -58,7 +60,7 @@ async fn no_write_is_lost_in_an_outage() {
                     expected.insert(key, step);
                 }
                 3 => {
-                    if let Ok(value) = users.get(&key).await {
+                    if let Ok(value) = users.get(&key, || table.read(key)).await {
                         assert_eq!(value, expected.get(&key).copied());
                     }
                 }
@@ -71,7 +73,7 @@ async fn no_write_is_lost_in_an_outage() {
             sleep(MS * random.below(20)).await;
         }
         service.recover().await;
-        assert!(progresses(users.flush()).await);
+        progresses(users.flush()).await.expect("all writes are good");
         assert_eq!(*table.rows.lock().expect("no panic"), expected);
         service.assert_idle();
     }

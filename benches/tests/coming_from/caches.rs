@@ -32,7 +32,7 @@ async fn calls_have_the_effects_of_moka() {
     assert_eq!(ours.get_or_insert_with(&1, |_| 9), theirs.get_with(1, async { 9 }).await);
     let loaded = ours.get_or_load_async(&6, async |_| Ok::<_, Infallible>(9)).await;
     assert_eq!(loaded.unwrap(), theirs.get_with(6, async { 9 }).await);
-    for (key, result) in [(7, Ok(7)), (7, Err(())), (8, Err(()))] {
+    for (key, result) in [(7, Ok(7)), (7, Err("down")), (8, Err("down"))] {
         let expected = theirs.try_get_with(key, async { result }).await;
         assert_eq!(ours.get_or_load(&key, |_| result).ok(), expected.ok());
     }
@@ -67,7 +67,7 @@ async fn calls_have_the_effects_of_quick_cache() {
         theirs.insert(key, key);
         ours.clone().insert(key, key);
     }
-    for (key, result) in [(1, Ok(9)), (4, Ok(4)), (5, Err(()))] {
+    for (key, result) in [(1, Ok(9)), (4, Ok(4)), (5, Err("down"))] {
         let expected = theirs.get_or_insert_with(&key, || result);
         assert_eq!(ours.get_or_load(&key, |_| result).ok(), expected.ok());
         assert_eq!(ours.get(&key), theirs.get(&key));
@@ -202,16 +202,17 @@ fn the_same_entries_stay_as_in_cached() {
 
 #[test]
 fn errors_are_not_stored_and_fall_back_as_in_cached() {
-    fn load() -> Result<u32, ()> {
-        if VERSION.get() == 1 { Ok(1) } else { Err(()) }
+    fn load() -> Result<u32, &'static str> {
+        if VERSION.get() == 1 { Ok(1) } else { Err("down") }
     }
     #[cached(ttl_secs = 1, result_fallback = true)]
-    fn theirs() -> Result<u32, ()> {
+    fn theirs() -> Result<u32, &'static str> {
         load()
     }
-    let cache = Cache::builder(1).ttl(SECOND).keep_stale(60 * SECOND).build().unwrap();
-    let ours = || cache.get_or_load(&(), |()| load()).or_else(|_| cache.get_stale(&()).ok_or(()));
-    for (version, pause, expected) in [(0, 0, Err(())), (1, 0, Ok(1)), (2, 2, Ok(1))] {
+    let cache = Cache::<(), _>::builder(1).ttl(SECOND).keep_stale(60 * SECOND).build().unwrap();
+    let ours =
+        || cache.get_or_load(&(), |()| load()).or_else(|_| cache.get_stale(&()).ok_or("down"));
+    for (version, pause, expected) in [(0, 0, Err("down")), (1, 0, Ok(1)), (2, 2, Ok(1))] {
         sleep(pause * SECOND);
         VERSION.set(version);
         assert_eq!((ours(), theirs()), (expected, expected));

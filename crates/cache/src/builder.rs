@@ -37,6 +37,8 @@ pub struct CacheBuilder<K, V> {
     refresh_ahead: Duration,
     #[cfg_attr(feature = "serde", serde(default, with = "duration"))]
     keep_stale: Duration,
+    #[cfg_attr(feature = "serde", serde(default = "default_error_backoff", with = "duration"))]
+    pub(crate) error_backoff: Duration,
     #[cfg_attr(feature = "serde", serde(skip))]
     pub(crate) ttl_by: Option<EntryFn<K, V, Option<Duration>>>,
     #[cfg_attr(feature = "serde", serde(skip))]
@@ -49,6 +51,10 @@ pub struct CacheBuilder<K, V> {
 
 type EntryFn<K, V, T> = Arc<dyn Fn(&K, &V) -> T + Send + Sync>;
 
+const fn default_error_backoff() -> Duration {
+    Duration::from_secs(1)
+}
+
 impl<K, V> CacheBuilder<K, V> {
     pub(crate) fn new(capacity: u64) -> Self {
         Self {
@@ -59,6 +65,7 @@ impl<K, V> CacheBuilder<K, V> {
             jitter: 0.0,
             refresh_ahead: Duration::ZERO,
             keep_stale: Duration::ZERO,
+            error_backoff: default_error_backoff(),
             ttl_by: None,
             weigher: None,
             clock: Clock::system(),
@@ -69,6 +76,9 @@ impl<K, V> CacheBuilder<K, V> {
     /// Sets how long values live after they were inserted or loaded.
     ///
     /// With 0, the cache stores nothing, but concurrent callers still share a load.
+    ///
+    /// An expired value is never returned. On Linux, lifetimes of more than about a second begin on the kernel's coarse
+    /// clock, so they can end early by its lag: usually up to 4 ms, and at most 32 ms on a kernel with 250 Hz.
     #[doc(alias = "time_to_live")]
     pub fn ttl(self, ttl: Duration) -> Self {
         Self { ttl: Some(ttl), ..self }
@@ -122,11 +132,17 @@ impl<K, V> CacheBuilder<K, V> {
         Self { refresh_ahead: ahead, ..self }
     }
 
-    /// Keeps expired values for `time`, unless they are evicted. Only [`get_stale`](crate::Cache::get_stale)
-    /// returns them.
+    /// Keeps expired values for `time`, unless they are evicted. Only
+    /// [`get_or_stale_async`](crate::Cache::get_or_stale_async) and [`get_stale`](crate::Cache::get_stale) return them.
     #[doc(alias = "stale_if_error")]
     pub fn keep_stale(self, time: Duration) -> Self {
         Self { keep_stale: time, ..self }
+    }
+
+    /// Sets how long [`get_or_stale_async`](crate::Cache::get_or_stale_async) starts no load of a key after one has
+    /// failed. The default is 1 s, so a database that is down gets about one query per key and second.
+    pub fn error_backoff(self, time: Duration) -> Self {
+        Self { error_backoff: time, ..self }
     }
 
     /// Sets how much each entry weighs, for example in bytes. The capacity then limits the total weight.
@@ -209,6 +225,7 @@ impl<K, V> PartialEq for CacheBuilder<K, V> {
             (builder.capacity, builder.policy, builder.expiry(), ttl_by, weigher)
         };
         options(self) == options(other)
+            && self.error_backoff == other.error_backoff
             && self.clock == other.clock
             && self.observer == other.observer
     }
@@ -220,6 +237,7 @@ impl<K, V> fmt::Debug for CacheBuilder<K, V> {
             .field("capacity", &self.capacity)
             .field("policy", &self.policy)
             .field("expiry", &self.expiry())
+            .field("error_backoff", &self.error_backoff)
             .finish_non_exhaustive()
     }
 }

@@ -12,6 +12,8 @@ use voussoir_core::ConfigError;
 
 use crate::builder::CacheBuilder;
 use crate::event::{CacheEvent, RemovalCause};
+use crate::expiry::Lifetimes;
+use crate::load_stale::MaybeStale;
 use crate::shard::{NewValue, Removals, Shard};
 
 /// Smaller shards lower the hit ratio.
@@ -35,8 +37,9 @@ const MAX_WEIGHTED_SHARDS: u64 = 16;
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 ///
-/// Reads clone the value under a lock, so put large values into an `Arc`. The `Clone` of a value and the methods of
-/// a key must not call the cache. Loaders, observers, and the `Drop` of a value may call it.
+/// Reads clone the value under a lock, so put large values into an `Arc`. The `Clone` of a value, the methods of a
+/// key, and the `Drop` of a loader's error must not call the cache. Loaders, observers, and the `Drop` of a value may
+/// call it.
 pub struct Cache<K, V>(pub(crate) Arc<Shared<K, V>>);
 
 pub(crate) struct Shared<K, V> {
@@ -83,8 +86,11 @@ impl<K: Hash + Eq, V> Cache<K, V> {
     /// The result of a running load of `key` will not replace the value. If the value is
     /// [rejected](RemovalCause::Rejected), the previous one is still removed.
     pub fn insert(&self, key: K, value: V) -> Option<V> {
-        let (hash, new) = (self.hash(&key), self.new_value(&key, value));
-        self.write(hash, |shard, removals| shard.insert(hash, key, new, removals))
+        let hash = self.hash(&key);
+        let new = self.new_value(&key, value);
+        self.write(hash, |shard, removals| {
+            shard.insert(hash, key, new, removals);
+        })
     }
 
     /// Removes the value of `key`, and returns it unless it has expired.
@@ -100,35 +106,6 @@ impl<K: Hash + Eq, V> Cache<K, V> {
         self.write(hash, |shard, removals| shard.remove(hash, key, removals))
     }
 
-    /// Changes the value of `key` atomically, and returns the previous one.
-    ///
-    /// `change` gets the current value. `Some` inserts a value with a new time to live, and `None` removes the key.
-    ///
-    /// `change` runs under the lock of a shard, as do `weigher` and `ttl_by` for its result. They block other keys,
-    /// so keep them short. They must not call the cache.
-    ///
-    /// ```
-    /// # mod voussoir { pub mod cache { pub use voussoir_cache::*; } }
-    /// use voussoir::cache::Cache;
-    ///
-    /// let visits = Cache::<&str, u32>::new(100);
-    /// for page in ["/", "/about", "/"] {
-    ///     visits.update(page, |count| Some(count.unwrap_or(&0) + 1));
-    /// }
-    /// assert_eq!(visits.get("/"), Some(2));
-    /// ```
-    #[doc(alias = "compute")]
-    pub fn update(&self, key: K, change: impl FnOnce(Option<&V>) -> Option<V>) -> Option<V> {
-        let hash = self.hash(&key);
-        self.write(hash, |shard, removals| match change(shard.peek(hash, &key)) {
-            Some(value) => {
-                let new = self.new_value(&key, value);
-                shard.insert(hash, key, new, removals);
-            }
-            None => shard.remove(hash, &key, removals),
-        })
-    }
-
     /// Returns whether `key` has a value that has not expired. This does not count as a read.
     pub fn contains_key<Q>(&self, key: &Q) -> bool
     where
@@ -141,8 +118,9 @@ impl<K: Hash + Eq, V> Cache<K, V> {
 
     /// Returns the value of `key`, also if it expired less than [`keep_stale`](CacheBuilder::keep_stale) ago.
     ///
-    /// Call it after a load has failed because of an outage. "There is no such row" is not an outage: load it as
-    /// `Ok(None)`, so that it replaces the old value.
+    /// Async code can use [`get_or_stale_async`](Self::get_or_stale_async), which also covers loads that hang.
+    /// Otherwise, call this after a load has failed because of an outage. "There is no such row" is not an outage:
+    /// load it as `Ok(None)`, so that it replaces the old value.
     ///
     /// An expired value counts as a [stale hit](crate::CacheStats::stale_hits). Other results are not counted.
     ///
@@ -152,7 +130,7 @@ impl<K: Hash + Eq, V> Cache<K, V> {
     /// use voussoir::cache::{Cache, ManualClock};
     ///
     /// let (minute, clock) = (Duration::from_secs(60), ManualClock::new());
-    /// let users = Cache::builder(100).ttl(minute).keep_stale(60 * minute).clock(&clock).build()?;
+    /// let users = Cache::<u32, _>::builder(100).ttl(minute).keep_stale(60 * minute).clock(&clock).build()?;
     /// users.insert(7, Some("Ada"));
     /// clock.advance(2 * minute);
     ///
@@ -166,15 +144,25 @@ impl<K: Hash + Eq, V> Cache<K, V> {
         Q: Hash + Eq + ?Sized,
         V: Clone,
     {
+        self.read_maybe_stale(key).map(|found| found.value)
+    }
+
+    pub(crate) fn read_maybe_stale<Q>(&self, key: &Q) -> Option<MaybeStale<V>>
+    where
+        K: Borrow<Q>,
+        Q: Hash + Eq + ?Sized,
+        V: Clone,
+    {
         let hash = self.hash(key);
         let mut shard = self.lock(hash);
         if let Some(valid) = shard.peek(hash, key) {
-            return Some(valid.clone());
+            return Some(MaybeStale::fresh(valid.clone()));
         }
-        let stale = shard.read_stale(hash, key)?.clone();
+        let value = shard.read_stale(hash, key)?.clone();
         drop(shard);
+
         self.notify(&CacheEvent::StaleHit);
-        Some(stale)
+        Some(MaybeStale { value, is_stale: true })
     }
 }
 
@@ -184,7 +172,8 @@ impl<K, V> Cache<K, V> {
         let count = 1 << (options.capacity / MIN_SHARD_CAPACITY).clamp(1, most).ilog2();
         let shard = |number| {
             let capacity = options.capacity / count + u64::from(number < options.capacity % count);
-            CachePadded::new(Mutex::new(Shard::new(capacity, options.policy, options.expiry())))
+            let lifetimes = Lifetimes::new(options.expiry(), options.clock.clone());
+            CachePadded::new(Mutex::new(Shard::new(capacity, options.policy, lifetimes)))
         };
         let shards = (0..count).map(shard).collect();
         Self(Arc::new(Shared { shards, options, hasher: RandomState::new() }))
@@ -201,12 +190,13 @@ impl<K, V> Cache<K, V> {
     #[inline]
     pub(crate) fn lock(&self, hash: u64) -> MutexGuard<'_, Shard<K, V>> {
         let mut shard = self.0.shards[hash as usize & (self.0.shards.len() - 1)].lock();
-        shard.lifetimes.read_clock(&self.0.options.clock);
+        shard.lifetimes.read_clock();
         shard
     }
 
     /// Changes a shard. Then reports and drops the removed entries outside the lock, and returns the previous
     /// value of the changed key.
+    #[inline]
     pub(crate) fn write(
         &self,
         hash: u64,
@@ -217,12 +207,14 @@ impl<K, V> Cache<K, V> {
         for (key, value, cause) in &removals {
             self.notify(&CacheEvent::Removed { key, value, cause: *cause });
         }
-        // A shard removes the previous value before all others.
-        let (.., cause) = removals.first()?;
-        matches!(cause, RemovalCause::Replaced | RemovalCause::Removed)
-            .then(|| removals.swap_remove(0).1)
+
+        let previous = removals.iter().position(|(.., cause)| {
+            matches!(cause, RemovalCause::Replaced | RemovalCause::Removed)
+        })?;
+        Some(removals.swap_remove(previous).1)
     }
 
+    #[inline]
     pub(crate) fn new_value(&self, key: &K, value: V) -> NewValue<V> {
         let CacheBuilder { weigher, ttl_by, .. } = &self.0.options;
         let weight = weigher.as_ref().map(|weigh| weigh(key, &value).max(1));

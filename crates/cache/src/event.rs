@@ -1,6 +1,5 @@
 //! The events that observers see.
 
-use std::any::Any;
 use std::error::Error;
 use std::time::Duration;
 
@@ -30,7 +29,7 @@ pub enum CacheEvent<'a, K, V> {
     Hit,
     /// A read found no valid value.
     Miss,
-    /// [`get_stale`](crate::Cache::get_stale) returned an expired value.
+    /// A read returned a stale value.
     StaleHit,
     /// An entry left the cache. Expired entries are reported when they are reclaimed.
     Removed {
@@ -54,10 +53,17 @@ pub enum CacheEvent<'a, K, V> {
         key: &'a K,
         /// How long the loader took.
         took: Duration,
-        /// The error of the loader, for `downcast_ref`. It is `None` if the loader panicked or was dropped.
-        error: Option<&'a (dyn Any + Send + Sync)>,
+        /// The error of the loader, with its chain of causes. It is `None` if the loader panicked or was dropped.
+        error: Option<&'a (dyn Error + Send + Sync + 'static)>,
     },
-    /// A write-behind queue gave up a change after its last attempt.
+    /// The store of a write-behind queue did not accept a batch, or a part of it.
+    BatchFailed {
+        /// The number of changes that failed.
+        changes: usize,
+        /// The error of the first one.
+        error: &'a (dyn Error + Send + Sync + 'static),
+    },
+    /// A write-behind queue gave up a change that kept failing alone while others succeeded.
     WriteAbandoned {
         /// The key that was to be changed.
         key: &'a K,

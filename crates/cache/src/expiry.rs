@@ -6,13 +6,21 @@
 //!    ├────────────────── valid ─────────────────┤
 //!    ├───────────────────────────── kept ────────────────────────────┤
 //! ```
+//!
+//! An operation reads the coarse clock, which is fast but lags. It reads the exact clock only where the lag matters:
+//! to decide about an entry that is about to expire, and to begin a short lifetime.
 
+use std::cell::OnceCell;
 use std::time::Duration;
 
 use voussoir_core::internal::Random;
 use voussoir_core::{Clock, Nanos};
 
+use crate::list::replace_or_push;
 use crate::steady_time::SteadyTime;
+
+/// A lifetime begins on the coarse clock if it is at least this many times as long as the clock's lag.
+const MIN_LAGS: u32 = 32;
 
 /// The options of a cache about time.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -31,11 +39,17 @@ pub(crate) struct Lifetimes {
     /// The lifetime of each slot. Empty if entries cannot expire.
     slots: Vec<Lifetime>,
     last_checked: usize,
+    clock: Clock,
+    lag: Duration,
+    /// The time of the coarse clock.
     time: SteadyTime,
+    /// Read at most once in an operation, so that no entry expires in the middle of one.
+    exact_time: OnceCell<Nanos>,
     random: Random,
 }
 
-struct Lifetime {
+#[derive(Clone, Copy)]
+pub(crate) struct Lifetime {
     /// The end of the time to live or of the time to idle, whichever comes first.
     end: Nanos,
     ttl_end: Nanos,
@@ -43,62 +57,83 @@ struct Lifetime {
 }
 
 impl Lifetimes {
-    pub(crate) fn new(options: Expiry) -> Self {
-        let (time, random) = (SteadyTime::default(), Random::from_entropy());
-        Self { options, slots: Vec::new(), last_checked: 0, time, random }
-    }
-
-    #[inline]
-    pub(crate) fn read_clock(&mut self, clock: &Clock) {
-        if self.options.is_enabled {
-            self.time.advance(clock);
+    pub(crate) fn new(options: Expiry, clock: Clock) -> Self {
+        Self {
+            options,
+            slots: Vec::new(),
+            last_checked: 0,
+            lag: clock.lag(),
+            clock,
+            time: SteadyTime::default(),
+            exact_time: OnceCell::new(),
+            random: Random::from_entropy(),
         }
     }
 
+    #[inline]
+    pub(crate) fn read_clock(&mut self) {
+        if self.options.is_enabled {
+            self.time.advance(self.clock.recent());
+            self.exact_time.take();
+        }
+    }
+
+    #[inline]
     pub(crate) fn ends_at_once(&self, own_ttl: Option<Duration>) -> bool {
         let is_zero = |time| time == Some(Duration::ZERO);
         self.options.is_enabled
             && (is_zero(own_ttl.or(self.options.ttl)) || is_zero(self.options.tti))
     }
 
-    /// Begins the life of the entry in the last slot.
+    /// Begins the life of a new entry in `slot`, which may be the one after the last.
     #[inline]
-    pub(crate) fn push(&mut self, own_ttl: Option<Duration>) {
+    pub(crate) fn begin(&mut self, slot: usize, own_ttl: Option<Duration>) {
         if !self.options.is_enabled {
             return;
         }
         let ttl = own_ttl.or(self.options.ttl).map_or(Duration::MAX, |ttl| self.with_jitter(ttl));
-        let ttl_end = self.time.now().saturating_add(ttl);
+        let ttl_end = self.end_of(ttl);
+
         // A value with a short life must not be reloaded as soon as it has arrived.
         let ahead =
             if self.options.refresh_ahead < ttl { self.options.refresh_ahead } else { ttl / 2 };
-        self.slots.push(Lifetime {
-            end: ttl_end,
-            ttl_end,
-            refresh_from: ttl_end.saturating_sub(ahead),
-        });
-        self.touch(self.slots.len() - 1);
+        let refresh_from = ttl_end.saturating_sub(ahead);
+        self.restore(slot, Lifetime { end: ttl_end, ttl_end, refresh_from });
+    }
+
+    /// Returns `None` if entries cannot expire.
+    pub(crate) fn get(&self, slot: usize) -> Option<Lifetime> {
+        self.slots.get(slot).copied()
+    }
+
+    /// Gives the entry in `slot` the time to live of `life`, and a new time to idle.
+    #[inline]
+    pub(crate) fn restore(&mut self, slot: usize, life: Lifetime) {
+        replace_or_push(&mut self.slots, slot, life);
+        self.touch(slot);
     }
 
     /// Starts the time to idle again.
     #[inline]
     pub(crate) fn touch(&mut self, slot: usize) {
-        if let (Some(life), Some(tti)) = (self.slots.get_mut(slot), self.options.tti) {
-            life.end = life.ttl_end.min(self.time.now().saturating_add(tti));
+        if let Some(tti) = self.options.tti {
+            self.slots[slot].end = self.slots[slot].ttl_end.min(self.end_of(tti));
         }
     }
 
     #[inline]
     pub(crate) fn is_valid(&self, slot: usize) -> bool {
-        self.slots.get(slot).is_none_or(|life| self.time.now() < life.end)
+        self.slots.get(slot).is_none_or(|life| self.is_before(life.end))
     }
 
+    #[inline]
     pub(crate) fn is_kept(&self, slot: usize) -> bool {
         let stale = self.options.keep_stale;
-        self.slots.get(slot).is_none_or(|life| self.time.now() < life.end.saturating_add(stale))
+        self.slots.get(slot).is_none_or(|life| self.is_before(life.end.saturating_add(stale)))
     }
 
     /// Decides by chance whether a read refreshes the value. If so, returns the rest of its time to live.
+    #[inline]
     pub(crate) fn draw_refresh(&mut self, slot: usize) -> Option<Duration> {
         let now = self.time.now();
         let life = self.slots.get(slot).filter(|life| life.refresh_from < now)?;
@@ -115,6 +150,7 @@ impl Lifetimes {
     }
 
     /// Returns all slots in turn. It counts down, because a removal moves the last entry into the checked slot.
+    #[inline]
     pub(crate) fn next_to_check(&mut self) -> Option<usize> {
         let last = self.slots.len().checked_sub(1)?;
         self.last_checked = self.last_checked.checked_sub(1).map_or(last, |slot| slot.min(last));
@@ -139,6 +175,26 @@ impl Lifetimes {
 
     pub(crate) fn memory_bytes(&self) -> usize {
         self.slots.capacity() * size_of::<Lifetime>()
+    }
+
+    /// Returns whether the exact time is before `end`.
+    #[inline]
+    fn is_before(&self, end: Nanos) -> bool {
+        let now = self.time.now();
+        now.saturating_add(self.lag) < end || (now < end && self.exact_now() < end)
+    }
+
+    /// Returns when a lifetime that begins now ends: never late, and early by at most the lag.
+    #[inline]
+    fn end_of(&self, life: Duration) -> Nanos {
+        let is_short = life < self.lag.saturating_mul(MIN_LAGS);
+        let now = if is_short { self.exact_now() } else { self.time.now() };
+        now.saturating_add(life)
+    }
+
+    #[cold]
+    fn exact_now(&self) -> Nanos {
+        *self.exact_time.get_or_init(|| self.time.at(self.clock.now()))
     }
 
     fn with_jitter(&mut self, ttl: Duration) -> Duration {

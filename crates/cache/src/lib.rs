@@ -1,4 +1,5 @@
-//! In-process caches that load each missing value only once, for threads and tasks.
+//! A concurrent in-process cache for threads and tasks, with cache stampede protection: concurrent misses for a key
+//! share one load (single flight).
 //!
 //! ```
 //! # mod voussoir { pub mod cache { pub use voussoir_cache::*; } }
@@ -26,16 +27,19 @@
 //! | You want to | Use |
 //! |---|---|
 //! | load a missing value once for all callers | [`Cache::get_or_load_async`], [`Cache::get_or_load`] |
+//! | load with a future that borrows, such as from a transaction | [`Cache::get_or_load_scoped`] |
 //! | load many missing values with one query | [`Cache::get_many_or_load_async`] |
 //! | keep callers from waiting for reloads | [`CacheBuilder::refresh_ahead`] |
-//! | survive an outage of the database | [`Cache::get_stale`] |
-//! | remember that a key has no value | an `Option` as the value, and [`CacheBuilder::ttl_by`] |
+//! | serve stale values while the database is down or slow (stale-if-error) | [`Cache::get_or_stale_async`] |
+//! | write in batches, with backpressure and without losing writes in an outage | [`write_behind`] |
+//! | remember that a key has no value (negative caching) | an `Option` as the value, and [`CacheBuilder::ttl_by`] |
+//! | change a value atomically, with or without a new time to live | [`Cache::update`] |
 //! | remove related entries | [`Cache::retain`] |
 //! | limit bytes instead of entries | [`CacheBuilder::weigher`] |
 //! | get metrics and logs | [`observe`], [`Cache::stats`] |
 //! | switch a cache off | a capacity or a [`ttl`](CacheBuilder::ttl) of 0 |
 //!
-//! The picture shows concurrent loads of a value that lives for a second and takes 200 ms to load:
+//! The chart shows a cache stampede: concurrent loads of a value that lives for a second and takes 200 ms to load:
 //!
 #![doc = include_str!("../docs/stampede.svg")]
 //!
@@ -76,6 +80,9 @@
 //! An entry of a full cache takes the size of its key and value, and 30 to 42 bytes. Add 24 bytes if entries can
 //! expire, and up to 16 each for a weigher and `TinyLfu`. Tables grow as needed, so `u64::MAX` is a valid capacity.
 //!
+//! On Linux, the cache reads the kernel's coarse clock. An entry may expire early by up to that clock's lag (32 ms on a
+//! kernel with 250 Hz), but an expired entry is never served.
+//!
 //! # Defaults
 //!
 //! | Option | Default | Why |
@@ -84,6 +91,7 @@
 //! | [`ttl`](CacheBuilder::ttl), [`tti`](CacheBuilder::tti) | none | only you know how long your data is valid |
 //! | [`jitter`](CacheBuilder::jitter), [`refresh_ahead`](CacheBuilder::refresh_ahead) | 0 | both cause more loads |
 //! | [`keep_stale`](CacheBuilder::keep_stale) | 0 | expired values take the room of valid ones |
+//! | [`error_backoff`](CacheBuilder::error_backoff) | 1 s | a database that is down gets one query per key and second |
 //! | [`clock`](CacheBuilder::clock) | [`Clock::system`] | it never jumps |
 
 // As a module of `voussoir`, this page would have a dead link "All Items".
@@ -94,8 +102,8 @@
 // How to read this crate:
 // * A key goes from `cache` to its `shard`. The shard finds it in `index`, stores it in `list`, and asks `expiry` and
 //   `policy` when it leaves.
-// * A missing key goes on to `load`, which notes the load in the shard's `load_table`. Tasks wait for it in
-//   `shared_load`, and threads in `load_blocking`.
+// * A missing key goes on to `lookup`, which notes the load in the shard's `load_table`. Each way to load has a file
+//   `load*`. Tasks drive a future that owns its data together, in `shared_load`.
 // * `write_behind` is independent of the cache.
 mod builder;
 mod cache;
@@ -107,7 +115,10 @@ mod list;
 mod load;
 mod load_blocking;
 mod load_many;
+mod load_scoped;
+mod load_stale;
 mod load_table;
+mod lookup;
 mod maintenance;
 pub mod observe;
 mod policy;
@@ -116,15 +127,18 @@ mod shard;
 mod shared_load;
 mod stats;
 mod steady_time;
+mod update;
 mod wakers;
 mod weak;
 pub mod write_behind;
 
 pub use builder::CacheBuilder;
 pub use cache::Cache;
-pub use error::LoadError;
+pub use error::{LoadError, LoaderError, SharedError};
 pub use event::{CacheEvent, RemovalCause};
+pub use load_stale::MaybeStale;
 pub use policy::EvictionPolicy;
 pub use stats::CacheStats;
+pub use update::Update;
 pub use voussoir_core::{Clock, ConfigError, ManualClock};
 pub use weak::WeakCache;

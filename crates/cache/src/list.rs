@@ -44,11 +44,24 @@ impl<T> Lists<T> {
         Self { nodes: Vec::new(), weights: Vec::new(), ends: ends.into() }
     }
 
-    /// Adds a node in the slot `len`, as the newest of its list. Either all nodes have a weight, or none.
-    pub(crate) fn push(&mut self, item: T, hash: u32, rank: Rank, weight: Option<u64>) {
-        self.nodes.push(Node { item, hash, rank, older: NONE, newer: NONE });
-        self.weights.extend(weight);
-        self.link(self.len() - 1);
+    /// Makes an item the newest of its list. `slot` is either `len`, or that of an unlinked node, whose item is
+    /// returned. Either all nodes have a weight, or none.
+    #[inline]
+    pub(crate) fn put(
+        &mut self,
+        slot: usize,
+        item: T,
+        hash: u32,
+        rank: Rank,
+        weight: Option<u64>,
+    ) -> Option<T> {
+        let node = Node { item, hash, rank, older: NONE, newer: NONE };
+        let old = replace_or_push(&mut self.nodes, slot, node);
+        if let Some(weight) = weight {
+            replace_or_push(&mut self.weights, slot, weight);
+        }
+        self.link(slot);
+        old.map(|node| node.item)
     }
 
     /// Makes a node the newest of `list`.
@@ -58,9 +71,8 @@ impl<T> Lists<T> {
         self.link(slot);
     }
 
-    /// Removes a node. The node of the last slot takes the free slot, and keeps its position in its list.
+    /// Removes an unlinked node. The node of the last slot takes the free slot, and keeps its position in its list.
     pub(crate) fn swap_remove(&mut self, slot: usize) -> T {
-        self.unlink(slot);
         let removed = self.nodes.swap_remove(slot);
         if !self.weights.is_empty() {
             self.weights.swap_remove(slot);
@@ -112,6 +124,7 @@ impl<T> Lists<T> {
             + size_of_val(&*self.ends)
     }
 
+    #[inline]
     fn link(&mut self, slot: usize) {
         let list = self.nodes[slot].rank.list;
         let older = mem::replace(&mut self.ends[usize::from(list)].newest, slot as u32);
@@ -120,7 +133,9 @@ impl<T> Lists<T> {
         self.ends[usize::from(list)].weight += self.weight_of(slot);
     }
 
-    fn unlink(&mut self, slot: usize) {
+    /// Takes a node out of its list. It stays in its slot.
+    #[inline]
+    pub(crate) fn unlink(&mut self, slot: usize) {
         let Node { older, newer, rank, .. } = self.nodes[slot];
         *self.link_after(older, rank.list) = newer;
         *self.link_before(newer, rank.list) = older;
@@ -150,4 +165,14 @@ impl<T> Index<usize> for Lists<T> {
     fn index(&self, slot: usize) -> &Node<T> {
         &self.nodes[slot]
     }
+}
+
+/// Stores `new` in `slot`, which is at most the length of `slots`, and returns what was there.
+#[inline]
+pub(crate) fn replace_or_push<T>(slots: &mut Vec<T>, slot: usize, new: T) -> Option<T> {
+    if let Some(old) = slots.get_mut(slot) {
+        return Some(mem::replace(old, new));
+    }
+    slots.push(new);
+    None
 }

@@ -4,12 +4,12 @@ use std::borrow::Borrow;
 use std::convert::Infallible;
 use std::hash::Hash;
 use std::sync::{Arc, OnceLock};
-use std::thread;
+use std::thread::{self, ThreadId};
 
 use crate::cache::Cache;
-use crate::error::{LoadError, SharedResult, downcast};
-use crate::load::{Joinable, Lookup, RunningLoad};
-use crate::load_table::{Access, BlockingLoad};
+use crate::error::{Failure, LoadError, LoaderError, SharedResult, downcast};
+use crate::load_table::Access;
+use crate::lookup::{Joinable, Lookup, RunningLoad};
 
 impl<K: Hash + Eq, V: Clone> Cache<K, V> {
     /// Returns the value of `key`, and loads it if it is missing. Concurrent threads share one load.
@@ -24,25 +24,27 @@ impl<K: Hash + Eq, V: Clone> Cache<K, V> {
     ///
     /// All callers of a load get its error, and the cache does not store it. A caller whose loader has another error
     /// type tries again instead. A loader that requests its own key gets [`LoadError::Recursive`].
-    pub fn get_or_load<Q, E>(
+    pub fn get_or_load<Q, E, Kind>(
         &self,
         key: &Q,
         load: impl FnOnce(K) -> Result<V, E>,
     ) -> Result<V, LoadError<E>>
     where
-        K: Borrow<Q>,
-        Q: Hash + Eq + ToOwned<Owned = K> + ?Sized,
-        E: Send + Sync + 'static,
+        K: Borrow<Q> + From<Q::Owned>,
+        Q: Hash + Eq + ToOwned + ?Sized,
+        E: LoaderError<Kind>,
     {
-        let run = |running: RunningLoad<K, V>| running.finish(load(key.to_owned()));
+        let run = |running: RunningLoad<K, V>| {
+            running.finish(load(key.to_owned().into()).map_err(Failure::new))
+        };
         let result = loop {
             match self.look_up::<Q, BlockingLoad<V>>(key) {
                 Lookup::Hit(value) => return Ok(value),
-                Lookup::Join(other) if other.thread == thread::current().id() => {
+                Lookup::Join(other) if other.load.thread == thread::current().id() => {
                     return Err(LoadError::Recursive);
                 }
                 Lookup::Join(other) => {
-                    if let Some(result) = downcast(other.result.wait().clone()) {
+                    if let Some(result) = other.accept(other.load.result.wait().clone()) {
                         return result;
                     }
                 }
@@ -63,14 +65,20 @@ impl<K: Hash + Eq, V: Clone> Cache<K, V> {
     #[expect(clippy::missing_panics_doc, reason = "`make` is taken only once")]
     pub fn get_or_insert_with<Q>(&self, key: &Q, make: impl FnOnce(K) -> V) -> V
     where
-        K: Borrow<Q>,
-        Q: Hash + Eq + ToOwned<Owned = K> + ?Sized,
+        K: Borrow<Q> + From<Q::Owned>,
+        Q: Hash + Eq + ToOwned + ?Sized,
     {
         let mut make = Some(make);
         let mut make = |key| make.take().expect("a load that has run `make` succeeds")(key);
         let loaded = self.get_or_load(key, |key| Ok::<_, Infallible>(make(key)));
-        loaded.unwrap_or_else(|_recursive| make(key.to_owned()))
+        loaded.unwrap_or_else(|_recursive| make(key.to_owned().into()))
     }
+}
+
+/// A load that one thread runs while other threads wait.
+pub(crate) struct BlockingLoad<V> {
+    thread: ThreadId,
+    result: OnceLock<SharedResult<V>>,
 }
 
 impl<V> Joinable<V> for BlockingLoad<V> {
@@ -95,6 +103,6 @@ impl<V: Clone> Sender<'_, V> {
 
 impl<V> Drop for Sender<'_, V> {
     fn drop(&mut self) {
-        self.0.get_or_init(|| Err(LoadError::Panicked));
+        self.0.get_or_init(|| Err(Failure::Panicked));
     }
 }

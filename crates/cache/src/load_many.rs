@@ -1,12 +1,11 @@
 //! One load for many keys. Each key has its own entry in the table of loads, so a write discards only that key.
 
 use std::collections::HashMap;
-use std::convert::Infallible;
 use std::hash::Hash;
 use std::sync::Arc;
 
 use crate::cache::Cache;
-use crate::error::LoadError;
+use crate::error::{Failure, LoadError, LoaderError, SharedError};
 use crate::load_table::Access;
 
 impl<K: Hash + Eq + Clone, V: Clone> Cache<K, V> {
@@ -41,13 +40,13 @@ impl<K: Hash + Eq + Clone, V: Clone> Cache<K, V> {
     ///
     /// Returns the error of `load`.
     #[doc(alias = "get_all")]
-    pub async fn get_many_or_load_async<E, F, I>(
+    pub async fn get_many_or_load_async<E, Kind, F, I>(
         &self,
         keys: impl IntoIterator<Item = K>,
         load: impl FnOnce(Vec<K>) -> F,
     ) -> Result<HashMap<K, V>, LoadError<E>>
     where
-        E: Send + Sync + 'static,
+        E: LoaderError<Kind>,
         F: Future<Output = Result<I, E>>,
         I: IntoIterator<Item = (K, V)>,
     {
@@ -60,7 +59,7 @@ impl<K: Hash + Eq + Clone, V: Clone> Cache<K, V> {
             let mut shard = self.lock(hash);
             let value = shard.read(hash, &key).map(|slot| shard.value(slot).clone());
             let lookup =
-                value.ok_or_else(|| self.add_load(&mut shard.loads, hash, &key, Access::Closed));
+                value.ok_or_else(|| self.add_load(&mut shard.loads, hash, &key, Access::Private));
             drop(shard);
             self.notify_read(lookup.is_ok());
             match lookup {
@@ -75,14 +74,15 @@ impl<K: Hash + Eq + Clone, V: Clone> Cache<K, V> {
             return Ok(found);
         }
         let loaded = load(missing).await.map_err(|error| {
-            let error = Arc::new(error);
+            let error = SharedError::new(error);
+            let failure = Failure::Load(Arc::new(error.clone()));
             for (_, running) in loads.drain() {
-                running.fail(error.clone());
+                drop(running.finish(Err(failure.clone())));
             }
             LoadError::Load(error)
         })?;
         found.extend(loaded.into_iter().filter_map(|(key, value)| {
-            let value = loads.remove(&key)?.finish(Ok::<_, Infallible>(value)).ok()?;
+            let value = loads.remove(&key)?.finish(Ok(value)).ok()?;
             Some((key, value))
         }));
         Ok(found)

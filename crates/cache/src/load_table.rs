@@ -1,26 +1,38 @@
-//! The running loads of a shard.
+//! The running loads of a shard, and the keys that rest after a failed one.
 //!
 //! A load may store its value only while it is in this table. Each write of a key discards the loads of that key, so
-//! old data cannot return. A key can have several loads, but only one is open for tasks, and one for threads.
+//! old data cannot return. A key can have several loads, but only one is open for each kind of caller.
 
 use std::borrow::Borrow;
-use std::sync::{Arc, OnceLock};
-use std::thread::ThreadId;
+use std::ops::Range;
+use std::sync::{Arc, Weak};
 
 use hashbrown::HashTable;
+use voussoir_core::Nanos;
 
-use crate::error::SharedResult;
+use crate::error::Failure;
+use crate::load_blocking::BlockingLoad;
+use crate::load_scoped::ScopedLoad;
 use crate::shared_load::SharedLoad;
+
+/// A load that outlasts more calls of `retain` is discarded, so that one that hangs cannot collect filters forever.
+const MAX_FILTERS: usize = 4096;
+
+/// The predicate of a call of `retain`.
+pub(crate) type Filter<K, V> = Arc<dyn Fn(&K, &V) -> bool + Send + Sync>;
 
 pub(crate) struct LoadTable<K, V> {
     loads: HashTable<Load<K, V>>,
+    rests: HashTable<Rest<K>>,
     started: u64,
 }
 
-struct Load<K, V> {
+pub(crate) struct Load<K, V> {
     id: LoadId,
-    key: K,
-    access: Access<V>,
+    pub(crate) key: K,
+    pub(crate) access: Access<V>,
+    /// The calls of `retain` since the load began. Its value must pass all of them.
+    filters: Vec<Filter<K, V>>,
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -32,27 +44,43 @@ pub(crate) struct LoadId {
 /// Which callers may join a load, and where they wait for its result.
 pub(crate) enum Access<V> {
     Tasks(Arc<SharedLoad<V>>),
+    ScopedTasks(Arc<ScopedLoad<V>>),
     Threads(Arc<BlockingLoad<V>>),
-    /// The load is a refresh, or its first caller has left.
-    Closed,
+    /// A load for tasks that seems to hang, or whose first caller has left. Only its earlier callers wait for it.
+    Closed(Weak<SharedLoad<V>>),
+    /// A refresh, or a load of many keys.
+    Private,
 }
 
-/// A load that one thread runs while other threads wait.
-pub(crate) struct BlockingLoad<V> {
-    pub(crate) thread: ThreadId,
-    pub(crate) result: OnceLock<SharedResult<V>>,
+/// A key whose last load has failed.
+pub(crate) struct Rest<K> {
+    pub(crate) hash: u64,
+    pub(crate) key: K,
+    pub(crate) failure: Failure,
+    /// A range, so that a clock that is set back ends the rest instead of extending it.
+    pub(crate) time: Range<Nanos>,
+}
+
+impl<K, V> Load<K, V> {
+    pub(crate) fn is_filtered(&self) -> bool {
+        !self.filters.is_empty()
+    }
+
+    pub(crate) fn may_store(&self, value: &V) -> bool {
+        self.filters.iter().all(|keep| keep(&self.key, value))
+    }
 }
 
 impl<K, V> LoadTable<K, V> {
     pub(crate) fn new() -> Self {
-        Self { loads: HashTable::new(), started: 0 }
+        Self { loads: HashTable::new(), rests: HashTable::new(), started: 0 }
     }
 
     pub(crate) fn add(&mut self, hash: u64, key: K, access: Access<V>) -> LoadId {
         self.started += 1;
         let id = LoadId { hash, number: self.started };
-        self.loads
-            .insert_unique(spread(hash), Load { id, key, access }, |load| spread(load.id.hash));
+        let load = Load { id, key, access, filters: Vec::new() };
+        self.loads.insert_unique(spread(hash), load, |load| spread(load.id.hash));
         id
     }
 
@@ -60,57 +88,135 @@ impl<K, V> LoadTable<K, V> {
         &self,
         hash: u64,
         key: &Q,
-    ) -> impl Iterator<Item = &Access<V>>
+    ) -> impl Iterator<Item = &Load<K, V>>
     where
         K: Borrow<Q>,
     {
-        let loads = self.loads.iter_hash(spread(hash));
-        loads.filter(move |load| load.key.borrow() == key).map(|load| &load.access)
+        self.loads.iter_hash(spread(hash)).filter(move |load| load.key.borrow() == key)
     }
 
-    pub(crate) fn close(&mut self, id: LoadId) {
-        if let Some(load) = self.loads.find_mut(spread(id.hash), |load| load.id == id) {
-            load.access = Access::Closed;
-        }
-    }
-
-    /// Removes a load and returns its key, unless the load was discarded.
-    pub(crate) fn remove(&mut self, id: LoadId) -> Option<K> {
-        let (load, _) = self.loads.find_entry(spread(id.hash), |load| load.id == id).ok()?.remove();
-        Some(load.key)
-    }
-
-    /// Like [`Self::remove`], but also discards the earlier loads of the key. Later ones may have read newer data.
-    pub(crate) fn finish(&mut self, id: LoadId) -> Option<K>
+    /// Returns the key of a load, unless the load was discarded or its key has an earlier one.
+    pub(crate) fn key_if_oldest(&self, id: LoadId) -> Option<&K>
     where
         K: Eq,
     {
-        let key = self.remove(id)?;
-        self.discard_where(id.hash, |load| load.id.number < id.number && load.key == key);
-        Some(key)
+        let key = &self.loads.find(spread(id.hash), |load| load.id == id)?.key;
+        self.of_key(id.hash, key).all(|load| load.id.number >= id.number).then_some(key)
     }
 
+    pub(crate) fn close(&mut self, id: LoadId) {
+        if let Some(load) = self.loads.find_mut(spread(id.hash), |load| load.id == id)
+            && let Access::Tasks(shared) = &load.access
+        {
+            load.access = Access::Closed(Arc::downgrade(shared));
+        }
+    }
+
+    /// Removes a load and returns it, unless it was discarded.
+    pub(crate) fn remove(&mut self, id: LoadId) -> Option<Load<K, V>> {
+        self.remove_where(id.hash, |load| load.id == id)
+    }
+
+    /// Like [`Self::remove`], but also discards the earlier loads of the key. Later ones may have read newer data.
+    ///
+    /// Adds the discarded loads that tasks wait for to `overtaken`.
+    pub(crate) fn finish(
+        &mut self,
+        id: LoadId,
+        overtaken: &mut Vec<Arc<SharedLoad<V>>>,
+    ) -> Option<Load<K, V>>
+    where
+        K: Eq,
+    {
+        let load = self.remove(id)?;
+        let is_earlier = |other: &Load<K, V>| other.id.number < id.number && other.key == load.key;
+        while let Some(earlier) = self.remove_where(id.hash, is_earlier) {
+            match earlier.access {
+                Access::Tasks(shared) => overtaken.push(shared),
+                Access::Closed(shared) => overtaken.extend(shared.upgrade()),
+                _ => {}
+            }
+        }
+
+        self.end_rest(id.hash, &load.key);
+        Some(load)
+    }
+
+    #[inline]
     pub(crate) fn discard<Q: Eq + ?Sized>(&mut self, hash: u64, key: &Q)
     where
         K: Borrow<Q>,
     {
-        self.discard_where(hash, |load| load.key.borrow() == key);
-    }
-
-    fn discard_where(&mut self, hash: u64, is_outdated: impl Fn(&Load<K, V>) -> bool) {
-        while !self.loads.is_empty()
-            && let Ok(load) = self.loads.find_entry(spread(hash), &is_outdated)
-        {
-            load.remove();
-        }
+        while self.remove_where(hash, |load| load.key.borrow() == key).is_some() {}
+        self.end_rest(hash, key);
     }
 
     pub(crate) fn discard_all(&mut self) {
         self.loads = HashTable::new();
+        self.rests = HashTable::new();
+    }
+
+    /// Makes the values of all running loads pass `keep` before they are stored.
+    pub(crate) fn add_filter(&mut self, keep: &Filter<K, V>) {
+        self.loads.retain(|load| {
+            load.filters.push(Arc::clone(keep));
+            load.filters.len() <= MAX_FILTERS
+        });
+    }
+
+    pub(crate) fn begin_rest(&mut self, rest: Rest<K>)
+    where
+        K: Eq,
+    {
+        self.end_rest(rest.hash, &rest.key);
+
+        // The table grows only for rests that are not over. The reserve makes such sweeps rare.
+        if self.rests.len() == self.rests.capacity() {
+            self.remove_ended_rests(rest.time.start);
+            self.rests.reserve(self.rests.len(), |rest| spread(rest.hash));
+        }
+        self.rests.insert_unique(spread(rest.hash), rest, |rest| spread(rest.hash));
+    }
+
+    pub(crate) fn rest_of<Q: Eq + ?Sized>(&self, hash: u64, key: &Q) -> Option<&Rest<K>>
+    where
+        K: Borrow<Q>,
+    {
+        self.rests.find(spread(hash), |rest| rest.key.borrow() == key)
+    }
+
+    pub(crate) fn remove_ended_rests(&mut self, now: Nanos) {
+        self.rests.retain(|rest| rest.time.contains(&now));
+        self.rests.shrink_to_fit(|rest| spread(rest.hash));
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {
-        self.loads.allocation_size()
+        self.loads.allocation_size() + self.rests.allocation_size()
+    }
+
+    #[inline]
+    fn remove_where(
+        &mut self,
+        hash: u64,
+        is_wanted: impl Fn(&Load<K, V>) -> bool,
+    ) -> Option<Load<K, V>> {
+        if self.loads.is_empty() {
+            return None;
+        }
+        let (load, _) = self.loads.find_entry(spread(hash), is_wanted).ok()?.remove();
+        Some(load)
+    }
+
+    #[inline]
+    fn end_rest<Q: Eq + ?Sized>(&mut self, hash: u64, key: &Q)
+    where
+        K: Borrow<Q>,
+    {
+        if !self.rests.is_empty()
+            && let Ok(rest) = self.rests.find_entry(spread(hash), |rest| rest.key.borrow() == key)
+        {
+            rest.remove();
+        }
     }
 }
 

@@ -2,27 +2,38 @@
 
 use std::fmt;
 use std::ops::Range;
+use std::sync::Arc;
 
 use crate::cache::Cache;
-use crate::shard::Shard;
+use crate::load_table::Filter;
 use crate::stats::CacheStats;
 
 impl<K, V> Cache<K, V> {
     /// Removes all entries for which `keep` returns `false`, including stale ones. Takes linear time.
     ///
-    /// `keep` cannot see the values of running loads, so none of these is stored. It runs under the lock of a
-    /// shard, and must not call the cache.
+    /// Running loads continue. Their values may come from old data, so each is stored only if it also passes `keep`.
+    /// That is why `keep` must own its data (use `move`). It runs under the lock of a shard, and must not call the
+    /// cache.
     #[doc(alias = "invalidate_entries_if")]
-    pub fn retain(&self, mut keep: impl FnMut(&K, &V) -> bool) {
+    pub fn retain(&self, keep: impl Fn(&K, &V) -> bool + Send + Sync + 'static) {
+        let keep: Filter<K, V> = Arc::new(keep);
         for shard in self.shards() {
-            self.write(shard, |shard, removals| shard.retain(&mut keep, removals));
+            self.write(shard, |shard, removals| {
+                shard.loads.add_filter(&keep);
+                shard.retain(&*keep, removals);
+            });
         }
     }
 
     /// Removes all entries, and releases their memory. The results of running loads are not stored.
     #[doc(alias = "invalidate_all")]
     pub fn clear(&self) {
-        self.retain(|_, _| false);
+        for shard in self.shards() {
+            self.write(shard, |shard, removals| {
+                shard.loads.discard_all();
+                shard.retain(|_, _| false, removals);
+            });
+        }
     }
 
     /// Removes the entries whose life and [`keep_stale`](crate::CacheBuilder::keep_stale) are over. Takes linear time.
@@ -31,7 +42,10 @@ impl<K, V> Cache<K, V> {
     #[doc(alias = "run_pending_tasks")]
     pub fn remove_expired(&self) {
         for shard in self.shards() {
-            self.write(shard, Shard::remove_expired);
+            self.write(shard, |shard, removals| {
+                shard.loads.remove_ended_rests(self.0.options.clock.now());
+                shard.remove_expired(removals);
+            });
         }
     }
 
@@ -79,7 +93,6 @@ impl<K, V> Cache<K, V> {
         size_of_val(&*self.0.shards) + tables.sum::<usize>()
     }
 
-    /// Returns one hash of each shard.
     /// Returns the number of each shard, which is also a hash that selects the shard.
     fn shards(&self) -> Range<u64> {
         0..self.0.shards.len() as u64

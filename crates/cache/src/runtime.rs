@@ -25,7 +25,7 @@ impl Runtime {
         task.spawn_on(load, &self.0);
         Box::pin(async move {
             let result = task.join_next().await.and_then(Result::ok);
-            result.unwrap_or(Err(crate::error::LoadError::Panicked))
+            result.unwrap_or(Err(crate::error::Failure::Panicked))
         })
     }
 }

@@ -1,6 +1,8 @@
 //! Everything that one lock protects: entries, their index, and the running loads.
 //!
-//! The entries fill the slots `0..len` without gaps. When an entry leaves, the last one moves into its slot.
+//! The entries fill the slots `0..len` without gaps. A new entry takes the slot of the one that it replaces or evicts.
+//! When an entry leaves without a successor, the last one moves into its slot.
+//!
 //! Code of the user runs only while all tables agree, so its panics cannot damage the shard.
 
 use std::borrow::Borrow;
@@ -9,7 +11,7 @@ use std::time::Duration;
 use smallvec::SmallVec;
 
 use crate::event::RemovalCause;
-use crate::expiry::{Expiry, Lifetimes};
+use crate::expiry::Lifetimes;
 use crate::index::Index;
 use crate::list::Lists;
 use crate::load_table::{LoadId, LoadTable};
@@ -32,6 +34,13 @@ pub(crate) struct NewValue<V> {
     pub(crate) ttl: Option<Duration>,
 }
 
+/// The slot of an entry that has left the index and its list, but whose key and value are still there.
+#[derive(Clone, Copy)]
+struct Vacancy {
+    slot: usize,
+    cause: RemovalCause,
+}
+
 pub(crate) struct Shard<K, V> {
     index: Index,
     entries: Lists<(K, V)>,
@@ -44,7 +53,7 @@ pub(crate) struct Shard<K, V> {
 }
 
 impl<K, V> Shard<K, V> {
-    pub(crate) fn new(capacity: u64, policy: EvictionPolicy, expiry: Expiry) -> Self {
+    pub(crate) fn new(capacity: u64, policy: EvictionPolicy, lifetimes: Lifetimes) -> Self {
         let eviction = Eviction::new(policy, capacity);
         Self {
             index: Index::new(),
@@ -52,7 +61,7 @@ impl<K, V> Shard<K, V> {
             eviction,
             capacity,
             weight: 0,
-            lifetimes: Lifetimes::new(expiry),
+            lifetimes,
             loads: LoadTable::new(),
             stats: CacheStats::default(),
         }
@@ -67,6 +76,22 @@ impl<K, V> Shard<K, V> {
         self.index.find(short(hash), |slot| self.entries[slot].item.0.borrow() == key)
     }
 
+    #[inline]
+    pub(crate) fn find_valid<Q: Eq + ?Sized>(&self, hash: u64, key: &Q) -> Option<usize>
+    where
+        K: Borrow<Q>,
+    {
+        self.find(hash, key).filter(|&slot| self.lifetimes.is_valid(slot))
+    }
+
+    /// Returns whether `key` has a valid or a stale value.
+    pub(crate) fn is_kept<Q: Eq + ?Sized>(&self, hash: u64, key: &Q) -> bool
+    where
+        K: Borrow<Q>,
+    {
+        self.find(hash, key).is_some_and(|slot| self.lifetimes.is_kept(slot))
+    }
+
     pub(crate) fn value(&self, slot: usize) -> &V {
         &self.entries[slot].item.1
     }
@@ -76,8 +101,7 @@ impl<K, V> Shard<K, V> {
     where
         K: Borrow<Q>,
     {
-        let slot = self.find(hash, key)?;
-        self.lifetimes.is_valid(slot).then(|| self.value(slot))
+        self.find_valid(hash, key).map(|slot| self.value(slot))
     }
 
     /// Returns the slot of the valid value of `key`, and counts a hit or a miss.
@@ -86,7 +110,7 @@ impl<K, V> Shard<K, V> {
     where
         K: Borrow<Q>,
     {
-        let Some(slot) = self.find(hash, key).filter(|&slot| self.lifetimes.is_valid(slot)) else {
+        let Some(slot) = self.find_valid(hash, key) else {
             self.stats.misses += 1;
             return None;
         };
@@ -106,52 +130,67 @@ impl<K, V> Shard<K, V> {
         Some(self.value(slot))
     }
 
+    /// Stores a value, and returns its slot unless it is rejected.
+    #[inline]
     pub(crate) fn insert(
         &mut self,
         hash: u64,
         key: K,
         new: NewValue<V>,
         removals: &mut Removals<K, V>,
-    ) where
+    ) -> Option<usize>
+    where
         K: Eq,
     {
         self.loads.discard(hash, &key);
-        self.store(hash, key, new, removals);
+        self.store(hash, key, new, removals)
     }
 
     /// Like [`Self::insert`], but running loads may still replace the value.
+    #[inline]
     pub(crate) fn store(
         &mut self,
         hash: u64,
         key: K,
         new: NewValue<V>,
         removals: &mut Removals<K, V>,
-    ) where
+    ) -> Option<usize>
+    where
         K: Eq,
     {
-        let old_rank = self.find(hash, &key).map(|slot| {
-            let rank = self.entries[slot].rank;
-            self.remove_slot(slot, RemovalCause::Replaced, removals);
-            rank
-        });
+        self.sweep(removals);
+        let old = self.find(hash, &key);
+
         let weight = new.weight.unwrap_or(1);
         if weight > self.capacity || self.lifetimes.ends_at_once(new.ttl) {
+            if let Some(slot) = old {
+                self.remove_slot(slot, RemovalCause::Replaced, removals);
+            }
             self.stats.count(RemovalCause::Rejected);
             removals.push((key, new.value, RemovalCause::Rejected));
-            return;
+            return None;
         }
-        self.make_room(weight, removals);
 
-        let (hash, slot) = (short(hash), self.len());
+        let old_rank = old.map(|slot| self.entries[slot].rank);
+        let vacancy = old.map(|slot| self.vacate(slot, RemovalCause::Replaced));
+        let vacancy = self.make_room(weight, vacancy, removals);
+
+        let hash = short(hash);
         let rank = old_rank.unwrap_or_else(|| self.eviction.admit(&mut self.entries, hash, weight));
-        self.entries.push((key, new.value), hash, rank, new.weight);
-        self.lifetimes.push(new.ttl);
+        let slot = vacancy.map_or(self.len(), |vacancy| vacancy.slot);
+        let left = self.entries.put(slot, (key, new.value), hash, rank, new.weight);
+        if let (Some((key, value)), Some(Vacancy { cause, .. })) = (left, vacancy) {
+            removals.push((key, value, cause));
+        }
+
+        self.lifetimes.begin(slot, new.ttl);
         self.index.insert(hash, slot);
         self.weight += weight;
         self.stats.inserted += 1;
         if old_rank.is_some() {
             self.eviction.hit(&mut self.entries, slot);
         }
+        Some(slot)
     }
 
     pub(crate) fn remove<Q: Eq + ?Sized>(
@@ -168,24 +207,19 @@ impl<K, V> Shard<K, V> {
         }
     }
 
-    /// Removes a load that has ended without a value.
-    pub(crate) fn fail_load(&mut self, id: LoadId)
+    /// Removes a load that has ended without a value, and returns its key unless the load was discarded.
+    pub(crate) fn fail_load(&mut self, id: LoadId) -> Option<K>
     where
         K: Eq,
     {
-        if let Some(key) = self.loads.remove(id)
-            && let Some(slot) = self.find(id.hash, &key)
-        {
+        let key = self.loads.remove(id)?.key;
+        if let Some(slot) = self.find(id.hash, &key) {
             self.lifetimes.postpone_refresh(slot);
         }
+        Some(key)
     }
 
-    pub(crate) fn retain(
-        &mut self,
-        mut keep: impl FnMut(&K, &V) -> bool,
-        removals: &mut Removals<K, V>,
-    ) {
-        self.loads.discard_all();
+    pub(crate) fn retain(&mut self, keep: impl Fn(&K, &V) -> bool, removals: &mut Removals<K, V>) {
         for slot in (0..self.len()).rev() {
             let (key, value) = &self.entries[slot].item;
             if !keep(key, value) {
@@ -221,38 +255,68 @@ impl<K, V> Shard<K, V> {
             + self.loads.memory_bytes()
     }
 
-    fn make_room(&mut self, weight: u64, removals: &mut Removals<K, V>) {
+    #[inline]
+    fn sweep(&mut self, removals: &mut Removals<K, V>) {
         for _ in 0..SWEEP_SLOTS {
             let Some(slot) = self.lifetimes.next_to_check() else { break };
             if !self.lifetimes.is_kept(slot) {
                 self.remove_slot(slot, RemovalCause::Expired, removals);
             }
         }
-        while (self.capacity - self.weight < weight || self.len() == MAX_ENTRIES)
-            && let Some(slot) = self.eviction.victim(&mut self.entries, weight)
+    }
+
+    /// Evicts entries until `weight` fits, and returns the vacancy that the last one has left.
+    #[inline]
+    fn make_room(
+        &mut self,
+        weight: u64,
+        mut vacancy: Option<Vacancy>,
+        removals: &mut Removals<K, V>,
+    ) -> Option<Vacancy> {
+        while self.capacity - self.weight < weight
+            || (self.len() == MAX_ENTRIES && vacancy.is_none())
         {
-            self.remove_slot(slot, RemovalCause::Capacity, removals);
+            // The policy must not choose a vacant slot.
+            if let Some(vacancy) = vacancy.take() {
+                self.close(vacancy, removals);
+            }
+            let Some(slot) = self.eviction.victim(&mut self.entries, weight) else { break };
+            vacancy = Some(self.vacate(slot, RemovalCause::Capacity));
         }
-        if self.len() == self.entries.capacity() {
+
+        if vacancy.is_none() && self.len() == self.entries.capacity() {
             // Doubles the slots, but not beyond the most entries that the shard can hold.
             let len = self.len() as u64;
             let more = len.clamp(1, self.capacity - len) as usize;
             self.entries.reserve_exact(more);
             self.lifetimes.reserve_exact(more);
         }
+        vacancy
     }
 
     fn remove_slot(&mut self, slot: usize, cause: RemovalCause, removals: &mut Removals<K, V>) {
+        let vacancy = self.vacate(slot, cause);
+        self.close(vacancy, removals);
+    }
+
+    #[inline]
+    fn vacate(&mut self, slot: usize, cause: RemovalCause) -> Vacancy {
         let cause = if self.lifetimes.is_valid(slot) { cause } else { RemovalCause::Expired };
-        let last = self.len() - 1;
         self.index.remove(self.entries[slot].hash, slot);
+        self.weight -= self.entries.weight_of(slot);
+        self.entries.unlink(slot);
+        self.stats.count(cause);
+        Vacancy { slot, cause }
+    }
+
+    /// Moves the last entry into a vacant slot.
+    fn close(&mut self, Vacancy { slot, cause }: Vacancy, removals: &mut Removals<K, V>) {
+        let last = self.len() - 1;
         if slot != last {
             self.index.change_slot(self.entries[last].hash, last, slot);
         }
-        self.weight -= self.entries.weight_of(slot);
         self.lifetimes.swap_remove(slot);
         let (key, value) = self.entries.swap_remove(slot);
-        self.stats.count(cause);
         removals.push((key, value, cause));
     }
 

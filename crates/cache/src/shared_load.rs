@@ -4,7 +4,7 @@
 //! its poll. If that task leaves instead, the other callers wait forever.
 
 use std::future::poll_fn;
-use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::pin::pin;
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, Waker};
@@ -13,9 +13,9 @@ use std::time::Duration;
 
 use futures_util::future::{BoxFuture, select};
 use parking_lot::Mutex;
-use voussoir_core::Clock;
+use voussoir_core::{Clock, Nanos};
 
-use crate::error::{LoadError, SharedResult};
+use crate::error::{Failure, SharedResult};
 use crate::runtime::Runtime;
 use crate::wakers::Wakers;
 
@@ -28,6 +28,7 @@ pub(crate) struct SharedLoad<V> {
     result: OnceLock<SharedResult<V>>,
     callers: Arc<Wakers>,
     loader: Arc<LoaderThread>,
+    first_asked_for_age: OnceLock<Nanos>,
 }
 
 struct Work<V> {
@@ -43,10 +44,17 @@ impl<V> SharedLoad<V> {
             result: OnceLock::new(),
             callers: Arc::default(),
             loader: Arc::default(),
+            first_asked_for_age: OnceLock::new(),
         }
     }
 
-    fn complete(&self, result: SharedResult<V>) {
+    /// Returns the time since the first call of this method. Loads whose callers never ask read no clock.
+    pub(crate) fn age(&self, clock: &Clock) -> Duration {
+        let now = clock.now();
+        now.saturating_duration_since(*self.first_asked_for_age.get_or_init(|| now))
+    }
+
+    pub(crate) fn complete(&self, result: SharedResult<V>) {
         self.result.get_or_init(|| result);
         self.callers.wake_all();
     }
@@ -58,13 +66,13 @@ impl<V: Clone + Send + Sync + 'static> SharedLoad<V> {
     where
         F: Future<Output = SharedResult<V>> + Send + 'static,
     {
-        let Some(mut future) = self.loader.run(|| Box::pin(create())) else {
-            return self.complete(Err(LoadError::Panicked));
+        let Ok(mut future) = self.loader.catch(|| Box::pin(create())) else {
+            return self.complete(Err(Failure::Panicked));
         };
         let loader = Arc::clone(&self.loader);
         let future = poll_fn(move |context| {
-            let poll = loader.run(|| future.as_mut().poll(context));
-            poll.unwrap_or(Poll::Ready(Err(LoadError::Panicked)))
+            let poll = loader.catch(|| future.as_mut().poll(context));
+            poll.unwrap_or(Poll::Ready(Err(Failure::Panicked)))
         });
         *self.work.lock() = Some(Work { future: Box::pin(future), runtime: Runtime::current() });
     }
@@ -74,7 +82,7 @@ impl<V: Clone + Send + Sync + 'static> SharedLoad<V> {
         let caller = self.callers.add();
         poll_fn(|context| {
             if self.loader.is_current() {
-                return Poll::Ready(Err(LoadError::Recursive));
+                return Poll::Ready(Err(Failure::Recursive));
             }
             caller.register(context.waker());
             if let Some(result) = self.poll_work(caller.number() >= SPAWN_AT) {
@@ -117,18 +125,21 @@ impl<V: Clone + Send + Sync + 'static> SharedLoad<V> {
 
 /// The thread that runs code of the loader at this moment. A call from that thread comes from the loader itself.
 #[derive(Default)]
-struct LoaderThread(Mutex<Option<ThreadId>>);
+pub(crate) struct LoaderThread(Mutex<Option<ThreadId>>);
 
 impl LoaderThread {
-    /// Returns `None` if `code` panics.
-    fn run<T>(&self, code: impl FnOnce() -> T) -> Option<T> {
+    pub(crate) fn run<T>(&self, code: impl FnOnce() -> T) -> T {
+        self.catch(code).unwrap_or_else(|panic| resume_unwind(panic))
+    }
+
+    fn catch<T>(&self, code: impl FnOnce() -> T) -> thread::Result<T> {
         *self.0.lock() = Some(thread::current().id());
         let result = catch_unwind(AssertUnwindSafe(code));
         *self.0.lock() = None;
-        result.ok()
+        result
     }
 
-    fn is_current(&self) -> bool {
+    pub(crate) fn is_current(&self) -> bool {
         self.0.lock().is_some_and(|thread| thread == thread::current().id())
     }
 }

@@ -14,7 +14,7 @@ pub struct CacheStats {
     pub hits: u64,
     /// Reads that found none.
     pub misses: u64,
-    /// Expired values that [`get_stale`](crate::Cache::get_stale) returned.
+    /// Reads that returned a stale value.
     pub stale_hits: u64,
     /// Values that were stored.
     pub inserted: u64,

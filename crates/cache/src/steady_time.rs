@@ -1,7 +1,7 @@
 //! A time that never goes backward. Otherwise, a clock that is set back by a day would keep values and delay
 //! writes for a day.
 
-use voussoir_core::{Clock, Nanos};
+use voussoir_core::Nanos;
 
 /// The sum of the forward steps of a clock since its first reading.
 #[derive(Default)]
@@ -11,15 +11,23 @@ pub(crate) struct SteadyTime {
 }
 
 impl SteadyTime {
-    /// Reads the clock under the lock of the owner. Readings that arrived out of order would look like steps.
-    pub(crate) fn advance(&mut self, clock: &Clock) -> Nanos {
-        let reading = clock.now();
-        if let Some(last) = self.last_reading.replace(reading) {
-            self.now = self.now.saturating_add(reading.saturating_duration_since(last));
-        }
+    /// Moves on to a reading. Take it under the lock of the owner: readings out of order would look like steps.
+    #[inline]
+    pub(crate) fn advance(&mut self, reading: Nanos) -> Nanos {
+        self.now = self.at(reading);
+        self.last_reading = Some(reading);
         self.now
     }
 
+    /// Returns the time of a later reading, without moving on.
+    #[inline]
+    pub(crate) fn at(&self, reading: Nanos) -> Nanos {
+        let last = self.last_reading.unwrap_or(reading);
+        let step = reading.as_nanos().saturating_sub(last.as_nanos());
+        Nanos::from_nanos(self.now.as_nanos().saturating_add(step))
+    }
+
+    #[inline]
     pub(crate) fn now(&self) -> Nanos {
         self.now
     }

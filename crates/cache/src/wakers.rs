@@ -25,6 +25,19 @@ impl Wakers {
         Waiter { wakers: self, number: state.waiters }
     }
 
+    /// Adds a waiter whose number the caller chooses. It must differ from those of all other waiters.
+    pub(crate) fn add_as(&self, number: u64) -> Waiter<'_> {
+        Waiter { wakers: self, number }
+    }
+
+    /// Wakes the registered task with the highest number. It stays registered, so a second call wakes no other.
+    pub(crate) fn wake_newest(&self) {
+        let newest = self.0.lock().registered.values().next_back().cloned();
+        if let Some(waker) = newest {
+            waker.wake();
+        }
+    }
+
     /// Wakes the tasks that have registered since the last call.
     pub(crate) fn wake_all(&self) {
         let mut state = self.0.lock();

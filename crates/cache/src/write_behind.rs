@@ -1,20 +1,17 @@
-//! Writes that return at once, and reach a store later in batches.
+//! Writes that return immediately, and reach a store later in batches.
 //!
 //! Implement [`Store`] for your database, file, or service, and put a [`WriteBehind`] in front of it.
 //!
 //! ```
 //! # mod voussoir { pub mod cache { pub use voussoir_cache::*; } }
 //! use std::io;
+//! use std::time::Duration;
 //! use voussoir::cache::write_behind::{BatchError, Store, Write, WriteBehind};
 //!
 //! struct Database;
 //!
 //! impl Store<u32, String> for Database {
 //!     type Error = io::Error;
-//!
-//!     async fn read(&self, id: &u32) -> io::Result<Option<String>> {
-//!         Ok(None) // your query
-//!     }
 //!
 //!     async fn write_batch(&self, writes: &[Write<u32, String>]) -> Result<(), BatchError<io::Error>> {
 //!         for write in writes {
@@ -32,9 +29,10 @@
 //! tokio::spawn(names.run());
 //!
 //! names.put(7, "Ada".to_owned())?;
-//! assert_eq!(names.get(&7).await?.as_deref(), Some("Ada")); // not in the database yet
+//! let name = names.get(&7, async || io::Result::Ok(None) /* your query */).await?;
+//! assert_eq!(name.as_deref(), Some("Ada")); // not in the database yet
 //!
-//! assert!(names.flush().await); // before the program ends
+//! names.flush_within(Duration::from_secs(20)).await?; // before the program ends
 //! # Ok(()) }
 //! ```
 //!
@@ -43,19 +41,76 @@
 //! * **Order**: changes of a key reach the store in the order in which they were made. A change replaces a waiting
 //!   change of its key. Changes of different keys have no order. After an error or a dropped future, the store must
 //!   not complete that write later, or it could replace a newer one.
-//! * **At least once**: a change is retried until the store accepts it or its attempts are used up. A
-//!   write may be repeated, so it must be idempotent.
-//! * **No silent loss**: every change is written, replaced by a later change of its key, or reported to
-//!   the observer.
+//! * **At least once**: a change is retried until the store accepts it, so the store may get it twice.
+//! * **No silent loss**: every accepted change is written, replaced by a later change of its key, or given up as a bad
+//!   write. The next [flush](WriteBehind::flush) returns the changes that were given up, and the
+//!   [observer](WriteBehindBuilder::observer) sees them immediately.
+//! * **Backpressure**: when the queue is full, [`put`](WriteBehind::put) returns the change, and
+//!   [`put_async`](WriteBehind::put_async) waits.
 //!
 //! Pending changes are only in memory: they are lost if the process is killed.
+//!
+//! # Outages and bad writes
+//!
+//! The store need not say why a batch has failed. The queue finds out:
+//!
+//! | The store | The queue |
+//! |---|---|
+//! | fails a batch | splits it into halves, and those again, until the good writes are through |
+//! | fails everything | keeps all writes; after 16 failures in a row, it probes the store with a backoff of up to 1 s |
+//! | fails one write, but accepts others | retries that write alone, and gives it up after [`max_attempts`](WriteBehindBuilder::max_attempts) |
+//!
+//! A write is given up only if it has also failed three times right after the success of another, because nothing else
+//! tells it from an outage. If such writes turn out to be good, the queue asks for more of these failures, up to 64. So
+//! in a queue with almost no other writes, a bad write stays pending, and a flush reports it as such.
+//!
+//! A part of the store that is down for longer than the attempts last, such as one shard, looks like bad writes. Give
+//! each part its own queue, or raise `max_attempts`.
+//!
+//! # Counters
+//!
+//! With [`merge`](WriteBehindBuilder::merge), many increments of a key become one write:
+//!
+//! ```
+//! # mod voussoir { pub mod cache { pub use voussoir_cache::*; } }
+//! # use voussoir::cache::write_behind::{BatchError, Store, Write, WriteBehind};
+//! # struct Database;
+//! # impl Store<u32, u64> for Database {
+//! #     type Error = std::io::Error;
+//! #     async fn write_batch(&self, _: &[Write<u32, u64>]) -> Result<(), BatchError<Self::Error>> { Ok(()) }
+//! # }
+//! # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! let views = WriteBehind::builder().merge(|sum: &mut u64, more| *sum += more).build(Database)?;
+//! for _ in 0..1000 {
+//!     views.put(7, 1)?;
+//! }
+//! views.flush().await?;
+//! assert_eq!(views.stats().written, 1); // "add 1000 to the views of 7"
+//! # Ok(()) }
+//! ```
+//!
+//! **A store of increments must apply a batch atomically or idempotently, because batches are retried.**
+//!
+//! * *Atomically*: use one transaction, so that a failed batch has added nothing. A batch still counts twice if it was
+//!   committed but its answer was lost, to a broken connection, a timeout, or a dropped future.
+//! * *Idempotently*: store each [`Write::id`] together with its increment, and skip the ids that you have. Counts are
+//!   then exact. A change that was sent once is never merged again, so its retry has the same value.
+//!
+//! A merge such as "keep the larger one" is idempotent by itself.
 
+// How to read this module: `handle` talks to callers and to the store, and `queue` keeps the account. `pending` holds
+// the changes of one key, `schedule` chooses the next batch, and `blame` decides when a write is given up.
+mod blame;
 mod builder;
+mod error;
 mod handle;
+mod pending;
 mod queue;
+mod schedule;
 mod store;
 
 pub use builder::WriteBehindBuilder;
+pub use error::{AbandonedWrite, FlushError, QueueFull};
 pub use handle::WriteBehind;
-pub use queue::{QueueFull, WriteStats};
+pub use queue::WriteStats;
 pub use store::{BatchError, Store, Write};

@@ -7,6 +7,7 @@ use crate::CacheEvent;
 const READS: &str = "cache_reads_total";
 const REMOVALS: &str = "cache_removals_total";
 const LOADS: &str = "cache_load_seconds";
+const BATCHES: &str = "cache_failed_batches_total";
 const WRITES: &str = "cache_unwritten_total";
 
 /// Returns an observer that reports to the installed recorder of `metrics`.
@@ -16,6 +17,7 @@ const WRITES: &str = "cache_unwritten_total";
 /// | `cache_reads_total` | counter of reads | `cache`, `result`: `hit`, `miss`, or `stale` |
 /// | `cache_removals_total` | counter of removed entries | `cache`, `cause` |
 /// | `cache_load_seconds` | histogram of load times | `cache`, `outcome`: `success` or `failure` |
+/// | `cache_failed_batches_total` | counter of batches that a store did not accept in full | `cache` |
 /// | `cache_unwritten_total` | counter of changes that a store did not receive | `cache` |
 ///
 /// ```
@@ -31,6 +33,7 @@ pub fn metrics<K: 'static, V: 'static>(
     describe_counter!(READS, "Reads of a cache.");
     describe_counter!(REMOVALS, "Entries that left a cache.");
     describe_histogram!(LOADS, "How long caches took to load values.");
+    describe_counter!(BATCHES, "Batches that a store did not accept in full.");
     describe_counter!(WRITES, "Changes that a store did not receive.");
     let name = name.into();
     // Reads are frequent, so their counters are looked up only once.
@@ -51,6 +54,7 @@ pub fn metrics<K: 'static, V: 'static>(
         CacheEvent::LoadFailed { took, .. } => {
             histogram!(LOADS, "cache" => name.clone(), "outcome" => "failure").record(*took);
         }
+        CacheEvent::BatchFailed { .. } => counter!(BATCHES, "cache" => name.clone()).increment(1),
         CacheEvent::WriteAbandoned { .. } => counter!(WRITES, "cache" => name.clone()).increment(1),
         CacheEvent::WritesLost { changes } => {
             counter!(WRITES, "cache" => name.clone()).increment(*changes as u64);

@@ -1,4 +1,6 @@
-use ::tracing::field::display;
+use std::error::Error;
+use std::iter;
+
 use ::tracing::{Level, event};
 
 use crate::CacheEvent;
@@ -7,8 +9,9 @@ const TARGET: &str = "voussoir::cache";
 
 /// Returns an observer that emits events of `tracing` with the target `voussoir::cache`.
 ///
-/// Changes that a store did not receive have the level `ERROR`, failed loads `WARN`, other loads
-/// and stale hits `DEBUG`, and removed entries `TRACE`. Other reads are not logged.
+/// Changes that a store did not receive have the level `ERROR`, failed loads and batches `WARN`, other loads
+/// and stale hits `DEBUG`, and removed entries `TRACE`. Other reads are not logged. The field `error` holds an
+/// error and its causes, separated by colons.
 ///
 /// ```
 /// # mod voussoir { pub mod cache { pub use voussoir_cache::*; } }
@@ -32,11 +35,16 @@ pub fn tracing<K: 'static, V: 'static>(
             CacheEvent::Loaded { took, .. } => {
                 event!(target: TARGET, Level::DEBUG, cache, ?took, "loaded");
             }
-            CacheEvent::LoadFailed { took, .. } => {
-                event!(target: TARGET, Level::WARN, cache, ?took, "load failed");
+            CacheEvent::LoadFailed { took, error, .. } => {
+                let error = error.map_or_else(|| "canceled or panicked".to_owned(), with_causes);
+                event!(target: TARGET, Level::WARN, cache, ?took, error, "load failed");
+            }
+            CacheEvent::BatchFailed { changes, error } => {
+                let error = with_causes(*error);
+                event!(target: TARGET, Level::WARN, cache, changes, error, "batch failed");
             }
             CacheEvent::WriteAbandoned { attempts, error, .. } => {
-                let error = display(error);
+                let error = with_causes(*error);
                 event!(target: TARGET, Level::ERROR, cache, attempts, error, "write abandoned");
             }
             CacheEvent::WritesLost { changes } => {
@@ -44,4 +52,9 @@ pub fn tracing<K: 'static, V: 'static>(
             }
         }
     }
+}
+
+fn with_causes(error: &(dyn Error + Send + Sync + 'static)) -> String {
+    let chain = iter::successors(Some(error as &dyn Error), |&error| error.source());
+    chain.map(ToString::to_string).collect::<Vec<_>>().join(": ")
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use voussoir_core::{Clock, ConfigError, duration};
 
+use super::pending::Merge;
 use crate::event::{CacheEvent, Observer};
 
 /// The options of a [`WriteBehind`](super::WriteBehind).
@@ -17,6 +18,8 @@ use crate::event::{CacheEvent, Observer};
 #[cfg_attr(feature = "serde", serde(transparent, bound = ""))]
 pub struct WriteBehindBuilder<K, V> {
     pub(super) options: Options,
+    #[cfg_attr(feature = "serde", serde(skip))]
+    pub(super) merge: Option<Merge<V>>,
     #[cfg_attr(feature = "serde", serde(skip))]
     pub(super) observer: Observer<K, V>,
 }
@@ -34,6 +37,8 @@ pub(super) struct Options {
     pub(super) backoff: Duration,
     #[cfg_attr(feature = "serde", serde(with = "duration"))]
     pub(super) max_backoff: Duration,
+    #[cfg_attr(feature = "serde", serde(with = "duration"))]
+    pub(super) timeout: Duration,
     #[cfg_attr(feature = "serde", serde(skip))]
     pub(super) clock: Clock,
 }
@@ -53,27 +58,51 @@ impl<K, V> WriteBehindBuilder<K, V> {
     }
 
     /// Sets the most keys with pending changes, which bounds the memory during an outage. The default is 65,536.
+    ///
+    /// There is one exception, so that bad writes cannot block the queue: when each pending change has failed alone
+    /// `max_attempts` times, one more key is accepted to test the store, up to twice the capacity in all.
     pub fn capacity(mut self, keys: usize) -> Self {
         self.options.capacity = keys;
         self
     }
 
-    /// Sets how often a change is tried. The default is 10, which covers an outage of at least 11 seconds.
+    /// Sets how often a [bad write](super#outages-and-bad-writes) is tried alone before it is given up. An outage gives
+    /// up nothing. The default is 10, which with the default backoff outlasts a row that is locked for 11 seconds.
     pub fn max_attempts(mut self, attempts: u32) -> Self {
         self.options.max_attempts = attempts;
         self
     }
 
-    /// Sets how long a key waits after its first failure. The wait doubles with each further failure, and half of it
+    /// Sets how long a key waits after it has failed alone. The wait doubles with each further failure, and half of it
     /// is random. The default is 50 ms, because most failures are short.
     pub fn backoff(mut self, wait: Duration) -> Self {
         self.options.backoff = wait;
         self
     }
 
-    /// Sets the longest wait after a failure. The default is 10 s, so that writes resume soon after an outage.
+    /// Sets the longest wait of a key after a failure. The default is 10 s, so that writes resume soon after an outage.
     pub fn max_backoff(mut self, wait: Duration) -> Self {
         self.options.max_backoff = wait;
+        self
+    }
+
+    /// Sets how long the store may take for a batch. After that, its future is dropped, and the batch has failed. The
+    /// default is 30 s, so that a lost connection cannot stop the queue.
+    pub fn timeout(mut self, timeout: Duration) -> Self {
+        self.options.timeout = timeout;
+        self
+    }
+
+    /// Sets how a new value combines with a waiting value of its key. Without this option, it replaces that value.
+    ///
+    /// `merge` changes the older value in place, as in `|sum, more| *sum += more` or `|max, new| *max = new.max(*max)`.
+    /// The store must combine each write with its own value in the same way; see [Counters](super#counters). A
+    /// deletion still replaces all earlier values, and reaches the store before later ones.
+    ///
+    /// `merge` runs under the lock of the queue, and must not call the queue.
+    #[doc(alias = "coalesce")]
+    pub fn merge(mut self, merge: impl Fn(&mut V, V) + Send + Sync + 'static) -> Self {
+        self.merge = Some(Arc::new(merge));
         self
     }
 
@@ -83,8 +112,8 @@ impl<K, V> WriteBehindBuilder<K, V> {
         self
     }
 
-    /// Adds a function that is called for each change that is given up, and for the changes that are lost when the
-    /// queue is dropped. It runs outside all locks, and its panics do not reach the caller.
+    /// Adds a function that is called for each failed batch, each change that is given up, and the changes that are
+    /// lost when the queue is dropped. It runs outside all locks, and its panics do not reach the caller.
     pub fn observer(
         mut self,
         observer: impl Fn(&CacheEvent<'_, K, V>) + Send + Sync + 'static,
@@ -104,6 +133,9 @@ impl Options {
         }
         if self.max_attempts == 0 {
             return Err(ConfigError::new("max_attempts", 0, "1 or more"));
+        }
+        if self.timeout.is_zero() {
+            return Err(ConfigError::new("timeout", duration::text(self.timeout), "more than 0"));
         }
         if self.backoff > self.max_backoff {
             return Err(ConfigError::new(
@@ -125,6 +157,7 @@ impl Default for Options {
             max_attempts: 10,
             backoff: Duration::from_millis(50),
             max_backoff: Duration::from_secs(10),
+            timeout: Duration::from_secs(30),
             clock: Clock::system(),
         }
     }
@@ -132,13 +165,20 @@ impl Default for Options {
 
 impl<K, V> Clone for WriteBehindBuilder<K, V> {
     fn clone(&self) -> Self {
-        Self { options: self.options.clone(), observer: self.observer.clone() }
+        Self {
+            options: self.options.clone(),
+            merge: self.merge.clone(),
+            observer: self.observer.clone(),
+        }
     }
 }
 
 impl<K, V> PartialEq for WriteBehindBuilder<K, V> {
     fn eq(&self, other: &Self) -> bool {
-        self.options == other.options && self.observer == other.observer
+        let merge = |builder: &Self| builder.merge.as_ref().map(|merge| Arc::as_ptr(merge).addr());
+        self.options == other.options
+            && merge(self) == merge(other)
+            && self.observer == other.observer
     }
 }
 

@@ -1,22 +1,24 @@
 //! The handle: it accepts changes, and passes the batches of the queue to the store.
 
-use std::error::Error;
 use std::future::poll_fn;
 use std::hash::Hash;
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::Poll;
+use std::time::Duration;
 use std::{fmt, mem};
 
-use futures_util::future::select;
+use futures_util::future::{Either, select};
 use parking_lot::Mutex;
-use voussoir_core::{Clock, ConfigError};
+use voussoir_core::{Clock, ConfigError, duration};
 
 use super::builder::{Options, WriteBehindBuilder};
-use super::queue::{Next, Queue, QueueFull, WriteOutcome, WriteStats};
-use super::store::{AnyStore, Store, Write};
+use super::error::{FlushError, QueueFull};
+use super::pending::Merge;
+use super::queue::{Batch, Flush, Next, Queue, WriteStats};
+use super::store::{AnyStore, BatchError, Store, share};
 use crate::event::{CacheEvent, Observer};
-use crate::wakers::Wakers;
+use crate::wakers::{Waiter, Wakers};
 
 /// A queue of changes that reach a [`Store`] later, in batches. All clones share the queue.
 ///
@@ -28,7 +30,11 @@ struct Shared<K, V> {
     queue: Mutex<Queue<K, V>>,
     /// The calls of `run` and `flush` that wait for a change of the queue.
     writers: Wakers,
+    /// The calls of `put_async` and `delete_async` that wait for capacity.
+    producers: Wakers,
     store: Box<dyn AnyStore<K, V>>,
+    merge: Option<Merge<V>>,
+    timeout: Duration,
     clock: Clock,
     observer: Observer<K, V>,
 }
@@ -36,39 +42,65 @@ struct Shared<K, V> {
 impl<K: Hash + Eq + Clone, V: Clone> WriteBehind<K, V> {
     /// Returns a builder with the default options.
     pub fn builder() -> WriteBehindBuilder<K, V> {
-        WriteBehindBuilder { options: Options::default(), observer: Observer::new() }
+        WriteBehindBuilder { options: Options::default(), merge: None, observer: Observer::new() }
     }
 
-    /// Sets the value of `key`: at once for [`get`](Self::get), and later in the store.
+    /// Sets the value of `key`: immediately for [`get`](Self::get), and later in the store.
     ///
     /// # Errors
     ///
-    /// Returns the change if the queue is full and has no pending change of `key` to replace.
+    /// Returns the change if the queue is full and has no pending change of `key`.
     pub fn put(&self, key: K, value: V) -> Result<(), QueueFull<K, V>> {
-        self.push(key, Some(value))
+        self.push_or_refuse(key, Some(value))
     }
 
-    /// Deletes the value of `key`: at once for [`get`](Self::get), and later in the store.
+    /// Deletes the value of `key`: immediately for [`get`](Self::get), and later in the store.
     ///
     /// # Errors
     ///
-    /// Returns the change if the queue is full and has no pending change of `key` to replace.
+    /// Returns the change if the queue is full and has no pending change of `key`.
     pub fn delete(&self, key: K) -> Result<(), QueueFull<K, V>> {
-        self.push(key, None)
+        self.push_or_refuse(key, None)
     }
 
-    /// Returns the value of `key`, from the pending changes or else from the store. A cache in front of the queue
-    /// must load its values with this method.
+    /// Like [`put`](Self::put), but waits while the queue is full (backpressure).
+    ///
+    /// Only [`run`](Self::run) or a flush makes room. An outage can be long, so put a timeout around the call. If you
+    /// drop the future, the change is not made.
+    pub async fn put_async(&self, key: K, value: V) {
+        self.push_when_ready(key, Some(value)).await;
+    }
+
+    /// Like [`delete`](Self::delete), but waits while the queue is full, as [`put_async`](Self::put_async) does.
+    pub async fn delete_async(&self, key: K) {
+        self.push_when_ready(key, None).await;
+    }
+
+    /// Returns the value of `key` with its pending changes. Calls `read` for the store's value if that matters. A cache
+    /// in front of the queue must load its values with this method.
+    ///
+    /// With [`merge`](WriteBehindBuilder::merge), the pending values are merged into the store's. An increment that
+    /// the store applies before `read` returns, but had not confirmed before this call, then counts twice in the result.
     ///
     /// # Errors
     ///
-    /// Returns the error of the store. `downcast` restores its type.
-    pub async fn get(&self, key: &K) -> Result<Option<V>, Box<dyn Error + Send + Sync>> {
-        let pending = self.0.queue.lock().get(key).cloned();
-        match pending {
-            Some(value) => Ok(value),
-            None => self.0.store.read(key).await,
-        }
+    /// Returns the error of `read`.
+    pub async fn get<E, F>(&self, key: &K, read: impl FnOnce() -> F) -> Result<Option<V>, E>
+    where
+        F: Future<Output = Result<Option<V>, E>>,
+    {
+        let merge = self.0.merge.as_ref();
+        let pending = self.0.queue.lock().values(key);
+        let is_replaced = pending.iter().any(|value| merge.is_none() || value.is_none());
+        let stored = if is_replaced { None } else { read().await? };
+
+        Ok(pending.into_iter().fold(stored, |old, new| match (merge, old, new) {
+            (Some(merge), Some(mut sum), Some(new)) => {
+                merge(&mut sum, new);
+                Some(sum)
+            }
+            (_, _, new) => new,
+        }))
     }
 
     /// Returns a future that writes each batch when it is due. The future never completes.
@@ -82,14 +114,29 @@ impl<K: Hash + Eq + Clone, V: Clone> WriteBehind<K, V> {
 
     /// Writes all earlier changes without waiting for their interval. It works with and without [`run`](Self::run).
     ///
-    /// Returns `true` when the store has confirmed each pending change, or a later change of the same key. Returns
-    /// `false` if the queue has given up any change during the flush. Changes that were given up before it only count
-    /// in [`WriteStats::abandoned`]. Dropping the future loses no change.
-    #[must_use = "says whether all changes were written"]
-    pub async fn flush(&self) -> bool {
-        let before = self.stats();
-        self.write_batches(Some(before.accepted)).await;
-        self.stats().abandoned == before.abandoned
+    /// Returns when the store has confirmed each of them, or a later change that replaces it. That takes as long as an
+    /// outage lasts; [`flush_within`](Self::flush_within) has a deadline. Dropping the future loses no change.
+    ///
+    /// # Errors
+    ///
+    /// Returns the changes that were given up since the last flush. Also fails if a change has used up its attempts,
+    /// but [too few others have succeeded](super#outages-and-bad-writes) to give it up. Such a change stays pending.
+    pub async fn flush(&self) -> Result<(), FlushError<K, V>> {
+        let flush = self.0.queue.lock().begin_flush();
+        self.write_batches(Some(flush)).await;
+        self.0.queue.lock().end_flush(flush)
+    }
+
+    /// Like [`flush`](Self::flush), but waits for at most `timeout`.
+    ///
+    /// # Errors
+    ///
+    /// Also returns an error if earlier changes are still pending after `timeout`. They stay in the queue.
+    #[doc(alias = "flush_timeout")]
+    pub async fn flush_within(&self, timeout: Duration) -> Result<(), FlushError<K, V>> {
+        let flush = self.0.queue.lock().begin_flush();
+        select(pin!(self.write_batches(Some(flush))), pin!(self.0.clock.timer(timeout))).await;
+        self.0.queue.lock().end_flush(flush)
     }
 
     /// Returns counts of the changes so far.
@@ -105,16 +152,28 @@ impl<K: Hash + Eq + Clone, V: Clone> WriteBehind<K, V> {
         Ok(())
     }
 
-    async fn write_batches(&self, flush: Option<u64>) {
-        let waiter = self.0.writers.add();
-        let register = || {
-            poll_fn(|context| {
-                waiter.register(context.waker());
-                Poll::Ready(())
-            })
-        };
+    fn push_or_refuse(&self, key: K, value: Option<V>) -> Result<(), QueueFull<K, V>> {
+        self.push(key, value).inspect_err(|_| self.0.queue.lock().count_refusal())
+    }
+
+    async fn push_when_ready(&self, key: K, value: Option<V>) {
+        let Err(mut full) = self.push(key, value) else { return };
+
+        let waiter = self.0.producers.add();
         loop {
-            register().await;
+            register(&waiter).await;
+            match self.push(full.key, full.value) {
+                Ok(()) => return,
+                Err(again) => full = again,
+            }
+            next_poll().await;
+        }
+    }
+
+    async fn write_batches(&self, flush: Option<Flush>) {
+        let waiter = self.0.writers.add();
+        loop {
+            register(&waiter).await;
             let next = self.0.queue.lock().next(flush);
             match next {
                 Next::Flushed => return,
@@ -122,16 +181,24 @@ impl<K: Hash + Eq + Clone, V: Clone> WriteBehind<K, V> {
                 Next::Wait(Some(time)) => {
                     drop(select(pin!(self.0.clock.timer(time)), next_poll()).await);
                 }
-                Next::Write(writes) => {
-                    Batch { shared: &self.0, writes }.write().await;
-                    // Waiting for its own wake lets other tasks run, also if the store is always ready.
-                    register().await;
+                Next::Write(batch) => {
+                    RunningBatch { shared: &self.0, batch: Some(batch) }.write().await;
+
+                    // Waiting for its own wake lets other tasks run, even if the store is always ready.
+                    register(&waiter).await;
                     self.0.writers.wake_all();
                     next_poll().await;
                 }
             }
         }
     }
+}
+
+fn register(waiter: &Waiter<'_>) -> impl Future<Output = ()> {
+    poll_fn(move |context| {
+        waiter.register(context.waker());
+        Poll::Ready(())
+    })
 }
 
 /// Waits until the task is polled again.
@@ -141,36 +208,53 @@ fn next_poll() -> impl Future<Output = ()> + Unpin {
 }
 
 /// Changes that the store is writing. If the batch is dropped without a result, they return to the queue.
-struct Batch<'a, K: Hash + Eq + Clone, V: Clone> {
+struct RunningBatch<'a, K: Hash + Eq + Clone, V: Clone> {
     shared: &'a Shared<K, V>,
-    writes: Vec<Write<K, V>>,
+    batch: Option<Batch<K, V>>,
 }
 
-impl<K: Hash + Eq + Clone, V: Clone> Batch<'_, K, V> {
+impl<K: Hash + Eq + Clone, V: Clone> RunningBatch<'_, K, V> {
     async fn write(mut self) {
-        let result = self.shared.store.write_batch(&self.writes).await;
-        let writes = mem::take(&mut self.writes);
-        let error = |index| result.as_ref().err()?.get(index);
-        let outcome = |index| error(index).map_or(WriteOutcome::Written, |_| WriteOutcome::Failed);
-        let abandoned = self.shared.queue.lock().complete(&writes, outcome);
-        for (index, error) in abandoned.into_iter().filter_map(|index| Some((index, error(index)?)))
-        {
-            let Write { key, value, attempt } = &writes[index];
+        let Shared { queue, producers, store, timeout, clock, observer, .. } = self.shared;
+        let writes = self.batch.as_ref().map_or(&[][..], |batch| &batch.writes);
+        let result = match select(store.write_batch(writes), pin!(clock.timer(*timeout))).await {
+            Either::Left((result, _)) => result,
+            Either::Right(_) => {
+                let message =
+                    format!("the store did not answer within {}", duration::text(*timeout));
+                Err(BatchError::All(share(message)))
+            }
+        };
+
+        let mut errors = (0..writes.len()).filter_map(|index| result.as_ref().err()?.get(index));
+        let failure = errors.next().map(|error| (error, 1 + errors.count()));
+
+        let Some(batch) = self.batch.take() else { return };
+        let abandoned = queue.lock().complete(batch, &result);
+        if queue.lock().has_room() {
+            producers.wake_all();
+        }
+
+        if let Some((error, changes)) = failure {
+            observer
+                .notify(|observe| observe(&CacheEvent::BatchFailed { changes, error: &**error }));
+        }
+        for write in &abandoned {
             let event = CacheEvent::WriteAbandoned {
-                key,
-                value: value.as_ref(),
-                attempts: *attempt,
-                error: &**error,
+                key: &write.key,
+                value: write.value.as_ref(),
+                attempts: write.attempts,
+                error: &*write.error,
             };
-            self.shared.observer.notify(|observe| observe(&event));
+            observer.notify(|observe| observe(&event));
         }
     }
 }
 
-impl<K: Hash + Eq + Clone, V: Clone> Drop for Batch<'_, K, V> {
+impl<K: Hash + Eq + Clone, V: Clone> Drop for RunningBatch<'_, K, V> {
     fn drop(&mut self) {
-        if !self.writes.is_empty() {
-            self.shared.queue.lock().complete(&self.writes, |_| WriteOutcome::Canceled);
+        if let Some(batch) = self.batch.take() {
+            self.shared.queue.lock().cancel(batch);
             self.shared.writers.wake_all();
         }
     }
@@ -203,14 +287,17 @@ impl<K: Sync + 'static, V: Sync + 'static> WriteBehindBuilder<K, V> {
     ///
     /// # Errors
     ///
-    /// Returns an error if `batch_size` or `max_attempts` is 0, if `capacity` is less than `batch_size`, or if
-    /// `backoff` is more than `max_backoff`.
+    /// Returns an error if `batch_size`, `max_attempts`, or `timeout` is 0, if `capacity` is less than `batch_size`,
+    /// or if `backoff` is more than `max_backoff`.
     pub fn build(self, store: impl Store<K, V>) -> Result<WriteBehind<K, V>, ConfigError> {
         self.options.check()?;
         Ok(WriteBehind(Arc::new(Shared {
             clock: self.options.clock.clone(),
-            queue: Mutex::new(Queue::new(self.options)),
+            timeout: self.options.timeout,
+            queue: Mutex::new(Queue::new(self.options, self.merge.clone())),
             writers: Wakers::default(),
+            producers: Wakers::default(),
+            merge: self.merge,
             store: Box::new(store),
             observer: self.observer,
         })))

@@ -1,18 +1,24 @@
-//! Decides which changes are written when. It does no I/O.
+//! Keeps the account of all changes, from their acceptance until they are written or given up. It does no I/O.
 //!
-//! Changes have consecutive numbers. A key with pending changes is either ready, in one batch, or waits after a
-//! failure. So the changes of a key cannot overtake each other.
+//! A key with pending changes is either in the schedule or in one batch, and only its oldest change is sent. So the
+//! changes of a key cannot overtake each other.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, HashMap};
 use std::hash::Hash;
+use std::mem;
+use std::sync::Arc;
 use std::time::Duration;
-use std::{fmt, iter};
 
 use voussoir_core::Nanos;
 use voussoir_core::internal::Random;
 
+use super::blame::{Judge, Unwritten, Witness};
 use super::builder::Options;
-use super::store::Write;
+use super::error::{AbandonedWrite, FlushError, QueueFull};
+use super::pending::{Change, Merge, Pending, Position};
+use super::schedule::{Origin, Schedule};
+use super::store::{BatchError, Write};
+use crate::error::DynError;
 use crate::steady_time::SteadyTime;
 
 /// Counts of the changes in a [`WriteBehind`](super::WriteBehind).
@@ -28,218 +34,291 @@ pub struct WriteStats {
     pub accepted: u64,
     /// Changes that were refused because the queue was full.
     pub refused: u64,
-    /// Changes that were replaced by a later one before they were written.
+    /// Changes that were replaced by a later one, or merged with an earlier one, before they were written.
     pub coalesced: u64,
     /// Changes that the store has confirmed.
     pub written: u64,
-    /// Changes that were given up after their last attempt.
+    /// Changes that were given up.
     pub abandoned: u64,
-    /// Attempts that failed.
+    /// Attempts that failed, counted for each change of a batch.
     pub failures: u64,
-}
-
-/// A change that was refused because the store is slower than its writers.
-#[derive(Clone, PartialEq, Eq, thiserror::Error)]
-#[error("write queue full: {capacity} changes pending")]
-#[non_exhaustive]
-pub struct QueueFull<K, V> {
-    /// The key.
-    pub key: K,
-    /// The new value, or `None` if the key was to be deleted.
-    pub value: Option<V>,
-    /// The capacity of the queue.
-    pub capacity: usize,
-}
-
-/// Shows neither key nor value, because they may be secret.
-impl<K, V> fmt::Debug for QueueFull<K, V> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("QueueFull").field("capacity", &self.capacity).finish_non_exhaustive()
-    }
 }
 
 /// The next step of a writer.
 pub(super) enum Next<K, V> {
-    Write(Vec<Write<K, V>>),
+    Write(Batch<K, V>),
     /// Waits for a change of the queue, and at most for this time.
     Wait(Option<Duration>),
     Flushed,
 }
 
-#[derive(Clone, Copy, PartialEq)]
-pub(super) enum WriteOutcome {
-    Written,
-    Failed,
-    /// The future was dropped before the store answered. This costs no attempt.
-    Canceled,
+pub(super) struct Batch<K, V> {
+    pub(super) writes: Vec<Write<K, V>>,
+    origin: Origin,
+    witness: Option<Witness>,
+}
+
+/// The state of the queue when a flush began.
+#[derive(Clone, Copy)]
+pub(super) struct Flush {
+    /// The flush waits for the changes with lower numbers.
+    end: u64,
+    reported: u64,
 }
 
 pub(super) struct Queue<K, V> {
     options: Options,
+    merge: Option<Merge<V>>,
     keys: HashMap<K, Pending<V>>,
-    /// The `oldest` change of each key.
-    unconfirmed: BTreeSet<Change>,
-    ready: BTreeMap<Change, K>,
-    /// The keys that wait after a failure, by the end of the wait.
-    backing_off: BTreeMap<(Nanos, Change), K>,
+    /// Each key, by the number of its oldest change.
+    unconfirmed: BTreeMap<u64, K>,
+    schedule: Schedule<K>,
+    judge: Judge,
+    /// The changes that were given up since the last flush.
+    unreported: Vec<AbandonedWrite<K, V>>,
+    /// The value of `stats.abandoned` at the end of the last flush.
+    reported: u64,
+    last_error: Option<Arc<DynError>>,
     stats: WriteStats,
     time: SteadyTime,
-    random: Random,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Change {
-    number: u64,
-    /// The end of the wait for a full batch.
-    due: Nanos,
-}
-
-/// The unconfirmed changes of a key.
-struct Pending<V> {
-    /// The latest value, and its failed attempts.
-    value: Option<V>,
-    attempts: u32,
-    oldest: Change,
-    is_in_batch: bool,
-    /// The first change that came too late for the running batch.
-    after_batch: Option<Change>,
-    /// Consecutive failures of all values, which determine the backoff.
-    failures: u32,
+    /// Random, so that other queues and later processes have other ids.
+    first_id: u64,
 }
 
 impl<K, V> Queue<K, V> {
-    pub(super) fn new(options: Options) -> Self {
+    pub(super) fn new(options: Options, merge: Option<Merge<V>>) -> Self {
         Self {
-            options,
+            merge,
             keys: HashMap::new(),
-            unconfirmed: BTreeSet::new(),
-            ready: BTreeMap::new(),
-            backing_off: BTreeMap::new(),
+            unconfirmed: BTreeMap::new(),
+            schedule: Schedule::new(options.clone()),
+            judge: Judge::new(options.max_attempts),
+            unreported: Vec::new(),
+            reported: 0,
+            last_error: None,
             stats: WriteStats::default(),
             time: SteadyTime::default(),
-            random: Random::from_entropy(),
+            first_id: Random::from_entropy().next_u64(),
+            options,
         }
     }
 
     pub(super) fn stats(&self) -> WriteStats {
         WriteStats { pending: self.keys.len(), ..self.stats }
     }
+
+    pub(super) fn count_refusal(&mut self) {
+        self.stats.refused += 1;
+    }
+
+    /// Returns whether a change of a further key is accepted.
+    pub(super) fn has_room(&self) -> bool {
+        let Options { capacity, max_attempts, .. } = self.options;
+
+        // Only the success of another write can tell bad writes from an outage. If they filled the queue, it would
+        // stay full forever.
+        let needs_witness = || self.keys.values().all(|key| key.record.failures >= max_attempts);
+        self.keys.len() < capacity || (self.keys.len() / 2 < capacity && needs_witness())
+    }
+
+    pub(super) fn begin_flush(&self) -> Flush {
+        Flush { end: self.stats.accepted, reported: self.reported }
+    }
+
+    pub(super) fn end_flush(&mut self, flush: Flush) -> Result<(), FlushError<K, V>> {
+        let pending = self.unconfirmed.range(..flush.end).count();
+        let abandoned = self.stats.abandoned - flush.reported;
+        if pending == 0 && abandoned == 0 {
+            return Ok(());
+        }
+
+        self.reported = self.stats.abandoned;
+        let writes = mem::take(&mut self.unreported);
+        Err(FlushError { pending, abandoned, writes, last_error: self.last_error.clone() })
+    }
+
+    fn now(&mut self) -> Nanos {
+        self.time.advance(self.options.clock.now())
+    }
 }
 
 impl<K: Hash + Eq + Clone, V: Clone> Queue<K, V> {
-    /// Adds a change. Returns whether the next batch is due earlier than before.
+    /// Adds a change. Returns whether the next batch may be due earlier than before.
     pub(super) fn push(&mut self, key: K, value: Option<V>) -> Result<bool, QueueFull<K, V>> {
-        let capacity = self.options.capacity;
-        if self.keys.len() >= capacity && !self.keys.contains_key(&key) {
-            self.stats.refused += 1;
-            return Err(QueueFull { key, value, capacity });
+        if !self.keys.contains_key(&key) && !self.has_room() {
+            return Err(QueueFull { key, value, capacity: self.options.capacity });
         }
-        let due = self.time.advance(&self.options.clock).saturating_add(self.options.interval);
-        let change = Change { number: self.stats.accepted, due };
+
+        let number = self.stats.accepted;
+        let position = Position { number, due: self.now().saturating_add(self.options.interval) };
+        let change =
+            Change { value, id: self.first_id.wrapping_add(number), position, attempts: 0 };
+
+        let mut is_due_earlier = false;
+        match self.keys.get_mut(&key) {
+            Some(pending) => self.stats.coalesced += pending.push(change, self.merge.as_ref()),
+            None => is_due_earlier = self.add_key(key, Pending::new(change)),
+        }
         self.stats.accepted += 1;
-        let Some(pending) = self.keys.get_mut(&key) else {
-            self.add_key(key, value, change);
-            return Ok([1, self.options.batch_size].contains(&self.ready.len()));
-        };
-        (pending.value, pending.attempts) = (value, 0);
-        if pending.is_in_batch && pending.after_batch.is_none() {
-            pending.after_batch = Some(change);
-        } else {
-            self.stats.coalesced += 1;
-        }
-        Ok(false)
+        Ok(is_due_earlier)
     }
 
-    /// Returns the latest pending change of a key.
-    pub(super) fn get(&self, key: &K) -> Option<&Option<V>> {
-        self.keys.get(key).map(|pending| &pending.value)
+    /// Returns the pending values of a key in their order. `None` is a deletion.
+    pub(super) fn values(&self, key: &K) -> Vec<Option<V>> {
+        self.keys.get(key).into_iter().flat_map(Pending::values).cloned().collect()
     }
 
-    /// Returns what a writer does next. A flush passes the number of the changes that it waits for.
-    pub(super) fn next(&mut self, flush: Option<u64>) -> Next<K, V> {
-        let is_awaited = |change: &Change| flush.is_some_and(|end| change.number < end);
-        if flush.is_some() && !self.unconfirmed.first().is_some_and(is_awaited) {
+    /// Returns what a writer does next.
+    pub(super) fn next(&mut self, flush: Option<Flush>) -> Next<K, V> {
+        if flush.is_some_and(|flush| self.is_over(flush)) {
             return Next::Flushed;
         }
-        let now = self.time.advance(&self.options.clock);
-        while let Some(entry) = self.backing_off.first_entry().filter(|entry| entry.key().0 <= now)
-        {
-            let ((_, change), key) = entry.remove_entry();
-            self.ready.insert(change, key);
-        }
-        let oldest = self.ready.keys().next();
-        let is_full = self.ready.len() >= self.options.batch_size;
-        if is_full || oldest.is_some_and(|change| change.due <= now || is_awaited(change)) {
-            let size = self.options.batch_size;
-            return Next::Write(iter::from_fn(|| self.take_write()).take(size).collect());
-        }
-        let retry = self.backing_off.keys().next().map(|&(end, _)| end);
-        let due = oldest.map(|change| change.due).into_iter().chain(retry).min();
-        Next::Wait(due.map(|due| due.saturating_duration_since(now)))
+
+        let now = self.now();
+        let Some((keys, origin)) = self.schedule.take(now, flush.map_or(0, |flush| flush.end))
+        else {
+            let due = self.schedule.next_due(now);
+            return Next::Wait(due.map(|due| due.saturating_duration_since(now)));
+        };
+
+        let writes = keys.into_iter().filter_map(|key| {
+            let Change { value, id, attempts, .. } = self.keys.get_mut(&key)?.send();
+            Some(Write { key, value: value.clone(), id: *id, attempt: *attempts })
+        });
+        let writes = writes.collect();
+        Next::Write(Batch { writes, origin, witness: self.schedule.witness(now) })
     }
 
-    /// Records the outcome of each write of a batch, and returns the indexes of the writes that are given up.
+    /// Records the store's answer to a batch, and returns the writes that are given up.
     pub(super) fn complete(
         &mut self,
-        batch: &[Write<K, V>],
-        outcome: impl Fn(usize) -> WriteOutcome,
-    ) -> Vec<usize> {
-        let now = self.time.advance(&self.options.clock);
-        // The keys share the random part of their wait, so that they are retried as one batch.
-        let jitter = self.random.fraction();
-        let mut abandoned = Vec::new();
-        for (index, write) in batch.iter().enumerate() {
-            let Some((key, mut pending)) = self.keys.remove_entry(&write.key) else { continue };
-            let (outcome, newer) = (outcome(index), pending.after_batch.take());
-            if outcome == WriteOutcome::Failed {
-                self.stats.failures += 1;
-                pending.failures = pending.failures.saturating_add(1);
-                pending.attempts += u32::from(newer.is_none());
-            }
-            if outcome == WriteOutcome::Written {
-                self.stats.written += 1;
-                self.unconfirmed.remove(&pending.oldest);
-                if let Some(change) = newer {
-                    self.add_key(key, pending.value, change);
-                }
-            } else if pending.attempts == self.options.max_attempts {
-                self.stats.abandoned += 1;
-                self.unconfirmed.remove(&pending.oldest);
-                abandoned.push(index);
-            } else {
-                self.stats.coalesced += u64::from(newer.is_some());
-                let retry = now.saturating_add(self.backoff(pending.failures, jitter));
-                self.backing_off.insert((retry, pending.oldest), key.clone());
-                self.keys.insert(key, Pending { is_in_batch: false, ..pending });
+        mut batch: Batch<K, V>,
+        result: &Result<(), BatchError<Arc<DynError>>>,
+    ) -> Vec<AbandonedWrite<K, V>> {
+        let now = self.now();
+        let size = batch.writes.len();
+
+        let mut failed = Vec::new();
+        for (index, write) in batch.writes.into_iter().enumerate() {
+            match result.as_ref().err().and_then(|error| error.get(index)) {
+                Some(error) => failed.push((write, Arc::clone(error))),
+                None => self.confirm(write.key),
             }
         }
-        abandoned
+        self.stats.failures += failed.len() as u64;
+        if let Some((_, error)) = failed.last() {
+            self.last_error = Some(Arc::clone(error));
+        }
+
+        if failed.len() < size {
+            self.schedule.note_success(now);
+            batch.witness = self.schedule.witness(now);
+        } else {
+            self.schedule.note_failure(batch.origin, now);
+        }
+
+        if size > 1 && failed.len() == size {
+            let keys = failed.into_iter().map(|(write, _)| write.key).collect();
+            self.split(keys, batch.origin, batch.witness);
+            return Vec::new();
+        }
+        let fail = |(write, error)| self.fail_alone(write, error, batch.origin, batch.witness);
+        failed.into_iter().filter_map(fail).collect()
     }
 
-    fn add_key(&mut self, key: K, value: Option<V>, oldest: Change) {
-        self.ready.insert(oldest, key.clone());
-        self.unconfirmed.insert(oldest);
-        let pending = Pending {
-            value,
-            attempts: 0,
-            oldest,
-            is_in_batch: false,
-            after_batch: None,
-            failures: 0,
-        };
-        self.keys.insert(key, pending);
+    /// Takes back a batch that was dropped before the store answered. This is no failure.
+    pub(super) fn cancel(&mut self, batch: Batch<K, V>) {
+        let now = self.now();
+        let mut half = Vec::new();
+
+        for Write { key, .. } in batch.writes {
+            let Some(pending) = self.keys.get_mut(&key) else { continue };
+            self.stats.coalesced += pending.take_back(self.merge.is_some());
+            match batch.origin {
+                Origin::Fresh => _ = self.schedule.add_fresh(pending.first().position, key),
+                Origin::Half => half.push(key),
+                Origin::Suspect | Origin::Trial => self.schedule.add_suspect(key, 0, false, now),
+            }
+        }
+        if !half.is_empty() {
+            self.schedule.add_half(half);
+        }
     }
 
-    fn take_write(&mut self) -> Option<Write<K, V>> {
-        let (_, key) = self.ready.pop_first()?;
+    /// Returns whether a flush has nothing left to wait for. In a quiet queue, a bad write may lack the witnesses to
+    /// be given up, and the flush would never end.
+    fn is_over(&self, flush: Flush) -> bool {
+        let mut awaited =
+            self.unconfirmed.range(..flush.end).filter_map(|(_, key)| self.keys.get(key));
+        awaited.all(|pending| self.judge.is_hopeless(&pending.record))
+    }
+
+    fn confirm(&mut self, key: K) {
+        if let Some(pending) = self.keys.get(&key) {
+            self.judge.note_written(&pending.record);
+        }
+        self.stats.written += 1;
+        self.remove_first_change(key);
+    }
+
+    /// Schedules the keys of a failed batch as two halves.
+    fn split(&mut self, mut keys: Vec<K>, origin: Origin, witness: Option<Witness>) {
+        let unwritten = Unwritten::new(keys.len());
+        for key in &keys {
+            let Some(pending) = self.keys.get_mut(key) else { continue };
+            if origin == Origin::Fresh {
+                pending.record.batch = Some(unwritten.clone());
+            }
+            pending.record.fail_in_batch(witness);
+            self.stats.coalesced += pending.take_back(self.merge.is_some());
+        }
+
+        let second = keys.split_off(keys.len() / 2);
+        self.schedule.add_half(keys);
+        self.schedule.add_half(second);
+    }
+
+    /// Schedules a write for another attempt, or gives it up and returns it.
+    fn fail_alone(
+        &mut self,
+        write: Write<K, V>,
+        error: Arc<DynError>,
+        origin: Origin,
+        witness: Option<Witness>,
+    ) -> Option<AbandonedWrite<K, V>> {
+        let now = self.time.now();
+        let Write { key, value, attempt, .. } = write;
         let pending = self.keys.get_mut(&key)?;
-        pending.is_in_batch = true;
-        Some(Write { key, value: pending.value.clone(), attempt: pending.attempts + 1 })
+        pending.record.fail_alone(witness, origin == Origin::Trial);
+        self.stats.coalesced += pending.take_back(self.merge.is_some());
+
+        let record = &pending.record;
+        if !self.judge.gives_up(record) {
+            self.schedule.add_suspect(key, record.failures, self.judge.needs_strikes(record), now);
+            return None;
+        }
+
+        self.remove_first_change(key.clone());
+        self.stats.abandoned += 1;
+        let abandoned = AbandonedWrite { key, value, attempts: attempt, error };
+        if self.unreported.len() < self.options.capacity {
+            self.unreported.push(abandoned.clone());
+        }
+        Some(abandoned)
     }
 
-    fn backoff(&self, failures: u32, jitter: f64) -> Duration {
-        let factor = failures.checked_sub(1).map_or(0, |doublings| 2_u32.saturating_pow(doublings));
-        let half = self.options.backoff.saturating_mul(factor).min(self.options.max_backoff) / 2;
-        half.saturating_add(half.mul_f64(jitter))
+    fn add_key(&mut self, key: K, pending: Pending<V>) -> bool {
+        let position = pending.first().position;
+        self.keys.insert(key.clone(), pending);
+        self.unconfirmed.insert(position.number, key.clone());
+        self.schedule.add_fresh(position, key)
+    }
+
+    fn remove_first_change(&mut self, key: K) {
+        let Some(pending) = self.keys.remove(&key) else { return };
+        self.unconfirmed.remove(&pending.first().position.number);
+        if let Some(later) = pending.without_first() {
+            self.add_key(key, later);
+        }
     }
 }

@@ -3,22 +3,22 @@
 use std::collections::HashMap;
 use std::error::Error;
 use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
 
 use futures_util::future::{BoxFuture, FutureExt};
 
-pub(super) type BoxError = Box<dyn Error + Send + Sync>;
+use crate::error::DynError;
 
 /// A database, file, or service behind a [`WriteBehind`](super::WriteBehind).
 pub trait Store<K, V>: Send + Sync + 'static {
-    /// The error of reads and writes.
+    /// The error of a write.
     type Error: Into<Box<dyn Error + Send + Sync>>;
-
-    /// Reads the value of `key`.
-    fn read(&self, key: &K) -> impl Future<Output = Result<Option<V>, Self::Error>> + Send;
 
     /// Writes changes of different keys. The error names the changes that may be missing in the store.
     ///
-    /// A panic counts as a failure of the whole batch. The queue has no timeout, so limit the time here.
+    /// Failed changes are retried, possibly in other batches, so a store of increments must apply a batch
+    /// [atomically or idempotently](super#counters). A panic or a [timeout](super::WriteBehindBuilder::timeout) counts
+    /// as a failure of the whole batch.
     fn write_batch(
         &self,
         writes: &[Write<K, V>],
@@ -33,6 +33,9 @@ pub struct Write<K, V> {
     pub key: K,
     /// The new value, or `None` to delete the key.
     pub value: Option<V>,
+    /// Identifies the change: a retry has the same id and the same value. Each queue counts from a random start, so ids
+    /// practically never repeat, even across processes.
+    pub id: u64,
     /// The number of this attempt: 1 for the first.
     pub attempt: u32,
 }
@@ -65,33 +68,32 @@ impl<E> From<E> for BatchError<E> {
 }
 
 pub(super) trait AnyStore<K, V>: Send + Sync {
-    fn read<'a>(&'a self, key: &'a K) -> BoxFuture<'a, Result<Option<V>, BoxError>>;
     fn write_batch<'a>(
         &'a self,
         writes: &'a [Write<K, V>],
-    ) -> BoxFuture<'a, Result<(), BatchError<BoxError>>>;
+    ) -> BoxFuture<'a, Result<(), BatchError<Arc<DynError>>>>;
 }
 
 impl<K: Sync, V: Sync, S: Store<K, V>> AnyStore<K, V> for S {
-    fn read<'a>(&'a self, key: &'a K) -> BoxFuture<'a, Result<Option<V>, BoxError>> {
-        Box::pin(async move { Store::read(self, key).await.map_err(Into::into) })
-    }
-
     fn write_batch<'a>(
         &'a self,
         writes: &'a [Write<K, V>],
-    ) -> BoxFuture<'a, Result<(), BatchError<BoxError>>> {
+    ) -> BoxFuture<'a, Result<(), BatchError<Arc<DynError>>>> {
         let write = async move {
             Store::write_batch(self, writes).await.map_err(|error| match error {
-                BatchError::All(error) => BatchError::All(error.into()),
+                BatchError::All(error) => BatchError::All(share(error)),
                 BatchError::Some(errors) => BatchError::Some(
-                    errors.into_iter().map(|(at, error)| (at, error.into())).collect(),
+                    errors.into_iter().map(|(at, error)| (at, share(error))).collect(),
                 ),
             })
         };
         Box::pin(async move {
             let result = AssertUnwindSafe(write).catch_unwind().await;
-            result.unwrap_or_else(|_| Err(BatchError::All("the store panicked".into())))
+            result.unwrap_or_else(|_| Err(BatchError::All(share("the store panicked"))))
         })
     }
+}
+
+pub(super) fn share(error: impl Into<Box<DynError>>) -> Arc<DynError> {
+    error.into().into()
 }

@@ -3,9 +3,13 @@
 use std::sync::Arc;
 
 use voussoir_cache::write_behind::{
-    BatchError, QueueFull, Write, WriteBehind, WriteBehindBuilder, WriteStats,
+    AbandonedWrite, BatchError, FlushError, QueueFull, Write, WriteBehind, WriteBehindBuilder,
+    WriteStats,
 };
-use voussoir_cache::{Cache, CacheBuilder, CacheStats, EvictionPolicy, LoadError, RemovalCause};
+use voussoir_cache::{
+    Cache, CacheBuilder, CacheStats, EvictionPolicy, LoadError, MaybeStale, RemovalCause,
+    SharedError, Update,
+};
 
 const fn clone<T: Clone + Send + Sync + Unpin + 'static>() {}
 const fn copy<T: Copy + Send + Sync + Unpin + 'static>() {}
@@ -25,6 +29,11 @@ const _: () = {
     error::<BatchError<std::io::Error>>();
     error::<QueueFull<String, u8>>();
     copy::<WriteStats>();
+    copy::<MaybeStale<u8>>();
+    copy::<Update<u8>>();
+    clone::<SharedError<std::io::Error>>();
+    clone::<AbandonedWrite<String, u8>>();
+    error::<FlushError<String, u8>>();
 };
 
 #[test]
@@ -32,4 +41,8 @@ fn futures_of_loads_can_move_between_threads() {
     const fn is_send<T: Send>(_: &T) {}
     let cache = Cache::<u8, u8>::builder(10).build().unwrap();
     is_send(&cache.get_or_load_async(&1, |_| async { Ok::<_, String>(1) }));
+
+    let load = |_| async { Ok::<_, String>(1) };
+    is_send(&cache.get_or_load_scoped(&1, load));
+    is_send(&cache.get_or_stale_async(&1, std::time::Duration::ZERO, load));
 }

@@ -5,7 +5,7 @@ use std::hash::{Hash, Hasher};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use voussoir_cache::{Cache, CacheBuilder, EvictionPolicy, LoadError, RemovalCause};
+use voussoir_cache::{Cache, CacheBuilder, EvictionPolicy, LoadError, RemovalCause, SharedError};
 use voussoir_core::{Clock, ManualClock};
 
 use crate::support::{POLICIES, SEC, removals};
@@ -185,7 +185,7 @@ fn tiny_lfu_keeps_a_loop_among_scans() {
 
 #[test]
 fn errors_show_their_cause() {
-    let error = LoadError::Load(Arc::new("no such user"));
+    let error = LoadError::Load(SharedError::new("no such user"));
     assert_eq!(
         (error.to_string().as_str(), error.loader_error()),
         ("no such user", Some(&"no such user"))

@@ -14,7 +14,7 @@ fn calls_of_a_cache_without_a_limit() {
     cache.clone().insert(1, 1);
     assert_eq!(cache.get_or_insert_with(&2, |key| key), 2);
     assert_eq!(run(cache.get_or_load_async(&3, async |key| Ok::<_, Infallible>(key))), Ok(3));
-    assert!(cache.get_or_load(&4, |_| Err(())).is_err() && !cache.contains_key(&4));
+    assert!(cache.get_or_load(&4, |_| Err("down")).is_err() && !cache.contains_key(&4));
     assert_eq!(cache.update(1, |old| Some(old? + 10)), Some(1));
     assert_eq!((cache.get(&1), cache.remove(&1)), (Some(11), Some(11)));
     cache.retain(|key, _| *key == 3);
@@ -64,7 +64,7 @@ fn only_some_is_stored_and_remains_as_a_fallback() {
     cache.insert(1, Some(1));
     cache.insert(2, None);
     clock.advance(SEC);
-    assert!(cache.get_or_load(&1, |_| Err(())).is_err());
+    assert!(cache.get_or_load(&1, |_| Err("down")).is_err());
     assert_eq!((cache.get_stale(&1), cache.len()), (Some(Some(1)), 1));
     assert!(format!("{cache:?}").contains("ttl: Some(1s)"));
 }

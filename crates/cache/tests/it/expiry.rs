@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use voussoir_cache::Cache;
+use voussoir_cache::{Cache, Update};
 use voussoir_core::{Clock, ManualClock, Nanos};
 
 use crate::support::{POLICIES, SEC};
@@ -160,4 +160,45 @@ fn a_value_lives_from_the_moment_it_is_made() {
     assert_eq!(cache.get(&1), Some(7));
     clock.advance(5 * SEC);
     assert_eq!(cache.get(&1), None);
+}
+
+#[test]
+fn an_update_can_keep_the_remaining_time_to_live() {
+    let clock = ManualClock::new();
+    let cache = Cache::<u8, u32>::builder(10).ttl(60 * SEC).clock(&clock).build().unwrap();
+    let counts = [(); 5].map(|()| {
+        cache.update(1, |count| Update::Change(count.unwrap_or(&0) + 1));
+        clock.advance(25 * SEC);
+        assert_eq!(cache.update(1, |_| Update::Keep), None);
+        cache.get(&1)
+    });
+    assert_eq!(counts, [Some(1), Some(2), None, Some(1), Some(2)]);
+}
+
+#[test]
+fn a_coarse_clock_ends_lives_early_by_at_most_its_lag_and_never_late() {
+    let lag = SEC * 32 / 1000;
+    let mut random = voussoir_core::internal::Random::seeded(1);
+    for round in 0..2000 {
+        let clock = ManualClock::new();
+        let life = lag / 32 * (1 + random.below(1 << (round % 13)));
+        let builder = Cache::<u8, u8>::builder(10).clock(Clock::from(&clock).with_tick(lag, lag));
+        let builder = match round % 3 {
+            0 => builder.ttl(life),
+            1 => builder.tti(life),
+            _ => builder.ttl_by(move |_, _| Some(life)),
+        };
+        let cache = builder.keep_stale(life).build().unwrap();
+        clock.advance(random.up_to(SEC));
+        cache.insert(1, 1);
+
+        // Short lives are exact.
+        let early = if life < SEC { lag / 32 } else { lag.min(life) };
+        clock.advance(life.saturating_sub(early));
+        assert!(cache.contains_key(&1), "round {round}");
+        clock.advance(early);
+        assert_eq!(cache.get(&1), None, "round {round}");
+        clock.advance(life);
+        assert_eq!(cache.get_stale(&1), None, "round {round}");
+    }
 }

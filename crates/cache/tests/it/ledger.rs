@@ -95,7 +95,7 @@ fn check(policy: EvictionPolicy, capacity: u64, steps: Vec<(Op, u8, Value)>) {
                 assert_eq!(cache.update(key, |old| (old.copied() == valid).then_some(new)), valid);
             }
             Op::Remove => assert_eq!(cache.remove(&key), valid),
-            Op::Retain => cache.retain(|other, _| *other != key),
+            Op::Retain => cache.retain(move |other, _| *other != key),
             Op::RemoveExpired => cache.remove_expired(),
             Op::Advance => {
                 clock.advance(SEC);

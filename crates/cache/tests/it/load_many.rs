@@ -41,5 +41,5 @@ async fn a_load_that_hangs_or_fails_blocks_no_other_caller() {
     assert!((&mut hanging).now_or_never().is_none());
     let failed = cache.get_many_or_load_async([1], |_| ready(Loaded::Err("down"))).await;
     assert_eq!(failed.unwrap_err().loader_error(), Some(&"down"));
-    assert_eq!(cache.get_or_load_async(&1, |_| ready(Ok::<_, ()>(10))).await, Ok(10));
+    assert_eq!(cache.get_or_load_async(&1, |_| ready(Ok::<_, &str>(10))).await, Ok(10));
 }

@@ -11,12 +11,12 @@ use std::time::Duration;
 use futures_executor::block_on;
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
-use voussoir_cache::{Cache, Clock, LoadError};
+use voussoir_cache::{Cache, Clock, LoadError, SharedError};
 
 use crate::support::{Polled, SEC, YieldTimes, run, run_all, started};
 
 type Numbers = Cache<u32, u32>;
-type Loaded = Result<u32, LoadError<()>>;
+type Loaded = Result<u32, LoadError<&'static str>>;
 
 /// Requests key 1 with a loader that returns `value` at its fourth poll.
 async fn get(cache: &Numbers, value: u32) -> Loaded {
@@ -86,7 +86,7 @@ fn callers_without_a_runtime_are_polled_only_after_a_wake() {
             for _ in 0..3 {
                 clock.sleep(SEC).await;
             }
-            Ok::<_, ()>(key)
+            Ok::<_, &str>(key)
         }
     };
     let mut callers: Vec<_> =
@@ -105,7 +105,7 @@ fn a_hundred_tasks_of_another_runtime_make_one_load() {
         let (everybody, number) = (until_100_wait(cache.clone()), loads.fetch_add(1, SeqCst));
         async move {
             everybody.await;
-            Ok::<_, ()>(number)
+            Ok::<_, &str>(number)
         }
     };
     let values = on_threads(|_| block_on(cache.get_or_load_async(&1, load)));
@@ -122,7 +122,7 @@ fn a_hundred_threads_share_one_value_or_one_error() {
             block_on(until_100_wait(cache.clone()));
             result
         };
-        let expected = result.map_err(|error| LoadError::Load(Arc::new(error)));
+        let expected = result.map_err(|error| LoadError::Load(SharedError::new(error)));
         assert!(
             on_threads(|_| cache.get_or_load(&1, load))
                 .into_iter()
@@ -134,7 +134,7 @@ fn a_hundred_threads_share_one_value_or_one_error() {
 
 #[test]
 fn loads_of_different_keys_do_not_wait_for_each_other() {
-    let (cache, everybody) = (Cache::new(100), Barrier::new(100));
+    let (cache, everybody) = (Cache::<u32, _>::new(100), Barrier::new(100));
     on_threads(|key| cache.get_or_insert_with(&key, |_| everybody.wait().is_leader()));
     assert_eq!(cache.len(), 100);
 }
@@ -161,7 +161,7 @@ fn the_panic_of_a_task_reaches_only_its_caller() {
     assert_eq!(run(get(&cache, 2)), Ok(2));
     assert_eq!(first.poll(), Poll::Ready(Loaded::Err(LoadError::Panicked)));
 
-    let in_closure = |_| -> std::future::Ready<Result<u32, ()>> { panic!("intended") };
+    let in_closure = |_| -> std::future::Ready<Result<u32, &str>> { panic!("intended") };
     assert_eq!(run(cache.get_or_load_async(&1, in_closure)), Err(LoadError::Panicked));
     assert_eq!(run(get(&cache, 3)), Ok(3));
 }
@@ -192,7 +192,7 @@ fn a_wake_during_the_last_poll_of_a_leaving_caller_is_not_lost() {
     let (cache, step) = (Numbers::new(10), Arc::new(Barrier::new(2)));
     let mut pause = Some(Arc::clone(&step));
     let load = poll_fn(move |context| {
-        let Some(step) = pause.take() else { return Poll::Ready(Ok::<_, ()>(1)) };
+        let Some(step) = pause.take() else { return Poll::Ready(Ok::<_, &str>(1)) };
         context.waker().wake_by_ref();
         step.wait();
         step.wait();
@@ -214,7 +214,7 @@ async fn a_load_is_dropped_when_all_callers_have_left() {
         let (cache, connection) = (Numbers::new(10), Arc::new(()));
         let load = |_| {
             let connection = Arc::clone(&connection);
-            async move { (pending::<Result<u32, ()>>().await, connection).0 }
+            async move { (pending::<Result<u32, &str>>().await, connection).0 }
         };
         join_all((0..callers).map(|_| timeout(SEC, cache.get_or_load_async(&1, load)))).await;
         sleep(SEC).await;
@@ -224,12 +224,12 @@ async fn a_load_is_dropped_when_all_callers_have_left() {
 
 /// A value takes 1 s to load, requests may take 2 s, and one arrives every 7 ms.
 #[tokio::test(start_paused = true)]
-async fn one_load_that_hangs_fails_at_most_5_percent_of_the_requests_of_a_minute() {
+async fn one_load_that_hangs_fails_at_most_2_percent_of_the_requests_of_a_minute() {
     let (cache, mut requests) = (Numbers::new(10), Vec::new());
     for (number, cache) in vec![cache; 8571].into_iter().enumerate() {
         let load = move |key| async move {
             sleep(if number == 0 { 3600 * SEC } else { SEC }).await;
-            Ok::<_, ()>(key)
+            Ok::<_, &str>(key)
         };
         requests.push(tokio::spawn(async move {
             timeout(2 * SEC, cache.get_or_load_async(&1, load)).await
@@ -237,7 +237,7 @@ async fn one_load_that_hangs_fails_at_most_5_percent_of_the_requests_of_a_minute
         sleep(7 * SEC / 1000).await;
     }
     let failed = 8571 - join_all(requests).await.into_iter().flatten().flatten().count();
-    assert_eq!(failed, 286);
+    assert_eq!(failed, 144);
 }
 
 #[tokio::test(start_paused = true)]
@@ -270,7 +270,7 @@ fn a_change_during_a_load_keeps_its_value_from_later_callers() {
         // The closure can read the data before its future exists.
         let read = |key| {
             change(&cache);
-            Ok::<_, ()>(key)
+            Ok::<_, &str>(key)
         };
         assert_eq!(run(cache.get_or_load_async(&1, |key| ready(read(key)))), Ok(1));
         assert_ne!(cache.remove(&1), Some(1));
@@ -292,7 +292,7 @@ fn the_slower_of_two_loads_does_not_replace_the_value() {
     let cache = Numbers::new(10);
     let task = started(get(&cache, 1));
     assert_eq!(cache.get_or_insert_with(&1, |_| 2), 2);
-    assert_eq!((run_all(vec![task]), cache.get(&1)), (vec![Ok(1)], Some(2)));
+    assert_eq!((run_all(vec![task]), cache.get(&1)), (vec![Ok(2)], Some(2)));
 }
 
 #[test]
@@ -301,19 +301,22 @@ fn errors_are_shared_only_with_loaders_of_the_same_type() {
     let fail = |error: &'static str| {
         started(cache.get_or_load_async(&1, move |_| async move {
             YieldTimes(3).await;
-            Err(error)
+            Err(error.to_owned())
         }))
     };
     let (failing, other) = (vec![fail("first"), fail("second")], started(get(&cache, 7)));
-    assert_eq!(run_all(failing), vec![Err(LoadError::Load(Arc::new("first"))); 2]);
+    assert_eq!(
+        run_all(failing),
+        vec![Err(LoadError::Load(SharedError::new("first".to_owned()))); 2]
+    );
     assert_eq!(run_all(vec![other]), [Ok(7)]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_loader_that_requests_its_own_key_gets_an_error() {
     let cache = Numbers::new(0);
-    let recursive = Err(LoadError::Load(Arc::new(LoadError::Recursive)));
-    assert_eq!(cache.get_or_load(&1, |key| cache.get_or_load(&key, Ok::<_, ()>)), recursive);
+    let recursive = Err(LoadError::Load(SharedError::new(LoadError::Recursive)));
+    assert_eq!(cache.get_or_load(&1, |key| cache.get_or_load(&key, Ok::<_, &str>)), recursive);
     assert_eq!(cache.get_or_insert_with(&1, |key| cache.get_or_insert_with(&key, |_| 7)), 7);
     let load = |_| {
         let cache = cache.clone();
@@ -336,7 +339,10 @@ fn two_loads_that_wait_for_each_other_end() {
         let cache = cache.clone();
         async move {
             YieldTimes(2).await;
-            cache.get_or_load_async(&(1 - key), |key| ready(Ok::<_, ()>(key))).await.map_err(drop)
+            cache
+                .get_or_load_async(&(1 - key), |key| ready(Ok::<_, &str>(key)))
+                .await
+                .or(Err("inner"))
         }
     };
     let both = [&0, &1].map(|key| started(cache.get_or_load_async(key, load)));

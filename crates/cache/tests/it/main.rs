@@ -8,13 +8,17 @@ mod config;
 mod expiry;
 mod ledger;
 mod load_many;
+mod loaders;
 mod loads;
 mod oracle;
 mod overlaps;
 mod reentry;
 mod refresh;
 mod removals;
+#[cfg(feature = "tokio")]
+mod stale;
 mod stress;
 mod support;
 mod traces;
 mod write_behind;
+mod write_outages;

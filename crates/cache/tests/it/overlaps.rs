@@ -14,8 +14,8 @@ async fn get(
     cache: &Cache<u32, Row>,
     clock: &ManualClock,
     time: Duration,
-    result: Result<Row, ()>,
-) -> Result<Row, LoadError<()>> {
+    result: Result<Row, &'static str>,
+) -> Result<Row, LoadError<&'static str>> {
     let clock = Clock::from(clock);
     let load = move |_| async move {
         clock.sleep(time).await;
@@ -26,7 +26,7 @@ async fn get(
 
 #[test]
 fn the_later_load_decides_whichever_ends_first() {
-    for (result, expected) in [(Ok(None), None), (Err(()), Some("Ada"))] {
+    for (result, expected) in [(Ok(None), None), (Err("down"), Some("Ada"))] {
         for is_overtaken in [false, true] {
             let clock = ManualClock::new();
             let cache = Cache::builder(10).ttl(60 * SEC).clock(&clock).build().unwrap();
@@ -40,6 +40,18 @@ fn the_later_load_decides_whichever_ends_first() {
             assert_eq!(cache.get_or_insert_with(&1, |_| Some("loaded again")), expected);
         }
     }
+}
+
+#[test]
+fn a_load_that_succeeds_answers_the_callers_of_one_that_hangs() {
+    let clock = ManualClock::new();
+    let cache = Cache::new(10);
+    let [first, early] = [(); 2].map(|()| started(get(&cache, &clock, 3600 * SEC, Ok(None))));
+    drop(first);
+
+    let late = started(get(&cache, &clock, SEC, Ok(Some("Ada"))));
+    clock.advance(SEC);
+    assert_eq!(run_all(vec![early, late]), vec![Ok(Some("Ada")); 2]);
 }
 
 #[test]

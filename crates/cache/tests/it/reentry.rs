@@ -28,7 +28,7 @@ fn a_loader_may_call_everything() {
         let cache = Cache::<u32, Arc<u32>>::builder(20).policy(policy).build().unwrap();
         let load = |_| {
             do_everything(&cache, 1);
-            Ok::<_, ()>(Arc::new(9))
+            Ok::<_, &str>(Arc::new(9))
         };
         assert_eq!(cache.get_or_load(&1, load).as_deref(), Ok(&9));
         assert_eq!(cache.get(&1), None, "the loader has cleared the cache");

@@ -52,7 +52,7 @@ fn failed_refreshes_reach_only_the_observer_and_are_repeated_after_a_pause() {
         let (log, time) = (Arc::clone(&failures), clock.clone());
         let cache = builder().clock(&clock).observer(move |event| {
             if let CacheEvent::LoadFailed { error: Some(error), .. } = event {
-                assert_eq!(error.downcast_ref(), Some(&"down"));
+                assert_eq!(error.to_string(), "down");
                 log.lock().unwrap().push(time.now().as_duration().as_secs());
             }
         });
@@ -83,7 +83,7 @@ mod on_tokio {
     #[tokio::test(start_paused = true)]
     async fn readers_of_a_popular_key_never_wait() {
         let cache = builder().build().unwrap();
-        let load = |key| sleep(SEC).map(move |()| Ok::<_, ()>(key));
+        let load = |key| sleep(SEC).map(move |()| Ok::<_, &str>(key));
         assert_eq!(cache.get_or_load_async(&1, load).await, Ok(1));
         for _ in 0..6000 {
             assert_eq!(cache.get_or_load_async(&1, load).now_or_never(), Some(Ok(1)));
@@ -104,13 +104,14 @@ mod on_tokio {
                     async move {
                         assert!(fault != "panic", "intended");
                         sleep(if fault == "hang" { 3600 * SEC } else { SEC }).await;
-                        Err(connection)
+                        drop(connection);
+                        Err("down")
                     }
                 };
                 assert_eq!(cache.get_or_load_async(&1, load).now_or_never(), Some(Ok(0)));
                 sleep(SEC / 10).await;
             }
-            assert_eq!(cache.get_or_load_async(&1, async |_| Ok::<_, ()>(7)).await, Ok(7));
+            assert_eq!(cache.get_or_load_async(&1, async |_| Ok::<_, &str>(7)).await, Ok(7));
             sleep(SEC / 10).await;
             assert_eq!(Arc::strong_count(&connection), 1, "the refresh ends with the value");
             assert!(expected.contains(&loads), "{fault}: {loads}");
@@ -126,7 +127,7 @@ fn a_deleted_row_never_returns() {
     users.insert(7, Some("Ada"));
     clock.advance(120 * SEC);
     assert!(users.get_or_load(&7, |_| Err("row not found")).is_err());
-    assert_eq!(users.get_or_load(&7, |_| Ok::<_, ()>(None)), Ok(None));
+    assert_eq!(users.get_or_load(&7, |_| Ok::<_, &str>(None)), Ok(None));
     clock.advance(120 * SEC);
     assert_eq!(users.get_stale(&7), Some(None));
 }

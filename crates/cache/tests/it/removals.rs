@@ -25,7 +25,7 @@ async fn work(model: Arc<Model>, seed: u64, may_block: bool) {
     for _ in 0..if is_long() { 1_000_000 } else { 5000 } {
         let (key, polls, fails) =
             (random.below(3) as usize, random.below(4) as usize, random.below(8) == 0);
-        let read = |key: usize| if fails { Err(()) } else { Ok(database[key].load(SeqCst)) };
+        let read = |key: usize| if fails { Err("down") } else { Ok(database[key].load(SeqCst)) };
         let load = |key| {
             let version = read(key);
             async move { (YieldTimes(polls).await, version).1 }
@@ -36,7 +36,7 @@ async fn work(model: Arc<Model>, seed: u64, may_block: bool) {
                 let version = database[key].fetch_add(1, SeqCst) + 1;
                 match removal {
                     0 => _ = cache.remove(&key),
-                    1 => cache.retain(|other, value| *other != key || *value >= version),
+                    1 => cache.retain(move |other, value| *other != key || *value >= version),
                     _ => cache.clear(),
                 }
                 oldest[key].fetch_max(version, SeqCst);
@@ -52,6 +52,15 @@ async fn work(model: Arc<Model>, seed: u64, may_block: bool) {
             }
             7..11 if may_block => {
                 cache.get_or_load(&key, |key| (read(key), thread::yield_now()).0).ok()
+            }
+            11 => cache.get_or_load_scoped(&key, load).await.ok(),
+            12 => {
+                let _ = poll!(Box::pin(cache.get_or_load_scoped(&key, load)));
+                cache.get(&key)
+            }
+            13 => {
+                let patience = SEC * random.below(2);
+                cache.get_or_stale_async(&key, patience, load).await.ok().map(|found| found.value)
             }
             _ => cache.get_or_load_async(&key, load).await.ok(),
         };

@@ -200,7 +200,7 @@ fn act(cache: &Panicky, random: &mut Random, moods: &Arc<AtomicU64>, alive: &Arc
     let value = Value::new(&key, alive);
     let number = key.0;
     let odd = |key: &Touchy| {
-        may(moods, CALLBACK);
+        may(&key.1, CALLBACK);
         key.0 % 2 == 1
     };
     let make = || {
@@ -213,11 +213,11 @@ fn act(cache: &Panicky, random: &mut Random, moods: &Arc<AtomicU64>, alive: &Arc
         2 => drop(cache.remove(&key)),
         3 => drop(cache.update(key, |_| make())),
         4 => assert_ne!(
-            cache.get_or_load(&key, |_| make().ok_or(())).err(),
+            cache.get_or_load(&key, |_| make().ok_or("down")).err(),
             Some(LoadError::Recursive)
         ),
-        5 => drop(run(cache.get_or_load_async(&key, |_| ready(make().ok_or(()))))),
-        6 if number < 8 => cache.retain(|key, _| odd(key)),
+        5 => drop(run(cache.get_or_load_async(&key, |_| ready(make().ok_or("down"))))),
+        6 if number < 8 => cache.retain(move |key, _| odd(key)),
         7 if number == 0 => cache.clear(),
         _ => drop(cache.insert(key, value)),
     }

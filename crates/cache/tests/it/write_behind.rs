@@ -1,6 +1,7 @@
 //! Write-behind: order by key, attempts, and what a flush guarantees.
 
 use std::collections::{HashMap, HashSet};
+use std::future::{Ready, ready};
 use std::sync::Arc;
 use std::task::{Context, Poll, Wake};
 use std::thread;
@@ -26,10 +27,15 @@ struct State {
     batches: Vec<(Instant, Vec<Write<u8, u32>>)>,
     /// How many of the next writes fail.
     failures: u32,
+    bad_key: Option<u8>,
     panics: bool,
 }
 
 impl Table {
+    fn read(&self, key: u8) -> Ready<Result<Option<u32>, ()>> {
+        ready(Ok(self.value(key)))
+    }
+
     fn value(&self, key: u8) -> Option<u32> {
         *self.0.lock().history.get(&key)?.last()?
     }
@@ -38,18 +44,14 @@ impl Table {
 impl Store<u8, u32> for Table {
     type Error = &'static str;
 
-    async fn read(&self, key: &u8) -> Result<Option<u32>, Self::Error> {
-        Ok(self.value(*key))
-    }
-
     async fn write_batch(&self, writes: &[Write<u8, u32>]) -> Result<(), BatchError<Self::Error>> {
         YieldTimes(2).await;
         let (mut state, mut failed) = (self.0.lock(), HashMap::new());
         state.batches.push((Instant::now(), writes.to_vec()));
         assert!(!std::mem::take(&mut state.panics), "intended");
         for (index, write) in writes.iter().enumerate() {
-            if state.failures > 0 {
-                state.failures -= 1;
+            if state.failures > 0 || state.bad_key == Some(write.key) {
+                state.failures = state.failures.saturating_sub(1);
                 failed.insert(index, "planned");
             } else {
                 state.history.entry(write.key).or_default().push(write.value);
@@ -109,13 +111,13 @@ fn a_clock_that_was_set_back_delays_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn backoffs_double_up_to_the_longest_and_keep_a_batch_together() {
+async fn backoffs_double_up_to_the_longest() {
     let start = Instant::now();
     let clock = voussoir_cache::Clock::new(move || Nanos::from_duration(start.elapsed()), sleep);
     let (queue, table) = build(builder().backoff(SEC).max_backoff(8 * SEC).clock(clock));
-    table.0.lock().failures = 12;
-    queue.put(1, 1).and(queue.put(2, 2)).unwrap();
-    assert!(queue.flush().await);
+    table.0.lock().failures = 6;
+    queue.put(1, 1).unwrap();
+    queue.flush().await.unwrap();
     let batches = &table.0.lock().batches;
     assert_eq!(batches.len(), 7);
     for (pair, longest) in batches.windows(2).zip([1, 2, 4, 8, 8, 8]) {
@@ -126,25 +128,31 @@ async fn backoffs_double_up_to_the_longest_and_keep_a_batch_together() {
 #[test]
 fn a_new_value_has_all_its_attempts() {
     for polls in 1..9 {
-        let (queue, table) = build(builder().max_attempts(3));
-        table.0.lock().failures = 100;
-        queue.put(1, 1).unwrap();
-        let mut flush = Polled::new(queue.flush());
-        assert!((0..polls).all(|_| flush.poll().is_pending()));
+        let (queue, table) = build(builder().max_attempts(3).clock(&ManualClock::new()));
+        table.0.lock().bad_key = Some(1);
+        queue.put(1, 1).and(queue.put(2, 0)).unwrap();
+        let mut writer = Polled::new(queue.flush());
+        assert!((0..polls).all(|_| writer.poll().is_pending()));
+        drop(writer);
+
         queue.put(1, 2).unwrap();
-        while flush.poll().is_pending() {}
-        let state = table.0.lock();
-        let writes = state.batches.iter().flat_map(|(_, writes)| writes);
-        assert!(writes.filter(|write| write.value == Some(2)).map(|write| write.attempt).eq(1..=3));
+        let mut abandoned = Vec::new();
+        for value in 0..5 {
+            queue.put(2, value).unwrap();
+            abandoned.extend(run(queue.flush()).err().into_iter().flat_map(|error| error.writes));
+        }
+        let [write] = &abandoned[..] else { panic!("{abandoned:?}") };
+        assert!(write.value == Some(2) && write.attempts >= 3, "{write:?}");
     }
 }
 
 #[test]
-fn abandoned_and_lost_changes_are_reported() {
+fn failed_abandoned_and_lost_changes_are_reported() {
     let events = Arc::new(Mutex::new(Vec::new()));
     let log = Arc::clone(&events);
-    let (queue, table) = build(builder().max_attempts(2).observer(move |event| {
+    let (queue, table) = build(builder().max_attempts(1).observer(move |event| {
         log.lock().push(match event {
+            CacheEvent::BatchFailed { changes, error } => format!("{changes} failed: {error}"),
             CacheEvent::WriteAbandoned { key, attempts, error, .. } => {
                 format!("{key} after {attempts}: {error}")
             }
@@ -152,12 +160,15 @@ fn abandoned_and_lost_changes_are_reported() {
         });
         panic!("ignored");
     }));
-    table.0.lock().failures = 3;
+    table.0.lock().bad_key = Some(8);
     queue.put(8, 1).and(queue.put(9, 1)).unwrap();
-    assert_eq!((run(queue.flush()), table.value(9)), (false, Some(1)));
+    assert_eq!((run(queue.flush()).unwrap_err().abandoned, table.value(9)), (1, Some(1)));
     queue.put(1, 1).unwrap();
     drop(queue);
-    assert_eq!(*events.lock(), ["8 after 2: planned", "WritesLost { changes: 1 }"]);
+    assert_eq!(
+        *events.lock(),
+        ["1 failed: planned", "8 after 1: planned", "WritesLost { changes: 1 }"]
+    );
 }
 
 #[test]
@@ -165,7 +176,10 @@ fn a_store_that_panics_is_tried_again() {
     let (queue, table) = build(builder());
     queue.put(1, 1).unwrap();
     table.0.lock().panics = true;
-    assert_eq!((run(queue.flush()), table.value(1), queue.stats().failures), (true, Some(1), 1));
+    assert_eq!(
+        (run(queue.flush()).is_ok(), table.value(1), queue.stats().failures),
+        (true, Some(1), 1)
+    );
 }
 
 #[test]
@@ -176,7 +190,7 @@ fn a_flush_that_is_dropped_costs_no_attempt() {
         let mut flush = Polled::new(queue.flush());
         assert!((0..polls).all(|_| flush.poll().is_pending()));
     }
-    assert_eq!((run(queue.flush()), table.value(1)), (true, Some(1)));
+    assert_eq!((run(queue.flush()).is_ok(), table.value(1)), (true, Some(1)));
 }
 
 #[test]
@@ -189,7 +203,10 @@ fn a_flush_waits_for_the_batch_of_another_task_and_for_nothing_later() {
     settle(&mut second);
     while first.poll().is_pending() {}
     assert!(second.is_woken());
-    assert_eq!((second.poll(), queue.stats().pending), (Poll::Ready(true), 2));
+    assert_eq!(
+        (second.poll().map(|result| result.is_ok()), queue.stats().pending),
+        (Poll::Ready(true), 2)
+    );
 }
 
 #[test]
@@ -211,16 +228,16 @@ fn a_dropped_flush_leaves_no_waker_behind() {
 #[test]
 fn readers_see_accepted_changes_at_once() {
     let (queue, table) = build(builder().batch_size(2).capacity(2));
-    let get = |key| run(queue.get(&key)).unwrap();
+    let get = |key| run(queue.get(&key, || table.read(key))).unwrap();
     queue.put(1, 1).and(queue.put(2, 2)).and(queue.put(1, 3)).unwrap();
     let full = queue.put(4, 4).unwrap_err();
     assert_eq!((full.key, full.value, get(4)), (4, Some(4), None));
     assert_eq!(full.to_string(), "write queue full: 2 changes pending");
     assert_eq!((get(1), table.value(1)), (Some(3), None));
-    assert!(run(queue.flush()));
+    run(queue.flush()).unwrap();
     queue.delete(1).unwrap();
     assert_eq!((get(1), table.value(1)), (None, Some(3)));
-    assert_eq!((run(queue.flush()), table.value(1)), (true, None));
+    assert_eq!((run(queue.flush()).is_ok(), table.value(1)), (true, None));
 }
 
 #[test]
@@ -229,6 +246,7 @@ fn invalid_options_are_refused_by_name() {
         (builder().batch_size(0), "batch_size"),
         (builder().capacity(9), "capacity"),
         (builder().max_attempts(0), "max_attempts"),
+        (builder().timeout(Duration::ZERO), "timeout"),
         (builder().backoff(20 * SEC), "backoff"),
     ] {
         assert_eq!(builder.build(Table::default()).unwrap_err().option(), name);
@@ -240,8 +258,14 @@ fn invalid_options_are_refused_by_name() {
 fn each_flush_ends_after_all_earlier_changes_were_written_in_order() {
     for seed in 0..if is_long() { 5000 } else { 200 } {
         let (clock, mut random) = (ManualClock::new(), Random::seeded(seed));
-        let (queue, table) =
-            build(builder().batch_size(2).backoff(SEC).max_attempts(999).clock(&clock));
+        let (queue, table) = build(
+            builder()
+                .batch_size(2)
+                .backoff(SEC)
+                .max_attempts(999)
+                .timeout(Duration::MAX)
+                .clock(&clock),
+        );
         let (mut latest, mut flushes) = (HashMap::new(), Vec::new());
         for step in 0..300 {
             let (key, at) = (random.below(4) as u8, random.below(flushes.len() as u32) as usize);
@@ -261,12 +285,16 @@ fn each_flush_ends_after_all_earlier_changes_were_written_in_order() {
                 }
                 _ => {}
             }
-            assert_eq!(run(queue.get(&key)).unwrap(), latest.get(&key).copied(), "seed {seed}");
+            assert_eq!(
+                run(queue.get(&key, || table.read(key))).unwrap(),
+                latest.get(&key).copied(),
+                "seed {seed}"
+            );
         }
         drop(flushes);
         table.0.lock().failures = 0;
         clock.advance(10 * SEC);
-        assert!(run(queue.flush()));
+        run(queue.flush()).unwrap();
         let (stats, table) = (queue.stats(), table.0.lock());
         assert_eq!(
             (stats.accepted, stats.pending),
@@ -292,7 +320,7 @@ fn concurrent_writers_and_flushes_lose_nothing() {
                     queue.put(key, value).unwrap();
                     if value % 4 == u32::from(key) {
                         assert_eq!(
-                            (block_on(queue.flush()), table.value(key)),
+                            (block_on(queue.flush()).is_ok(), table.value(key)),
                             (true, Some(value))
                         );
                     }

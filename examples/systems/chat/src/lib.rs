@@ -74,7 +74,9 @@ pub async fn start(options: Options) -> Result<Running, Error> {
     app.spawn_tasks();
     welcome.print(running.address());
     Ok(running.at_stop(async move {
-        let _ = tokio::time::timeout(FLUSH_TIMEOUT, app.receipts.flush()).await;
+        if let Err(error) = app.receipts.flush_within(FLUSH_TIMEOUT).await {
+            tracing::warn!(%error, "cannot store all receipts");
+        }
         tracing::info!("{}", app.signals);
     }))
 }

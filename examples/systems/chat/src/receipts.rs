@@ -7,14 +7,11 @@ use std::time::Duration;
 
 use common::{Error, Store};
 use futures_util::{StreamExt, TryStreamExt, stream};
-use tokio::time::timeout;
 use voussoir::cache::write_behind::{self, BatchError, Write, WriteBehind};
 
 use crate::hub::Hub;
 use crate::id::Id;
 use crate::tables::members;
-
-const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The highest number that each receiver has confirmed.
 pub(crate) type Receipts = WriteBehind<Receiver, i64>;
@@ -23,12 +20,12 @@ pub(crate) type Receipts = WriteBehind<Receiver, i64>;
 pub(crate) struct Receiver {
     pub(crate) id: Id,
     pub(crate) person: String,
-    /// Keeps the receipt of a slow device from replacing that of a fast one.
-    pub(crate) socket: String,
 }
 
 pub(crate) fn new(store: Store, hub: Arc<Hub>) -> Result<Receipts, Error> {
     let receipts = WriteBehind::builder().interval(Duration::from_millis(250)).batch_size(4096);
+    // The receipt of a slow device must not replace that of a fast one.
+    let receipts = receipts.merge(|highest: &mut i64, number| *highest = number.max(*highest));
     Ok(receipts.build(Table { store, hub })?)
 }
 
@@ -40,17 +37,11 @@ struct Table {
 impl write_behind::Store<Receiver, i64> for Table {
     type Error = Error;
 
-    async fn read(&self, receiver: &Receiver) -> Result<Option<i64>, Error> {
-        let members = members::all(&self.store, &receiver.id).await?;
-        Ok(members.get(&receiver.person).map(|progress| progress.delivered))
-    }
-
     async fn write_batch(&self, writes: &[Write<Receiver, i64>]) -> Result<(), BatchError<Error>> {
         let mut conversations = BTreeMap::<Id, BTreeMap<String, i64>>::new();
         for Write { key, value, .. } in writes {
             let numbers = conversations.entry(key.id.clone()).or_default();
-            let highest = numbers.entry(key.person.clone()).or_default();
-            *highest = value.unwrap_or(0).max(*highest);
+            numbers.insert(key.person.clone(), value.unwrap_or(0));
         }
         let write = stream::iter(conversations).map(Ok).try_for_each_concurrent(
             8,
@@ -60,6 +51,6 @@ impl write_behind::Store<Receiver, i64> for Table {
                 Ok::<_, Error>(())
             },
         );
-        Ok(timeout(TIMEOUT, write).await.map_err(Error::from)??)
+        Ok(write.await?)
     }
 }

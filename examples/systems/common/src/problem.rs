@@ -14,7 +14,8 @@ use voussoir::ratelimit::Decision;
 use crate::origin;
 
 /// An error response. Each cause has its own type.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{detail}")]
 pub struct Problem {
     /// The status.
     pub status: StatusCode,

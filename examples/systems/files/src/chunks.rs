@@ -68,9 +68,7 @@ pub(crate) async fn load(app: &Arc<App>, part: &Part) -> Result<Bytes> {
             chunk
         }
     });
-    loaded.await.map_err(|error| {
-        error.loader_error().cloned().unwrap_or_else(|| Error::unavailable(&error))
-    })
+    loaded.await.map_err(|error| error.into_loader_error(|error| Error::unavailable(&error)))
 }
 
 /// Reads an object, and checks its hash.

@@ -9,7 +9,6 @@ use common::store::{Store, StoreError};
 use common::{origin, robots};
 use http::Method;
 use http::header::{REFERER, USER_AGENT};
-use tokio::time::timeout;
 use voussoir::cache::write_behind::WriteBehind;
 use voussoir::tower::Network;
 
@@ -38,7 +37,6 @@ impl Clicks {
             .batch_size(1_000)
             .interval(Duration::from_millis(500))
             .capacity(100_000)
-            .max_attempts(u32::MAX)
             .build(Table(store.clone()))?;
         // Nodes do not share a counter, but one of 2^63 starts.
         let start = (getrandom::u64()? >> 1).cast_signed();
@@ -106,7 +104,7 @@ impl Clicks {
 
     /// Stores all clicks, unless the database does not answer.
     pub(crate) async fn flush(&self) {
-        if timeout(FLUSH_TIMEOUT, self.queue.flush()).await != Ok(true) {
+        if self.queue.flush_within(FLUSH_TIMEOUT).await.is_err() {
             tracing::warn!("some clicks are lost");
         }
     }

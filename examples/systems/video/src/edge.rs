@@ -65,7 +65,7 @@ impl Edge {
                 video.and_then(|video| video.attempt).ok_or_else(|| unknown("video"))
             }
         };
-        self.published.get_or_load_async(id, load).await.map_err(|error| problem(&error))
+        self.published.get_or_load_async(id, load).await.map_err(problem)
     }
 
     pub(crate) async fn block(&self, object: Arc<str>, number: u64) -> Result<Block, Problem> {
@@ -79,7 +79,7 @@ impl Edge {
             }
         };
         let block = self.blocks.get_or_load_async(&(object, number), load).await;
-        block.map_err(|error| problem(&error))
+        block.map_err(problem)
     }
 
     /// Loads the start of a video before a viewer asks for it.
@@ -102,6 +102,6 @@ impl Edge {
     }
 }
 
-fn problem(error: &LoadError<Problem>) -> Problem {
-    error.loader_error().cloned().unwrap_or_else(|| Problem::unavailable("a load panicked"))
+fn problem(error: LoadError<Problem>) -> Problem {
+    error.into_loader_error(Problem::unavailable)
 }

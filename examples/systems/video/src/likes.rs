@@ -30,10 +30,6 @@ struct Table(Store);
 impl write_behind::Store<Id, ()> for Table {
     type Error = Error;
 
-    async fn read(&self, _: &Id) -> Result<Option<()>, Error> {
-        Ok(None)
-    }
-
     async fn write_batch(&self, writes: &[Write<Id, ()>]) -> Result<(), BatchError<Error>> {
         for write in writes {
             let count = timeout(TIMEOUT, likes::count(&self.0, write.key.to_string()));

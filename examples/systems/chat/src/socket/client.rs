@@ -74,7 +74,7 @@ impl<'a> Client<'a> {
     fn store_receipt(&self, subscription: &mut Subscription) {
         let Some(seq) = subscription.confirm() else { return };
         let id = subscription.channel.id().clone();
-        let receiver = Receiver { id, person: self.person.to_owned(), socket: self.socket.clone() };
+        let receiver = Receiver { id, person: self.person.to_owned() };
         if self.app.receipts.put(receiver, seq).is_err() {
             tracing::warn!("dropped a receipt: too many wait for the database");
         }

@@ -118,9 +118,7 @@ impl Accounts {
                 account
             }
         });
-        account.await.map_err(|error| {
-            error.loader_error().cloned().unwrap_or_else(|| AccountError::unavailable(error))
-        })
+        account.await.map_err(|error| error.into_loader_error(AccountError::unavailable))
     }
 
     async fn verify(&self, name: &str, password: &str) -> Result<Account, AccountError> {

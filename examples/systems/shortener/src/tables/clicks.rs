@@ -33,12 +33,6 @@ pub(crate) struct Table(pub(crate) common::Store);
 impl Store<i64, Click> for Table {
     type Error = StoreError;
 
-    async fn read(&self, id: &i64) -> Result<Option<Click>, StoreError> {
-        let select = "select * from clicks where id = $1";
-        let row = sqlx::query(select).bind(*id).fetch_optional(self.0.pool()).await?;
-        Ok(row.as_ref().map(read).transpose()?)
-    }
-
     async fn write_batch(
         &self,
         writes: &[Write<i64, Click>],

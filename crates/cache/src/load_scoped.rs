@@ -1,0 +1,163 @@
+//! One load for many tasks, with a loader that borrows: the first task runs its own future, and the others wait.
+
+use std::borrow::Borrow;
+use std::future::poll_fn;
+use std::hash::Hash;
+use std::pin::pin;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::task::Poll;
+
+use crate::cache::Cache;
+use crate::error::{Failure, LoadError, LoaderError, SharedResult, downcast};
+use crate::load_table::Access;
+use crate::lookup::{Joinable, Lookup};
+use crate::shared_load::LoaderThread;
+use crate::wakers::Wakers;
+
+/// Orders the waiting tasks by their arrival, across all the loads that each of them joins.
+static ARRIVALS: AtomicU64 = AtomicU64::new(0);
+
+impl<K: Hash + Eq, V: Clone> Cache<K, V> {
+    /// Like [`get_or_load_async`](Self::get_or_load_async), but the loader's future may borrow, and need not be `Send`.
+    ///
+    /// ```
+    /// # mod voussoir { pub mod cache { pub use voussoir_cache::*; } }
+    /// use voussoir::cache::Cache;
+    ///
+    /// # struct Transaction;
+    /// # impl Transaction { async fn name_of(&mut self, _: u32) -> std::io::Result<String> { Ok("Ada".into()) } }
+    /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let mut transaction = Transaction;
+    /// let names = Cache::<u32, String>::new(10_000);
+    /// let name = names.get_or_load_scoped(&7, |id| transaction.name_of(id)).await?;
+    /// assert_eq!(name, "Ada");
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// The first caller runs its loader in its own task, and concurrent callers of this method wait for the result.
+    ///
+    /// | Situation | Effect |
+    /// |---|---|
+    /// | the loading caller is canceled, or its loader panics | the waiting caller that arrived last runs its own loader, because it has the most time left |
+    /// | the loading caller hangs, or is no longer polled | the others wait, so put a timeout around the call or into the loader |
+    /// | the key is written or removed meanwhile | the waiting callers get the loaded value, but it is not stored |
+    /// | another method loads the key | both loads run, and the cache keeps the value of the one that began later |
+    /// | a [refresh](crate::CacheBuilder::refresh_ahead) is due | the one caller that starts it waits for it |
+    ///
+    /// # Errors
+    ///
+    /// All callers of a load get its error, and the cache does not store it. A caller whose loader has another error
+    /// type tries again instead. A loader that requests its own key gets [`LoadError::Recursive`].
+    #[doc(alias = "try_get_with", alias = "try_get_with_by_ref")]
+    pub async fn get_or_load_scoped<Q, E, Kind, F>(
+        &self,
+        key: &Q,
+        load: impl FnOnce(K) -> F,
+    ) -> Result<V, LoadError<E>>
+    where
+        K: Borrow<Q> + From<Q::Owned>,
+        Q: Hash + Eq + ToOwned + ?Sized,
+        E: LoaderError<Kind>,
+        F: Future<Output = Result<V, E>>,
+    {
+        let run = async move { load(key.to_owned().into()).await.map_err(Failure::new) };
+        let mut arrival = None;
+        let mut awaited = None;
+
+        let result = loop {
+            let lookup = self.look_up::<Q, ScopedLoad<V>>(key);
+            // The next waiter is woken only now, so that it cannot take the load over first.
+            drop(awaited.take());
+
+            match lookup {
+                Lookup::Hit(value) => return Ok(value),
+                Lookup::Join(other) => {
+                    let arrival =
+                        *arrival.get_or_insert_with(|| ARRIVALS.fetch_add(1, Ordering::Relaxed));
+                    awaited = Some(Handover(Arc::clone(&other.load)));
+                    if let Some(result) = other.accept(other.load.result(arrival).await) {
+                        return result;
+                    }
+                }
+                Lookup::Load(own, running) => {
+                    let owner = Owner(own);
+                    break owner.0.run(async move { running.finish(run.await) }).await;
+                }
+                Lookup::Refresh { running, .. } => {
+                    let result = running.finish(run.await);
+                    break self.or_valid_value(key, result);
+                }
+            }
+        };
+        downcast(result).unwrap_or(Err(LoadError::Panicked))
+    }
+}
+
+/// A load that one task runs while other tasks wait.
+pub(crate) struct ScopedLoad<V> {
+    result: OnceLock<SharedResult<V>>,
+    waiters: Wakers,
+    loader: LoaderThread,
+}
+
+impl<V: Clone> ScopedLoad<V> {
+    async fn run(&self, load: impl Future<Output = SharedResult<V>>) -> SharedResult<V> {
+        let mut load = pin!(load);
+        let result = poll_fn(|context| self.loader.run(|| load.as_mut().poll(context))).await;
+
+        self.result.get_or_init(|| result.clone());
+        self.waiters.wake_all();
+        result
+    }
+
+    async fn result(&self, arrival: u64) -> SharedResult<V> {
+        let waiter = self.waiters.add_as(arrival);
+        poll_fn(|context| {
+            if self.loader.is_current() {
+                return Poll::Ready(Err(Failure::Recursive));
+            }
+            waiter.register(context.waker());
+            self.result.get().cloned().map_or(Poll::Pending, Poll::Ready)
+        })
+        .await
+    }
+}
+
+impl<V> Joinable<V> for ScopedLoad<V> {
+    fn open() -> (Arc<Self>, Access<V>) {
+        let load = Arc::new(Self {
+            result: OnceLock::new(),
+            waiters: Wakers::default(),
+            loader: LoaderThread::default(),
+        });
+        (Arc::clone(&load), Access::ScopedTasks(load))
+    }
+
+    fn join(access: &Access<V>) -> Option<Arc<Self>> {
+        if let Access::ScopedTasks(load) = access { Some(Arc::clone(load)) } else { None }
+    }
+}
+
+/// Ends a load whose task was canceled or has panicked, and wakes only the newest waiter.
+///
+/// If all callers have the same timeout, the oldest waiter is canceled next. If it took over, no load would ever end.
+struct Owner<V>(Arc<ScopedLoad<V>>);
+
+impl<V> Drop for Owner<V> {
+    fn drop(&mut self) {
+        self.0.result.get_or_init(|| Err(Failure::Panicked));
+        self.0.waiters.wake_newest();
+    }
+}
+
+/// Wakes the next waiter of a load that has ended, when this one has moved on or was canceled.
+struct Handover<V>(Arc<ScopedLoad<V>>);
+
+impl<V> Drop for Handover<V> {
+    fn drop(&mut self) {
+        if self.0.result.get().is_some() {
+            self.0.waiters.wake_newest();
+        }
+    }
+}

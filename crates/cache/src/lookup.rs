@@ -1,0 +1,222 @@
+//! The steps that all kinds of loads share: a lookup finds a value, a load to join, or a new load to run. The new
+//! load stores its value at its end.
+
+use std::borrow::Borrow;
+use std::hash::Hash;
+use std::sync::Arc;
+use std::thread;
+use std::time::Duration;
+
+use voussoir_core::Nanos;
+
+use crate::cache::Cache;
+use crate::error::{Failure, LoadError, SharedResult, downcast};
+use crate::event::CacheEvent;
+use crate::load_table::{Access, LoadId, LoadTable, Rest};
+use crate::shard::Shard;
+
+pub(crate) enum Lookup<K: Eq, V, L> {
+    Hit(V),
+    /// Another caller loads the value.
+    Join(Joined<L>),
+    /// This caller loads the value, and others may join it.
+    Load(Arc<L>, RunningLoad<K, V>),
+    /// This caller reloads a value that lives for the time `remaining`.
+    Refresh {
+        value: V,
+        remaining: Duration,
+        running: RunningLoad<K, V>,
+    },
+}
+
+/// A load that callers of one kind can wait for.
+pub(crate) trait Joinable<V> {
+    fn open() -> (Arc<Self>, Access<V>);
+    fn join(access: &Access<V>) -> Option<Arc<Self>>;
+}
+
+/// The load of another caller.
+pub(crate) struct Joined<L> {
+    pub(crate) load: Arc<L>,
+    /// Whether `retain` was called between the start of the load and this caller.
+    is_after_retain: bool,
+}
+
+impl<L> Joined<L> {
+    /// Returns the result for this caller, or `None` if the caller must look the key up again.
+    pub(crate) fn accept<V, E: 'static>(
+        &self,
+        result: SharedResult<V>,
+    ) -> Option<Result<V, LoadError<E>>> {
+        // `retain` may have rejected the value. If it has not, the next lookup finds the value in the cache.
+        if self.is_after_retain && result.is_ok() {
+            return None;
+        }
+        downcast(result)
+    }
+}
+
+impl<K: Hash + Eq, V: Clone> Cache<K, V> {
+    /// Decides under one lock how a caller gets the value of `key`.
+    #[inline]
+    pub(crate) fn look_up<Q, L: Joinable<V>>(&self, key: &Q) -> Lookup<K, V, L>
+    where
+        K: Borrow<Q> + From<Q::Owned>,
+        Q: Hash + Eq + ToOwned + ?Sized,
+    {
+        let hash = self.hash(key);
+        let mut shard = self.lock(hash);
+        let lookup = self.look_up_in(&mut shard, hash, key);
+        drop(shard);
+
+        self.notify_read(lookup.is_hit());
+        lookup
+    }
+
+    #[inline]
+    pub(crate) fn look_up_in<Q, L: Joinable<V>>(
+        &self,
+        shard: &mut Shard<K, V>,
+        hash: u64,
+        key: &Q,
+    ) -> Lookup<K, V, L>
+    where
+        K: Borrow<Q> + From<Q::Owned>,
+        Q: Hash + Eq + ToOwned + ?Sized,
+    {
+        if let Some(slot) = shard.read(hash, key) {
+            let value = shard.value(slot).clone();
+            return match shard.lifetimes.draw_refresh(slot) {
+                Some(remaining) if shard.loads.of_key(hash, key).next().is_none() => {
+                    let running = self.add_load(&mut shard.loads, hash, key, Access::Private);
+                    Lookup::Refresh { value, remaining, running }
+                }
+                _ => Lookup::Hit(value),
+            };
+        }
+
+        let joined = shard.loads.of_key(hash, key).find_map(|load| {
+            Some(Joined { load: L::join(&load.access)?, is_after_retain: load.is_filtered() })
+        });
+        if let Some(joined) = joined {
+            return Lookup::Join(joined);
+        }
+
+        let (load, access) = L::open();
+        Lookup::Load(load, self.add_load(&mut shard.loads, hash, key, access))
+    }
+
+    /// Replaces the error of a refresh with the value in the cache, if that is still valid.
+    pub(crate) fn or_valid_value<Q>(&self, key: &Q, result: SharedResult<V>) -> SharedResult<V>
+    where
+        K: Borrow<Q>,
+        Q: Hash + Eq + ?Sized,
+    {
+        let hash = self.hash(key);
+        result.or_else(|error| self.lock(hash).peek(hash, key).cloned().ok_or(error))
+    }
+
+    pub(crate) fn add_load<Q>(
+        &self,
+        loads: &mut LoadTable<K, V>,
+        hash: u64,
+        key: &Q,
+        access: Access<V>,
+    ) -> RunningLoad<K, V>
+    where
+        K: From<Q::Owned>,
+        Q: ToOwned + ?Sized,
+    {
+        let options = &self.0.options;
+        RunningLoad {
+            cache: self.clone(),
+            key: key.to_owned().into(),
+            start: (!options.observer.is_empty()).then(|| options.clock.now()),
+            result: None,
+            rests_after_failure: false,
+            // Last, so that a panic above leaves no entry in the table.
+            id: loads.add(hash, key.to_owned().into(), access),
+        }
+    }
+}
+
+impl<K: Eq, V, L> Lookup<K, V, L> {
+    pub(crate) fn is_hit(&self) -> bool {
+        matches!(self, Self::Hit(_) | Self::Refresh { .. })
+    }
+}
+
+/// An entry in the table of loads. Dropping it removes the entry and tells the observer how the load has ended.
+pub(crate) struct RunningLoad<K: Eq, V> {
+    cache: Cache<K, V>,
+    pub(crate) id: LoadId,
+    key: K,
+    /// `None` if the cache has no observer.
+    start: Option<Nanos>,
+    /// `None` until the loader has returned.
+    result: Option<SharedResult<()>>,
+    pub(crate) rests_after_failure: bool,
+}
+
+impl<K: Eq, V: Clone> RunningLoad<K, V> {
+    /// Stores the loaded value, unless the key was written or removed meanwhile.
+    pub(crate) fn finish(mut self, result: SharedResult<V>) -> SharedResult<V> {
+        let value = result.inspect_err(|failure| self.result = Some(Err(failure.clone())))?;
+
+        // A value that is not stored stays here, so that it is dropped outside the lock.
+        let mut new = Some(self.cache.new_value(&self.key, value.clone()));
+        let mut overtaken = Vec::new();
+        self.cache.write(self.id.hash, |shard, removals| {
+            if let Some(load) = shard.loads.finish(self.id, &mut overtaken)
+                && load.may_store(&value)
+                && let Some(new) = new.take()
+            {
+                shard.store(self.id.hash, load.key, new, removals);
+            }
+        });
+
+        // An earlier load may hang, and its callers need not wait for it any longer.
+        if new.is_none() {
+            overtaken.iter().for_each(|load| load.complete(Ok(value.clone())));
+        }
+
+        self.result = Some(Ok(()));
+        Ok(value)
+    }
+}
+
+impl<K: Eq, V> RunningLoad<K, V> {
+    /// Removes a load that has ended without a value. `failure` is `None` if the load was canceled.
+    fn remove_failed(&self, failure: Option<Failure>) {
+        let options = &self.cache.0.options;
+        let mut shard = self.cache.lock(self.id.hash);
+        let Some(key) = shard.fail_load(self.id) else { return };
+
+        if let Some(failure) = failure.filter(|_| self.rests_after_failure) {
+            let now = options.clock.now();
+            let time = now..now.saturating_add(options.error_backoff);
+            shard.loads.begin_rest(Rest { hash: self.id.hash, key, failure, time });
+        }
+    }
+}
+
+impl<K: Eq, V> Drop for RunningLoad<K, V> {
+    fn drop(&mut self) {
+        match &self.result {
+            Some(Ok(())) => {}
+            Some(Err(failure)) => self.remove_failed(Some(failure.clone())),
+            None => self.remove_failed(thread::panicking().then_some(Failure::Panicked)),
+        }
+
+        let Some(start) = self.start else { return };
+        let key = &self.key;
+        let took = self.cache.0.options.clock.now().saturating_duration_since(start);
+        self.cache.notify(&match &self.result {
+            Some(Ok(())) => CacheEvent::Loaded { key, took },
+            Some(Err(Failure::Load(error))) => {
+                CacheEvent::LoadFailed { key, took, error: Some(error.for_observer()) }
+            }
+            _ => CacheEvent::LoadFailed { key, took, error: None },
+        });
+    }
+}

@@ -1,0 +1,80 @@
+//! Atomic changes of one value.
+
+use std::hash::Hash;
+use std::time::Duration;
+
+use crate::cache::Cache;
+use crate::shard::NewValue;
+
+/// What [`Cache::update`] does with a key. `Some(value)` converts to `Insert(value)`, and `None` to `Remove`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Update<V> {
+    /// Leaves the key as it is.
+    Keep,
+    /// Replaces the value, and keeps its remaining time to live. Without a current value, this is `Insert`.
+    Change(V),
+    /// Stores a value with a new time to live.
+    Insert(V),
+    /// Removes the key.
+    Remove,
+}
+
+impl<V> From<Option<V>> for Update<V> {
+    fn from(value: Option<V>) -> Self {
+        value.map_or(Self::Remove, Self::Insert)
+    }
+}
+
+impl<K: Hash + Eq, V> Cache<K, V> {
+    /// Changes the value of `key` atomically. Returns the value that was replaced or removed, unless it had expired.
+    ///
+    /// `change` gets the current value, and returns an [`Update`] or an `Option`. It runs under the lock of a shard,
+    /// as do `weigher` and `ttl_by` for its result. They block other keys, so keep them short. They must not call the
+    /// cache.
+    ///
+    /// ```
+    /// # mod voussoir { pub mod cache { pub use voussoir_cache::*; } }
+    /// use std::time::Duration;
+    /// use voussoir::cache::{Cache, Update};
+    ///
+    /// // Each count expires a minute after its first visit.
+    /// let visits = Cache::<&str, u32>::builder(100).ttl(Duration::from_secs(60)).build()?;
+    /// for page in ["/", "/about", "/"] {
+    ///     visits.update(page, |count| Update::Change(count.unwrap_or(&0) + 1));
+    /// }
+    /// assert_eq!(visits.get("/"), Some(2));
+    /// # Ok::<(), voussoir_cache::ConfigError>(())
+    /// ```
+    #[doc(alias = "compute")]
+    pub fn update<U: Into<Update<V>>>(
+        &self,
+        key: K,
+        change: impl FnOnce(Option<&V>) -> U,
+    ) -> Option<V> {
+        let hash = self.hash(&key);
+        self.write(hash, |shard, removals| {
+            let current = shard.find_valid(hash, &key);
+            let (value, lifetime) = match change(current.map(|slot| shard.value(slot))).into() {
+                Update::Keep => return,
+                Update::Remove => return shard.remove(hash, &key, removals),
+                Update::Insert(value) => (value, None),
+                Update::Change(value) => {
+                    (value, current.and_then(|slot| shard.lifetimes.get(slot)))
+                }
+            };
+
+            let new = self.new_value(&key, value);
+            let Some(lifetime) = lifetime else {
+                shard.insert(hash, key, new, removals);
+                return;
+            };
+
+            // `ttl_by` has no say, so it must not reject the value either.
+            let new = NewValue { ttl: Some(Duration::MAX), ..new };
+            if let Some(slot) = shard.insert(hash, key, new, removals) {
+                shard.lifetimes.restore(slot, lifetime);
+            }
+        })
+    }
+}

@@ -1,0 +1,100 @@
+//! The changes of one key that the store has not confirmed, and how a new change combines with them.
+
+use std::sync::Arc;
+
+use smallvec::{SmallVec, smallvec};
+use voussoir_core::Nanos;
+
+use super::blame::Record;
+
+pub(super) type Merge<V> = Arc<dyn Fn(&mut V, V) + Send + Sync>;
+
+/// The place of a change in the queue.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Position {
+    pub(super) number: u64,
+    /// The end of the wait for a full batch.
+    pub(super) due: Nanos,
+}
+
+pub(super) struct Change<V> {
+    pub(super) value: Option<V>,
+    pub(super) id: u64,
+    /// The position of the oldest change that this one stands for, so that a flush of that one waits for it.
+    pub(super) position: Position,
+    /// How often the store has got this change. Once it has, the value must stay as it is, because the store may have
+    /// applied it without saying so.
+    pub(super) attempts: u32,
+}
+
+pub(super) struct Pending<V> {
+    /// Oldest first, and never empty. There are at most three: one that was sent, a deletion, and a merged value.
+    changes: SmallVec<[Change<V>; 1]>,
+    is_in_batch: bool,
+    /// The failures of the first change.
+    pub(super) record: Record,
+}
+
+impl<V> Pending<V> {
+    pub(super) fn new(change: Change<V>) -> Self {
+        Self { changes: smallvec![change], is_in_batch: false, record: Record::default() }
+    }
+
+    pub(super) fn first(&self) -> &Change<V> {
+        &self.changes[0]
+    }
+
+    /// Returns the values in their order. `None` is a deletion.
+    pub(super) fn values(&self) -> impl Iterator<Item = &Option<V>> {
+        self.changes.iter().map(|change| &change.value)
+    }
+
+    /// Adds a change, and returns how many changes were replaced or merged.
+    pub(super) fn push(&mut self, mut new: Change<V>, merge: Option<&Merge<V>>) -> u64 {
+        if let Some(merge) = merge
+            && let Some(Change { value: Some(sum), attempts: 0, .. }) = self.changes.last_mut()
+            && let Some(value) = new.value.take()
+        {
+            merge(sum, value);
+            return 1;
+        }
+        self.changes.push(new);
+        self.drop_replaced(merge.is_some())
+    }
+
+    /// Marks the first change as sent.
+    pub(super) fn send(&mut self) -> &Change<V> {
+        self.is_in_batch = true;
+        self.changes[0].attempts = self.changes[0].attempts.saturating_add(1);
+        self.first()
+    }
+
+    /// Takes the first change back from a batch that has not written it. Returns how many changes were replaced.
+    pub(super) fn take_back(&mut self, merges: bool) -> u64 {
+        self.is_in_batch = false;
+        self.drop_replaced(merges)
+    }
+
+    /// Removes the first change, and returns the later ones.
+    pub(super) fn without_first(mut self) -> Option<Self> {
+        self.changes.remove(0);
+        let rest = Self { changes: self.changes, is_in_batch: false, record: Record::default() };
+        (!rest.changes.is_empty()).then_some(rest)
+    }
+
+    /// Drops the waiting changes that a later one makes pointless, and returns their number.
+    fn drop_replaced(&mut self, merges: bool) -> u64 {
+        let first = usize::from(self.is_in_batch);
+        let replaces = |change: &Change<V>| !merges || change.value.is_none();
+        let Some(last) = self.changes.iter().rposition(replaces).filter(|&last| last > first)
+        else {
+            return 0;
+        };
+
+        self.changes[last].position = self.changes[first].position;
+        if first == 0 {
+            self.record.acquit();
+        }
+        self.changes.drain(first..last).count() as u64
+    }
+}

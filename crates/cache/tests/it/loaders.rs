@@ -1,0 +1,181 @@
+//! Loaders as real programs have them: they borrow, and their errors have causes.
+
+use std::error::Error;
+use std::future::ready;
+use std::io;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
+use std::time::Duration;
+
+use anyhow::Context;
+use parking_lot::Mutex;
+use tokio::time::{sleep, timeout};
+use voussoir_cache::{Cache, CacheEvent, LoadError, LoaderError};
+
+use crate::support::{Polled, SEC, YieldTimes, run, run_all, started};
+
+const MS: Duration = Duration::from_millis(1);
+
+type Numbers = Cache<u32, u32>;
+type Answer = Result<u32, &'static str>;
+
+async fn scoped(cache: &Numbers, answer: &Answer) -> Result<u32, LoadError<&'static str>> {
+    let load = async |_| {
+        YieldTimes(3).await;
+        *answer
+    };
+    cache.get_or_load_scoped(&1, load).await
+}
+
+#[test]
+fn a_scoped_loader_borrows_mutably_and_need_not_be_send() {
+    let cache = Cache::<u32, Rc<u32>>::new(10);
+    let mut queries = 0;
+    for _ in 0..2 {
+        let load = async |key| {
+            queries += 1;
+            Ok::<_, io::Error>(Rc::new(key))
+        };
+        assert_eq!(*run(cache.get_or_load_scoped(&7, load)).unwrap(), 7);
+    }
+    assert_eq!(queries, 1);
+}
+
+#[test]
+fn scoped_callers_share_the_value_or_the_error() {
+    for answer in [Ok(1), Err("down")] {
+        let cache = Numbers::new(0);
+        let callers = [&answer, &Ok(2), &Ok(3)].map(|answer| started(scoped(&cache, answer)));
+        for result in run_all(callers.into()) {
+            assert_eq!(result.map_err(|error| error.into_loader_error(|_| "other")), answer);
+        }
+    }
+}
+
+#[test]
+fn the_newest_scoped_caller_that_is_left_takes_over() {
+    let answers = [Ok(0), Ok(1), Ok(2), Ok(3), Ok(4)];
+    for (canceled, winner) in [([0, 1], 4), ([0, 4], 3), ([4, 0], 3)] {
+        let cache = Numbers::new(10);
+        let mut callers = answers.each_ref().map(|answer| Some(started(scoped(&cache, answer))));
+        for index in canceled {
+            callers[index] = None;
+        }
+        assert_eq!(run_all(callers.into_iter().flatten().collect()), vec![Ok(winner); 3]);
+    }
+}
+
+/// If the oldest waiter took over, each would be canceled 5 ms later, and no load would ever end.
+#[tokio::test(start_paused = true)]
+async fn scoped_callers_with_timeouts_recover_from_a_load_that_hangs() {
+    let cache = Numbers::new(10);
+    let mut callers = Vec::new();
+    for number in 0..1000 {
+        let cache = cache.clone();
+        let time = if number == 0 { 3600 * SEC } else { 200 * MS };
+        callers.push(tokio::spawn(async move {
+            let load = async |key| {
+                sleep(time).await;
+                Answer::Ok(key)
+            };
+            timeout(SEC, cache.get_or_load_scoped(&1, load)).await.is_ok()
+        }));
+        sleep(5 * MS).await;
+    }
+    let results = futures_util::future::try_join_all(callers).await.unwrap();
+    assert!(results[42..].iter().all(|is_ok| *is_ok));
+}
+
+#[test]
+fn a_scoped_loader_that_panics_or_recurses_blocks_nobody() {
+    let cache = Numbers::new(10);
+    let recursive = run(cache.get_or_load_scoped(&1, |_| scoped(&cache, &Ok(1))));
+    assert_eq!(recursive.unwrap_err().loader_error(), Some(&LoadError::Recursive));
+
+    let mut first = started(cache.get_or_load_scoped(&1, async |_| {
+        YieldTimes(1).await;
+        Answer::Ok(None.expect("intended"))
+    }));
+    let second = started(scoped(&cache, &Ok(2)));
+    assert!(std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| first.poll())).is_err());
+    assert_eq!(run_all(vec![second]), [Ok(2)]);
+}
+
+#[test]
+fn shared_and_boxed_keys_are_loaded_by_their_slices() {
+    let length = |key: Arc<str>| Ok::<_, io::Error>(key.len());
+    let cache = Cache::<Arc<str>, usize>::new(10);
+    cache.get_or_load("a", length).unwrap();
+    cache.get_or_insert_with("bb", |key| key.len());
+    run(cache.get_or_load_async("ccc", |key| ready(length(key)))).unwrap();
+    run(cache.get_or_load_scoped("dddd", |key| ready(length(key)))).unwrap();
+    run(cache.get_or_stale_async("eeeee", SEC, |key| ready(length(key)))).unwrap();
+    assert_eq!(cache.iter().filter(|(key, length)| key.len() == *length).count(), 5);
+
+    let cache = Cache::<Box<[u8]>, usize>::new(10);
+    assert_eq!(cache.get_or_insert_with(&b"ab"[..], |key| key.len()), 2);
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("query failed")]
+struct QueryError(#[source] io::Error);
+
+/// Returns the chain of causes as the caller sees it, after checking that the observer sees the same.
+fn chain<E: LoaderError<Kind>, Kind>(error: E) -> String {
+    let seen = Arc::new(Mutex::new(Vec::new()));
+    let log = Arc::clone(&seen);
+    let cache = Numbers::builder(10).observer(move |event| {
+        if let CacheEvent::LoadFailed { error: Some(error), .. } = event {
+            log.lock().extend(anyhow::Chain::new(*error).map(ToString::to_string));
+        }
+    });
+
+    let error = cache.build().unwrap().get_or_load(&1, |_| Err(error)).unwrap_err();
+    let chain = format!("{:#}", anyhow::Error::from(error));
+    assert_eq!(seen.lock().join(": "), chain);
+    chain
+}
+
+#[test]
+fn each_kind_of_error_prints_each_cause_once() {
+    let cause = || io::Error::other("password rejected");
+    let chains = [
+        chain(QueryError(cause())),
+        chain(Box::<dyn Error + Send + Sync>::from(QueryError(cause()))),
+        chain(Arc::new(QueryError(cause())) as Arc<dyn Error + Send + Sync>),
+        chain(Err::<(), _>(cause()).context("query failed").unwrap_err()),
+        chain("query failed: password rejected"),
+        chain("query failed: password rejected".to_owned()),
+    ];
+    assert_eq!(chains, ["query failed: password rejected"; 6]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn retain_does_not_disturb_the_loads_of_other_keys() {
+    let cache = Numbers::new(10);
+    let loads = Arc::new(AtomicU32::new(0));
+    let mut callers = Vec::new();
+    for _ in 0..100 {
+        let (reader, loads) = (cache.clone(), Arc::clone(&loads));
+        let load = async move |key| {
+            loads.fetch_add(1, SeqCst);
+            sleep(250 * MS).await;
+            Answer::Ok(key)
+        };
+        callers.push(tokio::spawn(async move { reader.get_or_load_async(&1, load).await }));
+
+        sleep(100 * MS).await;
+        cache.retain(|key, value| *key != 2 && *value != 2);
+    }
+    assert_eq!(futures_util::future::try_join_all(callers).await.unwrap(), vec![Ok(1); 100]);
+    assert_eq!(loads.load(SeqCst), 1);
+}
+
+#[test]
+fn a_scoped_caller_does_not_get_a_value_that_retain_rejected_before_its_call() {
+    let cache = Numbers::new(10);
+    let early = started(scoped(&cache, &Ok(1)));
+    cache.retain(|_, value| *value != 1);
+    assert_eq!(run_all(vec![early, Polled::new(scoped(&cache, &Ok(2)))]), [Ok(1), Ok(2)]);
+}

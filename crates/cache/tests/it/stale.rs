@@ -1,0 +1,202 @@
+//! Stale-if-error: how long readers wait, and how many queries a broken database gets.
+
+use std::future::pending;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep, timeout};
+use voussoir_cache::{Cache, LoadError};
+
+use crate::support::{SEC, YieldTimes, run, run_all, started};
+
+const MS: Duration = Duration::from_millis(1);
+const PATIENCE: Duration = Duration::from_millis(200);
+const STALE: u32 = 0;
+const FRESH: u32 = 1;
+
+type Answer = Result<u32, &'static str>;
+
+#[derive(Clone)]
+struct Service {
+    cache: Cache<u32, u32>,
+    queries: Arc<AtomicU32>,
+    /// Each running query holds a clone.
+    connections: Arc<()>,
+}
+
+impl Service {
+    /// Returns a service whose keys `0..keys` are stale.
+    async fn new(keys: u32) -> Self {
+        let cache = Cache::builder(1000).ttl(60 * SEC).keep_stale(3600 * SEC).build().unwrap();
+        (0..keys).for_each(|key| _ = cache.insert(key, STALE));
+        sleep(60 * SEC).await;
+        Self { cache, queries: Arc::default(), connections: Arc::default() }
+    }
+
+    /// Reads `key` with a query that answers after `time`, or never.
+    async fn read(self, key: u32, time: Option<Duration>, answer: Answer) -> Answer {
+        let load = |_| {
+            self.queries.fetch_add(1, SeqCst);
+            let connection = Arc::clone(&self.connections);
+            async move {
+                match time {
+                    Some(time) => sleep(time).await,
+                    None => pending().await,
+                }
+                drop(connection);
+                answer
+            }
+        };
+        let found = self.cache.get_or_stale_async(&key, PATIENCE, load).await;
+        let found = found.map_err(|error| error.into_loader_error(|_| "panicked"))?;
+        assert_eq!(found.is_stale, found.value == STALE);
+        Ok(found.value)
+    }
+
+    /// Makes 12,000 reads of 20 keys in 60 s, and returns their answers and latencies.
+    async fn drill(&self, time: Option<Duration>, answer: Answer) -> Vec<(Answer, Duration)> {
+        let mut reads = Vec::new();
+        for number in 0..12_000 {
+            let read = self.clone().read(number % 20, time, answer);
+            let start = Instant::now();
+            reads.push(tokio::spawn(async move { (read.await, start.elapsed()) }));
+            sleep(5 * MS).await;
+        }
+        futures_util::future::try_join_all(reads).await.unwrap()
+    }
+
+    fn running_queries(&self) -> usize {
+        Arc::strong_count(&self.connections) - 1
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn while_the_database_hangs_no_read_waits_beyond_its_patience() {
+    for query_timeout in [Some(10 * SEC), None] {
+        let service = Service::new(20).await;
+        let reads = service.drill(query_timeout, Err("timeout")).await;
+
+        assert!(reads.iter().all(|&(answer, latency)| answer == Ok(STALE) && latency <= PATIENCE));
+        let waiting = reads.iter().filter(|(_, latency)| !latency.is_zero()).count();
+        assert!(waiting <= 300, "patience counts from the start of a load, but {waiting} waited");
+        assert!(service.running_queries() <= 2 * 20);
+
+        // The queries that hang never end, but they do not keep new ones from succeeding.
+        sleep(11 * SEC).await;
+        for key in 0..20 {
+            assert_eq!(service.clone().read(key, Some(MS), Ok(FRESH)).await, Ok(FRESH));
+        }
+        sleep(MS).await;
+        assert_eq!(service.running_queries(), 0);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_database_that_is_down_gets_one_query_per_key_and_second() {
+    for (stale_keys, expected) in [(20, Ok(STALE)), (0, Err("down"))] {
+        let service = Service::new(stale_keys).await;
+        let reads = service.drill(Some(Duration::ZERO), Err("down")).await;
+
+        assert!(reads.iter().all(|&(answer, _)| answer == expected));
+        let queries = service.queries.load(SeqCst);
+        println!("{queries} queries");
+        assert!((1000..=1300).contains(&queries), "{queries} queries");
+
+        sleep(SEC).await;
+        assert_eq!(service.read(0, Some(MS), Ok(FRESH)).await, Ok(FRESH));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_load_replaces_the_value_after_its_callers_have_left() {
+    for (time, is_canceled) in [(3 * SEC, false), (3 * SEC, true), (45 * SEC, false)] {
+        let service = Service::new(1).await;
+        let read = service.clone().read(0, Some(time), Ok(FRESH));
+        let limit = if is_canceled { PATIENCE / 2 } else { SEC };
+        assert_eq!(timeout(limit, read).await.ok(), (!is_canceled).then_some(Ok(STALE)));
+
+        sleep(time).await;
+        assert_eq!(service.cache.get(&0), Some(FRESH));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_load_that_hangs_ends_with_the_stale_value() {
+    let service = Service::new(1).await;
+    assert_eq!(service.clone().read(0, None, Ok(FRESH)).await, Ok(STALE));
+
+    sleep(3610 * SEC).await;
+    assert_eq!(service.running_queries(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_value_that_is_removed_during_the_wait_is_not_returned() {
+    let removals: [fn(&Cache<u32, u32>); 3] =
+        [|cache| _ = cache.remove(&0), |cache| cache.retain(|key, _| *key != 0), Cache::clear];
+    for remove in removals {
+        for time in [PATIENCE / 2, 2 * PATIENCE] {
+            let service = Service::new(1).await;
+            let reads =
+                [(); 2].map(|()| tokio::spawn(service.clone().read(0, Some(time), Err("down"))));
+            sleep(MS).await;
+
+            remove(&service.cache);
+            for read in reads {
+                assert_eq!(read.await.unwrap(), Err("down"));
+            }
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_removal_ends_the_rest_of_a_key() {
+    let service = Service::new(1).await;
+    assert_eq!(service.clone().read(0, Some(MS), Err("down")).await, Ok(STALE));
+    assert_eq!(service.clone().read(0, Some(MS), Ok(FRESH)).await, Ok(STALE));
+
+    service.cache.remove(&0);
+    assert_eq!(service.read(0, Some(MS), Ok(FRESH)).await, Ok(FRESH));
+}
+
+#[tokio::test(start_paused = true)]
+async fn rests_that_are_over_release_their_memory() {
+    let service = Service::new(0).await;
+    for key in 0..5000 {
+        assert!(service.clone().read(key, Some(100 * MS), Err("down")).await.is_err());
+    }
+    assert!(service.cache.memory_bytes() < 10_000, "{}", service.cache.memory_bytes());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_loader_that_panics_counts_as_failed() {
+    let Service { cache, queries, .. } = Service::new(1).await;
+    let load = |_| {
+        queries.fetch_add(1, SeqCst);
+        async { Answer::Ok(None.expect("intended")) }
+    };
+    for _ in 0..2 {
+        assert!(cache.get_or_stale_async(&0, PATIENCE, load).await.unwrap().is_stale);
+    }
+    assert_eq!(queries.load(SeqCst), 1);
+    assert_eq!(cache.get_or_stale_async(&1, PATIENCE, load).await, Err(LoadError::Panicked));
+}
+
+#[test]
+fn without_a_runtime_only_the_first_caller_waits() {
+    let clock = voussoir_cache::ManualClock::new();
+    let cache =
+        Cache::<u32, u32>::builder(9).ttl(SEC).keep_stale(SEC).clock(&clock).build().unwrap();
+    cache.insert(0, STALE);
+    clock.advance(SEC);
+
+    let read = || {
+        cache.get_or_stale_async(&0, Duration::ZERO, async |_| {
+            YieldTimes(3).await;
+            Answer::Ok(FRESH)
+        })
+    };
+    let first = started(read());
+    assert_eq!(run(read()).unwrap().value, STALE);
+    assert_eq!(run_all(vec![first]).remove(0).unwrap().value, FRESH);
+}

@@ -1,0 +1,419 @@
+//! Write-behind in front of a database that has outages, rejects rows, loses answers, and hangs.
+
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::future::pending;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::time::{Instant, sleep, timeout};
+use voussoir_cache::write_behind::{BatchError, Store, Write, WriteBehind, WriteBehindBuilder};
+use voussoir_cache::{CacheEvent, Clock};
+use voussoir_core::Nanos;
+use voussoir_core::internal::Random;
+
+use crate::support::{SEC, is_long};
+
+const MS: Duration = Duration::from_millis(1);
+
+/// The database rejects values from this one on. No sum of good values reaches it.
+const BAD: u64 = 1 << 40;
+
+type Queue = WriteBehind<u32, u64>;
+
+#[derive(Clone, Default)]
+struct Database(Arc<Mutex<State>>);
+
+#[derive(Default)]
+struct State {
+    rows: HashMap<u32, u64>,
+    outages: Vec<(Range<Instant>, Fault)>,
+    /// The share of calls that fail by chance.
+    flakiness: f64,
+    /// Whether values are increments.
+    adds: bool,
+    /// Whether a batch names its bad rows and writes the others, instead of failing as a whole.
+    names_bad_rows: bool,
+    applied: HashSet<u64>,
+    calls: u32,
+    random: Option<Random>,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Fault {
+    Refuses,
+    Hangs,
+    LosesAnswers,
+}
+
+impl Database {
+    fn is_down_for(&self, time: Duration) {
+        let now = Instant::now();
+        self.0.lock().outages.push((now..now + time, Fault::Refuses));
+    }
+}
+
+impl State {
+    fn fault(&mut self) -> Option<Fault> {
+        self.calls += 1;
+        if self.random.as_mut().is_some_and(|random| random.fraction() < self.flakiness) {
+            return Some(Fault::Refuses);
+        }
+        let outage = self.outages.iter().find(|(time, _)| time.contains(&Instant::now()));
+        outage.map(|&(_, fault)| fault)
+    }
+
+    fn apply(&mut self, writes: &[Write<u32, u64>]) -> Result<(), BatchError<&'static str>> {
+        let is_bad = |write: &Write<u32, u64>| write.value >= Some(BAD);
+        if !self.names_bad_rows && writes.iter().any(is_bad) {
+            return Err("bad row".into());
+        }
+
+        let mut errors = HashMap::new();
+        for (index, write) in writes.iter().enumerate() {
+            match write.value {
+                _ if is_bad(write) => _ = errors.insert(index, "bad row"),
+                _ if !self.applied.insert(write.id) => {}
+                Some(value) if self.adds => *self.rows.entry(write.key).or_default() += value,
+                Some(value) => _ = self.rows.insert(write.key, value),
+                None => _ = self.rows.remove(&write.key),
+            }
+        }
+        if errors.is_empty() { Ok(()) } else { Err(BatchError::Some(errors)) }
+    }
+}
+
+impl Store<u32, u64> for Database {
+    type Error = &'static str;
+
+    async fn write_batch(&self, writes: &[Write<u32, u64>]) -> Result<(), BatchError<Self::Error>> {
+        sleep(MS).await;
+        let fault = self.0.lock().fault();
+        let result = match fault {
+            Some(Fault::Refuses) => return Err("down".into()),
+            Some(Fault::Hangs) => pending().await,
+            _ => self.0.lock().apply(writes),
+        };
+
+        // A future that is dropped here has written its batch.
+        sleep(MS).await;
+        if fault.is_some() { Err("connection lost".into()) } else { result }
+    }
+}
+
+/// The default options, in paused time even without the feature `tokio`.
+fn builder() -> WriteBehindBuilder<u32, u64> {
+    let start = Instant::now();
+    Queue::builder().clock(Clock::new(move || Nanos::from_duration(start.elapsed()), sleep))
+}
+
+fn start(builder: WriteBehindBuilder<u32, u64>) -> (Queue, Database) {
+    let database = Database::default();
+    let queue = builder.build(database.clone()).unwrap();
+    tokio::spawn(queue.run());
+    (queue, database)
+}
+
+/// Writes each key with the value that `value` returns, 1,000 per second.
+async fn write(queue: &Queue, keys: Range<u32>, value: impl Fn(u32) -> u64) {
+    for key in keys {
+        queue.put(key, value(key)).unwrap();
+        if key % 10 == 9 {
+            sleep(10 * MS).await;
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_outage_of_30_seconds_loses_none_of_30_000_writes() {
+    let (queue, database) = start(builder());
+    database.is_down_for(30 * SEC);
+    write(&queue, 0..30_000, u64::from).await;
+    let probes = database.0.lock().calls;
+
+    let end = Instant::now();
+    queue.flush().await.unwrap();
+    println!("{probes} calls in the outage, written {:?} after it", end.elapsed());
+    assert_eq!(database.0.lock().rows.len(), 30_000);
+    assert!(probes < 100 && end.elapsed() < 2 * SEC);
+}
+
+#[tokio::test(start_paused = true)]
+async fn bad_rows_take_no_good_ones_with_them_and_do_not_pile_up() {
+    // With 50 bad rows per second, the search needs more calls than this database can answer, so it lags.
+    for (one_in, lag) in [(1000, SEC), (20, 15 * SEC)] {
+        let (queue, database) = start(builder());
+        let value = |key| if key % one_in == 0 { BAD } else { 1 };
+        write(&queue, 0..10_000, value).await;
+
+        sleep(lag).await;
+        let bad = 10_000 / one_in as usize;
+        assert_eq!(database.0.lock().rows.len(), 10_000 - bad, "one in {one_in}");
+
+        for key in 10_000..10_600 {
+            queue.put(key, 1).unwrap();
+            sleep(100 * MS).await;
+        }
+        let error = queue.flush().await.unwrap_err();
+        assert_eq!((error.pending, error.writes.len()), (0, bad), "one in {one_in}");
+        assert!(queue.flush().await.is_ok(), "a write is reported once");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_rest_of_its_batch_is_enough_to_give_up_a_bad_row() {
+    for bad in 0..55 {
+        let (queue, database) = start(builder());
+        (0..55).for_each(|key| queue.put(key, if key == bad { BAD } else { 1 }).unwrap());
+
+        let error = queue.flush().await.unwrap_err();
+        assert_eq!(
+            (error.pending, error.abandoned, database.0.lock().rows.len()),
+            (0, 1, 54),
+            "{bad}"
+        );
+        let write = &error.writes[0];
+        assert_eq!(
+            (write.key, write.value, &*write.error.to_string()),
+            (bad, Some(BAD), "bad row")
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_flush_reports_a_bad_row_that_has_too_few_witnesses() {
+    for bad in 0..2 {
+        let (queue, _) = start(builder());
+        (0..2).for_each(|key| queue.put(key, if key == bad { BAD } else { 1 }).unwrap());
+
+        let error = queue.flush().await.unwrap_err();
+        assert_eq!((error.pending, error.abandoned), (1, 0));
+        assert_eq!(
+            format!("{:#}", anyhow::Error::from(error)),
+            "flush incomplete: 0 changes given up, 1 still pending: bad row"
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_full_queue_makes_writers_wait_and_a_flush_ends_at_its_deadline() {
+    let (queue, database) = start(builder().capacity(200));
+    database.is_down_for(600 * SEC);
+    let producer = queue.clone();
+    let producer = tokio::spawn(async move {
+        for key in 0..1000 {
+            producer.put_async(key, 1).await;
+        }
+    });
+
+    sleep(SEC).await;
+    let began = Instant::now();
+    let error = queue.flush_within(500 * SEC).await.unwrap_err();
+    assert_eq!((error.pending, error.abandoned, began.elapsed()), (200, 0, 500 * SEC));
+    assert!(queue.put(5000, 1).is_err());
+
+    producer.await.unwrap();
+    queue.flush().await.unwrap();
+    assert_eq!((database.0.lock().rows.len(), queue.stats().refused), (1000, 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn bad_rows_that_fill_the_queue_do_not_block_it() {
+    let (queue, database) = start(builder().batch_size(4).capacity(4));
+    for key in 0..50 {
+        let put = queue.put_async(key, if key < 4 { BAD } else { 1 });
+        timeout(120 * SEC, put).await.unwrap();
+    }
+    assert!(queue.flush().await.is_err());
+    assert_eq!((queue.stats().abandoned, database.0.lock().rows.len()), (4, 46));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_store_that_fails_at_random_loses_nothing() {
+    for (seed, flakiness) in [(1, 0.3), (2, 0.5), (3, 0.7), (4, 0.9)] {
+        let (queue, database) = start(builder());
+        database.0.lock().flakiness = flakiness;
+        database.0.lock().random = Some(Random::seeded(seed));
+        for key in 0..2000 {
+            queue.put(key, 1).unwrap();
+            sleep(100 * MS).await;
+        }
+
+        database.0.lock().flakiness = 0.0;
+        sleep(11 * SEC).await;
+        assert_eq!(database.0.lock().rows.len(), 2000, "{flakiness}: {:?}", queue.stats());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn reads_merge_pending_increments_into_the_stored_value() {
+    let queue = builder().merge(|sum, more| *sum += more).build(Database::default()).unwrap();
+    let get = || queue.get(&1, async || Ok::<_, ()>(Some(100)));
+
+    queue.put(1, 2).and(queue.put(1, 3)).unwrap();
+    assert_eq!(get().await, Ok(Some(105)));
+    queue.delete(1).unwrap();
+    assert_eq!(get().await, Ok(None));
+    queue.put(1, 4).unwrap();
+    assert_eq!(get().await, Ok(Some(4)));
+}
+
+/// A generated database and queue, and the rows that the database must end with.
+struct Scene {
+    seed: u64,
+    random: Random,
+    queue: Queue,
+    database: Database,
+    expected: HashMap<u32, u64>,
+    /// The keys whose latest value is bad.
+    bad: BTreeSet<u32>,
+    observed: Arc<Mutex<Vec<(u32, Option<u64>)>>>,
+    reported: Vec<(u32, Option<u64>)>,
+}
+
+impl Scene {
+    fn new(seed: u64) -> Self {
+        Random::seed_thread(seed);
+        let mut random = Random::seeded(seed);
+        let adds = random.below(2) == 0;
+
+        // Outages and the times between them range from one call to a minute.
+        let mut end = Instant::now();
+        let outages = (0..random.below(12)).map(|_| {
+            let start = end + MS * (1 << random.below(16));
+            end = start + MS * (1 << random.below(17));
+            let faults = [Fault::Refuses, Fault::Refuses, Fault::Hangs, Fault::LosesAnswers];
+            (start..end, faults[random.below(4) as usize])
+        });
+        let outages = outages.collect();
+        let state = State { outages, adds, names_bad_rows: seed % 4 == 0, ..State::default() };
+        let database = Database(Arc::new(Mutex::new(state)));
+
+        let observed = Arc::new(Mutex::new(Vec::new()));
+        let log = Arc::clone(&observed);
+        let batch_size = 1 << random.below(8);
+        let mut builder = builder().batch_size(batch_size).capacity(128 << random.below(3));
+        builder = builder.observer(move |event| {
+            if let CacheEvent::WriteAbandoned { key, value, .. } = event {
+                log.lock().push((**key, value.copied()));
+            }
+        });
+        if adds {
+            builder = builder.merge(|sum, more| *sum += more);
+        }
+
+        Self {
+            seed,
+            random,
+            queue: builder.build(database.clone()).unwrap(),
+            database,
+            expected: HashMap::new(),
+            bad: BTreeSet::new(),
+            observed,
+            reported: Vec::new(),
+        }
+    }
+
+    /// Makes a random change. The queue may refuse it, or the caller may stop waiting for capacity.
+    async fn change(&mut self, keys: u32, step: u32) {
+        let adds = self.database.0.lock().adds;
+        let mut key = self.random.below(keys);
+        let value = match self.random.below(40) {
+            0 => Some(BAD),
+            1..4 => None,
+            _ => Some(u64::from(step) + 1),
+        };
+        // A bad increment would spoil the good ones that are merged with it.
+        if adds && value == Some(BAD) {
+            key = keys + step;
+        }
+
+        let is_accepted = match value {
+            Some(value) if step % 2 == 0 => self.queue.put(key, value).is_ok(),
+            Some(value) => timeout(SEC, self.queue.put_async(key, value)).await.is_ok(),
+            None => timeout(SEC, self.queue.delete_async(key)).await.is_ok(),
+        };
+        if !is_accepted {
+            return;
+        }
+
+        self.bad.remove(&key);
+        match value {
+            Some(BAD) => _ = self.bad.insert(key),
+            Some(value) if adds => *self.expected.entry(key).or_default() += value,
+            Some(value) => _ = self.expected.insert(key, value),
+            None => _ = self.expected.remove(&key),
+        }
+    }
+
+    async fn flush(&mut self, time: Duration) {
+        match self.queue.flush_within(time).await {
+            Ok(()) => self.check_rows(),
+            Err(error) => self.reported.extend(error.writes.iter().map(|it| (it.key, it.value))),
+        }
+    }
+
+    fn check_rows(&self) {
+        let mut rows = self.database.0.lock().rows.clone();
+        let mut expected = self.expected.clone();
+        for rows in [&mut rows, &mut expected] {
+            rows.retain(|key, _| !self.bad.contains(key));
+        }
+        assert_eq!(rows, expected, "seed {}", self.seed);
+    }
+
+    async fn play(mut self) {
+        let seed = self.seed;
+        let keys = 1 << self.random.below(11);
+        let gap = MS * (1 << self.random.below(11));
+
+        let mut writer = tokio::spawn(self.queue.run());
+        for step in 0..400 {
+            let time = MS * (1 << self.random.below(8));
+            match self.random.below(30) {
+                0 => std::mem::replace(&mut writer, tokio::spawn(self.queue.run())).abort(),
+                1 => self.flush(time).await,
+                2 => drop(tokio::spawn(timeout(time, self.queue.run()))),
+                3..15 => sleep(self.random.up_to(gap)).await,
+                _ => self.change(keys, step).await,
+            }
+        }
+
+        // After the last outage, a few good writes per second must be enough to get rid of all bad ones.
+        let end = self.database.0.lock().outages.last().map(|(time, _)| time.end);
+        tokio::time::sleep_until(end.unwrap_or_else(Instant::now)).await;
+        for _ in 0..400 {
+            if self.queue.stats().pending == 0 {
+                break;
+            }
+            self.queue.delete_async(u32::MAX).await;
+            sleep(300 * MS).await;
+        }
+        self.flush(SEC).await;
+        writer.abort();
+
+        self.check_rows();
+        let stats = self.queue.stats();
+        assert_eq!(stats.pending, 0, "seed {seed}");
+        assert_eq!(
+            stats.accepted,
+            stats.coalesced + stats.written + stats.abandoned,
+            "seed {seed}"
+        );
+
+        assert_eq!(self.reported, *self.observed.lock(), "seed {seed}");
+        assert!(self.reported.iter().all(|&(_, value)| value == Some(BAD)), "seed {seed}");
+        assert!(
+            self.bad.iter().all(|&key| self.reported.contains(&(key, Some(BAD)))),
+            "seed {seed}"
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_write_is_stored_or_superseded_and_only_bad_rows_are_given_up() {
+    for seed in 0..if is_long() { 5000 } else { 100 } {
+        Scene::new(seed).play().await;
+    }
+}
