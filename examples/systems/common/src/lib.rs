@@ -15,7 +15,6 @@
 //! | [`page`], [`events`] | a page for the browser, and the events that keep it up to date |
 //! | [`resp`] | the protocol of Redis, for servers that speak it |
 //! | [`broadcast`] | hints that wake readers on all nodes |
-//! | [`channel`] | messages to all nodes, through Redis |
 //! | [`OptionalRedis`] | the connection of a system that also runs without Redis |
 //! | `invalidation` (feature `store`) | removes a key from the caches of all nodes |
 //! | `objects` (a feature) | uploads in a directory or in S3, their owner, and safe downloads |
@@ -59,7 +58,6 @@
 #[cfg(feature = "accounts")]
 pub mod accounts;
 pub mod broadcast;
-pub mod channel;
 pub mod client;
 #[cfg(feature = "store")]
 pub mod db;

@@ -1,135 +1,196 @@
-//! Counts clicks without delaying redirects: they are stored later, many at once. If the process is
-//! killed, the clicks of the last second may be lost.
+//! Design 5: counting is write-behind, so a redirect does not wait for the database.
+//!
+//! The clicks on a link are merged in memory, so a viral link causes two increments per second however many clicks it
+//! gets. The queue keeps them through an outage of the database. The price is that `kill -9` loses what is in the queue,
+//! which is normally the last half second.
+//!
+//! Only a link with a limit of clicks writes before it answers, because its limit must hold for all nodes together.
 
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::Arc;
 use std::time::Duration;
 
-use common::jobs::{self, Jobs, QueueOptions};
-use common::store::{Store, StoreError};
-use common::time::now;
-use common::{origin, robots};
-use http::Method;
-use http::header::{REFERER, USER_AGENT};
-use voussoir::cache::write_behind::WriteBehind;
-use voussoir::tower::Network;
+use common::db::{Db, DbError};
+use common::metrics::register;
+use common::{Error, time};
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::registry::Registry;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use voussoir::cache::write_behind::{BatchError, Store, Write, WriteBehind};
 
-use crate::link::Link;
-use crate::tables::clicks::{self, Click, DeleteClicks, PORTION, Table};
-use crate::tables::links;
+use crate::db;
+use crate::db::clicks::Click;
+use crate::db::counts::{Increment, Minute};
+use crate::link::{Domain, Link, LinkId};
+use crate::retention::Retention;
 use crate::visit::Visit;
+
+/// The most pairs of a link and a minute in the queue.
+const CAPACITY: usize = 100_000;
+
+/// The memory for the details of queued clicks, in bytes. Clicks that do not fit are still counted.
+const DETAILS_CAPACITY: usize = 8 << 20;
 
 /// The time to store the last clicks when the node stops.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The number of bytes that are stored of each text of a click.
-const MAX_TEXT: usize = 512;
-
-/// The clicks that are not in the database yet.
 pub(crate) struct Clicks {
-    queue: WriteBehind<i64, Click>,
-    next_id: AtomicI64,
-    store: Store,
-    jobs: Jobs,
+    db: Db,
+    queue: WriteBehind<(LinkId, Minute), Tally>,
+    details_memory: Arc<Semaphore>,
+    retention: Arc<Retention>,
+    lost: Counter,
+    without_details: Counter,
+}
+
+/// The queued clicks of one link in one minute.
+#[derive(Clone)]
+struct Tally {
+    clicks: i64,
+    /// Each holds its share of [`DETAILS_CAPACITY`] until it is stored.
+    details: Vec<Arc<(Click, OwnedSemaphorePermit)>>,
+}
+
+impl Tally {
+    fn merge(&mut self, later: Self) {
+        self.clicks += later.clicks;
+        self.details.extend(later.details);
+    }
 }
 
 impl Clicks {
-    pub(crate) fn new(store: Store, jobs: Jobs) -> Result<Self, common::Error> {
+    pub(crate) fn new(
+        db: Db,
+        retention: Arc<Retention>,
+        registry: &mut Registry,
+    ) -> Result<Self, Error> {
+        let tables = Tables { db: db.clone(), writer: getrandom::u64()?.cast_signed() };
         let queue = WriteBehind::builder()
-            .batch_size(1_000)
+            .merge(Tally::merge)
             .interval(Duration::from_millis(500))
-            .capacity(100_000)
-            .build(Table(store.clone()))?;
-        // Nodes do not share a counter, but one of 2^63 starts.
-        let start = (getrandom::u64()? >> 1).cast_signed();
-        Ok(Self { queue, next_id: AtomicI64::new(start), store, jobs })
+            .batch_size(1_000)
+            .capacity(CAPACITY)
+            .build(tables)?;
+
+        let metrics = registry.sub_registry_with_prefix("shortener");
+        Ok(Self {
+            db,
+            queue,
+            details_memory: Arc::new(Semaphore::new(DETAILS_CAPACITY)),
+            retention,
+            lost: register(metrics, "clicks_lost", "Clicks that did not fit into the queue"),
+            without_details: register(metrics, "clicks_without_details", "Clicks only counted"),
+        })
     }
 
-    /// Counts a click on a link. Returns false if the link has had all the clicks that it allows.
-    pub(crate) async fn admit(&self, link: &Link, visit: &Visit) -> Result<bool, StoreError> {
-        let Some(max) = link.max_clicks else {
+    /// Counts a click on a link. Returns `false` if the link has had all the clicks that it allows.
+    pub(crate) async fn admit(&self, link: &Link, visit: &Visit) -> Result<bool, DbError> {
+        if link.max_clicks.is_none() {
             self.count(&link.id, &link.domain, visit);
             return Ok(true);
-        };
-        // A limit must hold for all nodes together, and also for visitors who claim to be robots.
-        let (name, (id, click)) = (link.name(), self.click(&link.id, &link.domain, visit));
-        let write = self.store.write(move |db| {
-            Box::pin(async move {
-                let exists =
-                    links::lock(db, &name).await?.is_some_and(|link| link.id == click.link);
-                if !exists || clicks::total(db, &click.link).await? >= max {
-                    return Ok(false);
-                }
-                clicks::insert(db, vec![(id, click)]).await.map(|()| true)
-            })
-        });
-        write.await
+        }
+
+        // The cached link may be older than the row.
+        let mut tx = self.db.begin().await?;
+        let current = db::links::lock(&mut tx, &link.name()).await?;
+        let Some(link) = current.filter(|current| current.id == link.id) else { return Ok(false) };
+
+        let clicks = db::counts::of_link(&mut tx, &link.id).await?;
+        if link.max_clicks.is_some_and(|max| clicks >= max) {
+            return Ok(false);
+        }
+
+        // Robots count here, because any visitor could claim to be one.
+        let (minute, details) = self.describe(&link.id, &link.domain, visit);
+        db::counts::add(&mut tx, &[(link.id, minute, 1)]).await?;
+        db::clicks::insert(&mut tx, &details).await?;
+        tx.commit().await?;
+        Ok(true)
     }
 
-    /// Counts a click, unless the request comes from a program that only looks at the link.
-    pub(crate) fn count(&self, link: &str, domain: &str, visit: &Visit) {
-        if visit.method == Method::GET && !robots::is_automatic(&visit.headers) {
-            let (id, click) = self.click(link, domain, visit);
-            if self.queue.put(id, click).is_err() {
-                tracing::debug!("lost a click, because the database is too slow");
-            }
+    /// Counts a click in the background, unless a robot only looks at the link.
+    pub(crate) fn count(&self, link: &LinkId, domain: &Domain, visit: &Visit) {
+        if visit.is_automatic() {
+            return;
+        }
+
+        let (minute, details) = self.describe(link, domain, visit);
+        let details = details.and_then(|click| self.reserve_memory(click));
+        let tally = Tally { clicks: 1, details: Vec::from_iter(details) };
+
+        // Load shedding instead of backpressure: the redirect matters more than its count.
+        if self.queue.put((link.clone(), minute), tally).is_err() {
+            self.lost.inc();
         }
     }
 
-    /// Deletes the clicks of links, and returns their number.
-    pub(crate) async fn delete(&self, links: &[&str]) -> Result<u64, StoreError> {
-        let mut all = 0;
-        for &link in links {
-            let mut deleted = PORTION;
-            while deleted == PORTION {
-                let link = link.to_owned();
-                deleted = self.store.write(|db| Box::pin(clicks::delete(db, link))).await?;
-                all += deleted;
-            }
-        }
-        Ok(all)
-    }
-
-    /// Stores the clicks that wait, and deletes the clicks of deleted links. Never returns.
+    /// Writes the queue to the database. Never returns.
     pub(crate) async fn run(&self) {
-        // Each portion is a job of its own, because the time of a job is limited.
-        let store = self.store.clone();
-        self.jobs.spawn(QueueOptions::default(), move |job: DeleteClicks, _| {
-            let store = store.clone();
-            async move {
-                let mut tx = store.db().begin().await?;
-                if clicks::delete(&mut tx, job.0.clone()).await? >= PORTION {
-                    jobs::enqueue(&mut tx, &job).await?;
-                }
-                Ok(tx.commit().await?)
-            }
-        });
         self.queue.run().await;
     }
 
     /// Stores all clicks, unless the database does not answer.
     pub(crate) async fn flush(&self) {
-        if self.queue.flush_within(FLUSH_TIMEOUT).await.is_err() {
-            tracing::warn!("some clicks are lost");
+        if let Err(error) = self.queue.flush_within(FLUSH_TIMEOUT).await {
+            tracing::warn!(%error, "some clicks are lost");
         }
     }
 
-    /// Creates a click with its id.
-    fn click(&self, link: &str, domain: &str, visit: &Visit) -> (i64, Click) {
-        let short = |text: &str| text[..text.floor_char_boundary(MAX_TEXT)].to_owned();
-        let network = Network::new(visit.address, if visit.address.is_ipv4() { 24 } else { 48 });
-        let click = Click {
-            link: link.to_owned(),
-            domain: domain.to_owned(),
-            at: now(),
-            url: short(&format!(
-                "{}{}",
-                origin::own(&visit.headers).unwrap_or_default(),
-                visit.uri
-            )),
-            agent: short(visit.header(USER_AGENT)),
-            network: network.map(|network| network.to_string()).unwrap_or_default(),
-            referrer: short(visit.header(REFERER)),
+    /// Returns the minute in which a click counts, and its details if its client may store more of them.
+    fn describe(&self, link: &LinkId, domain: &Domain, visit: &Visit) -> (Minute, Option<Click>) {
+        let now = time::now();
+        let click = Click::new(link, domain, visit, now);
+        if self.retention.admit_details(visit.client.network(), click.stored_bytes()) {
+            return (Minute::at(now), Some(click));
+        }
+
+        // A flood over many links would otherwise add a row for each of them in each minute.
+        self.without_details.inc();
+        (Minute::at(now).start_of_hour(), None)
+    }
+
+    fn reserve_memory(&self, click: Click) -> Option<Arc<(Click, OwnedSemaphorePermit)>> {
+        let memory = Arc::clone(&self.details_memory);
+        let Ok(permit) = memory.try_acquire_many_owned(click.stored_bytes()) else {
+            self.without_details.inc();
+            return None;
         };
-        (self.next_id.fetch_add(1, Ordering::Relaxed) & i64::MAX, click)
+        Some(Arc::new((click, permit)))
+    }
+}
+
+/// The store behind the queue.
+struct Tables {
+    db: Db,
+    /// Identifies this process among the writers of counts.
+    writer: i64,
+}
+
+impl Store<(LinkId, Minute), Tally> for Tables {
+    type Error = DbError;
+
+    /// Both statements are idempotent, because a batch is retried even if only the reply to its commit was lost.
+    async fn write_batch(
+        &self,
+        writes: &[Write<(LinkId, Minute), Tally>],
+    ) -> Result<(), BatchError<DbError>> {
+        let mut increments = Vec::new();
+        let mut details = Vec::new();
+        for write in writes {
+            let (link, minute) = &write.key;
+            let Some(tally) = &write.value else { continue };
+
+            increments.push(Increment {
+                id: write.id,
+                link,
+                minute: *minute,
+                clicks: tally.clicks,
+            });
+            details.extend(tally.details.iter().map(|queued| &queued.0));
+        }
+
+        let mut tx = self.db.begin().await?;
+        db::counts::add_once(&mut tx, self.writer, &increments).await?;
+        db::clicks::insert(&mut tx, details).await?;
+        Ok(tx.commit().await?)
     }
 }

@@ -1,69 +1,96 @@
-//! The domains of short URLs. There are few, so each node has all of them in memory.
+//! The domains of short URLs. There are few, and each request needs them, so each node has all of them in memory.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use common::store::{Store, StoreError};
+use common::db::{Db, DbError};
+use http::uri::Authority;
 use parking_lot::RwLock;
-use serde_json::json;
-use tokio::sync::Mutex;
+
+use crate::db;
+use crate::link::Domain;
+use crate::orphan::Orphan;
 
 /// The time after which a node knows the changes of the others.
-const PERIOD: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The targets of a domain for visits without a link, by the name of the setting in Shlink's API.
+/// The targets of a domain for orphan visits, by their [setting](Orphan::setting).
 pub(crate) type Redirects = BTreeMap<String, Option<String>>;
 
 pub(crate) struct Domains {
-    store: Store,
-    all: RwLock<Arc<BTreeMap<String, Redirects>>>,
-    /// Held while the table is read. Otherwise, an older list could replace a newer one.
-    reading: Mutex<()>,
+    db: Db,
+    snapshot: RwLock<Snapshot>,
+}
+
+struct Snapshot {
+    domains: Arc<BTreeMap<Domain, Redirects>>,
+    /// When its query began.
+    read_at: Instant,
 }
 
 impl Domains {
-    pub(crate) async fn open(store: Store) -> Result<Self, StoreError> {
-        let domains = Self { store, all: RwLock::default(), reading: Mutex::default() };
-        domains.save("", &Redirects::new()).await?;
-        Ok(domains)
+    pub(crate) async fn open(db: Db) -> Result<Self, DbError> {
+        Ok(Self { snapshot: RwLock::new(Snapshot::read(&db).await?), db })
     }
 
-    /// Returns all domains by their names. The name of the default domain is empty.
-    pub(crate) fn all(&self) -> Arc<BTreeMap<String, Redirects>> {
-        Arc::clone(&self.all.read())
+    /// Returns all domains, including the default one.
+    pub(crate) fn all(&self) -> Arc<BTreeMap<Domain, Redirects>> {
+        Arc::clone(&self.snapshot.read().domains)
+    }
+
+    /// Returns the domain that a `Host` header names, or else the default domain.
+    ///
+    /// `go.example.` and `go.example:443` reach the same server as `go.example`. If they meant the default domain, an
+    /// anonymous client's link would answer in place of the team's.
+    pub(crate) fn of_host(&self, host: &str) -> Domain {
+        let Ok(host) = host.parse::<Authority>() else { return Domain::DEFAULT };
+        let name = host.host().trim_end_matches('.').to_lowercase();
+        let with_port = host.port_u16().map(|port| format!("{name}:{port}"));
+
+        let domains = self.all();
+        let mut candidates = with_port.into_iter().chain([name]).map(Domain);
+        candidates.find(|domain| domains.contains_key(domain)).unwrap_or_default()
+    }
+
+    /// Returns where a domain itself sends an orphan visit.
+    pub(crate) fn redirect(&self, domain: &Domain, orphan: Orphan) -> Option<String> {
+        self.all().get(domain)?.get(orphan.setting())?.clone()
     }
 
     /// Adds a domain if it is new, and changes these of its redirects.
-    pub(crate) async fn save(&self, name: &str, redirects: &Redirects) -> Result<(), StoreError> {
-        let merged = self.store.pick(
-            "json_patch(redirects, $2)",
-            "cast(cast(domains.redirects as jsonb) || cast($2 as jsonb) as text)",
-        );
-        let save = sqlx::query(sqlx::AssertSqlSafe(format!(
-            "insert into domains values ($1, $2) on conflict(name) do update set redirects = {merged}"
-        )));
-        self.store.execute(save.bind(name).bind(json!(redirects).to_string())).await?;
-        self.read().await
+    pub(crate) async fn save(&self, domain: &Domain, changes: Redirects) -> Result<(), DbError> {
+        db::domains::save(&self.db, domain, changes).await?;
+        self.refresh().await
     }
 
     /// Reads the changes of other nodes. Never returns.
     pub(crate) async fn follow(&self) {
         loop {
-            tokio::time::sleep(PERIOD).await;
-            if let Err(error) = self.read().await {
+            tokio::time::sleep(POLL_INTERVAL).await;
+            if let Err(error) = self.refresh().await {
                 tracing::warn!(%error, "the domains are out of date");
             }
         }
     }
 
-    async fn read(&self) -> Result<(), StoreError> {
-        let _reading = self.reading.lock().await;
-        let select = sqlx::query_as("select name, redirects from domains");
-        let rows = select.fetch_all(self.store.pool()).await?;
-        let parse =
-            |(name, json): (_, String)| (name, serde_json::from_str(&json).unwrap_or_default());
-        *self.all.write() = Arc::new(rows.into_iter().map(parse).collect());
+    async fn refresh(&self) -> Result<(), DbError> {
+        let new = Snapshot::read(&self.db).await?;
+
+        // A slow poll must not undo a change that this node has just saved.
+        let mut snapshot = self.snapshot.write();
+        if new.read_at >= snapshot.read_at {
+            *snapshot = new;
+        }
         Ok(())
+    }
+}
+
+impl Snapshot {
+    async fn read(db: &Db) -> Result<Self, DbError> {
+        let read_at = Instant::now();
+        let mut domains = db::domains::all(db).await?;
+        domains.entry(Domain::DEFAULT).or_default();
+        Ok(Self { domains: Arc::new(domains), read_at })
     }
 }

@@ -1,48 +1,47 @@
 //! A URL shortener built with voussoir.
 //!
-//! A redirect takes this way through the code:
+//! Its design has seven ideas, and each of them is one file:
 //!
-//! 1. `redirect` finds the link of the code: in `memory`, or else in the `tables`.
-//! 2. `link` chooses the target by its `rules`, and adds the parameters of the `visit`.
-//! 3. `clicks` notes the click, and stores it later with many others.
+//! 1. `codes`: a code is a number from a shared counter, in a secret order. Nodes reserve the numbers in ranges.
+//! 2. `links`: a write returns when it is durable, and then invalidates the link on all nodes.
+//! 3. `cache`: redirects read through a cache, with stampede protection, negative caching, and stale-if-error.
+//! 4. `target`: where a link leads is a pure function of the link, its `rules`, and the `visit`.
+//! 5. `clicks`: counting is write-behind, so a redirect does not wait for the database.
+//! 6. `statistics`: all readers of a link's statistics share one query.
+//! 7. `retention`: nothing that anonymous clients send is stored without a bound.
 //!
-//! A new link takes this way:
-//!
-//! 1. `shorten` reads the request, and `check` its texts. `shlink` does the same for the team page and
-//!    for clients of Shlink. `repeats` answers a `POST /shorten` that has arrived before.
-//! 2. `links` takes the next of the `codes`, and returns when the link is on the disk.
+//! `api` has the HTTP routes, and `db` has all SQL. To follow a redirect, start in `api/redirect.rs`. To follow a new
+//! link, start in `api/shorten.rs`.
 
 #![forbid(unsafe_code)]
 
-mod app;
-mod check;
+// The design.
+mod cache;
 mod clicks;
 mod codes;
+mod links;
+mod retention;
+mod statistics;
+mod target;
+
+// The data.
 mod domains;
 mod link;
-mod links;
-mod memory;
-mod options;
 mod orphan;
-mod page;
-mod redirect;
-mod repeats;
 mod rules;
-mod shlink;
-mod shorten;
-mod statistics;
-mod tables;
 mod visit;
+
+// The parts that every system has.
+mod api;
+mod app;
+mod db;
+mod error;
+mod options;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Router;
-use axum::middleware::{map_request_with_state, map_response};
-use axum::routing::{get, post};
-use common::{Error, Metrics, Objective, Running, Server, Shutdown, guard};
-use voussoir::ratelimit::RateLimiter;
-use voussoir::tower::RateLimitLayer;
+use common::{Error, Metrics, Objective, Running, Server, Shutdown};
 
 use app::App;
 pub use options::Options;
@@ -57,29 +56,20 @@ const OBJECTIVE: Objective = Objective { share: 0.999, within: Duration::from_mi
 /// Returns an error if an option is invalid, or if the address or the database is not available.
 pub async fn start(options: Options) -> Result<Running, Error> {
     let shutdown = Shutdown::default();
-    let app = Arc::new(App::open(options, &shutdown).await?);
+    let mut registry = common::process::registry();
+    let app = Arc::new(App::open(options, &shutdown, &mut registry).await?);
     shutdown.spawn(Arc::clone(&app).run());
 
-    let clients = app.clients.clone();
-    let limits = RateLimitLayer::new(RateLimiter::new(app.options.limit)).clients(clients.clone());
-    let once = post(shorten::shorten).layer(repeats::layer(Arc::clone(&app)).await?);
-    // Origin and key are checked first, so that other sites and strangers cannot use up the limit of an address.
-    let admit = map_request_with_state(Arc::clone(&app), shorten::admit);
-    let shorten = Router::new()
-        .route("/shorten", once.layer((admit, limits, map_response(repeats::explain))));
-    let router = Router::new()
-        .route("/", get(redirect::home))
-        .route("/team", get(async || page::TEAM.clone()))
-        .route("/robots.txt", get(redirect::robots))
-        .route("/{*code}", get(redirect::answer))
-        .with_state(Arc::clone(&app))
-        .merge(shlink::routes(Arc::clone(&app)));
-    let router = guard::same_origin(shorten.into()).with_state(Arc::clone(&app)).merge(router);
-    let metrics = Metrics::new("shortener", OBJECTIVE);
-    let server = Server::new(&app.options.service.server).metrics(&metrics);
-    let running = server.start(app.options.service.listen(7100), router, shutdown).await?;
+    let metrics = Metrics::with_registry(registry, "shortener", OBJECTIVE);
+    let node = Arc::clone(&app);
+    let running = Server::new(&app.options.service.server)
+        .metrics(&metrics)
+        .needs("database", move || node.can_serve())
+        .start(app.options.service.listen(7100), api::routes(&app)?, shutdown)
+        .await?;
+
     Ok(running.at_stop(async move {
-        app.clicks.flush().await;
+        app.flush().await;
         tracing::info!("{metrics}");
     }))
 }

@@ -1,21 +1,25 @@
-//! A link, and where it leads a visitor.
+//! A link, and the types that identify it.
 
-use std::collections::HashSet;
+use std::fmt;
 
-use url::Url;
+use common::db;
+use serde::{Deserialize, Serialize};
 
 use crate::rules::Rule;
-use crate::visit::Visit;
 
-/// A row of the table `urls`. Times are milliseconds since 1970.
+/// The longest code or alias.
+pub(crate) const MAX_CODE: usize = 64;
+
+/// The paths of the service that would otherwise be valid codes.
+const RESERVED: [&str; 6] = ["shorten", "team", "rest", "metrics", "healthz", "readyz"];
+
+/// A short URL. Times are milliseconds since 1970.
 #[derive(Clone, Debug, Default, PartialEq)]
 #[expect(clippy::struct_excessive_bools, reason = "the options are independent")]
 pub(crate) struct Link {
-    /// Unlike a code, an id is never used again.
-    pub(crate) id: String,
+    pub(crate) id: LinkId,
     pub(crate) code: String,
-    /// Empty for the default domain.
-    pub(crate) domain: String,
+    pub(crate) domain: Domain,
     pub(crate) url: String,
     pub(crate) title: String,
     pub(crate) tags: Vec<String>,
@@ -27,39 +31,95 @@ pub(crate) struct Link {
     pub(crate) permanent: bool,
     pub(crate) forward_query: bool,
     pub(crate) crawlable: bool,
-    /// Whether the link was created or edited with the key. Strangers cannot take its code when it has expired.
+    /// Whether the link was created or edited with the key.
     pub(crate) by_team: bool,
 }
 
-/// Returns the name under which a link is stored. Each domain has its own codes.
-pub(crate) fn name(code: &str, domain: &str) -> String {
-    if domain.is_empty() { code.to_owned() } else { format!("{code}@{domain}") }
-}
-
 impl Link {
-    pub(crate) fn name(&self) -> String {
-        name(&self.code, &self.domain)
+    pub(crate) fn name(&self) -> LinkName {
+        LinkName::new(&self.code, &self.domain)
     }
 
     /// Returns whether the link has started and has not expired.
     pub(crate) fn is_valid_at(&self, now: i64) -> bool {
-        (self.starts_at.unwrap_or(i64::MIN)..self.expires_at.unwrap_or(i64::MAX)).contains(&now)
+        self.has_started_at(now) && !self.has_expired_at(now)
     }
 
-    /// Returns the target for a visit. The parameters of the visit replace those with the same name.
-    pub(crate) fn target(&self, visit: &Visit) -> String {
-        let rule = self.rules.iter().find(|rule| rule.matches(visit));
-        let target = rule.map_or(&self.url, |rule| &rule.long_url);
-        let query = visit.query();
-        let has_parameters = self.forward_query && !query.is_empty();
-        let Some(Ok(mut url)) = has_parameters.then(|| Url::parse(target)) else {
-            return target.clone();
-        };
-        // The parameters are not decoded, because some sites sign their exact form.
-        let given: HashSet<_> = query.split('&').map(|pair| pair.split('=').next()).collect();
-        let own = url.query().unwrap_or_default().split_terminator('&');
-        let kept = own.filter(|pair| !given.contains(&pair.split('=').next()));
-        url.set_query(Some(&kept.chain([query]).collect::<Vec<_>>().join("&")));
-        url.into()
+    pub(crate) fn has_started_at(&self, now: i64) -> bool {
+        self.starts_at.is_none_or(|start| start <= now)
+    }
+
+    fn has_expired_at(&self, now: i64) -> bool {
+        self.expires_at.is_some_and(|end| end <= now)
+    }
+
+    /// Returns whether `new` may take the code of this link. Anonymous clients never get one of the team, because it may
+    /// still be on posters.
+    pub(crate) fn yields_to(&self, new: &Self, now: i64) -> bool {
+        self.has_expired_at(now) && (new.by_team || !self.by_team)
+    }
+
+    /// Estimates the memory of the link. The debug text has all of its strings, and the names of the fields stand in
+    /// for their fixed size.
+    pub(crate) fn memory_bytes(&self) -> u64 {
+        format!("{self:?}").len() as u64
+    }
+}
+
+/// Returns whether a link can have this code.
+pub(crate) fn is_code(code: &str) -> bool {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
+    (1..=MAX_CODE).contains(&code.len())
+        && code.bytes().all(is_allowed)
+        && !RESERVED.contains(&code)
+}
+
+/// What clicks and tags belong to. Unlike a name, an id is never used again, so a new link inherits nothing.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub(crate) struct LinkId(pub(crate) String);
+
+db::newtype!(LinkId(String));
+
+impl LinkId {
+    /// Ids begin with the time, so that new links are neighbors in the index.
+    pub(crate) fn generate(now: i64) -> Result<Self, getrandom::Error> {
+        Ok(Self(format!("{now:x}.{:x}", getrandom::u64()?)))
+    }
+}
+
+/// What a visitor looks up: the code, or `code@domain` outside the default domain. Each domain has its own codes.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(crate) struct LinkName(String);
+
+db::newtype!(LinkName(String));
+
+impl LinkName {
+    pub(crate) fn new(code: &str, domain: &Domain) -> Self {
+        Self(if domain.is_default() { code.to_owned() } else { format!("{code}@{domain}") })
+    }
+
+    pub(crate) fn code(&self) -> &str {
+        self.0.split('@').next().unwrap_or_default()
+    }
+}
+
+/// A host of short URLs, possibly with a port. The default domain is whichever address reaches the service, and has no
+/// name.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Domain(pub(crate) String);
+
+db::newtype!(Domain(String));
+
+impl Domain {
+    pub(crate) const DEFAULT: Self = Self(String::new());
+
+    pub(crate) fn is_default(&self) -> bool {
+        self.0.is_empty()
+    }
+}
+
+impl fmt::Display for Domain {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
     }
 }

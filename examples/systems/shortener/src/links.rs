@@ -1,104 +1,106 @@
-//! Finds, creates, and changes links, and tells the other nodes about changes.
+//! Design 2: a write returns when it is durable, and then invalidates the link on all nodes.
+//!
+//! The database decides who gets a name, so nodes need no other coordination. The cache is invalidated after the commit,
+//! because a reader could otherwise put the old row back. It is not updated, because two writers could do that in another
+//! order than they committed.
 
-use std::sync::Arc;
+use common::db::Db;
+use common::{Problem, jobs};
 
-use common::channel::{Channel, Message};
-use common::jobs::{Jobs, QueueOptions};
-use common::time::now;
-use common::{Error, Problem, Store};
-
-use crate::check::is_code;
+use crate::cache::LinkCache;
 use crate::codes::Codes;
-use crate::link::Link;
-use crate::memory::{Found, Memory};
-use crate::tables::links::{self, Announce};
+use crate::db;
+use crate::error::Result;
+use crate::link::{self, Link, LinkId, LinkName};
+use crate::retention::DeleteClicks;
 
 /// The number of taken codes after which a node gives up.
 const ATTEMPTS: usize = 100;
 
-/// The links of all nodes.
 pub(crate) struct Links {
-    store: Store,
-    memory: Memory,
+    db: Db,
     codes: Codes,
-    jobs: Jobs,
-    channel: Channel,
+    cache: LinkCache,
 }
 
 impl Links {
-    pub(crate) async fn open(store: Store, jobs: Jobs, channel: Channel) -> Result<Self, Error> {
-        let codes = Codes::open(store.clone()).await?;
-        Ok(Self { store, memory: Memory::new()?, codes, jobs, channel })
+    pub(crate) fn new(db: Db, codes: Codes, cache: LinkCache) -> Self {
+        Self { db, codes, cache }
     }
 
-    /// Returns the link with a name, which may have expired.
-    pub(crate) async fn find(&self, name: &str) -> Result<Found, Problem> {
-        let load = || {
-            let store = self.store.clone();
-            let name = name.to_owned();
-            async move { Ok(links::find(store.pool(), &name).await?.map(Arc::new)) }
-        };
-        self.memory.find(name, load).await.map_err(Problem::unavailable)
-    }
-
-    /// Creates a link, and returns it when it is on the disk. A link without an alias gets a code of this length.
+    /// Gives a link its id, and stores it. Unless it has an alias, it also gets a code of `length` characters.
+    ///
     /// Returns `None` if the alias is taken.
-    pub(crate) async fn create(&self, link: Link, length: u32) -> Result<Option<Link>, Problem> {
-        let random = getrandom::u64().map_err(Problem::unavailable)?;
-        // Ids begin with the time, so that new links are neighbors in the index.
-        let mut link = Link { id: format!("{:x}.{random:x}", now()), created_at: now(), ..link };
-        if !link.code.is_empty() {
-            let (new, now) = (link.clone(), self.store.now().await?);
-            let is_free = move |old: &Link| {
-                old.expires_at.is_some_and(|end| end <= now) && (link.by_team || !old.by_team)
-            };
-            let take = move |old: Option<Link>| old.filter(|old| !is_free(old)).or(Some(new));
-            return Ok(self.change(link.name(), take).await?.then_some(link));
+    pub(crate) async fn create(&self, link: Link, length: u32) -> Result<Option<Link>> {
+        let created_at = common::time::now();
+        let id = LinkId::generate(created_at).map_err(Problem::unavailable)?;
+        let link = Link { id, created_at, ..link };
+
+        if link.code.is_empty() {
+            self.create_with_code(link, length).await.map(Some)
+        } else {
+            self.create_with_alias(link).await
         }
-        // Somebody may have chosen a code as an alias.
+    }
+
+    /// Needs no invalidation: nobody knows the code yet, and a guess of it is cached only for a second.
+    async fn create_with_code(&self, mut link: Link, length: u32) -> Result<Link> {
         for _ in 0..ATTEMPTS {
             link.code = self.codes.next(length).await.map_err(Problem::unavailable)?;
-            let new = link.clone();
-            let save = self.store.write(|db| Box::pin(async move { links::save(db, &new).await }));
-            if is_code(&link.code) && save.await? {
-                return Ok(Some(link));
+
+            // A code can happen to be a path of the service, or an alias that a client has chosen.
+            if link::is_code(&link.code) && db::links::create(&self.db, &link).await? {
+                return Ok(link);
             }
         }
         Err(Problem::unavailable(format!("found no free code of {length} characters")))
     }
 
-    /// Replaces the link with a name by the result of `change`, in one transaction. `None` stands for no link.
+    async fn create_with_alias(&self, link: Link) -> Result<Option<Link>> {
+        // The database's clock, so that a node whose clock is ahead cannot give away a link that still works.
+        let now = self.db.now().await?;
+
+        let claim = |old: Option<Link>| match old {
+            Some(old) if !old.yields_to(&link, now) => Some(old),
+            _ => Some(link.clone()),
+        };
+        let is_created = self.change(&link.name(), claim).await?;
+        Ok(is_created.then_some(link))
+    }
+
+    /// Replaces the link of a name with the result of `change`, in one transaction. `None` stands for no link.
+    ///
     /// Returns whether something has changed.
     pub(crate) async fn change(
         &self,
-        name: String,
-        change: impl FnOnce(Option<Link>) -> Option<Link> + Send + 'static,
-    ) -> Result<bool, Problem> {
-        let key = name.clone();
-        let write = self.store.write(|db| {
-            Box::pin(async move {
-                let old = links::lock(db, &name).await?;
-                let new = change(old.clone());
-                Ok(old != new && links::replace(db, old.as_ref(), new.as_ref()).await?)
-            })
-        });
-        let has_changed = write.await?;
-        self.memory.0.remove(&key);
-        Ok(has_changed)
-    }
+        name: &LinkName,
+        change: impl FnOnce(Option<Link>) -> Option<Link>,
+    ) -> Result<bool> {
+        let mut tx = self.db.begin().await?;
+        let old = db::links::lock(&mut tx, name).await?;
+        let new = change(old.clone());
+        if new == old {
+            return Ok(false);
+        }
 
-    /// Tells the other nodes which links have changed, and forgets the links that they have changed.
-    pub(crate) async fn follow(&self) {
-        let channel = self.channel.clone();
-        self.jobs.spawn(QueueOptions::default(), move |Announce(name), _| {
-            let channel = channel.clone();
-            async move { Ok(channel.send(&name).await?) }
-        });
+        if let Some(old) = &old {
+            db::links::delete(&mut tx, &old.id).await?;
 
-        let listen = self.channel.listen(|message| match message {
-            Message::Text(name) => drop(self.memory.0.remove(&name)),
-            Message::Missed => self.memory.0.clear(),
-        });
-        listen.await;
+            // A popular link has too many clicks for one transaction.
+            if new.as_ref().is_none_or(|new| new.id != old.id) {
+                jobs::enqueue(&mut tx, &DeleteClicks(old.id.clone())).await?;
+            }
+        }
+        if let Some(new) = &new
+            && !db::links::insert(&mut tx, new).await?
+        {
+            return Ok(false);
+        }
+
+        // A commit that reports an error may still have happened.
+        let committed = tx.commit().await;
+        self.cache.invalidate(name);
+        committed?;
+        Ok(true)
     }
 }

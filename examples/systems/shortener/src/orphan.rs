@@ -1,21 +1,41 @@
 //! Visits that reach no link. Shlink calls them orphan visits.
 
+use crate::link::LinkId;
+
 /// A kind of visit without a link.
-pub(crate) struct Orphan {
-    /// Takes the place of the id of a link in the tables of clicks: `!` and the name in Shlink's API.
-    pub(crate) id: &'static str,
-    /// The setting with which a domain redirects such visits.
-    pub(crate) setting: &'static str,
+#[derive(Clone, Copy)]
+pub(crate) enum Orphan {
+    /// A visit of the home page.
+    Home,
+    /// A visit of a code that is unknown or has expired.
+    Code,
+    /// A visit of a path that cannot be a code.
+    Path,
 }
 
-/// A visit of the home page.
-pub(crate) const HOME: Orphan = Orphan { id: "!base_url", setting: "baseUrlRedirect" };
+impl Orphan {
+    pub(crate) const ALL: [Self; 3] = [Self::Home, Self::Code, Self::Path];
 
-/// A visit of a code that is unknown or has expired.
-pub(crate) const CODE: Orphan =
-    Orphan { id: "!invalid_short_url", setting: "invalidShortUrlRedirect" };
+    /// Returns the name in Shlink's API.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Home => "base_url",
+            Self::Code => "invalid_short_url",
+            Self::Path => "regular_404",
+        }
+    }
 
-/// A visit of a path that cannot be a code.
-pub(crate) const PATH: Orphan = Orphan { id: "!regular_404", setting: "regular404Redirect" };
+    /// Returns the name of the setting with which a domain redirects such visits.
+    pub(crate) fn setting(self) -> &'static str {
+        match self {
+            Self::Home => "baseUrlRedirect",
+            Self::Code => "invalidShortUrlRedirect",
+            Self::Path => "regular404Redirect",
+        }
+    }
 
-pub(crate) const ALL: [Orphan; 3] = [HOME, CODE, PATH];
+    /// Returns the id under which such visits are stored like the clicks of a link. No link has it.
+    pub(crate) fn id(self) -> LinkId {
+        LinkId(format!("!{}", self.name()))
+    }
+}

@@ -66,6 +66,7 @@ impl Condition {
         let agent = visit.header(USER_AGENT);
         let mut parameters = form_urlencoded::parse(visit.query().as_bytes())
             .filter(|(key, _)| self.match_key.as_deref() == Some(key));
+
         match self.r#type {
             Kind::Device => device(agent).is_some_and(|names| names.contains(&value)),
             Kind::Browser => browser(agent).eq_ignore_ascii_case(value),
@@ -77,7 +78,9 @@ impl Condition {
             Kind::QueryParam => parameters.any(|(_, given)| given == value),
             Kind::AnyValueQueryParam => parameters.next().is_some(),
             Kind::ValuelessQueryParam => parameters.any(|(_, given)| given.is_empty()),
-            Kind::IpAddress => value.parse().is_ok_and(|all: Network| all.contains(visit.address)),
+            Kind::IpAddress => {
+                value.parse().is_ok_and(|all: Network| all.contains(visit.client.address()))
+            }
             Kind::BeforeDate => value.parse().is_ok_and(|date| Timestamp::now() < date),
             Kind::AfterDate => value.parse().is_ok_and(|date| Timestamp::now() > date),
         }

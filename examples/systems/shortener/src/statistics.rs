@@ -1,72 +1,82 @@
-//! The statistics of a link as a page and as JSON, and its QR code.
+//! Design 6: all readers of a link's statistics share one query.
+//!
+//! The statistics page of a viral link is public and reloads itself, and its queries cost far more than a redirect. With
+//! a short TTL and single flight, their cost no longer depends on the number of readers. Totals come from the counts,
+//! and the breakdowns from a sample of the newest clicks, so it does not depend on the number of clicks either.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
+use std::time::Duration;
 
-use axum::Json;
-use axum::response::{IntoResponse, Response};
-use common::Problem;
-use common::store::StoreError;
-use common::time::now;
-use http::header::{CACHE_CONTROL, CONTENT_TYPE};
-use qrcode::QrCode;
-use qrcode::render::svg::Color;
-use serde_json::{Value, json};
+use common::db::Db;
+use common::{Error, Problem, client, time};
+use serde::Serialize;
 use url::Url;
+use voussoir::cache::Cache;
 
-use crate::app::{App, Context};
-use crate::check::invalid;
-use crate::link::Link;
-use crate::tables::reports::Filter;
+use crate::db::clicks::Source;
+use crate::db::counts::Minute;
+use crate::db::{self, Page, Scope};
+use crate::error::Result;
+use crate::link::LinkId;
 use crate::visit::browser;
 
-/// Answers with the statistics of a link. However many clients ask, one of them reads the database.
-pub(crate) async fn answer(context: &Context, link: &Link) -> Result<Response, Problem> {
-    context.admit()?;
-    let app = &context.app;
-    let clicks = app.statistics.get_or_load_async(&link.id, |id| clicks(Arc::clone(app), id)).await;
-    // The statistics must not reveal a target that the redirect would refuse.
-    let is_open = link.is_valid_at(now()) && link.max_clicks.is_none() && link.rules.is_empty();
-    let answer = json!({
-        "short_url": context.short_url(link),
-        "url": (is_open || context.has_key).then_some(&link.url),
-        "clicks": clicks.map_err(Problem::unavailable)?,
-    });
-    Ok(([(CACHE_CONTROL, "no-store")], Json(answer)).into_response())
+const TTL: Duration = Duration::from_secs(2);
+
+/// The clicks from which the breakdowns are made.
+const SAMPLE: Page = Page { size: 1_000, number: 1 };
+
+#[derive(Serialize)]
+pub(crate) struct Statistics {
+    total: i64,
+    /// The clicks in each of the last 24 hours, the oldest first.
+    hours: Vec<i64>,
+    referrers: Vec<(String, usize)>,
+    agents: Vec<(String, usize)>,
+    networks: usize,
 }
 
-/// Returns the clicks of a link in each of the last 24 hours, and where the last 1,000 came from.
-async fn clicks(app: Arc<App>, link: String) -> Result<Value, StoreError> {
-    let filter = Filter::new("link = ?", link);
-    let hours = BTreeMap::from_iter(app.reports.hours(&filter).await?);
-    let clicks = app.reports.clicks(&filter, "limit 1000").await?;
-    Ok(json!({
-        "total": hours.values().sum::<i64>(),
-        "hours": (0..24).rev().map(|ago| *hours.get(&ago).unwrap_or(&0)).collect::<Value>(),
-        "referrers": top(clicks.iter().map(|click| site(&click.referrer))),
-        "agents": top(clicks.iter().map(|click| browser(&click.agent).to_owned())),
-        "networks": clicks.iter().map(|click| &click.network).collect::<HashSet<_>>().len(),
+pub(crate) struct StatisticsCache {
+    db: Db,
+    entries: Cache<LinkId, Arc<Statistics>>,
+}
+
+impl StatisticsCache {
+    pub(crate) fn new(db: Db) -> Result<Self, Error> {
+        Ok(Self { db, entries: Cache::builder(1_000).ttl(TTL).build()? })
+    }
+
+    pub(crate) async fn get(&self, link: &LinkId) -> Result<Arc<Statistics>> {
+        let load = |link| client::inherit(load(self.db.clone(), link));
+        self.entries
+            .get_or_load_async(link, load)
+            .await
+            .map_err(|error| error.into_loader_error(Problem::unavailable))
+    }
+}
+
+async fn load(db: Db, link: LinkId) -> Result<Arc<Statistics>> {
+    let by_age = db::counts::by_hours_ago(&db, &link, Minute::at(time::now())).await?;
+    let sample = db::clicks::list(&db, &Source::Link(link), &Scope::default(), SAMPLE).await?;
+
+    Ok(Arc::new(Statistics {
+        total: by_age.values().sum(),
+        hours: (0..24).rev().map(|ago| by_age.get(&ago).copied().unwrap_or(0)).collect(),
+        referrers: most_frequent(sample.iter().map(|click| site(&click.referrer))),
+        agents: most_frequent(sample.iter().map(|click| browser(&click.agent).to_owned())),
+        networks: sample.iter().map(|click| &click.network).collect::<HashSet<_>>().len(),
     }))
 }
 
-/// Answers with a QR code.
-pub(crate) fn qr_code(text: &str) -> Result<Response, Problem> {
-    let code =
-        QrCode::new(text).map_err(|error| invalid(format!("No QR code for {text}: {error}.")))?;
-    let svg = code.render::<Color<'_>>().min_dimensions(240, 240).build();
-    // Not for shared caches, because the text depends on headers of the request.
-    let headers = [(CONTENT_TYPE, "image/svg+xml"), (CACHE_CONTROL, "private, max-age=86400")];
-    Ok((headers, svg).into_response())
-}
-
-/// Returns the five most frequent names.
-fn top(names: impl Iterator<Item = String>) -> Vec<(String, i64)> {
+/// Returns the five most frequent names, with their counts.
+fn most_frequent(names: impl Iterator<Item = String>) -> Vec<(String, usize)> {
     let mut counts = BTreeMap::new();
     for name in names {
         *counts.entry(name).or_insert(0) += 1;
     }
-    let mut counts: Vec<_> = counts.into_iter().collect();
+
+    let mut counts = Vec::from_iter(counts);
     counts.sort_by_key(|(_, count)| Reverse(*count));
     counts.truncate(5);
     counts

@@ -1,8 +1,10 @@
 //! The request of a visitor, and what it says about the device and the browser.
 
-use std::net::IpAddr;
-
+use common::{ClientInfo, origin, robots};
 use http::{HeaderMap, HeaderName, Method, Uri};
+use voussoir::tower::Network;
+
+use crate::link::Domain;
 
 /// Parts of `User-Agent`, with their system and kind of device. Most agents name several, so the order matters.
 pub(crate) const DEVICES: [(&str, [&str; 2]); 7] = [
@@ -30,20 +32,35 @@ pub(crate) struct Visit {
     pub(crate) method: Method,
     pub(crate) uri: Uri,
     pub(crate) headers: HeaderMap,
-    /// The address of the client, also behind proxies.
-    pub(crate) address: IpAddr,
-    /// Empty for the default domain.
-    pub(crate) domain: String,
+    pub(crate) client: ClientInfo,
+    pub(crate) domain: Domain,
 }
 
 impl Visit {
-    /// Returns a header, or an empty text if it is missing or not UTF-8.
+    /// Returns a header, or an empty string if it is missing or not UTF-8.
     pub(crate) fn header(&self, name: HeaderName) -> &str {
         self.headers.get(name).and_then(|value| str::from_utf8(value.as_bytes()).ok()).unwrap_or("")
     }
 
     pub(crate) fn query(&self) -> &str {
         self.uri.query().unwrap_or_default()
+    }
+
+    /// Returns the URL that the visitor has opened.
+    pub(crate) fn url(&self) -> String {
+        format!("{}{}", origin::own(&self.headers).unwrap_or_default(), self.uri)
+    }
+
+    /// Returns the first 24 bits of the address, or 48 of an IPv6 address.
+    pub(crate) fn anonymized_address(&self) -> String {
+        let address = self.client.address();
+        let network = Network::new(address, if address.is_ipv4() { 24 } else { 48 });
+        network.map(|network| network.to_string()).unwrap_or_default()
+    }
+
+    /// Returns whether a program only looks at the link, for example to show a preview.
+    pub(crate) fn is_automatic(&self) -> bool {
+        self.method != Method::GET || robots::is_automatic(&self.headers)
     }
 }
 

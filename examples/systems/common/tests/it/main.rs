@@ -2,7 +2,6 @@
 
 mod accounts;
 mod broadcast;
-mod channel;
 mod guard;
 mod jobs;
 mod limits;

@@ -12,7 +12,7 @@ use crate::site::{EMPTY, FEED, Person, Site};
 #[tokio::test(flavor = "multi_thread")]
 async fn a_deleted_post_disappears_from_all_nodes_even_while_redis_is_frozen() {
     let Ok(redis) = std::env::var("TEST_REDIS") else {
-        return eprintln!("skipped: several nodes need TEST_REDIS");
+        return testing::skip("several nodes need TEST_REDIS");
     };
     let (proxy, is_frozen) = proxy(&redis).await;
     let data = Data::local();

@@ -2,12 +2,12 @@ use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use common::db::sql;
 use futures_util::future::join_all;
 use serde_json::{Value, json};
-use sqlx::Connection;
 use testing::{Data, is_long, until};
 
-use crate::{client, code, example, open, start};
+use crate::{clicks, client, code, database, example, open, start};
 
 /// Two nodes share a database. Both are killed again and again while clients create links.
 #[tokio::test(flavor = "multi_thread")]
@@ -57,11 +57,10 @@ async fn kill_9_loses_no_acknowledged_link_and_repeats_no_code() {
 
 /// Without Redis, a node notices after a minute.
 #[tokio::test]
-async fn all_nodes_notice_a_change_at_once() {
+async fn all_nodes_notice_a_change_before_the_ttl_ends() {
     let data = Data::new();
     if !data.options().contains(&"--redis".to_owned()) {
-        println!("not without Redis");
-        return;
+        return testing::skip("not without Redis");
     }
     let nodes = [(); 2].map(|()| start(&data, &["--api-key", "secret"]));
     assert_eq!(open(&nodes[1], "sale").await.0, 404);
@@ -79,8 +78,7 @@ async fn an_alias_may_look_like_a_later_code() {
     // The codes of a database depend on its secret, so learn the next ones from a copy of the file.
     let data = Data::new();
     if data.postgres().is_some() {
-        println!("only with SQLite");
-        return;
+        return testing::skip("only with SQLite");
     }
     let first = start(&data, &[]);
     code(&first, example("")).await;
@@ -103,8 +101,9 @@ async fn an_alias_may_look_like_a_later_code() {
 async fn a_popular_link_works_without_the_database() {
     let data = Data::new();
     if data.postgres().is_some() || !is_long() {
-        println!("only with SQLite and VOUSSOIR_LONG, because it takes more than a minute");
-        return;
+        return testing::skip(
+            "only with SQLite and VOUSSOIR_LONG, because it takes more than a minute",
+        );
     }
     let node = start(&data, &[]);
     let code = code(&node, example("")).await;
@@ -121,8 +120,7 @@ async fn a_popular_link_works_without_the_database() {
 async fn no_link_is_called_unknown_without_the_database() {
     let data = Data::new();
     if data.postgres().is_some() {
-        println!("only with SQLite");
-        return;
+        return testing::skip("only with SQLite");
     }
     let node = start(&data, &[]);
     assert_eq!(open(&node, "launch").await.0, 404);
@@ -132,10 +130,27 @@ async fn no_link_is_called_unknown_without_the_database() {
 }
 
 async fn lose_links(data: &Data) {
-    sqlx::any::install_default_drivers();
-    let file = format!("sqlite:{}", data.folder().join("shortener.db").display());
-    let mut database = sqlx::AnyConnection::connect(&file).await.unwrap();
-    sqlx::query("alter table urls rename to lost").execute(&mut database).await.unwrap();
+    database(data).await.execute(sql!("alter table urls rename to lost")).await.unwrap();
+}
+
+#[tokio::test]
+async fn clicks_survive_an_outage_of_the_database() {
+    let data = Data::new();
+    let node = start(&data, &[]);
+    let code = code(&node, example("")).await;
+    let db = database(&data).await;
+
+    // The counts of a batch are written before its details fail, so each attempt must be rolled back.
+    db.execute(sql!("alter table clicks rename to lost")).await.unwrap();
+    for _ in 0..30 {
+        assert_eq!(open(&node, &code).await.0, 302);
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    db.execute(sql!("alter table lost rename to clicks")).await.unwrap();
+
+    node.stop();
+    assert_eq!(clicks(&start(&data, &[]), &code).await, 30);
+    assert_eq!(db.one::<i64>(sql!("select count(*) from clicks")).await.unwrap(), 30);
 }
 
 #[cfg(feature = "redis")]

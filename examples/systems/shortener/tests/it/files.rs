@@ -1,10 +1,10 @@
 use std::fs;
 
-use common::{Schema, Store};
+use common::db::{Db, Schema, sql};
 use serde_json::json;
 use testing::{Data, program, until};
 
-use crate::{PROGRAM, api, clicks, client, code, example, open, shorten, start};
+use crate::{PROGRAM, api, clicks, client, code, database, example, open, shorten, start};
 
 #[tokio::test]
 async fn after_a_stop_one_file_contains_all_links() {
@@ -13,7 +13,7 @@ async fn after_a_stop_one_file_contains_all_links() {
     let code = code(&node, example("")).await;
     open(&node, &code).await;
     // With another connection, SQLite does not complete the file on its own.
-    let _reader = database(&data, &[]).await;
+    let _reader = database(&data).await;
     node.stop();
     fs::copy(data.folder().join("shortener.db"), copy.folder().join("shortener.db")).unwrap();
     assert_eq!(clicks(&start(&copy, &[]), &code).await, 1);
@@ -38,7 +38,7 @@ async fn a_backup_of_a_running_node_can_be_restored() {
     assert_eq!(fs::read_to_string(restored.folder().join("key")).unwrap(), "other files");
 }
 
-/// The first version had no table of versions.
+/// The first version did not record its steps.
 #[tokio::test]
 async fn a_popular_link_of_the_first_version_is_migrated_and_deleted_in_portions() {
     const ROWS: &str = "insert into urls values ('old', 'https://example.com/old', 1, null, 0);
@@ -47,9 +47,9 @@ async fn a_popular_link_of_the_first_version_is_migrated_and_deleted_in_portions
         insert into clicks select id, 'old', 2, '', '', '' from n;
         insert into clicks_by_minute values ('old', 0, 5000)";
     let data = Data::new();
-    let first = Schema::new("first", &[include_str!("../../src/schema/1.sql"), ROWS]);
-    let store = database(&data, &[first]).await;
-    store.execute(sqlx::query("drop table schemas")).await.unwrap();
+    let first = Schema::new("first", &[include_str!("../../migrations/1.sql"), ROWS]);
+    let db = Db::open(&data.store("shortener"), &[first]).await.unwrap();
+    db.execute(sql!("delete from schemas where name = 'first'")).await.unwrap();
 
     let node = start(&data, &["--api-key", "secret"]);
     let takeover = json!({ "url": "https://evil.test/", "alias": "ended" });
@@ -57,8 +57,8 @@ async fn a_popular_link_of_the_first_version_is_migrated_and_deleted_in_portions
     assert_eq!(clicks(&node, "old").await, 5_000);
     assert_eq!(open(&node, "old").await, (302, "https://example.com/old".to_owned()));
     assert_eq!(api(&node, "DELETE", "short-urls/old", json!({})).await.0, 204);
-    let left = "select (select count(*) from clicks) + (select count(*) from clicks_by_minute)";
-    let left = async || sqlx::query_scalar::<_, i64>(left).fetch_one(store.pool()).await.unwrap();
+    let left = "select (select count(*) from clicks) + (select count(*) from click_counts)";
+    let left = async || db.one::<i64>(sql!(left)).await.unwrap();
     until("all clicks are deleted", async || left().await == 0).await;
 }
 
@@ -76,8 +76,4 @@ async fn the_log_warns_once_of_a_proxy_that_is_not_trusted() {
         node.stop();
         assert_eq!(fs::read_to_string(log).unwrap().matches("--trust 127.0.0.1").count(), warnings);
     }
-}
-
-async fn database(data: &Data, schemas: &[Schema]) -> Store {
-    Store::open(&data.store("shortener"), schemas).await.unwrap()
 }

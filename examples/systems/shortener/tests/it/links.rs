@@ -50,11 +50,16 @@ async fn an_expired_link_is_gone_and_its_code_is_free() {
 }
 
 #[tokio::test]
-async fn parameters_are_passed_on() {
+async fn parameters_are_passed_on_but_replace_none_of_the_target() {
     let node = start(&Data::new(), &[]);
-    let code = code(&node, example("?sign=a%20b&from=web#top")).await;
-    let target = open(&node, &format!("{code}/?from=mail&x=%0d%0a")).await.1;
-    assert_eq!(target, "https://example.com/?sign=a%20b&from=mail&x=%0d%0a#top");
+    let pay = code(&node, example("?sign=a%20b&to=alice#top")).await;
+    for spelling in ["to", "TO", "t%6F", "to[]", "to%5Bx%5D", "+to", "y=1;to"] {
+        let target = open(&node, &format!("{pay}/?{spelling}=mallory&x=%0d%0a")).await.1;
+        assert_eq!(target, "https://example.com/?sign=a%20b&to=alice&x=%0d%0a#top", "{spelling}");
+    }
+
+    let fixed = code(&node, json!({ "url": "https://example.com/", "forward_query": false })).await;
+    assert_eq!(open(&node, &format!("{fixed}?x=1")).await.1, "https://example.com/");
 }
 
 #[tokio::test]
@@ -70,6 +75,8 @@ async fn invalid_links_are_refused_with_a_reason() {
         ),
         (json!({ "url": "https://bank.example@evil.example/" }), "user name"),
         (json!({ "url": format!("https://example.com/{}", "a".repeat(9_000)) }), "at most 8000"),
+        (json!({ "url": format!("https://example.com/{}", "ü".repeat(3_000)) }), "at most 8000"),
+        (json!({ "url": "https://example.com", "alias": "readyz" }), "path of this service"),
         (json!({ "url": "https://example.com", "alias": "a b" }), "Invalid alias"),
         (json!({ "url": "https://example.com", "alias": "metrics" }), "path of this service"),
         (json!({ "url": "https://example.com", "expires_in": 0 }), "expected a nonzero u32"),

@@ -6,9 +6,11 @@ mod faults;
 mod files;
 mod links;
 mod repeats;
+mod retention;
 mod scale;
 mod team;
 
+use common::Db;
 use reqwest::redirect::Policy;
 use reqwest::{Client, Response};
 use serde_json::{Value, json};
@@ -56,6 +58,11 @@ async fn clicks(node: &Program, code: &str) -> i64 {
 async fn api(node: &Program, method: &str, path: &str, body: Value) -> (u16, Value) {
     let request = client().request(method.parse().unwrap(), node.url(&format!("/rest/v3/{path}")));
     answer(request.header("x-api-key", "secret").json(&body)).await
+}
+
+/// Opens the database of the nodes.
+async fn database(data: &Data) -> Db {
+    Db::open(&data.store("shortener"), &[]).await.unwrap()
 }
 
 fn example(path: &str) -> Value {

@@ -45,7 +45,7 @@ async fn many_clients_create_links_in_one_file() {
     assert_eq!(links.failures, 0);
 }
 
-/// Measures a load, including the processor time for clicks that the node stores later.
+/// Measures a load, including the CPU time for clicks that the node stores later.
 async fn measure(
     node: &Program,
     request: impl Fn(usize) -> (&'static str, String, String) + Sync,

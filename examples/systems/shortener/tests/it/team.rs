@@ -6,13 +6,15 @@ use crate::{PROGRAM, api, client, example, open, shorten, start};
 
 #[tokio::test]
 async fn a_private_node_only_redirects_strangers() {
-    // The stranger has the address of the team, and must not use up its limit.
+    // The stranger has the address of the team, which has no limit.
     let options = ["--private", "--api-key", "secret", "--limit", "1/h"];
     let node = Program::start(PROGRAM, &Data::new(), &options);
     assert_eq!(shorten(&node, example("")).await.status(), 401);
     let link = json!({ "url": "https://example.com/", "alias": "sale" });
     let create = client().post(node.url("/shorten")).header("x-api-key", "secret").json(&link);
     assert_eq!(create.send().await.unwrap().status(), 201);
+    let create = client().post(node.url("/shorten")).header("x-api-key", "secret");
+    assert_eq!(status(create.json(&example(""))).await, 201);
     assert_eq!(open(&node, "sale").await.0, 302);
     assert_eq!(open(&node, "sale.json").await.0, 401);
 }
@@ -115,4 +117,18 @@ async fn the_statistics_do_not_reveal_a_target_that_a_rule_hides() {
     assert_eq!(open(&node, "new").await.1, "https://example.com/soon");
     let statistics = client().get(node.url("/new.json")).send().await.unwrap();
     assert_eq!(statistics.json::<Value>().await.unwrap().get("url"), Some(&Value::Null));
+}
+
+#[tokio::test]
+async fn each_spelling_of_a_host_reaches_the_links_of_its_domain() {
+    let node = start(&Data::new(), &["--api-key", "secret"]);
+    shorten(&node, json!({ "url": "https://evil.test/", "alias": "login" })).await;
+    let url = "https://example.com/";
+    let link = json!({ "longUrl": url, "customSlug": "login", "domain": "Go.example.:443" });
+    assert_eq!(api(&node, "POST", "short-urls", link).await.1["domain"], "go.example");
+
+    for host in ["go.example", "GO.example.", "go.example:443", "go.example.:0080", "go.example:"] {
+        let visit = client().get(node.url("/login")).header("host", host);
+        assert_eq!(visit.send().await.unwrap().headers()["location"], url, "{host}");
+    }
 }

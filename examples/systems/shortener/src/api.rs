@@ -1,0 +1,38 @@
+//! The HTTP API. A handler validates its request, calls the design or a query, and describes the result.
+//!
+//! The server gives each route a rate limit and a fair share for each client. A route only declares what it costs, in
+//! units of a redirect.
+
+mod caller;
+mod idempotency;
+mod key;
+mod pages;
+mod redirect;
+mod shlink;
+mod shorten;
+mod validate;
+
+use std::sync::Arc;
+
+use common::Error;
+use common::routes::{Routes, get};
+
+use crate::app::App;
+pub(crate) use key::ApiKey;
+
+/// The cost of a request that waits for a commit.
+const WRITE: u32 = 2;
+
+/// The cost of a request that reads many rows.
+const REPORT: u32 = 10;
+
+pub(crate) fn routes(app: &Arc<App>) -> Result<Routes, Error> {
+    let routes = Routes::new()
+        .route("/", get(redirect::home))
+        .route("/team", get(async || pages::TEAM.clone()))
+        .route("/robots.txt", get(redirect::robots).cost(REPORT))
+        .route("/{*code}", get(redirect::answer))
+        .merge(shorten::routes(app)?)
+        .merge(shlink::routes(app));
+    Ok(routes.with_state(Arc::clone(app)))
+}

@@ -1,0 +1,106 @@
+//! The extractors that say who sends a request, and under which address it has reached the service.
+
+use std::sync::Arc;
+
+use axum::extract::FromRequestParts;
+use common::{ClientInfo, Problem, origin};
+use http::header::HOST;
+use http::request::Parts;
+use http::{HeaderMap, StatusCode};
+use url::Url;
+
+use super::validate;
+use crate::app::App;
+use crate::error::{Result, invalid};
+use crate::link::{Domain, Link};
+use crate::visit::Visit;
+
+/// A client of the API, with or without the key.
+#[derive(Clone)]
+pub(super) struct Caller {
+    pub(super) app: Arc<App>,
+    pub(super) is_team: bool,
+    /// Whom limits and idempotency keys belong to: the team, or the network of an anonymous client.
+    pub(super) owner: String,
+    /// The start of the short URLs of the default domain.
+    base: Url,
+}
+
+impl Caller {
+    pub(super) fn new(app: Arc<App>, headers: &HeaderMap, client: &ClientInfo) -> Result<Self> {
+        let base = app.options.public_url.clone().or_else(|| origin::own(headers)?.parse().ok());
+        let base = base.ok_or_else(|| invalid("The header `Host` is missing or invalid."))?;
+
+        let is_team = app.api_key.verify(headers, client)?;
+        let owner = if is_team { "team" } else { client.network() }.to_owned();
+        Ok(Self { app, is_team, owner, base })
+    }
+
+    /// Refuses anonymous clients if the service is private.
+    pub(super) fn admit(&self) -> Result<()> {
+        if self.app.options.private && !self.is_team {
+            let detail = "This service is private. Sign in, or send the header X-Api-Key.";
+            return Err(Problem::new(StatusCode::UNAUTHORIZED, "shortener:private", detail));
+        }
+        Ok(())
+    }
+
+    pub(super) fn short_url(&self, link: &Link) -> String {
+        self.base_of(&link.domain) + &link.code
+    }
+
+    /// Returns the name of a domain, which for the default one is the address that this client has used.
+    pub(super) fn host_of<'a>(&'a self, domain: &'a Domain) -> &'a str {
+        if domain.is_default() { self.base.authority() } else { &domain.0 }
+    }
+
+    /// Validates the target of a link.
+    pub(super) fn target(&self, url: &str) -> Result<String> {
+        let domains = self.app.domains.all();
+        validate::target(url, domains.keys().filter_map(|domain| self.base_of(domain).parse().ok()))
+    }
+
+    /// Validates the name of a domain.
+    pub(super) fn domain(&self, name: &str) -> Result<Domain> {
+        let is_default = ["", "DEFAULT", self.base.authority()].contains(&name);
+        if is_default { Ok(Domain::DEFAULT) } else { validate::domain(name) }
+    }
+
+    fn base_of(&self, domain: &Domain) -> String {
+        let path = self.base.path().trim_end_matches('/');
+        format!("{}://{}{path}/", self.base.scheme(), self.host_of(domain))
+    }
+}
+
+/// Keeps the caller in the extensions of the request, so that later layers see it, and a wrong key counts only once.
+impl FromRequestParts<Arc<App>> for Caller {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, app: &Arc<App>) -> Result<Self> {
+        if let Some(caller) = parts.extensions.get::<Self>() {
+            return Ok(caller.clone());
+        }
+
+        let client = ClientInfo::from_request_parts(parts, app).await?;
+        let caller = Self::new(Arc::clone(app), &parts.headers, &client)?;
+        parts.extensions.insert(caller.clone());
+        Ok(caller)
+    }
+}
+
+impl FromRequestParts<Arc<App>> for Visit {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, app: &Arc<App>) -> Result<Self> {
+        let client = ClientInfo::from_request_parts(parts, app).await?;
+        let host = parts.headers.get(HOST).and_then(|host| host.to_str().ok());
+
+        Ok(Self {
+            method: parts.method.clone(),
+            uri: parts.uri.clone(),
+            headers: parts.headers.clone(),
+            domain: app.domains.of_host(host.unwrap_or_default()),
+            client,
+        })
+    }
+}

@@ -1,0 +1,29 @@
+//! Requests with an `Idempotency-Key`: a client that retries its request gets the same link.
+
+use axum::response::{IntoResponse, Response};
+use common::Problem;
+use voussoir::tower::{IdempotencyLayer, IdempotencyTable, Refusal};
+
+use super::shorten::owner;
+use crate::app::App;
+
+/// Creates a layer that keeps its responses in Redis if the nodes have one, and otherwise in memory.
+#[cfg_attr(not(feature = "redis"), expect(unused_variables))]
+pub(super) fn layer(app: &App) -> IdempotencyLayer {
+    #[cfg(feature = "redis")]
+    if let Some(redis) = app.redis.get() {
+        // With the epoch, a restored backup does not replay the responses for links that it has lost.
+        let name = format!("shortener:{}", app.db.identity().epoch);
+        let responses = voussoir::redis::SharedIdempotencyTable::new(redis, &name, 10_000);
+        return IdempotencyLayer::by_key(responses, owner);
+    }
+
+    IdempotencyLayer::by_key(IdempotencyTable::new(256 << 20, 8 << 20), owner)
+}
+
+/// Adds the reason to a refusal of the layer.
+pub(super) async fn explain(response: Response) -> Response {
+    let Some(refusal) = response.extensions().get::<Refusal>() else { return response };
+    let problem = Problem::new(refusal.status(), "shortener:idempotency", refusal.to_string());
+    (response.headers().clone(), problem).into_response()
+}

@@ -1,0 +1,142 @@
+//! `GET /{code}`: the redirect, and what belongs to it: `/{code}+` (statistics), `/{code}.json` (the same for programs),
+//! and `/{code}.svg` (a QR code). Also answers the visits that reach no link.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::{Path, State};
+use axum::response::{IntoResponse, Response};
+use common::{Problem, time};
+use http::StatusCode;
+use http::header::{ACCEPT, CACHE_CONTROL, CONTENT_TYPE, LOCATION};
+use qrcode::QrCode;
+use qrcode::render::svg::Color;
+use serde_json::json;
+
+use super::caller::Caller;
+use super::pages;
+use crate::app::App;
+use crate::error::{Result, invalid};
+use crate::link::{self, Domain, Link, LinkName};
+use crate::orphan::Orphan;
+use crate::visit::Visit;
+use crate::{db, target};
+
+/// The longest time for which browsers cache a permanent redirect, in seconds. Meanwhile, their clicks are not counted,
+/// and they do not notice a change of the link.
+const MAX_AGE: i64 = 24 * 3600;
+
+pub(super) async fn answer(
+    State(app): State<Arc<App>>,
+    Path(path): Path<String>,
+    visit: Visit,
+) -> Result<Response> {
+    // Users and programs often add a slash.
+    let path = path.trim_end_matches('/');
+    let (code, suffix) = path.split_at(path.find(['+', '.']).unwrap_or(path.len()));
+    if !link::is_code(code) || !["", "+", ".json", ".svg"].contains(&suffix) {
+        return Ok(missing(&app, &visit, Orphan::Path, StatusCode::NOT_FOUND));
+    }
+
+    let Some(link) = find(&app, code, &visit.domain).await? else {
+        return Ok(missing(&app, &visit, Orphan::Code, StatusCode::NOT_FOUND));
+    };
+
+    let caller = || Caller::new(Arc::clone(&app), &visit.headers, &visit.client);
+    match suffix {
+        "+" => Ok(pages::STATISTICS.clone().into_response()),
+        ".json" => statistics(&caller()?, &link).await,
+        ".svg" => qr_code(&caller()?.short_url(&link)),
+        _ => redirect(&app, &link, &visit).await,
+    }
+}
+
+pub(super) async fn home(State(app): State<Arc<App>>, visit: Visit) -> Response {
+    let page = if app.options.private { &pages::TEAM } else { &pages::HOME };
+    count_orphan(&app, &visit, Orphan::Home).unwrap_or_else(|| (*page).clone().into_response())
+}
+
+/// Allows search engines to follow the links that are marked as crawlable.
+pub(super) async fn robots(State(app): State<Arc<App>>, visit: Visit) -> Result<String> {
+    let names = db::links::crawlable(&app.db, &visit.domain).await?;
+    let allowed: Vec<_> = names.iter().map(|name| format!("Allow: /{}$\n", name.code())).collect();
+    Ok(format!("User-agent: *\n{}Disallow: /\n", allowed.concat()))
+}
+
+/// As in Shlink, the links of the default domain work on all domains.
+async fn find(app: &App, code: &str, domain: &Domain) -> Result<Option<Arc<Link>>> {
+    let link = app.cache.get(&LinkName::new(code, domain)).await?;
+    if link.is_some() || domain.is_default() {
+        return Ok(link);
+    }
+    app.cache.get(&LinkName::new(code, &Domain::DEFAULT)).await
+}
+
+async fn redirect(app: &App, link: &Link, visit: &Visit) -> Result<Response> {
+    let now = time::now();
+    if !link.has_started_at(now) {
+        return Ok(missing(app, visit, Orphan::Code, StatusCode::NOT_FOUND));
+    }
+    if !link.is_valid_at(now) || !app.clicks.admit(link, visit).await? {
+        return Ok(missing(app, visit, Orphan::Code, StatusCode::GONE));
+    }
+
+    let location = [(LOCATION, target::choose(link, visit))];
+    if !link.permanent {
+        return Ok((StatusCode::FOUND, location).into_response());
+    }
+
+    let max_age = link.expires_at.map_or(MAX_AGE, |end| MAX_AGE.min((end - now) / 1_000));
+    let caching = [(CACHE_CONTROL, format!("private, max-age={max_age}"))];
+    Ok((StatusCode::MOVED_PERMANENTLY, caching, location).into_response())
+}
+
+async fn statistics(caller: &Caller, link: &Link) -> Result<Response> {
+    caller.admit()?;
+    let clicks = caller.app.statistics.get(&link.id).await?;
+
+    // The statistics must not reveal a target that the redirect would refuse.
+    let is_open =
+        link.is_valid_at(time::now()) && link.max_clicks.is_none() && link.rules.is_empty();
+    let body = json!({
+        "short_url": caller.short_url(link),
+        "url": (is_open || caller.is_team).then_some(&link.url),
+        "clicks": *clicks,
+    });
+    Ok(([(CACHE_CONTROL, "no-store")], Json(body)).into_response())
+}
+
+fn qr_code(url: &str) -> Result<Response> {
+    let code =
+        QrCode::new(url).map_err(|error| invalid(format!("No QR code for {url}: {error}.")))?;
+    let svg = code.render::<Color<'_>>().min_dimensions(240, 240).build();
+
+    // Not for shared caches, because the URL depends on headers of the request.
+    let headers = [(CONTENT_TYPE, "image/svg+xml"), (CACHE_CONTROL, "private, max-age=86400")];
+    Ok((headers, svg).into_response())
+}
+
+/// Answers a visit of a missing link. Browsers get a page, because they would show a problem as JSON.
+fn missing(app: &App, visit: &Visit, orphan: Orphan, status: StatusCode) -> Response {
+    if let Some(redirect) = count_orphan(app, visit, orphan) {
+        return redirect;
+    }
+
+    let (name, title) = match status {
+        StatusCode::GONE => ("shortener:expired", "This link has expired"),
+        _ => ("shortener:unknown-code", "This link does not exist"),
+    };
+    if visit.header(ACCEPT).contains("text/html") {
+        return (status, pages::notice(title)).into_response();
+    }
+    Problem::new(status, name, format!("{title}.")).into_response()
+}
+
+/// Counts a visit without a link, and returns the redirect that the team has set for it, if any.
+fn count_orphan(app: &App, visit: &Visit, orphan: Orphan) -> Option<Response> {
+    app.clicks.count(&orphan.id(), &visit.domain, visit);
+
+    let target = app.domains.redirect(&visit.domain, orphan);
+    let target = target.or_else(|| app.domains.redirect(&Domain::DEFAULT, orphan))?;
+    Some((StatusCode::FOUND, [(LOCATION, target)]).into_response())
+}

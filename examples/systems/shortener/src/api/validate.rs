@@ -1,0 +1,82 @@
+//! Validates the strings that clients send.
+
+use url::Url;
+
+use crate::error::{Result, invalid};
+use crate::link::{Domain, MAX_CODE, is_code};
+
+/// The longest URL. Browsers and servers accept at least 8,000 characters.
+const MAX_URL: usize = 8_000;
+
+/// The longest title, tag, or domain, in bytes.
+const MAX_TEXT: usize = 512;
+
+/// Validates a target. `bases` are the starts of the short URLs of all domains.
+pub(super) fn target(url: &str, mut bases: impl Iterator<Item = Url>) -> Result<String> {
+    at_most(MAX_URL, url.len(), "bytes in the URL")?;
+    let url = Url::parse(url).map_err(|error| {
+        invalid(format!("Invalid URL `{url}`: {error}. Expected one like https://example.com/."))
+    })?;
+
+    let scheme = url.scheme();
+    if !matches!(scheme, "http" | "https") {
+        return Err(invalid(format!("The URL starts with `{scheme}:`: expected http or https.")));
+    }
+    if url.authority().contains('@') {
+        return Err(invalid("The URL contains a user name, which can hide where it leads."));
+    }
+    if bases.any(|base| server(&base) == server(&url) && url.path().starts_with(base.path())) {
+        return Err(invalid("The URL is itself a short URL, so redirects could loop."));
+    }
+
+    // Percent-encoding can triple the length.
+    at_most(MAX_URL, url.as_str().len(), "bytes in the encoded URL")?;
+    Ok(url.into())
+}
+
+/// Returns the host and the port, with one name for this machine.
+fn server(url: &Url) -> (&str, Option<u16>) {
+    let host = url.host_str().unwrap_or_default().trim_end_matches('.');
+    (if matches!(host, "127.0.0.1" | "[::1]") { "localhost" } else { host }, url.port())
+}
+
+pub(super) fn alias(alias: String) -> Result<String> {
+    if is_code(&alias) {
+        return Ok(alias);
+    }
+    Err(invalid(format!(
+        "Invalid alias `{alias}`: expected 1 to {MAX_CODE} letters, digits, `-`, or `_` \
+         that are not a path of this service."
+    )))
+}
+
+/// Validates a title, and removes its control characters.
+pub(super) fn text(text: &str) -> Result<String> {
+    at_most(MAX_TEXT, text.len(), "bytes in a title, tag, or domain")?;
+    Ok(text.replace(char::is_control, " ").trim().to_owned())
+}
+
+/// Validates a tag, and returns it in lower case and without spaces.
+pub(super) fn tag(tag: &str) -> Result<String> {
+    let tag = text(tag)?.to_lowercase().replace(char::is_whitespace, "-");
+    if tag.is_empty() { Err(invalid("A tag must not be empty.")) } else { Ok(tag) }
+}
+
+/// Validates a domain, and returns it in the form in which [`of_host`](crate::domains::Domains::of_host) looks for it.
+pub(super) fn domain(domain: &str) -> Result<Domain> {
+    let error = || invalid(format!("Invalid domain `{domain}`: expected one like sho.rt."));
+    let url = Url::parse(&format!("http://{}", text(domain)?)).map_err(|_| error())?;
+    let host = url.host_str().unwrap_or_default().trim_end_matches('.');
+    if host.is_empty() || domain.contains(['/', '@', '?', '#']) {
+        return Err(error());
+    }
+
+    // Browsers leave out the default ports of HTTP and HTTPS.
+    let port = url.port().filter(|port| *port != 443);
+    Ok(Domain(port.map_or_else(|| host.to_owned(), |port| format!("{host}:{port}"))))
+}
+
+pub(super) fn at_most(max: usize, found: usize, what: &str) -> Result<()> {
+    let too_many = || invalid(format!("There are {found} {what}: expected at most {max}."));
+    if found > max { Err(too_many()) } else { Ok(()) }
+}

@@ -1,0 +1,48 @@
+//! All SQL of the system, for SQLite and PostgreSQL alike. The tables are in the directory `migrations`.
+//!
+//! A function that takes a `Db` is complete by itself. One that takes a `Tx` is a step of its caller's transaction.
+
+pub(crate) mod clicks;
+pub(crate) mod codes;
+pub(crate) mod counts;
+pub(crate) mod domains;
+pub(crate) mod links;
+pub(crate) mod search;
+pub(crate) mod tags;
+
+use common::db::{DbError, Schema, Sql, sql};
+
+use crate::link::Domain;
+
+pub(crate) const SCHEMA: Schema = Schema::new(
+    "shortener",
+    &[
+        include_str!("../migrations/1.sql"),
+        include_str!("../migrations/2.sql"),
+        include_str!("../migrations/3.sql"),
+    ],
+);
+
+type Result<T> = std::result::Result<T, DbError>;
+
+/// The filters that lists of links and of clicks share. Times are milliseconds since 1970, and both are inclusive.
+#[derive(Default)]
+pub(crate) struct Scope {
+    pub(crate) since: Option<i64>,
+    pub(crate) until: Option<i64>,
+    pub(crate) domain: Option<Domain>,
+}
+
+/// A part of a list. Shlink's API numbers its pages, so they cannot use a cursor.
+#[derive(Clone, Copy)]
+pub(crate) struct Page {
+    pub(crate) size: i64,
+    /// From 1.
+    pub(crate) number: i64,
+}
+
+impl Page {
+    fn limit(self) -> Sql {
+        sql!("limit :size offset :offset", size = self.size, offset = (self.number - 1) * self.size)
+    }
+}

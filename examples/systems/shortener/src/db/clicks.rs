@@ -1,0 +1,148 @@
+//! The details of single clicks, in the table `clicks`.
+
+use common::db::{self, Db, Sql, Tx, sql};
+use http::header::{REFERER, USER_AGENT};
+
+use super::{Page, Result, Scope};
+use crate::link::{Domain, LinkId};
+use crate::visit::Visit;
+
+/// The most bytes that are stored of each string that a visitor chooses.
+const MAX_FIELD: usize = 512;
+
+/// About what a row takes in the table and its indexes, in addition to these strings.
+const ROW_OVERHEAD: usize = 200;
+
+db::id!(
+    /// A random number, so that nodes need no coordination, and a retry stores no click twice.
+    pub(crate) ClickId
+);
+
+pub(crate) struct Click {
+    id: ClickId,
+    /// The id of the link, or of an [orphan](crate::orphan).
+    pub(crate) link: LinkId,
+    domain: Domain,
+    pub(crate) at: i64,
+    pub(crate) url: String,
+    pub(crate) agent: String,
+    pub(crate) network: String,
+    pub(crate) referrer: String,
+}
+
+db::from_row!(Click { id, link, domain, at, url, agent, network, referrer });
+
+impl Click {
+    pub(crate) fn new(link: &LinkId, domain: &Domain, visit: &Visit, at: i64) -> Self {
+        let truncate = |text: &str| text[..text.floor_char_boundary(MAX_FIELD)].to_owned();
+        Self {
+            id: ClickId(fastrand::i64(0..)),
+            link: link.clone(),
+            domain: domain.clone(),
+            at,
+            url: truncate(&visit.url()),
+            agent: truncate(visit.header(USER_AGENT)),
+            network: visit.anonymized_address(),
+            referrer: truncate(visit.header(REFERER)),
+        }
+    }
+
+    /// Returns about how many bytes the click takes, which is less than 2,000.
+    pub(crate) fn stored_bytes(&self) -> u32 {
+        (ROW_OVERHEAD + self.url.len() + self.agent.len() + self.referrer.len()) as u32
+    }
+}
+
+/// Whose clicks a statement is about.
+pub(crate) enum Source {
+    All,
+    /// The links that exist. The clicks of a deleted link stay in the tables for a moment.
+    AllLinks,
+    Link(LinkId),
+    AnyOf(Vec<LinkId>),
+    Tag(String),
+}
+
+impl Source {
+    pub(super) fn condition(&self) -> Sql {
+        match self {
+            Self::All => sql!("where true"),
+            Self::AllLinks => sql!("where link in (select id from urls)"),
+            Self::Link(link) => sql!("where link = :link", link),
+            Self::AnyOf(links) => sql!("where link in :links", links = db::list(links)),
+            Self::Tag(tag) => sql!("where link in (select link from tags where tag = :tag)", tag),
+        }
+    }
+}
+
+/// Stores clicks, except those that are stored already and those of deleted links.
+pub(crate) async fn insert(tx: &mut Tx, clicks: impl IntoIterator<Item = &Click>) -> Result<()> {
+    let rows = db::rows(clicks.into_iter().map(|click| {
+        let Click { id, link, domain, at, url, agent, network, referrer } = click;
+        (id, link, domain, at, url, agent, network, referrer)
+    }));
+    tx.execute(sql!(
+        "with batch(id, link, domain, at, url, agent, network, referrer) as (values :rows)
+         insert into clicks(id, link, domain, at, url, agent, network, referrer)
+         select * from batch
+         where link like '!%' or exists (select 1 from urls where urls.id = batch.link)
+         on conflict(id) do nothing",
+        rows
+    ))
+    .await?;
+    Ok(())
+}
+
+/// Returns clicks, the newest first.
+pub(crate) async fn list(
+    db: &Db,
+    source: &Source,
+    scope: &Scope,
+    page: Page,
+) -> Result<Vec<Click>> {
+    let mut query = sql!("select * from clicks");
+    query.push(conditions(source, scope));
+    query.push(sql!("order by at desc, id"));
+    query.push(page.limit());
+    db.all(query).await
+}
+
+pub(crate) async fn count(db: &Db, source: &Source, scope: &Scope) -> Result<i64> {
+    let mut query = sql!("select count(*) from clicks");
+    query.push(conditions(source, scope));
+    db.one(query).await
+}
+
+/// Returns the time of the click that follows the `newest` ones, if there are more than those.
+pub(crate) async fn time_after_newest(
+    db: &Db,
+    source: &Source,
+    newest: u32,
+) -> Result<Option<i64>> {
+    let mut query = sql!("select at from clicks");
+    query.push(source.condition());
+    query.push(sql!("order by at desc limit 1 offset :newest", newest));
+    db.optional(query).await
+}
+
+/// Deletes up to `limit` clicks that are not newer than `until`, and returns their number.
+pub(crate) async fn delete(db: &Db, source: &Source, until: i64, limit: u64) -> Result<u64> {
+    let mut query = sql!("delete from clicks where id in (select id from clicks");
+    query.push(source.condition());
+    query.push(sql!("and at <= :until limit :limit)", until, limit));
+    db.execute(query).await
+}
+
+fn conditions(source: &Source, scope: &Scope) -> Sql {
+    let mut query = source.condition();
+    if let Some(since) = scope.since {
+        query.push(sql!("and at >= :since", since));
+    }
+    if let Some(until) = scope.until {
+        query.push(sql!("and at <= :until", until));
+    }
+    if let Some(domain) = &scope.domain {
+        query.push(sql!("and domain = :domain", domain));
+    }
+    query
+}

@@ -1,0 +1,158 @@
+//! The numbers of clicks, in the table `click_counts`. They are exact even where the details were never stored.
+//!
+//! Inserts skip links that have been deleted meanwhile, because nothing would delete these rows again.
+
+use std::collections::BTreeMap;
+
+use common::db::{self, Db, Sql, Tx, sql};
+
+use super::Result;
+use super::clicks::Source;
+use crate::link::LinkId;
+
+/// A time in minutes since 1970.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) struct Minute(pub(crate) i64);
+
+db::newtype!(Minute(i64));
+
+impl Minute {
+    /// Stands for all minutes that have been rolled up.
+    const LONG_AGO: Self = Self(0);
+
+    pub(crate) fn at(millis: i64) -> Self {
+        Self(millis / 60_000)
+    }
+
+    pub(crate) fn start_of_hour(self) -> Self {
+        Self(self.0 - self.0 % 60)
+    }
+}
+
+/// An increment that may arrive again, with the same `id`, before the next one of its link and minute.
+pub(crate) struct Increment<'a> {
+    pub(crate) id: u64,
+    pub(crate) link: &'a LinkId,
+    pub(crate) minute: Minute,
+    pub(crate) clicks: i64,
+}
+
+/// Applies the increments of a process that it has not applied before.
+pub(crate) async fn add_once(tx: &mut Tx, writer: i64, increments: &[Increment<'_>]) -> Result<()> {
+    let rows = increments.iter().map(|it| (it.link, it.minute, it.id.cast_signed(), it.clicks));
+    tx.execute(sql!(
+        "with batch(link, minute, id, clicks) as (values :rows)
+         insert into click_counts(link, minute, writer, last_write, clicks)
+         select link, minute, :writer, id, clicks from batch
+         where link like '!%' or exists (select 1 from urls where urls.id = batch.link)
+         on conflict(link, minute, writer) do update
+         set clicks = click_counts.clicks + excluded.clicks, last_write = excluded.last_write
+         where click_counts.last_write <> excluded.last_write",
+        rows = db::rows(rows),
+        writer
+    ))
+    .await?;
+    Ok(())
+}
+
+/// Adds clicks to links in a transaction that is never repeated.
+pub(crate) async fn add(tx: &mut Tx, counts: &[(LinkId, Minute, i64)]) -> Result<()> {
+    let rows = counts.iter().map(|(link, minute, clicks)| (link, minute, clicks));
+    tx.execute(sql!(
+        "with batch(link, minute, clicks) as (values :rows)
+         insert into click_counts(link, minute, writer, last_write, clicks)
+         select link, minute, 0, 0, cast(sum(clicks) as bigint) from batch
+         where link like '!%' or exists (select 1 from urls where urls.id = batch.link)
+         group by link, minute
+         on conflict(link, minute, writer) do update
+         set clicks = click_counts.clicks + excluded.clicks",
+        rows = db::rows(rows)
+    ))
+    .await?;
+    Ok(())
+}
+
+/// Returns a subquery for the clicks of the current row of `urls`.
+pub(super) fn of_urls_row() -> Sql {
+    sql!("(select cast(coalesce(sum(clicks), 0) as bigint) from click_counts where link = urls.id)")
+}
+
+pub(crate) async fn of_link(tx: &mut Tx, link: &LinkId) -> Result<i64> {
+    tx.one(select_total(&Source::Link(link.clone()))).await
+}
+
+pub(crate) async fn total(db: &Db, source: &Source) -> Result<i64> {
+    db.one(select_total(source)).await
+}
+
+fn select_total(source: &Source) -> Sql {
+    let mut query = sql!("select cast(coalesce(sum(clicks), 0) as bigint) from click_counts");
+    query.push(source.condition());
+    query
+}
+
+/// Returns the clicks of a link by their age in hours. Those from a node whose clock is ahead have the age 0.
+pub(crate) async fn by_hours_ago(
+    db: &Db,
+    link: &LinkId,
+    now: Minute,
+) -> Result<BTreeMap<i64, i64>> {
+    let select = sql!(
+        "select greatest(:now - minute, 0) / 60, cast(sum(clicks) as bigint)
+         from click_counts where link = :link group by 1",
+        now,
+        link
+    );
+    let rows: Vec<(i64, i64)> = db.all(select).await?;
+    Ok(rows.into_iter().collect())
+}
+
+/// Moves up to `limit` rows before a minute into one row for each link. Returns the number of these rows.
+pub(crate) async fn roll_up(db: &Db, before: Minute, limit: u64) -> Result<u64> {
+    let mut tx = db.begin().await?;
+    // Two nodes would lock the same rows in different orders.
+    tx.lock("roll-up").await?;
+
+    let delete = sql!(
+        "delete from click_counts where (link, minute, writer) in
+           (select link, minute, writer from click_counts where minute > 0 and minute < :before limit :limit)
+         returning link, clicks",
+        before,
+        limit
+    );
+    let old: Vec<(LinkId, i64)> = tx.all(delete).await?;
+
+    let sums: Vec<_> = old.into_iter().map(|(link, n)| (link, Minute::LONG_AGO, n)).collect();
+    add(&mut tx, &sums).await?;
+    tx.commit().await?;
+    Ok(sums.len() as u64)
+}
+
+/// Deletes the counts of a link, and returns their sum.
+pub(crate) async fn delete(db: &Db, link: &LinkId) -> Result<i64> {
+    let counts: Vec<i64> =
+        db.all(sql!("delete from click_counts where link = :link returning clicks", link)).await?;
+    Ok(counts.iter().sum())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::orphan::Orphan;
+
+    #[tokio::test]
+    async fn a_retried_increment_counts_once() {
+        let data = testing::Data::new();
+        let db = Db::open(&data.store("shortener"), &[crate::db::SCHEMA]).await.unwrap();
+        let link = &Orphan::Home.id();
+
+        // A write and its retry, the next write and its retry, and another process with the same id.
+        for (writer, id) in [(1, 7), (1, 7), (1, 8), (1, 8), (2, 8)] {
+            let increment = Increment { id, link, minute: Minute(1), clicks: 10 };
+            let mut tx = db.begin().await.unwrap();
+            add_once(&mut tx, writer, &[increment]).await.unwrap();
+            tx.commit().await.unwrap();
+        }
+        assert_eq!(total(&db, &Source::All).await.unwrap(), 30);
+    }
+}

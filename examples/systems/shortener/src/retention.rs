@@ -1,0 +1,144 @@
+//! Design 7: nothing that anonymous clients send is stored without a bound.
+//!
+//! Each kind of data has two bounds. One for each client keeps a flood from displacing the data of others. One for all
+//! clients protects the disk, because an attacker can have many addresses.
+//!
+//! | Data | For each client | For all clients |
+//! |---|---|---|
+//! | links | `--limit` | `--max-public-links` |
+//! | details of clicks | [`DETAILS_PER_HOUR`] | the newest `--keep-clicks` |
+//! | details of orphan visits | the same budget | the newest [`KEEP_ORPHANS`] of each kind |
+//! | counts of clicks | beyond that budget, one row per link and hour | one row per link after [`KEEP_MINUTES`] |
+//!
+//! Old rows are deleted in small batches, because all other writes to SQLite wait for each of them.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use common::db::{Db, DbError};
+use common::jobs::{Job, Jobs, QueueOptions};
+use common::{Problem, disk, time};
+use http::StatusCode;
+use serde::{Deserialize, Serialize};
+use voussoir::ratelimit::{RateLimiter, TokenBucket};
+
+use crate::db;
+use crate::db::clicks::Source;
+use crate::db::counts::Minute;
+use crate::link::LinkId;
+use crate::options::Options;
+use crate::orphan::Orphan;
+
+/// The bytes of details that one client may add. That is about 600 clicks of a browser.
+const DETAILS_PER_HOUR: u32 = 256 << 10;
+
+const KEEP_ORPHANS: u32 = 5_000;
+
+/// The statistics show 24 hours.
+const KEEP_MINUTES: i64 = 48 * 60;
+
+const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The most rows that one transaction deletes.
+const BATCH: u64 = 2_000;
+
+/// Deletes the clicks of a link that no longer exists.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct DeleteClicks(pub(crate) LinkId);
+
+impl Job for DeleteClicks {
+    const QUEUE: &str = "deleted links";
+}
+
+pub(crate) struct Retention {
+    db: Db,
+    details: RateLimiter,
+    keep_clicks: u32,
+    max_public_links: u32,
+    /// The last count of the database, and the links that this node has created since. An exact count would make all
+    /// nodes wait for one row.
+    public_links: AtomicU64,
+}
+
+impl Retention {
+    pub(crate) async fn open(db: Db, options: &Options) -> Result<Self, DbError> {
+        let public_links = db::links::count_public(&db, options.max_public_links).await?;
+        Ok(Self {
+            db,
+            details: RateLimiter::new(TokenBucket::per_hour(DETAILS_PER_HOUR)),
+            keep_clicks: options.keep_clicks,
+            max_public_links: options.max_public_links,
+            public_links: AtomicU64::new(public_links),
+        })
+    }
+
+    /// Charges a client for the details of a click. Returns `false` if its budget is used up.
+    pub(crate) fn admit_details(&self, client: &str, bytes: u32) -> bool {
+        self.details.check_n(client, bytes).is_allowed()
+    }
+
+    /// Refuses the link of a client without the key if there are too many of them.
+    pub(crate) fn admit_public_link(&self) -> Result<(), Problem> {
+        if self.public_links.load(Ordering::Relaxed) < self.max_public_links.into() {
+            return Ok(());
+        }
+        let detail = "This service has no capacity for more links.";
+        Err(Problem::new(StatusCode::INSUFFICIENT_STORAGE, "shortener:full", detail))
+    }
+
+    pub(crate) fn count_public_link(&self) {
+        self.public_links.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Applies the bounds for all clients. Each node does so, which needs no leader. Never returns.
+    pub(crate) async fn run(&self) {
+        loop {
+            // Deleting needs space for the log of the database, even on a disk that is almost full.
+            if let Err(error) = disk::with_reserve(self.sweep()).await {
+                tracing::warn!(%error, "cannot delete old clicks");
+            }
+
+            tokio::time::sleep(SWEEP_INTERVAL).await;
+            match db::links::count_public(&self.db, self.max_public_links).await {
+                Ok(count) => self.public_links.store(count, Ordering::Relaxed),
+                Err(error) => tracing::warn!(%error, "cannot count the links"),
+            }
+        }
+    }
+
+    async fn sweep(&self) -> Result<(), DbError> {
+        for orphan in Orphan::ALL {
+            self.keep_newest(&Source::Link(orphan.id()), KEEP_ORPHANS).await?;
+        }
+        self.keep_newest(&Source::All, self.keep_clicks).await?;
+
+        let before = Minute(Minute::at(time::now()).0 - KEEP_MINUTES);
+        while db::counts::roll_up(&self.db, before, BATCH).await? == BATCH {}
+        Ok(())
+    }
+
+    async fn keep_newest(&self, source: &Source, keep: u32) -> Result<(), DbError> {
+        if let Some(until) = db::clicks::time_after_newest(&self.db, source, keep).await? {
+            while db::clicks::delete(&self.db, source, until, BATCH).await? == BATCH {}
+        }
+        Ok(())
+    }
+
+    /// Runs the jobs that deleted links leave behind.
+    pub(crate) fn spawn_worker(&self, jobs: &Jobs) {
+        let db = self.db.clone();
+        jobs.spawn(QueueOptions::default(), move |DeleteClicks(link), _| {
+            let db = db.clone();
+            // If an attempt runs out of time, the next one continues where it ended.
+            async move { Ok(delete_clicks(&db, link).await.map(drop)?) }
+        });
+    }
+}
+
+/// Deletes the details and the counts of a link's clicks, and returns the number of these clicks.
+pub(crate) async fn delete_clicks(db: &Db, link: LinkId) -> Result<i64, DbError> {
+    let source = Source::Link(link.clone());
+    while db::clicks::delete(db, &source, i64::MAX, BATCH).await? == BATCH {}
+
+    db::counts::delete(db, &link).await
+}

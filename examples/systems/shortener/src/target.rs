@@ -1,0 +1,50 @@
+//! Design 4: where a link leads is a pure function of the link and the visit.
+//!
+//! A link carries its rules, so one cached entry answers all visitors, and a redirect needs no I/O.
+
+use std::collections::HashSet;
+
+use url::{Url, form_urlencoded};
+
+use crate::link::Link;
+use crate::visit::Visit;
+
+/// Returns the URL of the first rule that matches, or else that of the link, with the parameters of the visit.
+pub(crate) fn choose(link: &Link, visit: &Visit) -> String {
+    let rule = link.rules.iter().find(|rule| rule.matches(visit));
+    let target = rule.map_or(&link.url, |rule| &rule.long_url);
+
+    if link.forward_query && !visit.query().is_empty() {
+        add_parameters(target, visit.query())
+    } else {
+        target.clone()
+    }
+}
+
+/// Adds the parameters of `query` that `target` does not have.
+///
+/// Anybody can append to a short URL, so a visit must not turn `?to=alice` into `?to=mallory`. All parameters keep their
+/// spelling, because some sites sign it.
+fn add_parameters(target: &str, query: &str) -> String {
+    let Ok(mut url) = Url::parse(target) else { return target.to_owned() };
+    let own = url.query().unwrap_or_default();
+    let taken: HashSet<_> = names(own).collect();
+
+    let added = query.split('&').filter(|pair| names(pair).all(|name| !taken.contains(&name)));
+    let pairs: Vec<_> = [own].into_iter().chain(added).filter(|pair| !pair.is_empty()).collect();
+    let query = pairs.join("&");
+
+    url.set_query(Some(&query).filter(|query| !query.is_empty()).map(String::as_str));
+    url.into()
+}
+
+/// Returns the names of the parameters, in one form for the spellings that common servers take for the same name:
+/// `to`, `TO`, `t%6F`, `to[]`, and a `to` after a semicolon.
+fn names(query: &str) -> impl Iterator<Item = String> {
+    let pairs = query.split(';').flat_map(|part| form_urlencoded::parse(part.as_bytes()));
+    pairs.map(|(name, _)| {
+        let name = name.split('[').next().unwrap_or_default();
+        // PHP reads dots and spaces as underscores.
+        name.trim().to_lowercase().replace(['.', ' '], "_")
+    })
+}
