@@ -29,8 +29,9 @@ const STREAMS: usize = 4;
 /// The most requests that a client sends on one connection without reading a response.
 const UNREAD: usize = 200;
 
-/// The pause between the bytes of a trickled body.
-const TRICKLE: Duration = Duration::from_millis(200);
+/// How many bytes at the end of a body are trickled, and the pause before each.
+const TRICKLED: usize = 50;
+const TRICKLE_PAUSE: Duration = Duration::from_millis(200);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Attack {
@@ -38,7 +39,7 @@ pub(super) enum Attack {
     Flood,
     /// Sends a request, and closes the connection, or resets the stream, within a few milliseconds.
     Disconnect,
-    /// Sends half of a body, and then one byte now and then.
+    /// Sends most of a body, which the server must keep, and then one byte now and then.
     Trickle,
     /// Sends requests, and reads no response.
     NeverRead,
@@ -214,30 +215,30 @@ impl Shared {
 
     async fn trickle(&self, connection: Connection) -> io::Result<()> {
         let mut message = self.client.fill(&self.request);
-        // JSON, XML, and RESP all survive spaces at the end. A request without a body gets one.
-        let mut body = message.body.concat();
-        body.resize(2 * body.len() + 200, b' ');
-        let fast = body.len() / 2;
-        let slow = body.len() - fast;
+        if message.body.is_empty() {
+            message.body.push(vec![b' '; TRICKLED].into());
+        }
+        let slow = TRICKLED.min(message.body.iter().map(Bytes::len).sum());
 
         match connection {
             Connection::Serial(_reader, mut writer) => {
-                message.body = vec![body.into()];
-                let bytes = encode(&message).concat();
-                let (start, end) = bytes.split_at(bytes.len() - slow);
-                writer.write_all(start).await?;
-                for &byte in end {
-                    sleep(TRICKLE).await;
+                let mut parts = encode(&message);
+                let end = split_off_end(&mut parts, slow);
+                write(&mut writer, &parts).await?;
+                for byte in end {
+                    sleep(TRICKLE_PAUSE).await;
                     writer.write_u8(byte).await?;
                 }
             }
             Connection::Http2(sender) => {
                 let (_response, mut stream) = send_http2(&sender, &message, false).await?;
-                let mut rest = Bytes::from(body);
-                stream.send_data(rest.split_to(fast), false).map_err(io::Error::other)?;
-                while !rest.is_empty() {
-                    sleep(TRICKLE).await;
-                    stream.send_data(rest.split_to(1), false).map_err(io::Error::other)?;
+                let end = split_off_end(&mut message.body, slow);
+                for part in message.body {
+                    stream.send_data(part, false).map_err(io::Error::other)?;
+                }
+                for byte in end {
+                    sleep(TRICKLE_PAUSE).await;
+                    stream.send_data(vec![byte].into(), false).map_err(io::Error::other)?;
                 }
             }
         }
@@ -268,4 +269,14 @@ impl Shared {
             self.violation.lock().unwrap().get_or_insert(violation);
         }
     }
+}
+
+/// Removes and returns the last bytes of some parts.
+fn split_off_end(parts: &mut [Bytes], count: usize) -> Vec<u8> {
+    let mut end = Vec::new();
+    for part in parts.iter_mut().rev() {
+        let kept = part.len().saturating_sub(count - end.len());
+        end.splice(..0, part.split_off(kept));
+    }
+    end
 }

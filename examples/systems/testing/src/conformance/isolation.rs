@@ -42,9 +42,16 @@ pub(super) async fn play(
     let mut latency = Duration::ZERO;
 
     let memory = Memory::of(deployment)?;
-    for attack in [Attack::Flood, Attack::Disconnect, Attack::Trickle, Attack::NeverRead] {
+    // Small requests make the most work per second, and large ones hold the most memory.
+    let attacks = [
+        (Attack::Flood, &route.request),
+        (Attack::Disconnect, &route.request),
+        (Attack::Trickle, &largest),
+        (Attack::NeverRead, &largest),
+    ];
+    for (attack, request) in attacks {
         let withstood =
-            withstand(deployment, attack, route.role(), &route.request, &memory, random);
+            withstand(deployment, attack, route.role(), request, &memory, random);
         let outcome =
             withstood.await.map_err(|error| format!("while a client {attack}, {error}"))?;
         latency = latency.max(outcome.latency);
