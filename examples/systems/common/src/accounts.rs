@@ -60,6 +60,7 @@ mod directory;
 mod error;
 mod extract;
 mod guesses;
+mod hashing;
 mod middleware;
 mod options;
 mod passwords;

@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use argon2::Argon2;
-use argon2::password_hash::{PasswordHasher, PasswordVerifier};
 use sha2::{Digest, Sha256};
 use voussoir::breaker::Bulkhead;
 use voussoir::cache::Cache;
@@ -12,6 +10,7 @@ use super::account::{Account, Generation, Proof, Role, is_name};
 use super::directory::Accounts;
 use super::error::AccountError;
 use super::guesses::{Guesser, Guesses, Standing};
+use super::hashing;
 use super::tokens::hash;
 use crate::client::Client;
 use crate::db::{self, sql};
@@ -139,10 +138,10 @@ impl Passwords {
             return Err(AccountError::InvalidPassword);
         }
 
-        let password = password.as_bytes().to_vec();
+        let password = password.to_owned();
         let share = self.threads.for_key(&Client::current()).with_priority(LOW_PRIORITY);
-        let hash = run(&share, move || Argon2::default().hash_password(&password)).await?;
-        Ok(hash.map_err(AccountError::unavailable)?.to_string())
+        let hash = run(&share, move || hashing::hash(&password)).await?;
+        hash.map_err(AccountError::unavailable)
     }
 
     async fn guess(
@@ -171,10 +170,10 @@ impl Passwords {
 fn is_match(password: &str, stored: Option<&str>) -> bool {
     let Some(stored) = stored else {
         // The time of the answer must not tell which names exist.
-        let _ = std::hint::black_box(Argon2::default().hash_password(password.as_bytes()));
+        let _ = std::hint::black_box(hashing::hash(password));
         return false;
     };
-    Argon2::default().verify_password(password.as_bytes(), stored).is_ok()
+    hashing::verify(password, stored).unwrap_or(false)
 }
 
 /// Runs Argon2 off the async threads.

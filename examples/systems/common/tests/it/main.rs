@@ -3,6 +3,7 @@
 mod accounts;
 mod broadcast;
 mod channel;
+mod conformance;
 mod guard;
 mod jobs;
 mod limits;

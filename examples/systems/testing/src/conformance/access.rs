@@ -8,14 +8,14 @@ use super::Result;
 use super::client::Client;
 use super::deployment::Deployment;
 use super::route::{Access, Route};
-use super::system::{Role, System};
+use super::system::System;
 
 /// The time that a revocation may take to reach all nodes.
 const REVOCATION: Duration = Duration::from_secs(1);
 
 pub(super) async fn play(deployment: &Deployment<'_, impl System>) -> Result<String> {
     // An operator has the most rights that could outlive a revocation.
-    let mut former = deployment.user(0, Role::Operator).await?;
+    let mut former = deployment.operator().await?;
     former.is_patient = true;
     let revoked = deployment.system.revoke(former).await?;
     sleep(REVOCATION).await;
@@ -41,7 +41,7 @@ async fn try_route(
     revoked: &[Client],
 ) -> Result {
     // Each route gets new users, because it may delete what they have.
-    let mut owner = deployment.user(node, route.role()).await?;
+    let mut owner = deployment.user_of(node, route).await?;
     owner.is_patient = true;
     let is_public = route.access == Access::Public;
 
@@ -63,7 +63,7 @@ async fn try_route(
         }
     }
 
-    let stranger = deployment.user(node + 1, Role::User).await?.with_ids_of(&owner);
+    let stranger = deployment.user(node + 1).await?.with_ids_of(&owner);
     let is_restricted = matches!(route.access, Access::Owner | Access::Operator);
     try_as("another user", &stranger, route, is_restricted, &owner).await?;
     if is_public {

@@ -18,7 +18,7 @@ const PASSWORD: &str = "a-long-password";
 
 /// Returns the routes for sessions, tokens, passwords, and the management of accounts.
 pub fn routes() -> Vec<Route> {
-    let new_password = json!({ "current_password": PASSWORD, "new_password": "new-{text}" });
+    let new_password = json!({ "current_password": "{password}", "new_password": "new-{text}" });
     let new_account = json!({ "name": "{unique}", "password": "new-{text}" });
     vec![
         Route::public("GET /account"),
@@ -33,19 +33,24 @@ pub fn routes() -> Vec<Route> {
     ]
 }
 
-/// Creates an account, and gives the client its token. Stores its name as the placeholder `{name}`.
+/// Creates an account, and gives the client its token. Stores the placeholders `{name}` and `{password}`.
 ///
 /// # Errors
 ///
 /// Returns an error if the demo account `ada` cannot create accounts.
 pub async fn sign_up(client: &mut Client, role: Role) -> Result {
     let name = unique();
-    let mut account = json!({ "name": name, "password": PASSWORD });
+    let mut account = json!({ "name": name });
+    if client.needs("password") {
+        account["password"] = PASSWORD.into();
+        client.set("password", PASSWORD);
+    }
     if role == Role::Operator {
         account["role"] = "operator".into();
     }
 
-    let ada = with_password(&client.moved(), "ada", ENV.1);
+    // A node hashes a password again for each new address.
+    let ada = with_password(&client.at_admin_address(), "ada", ENV.1);
     let token = ada.ok(Request::new("POST /accounts").json(&account)).await?.field("/token")?;
     client.authenticate("authorization", &format!("Bearer {token}"));
     client.set("name", &name);
@@ -84,7 +89,8 @@ pub async fn revoke(client: Client) -> Result<Vec<Client>> {
 }
 
 fn sign_in() -> Request {
-    Request::new("POST /account/session").json(&json!({ "name": "{name}", "password": PASSWORD }))
+    Request::new("POST /account/session")
+        .json(&json!({ "name": "{name}", "password": "{password}" }))
 }
 
 fn with_password(client: &Client, name: &str, password: &str) -> Client {

@@ -33,6 +33,8 @@ pub struct Client {
     deadline: Duration,
     credentials: Option<(String, String)>,
     values: BTreeMap<String, String>,
+    /// The examples that it signs up for.
+    pub(super) examples: Vec<Request>,
     /// Whether it waits and repeats a request after 429 and 503, as it does to prepare a scene.
     pub(super) is_patient: bool,
     /// Shared with its clones.
@@ -56,6 +58,7 @@ impl Client {
             deadline,
             credentials: None,
             values: BTreeMap::new(),
+            examples: Vec::new(),
             is_patient: false,
             log: Arc::default(),
         }
@@ -74,6 +77,12 @@ impl Client {
     /// Returns the value of a placeholder.
     pub fn get(&self, name: &str) -> Option<&str> {
         self.values.get(name).map(String::as_str)
+    }
+
+    /// Returns whether the examples that this client will send have a placeholder. With it,
+    /// [`sign_up`](super::System::sign_up) can skip expensive work, such as hashing a password or transcoding a video.
+    pub fn needs(&self, name: &str) -> bool {
+        self.examples.iter().any(|example| example.contains(&format!("{name}}}")))
     }
 
     /// Returns the same user as a client of the next node. With one node, that is the same node.
@@ -176,6 +185,11 @@ impl Client {
     /// Returns the same user at a new address, which no limit has counted yet.
     pub(super) fn moved(&self) -> Self {
         Self { address: next_address(), ..self.clone() }
+    }
+
+    /// Returns the same user at the one address from which the suite creates accounts.
+    pub(super) fn at_admin_address(&self) -> Self {
+        Self { address: Ipv4Addr::new(127, 0, 0, 2), ..self.clone() }
     }
 
     /// Returns a client with these credentials that uses the ids of another user.

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
-use std::fs;
 use std::path::{Path, PathBuf};
+use std::{fs, slice};
 
 use tempfile::TempDir;
 
@@ -12,6 +12,7 @@ use super::client::{Client, Ports};
 use super::ports::PortRange;
 use super::process::{Process, is_listening};
 use super::proxy::Proxy;
+use super::route::Route;
 use super::scene::Stage;
 use super::server::Server;
 use super::system::{Dependency, Description, Role, System};
@@ -97,9 +98,24 @@ impl<'a, S: System> Deployment<'a, S> {
         Client::new(nodes, self.description.deadline)
     }
 
-    /// Returns a new client that has signed up.
-    pub(super) async fn user(&self, node: usize, role: Role) -> Result<Client> {
+    /// Returns a new ordinary user, who can run the probe.
+    pub(super) async fn user(&self, node: usize) -> Result<Client> {
+        self.sign_up(node, Role::User, &[]).await
+    }
+
+    /// Returns a new user who can also send the example of a route.
+    pub(super) async fn user_of(&self, node: usize, route: &Route) -> Result<Client> {
+        self.sign_up(node, route.role(), slice::from_ref(route)).await
+    }
+
+    /// Returns a new operator, who can send all examples.
+    pub(super) async fn operator(&self) -> Result<Client> {
+        self.sign_up(0, Role::Operator, &self.description.routes).await
+    }
+
+    async fn sign_up(&self, node: usize, role: Role, routes: &[Route]) -> Result<Client> {
         let mut client = self.anonymous(node);
+        client.examples = routes.iter().map(|route| route.request.clone()).collect();
         client.is_patient = true;
         let signed_up = self.system.sign_up(&mut client, role).await;
         signed_up.map_err(|error| format!("a user cannot sign up: {error}"))?;

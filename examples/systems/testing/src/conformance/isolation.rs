@@ -11,7 +11,7 @@ use super::client::Exchange;
 use super::deployment::Deployment;
 use super::request::Request;
 use super::route::{Access, Route};
-use super::system::{Role, System};
+use super::system::System;
 use super::{Result, largest};
 
 /// The bar for the median latency of each request of the probe.
@@ -37,7 +37,7 @@ pub(super) async fn play(
     route: &Route,
     random: &mut Rng,
 ) -> Result<String> {
-    let scout = deployment.user(0, route.role()).await?;
+    let scout = deployment.user_of(0, route).await?;
     let largest = largest::request(&scout, route).await?;
     let mut latency = Duration::ZERO;
 
@@ -50,8 +50,7 @@ pub(super) async fn play(
         (Attack::NeverRead, &largest),
     ];
     for (attack, request) in attacks {
-        let withstood =
-            withstand(deployment, attack, route.role(), request, &memory, random);
+        let withstood = withstand(deployment, attack, route, request, &memory, random);
         let outcome =
             withstood.await.map_err(|error| format!("while a client {attack}, {error}"))?;
         latency = latency.max(outcome.latency);
@@ -64,7 +63,7 @@ pub(super) async fn play(
     deployment.start_nodes(&[])?;
 
     let memory = Memory::of(deployment)?;
-    let withstood = withstand(deployment, Attack::Flood, route.role(), &largest, &memory, random);
+    let withstood = withstand(deployment, Attack::Flood, route, &largest, &memory, random);
     let outcome = withstood.await;
     let outcome =
         outcome.map_err(|error| format!("while a client sends the largest fields, {error}"))?;
@@ -100,9 +99,9 @@ pub(super) async fn hoard_connections(deployment: &Deployment<'_, impl System>) 
     let memory = Memory::of(deployment)?;
     let mut random = Rng::with_seed(0);
     let mut latency = Duration::ZERO;
-    for Route { request, .. } in routes {
-        let withstood =
-            withstand(deployment, Attack::Hoard, Role::User, request, &memory, &mut random);
+    for route in routes {
+        let request = &route.request;
+        let withstood = withstand(deployment, Attack::Hoard, route, request, &memory, &mut random);
         let context =
             |error| format!("while a client hoards connections to {}, {error}", request.port);
         latency = latency.max(withstood.await.map_err(context)?.latency);
@@ -121,13 +120,13 @@ struct Outcome {
 async fn withstand(
     deployment: &Deployment<'_, impl System>,
     attack: Attack,
-    role: Role,
+    route: &Route,
     request: &Request,
     memory: &Memory,
     random: &mut Rng,
 ) -> Result<Outcome> {
-    let probe = deployment.user(0, Role::User).await?;
-    let client = deployment.user(0, role).await?;
+    let probe = deployment.user(0).await?;
+    let client = deployment.user_of(0, route).await?;
     let attacker = Attacker::start(attack, client, request.clone(), random.fork());
     while !attacker.has_started() {
         sleep(Duration::from_millis(10)).await;

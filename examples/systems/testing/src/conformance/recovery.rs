@@ -18,7 +18,7 @@ use super::deployment::Deployment;
 use super::process::Process;
 use super::proxy::Proxy;
 use super::request::Request;
-use super::system::{Dependency, Role, System};
+use super::system::{Dependency, System};
 
 /// The time after a fault within which the probe must work.
 const RECOVERY: Duration = Duration::from_secs(15);
@@ -75,7 +75,7 @@ pub(super) async fn play<S: System>(
     let system = deployment.system;
     let mut users = Vec::new();
     for node in 0..USERS {
-        users.push(deployment.user(node, Role::User).await?);
+        users.push(deployment.user(node).await?);
     }
     let probed = probe_together(system, &users).await;
     probed.map_err(|error| format!("before the fault, the probe failed: {error}"))?;

@@ -137,6 +137,13 @@ impl Request {
         format!("{} {}", self.method, self.target)
     }
 
+    pub(super) fn contains(&self, part: &str) -> bool {
+        let messages = self.opening.iter().chain([&self.body]);
+        let mut strings = self.headers.iter().map(|(_, value)| value).chain([&self.target]);
+        strings.any(|string| string.contains(part))
+            || messages.map(|bytes| String::from_utf8_lossy(bytes)).any(|text| text.contains(part))
+    }
+
     /// Returns a copy in which the first `{text}` has this length, or `None` if there is no `{text}`.
     pub(super) fn with_text(&self, length: usize) -> Option<Self> {
         let mut copy = self.clone();

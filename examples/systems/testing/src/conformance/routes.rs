@@ -8,7 +8,7 @@ use super::client::Client;
 use super::deployment::Deployment;
 use super::request::Protocol;
 use super::route::Route;
-use super::system::{Role, System};
+use super::system::System;
 
 /// More requests than the [low rate limit](super::Description::low_rate_limit) allows.
 const TOO_MANY: usize = 24;
@@ -35,7 +35,7 @@ pub async fn reported_routes(client: &Client) -> Result<Vec<String>> {
 }
 
 pub(super) async fn are_described(deployment: &Deployment<'_, impl System>) -> Result<String> {
-    let operator = deployment.user(0, Role::Operator).await?;
+    let operator = deployment.operator().await?;
     let reported = deployment.system.routes(&operator).await?;
     let described = &deployment.description.routes;
 
@@ -60,7 +60,7 @@ fn is_named(route: &Route, name: &str) -> bool {
 }
 
 pub(super) async fn are_limited(deployment: &mut Deployment<'_, impl System>) -> Result<String> {
-    let owner = deployment.user(0, Role::Operator).await?;
+    let owner = deployment.operator().await?;
     deployment.stop_nodes()?;
     deployment.start_nodes(&deployment.description.low_rate_limit)?;
 

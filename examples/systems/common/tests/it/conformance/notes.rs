@@ -78,9 +78,16 @@ struct App {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "not a test, but the program that the script `notes` runs"]
-async fn program() -> Result<(), Error> {
-    let Ok(arguments) = std::env::var("NOTES_ARGUMENTS") else { return Ok(()) };
-    let options = Options::parse_from(arguments.lines());
+async fn program() {
+    let Ok(arguments) = std::env::var("NOTES_ARGUMENTS") else { return };
+    if let Err(error) = run(Options::parse_from(arguments.lines())).await {
+        // The summary of a failed test would push the reason out of the suite's report.
+        eprintln!("error: {error}");
+        std::process::exit(1);
+    }
+}
+
+async fn run(options: Options) -> Result<(), Error> {
     let _log = common::start_log(std::io::stderr());
     let mut signal = common::server::signals()?;
 
@@ -171,9 +178,9 @@ async fn write(
             let token = headers["authorization"].to_str().unwrap().trim_start_matches("Bearer ");
             app.known_tokens.lock().insert(token.to_owned(), account);
         }
-        Some(Defect::KeepsVersionsInMemory) => app.versions.lock().push(text.repeat(100)),
+        Some(Defect::KeepsVersionsInMemory) => app.versions.lock().push(text.repeat(20)),
         Some(Defect::KeepsVersionsOnDisk) => {
-            app.objects.put(&format!("{object}-{:?}", std::time::Instant::now()), text.clone()).await?;
+            app.objects.put(&format!("{object}-{}", fastrand::u64(..)), text.clone()).await?;
         }
         _ => {}
     }
@@ -199,7 +206,12 @@ async fn socket(State(app): State<Arc<App>>, upgrade: WebSocketUpgrade) -> Respo
     })
 }
 
-async fn serve_side(listener: TcpListener, connections: Connections, app: Arc<App>, shutdown: Shutdown) {
+async fn serve_side(
+    listener: TcpListener,
+    connections: Connections,
+    app: Arc<App>,
+    shutdown: Shutdown,
+) {
     let serve = |stream, _| {
         let connection = serve_connection(stream, Arc::clone(&app));
         let connection = shutdown.draining.clone().run_until_cancelled_owned(connection);
@@ -213,9 +225,17 @@ async fn serve_connection(mut stream: TcpStream, app: Arc<App>) -> Result<(), Er
     let mut first = [0];
     stream.peek(&mut first).await?;
     if first == *b"P" {
-        let hello = service_fn(async |_| Ok::<_, Infallible>(Response::new(Body::from("hello"))));
+        let hello = service_fn(async |request: http::Request<_>| {
+            let is_too_long =
+                request.uri().authority().is_some_and(|host| host.as_str().len() > 260);
+            let status = if is_too_long { StatusCode::BAD_REQUEST } else { StatusCode::OK };
+            Response::builder().status(status).body(Body::from("hello"))
+        });
         let mut http = http2::Builder::new(TokioExecutor::new());
-        return Ok(http.max_concurrent_streams(8).serve_connection(TokioIo::new(stream), hello).await?);
+        return Ok(http
+            .max_concurrent_streams(8)
+            .serve_connection(TokioIo::new(stream), hello)
+            .await?);
     }
 
     let mut parser = resp::Parser::default();
@@ -248,7 +268,8 @@ async fn watch_peers(peers: Vec<SocketAddr>, peers_up: Gauge) {
         stream.read_u8().await
     };
     loop {
-        let pings = peers.clone().into_iter().map(|peer| timeout(Duration::from_secs(2), ping(peer)));
+        let pings =
+            peers.clone().into_iter().map(|peer| timeout(Duration::from_secs(2), ping(peer)));
         let answers = join_all(pings).await;
         peers_up.set(answers.iter().flatten().flatten().count().try_into().unwrap());
         sleep(Duration::from_millis(500)).await;
