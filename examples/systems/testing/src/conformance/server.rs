@@ -142,7 +142,7 @@ impl Server {
             Dependency::S3 => {
                 // This fails if the bucket exists.
                 _ = s3(address, "PUT", "");
-                s3(address, "PUT", "/ready").is_ok()
+                ["/ready", "/still/ready"].iter().all(|path| s3(address, "PUT", path).is_ok())
             }
             Dependency::Redis | Dependency::Peer => true,
         };
@@ -204,7 +204,9 @@ fn prepare_redis(directory: &Path, ports: &PortRange) -> Command {
 fn prepare_s3(directory: &Path, ports: &PortRange) -> Command {
     let mut command = Process::command(directory);
     command.args(["weed", "server", "-dir=.", "-ip=127.0.0.1", "-s3", "-s3.port.iceberg=0"]);
-    command.args(["-master.volumeSizeLimitMB=256", "-volume.max=100"]);
+    command.args(["-master.peers=none", "-master.volumeSizeLimitMB=1000", "-volume.max=100"]);
+    // By default, the first write makes it create seven volumes, which blocks other writes for 15 s after a start.
+    command.env("WEED_MASTER_VOLUME_GROWTH_COPY_1", "1");
     for (index, part) in (0..).step_by(2).zip(["s3", "master", "volume", "filer"]) {
         command.arg(format!("-{part}.port={}", ports.address(index).port()));
         command.arg(format!("-{part}.port.grpc={}", ports.address(index + 1).port()));

@@ -14,6 +14,7 @@ use axum::response::Response;
 use bytes::BytesMut;
 use clap::{Parser, ValueEnum};
 use common::accounts::{self, Account, AccountOptions, Accounts};
+use common::client::Client;
 use common::db::Db;
 use common::metrics::register;
 use common::objects::{self, Layout, Objects};
@@ -194,15 +195,18 @@ async fn events(_: Account) -> Body {
 /// Answers each token with the name of its account.
 async fn socket(State(app): State<Arc<App>>, upgrade: WebSocketUpgrade) -> Response {
     let upgrade = upgrade.max_message_size(1_000).max_frame_size(1_000).read_buffer_size(1_000);
-    upgrade.on_upgrade(async move |mut socket: WebSocket| {
-        while let Some(Ok(message)) = socket.recv().await {
-            let account = app.by_token(message.to_text().unwrap_or_default()).await;
-            let reply = account.map_or("error".to_owned(), |account| account.name);
-            if socket.send(reply.into()).await.is_err() {
-                break;
+    let client = Client::current().expect("the server has set it");
+    upgrade.on_upgrade(move |mut socket: WebSocket| {
+        client.scope(async move {
+            while let Some(Ok(message)) = socket.recv().await {
+                let account = app.by_token(message.to_text().unwrap_or_default()).await;
+                let reply = account.map_or("error".to_owned(), |account| account.name);
+                if socket.send(reply.into()).await.is_err() {
+                    break;
+                }
+                sleep(Duration::from_millis(100)).await;
             }
-            sleep(Duration::from_millis(100)).await;
-        }
+        })
     })
 }
 
@@ -212,8 +216,10 @@ async fn serve_side(
     app: Arc<App>,
     shutdown: Shutdown,
 ) {
-    let serve = |stream, _| {
-        let connection = serve_connection(stream, Arc::clone(&app));
+    let serve = |stream, peer: SocketAddr| {
+        // The database gives each client its share.
+        let connection =
+            Client::network(peer.ip()).scope(serve_connection(stream, Arc::clone(&app)));
         let connection = shutdown.draining.clone().run_until_cancelled_owned(connection);
         Box::pin(async move { _ = connection.await }) as _
     };
