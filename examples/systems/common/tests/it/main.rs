@@ -2,6 +2,7 @@
 
 mod accounts;
 mod broadcast;
+mod conformance;
 mod guard;
 mod jobs;
 mod limits;
