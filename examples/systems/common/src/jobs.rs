@@ -29,7 +29,7 @@
 //! fn start_workers(db: &Db, shutdown: &Shutdown) {
 //!     let jobs = Jobs::start(db, shutdown);
 //!     jobs.spawn(QueueOptions::default(), async |job: SendEntry, _attempt| {
-//!         println!("{}", job.text); // stands for a request to another service
+//!         println!("{}", job.text); // a placeholder for a request to another service
 //!         Ok(())
 //!     });
 //! }

@@ -1,4 +1,4 @@
-//! Decides what becomes of a job after an attempt, and stores that for many jobs at once.
+//! Decides what becomes of a job after an attempt, and stores that for many jobs together.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;

@@ -92,19 +92,22 @@ impl<'a> Scheduler<'a> {
 
         // The bound lets the workers go on if jobs arrive faster than they get turns.
         for _ in 0..50 {
+            // `starts` is complete before the update begins, or each of its lookups would scan the new turns.
             let update = sql!(
                 "with new as (
                      select id, owner, cost, due from jobs
                      where queue = :queue and dead = 0 and coalesce(turn, due) between 0 and now_ms()
                      order by coalesce(turn, due) limit :count for update skip locked
-                 ), turns as (
-                     select id,
-                         greatest(
-                             coalesce((select turn from job_queues where queue = :queue), :first),
-                             coalesce((select max(turn) from jobs
-                                       where queue = :queue and owner = new.owner and turn is not null), :first)
-                         ) + cast(sum(cost) over (partition by owner order by due, id) as bigint) as turn
+                 ), starts as materialized (
+                     select id, owner, cost, due, greatest(
+                         coalesce((select turn from job_queues where queue = :queue), :first),
+                         coalesce((select max(turn) from jobs
+                                   where queue = :queue and owner = new.owner and turn is not null), :first)
+                     ) as start
                      from new
+                 ), turns as (
+                     select id, start + cast(sum(cost) over (partition by owner order by due, id) as bigint) as turn
+                     from starts
                  )
                  update jobs set turn = least(turns.turn, -1) from turns where jobs.id = turns.id",
                 queue,
