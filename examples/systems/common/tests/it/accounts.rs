@@ -304,7 +304,7 @@ async fn sockets_and_uploads_end_after_a_revocation() {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     if !is_long() {
-        println!("only with VOUSSOIR_LONG, because it takes 10 seconds");
+        testing::skip("only with VOUSSOIR_LONG, because it takes 10 seconds");
         return;
     }
     let system = System::start().await;

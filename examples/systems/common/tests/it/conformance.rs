@@ -63,8 +63,9 @@ fn describe(directory: PathBuf) -> Description {
         .routes(accounts::routes())
 }
 
-fn own_routes() -> [Route; 5] {
+fn own_routes() -> [Route; 6] {
     [
+        Route::public("GET /version").unlimited(),
         Route::owner("GET /notes/{name}"),
         Route::owner(Request::new("PUT /notes/{name}").body("{text}")),
         Route::user(Request::new("GET /events").endless()),

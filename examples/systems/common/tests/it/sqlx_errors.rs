@@ -149,7 +149,7 @@ async fn only_a_refused_connection_proves_that_nothing_was_sent() {
 async fn a_statement_that_is_ended_from_outside_is_no_proof() {
     let database = Database::new().await;
     if database.data.postgres().is_none() {
-        return eprintln!("skipped: run it with .ci/with-servers");
+        return testing::skip("run it with .ci/with-servers");
     }
     let mut connection = database.connect().await;
 

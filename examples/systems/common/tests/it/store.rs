@@ -82,7 +82,7 @@ async fn one_commit_carries_many_writes() {
     let data = Data::new();
     let store = open(&data, &[SCHEMA]).await;
     if store.pick("sqlite", "postgres") == "postgres" {
-        println!("only with SQLite");
+        testing::skip("only with SQLite");
         return;
     }
     // Another connection sees only committed rows, so all writes of one commit see the same number.
@@ -133,7 +133,7 @@ async fn a_full_disk_loses_no_acknowledged_write() {
     let data = Data::new();
     let store = open(&data, &[SCHEMA]).await;
     if store.pick("sqlite", "postgres") == "postgres" {
-        println!("only with SQLite");
+        testing::skip("only with SQLite");
         return;
     }
     let limit = |pages| sqlx::query(AssertSqlSafe(format!("pragma max_page_count = {pages}")));

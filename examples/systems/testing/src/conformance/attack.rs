@@ -26,8 +26,9 @@ const CONNECTIONS: usize = 200;
 /// The concurrent streams on a connection of HTTP/2 that reads its responses.
 const STREAMS: usize = 4;
 
-/// The most requests that a client sends on one connection without reading a response.
+/// The most requests that a client sends on one connection without reading a response, and how many at a time.
 const UNREAD: usize = 200;
+const BATCH: usize = 20;
 
 /// How many bytes at the end of a body are trickled, and the pause before each.
 const TRICKLED: usize = 50;
@@ -247,15 +248,18 @@ impl Shared {
 
     async fn never_read(&self, mut connection: Connection) -> io::Result<()> {
         let mut streams = Vec::new();
-        for _ in 0..UNREAD {
+        for _ in 0..UNREAD / BATCH {
             let message = self.client.fill(&self.request);
-            match &mut connection {
-                Connection::Serial(_, writer) => write(writer, &encode(&message)).await?,
-                Connection::Http2(sender) => {
-                    streams.push(send_http2(sender, &message, true).await?)
+            let parts = encode(&message);
+            for _ in 0..BATCH {
+                match &mut connection {
+                    Connection::Serial(_, writer) => write(writer, &parts).await?,
+                    Connection::Http2(sender) => {
+                        streams.push(send_http2(sender, &message, true).await?)
+                    }
                 }
             }
-            sleep(Duration::from_millis(10)).await;
+            sleep(Duration::from_millis(100)).await;
         }
         pending().await
     }

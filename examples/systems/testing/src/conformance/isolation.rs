@@ -17,8 +17,9 @@ use super::{Result, largest};
 /// The bar for the median latency of each request of the probe.
 const LATENCY: Duration = Duration::from_millis(300);
 
-/// The same without optimization. Such a build is about ten times slower.
-const UNOPTIMIZED_LATENCY: Duration = Duration::from_secs(3);
+/// The same without optimization, where it only finds a probe that starves. Such a build is about ten times slower, and
+/// on a busy machine, even the requests within a client's rate limit take all of its CPU time.
+const UNOPTIMIZED_LATENCY: Duration = Duration::from_secs(10);
 
 /// By how many bytes the memory of a node may grow, beyond its caches.
 const MEMORY: u64 = 100_000_000;

@@ -16,8 +16,7 @@ const TOO_MANY: usize = 24;
 /// Returns the routes that the server of `common` adds to every system.
 pub fn monitoring_routes() -> Vec<Route> {
     let lines = ["GET /healthz", "GET /readyz", "GET /metrics", "GET /.well-known/routes"];
-    // They have a share of their own, so that a client that is being limited can still see why.
-    lines.map(|line| Route::public(line).unlimited()).into()
+    lines.map(Route::public).into()
 }
 
 /// Returns the routes that the server of `common` reports.

@@ -138,6 +138,7 @@ fn routes(app: Arc<App>) -> Routes {
     }
     Routes::new()
         .route("/notes/{name}", [reading, put(write).cost(5)])
+        .route("/version", get(async || "1").unlimited())
         .route("/events", get(events).stream())
         .route("/socket", get(socket).stream())
         .with_state(app)
