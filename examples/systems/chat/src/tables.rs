@@ -12,7 +12,11 @@ pub(crate) mod messages;
 use common::Schema;
 
 pub(crate) const SCHEMA: Schema =
-    Schema::new("chat", &[include_str!("schema.sql"), ATTACHMENT_OWNERS]);
+    Schema::new("chat", &[include_str!("schema.sql"), ATTACHMENT_OWNERS, REFERENCED_OBJECTS]);
+
+/// The objects that a backup must contain.
+const REFERENCED_OBJECTS: &str =
+    "create view referenced_objects as select 'attachments/' || id as name from attachments";
 
 /// Older attachments have no owner, and count for no quota.
 const ATTACHMENT_OWNERS: &str = "alter table attachments add column owner text;

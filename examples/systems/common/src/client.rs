@@ -30,7 +30,7 @@ impl Client {
         Self(format!("account:{name}").into())
     }
 
-    /// Returns the client that stands for all anonymous requests from this network.
+    /// Returns the client that all anonymous requests from this network count as.
     pub fn network(network: impl fmt::Display) -> Self {
         Self(format!("network:{network}").into())
     }

@@ -198,9 +198,25 @@ impl Db {
         Ok(db)
     }
 
+    /// Returns whether [`open`](Self::open) has created this database before. Creates nothing.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the database is not available.
+    pub async fn exists(url: &str) -> Result<bool, DbError> {
+        let connector = Arc::new(Connector::new(url)?);
+        if connector.file().is_some_and(|file| !file.exists()) {
+            return Ok(false);
+        }
+
+        let mut connection = connector.connect_at_start().await?;
+        connection.ask(schema::has_versions(connector.dialect())).await
+    }
+
     /// Returns the same database with another time for each statement, from 10 ms to a day. Use it for bulk work.
     ///
-    /// With PostgreSQL, a statement waits for a lock for two fifths of this time.
+    /// A transaction may pause for as long between two statements, but at most for a minute. With PostgreSQL, a
+    /// statement waits for a lock for two fifths of the time.
     #[must_use]
     pub fn with_timeout(&self, timeout: Duration) -> Self {
         let timeout = timeout.clamp(Duration::from_millis(10), Duration::from_hours(24));

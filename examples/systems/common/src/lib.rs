@@ -21,6 +21,7 @@
 //! | `quota` (feature `store`) | a limit for the bytes that each account stores |
 //! | `limits` (feature `redis`) | the connection for shared limits, which also starts while Redis is down |
 //! | `db` (feature `store`) | typed rows and transactions in SQLite or PostgreSQL, with deadlines and fair shares |
+//! | `backup` (feature `store`) | `--backup`: an atomic copy that checks itself |
 //! | `store` (a feature) | the old interface to `db`, for the queries of sqlx |
 //! | [`client`], [`disk`] | the client that a task works for, and the reserve of free disk space |
 //! | `jobs` (feature `store`) | a job queue with fair scheduling, retries, and dead letters |
@@ -57,14 +58,14 @@
 
 #[cfg(feature = "accounts")]
 pub mod accounts;
+#[cfg(feature = "store")]
+pub mod backup;
 pub mod broadcast;
 pub mod client;
 #[cfg(feature = "store")]
 pub mod db;
 pub mod disk;
 pub mod events;
-#[cfg(feature = "store")]
-mod files;
 pub mod guard;
 #[cfg(feature = "store")]
 pub mod invalidation;

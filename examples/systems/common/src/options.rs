@@ -46,28 +46,56 @@ impl Options {
     ///
     /// # Errors
     ///
-    /// Returns an error if the data folder cannot be created.
+    /// Returns an error if the data directory cannot be created, or is an incomplete backup.
     #[cfg(feature = "store")]
     pub fn store(&self, name: &str) -> Result<String, Error> {
+        if self.store.is_none() {
+            std::fs::create_dir_all(&self.data)
+                .map_err(|error| format!("cannot create {}: {error}", self.data.display()))?;
+        }
+        self.store_url(name)
+    }
+
+    /// Fails unless the database exists, and creates nothing. Call it before a command that only inspects the data,
+    /// which would otherwise report success for a mistyped option.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the database is missing, has no tables, or is not available.
+    #[cfg(feature = "store")]
+    pub async fn require_store(&self, name: &str) -> Result<(), Error> {
+        if crate::Db::exists(&self.store_url(name)?).await? {
+            return Ok(());
+        }
+        Err(format!("there is no database of {name}: check `--data` and `--store`").into())
+    }
+
+    #[cfg(feature = "store")]
+    fn store_url(&self, name: &str) -> Result<String, Error> {
+        crate::backup::refuse_incomplete(&self.data)?;
         if let Some(url) = &self.store {
             return Ok(url.clone());
         }
+
         let folder = self.data.display();
-        std::fs::create_dir_all(&self.data)
-            .map_err(|error| format!("cannot create the folder {folder}: {error}"))?;
         let path = std::path::absolute(self.data.join(format!("{name}.db")))?;
         // Encodes characters such as `?`.
         let url =
             url::Url::from_file_path(path).map_err(|()| format!("invalid folder {folder}"))?;
         Ok(format!("sqlite{}?mode=rwc", url.as_str().trim_start_matches("file")))
     }
+}
 
-    /// Returns the shared options in the command line of a system, if it has them.
-    #[cfg(feature = "store")]
-    fn within<O: Parser>(matches: &ArgMatches) -> Option<Self> {
-        O::command().get_arguments().find(|argument| argument.get_id() == "store")?;
-        Self::from_arg_matches(matches).ok()
-    }
+/// Returns where a system keeps its data, and its option `--backup`, if it has a database.
+#[cfg(feature = "store")]
+fn storage<O: Parser>(matches: &ArgMatches) -> Option<(crate::backup::Source, Option<PathBuf>)> {
+    let command = O::command();
+    command.get_arguments().find(|argument| argument.get_id() == "store")?;
+
+    let Options { data, store, backup, .. } = Options::from_arg_matches(matches).ok()?;
+    let objects = matches.try_get_one("objects").ok().flatten().cloned();
+    let system = command.get_name().to_owned();
+    Some((crate::backup::Source { system, data, store, objects }, backup))
 }
 
 /// Reads the command line: the options of a system, and those of [`Registration`].
@@ -95,7 +123,8 @@ pub fn size(text: &str) -> Result<u64, &'static str> {
 /// [`Running::at_hangup`]).
 ///
 /// Prints `ready on http://ADDRESS` when the system answers requests. Adds the options of [`Registration`]. With
-/// the feature `store`, it also handles `--backup`, and leaves each SQLite database as one complete file.
+/// the feature `store`, it also handles `--backup`, and leaves the SQLite database as one complete file. Both expect that the
+/// command has the name that the system gives to `Options::store`.
 pub fn main<O, F>(start: impl FnOnce(O) -> F) -> ExitCode
 where
     O: Parser,
@@ -105,11 +134,12 @@ where
     let options = O::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     let _log = start_log(stderr());
     #[cfg(feature = "store")]
-    let shared = Options::within::<O>(&matches);
+    let storage = storage::<O>(&matches);
     let run = async {
         #[cfg(feature = "store")]
-        if let Some(Options { data, store, backup: Some(target), .. }) = &shared {
-            return crate::files::backup(data, store.as_deref(), target).await;
+        if let Some((source, Some(target))) = &storage {
+            print!("{}", source.back_up(target).await?);
+            return Ok(());
         }
         let mut signal = server::signals()?;
         let registration = Registration::from_arg_matches(&matches)?;
@@ -123,8 +153,8 @@ where
             tracing::warn!("canceled the requests that did not end in time");
         }
         #[cfg(feature = "store")]
-        if let Some(Options { data, store, .. }) = &shared {
-            crate::files::checkpoint(data, store.as_deref()).await?;
+        if let Some((source, _)) = &storage {
+            crate::backup::checkpoint(source).await?;
         }
         Ok(())
     };

@@ -66,6 +66,9 @@ impl App {
     pub(crate) async fn open(options: &Options) -> Result<Self, Error> {
         let schemas = [accounts::SCHEMA, jobs::SCHEMA, tables::SCHEMA];
         let store = Store::open(&options.service.store("feed")?, &schemas).await?;
+        // Without Redis, each node would be worker 0, and equal ids would lose notifications.
+        store.db().join_nodes(options.service.redis.is_some()).await?;
+
         let redis = OptionalRedis::connect(options.service.redis.as_deref()).await?;
         let posts = Cache::builder(100_000).ttl(TTL).build()?;
         let people = Cache::builder(100_000).ttl(TTL).build()?;

@@ -32,8 +32,12 @@ use common::{Error, Metrics, Objective, Running, Server, Shutdown};
 
 use app::App;
 pub use options::Options;
+use tables::Tables;
 
 const OBJECTIVE: Objective = Objective { share: 0.999, within: Duration::from_millis(500) };
+
+/// The time for one statement that inserts the users or the posts of the demo.
+const DEMO_TIMEOUT: Duration = Duration::from_mins(10);
 
 /// Starts the service.
 ///
@@ -48,7 +52,8 @@ pub async fn start(options: Options) -> Result<Running, Error> {
     }
     if !options.accounts.no_demo {
         let people = options.people.into();
-        app.write(move |write| Box::pin(demo::fill(write, people))).await?;
+        let bulk = Tables(app.tables.0.db().with_timeout(DEMO_TIMEOUT).into());
+        bulk.write(move |write| Box::pin(demo::fill(write, people))).await?;
     }
     if options.rebuild {
         work::rebuild(&app).await?;

@@ -22,4 +22,9 @@ pub(crate) use people::Person;
 pub(crate) use posts::{Content, Post};
 pub(crate) use reactions::Reaction;
 
-pub(crate) const SCHEMA: Schema = Schema::new("feed", &[include_str!("schema.sql")]);
+pub(crate) const SCHEMA: Schema =
+    Schema::new("feed", &[include_str!("schema.sql"), REFERENCED_OBJECTS]);
+
+/// The objects that a backup must contain.
+const REFERENCED_OBJECTS: &str =
+    "create view referenced_objects as select name from media where content_type is not null";

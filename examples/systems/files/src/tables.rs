@@ -16,7 +16,11 @@ pub(crate) mod write;
 use common::store::StoreError;
 use common::{Schema, Store, accounts};
 
-const TABLES: Schema = Schema::new("files", &[include_str!("schema.sql")]);
+const TABLES: Schema = Schema::new("files", &[include_str!("schema.sql"), REFERENCED_OBJECTS]);
+
+/// The objects that a backup must contain.
+const REFERENCED_OBJECTS: &str = "create view referenced_objects as select object as name from chunks \
+     where exists (select 1 from parts where parts.owner = chunks.owner and chunk = hash)";
 
 /// Makes PostgreSQL sort paths by their bytes, as SQLite does. A folder is then a range of an index.
 const BYTE_ORDER: Schema = Schema::new(

@@ -12,9 +12,11 @@ use crate::tables::{chunks, contents};
 ///
 /// # Errors
 ///
-/// Returns an error if a version is damaged or unreadable, or if the database is not available.
+/// Returns an error if a version is damaged or unreadable, or if the database is missing or not available.
 pub async fn verify(options: &Options) -> Result<(), common::Error> {
+    options.service.require_store("files").await?;
     let app = App::open(options).await?;
+
     let (mut last, mut checked, mut damaged) = (String::new(), 0_u64, BTreeSet::new());
     while let page = chunks::after(&app.store, &last).await?
         && !page.is_empty()

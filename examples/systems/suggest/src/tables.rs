@@ -25,11 +25,16 @@ pub(crate) async fn open(url: &str, key: &Key) -> Result<Store, Error> {
     Ok(store)
 }
 
+/// Returns the database for statements that visit all searches.
+fn bulk(store: &Store) -> common::Db {
+    store.db().with_timeout(std::time::Duration::from_mins(2))
+}
+
 /// Adds the hashes that the first version did not have. The schema cannot, because that needs the key.
 async fn migrate(store: &Store, key: &Key) -> Result<(), Error> {
     const WITHOUT_FORM: &str = "select phrase, text from phrases where phrase in \
                                 (select phrase from searches group by phrase having count(form) = 0)";
-    let pool = store.pool();
+    let pool = &bulk(store);
     let phrases: Vec<(i64, String)> = sqlx::query_as(WITHOUT_FORM).fetch_all(pool).await?;
     let blocked: Vec<String> =
         sqlx::query_scalar("select text from blocked").fetch_all(pool).await?;

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use futures_util::TryStreamExt;
 use parking_lot::Mutex;
 use sqlx::any::{AnyArguments, AnyRow};
+use sqlx::error::DatabaseError;
 use sqlx::sqlite::SqliteConnectOptions;
 use sqlx::{AssertSqlSafe, ConnectOptions, Database, Either, Encode, Executor, SqliteConnection};
 use tokio::time::timeout;
@@ -235,7 +236,7 @@ fn timeouts(statement: Duration) -> String {
 
 /// Returns how long a transaction may hold its locks between two statements.
 pub(super) fn idle_timeout(statement: Duration) -> Duration {
-    statement.min(TIMEOUT)
+    statement.min(Duration::from_mins(1))
 }
 
 pub(super) struct Connection {
@@ -321,8 +322,12 @@ impl Connection {
         let (result, is_broken) = match answer {
             Ok(Ok(output)) => (Ok(output), false),
             Ok(Err(error)) => {
+                // A client may be able to cause deadlocks, which must not close the connections of others.
+                let code = error.as_database_error().and_then(DatabaseError::code);
+                let is_deadlock = code.is_some_and(|code| code == "40P01");
+
                 let error = DbError::from(error);
-                let is_broken = matches!(error, DbError::Unavailable(_));
+                let is_broken = matches!(error, DbError::Unavailable(_)) && !is_deadlock;
                 (Err(error), is_broken)
             }
             Err(_) => (Err(DbError::Timeout), true),

@@ -59,7 +59,7 @@ struct Translation {
 struct Slot {
     name: &'static str,
     shape: Shape,
-    /// What stands for the parameter, once it has been used.
+    /// The SQL that replaces the parameter, once it has been used.
     sql: Option<String>,
 }
 

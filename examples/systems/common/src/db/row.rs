@@ -62,8 +62,8 @@ pub trait FromRow: Sized {
     fn from_row(row: &Row) -> Result<Self, DbError>;
 }
 
-/// Implements [`FromRow`] for a struct. Each field comes from the column with its name. A field that is missing from
-/// the list does not compile.
+/// Implements [`FromRow`](crate::db::FromRow) for a struct. Each field comes from the column with its name. A field that
+/// is missing from the list does not compile.
 ///
 /// ```
 /// struct User {

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use super::{Db, DbError, Sql, Statement, sql};
+use super::{Db, DbError, Dialect, Statement, sql};
 
 /// A step may rewrite a large table, and other nodes that start wait for it.
 const STEP_TIMEOUT: Duration = Duration::from_hours(1);
@@ -80,11 +80,7 @@ pub(super) async fn migrate(db: &Db, schemas: &[Schema]) -> Result<(), DbError> 
 
 /// Only reads, so that an ordinary start waits for no lock.
 async fn is_current(db: &Db, schemas: &[Schema]) -> Result<bool, DbError> {
-    let has_versions = Sql::per_dialect(
-        "select count(*) from sqlite_schema where name = 'schemas'",
-        "select to_regclass('schemas') is not null",
-    );
-    if !db.one::<bool>(has_versions).await? {
+    if !db.one::<bool>(sql!(has_versions(db.dialect()))).await? {
         return Ok(false);
     }
 
@@ -95,4 +91,12 @@ async fn is_current(db: &Db, schemas: &[Schema]) -> Result<bool, DbError> {
         }
     }
     Ok(true)
+}
+
+/// Returns the statement that asks whether any schema has been created.
+pub(super) fn has_versions(dialect: Dialect) -> &'static str {
+    dialect.pick(
+        "select count(*) from sqlite_schema where name = 'schemas'",
+        "select to_regclass('schemas') is not null",
+    )
 }

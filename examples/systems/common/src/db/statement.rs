@@ -20,8 +20,8 @@ use super::{DbError, ToSql, Type, Value};
 ///
 /// | Form | Meaning |
 /// |---|---|
-/// | `x in :ids`, `x not in :ids` | compares with a [`list`] of any length |
-/// | `values :rows` | any number of [`rows`], in an `insert` or in `with new(a, b) as (values :rows)` |
+/// | `x in :ids`, `x not in :ids` | compares with a [`list`](crate::db::list) of any length |
+/// | `values :rows` | any number of [`rows`](crate::db::rows), in an `insert` or in `with new(a, b) as (values :rows)` |
 /// | `now_ms()` | the milliseconds since 1970, by the clock of the database |
 /// | `for update`, `for update skip locked`, `for share` | locks rows; SQLite has only one writer anyway |
 /// | `x in array(select …)` | like `x in (select …)`, but runs the subquery only once, as `limit` with a lock needs |
@@ -60,7 +60,7 @@ impl Sql {
         Self::per_dialect(text, text)
     }
 
-    /// Creates a statement with a text for each database. It is the last resort for what has no portable form.
+    /// Creates a statement with its own SQL for each database. It is the last resort for what has no portable form.
     pub fn per_dialect(sqlite: &'static str, postgres: &'static str) -> Self {
         Self { fragments: vec![Fragment { sqlite, postgres, parameters: Vec::new() }] }
     }

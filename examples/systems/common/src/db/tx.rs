@@ -11,8 +11,8 @@ use super::{DbError, Dialect, FromRow, Output, Sql, Statement, sql};
 
 /// A transaction, from [`Db::begin`](super::Db::begin). Dropping it rolls it back, so `?` works with any error type.
 ///
-/// A failed statement rolls the whole transaction back, and the later calls return the same error. To handle an
-/// expected conflict, write `on conflict do nothing`.
+/// If the database refuses a statement, the whole transaction is rolled back, and later calls return the same error.
+/// To handle an expected conflict, write `on conflict do nothing`.
 ///
 /// Wait for nothing else while you hold a transaction, especially not for a write through the [`Db`](super::Db): with
 /// SQLite, all other writes wait for this one.

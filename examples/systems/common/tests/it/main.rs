@@ -1,8 +1,10 @@
 //! Tests of the parts that all systems share.
 
 mod accounts;
+mod backup;
 mod broadcast;
 mod conformance;
+mod db;
 mod guard;
 mod jobs;
 mod limits;

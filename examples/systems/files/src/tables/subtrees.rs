@@ -52,20 +52,34 @@ impl Write<'_> {
         }
         let source = self.get(from).await?.ok_or(Error::NotFound)?;
         self.require_folder(&to.parent()).await?;
+        let is_empty_folder = source.is_folder() && !deep;
+
+        // All checks come first, because a deletion that is undone takes the writer's time and costs no quota.
+        let cost = if is_empty_folder {
+            version_fee(to)
+        } else {
+            let Extent { longest_path, fees, properties, .. } = self.measure(from, to).await?;
+            if longest_path > MAX_PATH {
+                return Err(FilePath::too_long());
+            }
+            fees + properties
+        };
+
         // Editors save by moving a new file onto the old one. That is a new version, and keeps the links.
         match self.get(to).await? {
-            Some(old) if old.is_folder() || source.is_folder() => self.delete(to).await?,
+            Some(old) if old.is_folder() || source.is_folder() => {
+                let Extent { fees, properties, .. } = self.measure(to, to).await?;
+                self.check_quota(cost + fees - properties).await?;
+                self.delete(to).await?;
+            }
             Some(_) => self.set_properties(to, "[]").await?,
             None => {}
         }
-        if source.is_folder() && !deep {
+        if is_empty_folder {
             return self.add_folder(to).await;
         }
-        let Extent { longest_path, fees, properties, .. } = self.measure(from, to).await?;
-        if longest_path > MAX_PATH {
-            return Err(FilePath::too_long());
-        }
-        self.charge(fees + properties).await?;
+
+        self.charge(cost).await?;
         let insert = self.query(&format!(
             "insert into files(owner, {COLUMNS}, parent, properties) \
              select owner, $3 + row_number() over (order by path), $4 || substr(path, length($2) + 1), \

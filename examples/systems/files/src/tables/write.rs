@@ -126,13 +126,22 @@ impl Write<'_> {
 
     /// Adds bytes to the account of the owner, and fails if they exceed the quota.
     pub(super) async fn charge(&mut self, bytes: i64) -> Result<()> {
-        let quota = self.terms.quota;
+        if bytes >= 0 {
+            self.check_quota(bytes).await?;
+        }
         self.counters.used += bytes;
-        if bytes < 0 || self.counters.used <= quota {
+        Ok(())
+    }
+
+    /// Fails if these additional bytes would exceed the quota.
+    pub(super) async fn check_quota(&mut self, bytes: i64) -> Result<()> {
+        let quota = self.terms.quota;
+        let counters = Counters { used: self.counters.used + bytes, ..self.counters };
+        if counters.used <= quota {
             return Ok(());
         }
         let purged = self.rows(self.query(PURGED)).await?;
-        if counted(self.counters, &purged, self.terms) > quota {
+        if counted(counters, &purged, self.terms) > quota {
             return Err(Error::Quota(quota));
         }
         Ok(())

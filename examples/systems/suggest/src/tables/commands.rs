@@ -49,7 +49,8 @@ pub(crate) async fn erase_person(
 ) -> Changed {
     const DELETE: &str = "delete from searches where phrase = $1 and $2 in (cookie, address)";
     let select = "select phrase, cookie, address from searches";
-    let mut rows = sqlx::query_as::<_, (i64, Option<i64>, i64)>(select).fetch(store.pool());
+    let db = super::bulk(store);
+    let mut rows = sqlx::query_as::<_, (i64, Option<i64>, i64)>(select).fetch(&db);
     let mut statements = Vec::new();
     while let Some((phrase, cookie, address)) = rows.try_next().await? {
         if [cookie, Some(address)].contains(&Some(person(phrase))) {

@@ -20,7 +20,7 @@ pub(crate) async fn popularity(store: &Store) -> Result<Vec<Popularity>> {
          cast(sum(case when picked then {PICKED} else {TYPED} end) as bigint) \
          from searches join phrases using (phrase) group by text, total, hour"
     );
-    sqlx::query_as(AssertSqlSafe(select)).fetch_all(store.pool()).await
+    sqlx::query_as(AssertSqlSafe(select)).fetch_all(&super::bulk(store)).await
 }
 
 /// Returns the texts and totals of the phrases that have changed since a time.

@@ -1,0 +1,175 @@
+//! The option `--backup`: a copy of the database and the files, made while the system may be running.
+//!
+//! * **It is atomic.** The copy grows in `TARGET.incomplete`, with which no system starts, and gets its name at the end.
+//! * **It checks itself.** The copy of the database must be intact, and each object that it refers to must be there.
+//!   To name those objects, a system creates the view `referenced_objects(name)`. A name may also be a prefix.
+//! * **It says what it leaves out**, in its output and in the file `BACKUP.txt`.
+
+mod database;
+mod directory;
+
+use std::collections::HashSet;
+use std::fmt::Write;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use self::database::Database;
+pub(crate) use self::database::checkpoint;
+pub(crate) use self::directory::refuse_incomplete;
+use self::directory::{Incomplete, copy_tree, entries};
+use crate::Error;
+
+const REPORT: &str = "BACKUP.txt";
+
+/// The endings of the files of SQLite, which are only consistent if SQLite itself copies them.
+const DATABASE_FILES: [&str; 4] = ["db", "db-wal", "db-shm", "db-nodes"];
+
+/// Where a system keeps its data.
+#[derive(Clone, Debug, Default)]
+pub struct Source {
+    /// The name of the system, such as `files`.
+    pub system: String,
+    /// The option `--data`.
+    pub data: PathBuf,
+    /// The option `--store`.
+    pub store: Option<String>,
+    /// The option `--objects`.
+    pub objects: Option<String>,
+}
+
+/// What a backup has found out about itself.
+#[derive(Default)]
+struct Report {
+    text: String,
+    /// The number of objects that the running system needs, and does not have either.
+    lost: usize,
+}
+
+impl Source {
+    /// Copies the data to the new directory `target`, and returns what the backup contains and leaves out.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error, and creates no `target`, if it exists, if there is no database, or if a copy fails or is
+    /// damaged. If objects are missing in the source itself, it keeps the backup of the rest, and returns an error too.
+    pub async fn back_up(&self, target: &Path) -> Result<String, Error> {
+        let write = async {
+            let incomplete = Incomplete::create(target, &self.directories())?;
+            let report = self.copy_to(incomplete.path()).await?;
+            fs::write(incomplete.path().join(REPORT), &report.text)?;
+            incomplete.finish()?;
+            Ok::<_, Error>(report)
+        };
+
+        let target = target.display();
+        let Report { text, lost } =
+            write.await.map_err(|error| format!("cannot back up to {target}: {error}"))?;
+        if lost > 0 {
+            return Err(format!("{target} was written, but lacks {lost} objects\n{text}").into());
+        }
+        Ok(text)
+    }
+
+    async fn copy_to(&self, target: &Path) -> Result<Report, Error> {
+        let database = Database::find(self)?;
+        let copy = database.copy_to(target, self).await?;
+
+        let mut report = Report::default();
+        writeln!(report.text, "database: {}, checked", copy.name)?;
+
+        // After the database, because systems store an object before the row that refers to it.
+        let objects = target.join(self.objects_name());
+        self.copy_files(target, &objects, &mut report)?;
+
+        match (self.objects.as_deref(), copy.objects) {
+            (Some(url), _) if url.contains("://") => {
+                let advice = "back them up with the tools of the storage";
+                writeln!(report.text, "left out: the objects in {url}; {advice}")?;
+            }
+            (_, Some(names)) => check_objects(&names, &objects, &database, &mut report).await?,
+            _ if objects.exists() => writeln!(report.text, "objects: copied, but not checked")?,
+            _ => {}
+        }
+        Ok(report)
+    }
+
+    /// Copies the objects to the place where a start with `--data TARGET` finds them, and then the other files.
+    fn copy_files(&self, target: &Path, objects: &Path, report: &mut Report) -> Result<(), Error> {
+        let mut left_out = Vec::new();
+
+        let source = self.objects_directory().and_then(|path| path.canonicalize().ok());
+        if let Some(source) = &source {
+            copy_tree(source, objects, &mut left_out)?;
+            #[cfg(feature = "objects")]
+            crate::objects::release_copy(objects)?;
+        } else if let (Some(_), Some(path)) = (&self.objects, self.objects_directory()) {
+            return Err(format!("the directory {} does not exist", path.display()).into());
+        }
+
+        for path in entries(&self.data)? {
+            let name = path.file_name().unwrap_or_default();
+            let is_objects = source.is_some() && path.canonicalize().ok() == source;
+
+            if is_objects || name == REPORT || is_database_file(&path) {
+                // Another database in the directory must not go missing silently.
+                if path.extension().is_some_and(|it| it == "db") && !target.join(name).exists() {
+                    left_out.push((path, "a database that these options do not use"));
+                }
+            } else if target.join(name) == objects {
+                left_out.push((path, "objects that these options do not use"));
+            } else {
+                copy_tree(&path, &target.join(name), &mut left_out)?;
+            }
+        }
+
+        for (path, reason) in left_out {
+            writeln!(report.text, "left out: {}, {reason}", path.display())?;
+        }
+        Ok(())
+    }
+
+    fn objects_name(&self) -> String {
+        format!("{}-objects", self.system)
+    }
+
+    fn objects_directory(&self) -> Option<PathBuf> {
+        match self.objects.as_deref() {
+            Some(url) if url.contains("://") => None,
+            Some(directory) => Some(directory.into()),
+            None => Some(self.data.join(self.objects_name())),
+        }
+    }
+
+    fn directories(&self) -> Vec<PathBuf> {
+        self.objects_directory().into_iter().chain([self.data.clone()]).collect()
+    }
+}
+
+fn is_database_file(path: &Path) -> bool {
+    path.extension().is_some_and(|found| DATABASE_FILES.iter().any(|ending| found == *ending))
+}
+
+/// Reports each object that the copy of the database refers to, and that is not in `directory`.
+async fn check_objects(
+    names: &[String],
+    directory: &Path,
+    original: &Database,
+    report: &mut Report,
+) -> Result<(), Error> {
+    let missing: Vec<_> = names.iter().filter(|name| !directory.join(name).exists()).collect();
+    writeln!(report.text, "objects: {} of {}, checked", names.len() - missing.len(), names.len())?;
+    if missing.is_empty() {
+        return Ok(());
+    }
+
+    let still_needed: HashSet<_> = original.referenced_objects().await?.into_iter().collect();
+    for name in missing {
+        if still_needed.contains(name) {
+            report.lost += 1;
+            writeln!(report.text, "left out: the object {name}, which the source lacks too")?;
+        } else {
+            writeln!(report.text, "left out: the object {name}, deleted during the backup")?;
+        }
+    }
+    Ok(())
+}

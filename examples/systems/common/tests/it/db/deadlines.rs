@@ -1,0 +1,151 @@
+//! Each wait ends, and the database works again afterward.
+
+use std::time::{Duration, Instant};
+
+use common::db::{Db, DbError, sql};
+use futures_util::future::join_all;
+use futures_util::{FutureExt, poll};
+use testing::{Data, eventually};
+
+use super::proxy::Proxy;
+use super::{SCHEMA, ids, insert, open, postgres};
+
+const SHORT: Duration = Duration::from_millis(200);
+
+const RECOVERY: Duration = Duration::from_secs(15);
+
+#[tokio::test]
+async fn an_endless_statement_is_canceled() {
+    const READ: &str =
+        "with recursive n(x) as (select 1 union all select x from n) select count(*) from n";
+    const WRITE: &str = "with recursive n(x) as (select 1 union all select x from n) \
+                         insert into notes(id) select count(*) from n";
+    let data = Data::new();
+    let db = open(&data).await;
+
+    for endless in [READ, WRITE] {
+        let result = db.with_timeout(SHORT).execute(sql!(endless)).await;
+        assert!(matches!(result, Err(DbError::Timeout)), "{result:?}");
+    }
+
+    // If only the caller had stopped waiting, the statement would still hold its lock on the table.
+    db.execute(sql!("drop table notes")).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_forgotten_transaction_is_rolled_back() {
+    let data = Data::new();
+    let db = open(&data).await;
+
+    let mut forgotten = db.with_timeout(Duration::from_secs(2)).begin().await.unwrap();
+    forgotten.execute(insert(1)).await.unwrap();
+
+    eventually("its row is free", async || db.execute(insert(1)).await.is_ok()).await;
+    forgotten.commit().await.unwrap_err();
+}
+
+#[tokio::test]
+async fn a_node_recovers_from_silent_connections_at_any_traffic() {
+    let scene = async |calls: usize, are_canceled: bool| {
+        let Some(data) = postgres() else { return };
+        let proxy = Proxy::start(&data).await;
+        let db = Db::open(&proxy.url, &[SCHEMA]).await.unwrap();
+        let read_and_write = async || {
+            tokio::try_join!(db.execute(sql!("select 1")), db.execute(sql!("delete from notes")))
+        };
+        // Fills both pools.
+        join_all((0..16).map(|_| read_and_write())).await;
+
+        proxy.freeze();
+        proxy.thaw();
+        let silenced = Instant::now();
+        let traffic = join_all((0..calls).map(|_| read_and_write()));
+        if are_canceled {
+            traffic.now_or_never();
+        } else {
+            traffic.await;
+        }
+
+        while read_and_write().await.is_err() {
+            assert!(silenced.elapsed() < RECOVERY, "{calls} calls, canceled: {are_canceled}");
+        }
+        assert!(silenced.elapsed() < RECOVERY, "{calls} calls, canceled: {are_canceled}");
+    };
+
+    tokio::join!(scene(0, false), scene(3, false), scene(40, false), scene(40, true));
+}
+
+#[tokio::test]
+async fn an_outage_shows_without_traffic_and_then_fails_fast() {
+    let Some(data) = postgres() else { return };
+    let proxy = Proxy::start(&data).await;
+    let db = Db::open(&proxy.url, &[SCHEMA]).await.unwrap();
+    assert!(db.is_up());
+
+    proxy.freeze();
+    eventually("the health check fails", async || !db.is_up()).await;
+    let mut metrics = String::new();
+    prometheus_client::encoding::text::encode(&mut metrics, &common::process::registry()).unwrap();
+    assert!(metrics.contains("\ndb_up 0\n"), "{metrics}");
+
+    // Without the circuit breaker, each call would wait for its own timeout, or for a connection.
+    let results = join_all((0..40).map(|_| db.now())).await;
+    let refused = results.iter().filter(|it| matches!(it, Err(DbError::Unavailable(_)))).count();
+    assert!(refused >= 20, "{results:?}");
+
+    proxy.thaw();
+    let thawed = Instant::now();
+    eventually("the database works", async || db.is_up() && db.now().await.is_ok()).await;
+    assert!(thawed.elapsed() < RECOVERY);
+}
+
+#[tokio::test]
+async fn a_frozen_node_costs_the_others_one_timeout_and_no_read() {
+    const LOCK: &str = "select id from notes where id = 1 for update";
+    let Some(data) = postgres() else { return };
+    let proxy = Proxy::start(&data).await;
+    let frozen = Db::open(&proxy.url, &[SCHEMA]).await.unwrap();
+    let other = open(&data).await;
+    other.execute(insert(1)).await.unwrap();
+
+    // One transaction of the node has the lock, and seven wait for it.
+    let mut transactions = join_all((0..8).map(|_| frozen.begin().map(Result::unwrap))).await;
+    transactions[0].execute(sql!(LOCK)).await.unwrap();
+    assert!(
+        poll!(join_all(transactions[1..].iter_mut().map(|tx| tx.execute(sql!(LOCK))))).is_pending()
+    );
+    eventually("transactions wait for the lock", async || {
+        let waiting = "select count(*) >= 4 from pg_stat_activity \
+                       where datname = current_database() and wait_event_type = 'Lock'";
+        other.one(sql!(waiting)).await.unwrap()
+    })
+    .await;
+    proxy.freeze();
+    let since = Instant::now();
+
+    // These writes take all connections that they can get, and still the read goes first.
+    let update = || other.execute(sql!("update notes set text = 'new'"));
+    let mut writes = join_all((0..16).map(|_| update()));
+    tokio::select! {
+        biased;
+        results = &mut writes => panic!("the writes did not wait: {results:?}"),
+        ids = ids(&other) => assert_eq!(ids, [1]),
+    }
+    writes.await;
+
+    // Each further timeout would add 5 s.
+    while update().await.is_err() {
+        assert!(since.elapsed() < RECOVERY);
+    }
+}
+
+#[tokio::test]
+async fn an_unreachable_database_is_named_soon() {
+    // The wait takes 10 s, so once is enough.
+    let Some(_) = postgres() else { return };
+    let open = Db::open("postgres://ada:secret@127.0.0.1:1/links", &[]);
+
+    let error = tokio::time::timeout(Duration::from_secs(20), open).await.unwrap().unwrap_err();
+    let text = error.to_string();
+    assert!(text.contains("database") && !text.contains("secret"), "{text}");
+}

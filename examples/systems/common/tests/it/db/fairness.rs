@@ -1,0 +1,118 @@
+//! One client cannot crowd out the others. The tests count turns instead of measuring time.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::SeqCst;
+use std::time::Duration;
+
+use common::client::Client;
+use common::db::{Db, DbError, Sql, sql};
+use futures_util::FutureExt;
+use testing::{Data, eventually};
+use tokio::task::JoinSet;
+
+use super::{insert, open};
+
+const FLOOD: usize = 200;
+
+#[derive(Clone, Copy, Debug)]
+enum Flood {
+    Reads,
+    Writes,
+    Transactions,
+}
+
+impl Flood {
+    async fn send(self, db: &Db, size: i64) -> Result<(), DbError> {
+        let mut statement = sql!(
+            "with recursive n(x) as (select 1 union all select x + 1 from n where x < :size)",
+            size
+        );
+        statement.push(match self {
+            Self::Reads => sql!("select count(*) from n"),
+            _ => sql!("insert into notes(id) select x from n where x = 0"),
+        });
+
+        if let Self::Transactions = self {
+            let mut tx = db.begin().await?;
+            tx.execute(statement).await?;
+            return tx.commit().await;
+        }
+        db.execute(statement).await.map(drop)
+    }
+}
+
+#[tokio::test]
+async fn a_flood_of_one_client_does_not_delay_another() {
+    for flood in [Flood::Reads, Flood::Writes, Flood::Transactions] {
+        let data = Data::new();
+        let db = open(&data).await;
+        let done = Arc::new(AtomicUsize::new(0));
+
+        let mut tasks = JoinSet::new();
+        for _ in 0..FLOOD {
+            let db = db.clone();
+            let done = Arc::clone(&done);
+            tasks.spawn(Client::account("bob").scope(async move {
+                flood.send(&db, 100_000).await.ok();
+                done.fetch_add(1, SeqCst);
+            }));
+        }
+        tokio::task::yield_now().await;
+
+        // In a queue without turns, all of the flood would go first.
+        Client::account("ada").scope(flood.send(&db, 1)).await.unwrap();
+        let before = done.load(SeqCst);
+        assert!(before < FLOOD / 2, "{flood:?}: {before} calls of the flood went first");
+    }
+}
+
+#[tokio::test]
+async fn a_client_that_disconnects_keeps_its_turn_until_its_work_ends() {
+    const ENDLESS: &str =
+        "with recursive n(x) as (select 1 union all select x from n) select count(*) from n";
+    let data = Data::new();
+    let db = open(&data).await;
+
+    let slow = db.with_timeout(Duration::from_secs(4));
+    for _ in 0..20 {
+        let endless = Sql::per_dialect(ENDLESS, "select pg_sleep(60)");
+        Client::account("bob").scope(slow.execute(endless)).now_or_never();
+    }
+
+    // Bob's abandoned reads fill his share, and no more than that.
+    let bob = Client::account("bob").scope(db.now());
+    let ada = Client::account("ada").scope(db.now());
+    tokio::select! {
+        biased;
+        _ = bob => panic!("the share of the client was free again"),
+        now = ada => drop(now.unwrap()),
+    }
+}
+
+#[tokio::test]
+async fn a_slow_writer_of_sqlite_leaves_gaps_for_the_others() {
+    let data = Data::local();
+    let db = open(&data).await;
+    let started = Arc::new(AtomicUsize::new(0));
+
+    let mut tasks = JoinSet::new();
+    for _ in 0..20 {
+        let db = db.clone();
+        let started = Arc::clone(&started);
+        tasks.spawn(Client::account("bob").scope(async move {
+            let tx = db.begin().await?;
+            started.fetch_add(1, SeqCst);
+            tokio::time::sleep(Duration::from_millis(500)).await;
+            tx.commit().await
+        }));
+    }
+    eventually("the slow writes have begun", async || started.load(SeqCst) > 0).await;
+
+    // Without pauses, a slow write would take the writer after each of these.
+    for id in 0..8 {
+        Client::account("ada").scope(db.execute(insert(id))).await.unwrap();
+    }
+    let slow_writes = started.load(SeqCst);
+    assert!(slow_writes < 8, "{slow_writes} slow writes");
+}
