@@ -13,8 +13,13 @@ fn main() {
         .warm_up_time(Duration::from_millis(300))
         .measurement_time(Duration::from_secs(1))
         .configure_from_args();
+
+    // `cargo test` runs each case once, only to see that it works.
+    let is_measuring = std::env::args().any(|argument| argument == "--bench");
+    let inputs = if is_measuring { Inputs::FULL } else { Inputs::TINY };
+
     for area in AREAS {
-        for case in (area.cases)(&Inputs::FULL) {
+        for case in (area.cases)(&inputs) {
             let Case::Timed(case) = case else { continue };
             let mut group = criterion.benchmark_group(format!("{}/{}", area.name, case.name));
             for contestant in case.contestants() {

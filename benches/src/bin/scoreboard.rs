@@ -22,6 +22,9 @@ struct Options {
     /// Run a few short rounds, without servers and the largest tables, to check that everything works
     #[arg(long)]
     quick: bool,
+    /// Like --quick, but also with tiny tables, whose figures mean nothing
+    #[arg(long)]
+    smoke: bool,
     /// Also write the rows to this file
     #[arg(long, value_name = "FILE")]
     json: Option<PathBuf>,
@@ -38,13 +41,12 @@ fn main() -> ExitCode {
     if options.area.is_empty() {
         options.area.extend(AREAS);
     }
-    let plan = if options.quick { Plan::QUICK } else { Plan::FULL };
-    let inputs = Inputs {
-        quick: options.quick,
-        traces: options.traces,
-        queries: options.queries,
-        ..Inputs::FULL
-    };
+
+    let quick = options.quick || options.smoke;
+    let plan = if quick { Plan::QUICK } else { Plan::FULL };
+    let sizes = if options.smoke { Inputs::TINY } else { Inputs::FULL };
+    let inputs = Inputs { quick, traces: options.traces, queries: options.queries, ..sizes };
+
     println!(
         "{}; medians of {} builds with {} rounds of {:?}",
         row::machine(),
