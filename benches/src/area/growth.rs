@@ -156,14 +156,16 @@ fn compare(tables: &[Filled; 2], rounds: usize) -> Result<Figures, String> {
         return Err("a table has lost more than 1% of its keys".to_owned());
     }
 
-    // Each round has other keys, which the CPU's caches do not hold yet.
-    let seed = Cell::new(0);
+    // Each round has other keys, which the CPU's caches do not hold. But they have been read before, because `quick_cache`
+    // writes a counter in the first two reads of a key, which makes these almost twice as slow.
     let [ours, peer] = tables.each_ref().map(|table| {
-        || {
-            seed.set(seed.get() + 1);
+        let seed = Cell::new(0);
+        move || {
+            seed.set(seed.get() % rounds as u64 + 1);
             (table.count_misses)(seed.get());
         }
     });
+    in_turns(2 * rounds, [&ours, &peer]);
     let lookup = in_turns(rounds, [&ours, &peer]).map(|time| time / LOOKUPS as f64);
 
     Ok([
