@@ -8,6 +8,8 @@
 //! the remaining bytes in the lower four. A value of 15 means that a varint with the excess over 15
 //! follows.
 
+use std::hint::black_box;
+
 use crate::bytes::{common, put_varint, take_varint, u32_at};
 use crate::error::BuildError;
 use crate::stored::LONGEST;
@@ -67,6 +69,19 @@ impl<'a> Strings<'a> {
     fn block_of(&self, rank: u32) -> Entries<'a> {
         let at = u32_at(self.blocks, (rank / BLOCK) as usize * 4) as usize;
         Entries { bytes: self.bytes.get(at..).unwrap_or_default() }
+    }
+
+    /// Makes the CPU load the string of `rank` into its cache.
+    #[inline]
+    pub(crate) fn prefetch(&self, rank: u32) {
+        /// About the size of an entry of a word.
+        const TYPICAL_BYTES: usize = 6;
+
+        let block = self.block_of(rank).bytes;
+        let likely_end = (rank % BLOCK + 1) as usize * TYPICAL_BYTES;
+        black_box(
+            block.first().copied().unwrap_or(0) ^ block.get(likely_end).copied().unwrap_or(0),
+        );
     }
 
     /// Returns the entries from `rank`.

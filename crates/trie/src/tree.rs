@@ -242,9 +242,10 @@ impl<'a> Tree<'a> {
             }
             None => (ranks.first..ranks.end).for_each(|rank| top.add(self.codes.get(rank), rank)),
         }
-        // In one loop, so that the processor waits for memory once instead of once per string.
-        for (code, _) in &mut top.0 {
+        // In one loop, so that the CPU waits for memory once instead of once per string.
+        for (code, rank) in &mut top.0 {
             *code = self.weight(*code);
+            self.strings.prefetch(*rank);
         }
         top
     }
