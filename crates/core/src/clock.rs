@@ -167,7 +167,8 @@ impl Clock {
     }
 
     /// Returns the current time.
-    #[inline]
+    #[inline(always)]
+    #[expect(clippy::inline_always, reason = "a call costs as much as the rest of an id")]
     pub fn now(&self) -> Nanos {
         match &self.0 {
             Source::Os => os::now(),

@@ -75,13 +75,7 @@ impl Snowflake {
     /// See [`NextError`].
     #[inline]
     pub fn next(&self) -> Result<SnowflakeId, NextError> {
-        let mut waiting = Waiting::new(&self.0.rules);
-        loop {
-            match self.try_next() {
-                Ok(id) => return Ok(id),
-                Err(refused) => thread::sleep(waiting.pause(refused)?),
-            }
-        }
+        self.try_next().or_else(|refused| self.wait_for_next(refused))
     }
 
     /// Like [`next`](Self::next), but sleeps instead of blocking the thread. Works on any runtime.
@@ -151,7 +145,23 @@ impl Snowflake {
         Ok(())
     }
 
-    #[inline]
+    #[cold]
+    fn wait_for_next(&self, mut refused: NextError) -> Result<SnowflakeId, NextError> {
+        let mut waiting = Waiting::new(&self.0.rules);
+        loop {
+            thread::sleep(waiting.pause(refused)?);
+            match self.try_next() {
+                Ok(id) => return Ok(id),
+                Err(again) => refused = again,
+            }
+        }
+    }
+
+    #[inline(always)]
+    #[expect(
+        clippy::inline_always,
+        reason = "the id then stays in a register, instead of a large `Result` in memory"
+    )]
     fn try_next(&self) -> Result<SnowflakeId, NextError> {
         let Shared { free, end, rules, clock, .. } = &*self.0;
 

@@ -24,7 +24,9 @@ use crate::{ClockPolicy, Layout, NextError, SnowflakeId};
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Rules {
     pub(crate) layout: Layout,
+    /// The worker, at its place in an id.
     worker: u64,
+    sequence_mask: u64,
     when_exhausted: ClockPolicy,
     when_clock_behind: ClockPolicy,
     /// Milliseconds that ids may be ahead of the clock.
@@ -44,7 +46,8 @@ impl Rules {
         let max_lead = millis(when_exhausted.max_lead());
         Self {
             layout,
-            worker,
+            worker: worker << layout.sequence_bits(),
+            sequence_mask: (1 << layout.sequence_bits()) - 1,
             when_exhausted,
             when_clock_behind,
             max_lead,
@@ -77,21 +80,27 @@ impl Rules {
     }
 
     /// Converts a state to an id by inserting the worker.
+    #[inline]
     pub(crate) const fn id(&self, state: u64) -> SnowflakeId {
-        let bits = self.layout.sequence_bits();
-        let (timestamp, sequence) = (state >> bits, state & ((1 << bits) - 1));
-        let above = timestamp << self.layout.worker_bits() | self.worker;
-        SnowflakeId::from_bits(above << bits | sequence)
+        let timestamp = (state & !self.sequence_mask) << self.layout.worker_bits();
+        SnowflakeId::from_bits(timestamp | self.worker | state & self.sequence_mask)
     }
 
     /// Returns the state of the next id at `now`, or the reason why there is none. `free` is the
     /// state, and `end` the first state out of bounds.
-    #[inline]
+    #[inline(always)]
+    #[expect(clippy::inline_always, reason = "as for `Snowflake::try_next`")]
     pub(crate) fn claim(&self, free: u64, end: u64, now: Nanos) -> Result<u64, NextError> {
         let Some(timestamp) = self.layout.timestamp(now) else {
             let by = self.layout.epoch().saturating_duration_since(now);
             return Err(NextError::BeforeEpoch { by });
         };
+
+        // The usual case of a busy generator. The CPU predicts it, so the swap need not wait for the clock.
+        if free >> self.layout.sequence_bits() == timestamp && free < end {
+            return Ok(free);
+        }
+
         if timestamp >= 1 << self.layout.timestamp_bits() {
             return Err(NextError::EndOfTime { end: self.layout.end() });
         }
