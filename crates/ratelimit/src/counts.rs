@@ -2,6 +2,8 @@
 //!
 //! Each new key looks for a few idle ones to remove, so there is no background task.
 
+use std::hint::black_box;
+
 use hashbrown::HashTable;
 
 use crate::capacity::Capacity;
@@ -29,6 +31,11 @@ impl<C: Default> Counts<C> {
 
     #[inline]
     pub(crate) fn find(&mut self, hash: u64) -> Option<&mut C> {
+        // The search reads a control byte and only then the entry. Most entries are near the slot of their hash, so reading
+        // that slot now lets the CPU wait for both at the same time. The result of the search does not depend on it.
+        let likely_slot = hash as usize & self.entries.num_buckets().wrapping_sub(1);
+        black_box(self.entries.get_bucket(likely_slot).map_or(0, |entry| entry.0));
+
         let (_, count) = self.entries.find_mut(hash, |entry| entry.0 == hash)?;
         Some(count)
     }

@@ -152,6 +152,15 @@ impl Decision {
         Duration::from_nanos(self.wait)
     }
 
+    /// Returns the same decision, assembled from its fields and its `cost`.
+    ///
+    /// A plain copy would let a rare path write its result directly to the caller's memory. The usual path would then have to
+    /// write there too, with all figures, even those that the caller does not read.
+    #[inline]
+    pub(crate) fn rebuilt(self, cost: u32) -> Self {
+        Self { cost, ..self }
+    }
+
     fn at(self, limit_index: u32) -> Self {
         Self { limit_index, ..self }
     }
@@ -170,8 +179,8 @@ impl Decision {
         reset: u64,
         wait: impl FnOnce() -> u64,
     ) -> Self {
-        let wait = if cost > limit { u64::MAX } else { wait().clamp(1, u64::MAX - 1) };
-        Self { wait, ..Self::allowed(limit, cost, remaining, reset) }
+        let wait = if cost > limit { u64::MAX } else { wait().min(u64::MAX - 1) };
+        Self { wait: wait.max(1), ..Self::allowed(limit, cost, remaining, reset) }
     }
 }
 

@@ -4,7 +4,10 @@
 //! time is counted in ticks: a nanosecond has `rate.count` ticks, and a token has `rate.period` ticks.
 //! Nothing is rounded. The time is below 2^95 ticks and the deepest debt below 2^93, so 96 bits suffice.
 
+use std::mem;
+
 use crate::decision::Decision;
+use crate::divisor::Divisor;
 use crate::rate::Rate;
 use crate::state::{Algorithm, State};
 
@@ -23,12 +26,7 @@ pub(crate) struct Gcra {
 impl Algorithm for Gcra {
     #[inline]
     fn decide(&self, state: &mut State, now: u64, cost: u32) -> Decision {
-        self.decision(self.missing(state, now), cost)
-    }
-
-    #[inline]
-    fn check(&self, state: &mut State, now: u64, cost: u32) -> Decision {
-        self.check_missing(self.missing(state, now), state, now, cost)
+        PreparedGcra::new(*self).decision(self.missing(state, now), cost)
     }
 
     /// Needs no division, which matters because each new key checks several others.
@@ -46,7 +44,8 @@ impl Algorithm for Gcra {
 
     #[inline]
     fn consume(&self, state: &mut State, now: u64, cost: u32) {
-        *state = self.state(now, self.missing(state, now) + self.ticks(cost));
+        let missing = self.missing(state, now);
+        self.store(state, now, missing + self.ticks(cost));
     }
 
     /// A small bucket overflows while a timer is late. So the request counts from the time at which the bucket became
@@ -74,54 +73,7 @@ impl Algorithm for Gcra {
     }
 }
 
-// The usual check is always inlined, so that the compiler drops the divisions for figures that the caller does not read.
-#[expect(clippy::inline_always)]
 impl Gcra {
-    /// Like `check`, but `recent` can be up to `lag` nanoseconds old. Returns `None` if only that could be the reason to
-    /// deny the request.
-    #[inline(always)]
-    pub(crate) fn check_coarsely(
-        &self,
-        state: &mut State,
-        recent: u64,
-        lag: u64,
-        cost: u32,
-    ) -> Option<Decision> {
-        let missing = self.missing(state, recent);
-        let excess = (missing + self.ticks(cost)).saturating_sub(self.ticks(self.burst));
-        let is_close_call = excess > 0 && excess <= self.tick(lag);
-        if is_close_call { None } else { Some(self.check_missing(missing, state, recent, cost)) }
-    }
-
-    /// Decides on a request to a bucket that lacks `missing` ticks, and counts it if it is allowed.
-    #[inline(always)]
-    fn check_missing(&self, missing: u128, state: &mut State, now: u64, cost: u32) -> Decision {
-        let decision = self.decision(missing, cost);
-        if decision.is_allowed() && cost > 0 {
-            *state = self.state(now, missing + self.ticks(cost));
-        }
-        decision
-    }
-
-    /// Decides on a request to a bucket that lacks `before` ticks.
-    #[inline(always)]
-    fn decision(&self, before: u128, cost: u32) -> Decision {
-        let after = before + self.ticks(cost);
-        let capacity = self.ticks(self.burst);
-        let remaining = |missing| divide(capacity.saturating_sub(missing), self.rate.period) as u32;
-
-        if after > capacity && cost > 0 {
-            let wait = || self.nanos(after - capacity);
-            return Decision::denied(self.burst, cost, remaining(before), self.nanos(before), wait);
-        }
-
-        let mut decision = Decision::allowed(self.burst, cost, remaining(after), self.nanos(after));
-        if self.is_queue && cost > 0 {
-            decision.delay = self.nanos(before);
-        }
-        decision
-    }
-
     /// Returns a state that lacks as many tokens as `state` does in the bucket `old`.
     pub(crate) fn convert(&self, old: &Self, state: &mut State, now: u64) -> State {
         let (missing, old_token, token) = (old.missing(state, now), old.ticks(1), self.ticks(1));
@@ -131,16 +83,30 @@ impl Gcra {
     }
 
     /// Returns the ticks until the bucket is full.
-    #[inline(always)]
+    #[inline]
     fn missing(&self, state: &mut State, now: u64) -> u128 {
         let State::Bucket { high, low, .. } = *state else { return 0 };
         let missing = (u128::from(high) << 64 | u128::from(low)).saturating_sub(self.tick(now));
         if missing <= self.depth() {
             return missing;
         }
-        // The clock was set back.
-        *state = self.state(now, missing);
+        self.move_to_present(state, now)
+    }
+
+    /// Repairs a state that lacks more than a bucket can, because the clock was set back. Returns what it lacks now.
+    #[cold]
+    fn move_to_present(&self, state: &mut State, now: u64) -> u128 {
+        self.store(state, now, self.depth());
         self.depth()
+    }
+
+    #[inline]
+    fn store(&self, state: &mut State, now: u64, missing: u128) {
+        let old = mem::replace(state, self.state(now, missing));
+        // Only other states own memory, and the call of their destructor would slow each check down.
+        if matches!(old, State::Bucket { .. }) {
+            mem::forget(old);
+        }
     }
 
     #[inline]
@@ -166,21 +132,73 @@ impl Gcra {
     }
 
     /// Converts ticks to nanoseconds, rounded up.
-    #[inline(always)]
     pub(crate) fn nanos(&self, ticks: u128) -> u64 {
-        let count = u64::from(self.rate.count);
-        divide(ticks + u128::from(count.saturating_sub(1)), count)
+        Divisor::new(self.rate.count.into()).ceil(ticks)
     }
 }
 
-/// Divides, rounds down, and saturates. A division of 64 bits is several times faster than one of 128.
-///
-/// No caller passes 0. But a division that could panic would stay in the code even if nobody reads its result.
-#[inline]
-fn divide(ticks: u128, divisor: u64) -> u64 {
-    let divisor = divisor.max(1);
-    match u64::try_from(ticks) {
-        Ok(ticks) => ticks / divisor,
-        Err(_) => u64::try_from(ticks / u128::from(divisor)).unwrap_or(u64::MAX),
+/// A bucket with the divisors that its decisions need. A table keeps one, so that its checks do not divide.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct PreparedGcra {
+    gcra: Gcra,
+    ticks_per_token: Divisor,
+    ticks_per_nanosecond: Divisor,
+}
+
+#[expect(
+    clippy::inline_always,
+    reason = "the compiler then drops the figures that the caller does not read"
+)]
+impl PreparedGcra {
+    #[inline]
+    pub(crate) fn new(gcra: Gcra) -> Self {
+        let ticks_per_token = Divisor::new(gcra.rate.period);
+        let ticks_per_nanosecond = Divisor::new(gcra.rate.count.into());
+        Self { gcra, ticks_per_token, ticks_per_nanosecond }
+    }
+
+    /// Decides on a request at a time that can be up to `lag` nanoseconds old, and counts it if it is allowed. Returns
+    /// `None` if the exact time could allow a request that this time denies.
+    #[inline(always)]
+    pub(crate) fn check_coarsely(
+        &self,
+        state: &mut State,
+        recent: u64,
+        lag: u64,
+        cost: u32,
+    ) -> Option<Decision> {
+        let gcra = &self.gcra;
+        let before = gcra.missing(state, recent);
+        let after = before + gcra.ticks(cost);
+
+        let excess = after.saturating_sub(gcra.ticks(gcra.burst));
+        if excess == 0 && cost > 0 {
+            gcra.store(state, recent, after);
+        } else if excess <= gcra.tick(lag) {
+            return None;
+        }
+        Some(self.decision(before, cost))
+    }
+
+    /// Decides on a request to a bucket that lacks `before` ticks.
+    #[inline(always)]
+    fn decision(&self, before: u128, cost: u32) -> Decision {
+        let gcra = &self.gcra;
+        let after = before + gcra.ticks(cost);
+        let capacity = gcra.ticks(gcra.burst);
+        let remaining =
+            |missing| self.ticks_per_token.floor(capacity.saturating_sub(missing)) as u32;
+        let nanos = |ticks| self.ticks_per_nanosecond.ceil(ticks);
+
+        if after > capacity && cost > 0 {
+            let wait = || nanos(after - capacity);
+            return Decision::denied(gcra.burst, cost, remaining(before), nanos(before), wait);
+        }
+
+        let mut decision = Decision::allowed(gcra.burst, cost, remaining(after), nanos(after));
+        if gcra.is_queue && cost > 0 {
+            decision.delay = nanos(before);
+        }
+        decision
     }
 }

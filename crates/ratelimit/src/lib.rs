@@ -98,6 +98,7 @@ mod convert;
 mod counts;
 mod custom;
 mod decision;
+mod divisor;
 mod fixed_window;
 mod gcra;
 mod key;

@@ -92,6 +92,10 @@ struct Shared {
     plans: Mutex<Vec<Plan>>,
 }
 
+#[expect(
+    clippy::inline_always,
+    reason = "the compiler then drops the figures that the caller does not read"
+)]
 impl RateLimiter {
     /// Creates a limiter with one limit or [`Plan`], and default options. A limit of 0 denies everything.
     pub fn new(plan: impl Into<Plan>) -> Self {
@@ -99,7 +103,7 @@ impl RateLimiter {
     }
 
     /// Decides on a request of cost 1 for `key`, and counts it if it is allowed.
-    #[inline]
+    #[inline(always)]
     pub fn check(&self, key: &(impl AsKey + ?Sized)) -> Decision {
         self.check_n(key, 1)
     }
@@ -107,7 +111,7 @@ impl RateLimiter {
     /// Decides on a request of cost `n` for `key`, and counts it if it is allowed.
     ///
     /// A cost above the limit is never allowed, see [`Decision::exceeds_capacity`]. A cost of 0 always is.
-    #[inline]
+    #[inline(always)]
     pub fn check_n(&self, key: &(impl AsKey + ?Sized), n: u32) -> Decision {
         let key = key.as_key();
         let hash = self.hash(key.id());
@@ -115,7 +119,7 @@ impl RateLimiter {
             Scope::Plan(name) if self.shared.observer.is_empty() => {
                 self.check_plan(hash, name, n, |_| ()).0
             }
-            scope => self.check_and_notify(hash, scope, n).0,
+            scope => self.check_and_notify(hash, scope, n).0.rebuilt(n),
         }
     }
 
@@ -376,10 +380,6 @@ impl RateLimiter {
 
     /// Checks a key under a plan, with the coarse clock if that is enough. `keep` takes what the caller needs of the plan.
     #[inline(always)]
-    #[expect(
-        clippy::inline_always,
-        reason = "the compiler drops the figures that the caller does not read"
-    )]
     fn check_plan<P>(
         &self,
         hash: u64,
@@ -402,7 +402,9 @@ impl RateLimiter {
                 return (decision, keep(&table.plan));
             }
         }
-        self.check_exactly(shard, hash, name, n, keep)
+
+        let (decision, kept) = self.check_exactly(shard, hash, name, n, keep);
+        (decision.rebuilt(n), kept)
     }
 
     #[inline(never)]

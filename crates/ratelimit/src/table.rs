@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::convert::{self, convert};
 use crate::counts::Counts;
 use crate::decision::Decision;
-use crate::gcra::Gcra;
+use crate::gcra::PreparedGcra;
 use crate::limit::Limit;
 use crate::plan::Plan;
 use crate::rate_limit::RestartedLimit;
@@ -17,7 +17,7 @@ const MIN_COARSE_REFILL_TIME: Duration = Duration::from_secs(1);
 pub(crate) struct Table {
     pub(crate) states: Counts<State>,
     /// The only limit of the plan, if it can use the coarse clock.
-    pub(crate) coarse_bucket: Option<Gcra>,
+    pub(crate) coarse_bucket: Option<PreparedGcra>,
     pub(crate) plan: Plan,
     /// The state that all keys without space share. Only that of the first shard is used.
     pub(crate) overflow: State,
@@ -39,7 +39,7 @@ impl Table {
     fn with_states(plan: Plan, states: Counts<State>) -> Self {
         let coarse_bucket = match plan.limits() {
             [limit @ Limit::TokenBucket(bucket)] => {
-                (limit.refill_time() >= MIN_COARSE_REFILL_TIME).then_some(bucket.0)
+                (limit.refill_time() >= MIN_COARSE_REFILL_TIME).then(|| PreparedGcra::new(bucket.0))
             }
             _ => None,
         };
