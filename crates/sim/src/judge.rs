@@ -31,7 +31,13 @@ impl Evidence<'_> {
     /// Checks each property that applies to the scenario.
     pub(crate) fn checks(&self) -> Vec<Check> {
         let healthy = self.scenario.fewest_healthy();
-        let unavoidable = healthy.as_ref().and_then(|it| self.failure_rate_after_failover(it));
+
+        // This rate costs further runs.
+        let is_promised = |property| !self.scenario.allow.contains(&property);
+        let unavoidable = healthy
+            .as_ref()
+            .filter(|_| is_promised(Property::Failover) || is_promised(Property::Avoidance))
+            .and_then(|it| self.failure_rate_after_failover(it));
 
         let checks = [
             Some(self.no_harm(healthy.as_ref())),
@@ -43,12 +49,12 @@ impl Evidence<'_> {
             Some(self.amplification()),
             Some(self.at_most_once()),
         ];
-        let is_promised = |check: &Check| !self.scenario.allow.contains(&check.property);
-        checks.into_iter().flatten().filter(is_promised).collect()
+        checks.into_iter().flatten().filter(|check| is_promised(check.property)).collect()
     }
 
     fn no_harm(&self, healthy: Option<&Healthy>) -> Check {
-        let grace = self.scenario.grace_periods();
+        // The grace is for circuit breakers.
+        let grace = if self.scenario.cache { Vec::new() } else { self.scenario.grace_periods() };
         let counts = |record: &Record| !grace.iter().any(|period| period.contains(record.at));
         let found = self.client.totals_if(counts).failed;
         let expected =

@@ -76,7 +76,8 @@
 //! * **Use tokio's time.** It is paused, and jumps to the next timer. `std::time::Instant` stands almost still.
 //! * **Seed your jitter.** The random decisions of voussoir's types follow the seed. Those of other crates make a
 //!   replay differ unless you give them a seed, too.
-//! * **Leave out fallbacks and caches.** A call that returns `true` although no server has served it counts as failed.
+//! * **Leave out fallbacks and caches.** A call that returns `true` although no server has served it counts as failed,
+//!   unless you set [`Scenario::cache`].
 //!
 //! Each run has a thread and a runtime of its own, so a check works in `#[test]` and in `#[tokio::test]`. The client may
 //! spawn tasks. If it panics during a call, that call never ends, which violates [`Property::Recovery`].
@@ -178,7 +179,7 @@
 //! * **Other clients.** Your client is the only one, so there is no herd of clients that retry in step.
 //! * **Callers that react.** Calls arrive at the same rate during an outage, and nobody retries above your client.
 //! * **Servers that degrade.** A long queue does not make a server slower or crash it, and an error costs it no work.
-//! * **Health checks, caches, and data.** No call depends on another one, and bodies have no meaning.
+//! * **Health checks and data.** No call depends on another one, and bodies have no meaning.
 //!
 //! A seed names a scenario only within one version of this crate. Platforms can also differ in the last digits of a
 //! logarithm. Keep a regression as a [`Scenario`].

@@ -191,13 +191,14 @@ impl Callers {
     fn finish(&self) -> Run {
         let now = self.world.now();
         let answers = self.answers.borrow();
+        let has_cache = self.world.scenario.cache;
 
         let records =
             self.arrivals.iter().zip(&*answers).map(|(&Arrival { at, call }, &answer)| {
                 let attempts = *self.world.ledger[call.id].lock();
                 let ended_at = answer.map_or(now, |(_, at)| at);
                 let answer = match answer {
-                    Some((true, _)) if attempts.has_succeeded => Answer::Success,
+                    Some((true, _)) if attempts.has_succeeded || has_cache => Answer::Success,
                     Some((true, _)) => Answer::UnfoundedSuccess,
                     Some((false, _)) => Answer::Failure,
                     None => Answer::Missing,

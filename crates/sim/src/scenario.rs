@@ -83,6 +83,7 @@ pub struct Scenario {
     pub(crate) patience: Option<Duration>,
     #[cfg_attr(feature = "serde", serde(with = "voussoir_core::duration"))]
     pub(crate) client_start: Duration,
+    pub(crate) cache: bool,
 
     pub(crate) faults: Vec<Fault>,
     pub(crate) neighbor: Option<Neighbor>,
@@ -128,6 +129,7 @@ impl Default for Scenario {
             timeout: Duration::from_secs(1),
             patience: None,
             client_start: Duration::ZERO,
+            cache: false,
             faults: Vec::new(),
             neighbor: None,
             trouble: None,
@@ -231,6 +233,14 @@ impl Scenario {
     /// Creates the client at this time, for example during a fault. There are no earlier calls.
     pub fn client_start(self, at: Duration) -> Self {
         Self { client_start: at, ..self }
+    }
+
+    /// Sets whether your client has a cache, so that a call can succeed although no server has served it.
+    ///
+    /// The baseline is then the same service without a cache, and `NoHarm` has no grace. Calls carry no data, so derive
+    /// the keys of the cache from [`Call::key`].
+    pub fn cache(self, enabled: bool) -> Self {
+        Self { cache: enabled, ..self }
     }
 }
 

@@ -88,6 +88,9 @@ impl Scenario {
         if let Some(patience) = self.patience {
             facts.push(format!("patience {}", milliseconds(patience)));
         }
+        if self.cache {
+            facts.push("with a cache".to_owned());
+        }
         if !self.client_start.is_zero() {
             facts.push(format!("client starts at {:.1} s", self.client_start.as_secs_f64()));
         }
