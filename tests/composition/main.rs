@@ -7,6 +7,7 @@
 
 mod bad_clients;
 mod bad_servers;
+mod caches;
 mod clocks;
 mod defaults;
 mod loads;

@@ -42,7 +42,7 @@
 //! | one client that takes all of its capacity | [`BulkheadLayer::by_key`] | status 503 for that client |
 //! | requests that take too long | [`TimeoutLayer`] | status 504 |
 //! | a `POST` that arrives twice | [`IdempotencyLayer`] | the first response |
-//! | repeating the same work | `CacheLayer` (feature `cache`) | |
+//! | repeating the same work, and cache stampedes | `CacheLayer` (feature `cache`) | |
 //!
 //! | To call a service that | Use |
 //! |---|---|
@@ -73,7 +73,8 @@
 //!
 //! Browsers send no API keys when they ask for permission (`OPTIONS`), and cannot read refusals without CORS
 //! headers. So the CORS layer comes before the rate limit. The cache comes before the bulkhead, so that stored
-//! responses need no permits.
+//! responses and collapsed requests need no permits. It reads the timeout's deadline, so it can serve a stale response
+//! in time.
 //!
 //! In a `ServiceBuilder`, the response body of the next layer must implement `Default`. The body of
 //! `TraceLayer` does not, which is another reason to put it first.
@@ -139,7 +140,7 @@ pub use self::server::bulkhead::{
     BulkheadLayer, StreamingBulkheadLayer, body::PermitBody, permit::RequestPermit,
 };
 #[cfg(feature = "cache")]
-pub use self::server::cache::{CacheLayer, CachedBody};
+pub use self::server::cache::{CacheLayer, CacheLayerStats, CachedBody};
 pub use self::server::client_ip::{ClientSource, network::Network, trust::TrustedProxies};
 pub use self::server::headers::HeaderStyle;
 pub use self::server::idempotency::{

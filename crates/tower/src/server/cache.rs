@@ -1,44 +1,43 @@
-//! The way of a request through the cache: a stored response, or a request to the service whose response is stored
-//! while it is sent.
+//! The path of a request through the cache. `store` finds a response. Without a fresh one, the request is a `miss`: it
+//! waits for another request in `flights`, or makes a `fetch`, whose `body` is stored while it is sent.
 
 mod body;
+mod fetch;
+mod flights;
 mod key;
+mod miss;
 mod rules;
+mod stats;
 mod store;
 mod stored;
 
-use std::future::poll_fn;
-use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
 use http::header::{
-    AUTHORIZATION, CACHE_CONTROL, IF_MATCH, IF_RANGE, IF_UNMODIFIED_SINCE, PRAGMA, RANGE, UPGRADE,
+    AUTHORIZATION, CONTENT_LENGTH, CONTENT_LOCATION, IF_MATCH, IF_RANGE, IF_UNMODIFIED_SINCE,
+    LOCATION, RANGE, UPGRADE,
 };
 use http::{Method, Request, Response, StatusCode};
 use http_body::Body;
-use tokio::runtime::Handle;
 use tower::util::Oneshot;
 use tower::{Layer, Service};
 use voussoir_core::Clock;
-use voussoir_core::internal::timeout;
 
 pub use self::body::CachedBody;
-use self::rules::{check_conditions, directive};
-use self::store::{Lookup, Store};
-use self::stored::{Grace, StoredResponse};
+use self::miss::Miss;
+pub use self::stats::CacheLayerStats;
+use self::store::Store;
+use self::stored::Grace;
 use crate::response_future::ResponseFuture;
 use crate::service::Layered;
 
-/// The longest time of a refresh. No client waits for it, so no client can end it.
-const REFRESH_TIME: Duration = Duration::from_secs(60);
-
-/// Caches responses to `GET` requests, as HTTP allows it (RFC 9111).
+/// Caches responses as HTTP allows it (RFC 9111), and protects the service from cache stampedes.
 ///
 /// The service says in `Cache-Control` or `Expires` how long a response is valid. That time begins with the request,
-/// or at the response's `Date` or `Age` if they are older.
+/// or at the response's `Date` or `Age` if they are older. Responses to `GET` are stored, and also answer `HEAD`.
 ///
 /// ```
 /// use std::time::Duration;
@@ -47,20 +46,35 @@ const REFRESH_TIME: Duration = Duration::from_secs(60);
 /// # mod voussoir { pub mod tower { pub use voussoir_tower::*; } }
 /// use voussoir::tower::CacheLayer;
 ///
-/// // 64 MiB of responses, which stay in use for 10 minutes if the service fails.
+/// // 64 MiB of responses, which stay in use for 10 minutes if the service fails or hangs.
 /// let responses = CacheLayer::new(64 << 20).stale_if_error(Duration::from_secs(600));
 ///
 /// let prices = get(|| async { ([(CACHE_CONTROL, "max-age=10")], "expensive to compute") });
 /// let app: Router = Router::new().route("/prices", prices).layer(responses);
 /// ```
 ///
-/// **Requests never wait for each other**, so a slow or failing client harms no other. While a response is missing,
-/// all requests for it reach the service. To protect an expensive handler, set
-/// [`stale_while_revalidate`](Self::stale_while_revalidate), or load its data through a `Cache`.
+/// # Request collapsing
+///
+/// If the last response for a URL was cacheable, one request fetches the next one, and the others wait for it. This
+/// also holds after an invalidation, and for each variant (`Vary`). Waiting requests get the response from the cache,
+/// so they never see one that is private, or that was already stale when they arrived.
+///
+/// | The request that fetches | The others |
+/// |---|---|
+/// | fails, or gets status 429 or 5xx | get a [stale response](Self::stale_if_error) if they may. Otherwise two of them try next |
+/// | takes longer than the [`patience`](Self::patience) | get a stale response if they may. One more of them tries, and further ones at intervals that double up to 4 s |
+/// | loses its client | wait, because the fetch continues for a while in a task of its own. Then the one with the most time left tries |
+/// | has a client that reads slowly | do not notice it: the layer reads the body for them |
+/// | gets a response that cannot be stored, or whose body takes more than 1 s | all call the service |
+///
+/// No request waits longer than [`max_wait`](Self::max_wait).
+///
+/// The first requests for a new URL all reach the service, because its response may be private. But if one of them
+/// times out before any has been answered, the next ones are collapsed, so that a cache can fill during an overload.
 ///
 /// # What is never shared
 ///
-/// * Responses to requests with `Authorization`, `Range`, `no-store`, or a body.
+/// * Responses to `HEAD`, and to requests with `Authorization`, `Range`, `no-store`, or a body.
 /// * Responses with `private`, `no-store`, `no-cache`, `proxy-revalidate`, `Set-Cookie`, or `Vary: *`, and those that
 ///   do not say how long they are valid.
 /// * Event streams, incomplete responses, and responses that are larger than a sixteenth of the cache.
@@ -78,19 +92,39 @@ const REFRESH_TIME: Duration = Duration::from_secs(60);
 /// * The cache answers `If-None-Match` and `If-Modified-Since` with status 304. It also sends these headers to the
 ///   service to find out whether an old response is still valid.
 ///
-/// A successful `POST`, `PUT`, `PATCH`, or `DELETE` removes the responses for its URL.
+/// A successful `POST`, `PUT`, `PATCH`, or `DELETE` removes the responses for its URL, and for the URLs of the same host
+/// in its `Location` and `Content-Location`.
 ///
 /// Each requested URL takes room, also if its response is not stored. URLs that are requested once do not evict
 /// popular responses, but a client that repeats many URLs can. So put a rate limit in front of the cache.
+///
+/// # Conformance
+///
+/// The tests of [cache-tests.fyi](https://cache-tests.fyi) that pass, with version 0.4.5 of the npm package
+/// `http-cache-tests`:
+///
+/// | Cache | Required, of 157 | Optimal, of 86 |
+/// |---|---|---|
+/// | `CacheLayer` | 134 | 47 |
+/// | Varnish 7.1 | 106 | 40 |
+/// | nginx 1.22 | 94 | 50 |
+///
+/// Of the other 23 required tests, 12 need responses with `Set-Cookie`, ranges, or statuses such as 400 and 500 to be
+/// stored. Seven want an invalid or repeated `Age` to expire a response, and four expect a response of a server that has
+/// closed its connection. In the repository, `VOUSSOIR_LONG=1 cargo test --all-features conformance -- --nocapture`
+/// repeats the measurement.
 ///
 /// # Rewritten paths
 ///
 /// Services with different paths can share a cache, also if axum's `nest` removes the prefixes of the paths and
 /// the feature `axum` is enabled. If another layer rewrites paths, each service needs its own cache.
 #[derive(Clone, Debug)]
+#[doc(alias = "coalescing", alias = "proxy_cache_lock")]
 pub struct CacheLayer {
     store: Arc<Store>,
     grace: Grace,
+    patience: Option<Duration>,
+    max_wait: Option<Duration>,
     clock: Clock,
 }
 
@@ -103,6 +137,8 @@ impl CacheLayer {
         Self {
             store: Arc::new(Store::new(capacity)),
             grace: Grace::default(),
+            patience: None,
+            max_wait: None,
             clock: Clock::system(),
         }
     }
@@ -111,25 +147,53 @@ impl CacheLayer {
     /// The default is 0, because only the service knows whether old data is acceptable.
     ///
     /// The directive `stale-while-revalidate` of a response takes precedence. Responses with `must-revalidate` or
-    /// `s-maxage` are never served after their time.
+    /// `s-maxage` are never served after their time, and those with `max-age=0` only with the directive.
+    ///
+    /// A request in the background ends at its [`Deadline`](voussoir_breaker::Deadline). Without one, it has 10 s, or
+    /// four times as long as the last response took if that is more.
     #[must_use]
     pub fn stale_while_revalidate(mut self, grace: Duration) -> Self {
         self.grace.while_revalidate = grace;
         self
     }
 
-    /// Serves responses for up to `grace` after their time, if the service fails or answers with status 500, 502, 503,
-    /// or 504. The default is 0.
+    /// Serves responses for up to `grace` after their time, if the service fails, answers with status 500, 502, 503, or
+    /// 504, or takes longer than the [`patience`](Self::patience). A slow request then continues in the background.
+    /// The default is 0.
     ///
-    /// The directive `stale-if-error` of a response takes precedence, and the exceptions of
-    /// [`stale_while_revalidate`](Self::stale_while_revalidate) apply.
+    /// This includes responses with `max-age=0`, which are stored only for this purpose. So a response for one user
+    /// needs `private`.
+    ///
+    /// The directive `stale-if-error` of a response takes precedence, and responses with `must-revalidate` or
+    /// `s-maxage` are never served after their time.
     #[must_use]
     pub fn stale_if_error(mut self, grace: Duration) -> Self {
         self.grace.if_error = grace;
         self
     }
 
-    /// Sets the clock by which responses age. With [`Clock::wall`], they also age while the machine is suspended.
+    /// Sets the time after which the service counts as hanging. Requests then get a
+    /// [stale response](Self::stale_if_error) if they may, and one more request calls the service.
+    ///
+    /// The default is twice the time that the last response for the URL took, but between 1 and 4 s. In any case, it
+    /// is at most half of the time to the request's [`Deadline`](voussoir_breaker::Deadline), which a
+    /// [`TimeoutLayer`](crate::TimeoutLayer) in front of the cache sets. With another timeout, choose a patience below it.
+    #[must_use]
+    pub fn patience(self, time: Duration) -> Self {
+        Self { patience: Some(time), ..self }
+    }
+
+    /// Sets how long a request waits for other requests before it calls the service itself. With 0, there is no
+    /// [request collapsing](Self#request-collapsing).
+    ///
+    /// By default, a request waits until its [`Deadline`](voussoir_breaker::Deadline) has passed by 1 s, or for 10 s if it
+    /// has none. A time below your timeout lets all requests through to a service that is already slow.
+    #[must_use]
+    pub fn max_wait(self, time: Duration) -> Self {
+        Self { max_wait: Some(time), ..self }
+    }
+
+    /// Sets the clock by which responses age and requests wait. With [`Clock::wall`], they also age while the machine is suspended.
     #[must_use]
     pub fn clock(self, clock: impl Into<Clock>) -> Self {
         Self { clock: clock.into(), ..self }
@@ -143,61 +207,31 @@ impl CacheLayer {
         self.store.invalidate(url);
     }
 
+    /// Returns the counts of hits, misses, and stale responses of this layer and its clones.
+    pub fn stats(&self) -> CacheLayerStats {
+        self.store.stats()
+    }
+
     /// Passes on a request that the cache cannot answer.
     async fn pass<S, A, B>(self, service: S, request: Request<A>) -> Answer<B, S::Error>
     where
         S: Service<Request<A>, Response = Response<B>>,
+        B: Body,
     {
         let changed = (!request.method().is_safe()).then(|| key::url(&request));
         let response = Oneshot::new(service, request).await?;
+
         if let Some(url) = changed.filter(|_| response.status() < StatusCode::BAD_REQUEST) {
             self.invalidate(&url);
+            for name in [LOCATION, CONTENT_LOCATION] {
+                if let Some(url) =
+                    response.headers().get(name).and_then(|to| key::resolve(&url, to))
+                {
+                    self.invalidate(&url);
+                }
+            }
         }
         Ok(response.map(CachedBody::from))
-    }
-
-    /// Requests a missing or old response from the service.
-    async fn fetch<S, A, B>(
-        self,
-        service: S,
-        mut request: Request<A>,
-        lookup: Lookup,
-    ) -> Answer<B, S::Error>
-    where
-        S: Service<Request<A>, Response = Response<B>>,
-        B: Body<Data = Bytes>,
-    {
-        let (client, sent) = (request.headers().clone(), self.clock.now());
-        // A cache behind this one must not be told to return an old response, or none at all.
-        request.headers_mut().remove(CACHE_CONTROL);
-        request.headers_mut().remove(PRAGMA);
-        if let Some(old) = &lookup.found {
-            old.write_validators(request.headers_mut());
-        }
-        let result = Oneshot::new(service, request).await;
-        let now = self.clock.now();
-        let has_failed =
-            result.as_ref().map_or(true, |it| matches!(it.status().as_u16(), 500 | 502..=504));
-        if has_failed
-            && let Some(old) =
-                lookup.find(&client).filter(|old| old.is_usable(now, old.grace.if_error))
-        {
-            return Ok(old.response(&client, now).map(CachedBody::stored));
-        }
-        let response = result?;
-        let confirmed =
-            lookup.found.as_ref().filter(|_| response.status() == StatusCode::NOT_MODIFIED);
-        if let Some(old) = confirmed {
-            let response = old.confirmed_by(response.headers());
-            let new = StoredResponse::new(&response, sent..now, self.grace);
-            if let Some(insertion) = lookup.replace(&client, response.status(), new) {
-                insertion.finish(response.body().clone());
-            }
-            return Ok(check_conditions(response, &client).map(CachedBody::stored));
-        }
-        let new = StoredResponse::new(&response, sent..now, self.grace);
-        let insertion = lookup.replace(&client, response.status(), new);
-        Ok(response.map(|body| CachedBody::copied(body, insertion)))
     }
 }
 
@@ -230,31 +264,33 @@ where
 
     fn call(&mut self, request: Request<A>) -> Self::Future {
         let Self { layer, inner } = self;
+        let counters = &layer.store.counters;
         if !is_shareable(&request) {
+            counters.bypassed.increment();
             return ResponseFuture::new(layer.clone().pass(inner.clone(), request));
         }
-        let (lookup, now) = (layer.store.look_up(&request), layer.clock.now());
+
+        let lookup = layer.store.look_up(&request);
+        let now = layer.clock.now();
         let usable = lookup
             .found
             .as_ref()
             .filter(|found| found.is_usable(now, found.grace.while_revalidate));
         let Some(stored) = usable else {
-            return ResponseFuture::new(layer.clone().fetch(inner.clone(), request, lookup));
+            counters.misses.increment();
+            let miss = Miss::new(layer.clone(), lookup, &request);
+            return ResponseFuture::new(miss.answer(inner.clone(), request));
         };
+
         let response = stored.response(request.headers(), now);
-        if !stored.is_usable(now, Duration::ZERO)
-            && directive(request.headers(), "no-store").is_none()
-            && let Ok(runtime) = Handle::try_current()
-            && let Some(refresh) = stored.begin_refresh()
-        {
-            let (answer, clock) =
-                (layer.clone().fetch(inner.clone(), request, lookup), layer.clock.clone());
-            runtime.spawn(async move {
-                let _ = timeout(&clock, REFRESH_TIME, pin!(read_into_cache(answer))).await;
-                drop(refresh);
-            });
+        let is_head = request.method() == Method::HEAD;
+        if stored.is_usable(now, Duration::ZERO) {
+            counters.hits.increment();
+        } else {
+            counters.stale_hits.increment();
+            Miss::new(layer.clone(), lookup, &request).refresh(inner.clone(), request);
         }
-        ResponseFuture::new(async { Ok(response.map(CachedBody::stored)) })
+        ResponseFuture::new(async move { Ok(from_cache(response, is_head)) })
     }
 }
 
@@ -266,13 +302,16 @@ fn is_shareable<A: Body>(request: &Request<A>) -> bool {
     // The response may depend on the body, which is not a part of the key.
     let body = request.body();
     let has_body = !body.is_end_stream() && body.size_hint().exact() != Some(0);
-    request.method() == Method::GET && !has_body && !is_special
+    matches!(*request.method(), Method::GET | Method::HEAD) && !has_body && !is_special
 }
 
-async fn read_into_cache<B: Body<Data = Bytes>, E>(answer: impl Future<Output = Answer<B, E>>) {
-    let Ok(response) = answer.await else { return };
-    let mut body = pin!(response.into_body());
-    while body.is_being_copied() {
-        poll_fn(|context| body.as_mut().poll_frame(context)).await;
+/// Turns a stored response into the answer to a `GET` or a `HEAD`.
+fn from_cache<B: Body>(mut response: Response<Bytes>, is_head: bool) -> Response<CachedBody<B>> {
+    // Without the body, the server cannot tell its length.
+    if is_head && !response.body().is_empty() {
+        let length = response.body().len();
+        response.headers_mut().insert(CONTENT_LENGTH, length.into());
+        response.body_mut().clear();
     }
+    response.map(CachedBody::stored)
 }

@@ -5,6 +5,7 @@ use std::task::{Context, Poll};
 use futures_util::future::{Either, MapOk, TryFutureExt};
 use http::header::{AGE, COOKIE};
 use http::{Request, Response};
+use http_body::Body;
 use tower::{Layer, Service};
 use voussoir::tower::{CacheLayer, CachedBody, Layered};
 
@@ -40,6 +41,7 @@ pub(crate) struct Cached<S> {
 impl<S, A, B> Service<Request<A>> for Cached<S>
 where
     S: Service<Request<A>, Response = Response<B>> + Clone,
+    B: Body,
     Layered<CacheLayer, S>:
         Service<Request<A>, Response = Response<CachedBody<B>>, Error = S::Error>,
 {
@@ -67,7 +69,7 @@ where
 }
 
 /// Returns whether the cache has answered in place of an upstream. The gateway's own responses have no `Age`.
-pub(crate) fn is_stored<B>(response: &Response<CachedBody<B>>) -> bool {
+pub(crate) fn is_stored<B: Body>(response: &Response<CachedBody<B>>) -> bool {
     response.body().get_ref().is_none() && response.headers().contains_key(AGE)
 }
 

@@ -1,12 +1,17 @@
 //! A body that comes from the cache, or from the service and is then copied into the cache while it is sent.
 
-use std::fmt;
-use std::pin::Pin;
+use std::future::poll_fn;
+use std::pin::{Pin, pin};
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
+use std::{fmt, mem};
 
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
 use pin_project_lite::pin_project;
+use tokio::task::coop::consume_budget;
+use voussoir_core::Clock;
+use voussoir_core::internal::timeout;
 
 use super::store::Insertion;
 
@@ -15,62 +20,117 @@ const FRAME_BYTES: usize = 64 << 10;
 
 pin_project! {
     /// The body of a response through a [`CacheLayer`](crate::CacheLayer).
-    pub struct CachedBody<B> {
+    pub struct CachedBody<B: Body> {
+        // The data that comes first: all of a stored body, or the part that was read ahead.
+        data: Bytes,
+        // The service's body, unless it was read ahead.
         #[pin]
         inner: Option<B>,
-        // The data, if there is no inner body.
-        stored: Bytes,
-        copy: Option<Box<BodyCopy>>,
+        rest: Option<Box<Rest<B>>>,
+        copy: BodyCopy,
     }
 }
 
-struct BodyCopy {
+/// What follows the data that was read ahead.
+struct Rest<B: Body> {
+    /// The error or the trailers that have ended the reading.
+    last: Option<Result<Frame<Bytes>, B::Error>>,
+    has_ended: bool,
+    body: Pin<Box<CachedBody<B>>>,
+}
+
+#[derive(Default)]
+enum BodyCopy {
+    #[default]
+    None,
+    Growing(Box<PartialCopy>),
+    Stored,
+}
+
+struct PartialCopy {
     data: Vec<u8>,
     content_length: Option<u64>,
     insertion: Insertion,
 }
 
-impl<B> CachedBody<B> {
+impl<B: Body> CachedBody<B> {
     /// Returns the body of the service, or `None` if the data comes from the cache.
     pub fn get_ref(&self) -> Option<&B> {
-        self.inner.as_ref()
+        self.rest.as_ref().map_or(self.inner.as_ref(), |rest| rest.body.get_ref())
     }
 
     pub(super) fn stored(data: Bytes) -> Self {
-        Self { inner: None, stored: data, copy: None }
+        Self { data, inner: None, rest: None, copy: BodyCopy::None }
     }
 
-    pub(super) fn copied(body: B, insertion: Option<Insertion>) -> Self
-    where
-        B: Body,
-    {
-        let copy = insertion.and_then(|insertion| {
+    pub(super) fn copied(body: B, insertion: Option<Insertion>) -> Self {
+        let copy = insertion.map(|insertion| {
             let content_length = insertion.response.content_length().or(body.size_hint().exact());
-            Box::new(BodyCopy { data: Vec::new(), content_length, insertion })
+            Box::new(PartialCopy { data: Vec::new(), content_length, insertion })
                 .append(&[], body.is_end_stream())
         });
-        Self { copy, ..Self::from(body) }
+        Self { copy: copy.unwrap_or_default(), ..Self::from(body) }
     }
 
     pub(super) fn is_being_copied(&self) -> bool {
-        self.copy.is_some()
+        matches!(self.copy(), BodyCopy::Growing(_))
+    }
+
+    pub(super) fn was_stored(&self) -> bool {
+        matches!(self.copy(), BodyCopy::Stored)
+    }
+
+    /// Returns whether the body broke off while it was read ahead.
+    pub(super) fn has_failed(&self) -> bool {
+        self.rest.as_ref().is_some_and(|rest| matches!(rest.last, Some(Err(_))))
+    }
+
+    fn copy(&self) -> &BodyCopy {
+        self.rest.as_ref().map_or(&self.copy, |rest| &rest.body.copy)
     }
 }
 
-impl BodyCopy {
-    /// Returns the copy if it needs more data. Servers do not poll a body again after its last byte, so the response
-    /// is stored as soon as it is known to be complete.
-    fn append(mut self: Box<Self>, data: &[u8], is_last: bool) -> Option<Box<Self>> {
+impl<B: Body<Data = Bytes>> CachedBody<B> {
+    /// Reads the body into the cache for at most `time`, and returns a body that has the same content.
+    pub(super) async fn read_ahead(self, clock: &Clock, time: Duration) -> Self {
+        let mut rest = Rest { last: None, has_ended: false, body: Box::pin(self) };
+        let mut data = Vec::new();
+
+        let read = async {
+            while rest.body.is_being_copied() {
+                match poll_fn(|context| rest.body.as_mut().poll_frame(context)).await {
+                    Some(Ok(frame)) => match frame.into_data() {
+                        Ok(chunk) => data.extend_from_slice(&chunk),
+                        Err(trailers) => rest.last = Some(Ok(trailers)),
+                    },
+                    Some(Err(error)) => rest.last = Some(Err(error)),
+                    None => rest.has_ended = true,
+                }
+                // A body that is always ready must not keep the timer from firing.
+                consume_budget().await;
+            }
+        };
+        let _ = timeout(clock, time, pin!(read)).await;
+
+        Self { rest: Some(Box::new(rest)), ..Self::stored(data.into()) }
+    }
+}
+
+impl PartialCopy {
+    /// Servers do not poll a body again after its last byte, so the response is stored as soon as it is known to be
+    /// complete.
+    fn append(mut self: Box<Self>, data: &[u8], is_last: bool) -> BodyCopy {
         let length = (self.data.len() + data.len()) as u64;
         if !self.insertion.reserve(length.max(self.content_length.unwrap_or(0))) {
-            return None;
+            return BodyCopy::None;
         }
+
         self.data.extend_from_slice(data);
         if self.content_length.map_or(is_last, |expected| length == expected) {
             self.insertion.finish(self.data.into_boxed_slice().into());
-            return None;
+            return BodyCopy::Stored;
         }
-        (!is_last).then_some(self)
+        if is_last { BodyCopy::None } else { BodyCopy::Growing(self) }
     }
 }
 
@@ -83,42 +143,66 @@ impl<B: Body<Data = Bytes>> Body for CachedBody<B> {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, B::Error>>> {
         let this = self.project();
-        let Some(mut inner) = this.inner.as_pin_mut() else {
-            let data = this.stored.split_to(this.stored.len().min(FRAME_BYTES));
-            return Poll::Ready((!data.is_empty()).then(|| Ok(Frame::data(data))));
-        };
+        if !this.data.is_empty() {
+            let data = this.data.split_to(this.data.len().min(FRAME_BYTES));
+            return Poll::Ready(Some(Ok(Frame::data(data))));
+        }
+        if let Some(rest) = this.rest {
+            return match rest.last.take() {
+                None if !rest.has_ended => rest.body.as_mut().poll_frame(context),
+                last => Poll::Ready(last),
+            };
+        }
+        let Some(mut inner) = this.inner.as_pin_mut() else { return Poll::Ready(None) };
+
         let frame = ready!(inner.as_mut().poll_frame(context));
-        *this.copy = this.copy.take().and_then(|copy| match &frame {
-            // An error or trailers end the copy.
-            Some(frame) => copy.append(frame.as_ref().ok()?.data_ref()?, inner.is_end_stream()),
-            None => copy.append(&[], true),
-        });
+        *this.copy = match (mem::take(this.copy), &frame) {
+            (BodyCopy::Growing(copy), None) => copy.append(&[], true),
+            (BodyCopy::Growing(copy), Some(frame)) => {
+                // An error or trailers end the copy.
+                let data = frame.as_ref().ok().and_then(Frame::data_ref);
+                data.map_or(BodyCopy::None, |data| copy.append(data, inner.is_end_stream()))
+            }
+            (ended, _) => ended,
+        };
         Poll::Ready(frame)
     }
 
     fn is_end_stream(&self) -> bool {
-        self.inner.as_ref().map_or(self.stored.is_empty(), Body::is_end_stream)
+        let has_ended = match &self.rest {
+            Some(rest) => rest.last.is_none() && (rest.has_ended || rest.body.is_end_stream()),
+            None => self.inner.as_ref().is_none_or(Body::is_end_stream),
+        };
+        self.data.is_empty() && has_ended
     }
 
     fn size_hint(&self) -> SizeHint {
-        self.inner.as_ref().map_or(SizeHint::with_exact(self.stored.len() as u64), Body::size_hint)
+        let later = self.get_ref().map_or(SizeHint::with_exact(0), Body::size_hint);
+        let data = self.data.len() as u64;
+
+        let mut hint = SizeHint::new();
+        hint.set_lower(later.lower().saturating_add(data));
+        if let Some(upper) = later.upper() {
+            hint.set_upper(upper.saturating_add(data));
+        }
+        hint
     }
 }
 
 /// Passes a body on without storing it, so that routes with and without a cache can have the same type.
-impl<B> From<B> for CachedBody<B> {
+impl<B: Body> From<B> for CachedBody<B> {
     fn from(body: B) -> Self {
         Self { inner: Some(body), ..Self::default() }
     }
 }
 
-impl<B> Default for CachedBody<B> {
+impl<B: Body> Default for CachedBody<B> {
     fn default() -> Self {
         Self::stored(Bytes::new())
     }
 }
 
-impl<B> fmt::Debug for CachedBody<B> {
+impl<B: Body> fmt::Debug for CachedBody<B> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("CachedBody").finish_non_exhaustive()
     }

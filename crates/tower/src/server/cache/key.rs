@@ -2,7 +2,7 @@
 //! must only change its own response.
 
 use http::header::{FORWARDED, HOST};
-use http::{HeaderMap, HeaderName, HeaderValue, Request};
+use http::{HeaderMap, HeaderName, HeaderValue, Request, Uri};
 
 /// Returns the URL without its scheme, which servers do not always know.
 pub(super) fn url<A>(request: &Request<A>) -> String {
@@ -11,6 +11,28 @@ pub(super) fn url<A>(request: &Request<A>) -> String {
     let mut url = String::from_utf8_lossy(host).to_ascii_lowercase();
     url.push_str(uri.path_and_query().map_or("/", |path| path.as_str()));
     url
+}
+
+/// Returns the URL that a `Location` in the response to the URL `base` names, if it has the same host. A service must not
+/// invalidate the responses of other sites (RFC 9111 §4.4).
+pub(super) fn resolve(base: &str, location: &HeaderValue) -> Option<String> {
+    let (host, path) = base.split_at(base.find('/')?);
+    let location = location.to_str().ok()?.split('#').next()?;
+
+    if location.contains("://") && !location.starts_with(['/', '?']) {
+        let uri: Uri = location.parse().ok()?;
+        let is_same_host = uri.authority()?.as_str().eq_ignore_ascii_case(host);
+        let path = uri.path_and_query()?;
+        return is_same_host.then(|| format!("{host}{path}"));
+    }
+
+    let path = path.split('?').next()?;
+    let prefix = match location.chars().next()? {
+        '/' => "",
+        '?' => path,
+        _ => &path[..=path.rfind('/')?],
+    };
+    Some(format!("{host}{prefix}{location}"))
 }
 
 /// Returns everything else that tells the service which site and page the client wants.

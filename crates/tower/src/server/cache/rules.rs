@@ -19,6 +19,8 @@ use http_cache_semantics::{CacheOptions, CachePolicy};
 const MAX_SECONDS: u64 = 1 << 31;
 
 /// Returns how long a new response is valid, or `None` if other clients must not get it (RFC 9111 §3 and §4.2.1).
+///
+/// The time is zero only with `max-age=0`. Such a response can still be served as a stale one.
 pub(super) fn lifetime<B>(response: &Response<B>) -> Option<Duration> {
     let headers = response.headers();
     let is_event_stream =
@@ -31,7 +33,10 @@ pub(super) fn lifetime<B>(response: &Response<B>) -> Option<Duration> {
     for name in [CACHE_CONTROL, DATE, EXPIRES, PRAGMA, VARY] {
         for line in headers.get_all(&name) {
             // The policy would overlook `Private` with a capital letter, or in a line that is not ASCII.
-            relevant = relevant.header(&name, line.to_str().ok()?.to_ascii_lowercase());
+            let line = line.to_str().ok()?.to_ascii_lowercase();
+            // It would also accept dates that are invalid in HTTP, which mean "expired" (RFC 9111 §5.3).
+            let is_invalid = name == EXPIRES && date(headers, &EXPIRES).is_none();
+            relevant = relevant.header(&name, if is_invalid { "0" } else { &line });
         }
     }
     // Without this time and without `Last-Modified`, the policy never guesses a lifetime.
@@ -40,12 +45,21 @@ pub(super) fn lifetime<B>(response: &Response<B>) -> Option<Duration> {
     let now = SystemTime::now();
     let policy =
         CachePolicy::new_options(&Request::new(()), &relevant.body(()).ok()?, now, options);
-    Some(policy.time_to_live(now)).filter(|lifetime| !lifetime.is_zero())
+
+    let lifetime = policy.time_to_live(now);
+    let has = |name| directive(headers, name).is_some();
+    let is_stale_from_start = policy.is_storable()
+        && directive(headers, "max-age").and_then(seconds) == Some(Duration::ZERO)
+        && !has("no-cache")
+        && !has("proxy-revalidate");
+    (!lifetime.is_zero() || is_stale_from_start).then_some(lifetime)
 }
 
 /// Returns the age of a response that has just arrived, `delay` after its request (RFC 9111 §4.2.3).
 pub(super) fn initial_age(headers: &HeaderMap, delay: Duration) -> Duration {
-    let by_age = values(headers, &AGE).next().and_then(seconds).unwrap_or_default() + delay;
+    // With an age such as `7200;a=b`, it is safer to trust the number than to ignore the header.
+    let digits = values(headers, &AGE).next().and_then(|age| age.split(';').next());
+    let by_age = digits.and_then(seconds).unwrap_or_default() + delay;
     // Dates have whole seconds.
     let by_date =
         date(headers, &DATE).and_then(|date| date.elapsed().ok()).map_or(0, |age| age.as_secs());

@@ -1,19 +1,23 @@
 //! The stored responses, in two steps: a URL leads to a number, and the number with some headers to a response.
 //! If responses have `Vary`, the second step finds the names of further headers, and is repeated with these.
 //!
-//! An invalidation only removes the URL, which gets a new number at its next request. Its responses, including those
-//! that are still on their way, can then no longer be found, and are evicted like all unused entries.
+//! An invalidation only gives the URL a new number. Its responses, including those that are still on their way, can
+//! then no longer be found, and are evicted like all unused entries.
 
+use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
 
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, Request, StatusCode};
 use voussoir_cache::Cache;
 
+use super::flights::Flights;
 use super::key;
 use super::rules::directive;
-use super::stored::StoredResponse;
+use super::stats::{CacheLayerStats, Counters};
+use super::stored::{Forecast, StoredResponse};
 
 /// The memory of an entry without its key and response, measured.
 const ENTRY_BYTES: usize = 200;
@@ -22,47 +26,84 @@ const ENTRY_BYTES: usize = 200;
 /// cannot keep ordinary responses from being stored.
 const FREE_COPY_BYTES: u64 = 64 << 10;
 
-#[derive(Debug)]
 pub(super) struct Store {
-    /// Each entry has the number of the request that has written it.
+    /// Each response has the number of the request that has written it.
     entries: Cache<Key, (u64, Entry)>,
     requests: AtomicU64,
     /// The bytes of the shared budget that unfinished copies use.
     copied_bytes: AtomicU64,
+    flights: Arc<Flights>,
+    pub(super) counters: Counters,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash)]
-enum Key {
+pub(super) enum Key {
     Url(Box<str>),
     Response(u64, Box<[u8]>),
 }
 
 #[derive(Clone)]
 enum Entry {
-    /// The entry of a URL or of a removed response. Only its number matters.
+    Url(History),
+    /// A removed response. Only its number matters.
     Empty,
     VariesBy(Arc<[HeaderName]>),
     Response(Arc<StoredResponse>),
+}
+
+/// The last response for a URL. This outlasts invalidations, and also covers the variants that are not stored yet.
+#[derive(Clone)]
+enum History {
+    Unknown,
+    Unshared,
+    Shared(Arc<Forecast>),
 }
 
 impl Store {
     pub(super) fn new(capacity: u64) -> Self {
         let entries =
             Cache::builder(capacity).weigher(bytes).build().expect("all capacities are valid");
-        Self { entries, requests: AtomicU64::new(0), copied_bytes: AtomicU64::new(0) }
+        Self {
+            entries,
+            requests: AtomicU64::new(0),
+            copied_bytes: AtomicU64::new(0),
+            flights: Arc::default(),
+            counters: Counters::default(),
+        }
     }
 
     pub(super) fn look_up<A>(self: &Arc<Self>, request: &Request<A>) -> Lookup {
-        let number = self.requests.fetch_add(1, Relaxed);
-        let key = Key::Url(key::url(request).into());
-        let (url, _) = self.entries.get_or_insert_with(&key, |_| (number, Entry::Empty));
-        let (store, site) = (Arc::clone(self), key::site(request));
-        let lookup = Lookup { store, url, site, request: number, found: None };
-        Lookup { found: lookup.find(request.headers()), ..lookup }
+        let mut lookup = Lookup {
+            store: Arc::clone(self),
+            url_key: Key::Url(key::url(request).into()),
+            url: 0,
+            history: History::Unknown,
+            site: key::site(request),
+            request: 0,
+            found: None,
+        };
+        lookup.renew(request.headers());
+        lookup
     }
 
     pub(super) fn invalidate(&self, url: &str) {
-        self.entries.remove(&Key::Url(url.into()));
+        let number = self.next_number();
+        self.entries
+            .update(Key::Url(url.into()), |old| old.map(|(_, entry)| (number, entry.clone())));
+    }
+
+    pub(super) fn stats(&self) -> CacheLayerStats {
+        self.counters.get(self.entries.weight())
+    }
+
+    fn next_number(&self) -> u64 {
+        self.requests.fetch_add(1, Relaxed)
+    }
+}
+
+impl fmt::Debug for Store {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Store").field("entries", &self.entries).finish_non_exhaustive()
     }
 }
 
@@ -72,7 +113,8 @@ fn bytes(key: &Key, (_, entry): &(u64, Entry)) -> u64 {
         Key::Response(_, headers) => headers.len(),
     };
     let content = match entry {
-        Entry::Empty => 0,
+        Entry::Url(History::Shared(forecast)) => size_of::<Forecast>() + forecast.bytes(),
+        Entry::Url(_) | Entry::Empty => 0,
         Entry::VariesBy(names) => size_of_val(&**names),
         Entry::Response(response) => response.bytes(),
     };
@@ -80,16 +122,30 @@ fn bytes(key: &Key, (_, entry): &(u64, Entry)) -> u64 {
 }
 
 /// The result of looking for the response to one request.
+#[derive(Clone)]
 pub(super) struct Lookup {
     store: Arc<Store>,
+    url_key: Key,
     url: u64,
+    history: History,
     site: Vec<u8>,
+    /// Orders the fetches by their start.
     request: u64,
-    /// The stored response when the request arrived, however old it is.
+    /// The stored response at the time of the lookup, however old it is.
     pub(super) found: Option<Arc<StoredResponse>>,
 }
 
 impl Lookup {
+    /// Looks the URL up again.
+    pub(super) fn renew(&mut self, client: &HeaderMap) {
+        let new = |_| (self.store.next_number(), Entry::Url(History::Unknown));
+        let (number, entry) = self.store.entries.get_or_insert_with(&self.url_key, new);
+
+        self.url = number;
+        self.history = if let Entry::Url(history) = entry { history } else { History::Unknown };
+        self.found = self.find(client);
+    }
+
     /// Returns the response that is stored now for a client with these headers.
     pub(super) fn find(&self, client: &HeaderMap) -> Option<Arc<StoredResponse>> {
         let (_, mut entry) = self.store.entries.get(&self.key(&[], client))?;
@@ -99,9 +155,41 @@ impl Lookup {
         if let Entry::Response(response) = entry { Some(response) } else { None }
     }
 
+    /// Returns whether the URL has been invalidated or evicted since the lookup.
+    pub(super) fn is_invalidated(&self) -> bool {
+        self.store.entries.get(&self.url_key).is_none_or(|(number, _)| number != self.url)
+    }
+
+    /// Returns what the next response will probably be like, if the last one was stored.
+    pub(super) fn forecast(&self) -> Option<Forecast> {
+        match (&self.found, &self.history) {
+            (Some(found), _) => Some(found.forecast()),
+            (None, History::Shared(forecast)) => Some(Forecast::clone(forecast)),
+            (None, _) => None,
+        }
+    }
+
+    /// Returns the key that the response for this client will probably have.
+    pub(super) fn expected_key(&self, client: &HeaderMap) -> Key {
+        self.key(&self.forecast().unwrap_or_default().varies_by, client)
+    }
+
+    pub(super) fn flights(&self) -> &Arc<Flights> {
+        &self.store.flights
+    }
+
+    pub(super) fn counters(&self) -> &Counters {
+        &self.store.counters
+    }
+
+    pub(super) fn begin_fetch(&mut self) {
+        self.request = self.store.next_number();
+        self.counters().fetches.increment();
+    }
+
     /// Takes note of the service's response, and prepares to store it. `new` is `None` if it must not be shared.
     pub(super) fn replace(
-        mut self,
+        &self,
         client: &HeaderMap,
         status: StatusCode,
         new: Option<StoredResponse>,
@@ -109,19 +197,53 @@ impl Lookup {
         if directive(client, "no-store").is_some() {
             return None;
         }
+
         // Other errors say nothing about the page: they concern this client or this moment.
         let is_about_page = matches!(status.as_u16(), ..400 | 404 | 410);
-        if let Some(old) = self.found.take()
+        if let Some(old) = &self.found
             && is_about_page
             && (new.is_none() || status != old.status)
         {
             // The page is gone or private now, so the old response must not cover a later failure.
-            self.write(self.key(&old.varies_by(), client), Entry::Empty);
+            self.write(self.key(&old.forecast().varies_by, client), Entry::Empty);
         }
-        let response = new?;
-        let key = self.key(&response.varies_by(), client);
+
+        let Some(response) = new else {
+            self.stop_collapsing();
+            return None;
+        };
+        let key = self.key(&response.forecast().varies_by, client);
         let budget = Budget { store: Arc::clone(&self.store), bytes: 0 };
-        Some(Insertion { response, key, lookup: self, budget })
+        Some(Insertion { response, key, lookup: Self { found: None, ..self.clone() }, budget })
+    }
+
+    /// Lets the next requests call the service without waiting, until a response is stored again.
+    pub(super) fn stop_collapsing(&self) {
+        if let Some(old) = &self.found {
+            old.stop_collapsing();
+        }
+        if !matches!(self.history, History::Unshared) {
+            self.change_history(|_| History::Unshared);
+        }
+    }
+
+    /// Collapses the requests for a URL that has had a timeout, but never a response. Without this, a cache that starts
+    /// during an outage stays empty, because its misses keep the service overloaded.
+    pub(super) fn note_timeout(&self) {
+        if matches!(self.history, History::Unknown) {
+            let guess = Forecast { lifetime: Duration::MAX, ..Forecast::default() };
+            self.change_history(|history| match history {
+                History::Unknown => History::Shared(Arc::new(guess)),
+                known => known.clone(),
+            });
+        }
+    }
+
+    fn change_history(&self, change: impl FnOnce(&History) -> History) {
+        self.store.entries.update(self.url_key.clone(), |old| match old? {
+            (number, Entry::Url(history)) => Some((*number, Entry::Url(change(history)))),
+            _ => None,
+        });
     }
 
     /// Writes an entry, unless a later request has done so. A slow client must not bring an old response back.
@@ -160,13 +282,25 @@ impl Insertion {
         fits
     }
 
-    pub(super) fn finish(mut self, body: Bytes) {
-        self.response.body = body;
-        let (lookup, names) = (self.lookup, self.response.varies_by());
-        lookup.write(self.key, Entry::Response(Arc::new(self.response)));
-        if !names.is_empty() {
-            lookup.write(lookup.key(&[], &HeaderMap::new()), Entry::VariesBy(names.into()));
+    /// Stores the response, and wakes the requests that wait for it.
+    pub(super) fn finish(self, body: Bytes) {
+        let Self { mut response, key, lookup, .. } = self;
+        response.body = body;
+        let forecast = response.forecast();
+        let sent = response.call.start;
+
+        lookup.write(key.clone(), Entry::Response(Arc::new(response)));
+        if !forecast.varies_by.is_empty() {
+            let names = Entry::VariesBy(Arc::clone(&forecast.varies_by));
+            lookup.write(lookup.key(&[], &HeaderMap::new()), names);
         }
+
+        // Requests would wait for each other in turn if the cache keeps rejecting their response.
+        let is_stored = lookup.store.entries.contains_key(&key);
+        let history =
+            if is_stored { History::Shared(Arc::new(forecast)) } else { History::Unshared };
+        lookup.change_history(|_| history);
+        lookup.flights().land(&key, sent);
     }
 }
 

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::header::{
-    AGE, CONTENT_ENCODING, CONTENT_LENGTH, DATE, ETAG, IF_MODIFIED_SINCE, IF_NONE_MATCH,
-    LAST_MODIFIED, VARY,
+    AGE, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_RANGE, DATE, ETAG, IF_MODIFIED_SINCE,
+    IF_NONE_MATCH, LAST_MODIFIED, VARY,
 };
 use http::{HeaderMap, HeaderName, Response, StatusCode};
 use voussoir_core::Nanos;
@@ -26,9 +26,22 @@ pub(super) struct StoredResponse {
     pub(super) body: Bytes,
     pub(super) grace: Grace,
     lifetime: Duration,
-    received: Nanos,
+    /// The time from the request to the response.
+    pub(super) call: Range<Nanos>,
     age_when_received: Duration,
-    is_refreshing: AtomicBool,
+    forecast: Forecast,
+    /// Whether the service has since sent a response that could not be stored.
+    has_unshared_successor: AtomicBool,
+}
+
+/// What to expect from the next response for a URL, judging by the last one.
+#[derive(Clone, Default)]
+pub(super) struct Forecast {
+    pub(super) latency: Duration,
+    /// How long after its request it is fresh. If that is zero, nobody waits for it.
+    pub(super) lifetime: Duration,
+    /// The names of the request headers on which it depends.
+    pub(super) varies_by: Arc<[HeaderName]>,
 }
 
 /// How long a response may be served after its lifetime (RFC 5861).
@@ -45,33 +58,38 @@ impl StoredResponse {
         call: Range<Nanos>,
         default: Grace,
     ) -> Option<Self> {
-        let (headers, lifetime) = (response.headers(), lifetime(response)?);
-        let age = initial_age(headers, call.end.saturating_duration_since(call.start));
-        let forbids_stale =
-            ["must-revalidate", "s-maxage"].iter().any(|name| directive(headers, name).is_some());
-        let grace = |name, default| match directive(headers, name).and_then(seconds) {
-            _ if forbids_stale => Duration::ZERO,
-            given => given.unwrap_or(default),
+        let headers = response.headers();
+        let lifetime = lifetime(response)?;
+        let latency = call.end.saturating_duration_since(call.start);
+
+        let grace = Grace::of(headers, lifetime, default);
+        if lifetime.is_zero() && grace.while_revalidate.is_zero() && grace.if_error.is_zero() {
+            return None;
+        }
+
+        let age = initial_age(headers, latency);
+        let forecast = Forecast {
+            latency,
+            lifetime: lifetime.saturating_sub(age.saturating_sub(latency)),
+            varies_by: values(headers, &VARY).filter_map(|name| name.parse().ok()).collect(),
         };
         Some(Self {
             status: response.status(),
             headers: shared_headers(headers)?,
             body: Bytes::new(),
-            grace: Grace {
-                while_revalidate: grace("stale-while-revalidate", default.while_revalidate),
-                if_error: grace("stale-if-error", default.if_error),
-            },
+            grace,
             lifetime,
-            received: call.end,
+            call,
             age_when_received: age,
-            is_refreshing: AtomicBool::new(false),
+            forecast,
+            has_unshared_successor: AtomicBool::new(false),
         })
     }
 
     /// Returns whether the response is younger than its lifetime plus `grace`. Its age is unknown if the clock was
     /// set back.
     pub(super) fn is_usable(&self, now: Nanos, grace: Duration) -> bool {
-        self.received <= now && self.age(now) < self.lifetime.saturating_add(grace)
+        self.call.end <= now && self.age(now) < self.lifetime.saturating_add(grace)
     }
 
     /// Returns the response for a client with these headers.
@@ -81,9 +99,17 @@ impl StoredResponse {
         check_conditions(response, client)
     }
 
-    /// Returns `None` if another refresh is running.
-    pub(super) fn begin_refresh(self: &Arc<Self>) -> Option<Refresh> {
-        (!self.is_refreshing.swap(true, Relaxed)).then(|| Refresh(Arc::clone(self)))
+    pub(super) fn forecast(&self) -> Forecast {
+        let mut forecast = self.forecast.clone();
+        if self.has_unshared_successor.load(Relaxed) {
+            forecast.lifetime = Duration::ZERO;
+        }
+        forecast
+    }
+
+    /// Keeps requests from waiting for the successor of this response.
+    pub(super) fn stop_collapsing(&self) {
+        self.has_unshared_successor.store(true, Relaxed);
     }
 
     /// Replaces the conditions of a client, so that status 304 can only mean that this response is still valid.
@@ -99,18 +125,16 @@ impl StoredResponse {
     /// Returns this response with the headers of a response with status 304.
     pub(super) fn confirmed_by(&self, newer: &HeaderMap) -> Response<Bytes> {
         let (mut response, mut newer) = (self.to_response(), newer.clone());
-        newer.remove(CONTENT_LENGTH);
-        newer.remove(CONTENT_ENCODING);
+        // These headers describe the stored bytes (RFC 9111 §3.2).
+        let content_md5 = HeaderName::from_static("content-md5");
+        for name in [CONTENT_ENCODING, CONTENT_LENGTH, content_md5, CONTENT_RANGE, ETAG] {
+            newer.remove(name);
+        }
         // These headers belong to the old response, even if the new one does not have them.
         response.headers_mut().remove(AGE);
         response.headers_mut().remove(DATE);
         response.headers_mut().extend(newer);
         response
-    }
-
-    /// Returns the names of the request headers on which the response depends.
-    pub(super) fn varies_by(&self) -> Vec<HeaderName> {
-        values(&self.headers, &VARY).filter_map(|name| name.parse().ok()).collect()
     }
 
     pub(super) fn content_length(&self) -> Option<u64> {
@@ -122,11 +146,11 @@ impl StoredResponse {
             .headers
             .iter()
             .map(|(name, value)| HEADER_BYTES + name.as_str().len() + value.len());
-        size_of::<Self>() + headers.sum::<usize>() + self.body.len()
+        size_of::<Self>() + self.forecast.bytes() + headers.sum::<usize>() + self.body.len()
     }
 
     fn age(&self, now: Nanos) -> Duration {
-        self.age_when_received + now.saturating_duration_since(self.received)
+        self.age_when_received + now.saturating_duration_since(self.call.end)
     }
 
     fn to_response(&self) -> Response<Bytes> {
@@ -137,11 +161,29 @@ impl StoredResponse {
     }
 }
 
-/// A refresh of a response. Another one can begin when this is dropped, also by a panic.
-pub(super) struct Refresh(Arc<StoredResponse>);
+impl Grace {
+    /// Returns the times that the headers of a response allow.
+    fn of(headers: &HeaderMap, lifetime: Duration, mut default: Self) -> Self {
+        if ["must-revalidate", "s-maxage"].iter().any(|name| directive(headers, name).is_some()) {
+            return Self::default();
+        }
+        // Otherwise, an option of the layer would share each response with `max-age=0` while the service is healthy.
+        if lifetime.is_zero() {
+            default.while_revalidate = Duration::ZERO;
+        }
 
-impl Drop for Refresh {
-    fn drop(&mut self) {
-        self.0.is_refreshing.store(false, Relaxed);
+        let given = |name| directive(headers, name).and_then(seconds);
+        Self {
+            while_revalidate: given("stale-while-revalidate").unwrap_or(default.while_revalidate),
+            if_error: given("stale-if-error").unwrap_or(default.if_error),
+        }
+    }
+}
+
+impl Forecast {
+    /// Returns the memory of the names.
+    pub(super) fn bytes(&self) -> usize {
+        let texts: usize = self.varies_by.iter().map(|name| name.as_str().len()).sum();
+        size_of_val(&*self.varies_by) + texts
     }
 }

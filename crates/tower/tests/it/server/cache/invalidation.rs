@@ -62,6 +62,27 @@ async fn successful_changes_invalidate_their_url() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn changes_invalidate_their_locations_on_the_same_host() {
+    for (header, url, is_changed) in [
+        ("location: /users/7", "api.example/users/7", true),
+        ("location: 7?full#top", "api.example/users/7?full", true),
+        ("location: ?page=2", "api.example/users/new?page=2", true),
+        ("content-location: https://API.example/users/7", "api.example/users/7", true),
+        ("location: https://other.example/users/7", "other.example/users/7", false),
+        ("location: https://other.example/users/7", "api.example/users/7", false),
+        ("location: //other.example/users/7", "other.example/users/7", false),
+    ] {
+        let origin = Origin::new(move |_, number| async move {
+            Ok(reply(200, &format!("cache-control: max-age=60 | {header}"), number.to_string()))
+        });
+        let url = format!("http://{url}");
+        origin.get_url(&url, "").await;
+        origin.send(Method::POST, "http://api.example/users/new?a=/b", "").await.unwrap();
+        assert_eq!(origin.get_url(&url, "").await.body == "3", is_changed, "{header}");
+    }
+}
+
 /// The service may have read the data before they changed.
 #[tokio::test(start_paused = true)]
 async fn a_load_that_began_before_an_invalidation_is_not_stored() {

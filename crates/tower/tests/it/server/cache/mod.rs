@@ -2,11 +2,15 @@
 
 mod bodies;
 mod clients;
+mod collapsing;
+mod conformance;
+mod head;
 mod invalidation;
 mod layers;
 mod memory;
 mod origin;
 mod proxies;
+mod recovery;
 mod rules;
 mod secrets;
 mod sharing;

@@ -19,7 +19,8 @@ pub(crate) type Reply = Result<Response<Body>, ServiceError>;
 pub(crate) struct Origin {
     pub(crate) layer: CacheLayer,
     requests: Arc<Mutex<Vec<HeaderMap>>>,
-    service: BoxCloneSyncService<Request<Body>, Response<CachedBody<Body>>, ServiceError>,
+    pub(crate) service:
+        BoxCloneSyncService<Request<Body>, Response<CachedBody<Body>>, ServiceError>,
 }
 
 /// A response with its whole body.

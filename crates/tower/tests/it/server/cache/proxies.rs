@@ -17,16 +17,17 @@ use tokio::time::sleep;
 use voussoir_tower::CacheLayer;
 
 use super::origin::{Answer, parse, read, reply};
+use crate::support::serve;
 
 /// A process of nginx or Varnish.
-struct Proxy {
-    address: SocketAddr,
+pub(super) struct Proxy {
+    pub(super) address: SocketAddr,
     process: Child,
     _folder: TempDir,
 }
 
 impl Proxy {
-    async fn start(program: &str, upstream: SocketAddr) -> Option<Self> {
+    pub(super) async fn start(program: &str, upstream: SocketAddr) -> Option<Self> {
         let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
         let folder = TempDir::new_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
         let arguments = if program == "nginx" {
@@ -48,7 +49,9 @@ impl Proxy {
             fs::write(folder.path().join("nginx.conf"), config).unwrap();
             "-e stderr -c nginx.conf -p".to_owned()
         } else {
-            format!("-F -j none -a {address} -b {upstream} -p default_grace=0 -p vsl_space=1M -n")
+            // As in the setup of http-cache-tests, Varnish guesses no times, and keeps old responses to validate them.
+            let times = "-p default_ttl=0 -p default_grace=0 -p default_keep=3600";
+            format!("-F -j none -a {address} -b {upstream} {times} -p vsl_space=1M -n")
         };
         let mut command = Command::new(program);
         let process =
@@ -75,17 +78,10 @@ impl Drop for Proxy {
     }
 }
 
-async fn serve(app: Router) -> SocketAddr {
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap();
-    tokio::spawn(async { axum::serve(listener, app).await });
-    address
-}
-
-async fn forward(to: SocketAddr, mut request: Request) -> http::Response<Body> {
+pub(super) async fn forward(to: SocketAddr, mut request: Request) -> http::Response<Body> {
     *request.uri_mut() = format!("http://{to}{}", request.uri()).parse().unwrap();
     let client = Client::builder(TokioExecutor::new()).build_http();
-    client.request(request).await.unwrap().map(Body::new)
+    client.request(request).await.map_or_else(|_| reply(502, "", ""), |it| it.map(Body::new))
 }
 
 async fn get(from: SocketAddr, path: &str, headers: &str) -> Answer {

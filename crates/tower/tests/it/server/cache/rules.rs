@@ -65,9 +65,11 @@ const RULES: &[(u16, &str, u64, &str, Outcome)] = &[
     ),
     (200, "expires: 0", 0, "", Loaded),
     (200, "expires: soon", 0, "", Loaded),
+    (200, "expires: Thu, 01  Jan  2099 00:00:00 GMT", 0, "", Loaded),
     // Age (§1.2.2, §4.2.3, and §5.1).
     (200, "cache-control: max-age=60 | age: 99999999999999999999", 0, "", Loaded),
     (200, "cache-control: max-age=60 | age: 100, 0", 0, "", Loaded),
+    (200, "cache-control: max-age=60 | age: 100;a=b", 0, "", Loaded),
     (200, "cache-control: max-age=60 | date: Thu, 01 Jan 2015 00:00:00 GMT", 0, "", Loaded),
     // Without an explicit time, nothing is reused.
     (200, "cache-control: immutable", 0, "", Loaded),

@@ -1,17 +1,17 @@
 //! Responses after their time: refreshed in the background, or used because the service fails.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use http::{Method, StatusCode};
-use http_body_util::BodyExt;
+use http::Method;
 use tokio::time::{Instant, advance, sleep};
-use tower::{Layer, ServiceExt, service_fn};
+use tower::{Layer, ServiceExt};
 use voussoir_tower::{CacheLayer, TimeoutLayer};
 
-use super::origin::{Origin, Reply, reply};
+use super::origin::{Origin, Reply, read, reply};
+
+const SECOND: Duration = Duration::from_secs(1);
+const URL: &str = "http://api.example/";
 
 fn layer() -> CacheLayer {
     CacheLayer::new(1 << 20)
@@ -121,7 +121,7 @@ async fn old_responses_replace_failures() {
         for wave in 1..3 {
             let answers = join_all((0..50).map(|_| origin.get(""))).await;
             assert!(answers.iter().all(|answer| answer.body == "old"));
-            assert_eq!(origin.calls(), 1 + 50 * wave);
+            assert_eq!(origin.calls(), 1 + wave);
         }
         // Also for clients that would prefer a new response.
         assert_eq!(origin.get("cache-control: no-cache").await.body, "old");
@@ -142,26 +142,113 @@ async fn client_errors_are_not_replaced() {
     assert_eq!(origin.get("").await.status, 404);
 }
 
+/// Returns a service that answers its first request immediately, and needs `time` for each later one.
+fn slows_down(layer: CacheLayer, headers: &'static str, time: Duration) -> Origin {
+    Origin::with_layer(layer, move |_, number| async move {
+        sleep(if number == 1 { Duration::ZERO } else { time }).await;
+        Ok(reply(200, headers, number.to_string()))
+    })
+}
+
 #[tokio::test(start_paused = true)]
-async fn old_responses_replace_timeouts() {
-    let is_slow = Arc::new(AtomicBool::new(false));
-    let service = service_fn(move |_: http::Request<axum::body::Body>| {
-        let is_slow = is_slow.swap(true, Ordering::Relaxed);
-        async move {
-            sleep(Duration::from_secs(if is_slow { 3600 } else { 0 })).await;
-            Reply::Ok(reply(200, "cache-control: max-age=60", "old"))
+async fn old_responses_replace_a_hang_before_the_timeout() {
+    for (layer, timeout, expected) in [
+        (layer(), 5 * SECOND, SECOND),
+        (layer(), SECOND, SECOND / 2),
+        (layer().patience(SECOND / 10), 5 * SECOND, SECOND / 10),
+        (layer().patience(60 * SECOND), 4 * SECOND, 2 * SECOND),
+    ] {
+        for headers in [
+            "cache-control: max-age=60, stale-if-error=600",
+            "cache-control: max-age=0, stale-if-error=600",
+        ] {
+            let origin = slows_down(layer.clone(), headers, 3600 * SECOND);
+            let service = TimeoutLayer::new(timeout).layer(origin.service.clone());
+            let get = async || {
+                let request = http::Request::get(URL).body(axum::body::Body::empty()).unwrap();
+                read(service.clone().oneshot(request).await.unwrap()).await
+            };
+            layer.invalidate("api.example/");
+            get().await;
+            advance(60 * SECOND).await;
+
+            let began = Instant::now();
+            assert!(join_all((0..20).map(|_| get())).await.iter().all(|answer| answer.body == "1"));
+            assert_eq!(began.elapsed(), expected, "{headers}");
         }
-    });
-    let service = TimeoutLayer::new(Duration::from_secs(5)).layer(service);
-    let layer = layer().stale_if_error(Duration::from_secs(10 * 60));
-    let service = layer.layer(service);
-    let get = || service.clone().oneshot(http::Request::new(axum::body::Body::empty()));
-    get().await.unwrap().into_body().collect().await.unwrap();
-    advance(Duration::from_secs(60)).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_fetch_continues_while_later_requests_get_the_old_response_immediately() {
+    let layer = layer().stale_if_error(600 * SECOND);
+    let origin = slows_down(layer, "cache-control: max-age=60", 2 * SECOND);
+    origin.get("").await;
+    advance(60 * SECOND).await;
+
+    // The second request starts one more fetch.
     let began = Instant::now();
-    let response = get().await.unwrap();
-    assert_eq!((response.status(), began.elapsed()), (StatusCode::OK, Duration::from_secs(5)));
-    assert_eq!(response.headers()["age"], "65");
+    assert_eq!(origin.get("").await.body, "1");
+    let answers = join_all((0..20).map(|_| origin.get(""))).await;
+    assert!(answers.iter().all(|answer| answer.body == "1"));
+    assert_eq!((began.elapsed(), origin.calls()), (SECOND, 3));
+
+    sleep(SECOND + SECOND / 2).await;
+    assert_eq!(origin.get("").await.body, "2");
+    assert_eq!(origin.layer.stats().stale_on_error, 21);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_response_that_is_invalidated_during_a_hang_is_not_served() {
+    let layer = layer().stale_if_error(600 * SECOND);
+    let origin = slows_down(layer, "cache-control: max-age=60", 3 * SECOND);
+    origin.get("").await;
+    advance(60 * SECOND).await;
+
+    let change = async {
+        sleep(SECOND / 2).await;
+        origin.layer.invalidate("api.example/");
+    };
+    let (answers, ()) = tokio::join!(join_all((0..5).map(|_| origin.get(""))), change);
+    assert!(answers.iter().all(|answer| answer.body != "1"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_response_with_max_age_0_is_served_only_in_place_of_a_failure() {
+    let with_options = || layer().stale_if_error(600 * SECOND).stale_while_revalidate(600 * SECOND);
+    for (layer, headers, is_covered) in [
+        (layer(), "cache-control: max-age=0, stale-if-error=600", true),
+        (with_options(), "cache-control: max-age=0", true),
+        (layer(), "cache-control: max-age=0", false),
+        (with_options(), "cache-control: max-age=0, private", false),
+        (with_options(), "cache-control: max-age=0, no-cache", false),
+        (with_options(), "cache-control: max-age=0, no-store", false),
+        (with_options(), "cache-control: max-age=0, must-revalidate", false),
+        (with_options(), "cache-control: max-age=0, proxy-revalidate", false),
+        (with_options(), "cache-control: max-age=0 | set-cookie: a=b", false),
+        (with_options(), "expires: 0", false),
+        (with_options(), "", false),
+    ] {
+        let origin = Origin::with_layer(layer, move |_, number| async move {
+            Ok(reply(if number <= 2 { 200 } else { 503 }, headers, number.to_string()))
+        });
+        for expected in ["1", "2", if is_covered { "2" } else { "3" }] {
+            assert_eq!(origin.get("").await.body, expected, "{headers}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_statistics_count_each_request_once() {
+    let origin = slow(layer(), "cache-control: max-age=60, stale-while-revalidate=30");
+    for (seconds, headers) in [(0, ""), (0, ""), (0, "authorization: a"), (60, "")] {
+        advance(seconds * SECOND).await;
+        origin.get(headers).await;
+    }
+
+    let stats = origin.layer.stats();
+    assert_eq!((stats.misses, stats.hits, stats.bypassed, stats.stale_hits), (1, 1, 1, 1));
+    assert!((stats.hit_ratio() - 2.0 / 3.0).abs() < 1e-9 && stats.bytes > 0);
 }
 
 #[tokio::test(start_paused = true)]

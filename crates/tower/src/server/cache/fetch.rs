@@ -1,0 +1,254 @@
+//! One call of the service: what its result means for the store and for the requests that wait.
+//!
+//! A fetch runs in the task of its request. It moves to a task of its own only if it is needed for longer.
+
+use std::future::poll_fn;
+use std::pin::pin;
+use std::sync::Arc;
+use std::thread;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::header::{CACHE_CONTROL, IF_MODIFIED_SINCE, IF_NONE_MATCH, PRAGMA};
+use http::{Request, Response, StatusCode};
+use http_body::Body;
+use tokio::runtime::Handle;
+use tokio::task::coop::consume_budget;
+use tower::Service;
+use tower::util::Oneshot;
+use tracing::Instrument;
+use voussoir_core::internal::timeout;
+use voussoir_core::{Clock, Nanos};
+
+use super::body::CachedBody;
+use super::flights::Member;
+use super::miss::Miss;
+use super::rules::check_conditions;
+use super::stored::StoredResponse;
+use super::{Answer, from_cache};
+use crate::response_future::BoxFuture;
+
+/// The time of a fetch in the background if its request has no deadline, or four times the last latency if that is more.
+/// No client can end such a fetch, and one that hangs may hold a permit of a bulkhead.
+const BACKGROUND_TIME: Duration = Duration::from_secs(10);
+
+/// The longest time for which requests wait for a body. Without the cache, they would have the headers already.
+const BODY_TIME: Duration = Duration::from_secs(1);
+
+pub(super) struct Fetch<B, E>
+where
+    B: Body<Data = Bytes, Error: Send> + Send + 'static,
+    E: Send + 'static,
+{
+    /// `None` after it has ended or moved to the background.
+    call: Option<BoxFuture<Answer<B, E>>>,
+    /// `None` if no other request can wait for this fetch.
+    member: Option<Arc<Member>>,
+    clock: Clock,
+    sent: Nanos,
+    deadline: Option<Nanos>,
+    patience: Duration,
+    latency: Duration,
+}
+
+impl<B: Body<Data = Bytes, Error: Send> + Send, E: Send> Fetch<B, E> {
+    pub(super) fn new<S, A>(
+        miss: Miss,
+        member: Option<Member>,
+        service: S,
+        request: Request<A>,
+    ) -> Self
+    where
+        S: Service<Request<A>, Response = Response<B>, Error = E, Future: Send> + Send + 'static,
+        A: Send + 'static,
+    {
+        let member = member.map(Arc::new);
+        let clock = miss.layer.clock.clone();
+        let sent = clock.now();
+
+        Self {
+            member: member.clone(),
+            clock,
+            sent,
+            deadline: miss.deadline,
+            patience: miss.patience,
+            latency: miss.latency,
+            call: Some(Box::pin(call(miss, member, service, request))),
+        }
+    }
+
+    /// Waits for the answer of the service. After it has returned, it must not be called again.
+    pub(super) async fn answer(&mut self) -> Answer<B, E> {
+        let answer = self.call.as_mut().expect("the fetch is running").await;
+        self.call = None;
+        answer
+    }
+
+    /// Lets the fetch store its response although its client has got a stale one. Of the concurrent fetches for a
+    /// response, only members continue, so that those that hang do not pile up.
+    pub(super) fn continue_in_background(mut self) {
+        let time = BACKGROUND_TIME.max(self.latency.saturating_mul(4));
+        self.continue_until(self.deadline.unwrap_or(self.sent.saturating_add(time)));
+    }
+
+    fn continue_until(&mut self, end: Nanos) {
+        let time = end.saturating_duration_since(self.clock.now());
+        if let Some((call, member)) = self.call.take().zip(self.member.take())
+            && !time.is_zero()
+            && let Ok(runtime) = Handle::try_current()
+        {
+            let clock = self.clock.clone();
+            let task = async move {
+                let _ = timeout(&clock, time, pin!(read_into_cache(call))).await;
+                drop(member);
+            };
+            runtime.spawn(task.in_current_span());
+        }
+    }
+}
+
+impl<B: Body<Data = Bytes, Error: Send> + Send, E: Send> Drop for Fetch<B, E> {
+    /// Finishes the fetch of a client that has disconnected, unless it seems to hang. Otherwise, impatient clients could
+    /// take turns, and keep the response from all others.
+    fn drop(&mut self) {
+        if self.call.is_none() || thread::panicking() {
+            return;
+        }
+
+        if self.member.as_ref().is_some_and(|member| member.is_awaited()) {
+            let ran = self.clock.now().saturating_duration_since(self.sent);
+            let time = self.latency.max(ran).saturating_mul(2).min(self.patience);
+            let end = self.sent.saturating_add(time);
+            self.continue_until(self.deadline.map_or(end, |deadline| deadline.min(end)));
+        }
+    }
+}
+
+/// Returns whether a stale response may replace this result (RFC 5861 §4).
+pub(super) fn is_outage<B, E>(result: &Result<Response<B>, E>) -> bool {
+    result.as_ref().map_or(true, |response| matches!(response.status().as_u16(), 500 | 502..=504))
+}
+
+/// Returns whether a result is about the state of the service, so that the next response may be cacheable again.
+fn is_failure<B, E>(result: &Result<Response<B>, E>) -> bool {
+    result.as_ref().map_or(true, |response| matches!(response.status().as_u16(), 429 | 500 | 502..))
+}
+
+async fn call<S, A, B>(
+    mut miss: Miss,
+    member: Option<Arc<Member>>,
+    service: S,
+    mut request: Request<A>,
+) -> Answer<B, S::Error>
+where
+    S: Service<Request<A>, Response = Response<B>>,
+    B: Body<Data = Bytes>,
+{
+    // A cache behind this one must not be told to return an old response, or none at all.
+    let headers = request.headers_mut();
+    headers.remove(CACHE_CONTROL);
+    headers.remove(PRAGMA);
+    if let Some(old) = &miss.lookup.found {
+        old.write_validators(headers);
+    } else if member.is_some() {
+        // Status 304 would leave nothing to store for the others.
+        headers.remove(IF_NONE_MATCH);
+        headers.remove(IF_MODIFIED_SINCE);
+    }
+
+    miss.lookup.begin_fetch();
+    let sent = miss.layer.clock.now();
+    let mut unanswered = Unanswered { miss: Some(&miss), sent };
+    let result = Oneshot::new(service, request).await;
+
+    if is_failure(&result) {
+        miss.lookup.counters().failed_fetches.increment();
+        if let Some(member) = member {
+            member.fail(is_outage(&result));
+        }
+        return result.map(|response| response.map(CachedBody::from));
+    }
+    unanswered.miss = None;
+    drop(unanswered);
+
+    Ok(store(&miss, member.as_deref(), result?, sent).await)
+}
+
+/// Stores a response if it can be shared, and wakes the requests that wait for it.
+async fn store<B: Body<Data = Bytes>>(
+    miss: &Miss,
+    member: Option<&Member>,
+    response: Response<B>,
+    sent: Nanos,
+) -> Response<CachedBody<B>> {
+    let Miss { layer, lookup, client, .. } = miss;
+    let call = sent..layer.clock.now();
+    let land = || member.inspect(|member| member.land(sent));
+
+    if response.status() == StatusCode::NOT_MODIFIED {
+        let Some(old) = &lookup.found else {
+            // Unless the service ignores the rules, this answers a condition of the client, and says nothing about the page.
+            if member.is_some() {
+                lookup.stop_collapsing();
+            }
+            land();
+            return response.map(CachedBody::from);
+        };
+
+        let response = old.confirmed_by(response.headers());
+        let new = StoredResponse::new(&response, call, layer.grace);
+        if let Some(insertion) = lookup.replace(client, response.status(), new) {
+            insertion.finish(response.body().clone());
+        }
+        land();
+        return from_cache(check_conditions(response, client), miss.is_head);
+    }
+
+    let new = StoredResponse::new(&response, call, layer.grace);
+    let insertion = lookup.replace(client, response.status(), new).filter(|_| miss.can_store());
+    let (head, body) = response.into_parts();
+    let mut body = CachedBody::copied(body, insertion);
+
+    // Requests that wait must not depend on how fast this client reads.
+    if body.is_being_copied() && member.is_some_and(Member::is_awaited) {
+        let time_left = miss.deadline.map_or(Duration::MAX, |deadline| miss.until(deadline));
+        body = body.read_ahead(&layer.clock, BODY_TIME.min(time_left / 2)).await;
+    } else if body.is_being_copied() {
+        return Response::from_parts(head, body);
+    }
+
+    if let Some(member) = member {
+        if body.has_failed() {
+            member.fail(true);
+        } else if !body.was_stored() {
+            lookup.stop_collapsing();
+        }
+    }
+    land();
+    Response::from_parts(head, body)
+}
+
+/// Takes note of a fetch that fails or is canceled after its patience.
+struct Unanswered<'a> {
+    miss: Option<&'a Miss>,
+    sent: Nanos,
+}
+
+impl Drop for Unanswered<'_> {
+    fn drop(&mut self) {
+        if let Some(miss) = self.miss
+            && miss.until(self.sent.saturating_add(miss.patience)).is_zero()
+        {
+            miss.lookup.note_timeout();
+        }
+    }
+}
+
+async fn read_into_cache<B: Body<Data = Bytes>, E>(call: BoxFuture<Answer<B, E>>) {
+    let Ok(response) = call.await else { return };
+    let mut body = pin!(response.into_body());
+    while body.is_being_copied() {
+        poll_fn(|context| body.as_mut().poll_frame(context)).await;
+        consume_budget().await;
+    }
+}

@@ -1,0 +1,235 @@
+//! Request collapsing: which of the requests for one missing response call the service, and which wait.
+//!
+//! No response passes through here. A waiter is only told when to look into the store again, so the rules of the store
+//! alone decide what is shared.
+
+use std::collections::{BTreeMap, HashMap};
+use std::mem;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use voussoir_core::Nanos;
+
+use super::store::Key;
+
+/// The time between two fetches that hang doubles up to this one, which limits how late a recovery is noticed.
+const LONGEST_GAP: Duration = Duration::from_secs(4);
+
+/// The flights of all keys that have requests in progress.
+#[derive(Default)]
+pub(super) struct Flights {
+    by_key: Mutex<HashMap<Key, Flight>>,
+    members: AtomicU64,
+}
+
+/// The requests for one response.
+struct Flight {
+    /// The requests that call the service, with the time at which they began.
+    fetches: BTreeMap<u64, Nanos>,
+    /// The last waiter is the next to fetch. After an outage, the one that has waited longest would be canceled by its
+    /// timeout before the service answers, and so would each of its successors.
+    waiters: BTreeMap<Rank, Arc<Notify>>,
+    /// The time since which no fetch has stored a response.
+    since: Nanos,
+    /// The number of fetches since then.
+    attempts: u32,
+    /// The number of waiters that may fetch immediately, because another fetch has failed.
+    spare_turns: usize,
+    is_outage: bool,
+}
+
+/// Orders waiters by their deadline, and then by their arrival.
+type Rank = (Nanos, u64);
+
+/// What a request needs from its flight.
+#[derive(Clone, Copy)]
+pub(super) struct Terms {
+    pub(super) patience: Duration,
+    /// The response to a fetch that began at this time or earlier is too old for the request.
+    pub(super) too_old: Option<Nanos>,
+    /// Whether the response to this request can be stored for the others.
+    pub(super) can_lead: bool,
+}
+
+pub(super) enum Turn {
+    /// The request calls the service now.
+    Fetch,
+    /// The request is no longer a member, because the service has answered another one.
+    Landed,
+    Wait {
+        /// The time at which it gets its turn, unless it is woken before.
+        until: Option<Nanos>,
+    },
+}
+
+/// The place of a request in a flight: first among the waiters, and perhaps later among the fetches.
+pub(super) struct Member {
+    flights: Arc<Flights>,
+    key: Key,
+    rank: Rank,
+    wake: Arc<Notify>,
+    /// The time since which the flight had been waiting when the request joined it.
+    pub(super) since: Nanos,
+}
+
+impl Flights {
+    pub(super) fn join(self: &Arc<Self>, key: Key, now: Nanos, deadline: Option<Nanos>) -> Member {
+        let latest = Nanos::from_nanos(u64::MAX);
+        let rank = (deadline.unwrap_or(latest), self.members.fetch_add(1, Relaxed));
+        let wake = Arc::new(Notify::new());
+
+        let mut flights = self.by_key.lock();
+        let flight = flights.entry(key.clone()).or_insert_with(|| Flight::new(now));
+        flight.waiters.insert(rank, Arc::clone(&wake));
+
+        Member { flights: Arc::clone(self), key, rank, wake, since: flight.since }
+    }
+
+    /// Sends all waiters back to the store, because the service has answered a request from the time `sent`.
+    pub(super) fn land(&self, key: &Key, sent: Nanos) {
+        self.change(key, |flight| flight.land(sent));
+    }
+
+    /// Changes a flight, if it exists, and removes it when its last member has left.
+    fn change<T>(&self, key: &Key, change: impl FnOnce(&mut Flight) -> T) -> Option<T> {
+        let mut flights = self.by_key.lock();
+        let flight = flights.get_mut(key)?;
+        let result = change(flight);
+
+        if flight.fetches.is_empty() && flight.waiters.is_empty() {
+            flights.remove(key);
+        }
+        Some(result)
+    }
+}
+
+impl Member {
+    pub(super) fn turn(&self, now: Nanos, terms: Terms) -> Turn {
+        self.flights
+            .change(&self.key, |flight| flight.turn(self.rank, now, terms))
+            .unwrap_or(Turn::Landed)
+    }
+
+    /// Returns whether a fetch has failed since the last response was stored.
+    pub(super) fn is_outage(&self) -> bool {
+        self.flights.change(&self.key, |flight| flight.is_outage).unwrap_or(false)
+    }
+
+    /// Waits until the turn may have changed.
+    pub(super) async fn woken(&self) {
+        self.wake.notified().await;
+    }
+
+    /// Returns whether this request is fetching the response, and others are waiting for it.
+    pub(super) fn is_awaited(&self) -> bool {
+        self.as_leader(|flight| !flight.waiters.is_empty()).unwrap_or(false)
+    }
+
+    /// Ends the fetch with an answer of the service, whether or not that was stored.
+    pub(super) fn land(&self, sent: Nanos) {
+        self.as_leader(|flight| flight.land(sent));
+    }
+
+    /// Ends the fetch without an answer. An outage allows the waiters to use a stale response.
+    pub(super) fn fail(&self, is_outage: bool) {
+        self.as_leader(|flight| flight.fail(self.rank.1, is_outage));
+    }
+
+    fn as_leader<T>(&self, change: impl FnOnce(&mut Flight) -> T) -> Option<T> {
+        let if_leader =
+            |flight: &mut Flight| flight.fetches.contains_key(&self.rank.1).then(|| change(flight));
+        self.flights.change(&self.key, if_leader).flatten()
+    }
+}
+
+impl Drop for Member {
+    fn drop(&mut self) {
+        self.flights.change(&self.key, |flight| {
+            flight.waiters.remove(&self.rank);
+            flight.fetches.remove(&self.rank.1);
+            flight.wake_next();
+        });
+    }
+}
+
+impl Flight {
+    fn new(since: Nanos) -> Self {
+        Self {
+            fetches: BTreeMap::new(),
+            waiters: BTreeMap::new(),
+            since,
+            attempts: 0,
+            spare_turns: 0,
+            is_outage: false,
+        }
+    }
+
+    fn turn(&mut self, rank: Rank, now: Nanos, terms: Terms) -> Turn {
+        if !self.waiters.contains_key(&rank) {
+            return Turn::Landed;
+        }
+
+        let is_next = self.waiters.last_key_value().is_some_and(|(next, _)| *next == rank);
+        let until = is_next.then(|| self.next_fetch(now, terms));
+        if until.is_none_or(|until| now < until) {
+            return Turn::Wait { until };
+        }
+
+        self.waiters.remove(&rank);
+        if terms.can_lead {
+            self.fetches.insert(rank.1, now);
+            self.attempts = self.attempts.saturating_add(1);
+            self.spare_turns = self.spare_turns.saturating_sub(1);
+        }
+        self.wake_next();
+        Turn::Fetch
+    }
+
+    /// Returns the time at which the next waiter stops relying on the running fetches.
+    fn next_fetch(&self, now: Nanos, terms: Terms) -> Nanos {
+        let Some(&newest) = self.fetches.values().max() else { return now };
+        if self.spare_turns > 0 || Some(newest) <= terms.too_old {
+            return now;
+        }
+
+        let factor = 2_u32.saturating_pow(self.attempts.saturating_sub(1));
+        let gap = terms.patience.saturating_mul(factor).min(LONGEST_GAP.max(terms.patience));
+        newest.saturating_add(gap)
+    }
+
+    fn land(&mut self, sent: Nanos) {
+        let mut old = mem::replace(self, Self::new(sent));
+        for waiter in old.waiters.into_values() {
+            waiter.notify_one();
+        }
+
+        // A fetch that began earlier has nothing newer to offer, and may hang.
+        old.fetches.retain(|_, began| *began > sent);
+        self.since = old.fetches.values().copied().min().unwrap_or(sent);
+        self.attempts = u32::from(!old.fetches.is_empty());
+        self.fetches = old.fetches;
+    }
+
+    fn fail(&mut self, id: u64, is_outage: bool) {
+        // Two waiters replace each failure, so that they do not fail one after the other. But a fetch that is refused
+        // while an earlier one is still being served is no reason to give up on that one.
+        let began = self.fetches.remove(&id);
+        if self.fetches.values().all(|&other| Some(other) >= began) {
+            self.spare_turns = (self.spare_turns + 2).min(self.waiters.len());
+        }
+
+        if is_outage && !mem::replace(&mut self.is_outage, true) {
+            self.waiters.values().for_each(|waiter| waiter.notify_one());
+        }
+        self.wake_next();
+    }
+
+    fn wake_next(&self) {
+        if let Some(next) = self.waiters.values().next_back() {
+            next.notify_one();
+        }
+    }
+}

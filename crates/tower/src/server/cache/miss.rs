@@ -1,0 +1,264 @@
+//! A request without a fresh response: it waits for the fetch of another request, calls the service itself, or gets a
+//! stale response.
+
+use std::mem;
+use std::pin::pin;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::{HeaderMap, Method, Request, Response};
+use http_body::Body;
+use tower::Service;
+use voussoir_breaker::Deadline;
+use voussoir_core::Nanos;
+use voussoir_core::internal::timeout;
+
+use super::fetch::{Fetch, is_outage};
+use super::flights::{Member, Terms, Turn};
+use super::rules::directive;
+use super::store::Lookup;
+use super::{Answer, CacheLayer, from_cache};
+
+/// The range of the default patience. It ends below the common timeout of 5 s, which the layer may not know of.
+const SHORTEST_PATIENCE: Duration = Duration::from_secs(1);
+const LONGEST_PATIENCE: Duration = Duration::from_secs(4);
+
+/// The default of [`CacheLayer::max_wait`] for a request without a deadline.
+const MAX_WAIT: Duration = Duration::from_secs(10);
+
+/// The default wait ends this long after the deadline, so that a request that times out never reaches the service.
+const AFTER_DEADLINE: Duration = Duration::from_secs(1);
+
+#[derive(Clone)]
+pub(super) struct Miss {
+    pub(super) layer: CacheLayer,
+    pub(super) lookup: Lookup,
+    /// The headers of the request, as its client has sent them.
+    pub(super) client: HeaderMap,
+    pub(super) is_head: bool,
+    pub(super) deadline: Option<Nanos>,
+    /// The time after which a fetch counts as hanging.
+    pub(super) patience: Duration,
+    /// How long the service took for the last response, or zero.
+    pub(super) latency: Duration,
+    arrived: Nanos,
+    /// The time since which this request or its flight has been waiting for the service.
+    waiting_since: Nanos,
+}
+
+/// The end of a wait.
+enum Waited {
+    Response(Response<Bytes>),
+    /// The request calls the service. With a member, others may wait for it.
+    Fetch(Option<Member>),
+}
+
+impl Miss {
+    pub(super) fn new<A>(layer: CacheLayer, lookup: Lookup, request: &Request<A>) -> Self {
+        let arrived = layer.clock.now();
+        let time_left = request.extensions().get().map(Deadline::remaining);
+        let latency = lookup.forecast().map_or(Duration::ZERO, |forecast| forecast.latency);
+
+        // The other half of the time is for a second fetch.
+        let usual = latency.saturating_mul(2).clamp(SHORTEST_PATIENCE, LONGEST_PATIENCE);
+        let longest = time_left.map_or(Duration::MAX, |time| time / 2);
+        let patience = layer.patience.unwrap_or(usual).min(longest);
+
+        Self {
+            layer,
+            lookup,
+            client: request.headers().clone(),
+            is_head: request.method() == Method::HEAD,
+            deadline: time_left.map(|time| arrived.saturating_add(time)),
+            patience,
+            latency,
+            arrived,
+            waiting_since: arrived,
+        }
+    }
+
+    /// Returns the response for the client.
+    pub(super) async fn answer<S, A, B>(
+        mut self,
+        service: S,
+        request: Request<A>,
+    ) -> Answer<B, S::Error>
+    where
+        S: Service<Request<A>, Response = Response<B>, Future: Send, Error: Send> + Send + 'static,
+        A: Send + 'static,
+        B: Body<Data = Bytes, Error: Send> + Send + 'static,
+    {
+        let member = match self.wait().await {
+            Waited::Response(response) => return Ok(from_cache(response, self.is_head)),
+            Waited::Fetch(member) => member,
+        };
+        let mut fetch = Fetch::new(self.clone(), member, service, request);
+
+        let mut result = None;
+        if self.has_stale_response() {
+            let overdue = self.waiting_since.saturating_add(self.patience);
+            let rest = self.until(overdue);
+            result = timeout(&self.layer.clock, rest, pin!(fetch.answer())).await.ok();
+            if result.as_ref().is_none_or(is_outage)
+                && let Some(response) = self.stale_response()
+            {
+                fetch.continue_in_background();
+                return Ok(from_cache(response, self.is_head));
+            }
+        }
+
+        match result {
+            Some(result) => result,
+            None => fetch.answer().await,
+        }
+    }
+
+    /// Fetches a new response in the background, unless another request does that.
+    pub(super) fn refresh<S, A, B>(mut self, service: S, mut request: Request<A>)
+    where
+        S: Service<Request<A>, Response = Response<B>, Future: Send, Error: Send> + Send + 'static,
+        A: Send + 'static,
+        B: Body<Data = Bytes, Error: Send> + Send + 'static,
+    {
+        // Only the response to a `GET` can be stored.
+        *request.method_mut() = Method::GET;
+        self.is_head = false;
+
+        if let Some(member) = self.try_to_lead() {
+            Fetch::new(self, Some(member), service, request).continue_in_background();
+        }
+    }
+
+    /// Returns whether the response to this request may be stored.
+    pub(super) fn can_store(&self) -> bool {
+        !self.is_head && directive(&self.client, "no-store").is_none()
+    }
+
+    /// Returns the time from now to `end`.
+    pub(super) fn until(&self, end: Nanos) -> Duration {
+        end.saturating_duration_since(self.layer.clock.now())
+    }
+
+    /// Waits for the responses to other requests, for as long as these are likely to be shared.
+    async fn wait(&mut self) -> Waited {
+        loop {
+            let lifetime = self.lookup.forecast().map_or(Duration::ZERO, |it| it.lifetime);
+            if lifetime.is_zero() {
+                return Waited::Fetch(self.try_to_lead());
+            }
+            if let Some(waited) = self.wait_in_flight(lifetime).await {
+                return waited;
+            }
+
+            // The response was private, too old, or of another variant.
+            self.lookup.renew(&self.client);
+            if let Some(response) = self.fresh_response() {
+                return Waited::Response(response);
+            }
+        }
+    }
+
+    /// Returns `None` if the service has answered another request with a response that this one cannot use.
+    async fn wait_in_flight(&mut self, lifetime: Duration) -> Option<Waited> {
+        let member = self.join();
+        let terms = self.terms(self.arrived.as_duration().checked_sub(lifetime));
+        let end = self.end_of_wait();
+
+        // A request that arrives during a hang does not have to notice it again.
+        self.waiting_since = self.arrived.min(member.since);
+        let overdue = self.waiting_since.saturating_add(self.patience);
+        let mut has_looked = false;
+
+        loop {
+            if let Some(response) = self.fresh_response() {
+                return Some(Waited::Response(response));
+            }
+
+            // Only a request that has just arrived starts a fetch although it may have a stale response.
+            let now = self.layer.clock.now();
+            let is_outage = overdue <= now || member.is_outage();
+            if is_outage
+                && has_looked
+                && let Some(response) = self.stale_response()
+            {
+                return Some(Waited::Response(response));
+            }
+
+            let until = match member.turn(now, terms) {
+                Turn::Fetch => return Some(Waited::Fetch(terms.can_lead.then_some(member))),
+                Turn::Landed => return self.fresh_response().map(Waited::Response),
+                Turn::Wait { until } => until,
+            };
+            if !mem::replace(&mut has_looked, true) {
+                continue;
+            }
+
+            if end <= now {
+                self.lookup.counters().wait_timeouts.increment();
+                return Some(Waited::Fetch(None));
+            }
+
+            let overdue = (now < overdue && self.has_stale_response()).then_some(overdue);
+            let wake_at = [until, overdue].into_iter().flatten().fold(end, Nanos::min);
+            let _ = timeout(&self.layer.clock, self.until(wake_at), pin!(member.woken())).await;
+        }
+    }
+
+    /// Returns a member if no other request is fetching a successor of the stored response. Never waits.
+    fn try_to_lead(&self) -> Option<Member> {
+        if self.lookup.found.is_none() || !self.can_store() {
+            return None;
+        }
+
+        let member = self.join();
+        let turn = member.turn(self.layer.clock.now(), self.terms(None));
+        matches!(turn, Turn::Fetch).then_some(member)
+    }
+
+    fn join(&self) -> Member {
+        let key = self.lookup.expected_key(&self.client);
+        self.lookup.flights().join(key, self.layer.clock.now(), self.deadline)
+    }
+
+    fn terms(&self, too_old: Option<Duration>) -> Terms {
+        let too_old = too_old.map(Nanos::from_duration);
+        Terms { patience: self.patience, too_old, can_lead: self.can_store() }
+    }
+
+    fn end_of_wait(&self) -> Nanos {
+        match (self.layer.max_wait, self.deadline) {
+            (None, Some(deadline)) => deadline.saturating_add(AFTER_DEADLINE),
+            (max_wait, _) => self.arrived.saturating_add(max_wait.unwrap_or(MAX_WAIT)),
+        }
+    }
+
+    /// Returns the stored response if it was fresh when the request arrived, or is newer than the request.
+    fn fresh_response(&self) -> Option<Response<Bytes>> {
+        let stored = self.lookup.find(&self.client)?;
+        let now = self.layer.clock.now();
+        let waited = now.saturating_duration_since(self.arrived);
+        if stored.forecast().lifetime.is_zero() || !stored.is_usable(now, waited) {
+            return None;
+        }
+
+        self.lookup.counters().collapsed.increment();
+        Some(stored.response(&self.client, now))
+    }
+
+    fn has_stale_response(&self) -> bool {
+        let now = self.layer.clock.now();
+        self.lookup.find(&self.client).is_some_and(|old| old.is_usable(now, old.grace.if_error))
+    }
+
+    /// Returns the stored response in place of a failure, unless it was invalidated while the request waited.
+    fn stale_response(&self) -> Option<Response<Bytes>> {
+        let old = self.lookup.find(&self.client)?;
+        let now = self.layer.clock.now();
+        if !old.is_usable(now, old.grace.if_error) || self.lookup.is_invalidated() {
+            return None;
+        }
+
+        self.lookup.counters().stale_on_error.increment();
+        Some(old.response(&self.client, now))
+    }
+}

@@ -1,0 +1,328 @@
+//! Requests that wait for the response to another one.
+
+use std::convert::Infallible;
+use std::future::pending;
+use std::time::Duration;
+
+use axum::body::Body;
+use bytes::Bytes;
+use futures_util::future::join_all;
+use futures_util::stream::{self, StreamExt};
+use http::{Method, Request};
+use http_body::{Body as _, Frame};
+use http_body_util::{BodyExt, StreamBody};
+use tokio::time::{Instant, advance, sleep, timeout};
+use voussoir_core::internal::Random;
+use voussoir_tower::CacheLayer;
+
+use super::origin::{Answer, Origin, Reply, read, reply};
+
+const MS: Duration = Duration::from_millis(1);
+const SECOND: Duration = Duration::from_secs(1);
+const URL: &str = "http://api.example/";
+const PUBLIC: &str = "cache-control: max-age=60";
+
+/// Returns a service whose first response has expired. Each response takes 100 ms, plus the time of `answer`.
+async fn expired<F>(
+    layer: CacheLayer,
+    answer: impl Fn(Request<Body>, usize) -> F + Clone + Send + Sync + 'static,
+) -> Origin
+where
+    F: Future<Output = Reply> + Send + 'static,
+{
+    let origin = Origin::with_layer(layer, move |request, number| {
+        let answer = answer.clone();
+        async move {
+            sleep(100 * MS).await;
+            if number == 1 { Ok(reply(200, PUBLIC, "1")) } else { answer(request, number).await }
+        }
+    });
+    origin.get("").await;
+    advance(60 * SECOND).await;
+    origin
+}
+
+fn layer() -> CacheLayer {
+    CacheLayer::new(1 << 20)
+}
+
+async fn numbered(_: Request<Body>, number: usize) -> Reply {
+    Ok(reply(200, PUBLIC, number.to_string()))
+}
+
+/// Sends 50 concurrent requests, and returns the answers and the time until the last one.
+async fn crowd(origin: &Origin) -> (Vec<Answer>, Duration) {
+    let began = Instant::now();
+    let answers = join_all((0..50).map(|_| origin.get(""))).await;
+    (answers, began.elapsed())
+}
+
+/// Starts a request whose client never reads the body, and returns when the request has reached the service.
+async fn lead(origin: &Origin) -> tokio::task::JoinHandle<()> {
+    let origin = origin.clone();
+    let leader = tokio::spawn(async move {
+        let _response = origin.send(Method::GET, URL, "").await;
+        pending::<()>().await;
+    });
+    sleep(10 * MS).await;
+    leader
+}
+
+/// Returns a body that sends each of these frames after `gap`.
+fn frames(gap: Duration, frames: Vec<Result<Frame<Bytes>, &'static str>>) -> Body {
+    Body::new(StreamBody::new(stream::iter(frames).then(move |frame| async move {
+        sleep(gap).await;
+        frame
+    })))
+}
+
+fn chunks(gap: Duration) -> Body {
+    frames(gap, ["a", "b", "c"].map(|text| Ok(Frame::data(text.into()))).into())
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_request_fetches_after_an_expiry_or_an_invalidation() {
+    let origin = expired(layer(), numbered).await;
+    for expected in ["2", "3"] {
+        let (answers, time) = crowd(&origin).await;
+        assert!(answers.iter().all(|answer| answer.body == expected));
+        assert_eq!(time, 100 * MS);
+        origin.layer.invalidate("api.example/");
+    }
+
+    let stats = origin.layer.stats();
+    assert_eq!((stats.misses, stats.collapsed, stats.fetches), (101, 98, 3));
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_variant_has_its_own_fetch() {
+    let origin = Origin::new(|request, _| async move {
+        sleep(100 * MS).await;
+        let language = request.headers()["accept-language"].to_str().unwrap().to_owned();
+        Ok(reply(200, "cache-control: max-age=60 | vary: accept-language", language))
+    });
+    origin.get("accept-language: 0").await;
+    advance(60 * SECOND).await;
+
+    let began = Instant::now();
+    let request = async |client: usize| {
+        let language = (client % 5).to_string();
+        assert_eq!(origin.get(&format!("accept-language: {language}")).await.body, language);
+    };
+    join_all((0..50).map(request)).await;
+    assert_eq!((origin.calls(), began.elapsed()), (6, 100 * MS));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_response_that_cannot_be_shared_releases_all_and_ends_the_collapsing() {
+    for (status, headers, length) in [
+        (200, "cache-control: private, max-age=60", 1),
+        (200, "cache-control: max-age=60 | set-cookie: a=b", 1),
+        (200, "cache-control: max-age=60 | content-type: text/event-stream", 1),
+        (200, "cache-control: max-age=0, stale-if-error=60", 1),
+        (200, "cache-control: max-age=60 | age: 60", 1),
+        (200, PUBLIC, 100_000),
+        (403, "", 1),
+    ] {
+        let origin = expired(layer(), move |_, number| async move {
+            Ok(reply(status, headers, number.to_string() + &" ".repeat(length)))
+        })
+        .await;
+
+        for expected in [200 * MS, 100 * MS] {
+            let (answers, time) = crowd(&origin).await;
+            let mut bodies: Vec<_> = answers.iter().map(|answer| answer.body.trim()).collect();
+            bodies.sort_unstable();
+            bodies.dedup();
+            assert_eq!((bodies.len(), time), (50, expected), "{status} {headers}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn others_take_over_from_a_request_that_fails_hangs_or_panics() {
+    for (fault, expected_ms, calls) in
+        [("error", 190, 4), ("status", 190, 4), ("panic", 190, 3), ("hang", 1090, 3)]
+    {
+        let origin = expired(layer(), move |request, number| async move {
+            match (number, fault) {
+                (2, "error") => Err("down"),
+                (2, "status") => Ok(reply(503, "", "")),
+                (2, "hang") => pending().await,
+                (2, "panic") => panic!("intended"),
+                _ => numbered(request, number).await,
+            }
+        })
+        .await;
+        lead(&origin).await;
+
+        let (answers, time) = crowd(&origin).await;
+        assert!(answers.iter().all(|answer| answer.status == 200), "{fault}");
+        assert_eq!((time, origin.calls()), (expected_ms * MS, calls), "{fault}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn requests_do_not_fail_one_after_the_other() {
+    let origin = expired(layer(), |_, _| async { Ok(reply(500, "", "")) }).await;
+    // 1 + 2 + 4 + 8 + 16 + 19 requests.
+    assert_eq!(crowd(&origin).await.1, 600 * MS);
+    assert_eq!(origin.layer.stats().failed_fetches, 50);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_wait_is_bounded() {
+    for (layer, bound) in [(layer(), 10 * SECOND), (layer().max_wait(2 * SECOND), 2 * SECOND)] {
+        let origin = expired(layer, |_, _| pending()).await;
+        let requests = crowd(&origin);
+        let count = async {
+            sleep(bound - MS).await;
+            assert!(origin.calls() <= 5, "{} calls", origin.calls());
+            sleep(2 * MS).await;
+            assert_eq!(origin.calls(), 51);
+        };
+        let _ = tokio::join!(timeout(2 * bound, requests), count);
+        assert!(origin.layer.stats().wait_timeouts >= 46);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_fetch_outlives_a_client_that_disconnects() {
+    let origin = expired(layer(), numbered).await;
+    let leader = lead(&origin).await;
+    let disconnect = async {
+        sleep(50 * MS).await;
+        leader.abort();
+    };
+
+    let ((_, time), ()) = tokio::join!(crowd(&origin), disconnect);
+    assert_eq!((time, origin.calls()), (90 * MS, 2));
+}
+
+#[tokio::test(start_paused = true)]
+async fn nobody_waits_for_a_client_that_does_not_read() {
+    let origin = expired(layer(), |_, _| async { Ok(reply(200, PUBLIC, chunks(10 * MS))) }).await;
+    lead(&origin).await;
+
+    let (answers, time) = crowd(&origin).await;
+    assert!(answers.iter().all(|answer| answer.body == "abc"));
+    assert_eq!((time, origin.calls()), (120 * MS, 2));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_body_delays_the_headers_of_others_by_one_second() {
+    let origin = expired(layer(), |_, _| async { Ok(reply(200, PUBLIC, chunks(700 * MS))) }).await;
+    let began = Instant::now();
+    let responses = join_all((0..50).map(|_| origin.send(Method::GET, URL, ""))).await;
+    assert!(began.elapsed() <= 1200 * MS, "{:?}", began.elapsed());
+
+    let answers = join_all(responses.into_iter().map(|response| read(response.unwrap()))).await;
+    assert!(answers.iter().all(|answer| answer.body == "abc"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_body_that_was_read_ahead_keeps_its_length_its_trailers_and_its_error() {
+    for end in ["length", "trailers", "error"] {
+        let origin = expired(layer(), move |_, _| async move {
+            let data = Ok(Frame::data("text".into()));
+            let body = match end {
+                "length" => "text".into(),
+                "error" => frames(MS, vec![data, Err("lost")]),
+                _ => frames(MS, vec![data, Ok(Frame::trailers(http::HeaderMap::new()))]),
+            };
+            Ok(reply(200, PUBLIC, body))
+        })
+        .await;
+
+        let mut responses = join_all((0..2).map(|_| origin.send(Method::GET, URL, ""))).await;
+        let mut body = responses.remove(0).unwrap().into_body();
+        assert!(body.get_ref().is_some() && !body.is_end_stream());
+        assert_eq!(body.size_hint().exact(), (end == "length").then_some(4));
+        assert_eq!(body.frame().await.unwrap().unwrap().into_data().unwrap(), "text");
+
+        let last = body.frame().await.map(|frame| frame.is_ok_and(|frame| frame.is_trailers()));
+        assert_eq!(last, (end != "length").then_some(end == "trailers"));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_conditional_request_fetches_the_whole_response_for_the_others() {
+    let origin = expired(layer(), |request, _| async move {
+        let is_known = request.headers().contains_key("if-none-match");
+        Ok(reply(if is_known { 304 } else { 200 }, PUBLIC, "page"))
+    })
+    .await;
+    origin.layer.invalidate("api.example/");
+
+    tokio::join!(origin.get("if-none-match: \"a\""), crowd(&origin));
+    assert_eq!(origin.calls(), 2);
+}
+
+/// Clients with random methods, variants, and patience meet a service whose responses are random, too.
+#[tokio::test(start_paused = true)]
+async fn nobody_gets_a_private_foreign_or_outdated_response() {
+    let mut collapsed = 0;
+    for seed in 0..20 {
+        println!("seed {seed}");
+        let start = Instant::now();
+        let origin = Origin::new(move |request, number| {
+            random_response(request, Random::seeded((seed << 32) + number as u64), start)
+        });
+
+        let mut random = Random::seeded(seed);
+        let mut invalidated = Duration::ZERO;
+        let mut clients = Vec::new();
+        for client in 0..400 {
+            sleep(MS * (1 + random.below_u64(60) as u32)).await;
+            if random.below_u64(40) == 0 {
+                origin.layer.invalidate("api.example/");
+                invalidated = start.elapsed();
+            }
+
+            let oldest = invalidated.max(start.elapsed().saturating_sub(SECOND));
+            let patience = [20 * MS, 150 * MS, 60 * SECOND][random.below_u64(3) as usize];
+            let check = check_response(origin.clone(), client, oldest);
+            clients.push(tokio::spawn(timeout(patience, check)));
+        }
+
+        for client in clients {
+            let _ = client.await.unwrap();
+        }
+        collapsed += origin.layer.stats().collapsed;
+    }
+    assert!(collapsed > 200, "only {collapsed} requests were collapsed");
+}
+
+/// Answers with the owner of the response, its variant, and the time at which the request arrived.
+async fn random_response(request: Request<Body>, mut random: Random, start: Instant) -> Reply {
+    let began = start.elapsed().as_millis();
+    sleep(MS * [10, 100, 300, 1500][random.below_u64(4) as usize]).await;
+
+    let header = |name| request.headers()[name].to_str().unwrap();
+    let (owner, headers) = match random.below_u64(12) {
+        0 => return Err("down"),
+        1 => (header("x-client"), "cache-control: max-age=1, private"),
+        2 => (header("x-client"), "cache-control: max-age=1 | set-cookie: a=b"),
+        3 => (header("x-client"), "cache-control: max-age=1 | vary: x-client"),
+        4 => (header("x-client"), "cache-control: max-age=0"),
+        _ if request.headers().contains_key("authorization") => {
+            (header("x-client"), "cache-control: max-age=1")
+        }
+        _ => ("all", "cache-control: max-age=1 | vary: accept"),
+    };
+    let text = format!("{owner} {} {began}", header("accept"));
+    Ok(reply(200, headers, Body::from_stream(stream::iter([Ok::<_, Infallible>(text)]))))
+}
+
+async fn check_response(origin: Origin, client: u32, oldest: Duration) {
+    let variant = client % 2;
+    let secret = if client.is_multiple_of(7) { "authorization: a" } else { "" };
+    let headers = format!("x-client: {client} | accept: {variant} | {secret}");
+    let Ok(response) = origin.send(Method::GET, URL, &headers).await else { return };
+
+    let body = read(response).await.body;
+    let parts: Vec<_> = body.split(' ').collect();
+    assert!(parts[0] == "all" || parts[0] == client.to_string(), "client {client} got {body}");
+    assert_eq!(parts[1], variant.to_string());
+    assert!(parts[2].parse::<u128>().unwrap() >= oldest.as_millis(), "{body} before {oldest:?}");
+}

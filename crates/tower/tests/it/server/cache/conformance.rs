@@ -1,0 +1,69 @@
+//! The tests of <https://cache-tests.fyi>, from the npm package `http-cache-tests`, against the layer, nginx, and Varnish.
+
+use std::env;
+use std::io::{BufRead, BufReader, Write};
+use std::net::SocketAddr;
+use std::process::{Command, Stdio};
+
+use axum::Router;
+use tokio::task::spawn_blocking;
+use voussoir_core::internal::report_skipped_test;
+use voussoir_tower::CacheLayer;
+
+use super::proxies::{Proxy, forward};
+use crate::support::serve;
+
+const DIRECTORY: &str =
+    concat!(env!("CARGO_MANIFEST_DIR"), "/../../examples/systems/testing/clients/cache-tests");
+
+/// Two below the score on the page of `CacheLayer`, because tests with lifetimes of 1 or 2 s can fail on a busy machine.
+const REQUIRED_TESTS_THAT_PASS: u32 = 132;
+
+/// Runs the suite through a cache, prints its report, and returns how many required tests have passed.
+async fn score(cache: &str) -> Option<u32> {
+    let mut suite = Command::new("node")
+        .args(["--no-warnings", "run.mjs"])
+        .current_dir(DIRECTORY)
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .spawn()
+        .unwrap();
+    let mut input = suite.stdin.take().unwrap();
+    let mut lines = BufReader::new(suite.stdout.take().unwrap()).lines().map(Result::unwrap);
+    let origin: SocketAddr = lines.next().unwrap().parse().unwrap();
+
+    let proxy = if cache == "CacheLayer" { None } else { Some(Proxy::start(cache, origin).await) };
+    let address = match &proxy {
+        Some(proxy) => proxy.as_ref().map(|proxy| proxy.address),
+        None => {
+            let app = Router::new().fallback(move |request| forward(origin, request));
+            Some(serve(app.layer(CacheLayer::new(64 << 20))).await)
+        }
+    };
+
+    // Without an address, the suite ends when its input is closed.
+    if let Some(address) = address {
+        writeln!(input, "http://{address}").unwrap();
+    }
+    drop(input);
+    let report: Vec<_> = spawn_blocking(|| lines.collect()).await.unwrap();
+    assert!(suite.wait().unwrap().success());
+
+    println!("{cache}:\n{}", report.join("\n"));
+    report.iter().find_map(|line| line.strip_prefix("required: ")?.split(' ').next()?.parse().ok())
+}
+
+#[tokio::test]
+async fn the_layer_passes_the_required_http_cache_tests() {
+    if env::var_os("VOUSSOIR_LONG").is_none() {
+        return report_skipped_test("http-cache-tests needs VOUSSOIR_LONG=1");
+    }
+    let install = Command::new("npm").args(["ci", "--silent"]).current_dir(DIRECTORY).status();
+    assert!(install.expect("npm is not installed").success());
+
+    let passed = score("CacheLayer").await.unwrap();
+    for peer in ["nginx", "varnishd"] {
+        score(peer).await;
+    }
+    assert!(passed >= REQUIRED_TESTS_THAT_PASS, "only {passed} required tests pass");
+}

@@ -1,0 +1,78 @@
+//! `HEAD` is answered from the responses to `GET`.
+
+use std::time::Duration;
+
+use http::Method;
+use tokio::time::{advance, sleep};
+
+use super::origin::{Answer, Origin, read, reply};
+
+const MINUTE: Duration = Duration::from_secs(60);
+
+/// Like a real server, answers `HEAD` without a body. Fails for requests with `x-fail`.
+fn page(headers: &'static str) -> Origin {
+    Origin::new(move |request, number| async move {
+        sleep(Duration::from_millis(100)).await;
+        let body =
+            if request.method() == Method::HEAD { String::new() } else { format!("page {number}") };
+        if request.headers().contains_key("x-fail") {
+            Err("down")
+        } else {
+            Ok(reply(200, headers, body))
+        }
+    })
+}
+
+async fn head(origin: &Origin, headers: &str) -> Answer {
+    read(origin.send(Method::HEAD, "http://api.example/", headers).await.unwrap()).await
+}
+
+#[tokio::test(start_paused = true)]
+async fn head_gets_the_headers_and_the_length_of_a_stored_response() {
+    let origin = page("cache-control: max-age=60, stale-if-error=60 | etag: \"a\"");
+    origin.get("").await;
+
+    let answer = head(&origin, "").await;
+    assert_eq!((&*answer.body, answer.header("content-length")), ("", "6"));
+    assert_eq!(head(&origin, "if-none-match: \"a\"").await.status, 304);
+    assert_eq!(origin.calls(), 1);
+
+    advance(MINUTE).await;
+    let stale = head(&origin, "x-fail: 1").await;
+    assert_eq!((&*stale.body, stale.header("age")), ("", "60"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_response_to_head_never_answers_get() {
+    let origin = page("cache-control: max-age=60");
+    for expected in ["page 2", "page 4"] {
+        let (_, answer) = tokio::join!(head(&origin, ""), origin.get(""));
+        assert_eq!(answer.body, expected);
+        assert_eq!(origin.get("").await.body, expected);
+        advance(MINUTE).await;
+    }
+
+    head(&origin, "").await;
+    assert_eq!(origin.get("").await.body, "page 6");
+}
+
+#[tokio::test(start_paused = true)]
+async fn head_waits_for_a_running_get() {
+    let origin = page("cache-control: max-age=60");
+    origin.get("").await;
+    advance(MINUTE).await;
+
+    let (_, answer) = tokio::join!(origin.get(""), head(&origin, ""));
+    assert_eq!((&*answer.body, answer.header("content-length"), origin.calls()), ("", "6", 2));
+}
+
+#[tokio::test(start_paused = true)]
+async fn head_refreshes_the_whole_response() {
+    let origin = page("cache-control: max-age=60, stale-while-revalidate=60");
+    origin.get("").await;
+    advance(MINUTE).await;
+
+    assert_eq!(head(&origin, "").await.body, "");
+    sleep(Duration::from_secs(1)).await;
+    assert_eq!((&*origin.get("").await.body, origin.calls()), ("page 2", 2));
+}

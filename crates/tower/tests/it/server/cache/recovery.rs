@@ -1,0 +1,122 @@
+//! A page that gets 200 requests per second from a database that can serve 40, and pauses.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Body;
+use futures_util::FutureExt;
+use http::Request;
+use http_body_util::BodyExt;
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tower::{ServiceBuilder, ServiceExt, service_fn};
+use voussoir_breaker::Bulkhead;
+use voussoir_core::internal::Random;
+use voussoir_tower::{BulkheadLayer, CacheLayer, TimeoutLayer};
+
+use super::origin::{Reply, reply};
+
+const SECOND: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+#[derive(Clone, Copy, Debug)]
+struct Scene {
+    max_age: u32,
+    bulkhead: u32,
+    pause_begins: Duration,
+    pause: Duration,
+    /// Whether the timeout is a `TimeoutLayer`, whose deadline the cache can see.
+    has_deadline: bool,
+    /// Whether the database executes the queries of requests that have timed out.
+    finishes_canceled: bool,
+}
+
+const SHORT_PAUSE: Scene = Scene {
+    max_age: 2,
+    bulkhead: 100,
+    pause_begins: Duration::from_secs(20),
+    pause: Duration::from_secs(5),
+    has_deadline: true,
+    finishes_canceled: false,
+};
+
+const LONG_PAUSE: Scene =
+    Scene { max_age: 10, bulkhead: 1_000_000, pause: Duration::from_secs(15), ..SHORT_PAUSE };
+
+/// Returns how long after the pause the last request has failed.
+async fn time_to_recover(layer: CacheLayer, scene: Scene) -> Duration {
+    let start = Instant::now();
+    let pause = start + scene.pause_begins..start + scene.pause_begins + scene.pause;
+    let end_of_pause = pause.end;
+
+    let pool = Arc::new(Semaphore::new(8));
+    let handler = service_fn(move |_: Request<Body>| {
+        let pool = Arc::clone(&pool);
+        let pause = pause.clone();
+        let query = async move {
+            let _connection = pool.acquire().await;
+            if pause.contains(&Instant::now()) {
+                sleep_until(pause.end).await;
+            }
+            sleep(SECOND / 5).await;
+        };
+        async move {
+            if scene.finishes_canceled {
+                tokio::spawn(query).await.unwrap()
+            } else {
+                query.await
+            }
+            Reply::Ok(reply(200, &format!("cache-control: max-age={}", scene.max_age), "page"))
+        }
+    });
+    let app = ServiceBuilder::new()
+        .option_layer(scene.has_deadline.then(|| TimeoutLayer::new(TIMEOUT)))
+        .layer(layer)
+        .layer(BulkheadLayer::new(Bulkhead::builder(scene.bulkhead).build()))
+        .service(handler);
+
+    let mut random = Random::seeded(0);
+    let mut arrival = start;
+    let mut requests = Vec::new();
+    while arrival < end_of_pause + 20 * SECOND {
+        sleep_until(arrival).await;
+        let response = timeout(TIMEOUT, app.clone().oneshot(Request::new(Body::empty())).boxed());
+        requests.push(tokio::spawn(async move {
+            let Ok(Ok(response)) = response.await else { return Some(Instant::now()) };
+            let has_failed = response.status() != 200;
+            response.into_body().collect().await.unwrap();
+            has_failed.then(Instant::now)
+        }));
+        arrival += SECOND.mul_f64(-(1.0 - random.fraction()).ln() / 200.0);
+    }
+
+    let mut last_failure = end_of_pause;
+    for request in requests {
+        last_failure = request.await.unwrap().map_or(last_failure, |at| at.max(last_failure));
+    }
+    last_failure - end_of_pause
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_service_recovers_within_15_seconds() {
+    for scene in [SHORT_PAUSE, LONG_PAUSE] {
+        for scene in [
+            scene,
+            Scene { has_deadline: false, finishes_canceled: true, ..scene },
+            Scene { pause_begins: Duration::ZERO, ..scene },
+        ] {
+            let time = time_to_recover(CacheLayer::new(1 << 20), scene).await;
+            println!("{time:?} for {scene:?}");
+            assert!(time < 15 * SECOND, "{time:?} for {scene:?}");
+        }
+    }
+}
+
+/// Without this control, the test above might pass because its scenes are harmless.
+#[tokio::test(start_paused = true)]
+async fn the_service_does_not_recover_without_collapsing() {
+    for scene in [SHORT_PAUSE, LONG_PAUSE] {
+        let time = time_to_recover(CacheLayer::new(1 << 20).max_wait(Duration::ZERO), scene).await;
+        assert!(time > 19 * SECOND, "{time:?} for {scene:?}");
+    }
+}

@@ -1,0 +1,60 @@
+//! `Cache` and `CacheLayer` in front of a simulated database, judged against the same service without a cache.
+//!
+//! voussoir-sim draws the faults, plays them, and judges "do no harm" and "recovery". This file draws what only matters
+//! with a cache: keys, lifetimes, writes, and a database that is too small for the traffic without it.
+
+mod stacks;
+mod workload;
+
+use std::env;
+use std::ops::Range;
+
+use voussoir_sim::{Call, Check, Cluster, Property};
+
+use self::workload::Workload;
+
+/// Returns the seeds to play. `VOUSSOIR_SEEDS=300..600` chooses others.
+fn seeds() -> Range<u64> {
+    let Ok(range) = env::var("VOUSSOIR_SEEDS") else {
+        return 0..if env::var_os("VOUSSOIR_LONG").is_some() { 300 } else { 30 };
+    };
+    let (start, end) = range.split_once("..").expect("a range such as 300..600");
+    start.parse().unwrap()..end.parse().unwrap()
+}
+
+/// Asserts that at most 1% of the seeds violate a property. It also prints those that the simulator excuses, because
+/// the database works off canceled queries, and the service without a cache fails at least as often.
+fn simulate<C>(new_client: fn(Workload, Cluster) -> C)
+where
+    C: AsyncFn(Call) -> bool + 'static,
+{
+    let mut violations = Vec::new();
+    let mut excused = Vec::new();
+
+    for seed in seeds() {
+        let (workload, scenario) = workload::draw(seed);
+        let others =
+            Property::ALL.iter().filter(|it| !matches!(it, Property::NoHarm | Property::Recovery));
+        let scenario = others.fold(scenario, |scenario, &property| scenario.allow(property));
+        let report = scenario.run(|database| new_client(workload, database)).unwrap();
+
+        if report.checks().iter().any(|check| check.found > check.allowed) {
+            println!("{report}\n{workload:?}\n");
+            let is_violation = report.checks().iter().any(Check::is_violation);
+            if is_violation { &mut violations } else { &mut excused }.push(seed);
+        }
+    }
+
+    println!("seeds {:?}: violations {violations:?}, excused {excused:?}", seeds());
+    assert!(100 * violations.len() <= seeds().count(), "violations in the seeds {violations:?}");
+}
+
+#[test]
+fn a_cache_does_no_harm_and_recovers() {
+    simulate(stacks::cache);
+}
+
+#[test]
+fn the_cache_layer_does_no_harm_and_recovers() {
+    simulate(stacks::layer);
+}

@@ -1,0 +1,130 @@
+//! Draws the scenario of a seed, and what its calls ask for.
+
+use std::time::Duration;
+
+use voussoir_core::internal::Random;
+use voussoir_sim::{Call, CallKind, FaultKind, Ingredient, Scenario, Simulation};
+
+/// The keys of the calls, and the options of the cache.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Workload {
+    seed: u64,
+    /// The number of keys that are read repeatedly. The first ones are the most popular.
+    hot_keys: u32,
+    /// The share of the calls whose key no other call has.
+    cold_share: f64,
+    /// The share of the reads of the most popular key that come just after a caller who cancels early.
+    impatient_share: f64,
+    pub(super) impatience: Duration,
+    pub(super) ttl: Duration,
+    pub(super) mode: Mode,
+    /// Whether `CacheLayer` can see the deadline.
+    pub(super) has_deadline: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Mode {
+    Plain,
+    /// `refresh_ahead`, or `stale-while-revalidate`.
+    Refresh,
+    StaleIfError,
+}
+
+impl Workload {
+    pub(super) fn key(&self, call: Call) -> u64 {
+        let mut random = self.random(call);
+        if !matches!(call.kind(), CallKind::Get | CallKind::Post) {
+            // The broken page of a noisy neighbor.
+            u64::MAX
+        } else if random.fraction() < self.cold_share {
+            u64::from(self.hot_keys) + call.key()
+        } else {
+            // Zipf's law: each order of magnitude is equally likely.
+            whole(log_uniform(&mut random, 1.0, f64::from(self.hot_keys + 1))) as u64 - 1
+        }
+    }
+
+    /// Returns whether an impatient caller asks for the same key just before this call. The baseline does not have that
+    /// extra load.
+    pub(super) fn follows_impatient_caller(&self, call: Call) -> bool {
+        let mut random = Random::seeded(self.random(call).next_u64());
+        call.kind() == CallKind::Get
+            && self.key(call) == 0
+            && random.fraction() < self.impatient_share
+    }
+
+    fn random(&self, call: Call) -> Random {
+        Random::seeded(Random::seeded((self.seed << 32) | call.key()).next_u64())
+    }
+}
+
+pub(super) fn draw(seed: u64) -> (Workload, Scenario) {
+    let random = &mut Random::seeded(Random::seeded(!seed).next_u64());
+
+    let (least, most) = one_of(random, &[(0.2, 3.0), (3.0, 30.0), (30.0, 300.0), (30.0, 300.0)]);
+    let rate = log_uniform(random, least, most);
+    let longest = if rate < 30.0 { 10.0 } else { 5.0 };
+    let timeout = Duration::from_secs_f64(one_of(random, &[0.25, 1.0, 1.0, longest, longest]));
+    let service_time =
+        timeout.min(Duration::from_millis(2500)).mul_f64(log_uniform(random, 0.02, 0.2));
+    let calls_per_write = one_of(random, &[0, 0, 50, 5]);
+
+    let workload = Workload {
+        seed,
+        hot_keys: one_of(random, &[1, 1, 20, 20, 1000]),
+        cold_share: one_of(random, &[0.0, 0.0, 0.05, 0.5]),
+        impatient_share: one_of(random, &[0.0, 0.0, 0.0, 0.9]),
+        impatience: service_time.mul_f64(log_uniform(random, 0.1, 1.0)),
+        ttl: Duration::from_secs(one_of(random, &[1, 2, 10, 60, 600])),
+        mode: one_of(random, &[Mode::Plain, Mode::Plain, Mode::Refresh, Mode::StaleIfError]),
+        has_deadline: one_of(random, &[true, true, false]),
+    };
+
+    // In half of the seeds, the database is only large enough for the misses, but for at least an eighth of the calls.
+    let write_share = if calls_per_write == 0 { 0.0 } else { 1.0 / calls_per_write as f64 };
+    let expiries = f64::from(workload.hot_keys) / workload.ttl.as_secs_f64();
+    let misses = rate * (workload.cold_share + 2.0 * write_share) + expiries;
+    let queries = one_of(random, &[rate, misses.clamp(rate / 8.0, rate)]);
+    let utilization = 0.1 + 0.7 * random.fraction();
+    let servers = one_of(random, &[1, 1, 1, 2, 3]);
+    let workers = queries * service_time.as_secs_f64() / utilization / servers as f64;
+
+    let mut calls = vec![CallKind::Get; calls_per_write.max(1)];
+    if calls_per_write > 0 {
+        calls[0] = CallKind::Post;
+    }
+
+    let simulation = Simulation::new()
+        .servers(servers)
+        .rate(rate)
+        .timeout(timeout)
+        .service_time(service_time)
+        .utilization(utilization)
+        .calls(calls)
+        .ingredient(Ingredient::StartInOutage, 0.2)
+        .ingredient(Ingredient::ShortPatience, 0.2)
+        .ingredient(Ingredient::SlowStart, 0.1);
+
+    // The faults that keep a fetch waiting matter most, so they are more frequent than in other simulations.
+    let slow = FaultKind::Slow { factor: log_uniform(random, 2.0, 30.0) };
+    let fault = one_of(
+        random,
+        &[None, None, None, Some(FaultKind::Pause), Some(FaultKind::Hang), Some(slow)],
+    );
+    let simulation = fault.into_iter().fold(simulation, Simulation::fault);
+
+    (workload, simulation.scenario(seed).unwrap().workers(whole(workers) + 1).cache(true))
+}
+
+fn one_of<T: Copy>(random: &mut Random, choices: &[T]) -> T {
+    choices[random.below_u64(choices.len() as u64) as usize]
+}
+
+fn log_uniform(random: &mut Random, low: f64, high: f64) -> f64 {
+    low * (high / low).powf(random.fraction())
+}
+
+#[expect(clippy::cast_sign_loss, reason = "the numbers are positive")]
+fn whole(number: f64) -> usize {
+    number as usize
+}
