@@ -54,7 +54,7 @@ async fn calls_have_the_effects_of_moka() {
 fn zero_switches_the_cache_off_as_in_moka() {
     for (capacity, ttl) in [(0, SECOND), (9, Duration::ZERO)] {
         let theirs = Moka::builder().max_capacity(capacity).time_to_live(ttl).build();
-        let ours = Cache::builder(capacity).ttl(ttl).build().unwrap();
+        let ours = Cache::<u32, u32>::builder(capacity).ttl(ttl).build().unwrap();
         assert_eq!(ours.get_or_insert_with(&1, |_| 1), theirs.get_with(1, || 1));
         assert_eq!((ours.get(&1), theirs.get(&1)), (None, None));
     }
@@ -160,7 +160,7 @@ fn entries_expire_as_in_moka_and_cached() {
         Moka::builder().expire_after(ThreeSeconds).build(),
     ];
     let ours = [
-        Cache::builder(1).ttl(time).build().unwrap(),
+        Cache::<(), _>::builder(1).ttl(time).build().unwrap(),
         Cache::builder(1).tti(time).build().unwrap(),
         Cache::builder(1).ttl_by(move |(), _| Some(time)).build().unwrap(),
     ];
@@ -190,8 +190,8 @@ fn the_same_entries_stay_as_in_cached() {
     fn single() -> u32 {
         VERSION.get()
     }
-    let lru = Cache::builder(3).policy(EvictionPolicy::Lru).build().unwrap();
-    let (all, one) = (Cache::new(u64::MAX), Cache::new(1));
+    let lru = Cache::<u32, _>::builder(3).policy(EvictionPolicy::Lru).build().unwrap();
+    let (all, one) = (Cache::<u32, _>::new(u64::MAX), Cache::<(), _>::new(1));
     for (version, key) in (0..).zip([1, 2, 3, 1, 4, 2, 1, 3, 4, 1]) {
         VERSION.set(version);
         assert_eq!(lru.get_or_insert_with(&key, |key| (key, version)), bounded(key));
@@ -230,7 +230,7 @@ fn threads_share_a_load_as_in_cached() {
     fn theirs(side: usize) -> u32 {
         load(side)
     }
-    let ours = Cache::new(1);
+    let ours = Cache::<usize, u32>::new(1);
     thread::scope(|scope| {
         for _ in 0..4 {
             scope.spawn(|| (theirs(0), ours.get_or_insert_with(&1, load)));

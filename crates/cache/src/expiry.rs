@@ -43,6 +43,8 @@ pub(crate) struct Lifetimes {
     lag: Duration,
     /// The time of the coarse clock.
     time: SteadyTime,
+    /// The exact time is at most this.
+    latest: Nanos,
     /// Read at most once in an operation, so that no entry expires in the middle of one.
     exact_time: OnceCell<Nanos>,
     random: Random,
@@ -65,6 +67,7 @@ impl Lifetimes {
             lag: clock.lag(),
             clock,
             time: SteadyTime::default(),
+            latest: Nanos::ZERO,
             exact_time: OnceCell::new(),
             random: Random::from_entropy(),
         }
@@ -73,8 +76,7 @@ impl Lifetimes {
     #[inline]
     pub(crate) fn read_clock(&mut self) {
         if self.options.is_enabled {
-            self.time.advance(self.clock.recent());
-            self.exact_time.take();
+            self.advance();
         }
     }
 
@@ -117,7 +119,7 @@ impl Lifetimes {
     #[inline]
     pub(crate) fn touch(&mut self, slot: usize) {
         if let Some(tti) = self.options.tti {
-            self.slots[slot].end = self.slots[slot].ttl_end.min(self.end_of(tti));
+            self.extend_life(slot, tti);
         }
     }
 
@@ -177,11 +179,22 @@ impl Lifetimes {
         self.slots.capacity() * size_of::<Lifetime>()
     }
 
+    // Not inlined, so that a hit without expiry is small enough to be inlined itself.
+    #[inline(never)]
+    fn advance(&mut self) {
+        self.latest = self.time.advance(self.clock.recent()).saturating_add(self.lag);
+        self.exact_time.take();
+    }
+
+    #[inline(never)]
+    fn extend_life(&mut self, slot: usize, tti: Duration) {
+        self.slots[slot].end = self.slots[slot].ttl_end.min(self.end_of(tti));
+    }
+
     /// Returns whether the exact time is before `end`.
     #[inline]
     fn is_before(&self, end: Nanos) -> bool {
-        let now = self.time.now();
-        now.saturating_add(self.lag) < end || (now < end && self.exact_now() < end)
+        self.latest < end || (self.time.now() < end && self.exact_now() < end)
     }
 
     /// Returns when a lifetime that begins now ends: never late, and early by at most the lag.

@@ -153,7 +153,7 @@ impl<V> Joinable<V> for SharedLoad<V> {
     }
 }
 
-/// Closes a load when its first caller leaves. Otherwise, new callers would keep a load that hangs alive forever.
+/// Closes a load when its first caller is canceled. Otherwise, new callers would keep a load that hangs alive forever.
 pub(crate) struct OpenLoad<K, V> {
     cache: Cache<K, V>,
     pub(crate) id: LoadId,

@@ -46,7 +46,7 @@ pub(crate) enum Access<V> {
     Tasks(Arc<SharedLoad<V>>),
     ScopedTasks(Arc<ScopedLoad<V>>),
     Threads(Arc<BlockingLoad<V>>),
-    /// A load for tasks that seems to hang, or whose first caller has left. Only its earlier callers wait for it.
+    /// A load for tasks that seems to hang, or whose first caller was canceled. Only its earlier callers wait for it.
     Closed(Weak<SharedLoad<V>>),
     /// A refresh, or a load of many keys.
     Private,

@@ -177,7 +177,9 @@ impl<K: Eq, V: Clone> RunningLoad<K, V> {
 
         // An earlier load may hang, and its callers need not wait for it any longer.
         if new.is_none() {
-            overtaken.iter().for_each(|load| load.complete(Ok(value.clone())));
+            for load in overtaken {
+                load.complete(Ok(value.clone()));
+            }
         }
 
         self.result = Some(Ok(()));

@@ -81,6 +81,16 @@ impl Eviction {
 
     #[inline]
     pub(crate) fn hit<T>(&mut self, lists: &mut Lists<T>, slot: usize) {
+        // The default policy needs only a few instructions, which the code of the others would keep from being inlined.
+        if let Self::S3Fifo(_) = self {
+            S3Fifo::hit(lists, slot);
+        } else {
+            self.hit_any(lists, slot);
+        }
+    }
+
+    #[inline(never)]
+    fn hit_any<T>(&mut self, lists: &mut Lists<T>, slot: usize) {
         match self {
             Self::S3Fifo(_) => S3Fifo::hit(lists, slot),
             Self::TinyLfu(policy) => policy.hit(lists, slot),

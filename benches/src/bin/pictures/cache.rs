@@ -37,7 +37,7 @@ struct Seen {
 async fn simulate(mode: Mode) -> Seen {
     let (clock, loading) = (ManualClock::new(), Arc::new(AtomicU32::new(0)));
     let ahead = if mode == Mode::RefreshAhead { TTL * 2 / 5 } else { Duration::ZERO };
-    let cache = Cache::builder(10).ttl(TTL).refresh_ahead(ahead).clock(&clock);
+    let cache = Cache::<(), ()>::builder(10).ttl(TTL).refresh_ahead(ahead).clock(&clock);
     let cache = cache.build().expect("valid options");
     let load = |()| {
         let (clock, loading) = (Clock::from(&clock), Arc::clone(&loading));

@@ -32,6 +32,8 @@ impl Unwritten {
 pub(super) struct Record {
     /// Failures alone and after a backoff, including those of the values that this one has replaced.
     pub(super) failures: u32,
+    /// The count of all failures in the queue after the last of these.
+    pub(super) failed_at: u64,
     failures_since_strike: u32,
     strikes: u32,
     /// The strikes of batches with this write. They count once it is the only one left of the original batch.

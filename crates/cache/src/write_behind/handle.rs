@@ -115,26 +115,27 @@ impl<K: Hash + Eq + Clone, V: Clone> WriteBehind<K, V> {
     /// Writes all earlier changes without waiting for their interval. It works with and without [`run`](Self::run).
     ///
     /// Returns when the store has confirmed each of them, or a later change that replaces it. That takes as long as an
-    /// outage lasts; [`flush_within`](Self::flush_within) has a deadline. Dropping the future loses no change.
+    /// outage lasts, and a bad write with no other writes around it looks like an outage. So prefer
+    /// [`flush_within`](Self::flush_within), which has a deadline. Dropping the future loses no change.
     ///
     /// # Errors
     ///
     /// Returns the changes that were given up since the last flush. Also fails if a change has used up its attempts,
     /// but [too few others have succeeded](super#outages-and-bad-writes) to give it up. Such a change stays pending.
     pub async fn flush(&self) -> Result<(), FlushError<K, V>> {
-        let flush = self.0.queue.lock().begin_flush();
+        let flush = self.0.queue.lock().begin_flush(false);
         self.write_batches(Some(flush)).await;
         self.0.queue.lock().end_flush(flush)
     }
 
-    /// Like [`flush`](Self::flush), but waits for at most `timeout`.
+    /// Like [`flush`](Self::flush), but keeps trying all earlier changes until `timeout` has passed, and no longer.
     ///
     /// # Errors
     ///
     /// Also returns an error if earlier changes are still pending after `timeout`. They stay in the queue.
     #[doc(alias = "flush_timeout")]
     pub async fn flush_within(&self, timeout: Duration) -> Result<(), FlushError<K, V>> {
-        let flush = self.0.queue.lock().begin_flush();
+        let flush = self.0.queue.lock().begin_flush(true);
         select(pin!(self.write_batches(Some(flush))), pin!(self.0.clock.timer(timeout))).await;
         self.0.queue.lock().end_flush(flush)
     }

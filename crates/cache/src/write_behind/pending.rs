@@ -20,7 +20,7 @@ pub(super) struct Position {
 pub(super) struct Change<V> {
     pub(super) value: Option<V>,
     pub(super) id: u64,
-    /// The position of the oldest change that this one stands for, so that a flush of that one waits for it.
+    /// The position of the oldest change that this one includes or replaces, so that a flush of that one waits for it.
     pub(super) position: Position,
     /// How often the store has got this change. Once it has, the value must stay as it is, because the store may have
     /// applied it without saying so.

@@ -64,6 +64,8 @@ pub(super) struct Flush {
     /// The flush waits for the changes with lower numbers.
     end: u64,
     reported: u64,
+    failures: u64,
+    has_deadline: bool,
 }
 
 pub(super) struct Queue<K, V> {
@@ -121,8 +123,9 @@ impl<K, V> Queue<K, V> {
         self.keys.len() < capacity || (self.keys.len() / 2 < capacity && needs_witness())
     }
 
-    pub(super) fn begin_flush(&self) -> Flush {
-        Flush { end: self.stats.accepted, reported: self.reported }
+    pub(super) fn begin_flush(&self, has_deadline: bool) -> Flush {
+        let WriteStats { accepted, failures, .. } = self.stats;
+        Flush { end: accepted, reported: self.reported, failures, has_deadline }
     }
 
     pub(super) fn end_flush(&mut self, flush: Flush) -> Result<(), FlushError<K, V>> {
@@ -246,11 +249,15 @@ impl<K: Hash + Eq + Clone, V: Clone> Queue<K, V> {
     }
 
     /// Returns whether a flush has nothing left to wait for. In a quiet queue, a bad write may lack the witnesses to
-    /// be given up, and the flush would never end.
+    /// be given up. A flush without a deadline tries it once more and then ends, because it would never end otherwise.
     fn is_over(&self, flush: Flush) -> bool {
         let mut awaited =
             self.unconfirmed.range(..flush.end).filter_map(|(_, key)| self.keys.get(key));
-        awaited.all(|pending| self.judge.is_hopeless(&pending.record))
+        awaited.all(|Pending { record, .. }| {
+            !flush.has_deadline
+                && self.judge.is_hopeless(record)
+                && record.failed_at > flush.failures
+        })
     }
 
     fn confirm(&mut self, key: K) {
@@ -289,6 +296,7 @@ impl<K: Hash + Eq + Clone, V: Clone> Queue<K, V> {
         let now = self.time.now();
         let Write { key, value, attempt, .. } = write;
         let pending = self.keys.get_mut(&key)?;
+        pending.record.failed_at = self.stats.failures;
         pending.record.fail_alone(witness, origin == Origin::Trial);
         self.stats.coalesced += pending.take_back(self.merge.is_some());
 

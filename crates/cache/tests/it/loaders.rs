@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
 use voussoir_cache::{Cache, CacheEvent, LoadError, LoaderError};
 
-use crate::support::{Polled, SEC, YieldTimes, run, run_all, started};
+use crate::support::{Polled, SEC, YieldTimes, panics, run, run_all, started};
 
 const MS: Duration = Duration::from_millis(1);
 
@@ -95,7 +95,7 @@ fn a_scoped_loader_that_panics_or_recurses_blocks_nobody() {
 
     let mut first = started(cache.get_or_load_scoped(&1, async |_| {
         YieldTimes(1).await;
-        Answer::Ok(None.expect("intended"))
+        panics()
     }));
     let second = started(scoped(&cache, &Ok(2)));
     assert!(std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| first.poll())).is_err());
@@ -157,7 +157,8 @@ async fn retain_does_not_disturb_the_loads_of_other_keys() {
     let loads = Arc::new(AtomicU32::new(0));
     let mut callers = Vec::new();
     for _ in 0..100 {
-        let (reader, loads) = (cache.clone(), Arc::clone(&loads));
+        let reader = cache.clone();
+        let loads = Arc::clone(&loads);
         let load = async move |key| {
             loads.fetch_add(1, SeqCst);
             sleep(250 * MS).await;

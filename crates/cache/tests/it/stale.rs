@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 use voussoir_cache::{Cache, LoadError};
 
-use crate::support::{SEC, YieldTimes, run, run_all, started};
+use crate::support::{SEC, YieldTimes, panics, run, run_all, started};
 
 const MS: Duration = Duration::from_millis(1);
 const PATIENCE: Duration = Duration::from_millis(200);
@@ -173,7 +173,7 @@ async fn a_loader_that_panics_counts_as_failed() {
     let Service { cache, queries, .. } = Service::new(1).await;
     let load = |_| {
         queries.fetch_add(1, SeqCst);
-        async { Answer::Ok(None.expect("intended")) }
+        async { panics() }
     };
     for _ in 0..2 {
         assert!(cache.get_or_stale_async(&0, PATIENCE, load).await.unwrap().is_stale);

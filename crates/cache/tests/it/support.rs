@@ -105,3 +105,8 @@ impl Future for YieldTimes {
         Poll::Pending
     }
 }
+
+/// The body of a loader that panics.
+pub(crate) fn panics() -> Result<u32, &'static str> {
+    panic!("intended")
+}

@@ -20,6 +20,7 @@ const MS: Duration = Duration::from_millis(1);
 /// The database rejects values from this one on. No sum of good values reaches it.
 const BAD: u64 = 1 << 40;
 
+type Change = (u32, Option<u64>);
 type Queue = WriteBehind<u32, u64>;
 
 #[derive(Clone, Default)]
@@ -109,6 +110,7 @@ fn builder() -> WriteBehindBuilder<u32, u64> {
 }
 
 fn start(builder: WriteBehindBuilder<u32, u64>) -> (Queue, Database) {
+    Random::seed_thread(1);
     let database = Database::default();
     let queue = builder.build(database.clone()).unwrap();
     tokio::spawn(queue.run());
@@ -197,6 +199,18 @@ async fn a_flush_reports_a_bad_row_that_has_too_few_witnesses() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_flush_tries_again_a_good_write_that_failed_right_after_a_success() {
+    let (queue, database) = start(builder());
+    queue.put(1, 1).unwrap();
+    queue.flush().await.unwrap();
+
+    database.is_down_for(100 * SEC);
+    queue.put(2, 1).unwrap();
+    assert_eq!(queue.flush_within(100 * SEC).await.unwrap_err().pending, 1);
+    queue.flush().await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_full_queue_makes_writers_wait_and_a_flush_ends_at_its_deadline() {
     let (queue, database) = start(builder().capacity(200));
     database.is_down_for(600 * SEC);
@@ -268,8 +282,8 @@ struct Scene {
     expected: HashMap<u32, u64>,
     /// The keys whose latest value is bad.
     bad: BTreeSet<u32>,
-    observed: Arc<Mutex<Vec<(u32, Option<u64>)>>>,
-    reported: Vec<(u32, Option<u64>)>,
+    observed: Arc<Mutex<Vec<Change>>>,
+    reported: Vec<Change>,
 }
 
 impl Scene {
@@ -287,7 +301,8 @@ impl Scene {
             (start..end, faults[random.below(4) as usize])
         });
         let outages = outages.collect();
-        let state = State { outages, adds, names_bad_rows: seed % 4 == 0, ..State::default() };
+        let state =
+            State { outages, adds, names_bad_rows: seed.is_multiple_of(4), ..State::default() };
         let database = Database(Arc::new(Mutex::new(state)));
 
         let observed = Arc::new(Mutex::new(Vec::new()));
@@ -330,7 +345,7 @@ impl Scene {
         }
 
         let is_accepted = match value {
-            Some(value) if step % 2 == 0 => self.queue.put(key, value).is_ok(),
+            Some(value) if step.is_multiple_of(2) => self.queue.put(key, value).is_ok(),
             Some(value) => timeout(SEC, self.queue.put_async(key, value)).await.is_ok(),
             None => timeout(SEC, self.queue.delete_async(key)).await.is_ok(),
         };
