@@ -1,5 +1,6 @@
 //! Calls whose futures are dropped, held, or shared.
 
+use std::convert::Infallible;
 use std::pin::pin;
 use std::sync::atomic::Ordering::SeqCst;
 use std::thread;
@@ -138,7 +139,7 @@ fn threads_and_tasks_share_a_service() {
         for _ in 0..4 {
             scope.spawn(|| {
                 for key in 0..20 {
-                    let load = |key| service.policy.call(|_| Ok::<_, ()>(key));
+                    let load = |key| service.policy.call(|_| Ok::<_, Infallible>(key));
                     assert_eq!(service.cache.get_or_load(&key, load), Ok(key));
                 }
             });

@@ -1,12 +1,12 @@
 //! The service that the tests call, and helpers for futures that are dropped or held.
 
-use std::env;
 use std::future::{Future, pending, poll_fn};
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::SeqCst};
 use std::task::Poll;
 use std::time::Duration;
+use std::{env, fmt};
 
 use futures_util::FutureExt;
 use futures_util::future::join_all;
@@ -31,6 +31,14 @@ pub(crate) enum Failure {
     BackendDown,
     BadRequest,
 }
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Debug::fmt(self, f)
+    }
+}
+
+impl std::error::Error for Failure {}
 
 impl Failure {
     fn class(&self) -> ErrorClass {
