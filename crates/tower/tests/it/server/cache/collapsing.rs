@@ -176,7 +176,7 @@ async fn the_wait_is_bounded() {
         let origin = expired(layer, |_, _| pending()).await;
         let requests = crowd(&origin);
         let count = async {
-            sleep(bound - MS).await;
+            sleep(bound.saturating_sub(MS)).await;
             assert!(origin.calls() <= 5, "{} calls", origin.calls());
             sleep(2 * MS).await;
             assert_eq!(origin.calls(), 51);

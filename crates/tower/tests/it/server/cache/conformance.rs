@@ -33,12 +33,11 @@ async fn score(cache: &str) -> Option<u32> {
     let origin: SocketAddr = lines.next().unwrap().parse().unwrap();
 
     let proxy = if cache == "CacheLayer" { None } else { Some(Proxy::start(cache, origin).await) };
-    let address = match &proxy {
-        Some(proxy) => proxy.as_ref().map(|proxy| proxy.address),
-        None => {
-            let app = Router::new().fallback(move |request| forward(origin, request));
-            Some(serve(app.layer(CacheLayer::new(64 << 20))).await)
-        }
+    let address = if let Some(proxy) = &proxy {
+        proxy.as_ref().map(|proxy| proxy.address)
+    } else {
+        let app = Router::new().fallback(move |request| forward(origin, request));
+        Some(serve(app.layer(CacheLayer::new(64 << 20))).await)
     };
 
     // Without an address, the suite ends when its input is closed.

@@ -62,9 +62,9 @@ async fn time_to_recover(layer: CacheLayer, scene: Scene) -> Duration {
         };
         async move {
             if scene.finishes_canceled {
-                tokio::spawn(query).await.unwrap()
+                tokio::spawn(query).await.unwrap();
             } else {
-                query.await
+                query.await;
             }
             Reply::Ok(reply(200, &format!("cache-control: max-age={}", scene.max_age), "page"))
         }
