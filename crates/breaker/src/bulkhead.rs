@@ -1,14 +1,18 @@
 //! The handle of a bulkhead: a lock around its permits and its queue, and the ways to wait.
 //!
 //! `state` has the permits and the waiting calls. It asks the `scheduler` who goes next, which keeps an `account` for
-//! each key, and an `index` of the accounts.
+//! each key, and an `index` of the accounts. While nobody waits, calls without a key need only `free_permits`.
 
 mod account;
 pub(crate) mod builder;
+mod free_permits;
 mod index;
+#[cfg(loom)]
+mod model;
 pub(crate) mod permit;
 mod scheduler;
 mod state;
+mod sync;
 
 use std::fmt;
 use std::future::poll_fn;
@@ -19,13 +23,14 @@ use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use futures_util::future::{Either, select};
-use parking_lot::Mutex;
 use voussoir_core::Clock;
 use voussoir_core::internal::block_on;
 
 use self::builder::BulkheadBuilder;
+use self::free_permits::{FreePermits, Miss};
 use self::permit::BulkheadPermit;
 use self::state::{Lease, State};
+use self::sync::Mutex;
 use crate::error::BulkheadError;
 use crate::event::BreakerEvent;
 
@@ -98,6 +103,8 @@ pub(crate) static BLOCKING_TIMER: Clock = Clock::wall();
 ///
 /// The bulkhead stores the keys that have a permit or a waiting call, and up to 1,024 others. So its memory does not
 /// depend on the number of keys. No operation visits all keys or all waiting calls, except for `set_limit`.
+///
+/// While nobody waits, a call without a key takes no lock and does not read the clock.
 #[derive(Clone)]
 #[doc(alias = "Semaphore", alias = "ConcurrencyLimit")]
 pub struct Bulkhead {
@@ -108,6 +115,8 @@ pub struct Bulkhead {
 struct Shared {
     options: BulkheadBuilder,
     hasher: RandomState,
+    free_permits: FreePermits,
+    /// Use it only through `with_state`, which brings it up to date.
     state: Mutex<State>,
 }
 
@@ -166,11 +175,12 @@ impl Bulkhead {
     /// # Errors
     ///
     /// Returns an error if all permits are in use or reserved for waiting calls, or if the key has used up its share.
+    #[inline]
     pub fn try_acquire(&self) -> Result<BulkheadPermit, BulkheadError> {
-        let taken = self.shared.change(|state| {
-            state.take(self.client).ok_or_else(|| state.explain(self.client, BulkheadError::Full))
-        });
-        self.conclude(taken)
+        match self.take_without_lock() {
+            Ok(()) => Ok(BulkheadPermit::new(&self.shared, Lease::Uncharged)),
+            Err(miss) => self.conclude(self.lease_after(miss)),
+        }
     }
 
     /// Takes a permit. Blocks the thread while none is free. `max_wait` is real time, whatever the clock.
@@ -193,17 +203,17 @@ impl Bulkhead {
 
     /// Returns the number of permits.
     pub fn limit(&self) -> u32 {
-        self.shared.state.lock().limit()
+        self.shared.with_state(|state| state.limit())
     }
 
     /// Returns the number of permits that no call uses, whatever its key.
     pub fn available(&self) -> u32 {
-        self.shared.state.lock().available()
+        self.shared.with_state(|state| state.available())
     }
 
     /// Returns the number of waiting calls of all keys.
     pub fn waiting(&self) -> usize {
-        self.shared.state.lock().waiting()
+        self.shared.with_state(|state| state.waiting())
     }
 
     /// Changes the number of permits of the whole bulkhead. Running calls continue.
@@ -211,10 +221,30 @@ impl Bulkhead {
         self.shared.change(|state| state.set_limit(limit));
     }
 
-    /// Like `try_acquire`, but does not tell the observer.
-    pub(crate) fn take(&self) -> Option<BulkheadPermit> {
-        let lease = self.shared.change(|state| state.take(self.client))?;
+    /// Like `try_acquire`, but does not tell the observer, because the caller will wait. Not part of the public API.
+    #[doc(hidden)]
+    #[inline]
+    pub fn take(&self) -> Option<BulkheadPermit> {
+        let lease = match self.take_without_lock() {
+            Ok(()) => Lease::Uncharged,
+            Err(miss) => self.lease_after(miss).ok()?,
+        };
         Some(BulkheadPermit::new(&self.shared, lease))
+    }
+
+    #[inline]
+    fn take_without_lock(&self) -> Result<(), Miss> {
+        if self.client.key.is_none() { self.shared.free_permits.take() } else { Err(Miss::Closed) }
+    }
+
+    fn lease_after(&self, miss: Miss) -> Result<Lease, BulkheadError> {
+        match miss {
+            Miss::Empty => Err(BulkheadError::Full),
+            Miss::Closed => self.shared.change(|state| {
+                let lease = state.take(self.client);
+                lease.ok_or_else(|| state.explain(self.client, BulkheadError::Full))
+            }),
+        }
     }
 
     pub(crate) async fn acquire_within(
@@ -237,12 +267,13 @@ impl Bulkhead {
 
         match select(pin!(waiter.take_permit(timer)), pin!(timer.timer(time))).await {
             Either::Left((taken, _)) => taken,
-            Either::Right(_) => Err(shared.state.lock().explain(*client, BulkheadError::TimedOut)),
+            Either::Right(_) => {
+                Err(shared.with_state(|state| state.explain(*client, BulkheadError::TimedOut)))
+            }
         }
     }
 
     /// Creates the permit, or tells the observer of the refusal.
-    #[inline]
     fn conclude(
         &self,
         taken: Result<Lease, BulkheadError>,
@@ -271,23 +302,50 @@ impl fmt::Debug for Bulkhead {
 impl BulkheadBuilder {
     /// Creates the bulkhead. All values of the options are valid.
     pub fn build(self) -> Bulkhead {
-        let state = Mutex::new(State::new(self.clone()));
-        let shared = Shared { options: self, hasher: RandomState::new(), state };
+        let shared = Shared {
+            hasher: RandomState::new(),
+            free_permits: FreePermits::new(self.limit),
+            state: Mutex::new(State::new(self.clone())),
+            options: self,
+        };
         Bulkhead { shared: Arc::new(shared), client: Client::default() }
     }
 }
 
 impl Shared {
-    /// Changes the state under the lock, and then wakes the calls that can go on.
     #[inline]
-    fn change<R>(&self, change: impl FnOnce(&mut State) -> R) -> R {
-        let mut state = self.state.lock();
-        let result = change(&mut state);
+    fn release(&self, lease: &Lease) {
+        if !(matches!(lease, Lease::Uncharged) && self.free_permits.put_back()) {
+            self.release_under_lock(lease);
+        }
+    }
 
-        if state.has_calls_to_wake() {
-            let wakers = state.calls_to_wake();
-            drop(state);
-            wakers.into_iter().for_each(Waker::wake);
+    fn release_under_lock(&self, lease: &Lease) {
+        self.change(|state| state.release(*lease));
+    }
+
+    /// Changes the state under the lock, and then wakes the calls that can go on.
+    fn change<R>(&self, change: impl FnOnce(&mut State) -> R) -> R {
+        let (result, wakers) = self.with_state(|state| {
+            let result = change(state);
+            (result, state.has_calls_to_wake().then(|| state.calls_to_wake()))
+        });
+
+        wakers.into_iter().flatten().for_each(Waker::wake);
+        result
+    }
+
+    /// Runs `access` under the lock, while the state has the count of the free permits.
+    fn with_state<R>(&self, access: impl FnOnce(&mut State) -> R) -> R {
+        let mut state = self.state.lock();
+        if let Some(free) = self.free_permits.close() {
+            state.set_available(free);
+        }
+
+        let result = access(&mut state);
+
+        if let Some(free) = state.available_to_anybody() {
+            self.free_permits.open(free);
         }
         result
     }
@@ -305,7 +363,7 @@ impl Waiter<'_> {
             let taken = poll_fn(|context| self.poll(context.waker()));
             // Nobody wakes this call if an earlier one does not take its permit.
             let recheck = async {
-                let time = self.bulkhead.shared.state.lock().recheck_after();
+                let time = self.bulkhead.shared.with_state(|state| state.recheck_after());
                 timer.timer(time).await;
             };
             if let Either::Left((taken, _)) = select(taken, pin!(recheck)).await {

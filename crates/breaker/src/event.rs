@@ -106,7 +106,9 @@ pub enum BreakerEvent {
 impl BreakerEvent {
     #[inline]
     pub(crate) fn send_to(self, observer: &Observer) {
-        observer.notify(|observe| observe(&self));
+        if !observer.is_empty() {
+            observer.notify(|observe| observe(&self));
+        }
     }
 }
 

@@ -102,7 +102,8 @@
 
 // How to read this crate: a call goes from `policy` to `policy::call`, which repeats it, and to `policy::attempt`,
 // which asks `circuit_breaker` and `bulkhead` for a `permit`. Both keep their rules in a file `state`, without locks.
-// The budgets are beside their options, in `retry` and `hedge`. The rate limit is in `throttle`.
+// The budgets are beside their options, in `retry` and `hedge`. The rate limit is in `throttle`. Most successes of a
+// busy service take no lock, but are counted in a `tally`.
 mod backoff;
 mod bulkhead;
 mod circuit_breaker;
@@ -116,6 +117,8 @@ mod policy;
 mod registry;
 mod retry;
 mod stats;
+mod stripes;
+mod tally;
 #[cfg(feature = "ratelimit")]
 mod throttle;
 mod unknown_outcome;
@@ -130,6 +133,8 @@ pub use self::error::{
 };
 pub use self::event::BreakerEvent;
 pub use self::hedge::Hedge;
+#[doc(hidden)]
+pub use self::permit::BorrowedPermit;
 pub use self::permit::Permit;
 #[doc(hidden)]
 pub use self::policy::caller::Caller;

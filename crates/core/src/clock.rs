@@ -54,7 +54,7 @@ use manual::ManualClock;
 /// |---|---|
 /// | make a token a few milliseconds early, and `retry_after` as much too long | lets a key exceed its limit in the long run |
 /// | make a cache entry expire early, by up to the lag | serves an entry that has expired |
-/// | round the latency that a breaker sees to a tick | rejects a caller who has waited for `retry_after` |
+/// | round the time of a success to a tick, for breakers and balancers | rejects a caller who has waited for `retry_after` |
 ///
 /// Timeouts, ids, leaky buckets, and the window algorithms always use the exact time, so their guarantees are exact. So
 /// does everything with another clock, on another operating system, or in a build with tokio's feature `test-util`.
@@ -230,8 +230,8 @@ impl Clock {
             return pending().await;
         }
         #[cfg(feature = "tokio")]
-        if let Some(timer) = self.tokio_timer(end) {
-            return timer.await;
+        if let Some(deadline) = self.tokio_deadline(end) {
+            return tokio::time::sleep_until(deadline).await;
         }
         self.timer(end.saturating_duration_since(self.now())).await;
     }
@@ -251,13 +251,14 @@ impl Clock {
     }
 
     #[cfg(feature = "tokio")]
-    fn tokio_timer(&self, end: Nanos) -> Option<tokio::time::Sleep> {
+    #[inline]
+    fn tokio_deadline(&self, end: Nanos) -> Option<tokio::time::Instant> {
         let moment = match self.exact_source() {
             Source::Os => os::moment(),
             Source::Tokio => instant::moment(),
             _ => return None,
         };
-        system::tokio_timer(moment, end)
+        system::tokio_deadline(moment, end)
     }
 
     /// Not inlined, so that the code of callers only contains the clocks of a service.

@@ -48,6 +48,11 @@ impl FailureWindow {
         self.buckets[0].failures += u64::from(failed);
     }
 
+    /// Counts more successes that ended at the time of the last call.
+    pub fn repeat_success(&mut self, calls: u64) {
+        self.buckets[0].calls += calls;
+    }
+
     /// Returns the calls of the period that ends at `now`.
     pub fn counts(&mut self, now: Nanos) -> CallCounts {
         self.slide(now);

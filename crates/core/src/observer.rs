@@ -26,6 +26,7 @@ impl<F: ?Sized> Observer<F> {
     }
 
     /// Returns whether nobody listens.
+    #[inline]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

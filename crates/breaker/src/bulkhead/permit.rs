@@ -47,8 +47,9 @@ impl BulkheadPermit {
 }
 
 impl Drop for BulkheadPermit {
+    #[inline]
     fn drop(&mut self) {
-        self.shared.change(|state| state.release(self.lease));
+        self.shared.release(&self.lease);
     }
 }
 

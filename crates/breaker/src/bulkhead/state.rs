@@ -80,6 +80,17 @@ impl State {
         self.limit.saturating_sub(self.in_use)
     }
 
+    /// Returns the free permits if calls without a key can take and return permits without any rule. They cannot while
+    /// calls wait, or while more permits are in use than a lowered limit allows.
+    pub(super) fn available_to_anybody(&self) -> Option<u32> {
+        self.limit.checked_sub(self.in_use).filter(|_| self.calls.is_empty())
+    }
+
+    /// Accounts for the permits that such calls have taken and returned.
+    pub(super) fn set_available(&mut self, available: u32) {
+        self.in_use = self.limit - available;
+    }
+
     pub(super) fn waiting(&self) -> usize {
         self.calls.len()
     }

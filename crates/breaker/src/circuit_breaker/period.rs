@@ -1,5 +1,6 @@
 //! A wait that survives a clock that is set back.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use voussoir_core::Nanos;
@@ -13,6 +14,10 @@ pub(super) struct Period {
 impl Period {
     pub(super) fn new(start: Nanos, length: Duration) -> Self {
         Self { start, length }
+    }
+
+    pub(super) fn range(&self) -> Range<Nanos> {
+        self.start..self.start.saturating_add(self.length)
     }
 
     pub(super) fn remaining(&mut self, now: Nanos) -> Duration {

@@ -3,6 +3,7 @@
 //! There are `half_open_calls` slots. A probe holds its slot while it runs, so few callers wait for a service that
 //! hangs. It then keeps the slot until the end of the round, so a service that fails immediately gets few calls, too.
 
+use std::num::NonZeroU32;
 use std::time::Duration;
 
 use voussoir_core::{Nanos, Outcome};
@@ -37,7 +38,15 @@ pub(super) struct Probes {
 
 /// Names the probes that hold slots. When their lease ends, the next batch begins.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) struct Batch(u64);
+pub(crate) struct Batch(NonZeroU32);
+
+impl Batch {
+    const FIRST: Self = Self(NonZeroU32::MIN);
+
+    fn next(self) -> Self {
+        self.0.checked_add(1).map_or(Self::FIRST, Self)
+    }
+}
 
 impl Probes {
     pub(super) fn new(slots: u32, is_sampling: bool, now: Nanos) -> Self {
@@ -49,7 +58,7 @@ impl Probes {
             ended: 0,
             lease: Period::new(now, LEASE),
             running: 0,
-            batch: Batch(0),
+            batch: Batch::FIRST,
         }
     }
 
@@ -101,7 +110,7 @@ impl Probes {
         }
         if self.lease.is_over(now) {
             self.lease.repeat_until(now);
-            self.batch = Batch(self.batch.0 + 1);
+            self.batch = self.batch.next();
             self.running = 0;
         }
     }

@@ -17,7 +17,7 @@ use crate::bulkhead::BLOCKING_TIMER;
 use crate::deadline::{Deadline, DeadlineExceeded};
 use crate::error::{AttemptError, ErrorClass};
 use crate::event::BreakerEvent;
-use crate::permit::Permit;
+use crate::permit::BorrowedPermit;
 use crate::retry::budget::Reservation;
 use crate::unknown_outcome;
 
@@ -79,7 +79,7 @@ impl<'a, E, C: Caller<E>> Call<'a, E, C> {
         is_hedge: bool,
         now: Nanos,
         work: impl FnOnce(Attempt) -> F,
-    ) -> Result<T, Failure<E>>
+    ) -> Result<T, Box<Failure<E>>>
     where
         F: Future<Output = Result<T, E>>,
     {
@@ -90,7 +90,7 @@ impl<'a, E, C: Caller<E>> Call<'a, E, C> {
         let _bulkhead_permit = match bulkhead.map(|bulkhead| (bulkhead, bulkhead.take())) {
             Some((bulkhead, None)) => {
                 // The breaker may open during the wait, and the wait is not the fault of the service.
-                permit.into_iter().for_each(Permit::ignore);
+                permit.into_iter().for_each(BorrowedPermit::ignore);
                 let timer = if self.mode == Mode::Blocking { &BLOCKING_TIMER } else { clock };
                 let waited =
                     bulkhead.acquire_within(self.end.saturating_duration_since(now), timer).await;
@@ -117,7 +117,12 @@ impl<'a, E, C: Caller<E>> Call<'a, E, C> {
             Running { caller: self.caller, attempt: Some(&attempt), permit, error: PhantomData };
         let mut work = pin!(work(attempt.clone()));
 
-        let (cause, class, ending) = match self.in_time(&mut start, work.as_mut()).await {
+        let result = match self.mode {
+            // No timer can interrupt a thread.
+            Mode::Blocking => Ok(work.as_mut().await),
+            Mode::Async => self.in_time(&mut start, work.as_mut()).await,
+        };
+        let (cause, class, ending) = match result {
             Ok(Ok(value)) => {
                 running.end(AttemptFacts::new(Ending::Response));
                 #[cfg(feature = "ratelimit")]
@@ -143,7 +148,7 @@ impl<'a, E, C: Caller<E>> Call<'a, E, C> {
         if class == ErrorClass::TimedOut && !self.is_idempotent() {
             unknown_outcome::note();
         }
-        Err(Failure { cause, class, is_real: true })
+        Err(Box::new(Failure { cause, class, is_real: true }))
     }
 
     /// Returns whether the work may be done twice.
@@ -153,7 +158,12 @@ impl<'a, E, C: Caller<E>> Call<'a, E, C> {
     }
 
     /// Checks that time is left, and asks the circuit breaker.
-    pub(super) fn admit(&self, now: Nanos) -> Result<Option<Permit>, Failure<E>> {
+    #[inline(always)]
+    #[expect(
+        clippy::inline_always,
+        reason = "copying the result would take longer than the admission"
+    )]
+    pub(super) fn admit(&self, now: Nanos) -> Result<Option<BorrowedPermit<'a>>, Box<Failure<E>>> {
         if now >= self.end {
             return Err(Failure::refusal(DeadlineExceeded));
         }
@@ -191,9 +201,8 @@ impl<'a, E, C: Caller<E>> Call<'a, E, C> {
 
     /// Returns whether an attempt that begins at `start` ends with the caller's deadline, or has less than a fair time.
     fn is_hurried(&self, start: Nanos) -> bool {
-        let Parts { timeout, attempt_timeout, .. } = self.parts;
         let end = self.end_of_attempt(start);
-        let fair_end = start.saturating_add((*timeout / 2).min(*attempt_timeout));
+        let fair_end = start.saturating_add(self.parts.fair_time);
 
         end < fair_end || (end == self.policy.deadline && end != Nanos::MAX)
     }
@@ -209,7 +218,7 @@ impl<'a, E, C: Caller<E>> Call<'a, E, C> {
     }
 }
 
-/// A failed attempt.
+/// A failed attempt. Results have it in a box, because each nested future copies them, even after a success.
 pub(super) struct Failure<E> {
     pub(super) cause: AttemptError<E>,
     pub(super) class: ErrorClass,
@@ -217,13 +226,14 @@ pub(super) struct Failure<E> {
     pub(super) is_real: bool,
 }
 
+#[expect(clippy::unnecessary_box_returns, reason = "all results have their failure in a box")]
 impl<E> Failure<E> {
-    pub(super) fn refusal(cause: impl Into<AttemptError<E>>) -> Self {
-        Self { cause: cause.into(), class: ErrorClass::Unsent, is_real: false }
+    pub(super) fn refusal(cause: impl Into<AttemptError<E>>) -> Box<Self> {
+        Box::new(Self { cause: cause.into(), class: ErrorClass::Unsent, is_real: false })
     }
 
     /// Replaces a refusal by an earlier failure, which says what is wrong with the service.
-    pub(super) fn or_real(self, earlier: Option<Self>) -> Self {
+    pub(super) fn or_real(self: Box<Self>, earlier: Option<Box<Self>>) -> Box<Self> {
         earlier.filter(|_| !self.is_real).unwrap_or(self)
     }
 }
@@ -233,11 +243,12 @@ struct Running<'a, E, C: Caller<E>> {
     caller: &'a C,
     /// `None` after the end.
     attempt: Option<&'a Attempt>,
-    permit: Option<Permit>,
+    permit: Option<BorrowedPermit<'a>>,
     error: PhantomData<fn(E)>,
 }
 
 impl<E, C: Caller<E>> Running<'_, E, C> {
+    #[inline]
     fn end(&mut self, facts: AttemptFacts) {
         if let Some(attempt) = self.attempt.take() {
             self.caller.end_attempt(attempt, facts, self.permit.take());
@@ -247,7 +258,9 @@ impl<E, C: Caller<E>> Running<'_, E, C> {
 
 impl<E, C: Caller<E>> Drop for Running<'_, E, C> {
     fn drop(&mut self) {
-        let ending = if thread::panicking() { Ending::Error } else { Ending::Cancellation };
-        self.end(AttemptFacts::new(ending));
+        if self.attempt.is_some() {
+            let ending = if thread::panicking() { Ending::Error } else { Ending::Cancellation };
+            self.end(AttemptFacts::new(ending));
+        }
     }
 }

@@ -7,7 +7,7 @@ use voussoir_core::internal::{AttemptFacts, Ending, judge};
 
 use crate::deadline::Deadline;
 use crate::error::{AttemptError, ErrorClass};
-use crate::permit::Permit;
+use crate::permit::BorrowedPermit;
 
 /// One attempt of a call.
 #[derive(Clone, Debug, PartialEq)]
@@ -83,7 +83,8 @@ pub trait Caller<E> {
     /// Adds what only the caller knows to the facts, and reports their outcome to the `permit` of the circuit breaker.
     ///
     /// If a timeout has ended the attempt, its future still exists.
-    fn end_attempt(&self, _: &Attempt, facts: AttemptFacts, permit: Option<Permit>) {
+    #[inline]
+    fn end_attempt(&self, _: &Attempt, facts: AttemptFacts, permit: Option<BorrowedPermit<'_>>) {
         if let Some(permit) = permit {
             permit.finish(judge(facts));
         }

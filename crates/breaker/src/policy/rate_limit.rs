@@ -15,7 +15,7 @@ use super::attempt::{Call, Failure, Mode, Round};
 use super::caller::Caller;
 use crate::deadline::DeadlineExceeded;
 use crate::error::ErrorClass;
-use crate::permit::Permit;
+use crate::permit::BorrowedPermit;
 use crate::throttle::{Request, RequestKind, Throttle};
 
 impl Policy {
@@ -29,7 +29,7 @@ impl Policy {
     }
 }
 
-impl<E, C: Caller<E>> Call<'_, E, C> {
+impl<'a, E, C: Caller<E>> Call<'a, E, C> {
     /// Takes the tokens for an attempt. If that needs a wait, it sets a new `start` and gets a new `permit`.
     pub(super) async fn take_tokens(
         &self,
@@ -37,8 +37,8 @@ impl<E, C: Caller<E>> Call<'_, E, C> {
         number: u32,
         is_hedge: bool,
         start: &mut Nanos,
-        permit: &mut Option<Permit>,
-    ) -> Result<(), Failure<E>> {
+        permit: &mut Option<BorrowedPermit<'a>>,
+    ) -> Result<(), Box<Failure<E>>> {
         let kind = match number {
             _ if is_hedge => RequestKind::Hedge,
             1 => RequestKind::First,
@@ -77,7 +77,7 @@ impl<E, C: Caller<E>> Call<'_, E, C> {
         &self,
         throttle: &Throttle,
         request: Request,
-    ) -> Result<(), Failure<E>> {
+    ) -> Result<(), Box<Failure<E>>> {
         let tokens = pin!(throttle.acquire(request));
         let result = match self.mode {
             Mode::Blocking => tokens.await,
@@ -125,10 +125,10 @@ impl<E, C: Caller<E>> Call<'_, E, C> {
 }
 
 /// A permit of the circuit breaker whose attempt has not been sent, so it says nothing about the server.
-struct UnusedPermit(Option<Permit>);
+struct UnusedPermit<'a>(Option<BorrowedPermit<'a>>);
 
-impl Drop for UnusedPermit {
+impl Drop for UnusedPermit<'_> {
     fn drop(&mut self) {
-        self.0.take().into_iter().for_each(Permit::ignore);
+        self.0.take().into_iter().for_each(BorrowedPermit::ignore);
     }
 }

@@ -112,11 +112,11 @@ impl<E> RetryLoop<E> {
 
         let result = if round.is_sent.load(Relaxed) {
             // The future of this attempt was dropped while its work ran.
-            Err(Failure {
+            Err(Box::new(Failure {
                 cause: DeadlineExceeded.into(),
                 class: ErrorClass::TimedOut,
                 is_real: true,
-            })
+            }))
         } else {
             // Even a delay of zero lets other tasks run between the attempts.
             if round.number > 1 {
@@ -126,7 +126,7 @@ impl<E> RetryLoop<E> {
             call.attempt(round, false, now, work).await
         };
 
-        match call.conclude(&mut running.progress, now, result) {
+        match call.conclude(&mut running.progress, result) {
             Continue(delay) => {
                 running.next_attempt = clock.now().saturating_add(delay);
                 None

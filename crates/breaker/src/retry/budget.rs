@@ -7,8 +7,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use voussoir_core::Nanos;
+
+use crate::tally::Tally;
 
 /// The tokens that need no successes, so that a new or quiet client can retry a burst of failures.
 const RESERVE: f64 = 100.0;
@@ -33,32 +35,47 @@ pub(crate) struct RetryBudget {
     /// The tokens that a successful call adds.
     share: f64,
     bucket: Mutex<Bucket>,
+    /// Counts the successes that only add their share. It needs no generations.
+    tally: Tally,
 }
 
 impl RetryBudget {
     pub(super) fn new(share: f64) -> Self {
-        Self { share, bucket: Mutex::new(Bucket { tokens: RESERVE, updated: Nanos::ZERO }) }
+        let bucket = Bucket { tokens: RESERVE, updated: Nanos::ZERO, last_success: None };
+        Self { share, bucket: Mutex::new(bucket), tally: Tally::new() }
     }
 
-    /// Counts a successful call. Its last attempt began at `start`, which saves a reading of the clock.
-    pub(crate) fn count_success(&self, start: Nanos, had_token: bool) {
+    /// Counts a call that succeeded at `recent`.
+    #[inline]
+    pub(crate) fn count_success(&self, recent: Nanos, had_token: bool) {
+        if had_token || !self.tally.add(0, recent) {
+            self.count_success_under_lock(recent, had_token);
+        }
+    }
+
+    fn count_success_under_lock(&self, recent: Nanos, had_token: bool) {
         let refund = if had_token { 1.0 } else { 0.0 };
 
-        let mut bucket = self.bucket.lock();
-        bucket.advance(start);
+        let mut bucket = self.lock();
+        bucket.advance(recent);
         bucket.add(self.share + refund);
+
+        // Only a second success in one tick opens the tally, so a quiet service never pays for it.
+        if !had_token && bucket.last_success.replace(recent) == Some(recent) {
+            self.tally.open(0, recent);
+        }
     }
 
     /// Counts a retry that timed out. It has already paid one token.
     pub(crate) fn count_timeout(&self, now: Nanos) {
-        let mut bucket = self.bucket.lock();
+        let mut bucket = self.lock();
         bucket.advance(now);
         bucket.add(1.0 - TIMEOUT_COST);
     }
 
     /// Takes the token for a retry, unless the budget is used up.
     pub(crate) fn try_reserve(self: &Arc<Self>, now: Nanos) -> Option<Reservation> {
-        let mut bucket = self.bucket.lock();
+        let mut bucket = self.lock();
         bucket.restart_if_set_back(now);
         bucket.advance(now);
         if bucket.tokens < 1.0 {
@@ -67,6 +84,13 @@ impl RetryBudget {
 
         bucket.add(-1.0);
         Some(Reservation { budget: Arc::clone(self), is_spent: AtomicBool::new(false) })
+    }
+
+    /// Locks the bucket, and adds the shares of the successes that did not take the lock.
+    fn lock(&self) -> MutexGuard<'_, Bucket> {
+        let mut bucket = self.bucket.lock();
+        bucket.add(self.share * self.tally.close() as f64);
+        bucket
     }
 }
 
@@ -86,7 +110,7 @@ impl Reservation {
 impl Drop for Reservation {
     fn drop(&mut self) {
         if !*self.is_spent.get_mut() {
-            self.budget.bucket.lock().add(1.0);
+            self.budget.lock().add(1.0);
         }
     }
 }
@@ -96,6 +120,7 @@ struct Bucket {
     tokens: f64,
     /// The time up to which the tokens have refilled or faded.
     updated: Nanos,
+    last_success: Option<Nanos>,
 }
 
 impl Bucket {

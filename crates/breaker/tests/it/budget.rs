@@ -3,6 +3,7 @@
 use std::future::ready;
 use std::pin::pin;
 use std::task::Poll;
+use std::thread;
 use std::time::Duration;
 
 use voussoir_breaker::{
@@ -52,6 +53,24 @@ fn the_default_budget_stops_a_retry_storm_and_refills_slowly() {
     assert_eq!(drain(&policy), 7);
     clock.advance(3_600 * SECOND);
     assert_eq!(drain(&policy), RESERVE);
+}
+
+#[test]
+fn each_success_of_each_thread_earns_its_share_once() {
+    let (policy, _) = build(Policy::builder().retry(retry().budget(1.0)));
+
+    thread::scope(|scope| {
+        for _ in 0..4 {
+            scope.spawn(|| {
+                // Each round costs 1 token, and earns 5.
+                for _ in 0..50 {
+                    succeed(&policy, 5);
+                    policy.call(|_| Err::<(), _>(())).unwrap_err();
+                }
+            });
+        }
+    });
+    assert_eq!(drain(&policy), RESERVE + 4 * 50 * 4);
 }
 
 #[test]

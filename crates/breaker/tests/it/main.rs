@@ -1,4 +1,4 @@
-//! The integration tests of `voussoir-breaker`, in one binary. They use a manual clock, or tokio's paused time.
+//! The integration tests of `voussoir-breaker`, in one binary. Most use a manual clock, or tokio's paused time.
 
 mod backoff;
 mod breaker;
@@ -6,6 +6,7 @@ mod budget;
 mod bulkhead;
 mod bulkhead_invariants;
 mod call_forms;
+mod coarse_clock;
 mod common;
 mod composition;
 mod errors;
@@ -17,6 +18,7 @@ mod policy;
 mod properties;
 #[cfg(feature = "ratelimit")]
 mod rate_limit;
+mod real_clock;
 mod registry;
 mod retry;
 mod thresholds;

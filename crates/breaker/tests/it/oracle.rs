@@ -7,7 +7,7 @@ use proptest::prelude::*;
 use proptest::sample::{Index, select};
 use voussoir_breaker::BreakerState::{Closed, HalfOpen, Open};
 use voussoir_breaker::Outcome::{Abandoned, Failure, Ignored, Refused, Success, TimedOut};
-use voussoir_breaker::{Backoff, BreakerState, CircuitBreaker, ManualClock, Outcome};
+use voussoir_breaker::{Backoff, BreakerState, CircuitBreaker, ManualClock, Outcome, Permit};
 use voussoir_core::Nanos;
 use voussoir_core::internal::Silence;
 
@@ -225,6 +225,8 @@ fn count<'a>(reports: impl Iterator<Item = &'a (u32, Outcome)> + Clone) -> (usiz
 enum Step {
     Wait(u32),
     Acquire(usize),
+    /// Calls that succeed immediately. A closed breaker counts most of them without its lock.
+    Succeed(usize),
     /// A call that continues can report again.
     Report {
         call: Index,
@@ -255,6 +257,7 @@ fn step() -> impl Strategy<Value = Step> {
         1 => (30..50_u32).prop_map(Step::Wait),
         14 => Just(Step::Acquire(1)),
         1 => (2..25_usize).prop_map(Step::Acquire),
+        1 => (2..15_usize).prop_map(Step::Succeed),
         20 => report.prop_map(|(call, outcome, continues)| Step::Report { call, outcome, continues }),
     ]
 }
@@ -282,6 +285,15 @@ proptest! {
                         prop_assert_eq!(breaker.would_admit(), expected.is_ok());
                         let admitted = breaker.try_acquire().map(|permit| running.push((id, permit)));
                         prop_assert_eq!(admitted.map_err(|open| open.retry_after()), expected);
+                    }
+                }
+                Step::Succeed(calls) => {
+                    for id in ids.by_ref().take(calls) {
+                        let is_admitted = breaker.try_acquire().map(Permit::success).is_ok();
+                        prop_assert_eq!(is_admitted, model.admit(id).is_ok());
+                        if is_admitted {
+                            model.report(id, Success);
+                        }
                     }
                 }
                 Step::Report { .. } if running.is_empty() => {}

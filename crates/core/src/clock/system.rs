@@ -50,16 +50,17 @@ pub(super) async fn sleep(time: Duration) {
     sleep_without_runtime(time).await;
 }
 
-/// Creates a timer without reading the clock, from one `moment` as a time of that clock and as an `Instant`.
+/// Converts `end` for a timer of tokio without reading the clock, from one `moment` as a time of that clock and as an `Instant`.
 ///
 /// Returns `None` outside a runtime, and if `end` is very early or late.
 #[cfg(feature = "tokio")]
-pub(super) fn tokio_timer(moment: (Nanos, Instant), end: Nanos) -> Option<tokio::time::Sleep> {
+#[inline]
+pub(super) fn tokio_deadline(moment: (Nanos, Instant), end: Nanos) -> Option<tokio::time::Instant> {
     tokio::runtime::Handle::try_current().ok()?;
 
     let (time, instant) = moment;
     let later = Duration::from_nanos(end.as_nanos().checked_sub(time.as_nanos())?);
-    (later <= LONGEST_SLEEP).then(|| tokio::time::sleep_until((instant + later).into()))
+    (later <= LONGEST_SLEEP).then(|| (instant + later).into())
 }
 
 pub(super) async fn sleep_without_runtime(time: Duration) {

@@ -66,18 +66,19 @@ async fn race<F: Future>(
     end: Nanos,
     mut call: Pin<&mut F>,
 ) -> Result<F::Output, Duration> {
-    let mut timer = pin!(async {
-        clock.timer_until(end).await;
-        // Tests move a manual clock in large steps.
-        if clock.as_manual().is_some() {
-            Duration::ZERO
-        } else {
-            clock.now().saturating_duration_since(end)
-        }
-    });
+    let mut timer = pin!(clock.timer_until(end));
     poll_fn(|context| match call.as_mut().poll(context) {
         Poll::Ready(result) => Poll::Ready(Ok(result)),
-        Poll::Pending => timer.as_mut().poll(context).map(Err),
+        Poll::Pending => timer.as_mut().poll(context).map(|()| Err(lateness(clock, end))),
     })
     .await
+}
+
+fn lateness(clock: &Clock, end: Nanos) -> Duration {
+    // Tests move a manual clock in large steps.
+    if clock.as_manual().is_some() {
+        Duration::ZERO
+    } else {
+        clock.now().saturating_duration_since(end)
+    }
 }

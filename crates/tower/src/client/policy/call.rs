@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use tower::util::Oneshot;
 use tower::{BoxError, Service};
 use voussoir_breaker::{
-    Attempt, AttemptError, CallError, Caller, Deadline, ErrorClass, Permit, Policy,
+    Attempt, AttemptError, BorrowedPermit, CallError, Caller, Deadline, ErrorClass, Permit, Policy,
 };
 use voussoir_core::internal::{AttemptFacts, Ending, judge};
 
@@ -319,7 +319,13 @@ impl<S, A, B> Caller<Failure<B>> for PolicyCall<S, A> {
         Some(self.progress.upload().last_part?.elapsed())
     }
 
-    fn end_attempt(&self, attempt: &Attempt, facts: AttemptFacts, permit: Option<Permit>) {
+    fn end_attempt(
+        &self,
+        attempt: &Attempt,
+        facts: AttemptFacts,
+        permit: Option<BorrowedPermit<'_>>,
+    ) {
+        let permit = permit.map(BorrowedPermit::into_owned);
         let progress = self.state.lock().attempts[usize::from(attempt.is_hedge)].take();
         let Some(progress) = progress else { return };
 

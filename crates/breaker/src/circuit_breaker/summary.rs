@@ -1,0 +1,58 @@
+//! What calls need to know about a closed or an open breaker. They read it without the lock, and write nothing.
+
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
+
+use voussoir_core::Nanos;
+
+use super::state::{Admission, State};
+
+const NOT_CLOSED: u64 = u64::MAX;
+
+/// A copy of some facts of the [`State`].
+///
+/// During a change, a call can see old and new values together. Each answer was then right before the change or is
+/// right after it, so the orderings are relaxed.
+#[derive(Debug)]
+pub(super) struct Summary {
+    /// The generation of a closed breaker, or `NOT_CLOSED`.
+    closed_in: AtomicU64,
+    /// The open time. It is empty unless the breaker is open.
+    open_from: AtomicU64,
+    open_until: AtomicU64,
+}
+
+impl Summary {
+    pub(super) fn new(state: &State) -> Self {
+        let summary = Self { closed_in: 0.into(), open_from: 0.into(), open_until: 0.into() };
+        summary.update(state);
+        summary
+    }
+
+    /// Copies the facts. The caller holds the lock.
+    pub(super) fn update(&self, state: &State) {
+        let open_time = state.open_time().unwrap_or_default();
+
+        self.closed_in.store(state.closed_in().map_or(NOT_CLOSED, u64::from), Relaxed);
+        self.open_from.store(open_time.start.as_nanos(), Relaxed);
+        self.open_until.store(open_time.end.as_nanos(), Relaxed);
+    }
+
+    /// Admits a call if the breaker is closed.
+    #[inline]
+    pub(super) fn admission(&self) -> Option<Admission> {
+        u32::try_from(self.closed_in.load(Relaxed)).ok().map(Admission::while_closed)
+    }
+
+    /// Returns the rest of the open time, if the breaker is certainly open. `recent` is at most `lag` old.
+    #[inline]
+    pub(super) fn rest_of_open_time(&self, recent: Nanos, lag: Duration) -> Option<Duration> {
+        let from = Nanos::from_nanos(self.open_from.load(Relaxed));
+        let until = Nanos::from_nanos(self.open_until.load(Relaxed));
+
+        // Near the end, the exact time must decide, so that a caller who has waited for `retry_after` is admitted.
+        // Before the start, the clock was set back.
+        let is_open = (from..until).contains(&recent.saturating_add(lag));
+        is_open.then(|| until.saturating_duration_since(recent.max(from)))
+    }
+}

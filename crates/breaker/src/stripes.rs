@@ -1,0 +1,72 @@
+//! Striped counters: threads write to different cache lines, so that cores do not wait for each other.
+
+use std::cell::Cell;
+use std::ops::Deref;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
+
+/// More stripes would cost memory, and time for whoever adds them up. With 64 threads, four share a cache line.
+pub(crate) const STRIPES: usize = 16;
+
+/// Returns the stripe of this thread. Threads get their stripes in turn.
+#[inline]
+pub(crate) fn own_stripe() -> usize {
+    // It has no destructor, so the destructors of other thread-locals can use it.
+    thread_local!(static STRIPE: Cell<usize> = const { Cell::new(usize::MAX) });
+
+    if STRIPE.get() >= STRIPES {
+        STRIPE.set(next_stripe());
+    }
+    STRIPE.get() % STRIPES
+}
+
+#[cold]
+fn next_stripe() -> usize {
+    static THREADS: AtomicUsize = AtomicUsize::new(0);
+    THREADS.fetch_add(1, Relaxed) % STRIPES
+}
+
+/// An `Arc` with a reference count for each stripe. The value lives until this and all its references are dropped.
+pub(crate) struct StripedArc<T> {
+    value: Arc<T>,
+    references: [OnceLock<Reference<T>>; STRIPES],
+}
+
+/// An owned reference to the value of a [`StripedArc`].
+pub(crate) struct Reference<T>(Arc<OwnLine<Arc<T>>>);
+
+/// Keeps the counts of the surrounding `Arc` in a cache line of their own.
+#[repr(align(64))]
+struct OwnLine<T>(T);
+
+impl<T> StripedArc<T> {
+    pub(crate) fn new(value: T) -> Self {
+        Self { value: Arc::new(value), references: Default::default() }
+    }
+
+    #[inline]
+    pub(crate) fn reference(&self) -> Reference<T> {
+        let first = || Reference(Arc::new(OwnLine(Arc::clone(&self.value))));
+        Reference(Arc::clone(&self.references[own_stripe()].get_or_init(first).0))
+    }
+}
+
+impl<T> Deref for StripedArc<T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        &self.value
+    }
+}
+
+impl<T> AsRef<T> for StripedArc<T> {
+    fn as_ref(&self) -> &T {
+        &self.value
+    }
+}
+
+impl<T> AsRef<T> for Reference<T> {
+    fn as_ref(&self) -> &T {
+        &self.0.0
+    }
+}

@@ -1,0 +1,84 @@
+//! Counts successes without a lock, as long as they say nothing new.
+//!
+//! In a busy service, many calls succeed within one tick of the coarse clock. The first ones take the lock of their
+//! breaker or budget, and pass through its rules. If more of them would change nothing but a count, the holder of the
+//! lock opens the tally for this tick. The next holder closes it first and adds its count, so the rules miss no call.
+
+use std::array;
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
+
+use crossbeam_utils::CachePadded;
+use voussoir_core::Nanos;
+
+use crate::stripes::{STRIPES, own_stripe};
+
+/// A closed counter looks like a full one.
+const CLOSED: u64 = u64::MAX;
+
+/// Only the holder of the owner's lock may open or close it.
+///
+/// All orderings are relaxed, because a counter publishes no other memory.
+#[derive(Debug)]
+pub(crate) struct Tally {
+    /// The time of the calls that it counts, or `CLOSED`.
+    tick: AtomicU64,
+    /// One bit for each stripe that has opened the tally. The other counters stay closed, and so cost no time.
+    stripes: AtomicU32,
+    /// The generation in the upper half, and the count in the lower one. A quiet service never allocates them.
+    counters: OnceLock<Box<[CachePadded<AtomicU64>; STRIPES]>>,
+}
+
+impl Tally {
+    pub(crate) fn new() -> Self {
+        Self { tick: AtomicU64::new(CLOSED), stripes: AtomicU32::new(0), counters: OnceLock::new() }
+    }
+
+    /// Counts a call that ended at `now`. Returns `false` if the call must take the lock instead.
+    #[inline]
+    pub(crate) fn add(&self, generation: u32, now: Nanos) -> bool {
+        let Some(counters) = self.counters.get() else { return false };
+
+        // The counter has the generation, because this thread may stop while the tally closes and opens again.
+        let increment = |counter: u64| {
+            let is_open = (counter >> 32) as u32 == generation && (counter as u32) < u32::MAX;
+            is_open.then(|| counter + 1)
+        };
+        self.tick.load(Relaxed) == now.as_nanos()
+            && counters[own_stripe()].fetch_update(Relaxed, Relaxed, increment).is_ok()
+    }
+
+    /// Lets the calls of this generation that end at `now` pass without the lock. The tally must be closed.
+    pub(crate) fn open(&self, generation: u32, now: Nanos) {
+        if now.as_nanos() == CLOSED {
+            return;
+        }
+
+        let closed = |_| CachePadded::new(AtomicU64::new(CLOSED));
+        self.counters.get_or_init(|| Box::new(array::from_fn(closed)));
+        self.stripes.store(self.stripes.load(Relaxed) | (1 << own_stripe()), Relaxed);
+
+        for counter in self.used_counters() {
+            counter.store(u64::from(generation) << 32, Relaxed);
+        }
+        self.tick.store(now.as_nanos(), Relaxed);
+    }
+
+    /// Returns the number of calls since the tally was opened. Later calls take the lock.
+    pub(crate) fn close(&self) -> u64 {
+        if self.tick.load(Relaxed) == CLOSED {
+            return 0;
+        }
+        self.tick.store(CLOSED, Relaxed);
+
+        self.used_counters().map(|counter| u64::from(counter.swap(CLOSED, Relaxed) as u32)).sum()
+    }
+
+    fn used_counters(&self) -> impl Iterator<Item = &AtomicU64> {
+        let stripes = self.stripes.load(Relaxed);
+        let counters = self.counters.get().map_or(&[][..], |counters| &counters[..]);
+
+        let is_used = move |(stripe, _): &(usize, _)| stripes & (1 << stripe) != 0;
+        counters.iter().enumerate().filter(is_used).map(|(_, counter)| &**counter)
+    }
+}

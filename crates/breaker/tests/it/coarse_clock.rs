@@ -1,0 +1,66 @@
+//! A breaker whose coarse clock lags as much as it may, against one with the exact clock.
+
+use std::time::Duration;
+
+use proptest::prelude::*;
+use voussoir_breaker::{BreakerState, CircuitBreaker, Clock, ManualClock, Outcome};
+
+use crate::common::{MS, SECOND, build};
+
+const LAG: Duration = Duration::from_millis(32);
+
+fn coarse(clock: &ManualClock) -> Clock {
+    Clock::from(clock).with_tick(LAG, LAG)
+}
+
+proptest! {
+    /// Each step waits for some microseconds, and then makes calls that all succeed or all fail.
+    #[test]
+    fn the_coarse_clock_changes_no_decision_and_no_count(
+        open_millis in 1..200_u32,
+        steps in prop::collection::vec((0..50_000_u64, 1..15_u32, any::<bool>()), 1..60),
+    ) {
+        let options = CircuitBreaker::builder()
+            .failure_rate(0.5)
+            .consecutive_failures(12)
+            .window(3_600 * SECOND)
+            .open_for(open_millis * MS);
+        let (exact, clock) = build(options.clone());
+        let lagging = options.clock(coarse(&clock)).build().unwrap();
+
+        for (micros, calls, is_success) in steps {
+            clock.advance(Duration::from_micros(micros));
+            let outcome = if is_success { Outcome::Success } else { Outcome::Failure };
+
+            for _ in 0..calls {
+                // This takes the lock, so each outcome of the exact breaker passes through the rules.
+                exact.stats();
+
+                match (exact.try_acquire(), lagging.try_acquire()) {
+                    (Ok(one), Ok(other)) => [one, other].into_iter().for_each(|permit| permit.finish(outcome)),
+                    (Err(one), Err(other)) => {
+                        let needed = one.retry_after().unwrap();
+                        prop_assert!((needed..=needed + LAG).contains(&other.retry_after().unwrap()));
+                    }
+                    decisions => prop_assert!(false, "{decisions:?}"),
+                }
+            }
+        }
+        prop_assert_eq!(lagging.stats(), exact.stats());
+    }
+}
+
+#[test]
+fn a_window_that_is_shorter_than_a_tick_keeps_its_successes() {
+    let clock = ManualClock::new();
+    let options = CircuitBreaker::builder().failure_rate(0.5).min_calls(1).window(10 * MS);
+    let breaker = options.clock(coarse(&clock)).build().unwrap();
+
+    for _ in 0..20 {
+        clock.advance(15 * MS);
+        for outcome in [Outcome::Success, Outcome::Success, Outcome::Failure] {
+            breaker.try_acquire().unwrap().finish(outcome);
+        }
+        assert_eq!(breaker.state(), BreakerState::Closed);
+    }
+}
