@@ -86,6 +86,10 @@
 //! A pick does not allocate. It takes O(1) with round robin and equal weights, O(log n) with random choices, and O(n)
 //! with the other algorithms. Changes take O(n log n).
 //!
+//! On Linux, a successful call to a busy, healthy backend takes no lock, except with `PeakEwma`. For exact shares, all
+//! threads write one counter with `RoundRobin` and `LeastConnections`, and take one lock if the weights differ. With
+//! dozens of cores, prefer `PowerOfTwo`, which writes only the counters of the backend that it picks.
+//!
 //! # Defaults
 //!
 //! | Option | Default | Why |

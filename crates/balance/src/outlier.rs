@@ -84,9 +84,22 @@ impl OutlierState {
 
         self.silence.success(now);
         self.is_silent = false;
-        self.success_rate += (1.0 - self.success_rate) * NEWEST_CALL;
+        self.success_rate = self.raised_rate();
         self.score = (self.score - 1.0).max(0.0);
         self.last_call = now;
+    }
+
+    /// Returns the time at which another success would change nothing, if the last one has left nothing to improve.
+    ///
+    /// After a failure, the success rate needs about 260 successes to stop rising.
+    pub(crate) fn repeats_at(&self) -> Option<Nanos> {
+        let is_flawless =
+            !self.is_ejected() && self.score <= 0.0 && self.raised_rate() <= self.success_rate;
+        (is_flawless && self.silence.is_repetition(self.last_call)).then_some(self.last_call)
+    }
+
+    fn raised_rate(&self) -> f64 {
+        self.success_rate + (1.0 - self.success_rate) * NEWEST_CALL
     }
 
     /// Counts a call without success. `best_peer` is the highest success rate among the other backends.

@@ -15,6 +15,8 @@ use latency::Latency;
 /// that show its recovery.
 const PENALTY_TIME: Duration = Duration::from_secs(5);
 
+const NEVER: u64 = u64::MAX;
+
 pub(crate) struct CallStats {
     /// The number of calls that began.
     started: AtomicU64,
@@ -36,6 +38,8 @@ pub(crate) struct CallStats {
     last_call: AtomicU64,
     is_ejected: AtomicBool,
     is_silent: AtomicBool,
+    /// The time at which a success needs no lock, or `NEVER`.
+    repeats_at: AtomicU64,
 }
 
 impl CallStats {
@@ -53,6 +57,7 @@ impl CallStats {
             last_call: AtomicU64::new(outlier.last_call.as_nanos()),
             is_ejected: AtomicBool::new(outlier.is_ejected()),
             is_silent: AtomicBool::new(outlier.is_silent),
+            repeats_at: AtomicU64::new(NEVER),
             outlier: Mutex::new(outlier),
         }
     }
@@ -61,6 +66,7 @@ impl CallStats {
     ///
     /// Counting before looking guarantees that nobody sees a closed backend without calls in flight
     /// and then a new call: either this sees `closed`, or the other thread sees the call.
+    #[inline]
     pub(crate) fn begin_call(&self) -> bool {
         self.started.fetch_add(1, Ordering::SeqCst);
         let is_open = !self.closed.load(Ordering::SeqCst);
@@ -70,6 +76,7 @@ impl CallStats {
         is_open
     }
 
+    #[inline]
     pub(crate) fn end_call(&self) {
         self.ended.fetch_add(1, Ordering::Release);
     }
@@ -96,7 +103,17 @@ impl CallStats {
         self.last_call.store(outlier.last_call.as_nanos(), Ordering::Relaxed);
         self.is_ejected.store(outlier.is_ejected(), Ordering::Relaxed);
         self.is_silent.store(outlier.is_silent, Ordering::Relaxed);
+        self.repeats_at
+            .store(outlier.repeats_at().map_or(NEVER, Nanos::as_nanos), Ordering::Relaxed);
         result
+    }
+
+    /// Returns whether a success at `recent` would change nothing. So a busy, healthy backend needs its lock only once
+    /// per tick of the coarse clock.
+    #[inline]
+    pub(crate) fn is_repetition(&self, recent: Nanos) -> bool {
+        let repeats_at = self.repeats_at.load(Ordering::Relaxed);
+        repeats_at == recent.as_nanos() && repeats_at != NEVER
     }
 
     /// Returns the number of calls since the backend was added.

@@ -1,0 +1,48 @@
+//! Successes within one tick of the clock skip the lock of their backend. That must change nothing.
+
+use std::time::Duration;
+
+use proptest::prelude::*;
+use voussoir_balance::{Algorithm, Outcome};
+use voussoir_core::ManualClock;
+
+use crate::common::{available, builder};
+
+/// The index of a backend, an outcome, and a number of calls.
+type Burst = (usize, Outcome, u32);
+
+/// Returns the available backends after each call. The clock advances by `step` between two calls.
+fn history(bursts: &[Burst], step: Duration) -> Vec<String> {
+    let clock = ManualClock::new();
+    let balancer = builder(Algorithm::RoundRobin, 2).clock(&clock).build().expect("valid");
+    let mut history = Vec::new();
+
+    for &(backend, outcome, calls) in bursts {
+        for _ in 0..calls {
+            // With a new key for each call, all failures count. An ejected backend gets the call anyway.
+            let candidates = [backend.to_string(), format!("key {}", history.len())];
+            balancer.pick_ordered(candidates).expect("healthy").finish(outcome);
+
+            history.push(available(&balancer));
+            clock.advance(step);
+        }
+    }
+    history
+}
+
+fn burst() -> impl Strategy<Value = Burst> {
+    prop_oneof![
+        4 => (0..2_usize, Just(Outcome::Failure), 1..9_u32),
+        3 => (0..2_usize, Just(Outcome::Success), 1..20_u32),
+        1 => (0..2_usize, Just(Outcome::Success), 250..300_u32),
+    ]
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(64))]
+
+    #[test]
+    fn ejections_are_the_same_as_if_each_call_had_its_own_tick(bursts in prop::collection::vec(burst(), 1..20)) {
+        prop_assert_eq!(history(&bursts, Duration::ZERO), history(&bursts, Duration::from_nanos(1)));
+    }
+}
