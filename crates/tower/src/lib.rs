@@ -137,7 +137,8 @@ pub use self::client::reqwest_service::ReqwestService;
 pub use self::client::tracked_body::TrackedBody;
 pub use self::response_future::ResponseFuture;
 pub use self::server::bulkhead::{
-    BulkheadLayer, StreamingBulkheadLayer, body::PermitBody, permit::RequestPermit,
+    BulkheadLayer, StreamingBulkheadLayer, body::PermitBody, future::BulkheadFuture,
+    permit::RequestPermit,
 };
 #[cfg(feature = "cache")]
 pub use self::server::cache::{CacheLayer, CacheLayerStats, CachedBody};

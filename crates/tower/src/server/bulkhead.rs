@@ -1,6 +1,7 @@
 //! The layer that limits the number of running requests.
 
 pub(crate) mod body;
+pub(crate) mod future;
 pub(crate) mod permit;
 
 use std::borrow::Cow;
@@ -10,12 +11,11 @@ use std::task::{Context, Poll};
 
 use http::request::Parts;
 use http::{Request, Response};
-use tower::util::Oneshot;
 use tower::{Layer, Service};
 use voussoir_breaker::Bulkhead;
 
 use self::body::PermitBody;
-use self::permit::RequestPermit;
+use self::future::{BulkheadFuture, Finish};
 use crate::grpc;
 use crate::request_fn::{KeyFn, RequestFn};
 use crate::response_future::ResponseFuture;
@@ -50,7 +50,7 @@ use crate::service::Layered;
 /// | The work ends | Use |
 /// |---|---|
 /// | when the handler returns | nothing: the permit ends with the response headers, or when the client disconnects |
-/// | in a task or in `spawn_blocking` | move the [`RequestPermit`] from the request's extensions into the work |
+/// | in a task or in `spawn_blocking` | move the [`RequestPermit`](crate::RequestPermit) from the request's extensions into the work |
 /// | with a streaming response body | [`hold_through_body`](Self::hold_through_body), or a [`PermitBody`] |
 ///
 /// A slow upload holds its permit while the handler reads it. So put a [`TimeoutLayer`](crate::TimeoutLayer) behind
@@ -124,53 +124,60 @@ impl BulkheadLayer {
         StreamingBulkheadLayer(self)
     }
 
+    /// Calls `service` with a permit, or refuses the request.
+    #[inline]
+    fn respond<S, A, B>(
+        &self,
+        service: S,
+        mut request: Request<A>,
+        finish: Finish<S::Response, B>,
+    ) -> BulkheadFuture<S, A, B>
+    where
+        S: Service<Request<A>> + Send + 'static,
+        S::Future: Send,
+        A: Send + 'static,
+        B: Default + 'static,
+    {
+        let mut bulkhead = Cow::Borrowed(&self.bulkhead);
+        if self.key.is_some() || self.priority.is_some() {
+            let (parts, body) = request.into_parts();
+            bulkhead = self.bulkhead_for(&parts);
+            request = Request::from_parts(parts, body);
+        }
+
+        if let Some(permit) = bulkhead.take() {
+            return BulkheadFuture::admitted(service, request, permit, finish);
+        }
+        let future = wait_or_refuse(bulkhead.into_owned(), service, request, finish);
+        BulkheadFuture::waiting(ResponseFuture::new(future))
+    }
+
     /// Returns the bulkhead with the key and the priority of this request.
-    fn bulkhead_for(&self, request: &Parts) -> Bulkhead {
-        let bulkhead = match &self.key {
-            Some(key) => match key(request) {
-                Some(key) => self.bulkhead.for_key(&key),
-                None => self.bulkhead.for_key(&()),
-            },
-            None => self.bulkhead.clone(),
+    fn bulkhead_for(&self, request: &Parts) -> Cow<'_, Bulkhead> {
+        let bulkhead = match self.key.as_ref().map(|key| key(request)) {
+            Some(Some(key)) => Cow::Owned(self.bulkhead.for_key(&key)),
+            Some(None) => Cow::Owned(self.bulkhead.for_key(&())),
+            None => Cow::Borrowed(&self.bulkhead),
         };
 
         match &self.priority {
-            Some(priority) => bulkhead.with_priority(priority(request)),
+            Some(priority) => Cow::Owned(bulkhead.with_priority(priority(request))),
             None => bulkhead,
         }
     }
+}
 
-    /// Calls `service` with a permit, or refuses the request. `finish` gets the response body and the permit.
-    fn respond<S, A, B, C>(
-        &self,
-        service: S,
-        request: Request<A>,
-        finish: impl FnOnce(B, RequestPermit) -> C + Send + 'static,
-    ) -> ResponseFuture<C, S::Error>
-    where
-        S: Service<Request<A>, Response = Response<B>> + Send + 'static,
-        S::Future: Send,
-        A: Send + 'static,
-        C: Default,
-    {
-        let (mut parts, body) = request.into_parts();
-        let bulkhead = self.bulkhead_for(&parts);
-
-        ResponseFuture::new(async move {
-            let Ok(permit) = bulkhead.acquire_async().await else {
-                let is_grpc = grpc::is_grpc(&parts.method, parts.version, &parts.headers);
-                return Ok(Refusal::for_a_moment(RefusalReason::Overloaded).response(is_grpc));
-            };
-            let permit = RequestPermit::add_to(&mut parts.extensions, permit);
-
-            // A handler that never awaits would return its permit before the next request asks for one.
-            tokio::task::yield_now().await;
-
-            // A connection may have closed during the wait, so `Oneshot` checks again whether the service is ready.
-            let response = Oneshot::new(service, Request::from_parts(parts, body)).await?;
-            Ok(response.map(|body| finish(body, permit)))
-        })
-    }
+async fn wait_or_refuse<S: Service<Request<A>>, A, B: Default>(
+    bulkhead: Bulkhead,
+    service: S,
+    request: Request<A>,
+    finish: Finish<S::Response, B>,
+) -> Result<Response<B>, S::Error> {
+    let Ok(permit) = bulkhead.acquire_async().await else {
+        let is_grpc = grpc::is_grpc(request.method(), request.version(), request.headers());
+        return Ok(Refusal::for_a_moment(RefusalReason::Overloaded).response(is_grpc));
+    };
+    BulkheadFuture::admitted(service, request, permit, finish).await
 }
 
 impl fmt::Debug for BulkheadLayer {
@@ -192,11 +199,11 @@ where
     S: Service<Request<A>, Response = Response<B>> + Clone + Send + 'static,
     S::Future: Send,
     A: Send + 'static,
-    B: Default,
+    B: Default + 'static,
 {
     type Response = Response<B>;
     type Error = S::Error;
-    type Future = ResponseFuture<B, S::Error>;
+    type Future = BulkheadFuture<S, A, B>;
 
     fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
         self.inner.poll_ready(context)
@@ -204,7 +211,7 @@ where
 
     fn call(&mut self, request: Request<A>) -> Self::Future {
         let service = self.take_ready();
-        self.layer.respond(service, request, |body, _permit| body)
+        self.layer.respond(service, request, |response, _permit| response)
     }
 }
 
@@ -221,11 +228,11 @@ where
     S: Service<Request<A>, Response = Response<B>> + Clone + Send + 'static,
     S::Future: Send,
     A: Send + 'static,
-    B: Default,
+    B: Default + 'static,
 {
     type Response = Response<PermitBody<B>>;
     type Error = S::Error;
-    type Future = ResponseFuture<PermitBody<B>, S::Error>;
+    type Future = BulkheadFuture<S, A, PermitBody<B>>;
 
     fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
         self.inner.poll_ready(context)
@@ -233,6 +240,8 @@ where
 
     fn call(&mut self, request: Request<A>) -> Self::Future {
         let service = self.take_ready();
-        self.layer.0.respond(service, request, |body, permit| PermitBody::new(body, permit))
+        self.layer.0.respond(service, request, |response, permit| {
+            response.map(|body| PermitBody::new(body, permit))
+        })
     }
 }

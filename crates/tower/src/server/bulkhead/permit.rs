@@ -47,12 +47,14 @@ struct Permits {
 
 impl RequestPermit {
     /// Adds a permit to those that a request already has, and returns a clone of them all.
+    #[inline]
     pub(super) fn add_to(extensions: &mut Extensions, permit: BulkheadPermit) -> Self {
         let all = Self::new(permit, extensions.remove());
         extensions.insert(all.clone());
         all
     }
 
+    #[inline]
     fn new(own: BulkheadPermit, outer: Option<Self>) -> Self {
         Self { _permits: Arc::new(Permits { _own: own, _outer: outer }) }
     }

@@ -1,0 +1,94 @@
+//! The response future of a bulkhead layer, which is boxed only if the request waits or is refused.
+
+use std::pin::{Pin, pin};
+use std::task::{Context, Poll, ready};
+use std::{fmt, mem};
+
+use http::{Request, Response};
+use pin_project_lite::pin_project;
+use tower::Service;
+use tower::util::Oneshot;
+use voussoir_breaker::BulkheadPermit;
+
+use super::permit::RequestPermit;
+use crate::response_future::ResponseFuture;
+
+/// Gets the response of the service, and decides how long the permit lives.
+pub(super) type Finish<R, B> = fn(R, RequestPermit) -> Response<B>;
+
+pin_project! {
+    /// The response future of a [`BulkheadLayer`](crate::BulkheadLayer) around the service `S`, for a request with the
+    /// body `A` and a response with the body `B`.
+    pub struct BulkheadFuture<S, A, B>
+    where
+        S: Service<Request<A>>,
+    {
+        #[pin]
+        kind: Kind<S, A, B>,
+    }
+}
+
+pin_project! {
+    #[project = KindProjection]
+    enum Kind<S, A, B>
+    where
+        S: Service<Request<A>>,
+    {
+        Admitted {
+            // A connection may close before the call, so `Oneshot` checks again whether the service is ready.
+            #[pin]
+            response: Oneshot<S, Request<A>>,
+            permit: Option<RequestPermit>,
+            has_yielded: bool,
+            finish: Finish<S::Response, B>,
+        },
+        Waiting { future: ResponseFuture<B, S::Error> },
+    }
+}
+
+impl<S: Service<Request<A>>, A, B> BulkheadFuture<S, A, B> {
+    /// Yields to the runtime, and then calls `service`.
+    #[inline]
+    pub(super) fn admitted(
+        service: S,
+        mut request: Request<A>,
+        permit: BulkheadPermit,
+        finish: Finish<S::Response, B>,
+    ) -> Self {
+        let permit = Some(RequestPermit::add_to(request.extensions_mut(), permit));
+        let response = Oneshot::new(service, request);
+        Self { kind: Kind::Admitted { response, permit, has_yielded: false, finish } }
+    }
+
+    pub(super) fn waiting(future: ResponseFuture<B, S::Error>) -> Self {
+        Self { kind: Kind::Waiting { future } }
+    }
+}
+
+impl<S: Service<Request<A>>, A, B> Future for BulkheadFuture<S, A, B> {
+    type Output = Result<Response<B>, S::Error>;
+
+    #[inline]
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        match self.project().kind.project() {
+            KindProjection::Waiting { future } => Pin::new(future).poll(context),
+            KindProjection::Admitted { response, permit, has_yielded, finish } => {
+                // A handler that never awaits would return its permit before the next request asks for one.
+                if !mem::replace(has_yielded, true) {
+                    // The first poll hands the waker to the runtime, so the future need not be stored.
+                    ready!(pin!(tokio::task::yield_now()).poll(context));
+                }
+
+                let result = ready!(response.poll(context));
+                let permit = permit.take().expect("`Oneshot` is ready only once");
+                Poll::Ready(result.map(|response| finish(response, permit)))
+            }
+        }
+    }
+}
+
+impl<S: Service<Request<A>>, A, B> fmt::Debug for BulkheadFuture<S, A, B> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("BulkheadFuture").finish_non_exhaustive()
+    }
+}
