@@ -16,6 +16,7 @@ use std::ops::Range;
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc;
+use std::time::Duration;
 use std::{env, fs, thread};
 
 use voussoir_sim::{Check, CheckError, ConfigError, Ingredient, Property, Report, Simulation};
@@ -29,7 +30,12 @@ usage: simulate search FROM TO [--with INGREDIENTS]          plays the seeds FRO
        simulate check                                        fails unless exactly the known seeds violate a property
 
 By default, each ingredient is in a sixth of the seeds. With --with, each seed has exactly the given ingredients:
-`none`, or a list such as `weights,zones`.";
+`none`, or a list such as `weights,zones`.
+
+With --coarse as the first argument, the coarse clock of the client ticks every 4 ms, as on Linux.";
+
+/// The tick of the coarse clock with `--coarse`.
+const TICK: Duration = Duration::from_millis(4);
 
 /// The seeds that `check` plays.
 const CHECKED_SEEDS: Range<u64> = 0..300;
@@ -65,6 +71,18 @@ enum Command {
     Check,
 }
 
+/// The scenarios, and the clock of the client.
+struct Setup {
+    simulation: Simulation,
+    tick: Option<Duration>,
+}
+
+impl Setup {
+    fn stack(&self, seed: u64) -> Stack {
+        Stack { tick: self.tick, ..Stack::of(seed) }
+    }
+}
+
 fn main() -> ExitCode {
     let arguments: Vec<_> =
         env::args_os().skip(1).map(|it| it.to_string_lossy().into_owned()).collect();
@@ -74,7 +92,7 @@ fn main() -> ExitCode {
         return ExitCode::SUCCESS;
     }
 
-    let (command, simulation) = match parse(&arguments) {
+    let (command, setup) = match parse(&arguments) {
         Ok(parsed) => parsed,
         Err(error) => {
             eprintln!("{error}\n\n{USAGE}");
@@ -83,10 +101,10 @@ fn main() -> ExitCode {
     };
 
     let result = match command {
-        Command::Search(seeds) => search(&simulation, seeds).map(drop),
-        Command::Replay { seed, chart } => replay(&simulation, seed, chart),
-        Command::Shrink { seed, chart } => shrink(&simulation, seed, chart),
-        Command::Check => check(&simulation),
+        Command::Search(seeds) => search(&setup, seeds).map(drop),
+        Command::Replay { seed, chart } => replay(&setup, seed, chart),
+        Command::Shrink { seed, chart } => shrink(&setup, seed, chart),
+        Command::Check => check(&setup),
     };
     if let Err(error) = result {
         eprintln!("{error}");
@@ -95,7 +113,11 @@ fn main() -> ExitCode {
     ExitCode::SUCCESS
 }
 
-fn parse(arguments: &[&str]) -> Result<(Command, Simulation), Box<dyn Error>> {
+fn parse(arguments: &[&str]) -> Result<(Command, Setup), Box<dyn Error>> {
+    let (arguments, tick) = match arguments {
+        ["--coarse", rest @ ..] => (rest, Some(TICK)),
+        _ => (arguments, None),
+    };
     let (arguments, simulation) = match arguments {
         [rest @ .., "--with", names] if rest != ["check"] => (rest, with_ingredients(names)?),
         _ => (arguments, Simulation::new().all_ingredients()),
@@ -125,7 +147,7 @@ fn parse(arguments: &[&str]) -> Result<(Command, Simulation), Box<dyn Error>> {
         ["check"] => Command::Check,
         _ => return Err(format!("invalid arguments {arguments:?}").into()),
     };
-    Ok((command, simulation))
+    Ok((command, Setup { simulation, tick }))
 }
 
 fn with_ingredients(names: &str) -> Result<Simulation, ConfigError> {
@@ -136,21 +158,21 @@ fn with_ingredients(names: &str) -> Result<Simulation, ConfigError> {
     Ok(simulation)
 }
 
-fn play(simulation: &Simulation, seed: u64) -> Result<Report, ConfigError> {
-    let stack = Stack::of(seed);
-    stack.promises(simulation).scenario(seed)?.run(|cluster| stack.client(&cluster))
+fn play(setup: &Setup, seed: u64) -> Result<Report, ConfigError> {
+    let stack = setup.stack(seed);
+    stack.promises(&setup.simulation).scenario(seed)?.run(|cluster| stack.client(&cluster))
 }
 
-fn replay(simulation: &Simulation, seed: u64, chart: Option<String>) -> Result<(), Box<dyn Error>> {
-    show(seed, &play(simulation, seed)?, chart)
+fn replay(setup: &Setup, seed: u64, chart: Option<String>) -> Result<(), Box<dyn Error>> {
+    show(seed, &play(setup, seed)?, chart)
 }
 
-fn shrink(simulation: &Simulation, seed: u64, chart: Option<String>) -> Result<(), Box<dyn Error>> {
-    let stack = Stack::of(seed);
-    match stack.promises(simulation).check([seed], |cluster| stack.client(&cluster)) {
+fn shrink(setup: &Setup, seed: u64, chart: Option<String>) -> Result<(), Box<dyn Error>> {
+    let stack = setup.stack(seed);
+    match stack.promises(&setup.simulation).check([seed], |cluster| stack.client(&cluster)) {
         Ok(()) => {
             println!("seed {seed} violates no property, so there is nothing to shrink");
-            replay(simulation, seed, chart)
+            replay(setup, seed, chart)
         }
         Err(CheckError::Violation(report)) => show(seed, &report, chart),
         Err(error) => Err(error.into()),
@@ -166,8 +188,8 @@ fn show(seed: u64, report: &Report, chart: Option<String>) -> Result<(), Box<dyn
     Ok(())
 }
 
-fn check(simulation: &Simulation) -> Result<(), Box<dyn Error>> {
-    let violating = search(simulation, CHECKED_SEEDS)?;
+fn check(setup: &Setup) -> Result<(), Box<dyn Error>> {
+    let violating = search(setup, CHECKED_SEEDS)?;
     let known: Vec<_> = KNOWN_SEEDS.iter().map(|&(seed, _)| seed).collect();
 
     let unknown = violating.iter().filter(|seed| !known.contains(seed));
@@ -182,7 +204,7 @@ fn check(simulation: &Simulation) -> Result<(), Box<dyn Error>> {
 }
 
 /// Plays the seeds on all cores, prints the results in their order, and returns those that violate a property.
-fn search(simulation: &Simulation, seeds: Range<u64>) -> Result<Vec<u64>, Box<dyn Error>> {
+fn search(setup: &Setup, seeds: Range<u64>) -> Result<Vec<u64>, Box<dyn Error>> {
     let taken = AtomicU64::new(0);
     let next_seed = || {
         let seed = seeds.start.checked_add(taken.fetch_add(1, Ordering::Relaxed));
@@ -196,7 +218,7 @@ fn search(simulation: &Simulation, seeds: Range<u64>) -> Result<Vec<u64>, Box<dy
             let sender = sender.clone();
             scope.spawn(move || {
                 while let Some(seed) = next_seed()
-                    && sender.send((seed, play(simulation, seed))).is_ok()
+                    && sender.send((seed, play(setup, seed))).is_ok()
                 {}
             });
         }

@@ -7,6 +7,7 @@ use tower::Layer;
 use voussoir::balance::{Algorithm, Backend, Balancer};
 use voussoir::breaker::{Backoff, CircuitBreaker, CircuitBreakerBuilder, Policy, Retry};
 use voussoir::ratelimit::TokenBucket;
+use voussoir::time::Clock;
 use voussoir::tower::{Balanced, PolicyLayer};
 use voussoir_core::internal::Random;
 use voussoir_sim::{Call, Cluster, Property, Server, ServerChange, Simulation};
@@ -18,6 +19,8 @@ pub(crate) struct Stack {
     pub(crate) retry: bool,
     pub(crate) breaker: bool,
     pub(crate) by_hash: bool,
+    /// The tick of the coarse clock. In paused time, it has none by itself.
+    pub(crate) tick: Option<Duration>,
 }
 
 impl Stack {
@@ -28,6 +31,7 @@ impl Stack {
             retry: random.below(8) > 0,
             breaker: random.below(8) > 0,
             by_hash: random.below(8) == 0,
+            tick: None,
         }
     }
 
@@ -70,8 +74,13 @@ impl Stack {
         async move |call: Call| call.send(service.clone()).await
     }
 
+    fn clock(self) -> Clock {
+        // Linux has the same lag.
+        self.tick.map_or(Clock::system(), |tick| Clock::system().with_tick(tick, 8 * tick))
+    }
+
     fn policy(self, cluster: &Cluster, breaker: CircuitBreakerBuilder) -> Policy {
-        let mut policy = Policy::builder().attempt_timeout(cluster.timeout());
+        let mut policy = Policy::builder().clock(self.clock()).attempt_timeout(cluster.timeout());
         if self.retry {
             policy =
                 policy.retry(Retry::new(Backoff::exponential(Duration::from_millis(50)).jitter()));
@@ -89,6 +98,7 @@ impl Stack {
     fn balancer(self, cluster: &Cluster) -> Balancer<Server> {
         let balancer = Balancer::builder(self.algorithm)
             .backends(cluster.servers().iter().map(backend))
+            .clock(self.clock())
             .zone(cluster.zone())
             .slow_start(cluster.warm_up())
             .build()

@@ -27,8 +27,13 @@ use self::stack::Stack;
 const SEEDS: Range<u64> = 1_000_000..1_000_300;
 
 /// The stack on the page of `Balanced`.
-const VOUSSOIR: Stack =
-    Stack { algorithm: Algorithm::LeastConnections, retry: true, breaker: true, by_hash: false };
+const VOUSSOIR: Stack = Stack {
+    algorithm: Algorithm::LeastConnections,
+    retry: true,
+    breaker: true,
+    by_hash: false,
+    tick: None,
+};
 
 type Play = fn(&Scenario) -> Result<Report, ConfigError>;
 
