@@ -27,12 +27,23 @@ const GOALS: &[(&str, &str, Bar)] = &[
     ("tasks", "gateway and Pingora",            Times(1.3)),
     ("tasks", "gateway and *",                  NoGoal),
     ("tasks", "limited request *",              Times(1.2)),
+    ("tasks", "protected call that succeeds",   Times(1.05)),
     ("tasks", "*",                              Times(1.0)),
 
     ("growth", "*10^7 keys, longest insertion", Times(1.0 / 3.0)),
     ("growth", "limiter, 10^7 keys, lookups",   Times(0.7)),
     ("growth", "*10^7 keys, lookups, 16 threads", Times(0.9)),
     ("growth", "*10^7 keys, memory",            Times(1.5)),
+
+    ("breaker", "closed, against failsafe",     Times(0.3)),
+    ("breaker", "closed, against recloser",     Times(2.0)),
+    ("breaker", "closed, against the simplest failsafe", NoGoal),
+    ("breaker", "open, against failsafe",       Times(0.5)),
+    ("breaker", "bulkhead, acquire and release", Times(0.75)),
+    ("tower", "bulkhead, against the same yield", Times(1.1)),
+    // These rows show what the yield costs.
+    ("tower", "bulkhead, against no yield",     NoGoal),
+    ("tower", "bulkhead, the yield in a runtime", NoGoal),
 
     ("ratelimit", "one key *, defaults",        Times(0.8)),
     ("ratelimit", "keyed *u64, defaults",       Times(1.0)),

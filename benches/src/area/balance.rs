@@ -1,8 +1,7 @@
-//! Picking one of ten backends and ending the call, compared with `tower`, `weighted-rs`, and lists that
-//! are written by hand.
+//! Picking one of ten backends and ending the call, compared with `tower` and `weighted-rs`.
 //!
-//! The lists count calls in flight, but have no weights, health, or draining. `tower`'s balancer belongs
-//! to one caller. None of them ejects backends, so only the row with the defaults does.
+//! The floor is a list in a `Mutex`. It counts calls in flight, but has no weights, health, or draining. `tower`'s
+//! balancer belongs to one caller. None of them ejects backends, so only the row with the defaults does.
 
 use core::cell::RefCell;
 use core::convert::Infallible;
@@ -14,7 +13,7 @@ use core::task::{Context, Poll, Waker};
 use core::time::Duration;
 use std::sync::Arc;
 
-use parking_lot::{Mutex, RwLock};
+use parking_lot::Mutex;
 use tower::Service;
 use tower::balance::p2c::Balance;
 use tower::discover::ServiceList;
@@ -35,37 +34,38 @@ pub const AREA: Area =
 const BACKENDS: usize = 10;
 
 fn cases(_: &Inputs) -> Vec<Case> {
-    let turn = Arc::new(AtomicUsize::new(0));
-    let next = move |list: &[Counted]| turn.fetch_add(1, Ordering::Relaxed) % list.len();
     let case = |name, algorithm, in_flight, peers| {
         Timed::new(name, ours(balancer(algorithm, false, no_ejection()), in_flight), peers)
     };
-    let mut two_choices = by_hand(20, less_loaded_of_two);
-    two_choices.push(tower("tower", |service| {
-        PendingRequests::new(service, CompleteOnResponse::default())
-    }));
+    let defaults = ours(balancer(Algorithm::RoundRobin, false, EjectionPolicy::default()), 0);
+    let two_choices =
+        tower("tower", |service| PendingRequests::new(service, CompleteOnResponse::default()));
     let ewma = tower("tower", |service| {
         let (rtt, decay) = (Duration::from_millis(1), 10e9);
         PeakEwma::new(service, rtt, decay, CompleteOnResponse::default())
     });
     vec![
-        Timed::new(
-            "round robin, defaults",
-            ours(balancer(Algorithm::RoundRobin, false, EjectionPolicy::default()), 0),
-            by_hand(0, next.clone()),
-        )
-        .into(),
-        case("round robin", Algorithm::RoundRobin, 0, by_hand(0, next))
-            .floor(Floor::FetchAdd)
+        Timed::new("round robin, defaults", defaults, Vec::new())
+            .floor(Floor::Custom(list_in_turn))
+            .into(),
+        case("round robin", Algorithm::RoundRobin, 0, Vec::new())
+            .floor(Floor::Custom(list_in_turn))
             .allocations()
             .into(),
         weighted_round_robin().into(),
-        case("random", Algorithm::Random, 0, by_hand(0, |list| random(list.len()))).into(),
-        case("least connections, idle", Algorithm::LeastConnections, 0, by_hand(0, least_loaded))
+        case("random", Algorithm::Random, 0, Vec::new())
+            .floor(Floor::Custom(|| list(0, |list| random(list.len()))))
             .into(),
-        case("least connections, busy", Algorithm::LeastConnections, 20, by_hand(20, least_loaded))
+        case("least connections, idle", Algorithm::LeastConnections, 0, Vec::new())
+            .floor(Floor::Custom(|| list(0, least_loaded)))
             .into(),
-        case("power of two, busy", Algorithm::PowerOfTwo, 20, two_choices).allocations().into(),
+        case("least connections, busy", Algorithm::LeastConnections, 20, Vec::new())
+            .floor(Floor::Custom(|| list(20, least_loaded)))
+            .into(),
+        case("power of two, busy", Algorithm::PowerOfTwo, 20, vec![two_choices])
+            .floor(Floor::Custom(|| list(20, less_loaded_of_two)))
+            .allocations()
+            .into(),
         case("peak EWMA", Algorithm::PeakEwma, 0, vec![ewma]).floor(Floor::Instant).into(),
     ]
 }
@@ -104,35 +104,28 @@ fn ours(balancer: Balancer<String>, in_flight: usize) -> Contestant {
 /// An address and the number of calls in flight.
 type Counted = Arc<(String, AtomicUsize)>;
 
-/// Creates the lists that people write by hand: backends behind a `Mutex` or a `RwLock`.
-fn by_hand(
+/// Creates the list that one would write by hand.
+fn list(
     in_flight: usize,
-    choose: impl Fn(&[Counted]) -> usize + Clone + Send + Sync + 'static,
-) -> Vec<Contestant> {
-    let list = || -> Vec<Counted> {
-        addresses().map(|address| Arc::new((address, AtomicUsize::new(in_flight)))).collect()
-    };
-    let call = |backend: Counted| {
+    choose: impl Fn(&[Counted]) -> usize + Send + Sync + 'static,
+) -> Contestant {
+    let backend = |address| Arc::new((address, AtomicUsize::new(in_flight)));
+    let list: Mutex<Vec<Counted>> = Mutex::new(addresses().map(backend).collect());
+
+    Contestant::each("list in a Mutex", move |_| {
+        let list = list.lock();
+        let backend = Arc::clone(&list[choose(&list)]);
+        drop(list);
+
         backend.1.fetch_add(1, Ordering::Relaxed);
         black_box(&backend.0);
         backend.1.fetch_sub(1, Ordering::Relaxed) > 0
-    };
-    let (mutex, lock) = (Mutex::new(list()), RwLock::new(list()));
-    let same = choose.clone();
-    vec![
-        Contestant::each("list in a Mutex", move |_| {
-            let list = mutex.lock();
-            let backend = Arc::clone(&list[choose(&list)]);
-            drop(list);
-            call(backend)
-        }),
-        Contestant::each("list in a RwLock", move |_| {
-            let list = lock.read();
-            let backend = Arc::clone(&list[same(&list)]);
-            drop(list);
-            call(backend)
-        }),
-    ]
+    })
+}
+
+fn list_in_turn() -> Contestant {
+    let turn = AtomicUsize::new(0);
+    list(0, move |list| turn.fetch_add(1, Ordering::Relaxed) % list.len())
 }
 
 fn least_loaded(list: &[Counted]) -> usize {

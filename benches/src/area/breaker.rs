@@ -3,13 +3,18 @@
 //!
 //! Each breaker protects a function that does nothing. It opens if many calls fail, and then stays open for an
 //! hour. Ours has the failure rate of `recloser` in addition to its default rule, for which it reads the clock.
+//!
+//! Each peer has rows of its own, because they do different work. The default policy of `failsafe` has a failure rate
+//! over a time window, as ours has. `recloser` has a rate over the last calls, and needs no clock. The simplest policy
+//! of `failsafe` only counts consecutive failures.
 
 use core::fmt;
 use core::hint::black_box;
 use core::time::Duration;
+use std::sync::Arc;
 
-use failsafe::failure_policy::consecutive_failures;
-use failsafe::{CircuitBreaker as _, backoff};
+use failsafe::failure_policy::{consecutive_failures, success_rate_over_time_window};
+use failsafe::{CircuitBreaker as _, FailurePolicy, backoff};
 use tokio::sync::Semaphore;
 use voussoir::breaker::{Bulkhead, CircuitBreaker, Outcome};
 
@@ -23,27 +28,33 @@ pub const AREA: Area =
     Area { name: "breaker", about: "a call through a circuit breaker or a bulkhead", cases };
 
 fn cases(_: &Inputs) -> Vec<Case> {
-    let timed = |name, calls| {
-        Timed::new(name, ours(calls), vec![recloser(calls), failsafe(calls)]).floor(Floor::Instant)
+    let timed = |name, calls, peer: fn(Calls) -> Contestant| {
+        Timed::new(name, ours(calls), vec![peer(calls)])
     };
     vec![
-        timed("closed, success", Calls::Succeed).allocations().into(),
-        timed("closed, 1% failures", Calls::SomeFail).into(),
-        timed("open", Calls::Refused).denied().single().into(),
+        timed("closed, against failsafe", Calls::Succeed, failsafe).allocations().into(),
+        timed("closed, against recloser", Calls::Succeed, recloser).into(),
+        timed("closed, against the simplest failsafe", Calls::Succeed, simplest_failsafe).into(),
+        timed("closed, 1% failures, against failsafe", Calls::SomeFail, failsafe).into(),
+        timed("closed, 1% failures, against recloser", Calls::SomeFail, recloser).into(),
+        timed("open, against failsafe", Calls::Refused, failsafe).denied().into(),
+        timed("open, against recloser", Calls::Refused, recloser).denied().into(),
         bulkhead("bulkhead, acquire and release", 16).floor(Floor::Cas).allocations().into(),
         bulkhead("bulkhead, full", 0).denied().floor(Floor::Load).into(),
     ]
 }
 
 /// Acquires and releases one of `permits`. The permit passes through `black_box`: otherwise the optimizer
-/// removes it, and only a counter is left.
+/// removes it, and only a counter is left. Our permits borrow nothing, so those of `tokio` are owned, too.
 fn bulkhead(name: &str, permits: u32) -> Timed {
     let ours = Bulkhead::builder(permits).build();
-    let tokio = Semaphore::new(permits as usize);
+    let tokio = Arc::new(Semaphore::new(permits as usize));
     Timed::new(
         name,
         Contestant::each("voussoir", move |_| black_box(ours.try_acquire()).is_ok()),
-        vec![Contestant::each("tokio", move |_| black_box(tokio.try_acquire()).is_ok())],
+        vec![Contestant::each("tokio", move |_| {
+            black_box(Arc::clone(&tokio).try_acquire_owned()).is_ok()
+        })],
     )
 }
 
@@ -106,11 +117,26 @@ fn recloser(calls: Calls) -> Contestant {
     })
 }
 
-/// Uses its cheapest policy, which counts consecutive failures under a lock.
+/// Uses its default policy, except for the open time.
 fn failsafe(calls: Calls) -> Contestant {
+    let window = Duration::from_secs(30);
+    let by_rate = success_rate_over_time_window(0.8, 5, window, backoff::constant(HOUR));
+    let policy = by_rate.or_else(consecutive_failures(5, backoff::constant(HOUR)));
+    failsafe_with("failsafe", policy, calls)
+}
+
+fn simplest_failsafe(calls: Calls) -> Contestant {
     let policy = consecutive_failures(5, backoff::constant(HOUR));
+    failsafe_with("failsafe, consecutive failures", policy, calls)
+}
+
+fn failsafe_with(
+    name: &str,
+    policy: impl FailurePolicy + Send + Sync + 'static,
+    calls: Calls,
+) -> Contestant {
     let breaker = failsafe::Config::new().failure_policy(policy).build();
-    calling("failsafe", calls, move |index, may_fail| {
+    calling(name, calls, move |index, may_fail| {
         !matches!(breaker.call(|| work(index, may_fail)), Err(failsafe::Error::Rejected))
     })
 }

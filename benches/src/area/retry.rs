@@ -1,10 +1,12 @@
 //! Retries, compared with `backon`.
 //!
-//! Delays grow exponentially from 100 ms with jitter. Retried calls do not sleep. A policy also has timeouts.
+//! Delays grow exponentially from 100 ms with jitter. Retried calls do not sleep. A policy has a timeout, so `backon`
+//! gets a deadline in those rows. A policy also has a retry budget, which `backon` lacks.
 
 use core::fmt;
 use core::hint::black_box;
 use core::time::Duration;
+use std::time::Instant;
 
 use backon::{BackoffBuilder as _, BlockingRetryable as _};
 use voussoir::breaker::{Backoff, Bulkhead, CircuitBreaker, Policy, Retry};
@@ -22,11 +24,14 @@ fn cases(_: &Inputs) -> Vec<Case> {
         delays().allocations().into(),
         attempts("first attempt succeeds", 1).allocations().into(),
         attempts("second attempt succeeds", 2).allocations().into(),
+        plain("without a policy, first attempt succeeds", 1).into(),
+        plain("without a policy, second attempt succeeds", 2).into(),
         policy().floor(Floor::Instant).allocations().into(),
     ]
 }
 
 const BASE: Duration = Duration::from_millis(100);
+const TIMEOUT: Duration = Duration::from_secs(5);
 const CAP: Duration = Duration::from_secs(20);
 
 fn backoff() -> Backoff {
@@ -58,33 +63,56 @@ fn delays() -> Timed {
     Timed::new("jittered delay", ours, vec![backon]).single()
 }
 
-/// Calls a function that succeeds at the given attempt. `fmt::Error` is the smallest error of the
-/// standard library.
-fn attempts(name: &str, succeeds_at: u32) -> Timed {
-    let work = move |index, attempt| {
+/// Fails before the given attempt. `fmt::Error` is the smallest error of the standard library.
+fn work(index: usize, succeeds_at: u32) -> impl FnMut() -> Result<usize, fmt::Error> {
+    let mut attempt = 0;
+    move || {
+        attempt += 1;
         if attempt < succeeds_at { Err(fmt::Error) } else { Ok(black_box(index)) }
-    };
-    let retry = Retry::new(backoff().cap(Duration::ZERO)).idempotent();
-    let policy = Policy::builder().retry(retry).build().expect("the options are valid");
+    }
+}
+
+fn retry() -> Retry {
+    Retry::new(backoff().cap(Duration::ZERO)).idempotent()
+}
+
+fn backon() -> backon::ExponentialBuilder {
+    backon::ExponentialBuilder::default().with_min_delay(BASE).with_jitter()
+}
+
+/// Retries until a deadline.
+fn attempts(name: &str, succeeds_at: u32) -> Timed {
+    let policy = Policy::builder().timeout(TIMEOUT).retry(retry()).build();
+    let policy = policy.expect("the options are valid");
     let ours = Contestant::each("voussoir", move |index| {
-        policy.call(|attempt| work(index, attempt.number)).is_ok()
+        let mut work = work(index, succeeds_at);
+        policy.call(|_| work()).is_ok()
     });
-    let backon = backon::ExponentialBuilder::default().with_min_delay(BASE).with_jitter();
-    let backon = Contestant::each("backon", move |index| {
-        let mut attempt = 0;
-        let call = || {
-            attempt += 1;
-            work(index, attempt)
-        };
-        call.retry(backon).sleep(|_| {}).call().is_ok()
+
+    let backon = Contestant::each("backon with a deadline", move |index| {
+        let deadline = Instant::now() + TIMEOUT;
+        let call = work(index, succeeds_at).retry(backon()).when(|_| Instant::now() < deadline);
+        call.sleep(|_| {}).call().is_ok()
     });
     Timed::new(name, ours, vec![backon])
+}
+
+/// Retries without a deadline and without a budget.
+fn plain(name: &str, succeeds_at: u32) -> Timed {
+    let retry = retry();
+    let ours =
+        Contestant::each("voussoir", move |index| retry.call(work(index, succeeds_at)).is_ok());
+
+    let backon = Contestant::each("backon", move |index| {
+        work(index, succeeds_at).retry(backon()).sleep(|_| {}).call().is_ok()
+    });
+    Timed::new(name, ours, vec![backon]).single()
 }
 
 /// Calls a function that succeeds through a deadline, a retry, a breaker, and a bulkhead.
 fn policy() -> Timed {
     let policy = Policy::builder()
-        .timeout(Duration::from_secs(5))
+        .timeout(TIMEOUT)
         .retry(Retry::new(backoff()).idempotent())
         .breaker(CircuitBreaker::builder())
         .bulkhead(Bulkhead::builder(64))

@@ -3,6 +3,8 @@
 //! Each layer protects a service that answers at once. The times include the service, so
 //! the floor of most rows is the service without a layer.
 
+mod bulkhead;
+
 use core::cell::Cell;
 use core::convert::Infallible;
 use core::future::{Future as _, Ready, ready};
@@ -14,18 +16,13 @@ use axum::body::Body;
 use axum::extract::ConnectInfo;
 use http::{HeaderMap, Request, Response};
 use parking_lot::Mutex;
-use tower::limit::ConcurrencyLimitLayer;
 use tower::util::{MapRequestLayer, ServiceFn};
 use tower::{Layer, Service, service_fn};
 use tower_governor::GovernorLayer;
 use tower_governor::governor::GovernorConfigBuilder;
 use tower_governor::key_extractor::SmartIpKeyExtractor;
-use tower_resilience::bulkhead::BulkheadLayer as ResilienceBulkhead;
-use voussoir::breaker::Bulkhead;
 use voussoir::ratelimit::{Plan, RateLimiter, TokenBucket};
-use voussoir::tower::{
-    BulkheadLayer, HeaderStyle, RateLimitLayer, Rule, RuleKey, RuleOrder, RuleSet, Rules,
-};
+use voussoir::tower::{HeaderStyle, RateLimitLayer, Rule, RuleKey, RuleOrder, RuleSet, Rules};
 
 use super::Area;
 use crate::harness::case::{Case, Contestant, Timed};
@@ -36,14 +33,15 @@ use crate::inputs::{Inputs, SplitMix, mix};
 pub const AREA: Area = Area { name: "tower", about: "a request through a layer", cases };
 
 fn cases(_: &Inputs) -> Vec<Case> {
-    vec![
+    let mut cases = vec![
         rate_limit().allocations().into(),
         rate_limit_headers().into(),
         rules(1).into(),
         rules(100).into(),
         headers().into(),
-        bulkhead().allocations().into(),
-    ]
+    ];
+    cases.extend(bulkhead::cases());
+    cases
 }
 
 /// The client of all requests.
@@ -156,18 +154,6 @@ fn headers() -> Timed {
     });
     Timed::new("write the headers of a limit", ours, Vec::new())
         .floor(Floor::Custom(check))
-        .single()
-}
-
-fn bulkhead() -> Timed {
-    let ours = Bulkhead::builder(64).build();
-    let resilience = ResilienceBulkhead::builder().max_concurrent_calls(64).build();
-    let peers = vec![
-        layered("tower-resilience", &resilience.expect("the options are valid")),
-        layered("tower", &ConcurrencyLimitLayer::new(64)),
-    ];
-    Timed::new("bulkhead", layered("voussoir", &BulkheadLayer::new(ours)), peers)
-        .floor(Floor::Custom(without_layer))
         .single()
 }
 

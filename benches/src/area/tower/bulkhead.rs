@@ -1,0 +1,108 @@
+//! `BulkheadLayer`, compared with the concurrency limits of `tower` and `tower-resilience`.
+//!
+//! Our layer does two things that they do not. It yields once, so that it also sheds load if handlers never await. And
+//! it stores its permit in the extensions of the request, so that spawned work can keep it. The rows add these to the
+//! peers one after the other. They run without a runtime, where a yield only wakes the task, except for the last one.
+
+use core::convert::Infallible;
+use std::sync::Arc;
+
+use axum::body::Body;
+use http::{Request, Response};
+use parking_lot::Mutex;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::task::yield_now;
+use tower::limit::ConcurrencyLimitLayer;
+use tower::{Layer as _, Service, ServiceExt as _, service_fn};
+use tower_resilience::bulkhead::BulkheadLayer as ResilienceBulkhead;
+use voussoir::breaker::Bulkhead;
+use voussoir::tower::{BulkheadLayer, RequestPermit};
+
+use super::{Answer, REQUEST, answer, request, serving, without_layer};
+use crate::harness::case::{Case, Contestant, Timed};
+use crate::harness::floor::Floor;
+
+const LIMIT: usize = 64;
+
+pub(super) fn cases() -> Vec<Case> {
+    let ours = || {
+        let layer = BulkheadLayer::new(Bulkhead::builder(LIMIT as u32).build());
+        layer.layer(service_fn(handle::<RequestPermit>))
+    };
+    let case = |name, peers| {
+        let case = Timed::new(name, serving("voussoir", ours()), peers);
+        case.floor(Floor::Custom(without_layer)).single()
+    };
+
+    let tower = ConcurrencyLimitLayer::new(LIMIT);
+    let resilience = ResilienceBulkhead::builder().max_concurrent_calls(LIMIT).build();
+    let resilience = resilience.expect("the options are valid");
+    let direct = service_fn(handle::<RequestPermit>);
+    let yielding = service_fn(|request| async {
+        yield_now().await;
+        handle::<RequestPermit>(request).await
+    });
+
+    let without_yield = vec![serving("tower", tower.layer(direct))];
+    let with_yield = vec![
+        serving("tower with a yield", tower.layer(yielding)),
+        serving("tower-resilience with a yield", resilience.layer(yielding)),
+    ];
+    let cost_of_yield = Timed::new(
+        "bulkhead, the yield in a runtime",
+        in_runtime("voussoir", ours()),
+        vec![in_runtime("tower", tower.layer(direct))],
+    );
+    vec![
+        case("bulkhead, against no yield", without_yield).into(),
+        case("bulkhead, against the same yield", with_yield).allocations().into(),
+        case("bulkhead, against the same yield and extension", vec![by_hand()]).into(),
+        cost_of_yield.single().into(),
+    ]
+}
+
+/// Answers a request. The request is used again, so it must lose its permit, as it would if it were dropped.
+fn handle<P: Send + Sync + 'static>(mut request: Request<Body>) -> Answer {
+    request.extensions_mut().remove::<P>();
+    answer(request)
+}
+
+/// Does the same work as our layer with the semaphore of `tokio`.
+fn by_hand() -> Contestant {
+    let semaphore = Arc::new(Semaphore::new(LIMIT));
+    let service = service_fn(move |mut request: Request<Body>| {
+        let permit = Arc::clone(&semaphore).try_acquire_owned();
+        let permit = Arc::new(permit.expect("the limit is never reached"));
+        request.extensions_mut().insert(Arc::clone(&permit));
+
+        async move {
+            let _permit = permit;
+            yield_now().await;
+            handle::<Arc<OwnedSemaphorePermit>>(request).await
+        }
+    });
+    serving("tokio's semaphore by hand", service)
+}
+
+/// Sends one request at a time. This is the worst case, because the runtime asks for I/O events after each yield. In a
+/// busy server, all requests that are ready share that system call.
+fn in_runtime<S>(name: &str, service: S) -> Contestant
+where
+    S: Service<Request<Body>, Response = Response<Body>, Error = Infallible> + Send + 'static,
+{
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.expect("a runtime");
+    let service = Mutex::new(service);
+
+    Contestant::looping(name, move |span| {
+        let service = &mut *service.lock();
+        runtime.block_on(async {
+            let mut successes = 0;
+            for _ in span.indices() {
+                let Ok(response) = service.oneshot(REQUEST.take().unwrap_or_else(request)).await;
+                successes += u64::from(response.status().is_success());
+            }
+            successes
+        })
+    })
+}
