@@ -1,7 +1,11 @@
 //! All other tests are built with tokio's `test-util`, with which `Clock::system` never reads the coarse clock.
 
+#[path = "../../crates/balance/tests/it/real_clock.rs"]
+mod balance;
+#[path = "../../crates/breaker/tests/it/real_clock.rs"]
+mod breaker;
 #[path = "../../crates/core/tests/it/real_clock.rs"]
-mod core;
+mod clock;
 #[path = "../../crates/ratelimit/tests/it/real_clock.rs"]
 mod ratelimit;
 
