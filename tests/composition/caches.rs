@@ -16,7 +16,8 @@ use self::workload::Workload;
 /// Returns the seeds to play. `VOUSSOIR_SEEDS=300..600` chooses others.
 fn seeds() -> Range<u64> {
     let Ok(range) = env::var("VOUSSOIR_SEEDS") else {
-        return 0..if env::var_os("VOUSSOIR_LONG").is_some() { 300 } else { 30 };
+        // The short range contains seed 104, which a layer without request collapsing fails.
+        return if env::var_os("VOUSSOIR_LONG").is_some() { 0..300 } else { 90..120 };
     };
     let (start, end) = range.split_once("..").expect("a range such as 300..600");
     start.parse().unwrap()..end.parse().unwrap()
