@@ -6,9 +6,12 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-/// The places that a shard takes at a time while at least half of all places are free. That half has 64 places or more for
-/// each shard, so the shards use up their spare places before the limiter is full.
+/// The places that a shard takes at a time while at least half of all places are free.
 const BATCH: usize = 16;
+
+/// Below this bound, shards keep no spare places. From it on, the free half has 64 places or more for each of up to 1,024
+/// shards, so they use up their spare places before the limiter is full. A limiter keeps its shards if its bound is lowered.
+const MIN_BOUND_FOR_SPARES: usize = 2 * 64 * 1024;
 
 /// One shard's view of the places for keys. Clones share the bound.
 #[derive(Clone)]
@@ -46,7 +49,8 @@ impl Capacity {
         }
 
         if self.spare == 0 {
-            let batch = |taken| if taken + BATCH <= self.max / 2 { BATCH } else { 1 };
+            let spare_limit = self.spare_limit();
+            let batch = |taken| if taken + BATCH <= spare_limit { BATCH } else { 1 };
             let add = |taken| (taken < self.max).then(|| taken + batch(taken));
             let Ok(taken) = self.taken.fetch_update(Relaxed, Relaxed, add) else { return false };
             self.spare = batch(taken);
@@ -67,9 +71,14 @@ impl Capacity {
 
     /// Returns the spare places if other shards may need them.
     pub(crate) fn share(&mut self) {
-        if self.spare > 2 * BATCH || self.taken.load(Relaxed) > self.max / 2 {
+        if self.spare > 2 * BATCH || self.taken.load(Relaxed) > self.spare_limit() {
             self.return_all_spares();
         }
+    }
+
+    /// Returns how many places may be taken while shards keep spare ones.
+    fn spare_limit(&self) -> usize {
+        if self.max >= MIN_BOUND_FOR_SPARES { self.max / 2 } else { 0 }
     }
 
     fn return_all_spares(&mut self) {

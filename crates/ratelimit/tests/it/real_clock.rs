@@ -59,7 +59,8 @@ fn nobody_is_denied_after_waiting_for_retry_after() {
 
 #[test]
 fn a_flood_of_keys_fills_exactly_max_keys() {
-    const MAX_KEYS: usize = 40_000;
+    // Enough for the shards to take their places in batches.
+    const MAX_KEYS: usize = 140_000;
     let limiter = limiter(TokenBucket::per_day(1), MAX_KEYS);
     let keys = |thread: u64, range: Range<u64>| range.map(move |key| (thread, key));
     let flood = |range: Range<u64>| {
@@ -69,10 +70,20 @@ fn a_flood_of_keys_fills_exactly_max_keys() {
     };
 
     // The keys without space share one more token.
-    assert_eq!(flood(0..12_000), MAX_KEYS + 1);
+    assert_eq!(flood(0..40_000), MAX_KEYS + 1);
     assert_eq!(limiter.len(), MAX_KEYS);
 
-    let remove = |thread| keys(thread, 0..12_000).filter(|key| limiter.remove(key)).count();
+    let remove = |thread| keys(thread, 0..40_000).filter(|key| limiter.remove(key)).count();
     assert_eq!(sum_of_threads(remove), MAX_KEYS);
-    assert_eq!(flood(12_000..24_000), MAX_KEYS);
+    assert_eq!(flood(40_000..80_000), MAX_KEYS);
+}
+
+#[test]
+fn a_lowered_bound_has_space_for_all_its_keys() {
+    let bucket = TokenBucket::per_day(1);
+    let limiter = limiter(bucket, 1_000_000);
+    limiter.reconfigure(RateLimiter::builder(bucket).max_keys(64)).unwrap();
+
+    assert_eq!((0..64_u64).filter(|key| limiter.check(key).is_allowed()).count(), 64);
+    assert_eq!(limiter.len(), 64);
 }
