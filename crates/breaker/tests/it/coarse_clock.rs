@@ -5,7 +5,7 @@ use std::time::Duration;
 use proptest::prelude::*;
 use voussoir_breaker::{BreakerState, CircuitBreaker, Clock, ManualClock, Outcome};
 
-use crate::common::{MS, SECOND, build};
+use crate::common::{MS, SECOND, build, trip};
 
 const LAG: Duration = Duration::from_millis(32);
 
@@ -63,4 +63,18 @@ fn a_window_that_is_shorter_than_a_tick_keeps_its_successes() {
         }
         assert_eq!(breaker.state(), BreakerState::Closed);
     }
+}
+
+#[test]
+fn would_admit_and_try_acquire_agree_after_the_clock_was_set_back() {
+    let (breaker, clock) = build(CircuitBreaker::builder().open_for(5 * SECOND));
+    trip(&breaker, &clock);
+
+    // The open time starts again.
+    clock.set(clock.now().saturating_sub(SECOND));
+    assert!(!breaker.would_admit());
+
+    clock.advance(5 * SECOND);
+    assert!(breaker.would_admit());
+    assert!(breaker.try_acquire().is_ok());
 }
