@@ -26,6 +26,7 @@ use crate::rate::{Rate, constructors};
 ///
 /// If the bucket is the only limit of its plan and takes at least a second to fill, checks use the
 /// [coarse clock](crate::Clock#precision). Then t includes the age of that clock, usually a few milliseconds.
+/// [`remaining`](crate::Decision::remaining) can be too low by the tokens of that time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct TokenBucket(pub(crate) Gcra);
 
