@@ -53,6 +53,8 @@ use crate::service::Layered;
 /// | in a task or in `spawn_blocking` | move the [`RequestPermit`](crate::RequestPermit) from the request's extensions into the work |
 /// | with a streaming response body | [`hold_through_body`](Self::hold_through_body), or a [`PermitBody`] |
 ///
+/// The layer takes a free permit in `call`, so a response future holds its permit even if nobody has polled it yet.
+///
 /// A slow upload holds its permit while the handler reads it. So put a [`TimeoutLayer`](crate::TimeoutLayer) behind
 /// this layer, and a [`RateLimitLayer`](crate::RateLimitLayer) in front of it.
 #[derive(Clone)]
