@@ -26,7 +26,7 @@ fn cases(inputs: &Inputs) -> Vec<Case> {
     for rule in [Rule::Plenty, Rule::UsedUp] {
         cases.extend([one_key(rule), direct(rule)]);
     }
-    cases.push(with_figures());
+    cases.extend([with_figures(), small_burst()]);
     cases.extend(algorithms());
     let by_number = Requests::zipf(numbers(inputs.large));
     let by_string = Requests::zipf(strings(inputs.large));
@@ -139,6 +139,18 @@ fn with_figures() -> Case {
     let remaining = move || governor.check_key(&"all").map(|it| it.remaining_burst_capacity());
     let peer = rule.contestant("governor", move || black_box(remaining()).is_ok());
     Timed::new("one key, with the remaining tokens", ours, vec![peer]).single().into()
+}
+
+/// A bucket that fills in less than a second reads the exact clock. This one is so fast that it denies nothing.
+fn small_burst() -> Case {
+    const RATE: NonZeroU32 = NonZeroU32::new(1_000_000_000).unwrap();
+    const BURST: NonZeroU32 = NonZeroU32::new(1_000_000).unwrap();
+    let ours = RateLimiter::new(TokenBucket::per_second(RATE.get()).burst(BURST.get()));
+    let governor = governor::RateLimiter::dashmap(Quota::per_second(RATE).allow_burst(BURST));
+
+    let ours = Contestant::each("voussoir", move |_| ours.check("all").is_allowed());
+    let peer = Contestant::each("governor", move |_| governor.check_key(&"all").is_ok());
+    Timed::new("one key, with the exact clock", ours, vec![peer]).single().into()
 }
 
 /// Compares our algorithms with our token bucket. No request is denied.

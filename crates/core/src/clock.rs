@@ -67,6 +67,7 @@ use manual::ManualClock;
 /// expire on a laptop that sleeps, use [`Clock::wall`].
 ///
 /// On Linux, [`Clock::system`] does not call the C library, so `faketime` does not move it. It does move [`Clock::wall`].
+/// Set `FAKETIME_DONT_FAKE_MONOTONIC=1`, or a jump moves the timers of tokio away from this clock.
 ///
 /// In browsers (`wasm32-unknown-unknown`), the standard library panics when it reads the time. Pass the
 /// browser's time and timer to [`Clock::new`].

@@ -63,7 +63,8 @@ const MAX_OVERFLOW_LIMITS: usize = 1024;
 /// Each plan holds at most [`max_keys`](crate::RateLimiterBuilder::max_keys) keys. Each new key evicts a few
 /// idle ones. **A key that is being limited is never evicted**: a flood of new keys cannot reset an
 /// attacker's limit. New keys without space share one limit: they slow each other down, but not the keys
-/// that have space.
+/// that have space. Their denials are remembered for the [lag of the coarse clock](crate::Clock#precision), so a refund
+/// reaches them that much later.
 ///
 /// All keys with a [custom limit](Key::with_limit) count as one more plan. Without space, those with the same limit
 /// share a count. There are 1,024 such counts, and further limits are denied until one is free.
@@ -430,16 +431,19 @@ impl RateLimiter {
         }
         drop(shard);
 
-        let (decision, kept, time) = self.update_overflow(name, |plan, state, now| {
-            let (decision, kept) = check(plan, state, now);
-            (decision, kept, now)
+        let (decision, plan, time) = self.update_overflow(name, |plan, state, now| {
+            (plan.check(state, now, n), plan.clone(), now)
         });
         if !decision.is_allowed() && self.shared.lag > 0 {
             let mut shard = self.shard(hash).lock();
-            table::of_plan(&mut shard.tables, name).overflow_denial =
-                Some(Box::new((decision, time)));
+            let table = table::of_plan(&mut shard.tables, name);
+
+            // `reconfigure` can have run in between.
+            if table.plan == plan {
+                table.overflow_denial = Some(Box::new((decision, time)));
+            }
         }
-        (decision, kept)
+        (decision, keep(&plan))
     }
 
     async fn wait(&self, hash: u64, scope: Scope<&str>, request: Wait) -> Result<(), Denied> {
