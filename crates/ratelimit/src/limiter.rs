@@ -30,6 +30,9 @@ use crate::until_ready::{LineId, Wait, WaitLines};
 
 const DEFAULT_MAX_KEYS: usize = 1_000_000;
 
+/// The time stands still in the year 2262, so that no algorithm overflows.
+const END_OF_TIME: u64 = u64::MAX / 2;
+
 /// The number of custom limits whose keys can share a count if there is no space.
 const MAX_OVERFLOW_LIMITS: usize = 1024;
 
@@ -396,7 +399,7 @@ impl RateLimiter {
         if lag > 0
             && let Some(bucket) = &table.coarse_bucket
         {
-            *time = self.time_of_day(self.shared.clock.recent()).max(*time);
+            *time = self.recent().max(*time);
             if let Some(state) = table.states.find(hash)
                 && let Some(decision) = bucket.check_coarsely(state, *time, lag, n)
             {
@@ -556,15 +559,26 @@ impl RateLimiter {
         &self.shared.shards[(hash >> 40) as usize & (self.shared.shards.len() - 1)]
     }
 
+    /// Returns the time of day.
     #[inline]
     fn now(&self) -> u64 {
-        self.time_of_day(self.shared.clock.now())
+        self.shared
+            .clock
+            .now()
+            .as_nanos()
+            .saturating_add_signed(self.shared.offset)
+            .min(END_OF_TIME)
     }
 
-    /// Converts a time of the clock. The result stands still in the year 2262, so that no algorithm overflows.
+    /// Returns the time of day by the coarse clock. That clock never goes back, so the sum cannot fall before 1970.
     #[inline]
-    fn time_of_day(&self, time: Nanos) -> u64 {
-        time.as_nanos().saturating_add_signed(self.shared.offset).min(u64::MAX / 2)
+    fn recent(&self) -> u64 {
+        self.shared
+            .clock
+            .recent()
+            .as_nanos()
+            .wrapping_add_signed(self.shared.offset)
+            .min(END_OF_TIME)
     }
 
     fn notify(&self, decision: Decision, plan: &Plan) {

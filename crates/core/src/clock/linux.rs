@@ -52,7 +52,7 @@ pub(super) fn moment() -> (Nanos, Instant) {
 /// The origin lies a year before the start of the machine, so that callers can go back from any reading.
 #[inline]
 fn read(clock: ClockId) -> Nanos {
-    Nanos::from_nanos(nanos(clock_gettime(clock))).saturating_add(YEAR)
+    Nanos::from_nanos(nanos(clock_gettime(clock)) + Nanos::from_duration(YEAR).as_nanos())
 }
 
 /// The kernel's monotonic times are never negative, and below 2^63 ns.
