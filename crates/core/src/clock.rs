@@ -54,7 +54,7 @@ use manual::ManualClock;
 /// |---|---|
 /// | make a token a few milliseconds early, and `retry_after` as much too long | lets a key exceed its limit in the long run |
 /// | make a cache entry expire early, by up to the lag | serves an entry that has expired |
-/// | round the latency that a breaker sees to a tick | rejects a caller who has waited for `retry_after` |
+/// | round the time of a success to a tick, for breakers and balancers | rejects a caller who has waited for `retry_after` |
 ///
 /// Timeouts, ids, leaky buckets, and the window algorithms always use the exact time, so their guarantees are exact. So
 /// does everything with another clock, on another operating system, or in a build with tokio's feature `test-util`.
@@ -67,6 +67,7 @@ use manual::ManualClock;
 /// expire on a laptop that sleeps, use [`Clock::wall`].
 ///
 /// On Linux, [`Clock::system`] does not call the C library, so `faketime` does not move it. It does move [`Clock::wall`].
+/// Set `FAKETIME_DONT_FAKE_MONOTONIC=1`, or a jump moves the timers of tokio away from this clock.
 ///
 /// In browsers (`wasm32-unknown-unknown`), the standard library panics when it reads the time. Pass the
 /// browser's time and timer to [`Clock::new`].
@@ -167,7 +168,8 @@ impl Clock {
     }
 
     /// Returns the current time.
-    #[inline]
+    #[inline(always)]
+    #[expect(clippy::inline_always, reason = "a call costs as much as the rest of an id")]
     pub fn now(&self) -> Nanos {
         match &self.0 {
             Source::Os => os::now(),
@@ -229,8 +231,8 @@ impl Clock {
             return pending().await;
         }
         #[cfg(feature = "tokio")]
-        if let Some(timer) = self.tokio_timer(end) {
-            return timer.await;
+        if let Some(deadline) = self.tokio_deadline(end) {
+            return tokio::time::sleep_until(deadline).await;
         }
         self.timer(end.saturating_duration_since(self.now())).await;
     }
@@ -250,13 +252,14 @@ impl Clock {
     }
 
     #[cfg(feature = "tokio")]
-    fn tokio_timer(&self, end: Nanos) -> Option<tokio::time::Sleep> {
+    #[inline]
+    fn tokio_deadline(&self, end: Nanos) -> Option<tokio::time::Instant> {
         let moment = match self.exact_source() {
             Source::Os => os::moment(),
             Source::Tokio => instant::moment(),
             _ => return None,
         };
-        system::tokio_timer(moment, end)
+        system::tokio_deadline(moment, end)
     }
 
     /// Not inlined, so that the code of callers only contains the clocks of a service.

@@ -30,6 +30,9 @@ use crate::until_ready::{LineId, Wait, WaitLines};
 
 const DEFAULT_MAX_KEYS: usize = 1_000_000;
 
+/// The time stands still in the year 2262, so that no algorithm overflows.
+const END_OF_TIME: u64 = u64::MAX / 2;
+
 /// The number of custom limits whose keys can share a count if there is no space.
 const MAX_OVERFLOW_LIMITS: usize = 1024;
 
@@ -63,7 +66,8 @@ const MAX_OVERFLOW_LIMITS: usize = 1024;
 /// Each plan holds at most [`max_keys`](crate::RateLimiterBuilder::max_keys) keys. Each new key evicts a few
 /// idle ones. **A key that is being limited is never evicted**: a flood of new keys cannot reset an
 /// attacker's limit. New keys without space share one limit: they slow each other down, but not the keys
-/// that have space.
+/// that have space. Their denials are remembered for the [lag of the coarse clock](crate::Clock#precision), so a refund
+/// reaches them that much later.
 ///
 /// All keys with a [custom limit](Key::with_limit) count as one more plan. Without space, those with the same limit
 /// share a count. There are 1,024 such counts, and further limits are denied until one is free.
@@ -92,6 +96,10 @@ struct Shared {
     plans: Mutex<Vec<Plan>>,
 }
 
+#[expect(
+    clippy::inline_always,
+    reason = "the compiler then drops the figures that the caller does not read"
+)]
 impl RateLimiter {
     /// Creates a limiter with one limit or [`Plan`], and default options. A limit of 0 denies everything.
     pub fn new(plan: impl Into<Plan>) -> Self {
@@ -99,7 +107,7 @@ impl RateLimiter {
     }
 
     /// Decides on a request of cost 1 for `key`, and counts it if it is allowed.
-    #[inline]
+    #[inline(always)]
     pub fn check(&self, key: &(impl AsKey + ?Sized)) -> Decision {
         self.check_n(key, 1)
     }
@@ -107,7 +115,7 @@ impl RateLimiter {
     /// Decides on a request of cost `n` for `key`, and counts it if it is allowed.
     ///
     /// A cost above the limit is never allowed, see [`Decision::exceeds_capacity`]. A cost of 0 always is.
-    #[inline]
+    #[inline(always)]
     pub fn check_n(&self, key: &(impl AsKey + ?Sized), n: u32) -> Decision {
         let key = key.as_key();
         let hash = self.hash(key.id());
@@ -115,7 +123,7 @@ impl RateLimiter {
             Scope::Plan(name) if self.shared.observer.is_empty() => {
                 self.check_plan(hash, name, n, |_| ()).0
             }
-            scope => self.check_and_notify(hash, scope, n).0,
+            scope => self.check_and_notify(hash, scope, n).0.rebuilt(n),
         }
     }
 
@@ -376,10 +384,6 @@ impl RateLimiter {
 
     /// Checks a key under a plan, with the coarse clock if that is enough. `keep` takes what the caller needs of the plan.
     #[inline(always)]
-    #[expect(
-        clippy::inline_always,
-        reason = "the compiler drops the figures that the caller does not read"
-    )]
     fn check_plan<P>(
         &self,
         hash: u64,
@@ -395,14 +399,16 @@ impl RateLimiter {
         if lag > 0
             && let Some(bucket) = &table.coarse_bucket
         {
-            *time = self.time_of_day(self.shared.clock.recent()).max(*time);
+            *time = self.recent().max(*time);
             if let Some(state) = table.states.find(hash)
                 && let Some(decision) = bucket.check_coarsely(state, *time, lag, n)
             {
                 return (decision, keep(&table.plan));
             }
         }
-        self.check_exactly(shard, hash, name, n, keep)
+
+        let (decision, kept) = self.check_exactly(shard, hash, name, n, keep);
+        (decision.rebuilt(n), kept)
     }
 
     #[inline(never)]
@@ -428,16 +434,19 @@ impl RateLimiter {
         }
         drop(shard);
 
-        let (decision, kept, time) = self.update_overflow(name, |plan, state, now| {
-            let (decision, kept) = check(plan, state, now);
-            (decision, kept, now)
+        let (decision, plan, time) = self.update_overflow(name, |plan, state, now| {
+            (plan.check(state, now, n), plan.clone(), now)
         });
         if !decision.is_allowed() && self.shared.lag > 0 {
             let mut shard = self.shard(hash).lock();
-            table::of_plan(&mut shard.tables, name).overflow_denial =
-                Some(Box::new((decision, time)));
+            let table = table::of_plan(&mut shard.tables, name);
+
+            // `reconfigure` can have run in between.
+            if table.plan == plan {
+                table.overflow_denial = Some(Box::new((decision, time)));
+            }
         }
-        (decision, kept)
+        (decision, keep(&plan))
     }
 
     async fn wait(&self, hash: u64, scope: Scope<&str>, request: Wait) -> Result<(), Denied> {
@@ -550,15 +559,26 @@ impl RateLimiter {
         &self.shared.shards[(hash >> 40) as usize & (self.shared.shards.len() - 1)]
     }
 
+    /// Returns the time of day.
     #[inline]
     fn now(&self) -> u64 {
-        self.time_of_day(self.shared.clock.now())
+        self.shared
+            .clock
+            .now()
+            .as_nanos()
+            .saturating_add_signed(self.shared.offset)
+            .min(END_OF_TIME)
     }
 
-    /// Converts a time of the clock. The result stands still in the year 2262, so that no algorithm overflows.
+    /// Returns the time of day by the coarse clock. That clock never goes back, so the sum cannot fall before 1970.
     #[inline]
-    fn time_of_day(&self, time: Nanos) -> u64 {
-        time.as_nanos().saturating_add_signed(self.shared.offset).min(u64::MAX / 2)
+    fn recent(&self) -> u64 {
+        self.shared
+            .clock
+            .recent()
+            .as_nanos()
+            .wrapping_add_signed(self.shared.offset)
+            .min(END_OF_TIME)
     }
 
     fn notify(&self, decision: Decision, plan: &Plan) {
