@@ -89,7 +89,15 @@ impl Connections {
         shutdown: &Shutdown,
         serve: &(dyn Fn(TcpStream, SocketAddr) -> BoxFuture<'static, ()> + Sync),
     ) {
-        while let Some(accepted) = shutdown.draining.run_until_cancelled(listener.accept()).await {
+        let next = async || {
+            // Backpressure: while nobody can be admitted, new connections wait in the queue of the kernel.
+            while self.bulkhead.available() == 0 {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+            listener.accept().await
+        };
+
+        while let Some(accepted) = shutdown.draining.run_until_cancelled(next()).await {
             let (stream, peer) = match accepted {
                 Ok(accepted) => accepted,
                 // Usually, there are too many open files. Wait until other connections are closed.
