@@ -122,14 +122,13 @@ pub fn too_many(what: &str, seconds: u64) -> Problem {
 /// Refuses a request that got no permit: with 429 if its client has too many, and otherwise with 503. `what` is a
 /// plural, such as `uploads`.
 pub fn busy(what: &str, error: BulkheadError) -> Problem {
-    match error {
-        BulkheadError::ShareUsedUp => too_many(&format!("{what} at the same time"), 1),
-        // Metrics count these. A line in the log for each would add to the overload.
-        _ => {
-            let detail = format!("The service has too many {what}. Try again later.");
-            Problem::new(StatusCode::SERVICE_UNAVAILABLE, "overloaded", detail).with_retry_after(1)
-        }
+    if error == BulkheadError::ShareUsedUp {
+        return too_many(&format!("{what} at the same time"), 1);
     }
+
+    // Metrics count these. A line in the log for each would add to the overload.
+    let detail = format!("The service has too many {what}. Try again later.");
+    Problem::new(StatusCode::SERVICE_UNAVAILABLE, "overloaded", detail).with_retry_after(1)
 }
 
 /// Follows the decision of a rate limiter.
