@@ -15,6 +15,7 @@ use crate::db;
 use crate::domains::Domains;
 use crate::links::Links;
 use crate::options::Options;
+use crate::qr_codes::QrCodes;
 use crate::retention::Retention;
 use crate::statistics::StatisticsCache;
 
@@ -28,6 +29,7 @@ pub(crate) struct App {
     pub(crate) links: Links,
     pub(crate) clicks: Clicks,
     pub(crate) statistics: StatisticsCache,
+    pub(crate) qr_codes: QrCodes,
     pub(crate) retention: Arc<Retention>,
     pub(crate) domains: Domains,
 }
@@ -55,6 +57,7 @@ impl App {
             links: Links::new(db.clone(), codes, cache.clone()),
             clicks: Clicks::new(db.clone(), Arc::clone(&retention), registry)?,
             statistics: StatisticsCache::new(db.clone())?,
+            qr_codes: QrCodes::new(),
             domains: Domains::open(db.clone()).await?,
             options,
             db,

@@ -20,6 +20,7 @@ mod cache;
 mod clicks;
 mod codes;
 mod links;
+mod qr_codes;
 mod retention;
 mod statistics;
 mod target;

@@ -9,14 +9,12 @@ use axum::response::{IntoResponse, Response};
 use common::{Problem, time};
 use http::StatusCode;
 use http::header::{ACCEPT, CACHE_CONTROL, CONTENT_TYPE, LOCATION};
-use qrcode::QrCode;
-use qrcode::render::svg::Color;
 use serde_json::json;
 
 use super::caller::Caller;
 use super::pages;
 use crate::app::App;
-use crate::error::{Result, invalid};
+use crate::error::Result;
 use crate::link::{self, Domain, Link, LinkName};
 use crate::orphan::Orphan;
 use crate::visit::Visit;
@@ -46,7 +44,7 @@ pub(super) async fn answer(
     match suffix {
         "+" => Ok(pages::STATISTICS.clone().into_response()),
         ".json" => statistics(&caller()?, &link).await,
-        ".svg" => qr_code(&caller()?.short_url(&link)),
+        ".svg" => qr_code(&app, caller()?.short_url(&link)).await,
         _ => redirect(&app, &link, &visit).await,
     }
 }
@@ -106,10 +104,8 @@ async fn statistics(caller: &Caller, link: &Link) -> Result<Response> {
     Ok(([(CACHE_CONTROL, "no-store")], Json(body)).into_response())
 }
 
-fn qr_code(url: &str) -> Result<Response> {
-    let code =
-        QrCode::new(url).map_err(|error| invalid(format!("No QR code for {url}: {error}.")))?;
-    let svg = code.render::<Color<'_>>().min_dimensions(240, 240).build();
+async fn qr_code(app: &App, url: String) -> Result<Response> {
+    let svg = app.qr_codes.draw(url).await?;
 
     // Not for shared caches, because the URL depends on headers of the request.
     let headers = [(CONTENT_TYPE, "image/svg+xml"), (CACHE_CONTROL, "private, max-age=86400")];

@@ -74,7 +74,6 @@ struct Shared {
     /// How many of the connections have been tried.
     started: AtomicUsize,
     answers: AtomicUsize,
-    successes: AtomicUsize,
     /// The first answer that no client may get.
     violation: Mutex<Option<String>>,
 }
@@ -88,7 +87,6 @@ impl Attacker {
             request,
             started: AtomicUsize::new(0),
             answers: AtomicUsize::new(0),
-            successes: AtomicUsize::new(0),
             violation: Mutex::new(None),
         });
 
@@ -113,10 +111,6 @@ impl Attacker {
 
     pub(super) fn answers(&self) -> usize {
         self.shared.answers.load(Ordering::Relaxed)
-    }
-
-    pub(super) fn successes(&self) -> usize {
-        self.shared.successes.load(Ordering::Relaxed)
     }
 
     pub(super) fn violation(&self) -> Option<String> {
@@ -255,7 +249,7 @@ impl Shared {
                 match &mut connection {
                     Connection::Serial(_, writer) => write(writer, &parts).await?,
                     Connection::Http2(sender) => {
-                        streams.push(send_http2(sender, &message, true).await?)
+                        streams.push(send_http2(sender, &message, true).await?);
                     }
                 }
             }
@@ -266,7 +260,6 @@ impl Shared {
 
     fn record(&self, response: &Response) {
         self.answers.fetch_add(1, Ordering::Relaxed);
-        self.successes.fetch_add(usize::from(response.status < 400), Ordering::Relaxed);
 
         let crash = (response.status == 500).then(|| response.to_string());
         if let Some(violation) = crash.or(response.check_retry_after().err()) {

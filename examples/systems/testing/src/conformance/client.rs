@@ -15,7 +15,7 @@ use super::Result;
 use super::connection::{Connection, Opened};
 use super::request::{Message, Request};
 
-/// The time for the way of an answer that the server gives at its deadline, on a busy machine.
+/// The time in which an answer must arrive that the server gives at its deadline, even on a busy machine.
 const GRACE: Duration = Duration::from_secs(5);
 
 /// How long a patient client repeats a request that gets 429 or 503.

@@ -48,7 +48,7 @@ pub(super) struct Deployment<'a, S> {
 
 pub(super) struct Node {
     process: Option<Process>,
-    /// The proxies on its way to the servers, and under `Peer` on the way of other nodes to it.
+    /// The proxies between it and the servers, and under `Peer` the one through which other nodes reach it.
     pub(super) proxies: BTreeMap<Dependency, Proxy>,
     ports: Ports,
     directory: PathBuf,

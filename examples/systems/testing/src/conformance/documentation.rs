@@ -1,6 +1,7 @@
 //! Documentation: the commands of the README run in their order, with only binaries, hosts, and ports substituted.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::net::SocketAddr;
 use std::process::Command;
 use std::{env, fs};
@@ -123,12 +124,12 @@ impl<'a> Reader<'a> {
                 return Ok(None);
             }
 
-            if !self.servers.contains_key(&kind) {
+            if let Entry::Vacant(entry) = self.servers.entry(kind) {
                 let server = Server::start(kind)?;
                 if kind == Dependency::Postgres {
                     server.create_database(rest.split(['/', ' ']).nth(1).unwrap_or_default())?;
                 }
-                self.servers.insert(kind, server);
+                entry.insert(server);
             }
             let address = self.servers[&kind].address().to_string();
             script = script.replace(name, &name.replace("host", &address));

@@ -80,11 +80,10 @@ pub(super) async fn play(
     );
 
     Ok(format!(
-        "median {} ms, memory +{} MB, disk +{} kB by {} of {} large requests",
+        "median {} ms, memory +{} MB, disk +{} kB after {} large requests",
         latency.max(outcome.latency).as_millis(),
         growth / 1_000_000,
         stored / 1_000,
-        outcome.successes,
         outcome.answers
     ))
 }
@@ -114,7 +113,6 @@ struct Outcome {
     /// The median of the probe's slowest request.
     latency: Duration,
     answers: usize,
-    successes: usize,
 }
 
 /// Runs the probe during an attack. Both are new users of the first node, with all of their limits left.
@@ -153,7 +151,7 @@ async fn withstand(
         latency < bar,
         "the probe's `{line}` has a median latency of {latency:.0?}: expected {bar:?}"
     );
-    Ok(Outcome { latency, answers: attacker.answers(), successes: attacker.successes() })
+    Ok(Outcome { latency, answers: attacker.answers() })
 }
 
 /// One median of all requests would let fast reads hide slow writes.

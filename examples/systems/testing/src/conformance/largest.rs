@@ -33,7 +33,8 @@ pub(super) async fn request(scout: &Client, route: &Route) -> Result<Request> {
     let mut request = route.request.clone();
     while request.with_text(ORDINARY_TEXT).is_some() {
         let with_text = |length| request.with_text(length).expect("it has a `{text}`");
-        request = with_text(longest(scout, route, with_text).await?.unwrap_or(ORDINARY_TEXT));
+        let length = longest(scout, route, with_text).await?;
+        request = with_text(length.unwrap_or(ORDINARY_TEXT));
     }
     if request.protocol == Protocol::Resp {
         return Ok(request);

@@ -216,7 +216,7 @@ fn fill(mut template: &[u8], values: &BTreeMap<String, String>) -> Vec<Bytes> {
         let value = start.and_then(|start| value(&template[start + 1..end], values));
         match start.zip(value) {
             Some((start, value)) => {
-                parts.extend([Bytes::copy_from_slice(&template[..start]), value])
+                parts.extend([Bytes::copy_from_slice(&template[..start]), value]);
             }
             // Other braces belong to JSON or to a binary file.
             None => parts.push(Bytes::copy_from_slice(&template[..=end])),

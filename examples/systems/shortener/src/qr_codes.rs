@@ -1,0 +1,43 @@
+//! QR codes. Drawing one takes far more CPU time than a redirect.
+//!
+//! On the async threads, a single client within its rate limit could therefore delay all requests. So other threads draw
+//! them, and a fair bulkhead gives each client one at a time.
+
+use std::time::Duration;
+
+use common::client::Client;
+use common::{Problem, problem};
+use qrcode::QrCode;
+use qrcode::render::svg::Color;
+use voussoir::breaker::Bulkhead;
+
+use crate::error::{Result, invalid};
+
+const THREADS: u32 = 2;
+const MAX_WAIT: Duration = Duration::from_secs(5);
+
+pub(crate) struct QrCodes {
+    threads: Bulkhead,
+}
+
+impl QrCodes {
+    pub(crate) fn new() -> Self {
+        let threads = Bulkhead::builder(THREADS).max_per_key(1).queue(256).max_wait(MAX_WAIT);
+        Self { threads: threads.build() }
+    }
+
+    /// Returns the QR code of a URL as SVG.
+    pub(crate) async fn draw(&self, url: String) -> Result<String> {
+        let permit = self.threads.for_key(&Client::current()).acquire_async().await;
+        let permit = permit.map_err(|error| problem::busy("QR codes", error))?;
+
+        // The thread holds the permit, because it goes on if the request is canceled.
+        let drawing = tokio::task::spawn_blocking(move || {
+            let _permit = permit;
+            let code = QrCode::new(&url);
+            let code = code.map_err(|error| invalid(format!("No QR code for {url}: {error}.")))?;
+            Ok(code.render::<Color<'_>>().min_dimensions(240, 240).build())
+        });
+        drawing.await.map_err(Problem::unavailable)?
+    }
+}
