@@ -1,5 +1,7 @@
 //! The shortener's routes and its probe, for the conformance suite.
 
+use std::time::Duration;
+
 use serde_json::json;
 use testing::conformance::{
     self, Client, Dependency, Description, Request, Result, Role, Route, System,
@@ -22,6 +24,8 @@ impl System for Shortener {
     fn describe(&self) -> Description {
         let mut description = Description::new(PROGRAM, env!("CARGO_MANIFEST_DIR"), 7100)
             .options(&["--api-key", KEY])
+            // The database gives up after 15 s. The server's own 30 s would hide a statement without a deadline.
+            .deadline(Duration::from_secs(20))
             .routes(conformance::monitoring_routes())
             .routes(public_routes())
             .routes(team_routes());
