@@ -102,6 +102,13 @@ pub(super) fn copy_tree(
     });
 
     match copied {
+        // The root of a disk has this directory, and only root may read it.
+        Err(error)
+            if error.kind() == ErrorKind::PermissionDenied && source.ends_with("lost+found") =>
+        {
+            left_out.push((source.to_owned(), "a directory of the file system"));
+            Ok(())
+        }
         Err(error) if error.kind() == ErrorKind::NotFound && !source.exists() => {
             left_out.push((source.to_owned(), "deleted during the backup"));
             Ok(())
