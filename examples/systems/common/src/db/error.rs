@@ -104,6 +104,8 @@ fn from_database(error: sqlx::Error) -> DbError {
         // The timeout of a statement, or of a lock.
         "57014" | "55P03" => DbError::Timeout,
         "53100" => DbError::DiskFull,
+        // Another node has changed a table. Only a new connection prepares the statement again.
+        "0A000" if answer.message().contains("cached plan") => DbError::unavailable(error),
         _ if transient.iter().any(|class| code.starts_with(class)) => DbError::unavailable(error),
         _ => DbError::invalid(error),
     }
