@@ -79,7 +79,8 @@ pub(crate) async fn expire(store: &Store) -> Result<(), StoreError> {
     const UNUSED: &str = "delete from phrases where not exists \
                           (select 1 from searches where searches.phrase = phrases.phrase)";
     let now = store.now().await?;
-    let write = store.write(move |db| {
+    let bulk = Store::from(super::bulk(store));
+    let write = bulk.write(move |db| {
         Box::pin(async move {
             sqlx::query(CORRECT).bind(now).execute(&mut *db).await?;
             if sqlx::query(TURN).bind(now).execute(&mut *db).await?.rows_affected() == 1 {
