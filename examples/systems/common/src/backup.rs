@@ -79,7 +79,7 @@ impl Source {
 
         // After the database, because systems store an object before the row that refers to it.
         let objects = target.join(self.objects_name());
-        self.copy_files(target, &objects, &mut report)?;
+        self.copy_files(&database, target, &objects, &mut report)?;
 
         match (self.objects.as_deref(), copy.objects) {
             (Some(url), _) if url.contains("://") => {
@@ -94,7 +94,13 @@ impl Source {
     }
 
     /// Copies the objects to the place where a start with `--data TARGET` finds them, and then the other files.
-    fn copy_files(&self, target: &Path, objects: &Path, report: &mut Report) -> Result<(), Error> {
+    fn copy_files(
+        &self,
+        database: &Database,
+        target: &Path,
+        objects: &Path,
+        report: &mut Report,
+    ) -> Result<(), Error> {
         let mut left_out = Vec::new();
 
         let source = self.objects_directory().and_then(|path| path.canonicalize().ok());
@@ -110,9 +116,13 @@ impl Source {
             let name = path.file_name().unwrap_or_default();
             let is_objects = source.is_some() && path.canonicalize().ok() == source;
 
-            if is_objects || name == REPORT || is_database_file(&path) {
+            if is_objects || name == REPORT || database.has_file(&path) {
+                continue;
+            }
+
+            if is_database_file(&path) {
                 // Another database in the directory must not go missing silently.
-                if path.extension().is_some_and(|it| it == "db") && !target.join(name).exists() {
+                if path.extension().is_some_and(|it| it == "db") {
                     left_out.push((path, "a database that these options do not use"));
                 }
             } else if target.join(name) == objects {
@@ -149,6 +159,11 @@ fn is_database_file(path: &Path) -> bool {
     path.extension().is_some_and(|found| DATABASE_FILES.iter().any(|ending| found == *ending))
 }
 
+/// Returns whether `path` is an object, or a prefix with at least one object.
+fn has_content(path: &Path) -> bool {
+    path.is_file() || entries(path).is_ok_and(|paths| paths.iter().any(|it| has_content(it)))
+}
+
 /// Reports each object that the copy of the database refers to, and that is not in `directory`.
 async fn check_objects(
     names: &[String],
@@ -156,7 +171,7 @@ async fn check_objects(
     original: &Database,
     report: &mut Report,
 ) -> Result<(), Error> {
-    let missing: Vec<_> = names.iter().filter(|name| !directory.join(name).exists()).collect();
+    let missing: Vec<_> = names.iter().filter(|name| !has_content(&directory.join(name))).collect();
     writeln!(report.text, "objects: {} of {}, checked", names.len() - missing.len(), names.len())?;
     if missing.is_empty() {
         return Ok(());

@@ -104,6 +104,12 @@ pub trait Job: Serialize + DeserializeOwned + Send + 'static {
         let _ = error;
         None
     }
+
+    /// Returns whether the job deletes data. Only then may its handler use the [reserve](crate::disk) of the disk, and
+    /// in a batch only if that is true of all jobs. Other handlers get [`DiskFull`](crate::db::DbError::DiskFull).
+    fn frees_space(&self) -> bool {
+        false
+    }
 }
 
 /// The job queues of a database. Cloning is cheap.

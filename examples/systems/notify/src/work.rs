@@ -82,7 +82,8 @@ async fn deliver(app: &App, id: String, job: Attempt) -> Result<(), JobError> {
             },
         }
     };
-    Ok(deliveries::end(store, job, id, state, provider).await?)
+    // If a full disk kept this from being stored, the message would be sent again.
+    Ok(common::disk::with_reserve(deliveries::end(store, job, id, state, provider)).await?)
 }
 
 /// Ends a delivery that cannot take its channel.

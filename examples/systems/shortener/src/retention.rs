@@ -48,6 +48,10 @@ pub(crate) struct DeleteClicks(pub(crate) LinkId);
 
 impl Job for DeleteClicks {
     const QUEUE: &str = "deleted links";
+
+    fn frees_space(&self) -> bool {
+        true
+    }
 }
 
 pub(crate) struct Retention {

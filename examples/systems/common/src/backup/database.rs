@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use sqlx::sqlite::SqliteConnectOptions;
 use sqlx::{AnyConnection, ConnectOptions, Connection, Executor, SqliteConnection};
+use url::{Url, form_urlencoded};
 
 use super::Source;
 use crate::Error;
@@ -60,6 +61,19 @@ impl Database {
             return Err(format!("there is no database {}", options.get_filename().display()).into());
         }
         Ok(Self::Sqlite(Box::new(options)))
+    }
+
+    /// Returns whether `path` is one of the files of this database.
+    pub(super) fn has_file(&self, path: &Path) -> bool {
+        let Self::Sqlite(options) = self else { return false };
+        let (Ok(main), Ok(path)) = (options.get_filename().canonicalize(), path.canonicalize())
+        else {
+            return false;
+        };
+
+        let path = path.as_os_str().as_encoded_bytes();
+        let ending = path.strip_prefix(main.as_os_str().as_encoded_bytes());
+        matches!(ending, Some(b"" | b"-wal" | b"-shm" | b"-nodes"))
     }
 
     /// Copies the database into `directory`, without its epoch, so that each restore begins its own.
@@ -140,7 +154,10 @@ async fn dump_postgres(url: &str, file: &Path) -> Result<Option<Vec<String>>, Er
         return Err("the database of `--store` has no tables of this system".into());
     }
 
+    // Each user of the machine can read the arguments of a process, but not its environment.
+    let (url, password) = split_password(url)?;
     let mut dump = Command::new("pg_dump");
+    dump.envs(password.map(|password| ("PGPASSWORD", password)));
     dump.args(["--no-owner", "--exclude-table-data=epoch", "--lock-wait-timeout=60000"]);
     dump.args(["--snapshot", &snapshot, "--file"]).arg(file).arg(url);
     let status = dump.status().map_err(|error| format!("cannot run `pg_dump`: {error}"))?;
@@ -152,6 +169,25 @@ async fn dump_postgres(url: &str, file: &Path) -> Result<Option<Vec<String>>, Er
         return Ok(None);
     }
     Ok(Some(sqlx::query_scalar(REFERENCED_OBJECTS).fetch_all(&mut connection).await?))
+}
+
+/// Returns the URL without its password, and the password, which may also be a parameter.
+fn split_password(url: &str) -> Result<(String, Option<String>), Error> {
+    let mut url = Url::parse(url)?;
+    let query = url.query().unwrap_or_default().to_owned();
+    let (passwords, others): (Vec<_>, Vec<_>) =
+        query.split('&').partition(|pair| pair.starts_with("password="));
+
+    // Before the host, these two characters have no special meaning.
+    let in_front =
+        url.password().map(|it| format!("password={}", it.replace('+', "%2B").replace('&', "%26")));
+    let pair = passwords.last().copied().or(in_front.as_deref()).unwrap_or_default();
+    let password = form_urlencoded::parse(pair.as_bytes()).next().map(|(_, it)| it.into_owned());
+
+    // This fails only without a host, and then there is no password.
+    url.set_password(None).ok();
+    url.set_query(Some(others.join("&")).filter(|it| !it.is_empty()).as_deref());
+    Ok((url.into(), password))
 }
 
 async fn connect(url: &str) -> Result<AnyConnection, Error> {
@@ -168,4 +204,19 @@ fn is_complete_dump(path: &Path) -> std::io::Result<bool> {
     let mut end = Vec::new();
     file.read_to_end(&mut end)?;
     Ok(String::from_utf8_lossy(&end).contains("PostgreSQL database dump complete"))
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_password_leaves_the_url() {
+        for (url, rest, password) in [
+            ("postgres:///db?host=/run", "postgres:///db?host=/run", None),
+            ("postgres://ada:a+b&c%40@host/db", "postgres://ada@host/db", Some("a+b&c@")),
+            ("postgres://host/db?password=a%26&b=c%20d", "postgres://host/db?b=c%20d", Some("a&")),
+        ] {
+            let expected = (rest.to_owned(), password.map(String::from));
+            assert_eq!(super::split_password(url).unwrap(), expected);
+        }
+    }
 }

@@ -319,26 +319,42 @@ impl Connection {
         let answer = timeout(time, driver.run(statement, self.timeout)).await;
         self.last_used = Instant::now();
 
-        let (result, is_broken) = match answer {
-            Ok(Ok(output)) => (Ok(output), false),
+        let (result, damage) = match answer {
+            Ok(Ok(output)) => (Ok(output), Damage::None),
             Ok(Err(error)) => {
-                // A client may be able to cause deadlocks, which must not close the connections of others.
-                let code = error.as_database_error().and_then(DatabaseError::code);
-                let is_deadlock = code.is_some_and(|code| code == "40P01");
-
+                let code =
+                    error.as_database_error().and_then(DatabaseError::code).map(String::from);
                 let error = DbError::from(error);
-                let is_broken = matches!(error, DbError::Unavailable(_)) && !is_deadlock;
-                (Err(error), is_broken)
+
+                // A client may be able to cause the first two, which must not close the connections of others.
+                let damage = match (code.as_deref(), &error) {
+                    // A deadlock, or a conflict with another transaction.
+                    (Some("40P01" | "40001"), _) => Damage::None,
+                    // The server has ended a session whose transaction was idle.
+                    (Some("25P03"), _) => Damage::ThisConnection,
+                    (_, DbError::Unavailable(_)) => Damage::AllConnections,
+                    _ => Damage::None,
+                };
+                (Err(error), damage)
             }
-            Err(_) => (Err(DbError::Timeout), true),
+            Err(_) => (Err(DbError::Timeout), Damage::AllConnections),
         };
-        if is_broken {
-            self.connector.generation.fetch_max(self.generation + 1, Ordering::Relaxed);
-        } else {
-            self.driver = Some(driver);
+        match damage {
+            Damage::None => self.driver = Some(driver),
+            Damage::ThisConnection => {}
+            Damage::AllConnections => {
+                self.connector.generation.fetch_max(self.generation + 1, Ordering::Relaxed);
+            }
         }
         result.map_err(DbError::counted)
     }
+}
+
+/// The connections that cannot be trusted after a statement.
+enum Damage {
+    None,
+    ThisConnection,
+    AllConnections,
 }
 
 impl Driver {

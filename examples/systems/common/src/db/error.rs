@@ -48,6 +48,14 @@ impl DbError {
         Self::Unavailable(cause.into().into())
     }
 
+    /// Returns whether the same call may succeed later.
+    pub(crate) fn is_transient(&self) -> bool {
+        match self {
+            Self::Unavailable(_) | Self::Timeout | Self::Busy(_) | Self::DiskFull => true,
+            Self::Duplicate(_) | Self::NoRow | Self::Invalid(_) => false,
+        }
+    }
+
     /// Counts the error in the metrics.
     pub(super) fn counted(self) -> Self {
         metrics::count_error(match self {

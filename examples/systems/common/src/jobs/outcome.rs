@@ -116,6 +116,18 @@ pub(super) async fn store<J: Job>(db: &Db, outcomes: &[(Attempt, Outcome)]) -> R
     tx.commit().await
 }
 
+/// Makes a job a dead letter without a successor, if its lease is still valid.
+pub(super) async fn bury(db: &Db, attempt: &Attempt, reason: &str) -> Result<(), DbError> {
+    let update = sql!(
+        "update jobs set lease = 0, turn = null, due = now_ms(), scheduled = now_ms(), dead = 1, error = :reason
+         where id = :id and lease = :token",
+        reason,
+        id = attempt.id(),
+        token = attempt.0.token
+    );
+    db.execute(update).await.map(drop)
+}
+
 /// Deletes the jobs whose leases are still valid, and returns their ids.
 pub(super) fn delete<'a>(attempts: impl Iterator<Item = &'a Attempt>) -> Sql {
     sql!(

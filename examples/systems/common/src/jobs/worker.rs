@@ -19,7 +19,7 @@ use super::outcome::{self, Outcome};
 use super::scheduler::{self, Scheduler};
 use super::{Job, Jobs, QueueOptions, enqueue, stats};
 use crate::client::Client;
-use crate::db::Db;
+use crate::db::{Db, DbError};
 use crate::{Shutdown, disk};
 
 /// The time between two looks at a queue if nothing wakes the worker, and between two calls that fail.
@@ -116,9 +116,7 @@ impl<J: Job> Worker<J> {
 
         let worker = Arc::clone(self);
         let run = async move { drop(ended.send(worker.attempt(attempts, &lost).await)) };
-        tokio::spawn(disk::with_reserve(
-            self.shutdown.canceled.clone().run_until_cancelled_owned(run),
-        ));
+        tokio::spawn(self.shutdown.canceled.clone().run_until_cancelled_owned(run));
     }
 
     /// Passes those jobs of a batch that should run to the handler.
@@ -182,7 +180,11 @@ impl<J: Job> Worker<J> {
         let has_one_owner = !owner.is_empty() && batch.iter().all(|(_, it)| it.0.owner == *owner);
         let client = has_one_owner.then(|| Client::from_stored(owner));
 
-        let call = async { (self.handler)(batch).await };
+        let call = async {
+            let frees_space = batch.iter().all(|(job, _)| job.frees_space());
+            let call = (self.handler)(batch);
+            if frees_space { disk::with_reserve(call).await } else { call.await }
+        };
         let call = match client {
             Some(client) => client.scope(call).left_future(),
             None => call.right_future(),
@@ -203,10 +205,10 @@ impl<J: Job> Worker<J> {
                 self.report(attempt, outcome);
             }
 
-            // Giving up would repeat work that is done.
-            while let Err(error) = outcome::store::<J>(&self.db, &outcomes).await {
-                tracing::warn!(%error, queue = self.queue, "cannot store the outcomes of jobs yet");
-                sleep(POLL).await;
+            if self.retry(|| outcome::store::<J>(&self.db, &outcomes)).await.is_err() {
+                for outcome in &outcomes {
+                    self.store_alone(outcome).await;
+                }
             }
 
             for (attempt, _) in &outcomes {
@@ -215,6 +217,38 @@ impl<J: Job> Worker<J> {
             self.free.add_permits(count);
             if self.options.max_per_owner.is_some() {
                 enqueue::wake(self.queue);
+            }
+        }
+    }
+
+    /// Makes a job a dead letter if its outcome can never be stored, so that it does not stop the queue.
+    async fn store_alone(&self, outcome: &(Attempt, Outcome)) {
+        let store = || outcome::store::<J>(&self.db, std::slice::from_ref(outcome));
+        let Err(error) = self.retry(store).await else { return };
+
+        let (attempt, _) = outcome;
+        let queue = self.queue;
+        let job = attempt.id();
+        tracing::error!(%error, queue, job, "cannot store the outcome of a job");
+
+        let reason = format!("cannot store the outcome: {error}");
+        if let Err(error) = self.retry(|| outcome::bury(&self.db, attempt, &reason)).await {
+            tracing::error!(%error, queue, job, "a job runs again when its lease has ended");
+        }
+    }
+
+    /// Repeats a write until it succeeds or fails for good, because giving up would repeat work that is done.
+    async fn retry<F>(&self, write: impl Fn() -> F) -> Result<(), DbError>
+    where
+        F: Future<Output = Result<(), DbError>>,
+    {
+        loop {
+            match write().await {
+                Err(error) if error.is_transient() => {
+                    tracing::warn!(%error, queue = self.queue, "cannot store the outcomes of jobs yet");
+                    sleep(POLL).await;
+                }
+                result => return result,
             }
         }
     }

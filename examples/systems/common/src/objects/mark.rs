@@ -80,12 +80,13 @@ pub fn release_copy(directory: &Path) -> io::Result<()> {
 impl Objects {
     /// Marks the location if this database may own it, and fails if it may not use it at all.
     ///
-    /// `is_private` says that the location is the system's own directory within the data directory.
+    /// `is_upgrade` says that the location is the system's own directory within the data directory, and that an older
+    /// version has used this database. A newer database cannot have stored anything without a mark.
     pub(super) async fn claim(
         &self,
         database: &Identity,
         take_over: Option<&str>,
-        is_private: bool,
+        is_upgrade: bool,
     ) -> Result<(), Error> {
         let Shared { layout, owner, .. } = &*self.0;
         let own = Mark {
@@ -97,15 +98,15 @@ impl Objects {
 
         if self.read_mark().await?.is_none() {
             let obstacle =
-                if take_over == Some(UNMARKED) { None } else { self.obstacle(is_private).await? };
+                if take_over == Some(UNMARKED) { None } else { self.obstacle(is_upgrade).await? };
 
             // Another node may have marked the location and stored that object just now.
             if let Some(name) = obstacle
                 && self.read_mark().await?.is_none()
             {
                 return Err(format!(
-                    "it contains {name:?}, but no mark. Choose an empty location. If it holds the objects of this \
-                     database, start once with `--take-over-objects {UNMARKED}`"
+                    "it contains {name:?}, but no mark. Check --data and --store, or choose an empty location. If it \
+                     holds the objects of this database, start once with `--take-over-objects {UNMARKED}`"
                 )
                 .into());
             }
@@ -160,13 +161,13 @@ impl Objects {
         Ok(())
     }
 
-    /// Returns a name that forbids marking the location. Only in the private directory can the system tell that objects
+    /// Returns a name that forbids marking the location. Only in an upgrade can the system tell that objects
     /// with its own names are not those of another installation.
-    async fn obstacle(&self, is_private: bool) -> Result<Option<String>> {
+    async fn obstacle(&self, is_upgrade: bool) -> Result<Option<String>> {
         let layout = self.0.layout;
         match self.0.directory.clone() {
             Some(root) => {
-                let is_obstacle = move |name: &str| !(is_private && layout.contains(name));
+                let is_obstacle = move |name: &str| !(is_upgrade && layout.contains(name));
                 blocking(move || directory::find(&root, is_obstacle)).await
             }
             None => Ok(self.list("").try_next().await?.map(|entry| entry.name)),

@@ -61,7 +61,8 @@ impl Options {
 
             let objects = Objects(Arc::new(shared));
             let take_over = self.take_over_objects.as_deref();
-            objects.claim(&database, take_over, self.objects.is_none()).await?;
+            let is_upgrade = self.objects.is_none() && db.predates_marks(layout.system).await?;
+            objects.claim(&database, take_over, is_upgrade).await?;
             Ok(objects)
         };
 

@@ -153,3 +153,36 @@ async fn an_interrupted_backup_cannot_be_mistaken_for_a_backup() {
     assert!(!remains.exists());
     options(&system.target).store("album").unwrap();
 }
+
+#[tokio::test]
+async fn a_prefix_needs_at_least_one_object() {
+    let system = System::new(|_, _| None).await;
+    system.db.execute(sql!("insert into photos values ('2024'), ('2025')")).await.unwrap();
+    fs::create_dir_all(system.objects.join("2025/empty")).unwrap();
+
+    let error = system.back_up().await.unwrap_err();
+    assert!(error.contains("objects: 2 of 3") && error.contains("the object 2025,"), "{error}");
+}
+
+#[tokio::test]
+async fn only_the_unused_database_of_a_data_directory_is_left_out() {
+    for name in ["chosen.db", "chosen.sqlite"] {
+        let data = Data::local();
+        let other = Data::local();
+        let store = format!("sqlite://{}?mode=rwc", data.folder().join(name).display());
+        let _db = Db::open(&store, &[SCHEMA]).await.unwrap();
+        fs::write(data.folder().join("album.db"), "").unwrap();
+
+        let source = Source {
+            system: "album".to_owned(),
+            data: data.folder().to_owned(),
+            store: Some(store),
+            objects: None,
+        };
+        let target = other.folder().join("backup");
+        let report = source.back_up(&target).await.unwrap();
+
+        assert!(report.contains("album.db, a database that these options do not use"), "{report}");
+        assert!(!report.contains(name) && !target.join(name).exists(), "{report}");
+    }
+}

@@ -2,6 +2,7 @@
 
 mod generated;
 
+use std::collections::HashMap;
 use std::time::Duration;
 
 use common::client::Client;
@@ -323,4 +324,69 @@ async fn stats_and_metrics_show_each_state() {
     prometheus_client::encoding::text::encode(&mut text, &common::process::registry()).unwrap();
     assert!(text.contains(r#"jobs_attempts_total{queue="measured",outcome="dead"} 1"#), "{text}");
     assert!(text.contains(r#"jobs_waiting{queue="measured"}"#), "{text}");
+}
+
+#[tokio::test]
+async fn a_successor_that_cannot_be_stored_does_not_stop_the_queue() {
+    #[derive(Serialize, Deserialize)]
+    struct Doomed;
+
+    /// JSON has no such keys.
+    #[derive(Serialize, Deserialize)]
+    struct Unwritable(HashMap<(u8, u8), u8>);
+
+    impl Job for Doomed {
+        const QUEUE: &str = "doomed";
+
+        fn when_given_up(self, _: &str) -> Option<NewJob> {
+            Some(NewJob::new(&Unwritable([((1, 2), 3)].into())))
+        }
+    }
+
+    impl Job for Unwritable {
+        const QUEUE: &str = "unwritable";
+    }
+
+    let data = Data::new();
+    let db = open(&data).await;
+    enqueue(&db, [NewJob::new(&Doomed), NewJob::new(&Doomed)]).await;
+
+    let mut node =
+        Node::<Doomed>::start(&db, QueueOptions { workers: 1, ..QueueOptions::default() });
+    node.next().await.result.send(Err(JobError::permanent("broken"))).unwrap();
+    node.next().await;
+
+    let dead = node.jobs.dead_letters(Dead::All, None).await.unwrap();
+    assert!(dead[0].error.contains("cannot store the outcome"), "{}", dead[0].error);
+}
+
+#[tokio::test]
+async fn only_a_job_that_frees_space_may_use_the_reserve() {
+    #[derive(Serialize, Deserialize)]
+    struct Deletes(bool);
+
+    impl Job for Deletes {
+        const QUEUE: &str = "deletes";
+
+        fn frees_space(&self) -> bool {
+            self.0
+        }
+    }
+
+    let data = Data::new();
+    let db = open(&data).await;
+    enqueue(&db, [true, false].map(|it| NewJob::new(&Deletes(it)))).await;
+
+    let shutdown = Shutdown::default();
+    let jobs = Jobs::start(&db.with_disk_reserve(u64::MAX), &shutdown);
+    let (sender, mut calls) = mpsc::unbounded_channel();
+    jobs.spawn(QueueOptions::default(), move |Deletes(deletes), _| {
+        let sender = sender.clone();
+        async move { Ok(sender.send((deletes, common::disk::may_use_reserve()))?) }
+    });
+
+    for _ in 0..2 {
+        let (deletes, may_use_reserve) = timeout(PATIENCE, calls.recv()).await.unwrap().unwrap();
+        assert_eq!(deletes, may_use_reserve);
+    }
 }

@@ -27,6 +27,10 @@ pub(crate) enum Task {
 
 impl Job for Task {
     const QUEUE: &str = "timelines";
+
+    fn frees_space(&self) -> bool {
+        !matches!(self, Self::Push { .. })
+    }
 }
 
 impl Task {

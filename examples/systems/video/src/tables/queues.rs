@@ -41,6 +41,10 @@ pub(crate) enum Cleanup {
 
 impl Job for Cleanup {
     const QUEUE: &str = "cleanup";
+
+    fn frees_space(&self) -> bool {
+        true
+    }
 }
 
 /// Adds a sweep, and a second one for objects that a frozen node stores after the first.

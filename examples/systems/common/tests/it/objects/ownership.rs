@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use common::db::Db;
+use common::db::{Db, Schema, sql};
 use common::objects::{self, Layout, MARK, ObjectError, Objects, Options};
 use testing::Data;
 
@@ -35,6 +35,21 @@ fn copy_of(data: &Data, is_local: bool) -> Data {
     let from = format!("{}/.", data.folder().display());
     testing::program("cp", &["-r", &from, copy.folder().to_str().unwrap()]);
     copy
+}
+
+/// Returns a database as a version without marks has left it.
+async fn older_database(system: &'static str) -> Data {
+    let data = Data::new();
+    let db = Db::open(&data.store("test"), &[Schema::new(system, &[])]).await.unwrap();
+    for undo in [
+        "drop table epoch",
+        "drop table identity",
+        "drop table older_schemas",
+        "delete from schemas where name = 'epoch'",
+    ] {
+        db.execute(sql!(undo)).await.unwrap();
+    }
+    data
 }
 
 async fn assert_destroys_nothing(objects: &Objects) {
@@ -94,7 +109,7 @@ async fn the_objects_in_a_copied_data_directory_belong_to_the_copy() {
     // A backup has a new epoch.
     let backup = copy_of(&data, true);
     let db = Db::open(&backup.store("test"), &[]).await.unwrap();
-    db.execute(common::db::sql!("delete from epoch")).await.unwrap();
+    db.execute(sql!("delete from epoch")).await.unwrap();
     assert_destroys_nothing(&open_with(&backup, &Options::default()).await.unwrap()).await;
     objects::release_copy(&backup.folder().join("test-objects")).unwrap();
     open_with(&backup, &Options::default()).await.unwrap().delete_all("v").await.unwrap();
@@ -132,13 +147,13 @@ async fn the_default_directory_is_adopted_only_if_all_names_fit_and_keeps_foreig
     let foreign =
         ["Invoice #12.pdf", "code/C# notes.txt", "v/report.txt#1", "v/7/a#b", "v/7/a.txt"];
     for name in foreign {
-        let data = Data::local();
+        let data = older_database("test").await;
         write_files(&data.folder().join("test-objects"), &["v/old", name]);
         let error = open_with(&data, &Options::default()).await.unwrap_err();
         assert!(error.to_string().contains(name), "{error}");
     }
 
-    let data = Data::local();
+    let data = older_database("test").await;
     let root = data.folder().join("test-objects");
     write_files(&root, &["v/old", "v/half#1"]);
     let objects = open_with(&data, &Options::default()).await.unwrap();
@@ -149,4 +164,18 @@ async fn the_default_directory_is_adopted_only_if_all_names_fit_and_keeps_foreig
     objects.delete_all("v").await.unwrap();
     assert!(!root.join("v/old").exists());
     assert!(foreign.iter().all(|name| root.join(name).exists()));
+}
+
+#[tokio::test]
+async fn a_wrong_database_never_adopts_the_default_directory() {
+    for data in [Data::new(), older_database("other").await] {
+        let root = data.folder().join("test-objects");
+        write_files(&root, &["v/old"]);
+
+        for _start in 0..2 {
+            let error = open_with(&data, &Options::default()).await.unwrap_err();
+            assert!(error.to_string().contains("no mark"), "{error}");
+        }
+        assert!(!root.join(MARK).exists());
+    }
 }
