@@ -48,6 +48,14 @@ impl DbError {
         Self::Unavailable(cause.into().into())
     }
 
+    /// Returns whether the same call may succeed later.
+    pub(crate) fn is_transient(&self) -> bool {
+        match self {
+            Self::Unavailable(_) | Self::Timeout | Self::Busy(_) | Self::DiskFull => true,
+            Self::Duplicate(_) | Self::NoRow | Self::Invalid(_) => false,
+        }
+    }
+
     /// Counts the error in the metrics.
     pub(super) fn counted(self) -> Self {
         metrics::count_error(match self {
@@ -104,6 +112,8 @@ fn from_database(error: sqlx::Error) -> DbError {
         // The timeout of a statement, or of a lock.
         "57014" | "55P03" => DbError::Timeout,
         "53100" => DbError::DiskFull,
+        // Another node has changed a table. Only a new connection prepares the statement again.
+        "0A000" if answer.message().contains("cached plan") => DbError::unavailable(error),
         _ if transient.iter().any(|class| code.starts_with(class)) => DbError::unavailable(error),
         _ => DbError::invalid(error),
     }
