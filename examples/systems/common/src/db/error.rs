@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use http::StatusCode;
 use thiserror::Error;
 use voussoir::breaker::BulkheadError;
 
@@ -119,16 +118,11 @@ fn from_database(error: sqlx::Error) -> DbError {
     }
 }
 
-/// Answers with 429 if the client has used up its share, with 507 if the disk is full, and otherwise with 503.
+/// Answers with 429 if the client has used up its share, and otherwise with 503.
 impl From<DbError> for Problem {
     fn from(error: DbError) -> Self {
         match error {
             DbError::Busy(error) => problem::busy("requests", error),
-            DbError::DiskFull => {
-                tracing::error!(%error, "cannot answer a request");
-                let detail = "The server has no space for more data.";
-                Self::new(StatusCode::INSUFFICIENT_STORAGE, "disk-full", detail)
-            }
             _ => Self::unavailable(error),
         }
     }

@@ -76,12 +76,12 @@ async fn status_after(socket: &mut TcpStream, bytes: &[u8]) -> u16 {
     String::from_utf8_lossy(&line["HTTP/1.1 ".len()..]).parse().unwrap()
 }
 
-/// Sends the start of an upload with the largest allowed body, which is more than its file may have.
+/// Sends the start of an upload that declares no length, and whose first chunk has 256 MiB.
 async fn begin_upload(site: &Site, person: &Person, start: &str) -> TcpStream {
     let mut socket = connect(site).await;
     let head = format!(
         "POST /api/v1/media HTTP/1.1\r\nhost: a\r\nauthorization: Bearer {}\r\ncontent-type: {FORM}\r\n\
-         content-length: 41951232\r\n\r\n{start}",
+         transfer-encoding: chunked\r\n\r\n10000000\r\n{start}",
         person.token
     );
     socket.write_all(&[head.as_bytes(), PICTURE].concat()).await.unwrap();

@@ -73,7 +73,7 @@ async fn timelines(site: &Site) -> [Vec<i64>; 2] {
 async fn random_changes_give_the_feeds_of_the_model_and_so_does_a_rebuild() {
     let seed = fastrand::u64(..);
     println!("seed {seed}");
-    let site = Site::start(EMPTY).await;
+    let mut site = Site::start(EMPTY).await;
     let people =
         join_all(["ada", "b", "c", "d", "e", "f", "g"].map(|name| site.person(name))).await;
     let (model, mut random) = (RefCell::default(), Rng::with_seed(seed));
@@ -103,7 +103,11 @@ async fn random_changes_give_the_feeds_of_the_model_and_so_does_a_rebuild() {
     let before = timelines(&site).await;
     site.sql("update timelines set post = -post").await;
     assert_ne!(timelines(&site).await, before);
+
+    // Without Redis, a second node refuses to start.
+    site.nodes.iter_mut().for_each(Program::kill);
     Program::start(FEED, &site.data, &["--no-demo", "--rebuild"]).stop();
+    site.nodes.iter_mut().for_each(Program::restart);
     assert_eq!(timelines(&site).await, before);
     check().await;
 }
