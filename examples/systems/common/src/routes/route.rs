@@ -86,7 +86,8 @@ impl<S: Clone + Send + Sync + 'static> Route<S> {
     }
 
     /// Marks a long-lived request: server-sent events, a WebSocket, or a long poll. Streams have their own share, and
-    /// do not count for the objective. The handler is canceled when its client disconnects.
+    /// do not count for the objective. The handler gets the body as a stream, and is canceled when its client
+    /// disconnects.
     ///
     /// After an upgrade, the permit lasts until the handler drops the socket. The handler should do so when
     /// [`draining`](crate::Shutdown::draining) is canceled.

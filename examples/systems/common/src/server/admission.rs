@@ -93,8 +93,9 @@ impl Admission {
 
         let (mut parts, body) = request.into_parts();
         let body = match route.kind {
-            Kind::Transfer | Kind::Unlimited => body::bounded(body, route, &deadline),
-            _ => body::buffered(body, route, &deadline).await?,
+            Kind::Request => body::buffered(body, route, &deadline).await?,
+            // Streams and health checks need no body, so an unfinished one must not hold memory or their permits.
+            _ => body::bounded(body, route, &deadline),
         };
         let running = deadline.run(self.shares.run(&info, route.kind)).await??;
 
