@@ -7,6 +7,9 @@ use voussoir::tower::{IdempotencyLayer, IdempotencyTable, Refusal};
 use super::shorten::owner;
 use crate::app::App;
 
+/// Enough for any new link. An error can repeat its request, so a client could otherwise store 64 KiB with each key.
+const MAX_RESPONSE: usize = 2 << 10;
+
 /// Creates a layer that keeps its responses in Redis if the nodes have one, and otherwise in memory.
 #[cfg_attr(not(feature = "redis"), expect(unused_variables))]
 pub(super) fn layer(app: &App) -> IdempotencyLayer {
@@ -15,10 +18,11 @@ pub(super) fn layer(app: &App) -> IdempotencyLayer {
         // With the epoch, a restored backup does not replay the responses for links that it has lost.
         let name = format!("shortener:{}", app.db.identity().epoch);
         let responses = voussoir::redis::SharedIdempotencyTable::new(redis, &name, 10_000);
-        return IdempotencyLayer::by_key(responses, owner);
+        return IdempotencyLayer::by_key(responses, owner).max_response(MAX_RESPONSE);
     }
 
     IdempotencyLayer::by_key(IdempotencyTable::new(256 << 20, 8 << 20), owner)
+        .max_response(MAX_RESPONSE)
 }
 
 /// Adds the reason to a refusal of the layer.
