@@ -56,6 +56,7 @@
 //! interrupt a download. The next start with the same `--service-token` adds that token again.
 
 mod account;
+mod devices;
 mod directory;
 mod error;
 mod extract;
@@ -80,7 +81,7 @@ pub use tokens::random_token;
 use crate::db::Schema;
 
 /// The tables of this module. Add them to the schema of the system.
-pub const SCHEMA: Schema = Schema::new("accounts", &[TABLES, REVOCATIONS]);
+pub const SCHEMA: Schema = Schema::new("accounts", &[TABLES, REVOCATIONS, SECRETS]);
 
 const TABLES: &str = "
 create table accounts(name text primary key, role text not null, password text);
@@ -110,6 +111,8 @@ create table account_devices(
     primary key (account, hash)
 );
 ";
+
+const SECRETS: &str = "create table account_secrets(name text primary key, value text not null);";
 
 /// Tags for [`Page::with_head`](crate::Page::with_head) that ask for name and password if necessary, and add
 /// buttons for changing the password and for signing out to `<header>`. In the script of the page, `await signedIn` returns `{ name, role }`.

@@ -35,6 +35,11 @@ impl Client {
         Self(format!("network:{network}").into())
     }
 
+    /// Returns the client for the requests of one network that have the same tie to an account.
+    pub(crate) fn within(network: &str, tie: &str, account: &str) -> Self {
+        Self(format!("network:{network} {tie}:{account}").into())
+    }
+
     /// Restores a client from [`as_str`](Self::as_str).
     pub fn from_stored(stored: &str) -> Self {
         Self(stored.into())

@@ -8,7 +8,7 @@
 //! | [connections](Connections) | 1,024 for each network; trusted proxies have no limit | 429, and the connection closes |
 //! | rate limit | 200 per second with bursts of 1,000, by [cost](crate::routes::Route::cost) | 429 |
 //! | sizes | 16 KiB of headers, 8 KiB for a field and for the URI, 260 bytes for `Host` | 431, 414, or 400 |
-//! | open requests, until the response is sent | 32; [streams](crate::routes::Route::stream) have 256 of their own | waits for 10 s, then 429 |
+//! | open requests, until the response is sent | 32; [transfers](crate::routes::Route::transfer) have 32 of their own, and [streams](crate::routes::Route::stream) 256 | waits for 10 s, then 429 |
 //! | body | 256 KiB, at least 1 KiB/s, pauses of at most 30 s | 413 or 408 |
 //! | running handlers | 8 | waits for 10 s, then 429 |
 //! | deadline | 30 s until the response headers | 503 |
@@ -45,7 +45,9 @@ use tokio::net::TcpListener;
 
 use self::admission::Admission;
 pub use self::client_info::ClientInfo;
-use self::client_info::Clients;
+#[cfg(feature = "accounts")]
+pub(crate) use self::client_info::cookies;
+use self::client_info::{Clients, KnownBrowser};
 pub use self::connections::{Connections, Protocol};
 use self::http1::Http1;
 pub use self::options::ServerOptions;
@@ -156,10 +158,11 @@ impl Server {
     ) -> impl Future<Output = ()> + use<R> {
         let Routes { router, table } = self.add_own_routes(routes.into());
 
+        let known_browser = self.known_browser();
         let connections = Connections::new(&self.options).rejections(&self.rejections);
         let admission = Arc::new(Admission {
             table,
-            clients: Clients::new(self.options.clients()),
+            clients: Clients::new(self.options.clients(), known_browser),
             shares: Shares::new(&self.options),
             metrics: self.metrics,
             rejections: self.rejections,
@@ -170,6 +173,7 @@ impl Server {
             (from_fn_with_state(admission, admission::respond), DefaultBodyLimit::disable());
         let http = Http1 {
             router: router.layer(layers).with_state(()),
+            clients: self.options.clients(),
             ignores_trailing_slash: self.ignores_trailing_slash,
             shutdown: shutdown.clone(),
         };
@@ -178,6 +182,15 @@ impl Server {
             let serve = |stream, peer| Box::pin(http.clone().serve(stream, peer)) as _;
             connections.accept(listener, Protocol::Http, &shutdown, &serve).await;
         }
+    }
+
+    #[cfg_attr(not(feature = "accounts"), expect(clippy::unused_self))]
+    fn known_browser(&self) -> KnownBrowser {
+        #[cfg(feature = "accounts")]
+        if let Some(accounts) = self.accounts.clone() {
+            return Box::new(move |headers| accounts.account_of_browser(headers));
+        }
+        Box::new(|_| None)
     }
 
     fn add_own_routes(&mut self, mut routes: Routes) -> Routes {

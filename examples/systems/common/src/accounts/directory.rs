@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use tokio::sync::OnceCell;
+
 use super::account::{Account, Proof, Role, is_name};
 use super::error::AccountError;
 use super::passwords::Passwords;
@@ -18,6 +20,8 @@ pub(super) struct Directory {
     /// Cookies ignore ports, so their names start with that of the system.
     pub(super) system: String,
     pub(super) passwords: Passwords,
+    /// The key that signs device cookies, which all nodes share.
+    pub(super) device_key: OnceCell<String>,
 }
 
 impl Accounts {
@@ -28,7 +32,12 @@ impl Accounts {
     /// Returns an error if the operating system has no random numbers.
     pub fn new(db: Db, system: &str) -> Result<Self, Error> {
         let passwords = Passwords::new()?;
-        Ok(Self(Arc::new(Directory { db, system: system.to_owned(), passwords })))
+        Ok(Self(Arc::new(Directory {
+            db,
+            system: system.to_owned(),
+            passwords,
+            device_key: OnceCell::new(),
+        })))
     }
 
     /// Adds an account, and returns it for [`issue`](Self::issue). Without a password, it can only use tokens.

@@ -105,11 +105,6 @@ fn allow(decision: Decision) -> Result<(), AccountError> {
 }
 
 impl Accounts {
-    /// Returns the name of the cookie by which an account knows a browser.
-    pub(super) fn device_cookie(&self, account: &str) -> String {
-        format!("{}_device_{account}", self.0.system)
-    }
-
     /// Remembers the hash of a device cookie or of a network, and forgets the oldest one.
     pub(super) async fn remember(
         &self,

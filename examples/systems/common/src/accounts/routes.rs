@@ -18,7 +18,6 @@ use super::extract::Operator;
 use super::guesses::KNOWN_FOR;
 use super::middleware;
 use super::set_up::LINK;
-use super::tokens::{hash, random_token};
 use crate::routes::{Routes, delete, get, patch, post, put};
 use crate::{ClientInfo, JsonBody, disk};
 
@@ -37,12 +36,18 @@ impl Accounts {
         let me = async |account: Option<Account>| ([(CACHE_CONTROL, "no-store")], Json(account));
         let routes = Routes::new()
             .route("/account", get(me))
-            .route("/account/session", [post(sign_in).cost(HASH), delete(sign_out).cost(WRITE)])
-            .route("/account/tokens", [post(issue).cost(WRITE), delete(revoke_own).cost(WRITE)])
-            .route("/account/password", put(change_password).cost(2 * HASH))
+            .route(
+                "/account/session",
+                [post(sign_in).cost(HASH).recovery(), delete(sign_out).cost(WRITE).recovery()],
+            )
+            .route(
+                "/account/tokens",
+                [post(issue).cost(WRITE), delete(revoke_own).cost(WRITE).recovery()],
+            )
+            .route("/account/password", put(change_password).cost(2 * HASH).recovery())
             .route("/accounts", post(add).cost(WRITE))
-            .route("/accounts/{name}", patch(change).cost(WRITE))
-            .route("/accounts/{name}/tokens", delete(revoke_other).cost(WRITE));
+            .route("/accounts/{name}", patch(change).cost(WRITE).recovery())
+            .route("/accounts/{name}/tokens", delete(revoke_other).cost(WRITE).recovery());
 
         let routes = system.merge(routes.with_state(self.clone()));
         routes.layer(from_fn_with_state(self.clone(), middleware::provide))
@@ -56,12 +61,12 @@ impl Accounts {
     async fn start_session(
         &self,
         account: &Account,
+        client: &ClientInfo,
         headers: &HeaderMap,
     ) -> Result<AppendHeaders<[(HeaderName, String); 2]>, AccountError> {
         // Users must be able to sign in on a full disk, in order to delete something.
         let session = disk::with_reserve(self.issue(account, Some(SESSION))).await?;
-        let device = random_token();
-        disk::with_reserve(self.remember(account, &hash(&device), true)).await?;
+        let device = disk::with_reserve(self.remember_browser(account, client)).await?;
 
         let origin = headers.get(ORIGIN);
         let is_secure = origin.is_some_and(|origin| origin.as_bytes().starts_with(b"https:"));
@@ -97,7 +102,7 @@ async fn sign_in(
         SignIn::Link { code } => disk::with_reserve(accounts.redeem(&code, LINK)).await?,
     };
 
-    let cookies = accounts.start_session(&account, &headers).await?;
+    let cookies = accounts.start_session(&account, &client, &headers).await?;
     Ok((cookies, Json(account)).into_response())
 }
 
@@ -140,7 +145,7 @@ async fn change_password(
 
     // The browser that has changed the password stays signed in.
     let cookies = match proof {
-        Proof::Session(_) => Some(accounts.start_session(&account, &headers).await?),
+        Proof::Session(_) => Some(accounts.start_session(&account, &client, &headers).await?),
         _ => None,
     };
     Ok((StatusCode::NO_CONTENT, cookies, ()).into_response())

@@ -39,6 +39,9 @@ impl Accounts {
     ///
     /// Returns an error if an option is invalid or the database is not available.
     pub async fn set_up(&self, options: &AccountOptions) -> Result<Welcome, Error> {
+        // Known browsers must be recognized from the first request on.
+        self.device_key().await?;
+
         let any: Option<String> =
             self.0.db.optional(sql!("select name from accounts limit 1")).await?;
         let is_demo = !options.no_demo && any.is_none();

@@ -80,7 +80,7 @@ impl<S: Clone + Send + Sync + 'static> Route<S> {
 
     /// Marks an upload or a download, whose speed depends on the client. The handler gets the body as a stream.
     ///
-    /// The request counts as open, but not as running. So the handler must bound the memory that it uses.
+    /// Transfers have their own share, and do not count as running. So the handler must bound the memory that it uses.
     pub fn transfer(self) -> Self {
         self.kind(Kind::Transfer)
     }
@@ -109,6 +109,13 @@ impl<S: Clone + Send + Sync + 'static> Route<S> {
     /// Provides the state of this handler.
     pub fn with_state<S2>(self, state: S) -> Route<S2> {
         Route { method: self.method, handler: self.handler.with_state(state), limits: self.limits }
+    }
+
+    /// Gives the route a share that neither a thief of the account nor the rest of the network can use up.
+    #[cfg(feature = "accounts")]
+    pub(crate) fn recovery(mut self) -> Self {
+        self.limits.is_recovery = true;
+        self
     }
 
     pub(crate) fn kind(mut self, kind: Kind) -> Self {

@@ -38,11 +38,19 @@ pub(crate) struct RouteLimits {
     pub(crate) cost: u32,
     pub(crate) max_body: u64,
     pub(crate) timeout: Duration,
+    /// Whether owners need the route to take their account back, or to get into it during an attack.
+    pub(crate) is_recovery: bool,
 }
 
 impl Default for RouteLimits {
     fn default() -> Self {
-        Self { kind: Kind::Request, cost: 1, max_body: 256 << 10, timeout: Duration::from_secs(30) }
+        Self {
+            kind: Kind::Request,
+            cost: 1,
+            max_body: 256 << 10,
+            timeout: Duration::from_secs(30),
+            is_recovery: false,
+        }
     }
 }
 

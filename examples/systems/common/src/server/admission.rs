@@ -44,7 +44,7 @@ pub(super) async fn respond(
     let path = request.extensions().get::<MatchedPath>().cloned();
     let path = path.as_ref().map(MatchedPath::as_str);
     let route = admission.table.find(request.method(), path);
-    let info = admission.clients.identify(&request);
+    let info = admission.clients.identify(&request, route);
     let metrics = admission.metrics.as_ref().zip(path).filter(|_| route.kind != Kind::Monitoring);
 
     // These refusals do not count for the objective, or any client could use up the error budget.

@@ -3,6 +3,15 @@
 //! Verifying a token takes a query, which itself needs a limit. So the server never verifies anything. It remembers
 //! the credentials that handlers have verified recently, and counts all other requests for their network. An invented
 //! token therefore gets no share of its own. This memory only selects a share, and never grants access.
+//!
+//! In three cases, neither share fits. The request then counts for a part of its network that is tied to the account.
+//! Anonymous neighbors cannot use it up, nor can a thief elsewhere, and more credentials give no more shares.
+//!
+//! | Tie | Request | Why not the share of the account? |
+//! |---|---|---|
+//! | `returning` | has credentials that were verified, but not recently | they may be revoked by now |
+//! | `recovery` | has verified credentials, and signs in, revokes, or changes the password | a thief can use it up |
+//! | `browser` | does the same with a device cookie | the same, and a thief of a token has no such cookie |
 
 use std::hash::{BuildHasher, Hash, Hasher, RandomState};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -13,18 +22,26 @@ use axum::extract::{ConnectInfo, FromRequestParts, Request};
 use http::header::{AUTHORIZATION, COOKIE};
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue};
+use tokio::time::Instant;
 use voussoir::cache::Cache;
 use voussoir::ratelimit::{RateLimiter, TokenBucket};
 use voussoir::tower::ClientSource;
 
 use crate::Problem;
 use crate::client::Client;
+use crate::routes::RouteLimits;
 
 /// The headers that can prove an account.
 const CREDENTIALS: [HeaderName; 3] = [AUTHORIZATION, COOKIE, HeaderName::from_static("x-api-key")];
 
 /// How long credentials count for their account after they were last verified.
-const REMEMBERED_FOR: Duration = Duration::from_secs(10);
+const FRESH_FOR: Duration = Duration::from_secs(10);
+
+/// How long they set their sender apart from the rest of its network.
+const REMEMBERED_FOR: Duration = Duration::from_secs(7 * 24 * 3600);
+
+/// Returns the account to which the browser of a request has signed in before. It must not need a query.
+pub(super) type KnownBrowser = Box<dyn Fn(&HeaderMap) -> Option<String> + Send + Sync>;
 
 /// An extractor for the origin of a request. Cloning is cheap.
 #[derive(Clone)]
@@ -37,13 +54,28 @@ struct Inner {
     identity: Identity,
     cookies: Vec<HeaderValue>,
     /// The fingerprint of the request's credentials, and the place to remember them.
-    credentials: Option<(u64, Cache<u64, Identity>)>,
+    credentials: Option<(u64, Cache<u64, Verified>)>,
 }
 
-#[derive(Clone)]
 struct Identity {
     client: Client,
     is_service: bool,
+}
+
+/// What credentials have proved, and when.
+#[derive(Clone)]
+struct Verified {
+    account: Arc<str>,
+    is_service: bool,
+    at: Instant,
+}
+
+/// Returns the names and values in lines of the header `Cookie`.
+pub(crate) fn cookies<'a>(
+    lines: impl IntoIterator<Item = &'a HeaderValue>,
+) -> impl Iterator<Item = (&'a str, &'a str)> {
+    let lines = lines.into_iter().filter_map(|line| str::from_utf8(line.as_bytes()).ok());
+    lines.flat_map(|line| line.split(';')).filter_map(|cookie| cookie.trim().split_once('='))
 }
 
 impl ClientInfo {
@@ -64,23 +96,21 @@ impl ClientInfo {
 
     /// Returns the value of a cookie.
     pub fn cookie(&self, name: &str) -> Option<&str> {
-        let lines = self.0.cookies.iter().filter_map(|line| str::from_utf8(line.as_bytes()).ok());
-        lines
-            .flat_map(|line| line.split(';'))
-            .find_map(|cookie| cookie.trim().strip_prefix(name)?.strip_prefix('='))
+        cookies(&self.0.cookies).find_map(|(found, value)| (found == name).then_some(value))
     }
 
     /// Records that `Authorization`, `Cookie`, or `X-Api-Key` has proved an account. For 10 s, requests with the same
-    /// values count for that account instead of their network. The extractor `Account` calls it for you.
+    /// values count for that account instead of their network. For a week, they still do not share the limits of
+    /// anonymous clients. The extractor `Account` calls it for you.
     ///
     /// Do not call it for a secret from the body or the URI: other users may send the same headers.
     pub fn verified(&self, account: &str) {
-        self.remember(Identity { client: Client::account(account), is_service: false });
+        self.remember(account, false);
     }
 
     /// Like [`verified`](Self::verified), but the account gets the higher rate limit of services.
     pub fn verified_service(&self, account: &str) {
-        self.remember(Identity { client: Client::account(account), is_service: true });
+        self.remember(account, true);
     }
 
     /// Records that the credentials are not valid, so that a revoked token cannot use up the share of its account.
@@ -94,9 +124,10 @@ impl ClientInfo {
         self.0.identity.is_service
     }
 
-    fn remember(&self, identity: Identity) {
+    fn remember(&self, account: &str, is_service: bool) {
         if let Some((fingerprint, verified)) = &self.0.credentials {
-            verified.insert(*fingerprint, identity);
+            let proof = Verified { account: account.into(), is_service, at: Instant::now() };
+            verified.insert(*fingerprint, proof);
         }
     }
 }
@@ -122,7 +153,8 @@ impl<S: Sync> FromRequestParts<S> for ClientInfo {
 /// What the server knows about its clients.
 pub(super) struct Clients {
     source: ClientSource,
-    verified: Cache<u64, Identity>,
+    verified: Cache<u64, Verified>,
+    known_browser: KnownBrowser,
     /// Its secret seed keeps clients from finding the fingerprint of others.
     hasher: RandomState,
     /// Any client can cause a warning, so they have a limit.
@@ -130,17 +162,18 @@ pub(super) struct Clients {
 }
 
 impl Clients {
-    pub(super) fn new(source: ClientSource) -> Self {
+    pub(super) fn new(source: ClientSource, known_browser: KnownBrowser) -> Self {
         let verified = Cache::builder(100_000).ttl(REMEMBERED_FOR).build();
         Self {
             source,
             verified: verified.expect("the options are valid"),
+            known_browser,
             hasher: RandomState::new(),
             warnings: RateLimiter::new(TokenBucket::per_hour(6).burst(1)),
         }
     }
 
-    pub(super) fn identify(&self, request: &Request) -> ClientInfo {
+    pub(super) fn identify(&self, request: &Request, route: RouteLimits) -> ClientInfo {
         let headers = request.headers();
         let peer = request.extensions().get::<ConnectInfo<SocketAddr>>();
         let peer = peer.map_or(Ipv4Addr::UNSPECIFIED.into(), |peer| peer.ip().to_canonical());
@@ -149,9 +182,8 @@ impl Clients {
         let address = self.source.address(Some(peer), headers).unwrap_or(peer);
         let network = self.source.network(address).to_string();
         let fingerprint = self.fingerprint(headers);
-        let identity = fingerprint
-            .and_then(|fingerprint| self.verified.get(&fingerprint))
-            .unwrap_or_else(|| Identity { client: Client::network(&network), is_service: false });
+        let verified = fingerprint.and_then(|fingerprint| self.verified.get(&fingerprint));
+        let identity = self.identity(&network, verified, headers, route);
 
         ClientInfo(Arc::new(Inner {
             address,
@@ -160,6 +192,36 @@ impl Clients {
             cookies: headers.get_all(COOKIE).iter().cloned().collect(),
             credentials: fingerprint.map(|fingerprint| (fingerprint, self.verified.clone())),
         }))
+    }
+
+    fn identity(
+        &self,
+        network: &str,
+        verified: Option<Verified>,
+        headers: &HeaderMap,
+        route: RouteLimits,
+    ) -> Identity {
+        let tied = |tie, account: &str| Identity {
+            client: Client::within(network, tie, account),
+            is_service: false,
+        };
+
+        if route.is_recovery
+            && let Some(account) = (self.known_browser)(headers)
+        {
+            return tied("browser", &account);
+        }
+
+        match verified {
+            None => Identity { client: Client::network(network), is_service: false },
+            Some(Verified { account, .. }) if route.is_recovery => tied("recovery", &account),
+            Some(Verified { account, at, .. }) if at.elapsed() > FRESH_FOR => {
+                tied("returning", &account)
+            }
+            Some(Verified { account, is_service, .. }) => {
+                Identity { client: Client::account(&account), is_service }
+            }
+        }
     }
 
     /// Returns a hash of all credentials, or `None` if the request has none.

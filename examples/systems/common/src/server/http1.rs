@@ -16,12 +16,16 @@ use tokio::net::TcpStream;
 use tokio::sync::oneshot;
 use tokio_util::io::InspectReader;
 use tower::ServiceExt;
-use voussoir::tower::RequestPermit;
+use voussoir::tower::{ClientSource, RequestPermit};
 
 use super::{Shutdown, head};
 
 /// The time that a client may take to send the headers of a request. It also ends idle connections.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The same for a trusted proxy, which must close an idle connection first, or its next request may be lost.
+/// Common proxies keep them for 60 to 120 s.
+const PROXY_HEAD_TIMEOUT: Duration = Duration::from_secs(130);
 
 /// The largest read buffer. hyper's default of 400 kB would let one network hold 400 MB.
 const MAX_BUFFER: usize = 32 << 10;
@@ -29,6 +33,7 @@ const MAX_BUFFER: usize = 32 << 10;
 #[derive(Clone)]
 pub(super) struct Http1 {
     pub(super) router: Router,
+    pub(super) clients: ClientSource,
     pub(super) ignores_trailing_slash: bool,
     pub(super) shutdown: Shutdown,
 }
@@ -55,9 +60,10 @@ impl Http1 {
                 response
             })
         });
+        let is_proxy = self.clients.trusts(peer.ip().to_canonical());
         let connection = http1::Builder::new()
             .timer(TokioTimer::new())
-            .header_read_timeout(HEAD_TIMEOUT)
+            .header_read_timeout(if is_proxy { PROXY_HEAD_TIMEOUT } else { HEAD_TIMEOUT })
             .max_header_size(head::MAX_HEAD)
             .max_buf_size(MAX_BUFFER)
             // Otherwise, hyper may copy a response into its buffer, and release the permit before it is sent.

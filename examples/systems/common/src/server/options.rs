@@ -24,7 +24,7 @@ pub struct ServerOptions {
     /// Rate limit of each service account, which acts for many users
     #[arg(long, value_name = "LIMIT", env, default_value = SERVICE_RATE)]
     pub service_rate: Limit,
-    /// Requests of a client that run concurrently. Four times as many may be sending or receiving
+    /// Requests of a client that run concurrently. Four times as many may be open, and as many transfers
     #[arg(long, value_name = "NUMBER", env, default_value_t = CLIENT_REQUESTS)]
     #[arg(value_parser = value_parser!(u16).range(1..))]
     pub client_requests: u16,

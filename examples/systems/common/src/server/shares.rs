@@ -24,6 +24,8 @@ pub(super) struct Shares {
     services: Rate,
     /// Requests from their headers until the last byte of their response. It bounds memory.
     open: Bulkhead,
+    /// Like `open`. Transfers can take hours, so other requests must not wait for them.
+    transfers: Bulkhead,
     /// Requests whose handler runs, and which do not wait for their client. It bounds work.
     running: Bulkhead,
     streams: Bulkhead,
@@ -56,6 +58,7 @@ impl Shares {
             clients: Rate::new(options.client_rate),
             services: Rate::new(options.service_rate),
             open: queued(4 * running, 128),
+            transfers: queued(4 * running, 128),
             running: queued(running, 32),
             streams: streams.max_per_key(options.client_streams).build(),
             monitoring: queued(4, 32),
@@ -90,9 +93,8 @@ impl Shares {
         kind: Kind,
     ) -> Result<Option<RequestPermit>, Rejection> {
         match kind {
-            Kind::Request | Kind::Transfer => {
-                self.acquire(&self.open, info, Reason::Requests).await
-            }
+            Kind::Request => self.acquire(&self.open, info, Reason::Requests).await,
+            Kind::Transfer => self.acquire(&self.transfers, info, Reason::Requests).await,
             Kind::Stream => self.acquire(&self.streams, info, Reason::Streams).await,
             Kind::Monitoring => self.acquire(&self.monitoring, info, Reason::Requests).await,
             Kind::Unlimited => Ok(None),

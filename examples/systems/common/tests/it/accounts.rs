@@ -428,3 +428,66 @@ async fn an_account_has_one_share_for_all_of_its_tokens_and_a_service_a_larger_o
         assert_eq!(status(ask(&service, 100)).await, 200);
     }
 }
+
+#[tokio::test]
+async fn a_thief_cannot_use_up_the_share_for_revoking() {
+    const OWNER: &str = "192.0.2.1";
+    const THIEF: &str = "192.0.2.2";
+
+    let limits = ServerOptions { client_rate: "100/day".parse().unwrap(), ..Default::default() };
+    let system = System::start_node(Data::new(), limits).await;
+    let from = |address: &str, method, path| {
+        system.request(method, path).header("x-forwarded-for", address)
+    };
+    let flood = async |address, method: Method, path, token: &str| {
+        while status(from(address, method.clone(), path).bearer_auth(token)).await != 429 {}
+    };
+
+    // From another network, even the same token has its own share.
+    let token = system.token("bob").await;
+    flood(THIEF, Method::POST, "/account/tokens", &token).await;
+    flood(THIEF, Method::GET, "/name", &token).await;
+    flood(THIEF, Method::PUT, "/account/password", &token).await;
+    assert_eq!(
+        status(from(OWNER, Method::DELETE, "/account/tokens").bearer_auth(&token)).await,
+        204
+    );
+
+    // On the same network, a known browser has one.
+    let browser = cookies(&system.sign_in(OWNER, "", "secret").await).join("; ");
+    let token = system.token("bob").await;
+    flood(OWNER, Method::GET, "/name", &token).await;
+    flood(OWNER, Method::PUT, "/account/password", &token).await;
+    let change = from(OWNER, Method::PUT, "/account/password").header("cookie", browser);
+    let passwords = json!({ "current_password": "secret", "new_password": "new" });
+    assert_eq!(status(change.json(&passwords)).await, 204);
+}
+
+#[tokio::test]
+async fn a_known_browser_signs_in_on_any_node_while_its_network_has_no_rate_left() {
+    let first = System::start().await;
+    let [_, device] = cookies(&first.sign_in("192.0.2.1", "", "secret").await);
+    let limits = ServerOptions { client_rate: "20/day".parse().unwrap(), ..Default::default() };
+    let second = System::start_node(first.data.clone(), limits).await;
+
+    assert_eq!(second.sign_in("192.0.2.1", "", "wrong").await.status(), 401);
+    for forged in [String::new(), device.replace('=', "=0"), device.replace("_bob=", "_ada=")] {
+        assert_eq!(second.sign_in("192.0.2.1", &forged, "secret").await.status(), 429);
+    }
+    assert_eq!(second.sign_in("192.0.2.1", &device, "secret").await.status(), 200);
+}
+
+#[tokio::test]
+async fn a_browser_keeps_its_device_cookie_until_the_password_changes() {
+    let system = System::start().await;
+    let [_, device] = cookies(&system.sign_in("192.0.2.1", "", "secret").await);
+    let [_, again] = cookies(&system.sign_in("192.0.2.1", &device, "secret").await);
+    assert_eq!(again, device);
+    let browsers = sql!("select count(*) from account_devices where is_browser = 1");
+    let browsers: i64 = system.db.one(browsers).await.unwrap();
+    assert_eq!(browsers, 1);
+
+    system.accounts.change_password("bob", "secret", "new", &client()).await.unwrap();
+    let [_, renewed] = cookies(&system.sign_in("192.0.2.1", &device, "new").await);
+    assert_ne!(renewed, device);
+}

@@ -407,3 +407,74 @@ async fn operators_can_turn_the_limits_off() {
         assert_eq!(status(site.request(EVE, "GET /")).await, 200);
     }
 }
+
+/// Moves tokio's clock forward.
+async fn idle(seconds: u64) {
+    tokio::time::pause();
+    tokio::time::advance(Duration::from_secs(seconds)).await;
+    tokio::time::resume();
+}
+
+#[tokio::test]
+async fn idle_credentials_use_neither_the_share_of_their_network_nor_that_of_their_account() {
+    let routes = Routes::new()
+        .route("/verify", get(async |info: ClientInfo| info.verified("ada")))
+        .route("/public", get(()));
+    let site = Site::start(rate("3/day"), routes).await;
+    let ask = |address, line, token| status(site.request(address, line).bearer_auth(token));
+
+    for token in ["own", "stolen", "also stolen"] {
+        assert_eq!(ask(ADA, "GET /verify", token).await, 200);
+    }
+    idle(11).await;
+    assert_eq!(ask(ADA, "GET /public", "invented").await, 429);
+
+    // These may be revoked by now, which a public route never notices. Together, they have one share.
+    for (token, expected) in
+        [("stolen", 200), ("also stolen", 200), ("stolen", 200), ("also stolen", 429)]
+    {
+        assert_eq!(ask(EVE, "GET /public", token).await, expected);
+    }
+    for expected in [200, 200, 200, 200, 429] {
+        assert_eq!(ask(ADA, "GET /verify", "own").await, expected);
+    }
+}
+
+#[tokio::test]
+async fn transfers_have_their_own_share() {
+    let download = async || Body::from_stream(stream::pending::<Result<Bytes, axum::Error>>());
+    let routes = Routes::new()
+        .route("/download", get(download).transfer())
+        .route("/impatient", get(()).transfer().timeout(Duration::from_millis(200)))
+        .route("/", get(()));
+    let site = Site::start(ServerOptions::default(), routes).await;
+
+    let mut sockets = Vec::new();
+    for _ in 0..32 {
+        let mut socket = site.send(ADA, "GET /download", "\r\n").await;
+        assert_eq!(read_status(&mut socket).await, 200);
+        sockets.push(socket);
+    }
+    assert_eq!(status(site.request(ADA, "GET /impatient")).await, 503);
+    assert_eq!(status(site.request(ADA, "GET /")).await, 200);
+}
+
+#[tokio::test]
+async fn only_a_trusted_proxy_keeps_an_idle_connection_for_minutes() {
+    let site = Site::start(ServerOptions::default(), Routes::new().route("/", get(()))).await;
+    let ask = async |socket: &mut TcpStream| {
+        socket.write_all(b"GET / HTTP/1.1\r\nhost: a\r\n\r\n").await.unwrap();
+        let mut head = Vec::new();
+        while !head.ends_with(b"\r\n\r\n") {
+            head.push(socket.read_u8().await.unwrap());
+        }
+    };
+    let mut proxy = connect_from(1, site.address).await;
+    let mut other = connect_from(2, site.address).await;
+    ask(&mut proxy).await;
+    ask(&mut other).await;
+
+    idle(100).await;
+    other.read_u8().await.unwrap_err();
+    ask(&mut proxy).await;
+}
