@@ -66,7 +66,7 @@ impl App {
 
     /// Runs the work in the background. Never returns.
     pub(crate) async fn run(self: Arc<Self>) {
-        tokio::join!(self.clicks.run(), self.retention.run(), self.domains.follow());
+        tokio::join!(self.clicks.run(), self.retention.run(&self.links), self.domains.follow());
     }
 
     /// Returns whether a load balancer should send requests to this node.

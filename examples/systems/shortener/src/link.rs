@@ -49,7 +49,7 @@ impl Link {
         self.starts_at.is_none_or(|start| start <= now)
     }
 
-    fn has_expired_at(&self, now: i64) -> bool {
+    pub(crate) fn has_expired_at(&self, now: i64) -> bool {
         self.expires_at.is_some_and(|end| end <= now)
     }
 

@@ -5,7 +5,7 @@
 //!
 //! | Data | For each client | For all clients |
 //! |---|---|---|
-//! | links | `--limit` | `--max-public-links` |
+//! | links | `--limit` | `--max-public-links`, near which expired links are deleted |
 //! | details of clicks | [`DETAILS_PER_HOUR`] | the newest `--keep-clicks` |
 //! | details of orphan visits | the same budget | the newest [`KEEP_ORPHANS`] of each kind |
 //! | counts of clicks | beyond that budget, one row per link and hour | one row per link after [`KEEP_MINUTES`] |
@@ -25,7 +25,8 @@ use voussoir::ratelimit::{RateLimiter, TokenBucket};
 use crate::db;
 use crate::db::clicks::Source;
 use crate::db::counts::Minute;
-use crate::link::LinkId;
+use crate::link::{Link, LinkId};
+use crate::links::Links;
 use crate::options::Options;
 use crate::orphan::Orphan;
 
@@ -91,11 +92,14 @@ impl Retention {
     }
 
     /// Applies the bounds for all clients. Each node does so, which needs no leader. Never returns.
-    pub(crate) async fn run(&self) {
+    pub(crate) async fn run(&self, links: &Links) {
         loop {
             // Deleting needs space for the log of the database, even on a disk that is almost full.
             if let Err(error) = disk::with_reserve(self.sweep()).await {
                 tracing::warn!(%error, "cannot delete old clicks");
+            }
+            if let Err(problem) = disk::with_reserve(self.make_room(links)).await {
+                tracing::warn!(error = %problem.detail, "cannot delete expired links");
             }
 
             tokio::time::sleep(SWEEP_INTERVAL).await;
@@ -115,6 +119,34 @@ impl Retention {
         let before = Minute(Minute::at(time::now()).0 - KEEP_MINUTES);
         while db::counts::roll_up(&self.db, before, BATCH).await? == BATCH {}
         Ok(())
+    }
+
+    /// Deletes expired anonymous links until a tenth of the capacity is free. The others go on answering 410.
+    ///
+    /// Their codes are not generated again, because the counter only grows.
+    async fn make_room(&self, links: &Links) -> Result<(), Problem> {
+        let target = u64::from(self.max_public_links) * 9 / 10;
+
+        loop {
+            let excess = self.public_links.load(Ordering::Relaxed).saturating_sub(target);
+            if excess == 0 {
+                return Ok(());
+            }
+
+            let now = self.db.now().await?;
+            let names = db::links::expired_public(&self.db, now, excess.min(BATCH)).await?;
+            if names.is_empty() {
+                return Ok(());
+            }
+
+            // Meanwhile, the team may have edited the link, or a new link may have taken its name.
+            let stays = |link: &Link| link.by_team || !link.has_expired_at(now);
+            for name in names {
+                links.change(&name, |link| link.filter(stays)).await?;
+                // Also if another node was first, or each node would delete the whole excess.
+                self.public_links.fetch_sub(1, Ordering::Relaxed);
+            }
+        }
     }
 
     async fn keep_newest(&self, source: &Source, keep: u32) -> Result<(), DbError> {

@@ -130,3 +130,13 @@ pub(crate) async fn count_public(db: &Db, most: u32) -> Result<u64> {
     ))
     .await
 }
+
+/// Returns the names of the anonymous links that have expired first.
+pub(crate) async fn expired_public(db: &Db, now: i64, most: u64) -> Result<Vec<LinkName>> {
+    db.all(sql!(
+        "select name from urls where by_team = 0 and expires_at <= :now order by expires_at limit :most",
+        now,
+        most
+    ))
+    .await
+}

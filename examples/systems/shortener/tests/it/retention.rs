@@ -3,7 +3,7 @@
 use common::db::{Db, sql};
 use testing::{Data, Program, status, until};
 
-use crate::{api, clicks, client, code, database, example, shorten, start};
+use crate::{api, clicks, client, code, database, example, open, shorten, start};
 
 async fn count(db: &Db, query: &'static str) -> i64 {
     db.one(sql!(query)).await.unwrap()
@@ -87,4 +87,21 @@ async fn anonymous_links_have_a_bound_that_outlives_a_restart_and_spares_the_tea
     assert_eq!(create(&node).await, 507);
     let of_team = client().post(node.url("/shorten")).header("x-api-key", "secret");
     assert_eq!(status(of_team.json(&example(""))).await, 201);
+}
+
+#[tokio::test]
+async fn expired_anonymous_links_make_room() {
+    let data = Data::new();
+    let options = ["--max-public-links", "2"];
+    let node = start(&data, &options);
+    let expired = code(&node, example("expired")).await;
+    let lasting = code(&node, example("lasting")).await;
+    node.stop();
+
+    let expire = sql!("update urls set expires_at = 1 where name = :name", name = expired.as_str());
+    database(&data).await.execute(expire).await.unwrap();
+
+    let node = start(&data, &options);
+    until("there is room", async || shorten(&node, example("")).await.status() == 201).await;
+    assert_eq!([open(&node, &expired).await.0, open(&node, &lasting).await.0], [404, 302]);
 }
