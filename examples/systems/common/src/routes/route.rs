@@ -80,13 +80,14 @@ impl<S: Clone + Send + Sync + 'static> Route<S> {
 
     /// Marks an upload or a download, whose speed depends on the client. The handler gets the body as a stream.
     ///
-    /// The request counts as open, but not as running. So the handler must bound the memory that it uses.
+    /// Transfers have their own share, and do not count as running. So the handler must bound the memory that it uses.
     pub fn transfer(self) -> Self {
         self.kind(Kind::Transfer)
     }
 
     /// Marks a long-lived request: server-sent events, a WebSocket, or a long poll. Streams have their own share, and
-    /// do not count for the objective. The handler is canceled when its client disconnects.
+    /// do not count for the objective. The handler gets the body as a stream, and is canceled when its client
+    /// disconnects.
     ///
     /// After an upgrade, the permit lasts until the handler drops the socket. The handler should do so when
     /// [`draining`](crate::Shutdown::draining) is canceled.
@@ -108,6 +109,13 @@ impl<S: Clone + Send + Sync + 'static> Route<S> {
     /// Provides the state of this handler.
     pub fn with_state<S2>(self, state: S) -> Route<S2> {
         Route { method: self.method, handler: self.handler.with_state(state), limits: self.limits }
+    }
+
+    /// Gives the route a share that neither a thief of the account nor the rest of the network can use up.
+    #[cfg(feature = "accounts")]
+    pub(crate) fn recovery(mut self) -> Self {
+        self.limits.is_recovery = true;
+        self
     }
 
     pub(crate) fn kind(mut self, kind: Kind) -> Self {

@@ -44,7 +44,7 @@ pub(super) async fn respond(
     let path = request.extensions().get::<MatchedPath>().cloned();
     let path = path.as_ref().map(MatchedPath::as_str);
     let route = admission.table.find(request.method(), path);
-    let info = admission.clients.identify(&request);
+    let info = admission.clients.identify(&request, route);
     let metrics = admission.metrics.as_ref().zip(path).filter(|_| route.kind != Kind::Monitoring);
 
     // These refusals do not count for the objective, or any client could use up the error budget.
@@ -93,8 +93,9 @@ impl Admission {
 
         let (mut parts, body) = request.into_parts();
         let body = match route.kind {
-            Kind::Transfer | Kind::Unlimited => body::bounded(body, route, &deadline),
-            _ => body::buffered(body, route, &deadline).await?,
+            Kind::Request => body::buffered(body, route, &deadline).await?,
+            // Streams and health checks need no body, so an unfinished one must not hold memory or their permits.
+            _ => body::bounded(body, route, &deadline),
         };
         let running = deadline.run(self.shares.run(&info, route.kind)).await??;
 
