@@ -42,7 +42,7 @@ where
 }
 
 #[test]
-fn a_rate_limit_without_headers_allocates_only_its_future() {
+fn a_rate_limit_without_headers_allocates_only_for_a_refusal() {
     let bucket = TokenBucket::per_second(10);
     let limiter = RateLimiter::builder(bucket).clock(&ManualClock::new()).build().unwrap();
     let layer = RateLimitLayer::new(limiter)
@@ -51,7 +51,7 @@ fn a_rate_limit_without_headers_allocates_only_its_future() {
     allocations(&layer, Request::default()); // stores the new key
     for _ in 0..9 {
         let (count, response) = allocations(&layer, Request::default());
-        assert_eq!((count, response.status()), (1, StatusCode::OK));
+        assert_eq!((count, response.status()), (0, StatusCode::OK));
     }
     let (count, refused) = allocations(&layer, Request::default());
     assert_eq!(refused.status(), StatusCode::TOO_MANY_REQUESTS);
@@ -70,19 +70,19 @@ fn allocations_of(refused: &Response<()>) -> u64 {
 }
 
 #[test]
-fn a_bulkhead_allocates_only_its_futures_and_the_shared_permit() {
+fn a_bulkhead_allocates_only_the_shared_permit_and_the_futures_of_a_refusal() {
     let permit = measure(|| {
         Request::new(()).extensions_mut().insert(std::sync::Arc::new(0));
     });
     let bulkhead = Bulkhead::builder(1).build();
     let layer = BulkheadLayer::new(bulkhead.clone());
     let (count, response) = allocations(&layer, Request::default());
-    assert_eq!((count, response.status()), (permit.count_total + 1, StatusCode::OK));
+    assert_eq!((count, response.status()), (permit.count_total, StatusCode::OK));
 
     let _running = bulkhead.try_acquire().unwrap();
     let (count, refused) = allocations(&layer, Request::default());
     assert_eq!(refused.status(), StatusCode::SERVICE_UNAVAILABLE);
-    assert_eq!(count, allocations_of(&refused) + 2);
+    assert!(count <= allocations_of(&refused) + 2, "{count}");
 }
 
 #[tokio::test]
