@@ -62,7 +62,8 @@
 //!
 //! A write is given up only if it has also failed three times right after the success of another, because nothing else
 //! tells it from an outage. If such writes turn out to be good, the queue asks for more of these failures, up to 64. So
-//! in a queue with almost no other writes, a bad write stays pending, and a flush reports it as such.
+//! in a queue with almost no other writes, a bad write stays pending, and a flush reports it as such. While new writes
+//! fail too, all writes are kept.
 //!
 //! A part of the store that is down for longer than the attempts last, such as one shard, looks like bad writes. Give
 //! each part its own queue, or raise `max_attempts`.

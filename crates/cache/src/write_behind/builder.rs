@@ -66,8 +66,11 @@ impl<K, V> WriteBehindBuilder<K, V> {
         self
     }
 
-    /// Sets how often a [bad write](super#outages-and-bad-writes) is tried alone before it is given up. An outage gives
-    /// up nothing. The default is 10, which with the default backoff outlasts a row that is locked for 11 seconds.
+    /// Sets how often a [bad write](super#outages-and-bad-writes) is tried alone before it is given up. The default is
+    /// 10, which with the default backoff outlasts a row that is locked for 11 seconds.
+    ///
+    /// A number below 3 also lowers the number of failures that must follow a success. With 1, the write that meets the
+    /// start of an outage can be given up.
     pub fn max_attempts(mut self, attempts: u32) -> Self {
         self.options.max_attempts = attempts;
         self

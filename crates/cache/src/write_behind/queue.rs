@@ -300,8 +300,10 @@ impl<K: Hash + Eq + Clone, V: Clone> Queue<K, V> {
         pending.record.fail_alone(witness, origin == Origin::Trial);
         self.stats.coalesced += pending.take_back(self.merge.is_some());
 
+        // Strikes from the time before an outage must not let the outage use up the attempts.
+        let is_excused = witness.is_none() && self.schedule.may_be_down();
         let record = &pending.record;
-        if !self.judge.gives_up(record) {
+        if is_excused || !self.judge.gives_up(record) {
             self.schedule.add_suspect(key, record.failures, self.judge.needs_strikes(record), now);
             return None;
         }

@@ -66,6 +66,8 @@ pub(super) struct Schedule<K> {
     turn: usize,
     last_success: Option<Success>,
     failures_in_row: u32,
+    /// Whether a batch of fresh keys has failed since the last success.
+    has_fresh_failure: bool,
     paused_until: Nanos,
     random: Random,
 }
@@ -89,6 +91,7 @@ impl<K> Schedule<K> {
             turn: 0,
             last_success: None,
             failures_in_row: 0,
+            has_fresh_failure: false,
             paused_until: Nanos::ZERO,
             random: Random::from_entropy(),
         }
@@ -151,10 +154,16 @@ impl<K> Schedule<K> {
             .then_some(Witness(success.ticket))
     }
 
+    /// Returns whether new writes fail too, and nothing has succeeded since.
+    pub(super) fn may_be_down(&self) -> bool {
+        self.has_fresh_failure
+    }
+
     pub(super) fn note_success(&mut self, now: Nanos) {
         let ticket = self.next_ticket();
         self.last_success = Some(Success { at: now, ticket, trials_left: TRIALS });
         self.failures_in_row = 0;
+        self.has_fresh_failure = false;
         self.paused_until = now;
     }
 
@@ -163,6 +172,7 @@ impl<K> Schedule<K> {
             return;
         }
         self.failures_in_row = self.failures_in_row.saturating_add(1);
+        self.has_fresh_failure |= origin == Origin::Fresh;
 
         let probes = self.failures_in_row.saturating_sub(OUTAGE_AFTER);
         let pause = self.backoff(probes, self.options.max_backoff.min(MAX_PAUSE));

@@ -36,6 +36,8 @@ struct State {
     adds: bool,
     /// Whether a batch names its bad rows and writes the others, instead of failing as a whole.
     names_bad_rows: bool,
+    /// A row whose batches fail, although its value is good.
+    locked: Option<u32>,
     applied: HashSet<u64>,
     calls: u32,
     random: Option<Random>,
@@ -66,6 +68,10 @@ impl State {
     }
 
     fn apply(&mut self, writes: &[Write<u32, u64>]) -> Result<(), BatchError<&'static str>> {
+        if writes.iter().any(|write| Some(write.key) == self.locked) {
+            return Err("locked".into());
+        }
+
         let is_bad = |write: &Write<u32, u64>| write.value >= Some(BAD);
         if !self.names_bad_rows && writes.iter().any(is_bad) {
             return Err("bad row".into());
@@ -208,6 +214,23 @@ async fn a_flush_tries_again_a_good_write_that_failed_right_after_a_success() {
     queue.put(2, 1).unwrap();
     assert_eq!(queue.flush_within(100 * SEC).await.unwrap_err().pending, 1);
     queue.flush().await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_outage_does_not_give_up_a_write_that_failed_briefly_before_it() {
+    let (queue, database) = start(builder());
+    database.0.lock().locked = Some(0);
+    for key in 0..5 {
+        queue.put(key, 1).unwrap();
+        sleep(150 * MS).await;
+    }
+
+    database.is_down_for(300 * SEC);
+    database.0.lock().locked = None;
+    queue.put(5, 1).unwrap();
+
+    queue.flush_within(330 * SEC).await.unwrap();
+    assert_eq!(database.0.lock().rows.len(), 6);
 }
 
 #[tokio::test(start_paused = true)]
