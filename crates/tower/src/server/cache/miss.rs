@@ -114,16 +114,14 @@ impl Miss {
     }
 
     /// Fetches a new response in the background, unless another request does that.
-    pub(super) fn refresh<S, A, B>(mut self, service: S, mut request: Request<A>)
+    ///
+    /// A `HEAD` fetches nothing. It must not become a `GET`, because a router may have chosen `service` for its method.
+    pub(super) fn refresh<S, A, B>(self, service: S, request: Request<A>)
     where
         S: Service<Request<A>, Response = Response<B>, Future: Send, Error: Send> + Send + 'static,
         A: Send + 'static,
         B: Body<Data = Bytes, Error: Send> + Send + 'static,
     {
-        // Only the response to a `GET` can be stored.
-        *request.method_mut() = Method::GET;
-        self.is_head = false;
-
         if let Some(member) = self.try_to_lead() {
             Fetch::new(self, Some(member), service, request).continue_in_background();
         }

@@ -67,12 +67,16 @@ async fn head_waits_for_a_running_get() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn head_refreshes_the_whole_response() {
-    let origin = page("cache-control: max-age=60, stale-while-revalidate=60");
+async fn a_handler_for_head_never_refreshes_the_response_to_get() {
+    const HEADERS: &str = "cache-control: max-age=60, stale-while-revalidate=60";
+    let origin = page(HEADERS);
     origin.get("").await;
     advance(MINUTE).await;
 
-    assert_eq!(head(&origin, "").await.body, "");
+    // With `get(page).head(probe)`, axum wraps each handler in its own clone of the layer.
+    let probe =
+        Origin::with_layer(origin.layer.clone(), |_, _| async { Ok(reply(200, HEADERS, "")) });
+    assert_eq!(head(&probe, "").await.header("content-length"), "6");
     sleep(Duration::from_secs(1)).await;
-    assert_eq!((&*origin.get("").await.body, origin.calls()), ("page 2", 2));
+    assert_eq!(origin.get("").await.body, "page 1");
 }
