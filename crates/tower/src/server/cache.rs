@@ -62,10 +62,11 @@ use crate::service::Layered;
 /// | The request that fetches | The others |
 /// |---|---|
 /// | fails, or gets status 429 or 5xx | get a [stale response](Self::stale_if_error) if they may. Otherwise two of them try next |
+/// | gets another 4xx status than 404 or 410, which may concern only its client | two of them try next |
 /// | takes longer than the [`patience`](Self::patience) | get a stale response if they may. One more of them tries, and further ones at intervals that double up to 4 s |
 /// | loses its client | wait, because the fetch continues for a while in a task of its own. Then the one with the most time left tries |
 /// | has a client that reads slowly | do not notice it: the layer reads the body for them |
-/// | gets a response that cannot be stored, or whose body takes more than 1 s | all call the service |
+/// | gets any other response that cannot be stored, or whose body takes more than 1 s | all call the service |
 ///
 /// No request waits longer than [`max_wait`](Self::max_wait).
 ///
@@ -132,7 +133,8 @@ impl CacheLayer {
     /// Creates a cache for `capacity` bytes. With 0, it stores nothing.
     ///
     /// Bodies are copied while they are sent. These copies hold up to 64 KiB each, plus `capacity` bytes for all of
-    /// them together. A body that does not fit is sent without being stored.
+    /// them together. A body that does not fit is sent without being stored. A body that is read ahead for waiting
+    /// requests counts as a second copy until its client has read it.
     pub fn new(capacity: u64) -> Self {
         Self {
             store: Arc::new(Store::new(capacity)),
@@ -158,8 +160,8 @@ impl CacheLayer {
     }
 
     /// Serves responses for up to `grace` after their time, if the service fails, answers with status 500, 502, 503, or
-    /// 504, or takes longer than the [`patience`](Self::patience). A slow request then continues in the background.
-    /// The default is 0.
+    /// 504, or takes longer than the [`patience`](Self::patience). A slow request then continues in the background
+    /// if it is the one that fetches for the others, and is canceled otherwise. The default is 0.
     ///
     /// This includes responses with `max-age=0`, which are stored only for this purpose. So a response for one user
     /// needs `private`.

@@ -13,7 +13,7 @@ use tokio::task::coop::consume_budget;
 use voussoir_core::Clock;
 use voussoir_core::internal::timeout;
 
-use super::store::Insertion;
+use super::store::{Budget, Insertion};
 
 /// The largest frame of a stored body. A server may copy a frame and keep it for as long as its client reads nothing.
 const FRAME_BYTES: usize = 64 << 10;
@@ -36,6 +36,8 @@ struct Rest<B: Body> {
     /// The error or the trailers that have ended the reading.
     last: Option<Result<Frame<Bytes>, B::Error>>,
     has_ended: bool,
+    /// Accounts for the data that was read ahead, until the client has it.
+    budget: Option<Budget>,
     body: Pin<Box<CachedBody<B>>>,
 }
 
@@ -92,8 +94,13 @@ impl<B: Body> CachedBody<B> {
 
 impl<B: Body<Data = Bytes>> CachedBody<B> {
     /// Reads the body into the cache for at most `time`, and returns a body that has the same content.
-    pub(super) async fn read_ahead(self, clock: &Clock, time: Duration) -> Self {
-        let mut rest = Rest { last: None, has_ended: false, body: Box::pin(self) };
+    pub(super) async fn read_ahead(
+        self,
+        clock: &Clock,
+        time: Duration,
+        mut budget: Budget,
+    ) -> Self {
+        let mut rest = Rest { last: None, has_ended: false, budget: None, body: Box::pin(self) };
         let mut data = Vec::new();
 
         let read = async {
@@ -106,13 +113,17 @@ impl<B: Body<Data = Bytes>> CachedBody<B> {
                     Some(Err(error)) => rest.last = Some(Err(error)),
                     None => rest.has_ended = true,
                 }
+                if !budget.reserve(data.len() as u64) {
+                    break;
+                }
                 // A body that is always ready must not keep the timer from firing.
                 consume_budget().await;
             }
         };
         let _ = timeout(clock, time, pin!(read)).await;
 
-        Self { rest: Some(Box::new(rest)), ..Self::stored(data.into()) }
+        rest.budget = Some(budget);
+        Self { rest: Some(Box::new(rest)), ..Self::stored(data.into_boxed_slice().into()) }
     }
 }
 
@@ -121,7 +132,7 @@ impl PartialCopy {
     /// complete.
     fn append(mut self: Box<Self>, data: &[u8], is_last: bool) -> BodyCopy {
         let length = (self.data.len() + data.len()) as u64;
-        if !self.insertion.reserve(length.max(self.content_length.unwrap_or(0))) {
+        if !self.insertion.budget.reserve(length.max(self.content_length.unwrap_or(0))) {
             return BodyCopy::None;
         }
 
@@ -148,6 +159,9 @@ impl<B: Body<Data = Bytes>> Body for CachedBody<B> {
             return Poll::Ready(Some(Ok(Frame::data(data))));
         }
         if let Some(rest) = this.rest {
+            // Even an empty `Bytes` can keep its buffer alive.
+            *this.data = Bytes::new();
+            rest.budget = None;
             return match rest.last.take() {
                 None if !rest.has_ended => rest.body.as_mut().poll_frame(context),
                 last => Poll::Ready(last),

@@ -23,7 +23,7 @@ use voussoir_core::{Clock, Nanos};
 use super::body::CachedBody;
 use super::flights::Member;
 use super::miss::Miss;
-use super::rules::check_conditions;
+use super::rules::{check_conditions, is_about_page};
 use super::stored::StoredResponse;
 use super::{Answer, from_cache};
 use crate::response_future::BoxFuture;
@@ -184,6 +184,12 @@ async fn store<B: Body<Data = Bytes>>(
     let Miss { layer, lookup, client, .. } = miss;
     let call = sent..layer.clock.now();
     let land = || member.inspect(|member| member.land(sent));
+    let replace = |status, new: Option<StoredResponse>| {
+        if new.is_none() && miss.can_store() {
+            lookup.stop_collapsing();
+        }
+        lookup.replace(client, status, new)
+    };
 
     if response.status() == StatusCode::NOT_MODIFIED {
         let Some(old) = &lookup.found else {
@@ -197,7 +203,7 @@ async fn store<B: Body<Data = Bytes>>(
 
         let response = old.confirmed_by(response.headers());
         let new = StoredResponse::new(&response, call, layer.grace);
-        if let Some(insertion) = lookup.replace(client, response.status(), new) {
+        if let Some(insertion) = replace(response.status(), new) {
             insertion.finish(response.body().clone());
         }
         land();
@@ -205,14 +211,22 @@ async fn store<B: Body<Data = Bytes>>(
     }
 
     let new = StoredResponse::new(&response, call, layer.grace);
-    let insertion = lookup.replace(client, response.status(), new).filter(|_| miss.can_store());
+    if new.is_none() && !is_about_page(response.status()) {
+        // One client with a bad request must not end the collapsing for all others.
+        if let Some(member) = member {
+            member.fail(false);
+        }
+        return response.map(CachedBody::from);
+    }
+
+    let insertion = replace(response.status(), new).filter(|_| miss.can_store());
     let (head, body) = response.into_parts();
     let mut body = CachedBody::copied(body, insertion);
 
     // Requests that wait must not depend on how fast this client reads.
     if body.is_being_copied() && member.is_some_and(Member::is_awaited) {
         let time_left = miss.deadline.map_or(Duration::MAX, |deadline| miss.until(deadline));
-        body = body.read_ahead(&layer.clock, BODY_TIME.min(time_left / 2)).await;
+        body = body.read_ahead(&layer.clock, BODY_TIME.min(time_left / 2), lookup.budget()).await;
     } else if body.is_being_copied() {
         return Response::from_parts(head, body);
     }

@@ -18,6 +18,11 @@ use http_cache_semantics::{CacheOptions, CachePolicy};
 /// Larger numbers of seconds count as this one (RFC 9111 §1.2.2).
 const MAX_SECONDS: u64 = 1 << 31;
 
+/// Returns whether a status says something about the page. Other errors concern one client or one moment.
+pub(super) fn is_about_page(status: StatusCode) -> bool {
+    matches!(status.as_u16(), ..400 | 404 | 410)
+}
+
 /// Returns how long a new response is valid, or `None` if other clients must not get it (RFC 9111 §3 and §4.2.1).
 ///
 /// The time is zero only with `max-age=0`. Such a response can still be served as a stale one.

@@ -15,7 +15,7 @@ use voussoir_cache::Cache;
 
 use super::flights::Flights;
 use super::key;
-use super::rules::directive;
+use super::rules::{directive, is_about_page};
 use super::stats::{CacheLayerStats, Counters};
 use super::stored::{Forecast, StoredResponse};
 
@@ -198,23 +198,23 @@ impl Lookup {
             return None;
         }
 
-        // Other errors say nothing about the page: they concern this client or this moment.
-        let is_about_page = matches!(status.as_u16(), ..400 | 404 | 410);
         if let Some(old) = &self.found
-            && is_about_page
+            && is_about_page(status)
             && (new.is_none() || status != old.status)
         {
             // The page is gone or private now, so the old response must not cover a later failure.
             self.write(self.key(&old.forecast().varies_by, client), Entry::Empty);
         }
 
-        let Some(response) = new else {
-            self.stop_collapsing();
-            return None;
-        };
+        let response = new?;
         let key = self.key(&response.forecast().varies_by, client);
-        let budget = Budget { store: Arc::clone(&self.store), bytes: 0 };
+        let budget = self.budget();
         Some(Insertion { response, key, lookup: Self { found: None, ..self.clone() }, budget })
+    }
+
+    /// Returns an empty part of the memory for copies of bodies.
+    pub(super) fn budget(&self) -> Budget {
+        Budget { store: Arc::clone(&self.store), bytes: 0 }
     }
 
     /// Lets the next requests call the service without waiting, until a response is stored again.
@@ -264,24 +264,10 @@ pub(super) struct Insertion {
     pub(super) response: StoredResponse,
     key: Key,
     lookup: Lookup,
-    budget: Budget,
+    pub(super) budget: Budget,
 }
 
 impl Insertion {
-    /// Returns whether there is room for a copy that has grown to `length` bytes.
-    pub(super) fn reserve(&mut self, length: u64) -> bool {
-        let Budget { store, bytes } = &mut self.budget;
-        let capacity = store.entries.capacity();
-        let more = length.saturating_sub(FREE_COPY_BYTES + *bytes);
-        let add = |used: u64| used.checked_add(more).filter(|&sum| sum <= capacity);
-        let fits = length <= capacity / 16
-            && store.copied_bytes.fetch_update(Relaxed, Relaxed, add).is_ok();
-        if fits {
-            *bytes += more;
-        }
-        fits
-    }
-
     /// Stores the response, and wakes the requests that wait for it.
     pub(super) fn finish(self, body: Bytes) {
         let Self { mut response, key, lookup, .. } = self;
@@ -305,9 +291,25 @@ impl Insertion {
 }
 
 /// A part of [`Store::copied_bytes`].
-struct Budget {
+pub(super) struct Budget {
     store: Arc<Store>,
     bytes: u64,
+}
+
+impl Budget {
+    /// Returns whether there is room for a copy that has grown to `length` bytes.
+    pub(super) fn reserve(&mut self, length: u64) -> bool {
+        let Self { store, bytes } = self;
+        let capacity = store.entries.capacity();
+        let more = length.saturating_sub(FREE_COPY_BYTES + *bytes);
+        let add = |used: u64| used.checked_add(more).filter(|&sum| sum <= capacity);
+        let fits = length <= capacity / 16
+            && store.copied_bytes.fetch_update(Relaxed, Relaxed, add).is_ok();
+        if fits {
+            *bytes += more;
+        }
+        fits
+    }
 }
 
 impl Drop for Budget {

@@ -122,7 +122,7 @@ async fn a_response_that_cannot_be_shared_releases_all_and_ends_the_collapsing()
         (200, "cache-control: max-age=0, stale-if-error=60", 1),
         (200, "cache-control: max-age=60 | age: 60", 1),
         (200, PUBLIC, 100_000),
-        (403, "", 1),
+        (404, "", 1),
     ] {
         let origin = expired(layer(), move |_, number| async move {
             Ok(reply(status, headers, number.to_string() + &" ".repeat(length)))
@@ -137,6 +137,31 @@ async fn a_response_that_cannot_be_shared_releases_all_and_ends_the_collapsing()
             assert_eq!((bodies.len(), time), (50, expected), "{status} {headers}");
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_response_that_concerns_one_client_does_not_end_the_collapsing() {
+    for (method, status) in
+        [(Method::GET, 400), (Method::GET, 403), (Method::HEAD, 405), (Method::HEAD, 200)]
+    {
+        let origin = expired(layer(), move |request, number| async move {
+            if number == 2 { Ok(reply(status, "", "")) } else { numbered(request, number).await }
+        })
+        .await;
+        assert_eq!(origin.send(method, URL, "").await.unwrap().status(), status);
+
+        crowd(&origin).await;
+        assert_eq!(origin.calls(), 3, "{status}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn clients_that_are_all_refused_do_not_wait_one_after_the_other() {
+    let origin = expired(layer(), |_, _| async { Ok(reply(403, "", "")) }).await;
+
+    let (answers, time) = crowd(&origin).await;
+    assert!(answers.iter().all(|answer| answer.status == 403));
+    assert!(time <= SECOND, "{time:?}");
 }
 
 #[tokio::test(start_paused = true)]
