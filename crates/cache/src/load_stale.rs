@@ -66,7 +66,7 @@ where
     /// | Situation | Effect |
     /// |---|---|
     /// | the load has run for `patience` | its callers get the stale value, and later ones get it without waiting; the load continues in a tokio task |
-    /// | the load has run for 10 s | the next caller starts another one; the oldest load of a key continues while the stale value is kept, and others are dropped |
+    /// | the load has run for 10 s | the next caller starts another one; the oldest load of a key continues while the stale value is kept, a second one until it is half as old as that, and others are dropped |
     /// | the load fails | the key rests for [`error_backoff`](crate::CacheBuilder::error_backoff): this method starts no load, and returns the stale value or else the same error |
     /// | the key has no stale value | callers wait for the load, however long it takes |
     /// | the key is removed, even during the wait | the removed value is not returned, and the key's rest ends |
@@ -223,13 +223,17 @@ where
                 let mut shard = cache.lock(hash);
                 shard.loads.close(open.id);
 
-                // The oldest load goes on. Otherwise, loads that are merely slow would never replace the value.
-                if !shard
-                    .loads
-                    .key_if_oldest(open.id)
-                    .is_some_and(|key| shard.is_kept::<K>(hash, key))
-                {
-                    break;
+                let key = shard.loads.key(open.id).filter(|key| shard.is_kept::<K>(hash, key));
+                let Some(key) = key else { break };
+                let earlier = shard.loads.closed_before(open.id, key);
+                drop(shard);
+
+                // The oldest load goes on, or loads that are merely slow would never replace the value. But it may
+                // hang, so a second one goes on too, and each such load gets more time than the one before.
+                match &earlier[..] {
+                    [] => {}
+                    [oldest] if load.age(clock) <= oldest.age(clock) / 2 => {}
+                    _ => break,
                 }
             }
         });

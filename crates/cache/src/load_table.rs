@@ -95,13 +95,22 @@ impl<K, V> LoadTable<K, V> {
         self.loads.iter_hash(spread(hash)).filter(move |load| load.key.borrow() == key)
     }
 
-    /// Returns the key of a load, unless the load was discarded or its key has an earlier one.
-    pub(crate) fn key_if_oldest(&self, id: LoadId) -> Option<&K>
+    /// Returns the key of a load, unless the load was discarded.
+    pub(crate) fn key(&self, id: LoadId) -> Option<&K> {
+        Some(&self.loads.find(spread(id.hash), |load| load.id == id)?.key)
+    }
+
+    /// Returns the closed loads of `key` that began before the load `id`, and still run.
+    pub(crate) fn closed_before(&self, id: LoadId, key: &K) -> Vec<Arc<SharedLoad<V>>>
     where
         K: Eq,
     {
-        let key = &self.loads.find(spread(id.hash), |load| load.id == id)?.key;
-        self.of_key(id.hash, key).all(|load| load.id.number >= id.number).then_some(key)
+        let earlier = self.of_key(id.hash, key).filter(|load| load.id.number < id.number);
+        let closed = earlier.filter_map(|load| match &load.access {
+            Access::Closed(shared) => shared.upgrade(),
+            _ => None,
+        });
+        closed.collect()
     }
 
     pub(crate) fn close(&mut self, id: LoadId) {
@@ -183,6 +192,16 @@ impl<K, V> LoadTable<K, V> {
         K: Borrow<Q>,
     {
         self.rests.find(spread(hash), |rest| rest.key.borrow() == key)
+    }
+
+    pub(crate) fn rests(&self) -> impl Iterator<Item = &Rest<K>> {
+        self.rests.iter()
+    }
+
+    pub(crate) fn end_rest_by_hash(&mut self, hash: u64) {
+        if let Ok(rest) = self.rests.find_entry(spread(hash), |rest| rest.hash == hash) {
+            rest.remove();
+        }
     }
 
     pub(crate) fn remove_ended_rests(&mut self, now: Nanos) {

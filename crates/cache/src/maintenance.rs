@@ -15,11 +15,15 @@ impl<K, V> Cache<K, V> {
     /// That is why `keep` must own its data (use `move`). It runs under the lock of a shard, and must not call the
     /// cache.
     #[doc(alias = "invalidate_entries_if")]
-    pub fn retain(&self, keep: impl Fn(&K, &V) -> bool + Send + Sync + 'static) {
+    pub fn retain(&self, keep: impl Fn(&K, &V) -> bool + Send + Sync + 'static)
+    where
+        K: Eq,
+    {
         let keep: Filter<K, V> = Arc::new(keep);
         for shard in self.shards() {
             self.write(shard, |shard, removals| {
                 shard.loads.add_filter(&keep);
+                shard.end_rests_unless(&*keep);
                 shard.retain(&*keep, removals);
             });
         }

@@ -229,6 +229,20 @@ impl<K, V> Shard<K, V> {
         self.shrink();
     }
 
+    /// Ends the rests of the keys whose values do not pass `keep`.
+    pub(crate) fn end_rests_unless(&mut self, keep: impl Fn(&K, &V) -> bool)
+    where
+        K: Eq,
+    {
+        let ended = self.loads.rests().filter(|rest| {
+            self.find(rest.hash, &rest.key).is_some_and(|slot| !keep(&rest.key, self.value(slot)))
+        });
+        let hashes: Vec<_> = ended.map(|rest| rest.hash).collect();
+        for hash in hashes {
+            self.loads.end_rest_by_hash(hash);
+        }
+    }
+
     pub(crate) fn remove_expired(&mut self, removals: &mut Removals<K, V>) {
         for slot in (0..self.len()).rev() {
             if !self.lifetimes.is_kept(slot) {

@@ -80,7 +80,7 @@ async fn while_the_database_hangs_no_read_waits_beyond_its_patience() {
         assert!(reads.iter().all(|&(answer, latency)| answer == Ok(STALE) && latency <= PATIENCE));
         let waiting = reads.iter().filter(|(_, latency)| !latency.is_zero()).count();
         assert!(waiting <= 300, "patience counts from the start of a load, but {waiting} waited");
-        assert!(service.running_queries() <= 2 * 20);
+        assert!(service.running_queries() <= 3 * 20);
 
         // The queries that hang never end, but they do not keep new ones from succeeding.
         sleep(11 * SEC).await;
@@ -122,6 +122,23 @@ async fn a_slow_load_replaces_the_value_after_its_callers_have_left() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn loads_that_hang_do_not_keep_slow_ones_from_replacing_the_value() {
+    for (hanging_reads, time) in [(1, 15 * SEC), (1, 100 * SEC), (100, 15 * SEC), (100, 100 * SEC)]
+    {
+        let service = Service::new(1).await;
+        let mut reads = 0;
+        while service.cache.get(&0).is_none() {
+            let time = (reads >= hanging_reads).then_some(time);
+            service.clone().read(0, time, Ok(FRESH)).await.unwrap();
+            sleep(SEC).await;
+
+            reads += 1;
+            assert!(reads < 500 && service.running_queries() <= 3, "{hanging_reads}, {time:?}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_load_that_hangs_ends_with_the_stale_value() {
     let service = Service::new(1).await;
     assert_eq!(service.clone().read(0, None, Ok(FRESH)).await, Ok(STALE));
@@ -151,12 +168,18 @@ async fn a_value_that_is_removed_during_the_wait_is_not_returned() {
 
 #[tokio::test(start_paused = true)]
 async fn a_removal_ends_the_rest_of_a_key() {
-    let service = Service::new(1).await;
-    assert_eq!(service.clone().read(0, Some(MS), Err("down")).await, Ok(STALE));
-    assert_eq!(service.clone().read(0, Some(MS), Ok(FRESH)).await, Ok(STALE));
+    let removals: [fn(&Cache<u32, u32>); 2] =
+        [|cache| _ = cache.remove(&0), |cache| cache.retain(|key, _| *key != 0)];
+    for remove in removals {
+        let service = Service::new(2).await;
+        for key in 0..2 {
+            assert_eq!(service.clone().read(key, Some(MS), Err("down")).await, Ok(STALE));
+        }
 
-    service.cache.remove(&0);
-    assert_eq!(service.read(0, Some(MS), Ok(FRESH)).await, Ok(FRESH));
+        remove(&service.cache);
+        assert_eq!(service.clone().read(0, Some(MS), Ok(FRESH)).await, Ok(FRESH));
+        assert_eq!(service.read(1, Some(MS), Ok(FRESH)).await, Ok(STALE));
+    }
 }
 
 #[tokio::test(start_paused = true)]
