@@ -58,12 +58,12 @@
 //! |---|---|
 //! | fails a batch | splits it into halves, and those again, until the good writes are through |
 //! | fails everything | keeps all writes; after 16 failures in a row, it probes the store with a backoff of up to 1 s |
-//! | fails one write, but accepts others | retries that write alone, and gives it up after [`max_attempts`](WriteBehindBuilder::max_attempts) |
+//! | hangs on a batch | sends other batches meanwhile, and treats the [timeout](WriteBehindBuilder::timeout) as a failure |
+//! | fails one write, but accepts others | retries that write alone [`max_attempts`](WriteBehindBuilder::max_attempts) times, and then compares it with new writes |
 //!
-//! A write is given up only if it has also failed three times right after the success of another, because nothing else
-//! tells it from an outage. If such writes turn out to be good, the queue asks for more of these failures, up to 64. So
-//! in a queue with almost no other writes, a bad write stays pending, and a flush reports it as such. While new writes
-//! fail too, all writes are kept.
+//! In a comparison, the queue sends the suspect write, and right after it a new one. The write is given up only after
+//! the store has refused it and accepted the new one eight times in a row, because nothing else tells a bad write from
+//! an outage or a rate limit. So without new writes, a bad write stays pending, and a flush reports it as such.
 //!
 //! A part of the store that is down for longer than the attempts last, such as one shard, looks like bad writes. Give
 //! each part its own queue, or raise `max_attempts`.
@@ -100,13 +100,15 @@
 //! A merge such as "keep the larger one" is idempotent by itself.
 
 // How to read this module: `handle` talks to callers and to the store, and `queue` keeps the account. `pending` holds
-// the changes of one key, `schedule` chooses the next batch, and `blame` decides when a write is given up.
+// the changes of one key, `schedule` chooses the next batch, `blame` decides when a write is given up, and `room` when
+// the queue is full.
 mod blame;
 mod builder;
 mod error;
 mod handle;
 mod pending;
 mod queue;
+mod room;
 mod schedule;
 mod store;
 

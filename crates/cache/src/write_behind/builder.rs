@@ -59,8 +59,9 @@ impl<K, V> WriteBehindBuilder<K, V> {
 
     /// Sets the most keys with pending changes, which bounds the memory during an outage. The default is 65,536.
     ///
-    /// There is one exception, so that bad writes cannot block the queue: when each pending change has failed alone
-    /// `max_attempts` times, one more key is accepted to test the store, up to twice the capacity in all.
+    /// There is one exception, so that bad writes cannot block the queue. After each minute in which it is full and the
+    /// store accepts nothing, it takes one more key to test the store. Once a write succeeds, it has space for one more
+    /// batch until it is below its capacity again.
     pub fn capacity(mut self, keys: usize) -> Self {
         self.options.capacity = keys;
         self
@@ -69,8 +70,7 @@ impl<K, V> WriteBehindBuilder<K, V> {
     /// Sets how often a [bad write](super#outages-and-bad-writes) is tried alone before it is given up. The default is
     /// 10, which with the default backoff outlasts a row that is locked for 11 seconds.
     ///
-    /// A number below 3 also lowers the number of failures that must follow a success. With 1, the write that meets the
-    /// start of an outage can be given up.
+    /// A number below 8 also lowers the number of comparisons, so an unreliable store is more likely to lose a write.
     pub fn max_attempts(mut self, attempts: u32) -> Self {
         self.options.max_attempts = attempts;
         self
@@ -91,6 +91,9 @@ impl<K, V> WriteBehindBuilder<K, V> {
 
     /// Sets how long the store may take for a batch. After that, its future is dropped, and the batch has failed. The
     /// default is 30 s, so that a lost connection cannot stop the queue.
+    ///
+    /// After a thirtieth of this time, the next batch is sent concurrently, so that a locked row does not stop
+    /// the others.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.options.timeout = timeout;
         self
@@ -101,6 +104,9 @@ impl<K, V> WriteBehindBuilder<K, V> {
     /// `merge` changes the older value in place, as in `|sum, more| *sum += more` or `|max, new| *max = new.max(*max)`.
     /// The store must combine each write with its own value in the same way; see [Counters](super#counters). A
     /// deletion still replaces all earlier values, and reaches the store before later ones.
+    ///
+    /// Merged values are one write. If the store rejects it because of one bad value, the good values in it are
+    /// given up and reported with it. So check each value before you `put` it.
     ///
     /// `merge` runs under the lock of the queue, and must not call the queue.
     #[doc(alias = "coalesce")]

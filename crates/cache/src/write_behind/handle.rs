@@ -2,7 +2,7 @@
 
 use std::future::poll_fn;
 use std::hash::Hash;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
@@ -19,6 +19,12 @@ use super::queue::{Batch, Flush, Next, Queue, WriteStats};
 use super::store::{AnyStore, BatchError, Store, share};
 use crate::event::{CacheEvent, Observer};
 use crate::wakers::{Waiter, Wakers};
+
+/// The most batches of one writer that the store has at a time. The last place is for keys that have not failed yet.
+const MAX_BATCHES: usize = 8;
+
+/// A batch that has used this part of its timeout may hang, so the writer does not wait for it.
+const SLOW_AFTER_ONE_IN: u32 = 30;
 
 /// A queue of changes that reach a [`Store`] later, in batches. All clones share the queue.
 ///
@@ -105,8 +111,9 @@ impl<K: Hash + Eq + Clone, V: Clone> WriteBehind<K, V> {
 
     /// Returns a future that writes each batch when it is due. The future never completes.
     ///
-    /// Each such future writes one batch at a time. If you drop it while the store writes, the batch is written again
-    /// later. If you keep it without polling it, a flush waits for its batch.
+    /// Each such future writes one batch at a time, or up to 8 if they are [slow](WriteBehindBuilder::timeout). If you
+    /// drop it while the store writes, its batches are written again later. If you keep it without polling it, a flush
+    /// waits for them.
     pub fn run(&self) -> impl Future<Output = ()> + use<K, V> {
         let queue = self.clone();
         async move { queue.write_batches(None).await }
@@ -172,27 +179,52 @@ impl<K: Hash + Eq + Clone, V: Clone> WriteBehind<K, V> {
     }
 
     async fn write_batches(&self, flush: Option<Flush>) {
-        let waiter = self.0.writers.add();
+        let Shared { queue, writers, clock, timeout, .. } = &*self.0;
+        let waiter = writers.add();
+        let mut slow = Vec::new();
+
         loop {
             register(&waiter).await;
-            let next = self.0.queue.lock().next(flush);
+            let next = match MAX_BATCHES - slow.len() {
+                0 => Next::Wait(None),
+                places => queue.lock().next(flush, places > 1),
+            };
+
             match next {
-                Next::Flushed => return,
-                Next::Wait(None) => next_poll().await,
+                Next::Flushed if slow.is_empty() => return,
+                Next::Flushed | Next::Wait(None) => while_polling(&mut slow, next_poll()).await,
                 Next::Wait(Some(time)) => {
-                    drop(select(pin!(self.0.clock.timer(time)), next_poll()).await);
+                    let timer = pin!(clock.timer(time));
+                    while_polling(&mut slow, select(timer, next_poll())).await;
                 }
                 Next::Write(batch) => {
-                    RunningBatch { shared: &self.0, batch: Some(batch) }.write().await;
+                    let batch = RunningBatch { shared: &self.0, batch: Some(batch) };
+                    let mut write = Box::pin(batch.write());
+                    let timer = pin!(clock.timer(*timeout / SLOW_AFTER_ONE_IN));
+                    let first = while_polling(&mut slow, select(&mut write, timer)).await;
+                    if matches!(first, Either::Right(_)) {
+                        slow.push(write);
+                    }
 
                     // Waiting for its own wake lets other tasks run, even if the store is always ready.
                     register(&waiter).await;
-                    self.0.writers.wake_all();
+                    writers.wake_all();
                     next_poll().await;
                 }
             }
         }
     }
+}
+
+/// Waits for `future`. Meanwhile, it polls `batches`, and removes those that end.
+fn while_polling<F: Future + Unpin>(
+    batches: &mut Vec<Pin<Box<impl Future>>>,
+    mut future: F,
+) -> impl Future<Output = F::Output> {
+    poll_fn(move |context| {
+        batches.retain_mut(|batch| batch.as_mut().poll(context).is_pending());
+        Pin::new(&mut future).poll(context)
+    })
 }
 
 fn register(waiter: &Waiter<'_>) -> impl Future<Output = ()> {
@@ -232,6 +264,7 @@ impl<K: Hash + Eq + Clone, V: Clone> RunningBatch<'_, K, V> {
 
         let Some(batch) = self.batch.take() else { return };
         let abandoned = queue.lock().complete(batch, &result);
+        self.shared.writers.wake_all();
         if queue.lock().has_room() {
             producers.wake_all();
         }

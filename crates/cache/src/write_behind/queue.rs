@@ -12,10 +12,10 @@ use std::time::Duration;
 use voussoir_core::Nanos;
 use voussoir_core::internal::Random;
 
-use super::blame::{Judge, Unwritten, Witness};
 use super::builder::Options;
 use super::error::{AbandonedWrite, FlushError, QueueFull};
 use super::pending::{Change, Merge, Pending, Position};
+use super::room::Room;
 use super::schedule::{Origin, Schedule};
 use super::store::{BatchError, Write};
 use crate::error::DynError;
@@ -55,7 +55,17 @@ pub(super) enum Next<K, V> {
 pub(super) struct Batch<K, V> {
     pub(super) writes: Vec<Write<K, V>>,
     origin: Origin,
-    witness: Option<Witness>,
+    follows_success: bool,
+    /// The suspects for which this batch is the control.
+    tried: Vec<K>,
+}
+
+/// What the store did with other writes when one failed.
+#[derive(Clone, Copy, PartialEq)]
+enum Others {
+    Unknown,
+    WrittenJustBefore,
+    WrittenInSameBatch,
 }
 
 /// The state of the queue when a flush began.
@@ -75,7 +85,7 @@ pub(super) struct Queue<K, V> {
     /// Each key, by the number of its oldest change.
     unconfirmed: BTreeMap<u64, K>,
     schedule: Schedule<K>,
-    judge: Judge,
+    room: Room,
     /// The changes that were given up since the last flush.
     unreported: Vec<AbandonedWrite<K, V>>,
     /// The value of `stats.abandoned` at the end of the last flush.
@@ -94,7 +104,7 @@ impl<K, V> Queue<K, V> {
             keys: HashMap::new(),
             unconfirmed: BTreeMap::new(),
             schedule: Schedule::new(options.clone()),
-            judge: Judge::new(options.max_attempts),
+            room: Room::new(&options),
             unreported: Vec::new(),
             reported: 0,
             last_error: None,
@@ -115,12 +125,7 @@ impl<K, V> Queue<K, V> {
 
     /// Returns whether a change of a further key is accepted.
     pub(super) fn has_room(&self) -> bool {
-        let Options { capacity, max_attempts, .. } = self.options;
-
-        // Only the success of another write can tell bad writes from an outage. If they filled the queue, it would
-        // stay full forever.
-        let needs_witness = || self.keys.values().all(|key| key.record.failures >= max_attempts);
-        self.keys.len() < capacity || (self.keys.len() / 2 < capacity && needs_witness())
+        self.room.accepts(self.keys.len())
     }
 
     pub(super) fn begin_flush(&self, has_deadline: bool) -> Flush {
@@ -171,16 +176,17 @@ impl<K: Hash + Eq + Clone, V: Clone> Queue<K, V> {
         self.keys.get(key).into_iter().flat_map(Pending::values).cloned().collect()
     }
 
-    /// Returns what a writer does next.
-    pub(super) fn next(&mut self, flush: Option<Flush>) -> Next<K, V> {
+    /// Returns what a writer does next. Without `may_retry`, it gets no keys that have failed before.
+    pub(super) fn next(&mut self, flush: Option<Flush>, may_retry: bool) -> Next<K, V> {
         if flush.is_some_and(|flush| self.is_over(flush)) {
             return Next::Flushed;
         }
 
         let now = self.now();
-        let Some((keys, origin)) = self.schedule.take(now, flush.map_or(0, |flush| flush.end))
+        let Some((keys, origin)) =
+            self.schedule.take(now, flush.map_or(0, |flush| flush.end), may_retry)
         else {
-            let due = self.schedule.next_due(now);
+            let due = self.schedule.next_due(now, may_retry);
             return Next::Wait(due.map(|due| due.saturating_duration_since(now)));
         };
 
@@ -189,20 +195,24 @@ impl<K: Hash + Eq + Clone, V: Clone> Queue<K, V> {
             Some(Write { key, value: value.clone(), id: *id, attempt: *attempts })
         });
         let writes = writes.collect();
-        Next::Write(Batch { writes, origin, witness: self.schedule.witness(now) })
+        let follows_success = self.schedule.follows_success(now);
+        let tried = if origin == Origin::Control { self.schedule.take_tried() } else { Vec::new() };
+        Next::Write(Batch { writes, origin, follows_success, tried })
     }
 
     /// Records the store's answer to a batch, and returns the writes that are given up.
     pub(super) fn complete(
         &mut self,
-        mut batch: Batch<K, V>,
+        batch: Batch<K, V>,
         result: &Result<(), BatchError<Arc<DynError>>>,
     ) -> Vec<AbandonedWrite<K, V>> {
         let now = self.now();
-        let size = batch.writes.len();
+        let Batch { writes, origin, follows_success, tried } = batch;
+        let size = writes.len();
+        self.schedule.note_end(origin);
 
         let mut failed = Vec::new();
-        for (index, write) in batch.writes.into_iter().enumerate() {
+        for (index, write) in writes.into_iter().enumerate() {
             match result.as_ref().err().and_then(|error| error.get(index)) {
                 Some(error) => failed.push((write, Arc::clone(error))),
                 None => self.confirm(write.key),
@@ -213,32 +223,49 @@ impl<K: Hash + Eq + Clone, V: Clone> Queue<K, V> {
             self.last_error = Some(Arc::clone(error));
         }
 
-        if failed.len() < size {
+        let is_success = failed.len() < size;
+        if is_success {
             self.schedule.note_success(now);
-            batch.witness = self.schedule.witness(now);
         } else {
-            self.schedule.note_failure(batch.origin, now);
+            self.schedule.note_failure(origin, now);
+        }
+        for key in tried {
+            if let Some(pending) = self.keys.get_mut(&key) {
+                pending.record.compare(is_success, self.options.max_attempts);
+            }
         }
 
-        if size > 1 && failed.len() == size {
-            let keys = failed.into_iter().map(|(write, _)| write.key).collect();
-            self.split(keys, batch.origin, batch.witness);
-            return Vec::new();
+        let mut abandoned = Vec::new();
+        if size > 1 && !is_success {
+            self.split(failed.into_iter().map(|(write, _)| write.key).collect());
+        } else {
+            let others = match (is_success, follows_success) {
+                (true, _) => Others::WrittenInSameBatch,
+                (false, true) => Others::WrittenJustBefore,
+                (false, false) => Others::Unknown,
+            };
+            for (write, error) in failed {
+                abandoned.extend(self.fail_alone(write, error, origin, others));
+            }
         }
-        let fail = |(write, error)| self.fail_alone(write, error, batch.origin, batch.witness);
-        failed.into_iter().filter_map(fail).collect()
+
+        self.room.update(self.keys.len(), is_success, now);
+        abandoned
     }
 
     /// Takes back a batch that was dropped before the store answered. This is no failure.
     pub(super) fn cancel(&mut self, batch: Batch<K, V>) {
         let now = self.now();
         let mut half = Vec::new();
+        self.schedule.note_end(batch.origin);
 
         for Write { key, .. } in batch.writes {
             let Some(pending) = self.keys.get_mut(&key) else { continue };
             self.stats.coalesced += pending.take_back(self.merge.is_some());
             match batch.origin {
-                Origin::Fresh => _ = self.schedule.add_fresh(pending.first().position, key),
+                Origin::Fresh | Origin::Control => {
+                    _ = self.schedule.add_fresh(pending.first().position, key);
+                }
                 Origin::Half => half.push(key),
                 Origin::Suspect | Origin::Trial => self.schedule.add_suspect(key, 0, false, now),
             }
@@ -248,35 +275,28 @@ impl<K: Hash + Eq + Clone, V: Clone> Queue<K, V> {
         }
     }
 
-    /// Returns whether a flush has nothing left to wait for. In a quiet queue, a bad write may lack the witnesses to
+    /// Returns whether a flush has nothing left to wait for. In a quiet queue, a bad write may lack the controls to
     /// be given up. A flush without a deadline tries it once more and then ends, because it would never end otherwise.
     fn is_over(&self, flush: Flush) -> bool {
         let mut awaited =
             self.unconfirmed.range(..flush.end).filter_map(|(_, key)| self.keys.get(key));
         awaited.all(|Pending { record, .. }| {
             !flush.has_deadline
-                && self.judge.is_hopeless(record)
+                && record.is_hopeless(self.options.max_attempts)
                 && record.failed_at > flush.failures
         })
     }
 
     fn confirm(&mut self, key: K) {
-        if let Some(pending) = self.keys.get(&key) {
-            self.judge.note_written(&pending.record);
-        }
         self.stats.written += 1;
         self.remove_first_change(key);
     }
 
     /// Schedules the keys of a failed batch as two halves.
-    fn split(&mut self, mut keys: Vec<K>, origin: Origin, witness: Option<Witness>) {
-        let unwritten = Unwritten::new(keys.len());
+    fn split(&mut self, mut keys: Vec<K>) {
         for key in &keys {
             let Some(pending) = self.keys.get_mut(key) else { continue };
-            if origin == Origin::Fresh {
-                pending.record.batch = Some(unwritten.clone());
-            }
-            pending.record.fail_in_batch(witness);
+            pending.record.fail_in_batch(self.stats.written);
             self.stats.coalesced += pending.take_back(self.merge.is_some());
         }
 
@@ -291,20 +311,27 @@ impl<K: Hash + Eq + Clone, V: Clone> Queue<K, V> {
         write: Write<K, V>,
         error: Arc<DynError>,
         origin: Origin,
-        witness: Option<Witness>,
+        others: Others,
     ) -> Option<AbandonedWrite<K, V>> {
         let now = self.time.now();
         let Write { key, value, attempt, .. } = write;
         let pending = self.keys.get_mut(&key)?;
+        let max_attempts = self.options.max_attempts;
+
         pending.record.failed_at = self.stats.failures;
-        pending.record.fail_alone(witness, origin == Origin::Trial);
+        if origin == Origin::Trial {
+            self.schedule.note_failed_trial(&key);
+        } else {
+            pending.record.fail_alone(self.stats.written, others != Others::Unknown);
+        }
+        if others == Others::WrittenInSameBatch {
+            pending.record.compare(true, max_attempts);
+        }
         self.stats.coalesced += pending.take_back(self.merge.is_some());
 
-        // Strikes from the time before an outage must not let the outage use up the attempts.
-        let is_excused = witness.is_none() && self.schedule.may_be_down();
         let record = &pending.record;
-        if is_excused || !self.judge.gives_up(record) {
-            self.schedule.add_suspect(key, record.failures, self.judge.needs_strikes(record), now);
+        if !record.is_bad(max_attempts) {
+            self.schedule.add_suspect(key, record.failures, record.is_hopeless(max_attempts), now);
             return None;
         }
 

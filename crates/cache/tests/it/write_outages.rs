@@ -36,8 +36,11 @@ struct State {
     adds: bool,
     /// Whether a batch names its bad rows and writes the others, instead of failing as a whole.
     names_bad_rows: bool,
-    /// A row whose batches fail, although its value is good.
-    locked: Option<u32>,
+    /// A row with a good value whose batches fail or hang at these times.
+    locks: Vec<(u32, Range<Instant>, Fault)>,
+    limit: Option<Limit>,
+    /// The time from which the token bucket is full.
+    refilled: Option<Instant>,
     applied: HashSet<u64>,
     calls: u32,
     random: Option<Random>,
@@ -50,6 +53,29 @@ enum Fault {
     LosesAnswers,
 }
 
+/// A reason to refuse calls that has nothing to do with their rows.
+#[derive(Clone, Copy, Debug)]
+enum Limit {
+    TokenBucket { period: Duration, burst: u32 },
+    AcceptsOneIn(u32),
+    RefusesOneIn(u32),
+    BatchSize(usize),
+}
+
+impl Limit {
+    fn random(random: &mut Random) -> Self {
+        match random.below(6) {
+            0 => Self::AcceptsOneIn(2 + random.below(4)),
+            1 => Self::RefusesOneIn(2 + random.below(4)),
+            2 => Self::BatchSize(1 << random.below(4)),
+            _ => {
+                let period = MS * [4, 20, 100, 1000, 3000][random.below(5) as usize];
+                Self::TokenBucket { period, burst: 1 + random.below(3) }
+            }
+        }
+    }
+}
+
 impl Database {
     fn is_down_for(&self, time: Duration) {
         let now = Instant::now();
@@ -58,8 +84,34 @@ impl Database {
 }
 
 impl State {
-    fn fault(&mut self) -> Option<Fault> {
+    fn is_over_limit(&mut self, size: usize) -> bool {
+        match self.limit {
+            None => false,
+            Some(Limit::AcceptsOneIn(calls)) => !self.calls.is_multiple_of(calls),
+            Some(Limit::RefusesOneIn(calls)) => self.calls.is_multiple_of(calls),
+            Some(Limit::BatchSize(largest)) => size > largest,
+            Some(Limit::TokenBucket { period, burst }) => {
+                let now = Instant::now();
+                let refilled = self.refilled.unwrap_or(now).max(now) + period;
+                let is_empty = refilled > now + period * burst;
+                if !is_empty {
+                    self.refilled = Some(refilled);
+                }
+                is_empty
+            }
+        }
+    }
+
+    fn fault(&mut self, writes: &[Write<u32, u64>]) -> Option<Fault> {
         self.calls += 1;
+        if self.is_over_limit(writes.len()) {
+            return Some(Fault::Refuses);
+        }
+        for (key, time, fault) in &self.locks {
+            if time.contains(&Instant::now()) && writes.iter().any(|write| write.key == *key) {
+                return Some(*fault);
+            }
+        }
         if self.random.as_mut().is_some_and(|random| random.fraction() < self.flakiness) {
             return Some(Fault::Refuses);
         }
@@ -68,10 +120,6 @@ impl State {
     }
 
     fn apply(&mut self, writes: &[Write<u32, u64>]) -> Result<(), BatchError<&'static str>> {
-        if writes.iter().any(|write| Some(write.key) == self.locked) {
-            return Err("locked".into());
-        }
-
         let is_bad = |write: &Write<u32, u64>| write.value >= Some(BAD);
         if !self.names_bad_rows && writes.iter().any(is_bad) {
             return Err("bad row".into());
@@ -96,7 +144,7 @@ impl Store<u32, u64> for Database {
 
     async fn write_batch(&self, writes: &[Write<u32, u64>]) -> Result<(), BatchError<Self::Error>> {
         sleep(MS).await;
-        let fault = self.0.lock().fault();
+        let fault = self.0.lock().fault(writes);
         let result = match fault {
             Some(Fault::Refuses) => return Err("down".into()),
             Some(Fault::Hangs) => pending().await,
@@ -170,17 +218,21 @@ async fn bad_rows_take_no_good_ones_with_them_and_do_not_pile_up() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_rest_of_its_batch_is_enough_to_give_up_a_bad_row() {
+async fn a_bad_row_is_given_up_once_later_writes_succeed() {
     for bad in 0..55 {
         let (queue, database) = start(builder());
         (0..55).for_each(|key| queue.put(key, if key == bad { BAD } else { 1 }).unwrap());
 
+        // So far, an outage may have begun after the last good row.
         let error = queue.flush().await.unwrap_err();
-        assert_eq!(
-            (error.pending, error.abandoned, database.0.lock().rows.len()),
-            (0, 1, 54),
-            "{bad}"
-        );
+        assert_eq!((error.pending, database.0.lock().rows.len()), (1, 54), "{bad}");
+
+        for key in 100..108 {
+            queue.put(key, 1).unwrap();
+            sleep(SEC).await;
+        }
+        let error = queue.flush().await.unwrap_err();
+        assert_eq!((error.pending, error.abandoned), (0, 1), "{bad}");
         let write = &error.writes[0];
         assert_eq!(
             (write.key, write.value, &*write.error.to_string()),
@@ -218,19 +270,58 @@ async fn a_flush_tries_again_a_good_write_that_failed_right_after_a_success() {
 
 #[tokio::test(start_paused = true)]
 async fn an_outage_does_not_give_up_a_write_that_failed_briefly_before_it() {
-    let (queue, database) = start(builder());
-    database.0.lock().locked = Some(0);
-    for key in 0..5 {
-        queue.put(key, 1).unwrap();
-        sleep(150 * MS).await;
+    for new_writes in 0..2 {
+        let (queue, database) = start(builder());
+        let now = Instant::now();
+        database.0.lock().locks.push((0, now..now + 4 * SEC, Fault::Refuses));
+        for key in 0..20 {
+            queue.put(key, 1).unwrap();
+            sleep(150 * MS).await;
+        }
+
+        database.is_down_for(300 * SEC);
+        write(&queue, 20..20 + new_writes, |_| 1).await;
+
+        queue.flush_within(330 * SEC).await.unwrap();
+        assert_eq!(database.0.lock().rows.len(), 20 + new_writes as usize);
     }
+}
 
-    database.is_down_for(300 * SEC);
-    database.0.lock().locked = None;
-    queue.put(5, 1).unwrap();
+#[tokio::test(start_paused = true)]
+async fn a_throttled_store_loses_nothing() {
+    for seed in 0..if is_long() { 1000 } else { 40 } {
+        let (queue, database) = start(builder());
+        let mut random = Random::seeded(seed);
+        let limit = Limit::random(&mut random);
+        database.0.lock().limit = Some(limit);
 
-    queue.flush_within(330 * SEC).await.unwrap();
-    assert_eq!(database.0.lock().rows.len(), 6);
+        let gap = MS * [10, 100, 500, 1000][random.below(4) as usize];
+        for key in 0..200 {
+            queue.put(key, 1).unwrap();
+            sleep(gap).await;
+        }
+        let result = queue.flush_within(3600 * SEC).await;
+        assert!(result.is_ok(), "seed {seed}, {limit:?}, {gap:?}: {result:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn good_writes_pass_rows_that_hang() {
+    for rows in [1, 20] {
+        let (queue, database) = start(builder().capacity(4000));
+        let now = Instant::now();
+        let locks = (0..rows).map(|key| (key, now..now + 3600 * SEC, Fault::Hangs));
+        database.0.lock().locks.extend(locks);
+
+        for key in 0..30_000 {
+            queue.put(key, 1).unwrap();
+            if key % 20 == 19 {
+                sleep(100 * MS).await;
+            }
+        }
+        sleep(10 * SEC).await;
+        assert!(queue.stats().pending <= 40, "{:?}", queue.stats());
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -246,9 +337,12 @@ async fn a_full_queue_makes_writers_wait_and_a_flush_ends_at_its_deadline() {
 
     sleep(SEC).await;
     let began = Instant::now();
-    let error = queue.flush_within(500 * SEC).await.unwrap_err();
-    assert_eq!((error.pending, error.abandoned, began.elapsed()), (200, 0, 500 * SEC));
+    let error = queue.flush_within(50 * SEC).await.unwrap_err();
+    assert_eq!((error.pending, error.abandoned, began.elapsed()), (200, 0, 50 * SEC));
     assert!(queue.put(5000, 1).is_err());
+
+    sleep(480 * SEC).await;
+    assert_eq!(queue.stats().pending, 208, "one more key per minute tests the store");
 
     producer.await.unwrap();
     queue.flush().await.unwrap();
@@ -257,13 +351,31 @@ async fn a_full_queue_makes_writers_wait_and_a_flush_ends_at_its_deadline() {
 
 #[tokio::test(start_paused = true)]
 async fn bad_rows_that_fill_the_queue_do_not_block_it() {
-    let (queue, database) = start(builder().batch_size(4).capacity(4));
-    for key in 0..50 {
-        let put = queue.put_async(key, if key < 4 { BAD } else { 1 });
-        timeout(120 * SEC, put).await.unwrap();
+    let large = if is_long() { 65_536 } else { 1024 };
+    for (capacity, bad_minutes) in [(4, 0), (4, 30), (large, 5)] {
+        let (queue, database) = start(builder().batch_size(capacity.min(128)).capacity(capacity));
+        let mut keys = 0..;
+        for _ in 0..=bad_minutes {
+            while queue.put(keys.next().unwrap(), BAD).is_ok() {}
+            sleep(60 * SEC).await;
+        }
+        let bad = queue.stats().accepted;
+
+        let began = Instant::now();
+        let mut refused_until = Duration::ZERO;
+        while queue.stats().abandoned < bad {
+            assert!(began.elapsed() < 300 * SEC + 100 * MS * bad as u32, "{:?}", queue.stats());
+            if queue.put(keys.next().unwrap(), 1).is_err() {
+                refused_until = began.elapsed();
+            }
+            sleep(100 * MS).await;
+        }
+        println!("{bad} bad: refused for {refused_until:?}, gone after {:?}", began.elapsed());
+        assert!(refused_until < 90 * SEC);
+
+        assert_eq!(queue.flush().await.unwrap_err().abandoned, bad);
+        assert_eq!(database.0.lock().rows.len() as u64, queue.stats().accepted - bad);
     }
-    assert!(queue.flush().await.is_err());
-    assert_eq!((queue.stats().abandoned, database.0.lock().rows.len()), (4, 46));
 }
 
 #[tokio::test(start_paused = true)]
@@ -324,8 +436,16 @@ impl Scene {
             (start..end, faults[random.below(4) as usize])
         });
         let outages = outages.collect();
-        let state =
+        let mut state =
             State { outages, adds, names_bad_rows: seed.is_multiple_of(4), ..State::default() };
+        state.limit = seed.is_multiple_of(3).then(|| Limit::random(&mut random));
+
+        // Rows are locked shortly before an outage.
+        for (outage, _) in &state.outages {
+            let time = outage.start - MS * (1 << random.below(12))..outage.start;
+            let fault = [Fault::Refuses, Fault::Hangs][random.below(2) as usize];
+            state.locks.push((random.below(4), time, fault));
+        }
         let database = Database(Arc::new(Mutex::new(state)));
 
         let observed = Arc::new(Mutex::new(Vec::new()));
@@ -418,10 +538,11 @@ impl Scene {
             }
         }
 
-        // After the last outage, a few good writes per second must be enough to get rid of all bad ones.
+        // Once the store works, a few good writes per second must be enough to get rid of all bad ones.
         let end = self.database.0.lock().outages.last().map(|(time, _)| time.end);
         tokio::time::sleep_until(end.unwrap_or_else(Instant::now)).await;
-        for _ in 0..400 {
+        self.database.0.lock().limit = None;
+        for _ in 0..1000 {
             if self.queue.stats().pending == 0 {
                 break;
             }
