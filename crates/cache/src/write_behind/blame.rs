@@ -2,8 +2,8 @@
 //!
 //! A failure proves nothing, not even right after a success, which may have used the store's last token. So a write
 //! that has used up its attempts is compared with a *control*, a new write that is sent alone right *after* it. If only
-//! the control succeeds, the write gets a *strike*. A store that ignores the content of a call favors neither of the two,
-//! so a good write succeeds long before it has enough strikes in a row.
+//! the control succeeds, the write gets a *strike*. A store that ignores the content of a call favors neither of the
+//! two, so a good write succeeds long before it has enough strikes in a row.
 
 /// The strikes in a row after which a write is given up.
 const STRIKES: u32 = 8;

@@ -264,7 +264,7 @@ impl<K: Hash + Eq + Clone, V: Clone> Queue<K, V> {
             self.stats.coalesced += pending.take_back(self.merge.is_some());
             match batch.origin {
                 Origin::Fresh | Origin::Control => {
-                    _ = self.schedule.add_fresh(pending.first().position, key)
+                    _ = self.schedule.add_fresh(pending.first().position, key);
                 }
                 Origin::Half => half.push(key),
                 Origin::Suspect | Origin::Trial => self.schedule.add_suspect(key, 0, false, now),
