@@ -33,8 +33,11 @@ fn threads_get_no_more_than_the_rate() {
     let limiter = limiter(TokenBucket::per_second(5_000), 10);
     let start = Instant::now();
     let allowed = sum_of_threads(|_| {
-        let is_running = |_: &_| start.elapsed() < Duration::from_millis(500);
-        (0..).take_while(is_running).filter(|_| limiter.check("all").is_allowed()).count()
+        let mut allowed = 0;
+        while start.elapsed() < Duration::from_millis(500) {
+            allowed += usize::from(limiter.check("all").is_allowed());
+        }
+        allowed
     });
 
     let time = start.elapsed() + Clock::unpausable().lag();
