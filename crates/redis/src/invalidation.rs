@@ -167,7 +167,7 @@ impl<K: Hash + Eq, V> CacheInvalidator<K, V> {
     /// Removes `key` from this node's cache immediately, and from those of the other nodes in the background. Returns
     /// the value that this node had, unless it has expired.
     ///
-    /// Call it after the change of the database has been committed, and also if the outcome of the commit is unknown.
+    /// Call it after the change of the database has been committed, and even if the outcome of the commit is unknown.
     /// It never waits or fails. If the request can be canceled between the two steps, run both in a task.
     #[doc(alias = "invalidate")]
     pub fn remove<Q>(&self, key: &Q) -> Option<V>
