@@ -7,7 +7,7 @@ use axum::BoxError;
 use axum::body::Body;
 use axum::extract::multipart::{Field, MultipartError};
 use axum::extract::{FromRequest, Multipart, Request};
-use futures_util::StreamExt;
+use futures_util::{StreamExt, stream};
 use http::StatusCode;
 
 use crate::error::{FeedError, Result};
@@ -28,7 +28,14 @@ impl Backlog {
     /// Returns a form that fails when the backlog is too large.
     pub(super) async fn watch(self, request: Request) -> Result<Multipart> {
         let (head, body) = request.into_parts();
-        let body = Body::from_stream(body.into_data_stream().map(move |chunk| {
+
+        // The parser reads for as long as anything is ready, and only then looks at it. So there is a pause before each chunk,
+        // or a fast upload would look like a backlog, and before the end, or the parser would miss a first boundary.
+        let chunks = stream::unfold(body.into_data_stream(), |mut chunks| async {
+            tokio::task::yield_now().await;
+            Some((chunks.next().await?, chunks))
+        });
+        let body = Body::from_stream(chunks.map(move |chunk| {
             let chunk = chunk?;
             if self.0.fetch_add(chunk.len(), Relaxed) > MAX_BACKLOG {
                 return Err(BoxError::from("too much data outside of the file"));
