@@ -135,6 +135,9 @@ impl App {
 
     async fn listen(&self) {
         let mut events = self.peers.subscribe();
+        // The relay may have connected before this subscription, which then never sees its first `Lost`.
+        self.peers.send(News::Connected);
+
         loop {
             match events.next().await {
                 Event::Local(_) => {}
