@@ -28,14 +28,14 @@ async fn expect_lost(events: &mut Subscription<u32>) {
 
 /// Sends a hint until the other node hears it. It may reconnect at any time on a busy machine.
 async fn expect_to_reach(from: &Broadcast<u32>, to: &mut Subscription<u32>, sent: u32) {
-    let send = async {
+    let repeat = async {
         loop {
             from.send(sent);
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
     };
     let is_sent = |event: &_| matches!(event, Event::Remote { hint, .. } if *hint == sent);
-    tokio::select! { () = send => {}, () = expect(to, is_sent) => {} }
+    tokio::select! { () = repeat => {}, () = expect(to, is_sent) => {} }
 }
 
 /// A Redis server of this test alone.
@@ -97,7 +97,9 @@ async fn hints_are_merged_in_order_and_an_overflow_is_announced() {
     let (receiver, mut events) = open(Some(&url));
     expect_lost(&mut events).await;
 
-    [1, 2, 3, 1].into_iter().for_each(|hint| sender.send(hint));
+    for hint in [1, 2, 3, 1] {
+        sender.send(hint);
+    }
     for expected in [2, 3, 1] {
         let is_next = |event: &_| match event {
             Event::Remote { hint, .. } => {

@@ -96,7 +96,7 @@ impl World {
                 Script::Send => {}
                 Script::FailOnce if is_new(id) => attempt.fail("not yet"),
                 Script::PostponeOnce if is_new(id) => {
-                    attempt.fail(JobError::postpone(Duration::ZERO))
+                    attempt.fail(JobError::postpone(Duration::ZERO));
                 }
                 Script::FailForGood => attempt.fail(JobError::permanent("never")),
                 _ => {
@@ -159,9 +159,9 @@ async fn no_job_is_lost_and_no_effect_happens_twice() {
                 scripts.push(script);
             }
             if is_committed {
-                tx.commit().await.unwrap()
+                tx.commit().await.unwrap();
             } else {
-                drop(tx)
+                drop(tx);
             }
 
             sleep(Duration::from_millis(random.u64(..30))).await;
