@@ -16,7 +16,7 @@ use crate::fold::Fold;
 const MAGIC: &[u8; 8] = b"voussTRI";
 /// Changes whenever an index would be read differently. The fingerprint covers the folding of single
 /// characters outside ASCII, but other changes to folding and to word splitting need a new version.
-const VERSION: u32 = 4;
+const VERSION: u32 = 5;
 const LEN: usize = 256;
 const SECTIONS_AT: usize = 48;
 const FINGERPRINT_AT: usize = LEN - 16;

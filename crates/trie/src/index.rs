@@ -15,7 +15,7 @@ use crate::tree::Tree;
 use crate::view::View;
 use crate::weight::Weight;
 
-/// An immutable set of strings with weights in one piece of bytes, about 8 bytes per string.
+/// An immutable set of strings with weights in one piece of bytes, about 9 bytes per string.
 ///
 /// `B` holds the bytes: a `Vec<u8>`, a `&'static [u8]`, or your memory map. `W` is the type of the
 /// [weights](Weight). [`from_bytes`](Self::from_bytes) does not read the strings; [`verify`](Self::verify) reads

@@ -29,7 +29,7 @@
 //!
 //! | You have | Use | Guarantee | Memory per string |
 //! |---|---|---|---|
-//! | strings that never change | [`Index`] | can be written to a file and opened without reading it | about 8 bytes |
+//! | strings that never change | [`Index`] | can be written to a file and opened without reading it | about 9 bytes |
 //! | many strings, some of which change | [`Suggester`] | readers see every change at once and never wait | the same, and about 40 bytes per changed string |
 //!
 //! # Common tasks
@@ -81,8 +81,8 @@
 //!
 //! # Memory
 //!
-//! An index of 1.9 million words of 9.9 bytes takes 8.4 bytes per word, including the weights. With
-//! [`Fold::ALL`], it takes 10.4, because words with accents are also stored as they are displayed.
+//! An index of 1.9 million words of 9.9 bytes takes 8.8 bytes per word, including the weights. With
+//! [`Fold::ALL`], it takes 10.8, because words with accents are also stored as they are displayed.
 //!
 //! | Part | Bytes |
 //! |---|---|

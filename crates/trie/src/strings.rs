@@ -14,9 +14,9 @@ use crate::bytes::{common, put_varint, take_varint, u32_at};
 use crate::error::BuildError;
 use crate::stored::LONGEST;
 
-/// Strings per block. With 1.9 million words, blocks of 8 take 0.7 bytes more per string, and
-/// completions with their texts take 4% to 14% less time.
-const BLOCK: u32 = 16;
+/// Strings per block. Smaller blocks decode faster, and this is the smallest even size with which an index of
+/// 1.9 million words stays below 9 bytes per word.
+const BLOCK: u32 = 10;
 
 /// The first length that does not fit in four bits.
 const LONG: u8 = 15;

@@ -179,7 +179,7 @@ fn other_bytes_are_refused_with_the_reason() {
     assert_eq!(grown, OpenError::Length { expected, found: expected + 1 });
     assert_eq!(
         Index::from_bytes(&b"voussTRI"[..]).unwrap_err(),
-        OpenError::Version { found: 0, expected: 4 }
+        OpenError::Version { found: 0, expected: 5 }
     );
     assert_eq!(Index::from_bytes(&b""[..]).unwrap_err(), OpenError::NotAnIndex);
 }
@@ -187,13 +187,13 @@ fn other_bytes_are_refused_with_the_reason() {
 #[test]
 fn an_index_of_an_older_format_is_refused() {
     let mut bytes = index_of(Fold::ALL, &[("Straße".into(), 1, 0)]).as_bytes().to_vec();
-    for found in 1..=3 {
+    for found in 1..=4 {
         bytes[8] = found;
         seal(&mut bytes);
 
         let error = Index::from_bytes(&bytes[..]).unwrap_err();
         let expected =
-            format!("unsupported index format {found}: expected 4; build the index again");
+            format!("unsupported index format {found}: expected 5; build the index again");
         assert_eq!(error.to_string(), expected);
     }
 }
