@@ -81,6 +81,7 @@
 //!
 //! `/metrics` has `db_up`, `db_nodes`, `db_errors_total` by `kind`, `db_round_trips_total`, and `db_wait_seconds`.
 
+mod batcher;
 mod connection;
 mod dialect;
 mod error;
@@ -104,6 +105,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
+pub use self::batcher::Batcher;
 use self::connection::Connector;
 pub(crate) use self::connection::{Arguments, Output, Statement};
 pub(crate) use self::dialect::Dialect;
@@ -237,6 +239,23 @@ impl Db {
     /// Returns an error if the database refuses the statement or is not available.
     pub async fn execute(&self, sql: Sql) -> Result<u64, DbError> {
         Ok(self.query(sql).await?.changed)
+    }
+
+    /// Runs two independent writes atomically. With PostgreSQL, that takes one round trip instead of four.
+    ///
+    /// Neither write may read or change a row that the other one changes, because PostgreSQL runs them as one statement.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the database refuses one of the writes or is not available.
+    pub async fn execute_both(&self, first: Sql, second: Sql) -> Result<(), DbError> {
+        if self.dialect() == Dialect::Postgres {
+            return self.execute(Sql::both(first, second)).await.map(drop);
+        }
+
+        let mut tx = self.begin().await?;
+        tx.execute_both(first, second).await?;
+        tx.commit().await
     }
 
     /// Runs a statement, and returns its first row.

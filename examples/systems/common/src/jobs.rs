@@ -72,9 +72,9 @@ mod worker;
 use futures_util::FutureExt;
 use serde::{Serialize, de::DeserializeOwned};
 
-pub use self::attempt::{Attempt, JobError, finish_all};
+pub use self::attempt::{Attempt, JobError, finish_all, finish_with};
 pub use self::dead_letters::{Dead, DeadLetter};
-pub use self::enqueue::{NewJob, enqueue, enqueue_all};
+pub use self::enqueue::{NewJob, enqueue, enqueue_all, enqueue_with};
 pub use self::keys::{Key, first_result, first_time};
 pub use self::options::QueueOptions;
 pub use self::stats::QueueStats;

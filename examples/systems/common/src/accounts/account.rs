@@ -24,7 +24,7 @@ db::id!(
 );
 
 /// The hash of a token, a code, or the cookie of a known browser.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct TokenHash(pub(super) String);
 db::newtype!(TokenHash(String));
 

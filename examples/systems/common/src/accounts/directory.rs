@@ -7,6 +7,7 @@ use tokio::sync::OnceCell;
 use super::account::{Account, Proof, Role, is_name};
 use super::error::AccountError;
 use super::passwords::Passwords;
+use super::revocation::Rechecks;
 use crate::Error;
 use crate::db::{Db, sql};
 
@@ -20,12 +21,13 @@ pub(super) struct Directory {
     /// Cookies ignore ports, so their names start with that of the system.
     pub(super) system: String,
     pub(super) passwords: Passwords,
+    pub(super) rechecks: Rechecks,
     /// The key that signs device cookies, which all nodes share.
     pub(super) device_key: OnceCell<String>,
 }
 
 impl Accounts {
-    /// Creates the accounts of a database whose schema contains [`SCHEMA`](super::SCHEMA).
+    /// Creates the accounts of a database whose schema contains [`SCHEMA`](super::SCHEMA). Call it within tokio.
     ///
     /// # Errors
     ///
@@ -33,6 +35,7 @@ impl Accounts {
     pub fn new(db: Db, system: &str) -> Result<Self, Error> {
         let passwords = Passwords::new()?;
         Ok(Self(Arc::new(Directory {
+            rechecks: Rechecks::new(db.clone()),
             db,
             system: system.to_owned(),
             passwords,

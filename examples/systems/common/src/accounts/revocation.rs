@@ -5,17 +5,36 @@
 //! each proof carries the generation in which it was checked, and an older proof creates nothing. No node caches a
 //! right, so the next request is refused everywhere.
 
+use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
-use super::account::{Account, Proof, TokenHash, is_name};
+use tokio::time::{Instant, sleep_until};
+
+use super::account::{Account, Generation, Proof, TokenHash, is_name};
 use super::directory::Accounts;
 use super::error::AccountError;
-use super::tokens::hash;
-use crate::db::{Tx, sql};
+use super::tokens::{FROM_VALID_TOKENS, hash};
+use crate::db::{self, Batcher, Db, DbError, Tx, sql};
 use crate::{ClientInfo, disk};
 
 /// The time between two checks of a long connection or request.
 pub(super) const RECHECK: Duration = Duration::from_secs(10);
+
+/// Checks the open connections of a node.
+pub(super) struct Rechecks {
+    start: Instant,
+    batcher: Batcher<Account, bool>,
+}
+
+impl Rechecks {
+    pub(super) fn new(db: Db) -> Self {
+        let batcher = Batcher::new(move |accounts: Vec<Account>| {
+            let db = db.clone();
+            async move { are_revoked(&db, &accounts).await }
+        });
+        Self { start: Instant::now(), batcher }
+    }
+}
 
 // All of these methods fail if the database is not available.
 #[allow(clippy::missing_errors_doc)]
@@ -68,28 +87,27 @@ impl Accounts {
         self.set_password(&account, new).await
     }
 
-    /// Waits until the token or the password of a connection is no longer valid. Checks every 10 seconds.
+    /// Waits until the token or the password of a connection is no longer valid. Checks every 10 seconds, with one query
+    /// for up to 500 connections.
     ///
     /// While the database is not available, the connection stays open (it fails open).
     pub async fn revoked(&self, account: &Account) {
         loop {
-            tokio::time::sleep(RECHECK).await;
+            // All connections wake up together, so that they share their queries.
+            let Rechecks { start, batcher } = &self.0.rechecks;
+            let periods = start.elapsed().as_secs() / RECHECK.as_secs() + 1;
+            sleep_until(*start + Duration::from_secs(periods * RECHECK.as_secs())).await;
+
             // In a box, so that idle connections stay small.
-            if Box::pin(self.is_revoked(account)).await {
+            if Box::pin(batcher.call(account.clone())).await.unwrap_or(false) {
                 return;
             }
         }
     }
 
     pub(super) async fn is_revoked(&self, account: &Account) -> bool {
-        if let Some(hash) = account.proof.token() {
-            return matches!(self.valid_token(hash).await, Ok(None));
-        }
-
-        match self.without_proof(&account.name).await {
-            Ok(current) => current.generation != account.generation,
-            Err(error) => error == AccountError::Unauthorized,
-        }
+        let answers = are_revoked(&self.0.db, std::slice::from_ref(account)).await;
+        answers.is_ok_and(|answers| answers == [true])
     }
 
     pub(super) async fn revoke_hash(&self, hash: &TokenHash) -> Result<(), AccountError> {
@@ -129,6 +147,35 @@ impl Accounts {
         })
         .await
     }
+}
+
+/// Returns for each account whether its token or its password is no longer valid.
+async fn are_revoked(db: &Db, accounts: &[Account]) -> Result<Vec<bool>, DbError> {
+    let hashes: Vec<_> = accounts.iter().filter_map(|account| account.proof.token()).collect();
+    let mut valid_tokens = HashSet::<TokenHash>::new();
+    if !hashes.is_empty() {
+        let mut select = sql!("select token.hash");
+        select.push(sql!(FROM_VALID_TOKENS));
+        select.push(sql!("and token.hash in :hashes", hashes = db::list(hashes)));
+        valid_tokens.extend(db.all::<TokenHash>(select).await?);
+    }
+
+    let without_token = accounts.iter().filter(|account| account.proof.token().is_none());
+    let names: Vec<_> = without_token.map(|account| &account.name).collect();
+    let mut generations = HashMap::<String, Generation>::new();
+    if !names.is_empty() {
+        let select = sql!(
+            "select name, generation from accounts where name in :names and disabled = 0",
+            names = db::list(names)
+        );
+        generations.extend(db.all::<(String, Generation)>(select).await?);
+    }
+
+    let is_revoked = |account: &Account| match account.proof.token() {
+        Some(hash) => !valid_tokens.contains(hash),
+        None => generations.get(&account.name) != Some(&account.generation),
+    };
+    Ok(accounts.iter().map(is_revoked).collect())
 }
 
 async fn revoke_all(tx: &mut Tx, name: &str) -> Result<(), AccountError> {

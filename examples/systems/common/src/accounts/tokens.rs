@@ -17,6 +17,16 @@ pub(super) const ACCESS: &str = "access";
 /// The lifetime of a code, as RFC 6749 recommends.
 const CODE_LIFETIME: Duration = Duration::from_secs(600);
 
+/// A token is valid unless it has expired, or its parent has ended, or its account is disabled.
+pub(super) const FROM_VALID_TOKENS: &str = "
+    from account_tokens token
+    join accounts on name = token.account
+    left join account_tokens origin on origin.hash = token.parent
+    where disabled = 0
+        and (token.expires is null or token.expires > now_ms())
+        and (token.parent is null or origin.hash is not null)
+        and (origin.expires is null or origin.expires > now_ms())";
+
 /// Returns 128 random bits as 32 hexadecimal digits.
 ///
 /// # Panics
@@ -58,7 +68,7 @@ impl<'a> Grant<'a> {
 }
 
 /// A valid token, and its account.
-pub(super) struct TokenRow {
+struct TokenRow {
     name: String,
     role: Role,
     generation: Generation,
@@ -164,22 +174,11 @@ impl Accounts {
         Ok(Account { name, role, generation, proof })
     }
 
-    /// Returns a token unless it has expired, or its parent has ended, or its account is disabled.
-    pub(super) async fn valid_token(
-        &self,
-        hash: &TokenHash,
-    ) -> Result<Option<TokenRow>, AccountError> {
-        let select = sql!(
-            "select name, role, generation, token.purpose, token.expires, token.parent
-             from account_tokens token
-             join accounts on name = token.account
-             left join account_tokens origin on origin.hash = token.parent
-             where token.hash = :hash and disabled = 0
-                 and (token.expires is null or token.expires > now_ms())
-                 and (token.parent is null or origin.hash is not null)
-                 and (origin.expires is null or origin.expires > now_ms())",
-            hash
-        );
+    async fn valid_token(&self, hash: &TokenHash) -> Result<Option<TokenRow>, AccountError> {
+        let mut select =
+            sql!("select name, role, generation, token.purpose, token.expires, token.parent");
+        select.push(sql!(FROM_VALID_TOKENS));
+        select.push(sql!("and token.hash = :hash", hash));
         Ok(self.0.db.optional(select).await?)
     }
 

@@ -48,7 +48,7 @@ impl DbError {
     }
 
     /// Returns whether the same call may succeed later.
-    pub(crate) fn is_transient(&self) -> bool {
+    pub fn is_transient(&self) -> bool {
         match self {
             Self::Unavailable(_) | Self::Timeout | Self::Busy(_) | Self::DiskFull => true,
             Self::Duplicate(_) | Self::NoRow | Self::Invalid(_) => false,

@@ -86,6 +86,16 @@ impl Sql {
     pub fn push(&mut self, part: Self) {
         self.fragments.extend(part.fragments);
     }
+
+    /// Joins two writes into one statement of PostgreSQL.
+    pub(super) fn both(first: Self, second: Self) -> Self {
+        let mut both = Self::new("with first_write as (");
+        both.push(first);
+        both.push(Self::new("), second_write as ("));
+        both.push(second);
+        both.push(Self::new(") select 1"));
+        both
+    }
 }
 
 /// A value, a [`list`], or [`rows`].

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 
 use super::outcome;
 use crate::Error;
-use crate::db::{DbError, Tx};
+use crate::db::{Db, DbError, Sql, Tx};
 
 /// A running attempt of a job. Cloning is cheap.
 #[derive(Clone, Debug)]
@@ -85,6 +85,27 @@ pub async fn finish_all(tx: &mut Tx, attempts: &[Attempt]) -> Result<(), DbError
             attempt.0.is_finished.store(true, Ordering::SeqCst);
         }
     });
+    Ok(())
+}
+
+/// Deletes jobs and runs a write, atomically and [in one round trip](Db::execute_both).
+///
+/// Unlike with [`finish_all`], the write also happens if another worker has taken over a job. So use it to record work
+/// that is done either way, such as a call to another service.
+///
+/// # Errors
+///
+/// Returns an error if the database refuses the write or is not available.
+pub async fn finish_with(db: &Db, attempts: &[Attempt], write: Sql) -> Result<(), DbError> {
+    for attempt in attempts {
+        attempt.0.is_finishing.store(true, Ordering::SeqCst);
+    }
+
+    db.execute_both(write, outcome::delete(attempts.iter())).await?;
+
+    for attempt in attempts {
+        attempt.0.is_finished.store(true, Ordering::SeqCst);
+    }
     Ok(())
 }
 

@@ -10,7 +10,7 @@ use tokio::sync::watch;
 
 use super::Job;
 use crate::client::Client;
-use crate::db::{self, DbError, Tx, sql};
+use crate::db::{self, DbError, Sql, Tx, sql};
 use crate::time::{millis, now};
 
 /// The signal of each queue that has workers in this process. The workers of other processes poll.
@@ -105,11 +105,27 @@ pub fn enqueue(
 /// # Errors
 ///
 /// Returns the errors of [`enqueue`].
-pub async fn enqueue_all(tx: &mut Tx, mut jobs: Vec<NewJob>) -> Result<(), DbError> {
+pub async fn enqueue_all(tx: &mut Tx, jobs: Vec<NewJob>) -> Result<(), DbError> {
     if jobs.is_empty() {
         return Ok(());
     }
 
+    let insert = prepare_insert(tx, jobs)?;
+    tx.execute(insert).await.map(drop)
+}
+
+/// Like [`enqueue_all`], but also runs the write that causes the jobs, [in the same round trip](Tx::execute_both).
+///
+/// # Errors
+///
+/// Returns the errors of [`enqueue`], and those of the write.
+pub async fn enqueue_with(tx: &mut Tx, jobs: Vec<NewJob>, write: Sql) -> Result<(), DbError> {
+    let insert = prepare_insert(tx, jobs)?;
+    tx.execute_both(write, insert).await
+}
+
+/// Returns the statement that adds the jobs, and lets the commit wake their workers.
+fn prepare_insert(tx: &mut Tx, mut jobs: Vec<NewJob>) -> Result<Sql, DbError> {
     // A statement must not meet a key twice, and two statements must lock their keys in the same order.
     let mut keys = HashSet::new();
     jobs.retain(|job| job.key.clone().is_none_or(|key| keys.insert((job.queue, key))));
@@ -135,12 +151,11 @@ pub async fn enqueue_all(tx: &mut Tx, mut jobs: Vec<NewJob>) -> Result<(), DbErr
          on conflict(queue, key) where key is not null do update set cost = jobs.cost",
         rows = db::rows(rows)
     );
-    tx.execute(insert).await?;
 
     let due = jobs.iter().filter(|job| job.delay.is_zero());
     let queues: BTreeSet<_> = due.map(|job| job.queue).collect();
     tx.after_commit(move || queues.into_iter().for_each(wake));
-    Ok(())
+    Ok(insert)
 }
 
 pub(super) fn signal(queue: &'static str) -> watch::Receiver<()> {

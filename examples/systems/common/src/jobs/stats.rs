@@ -70,6 +70,12 @@ impl Jobs {
         self.db.all(select).await
     }
 
+    /// Returns how many jobs of a queue were [pending](QueueStats::pending) on all nodes a few seconds ago. It does not
+    /// ask the database, so a request can use it for load shedding.
+    pub fn pending(&self, queue: &str) -> u64 {
+        LATEST.lock().get(queue).map_or(0, QueueStats::pending)
+    }
+
     pub(super) async fn monitor(self) {
         loop {
             let started = Instant::now();

@@ -1,5 +1,6 @@
 //! Tests of the data layer. With `.ci/with-servers`, they use PostgreSQL.
 
+mod batches;
 mod deadlines;
 mod fairness;
 mod nodes;

@@ -1,0 +1,97 @@
+//! Lets concurrent callers share one statement.
+
+use std::time::Duration;
+
+use tokio::sync::{mpsc, oneshot};
+
+use super::DbError;
+
+/// How long the first call of a batch waits for others.
+const LINGER: Duration = Duration::from_millis(2);
+
+/// The largest number of calls in a batch.
+const MAX_SIZE: usize = 500;
+
+type Call<I, O> = (I, oneshot::Sender<Result<O, DbError>>);
+
+/// Collects concurrent calls into batches, as a data loader does for reads, and a group commit for writes. Cloning is
+/// cheap.
+///
+/// One batch of up to 500 calls runs at a time, so the round trips per call fall as the load rises. A call waits 2 ms
+/// for others. The batch belongs to no [client](crate::client) and its queue has no bound, so use it for background work
+/// whose concurrency is limited, such as jobs.
+///
+/// ```
+/// # use std::collections::HashMap;
+/// # use common::db::{self, Batcher, Db, sql};
+/// fn names(db: Db) -> Batcher<i64, Option<String>> {
+///     Batcher::new(move |ids: Vec<i64>| {
+///         let db = db.clone();
+///         async move {
+///             let select = sql!("select id, name from users where id in :ids", ids = db::list(&ids));
+///             let names: HashMap<i64, String> = db.all(select).await?.into_iter().collect();
+///             Ok(ids.iter().map(|id| names.get(id).cloned()).collect())
+///         }
+///     })
+/// }
+/// ```
+#[derive(Debug)]
+pub struct Batcher<I, O> {
+    calls: mpsc::UnboundedSender<Call<I, O>>,
+}
+
+impl<I: Send + 'static, O: Send + 'static> Batcher<I, O> {
+    /// Starts a task that passes each batch to `run`, which returns one output for each input, in the same order. The
+    /// task ends when all clones are dropped.
+    pub fn new<F>(run: impl Fn(Vec<I>) -> F + Send + 'static) -> Self
+    where
+        F: Future<Output = Result<Vec<O>, DbError>> + Send + 'static,
+    {
+        let (calls, mut waiting) = mpsc::unbounded_channel();
+
+        tokio::spawn(async move {
+            while let Some(first) = waiting.recv().await {
+                tokio::time::sleep(LINGER).await;
+                let others = std::iter::from_fn(|| waiting.try_recv().ok()).take(MAX_SIZE - 1);
+                let (inputs, replies) = std::iter::once(first).chain(others).unzip();
+
+                // In a task of its own, so that a panic fails only this batch.
+                let outputs = tokio::spawn(run(inputs)).await;
+                reply(replies, outputs.unwrap_or_else(|panic| Err(DbError::invalid(panic))));
+            }
+        });
+        Self { calls }
+    }
+
+    /// Adds an input to the next batch, and returns its output. The batch also runs if you drop the future.
+    ///
+    /// # Errors
+    ///
+    /// Returns the error of the batch, which all of its calls get.
+    pub async fn call(&self, input: I) -> Result<O, DbError> {
+        let (reply, output) = oneshot::channel();
+        self.calls.send((input, reply)).ok();
+        output.await.unwrap_or_else(|_| Err(DbError::invalid("the batch has too few outputs")))
+    }
+}
+
+impl<I, O> Clone for Batcher<I, O> {
+    fn clone(&self) -> Self {
+        Self { calls: self.calls.clone() }
+    }
+}
+
+fn reply<O>(replies: Vec<oneshot::Sender<Result<O, DbError>>>, outputs: Result<Vec<O>, DbError>) {
+    match outputs {
+        Ok(outputs) => {
+            for (reply, output) in replies.into_iter().zip(outputs) {
+                reply.send(Ok(output)).ok();
+            }
+        }
+        Err(error) => {
+            for reply in replies {
+                reply.send(Err(error.clone())).ok();
+            }
+        }
+    }
+}

@@ -1,0 +1,38 @@
+//! Several writes, and several callers, share a round trip.
+
+use common::db::{Batcher, DbError, sql};
+use futures_util::future::join_all;
+use testing::Data;
+
+use super::{ids, insert, open};
+
+#[tokio::test]
+async fn both_writes_happen_or_neither() {
+    let data = Data::new();
+    let db = open(&data).await;
+
+    let with_a_table = sql!("with new(id) as (select 2) insert into notes(id) select id from new");
+    db.execute_both(insert(1), with_a_table).await.unwrap();
+    for (first, second) in [(3, 1), (1, 3)] {
+        let result = db.execute_both(insert(first), insert(second)).await;
+        assert!(matches!(result, Err(DbError::Duplicate(_))), "{result:?}");
+    }
+    assert_eq!(ids(&db).await, [1, 2]);
+}
+
+#[tokio::test]
+async fn concurrent_calls_share_a_batch_and_get_their_own_outputs() {
+    let batcher = Batcher::new(async |inputs: Vec<usize>| {
+        assert!(!inputs.contains(&9999), "this batch panics on purpose");
+        Ok(inputs.iter().map(|input| (*input, inputs.len())).collect())
+    });
+    assert!(batcher.call(9999).await.is_err());
+
+    let outputs = join_all((0..1200).map(|input| batcher.call(input))).await;
+    for (input, output) in outputs.iter().enumerate() {
+        let (echo, size) = *output.as_ref().unwrap();
+        assert_eq!(echo, input);
+        assert!(size <= 500);
+    }
+    assert!(outputs.iter().flatten().any(|(_, size)| *size > 100));
+}
