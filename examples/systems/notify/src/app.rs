@@ -1,116 +1,59 @@
-//! The state that requests and jobs share, and the rules for who may do what.
+//! The parts of a node, which requests and jobs share.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicI64;
 
-use common::accounts::{Account, Accounts, Role};
-use common::jobs::Jobs;
-use common::problem::{forbidden, within_limit};
-use common::{Broadcast, Error, Problem, Shutdown, Store};
-use voussoir::breaker::Bulkhead;
-use voussoir::ratelimit::{RateLimit, RateLimiter, SlidingWindowLog, TokenBucket};
+use common::accounts::{self, Accounts};
+use common::db::Db;
+use common::jobs::{self, Jobs};
+use common::{Error, OptionalRedis, Shutdown};
+use prometheus_client::registry::Registry;
+use voussoir::ratelimit::{RateLimiter, TokenBucket};
 
+use crate::db;
+use crate::failover::Providers;
+use crate::inbox::Inboxes;
+use crate::metrics::DeliveryMetrics;
 use crate::options::Options;
-use crate::problems::unknown;
-use crate::providers::Providers;
-use crate::tables;
-use crate::templates::Contents;
+use crate::rate_limit::PushLimit;
 
-pub(crate) const MAX_STREAMS: u32 = 30;
-
-pub(crate) type Shared = axum::extract::State<Arc<App>>;
+/// The events per hour that an account with the role `user` may send. Each event is stored and sent, so the rate limit
+/// of the server would be far too generous.
+pub(crate) const EVENTS_PER_USER: u32 = 60;
 
 pub(crate) struct App {
     pub(crate) options: Options,
-    pub(crate) store: Store,
+    pub(crate) shutdown: Shutdown,
+    pub(crate) db: Db,
     pub(crate) jobs: Jobs,
     pub(crate) accounts: Accounts,
     pub(crate) providers: Providers,
-    pub(crate) shutdown: Shutdown,
-    pub(crate) push_limit: Box<dyn RateLimit>,
-    /// The number of pending jobs of all nodes, a few seconds ago.
-    pub(crate) queued: AtomicI64,
-    /// Limits the streams of each person on this node.
-    pub(crate) streams: Bulkhead,
-    /// Wakes these streams when the person has a new in-app message.
-    pub(crate) added: Broadcast<String>,
-    requests: RateLimiter,
+    pub(crate) inboxes: Arc<Inboxes>,
+    pub(crate) push_limit: PushLimit,
+    pub(crate) event_limit: RateLimiter,
+    pub(crate) metrics: DeliveryMetrics,
 }
 
 impl App {
-    pub(crate) async fn new(options: Options, store: Store) -> Result<Self, Error> {
+    pub(crate) async fn open(options: Options, registry: &mut Registry) -> Result<Self, Error> {
         let shutdown = Shutdown::default();
-        let channel = format!("notify:{}", store.db().identity().id);
+        let schemas = [jobs::SCHEMA, accounts::SCHEMA, db::SCHEMA];
+        let db = Db::open(&options.service.store("notify")?, &schemas).await?;
+
+        let redis = OptionalRedis::connect(options.service.redis.as_deref()).await?;
+        redis.register_metrics(registry);
+        let metrics = DeliveryMetrics::register(registry);
+
         Ok(Self {
-            jobs: Jobs::start(store.db(), &shutdown),
-            accounts: Accounts::new(store.db().clone(), "notify")?,
-            providers: Providers::read(options.providers.as_deref())?,
-            push_limit: push_limit(&options, &store).await?,
-            queued: AtomicI64::new(0),
-            streams: Bulkhead::builder(u32::MAX).max_per_key(MAX_STREAMS).build(),
-            added: Broadcast::open(options.service.redis.as_deref(), &channel, &shutdown)?,
-            shutdown,
-            requests: RateLimiter::new(TokenBucket::per_hour(60)),
+            providers: Providers::read(options.providers.as_deref(), &metrics)?,
+            jobs: Jobs::start(&db, &shutdown),
+            accounts: Accounts::new(db.clone(), "notify")?,
+            inboxes: Inboxes::start(&db, &options, &shutdown)?,
+            push_limit: PushLimit::new(options.push_per_hour, &redis, &db)?,
+            event_limit: RateLimiter::new(TokenBucket::per_hour(EVENTS_PER_USER)),
             options,
-            store,
+            shutdown,
+            db,
+            metrics,
         })
-    }
-
-    /// Checks that an account may act for a person, and only then tells whether the person exists.
-    pub(crate) async fn authorize(&self, account: &Account, person: &str) -> Result<(), Problem> {
-        if !account.acts_for(person) {
-            return Err(forbidden("Only services and operators act for other people."));
-        }
-        self.accounts.role(person).await?.map(drop).ok_or_else(|| unknown("person", person))
-    }
-
-    /// Like `authorize`, but for reading messages. A service must not see what other services have sent.
-    pub(crate) async fn authorize_reader(
-        &self,
-        account: &Account,
-        person: &str,
-    ) -> Result<(), Problem> {
-        if account.role != Role::Operator && account.name != person {
-            return Err(forbidden("Only operators read the messages of other people."));
-        }
-        self.authorize(account, person).await
-    }
-
-    /// Counts a request that adds jobs, so that a person cannot fill the queues of all.
-    pub(crate) fn count_request(&self, account: &Account) -> Result<(), Problem> {
-        if account.role != Role::User {
-            return Ok(());
-        }
-        within_limit(self.requests.check(&account.name), "requests (a person has 60 per hour)")
-    }
-
-    pub(crate) async fn templates(&self, kind: &str) -> Result<Contents, Problem> {
-        let templates = tables::templates::find(&self.store, kind).await?;
-        if templates.is_empty() { Err(unknown("type", kind)) } else { Ok(templates) }
-    }
-}
-
-async fn push_limit(options: &Options, store: &Store) -> Result<Box<dyn RateLimit>, Error> {
-    // A token bucket would allow almost twice as many in one hour.
-    let limit = SlidingWindowLog::per_hour(options.push_per_hour);
-    match &options.service.redis {
-        #[cfg(feature = "redis")]
-        Some(url) => {
-            use voussoir::redis::SharedLimiter;
-            // No client waits for a job, so an exact answer is worth more than a fast one.
-            let redis =
-                common::limits::connect(url).await?.with_timeout(std::time::Duration::from_secs(2));
-            Ok(Box::new(SharedLimiter::builder("notify-push", limit).build(&redis)?))
-        }
-        #[cfg(not(feature = "redis"))]
-        Some(_) => Err("cannot use Redis: build with `--features redis`".into()),
-        None => {
-            let limiter = RateLimiter::builder(limit).build()?;
-            // A restart must not allow five more.
-            for (person, count) in tables::upkeep::recent_pushes(store).await? {
-                limiter.force_consume(person.as_str(), u32::try_from(count)?);
-            }
-            Ok(Box::new(limiter))
-        }
     }
 }

@@ -1,28 +1,27 @@
-//! A delivery: one message to one person on one channel.
+//! A delivery: one message to one user on one channel.
+
+use std::fmt;
 
 use common::accounts::random_token;
+use common::client::Client;
+use common::db;
 use common::jobs::{Job, NewJob};
 use common::time::now;
 use serde::{Deserialize, Serialize};
 
-/// The default priority. Priorities range from 1 to 5, as in ntfy.
-pub(crate) const NORMAL: i64 = 3;
+use crate::templates::EventType;
+use crate::user::UserName;
 
-/// The priority that has queues of its own, and ignores quiet hours, digests, and the limit.
-pub(crate) const URGENT: i64 = 5;
-
-/// The type of the deliveries that contain other deliveries.
-pub(crate) const DIGEST: &str = "digest";
-
+/// The JSON of a delivery is also the body of its webhook.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Delivery {
-    /// The id of the event, `-`, and the channel. Receivers see it in all attempts.
-    pub(crate) id: String,
+    pub(crate) id: DeliveryId,
     pub(crate) channel: Channel,
-    pub(crate) person: String,
+    #[serde(rename = "person")]
+    pub(crate) recipient: UserName,
     #[serde(rename = "type")]
-    pub(crate) kind: String,
-    pub(crate) priority: i64,
+    pub(crate) kind: EventType,
+    pub(crate) priority: Priority,
     pub(crate) title: String,
     pub(crate) text: String,
     pub(crate) tags: Vec<String>,
@@ -33,31 +32,105 @@ pub(crate) struct Delivery {
 }
 
 impl Delivery {
-    pub(crate) fn event(&self) -> &str {
-        self.id.split('-').next().unwrap_or_default()
-    }
-
     pub(crate) fn is_urgent(&self) -> bool {
-        self.priority == URGENT
+        self.priority == Priority::URGENT
     }
 
+    pub(crate) fn queue(&self) -> &'static str {
+        let queues = self.channel.queues();
+        queues[if self.is_urgent() { queues.len() - 1 } else { 0 }]
+    }
+
+    /// Returns the job that sends it. The job belongs to the recipient, because one service sends to all users, and the
+    /// backlog of one user must not delay the others.
     pub(crate) fn job(&self) -> NewJob {
-        let queue = self.channel.queues()[usize::from(self.is_urgent())];
-        NewJob::new(&Deliver(self.id.clone())).queue(queue)
+        let owner = Client::account(self.recipient.as_str());
+        NewJob::new(&Deliver(self.id.clone())).queue(self.queue()).owner(owner)
     }
 }
 
-/// The job that sends the delivery with this id. Each channel and priority has a queue of its own.
+/// The job that sends a delivery.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Deliver(pub(crate) String);
+pub(crate) struct Deliver(pub(crate) DeliveryId);
 
 impl Job for Deliver {
     const QUEUE: &str = "app";
+
+    fn when_given_up(self, _error: &str) -> Option<NewJob> {
+        Some(NewJob::new(&MarkDead(self.0)))
+    }
 }
 
-/// Returns an id that sorts by time and cannot be guessed.
-pub(crate) fn new_event_id() -> String {
-    format!("e{:011x}{}", now(), &random_token()[..20])
+/// The job that shows in a delivery that its job is a dead letter.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct MarkDead(pub(crate) DeliveryId);
+
+impl Job for MarkDead {
+    const QUEUE: &str = "failures";
+}
+
+/// An id that sorts by time and cannot be guessed. Like a ULID, it needs no worker id.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize)]
+pub(crate) struct EventId(String);
+
+impl EventId {
+    pub(crate) const LENGTH: usize = 32;
+
+    pub(crate) fn generate() -> Self {
+        Self(format!("e{:011x}{}", now(), &random_token()[..20]))
+    }
+
+    pub(crate) fn parse(text: &str) -> Option<Self> {
+        let is_id = text.len() == Self::LENGTH && text.bytes().all(|byte| byte.is_ascii_hexdigit());
+        is_id.then(|| Self(text.to_owned()))
+    }
+
+    pub(crate) fn on(&self, channel: Channel) -> DeliveryId {
+        DeliveryId(format!("{self}-{}", channel.name()))
+    }
+}
+
+impl fmt::Display for EventId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+/// The id of the event, `-`, and the channel. Receivers see it in all attempts, so that they can drop repeats.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(crate) struct DeliveryId(String);
+db::newtype!(DeliveryId(String));
+
+impl DeliveryId {
+    pub(crate) fn event(&self) -> EventId {
+        EventId(self.0.split('-').next().unwrap_or_default().to_owned())
+    }
+
+    pub(crate) fn as_str(&self) -> &str {
+        &self.0
+    }
+}
+
+impl fmt::Display for DeliveryId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+/// From 1 to 5, as in ntfy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+pub(crate) struct Priority(i64);
+db::newtype!(Priority(i64));
+
+impl Priority {
+    pub(crate) const NORMAL: Self = Self(3);
+
+    /// Has queues of its own, and ignores quiet hours, digests, and the rate limit of push messages.
+    pub(crate) const URGENT: Self = Self(5);
+
+    pub(crate) fn new(number: i64) -> Option<Self> {
+        (1..=5).contains(&number).then_some(Self(number))
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -68,52 +141,91 @@ pub(crate) enum Channel {
     Mail,
     App,
 }
+db::text_enum!(Channel { Push = "push", Sms = "sms", Mail = "mail", App = "app" });
 
 impl Channel {
     pub(crate) const ALL: [Self; 4] = [Self::Push, Self::Sms, Self::Mail, Self::App];
 
-    /// Returns the queue of normal messages, and the queue of urgent messages.
-    pub(crate) fn queues(self) -> [&'static str; 2] {
-        match self {
-            Self::Push => ["push", "urgent push"],
-            Self::Sms => ["sms", "urgent sms"],
-            Self::Mail => ["mail", "urgent mail"],
-            Self::App => ["app", "urgent app"],
-        }
+    pub(crate) fn name(self) -> &'static str {
+        self.queues()[0]
     }
 
-    pub(crate) fn delivery_id(self, event: &str) -> String {
-        format!("{event}-{}", self.queues()[0])
+    /// Returns the queues of the channel. The last one is for urgent messages.
+    pub(crate) fn queues(self) -> &'static [&'static str] {
+        match self {
+            Self::Push => &["push", "urgent push"],
+            Self::Sms => &["sms", "urgent sms"],
+            Self::Mail => &["mail", "urgent mail"],
+            Self::App => &["app"],
+        }
     }
 }
 
-/// The progress of a delivery. A callback can only move it down this list.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
+/// The progress of a delivery. Callbacks arrive in any order, so they can only move it down this list.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum State {
     Queued,
     /// Its job is a dead letter.
-    Failed,
+    Dead,
     /// It waits for the end of the quiet hours.
     Held,
     /// It is part of a digest.
     Digested,
-    /// The person has opted out.
+    /// The user has opted out.
     Stopped,
-    /// The person has no valid address on this channel, or the channel has no provider.
+    /// Its time to live has passed.
+    Expired,
+    /// The user has no address on this channel, or the channel has no provider.
     Unreachable,
     Sent,
+    /// The provider has taken it, and has given up later.
+    Undelivered,
     Delivered,
+    /// The address does not exist. A mail can bounce after a server has accepted it.
+    Bounced,
     Opened,
     Clicked,
     Unsubscribed,
 }
+db::text_enum!(State {
+    Queued = "queued",
+    Dead = "failed",
+    Held = "held",
+    Digested = "digested",
+    Stopped = "stopped",
+    Expired = "expired",
+    Unreachable = "unreachable",
+    Sent = "sent",
+    Undelivered = "undelivered",
+    Delivered = "delivered",
+    Bounced = "bounced",
+    Opened = "opened",
+    Clicked = "clicked",
+    Unsubscribed = "unsubscribed",
+});
 
-/// How often a person wants messages of a type on a channel.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub(crate) enum Mode {
-    Now,
-    Digest,
-    Off,
+impl State {
+    /// Returns whether a job should still send the delivery.
+    pub(crate) fn is_pending(self) -> bool {
+        matches!(self, Self::Queued | Self::Dead)
+    }
+
+    /// Returns the name for the API and for metrics.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Queued => "queued",
+            Self::Dead | Self::Undelivered => "failed",
+            Self::Held => "held",
+            Self::Digested => "digested",
+            Self::Stopped => "stopped",
+            Self::Expired => "expired",
+            Self::Unreachable => "unreachable",
+            Self::Sent => "sent",
+            Self::Delivered => "delivered",
+            Self::Bounced => "bounced",
+            Self::Opened => "opened",
+            Self::Clicked => "clicked",
+            Self::Unsubscribed => "unsubscribed",
+        }
+    }
 }

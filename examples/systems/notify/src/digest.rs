@@ -1,54 +1,102 @@
-//! Collects messages that can wait, and writes them into one mail.
+//! Design 5: messages that can wait are collected into one mail.
+//!
+//! A digest is an ordinary delivery whose job is due later. Until then it is *open*, and other deliveries join it. Its
+//! text is written only when it is sent, so it leaves out what the user has opted out of meanwhile.
 
 use std::collections::HashSet;
+use std::time::Duration;
 
-use common::Error;
-use common::jobs::Attempt;
+use common::db::{Db, DbError};
+use common::jobs::{self, Attempt};
 use common::time::now;
 
-use crate::app::App;
-use crate::delivery::{Channel, DIGEST, Delivery, Mode, NORMAL, new_event_id};
-use crate::tables::digests;
+use crate::db;
+use crate::delivery::{Channel, Delivery, EventId, Priority};
+use crate::templates::EventType;
+use crate::user::{Mode, UserName};
 
-/// Moves a delivery into the next digest of its person.
+/// The number of messages after which the next digest begins.
+const MAX_SIZE: u32 = 100;
+
+/// Moves a delivery into the open digest of its user, or into a new one that is due after `delay`.
 pub(crate) async fn join(
-    app: &App,
-    job: Attempt,
-    Delivery { id, person, .. }: Delivery,
-) -> Result<(), Error> {
-    let new = Delivery {
-        id: Channel::Mail.delivery_id(&new_event_id()),
+    db: &Db,
+    attempt: &Attempt,
+    delivery: &Delivery,
+    delay: Duration,
+) -> Result<(), DbError> {
+    let user = &delivery.recipient;
+    let new = empty_digest(user);
+
+    let mut tx = db.begin().await?;
+    attempt.finish(&mut tx).await?;
+
+    let (digest, size) = db::digests::grow(&mut tx, user, &new.id).await?;
+    if size == 1 {
+        let job = new.job().delay(delay);
+        jobs::enqueue_with(&mut tx, vec![job], db::deliveries::insert(&[new], None, None)).await?;
+    } else if size == MAX_SIZE {
+        tx.execute(db::digests::close(user, &digest)).await?;
+    }
+
+    db::digests::add_member(&mut tx, &digest, &delivery.id).await?;
+    tx.commit().await
+}
+
+/// Closes a digest and writes its text. Returns false if the user wants none of its messages anymore.
+pub(crate) async fn write(db: &Db, digest: &mut Delivery) -> Result<bool, DbError> {
+    db.execute(db::digests::close(&digest.recipient, &digest.id)).await?;
+
+    let members = db::deliveries::members(db, &digest.id).await?;
+    let wanted = members.iter().filter(|member| member.mode != Mode::Off && !member.is_expired);
+
+    // An event can join through several channels, and their texts may differ.
+    let mut seen = HashSet::new();
+    let lines = wanted.map(|member| (member.delivery.id.event(), line(&member.delivery)));
+    let lines: Vec<_> = lines.filter(|it| seen.insert(it.clone())).map(|(_, line)| line).collect();
+
+    digest.text = lines.concat();
+    digest.title = match lines.len() {
+        1 => "Your digest: 1 message".to_owned(),
+        count => format!("Your digest: {count} messages"),
+    };
+    db::digests::set_content(db, digest).await?;
+    Ok(!lines.is_empty())
+}
+
+/// Replaces a closed digest that cannot be mailed with one for the inbox.
+pub(crate) async fn move_to_app(
+    db: &Db,
+    attempt: &Attempt,
+    mail: &Delivery,
+) -> Result<(), DbError> {
+    let id = mail.id.event().on(Channel::App);
+    let digest = Delivery { id, channel: Channel::App, at: now(), ..mail.clone() };
+
+    let mut tx = db.begin().await?;
+    attempt.finish(&mut tx).await?;
+    db::digests::replace(&mut tx, &mail.id, &digest.id).await?;
+
+    let job = digest.job();
+    jobs::enqueue_with(&mut tx, vec![job], db::deliveries::insert(&[digest], None, None)).await?;
+    tx.commit().await
+}
+
+fn empty_digest(user: &UserName) -> Delivery {
+    Delivery {
+        id: EventId::generate().on(Channel::Mail),
         channel: Channel::Mail,
-        person,
-        kind: DIGEST.to_owned(),
-        priority: NORMAL,
+        recipient: user.clone(),
+        kind: EventType::digest(),
+        priority: Priority::NORMAL,
         title: "Your digest".to_owned(),
         text: String::new(),
         tags: Vec::new(),
         at: now(),
         trace: None,
-    };
-    let due = now() + app.options.digest_millis();
-    Ok(digests::join(&app.store, job, id, new, due).await?)
+    }
 }
 
-/// Closes a digest and writes its text. Returns false if the person has opted out of all its messages.
-pub(crate) async fn write(app: &App, digest: &mut Delivery) -> Result<bool, Error> {
-    let records = digests::close(&app.store, digest).await?.into_iter();
-    let wanted = records.filter(|record| record.mode != Mode::Off);
-    let mut messages: Vec<_> = wanted.map(|record| record.delivery).collect();
-    // An event can join through several channels, and their texts may differ.
-    let mut seen = HashSet::new();
-    messages.retain(|it| seen.insert((it.event().to_owned(), it.title.clone(), it.text.clone())));
-    let line = |Delivery { title, text, .. }: &Delivery| match title.as_str() {
-        "" => format!("* {text}\n"),
-        _ => format!("* {title}: {text}\n"),
-    };
-    digest.text = messages.iter().map(line).collect();
-    digest.title = match messages.len() {
-        1 => "Your digest: 1 message".to_owned(),
-        count => format!("Your digest: {count} messages"),
-    };
-    digests::set_content(&app.store, digest).await?;
-    Ok(!messages.is_empty())
+fn line(Delivery { title, text, .. }: &Delivery) -> String {
+    if title.is_empty() { format!("* {text}\n") } else { format!("* {title}: {text}\n") }
 }

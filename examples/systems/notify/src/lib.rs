@@ -1,46 +1,54 @@
 //! A notification service built with voussoir.
 //!
-//! An event takes this way through the code:
+//! Its design has ten ideas, and each of them is one file:
 //!
-//! 1. `events` checks it, fills in its `templates`, and stores a `delivery` and a job for each channel.
-//!    `publish` does the same for clients of ntfy.
-//! 2. `work` runs the job. `plan` decides between an opt-out, a `digest`, `quiet` hours, and sending now.
-//! 3. `providers` sends it through the first provider that works. `subscribe` streams in-app messages.
-//! 4. `callbacks` stores what became of it.
+//! 1. `fanout`: an event becomes one delivery for each channel, stored together with its job (a transactional outbox).
+//! 2. `dispatch`: each channel and priority has its own queue, and concurrent jobs share their statements.
+//! 3. `plan`: what happens to a delivery is a pure function of the user's settings, right before each attempt.
+//! 4. `rate_limit`: a user gets only a few push messages per hour.
+//! 5. `digest`: messages that can wait are collected into one mail.
+//! 6. `quiet_hours`: messages are held while the user sleeps.
+//! 7. `failover`: a message takes the first provider that works. Waiting for a provider uses no attempt.
+//! 8. `provider`: each provider is behind one `Policy`, which one recipient cannot trip.
+//! 9. `inbox`: in-app messages are numbered rows, and streams read them only after a change.
+//! 10. `retention`: old deliveries are deleted.
+//!
+//! `api` has the HTTP routes, and `db` has all SQL. To follow an event, start in `api/events.rs`.
 
 #![forbid(unsafe_code)]
 
-mod app;
-mod callbacks;
-mod delivery;
+// The design.
 mod digest;
-mod events;
-mod ntfy;
-mod operators;
-mod options;
-mod people;
-mod person;
+mod dispatch;
+mod failover;
+mod fanout;
+mod inbox;
 mod plan;
-mod problems;
-mod providers;
-mod publish;
-mod quiet;
-mod subscribe;
-mod tables;
+mod provider;
+mod quiet_hours;
+mod rate_limit;
+mod retention;
+
+// The data.
+mod delivery;
 mod templates;
-mod work;
+mod user;
+
+// The parts that every system has.
+mod api;
+mod app;
+mod db;
+mod error;
+mod metrics;
+mod options;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::extract::DefaultBodyLimit;
-use axum::middleware::map_response;
-use common::routes::{Routes, get, post, put};
-use common::{Error, Metrics, Objective, Page, Running, Server, Store, accounts, jobs};
-
-pub use options::Options;
+use common::{Error, Metrics, Objective, Running, Server};
 
 use app::App;
+pub use options::Options;
 
 /// Senders wait only until their event is on the disk.
 const OBJECTIVE: Objective = Objective { share: 0.999, within: Duration::from_millis(200) };
@@ -49,40 +57,24 @@ const OBJECTIVE: Objective = Objective { share: 0.999, within: Duration::from_mi
 ///
 /// # Errors
 ///
-/// Returns an error if an option or a provider is invalid, or if the address, the database, or Redis is
-/// not available.
+/// Returns an error if an option or a provider is invalid, or if the address or the database is not available.
 pub async fn start(options: Options) -> Result<Running, Error> {
-    let schemas = &[jobs::SCHEMA, accounts::SCHEMA, tables::SCHEMA];
-    let store = Store::open(&options.service.store("notify")?, schemas).await?;
-    let app = Arc::new(App::new(options, store).await?);
+    let mut registry = common::process::registry();
+    let app = Arc::new(App::open(options, &mut registry).await?);
     let welcome = app.accounts.set_up(&app.options.accounts).await?;
 
-    let page = Page::new(
-        "Notifications",
-        include_str!("page/home.css"),
-        include_str!("page/home.html"),
-        include_str!("page/home.js"),
-    )
-    .with_head(accounts::SIGN_IN);
-    let router = Routes::new()
-        .route("/", [get(async || page), post(publish::json), put(publish::json)])
-        .route("/events", post(events::post))
-        .route("/callbacks/{provider}", post(callbacks::post))
-        .route("/{topic}", [post(publish::text), put(publish::text)])
-        .route("/{topic}/{format}", get(subscribe::stream).stream())
-        .merge(people::routes())
-        .merge(operators::routes())
-        .merge(app.jobs.routes())
-        .layer((map_response(problems::name_body_limit), DefaultBodyLimit::max(problems::MAX_BODY)))
-        .with_state(Arc::clone(&app));
-    let metrics = Metrics::new("notify", OBJECTIVE);
-    let server = Server::new(&app.options.service.server)
+    let metrics = Metrics::with_registry(registry, "notify", OBJECTIVE);
+    let running = Server::new(&app.options.service.server)
         .metrics(&metrics)
         .accounts(&app.accounts)
-        .needs("database", common::db::all_up);
-    let running =
-        server.start(app.options.service.listen(7400), router, app.shutdown.clone()).await?;
-    work::start(&app);
+        .needs("database", common::db::all_up)
+        .start(app.options.service.listen(7400), api::routes(&app), app.shutdown.clone())
+        .await?;
+
+    dispatch::spawn_workers(&app);
+    quiet_hours::spawn_worker(&app.jobs, &app.db);
+    app.shutdown.spawn(retention::run(app.db.clone()));
+
     welcome.print(running.address());
     Ok(running.at_stop(async move { tracing::info!("{metrics}") }))
 }

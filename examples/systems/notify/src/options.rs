@@ -18,21 +18,22 @@ pub struct Options {
     /// File that names the providers [default: demo providers, which send nothing]
     #[arg(long, value_name = "FILE")]
     pub providers: Option<PathBuf>,
-    /// Push messages per hour and person. Further ones go into a digest
+    /// Push messages per hour and user. Further ones go into a digest
     #[arg(long, value_name = "NUMBER", default_value_t = 5)]
     pub push_per_hour: u32,
     /// Time for which a digest collects messages [default: 1h, or 15s with demo providers]
     #[arg(long, value_name = "DURATION", value_parser = voussoir::duration::parse)]
     pub digest_after: Option<Duration>,
-    /// Number of waiting messages at which new events get 503. Urgent events may fill twice as much
+    /// Length of a queue at which events that need it get 503. Each channel has one queue for urgent messages, and one
+    /// for the rest
     #[arg(long, value_name = "NUMBER", default_value_t = 2_000_000)]
     pub max_queued: u32,
 }
 
 impl Options {
-    /// Returns the time for which a digest collects messages, in milliseconds.
-    pub(crate) fn digest_millis(&self) -> i64 {
+    /// Returns the time for which a digest collects messages.
+    pub(crate) fn digest_after(&self) -> Duration {
         let default = Duration::from_secs(if self.providers.is_some() { 3600 } else { 15 });
-        common::time::millis(self.digest_after.unwrap_or(default))
+        self.digest_after.unwrap_or(default)
     }
 }

@@ -1,72 +1,54 @@
-//! Decides what happens to a delivery. The decision is made right before each attempt, so an opt-out or
-//! the start of quiet hours also stops messages that are queued.
+//! Design 3: what happens to a delivery is a pure function of its situation.
+//!
+//! The decision is made right before each attempt, and not when the event arrives. So an opt-out, or the start of quiet
+//! hours, also stops the messages that are queued.
 
-use common::Error;
-use common::time::now;
-use voussoir::ratelimit::Key;
+use crate::delivery::{Channel, Delivery, State};
+use crate::user::Mode;
 
-use crate::app::App;
-use crate::delivery::{Channel, DIGEST, Delivery, Mode, State};
-use crate::person::Addresses;
-use crate::tables::{Record, deliveries};
+/// What the decision needs to know besides the delivery.
+pub(crate) struct Situation {
+    pub(crate) mode: Mode,
+    pub(crate) is_expired: bool,
+    pub(crate) is_quiet: bool,
+    /// `None` if the user has no address on the channel, or the channel has no provider.
+    pub(crate) address: Option<String>,
+}
 
+#[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Plan {
     End(State),
     Digest,
     Inbox,
     Hold,
-    Send { to: String },
+    Send {
+        to: String,
+        /// Whether the rate limit of push messages must allow it first.
+        is_limited: bool,
+    },
 }
 
-pub(crate) async fn decide(app: &App, record: &Record) -> Result<Plan, Error> {
-    let Record { delivery, recipient, mode, counted, .. } = record;
+pub(crate) fn decide(delivery: &Delivery, situation: Situation) -> Plan {
+    let Situation { mode, is_expired, is_quiet, address } = situation;
     let can_wait = !delivery.is_urgent();
-    match mode {
-        Mode::Off => return Ok(Plan::End(State::Stopped)),
-        Mode::Digest if can_wait && delivery.kind != DIGEST => return Ok(Plan::Digest),
-        _ if delivery.channel == Channel::App => return Ok(Plan::Inbox),
-        _ => {}
-    }
-    let Some(to) = address(app, delivery.channel, &delivery.person, &recipient.addresses) else {
-        return Ok(Plan::End(State::Unreachable));
-    };
-    if can_wait && recipient.quiet.as_ref().is_some_and(|quiet| quiet.contains(now())) {
-        return Ok(Plan::Hold);
-    }
-    // Old counts have expired. Otherwise, five messages for each hour of an outage would arrive at its end.
-    let is_counted = counted.is_some_and(|at| now() - at < 3_600_000);
-    if can_wait && delivery.channel == Channel::Push && !is_counted && !count(app, delivery).await?
-    {
-        return Ok(Plan::Digest);
-    }
-    Ok(Plan::Send { to })
-}
 
-/// Returns the address of a person on a channel, if the channel has a provider.
-fn address(app: &App, channel: Channel, person: &str, addresses: &Addresses) -> Option<String> {
-    app.providers.of(channel).next()?;
-    let is_demo = app.options.providers.is_none();
-    let address = match channel {
-        Channel::Mail => addresses.email.clone(),
-        Channel::Sms => addresses.phone.clone(),
-        // The provider knows the devices of a person.
-        Channel::Push | Channel::App => Some(person.to_owned()),
-    };
-    address.or_else(|| is_demo.then(String::new))
-}
-
-/// Returns whether the limit of the person allows a push message.
-async fn count(app: &App, Delivery { id, person, .. }: &Delivery) -> Result<bool, Error> {
-    let key = Key::new(&**person);
-    let (decision, _) = app.push_limit.check(&key, 1).await;
-    if decision.is_allowed()
-        && let Err(error) = deliveries::count(&app.store, id).await
-    {
-        // The next attempt will count the message again.
-        if let Err(error) = app.push_limit.refund(&key, 1).await {
-            tracing::warn!(%error, "cannot return a push message to the limit");
-        }
-        return Err(error.into());
+    if mode == Mode::Off {
+        return Plan::End(State::Stopped);
     }
-    Ok(decision.is_allowed())
+    if is_expired {
+        return Plan::End(State::Expired);
+    }
+    if mode == Mode::Digest && can_wait && !delivery.kind.is_digest() {
+        return Plan::Digest;
+    }
+    // An in-app message makes no sound, so it ignores quiet hours.
+    if delivery.channel == Channel::App {
+        return Plan::Inbox;
+    }
+
+    match address {
+        None => Plan::End(State::Unreachable),
+        Some(_) if can_wait && is_quiet => Plan::Hold,
+        Some(to) => Plan::Send { to, is_limited: can_wait && delivery.channel == Channel::Push },
+    }
 }

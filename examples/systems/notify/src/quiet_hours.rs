@@ -1,11 +1,24 @@
-//! Quiet hours, by the clock on a person's wall.
+//! Design 6: messages are held while the user sleeps, by the clock on the user's wall.
+//!
+//! A held delivery has no job of its own. One job for its user releases all of them. So when the user changes the quiet
+//! hours, one more such job is enough to release them earlier.
 
+use common::db::{Db, DbError};
+use common::jobs::{self, Attempt, Job, JobError, Jobs, NewJob, QueueOptions};
+use common::time::now;
 use jiff::Timestamp;
 use jiff::civil::Time;
 use jiff::tz::TimeZone;
 use serde::{Deserialize, Serialize};
 
+use crate::db;
+use crate::delivery::Delivery;
+use crate::user::UserName;
+
 const MINUTE: i64 = 60_000;
+
+/// The number of deliveries that one transaction releases.
+const RELEASED_TOGETHER: u32 = 100;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -18,7 +31,7 @@ pub(crate) struct QuietHours {
 
 impl QuietHours {
     /// Returns the end of the quiet hours, or `None` if `now` is not in them. Both are in milliseconds.
-    pub(crate) fn end(&self, now: i64) -> Option<i64> {
+    fn end(&self, now: i64) -> Option<i64> {
         if !self.contains(now) {
             return None;
         }
@@ -36,6 +49,71 @@ impl QuietHours {
             self.from <= time || time < self.to
         }
     }
+}
+
+/// The job for a user whose quiet hours may have ended.
+#[derive(Serialize, Deserialize)]
+struct Release(UserName);
+
+impl Job for Release {
+    const QUEUE: &str = "releases";
+}
+
+/// Returns the job for a time, or for now. The key merges equal jobs.
+fn release_at(user: &UserName, time: Option<i64>) -> NewJob {
+    let time = time.unwrap_or(0);
+    NewJob::new(&Release(user.clone())).at(time).key(format!("{user} {time}"))
+}
+
+pub(crate) async fn set(
+    db: &Db,
+    user: &UserName,
+    quiet: Option<&QuietHours>,
+) -> Result<(), DbError> {
+    let mut tx = db.begin().await?;
+    db::users::set_quiet_hours(&mut tx, user, quiet).await?;
+    jobs::enqueue(&mut tx, release_at(user, None)).await?;
+    tx.commit().await
+}
+
+pub(crate) async fn hold(db: &Db, attempt: &Attempt, delivery: &Delivery) -> Result<(), DbError> {
+    let user = &delivery.recipient;
+
+    let mut tx = db.begin().await?;
+    attempt.finish(&mut tx).await?;
+    db::deliveries::hold(&mut tx, &delivery.id).await?;
+
+    // The quiet hours may have changed since the decision, and the job of that change has found nothing to release.
+    let quiet = db::users::lock_settings(&mut tx, user).await?.quiet;
+    jobs::enqueue(&mut tx, release_at(user, quiet.and_then(|quiet| quiet.end(now())))).await?;
+    tx.commit().await
+}
+
+pub(crate) fn spawn_worker(jobs: &Jobs, db: &Db) {
+    // A dead letter would leave deliveries held for good.
+    let options = QueueOptions { attempts: u32::MAX, ..QueueOptions::default() };
+    let db = db.clone();
+    jobs.spawn(options, move |Release(user), attempt| release(db.clone(), user, attempt));
+}
+
+async fn release(db: Db, user: UserName, attempt: Attempt) -> Result<(), JobError> {
+    if !db::deliveries::has_held(&db, &user).await? {
+        return Ok(());
+    }
+    let quiet = db::users::settings(&db, &user).await?.quiet;
+    let end = quiet.and_then(|quiet| quiet.end(now()));
+
+    let mut tx = db.begin().await?;
+    attempt.finish(&mut tx).await?;
+
+    // The next job waits for the end of the quiet hours, or releases the rest.
+    let mut next = vec![release_at(&user, end)];
+    if end.is_none() {
+        let released = db::deliveries::release(&mut tx, &user, RELEASED_TOGETHER).await?;
+        next.extend(released.iter().map(Delivery::job));
+    }
+    jobs::enqueue_all(&mut tx, next).await?;
+    Ok(tx.commit().await?)
 }
 
 #[cfg(test)]

@@ -3,17 +3,22 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 
-use common::Problem;
+use common::accounts::is_name;
+use common::db;
 use common::problem::invalid;
 use minijinja::value::Serde;
-use minijinja::{Environment, UndefinedBehavior, Value};
+use minijinja::{Environment, Template, UndefinedBehavior, Value};
 use serde::{Deserialize, Serialize};
 
 use crate::delivery::Channel;
-use crate::problems::check_text;
+use crate::error::{Result, check_text};
+use crate::user::UserName;
 
 const MAX_TITLE: usize = 250;
 const MAX_TEXT: usize = 4096;
+
+/// The variable with the name of the recipient, which all templates have.
+const RECIPIENT: &str = "person";
 
 static JINJA: LazyLock<Environment<'static>> = LazyLock::new(|| {
     let mut jinja = Environment::new();
@@ -23,11 +28,42 @@ static JINJA: LazyLock<Environment<'static>> = LazyLock::new(|| {
     jinja
 });
 
+/// The name of a set of templates, such as `shipped`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub(crate) struct EventType(String);
+db::newtype!(EventType(String));
+
+impl EventType {
+    /// Returns `None` if no type can have this name.
+    pub(crate) fn parse(name: &str) -> Option<Self> {
+        is_name(name).then(|| Self(name.to_owned()))
+    }
+
+    /// Returns the type of ntfy's messages, whose sender chooses the whole text.
+    pub(crate) fn message() -> Self {
+        Self("message".to_owned())
+    }
+
+    /// Returns the type of the deliveries that contain other deliveries. It has no templates.
+    pub(crate) fn digest() -> Self {
+        Self("digest".to_owned())
+    }
+
+    pub(crate) fn is_digest(&self) -> bool {
+        *self == Self::digest()
+    }
+
+    pub(crate) fn as_str(&self) -> &str {
+        &self.0
+    }
+}
+
 pub(crate) type Data = serde_json::Map<String, serde_json::Value>;
 
-/// The templates of a type, or their results. An event goes to the channels in this map.
-pub(crate) type Contents = BTreeMap<Channel, Content>;
+/// The templates of a type. An event goes to the channels in this map.
+pub(crate) type Templates = BTreeMap<Channel, Content>;
 
+/// The template of a channel, or its result.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Content {
@@ -36,44 +72,53 @@ pub(crate) struct Content {
     pub(crate) text: String,
 }
 
-/// Checks templates, and returns the fields that they take from the data of an event.
-pub(crate) fn fields(templates: &Contents) -> Result<BTreeSet<String>, Problem> {
-    let mut fields = BTreeSet::new();
-    for source in templates.values().flat_map(|content| [&content.title, &content.text]) {
-        check_text("template", source, MAX_TEXT)?;
-        let template = JINJA.template_from_str(source);
-        let template = template.map_err(|error| invalid("template", format!("Jinja ({error})")))?;
-        fields.extend(template.undeclared_variables(false));
-    }
-    fields.remove("person");
-    Ok(fields)
+/// Checks the length and the syntax of templates.
+pub(crate) fn check(templates: &Templates) -> Result<()> {
+    templates.values().try_for_each(|template| compile(template).map(drop))
 }
 
-/// Fills in the templates. Refuses data with missing fields, and with fields that no template uses.
-pub(crate) fn render(
-    templates: &Contents,
-    person: &str,
-    mut data: Data,
-) -> Result<Contents, Problem> {
-    let fields = fields(templates)?;
+/// Fills in templates. Refuses data with missing fields, and with fields that no template uses.
+pub(crate) fn render<'a>(
+    templates: impl Iterator<Item = &'a Content>,
+    recipient: &UserName,
+    data: &Data,
+) -> Result<Vec<Content>> {
+    let compiled: Vec<_> = templates.map(compile).collect::<Result<_>>()?;
+
+    let parts = compiled.iter().flatten();
+    let mut fields: BTreeSet<_> = parts.flat_map(|part| part.undeclared_variables(false)).collect();
+    fields.remove(RECIPIENT);
     if let Some(field) = data.keys().find(|field| !fields.contains(*field)) {
         return Err(invalid(&format!("data.{field:.64}"), format!("only the fields {fields:?}")));
     }
-    // Otherwise, a person would read "Your code is None".
+
+    // With `null` as a value, a user would read "Your code is None".
+    let mut data = data.clone();
     data.retain(|_, value| !value.is_null());
-    data.insert("person".to_owned(), person.into());
+    data.insert(RECIPIENT.to_owned(), recipient.as_str().into());
     let data = Value::from(Serde(data));
-    let fill = |part, source, max| {
-        let text = JINJA.render_str(source, data.clone());
+
+    let fill = |name, template: &Template<'_, '_>, max_bytes| {
+        let text = template.render(data.clone());
         let text =
             text.map_err(|error| invalid("data", format!("the fields {fields:?} ({error})")))?;
-        check_text(part, &text, max).map(|()| text)
+        check_text(name, &text, max_bytes).map(|()| text)
     };
-    let mut contents = Contents::new();
-    for (&channel, Content { title, text }) in templates {
+
+    let mut contents = Vec::new();
+    for [title, text] in &compiled {
         // The title becomes a header of a mail, so it must stay one line.
         let title = fill("title", title, MAX_TITLE)?.replace(char::is_control, " ");
-        contents.insert(channel, Content { title, text: fill("text", text, MAX_TEXT)? });
+        contents.push(Content { title, text: fill("text", text, MAX_TEXT)? });
     }
     Ok(contents)
+}
+
+fn compile(Content { title, text }: &Content) -> Result<[Template<'_, '_>; 2]> {
+    Ok([compile_part(title)?, compile_part(text)?])
+}
+
+fn compile_part(source: &str) -> Result<Template<'_, '_>> {
+    check_text("template", source, MAX_TEXT)?;
+    JINJA.template_from_str(source).map_err(|error| invalid("template", format!("Jinja ({error})")))
 }

@@ -1,7 +1,8 @@
 const { name, role } = await signedIn;
 const CHANNELS = { push: "Push", sms: "SMS", mail: "Mail", app: "In-app" };
 const REASONS = {
-  queued: "waiting", held: "quiet hours", digested: "in a digest", stopped: "opted out", failed: "dead letter", unreachable: "no address",
+  queued: "waiting", held: "quiet hours", digested: "in a digest", stopped: "opted out", failed: "failed",
+  unreachable: "no address", bounced: "bounced", expired: "expired",
 };
 const time = at => new Date(at).toLocaleTimeString([], { timeStyle: "short" });
 

@@ -35,7 +35,7 @@ await sees("#phone", "via sms-2");
 
 await press("sms-2", "Break", "Repair");
 await page.click("#code");
-await sees("#dead", "4 attempts");
+await sees("#dead", "2 attempts");
 await sees("#dead", "sms-2: broken");
 await press("sms-2", "Repair", "Break");
 if (pictures) {

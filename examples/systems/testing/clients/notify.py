@@ -32,7 +32,7 @@ class Hooks(BaseHTTPRequestHandler):
 
 
 class Mails:
-    refusals = ["451 4.3.0 Try again", "550 5.7.1 Relaying denied"]
+    refusals = ["451 4.3.0 Try again", "452 4.2.2 Mailbox full"]
 
     async def handle_RCPT(self, server, session, envelope, address, options):
         envelope.rcpt_tos.append(address)
@@ -108,14 +108,15 @@ wait_for(sent["id"] + "-app", "sent")
 assert ("Café", "Ready") in [(it["title"], it["message"]) for it in map(json.loads, curl("/bob/json?poll=1").splitlines())]
 
 # All three attempts have one id, and the data adds no header, recipient, or mail.
-delivery = ship("bob@example.com", "7 ü\r\nBcc: eve@example.com\r\n\r\n.\r\nRCPT TO:<eve@example.com>\n.\nend")
+delivery = ship("bob@example.com", "7 ü =?utf-8?b?QQ==?=\r\nBcc: eve@example.com\r\n\r\n.\r\nRCPT TO:<eve@example.com>\n.\nend")
 for _ in range(3):
     recipients, mail = mails.get(timeout=60)
     assert recipients == ["bob@example.com"] and "bcc" not in mail, mail
     assert mail["message-id"] == f"<{delivery}@example.com>", mail
-    assert mail["subject"].startswith("Your order 7 ü  Bcc:"), mail
+    assert mail["subject"].startswith("Your order 7 ü =?utf-8?b?QQ==?=  Bcc:"), mail
+    assert mail["mime-version"] == "1.0" and delivery in mail["list-unsubscribe"], mail
     assert mail.get_content().strip().endswith("end is on its way to you."), mail
-wait_for(ship("nobody@example.com", 8), "unreachable")
+wait_for(ship("nobody@example.com", 8), "bounced")
 
 # Callbacks.
 assert report(delivery, "opened", secret=SECRET) == 403
@@ -123,9 +124,12 @@ assert report(delivery, "opened", age=600) == 403
 assert report(delivery, "opened", "push", SECRET) == 404
 assert report(delivery, "queued") == 422
 wait_for(delivery, "sent")
-for state in "delivered", "opened", "clicked", "unsubscribed":
+assert report(delivery, "failed") == 200
+wait_for(delivery, "failed")
+for state in "delivered", "bounced", "opened", "clicked", "unsubscribed":
     assert report(delivery, state) == report(delivery, "delivered") == 200
     wait_for(delivery, state)
+assert 'notify_deliveries_total{channel="mail",state="bounced"} 2' in curl("/metrics")
 wait_for(ship("bob@example.com", 9), "stopped")
 assert mails.empty()
 print("passed")

@@ -12,10 +12,10 @@ use crate::delivery::Channel;
 
 #[derive(Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(super) struct Config {
-    pub(super) backoff: Backoff,
-    pub(super) attempts: NonZeroU32,
-    pub(super) provider: Vec<ProviderConfig>,
+pub(crate) struct Config {
+    pub(crate) backoff: Backoff,
+    pub(crate) attempts: NonZeroU32,
+    pub(crate) provider: Vec<ProviderConfig>,
 }
 
 impl Default for Config {
@@ -32,11 +32,12 @@ impl Default for Config {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct ProviderConfig {
-    pub(super) name: String,
+pub(crate) struct ProviderConfig {
+    pub(crate) name: String,
     pub(super) channel: Channel,
     pub(super) url: String,
     pub(super) from: Option<String>,
+    pub(super) unsubscribe: Option<String>,
     pub(super) secret: Option<Secret>,
     pub(super) rate_limit: Option<Limit>,
     pub(super) concurrency: Option<NonZeroU16>,

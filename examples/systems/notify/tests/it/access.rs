@@ -1,19 +1,19 @@
 //! Strangers, other sites, and invalid input change nothing.
 
 use serde_json::json;
-use testing::{answer, eventually};
+use testing::{Data, answer, eventually, ok, status};
 
 use crate::receiver::{Behavior, Receiver};
-use crate::system::System;
+use crate::support::System;
 
 #[tokio::test]
-async fn no_route_serves_another_person_or_another_site() {
+async fn users_services_and_other_sites_have_only_their_rights() {
     let system = System::start("", &[]).await;
-    let eve = system.add_account("eve", "person").await;
+    let eve = system.add_account("eve", "user").await;
     let shop = system.add_account("shop", "service").await;
     for (line, body, is_for_services) in [
         ("POST /events", system.shipped(7), true),
-        ("POST /", json!({ "topic": system.person }), true),
+        ("POST /", json!({ "topic": system.user }), true),
         ("PUT /NAME", json!("hello"), true),
         ("GET /people/NAME", json!(null), true),
         ("PUT /people/NAME/addresses", json!({}), true),
@@ -76,6 +76,8 @@ async fn invalid_input_is_refused_with_the_name_of_the_field() {
         (event("data", json!({ "order": "x".repeat(66_000) })), "65536"),
         (event("priority", json!(6)), "priority"),
         (event("tags", json!(["a,b"])), "tags"),
+        (event("ttl", json!("0s")), "ttl"),
+        (("GET /NAME/json?auth=%00", json!(null)), "auth"),
         (event("urgent", json!(true)), "urgent"),
         (("POST /NAME?delay=1h", json!("later")), "delay"),
         (("POST /NAME?e=cy@example.com", json!("forward")), "`e`"),
@@ -97,11 +99,31 @@ async fn invalid_input_is_refused_with_the_name_of_the_field() {
 }
 
 #[tokio::test]
-async fn a_full_queue_refuses_all_but_urgent_events() {
+async fn a_full_queue_refuses_only_the_events_that_need_it() {
     let receiver = Receiver::start(Behavior::Hangs).await;
-    let system = System::start(&receiver.provider("sms", ""), &["--max-queued", "20"]).await;
+    let system =
+        System::start_one(Data::new(), &receiver.provider("sms", ""), &["--max-queued", "20"])
+            .await;
     system.send("sms", 3, 0..20).await;
-    eventually("the queue is full", async || answer(system.request("POST /NAME")).await.0 == 503)
-        .await;
+
+    let ship = || status(system.request("POST /events").json(&system.shipped(7)));
+    eventually("the queue is full", async || ship().await == 503).await;
     system.send("sms", 5, 0..1).await;
+    system.ok("POST /NAME", json!("push and in-app")).await;
+}
+
+#[tokio::test]
+async fn a_user_neither_sends_as_the_shop_nor_reads_its_codes() {
+    let receiver = Receiver::start(Behavior::Works).await;
+    let system = System::start(&receiver.for_all_channels(), &[]).await;
+    let as_bob = |line| system.anonymous(line).basic_auth("bob", Some("secret"));
+
+    let event = json!({ "type": "shipped", "person": "bob", "data": { "order": 7 } });
+    assert_eq!(status(as_bob("POST /events").json(&event)).await, 403);
+    system.ok("POST /events", event).await;
+
+    let deliveries = ok(as_bob("GET /people/bob/deliveries")).await;
+    let deliveries = deliveries.as_array().unwrap().iter();
+    let readable = deliveries.filter(|it| it["text"] != "" || it["title"] != "");
+    assert_eq!(Vec::from_iter(readable.map(|it| &it["channel"])), ["push", "app"]);
 }

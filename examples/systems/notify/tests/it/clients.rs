@@ -2,7 +2,7 @@
 
 use testing::{Data, client, installed, python};
 
-use crate::system::PROGRAM;
+use crate::support::PROGRAM;
 
 fn run_python(script: &str, modules: &[&str]) {
     let data = Data::new();

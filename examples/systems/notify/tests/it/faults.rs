@@ -4,12 +4,14 @@ use std::cell::RefCell;
 use std::collections::HashSet;
 use std::time::Duration;
 
+use common::db::{Db, Schema, sql};
+use common::{accounts, jobs};
 use futures_util::{StreamExt, stream};
 use serde_json::{Value, json};
-use testing::{Data, FakeClock, Program, SmallDisk, answer, eventually, is_long};
+use testing::{Data, FakeClock, SmallDisk, answer, eventually, is_long};
 
 use crate::receiver::{Behavior, Receiver};
-use crate::system::{PATIENT, PROGRAM, System};
+use crate::support::{PATIENT, PROGRAM, System};
 
 #[tokio::test]
 async fn five_crashes_leave_one_delivery_for_each_event_and_channel() {
@@ -18,13 +20,17 @@ async fn five_crashes_leave_one_delivery_for_each_event_and_channel() {
     let providers =
         ["push", "sms", "mail"].map(|channel| receiver.provider(channel, "concurrency = 8"));
     let system = System::start(&providers.concat(), &["--push-per-hour", "30000"]).await;
-    let (database, system) = (system.database().await, RefCell::new(system));
+    let db = system.db().await;
+    let system = RefCell::new(system);
     let send = async |order: usize| loop {
         let request = system.borrow().request("POST /events").header("idempotency-key", order);
         let request = request.json(&system.borrow().shipped(order));
         match async { request.send().await?.error_for_status()?.json::<Value>().await }.await {
             Ok(accepted) => break accepted["id"].as_str().unwrap().to_owned(),
-            Err(error) => assert!(error.status().is_none_or(|status| status == 503), "{error}"),
+            Err(error) => assert!(
+                error.status().is_none_or(|status| status == 429 || status == 503),
+                "{error}"
+            ),
         }
         tokio::time::sleep(Duration::from_millis(50)).await;
     };
@@ -34,9 +40,8 @@ async fn five_crashes_leave_one_delivery_for_each_event_and_channel() {
             receiver.wait_for(crash * events / 4).await;
             let node = crash % system.borrow().nodes.len();
             system.borrow_mut().nodes[node].kill();
-            let leased =
-                sqlx::query_scalar::<_, String>("select payload from jobs where attempts > 0");
-            in_flight.extend(leased.fetch_all(&database).await.unwrap());
+            let leased = sql!("select payload from jobs where attempts > 0");
+            in_flight.extend(db.all::<String>(leased).await.unwrap());
             system.borrow_mut().nodes[node].restart();
         }
         in_flight
@@ -79,8 +84,7 @@ async fn a_clock_that_jumps_by_a_year_loses_and_stalls_nothing() {
 async fn a_restored_backup_sends_the_same_ids_and_readers_go_on() {
     let receiver = Receiver::start(Behavior::Status(429)).await;
     let providers = format!("{PATIENT}{}", receiver.provider("sms", ""));
-    let start = |data: &Data, options: &[&str]| Some(vec![Program::start(PROGRAM, data, options)]);
-    let mut system = System::start_with(Data::local(), &providers, &[], start).await.unwrap();
+    let mut system = System::start_one(Data::local(), &providers, &[]).await;
     system.send("sms", 3, 0..3).await;
     let elsewhere = Data::local();
     let backup = elsewhere.folder().join("backup");
@@ -118,4 +122,45 @@ async fn a_full_disk_refuses_events_and_loses_none() {
     system.ok("POST /events", system.shipped(3)).await;
     system.wait_for(8, "sent").await;
     assert_eq!(receiver.log().ids.len(), 6);
+}
+
+#[tokio::test]
+async fn a_graceful_stop_repeats_nothing() {
+    let receiver = Receiver::start(Behavior::Slow).await;
+    let mut system =
+        System::start_one(Data::new(), &receiver.provider("sms", "concurrency = 8"), &[]).await;
+    system.send("sms", 3, 0..40).await;
+    receiver.wait_for(1).await;
+
+    // The receiver runs on this thread, and must go on answering.
+    let node = &mut system.nodes[0];
+    node.signal("-TERM");
+    let stat = format!("/proc/{}/stat", node.id());
+    eventually("the node ends", async || std::fs::read_to_string(&stat).unwrap().contains(") Z "))
+        .await;
+    node.kill();
+    node.restart();
+
+    system.settle().await;
+    assert_eq!(receiver.texts("sms").len(), 40);
+}
+
+#[tokio::test]
+async fn the_queued_messages_of_the_first_schema_are_sent() {
+    const FIRST: Schema = Schema::new("notify", &[include_str!("../../migrations/1.sql")]);
+    let data = Data::new();
+    let old =
+        Db::open(&data.store("notify"), &[jobs::SCHEMA, accounts::SCHEMA, FIRST]).await.unwrap();
+    let delivery = sql!(
+        "insert into deliveries(id, channel, person, type, priority, title, text, tags, at)
+         values ('e1-app', 'app', 'cy', 'message', 5, '', 'old', '', 0)"
+    );
+    let job = sql!(
+        "insert into jobs(id, queue, payload, due) values ('1', 'urgent app', '\"e1-app\"', 0)"
+    );
+    old.execute_both(delivery, job).await.unwrap();
+
+    let system = System::start_one(data, "", &[]).await;
+    system.settle().await;
+    assert_eq!(system.inbox("all").await[0]["message"], "old");
 }

@@ -2,14 +2,16 @@
 
 use std::time::Duration;
 
+use common::db::sql;
 use futures_util::future::join_all;
+use reqwest::Response;
 use serde_json::{Value, json};
 use testing::eventually;
-use tokio::io::AsyncWriteExt;
-use tokio::net::TcpSocket;
 use tokio::time::timeout;
 
-use crate::system::System;
+use crate::support::System;
+
+const PATIENCE: Duration = Duration::from_secs(90);
 
 #[tokio::test]
 async fn a_reader_that_reconnects_gets_each_message_once_and_in_order() {
@@ -28,8 +30,7 @@ async fn a_reader_that_reconnects_gets_each_message_once_and_in_order() {
         }
         read
     };
-    let (read, ()) =
-        tokio::join!(timeout(Duration::from_secs(90), read), system.send("app", 3, 0..100));
+    let (read, ()) = tokio::join!(timeout(PATIENCE, read), system.send("app", 3, 0..100));
     assert_eq!(read.unwrap(), system.inbox("all").await);
     for (since, count) in
         [("1h", 100), ("9223372036854776s", 100), ("1", 100), ("99999999999", 0), ("latest", 1)]
@@ -39,60 +40,73 @@ async fn a_reader_that_reconnects_gets_each_message_once_and_in_order() {
 }
 
 #[tokio::test]
-async fn streams_are_limited_and_end_when_their_token_is_revoked() {
+async fn only_the_streams_of_a_revoked_account_end() {
     let system = System::start("", &[]).await;
-    let streams = join_all((0..62).map(|_| system.request("GET /NAME/sse").send())).await;
-    let open: Vec<_> = streams.into_iter().flatten().filter(|it| it.status() == 200).collect();
-    assert_eq!(open.len(), 30 * system.nodes.len());
-    system.ok("DELETE /account/tokens", json!(null)).await;
-    timeout(Duration::from_secs(60), join_all(open.into_iter().map(reqwest::Response::text)))
-        .await
-        .unwrap();
+    let eve = system.add_account("eve", "user").await;
+    let mut kept = system.request("GET /NAME/raw").send().await.unwrap();
+    let revoked = [
+        system.anonymous("GET /eve/sse").bearer_auth(&eve).send().await.unwrap(),
+        system.anonymous("GET /bob/sse").basic_auth("bob", Some("secret")).send().await.unwrap(),
+    ];
+    for name in ["eve", "bob"] {
+        system.ok(&format!("DELETE /accounts/{name}/tokens"), json!(null)).await;
+    }
+
+    timeout(PATIENCE, join_all(revoked.map(Response::text))).await.unwrap();
+    system.send("app", 3, 0..1).await;
+    assert_eq!(next_lines(&mut kept, 1).await, ["<0>"]);
+}
+
+/// Returns the next messages of a raw stream.
+async fn next_lines(stream: &mut Response, count: usize) -> Vec<String> {
+    let mut text = String::new();
+    let read = async {
+        while text.split_whitespace().count() < count {
+            text += str::from_utf8(&stream.chunk().await.unwrap().unwrap()).unwrap();
+        }
+    };
+    timeout(PATIENCE, read).await.unwrap();
+    text.split_whitespace().map(String::from).collect()
 }
 
 #[tokio::test]
-async fn clients_that_neither_read_nor_finish_delay_nobody() {
-    let mut system = System::start("", &[]).await;
-    let mut stuck = Vec::new();
-    for (line, length) in [(format!("GET /{}/json", system.person), 0), ("POST /events".into(), 99)]
-    {
-        let socket = TcpSocket::new_v4().unwrap();
-        socket.set_recv_buffer_size(1024).unwrap();
-        let address = system.nodes[0].url("").replace("http://", "");
-        let mut stream = socket.connect(address.parse().unwrap()).await.unwrap();
-        let token = &system.operator_token;
-        let head = format!(
-            "{line} HTTP/1.1\r\nauthorization: Bearer {token}\r\ncontent-length: {length}\r\n\r\n"
-        );
-        stream.write_all(head.as_bytes()).await.unwrap();
-        stuck.push(stream);
+async fn a_stream_misses_nothing_after_lost_commits_and_lost_hints() {
+    let system = System::start("", &[]).await;
+    let mut stream = system.request("GET /NAME/raw").send().await.unwrap();
+    for number in 0..3 {
+        system.send("app", 3, number..number + 1).await;
     }
-    // Each takes 24 KB as JSON, so together they exceed the buffers of a socket.
-    let large = json!({ "topic": system.person, "message": "\u{1}".repeat(4000) });
-    for _ in 0..10 {
-        join_all((0..25).map(|_| system.ok("POST /", large.clone()))).await;
-    }
-    system.settle().await;
-    assert_eq!(system.inbox("all").await.len(), 250);
-    system.nodes.remove(0).stop();
+    assert_eq!(next_lines(&mut stream, 3).await, ["<0>", "<1>", "<2>"]);
+
+    // A failover loses two messages, so the next one gets a number that the stream has had.
+    let db = system.db().await;
+    let lose = sql!("delete from deliveries where seq > 1");
+    db.execute_both(lose, sql!("update users set last_seq = 1")).await.unwrap();
+    system.send("app", 3, 3..4).await;
+    assert_eq!(next_lines(&mut stream, 1).await, ["<3>"]);
+
+    // A node crashes between its commit and its hint.
+    let unannounced = sql!(
+        "insert into deliveries(id, channel, recipient, type, priority, title, text, tags, at, state, seq)
+         values ('e1-app', 'app', :user, 'app', 3, '', '<4>', '', now_ms(), 'sent', 3)",
+        user = system.user
+    );
+    db.execute_both(unannounced, sql!("update users set last_seq = 3")).await.unwrap();
+    assert_eq!(next_lines(&mut stream, 1).await, ["<4>"]);
 }
 
 #[tokio::test]
 async fn old_messages_are_deleted_except_for_the_newest_and_the_unsent() {
     let mut system = System::start("", &[]).await;
-    let old = "with recursive numbers(n) as (select 1001 union all select n + 1 from numbers where n < 2100) \
-               insert into deliveries(id, channel, person, type, priority, title, text, tags, at, state, seq) \
-               select 'e' || n, 'app', $1, 'old', 3, '', '', '', 0, \
-                   case n when 1001 then 'held' else 'sent' end, n from numbers";
-    sqlx::query(old).bind(&system.person).execute(&system.database().await).await.unwrap();
+    let old = sql!(
+        "with recursive numbers(n) as (select 1001 union all select n + 1 from numbers where n < 2100)
+         insert into deliveries(id, channel, recipient, type, priority, title, text, tags, at, state, seq)
+         select 'e' || n, 'app', :user, 'old', 3, '', '', '', 0, case n when 1001 then 'held' else 'sent' end, n
+         from numbers",
+        user = system.user
+    );
+    system.db().await.execute(old).await.unwrap();
+
     system.crash();
     eventually("99 are deleted", async || system.inbox("all").await.len() == 1001).await;
-}
-
-#[tokio::test]
-async fn empty_fields_of_ntfy_count_as_missing() {
-    let system = System::start("", &[]).await;
-    let message = json!({ "topic": system.person, "priority": 0, "delay": "", "attach": null });
-    let sent = system.ok("POST /?tags=a,,b", message).await;
-    assert_eq!((&sent["priority"], &sent["tags"]), (&json!(3), &json!(["a", "b"])));
 }

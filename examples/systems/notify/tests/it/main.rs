@@ -1,11 +1,15 @@
-//! Tests of the program `notify`. With PostgreSQL, each test runs two nodes.
+//! Tests of the program `notify`. With PostgreSQL, most tests run two nodes.
 
 mod access;
 mod clients;
+mod conformance;
 mod faults;
+mod generated;
 mod inbox;
+mod ntfy;
 mod providers;
 mod receiver;
 mod rules;
 mod scale;
-mod system;
+mod smtp;
+mod support;

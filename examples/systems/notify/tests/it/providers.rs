@@ -4,11 +4,12 @@ use std::cell::Cell;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+use common::db::sql;
 use serde_json::json;
 use testing::{Data, Program, eventually, is_long};
 
 use crate::receiver::{Behavior, Receiver};
-use crate::system::{PROGRAM, System};
+use crate::support::{PROGRAM, System};
 
 /// Only long runs check this time, because they have the machine to themselves.
 const REQUIRED: Duration = Duration::from_secs(30);
@@ -16,14 +17,15 @@ const REQUIRED: Duration = Duration::from_secs(30);
 #[tokio::test]
 async fn the_second_provider_takes_over() {
     let count = if is_long() { 2000 } else { 150 };
-    for behavior in [Behavior::FailsSixOfTen, Behavior::Hangs, Behavior::LosesConnection] {
+    for behavior in [Behavior::FailsSixOfTen, Behavior::Hangs, Behavior::LosesAnswer] {
         let (first, second) =
             (Receiver::start(behavior).await, Receiver::start(Behavior::Works).await);
         // With one attempt, no message can wait for a retry.
         let providers = first.provider("sms", "timeout = '5s'") + &second.provider("sms", "");
         let system = System::start(&format!("attempts = 1\n{providers}"), &[]).await;
+        let users = system.add_users(30).await;
         let start = Instant::now();
-        system.send("sms", 3, 0..count).await;
+        system.send_to(&users, "sms", 3, 0..count).await;
         system.settle().await;
         println!("{behavior:?}: {count} messages in {:.1?}", start.elapsed());
         assert!(!is_long() || start.elapsed() < REQUIRED);
@@ -43,10 +45,11 @@ async fn a_provider_that_is_down_is_skipped_until_it_is_back() {
     let second = Receiver::start(Behavior::Works).await;
     let providers = first.provider("sms", "") + &second.provider("sms", "");
     let system = System::start(&format!("attempts = 1\n{providers}"), &[]).await;
+    let users = system.add_users(30).await;
     let sent = Cell::new(0);
     let send_more = async || {
         let before = sent.replace(sent.get() + 10);
-        system.send("sms", 3, before..sent.get()).await;
+        system.send_to(&users, "sms", 3, before..sent.get()).await;
         system.settle().await;
     };
 
@@ -66,19 +69,65 @@ async fn a_provider_that_is_down_is_skipped_until_it_is_back() {
     assert_eq!(first.log().ids.len() + second.log().ids.len(), sent.get());
 }
 
-/// An open breaker costs a message an attempt, so it must not stay open much longer than the outage lasts.
 #[tokio::test]
-async fn a_short_outage_of_the_only_provider_leaves_no_dead_letter() {
+async fn waiting_for_an_open_breaker_uses_no_attempt() {
     let only = Receiver::start(Behavior::Status(500)).await;
-    let providers = format!("attempts = 8\nbackoff = '1s'\n{}", only.provider("sms", ""));
-    let system = System::start(&providers, &[]).await;
-    system.send("sms", 3, 0..60).await;
-    eventually("the breaker opens", async || !is_closed(&system).await).await;
+    let breaker = "breaker = { consecutive_failures = 2, open_for = '3s' }";
+    let providers = format!("attempts = 1\n{}", only.provider("sms", breaker));
+    let system = System::start_one(Data::new(), &providers, &[]).await;
+    let users = system.add_users(2).await;
+    system.send_to(&users, "sms", 3, 0..2).await;
+    system.settle().await;
+    assert_eq!(system.metric("notify_provider_breaker_open").await, 1);
 
     only.log().behavior = Behavior::Works;
+    system.send_to(&users, "sms", 3, 2..12).await;
     system.settle().await;
-    assert!(system.list("GET /dead-letters").await.is_empty());
-    assert_eq!(only.log().ids.len(), 60);
+    assert_eq!((only.log().ids.len(), system.list("GET /dead-letters").await.len()), (10, 2));
+    assert_eq!(system.metric("notify_provider_breaker_open").await, 0);
+}
+
+#[tokio::test]
+async fn the_timeouts_of_one_recipient_leave_the_breaker_closed() {
+    let only = Receiver::start(Behavior::Hangs).await;
+    let options = "timeout = '50ms'\nbreaker = { consecutive_failures = 2, open_for = '1h' }";
+    let system =
+        System::start(&format!("attempts = 1\n{}", only.provider("sms", options)), &[]).await;
+    system.send("sms", 3, 0..40).await;
+
+    system.wait_for(40, "failed").await;
+    assert_eq!(system.calls("timed_out").await, 40);
+    assert!(is_closed(&system).await);
+}
+
+#[tokio::test]
+async fn retry_after_pauses_its_recipient_and_then_the_provider() {
+    for (count, calls, pauses) in [(1, 1, 0), (10, 2, 1)] {
+        let only = Receiver::start(Behavior::RetryAfter(429, 3600)).await;
+        let providers = format!("attempts = 1\n{}", only.provider("sms", "concurrency = 1"));
+        let system = System::start_one(Data::new(), &providers, &[]).await;
+        let users = system.add_users(count).await;
+        system.send_to(&users, "sms", 3, 0..20).await;
+
+        let postponed = "jobs_attempts_total{queue=\"sms\",outcome=\"postponed\"";
+        eventually("all are postponed", async || system.metric(postponed).await >= 20).await;
+        assert_eq!((only.log().calls.len(), system.calls("throttled").await), (calls, calls));
+        assert_eq!(system.metric("notify_provider_pauses_total").await, pauses);
+    }
+}
+
+#[tokio::test]
+async fn a_message_is_sent_after_its_retry_after_without_using_an_attempt() {
+    let only = Receiver::start(Behavior::RetryAfter(503, 2)).await;
+    let providers = format!("attempts = 1\n{}", only.provider("sms", ""));
+    let system = System::start(&providers, &[]).await;
+    system.send("sms", 3, 0..1).await;
+    only.wait_for_calls(1).await;
+
+    only.log().behavior = Behavior::Works;
+    only.wait_for(1).await;
+    let calls = only.log().calls.clone();
+    assert!(calls[1] - calls[0] >= Duration::from_millis(1990), "{calls:?}");
 }
 
 #[tokio::test]
@@ -150,20 +199,47 @@ async fn dead_letters_are_replayed_without_the_other_channels() {
 }
 
 #[tokio::test]
-async fn unknown_numbers_end_the_delivery_and_leave_the_breaker_closed() {
-    let (first, second) =
-        (Receiver::start(Behavior::Status(422)).await, Receiver::start(Behavior::Works).await);
-    let providers = first.provider("sms", "concurrency = 1\nbreaker.consecutive_failures = 1")
-        + &second.provider("sms", "rate_limit = '0/s'");
+async fn a_bounce_ends_a_message_and_a_permanent_error_makes_it_a_dead_letter() {
+    let first = Receiver::start(Behavior::Status(410)).await;
+    let second = Receiver::start(Behavior::Status(400)).await;
+    let providers =
+        first.provider("sms", "breaker.consecutive_failures = 1") + &second.provider("sms", "");
     let system = System::start(&providers, &[]).await;
-    system.send("sms", 3, 0..20).await;
-    system.wait_for(20, "unreachable").await;
-    assert_eq!(first.log().calls.len(), 20);
+
+    system.send("sms", 3, 0..5).await;
+    system.wait_for(5, "bounced").await;
+    assert_eq!((system.calls("bounced").await, second.log().calls.len()), (5, 0));
+
+    first.log().behavior = Behavior::Status(422);
+    system.send("sms", 3, 5..10).await;
+    system.wait_for(5, "failed").await;
+    assert_eq!(system.calls("rejected").await, 10);
+    assert_eq!(system.list("GET /dead-letters").await.len(), 5);
     assert!(is_closed(&system).await);
 }
 
 #[tokio::test]
-async fn a_backlog_of_mails_does_not_delay_urgent_messages() {
+async fn an_expired_message_is_not_sent_or_replayed() {
+    let only = Receiver::start(Behavior::Status(422)).await;
+    let system = System::start(&only.provider("sms", ""), &[]).await;
+    let code = |priority| json!({ "type": "code", "user": system.user, "priority": priority, "data": { "code": 7 } });
+    let mut with_ttl = code(3);
+    with_ttl["ttl"] = "30m".into();
+    for event in [code(5), with_ttl, code(3)] {
+        system.ok("POST /events", event).await;
+    }
+    system.wait_for(3, "failed").await;
+
+    let an_hour_passes = sql!("update deliveries set expires = expires - 3600000");
+    system.db().await.execute(an_hour_passes).await.unwrap();
+    only.log().behavior = Behavior::Works;
+    system.ok("POST /dead-letters/replay", json!(null)).await;
+    system.wait_for(2, "expired").await;
+    system.wait_for(1, "sent").await;
+}
+
+#[tokio::test]
+async fn a_backlog_of_mails_delays_neither_urgent_messages_nor_other_users() {
     let receiver = Receiver::start(Behavior::Works).await;
     let providers =
         receiver.provider("mail", "rate_limit = '2/s burst 1'") + &receiver.provider("push", "");
@@ -184,6 +260,16 @@ async fn a_backlog_of_mails_does_not_delay_urgent_messages() {
         // In one queue, the rest of the backlog would come first.
         assert!(2 * (urgent - before) < backlog - before, "{} mails came first", urgent - before);
     }
+
+    // In the order of their arrival, this mail would take minutes.
+    let others = system.add_users(1).await;
+    let start = Instant::now();
+    system.send_to(&others, "mail", 3, 0..1).await;
+    eventually("it arrives", async || {
+        receiver.log().messages.iter().any(|it| it["person"] == others[0])
+    })
+    .await;
+    println!("a mail to another user behind {backlog} mails: {:.1?}", start.elapsed());
 }
 
 #[test]
@@ -195,7 +281,7 @@ fn the_example_file_is_valid_and_mistakes_are_named() {
         ("rate_limit =", "speed =", "unknown field `speed`"),
         ("second-sms", "first-sms", "two providers"),
         ("\"whsec_", "\"", "invalid secret"),
-        ("https:", "smtp:", "\"first-sms\": invalid url"),
+        ("https://sms", "smtp://sms", "\"first-sms\": invalid url"),
         ("min_calls = 20", "min_calls = 0", "min_calls"),
     ] {
         std::fs::write(&file, include_str!("../../providers.toml").replace(right, wrong)).unwrap();

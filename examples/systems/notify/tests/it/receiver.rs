@@ -1,35 +1,51 @@
-//! A provider on loopback that can fail in several ways.
+//! A provider of webhooks on loopback, which can fail in several ways, for all users or for one.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use parking_lot::{Mutex, MutexGuard};
 use serde_json::Value;
 use testing::eventually;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::time::sleep;
 
-use crate::system::SECRET;
+use crate::support::SECRET;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) enum Behavior {
     #[default]
     Works,
     Status(u16),
+    /// A status with the seconds of `Retry-After`.
+    RetryAfter(u16, u32),
     FailsSixOfTen,
+    /// Takes the message, and answers 300 ms later.
+    Slow,
+    /// Does not answer. Closes the connection when the behavior changes.
     Hangs,
+    /// Closes the connection without taking the message.
+    Resets,
     /// Takes the message, and closes the connection without an answer.
-    LosesConnection,
+    LosesAnswer,
 }
 
 #[derive(Default)]
 pub(crate) struct Log {
     pub(crate) behavior: Behavior,
+    /// The users for whom the provider behaves differently.
+    pub(crate) exceptions: HashMap<String, Behavior>,
     pub(crate) calls: Vec<Instant>,
     /// The messages that the provider took, with repeats.
     pub(crate) messages: Vec<Value>,
     pub(crate) ids: HashSet<String>,
+}
+
+impl Log {
+    fn behavior_for(&self, user: &str) -> Behavior {
+        *self.exceptions.get(user).unwrap_or(&self.behavior)
+    }
 }
 
 #[derive(Clone)]
@@ -43,6 +59,7 @@ impl Receiver {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let log = Arc::new(Mutex::new(Log { behavior, ..Log::default() }));
         let receiver = Self { port: listener.local_addr().unwrap().port(), log };
+
         let server = receiver.clone();
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
@@ -81,34 +98,53 @@ impl Receiver {
         eventually("the messages arrive", async || self.log().ids.len() >= count).await;
     }
 
+    pub(crate) async fn wait_for_calls(&self, count: usize) {
+        eventually("the calls arrive", async || self.log().calls.len() >= count).await;
+    }
+
     async fn serve(self, mut stream: BufReader<TcpStream>) -> Option<()> {
         loop {
             let (id, message) = read_request(&mut stream).await?;
-            match self.take(id, message) {
-                (Behavior::Hangs, _) => return stream.read_u8().await.ok().map(drop),
-                (Behavior::LosesConnection, _) => return None,
-                (_, status) => {
-                    let response = format!("HTTP/1.1 {status} X\r\ncontent-length: 0\r\n\r\n");
-                    stream.write_all(response.as_bytes()).await.ok()?;
+            let user = message["person"].as_str().unwrap().to_owned();
+
+            let head = match self.take(&user, id, message) {
+                Behavior::Hangs => {
+                    while self.log().behavior_for(&user) == Behavior::Hangs {
+                        sleep(Duration::from_millis(200)).await;
+                    }
+                    return None;
                 }
-            }
+                Behavior::Resets | Behavior::LosesAnswer => return None,
+                Behavior::Status(status) => format!("{status} X"),
+                Behavior::RetryAfter(status, seconds) => {
+                    format!("{status} X\r\nretry-after: {seconds}")
+                }
+                Behavior::Slow => {
+                    sleep(Duration::from_millis(300)).await;
+                    "200 X".to_owned()
+                }
+                Behavior::Works | Behavior::FailsSixOfTen => "200 X".to_owned(),
+            };
+            let response = format!("HTTP/1.1 {head}\r\ncontent-length: 0\r\n\r\n");
+            stream.write_all(response.as_bytes()).await.ok()?;
         }
     }
 
-    fn take(&self, id: String, message: Value) -> (Behavior, u16) {
+    /// Logs a call, and returns how to answer it.
+    fn take(&self, user: &str, id: String, message: Value) -> Behavior {
         let mut log = self.log();
-        let status = match log.behavior {
-            Behavior::Status(status) => status,
-            Behavior::FailsSixOfTen if log.calls.len() % 5 < 3 => 500,
-            Behavior::Hangs => 0,
-            _ => 200,
+        let behavior = match log.behavior_for(user) {
+            Behavior::FailsSixOfTen if log.calls.len() % 5 < 3 => Behavior::Status(500),
+            Behavior::FailsSixOfTen => Behavior::Works,
+            other => other,
         };
+
         log.calls.push(Instant::now());
-        if status == 200 {
+        if matches!(behavior, Behavior::Works | Behavior::Slow | Behavior::LosesAnswer) {
             log.ids.insert(id);
             log.messages.push(message);
         }
-        (log.behavior, status)
+        behavior
     }
 }
 
@@ -117,6 +153,7 @@ async fn read_request(stream: &mut BufReader<TcpStream>) -> Option<(String, Valu
     while !head.ends_with("\r\n\r\n") {
         stream.read_line(&mut head).await.ok().filter(|&length| length > 0)?;
     }
+
     let header = |name| head.lines().find_map(|line| line.strip_prefix(name)).unwrap();
     let mut body = vec![0; header("content-length: ").parse().unwrap()];
     stream.read_exact(&mut body).await.ok()?;

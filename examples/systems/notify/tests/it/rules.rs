@@ -1,11 +1,12 @@
 //! Each message takes the right channel at the right time.
 
+use common::db::sql;
 use jiff::{Timestamp, ToSpan};
 use serde_json::json;
-use testing::{Data, FakeClock, Program, answer, eventually};
+use testing::{Data, FakeClock, answer, eventually};
 
 use crate::receiver::{Behavior, Receiver};
-use crate::system::{PATIENT, PROGRAM, System};
+use crate::support::{PATIENT, PROGRAM, System};
 
 async fn start(options: &[&str]) -> (System, Receiver) {
     let receiver = Receiver::start(Behavior::Works).await;
@@ -14,8 +15,8 @@ async fn start(options: &[&str]) -> (System, Receiver) {
 
 /// Makes the digests due that would wait for an hour.
 async fn end_digests(system: &System) {
-    let update = sqlx::query("update jobs set due = 0 where attempts = 0");
-    update.execute(&system.database().await).await.unwrap();
+    let update = sql!("update jobs set due = 0 where attempts = 0");
+    system.db().await.execute(update).await.unwrap();
     system.settle().await;
 }
 
@@ -48,12 +49,16 @@ async fn an_event_takes_each_channel_once_per_key() {
 #[tokio::test]
 async fn the_sixth_push_message_is_in_exactly_one_digest() {
     let (mut system, receiver) = start(&[]).await;
-    // Further attempts must not count again.
+    // Failed attempts must not count.
     receiver.log().behavior = Behavior::Status(429);
-    system.send("push", 3, 0..20).await;
-    system.wait_for(15, "digested").await;
+    system.send("push", 3, 0..3).await;
+    receiver.wait_for_calls(9).await;
     receiver.log().behavior = Behavior::Works;
+    system.wait_for(3, "sent").await;
+    system.send("push", 3, 3..20).await;
+    system.wait_for(15, "digested").await;
     system.wait_for(5, "sent").await;
+
     system.crash();
     system.send("push", 3, 20..21).await;
     system.wait_for(16, "digested").await;
@@ -64,6 +69,23 @@ async fn the_sixth_push_message_is_in_exactly_one_digest() {
     assert!((0..21).all(|n| all.matches(&format!("<{n}>")).count() == 1), "{all}");
     system.send("push", 5, 21..22).await;
     system.wait_for(7, "sent").await;
+}
+
+#[tokio::test]
+async fn a_limiter_that_has_forgotten_allows_only_the_rest() {
+    let (system, receiver) = start(&[]).await;
+    let earlier = sql!(
+        "with numbers(n) as (values (1), (2), (3), (4))
+         insert into deliveries(id, channel, recipient, type, priority, title, text, tags, at, state, counted)
+         select 'e' || n, 'push', :user, 'push', 3, '', '', '', 0, 'delivered', now_ms() from numbers",
+        user = system.user
+    );
+    system.db().await.execute(earlier).await.unwrap();
+
+    system.send("push", 3, 0..10).await;
+    system.wait_for(9, "digested").await;
+    system.wait_for(1, "sent").await;
+    assert_eq!(receiver.texts("push").len(), 1);
 }
 
 #[tokio::test]
@@ -79,7 +101,7 @@ async fn digests_that_close_while_messages_join_lose_nothing() {
 async fn a_digest_that_cannot_be_mailed_becomes_an_in_app_message() {
     let (system, receiver) = start(&["--push-per-hour", "0"]).await;
     // The first digest meets an unknown address, and the second one an opt-out.
-    receiver.log().behavior = Behavior::Status(422);
+    receiver.log().behavior = Behavior::Status(410);
     for (n, mode) in [(0, "now"), (1, "off")] {
         system.send("push", 3, n..n + 1).await;
         system.wait_for(n + 1, "digested").await;
@@ -135,7 +157,9 @@ async fn an_opt_out_stops_queued_messages() {
     let system = System::start(&format!("{PATIENT}{}", providers.concat()), &[]).await;
     // They wait for another attempt, for the rate limit, and in a digest.
     system.send("sms", 5, 0..1).await;
-    system.send("push", 3, 0..6).await;
+    system.send("push", 5, 0..5).await;
+    system.prefer("*", "push", "digest").await;
+    system.send("push", 3, 5..6).await;
     system.wait_for(1, "digested").await;
     eventually("an attempt fails", async || !down.log().calls.is_empty()).await;
     system.prefer("*", "sms", "off").await;
@@ -190,14 +214,15 @@ async fn quiet_hours_end_on_time_when_the_clocks_change() {
 #[tokio::test]
 async fn quiet_hours_that_are_removed_right_after_the_decision_hold_nothing() {
     let receiver = Receiver::start(Behavior::Works).await;
-    let start = |data: &Data, options: &[&str]| Some(vec![Program::start(PROGRAM, data, options)]);
-    let system =
-        System::start_with(Data::local(), &receiver.for_all_channels(), &[], start).await.unwrap();
+    let system = System::start_one(Data::local(), &receiver.for_all_channels(), &[]).await;
     begin_quiet_hours(&system).await;
     // The trigger stands for a request between the decision and its write, whose release finds nothing.
-    let race = "delete from jobs; create trigger race before update on deliveries \
-                when new.state = 'held' begin update people set zone = null; end";
-    sqlx::raw_sql(race).execute(&system.database().await).await.unwrap();
+    let race = sql!(
+        "create trigger race before update on deliveries when new.state = 'held'
+         begin update users set zone = null; end"
+    );
+    system.settle().await;
+    system.db().await.execute(race).await.unwrap();
     system.send("sms", 3, 0..1).await;
     system.wait_for(1, "sent").await;
 }

@@ -1,13 +1,14 @@
 //! Starts the nodes of a test, and talks to them in turn.
 
+use std::ops::Range;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::time::Duration;
 
-use common::accounts::random_token;
+use common::db::{Db, sql};
 use futures_util::{StreamExt, stream};
 use reqwest::{Client, RequestBuilder};
 use serde_json::{Value, json};
-use sqlx::AnyPool;
-use testing::{Data, Program, answer, eventually, ok};
+use testing::{Data, Program, answer, eventually};
 
 pub(crate) const PROGRAM: &str = env!("CARGO_BIN_EXE_notify");
 pub(crate) const SECRET: &str = "whsec_YSBzZWNyZXQgZm9yIHRoZSB0ZXN0cyBvbmx5";
@@ -18,8 +19,8 @@ pub(crate) const PATIENT: &str = "backoff = '200ms'\nattempts = 1000\n";
 pub(crate) struct System {
     pub(crate) nodes: Vec<Program>,
     pub(crate) data: Data,
-    /// The recipient. The name is random, because all tests share one Redis.
-    pub(crate) person: String,
+    /// The recipient.
+    pub(crate) user: String,
     pub(crate) operator_token: String,
     client: Client,
     turn: AtomicUsize,
@@ -29,8 +30,14 @@ pub(crate) struct System {
 impl System {
     pub(crate) async fn start(providers: &str, options: &[&str]) -> Self {
         let start =
-            |data: &Data, options: &[&str]| Some(Program::start_nodes(PROGRAM, data, options));
+            |data: &Data, options: &[&str]| Some(Program::start_nodes(&program(), data, options));
         Self::start_with(Data::new(), providers, options, start).await.unwrap()
+    }
+
+    pub(crate) async fn start_one(data: Data, providers: &str, options: &[&str]) -> Self {
+        let start =
+            |data: &Data, options: &[&str]| Some(vec![Program::start(&program(), data, options)]);
+        Self::start_with(data, providers, options, start).await.unwrap()
     }
 
     pub(crate) async fn start_with(
@@ -49,20 +56,26 @@ impl System {
         let system = Self {
             nodes,
             data,
-            person: random_token(),
+            user: "cy".to_owned(),
             operator_token,
             client,
             turn: 0.into(),
             _files: files,
         };
-        system.add_person(&system.person).await;
+        system.add_user(&system.user).await;
         Some(system)
     }
 
-    pub(crate) async fn add_person(&self, name: &str) {
-        self.add_account(name, "person").await;
+    pub(crate) async fn add_user(&self, name: &str) {
+        self.add_account(name, "user").await;
         let addresses = json!({ "email": "cy@example.com", "phone": "+15550100" });
         self.ok(&format!("PUT /people/{name}/addresses"), addresses).await;
+    }
+
+    pub(crate) async fn add_users(&self, count: usize) -> Vec<String> {
+        let names: Vec<_> = (0..count).map(|number| format!("user{number}")).collect();
+        stream::iter(&names).for_each_concurrent(8, |name| self.add_user(name)).await;
+        names
     }
 
     /// Returns the token of the new account.
@@ -75,15 +88,23 @@ impl System {
     pub(crate) fn anonymous(&self, line: &str) -> RequestBuilder {
         let (method, path) = line.split_once(' ').unwrap();
         let node = &self.nodes[self.turn.fetch_add(1, Relaxed) % self.nodes.len()];
-        self.client.request(method.parse().unwrap(), node.url(&path.replace("NAME", &self.person)))
+        self.client.request(method.parse().unwrap(), node.url(&path.replace("NAME", &self.user)))
     }
 
     pub(crate) fn request(&self, line: &str) -> RequestBuilder {
         self.anonymous(line).bearer_auth(&self.operator_token)
     }
 
+    /// Retries after 429, as senders do. On a busy machine, writes are slow, and the database then throttles their client.
     pub(crate) async fn ok(&self, line: &str, body: Value) -> Value {
-        ok(self.request(line).json(&body)).await
+        for _ in 0..20 {
+            match answer(self.request(line).json(&body)).await {
+                (200..300, answer) => return answer,
+                (429, _) => tokio::time::sleep(Duration::from_secs(1)).await,
+                (status, problem) => panic!("{line}: {status} {problem}"),
+            }
+        }
+        panic!("{line} is refused again and again");
     }
 
     pub(crate) async fn list(&self, line: &str) -> Vec<Value> {
@@ -100,18 +121,62 @@ impl System {
 
     /// Returns an event of the type `shipped`, which takes all four channels.
     pub(crate) fn shipped(&self, order: usize) -> Value {
-        json!({ "type": "shipped", "person": self.person, "data": { "order": order } })
+        json!({ "type": "shipped", "person": self.user, "data": { "order": order } })
     }
 
     /// Sends events that take one channel. Their texts are `<NUMBER>`.
-    pub(crate) async fn send(&self, channel: &str, priority: u8, numbers: std::ops::Range<usize>) {
-        self.ok(&format!("PUT /templates/{channel}"), json!({ channel: { "text": "<{{ n }}>" } }))
-            .await;
-        let send = async |n| {
-            let event = json!({ "type": channel, "person": self.person, "priority": priority, "data": { "n": n } });
+    pub(crate) async fn send(&self, channel: &str, priority: u8, numbers: Range<usize>) {
+        self.send_to(std::slice::from_ref(&self.user), channel, priority, numbers).await;
+    }
+
+    /// Like `send`, but the users get the events in turn.
+    pub(crate) async fn send_to(
+        &self,
+        users: &[String],
+        channel: &str,
+        priority: u8,
+        numbers: Range<usize>,
+    ) {
+        let template = json!({ channel: { "text": "<{{ n }}>" } });
+        self.ok(&format!("PUT /templates/{channel}"), template).await;
+
+        let send = async |n: usize| {
+            let user = &users[n % users.len()];
+            let event =
+                json!({ "type": channel, "user": user, "priority": priority, "data": { "n": n } });
             self.ok("POST /events", event).await;
         };
         stream::iter(numbers).for_each_concurrent(32, send).await;
+    }
+
+    /// Returns the sum of all series of all nodes that start with `prefix`, rounded down.
+    pub(crate) async fn metric(&self, prefix: &str) -> usize {
+        self.sum_of_series(|series| series.starts_with(prefix)).await
+    }
+
+    /// Returns the number of calls to providers with an outcome, according to `/metrics`.
+    pub(crate) async fn calls(&self, outcome: &str) -> usize {
+        let label = format!("outcome=\"{outcome}\"");
+        self.sum_of_series(|it| {
+            it.starts_with("notify_provider_calls_total") && it.contains(&label)
+        })
+        .await
+    }
+
+    async fn sum_of_series(&self, is_wanted: impl Fn(&str) -> bool) -> usize {
+        let mut sum = 0;
+        for node in &self.nodes {
+            let text =
+                self.client.get(node.url("/metrics")).send().await.unwrap().text().await.unwrap();
+            let values = text
+                .lines()
+                .filter(|line| is_wanted(line))
+                .filter_map(|line| line.rsplit(' ').next());
+            sum += values
+                .map(|value| value.split('.').next().unwrap().parse::<usize>().unwrap())
+                .sum::<usize>();
+        }
+        sum
     }
 
     /// Waits until exactly `count` of the newest 100 deliveries have a state.
@@ -129,19 +194,15 @@ impl System {
         lines.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
     }
 
-    pub(crate) async fn database(&self) -> AnyPool {
-        sqlx::any::install_default_drivers();
-        AnyPool::connect(&self.data.store("notify")).await.unwrap()
+    pub(crate) async fn db(&self) -> Db {
+        Db::open(&self.data.store("notify"), &[]).await.unwrap()
     }
 
     /// Waits until no job is left, so that nothing more can arrive.
     pub(crate) async fn settle(&self) {
-        let database = self.database().await;
-        let job = || sqlx::query("select id from jobs where dead = 0 limit 1");
-        eventually("all jobs end", async || {
-            job().fetch_optional(&database).await.unwrap().is_none()
-        })
-        .await;
+        let db = self.db().await;
+        let has_jobs = || db.one::<bool>(sql!("select exists(select 1 from jobs where dead = 0)"));
+        eventually("all jobs end", async || !has_jobs().await.unwrap()).await;
     }
 
     pub(crate) fn crash(&mut self) {
@@ -149,4 +210,10 @@ impl System {
         self.nodes.iter_mut().for_each(Program::restart);
         self.client = Client::new();
     }
+}
+
+/// Returns the program under test. As in the conformance suite, `VOUSSOIR_RELEASE` can name a directory with another build.
+fn program() -> String {
+    std::env::var("VOUSSOIR_RELEASE")
+        .map_or(PROGRAM.to_owned(), |directory| format!("{directory}/notify"))
 }

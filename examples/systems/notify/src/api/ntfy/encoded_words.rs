@@ -1,0 +1,79 @@
+//! Decodes headers such as `=?UTF-8?B?R3LDvMOfZQ==?=` (RFC 2047). ntfy recommends this form for titles that are not
+//! ASCII, because many HTTP clients send nothing else in a header.
+
+use base64::prelude::{BASE64_STANDARD_NO_PAD, Engine};
+
+/// Decodes each encoded word. Keeps those that are invalid or have an unknown character set.
+pub(super) fn decode(header: &str) -> String {
+    // Bytes, because some clients split a character between two words.
+    let mut decoded = Vec::new();
+    let mut follows_word = false;
+    let mut rest = header;
+
+    while let Some((before, candidate)) = rest.split_once("=?") {
+        let word = decode_word(candidate);
+
+        // The space between two words only separates them.
+        if !(follows_word && word.is_some() && before.trim().is_empty()) {
+            decoded.extend(before.bytes());
+        }
+        follows_word = word.is_some();
+
+        let (bytes, after) = word.unwrap_or_else(|| (b"=?".to_vec(), candidate));
+        decoded.extend(bytes);
+        rest = after;
+    }
+
+    decoded.extend(rest.bytes());
+    String::from_utf8_lossy(&decoded).into_owned()
+}
+
+/// Decodes `CHARSET?ENCODING?TEXT?=` to UTF-8, and also returns what follows it.
+fn decode_word(word: &str) -> Option<(Vec<u8>, &str)> {
+    let (charset, word) = word.split_once('?')?;
+    let (encoding, word) = word.split_once('?')?;
+    let (text, word) = word.split_once('?')?;
+    let rest = word.strip_prefix('=')?;
+
+    let bytes = match encoding {
+        "B" | "b" => BASE64_STANDARD_NO_PAD.decode(text.trim_end_matches('=')).ok()?,
+        "Q" | "q" => decode_q(text)?,
+        _ => return None,
+    };
+    match charset.to_ascii_lowercase().as_str() {
+        "utf-8" | "us-ascii" => Some((bytes, rest)),
+        "iso-8859-1" => Some((bytes.into_iter().map(char::from).collect::<String>().into(), rest)),
+        _ => None,
+    }
+}
+
+fn decode_q(text: &str) -> Option<Vec<u8>> {
+    let mut decoded = Vec::new();
+    let mut bytes = text.bytes();
+
+    while let Some(byte) = bytes.next() {
+        let mut digit = || char::from(bytes.next()?).to_digit(16);
+        decoded.push(match byte {
+            b'_' => b' ',
+            b'=' => u8::try_from(16 * digit()? + digit()?).ok()?,
+            _ => byte,
+        });
+    }
+    Some(decoded)
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn valid_words_are_decoded_and_all_else_stays() {
+        for (header, expected) in [
+            ("=?UTF-8?B?R3LDvMOfZQ==?=", "Grüße"),
+            ("Re: =?utf-8?q?Gr=C3=BC=C3=9Fe_aus?= Köln", "Re: Grüße aus Köln"),
+            ("=?UTF-8?Q?=C3?= =?UTF-8?Q?=BC?=, =?ISO-8859-1?Q?=DF?=", "ü, ß"),
+            ("2 + 2 =? =?UTF-8?B?NA?=", "2 + 2 =? 4"),
+            ("=?UTF-8?Q?=C?= =?KOI8-R?B?8A==?= =?", "=?UTF-8?Q?=C?= =?KOI8-R?B?8A==?= =?"),
+        ] {
+            assert_eq!(super::decode(header), expected);
+        }
+    }
+}

@@ -1,0 +1,146 @@
+//! Publishing: with JSON, with the message as the body, or with a link.
+
+use std::collections::HashMap;
+
+use axum::Json;
+use axum::body::Bytes;
+use axum::extract::Path;
+use common::accounts::Account;
+use common::problem::{forbidden, invalid};
+use common::time::now;
+use common::{JsonBody, Problem, origin};
+use http::Method;
+use http::header::AUTHORIZATION;
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::Message;
+use super::parameters::Parameters;
+use crate::api::{Shared, access, events};
+use crate::app::App;
+use crate::delivery::Priority;
+use crate::error::Result;
+use crate::fanout::{self, Event};
+use crate::templates::{Data, EventType};
+
+/// The features of ntfy without which a message would arrive incomplete, too early, or in the wrong place.
+const UNSUPPORTED: [&str; 13] = [
+    "attach", "a", "filename", "file", "f", "delay", "at", "in", "email", "e-mail", "mail", "e",
+    "call",
+];
+
+/// What the body says. The parameters fill in the rest.
+#[derive(Default, Deserialize)]
+pub(super) struct Publication {
+    topic: String,
+    title: Option<String>,
+    message: Option<String>,
+    priority: Option<i64>,
+    tags: Option<Vec<String>>,
+    #[serde(flatten)]
+    others: HashMap<String, Value>,
+}
+
+pub(super) async fn json(
+    app: Shared,
+    account: Account,
+    parameters: Parameters,
+    JsonBody(publication): JsonBody<Publication>,
+) -> Result<Json<Message>> {
+    publish(&app, &account, &parameters, publication).await
+}
+
+pub(super) async fn text(
+    app: Shared,
+    account: Account,
+    Path(topic): Path<String>,
+    parameters: Parameters,
+    body: Bytes,
+) -> Result<Json<Message>> {
+    let body = str::from_utf8(&body).map_err(|_| invalid("message", "UTF-8"))?.trim();
+    let message = (!body.is_empty()).then(|| body.to_owned());
+
+    let publication = Publication { topic, message, ..Publication::default() };
+    publish(&app, &account, &parameters, publication).await
+}
+
+pub(super) async fn link(
+    app: Shared,
+    account: Account,
+    method: Method,
+    Path(topic): Path<String>,
+    parameters: Parameters,
+) -> Result<Json<Message>> {
+    // Any page can make a browser send a `GET` with its cookies, and link previews send `HEAD`.
+    if origin::is_foreign(&parameters.headers) {
+        return Err(Problem::cross_site());
+    }
+    if method != Method::GET || !parameters.headers.contains_key(AUTHORIZATION) {
+        return Err(forbidden(
+            "A link publishes only with GET, and with `Authorization` or `auth`.",
+        ));
+    }
+
+    publish(&app, &account, &parameters, Publication { topic, ..Publication::default() }).await
+}
+
+async fn publish(
+    app: &App,
+    account: &Account,
+    parameters: &Parameters,
+    publication: Publication,
+) -> Result<Json<Message>> {
+    let Publication { topic, title, message, priority, tags, others } = publication;
+    let recipient = access::recipient(account, &topic)?;
+    refuse_unsupported(&others, parameters)?;
+
+    let title = title.or_else(|| parameters.get(&["title", "t"])).unwrap_or_default();
+    let text = message.or_else(|| parameters.get(&["message", "m"]));
+    let text = text.unwrap_or_else(|| "triggered".to_owned());
+    let priority = match priority {
+        None | Some(0) => priority_of(parameters)?,
+        Some(number) => events::priority(number)?,
+    };
+    let tags = events::tags(tags.unwrap_or_else(|| tags_of(parameters)))?;
+
+    let mut data = Data::new();
+    data.insert("title".to_owned(), title.as_str().into());
+    data.insert("message".to_owned(), text.as_str().into());
+    let event = Event { kind: EventType::message(), recipient, data, priority, tags, ttl: None };
+
+    let key = events::idempotency_key(&parameters.headers)?;
+    let id = fanout::accept(app, account, &event, key).await?;
+
+    let Event { recipient: topic, tags, .. } = event;
+    Ok(Json(Message { id, time: now() / 1000, topic, title, text, priority, tags }))
+}
+
+fn refuse_unsupported(fields: &HashMap<String, Value>, parameters: &Parameters) -> Result<()> {
+    // Some clients send all fields, with `null` or "" in the unused ones.
+    let is_field =
+        |name: &str| fields.get(name).is_some_and(|value| !value.is_null() && value != "");
+
+    match UNSUPPORTED.into_iter().find(|name| is_field(name) || parameters.get(&[name]).is_some()) {
+        Some(name) => {
+            Err(invalid(name, "no value, because this service lacks that feature of ntfy"))
+        }
+        None => Ok(()),
+    }
+}
+
+fn priority_of(parameters: &Parameters) -> Result<Priority> {
+    let name = parameters.get(&["priority", "prio", "p"]).unwrap_or_default();
+    events::priority(match name.to_lowercase().as_str() {
+        "1" | "min" => 1,
+        "2" | "low" => 2,
+        "3" | "default" | "" => 3,
+        "4" | "high" => 4,
+        "5" | "max" | "urgent" => 5,
+        _ => return Err(invalid("priority", "1 to 5, min, low, default, high, max, or urgent")),
+    })
+}
+
+fn tags_of(parameters: &Parameters) -> Vec<String> {
+    let tags = parameters.get(&["tags", "tag", "ta"]).unwrap_or_default();
+    tags.split(',').map(str::trim).filter(|tag| !tag.is_empty()).map(String::from).collect()
+}

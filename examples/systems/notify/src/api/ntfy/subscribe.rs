@@ -1,0 +1,218 @@
+//! Subscribing: the in-app messages of some topics, as a stream or as one poll.
+
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::extract::{Path, State};
+use axum::response::{IntoResponse, Response};
+use common::accounts::Account;
+use common::client::Client;
+use common::db::DbError;
+use common::problem::invalid;
+use common::time::{millis, now};
+use futures_util::FutureExt;
+use futures_util::stream::{self, Stream, StreamExt};
+use http::header::{CACHE_CONTROL, CONTENT_TYPE};
+use serde_json::json;
+use tokio::time::{sleep, timeout};
+
+use super::Message;
+use super::parameters::Parameters;
+use crate::api::{Shared, access};
+use crate::app::App;
+use crate::delivery::{Delivery, EventId};
+use crate::error::{Result, unknown};
+use crate::inbox::{Reader, Since};
+use crate::user::UserName;
+
+const MAX_TOPICS: usize = 10;
+
+/// The time without a message until a sign of life, which keeps proxies from closing the stream.
+const KEEPALIVE: Duration = Duration::from_secs(25);
+
+/// The pause of a stream after the database has failed.
+const READ_AGAIN_AFTER: Duration = Duration::from_secs(2);
+
+/// The length of the ids of ntfy's own server.
+const FOREIGN_ID_LENGTH: usize = 12;
+
+#[derive(Clone, Copy)]
+enum Format {
+    Json,
+    Sse,
+    Raw,
+}
+
+pub(super) async fn stream(
+    State(app): Shared,
+    account: Account,
+    Path((topics, format)): Path<(String, String)>,
+    parameters: Parameters,
+) -> Result<Response> {
+    let users = readable_topics(&app, &account, &topics).await?;
+    let format = Format::parse(&format)?;
+    let is_poll = matches!(parameters.get(&["poll", "po"]).as_deref(), Some("1" | "yes" | "true"));
+    let since = match parameters.get(&["last-event-id", "since", "si"]) {
+        Some(since) => parse_since(&since)?,
+        None if is_poll => Since::Beginning,
+        None => Since::Now,
+    };
+
+    let mut inboxes = Vec::new();
+    for user in users {
+        inboxes.push(pages(app.inboxes.reader(user, &since).await?, is_poll).boxed());
+    }
+    let lines = stream::select_all(inboxes).map(move |page| page.map(|it| format.messages(it)));
+
+    let lines = if is_poll {
+        lines.boxed()
+    } else {
+        let open = Ok(format.signal("open", &topics));
+        stream::iter([open]).chain(with_keepalive(lines, format, topics)).boxed()
+    };
+    let end = async move {
+        tokio::select! {
+            // A poll that ends early would look complete.
+            () = app.shutdown.draining.cancelled(), if !is_poll => {}
+            () = app.accounts.revoked(&account) => {}
+        }
+    };
+
+    let headers = [(CONTENT_TYPE, format.content_type()), (CACHE_CONTROL, "no-store")];
+    Ok((headers, Body::from_stream(lines.take_until(end))).into_response())
+}
+
+/// Returns the users of topics such as `ada,bob`, if the account may read all of them.
+pub(super) async fn readable_topics(
+    app: &App,
+    account: &Account,
+    topics: &str,
+) -> Result<Vec<UserName>> {
+    if topics.split(',').count() > MAX_TOPICS {
+        return Err(invalid("topic", format!("at most {MAX_TOPICS} topics")));
+    }
+
+    let mut users = Vec::new();
+    for topic in topics.split(',') {
+        let user = access::messages_of(app, account, topic).await?;
+        if !users.contains(&user) {
+            users.push(user);
+        }
+    }
+    Ok(users)
+}
+
+fn parse_since(since: &str) -> Result<Since> {
+    if let Ok(seconds) = since.parse::<i64>() {
+        return Ok(Since::Time(seconds.saturating_mul(1000)));
+    }
+    if let Ok(ago) = voussoir::duration::parse(since) {
+        return Ok(Since::Time(now() - millis(ago)));
+    }
+    if let Some(id) = EventId::parse(since) {
+        return Ok(Since::After(id));
+    }
+
+    // A client that has moved here from ntfy gets all messages, as it does there for an unknown id.
+    let is_foreign_id =
+        since.len() == FOREIGN_ID_LENGTH && since.bytes().all(|byte| byte.is_ascii_alphanumeric());
+    match since {
+        "none" => Ok(Since::Now),
+        "latest" => Ok(Since::Latest),
+        _ if since == "all" || is_foreign_id => Ok(Since::Beginning),
+        _ => Err(invalid("since", "an id, seconds since 1970, a duration, all, or latest")),
+    }
+}
+
+/// Returns the messages of an inbox. A poll ends with the last one, or with an error. A stream waits out both.
+fn pages(reader: Reader, is_poll: bool) -> impl Stream<Item = Result<Vec<Delivery>, DbError>> {
+    // The body outlives the handler, and its reads still count against the share of its client.
+    let client = Client::current();
+
+    stream::try_unfold((reader, true), move |(reader, has_more)| {
+        let next = next_page(reader, has_more, is_poll);
+        match client.clone() {
+            Some(client) => client.scope(next).left_future(),
+            None => next.right_future(),
+        }
+    })
+}
+
+async fn next_page(
+    mut reader: Reader,
+    mut has_more: bool,
+    is_poll: bool,
+) -> Result<Option<(Vec<Delivery>, (Reader, bool))>, DbError> {
+    loop {
+        if !has_more {
+            if is_poll {
+                return Ok(None);
+            }
+            reader.changed().await;
+        }
+
+        // In a box, so that idle streams stay small.
+        match Box::pin(reader.read()).await {
+            Ok((messages, more)) if messages.is_empty() => has_more = more,
+            Ok((messages, more)) => return Ok(Some((messages, (reader, more)))),
+            Err(error) if is_poll || !error.is_transient() => return Err(error),
+            Err(_) => {
+                sleep(READ_AGAIN_AFTER).await;
+                has_more = true;
+            }
+        }
+    }
+}
+
+fn with_keepalive(
+    lines: impl Stream<Item = Result<String, DbError>> + Unpin,
+    format: Format,
+    topics: String,
+) -> impl Stream<Item = Result<String, DbError>> {
+    stream::unfold((lines, topics), move |(mut lines, topics)| async move {
+        let line = match timeout(KEEPALIVE, lines.next()).await {
+            Ok(line) => line?,
+            Err(_) => Ok(format.signal("keepalive", &topics)),
+        };
+        Some((line, (lines, topics)))
+    })
+}
+
+impl Format {
+    fn parse(name: &str) -> Result<Self> {
+        match name {
+            "json" => Ok(Self::Json),
+            "sse" => Ok(Self::Sse),
+            "raw" => Ok(Self::Raw),
+            _ => Err(unknown("format", name)),
+        }
+    }
+
+    fn content_type(self) -> &'static str {
+        match self {
+            Self::Json => "application/x-ndjson; charset=utf-8",
+            Self::Sse => "text/event-stream",
+            Self::Raw => "text/plain; charset=utf-8",
+        }
+    }
+
+    fn messages(self, deliveries: Vec<Delivery>) -> String {
+        let line = |message: Message| match self {
+            Self::Json => format!("{}\n", json!(message)),
+            Self::Sse => format!("id: {}\ndata: {}\n\n", message.id, json!(message)),
+            Self::Raw => format!("{}\n", message.text.replace('\n', " ")),
+        };
+        deliveries.into_iter().map(Message::from).map(line).collect()
+    }
+
+    /// Returns an event that is not a message.
+    fn signal(self, event: &str, topics: &str) -> String {
+        let id = EventId::generate();
+        let data = json!({ "id": id, "time": now() / 1000, "event": event, "topic": topics });
+        match self {
+            Self::Json => format!("{data}\n"),
+            Self::Sse => format!("event: {event}\ndata: {data}\n\n"),
+            Self::Raw => "\n".to_owned(),
+        }
+    }
+}

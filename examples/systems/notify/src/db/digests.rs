@@ -1,0 +1,60 @@
+//! The open digest of each user, and the deliveries in a digest.
+
+use common::db::{Db, Sql, Tx, sql};
+
+use super::Result;
+use crate::delivery::{Delivery, DeliveryId};
+use crate::user::UserName;
+
+/// Counts one more message in the open digest of a user, or opens `new`. Returns the digest and its size.
+///
+/// The row stays locked. Otherwise, a delivery could join a digest that has just been sent.
+pub(crate) async fn grow(
+    tx: &mut Tx,
+    user: &UserName,
+    new: &DeliveryId,
+) -> Result<(DeliveryId, u32)> {
+    tx.one(sql!(
+        "insert into digests(recipient, id, size) values (:user, :new, 1)
+         on conflict(recipient) do update set size = digests.size + 1
+         returning id, size",
+        user,
+        new
+    ))
+    .await
+}
+
+pub(crate) async fn add_member(
+    tx: &mut Tx,
+    digest: &DeliveryId,
+    member: &DeliveryId,
+) -> Result<()> {
+    let update = sql!(
+        "update deliveries set state = 'digested', digest = :digest
+         where id = :member and state in ('queued', 'failed')",
+        digest,
+        member
+    );
+    tx.execute(update).await.map(drop)
+}
+
+/// Lets no more deliveries join a digest.
+pub(crate) fn close(user: &UserName, digest: &DeliveryId) -> Sql {
+    sql!("delete from digests where recipient = :user and id = :digest", user, digest)
+}
+
+pub(crate) async fn set_content(
+    db: &Db,
+    Delivery { id, title, text, .. }: &Delivery,
+) -> Result<()> {
+    let update =
+        sql!("update deliveries set title = :title, text = :text where id = :id", title, text, id);
+    db.execute(update).await.map(drop)
+}
+
+/// Deletes a digest, and moves its members to another one.
+pub(crate) async fn replace(tx: &mut Tx, old: &DeliveryId, new: &DeliveryId) -> Result<()> {
+    let delete = sql!("delete from deliveries where id = :old", old);
+    let update = sql!("update deliveries set digest = :new where digest = :old", new, old);
+    tx.execute_both(delete, update).await
+}

@@ -1,0 +1,190 @@
+//! Design 2: workers take deliveries from queues, and carry out their plans.
+//!
+//! Each channel and priority has its own queue and its own workers, so a backlog of mails delays no urgent SMS. Within a
+//! queue, the recipients take turns.
+//!
+//! An attempt needs the database three times: for its lease, to read the delivery, and to store its end. Each attempt
+//! runs by itself, so that a slow call delays no other. But all attempts that are at the same step share one statement.
+//! So the round trips per delivery fall as the load rises.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use common::db::{Batcher, Db, DbError};
+use common::jobs::{self, Attempt, JobError, QueueOptions};
+use common::time::now;
+use common::{disk, trace};
+
+use crate::app::App;
+use crate::db::deliveries::{Candidate, Ending};
+use crate::delivery::{Channel, Deliver, Delivery, DeliveryId, MarkDead, State};
+use crate::failover::Outcome;
+use crate::plan::{self, Plan, Situation};
+use crate::{db, digest, quiet_hours};
+
+/// The pause before the end of a delivery is stored again.
+const STORE_AGAIN_AFTER: Duration = Duration::from_secs(1);
+
+struct Dispatcher {
+    app: Arc<App>,
+    reads: Batcher<DeliveryId, Option<Candidate>>,
+    endings: Batcher<(Attempt, Ending), ()>,
+}
+
+pub(crate) fn spawn_workers(app: &Arc<App>) {
+    let dispatcher = Arc::new(Dispatcher::new(app));
+    for channel in Channel::ALL {
+        for &queue in channel.queues() {
+            let options =
+                QueueOptions { queue: Some(queue), ..app.providers.queue_options(channel) };
+            let dispatcher = Arc::clone(&dispatcher);
+            app.jobs.spawn(options, move |Deliver(id), attempt| {
+                Arc::clone(&dispatcher).attempt(id, attempt)
+            });
+        }
+    }
+
+    app.jobs.spawn_batches(QueueOptions::default(), 100, {
+        let app = Arc::clone(app);
+        move |batch| mark_dead(Arc::clone(&app), batch)
+    });
+}
+
+impl Dispatcher {
+    fn new(app: &Arc<App>) -> Self {
+        let db = app.db.clone();
+        let reads = Batcher::new(move |ids| read_all(db.clone(), ids));
+
+        // If a full disk kept an end from being stored, its message would be sent again.
+        let db = app.db.clone();
+        let endings = Batcher::new(move |batch| disk::with_reserve(store_all(db.clone(), batch)));
+
+        Self { app: Arc::clone(app), reads, endings }
+    }
+
+    async fn attempt(self: Arc<Self>, id: DeliveryId, attempt: Attempt) -> Result<(), JobError> {
+        // A callback may have confirmed an attempt whose answer was lost.
+        let candidate = self.reads.call(id).await?;
+        let Some(candidate) = candidate.filter(|it| it.state.is_pending()) else { return Ok(()) };
+
+        let traceparent = candidate.delivery.trace.clone();
+        trace::within(traceparent, Box::pin(self.follow_plan(candidate, attempt))).await
+    }
+
+    async fn follow_plan(&self, candidate: Candidate, attempt: Attempt) -> Result<(), JobError> {
+        let app = &*self.app;
+        let Candidate { mut delivery, settings, mode, is_expired, recent_pushes, .. } = candidate;
+        if delivery.kind.is_digest() && !digest::write(&app.db, &mut delivery).await? {
+            return self.end(attempt, &delivery, Ending::unsent(&delivery, State::Stopped)).await;
+        }
+
+        let is_quiet = settings.quiet.is_some_and(|quiet| quiet.contains(now()));
+        let address = app.providers.address(&delivery, settings.addresses);
+        let mut plan = plan::decide(&delivery, Situation { mode, is_expired, is_quiet, address });
+        if let Plan::Send { is_limited: true, .. } = plan
+            && !app.push_limit.take(&delivery.recipient, recent_pushes).await
+        {
+            plan = Plan::Digest;
+        }
+
+        let state = match plan {
+            Plan::End(state) => return self.give_up(attempt, &delivery, state).await,
+            Plan::Send { to, is_limited } => {
+                return self.send(attempt, &delivery, &to, is_limited).await;
+            }
+            Plan::Digest => {
+                digest::join(&app.db, &attempt, &delivery, app.options.digest_after()).await?;
+                State::Digested
+            }
+            Plan::Hold => {
+                quiet_hours::hold(&app.db, &attempt, &delivery).await?;
+                State::Held
+            }
+            Plan::Inbox => {
+                app.inboxes.add(&attempt, &delivery).await?;
+                State::Sent
+            }
+        };
+        app.metrics.count(delivery.channel, state);
+        Ok(())
+    }
+
+    async fn send(
+        &self,
+        attempt: Attempt,
+        delivery: &Delivery,
+        to: &str,
+        is_limited: bool,
+    ) -> Result<(), JobError> {
+        let app = &*self.app;
+        let outcome = app.providers.send(delivery, to, &app.shutdown).await;
+        if is_limited && !matches!(outcome, Outcome::Sent { .. }) {
+            app.push_limit.refund(&delivery.recipient).await;
+        }
+
+        match outcome {
+            Outcome::Sent { provider } => {
+                self.end(attempt, delivery, Ending::sent(delivery, provider, is_limited)).await
+            }
+            Outcome::Bounced => self.give_up(attempt, delivery, State::Bounced).await,
+            Outcome::Postponed(delay) => Err(JobError::postpone(delay)),
+            Outcome::Failed(reasons) => Err(reasons.into()),
+            Outcome::Rejected(reasons) => Err(JobError::permanent(reasons)),
+        }
+    }
+
+    /// Ends a delivery that cannot take its channel.
+    async fn give_up(
+        &self,
+        attempt: Attempt,
+        delivery: &Delivery,
+        state: State,
+    ) -> Result<(), JobError> {
+        // A digest also contains messages of other channels, which the user still wants.
+        if delivery.kind.is_digest() && delivery.channel == Channel::Mail {
+            return Ok(digest::move_to_app(&self.app.db, &attempt, delivery).await?);
+        }
+        self.end(attempt, delivery, Ending::unsent(delivery, state)).await
+    }
+
+    /// Stores the end of a delivery. It waits out an outage of the database, because a new attempt would send it again.
+    async fn end(
+        &self,
+        attempt: Attempt,
+        delivery: &Delivery,
+        ending: Ending,
+    ) -> Result<(), JobError> {
+        while let Err(error) = self.endings.call((attempt.clone(), ending.clone())).await {
+            if !error.is_transient() {
+                return Err(error.into());
+            }
+            tokio::time::sleep(STORE_AGAIN_AFTER).await;
+        }
+
+        self.app.metrics.count(delivery.channel, ending.state);
+        Ok(())
+    }
+}
+
+async fn read_all(db: Db, ids: Vec<DeliveryId>) -> Result<Vec<Option<Candidate>>, DbError> {
+    let candidates = db::deliveries::candidates(&db, &ids).await?;
+    let by_id: HashMap<_, _> = candidates.iter().map(|it| (&it.delivery.id, it)).collect();
+
+    Ok(ids.iter().map(|id| by_id.get(id).copied().cloned()).collect())
+}
+
+async fn store_all(db: Db, batch: Vec<(Attempt, Ending)>) -> Result<Vec<()>, DbError> {
+    let (attempts, endings): (Vec<_>, Vec<_>) = batch.into_iter().unzip();
+    jobs::finish_with(&db, &attempts, db::deliveries::end(&endings)).await?;
+
+    Ok(vec![(); endings.len()])
+}
+
+async fn mark_dead(app: Arc<App>, batch: Vec<(MarkDead, Attempt)>) -> Result<(), JobError> {
+    let ids: Vec<_> = batch.into_iter().map(|(MarkDead(id), _)| id).collect();
+    for channel in db::deliveries::mark_dead(&app.db, &ids).await? {
+        app.metrics.count(channel, State::Dead);
+    }
+    Ok(())
+}

@@ -1,0 +1,172 @@
+//! Design 1: an event fans out into one delivery for each channel.
+//!
+//! The templates are filled in immediately, so the sender learns of an unknown user, type, or field, and a later change of
+//! a template cannot break a queued message. Then one transaction stores the idempotency key, the deliveries, and their
+//! jobs (a *transactional outbox*). After the answer, no crash can lose the event, and a retry cannot double it.
+//!
+//! An in-app message needs no provider. It is delivered by being stored, so it gets no job.
+
+use std::time::Duration;
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use common::accounts::{Account, Role};
+use common::jobs::{self, Key};
+use common::problem::{invalid, within_limit};
+use common::time::now;
+use common::{Problem, trace};
+use http::StatusCode;
+use serde::Serialize;
+use sha2::{Digest, Sha256};
+
+use crate::app::{App, EVENTS_PER_USER};
+use crate::db;
+use crate::db::templates::Route;
+use crate::delivery::{Channel, Delivery, EventId, Priority, State};
+use crate::error::{Result, unknown};
+use crate::plan::{self, Plan, Situation};
+use crate::templates::{self, Content, Data, EventType};
+use crate::user::{Mode, UserName};
+
+/// An urgent message, such as a sign-in code, is useless or confusing if it arrives much later.
+const URGENT_TTL: Duration = Duration::from_secs(3600);
+
+#[derive(Debug, Serialize)]
+pub(crate) struct Event {
+    pub(crate) kind: EventType,
+    pub(crate) recipient: UserName,
+    pub(crate) data: Data,
+    pub(crate) priority: Priority,
+    pub(crate) tags: Vec<String>,
+    pub(crate) ttl: Option<Duration>,
+}
+
+impl Event {
+    fn ttl(&self) -> Option<Duration> {
+        self.ttl.or((self.priority == Priority::URGENT).then_some(URGENT_TTL))
+    }
+
+    /// Returns a hash that tells a retry from another event with the same idempotency key.
+    fn fingerprint(&self) -> String {
+        BASE64_STANDARD.encode(&Sha256::digest(serde_json::json!(self).to_string())[..12])
+    }
+}
+
+/// The deliveries of an event.
+#[derive(Default)]
+struct Fanout {
+    for_inbox: Option<Delivery>,
+    queued: Vec<Delivery>,
+}
+
+/// Returns the id of the event when it is durable. With a `key` that the sender has used before, it returns the first id.
+pub(crate) async fn accept(
+    app: &App,
+    sender: &Account,
+    event: &Event,
+    key: Option<&str>,
+) -> Result<EventId> {
+    let id = EventId::generate();
+    let routes = db::templates::routes(&app.db, &event.kind, &event.recipient).await?;
+
+    let admitted = fan_out(&id, event, &routes).and_then(|fanout| {
+        admit(app, sender, &fanout)?;
+        Ok(fanout)
+    });
+    let fanout = match (admitted, key) {
+        (Ok(fanout), _) => fanout,
+        (Err(problem), None) => return Err(problem),
+        // The first copy may have arrived before the template changed or the queue filled up.
+        (Err(problem), Some(key)) => {
+            let first = jobs::first_result(&app.db, &sender.name, key).await?;
+            return first_id(&first.ok_or(problem)?, event);
+        }
+    };
+
+    let mut tx = app.db.begin().await?;
+    if let Some(key) = key {
+        let result = format!("{id}{}", event.fingerprint());
+        if let Key::Used(first) = jobs::first_time(&mut tx, &sender.name, key, &result).await? {
+            // With SQLite, the first copy may be part of the same group commit, which can still fail.
+            tx.commit().await?;
+            return first_id(&first, event);
+        }
+    }
+
+    let mut for_inbox = None;
+    if let Some(delivery) = &fanout.for_inbox {
+        for_inbox = Some((delivery, app.inboxes.next_seq(&mut tx, &event.recipient).await?));
+    }
+    let jobs = fanout.queued.iter().map(Delivery::job).collect();
+    let insert = db::deliveries::insert(&fanout.queued, for_inbox, event.ttl());
+    jobs::enqueue_with(&mut tx, jobs, insert).await?;
+    tx.commit().await?;
+
+    if for_inbox.is_some() {
+        app.metrics.count(Channel::App, State::Sent);
+    }
+    if trace::current().is_some() {
+        tracing::info!(event = %id, "accepted an event");
+    }
+    Ok(id)
+}
+
+fn fan_out(id: &EventId, event: &Event, routes: &[Route]) -> Result<Fanout> {
+    let first = routes.first().ok_or_else(|| unknown("type", event.kind.as_str()))?;
+    if !first.has_account {
+        return Err(unknown("person", event.recipient.as_str()));
+    }
+
+    let sources = routes.iter().map(|route| &route.template);
+    let contents = templates::render(sources, &event.recipient, &event.data)?;
+
+    let mut fanout = Fanout::default();
+    for (route, Content { title, text }) in routes.iter().zip(contents) {
+        let delivery = Delivery {
+            id: id.on(route.channel),
+            channel: route.channel,
+            recipient: event.recipient.clone(),
+            kind: event.kind.clone(),
+            priority: event.priority,
+            title,
+            text,
+            tags: event.tags.clone(),
+            at: now(),
+            trace: trace::current(),
+        };
+
+        if is_for_inbox(&delivery, route.mode) {
+            fanout.for_inbox = Some(delivery);
+        } else {
+            fanout.queued.push(delivery);
+        }
+    }
+    Ok(fanout)
+}
+
+fn is_for_inbox(delivery: &Delivery, mode: Mode) -> bool {
+    let situation = Situation { mode, is_expired: false, is_quiet: false, address: None };
+    plan::decide(delivery, situation) == Plan::Inbox
+}
+
+/// Sheds load. Only the queues that the event needs count, so a provider that is down does not close the other channels.
+fn admit(app: &App, sender: &Account, fanout: &Fanout) -> Result<()> {
+    let max = u64::from(app.options.max_queued);
+    let mut queues = fanout.queued.iter().map(Delivery::queue);
+    if let Some(queue) = queues.find(|queue| app.jobs.pending(queue) >= max) {
+        let detail =
+            format!("At least {max} messages wait in the queue `{queue}`. Try again later.");
+        return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, "notify:queue-full", detail));
+    }
+
+    if sender.role == Role::User {
+        let what = format!("events (a user has {EVENTS_PER_USER} per hour)");
+        within_limit(app.event_limit.check(&sender.name), &what)?;
+    }
+    Ok(())
+}
+
+/// Returns the id in what an idempotency key has remembered, if it was the same event.
+fn first_id(remembered: &str, event: &Event) -> Result<EventId> {
+    let id = remembered.strip_suffix(&event.fingerprint()).and_then(EventId::parse);
+    id.ok_or_else(|| invalid("Idempotency-Key", "a new key for a different event"))
+}

@@ -1,0 +1,269 @@
+//! Design 8: each provider is behind one `Policy`.
+//!
+//! | Part of the policy | Purpose |
+//! |---|---|
+//! | circuit breaker | skips a provider that is down |
+//! | bulkhead | bounds the concurrent calls; recipients get fair shares, and urgent messages go first |
+//! | rate limit | keeps the quota of the provider, in the same order, and pauses after `Retry-After` |
+//!
+//! A policy believes what its caller says about an error. `blame` makes sure that the errors of one recipient do not
+//! look like an outage. That includes timeouts, so they belong to the transports, `webhook` and `smtp`.
+
+mod blame;
+mod config;
+mod error;
+mod mail;
+mod signature;
+mod smtp;
+mod webhook;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Duration;
+
+use common::Error;
+use common::accounts::is_name;
+use parking_lot::Mutex;
+use prometheus_client::metrics::gauge::Gauge;
+use serde::Serialize;
+use tokio::time::Instant;
+use voussoir::breaker::{
+    AttemptError, BreakerEvent, BreakerState, Bulkhead, BulkheadError, ErrorClass, Policy, observe,
+};
+use voussoir::ratelimit::Limit;
+
+use self::blame::Blame;
+pub(crate) use self::config::Config;
+use self::config::ProviderConfig;
+pub(crate) use self::error::{CallError, NotSent};
+use self::signature::Secret;
+use self::smtp::Smtp;
+use self::webhook::Webhook;
+use crate::delivery::{Channel, Delivery};
+use crate::metrics::{DeliveryMetrics, ProviderMetrics};
+
+/// The time that a message waits for the bulkhead, and usually for the rate limit, before it asks the next provider.
+pub(crate) const MAX_WAIT: Duration = Duration::from_secs(1);
+
+const DEFAULT_CONCURRENCY: u16 = 32;
+
+/// The priorities of messages that wait for a provider.
+const URGENT: u8 = 0;
+const NORMAL: u8 = 1;
+
+pub(crate) struct Provider {
+    pub(crate) name: String,
+    pub(crate) channel: Channel,
+    pub(crate) secret: Option<Secret>,
+    pub(crate) concurrency: usize,
+    transport: Transport,
+    policy: Policy,
+    blame: Arc<Blame>,
+    metrics: Arc<ProviderMetrics>,
+    /// Tells operators why calls fail, although the next provider or the open breaker hides the cause.
+    last_error: Mutex<Option<String>>,
+}
+
+enum Transport {
+    Webhook(Webhook),
+    Smtp(Box<Smtp>),
+    Demo { is_broken: AtomicBool },
+}
+
+#[derive(Serialize)]
+pub(crate) struct Status {
+    name: String,
+    channel: Channel,
+    breaker: Option<&'static str>,
+    /// `None` for a real provider.
+    broken: Option<bool>,
+    last_error: Option<String>,
+}
+
+impl Provider {
+    pub(crate) fn new(config: ProviderConfig, metrics: &DeliveryMetrics) -> Result<Self, Error> {
+        if !is_name(&config.name) {
+            return Err(
+                "invalid name: expected 1 to 32 characters out of a-z, 0-9, _, and -".into()
+            );
+        }
+        let transport = Transport::new(&config)?;
+        let blame = Arc::new(Blame::new());
+
+        // A series that starts at 0 lets `rate()` see the first error.
+        let metrics = Arc::new(metrics.of_provider(&config.name));
+        for outcome in error::OUTCOMES {
+            metrics.calls(outcome);
+        }
+
+        let concurrency = config.concurrency.map_or(DEFAULT_CONCURRENCY, u16::from);
+        let rate_limit = config.rate_limit.unwrap_or(Limit::Unlimited);
+        let policy = Policy::builder()
+            .no_timeout()
+            .breaker(config.breaker)
+            // The number of workers bounds the queue.
+            .bulkhead(Bulkhead::builder(concurrency.into()).queue(u32::MAX).max_wait(MAX_WAIT))
+            .rate_limit(rate_limit)
+            .rate_limit_max_wait(max_wait_for_token(rate_limit))
+            .observer(observe::tracing(config.name.as_str()))
+            .observer(observer(Arc::clone(&blame), Arc::clone(&metrics)))
+            .build()?;
+
+        Ok(Self {
+            name: config.name,
+            channel: config.channel,
+            secret: config.secret,
+            concurrency: concurrency.into(),
+            transport,
+            policy,
+            blame,
+            metrics,
+            last_error: Mutex::default(),
+        })
+    }
+
+    pub(crate) async fn send(&self, delivery: &Delivery, to: &str) -> Result<(), NotSent> {
+        let user = &delivery.recipient;
+        let check_pause =
+            || self.blame.pause_of(user).map_or(Ok(()), |left| Err(NotSent::Paused(left)));
+        check_pause()?;
+
+        let call = Box::pin(async {
+            // Another message of the user may have been refused during the wait for the policy.
+            check_pause()?;
+            self.call(delivery, to).await.map_err(NotSent::Call)
+        });
+        let classify = |error: &NotSent| match error {
+            NotSent::Call(error) => self.blame.classify(user, error),
+            _ => ErrorClass::Permanent,
+        };
+
+        let priority = if delivery.is_urgent() { URGENT } else { NORMAL };
+        let policy = self.policy.for_key(user).with_priority(priority);
+        let Err(error) = policy.call_once_async_with(call, classify).await else {
+            self.blame.note_success();
+            return Ok(());
+        };
+
+        let retry_after = error.retry_after().unwrap_or_default();
+        Err(match error.cause {
+            AttemptError::Inner(error) => error,
+            AttemptError::Open(_) => {
+                let cause = self.last_error.lock().clone().unwrap_or_default();
+                NotSent::Open { cause, retry_after }
+            }
+            AttemptError::Full(BulkheadError::ShareUsedUp) => NotSent::ShareUsedUp,
+            _ => NotSent::Busy(retry_after),
+        })
+    }
+
+    /// Breaks or repairs a demo provider. Returns false for a real provider.
+    pub(crate) fn set_broken(&self, broken: bool) -> bool {
+        let Transport::Demo { is_broken } = &self.transport else { return false };
+        is_broken.store(broken, Relaxed);
+
+        if !broken && let Some(breaker) = self.policy.breaker() {
+            breaker.reset();
+        }
+        true
+    }
+
+    pub(crate) fn status(&self) -> Status {
+        let broken = match &self.transport {
+            Transport::Demo { is_broken } => Some(is_broken.load(Relaxed)),
+            _ => None,
+        };
+        Status {
+            name: self.name.clone(),
+            channel: self.channel,
+            breaker: self.policy.breaker().map(|breaker| breaker.state().name()),
+            broken,
+            last_error: self.last_error.lock().clone(),
+        }
+    }
+
+    async fn call(&self, delivery: &Delivery, to: &str) -> Result<(), CallError> {
+        let start = Instant::now();
+        let in_flight = InFlight::new(&self.metrics.in_flight);
+        let result = self.transport.send(delivery, to).await;
+        drop(in_flight);
+
+        self.metrics.latency.observe(start.elapsed().as_secs_f64());
+        self.metrics.calls(error::outcome(&result)).inc();
+
+        if let Err(error) = &result {
+            *self.last_error.lock() = Some(error.to_string());
+        }
+        // The job queue logs all other errors.
+        if let Err(CallError::Bounced(reason)) = &result {
+            tracing::info!(provider = self.name, delivery = %delivery.id, reason, "a message bounced");
+        }
+        result
+    }
+}
+
+impl Transport {
+    fn new(config: &ProviderConfig) -> Result<Self, Error> {
+        if config.timeout == Some(Duration::ZERO) {
+            return Err("invalid timeout 0s: expected more than 0s".into());
+        }
+
+        match (config.url.split(':').next(), config.channel) {
+            (_, Channel::App) => Err("in-app messages need no provider".into()),
+            (Some("http" | "https"), _) => Ok(Self::Webhook(Webhook::new(config)?)),
+            (Some("smtp" | "smtps"), Channel::Mail) => Ok(Self::Smtp(Box::new(Smtp::new(config)?))),
+            (Some("demo"), _) => Ok(Self::Demo { is_broken: AtomicBool::new(false) }),
+            _ => Err("invalid url: expected http or https, or smtp or smtps for mail".into()),
+        }
+    }
+
+    async fn send(&self, delivery: &Delivery, to: &str) -> Result<(), CallError> {
+        match self {
+            Self::Webhook(webhook) => webhook.send(delivery, to).await,
+            Self::Smtp(smtp) => Box::pin(smtp.send(delivery, to)).await,
+            Self::Demo { is_broken } if is_broken.load(Relaxed) => {
+                Err(CallError::Failed("broken".to_owned()))
+            }
+            Self::Demo { .. } => Ok(()),
+        }
+    }
+}
+
+/// Counts a call until it ends or is canceled.
+struct InFlight<'a>(&'a Gauge);
+
+impl<'a> InFlight<'a> {
+    fn new(gauge: &'a Gauge) -> Self {
+        gauge.inc();
+        Self(gauge)
+    }
+}
+
+impl Drop for InFlight<'_> {
+    fn drop(&mut self) {
+        self.0.dec();
+    }
+}
+
+fn observer(
+    blame: Arc<Blame>,
+    metrics: Arc<ProviderMetrics>,
+) -> impl Fn(&BreakerEvent) + Send + Sync {
+    move |event| match event {
+        BreakerEvent::StateChanged { to, .. } => {
+            blame.start_over();
+            metrics.breaker_open.set(i64::from(*to != BreakerState::Closed));
+        }
+        BreakerEvent::Paused { .. } => {
+            metrics.pauses.inc();
+        }
+        _ => {}
+    }
+}
+
+/// An urgent message passes all waiting messages but the first, so it must be able to wait for two tokens.
+fn max_wait_for_token(limit: Limit) -> Duration {
+    let (count, period) = limit.rate();
+    let interval = period.checked_div(count).unwrap_or_default();
+    interval.saturating_mul(2).clamp(MAX_WAIT, 10 * MAX_WAIT)
+}

@@ -1,0 +1,71 @@
+//! Why a provider has not taken a message.
+
+use std::time::Duration;
+
+/// The values of the label `outcome`.
+pub(super) const OUTCOMES: [&str; 7] =
+    ["sent", "bounced", "rejected", "deferred", "throttled", "timed_out", "failed"];
+
+/// The error of a call that was made.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum CallError {
+    /// The address does not exist (a hard bounce).
+    #[error("{0}")]
+    Bounced(String),
+    /// The provider works, but will never take this message.
+    #[error("{0}")]
+    Rejected(String),
+    /// The provider works, but does not take this message now (a soft bounce).
+    #[error("{0}")]
+    Deferred(String),
+    /// The provider has sent `Retry-After`.
+    #[error("asked to retry after {0:.0?}")]
+    Throttled(Duration),
+    #[error("no answer within {0:?}")]
+    TimedOut(Duration),
+    #[error("{0}")]
+    Failed(String),
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum NotSent {
+    #[error(transparent)]
+    Call(CallError),
+    /// The bulkhead or the rate limit has no capacity, and may have some after this time.
+    #[error("busy")]
+    Busy(Duration),
+    /// Other calls for this recipient hold its whole share of the bulkhead.
+    #[error("busy with this recipient")]
+    ShareUsedUp,
+    /// An earlier `Retry-After` for this recipient lasts for this time.
+    #[error("paused for {0:.0?}")]
+    Paused(Duration),
+    #[error("{cause} (breaker open)")]
+    Open { cause: String, retry_after: Duration },
+}
+
+impl NotSent {
+    /// Returns when to ask again, or `None` if a call has failed.
+    pub(crate) fn retry_after(&self) -> Option<Duration> {
+        match self {
+            Self::Call(CallError::Throttled(time))
+            | Self::Busy(time)
+            | Self::Paused(time)
+            | Self::Open { retry_after: time, .. } => Some(*time),
+            Self::ShareUsedUp => Some(Duration::ZERO),
+            Self::Call(_) => None,
+        }
+    }
+}
+
+pub(super) fn outcome(result: &Result<(), CallError>) -> &'static str {
+    match result {
+        Ok(()) => "sent",
+        Err(CallError::Bounced(_)) => "bounced",
+        Err(CallError::Rejected(_)) => "rejected",
+        Err(CallError::Deferred(_)) => "deferred",
+        Err(CallError::Throttled(_)) => "throttled",
+        Err(CallError::TimedOut(_)) => "timed_out",
+        Err(CallError::Failed(_)) => "failed",
+    }
+}

@@ -1,0 +1,193 @@
+//! Sends a message through SMTP.
+//!
+//! A mail has two timeouts. Until its text is sent, giving up is harmless, so the next provider soon has its turn. After
+//! that, the server may be delivering it, and giving up would send it twice (RFC 1047). So we wait much longer.
+
+use std::time::Duration;
+
+use common::Error;
+use lettre::Address;
+use lettre::transport::smtp;
+use lettre::transport::smtp::authentication::{Credentials, DEFAULT_MECHANISMS};
+use lettre::transport::smtp::client::{AsyncSmtpConnection as Connection, TlsParameters};
+use lettre::transport::smtp::commands::{Data, Mail, Rcpt};
+use lettre::transport::smtp::extension::{ClientId, Extension, MailParameter};
+use parking_lot::Mutex;
+use percent_encoding::percent_decode_str;
+use reqwest::Url;
+use tokio::time::{Instant, timeout};
+
+use super::config::ProviderConfig;
+use super::error::CallError;
+use super::mail::Sender;
+use crate::delivery::Delivery;
+
+/// The default time until the text of a mail. Some servers delay their greeting by several seconds, to deter spammers.
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The time for the answer to the text, from RFC 5321, section 4.5.3.2.6.
+const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(600);
+
+/// Servers and firewalls close idle connections, and some do so silently.
+const MAX_IDLE: Duration = Duration::from_secs(30);
+
+/// The enhanced status codes (RFC 3463, RFC 7505) that say that an address does not exist. A bare 550 can also mean that
+/// the server refuses us.
+const BOUNCES: [&str; 6] = ["5.1.1", "5.1.2", "5.1.3", "5.1.6", "5.1.10", "5.2.1"];
+
+pub(super) struct Smtp {
+    server: Server,
+    sender: Sender,
+    timeout: Duration,
+    /// The connections whose last mail has succeeded, the newest last. After an error or a timeout, the next mail could
+    /// read a late answer as its own.
+    idle: Mutex<Vec<(Instant, Connection)>>,
+}
+
+struct Server {
+    host: String,
+    port: u16,
+    tls: Option<(TlsMode, TlsParameters)>,
+    hello: ClientId,
+    credentials: Option<Credentials>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum TlsMode {
+    Implicit,
+    StartTls,
+    StartTlsIfOffered,
+}
+
+impl Smtp {
+    pub(super) fn new(config: &ProviderConfig) -> Result<Self, Error> {
+        Ok(Self {
+            server: Server::parse(&config.url.parse()?)?,
+            sender: Sender::new(config)?,
+            timeout: config.timeout.unwrap_or(DEFAULT_TIMEOUT),
+            idle: Mutex::default(),
+        })
+    }
+
+    pub(super) async fn send(&self, delivery: &Delivery, to: &str) -> Result<(), CallError> {
+        let to: Address =
+            to.parse().map_err(|_| CallError::Bounced("invalid address".to_owned()))?;
+        let mail = self.sender.write(delivery, to.clone());
+        let mail = mail.map_err(|error| CallError::Rejected(error.to_string()))?;
+
+        let ready = timeout(self.timeout, self.begin_mail(to)).await;
+        let mut connection = ready.map_err(|_| CallError::TimedOut(self.timeout))??;
+
+        let patience = CONFIRMATION_TIMEOUT.max(self.timeout);
+        let confirmation = timeout(patience, connection.message(&mail)).await;
+        confirmation.map_err(|_| CallError::TimedOut(patience))?.map_err(|error| judge(&error))?;
+
+        self.idle.lock().push((Instant::now(), connection));
+        Ok(())
+    }
+
+    /// Returns a connection whose server waits for the text.
+    async fn begin_mail(&self, to: Address) -> Result<Connection, CallError> {
+        // Nothing before the recipient depends on the message, so any error there is one of the provider.
+        let failed = |error: smtp::Error| CallError::Failed(error.to_string());
+        let mut connection = Box::pin(self.connection()).await.map_err(failed)?;
+
+        let from = self.sender.address();
+        let mut parameters = Vec::new();
+        if [from, &to].iter().any(|address| !address.to_string().is_ascii()) {
+            if !connection.server_info().supports_feature(Extension::SmtpUtfEight) {
+                return Err(CallError::Rejected("the address needs SMTPUTF8".to_owned()));
+            }
+            parameters.push(MailParameter::SmtpUtfEight);
+        }
+        connection.command(Mail::new(Some(from.clone()), parameters)).await.map_err(failed)?;
+
+        connection.command(Rcpt::new(to, Vec::new())).await.map_err(|error| judge(&error))?;
+        connection.command(Data).await.map_err(|error| judge(&error))?;
+        Ok(connection)
+    }
+
+    async fn connection(&self) -> Result<Connection, smtp::Error> {
+        while let Some(mut connection) = self.take_idle() {
+            if connection.test_connected().await {
+                return Ok(connection);
+            }
+        }
+        self.server.connect().await
+    }
+
+    fn take_idle(&self) -> Option<Connection> {
+        let mut idle = self.idle.lock();
+        idle.retain(|(since, _)| since.elapsed() < MAX_IDLE);
+        idle.pop().map(|(_, connection)| connection)
+    }
+}
+
+impl Server {
+    /// Reads a URL such as `smtp://user:password@host:587/hello.example.com?tls=required`.
+    fn parse(url: &Url) -> Result<Self, Error> {
+        let host = url.host_str().ok_or("invalid url: expected a host")?.trim_matches(['[', ']']);
+
+        let option = url.query_pairs().find(|(name, _)| name == "tls").map(|(_, value)| value);
+        let (mode, default_port) = match (url.scheme(), option.as_deref()) {
+            ("smtps", _) => (Some(TlsMode::Implicit), 465),
+            (_, None) => (None, 25),
+            (_, Some("required")) => (Some(TlsMode::StartTls), 587),
+            (_, Some("opportunistic")) => (Some(TlsMode::StartTlsIfOffered), 587),
+            (_, Some(other)) => {
+                return Err(
+                    format!("invalid tls {other:?}: expected required or opportunistic").into()
+                );
+            }
+        };
+        let tls = match mode {
+            Some(mode) => Some((mode, TlsParameters::new(host.to_owned())?)),
+            None => None,
+        };
+
+        let decode = |text| percent_decode_str(text).decode_utf8().map(String::from);
+        let credentials = match url.password() {
+            Some(password) => Some(Credentials::new(decode(url.username())?, decode(password)?)),
+            None => None,
+        };
+        let hello = match url.path().trim_matches('/') {
+            "" => ClientId::default(),
+            name => ClientId::Domain(name.to_owned()),
+        };
+
+        let port = url.port().unwrap_or(default_port);
+        Ok(Self { host: host.to_owned(), port, tls, hello, credentials })
+    }
+
+    async fn connect(&self) -> Result<Connection, smtp::Error> {
+        let implicit_tls = self.tls.clone().filter(|(mode, _)| *mode == TlsMode::Implicit);
+        let implicit_tls = implicit_tls.map(|(_, parameters)| parameters);
+        let address = (self.host.as_str(), self.port);
+        let mut connection =
+            Connection::connect_tokio1(address, None, &self.hello, implicit_tls, None).await?;
+
+        if let Some((mode, parameters)) = &self.tls
+            && (*mode == TlsMode::StartTls || connection.can_starttls())
+        {
+            connection.starttls(parameters.clone(), &self.hello).await?;
+        }
+        if let Some(credentials) = &self.credentials {
+            connection.auth(DEFAULT_MECHANISMS, credentials).await?;
+        }
+        Ok(connection)
+    }
+}
+
+/// Judges the answer to a recipient or to a text.
+fn judge(error: &smtp::Error) -> CallError {
+    let reason = error.to_string();
+    let is_bounce = reason.split(' ').any(|word| BOUNCES.contains(&word));
+
+    match error.status().map(u16::from) {
+        Some(500..) if is_bounce => CallError::Bounced(reason),
+        Some(501 | 550..=556) => CallError::Rejected(reason),
+        // Greylisting, or a full mailbox.
+        Some(450 | 452) => CallError::Deferred(reason),
+        _ => CallError::Failed(reason),
+    }
+}

@@ -1,0 +1,103 @@
+//! Sends a message as a signed HTTP request.
+
+use std::time::Duration;
+
+use common::Error;
+use common::time::now;
+use common::trace::TRACEPARENT;
+use http::header::CONTENT_TYPE;
+use reqwest::{Client, Response, Url, redirect};
+use serde::Serialize;
+use tokio::time::timeout;
+use voussoir::breaker::ErrorClass;
+use voussoir::tower::{Classify, DefaultClassifier};
+
+use super::config::ProviderConfig;
+use super::error::CallError;
+use super::signature::Secret;
+use crate::delivery::Delivery;
+
+/// The Standard Webhooks specification recommends 15 to 30 s.
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// The bounds of `Retry-After`. A wait of 0 would make a tight loop, because it uses no attempt.
+const MIN_RETRY_AFTER: Duration = Duration::from_secs(1);
+const MAX_RETRY_AFTER: Duration = Duration::from_secs(24 * 3600);
+
+pub(super) struct Webhook {
+    client: Client,
+    url: Url,
+    secret: Secret,
+    timeout: Duration,
+}
+
+#[derive(Serialize)]
+struct Body<'a> {
+    #[serde(flatten)]
+    delivery: &'a Delivery,
+    to: &'a str,
+}
+
+impl Webhook {
+    pub(super) fn new(config: &ProviderConfig) -> Result<Self, Error> {
+        Ok(Self {
+            // A redirect can turn the POST into a GET, whose success would mean nothing.
+            client: Client::builder().redirect(redirect::Policy::none()).build()?,
+            url: config.url.parse()?,
+            secret: config.secret.clone().ok_or("`secret` is missing")?,
+            timeout: config.timeout.unwrap_or(DEFAULT_TIMEOUT),
+        })
+    }
+
+    pub(super) async fn send(&self, delivery: &Delivery, to: &str) -> Result<(), CallError> {
+        let body = serde_json::to_vec(&Body { delivery, to });
+        let body = body.map_err(|error| CallError::Rejected(error.to_string()))?;
+
+        let id = delivery.id.as_str();
+        let time = now() / 1000;
+        let mut request = self
+            .client
+            .post(self.url.clone())
+            .header(CONTENT_TYPE, "application/json")
+            .header("webhook-id", id)
+            .header("webhook-timestamp", time)
+            .header("webhook-signature", self.secret.sign(id, time, &body));
+        if let Some(trace) = &delivery.trace {
+            request = request.header(TRACEPARENT, trace);
+        }
+
+        let response = timeout(self.timeout, request.body(body).send()).await;
+        let response = response.map_err(|_| CallError::TimedOut(self.timeout))?;
+        judge(&response.map_err(root_cause)?)
+    }
+}
+
+fn judge(response: &Response) -> Result<(), CallError> {
+    let status = response.status();
+    if status.is_success() {
+        return Ok(());
+    }
+
+    // The library knows the forms of `Retry-After`, and the headers that vendors send instead.
+    let class = DefaultClassifier.response(status, response.headers());
+    if let Some(ErrorClass::Refused { retry_after: Some(time) }) = class {
+        return Err(CallError::Throttled(time.clamp(MIN_RETRY_AFTER, MAX_RETRY_AFTER)));
+    }
+
+    let reason = status.to_string();
+    Err(match status.as_u16() {
+        410 => CallError::Bounced(reason),
+        400 | 413 | 415 | 422 => CallError::Rejected(reason),
+        429 => CallError::Deferred(reason),
+        _ => CallError::Failed(reason),
+    })
+}
+
+/// Leaves out the URL, which may contain a key.
+fn root_cause(error: reqwest::Error) -> CallError {
+    let mut cause: &dyn std::error::Error = &error.without_url();
+    while let Some(source) = cause.source() {
+        cause = source;
+    }
+    CallError::Failed(cause.to_string())
+}

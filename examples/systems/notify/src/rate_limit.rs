@@ -1,0 +1,62 @@
+//! Design 4: a user gets only a few push messages per hour. The others go into a digest.
+//!
+//! The limit is a sliding window log, because a token bucket would allow almost twice as many in one hour. A message
+//! takes its token before the call to a provider, and returns it if it was not sent. So retries cost nothing, and the
+//! end of a long outage does not release five messages for each of its hours.
+//!
+//! The limiter decides between concurrent messages, but it can forget: a node restarts, or Redis is emptied. The table
+//! of deliveries does not forget, so a message also pays for the sent ones that the limiter lacks.
+
+use std::time::Duration;
+
+use common::db::Db;
+use common::{Error, OptionalRedis};
+use voussoir::ratelimit::{Key, RateLimit, RateLimiter, SlidingWindowLog};
+
+use crate::user::UserName;
+
+/// The time for which the table counts a push message. The table learns of it later than the limiter, and must not
+/// remember it for longer, or the next message would pay for it again.
+pub(crate) const TABLE_WINDOW: Duration = Duration::from_secs(59 * 60);
+
+pub(crate) struct PushLimit {
+    per_hour: u32,
+    limiter: Box<dyn RateLimit>,
+}
+
+impl PushLimit {
+    #[cfg_attr(not(feature = "redis"), expect(unused_variables))]
+    pub(crate) fn new(per_hour: u32, redis: &OptionalRedis, db: &Db) -> Result<Self, Error> {
+        let limit = SlidingWindowLog::per_hour(per_hour);
+
+        #[cfg(feature = "redis")]
+        if let Some(redis) = redis.get() {
+            // No client waits for a job, so an exact answer is worth more than a fast one.
+            let redis = redis.clone().with_timeout(Duration::from_secs(2));
+            let name = format!("notify-push-{}", db.identity().id);
+            let limiter = voussoir::redis::SharedLimiter::builder(name, limit).build(&redis)?;
+            return Ok(Self { per_hour, limiter: Box::new(limiter) });
+        }
+        Ok(Self { per_hour, limiter: Box::new(RateLimiter::builder(limit).build()?) })
+    }
+
+    /// Takes a token, or returns false. `in_table` is the number of recent push messages that the table knows.
+    pub(crate) async fn take(&self, user: &UserName, in_table: u32) -> bool {
+        let key = Key::new(user.as_str());
+
+        let mut forgotten = 0;
+        if in_table > 0 {
+            let (state, _) = self.limiter.peek(&key, 0).await;
+            forgotten = in_table.saturating_sub(self.per_hour.saturating_sub(state.remaining()));
+        }
+
+        let (decision, _) = self.limiter.check(&key, 1 + forgotten).await;
+        decision.is_allowed()
+    }
+
+    pub(crate) async fn refund(&self, user: &UserName) {
+        if let Err(error) = self.limiter.refund(&Key::new(user.as_str()), 1).await {
+            tracing::warn!(%error, "cannot return a push message to the rate limit");
+        }
+    }
+}

@@ -1,0 +1,36 @@
+//! Design 10: old deliveries are deleted, so that the table does not grow without a bound.
+
+use std::time::Duration;
+
+use common::db::{Db, DbError};
+use common::disk;
+
+use crate::db;
+
+const MAX_AGE: Duration = Duration::from_secs(30 * 24 * 3600);
+
+/// Each user keeps this many deliveries of any age, so a clock that jumps ahead empties no inbox.
+const ALWAYS_KEPT: u32 = 1000;
+
+const INTERVAL: Duration = Duration::from_secs(6 * 3600);
+
+/// Finding the users reads an index of all deliveries.
+const SCAN_TIMEOUT: Duration = Duration::from_secs(600);
+
+/// Never returns.
+pub(crate) async fn run(db: Db) {
+    loop {
+        if let Err(error) = disk::with_reserve(delete_old(&db)).await {
+            tracing::warn!(%error, "cannot delete old deliveries");
+        }
+        tokio::time::sleep(INTERVAL).await;
+    }
+}
+
+async fn delete_old(db: &Db) -> Result<(), DbError> {
+    let scan = db.with_timeout(SCAN_TIMEOUT);
+    for user in db::retention::users_with_more_than(&scan, ALWAYS_KEPT).await? {
+        while db::retention::delete_some(db, &user, MAX_AGE, ALWAYS_KEPT).await? > 0 {}
+    }
+    Ok(())
+}

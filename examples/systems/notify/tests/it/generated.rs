@@ -1,0 +1,151 @@
+//! Providers misbehave for one recipient, in each way and with random options. Nothing is lost, nothing arrives twice, and
+//! no other recipient is harmed.
+
+use std::collections::HashSet;
+use std::time::{Duration, Instant};
+
+use fastrand::Rng;
+use serde_json::json;
+use testing::{eventually, is_long};
+
+use crate::receiver::{Behavior, Receiver};
+use crate::support::System;
+
+const FAULTS: [Behavior; 12] = [
+    Behavior::Status(500),
+    Behavior::Status(503),
+    Behavior::Status(404),
+    Behavior::Status(401),
+    Behavior::Status(410),
+    Behavior::Status(422),
+    Behavior::Status(429),
+    Behavior::RetryAfter(429, 2),
+    Behavior::RetryAfter(503, 2),
+    Behavior::Hangs,
+    Behavior::Resets,
+    Behavior::FailsSixOfTen,
+];
+
+/// Each stays open for an hour, so the messages of the other users would never arrive.
+const BREAKERS: [&str; 3] = [
+    "breaker = { consecutive_failures = 2, open_for = '1h' }",
+    "breaker = { failure_rate = 0.5, min_calls = 4, open_for = '1h' }",
+    "breaker = { min_calls = 2, open_for = '1h' }",
+];
+
+/// More than the workers of a queue.
+const FLOOD: usize = 50;
+
+/// The messages to the other users.
+const OTHERS: usize = 9;
+
+/// One channel and its providers.
+struct Case {
+    channel: &'static str,
+    priority: u8,
+    /// What each provider does for Eve.
+    faults: Vec<Behavior>,
+    receivers: Vec<Receiver>,
+    providers: String,
+}
+
+impl Case {
+    /// Returns the numbers of the messages that the providers have taken, with repeats.
+    fn taken(&self) -> Vec<usize> {
+        let texts = self.receivers.iter().flat_map(|receiver| receiver.texts(self.channel));
+        texts.map(|text| text.trim_matches(['<', '>']).parse().unwrap()).collect()
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_recipient_harms_no_other_and_loses_nothing() {
+    for seed in 1..=if is_long() { 6 } else { 1 } {
+        println!("seed {seed}");
+        let mut random = Rng::with_seed(seed);
+        let mut faults = FAULTS;
+        random.shuffle(&mut faults);
+
+        for faults in faults.chunks(3) {
+            let mut cases = Vec::new();
+            for (channel, &fault) in ["push", "sms", "mail"].into_iter().zip(faults) {
+                cases.push(generate(channel, fault, &mut random).await);
+            }
+            play(&cases).await;
+        }
+    }
+}
+
+async fn generate(channel: &'static str, fault: Behavior, random: &mut Rng) -> Case {
+    // A second provider has the same fault, or one that occupies workers, or any.
+    let any = random.choice(FAULTS);
+    let second = random.choice([None, Some(fault), Some(Behavior::Hangs), any]).unwrap();
+    let faults: Vec<_> = [fault].into_iter().chain(second).collect();
+
+    let mut receivers = Vec::new();
+    let mut providers = String::new();
+    for &fault in &faults {
+        let receiver = Receiver::start(Behavior::Works).await;
+        receiver.log().exceptions.insert("eve".to_owned(), fault);
+
+        let rate_limit = random.choice(["", "rate_limit = '200/s burst 5'"]).unwrap();
+        let breaker = random.choice(BREAKERS).unwrap();
+        let options = format!("concurrency = {}\n{rate_limit}\n{breaker}", random.u8(2..=6));
+        providers += &receiver.provider(channel, &options);
+        receivers.push(receiver);
+    }
+
+    let priority = random.choice([3, 5]).unwrap();
+    println!("{channel}: {faults:?} with priority {priority}");
+    Case { channel, priority, faults, receivers, providers }
+}
+
+async fn play(cases: &[Case]) {
+    let providers: String = cases.iter().map(|case| case.providers.as_str()).collect();
+    let providers = format!("attempts = 2\nbackoff = '1ms'\n{providers}");
+    let system = System::start(&providers, &["--push-per-hour", "1000"]).await;
+    let others = system.add_users(3).await;
+    system.add_user("eve").await;
+
+    // Eve is alone, so no success of others protects the breaker.
+    for Case { channel, priority, receivers, .. } in cases {
+        system.send_to(&["eve".to_owned()], channel, *priority, 0..FLOOD).await;
+        receivers[0].wait_for_calls(1).await;
+    }
+
+    let start = Instant::now();
+    for Case { channel, priority, .. } in cases {
+        system.send_to(&others, channel, *priority, FLOOD..FLOOD + OTHERS).await;
+    }
+    for case in cases {
+        let have_arrived =
+            async || case.taken().into_iter().filter(|it| *it >= FLOOD).count() >= OTHERS;
+        eventually(
+            &format!("the others get their messages despite {:?}", case.faults),
+            have_arrived,
+        )
+        .await;
+    }
+    // Only long runs check the time, because they have the machine to themselves.
+    assert!(!is_long() || start.elapsed() < Duration::from_secs(10), "{:?}", start.elapsed());
+    assert_eq!(system.metric("notify_provider_breaker_open").await, 0);
+    assert_eq!(system.metric("notify_provider_pauses_total").await, 0);
+
+    for receiver in cases.iter().flat_map(|case| &case.receivers) {
+        receiver.log().exceptions.clear();
+    }
+    // The calls that have hung fail only now.
+    system.settle().await;
+    system.ok("POST /dead-letters/replay", json!(null)).await;
+    system.settle().await;
+
+    for case @ Case { channel, faults, .. } in cases {
+        let taken = case.taken();
+        let distinct: HashSet<_> = taken.iter().collect();
+        assert_eq!(distinct.len(), taken.len(), "{faults:?}: {taken:?}");
+
+        let bounces = format!("notify_deliveries_total{{channel=\"{channel}\",state=\"bounced\"");
+        let bounces = system.metric(&bounces).await;
+        assert!(bounces == 0 || faults.contains(&Behavior::Status(410)), "{faults:?}");
+        assert_eq!(taken.len() + bounces, FLOOD + OTHERS, "{faults:?}");
+    }
+}

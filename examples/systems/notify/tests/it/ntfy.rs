@@ -1,0 +1,98 @@
+//! The protocol of ntfy, with its own command line, and with the requests of its apps.
+
+use std::io::{BufRead, BufReader};
+use std::process::{Command, Stdio};
+
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
+use serde_json::{Value, json};
+use testing::{answer, installed, program, status};
+
+use crate::support::System;
+
+#[tokio::test]
+async fn the_command_line_of_ntfy_publishes_polls_and_subscribes() {
+    if !installed("ntfy") {
+        return;
+    }
+    let system = System::start("", &[]).await;
+    let [first, last] = [0, system.nodes.len() - 1].map(|node| system.nodes[node].url("/bob"));
+    let publish = |login: [&str; 2], title| {
+        let options = ["--title", title, "--tags", "warning,größe", "--priority", "high"];
+        program("ntfy", &[&["publish"], &login[..], &options, &[&first, "Fertig ✓"]].concat());
+    };
+    let summary = |line: &str| {
+        let message: Value = line.parse().unwrap();
+        json!([message["title"], message["message"], message["tags"], message["priority"]])
+    };
+    let expected = |title| json!([title, "Fertig ✓", ["warning", "größe"], 4]);
+
+    publish(["--user", "bob:secret"], "Grüße 🎉");
+    publish(["--token", &system.operator_token], "=?UTF-8?B?5L2g5aW9?=");
+    let polled = program("ntfy", &["subscribe", "--poll", "--user", "bob:secret", &last]).unwrap();
+    assert_eq!(Vec::from_iter(polled.lines().map(summary)), ["Grüße 🎉", "你好"].map(expected));
+
+    // The command would reconnect forever, so `timeout` ends it even if the test fails.
+    let mut subscriber = Command::new("timeout")
+        .args(["60", "ntfy", "subscribe", "--since", "latest", "--user", "bob:secret", &last])
+        .stdout(Stdio::piped())
+        .spawn()
+        .unwrap();
+    let mut lines = BufReader::new(subscriber.stdout.take().unwrap()).lines();
+    let old = lines.next();
+    publish(["--user", "bob:secret"], "Привет");
+    let new = lines.next();
+    program("kill", &[&subscriber.id().to_string()]);
+    subscriber.wait().unwrap();
+
+    assert_eq!(
+        [old, new].map(|line| summary(&line.unwrap().unwrap())),
+        ["你好", "Привет"].map(expected)
+    );
+}
+
+#[tokio::test]
+async fn apps_check_the_server_and_read_in_all_forms() {
+    let system = System::start("", &[]).await;
+    let text = async |line: &str| system.request(line).send().await.unwrap().text().await.unwrap();
+    assert_eq!(answer(system.anonymous("GET /v1/health")).await.1, json!({ "healthy": true }));
+    assert_eq!(answer(system.request("GET /NAME/auth")).await.1, json!({ "success": true }));
+
+    let first = system.ok("POST /", json!({ "topic": system.user, "message": "two\nlines" })).await;
+    system.ok("POST /", json!({ "topic": "bob", "message": "other" })).await;
+    assert_eq!(text("GET /NAME/raw?poll=1").await, "two lines\n");
+    assert_eq!(text("GET /NAME,bob,bob/json?poll=1").await.lines().count(), 2);
+
+    let since = first["id"].as_str().unwrap();
+    assert_eq!(text(&format!("GET /NAME,bob/raw?poll=1&since={since}")).await, "other\n");
+    assert_eq!(system.inbox("hwQ2YpKdmg6B").await.len(), 1, "an id from ntfy's own server");
+}
+
+#[tokio::test]
+async fn a_link_publishes_only_with_credentials_that_a_foreign_page_lacks() {
+    let system = System::start("", &[]).await;
+    let auth = BASE64_URL_SAFE_NO_PAD.encode(format!("Bearer {}", system.operator_token));
+    for path in ["publish", "send", "trigger"] {
+        let link = format!("GET /NAME/{path}?message=Hi&auth={auth}");
+        assert_eq!(answer(system.anonymous(&link)).await.1["message"], "Hi");
+    }
+
+    let login = json!({ "name": "ada", "password": "secret" });
+    let session = system.anonymous("POST /account/session").json(&login).send().await.unwrap();
+    let cookie = session.headers()["set-cookie"].to_str().unwrap().split(';').next().unwrap();
+    for refused in [
+        system.anonymous("GET /NAME/publish").header("cookie", cookie),
+        system.request("GET /NAME/publish").header("sec-fetch-site", "cross-site"),
+        system.request("HEAD /NAME/publish"),
+    ] {
+        assert_eq!(status(refused).await, 403);
+    }
+    assert_eq!(system.inbox("all").await.len(), 3);
+}
+
+#[tokio::test]
+async fn empty_fields_count_as_missing() {
+    let system = System::start("", &[]).await;
+    let message = json!({ "topic": system.user, "priority": 0, "delay": "", "attach": null });
+    let sent = system.ok("POST /?tags=a,,b", message).await;
+    assert_eq!((&sent["priority"], &sent["tags"]), (&json!(3), &json!(["a", "b"])));
+}

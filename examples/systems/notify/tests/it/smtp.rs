@@ -1,0 +1,112 @@
+//! SMTP servers that are slow, silent, or refuse a mail.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::time::Duration;
+
+use serde_json::json;
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+use tokio::net::{TcpListener, TcpStream};
+
+use crate::support::System;
+
+/// Starts a server whose answers depend on the recipient. Returns its part of a file of providers, and the number of
+/// texts that it has got.
+async fn start_server(options: &str) -> (String, Arc<AtomicUsize>) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let provider = provider("relay", &listener, options);
+    let texts = Arc::new(AtomicUsize::new(0));
+
+    let counter = Arc::clone(&texts);
+    tokio::spawn(async move {
+        while let Ok((stream, _)) = listener.accept().await {
+            tokio::spawn(serve(BufReader::new(stream), Arc::clone(&counter)));
+        }
+    });
+    (provider, texts)
+}
+
+fn provider(name: &str, listener: &TcpListener, options: &str) -> String {
+    let address = listener.local_addr().unwrap();
+    format!(
+        "[[provider]]\nname = '{name}'\nchannel = 'mail'\nurl = 'smtp://{address}'\nfrom = 'shop@example.com'\n{options}\n"
+    )
+}
+
+async fn serve(mut stream: BufReader<TcpStream>, texts: Arc<AtomicUsize>) -> std::io::Result<()> {
+    stream.write_all(b"220 test\r\n").await?;
+
+    let mut is_slow = false;
+    let mut is_in_text = false;
+    let mut line = String::new();
+    while stream.read_line(&mut line).await? > 0 {
+        let answer = match std::mem::take(&mut line).trim_end() {
+            "." => {
+                is_in_text = false;
+                texts.fetch_add(1, Relaxed);
+                if is_slow {
+                    tokio::time::sleep(Duration::from_secs(3)).await;
+                }
+                "250 queued"
+            }
+            _ if is_in_text => continue,
+            "DATA" => {
+                is_in_text = true;
+                "354 go on"
+            }
+            "RCPT TO:<unknown@example.com>" => "550 5.1.1 no such user",
+            "RCPT TO:<denied@example.com>" => "554 5.7.1 relay access denied",
+            "RCPT TO:<full@example.com>" => "452 4.2.2 mailbox full",
+            other => {
+                is_slow = other == "RCPT TO:<slow@example.com>";
+                "250 ok"
+            }
+        };
+        stream.write_all(format!("{answer}\r\n").as_bytes()).await?;
+    }
+    Ok(())
+}
+
+async fn mail_to(system: &System, mailbox: &str) {
+    system.set("addresses", json!({ "email": format!("{mailbox}@example.com") })).await;
+    system.send("mail", 3, 0..1).await;
+    system.settle().await;
+}
+
+#[tokio::test]
+async fn a_server_that_confirms_after_the_timeout_gets_a_mail_once() {
+    let (relay, texts) = start_server("timeout = '1s'").await;
+    let system = System::start(&format!("backoff = '1ms'\n{relay}"), &[]).await;
+    mail_to(&system, "slow").await;
+
+    system.wait_for(1, "sent").await;
+    assert_eq!(texts.load(Relaxed), 1);
+    assert!(system.metric("notify_provider_latency_seconds_sum").await >= 3);
+}
+
+#[tokio::test]
+async fn a_server_that_never_greets_is_passed_over() {
+    let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let (relay, texts) = start_server("").await;
+    let providers = provider("silent", &silent, "timeout = '100ms'") + &relay;
+    let system = System::start(&providers, &[]).await;
+    mail_to(&system, "cy").await;
+
+    assert_eq!((texts.load(Relaxed), system.calls("timed_out").await), (1, 1));
+}
+
+#[tokio::test]
+async fn a_bounce_ends_a_mail_a_rejection_is_a_dead_letter_and_a_deferral_is_retried() {
+    let (relay, texts) = start_server("").await;
+    let system = System::start(&format!("attempts = 3\nbackoff = '1ms'\n{relay}"), &[]).await;
+
+    for (mailbox, outcome, calls) in
+        [("unknown", "bounced", 1), ("denied", "rejected", 1), ("full", "deferred", 3)]
+    {
+        mail_to(&system, mailbox).await;
+        assert_eq!(system.calls(outcome).await, calls, "{mailbox}");
+    }
+    system.wait_for(1, "bounced").await;
+    system.wait_for(2, "failed").await;
+    assert_eq!((system.list("GET /dead-letters").await.len(), texts.load(Relaxed)), (2, 0));
+}
