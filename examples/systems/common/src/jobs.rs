@@ -45,7 +45,8 @@
 //!
 //! If a worker crashes, its leases end and another worker takes its jobs, so a job runs *at least once*. If its effect
 //! is a write, call [`Attempt::finish`] in that transaction, and the effect happens exactly once. A graceful shutdown
-//! repeats nothing that ends within [`QueueOptions::stop_timeout`].
+//! repeats nothing that ends within [`QueueOptions::stop_timeout`]. After an outage of the database, workers get the time
+//! of one lease to renew theirs.
 //!
 //! # Metrics
 //!

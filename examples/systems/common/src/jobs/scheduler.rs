@@ -35,6 +35,8 @@ pub(super) struct Scheduler<'a> {
     next_turns: Instant,
     /// The latest turn that this worker has leased, until the database knows it.
     reached: Option<i64>,
+    /// When leasing has last failed.
+    failed_at: Option<Instant>,
 }
 
 struct JobRow {
@@ -50,11 +52,27 @@ db::from_row!(JobRow { id, payload, owner, attempts, leased_turn, is_expired });
 
 impl<'a> Scheduler<'a> {
     pub(super) fn new(db: &'a Db, queue: &'static str, options: &'a QueueOptions) -> Self {
-        Self { db, queue, options, has_backlog: true, next_turns: Instant::now(), reached: None }
+        Self {
+            db,
+            queue,
+            options,
+            has_backlog: true,
+            next_turns: Instant::now(),
+            reached: None,
+            failed_at: None,
+        }
     }
 
     /// Leases up to `count` jobs, in the order of their turns.
     pub(super) async fn lease(&mut self, count: usize) -> Result<Vec<Attempt>, DbError> {
+        let attempts = self.try_lease(count).await;
+        if attempts.is_err() {
+            self.failed_at = Some(Instant::now());
+        }
+        attempts
+    }
+
+    async fn try_lease(&mut self, count: usize) -> Result<Vec<Attempt>, DbError> {
         if self.has_backlog && self.next_turns <= Instant::now() {
             self.give_turns().await?;
             self.next_turns = Instant::now() + TURNS_INTERVAL;
@@ -161,6 +179,10 @@ impl<'a> Scheduler<'a> {
             queue = self.queue
         );
         update.push(condition);
+        // During an outage of the database, the leases of healthy workers end too. Give them the time to renew.
+        if self.failed_at.is_some_and(|time| time.elapsed() < self.options.lease) {
+            update.push(sql!("and lease = 0"));
+        }
         update.push(sql!(
             "order by coalesce(turn, due) limit :count for update skip locked
              )
