@@ -16,10 +16,6 @@ use crate::metrics::DeliveryMetrics;
 use crate::options::Options;
 use crate::rate_limit::PushLimit;
 
-/// The events per hour that an account with the role `user` may send. Each event is stored and sent, so the rate limit
-/// of the server would be far too generous.
-pub(crate) const EVENTS_PER_USER: u32 = 60;
-
 pub(crate) struct App {
     pub(crate) options: Options,
     pub(crate) shutdown: Shutdown,
@@ -29,6 +25,7 @@ pub(crate) struct App {
     pub(crate) providers: Providers,
     pub(crate) inboxes: Arc<Inboxes>,
     pub(crate) push_limit: PushLimit,
+    /// Each event is stored and sent, so the rate limit of the server would be far too generous for users.
     pub(crate) event_limit: RateLimiter,
     pub(crate) metrics: DeliveryMetrics,
 }
@@ -47,9 +44,10 @@ impl App {
             providers: Providers::read(options.providers.as_deref(), &metrics)?,
             jobs: Jobs::start(&db, &shutdown),
             accounts: Accounts::new(db.clone(), "notify")?,
-            inboxes: Inboxes::start(&db, &options, &shutdown)?,
+            inboxes: Inboxes::start(&db, options.service.redis.as_deref(), &shutdown)?,
             push_limit: PushLimit::new(options.push_per_hour, &redis, &db)?,
-            event_limit: RateLimiter::new(TokenBucket::per_hour(EVENTS_PER_USER)),
+            event_limit: RateLimiter::builder(TokenBucket::per_hour(options.events_per_hour))
+                .build()?,
             options,
             shutdown,
             db,

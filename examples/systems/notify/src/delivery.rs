@@ -150,6 +150,12 @@ impl Channel {
         self.queues()[0]
     }
 
+    /// Returns whether the account alone must not reveal its messages. A code in an SMS or a mail proves that the user
+    /// also has the phone or the mailbox.
+    pub(crate) fn is_private(self) -> bool {
+        matches!(self, Self::Sms | Self::Mail)
+    }
+
     /// Returns the queues of the channel. The last one is for urgent messages.
     pub(crate) fn queues(self) -> &'static [&'static str] {
         match self {

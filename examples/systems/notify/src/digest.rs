@@ -6,7 +6,7 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use common::db::{Db, DbError};
+use common::db::{Db, DbError, Tx};
 use common::jobs::{self, Attempt};
 use common::time::now;
 
@@ -52,7 +52,8 @@ pub(crate) async fn write(db: &Db, digest: &mut Delivery) -> Result<bool, DbErro
 
     // An event can join through several channels, and their texts may differ.
     let mut seen = HashSet::new();
-    let lines = wanted.map(|member| (member.delivery.id.event(), line(&member.delivery)));
+    let lines =
+        wanted.map(|member| (member.delivery.id.event(), line(&member.delivery, digest.channel)));
     let lines: Vec<_> = lines.filter(|it| seen.insert(it.clone())).map(|(_, line)| line).collect();
 
     digest.text = lines.concat();
@@ -64,22 +65,20 @@ pub(crate) async fn write(db: &Db, digest: &mut Delivery) -> Result<bool, DbErro
     Ok(!lines.is_empty())
 }
 
-/// Replaces a closed digest that cannot be mailed with one for the inbox.
-pub(crate) async fn move_to_app(
-    db: &Db,
-    attempt: &Attempt,
-    mail: &Delivery,
-) -> Result<(), DbError> {
+pub(crate) fn is_mail(delivery: &Delivery) -> bool {
+    delivery.kind.is_digest() && delivery.channel == Channel::Mail
+}
+
+/// Moves the messages of a digest that cannot be mailed into one for the inbox, because the user still wants them.
+pub(crate) async fn move_to_app(tx: &mut Tx, mail: &Delivery) -> Result<(), DbError> {
     let id = mail.id.event().on(Channel::App);
-    let digest = Delivery { id, channel: Channel::App, at: now(), ..mail.clone() };
+    if db::digests::move_members(tx, &mail.id, &id).await? == 0 {
+        return Ok(());
+    }
 
-    let mut tx = db.begin().await?;
-    attempt.finish(&mut tx).await?;
-    db::digests::replace(&mut tx, &mail.id, &digest.id).await?;
-
+    let digest = Delivery { id, channel: Channel::App, ..empty_digest(&mail.recipient) };
     let job = digest.job();
-    jobs::enqueue_with(&mut tx, vec![job], db::deliveries::insert(&[digest], None, None)).await?;
-    tx.commit().await
+    jobs::enqueue_with(tx, vec![job], db::deliveries::insert(&[digest], None, None)).await
 }
 
 fn empty_digest(user: &UserName) -> Delivery {
@@ -97,6 +96,12 @@ fn empty_digest(user: &UserName) -> Delivery {
     }
 }
 
-fn line(Delivery { title, text, .. }: &Delivery) -> String {
-    if title.is_empty() { format!("* {text}\n") } else { format!("* {title}: {text}\n") }
+fn line(Delivery { channel, title, text, .. }: &Delivery, digest: Channel) -> String {
+    if channel.is_private() && !digest.is_private() {
+        format!("* A message for the channel {}, which the app does not show.\n", channel.name())
+    } else if title.is_empty() {
+        format!("* {text}\n")
+    } else {
+        format!("* {title}: {text}\n")
+    }
 }

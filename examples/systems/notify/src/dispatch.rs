@@ -23,8 +23,8 @@ use crate::failover::Outcome;
 use crate::plan::{self, Plan, Situation};
 use crate::{db, digest, quiet_hours};
 
-/// The pause before the end of a delivery is stored again.
-const STORE_AGAIN_AFTER: Duration = Duration::from_secs(1);
+/// The pause after the database has failed.
+const DATABASE_PAUSE: Duration = Duration::from_secs(1);
 
 struct Dispatcher {
     app: Arc<App>,
@@ -64,9 +64,14 @@ impl Dispatcher {
     }
 
     async fn attempt(self: Arc<Self>, id: DeliveryId, attempt: Attempt) -> Result<(), JobError> {
+        let Some(candidate) = self.reads.call(id.clone()).await.map_err(not_its_fault)? else {
+            tracing::warn!(delivery = %id, "dropping a job whose delivery was deleted");
+            return Ok(());
+        };
         // A callback may have confirmed an attempt whose answer was lost.
-        let candidate = self.reads.call(id).await?;
-        let Some(candidate) = candidate.filter(|it| it.state.is_pending()) else { return Ok(()) };
+        if !candidate.state.is_pending() {
+            return Ok(());
+        }
 
         let traceparent = candidate.delivery.trace.clone();
         trace::within(traceparent, Box::pin(self.follow_plan(candidate, attempt))).await
@@ -75,7 +80,9 @@ impl Dispatcher {
     async fn follow_plan(&self, candidate: Candidate, attempt: Attempt) -> Result<(), JobError> {
         let app = &*self.app;
         let Candidate { mut delivery, settings, mode, is_expired, recent_pushes, .. } = candidate;
-        if delivery.kind.is_digest() && !digest::write(&app.db, &mut delivery).await? {
+        if delivery.kind.is_digest()
+            && !digest::write(&app.db, &mut delivery).await.map_err(not_its_fault)?
+        {
             return self.end(attempt, &delivery, Ending::unsent(&delivery, State::Stopped)).await;
         }
 
@@ -88,24 +95,20 @@ impl Dispatcher {
             plan = Plan::Digest;
         }
 
-        let state = match plan {
+        let (stored, state) = match plan {
             Plan::End(state) => return self.give_up(attempt, &delivery, state).await,
             Plan::Send { to, is_limited } => {
                 return self.send(attempt, &delivery, &to, is_limited).await;
             }
             Plan::Digest => {
-                digest::join(&app.db, &attempt, &delivery, app.options.digest_after()).await?;
-                State::Digested
+                let delay = app.options.digest_after();
+                (digest::join(&app.db, &attempt, &delivery, delay).await, State::Digested)
             }
-            Plan::Hold => {
-                quiet_hours::hold(&app.db, &attempt, &delivery).await?;
-                State::Held
-            }
-            Plan::Inbox => {
-                app.inboxes.add(&attempt, &delivery).await?;
-                State::Sent
-            }
+            Plan::Hold => (quiet_hours::hold(&app.db, &attempt, &delivery).await, State::Held),
+            Plan::Inbox => (app.inboxes.add(&attempt, &delivery).await, State::Sent),
         };
+        stored.map_err(not_its_fault)?;
+
         app.metrics.count(delivery.channel, state);
         Ok(())
     }
@@ -141,9 +144,13 @@ impl Dispatcher {
         delivery: &Delivery,
         state: State,
     ) -> Result<(), JobError> {
-        // A digest also contains messages of other channels, which the user still wants.
-        if delivery.kind.is_digest() && delivery.channel == Channel::Mail {
-            return Ok(digest::move_to_app(&self.app.db, &attempt, delivery).await?);
+        if digest::is_mail(delivery) {
+            let move_to_app = async {
+                let mut tx = self.app.db.begin().await?;
+                digest::move_to_app(&mut tx, delivery).await?;
+                tx.commit().await
+            };
+            move_to_app.await.map_err(not_its_fault)?;
         }
         self.end(attempt, delivery, Ending::unsent(delivery, state)).await
     }
@@ -159,12 +166,17 @@ impl Dispatcher {
             if !error.is_transient() {
                 return Err(error.into());
             }
-            tokio::time::sleep(STORE_AGAIN_AFTER).await;
+            tokio::time::sleep(DATABASE_PAUSE).await;
         }
 
         self.app.metrics.count(delivery.channel, ending.state);
         Ok(())
     }
+}
+
+/// Keeps an outage of the database from using up the attempts of a delivery.
+fn not_its_fault(error: DbError) -> JobError {
+    if error.is_transient() { JobError::postpone(DATABASE_PAUSE) } else { error.into() }
 }
 
 async fn read_all(db: Db, ids: Vec<DeliveryId>) -> Result<Vec<Option<Candidate>>, DbError> {

@@ -22,6 +22,9 @@ use crate::user::Addresses;
 /// How long an attempt waits for a busy provider after another one has failed.
 const PATIENCE: Duration = Duration::from_secs(30);
 
+/// A provider that has no capacity within this time is not worth keeping a worker for.
+const SOON: Duration = Duration::from_secs(3);
+
 /// The workers of a queue beyond the concurrency of its providers, so that calls that hang cannot occupy all.
 const SPARE_WORKERS: usize = 32;
 
@@ -88,18 +91,21 @@ impl Providers {
             let round_ends = Instant::now() + MAX_WAIT;
             let mut busy = Vec::new();
             for provider in candidates {
-                match provider.send(delivery, to).await {
+                match provider.send(delivery, to, shutdown).await {
                     Ok(()) => return Outcome::Sent { provider: provider.name.clone() },
                     Err(NotSent::Call(CallError::Bounced(_))) => return Outcome::Bounced,
-                    Err(error @ NotSent::Busy(_)) => busy.push((provider, error)),
+                    Err(error @ NotSent::Busy(time)) if time <= SOON => {
+                        busy.push((provider, error));
+                    }
                     Err(error) => errors.push((provider, error)),
                 }
             }
 
             // Backpressure: a breaker or a rate limit refuses immediately, so the workers would race through the backlog.
             let has_failed = errors.iter().any(|(_, error)| error.retry_after().is_none());
-            let is_open = errors.iter().any(|(_, error)| matches!(error, NotSent::Open { .. }));
-            if !busy.is_empty() || (is_open && !has_failed) {
+            let was_refused =
+                errors.iter().any(|(_, it)| matches!(it, NotSent::Open { .. } | NotSent::Busy(_)));
+            if !busy.is_empty() || (was_refused && !has_failed) {
                 shutdown.draining.run_until_cancelled(sleep_until(round_ends)).await;
             }
 

@@ -18,7 +18,7 @@ use http::StatusCode;
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 
-use crate::app::{App, EVENTS_PER_USER};
+use crate::app::App;
 use crate::db;
 use crate::db::templates::Route;
 use crate::delivery::{Channel, Delivery, EventId, Priority, State};
@@ -159,7 +159,7 @@ fn admit(app: &App, sender: &Account, fanout: &Fanout) -> Result<()> {
     }
 
     if sender.role == Role::User {
-        let what = format!("events (a user has {EVENTS_PER_USER} per hour)");
+        let what = format!("events (a user has {} per hour)", app.options.events_per_hour);
         within_limit(app.event_limit.check(&sender.name), &what)?;
     }
     Ok(())

@@ -4,7 +4,8 @@
 //! costs no query. Two things wake it:
 //!
 //! * **A hint** after each commit, which reaches the other nodes through Redis. It is fast, but can be lost.
-//! * **A sweep**, which reads the latest numbers of all watched inboxes with one query. It is the safety net.
+//! * **A sweep** each second, which reads the latest numbers of all watched inboxes with one query. It is the
+//!   safety net.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -15,17 +16,13 @@ use common::db::{Db, DbError, Tx};
 use common::jobs::Attempt;
 use common::{Broadcast, Error, Shutdown};
 use parking_lot::Mutex;
-use tokio::sync::{Notify, watch};
-use tokio::time::timeout;
+use tokio::sync::watch;
 
 use crate::db;
 use crate::delivery::{Channel, Delivery, EventId};
-use crate::options::Options;
 use crate::user::UserName;
 
-/// The time between two sweeps if hints reach all nodes, and if they do not.
-const SWEEP_WITH_HINTS: Duration = Duration::from_secs(10);
-const SWEEP_WITHOUT_HINTS: Duration = Duration::from_secs(1);
+const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The number of messages that a stream reads at a time, and holds while its client does not read.
 const PAGE: u32 = 16;
@@ -60,7 +57,6 @@ pub(crate) struct Inboxes {
     db: Db,
     hints: Broadcast<UserName>,
     watched: Mutex<HashMap<UserName, watch::Sender<Signal>>>,
-    hints_were_lost: Notify,
 }
 
 /// What this node has heard about an inbox.
@@ -74,23 +70,17 @@ struct Signal {
 impl Inboxes {
     pub(crate) fn start(
         db: &Db,
-        options: &Options,
+        redis: Option<&str>,
         shutdown: &Shutdown,
     ) -> Result<Arc<Self>, Error> {
-        let redis = options.service.redis.as_deref();
         let inboxes = Arc::new(Self {
             db: db.clone(),
             hints: Broadcast::open(redis, &format!("notify:{}", db.identity().id), shutdown)?,
             watched: Mutex::default(),
-            hints_were_lost: Notify::new(),
         });
 
-        let may_have_peers = !options.service.store("notify")?.starts_with("sqlite:");
-        let has_all_hints = redis.is_some() || !may_have_peers;
-        let interval = if has_all_hints { SWEEP_WITH_HINTS } else { SWEEP_WITHOUT_HINTS };
-
         shutdown.spawn(Arc::clone(&inboxes).follow_hints(inboxes.hints.subscribe()));
-        shutdown.spawn(Arc::clone(&inboxes).keep_sweeping(interval));
+        shutdown.spawn(Arc::clone(&inboxes).keep_sweeping());
         Ok(inboxes)
     }
 
@@ -144,15 +134,15 @@ impl Inboxes {
                         signal.send_modify(|signal| signal.hints += 1);
                     }
                 }
-                // Waking all streams would cause a query for each of them, and again and again while Redis is down.
-                Event::Lost => self.hints_were_lost.notify_one(),
+                // The next sweep finds what was lost. Waking all streams would cause a query for each of them.
+                Event::Lost => {}
             }
         }
     }
 
-    async fn keep_sweeping(self: Arc<Self>, interval: Duration) {
+    async fn keep_sweeping(self: Arc<Self>) {
         loop {
-            timeout(interval, self.hints_were_lost.notified()).await.ok();
+            tokio::time::sleep(SWEEP_INTERVAL).await;
             if let Err(error) = self.sweep().await {
                 tracing::warn!(%error, "cannot look for new in-app messages");
             }

@@ -21,6 +21,9 @@ pub struct Options {
     /// Push messages per hour and user. Further ones go into a digest
     #[arg(long, value_name = "NUMBER", default_value_t = 5)]
     pub push_per_hour: u32,
+    /// Events per hour that an account with the role user may send to each node
+    #[arg(long, value_name = "NUMBER", default_value_t = 60)]
+    pub events_per_hour: u32,
     /// Time for which a digest collects messages [default: 1h, or 15s with demo providers]
     #[arg(long, value_name = "DURATION", value_parser = voussoir::duration::parse)]
     pub digest_after: Option<Duration>,

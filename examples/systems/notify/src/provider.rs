@@ -21,8 +21,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
-use common::Error;
 use common::accounts::is_name;
+use common::{Error, Shutdown};
 use parking_lot::Mutex;
 use prometheus_client::metrics::gauge::Gauge;
 use serde::Serialize;
@@ -122,7 +122,12 @@ impl Provider {
         })
     }
 
-    pub(crate) async fn send(&self, delivery: &Delivery, to: &str) -> Result<(), NotSent> {
+    pub(crate) async fn send(
+        &self,
+        delivery: &Delivery,
+        to: &str,
+        shutdown: &Shutdown,
+    ) -> Result<(), NotSent> {
         let user = &delivery.recipient;
         let check_pause =
             || self.blame.pause_of(user).map_or(Ok(()), |left| Err(NotSent::Paused(left)));
@@ -131,6 +136,10 @@ impl Provider {
         let call = Box::pin(async {
             // Another message of the user may have been refused during the wait for the policy.
             check_pause()?;
+            // A call that began late in a shutdown would be canceled, and then repeated.
+            if shutdown.draining.is_cancelled() {
+                return Err(NotSent::Busy(Duration::ZERO));
+            }
             self.call(delivery, to).await.map_err(NotSent::Call)
         });
         let classify = |error: &NotSent| match error {

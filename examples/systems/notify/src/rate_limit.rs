@@ -5,7 +5,8 @@
 //! end of a long outage does not release five messages for each of its hours.
 //!
 //! The limiter decides between concurrent messages, but it can forget: a node restarts, or Redis is emptied. The table
-//! of deliveries does not forget, so a message also pays for the sent ones that the limiter lacks.
+//! of deliveries does not forget, so a message also pays for the sent ones that the limiter lacks. Concurrent
+//! messages may each pay for them, so after such a loss, the limit can be too strict for an hour, but not too generous.
 
 use std::time::Duration;
 

@@ -2,15 +2,17 @@
 
 use axum::body::Bytes;
 use axum::extract::Path;
+use common::Problem;
 use common::problem::{forbidden, invalid};
-use http::HeaderMap;
+use http::{HeaderMap, StatusCode};
 use serde::Deserialize;
 
 use super::Shared;
-use crate::db;
+use crate::db::deliveries::Record;
 use crate::delivery::{DeliveryId, State};
 use crate::error::{Result, check_text, unknown};
 use crate::user::{Mode, Preference};
+use crate::{db, digest};
 
 /// The states that a provider can report.
 const STATES: [State; 6] = [
@@ -44,16 +46,28 @@ pub(super) async fn post(
 
     let mut tx = app.db.begin().await?;
     let found = db::deliveries::lock(&mut tx, &id, channel).await?;
-    let (user, before) = found.ok_or_else(|| unknown("delivery", id.as_str()))?;
-    if state <= before {
+    let Record { delivery, state: before, provider: sender } =
+        found.ok_or_else(|| unknown("delivery", id.as_str()))?;
+
+    // Storing it would cancel the retry of a call whose answer was lost.
+    if state == State::Undelivered && before.is_pending() {
+        let detail = "The delivery has not ended yet. Report its failure again later.";
+        return Err(Problem::new(StatusCode::CONFLICT, "notify:still-pending", detail));
+    }
+    // The failure of one provider says nothing about the copy that the next one has sent.
+    let is_failure = matches!(state, State::Undelivered | State::Bounced);
+    if state <= before || (is_failure && sender.is_some_and(|sender| sender != name)) {
         return Ok(tx.commit().await?);
     }
 
     db::deliveries::report(&mut tx, &id, state, &name).await?;
+    if is_failure && digest::is_mail(&delivery) {
+        digest::move_to_app(&mut tx, &delivery).await?;
+    }
     if state == State::Unsubscribed {
         let opt_out =
             Preference { kind: Preference::ALL_TYPES.to_owned(), channel, mode: Mode::Off };
-        tx.execute(db::users::set_preference(&user, &opt_out)).await?;
+        tx.execute(db::users::set_preference(&delivery.recipient, &opt_out)).await?;
     }
     tx.commit().await?;
 

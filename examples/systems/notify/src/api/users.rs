@@ -15,7 +15,7 @@ use super::{MAX_BODY, Shared, access, operators};
 use crate::app::App;
 use crate::db;
 use crate::db::deliveries::Record;
-use crate::delivery::{Channel, Delivery, DeliveryId};
+use crate::delivery::{Delivery, DeliveryId};
 use crate::error::{Result, check_text};
 use crate::quiet_hours::{self, QuietHours};
 use crate::templates::EventType;
@@ -136,10 +136,9 @@ async fn list_deliveries(
     let user = access::messages_of(&app, &account, &name).await?;
     check_text("before", before.as_ref().map_or("", DeliveryId::as_str), 64)?;
 
-    // A code in an SMS or a mail proves that the user has the phone or the mailbox, and not only this account.
     let sees_all = account.role == Role::Operator || app.providers.is_demo();
     let listed = |Record { mut delivery, state, provider }| {
-        if !sees_all && matches!(delivery.channel, Channel::Sms | Channel::Mail) {
+        if !sees_all && delivery.channel.is_private() {
             delivery.title.clear();
             delivery.text.clear();
         }

@@ -180,14 +180,10 @@ pub(crate) async fn list(
     db.all(select).await
 }
 
-/// Locks a delivery for a callback, because several can arrive at different nodes. Returns its user and its state.
-pub(crate) async fn lock(
-    tx: &mut Tx,
-    id: &DeliveryId,
-    channel: Channel,
-) -> Result<Option<(UserName, State)>> {
+/// Locks a delivery for a callback, because several can arrive at different nodes.
+pub(crate) async fn lock(tx: &mut Tx, id: &DeliveryId, channel: Channel) -> Result<Option<Record>> {
     let select = sql!(
-        "select recipient, state from deliveries where id = :id and channel = :channel for update",
+        "select * from deliveries where id = :id and channel = :channel for update",
         id,
         channel
     );

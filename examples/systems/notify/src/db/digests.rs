@@ -52,9 +52,7 @@ pub(crate) async fn set_content(
     db.execute(update).await.map(drop)
 }
 
-/// Deletes a digest, and moves its members to another one.
-pub(crate) async fn replace(tx: &mut Tx, old: &DeliveryId, new: &DeliveryId) -> Result<()> {
-    let delete = sql!("delete from deliveries where id = :old", old);
-    let update = sql!("update deliveries set digest = :new where digest = :old", new, old);
-    tx.execute_both(delete, update).await
+/// Moves the members of a digest to another one, and returns their number.
+pub(crate) async fn move_members(tx: &mut Tx, old: &DeliveryId, new: &DeliveryId) -> Result<u64> {
+    tx.execute(sql!("update deliveries set digest = :new where digest = :old", new, old)).await
 }

@@ -17,14 +17,18 @@ pub(crate) async fn users_with_more_than(db: &Db, count: u32) -> Result<Vec<User
 
 /// Deletes up to 1,000 old deliveries, so that other writes get their turn. Returns their number.
 ///
-/// Keeps the newest ones, those that still wait, and those whose digest still waits.
+/// Keeps the newest ones, those that still wait, and those whose digest still waits. Keeps dead letters twice as long,
+/// because their own time begins only with their last attempt.
 pub(crate) async fn delete_some(db: &Db, user: &UserName, age: Duration, kept: u32) -> Result<u64> {
     db.execute(sql!(
         "delete from deliveries where id in array(
              select id from deliveries d
              where recipient = :user and at < now_ms() - :age
                  and id < (select id from deliveries where recipient = :user order by id desc limit 1 offset :kept - 1)
-                 and not exists (select 1 from deliveries where id in (d.id, d.digest) and state in ('queued', 'held'))
+                 and not exists (
+                     select 1 from deliveries where id in (d.id, d.digest)
+                         and (state in ('queued', 'held') or (state = 'failed' and at >= now_ms() - 2 * :age))
+                 )
              limit 1000
          )",
         user,

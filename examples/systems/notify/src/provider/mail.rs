@@ -14,7 +14,7 @@ const BYTES_PER_WORD: usize = 39;
 
 pub(super) struct Sender {
     from: Mailbox,
-    /// A URL in which `{id}` stands for the id of the delivery.
+    /// A URL in which `{id}` is a placeholder for the id of the delivery.
     unsubscribe: String,
 }
 

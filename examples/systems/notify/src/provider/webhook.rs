@@ -20,9 +20,10 @@ use crate::delivery::Delivery;
 /// The Standard Webhooks specification recommends 15 to 30 s.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// The bounds of `Retry-After`. A wait of 0 would make a tight loop, because it uses no attempt.
+/// The bounds of `Retry-After`. A wait of 0 would make a tight loop, because it uses no attempt. One wrong header
+/// must not silence a recipient for a day, and a provider that means it can ask again.
 const MIN_RETRY_AFTER: Duration = Duration::from_secs(1);
-const MAX_RETRY_AFTER: Duration = Duration::from_secs(24 * 3600);
+const MAX_RETRY_AFTER: Duration = Duration::from_secs(15 * 60);
 
 pub(super) struct Webhook {
     client: Client,

@@ -115,7 +115,7 @@ async fn a_full_queue_refuses_only_the_events_that_need_it() {
 #[tokio::test]
 async fn a_user_neither_sends_as_the_shop_nor_reads_its_codes() {
     let receiver = Receiver::start(Behavior::Works).await;
-    let system = System::start(&receiver.for_all_channels(), &[]).await;
+    let system = System::start(&receiver.for_all_channels(), &["--digest-after", "1ms"]).await;
     let as_bob = |line| system.anonymous(line).basic_auth("bob", Some("secret"));
 
     let event = json!({ "type": "shipped", "person": "bob", "data": { "order": 7 } });
@@ -125,5 +125,17 @@ async fn a_user_neither_sends_as_the_shop_nor_reads_its_codes() {
     let deliveries = ok(as_bob("GET /people/bob/deliveries")).await;
     let deliveries = deliveries.as_array().unwrap().iter();
     let readable = deliveries.filter(|it| it["text"] != "" || it["title"] != "");
-    assert_eq!(Vec::from_iter(readable.map(|it| &it["channel"])), ["push", "app"]);
+    assert_eq!(readable.map(|it| &it["channel"]).collect::<Vec<_>>(), ["push", "app"]);
+
+    // Nor does a digest that ends in the inbox.
+    system.prefer("code", "sms", "digest").await;
+    system.prefer("digest", "mail", "off").await;
+    system
+        .ok(
+            "POST /events",
+            json!({ "type": "code", "user": system.user, "data": { "code": "s3cret" } }),
+        )
+        .await;
+    eventually("the digest arrives", async || !system.inbox("all").await.is_empty()).await;
+    assert!(!system.inbox("all").await[0].to_string().contains("s3cret"));
 }

@@ -21,11 +21,13 @@ impl System for Notify {
     fn describe(&self) -> Description {
         let mut description = Description::new(PROGRAM, env!("CARGO_MANIFEST_DIR"), 7400)
             .env(accounts::ENV.0, accounts::ENV.1)
-            // Each of the 60 events that a user has per hour is stored for two channels.
-            .quota(2_000_000)
+            // The probe sends more than the default allows. Each event stores up to 4 KiB for two channels, or less for four.
+            .options(&["--events-per-hour", "200"])
+            .quota(4_000_000)
             // The database gives up after 15 s. The server's own 30 s would hide a statement without a deadline.
             .deadline(Duration::from_secs(20))
             .lease(Duration::from_secs(15))
+            .readme_setup(concat!("cp '", env!("CARGO_MANIFEST_DIR"), "/providers.toml' ."))
             .routes(conformance::monitoring_routes())
             .routes(accounts::routes())
             .routes(user_routes())
@@ -43,17 +45,12 @@ impl System for Notify {
         description
     }
 
-    /// Creates a user with a secret message. The probe sends more than a user may, so each user also gets a service.
+    /// Creates a user with a secret message.
     async fn sign_up(&self, client: &mut Client, role: Role) -> Result {
-        let mut shop = client.clone();
-        accounts::sign_up(&mut shop, Role::Operator).await?;
-        let service =
-            Request::new("POST /accounts").json(&json!({ "name": "{unique}", "role": "service" }));
-        client.set("service", &shop.ok(service).await?.field("/token")?);
-
         accounts::sign_up(client, role).await?;
+
         let message = Request::new("POST /{name}").body("secret-{unique}");
-        let secret = as_service(client)?.ok(message).await?.field("/message")?;
+        let secret = client.ok(message).await?.field("/message")?;
         client.set("secret", &secret);
         Ok(())
     }
@@ -62,21 +59,21 @@ impl System for Notify {
     async fn probe(&self, client: &Client) -> Result {
         let event = json!({ "type": "message", "person": "{name}", "priority": 5, "data": { "message": "Hi" } });
         let event = Request::new("POST /events").header("idempotency-key", "{unique}").json(&event);
-        let id = as_service(client)?.ok(event).await?.field("/id")?;
+        let id = client.ok(event).await?.field("/id")?;
 
         let reader = client.on_next_node();
         reader.ok(Request::new("GET /{name}/sse").endless()).await?;
         let inbox = reader.ok("GET /{name}/json?poll=1&since=1m").await?;
         ensure!(inbox.text().contains(&id), "the inbox lacks the new message: {inbox}");
 
-        for _ in 0..100 {
+        for round in 1..=45 {
             let deliveries: Vec<serde_json::Value> =
                 serde_json::from_str(&client.ok("GET /people/{name}/deliveries").await?.text())?;
             if deliveries.iter().any(|it| it["id"] == format!("{id}-push") && it["state"] == "sent")
             {
                 return Ok(());
             }
-            tokio::time::sleep(Duration::from_millis(100)).await;
+            tokio::time::sleep(Duration::from_millis(10 * round)).await;
         }
         Err("the push message is not sent".into())
     }
@@ -84,13 +81,6 @@ impl System for Notify {
     async fn revoke(&self, client: Client) -> Result<Vec<Client>> {
         accounts::revoke(client).await
     }
-}
-
-fn as_service(client: &Client) -> Result<Client> {
-    let token = client.get("service").ok_or("the client has no service")?;
-    let mut service = client.clone();
-    service.authenticate("authorization", &format!("Bearer {token}"));
-    Ok(service)
 }
 
 fn user_routes() -> Vec<Route> {

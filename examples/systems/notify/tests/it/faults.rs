@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::collections::HashSet;
 use std::time::Duration;
 
-use common::db::{Db, Schema, sql};
+use common::db::{Db, Schema, Sql, sql};
 use common::{accounts, jobs};
 use futures_util::{StreamExt, stream};
 use serde_json::{Value, json};
@@ -163,4 +163,25 @@ async fn the_queued_messages_of_the_first_schema_are_sent() {
     let system = System::start_one(data, "", &[]).await;
     system.settle().await;
     assert_eq!(system.inbox("all").await[0]["message"], "old");
+}
+
+#[tokio::test]
+async fn an_outage_of_the_database_that_outlasts_the_leases_repeats_nothing() {
+    if !is_long() {
+        return testing::skip("only with VOUSSOIR_LONG, because it takes 25 seconds");
+    }
+    let receiver = Receiver::start(Behavior::Slow).await;
+    let providers = format!("attempts = 1\n{}", receiver.provider("sms", "concurrency = 8"));
+    let system = System::start(&providers, &[]).await;
+    let db = system.db().await.with_timeout(Duration::from_secs(60));
+    system.send("sms", 3, 0..100).await;
+
+    // With SQLite, each transaction blocks all other writes.
+    let mut outage = db.begin().await.unwrap();
+    outage.execute(Sql::per_dialect("select 1", "lock table jobs, deliveries")).await.unwrap();
+    tokio::time::sleep(Duration::from_secs(20)).await;
+    outage.rollback().await;
+
+    system.settle().await;
+    assert_eq!((receiver.log().ids.len(), receiver.texts("sms").len()), (100, 100));
 }

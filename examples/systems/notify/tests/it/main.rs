@@ -1,6 +1,7 @@
 //! Tests of the program `notify`. With PostgreSQL, most tests run two nodes.
 
 mod access;
+mod callbacks;
 mod clients;
 mod conformance;
 mod faults;

@@ -29,7 +29,7 @@ async fn the_command_line_of_ntfy_publishes_polls_and_subscribes() {
     publish(["--user", "bob:secret"], "Grüße 🎉");
     publish(["--token", &system.operator_token], "=?UTF-8?B?5L2g5aW9?=");
     let polled = program("ntfy", &["subscribe", "--poll", "--user", "bob:secret", &last]).unwrap();
-    assert_eq!(Vec::from_iter(polled.lines().map(summary)), ["Grüße 🎉", "你好"].map(expected));
+    assert_eq!(polled.lines().map(summary).collect::<Vec<_>>(), ["Grüße 🎉", "你好"].map(expected));
 
     // The command would reconnect forever, so `timeout` ends it even if the test fails.
     let mut subscriber = Command::new("timeout")

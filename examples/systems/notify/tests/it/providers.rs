@@ -83,7 +83,8 @@ async fn waiting_for_an_open_breaker_uses_no_attempt() {
     only.log().behavior = Behavior::Works;
     system.send_to(&users, "sms", 3, 2..12).await;
     system.settle().await;
-    assert_eq!((only.log().ids.len(), system.list("GET /dead-letters").await.len()), (10, 2));
+    assert_eq!(only.log().ids.len(), 10);
+    assert_eq!(system.list("GET /dead-letters").await.len(), 2);
     assert_eq!(system.metric("notify_provider_breaker_open").await, 0);
 }
 
@@ -111,7 +112,8 @@ async fn retry_after_pauses_its_recipient_and_then_the_provider() {
 
         let postponed = "jobs_attempts_total{queue=\"sms\",outcome=\"postponed\"";
         eventually("all are postponed", async || system.metric(postponed).await >= 20).await;
-        assert_eq!((only.log().calls.len(), system.calls("throttled").await), (calls, calls));
+        assert_eq!(only.log().calls.len(), calls);
+        assert_eq!(system.calls("throttled").await, calls);
         assert_eq!(system.metric("notify_provider_pauses_total").await, pauses);
     }
 }

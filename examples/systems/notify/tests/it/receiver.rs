@@ -69,13 +69,18 @@ impl Receiver {
         receiver
     }
 
+    pub(crate) fn name(&self, channel: &str) -> String {
+        format!("{channel}-{}", self.port)
+    }
+
     /// Returns the part of a file of providers that names this receiver.
     pub(crate) fn provider(&self, channel: &str, options: &str) -> String {
+        let name = self.name(channel);
         let port = self.port;
         // A busy test machine must not look like a provider that hangs.
         let timeout = if options.contains("timeout") { "" } else { "timeout = '10m'" };
         format!(
-            "[[provider]]\nname = '{channel}-{port}'\nchannel = '{channel}'\n\
+            "[[provider]]\nname = '{name}'\nchannel = '{channel}'\n\
              url = 'http://127.0.0.1:{port}'\nsecret = '{SECRET}'\n{timeout}\n{options}\n"
         )
     }

@@ -41,7 +41,8 @@ async fn an_event_takes_at_most_15_round_trips_to_postgres() {
 
     // The counter includes polls and health checks, which add more the slower the machine is. So the best event counts.
     let mut alone = Vec::new();
-    for order in 1..=20 {
+    while alone.len() < 10 || (alone.len() < 200 && alone.iter().all(|count| *count > 15)) {
+        let order = alone.len() + 1;
         let before = system.metric(ROUND_TRIPS).await;
         ok(system
             .request("POST /events")
@@ -65,11 +66,12 @@ async fn an_event_takes_at_most_15_round_trips_to_postgres() {
 
     println!("round trips of an event alone: {alone:?}; under load: {under_load:.1}");
     assert!(alone[0] <= 15 && under_load <= 15.0);
+    assert!(!is_long() || alone[alone.len() / 2] <= 15);
 }
 
 #[tokio::test]
 async fn idle_streams_cause_no_queries() {
-    // Long enough for a check of the credentials and a sweep, and in a long run also for a keepalive.
+    // Long enough for a check of the credentials, and in a long run also for a keepalive.
     let (count, seconds) = if is_long() { (2000, 30) } else { (400, 11) };
     let system = System::start_one(Data::new(), "", &[]).await;
 
