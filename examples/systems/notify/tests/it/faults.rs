@@ -183,5 +183,6 @@ async fn an_outage_of_the_database_that_outlasts_the_leases_repeats_nothing() {
     outage.rollback().await;
 
     system.settle().await;
-    assert_eq!((receiver.log().ids.len(), receiver.texts("sms").len()), (100, 100));
+    let log = receiver.log();
+    assert_eq!((log.ids.len(), log.messages.len()), (100, 100));
 }
