@@ -45,7 +45,8 @@
 //!
 //! If a worker crashes, its leases end and another worker takes its jobs, so a job runs *at least once*. If its effect
 //! is a write, call [`Attempt::finish`] in that transaction, and the effect happens exactly once. A graceful shutdown
-//! repeats nothing that ends within [`QueueOptions::stop_timeout`].
+//! repeats nothing that ends within [`QueueOptions::stop_timeout`]. After an outage of the database, workers get the time
+//! of one lease to renew theirs.
 //!
 //! # Metrics
 //!
@@ -72,9 +73,9 @@ mod worker;
 use futures_util::FutureExt;
 use serde::{Serialize, de::DeserializeOwned};
 
-pub use self::attempt::{Attempt, JobError, finish_all};
+pub use self::attempt::{Attempt, JobError, finish_all, finish_with};
 pub use self::dead_letters::{Dead, DeadLetter};
-pub use self::enqueue::{NewJob, enqueue, enqueue_all};
+pub use self::enqueue::{NewJob, enqueue, enqueue_all, enqueue_with};
 pub use self::keys::{Key, first_result, first_time};
 pub use self::options::QueueOptions;
 pub use self::stats::QueueStats;
