@@ -39,6 +39,7 @@ use axum::body::Bytes;
 use axum::extract::DefaultBodyLimit;
 use axum::handler::Handler;
 use axum::middleware::from_fn_with_state;
+use axum::response::{IntoResponse, Response};
 use http::header::CONTENT_TYPE;
 use http::{Method, StatusCode};
 use tokio::net::TcpListener;
@@ -75,6 +76,7 @@ pub struct Server {
     options: ServerOptions,
     metrics: Option<Metrics>,
     rejections: Rejections,
+    rejection_response: fn(Problem) -> Response,
     needs: Vec<Need>,
     ignores_trailing_slash: bool,
     #[cfg(feature = "accounts")]
@@ -88,6 +90,7 @@ impl Server {
             options: options.clone(),
             metrics: None,
             rejections: Rejections::default(),
+            rejection_response: Problem::into_response,
             needs: Vec::new(),
             ignores_trailing_slash: false,
             #[cfg(feature = "accounts")]
@@ -104,6 +107,12 @@ impl Server {
     /// Counts rejections here. It is for a system that serves `/metrics` itself.
     pub fn rejections(self, rejections: &Rejections) -> Self {
         Self { rejections: rejections.clone(), ..self }
+    }
+
+    /// Sets how the server answers a request that its limits refuse. No middleware of the system sees such a request,
+    /// so use this to add CORS headers, or to send the error format of another protocol. Keep the problem's headers.
+    pub fn rejection_response(self, respond: fn(Problem) -> Response) -> Self {
+        Self { rejection_response: respond, ..self }
     }
 
     /// Makes the extractors of [`accounts`](crate::accounts) work, and adds its routes.
@@ -166,6 +175,7 @@ impl Server {
             shares: Shares::new(&self.options),
             metrics: self.metrics,
             rejections: self.rejections,
+            rejection_response: self.rejection_response,
             shutdown: shutdown.clone(),
         });
         // The limit of the route replaces axum's.

@@ -33,6 +33,7 @@ pub(super) struct Admission {
     pub(super) shares: Shares,
     pub(super) metrics: Option<Metrics>,
     pub(super) rejections: Rejections,
+    pub(super) rejection_response: fn(Problem) -> Response,
     pub(super) shutdown: Shutdown,
 }
 
@@ -136,7 +137,7 @@ impl Admission {
 
     fn reject(&self, Rejection { reason, problem }: Rejection) -> Response {
         self.rejections.count(reason);
-        problem.into_response()
+        (self.rejection_response)(problem)
     }
 }
 
