@@ -1,25 +1,34 @@
-//! Makes up people, follows, and posts. The people have no accounts, so nobody can sign in as one of them.
+//! Makes up users, follows, and posts. These users have no accounts, so nobody can sign in as one of them.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
+use common::Db;
+use common::db::DbError;
 use common::time::now;
 use fastrand::Rng;
+use voussoir::trie::Nanos;
 
-use crate::error::Result;
-use crate::ids::LAYOUT;
-use crate::tables::demo::{self, DemoPost};
-use crate::tables::{Write, reactions::nanos};
+use crate::db::demo::{self, DemoPost};
+use crate::ids::{Cursor, LAYOUT};
+use crate::post::PostId;
+use crate::ranking;
+use crate::reactions::Reaction;
+use crate::user::UserId;
 
-const ADA: i64 = 1;
-const BOB: i64 = 2;
+const ADA: UserId = UserId(1);
+const BOB: UserId = UserId(2);
 /// The celebrity.
-const STELLA: i64 = 3;
+const STELLA: UserId = UserId(3);
 
-/// The number of people per statement.
+/// The number of users per statement.
 const BATCH: usize = 500;
 
 /// The age of the oldest post, in milliseconds.
 const HISTORY: i64 = 48 * 3600 * 1000;
+
+/// The time for one statement. Another node that starts meanwhile waits for all of them.
+const TIMEOUT: Duration = Duration::from_secs(600);
 
 const NAMES: [&str; 12] = [
     "amara", "bruno", "chen", "dalia", "emil", "farah", "goran", "hana", "ivo", "june", "kofi",
@@ -47,33 +56,43 @@ const REMARKS: [&str; 6] = [
     "More tomorrow.",
 ];
 
-/// Fills an empty database with `people` people, and as many posts.
-pub(crate) async fn fill(mut write: Write<'_>, people: i64) -> Result<()> {
-    if people <= STELLA || !demo::is_empty(&mut write).await? {
+/// Fills an empty database with this many users, and as many posts.
+pub(crate) async fn fill(db: &Db, users: u32) -> Result<(), DbError> {
+    let users = i64::from(users);
+    let mut tx = db.with_timeout(TIMEOUT).begin().await?;
+    if users <= STELLA.0 || !demo::lock_if_empty(&mut tx).await? {
         return Ok(());
     }
-    tracing::info!("creating {people} people for the demo");
-    let mut crowd = Crowd { people, random: Rng::with_seed(7), start: now() - HISTORY };
-    for first in (1..=people).step_by(BATCH) {
-        let batch = (first..=people).take(BATCH);
-        let names = batch.clone().map(|id| (id, crowd.name(id))).collect();
-        demo::add_people(&mut write, names, crowd.start).await?;
-        let follows = batch.clone().flat_map(|id| crowd.follows(id)).collect();
-        demo::add_follows(&mut write, follows).await?;
-        let posts = batch.map(|number| crowd.post(number)).collect();
-        demo::add_posts(&mut write, posts).await?;
+
+    tracing::info!("creating {users} users for the demo");
+    let mut crowd = Crowd { users, random: Rng::with_seed(7), start: now() - HISTORY, last_id: 0 };
+    for first in (1..=users).step_by(BATCH) {
+        let batch = (first..=users).take(BATCH);
+
+        let names = batch.clone().map(|id| (UserId(id), crowd.name(UserId(id)))).collect();
+        demo::insert_users(&mut tx, names, crowd.start).await?;
+
+        let follows = batch.clone().flat_map(|id| crowd.follows(UserId(id))).collect();
+        demo::insert_follows(&mut tx, follows).await?;
+
+        let posts: Vec<_> = batch.map(|number| crowd.post(number)).collect();
+        demo::insert_posts(&mut tx, &posts).await?;
     }
-    demo::finish(&mut write, people).await
+
+    demo::derive_the_rest(&mut tx).await?;
+    tx.commit().await
 }
 
 struct Crowd {
-    people: i64,
+    users: i64,
     random: Rng,
     start: i64,
+    /// The id of the last follow or like.
+    last_id: i64,
 }
 
 impl Crowd {
-    fn name(&mut self, id: i64) -> String {
+    fn name(&mut self, id: UserId) -> String {
         match id {
             ADA => "ada".to_owned(),
             BOB => "bob".to_owned(),
@@ -82,38 +101,52 @@ impl Crowd {
         }
     }
 
-    fn follows(&mut self, id: i64) -> Vec<(i64, i64)> {
-        let count = if id <= STELLA { 150 } else { 20 };
-        let mut followed: BTreeSet<_> = (0..count).map(|_| self.popular_person()).collect();
-        for (person, followers) in [(ADA, 120), (BOB, 40), (STELLA, 20_000)] {
-            // One of the first ids is that of the person.
-            if id <= followers + 1 {
-                followed.insert(person);
+    /// Returns the id, the follower, and the author of each follow.
+    fn follows(&mut self, follower: UserId) -> Vec<(Cursor, UserId, UserId)> {
+        let count = if follower <= STELLA { 150 } else { 20 };
+        let mut authors: BTreeSet<_> = (0..count).map(|_| self.popular_user()).collect();
+
+        for (author, followers) in [(ADA, 120), (BOB, 40), (STELLA, 20_000)] {
+            // One of the first ids is that of the author.
+            if follower.0 <= followers + 1 {
+                authors.insert(author);
             }
         }
-        followed.into_iter().filter(|&other| other != id).map(|other| (id, other)).collect()
-    }
 
-    /// Prefers small ids, so that a few people have thousands of followers.
-    fn popular_person(&mut self) -> i64 {
-        STELLA + 1 + (self.random.f64().powi(2) * (self.people - STELLA) as f64) as i64
+        authors.remove(&follower);
+        authors.into_iter().map(|author| (self.next_id(), follower, author)).collect()
     }
 
     fn post(&mut self, number: i64) -> DemoPost {
-        let created = self.start + HISTORY * (number - 1) / self.people;
-        let is_famous = number % (self.people / 10).max(2) == 0;
+        let created = self.start + HISTORY * (number - 1) / self.users;
+        let first_id = LAYOUT.min_id_at(Nanos::from_millis(created.unsigned_abs()));
+
+        let is_famous = number % (self.users / 10).max(2) == 0;
         let likes = if is_famous { self.random.u32(20..90) } else { self.random.u32(..4) };
-        let liked_by: BTreeSet<_> = (0..likes).map(|_| self.popular_person()).collect();
+        let fans: BTreeSet<_> = (0..likes).map(|_| self.popular_user()).collect();
+
         DemoPost {
-            id: LAYOUT.min_id_at(nanos(created)).to_i64() + number,
-            author: if is_famous { STELLA } else { self.random.i64(BOB..=self.people) },
+            id: PostId(first_id.to_i64() + number),
+            author: if is_famous { STELLA } else { UserId(self.random.i64(BOB.0..=self.users)) },
             created,
             text: format!("{} {}. {}", self.pick(&EVENTS), self.pick(&TIMES), self.pick(&REMARKS)),
-            liked_by: liked_by.into_iter().collect(),
+            weight: ranking::add_points(None, created, fans.len() as f64 * Reaction::Like.points()),
+            likes: fans.into_iter().map(|fan| (self.next_id(), fan)).collect(),
         }
     }
 
-    fn pick(&mut self, texts: &[&'static str]) -> &'static str {
-        texts[self.random.usize(..texts.len())]
+    /// Prefers small ids, so that a few users have thousands of followers.
+    fn popular_user(&mut self) -> UserId {
+        let others = (self.users - STELLA.0) as f64;
+        UserId(STELLA.0 + 1 + (self.random.f64().powi(2) * others) as i64)
+    }
+
+    fn next_id(&mut self) -> Cursor {
+        self.last_id += 1;
+        Cursor(self.last_id)
+    }
+
+    fn pick(&mut self, strings: &[&'static str]) -> &'static str {
+        strings[self.random.usize(..strings.len())]
     }
 }

@@ -1,43 +1,36 @@
-//! Errors, and their responses. Mastodon's clients expect `{"error": …}` instead of problem details.
+//! Errors, and their responses.
+//!
+//! A response has the problem details (RFC 9457) of all systems, and also the field `error`, which Mastodon's clients
+//! show.
 
 use std::fmt::Display;
 
 use axum::Json;
-use axum::response::{IntoResponse, Response};
+use axum::response::{AppendHeaders, IntoResponse, Response};
+use common::Problem;
 use common::accounts::AccountError;
 use common::db::DbError;
 use common::objects::ObjectError;
-use common::{Problem, store::StoreError};
-use http::{StatusCode, header::RETRY_AFTER};
+use http::StatusCode;
 use serde_json::json;
-use voussoir::breaker::BulkheadError;
 
 pub(crate) type Result<T, E = FeedError> = std::result::Result<T, E>;
 
-#[derive(Debug, thiserror::Error)]
+#[derive(Clone, Debug, thiserror::Error)]
 pub(crate) enum FeedError {
     #[error("{0}")]
     Invalid(String),
     #[error("This {0} does not exist.")]
     NotFound(&'static str),
     #[error("{0}")]
-    Forbidden(&'static str),
-    #[error("{1}")]
-    Unreadable(StatusCode, String),
-    /// The seconds to wait.
-    #[error("You have sent too many requests. Try again in {0} s.")]
-    TooMany(u64),
-    /// An error code of RFC 6749, and its description.
-    #[error("{0}")]
-    OAuth(&'static str, &'static str),
+    Forbidden(String),
+    /// `code` is one of RFC 6749.
+    #[error("{description}")]
+    OAuth { code: &'static str, description: &'static str },
     #[error(transparent)]
-    Account(#[from] AccountError),
+    Db(#[from] DbError),
     #[error(transparent)]
-    Object(#[from] ObjectError),
-    #[error(transparent)]
-    Store(#[from] StoreError),
-    #[error("{0}")]
-    Unavailable(String),
+    Other(#[from] Problem),
 }
 
 impl FeedError {
@@ -45,55 +38,59 @@ impl FeedError {
         Self::Invalid(format!("`{field}` is not valid: expected {expected}."))
     }
 
+    pub(crate) fn unreadable_body(reason: impl Display) -> Self {
+        let detail = format!("The body is not valid: {reason}.");
+        Problem::new(StatusCode::BAD_REQUEST, "unreadable-body", detail).into()
+    }
+
     pub(crate) fn unavailable(error: impl Display) -> Self {
-        Self::Unavailable(format!("{error}"))
+        Problem::unavailable(error).into()
+    }
+
+    pub(crate) const fn oauth(code: &'static str, description: &'static str) -> Self {
+        Self::OAuth { code, description }
     }
 }
 
-impl From<BulkheadError> for FeedError {
-    fn from(error: BulkheadError) -> Self {
-        match error {
-            BulkheadError::ShareUsedUp => Self::TooMany(1),
-            _ => Self::unavailable(error),
-        }
+impl From<AccountError> for FeedError {
+    fn from(error: AccountError) -> Self {
+        Self::Other(error.into())
     }
 }
 
-impl From<DbError> for FeedError {
-    fn from(error: DbError) -> Self {
-        Self::Store(error.into())
-    }
-}
-
-impl From<sqlx::Error> for FeedError {
-    fn from(error: sqlx::Error) -> Self {
-        Self::Store(error.into())
+impl From<ObjectError> for FeedError {
+    fn from(error: ObjectError) -> Self {
+        Self::Other(error.into())
     }
 }
 
 impl IntoResponse for FeedError {
     fn into_response(self) -> Response {
-        let retry_after = match self {
-            Self::TooMany(seconds) | Self::Account(AccountError::TooManyGuesses(seconds)) => {
-                Some([(RETRY_AFTER, seconds)])
+        let detail = self.to_string();
+        let problem = match self {
+            Self::Invalid(_) => {
+                Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "invalid-field", detail)
             }
-            _ => None,
-        };
-        let own = json!({ "error": self.to_string() });
-        let shared = |problem: Problem| (problem.status, json!({ "error": problem.detail }));
-        let (status, body) = match self {
-            Self::Invalid(_) => (StatusCode::UNPROCESSABLE_ENTITY, own),
-            Self::NotFound(_) => (StatusCode::NOT_FOUND, own),
-            Self::Forbidden(_) => (StatusCode::FORBIDDEN, own),
-            Self::Unreadable(status, _) => (status, own),
-            Self::TooMany(_) => (StatusCode::TOO_MANY_REQUESTS, own),
-            Self::OAuth(code, text) => {
-                (StatusCode::BAD_REQUEST, json!({ "error": code, "error_description": text }))
+            Self::NotFound(_) => Problem::new(StatusCode::NOT_FOUND, "feed:not-found", detail),
+            Self::Forbidden(_) => common::problem::forbidden(&detail),
+            Self::Db(error) => error.into(),
+            Self::Other(problem) => problem,
+            Self::OAuth { code, description } => {
+                let is_unknown = code == "invalid_client";
+                let status =
+                    if is_unknown { StatusCode::UNAUTHORIZED } else { StatusCode::BAD_REQUEST };
+                let body = json!({ "error": code, "error_description": description });
+                return (status, Json(body)).into_response();
             }
-            Self::Account(error) => shared(error.into()),
-            Self::Object(error) => shared(error.into()),
-            Self::Store(_) | Self::Unavailable(_) => shared(Problem::unavailable(self)),
         };
-        (status, retry_after, Json(body)).into_response()
+
+        let body = json!({
+            "error": problem.detail,
+            "type": problem.kind,
+            "title": problem.status.canonical_reason(),
+            "status": problem.status.as_u16(),
+            "detail": problem.detail,
+        });
+        (problem.status, AppendHeaders(problem.headers), Json(body)).into_response()
     }
 }

@@ -1,57 +1,40 @@
-//! Ids that grow with the time. Several nodes need no configuration for them.
+//! Ids that become visible in ascending order, and the pages that rely on that.
+//!
+//! A client polls for "everything after the newest id that I have seen" (`min_id`). If each node made its own ids, a
+//! slow transaction could commit id 7 after a client has seen id 8, and that client would never get id 7. So all ids
+//! come from one row, which a transaction keeps locked until it commits. This covers every list: posts, notifications,
+//! likes, and followers.
+//!
+//! The price is that the ends of all transactions run one after another. In return, nodes need no worker numbers, and
+//! can write while Redis is down.
 
-use std::time::Duration;
+use common::db::{DbError, Tx};
+use voussoir::idgen::Layout;
 
-use common::{Error, OptionalRedis};
-use voussoir::idgen::{ClockPolicy, Layout, Snowflake};
-#[cfg(feature = "redis")]
-use voussoir::redis::LeasedSnowflake;
+use crate::db;
 
-use crate::error::{FeedError, Result};
-
+/// Ids start with the time, like Snowflake ids. So a restored backup does not repeat the ids that it has lost.
 pub(crate) const LAYOUT: Layout = Layout::TWITTER;
 
-/// A node makes ids for about this long without Redis. The first start on an empty Redis takes as long.
-#[cfg(feature = "redis")]
-const LEASE: Duration = Duration::from_secs(15);
+common::db::id!(
+    /// The position of an item in a list: the id of the post, like, or follow that has put it there.
+    pub(crate) Cursor
+);
 
-pub(crate) enum Ids {
-    Alone(Snowflake),
-    #[cfg(feature = "redis")]
-    Leased(LeasedSnowflake),
+/// A page of a list (keyset pagination). Its bounds are ids and not offsets, so new items do not shift it.
+///
+/// A query returns its items in the order of reading: the newest first, or the oldest first if it reads forward.
+#[derive(Clone, Copy)]
+pub(crate) struct Window {
+    pub(crate) after: Cursor,
+    pub(crate) before: Cursor,
+    pub(crate) limit: u16,
+    /// Whether the page has the oldest items between the bounds, and not the newest.
+    pub(crate) is_forward: bool,
 }
 
-impl Ids {
-    #[cfg_attr(not(feature = "redis"), allow(unused_variables, clippy::unused_async))]
-    pub(crate) async fn start(redis: &OptionalRedis) -> Result<Self, Error> {
-        // A clock that is set back must not stop all posts. Times are stored apart from the ids.
-        let policy = ClockPolicy::Borrow { at_most: Duration::MAX };
-        let builder = Snowflake::builder(LAYOUT).when_clock_behind(policy);
-        #[cfg(feature = "redis")]
-        if let Some(redis) = redis.get() {
-            tracing::info!("leasing a worker number, which takes {LEASE:?} if Redis is empty");
-            return Ok(Self::Leased(LeasedSnowflake::start(redis, "feed", builder, LEASE).await?));
-        }
-        Ok(Self::Alone(builder.worker(0).build()?))
-    }
-
-    pub(crate) async fn next(&self) -> Result<i64> {
-        let id = match self {
-            Self::Alone(ids) => ids.next_async().await,
-            #[cfg(feature = "redis")]
-            Self::Leased(ids) => ids.next().await,
-        };
-        id.map(i64::from).map_err(FeedError::unavailable)
-    }
-
-    /// Frees the worker number for the next node.
-    #[cfg_attr(not(feature = "redis"), allow(clippy::unused_async, clippy::unused_self))]
-    pub(crate) async fn release(&self) {
-        #[cfg(feature = "redis")]
-        if let Self::Leased(ids) = self
-            && let Err(error) = ids.release().await
-        {
-            tracing::warn!(%error, "the worker number stays leased for {LEASE:?}");
-        }
-    }
+/// Returns a new id. All other transactions that need one wait until `tx` ends, so do slow work before this call.
+pub(crate) async fn next(tx: &mut Tx) -> Result<i64, DbError> {
+    let ids_per_millisecond = 1 << (LAYOUT.worker_bits() + LAYOUT.sequence_bits());
+    db::settings::next_id(tx, LAYOUT.epoch().as_duration(), ids_per_millisecond).await
 }

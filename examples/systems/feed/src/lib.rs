@@ -1,43 +1,58 @@
 //! A news feed for Mastodon clients, built with voussoir.
 //!
-//! A post takes this way through the code:
+//! Its design has eight ideas, and each of them is one file:
 //!
-//! 1. `api::caller` finds the author, and `api::publish` checks the post.
-//! 2. `tables::publish` stores it, and decides between push and pull.
-//! 3. `work` runs the job that pushes it, with the statements of `tables::timelines`.
+//! 1. `publish`: one transaction stores a post, its notifications, and the job that delivers it.
+//! 2. `fanout`: most posts are copied into the timelines of the followers (fan-out on write), but not a celebrity's.
+//! 3. `timeline`: a page merges the reader's timeline with the posts that were not copied (fan-out on read).
+//! 4. `ranking`: scores are pure functions, and a policy falls back to the plain order if they are late.
+//! 5. `cache`: lists hold only ids, and caches turn them into rows. A transaction invalidates what it locks.
+//! 6. `ids`: ids become visible in ascending order, so a client that polls with a cursor misses nothing.
+//! 7. `rate_limit`: all nodes share one limit for the changes of each user.
+//! 8. `retention`: timelines keep two weeks, and files without a post are deleted.
 //!
-//! A page of the feed takes this way:
-//!
-//! 1. `tables::lists` merges the reader's timeline with the posts that are pulled.
-//! 2. `ranking` sorts the ids, if the reader asks for that.
-//! 3. `api::entities` turns them into Mastodon's JSON, through the caches of `app`.
+//! `api` has Mastodon's protocol, and `db` has all SQL. To follow a new post, start in `api/publish.rs`. To follow a
+//! page of the feed, start in `api/timelines.rs`.
 
 #![forbid(unsafe_code)]
 
+// The design.
+mod cache;
+mod fanout;
+mod ids;
+mod publish;
+mod ranking;
+mod rate_limit;
+mod retention;
+mod timeline;
+
+// The data, and the smaller features.
+mod demo;
+mod follows;
+mod media;
+mod notification;
+mod post;
+mod reactions;
+mod text;
+mod user;
+
+// The parts that every system has.
 mod api;
 mod app;
-mod console;
-mod demo;
+mod db;
 mod error;
-mod ids;
 mod options;
-mod ranking;
-mod tables;
-mod work;
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use common::jobs::Jobs;
 use common::{Error, Metrics, Objective, Running, Server, Shutdown};
 
 use app::App;
 pub use options::Options;
-use tables::Tables;
 
 const OBJECTIVE: Objective = Objective { share: 0.999, within: Duration::from_millis(500) };
-
-/// The time for one statement that inserts the users or the posts of the demo.
-const DEMO_TIMEOUT: Duration = Duration::from_mins(10);
 
 /// Starts the service.
 ///
@@ -45,37 +60,38 @@ const DEMO_TIMEOUT: Duration = Duration::from_mins(10);
 ///
 /// Returns an error if an option is invalid, or if the address or a server is not available.
 pub async fn start(options: Options) -> Result<Running, Error> {
-    let app = Arc::new(App::open(&options).await?);
+    let mut registry = common::process::registry();
+    let app = Arc::new(App::open(&options, &mut registry).await?);
     let welcome = app.accounts.set_up(&options.accounts).await?;
+
     if let Some(followers) = options.pull_from {
-        app.tables.set_pull_from(followers).await?;
+        db::settings::set_pull_from(&app.db, followers).await?;
     }
     if !options.accounts.no_demo {
-        let people = options.people.into();
-        let bulk = Tables(app.tables.0.db().with_timeout(DEMO_TIMEOUT).into());
-        bulk.write(move |write| Box::pin(demo::fill(write, people))).await?;
+        demo::fill(&app.db, options.users).await?;
     }
     if options.rebuild {
-        work::rebuild(&app).await?;
+        fanout::rebuild(&app.db).await?;
     }
 
-    let routes = api::routes().merge(console::routes()).with_state(Arc::clone(&app));
-    let mut registry = common::process::registry();
-    app.register_metrics(&mut registry);
+    let shutdown = Shutdown::default();
     let metrics = Metrics::with_registry(registry, "feed", OBJECTIVE);
-    // Clients of Mastodon rely on `/api/v1/instance/`.
-    let server = Server::new(&options.service.server)
+    let running = Server::new(&options.service.server)
         .metrics(&metrics)
         .accounts(&app.accounts)
         .needs("database", common::db::all_up)
-        .ignore_trailing_slash();
-    let shutdown = Shutdown::default();
-    let running = server.start(options.service.listen(7900), routes, shutdown.clone()).await?;
-    work::start(&app, &shutdown);
+        .rejection_response(api::rejection_response)
+        // Mastodon's clients rely on `/api/v1/instance/`.
+        .ignore_trailing_slash()
+        .start(options.service.listen(7900), api::routes(&app), shutdown.clone())
+        .await?;
+
+    fanout::spawn_workers(&app, &Jobs::start(&app.db, &shutdown));
+    shutdown.spawn(retention::run(Arc::clone(&app)));
     welcome.print(running.address());
+
     Ok(running.at_stop(async move {
-        app.flush().await;
-        app.ids.release().await;
+        app.cache.flush().await;
         tracing::info!("{metrics}");
     }))
 }

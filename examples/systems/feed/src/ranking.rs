@@ -1,42 +1,83 @@
 //! Sorts a feed by age, reactions, relationship, kind of content, and diversity.
+//!
+//! A ranking is the part of a feed that is most likely to be slow or broken, and the feed is useful without it. So it
+//! runs behind a timeout and a bulkhead, and the caller falls back to the plain order (graceful degradation).
 
 use std::collections::{HashMap, HashSet};
+use std::time::Duration;
 
+use common::Error;
 use common::time::now;
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use voussoir::breaker::{Bulkhead, Policy};
+use voussoir::trie::{Decay, DecayedWeight, Nanos};
 
-use crate::app::{App, Fault};
+use crate::app::App;
 use crate::error::{FeedError, Result};
-use crate::tables::reactions::{decay, nanos};
-use crate::tables::{Post, Reaction, Window};
+use crate::ids::Window;
+use crate::post::{Post, PostId};
+use crate::reactions::Reaction;
+use crate::user::UserId;
+use crate::{db, timeline};
 
 /// The number of newest posts that compete.
 const CANDIDATES: u16 = 500;
 
+/// Posts and reactions lose half of their value in this time. Stored weights depend on it.
+const HALF_LIFE: Duration = Duration::from_secs(6 * 3600);
+
 /// The milliseconds by which the clocks of nodes may differ.
 const CLOCK_TOLERANCE: i64 = 60_000;
 
+pub(crate) struct Ranking {
+    policy: Policy,
+    pub(crate) fault: Mutex<Fault>,
+}
+
+/// A fault that an operator injects on this node, to see the feed without its ranking.
+#[derive(Clone, Copy, Default, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Fault {
+    #[default]
+    Works,
+    Hangs,
+    Fails,
+}
+
+impl Ranking {
+    pub(crate) fn new(timeout: Duration) -> Result<Self, Error> {
+        // SQLite has four connections for reading, so plain feeds always find one.
+        let bulkhead = Bulkhead::builder(2).queue(64);
+        let policy = Policy::builder().timeout(timeout).bulkhead(bulkhead).build()?;
+        Ok(Self { policy, fault: Mutex::default() })
+    }
+}
+
 /// Returns the best posts of a feed, or `None` if the ranking fails, is slow, or is overloaded.
-pub(crate) async fn top(app: &App, reader: i64, window: Window) -> Option<Vec<i64>> {
-    let ranked = app.ranking.for_key(&reader).call_async(|_| rank(app, reader, window)).await;
+pub(crate) async fn top(app: &App, reader: UserId, window: Window) -> Option<Vec<PostId>> {
+    let ranked =
+        app.ranking.policy.for_key(&reader).call_async(|_| rank(app, reader, window)).await;
     ranked.inspect_err(|error| tracing::warn!(%error, "cannot rank a feed")).ok()
 }
 
-async fn rank(app: &App, reader: i64, window: Window) -> Result<Vec<i64>> {
-    let fault = *app.ranking_fault.lock();
+async fn rank(app: &App, reader: UserId, window: Window) -> Result<Vec<PostId>> {
+    let fault = *app.ranking.fault.lock();
     match fault {
         Fault::Works => {}
         Fault::Hangs => std::future::pending().await,
         Fault::Fails => return Err(FeedError::unavailable("an operator has broken the ranking")),
     }
-    let ids = app.tables.feed(reader, Window { limit: CANDIDATES, ..window }).await?;
-    let posts = app.posts(&ids).await?;
+
+    let ids = timeline::page(&app.db, reader, Window { limit: CANDIDATES, ..window }).await?;
+    let posts = app.cache.posts(&ids).await?;
     let authors: Vec<_> = posts.values().map(|post| post.author).collect();
     let closeness = closeness(app, reader, &authors).await?;
 
     let now = now();
     let candidates = ids.iter().filter_map(|&id| {
         let post = posts.get(&id)?;
-        let shown = posts.get(&post.boost_of.unwrap_or(id))?;
+        let shown = posts.get(&post.shown())?;
         let relationship = 1.0 + closeness.get(&post.author).unwrap_or(&0.0);
         let score = (freshness(shown, now) + reactions(shown, now)) * relationship * kind(shown);
         Some(Candidate { id, shown: shown.id, author: post.author, score })
@@ -45,11 +86,16 @@ async fn rank(app: &App, reader: i64, window: Window) -> Result<Vec<i64>> {
 }
 
 struct Candidate {
-    id: i64,
+    id: PostId,
     /// The post itself, or the post that it boosts.
-    shown: i64,
-    author: i64,
+    shown: PostId,
+    author: UserId,
     score: f64,
+}
+
+/// Adds points to the weight of a post. They fade without being written again (forward decay).
+pub(crate) fn add_points(weight: Option<DecayedWeight>, time: i64, points: f64) -> DecayedWeight {
+    decay().add(nanos(time), weight, points)
 }
 
 /// Returns 1 for a new post, and half as much after each half-life.
@@ -71,11 +117,12 @@ fn reactions(post: &Post, now: i64) -> f64 {
 }
 
 /// Returns a bonus for authors that the reader often reacts to, and for authors that follow the reader.
-async fn closeness(app: &App, reader: i64, authors: &[i64]) -> Result<HashMap<i64, f64>> {
-    let favorites = app.tables.favorite_authors(reader).await?.into_iter();
-    let mut bonus: HashMap<_, _> =
-        favorites.map(|(author, count)| (author, (count as f64).ln_1p() / 2.0)).collect();
-    for friend in app.tables.followers_among(reader, authors).await? {
+async fn closeness(app: &App, reader: UserId, authors: &[UserId]) -> Result<HashMap<UserId, f64>> {
+    let mut bonus = HashMap::new();
+    for (author, reactions) in db::reactions::favorite_authors(&app.db, reader).await? {
+        bonus.insert(author, f64::from(reactions).ln_1p() / 2.0);
+    }
+    for friend in db::follows::followers_among(&app.db, reader, authors).await? {
         *bonus.entry(friend).or_default() += 0.5;
     }
     Ok(bonus)
@@ -91,16 +138,28 @@ fn kind(post: &Post) -> f64 {
 }
 
 /// Returns the best ids first. Shows a boosted post only once, and halves each further post of an author.
-fn diversify(mut candidates: Vec<Candidate>) -> impl Iterator<Item = i64> {
+fn diversify(mut candidates: Vec<Candidate>) -> impl Iterator<Item = PostId> {
     let best_first = |a: &Candidate, b: &Candidate| b.score.total_cmp(&a.score);
     candidates.sort_by(best_first);
-    let (mut shown, mut factors) = (HashSet::new(), HashMap::new());
+
+    let mut shown = HashSet::new();
     candidates.retain(|candidate| shown.insert(candidate.shown));
+
+    let mut factors = HashMap::new();
     for candidate in &mut candidates {
         let factor = factors.entry(candidate.author).or_insert(1.0);
         candidate.score *= *factor;
         *factor /= 2.0;
     }
+
     candidates.sort_by(best_first);
     candidates.into_iter().map(|candidate| candidate.id)
+}
+
+fn decay() -> Decay {
+    Decay::half_life(HALF_LIFE).expect("the half-life is not zero")
+}
+
+fn nanos(millis: i64) -> Nanos {
+    Nanos::from_millis(millis.try_into().unwrap_or(0))
 }

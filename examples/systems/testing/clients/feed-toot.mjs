@@ -37,7 +37,7 @@ const paged = ids(execFileSync("python3", ["-c", inTerminal], { ...options, inpu
 assert.equal(paged.length, 6);
 assert.deepEqual(paged, ids(toot("timeline", "--count", "6")));
 
-const [id] = toot("post", "Hello from toot", "--media", "../../feed/src/page/avatar.png").match(/(?<=#post=)\d+/);
+const [id] = toot("post", "Hello from toot", "--media", "../../feed/web/avatar.png").match(/(?<=#post=)\d+/);
 assert.match(toot("timeline", "--count", "1"), /Hello from toot[^]*\/media\//);
 toot("unfollow", "ada");
 assert.match(toot("whois", "ada"), /Followers: 119/);

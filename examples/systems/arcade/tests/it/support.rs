@@ -58,7 +58,7 @@ impl Ports {
         ];
         options.extend(SYSTEMS.iter().map(|name| format!("--set={name}.listen=127.0.0.1:0")));
         if !testing::is_long() {
-            options.push("--set=feed.people=200".to_owned());
+            options.push("--set=feed.users=200".to_owned());
         }
         options
     }

@@ -1,136 +1,213 @@
 //! Turns ids into Mastodon's JSON. The number of queries does not depend on the number of ids.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use axum::Json;
+use axum::response::Response;
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
-use super::{caller::Caller, text};
+use super::Answer;
+use super::access::Viewer;
+use super::paging::Paging;
 use crate::error::{FeedError, Result};
-use crate::tables::{Media, Person, Post, Reaction};
-
-/// The result of most handlers.
-pub(super) type Answer = Result<Json<Value>>;
+use crate::ids::Cursor;
+use crate::media::Media;
+use crate::notification::{Kind, Notification};
+use crate::post::{Delivery, Post, PostId};
+use crate::reactions::Reaction;
+use crate::user::{User, UserId};
+use crate::{db, text};
 
 /// The rows that the entities of one response need.
-struct Rows<'a> {
+pub(super) struct Rows<'a> {
     origin: &'a str,
-    posts: HashMap<i64, Arc<Post>>,
-    people: HashMap<i64, Arc<Person>>,
-    own_reactions: Vec<(i64, String)>,
+    posts: HashMap<PostId, Arc<Post>>,
+    users: HashMap<UserId, Arc<User>>,
+    own_reactions: HashSet<(PostId, Reaction)>,
 }
 
-impl Caller {
-    /// Returns the posts that still exist, in the order of `ids`.
-    pub(super) async fn statuses(&self, ids: &[i64]) -> Result<Vec<Value>> {
-        let rows = self.rows(ids, Vec::new()).await?;
-        Ok(ids.iter().filter_map(|&id| rows.status(id)).collect())
+impl Viewer {
+    /// Loads these posts with their authors, and these users.
+    pub(super) async fn rows(&self, posts: &[PostId], mut users: Vec<UserId>) -> Result<Rows<'_>> {
+        let posts = self.app.cache.posts(posts).await?;
+        users.extend(posts.values().map(|post| post.author));
+        let users = self.app.cache.users(users).await?;
+
+        let mut own_reactions = HashSet::new();
+        if let Some(user) = self.user.filter(|_| !posts.is_empty()) {
+            let ids: Vec<_> = posts.keys().copied().collect();
+            own_reactions.extend(db::reactions::among(&self.app.db, user, &ids).await?);
+        }
+        Ok(Rows { origin: &self.origin, posts, users, own_reactions })
     }
 
-    pub(super) async fn status(&self, id: i64) -> Answer {
-        self.statuses(&[id]).await?.pop().map(Json).ok_or(FeedError::NotFound("post"))
+    /// Checks in the database that a post exists, because a cache may be stale. For a boost, returns the boosted post.
+    pub(super) async fn find(&self, id: PostId) -> Result<PostId> {
+        db::posts::shown(&self.app.db, id).await?.ok_or(FeedError::NotFound("post"))
     }
 
-    pub(super) async fn accounts(&self, ids: &[i64]) -> Result<Vec<Value>> {
+    /// Responds with a post that this request has found or written.
+    pub(super) async fn status(&self, id: PostId) -> Answer {
+        let rows = self.rows(&[id], Vec::new()).await?;
+        rows.status(id).map(Json).ok_or(FeedError::NotFound("post"))
+    }
+
+    pub(super) async fn status_page(
+        &self,
+        page: Vec<(Cursor, PostId)>,
+        paging: &Paging,
+    ) -> Result<Response> {
+        let (cursors, ids): (Vec<_>, Vec<_>) = page.into_iter().unzip();
+        let rows = self.rows(&ids, Vec::new()).await?;
+        Ok(paging.respond(cursors.into_iter().zip(ids.iter().map(|&id| rows.status(id)))))
+    }
+
+    pub(super) async fn require_user(&self, id: UserId) -> Result<()> {
+        let users = self.app.cache.users(vec![id]).await?;
+        if users.is_empty() { Err(FeedError::NotFound("user")) } else { Ok(()) }
+    }
+
+    pub(super) async fn account(&self, id: UserId) -> Answer {
+        self.accounts(&[id]).await?.pop().map(Json).ok_or(FeedError::NotFound("user"))
+    }
+
+    pub(super) async fn accounts(&self, ids: &[UserId]) -> Result<Vec<Value>> {
         let rows = self.rows(&[], ids.to_vec()).await?;
         Ok(ids.iter().filter_map(|&id| rows.account(id)).collect())
     }
 
-    pub(super) async fn account(&self, id: i64) -> Answer {
-        self.accounts(&[id]).await?.pop().map(Json).ok_or(FeedError::NotFound("person"))
-    }
-
-    pub(super) async fn notifications(&self, ids: &[i64]) -> Result<Vec<Value>> {
-        let all = self.app.tables.notifications(self.id, ids).await?;
-        let (posts, senders): (Vec<_>, _) = all.iter().map(|one| (one.post, one.sender)).unzip();
-        let rows = self.rows(&posts, senders).await?;
-        let entities = all.iter().filter_map(|one| {
-            let mut entity = json!({
-                "id": one.id.to_string(), "type": one.kind, "created_at": time(one.created),
-                "account": rows.account(one.sender)?,
-            });
-            if one.kind != "follow" {
-                entity["status"] = rows.status(one.post)?;
-            }
-            Some(entity)
-        });
-        Ok(entities.collect())
-    }
-
-    async fn rows(&self, posts: &[i64], mut people: Vec<i64>) -> Result<Rows<'_>> {
-        let posts = self.app.posts(posts).await?;
-        people.extend(posts.values().map(|post| post.author));
-        let ids: Vec<_> = posts.keys().copied().collect();
-        let own_reactions = self.app.tables.reactions(self.id, &ids).await?;
-        Ok(Rows {
-            origin: &self.origin,
-            posts,
-            people: self.app.people(people).await?,
-            own_reactions,
-        })
+    pub(super) async fn account_page(
+        &self,
+        page: Vec<(Cursor, UserId)>,
+        paging: &Paging<40>,
+    ) -> Result<Response> {
+        let rows = self.rows(&[], page.iter().map(|&(_, id)| id).collect()).await?;
+        Ok(paging.respond(page.into_iter().map(|(cursor, id)| (cursor, rows.account(id)))))
     }
 }
 
 impl Rows<'_> {
-    fn status(&self, id: i64) -> Option<Value> {
-        let (post, origin) = (self.posts.get(&id)?, self.origin);
-        let (content, url) = (&post.content, format!("{origin}/#post={id}"));
-        let has = |reaction: Reaction| {
-            let shown = post.boost_of.unwrap_or(id);
-            self.own_reactions.iter().any(|(post, kind)| *post == shown && kind == reaction.name())
-        };
-        let media: Vec<_> = content.media.iter().map(|media| attachment(origin, media)).collect();
-        let mentions = content.mentions.iter().map(|(id, name)| {
-            json!({ "id": id.to_string(), "username": name, "acct": name, "url": format!("{origin}/#person={id}") })
-        });
+    pub(super) fn status(&self, id: PostId) -> Option<Value> {
+        let origin = self.origin;
+        let post = self.posts.get(&id)?;
+        let content = &post.content;
+        let url = format!("{origin}/#post={id}");
+        let has = |reaction| self.own_reactions.contains(&(post.shown(), reaction));
+
         let mut status = json!({
-            "id": id.to_string(), "uri": url, "url": url, "created_at": time(post.created),
-            "content": text::html(&content.text), "language": content.language,
-            "spoiler_text": content.warning, "sensitive": content.sensitive, "visibility": "public",
-            "media_attachments": media, "mentions": mentions.collect::<Value>(),
+            "id": id.to_string(),
+            "uri": url,
+            "url": url,
+            "created_at": time(post.created),
+            "content": text::html(content, origin),
+            "language": content.language,
+            "spoiler_text": content.warning,
+            "sensitive": content.sensitive,
             "in_reply_to_id": post.reply_to.map(|id| id.to_string()),
-            "in_reply_to_account_id": content.reply_to_person.map(|id| id.to_string()),
-            "favourites_count": post.likes, "reblogs_count": post.boosts, "replies_count": post.replies,
-            "favourited": has(Reaction::Like), "reblogged": has(Reaction::Boost),
-            "muted": false, "bookmarked": false, "tags": [], "emojis": [],
-            "card": null, "poll": null, "edited_at": null, "reblog": null,
+            "in_reply_to_account_id": content.reply_to_user.map(|id| id.to_string()),
+            "favourites_count": post.likes,
+            "reblogs_count": post.boosts,
+            "replies_count": post.replies,
+            "favourited": has(Reaction::Like),
+            "reblogged": has(Reaction::Boost),
             // For our page. Other clients ignore it.
-            "pulled": post.is_pulled,
+            "pulled": post.delivery == Delivery::Pulled,
+            // Features that we lack.
+            "visibility": "public", "muted": false, "bookmarked": false,
+            "emojis": [], "card": null, "poll": null, "edited_at": null,
         });
+
         status["account"] = self.account(post.author)?;
-        if let Some(original) = post.boost_of {
-            status["reblog"] = self.status(original)?;
-        }
+        status["media_attachments"] =
+            content.media.iter().map(|file| attachment(origin, file)).collect();
+        status["mentions"] =
+            content.mentions.iter().map(|(id, name)| mention(origin, *id, name)).collect();
+        status["tags"] = content.hashtags.iter().map(|name| hashtag(origin, name)).collect();
+        status["reblog"] = match post.boost_of {
+            Some(original) => self.status(original)?,
+            None => Value::Null,
+        };
         Some(status)
     }
 
-    fn account(&self, id: i64) -> Option<Value> {
-        let (person, origin) = (self.people.get(&id)?, self.origin);
-        let picture = format!("{origin}/avatar.png");
+    fn account(&self, id: UserId) -> Option<Value> {
+        let origin = self.origin;
+        let user = self.users.get(&id)?;
+        let avatar = format!("{origin}/avatar.png");
+        let last_posted = (user.last_posted > 0).then(|| timestamp(user.last_posted));
+
         Some(json!({
-            "id": person.id.to_string(), "url": format!("{origin}/#person={id}"),
-            "username": person.name, "acct": person.name, "display_name": person.name,
-            "created_at": time(person.created), "statuses_count": person.posts,
-            "followers_count": person.followers, "following_count": person.following,
-            "avatar": picture, "avatar_static": picture, "header": picture, "header_static": picture,
-            "note": "", "locked": false, "bot": false, "group": false, "last_status_at": null,
+            "id": id.to_string(),
+            "url": format!("{origin}/#user={id}"),
+            "username": user.name,
+            "acct": user.name,
+            "display_name": user.name,
+            "created_at": time(user.created),
+            "last_status_at": last_posted.map(|time| time.strftime("%F").to_string()),
+            "statuses_count": user.posts,
+            "followers_count": user.followers,
+            "following_count": user.following,
+            // Features that we lack.
+            "avatar": avatar, "avatar_static": avatar, "header": avatar, "header_static": avatar,
+            "note": "", "locked": false, "bot": false, "group": false, "discoverable": true,
             "emojis": [], "fields": [],
         }))
+    }
+
+    pub(super) fn notification(&self, notification: &Notification) -> Option<Value> {
+        let mut entity = json!({
+            "id": notification.id.to_string(),
+            "type": notification_type(notification.kind),
+            "created_at": time(notification.created),
+        });
+
+        entity["account"] = self.account(notification.sender)?;
+        if let Some(post) = notification.post {
+            entity["status"] = self.status(post)?;
+        }
+        Some(entity)
+    }
+}
+
+pub(super) fn notification_type(kind: Kind) -> &'static str {
+    match kind {
+        Kind::Like => "favourite",
+        Kind::Follow => "follow",
+        Kind::Mention => "mention",
+        Kind::Boost => "reblog",
     }
 }
 
 pub(super) fn attachment(origin: &str, media: &Media) -> Value {
-    let (url, kind) =
-        (format!("{origin}/media/{}", media.name), media.content_type.split('/').next());
+    let url = format!("{origin}/media/{}", media.name);
+    let kind = media.content_type.split('/').next();
+
     json!({
-        "id": media.id.to_string(), "type": kind, "description": media.description,
-        "url": url, "text_url": url, "preview_url": (kind == Some("image")).then_some(&url),
+        "id": media.id.to_string(),
+        "type": kind,
+        "description": media.description,
+        "url": url,
+        "text_url": url,
+        "preview_url": (kind == Some("image")).then_some(&url),
         "remote_url": null, "blurhash": null, "meta": {},
     })
 }
 
-fn time(millis: i64) -> String {
-    format!("{:.3}", Timestamp::from_millisecond(millis).unwrap_or_default())
+pub(super) fn hashtag(origin: &str, name: &str) -> Value {
+    json!({ "name": name, "url": format!("{origin}/#tag={name}"), "history": [] })
+}
+
+fn mention(origin: &str, id: UserId, name: &str) -> Value {
+    let url = format!("{origin}/#user={id}");
+    json!({ "id": id.to_string(), "username": name, "acct": name, "url": url })
+}
+
+pub(super) fn time(millis: i64) -> String {
+    format!("{:.3}", timestamp(millis))
+}
+
+fn timestamp(millis: i64) -> Timestamp {
+    Timestamp::from_millisecond(millis).unwrap_or_default()
 }

@@ -1,27 +1,33 @@
-//! Uploads and downloads of pictures and videos.
+//! Uploads and downloads of images and videos.
 
+use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use axum::Json;
 use axum::body::Bytes;
-use axum::extract::multipart::Field;
-use axum::extract::{DefaultBodyLimit, Path, Request};
+use axum::extract::Request;
 use axum::response::IntoResponse;
-use common::accounts::random_token;
 use common::routes::{Routes, get, post, put};
-use futures_util::{StreamExt, TryStreamExt, stream};
+use futures_util::{StreamExt, stream};
 use http::{HeaderMap, header::CACHE_CONTROL};
 
-use super::caller::Caller;
-use super::entities::{Answer, attachment};
-use super::form::{Backlog, MAX_UPLOAD, read_start};
-use super::params::{Params, check_text};
-use crate::app::{App, Shared};
+use super::access::{Access, Me, Viewer};
+use super::entities::attachment;
+use super::multipart::{Field, Form};
+use super::params::{Params, Segment};
+use super::{Answer, Shared};
+use crate::app::App;
+use crate::db;
 use crate::error::{FeedError, Result};
-use crate::tables::{Media, media::reserve};
+use crate::media::{Media, MediaId};
+use crate::user::UserId;
+
+pub(super) const MAX_UPLOAD: u64 = 40 << 20;
 
 const MAX_DESCRIPTION: usize = 1500;
+
+/// An upload counts as this many changes against the rate limit.
+const UPLOAD_COST: u32 = 10;
 
 /// The accepted types, each with the position and the bytes that mark it. The first match counts.
 pub(super) const TYPES: [(&str, usize, &[u8]); 9] = [
@@ -36,91 +42,86 @@ pub(super) const TYPES: [(&str, usize, &[u8]); 9] = [
     ("video/webm", 0, b"\x1a\x45\xdf\xa3"),
 ];
 
-pub(super) fn routes() -> Routes<Arc<App>> {
-    // With room for the description and the headers of the parts.
-    let max = MAX_UPLOAD + 8192;
-    let upload = post(upload).transfer().max_body(max as u64).layer(DefaultBodyLimit::max(max));
+pub(super) fn routes(access: &Access) -> Routes<Arc<App>> {
+    // With space for the description and the headers of the parts.
+    let upload = post(upload).transfer().max_body(MAX_UPLOAD + 8192);
+    let upload = access.write_n("write:media", UPLOAD_COST, upload);
+    let show = access.read("write:media", get(show));
+
     Routes::new()
         .route("/api/v1/media", upload.clone())
         .route("/api/v2/media", upload)
-        .route("/api/v1/media/{id}", [get(show), put(describe)])
+        .route("/api/v1/media/{id}", [show, access.write("write:media", put(describe))])
         .route("/media/{name}", get(download).transfer())
 }
 
-async fn upload(caller: Caller, request: Request) -> Answer {
-    let app = &caller.app;
-    // Each upload needs memory.
-    let _permit = app.uploads.for_key(&caller.id).try_acquire()?;
-    // `Caller` has counted the first of ten.
-    app.count_changes(caller.id, 9)?;
+async fn upload(viewer: Viewer, Me(me): Me, request: Request) -> Answer {
+    let _permit = viewer.app.media.admit(me)?;
+    let mut params = Params::from_query(request.uri().query())?;
+    let mut form = Form::new(request).await?;
 
-    let backlog = Backlog::default();
-    let mut form = backlog.clone().watch(request).await?;
-    let (mut media, mut description) = (None, String::new());
+    let mut media = None;
     while let Some(mut field) = form.next_field().await? {
         match field.name() {
-            Some("file") if media.is_some() => return Err(FeedError::invalid("file", "only one")),
-            Some("file") => media = Some(store(&caller, field, &backlog).await?),
-            Some("description") => {
-                let text = read_start(&mut field, 4 * MAX_DESCRIPTION + 1).await?;
-                description = String::from_utf8_lossy(&text).into_owned();
-                check_text("description", &description, MAX_DESCRIPTION)?;
+            "file" if media.is_some() => return Err(FeedError::invalid("file", "only one")),
+            "file" => media = Some(store(&viewer.app, me, field).await?),
+            "description" => {
+                // A character has at most four bytes.
+                let text = field.read(4 * MAX_DESCRIPTION + 1).await?;
+                params.add("description", &String::from_utf8_lossy(&text))?;
+                params.text("description", MAX_DESCRIPTION)?;
             }
-            _ => {}
+            _ => field.skip().await?,
         }
     }
-    let media = Media { description, ..media.ok_or_else(unknown_type)? };
-    app.tables.save_upload(&media).await?;
-    Ok(Json(attachment(&caller.origin, &media)))
+
+    save(&viewer, media.ok_or_else(unknown_type)?, &params).await
 }
 
 /// Takes the type from the content. `toot` names no type, and an attacker names a wrong one.
-async fn store(caller: &Caller, mut file: Field<'_>, backlog: &Backlog) -> Result<Media> {
-    let start = read_start(&mut file, 12).await?;
+async fn store(app: &App, owner: UserId, mut file: Field<'_>) -> Result<Media> {
+    let start = file.read(12).await?;
     let known = TYPES.iter().find(|(_, at, mark)| start.get(*at..at + mark.len()) == Some(mark));
-    let content_type = known.ok_or_else(unknown_type)?.0.to_owned();
-    let (id, name) = (caller.app.ids.next().await?, random_token());
-    caller.app.tables.begin_upload(id, caller.id, &name).await?;
+    let (content_type, ..) = known.ok_or_else(unknown_type)?;
 
-    let size = AtomicUsize::new(0);
-    let content = stream::iter([Ok(Bytes::from(start))]).chain(file).inspect_ok(|piece| {
-        backlog.clear();
-        size.fetch_add(piece.len(), Relaxed);
-    });
-    // As the end of the stream, so that no file is stored before it counts, even if the client leaves.
-    let count = stream::once(async {
-        let (owner, quota) = (caller.id, caller.app.quota);
-        let size = size.load(Relaxed).try_into().unwrap_or(u32::MAX);
-        caller.app.write(move |write| Box::pin(reserve(write, id, owner, size, quota))).await?;
-        Ok::<_, FeedError>(Bytes::new())
-    });
-    caller.app.objects.put_stream(&name, content.err_into::<FeedError>().chain(count)).await?;
-    Ok(Media { id, name, content_type, description: String::new() })
+    let content = stream::iter([Ok(Bytes::from(start))]).chain(file.into_stream());
+    app.media.store(owner, content_type, pin!(content)).await
 }
 
-async fn show(caller: Caller, Path(id): Path<i64>) -> Answer {
-    let media = caller.app.tables.unused_upload(id, caller.id).await?;
-    Ok(Json(attachment(&caller.origin, &media)))
+async fn show(viewer: Viewer, Me(me): Me, Segment(id): Segment<MediaId>) -> Answer {
+    let media = db::media::waiting(&viewer.app.db, id, me).await?;
+    Ok(Json(attachment(&viewer.origin, &media.ok_or(FeedError::NotFound("upload"))?)))
 }
 
-async fn describe(caller: Caller, Path(id): Path<i64>, params: Params) -> Answer {
-    let mut media = caller.app.tables.unused_upload(id, caller.id).await?;
-    if params.0.iter().any(|(name, _)| name == "description") {
+async fn describe(
+    viewer: Viewer,
+    Me(me): Me,
+    Segment(id): Segment<MediaId>,
+    params: Params,
+) -> Answer {
+    let media = db::media::waiting(&viewer.app.db, id, me).await?;
+    save(&viewer, media.ok_or(FeedError::NotFound("upload"))?, &params).await
+}
+
+async fn save(viewer: &Viewer, mut media: Media, params: &Params) -> Answer {
+    if params.contains("description") {
         params.text("description", MAX_DESCRIPTION)?.clone_into(&mut media.description);
-        caller.app.tables.save_upload(&media).await?;
     }
-    Ok(Json(attachment(&caller.origin, &media)))
+
+    if !db::media::save(&viewer.app.db, &media).await? {
+        return Err(FeedError::NotFound("upload"));
+    }
+    Ok(Json(attachment(&viewer.origin, &media)))
 }
 
 /// Needs no token, because clients send none for media. Nobody can guess the name.
 async fn download(
     app: Shared,
-    Path(name): Path<String>,
+    Segment(name): Segment<String>,
     headers: HeaderMap,
 ) -> Result<impl IntoResponse> {
-    let media = app.tables.media_named(check_text("name", &name, 32)?).await?;
-    let media = media.ok_or(FeedError::NotFound("file"))?;
-    let response = app.objects.respond(&media.name, &media.content_type, &headers).await?;
+    let media = db::media::named(&app.db, &name).await?.ok_or(FeedError::NotFound("file"))?;
+    let response = app.media.objects.respond(&media.name, &media.content_type, &headers).await?;
     Ok(([(CACHE_CONTROL, "private, max-age=86400, immutable")], response))
 }
 

@@ -1,129 +1,207 @@
-//! Lets apps log in with a password, or with a code that a person gets in the browser (RFC 6749 and 7636).
+//! OAuth 2 (RFC 6749), with PKCE (RFC 7636), revocation (RFC 7009), and discovery (RFC 8414).
+
+mod client;
+mod scopes;
+mod token;
 
 use std::sync::Arc;
 
 use axum::Json;
 use axum::response::IntoResponse;
 use common::ClientInfo;
-use common::Page;
-use common::accounts::{Account, AccountError, SIGN_IN, random_token};
+use common::accounts::{Account, AccountError, random_token};
 use common::routes::{Routes, get, post};
+use http::HeaderMap;
 use http::header::CACHE_CONTROL;
 use serde_json::json;
 
-use super::caller::{READ, WRITE};
-use super::oauth_client::{OAuthClient, hash};
-use super::{entities::Answer, params::Params};
-use crate::app::{App, Shared};
+use super::access::{credentials, origin};
+use super::params::Params;
+use super::{Answer, HEAVY, PAGE, Shared, pages};
+use crate::app::App;
 use crate::error::{FeedError, Result};
+use client::{Client, decode, encode, hash};
+use scopes::Scopes;
+pub(super) use token::Token;
 
-/// The `redirect_uri` of apps into which people paste the code.
+/// The `redirect_uri` of apps into which users paste the code.
 const NO_REDIRECT: &str = "urn:ietf:wg:oauth:2.0:oob";
 
+const WRONG_GRANT: FeedError =
+    FeedError::oauth("invalid_grant", "The name, the password, or the code is wrong.");
+
+/// Returns the routes that apps call.
 pub(super) fn routes() -> Routes<Arc<App>> {
-    let (body, script) =
-        (include_str!("../page/authorize.html"), include_str!("../page/authorize.js"));
-    let page = Page::new("Feed", include_str!("../page/feed.css"), body, script).with_head(SIGN_IN);
     Routes::new()
+        .route("/.well-known/oauth-authorization-server", get(metadata))
         .route("/api/v1/apps", post(register))
-        .route("/oauth/authorize", [get(async || page), post(authorize)])
+        .route("/api/v1/apps/verify_credentials", get(verify))
+        .route("/oauth/token", post(token).cost(HEAVY))
+        .route("/oauth/revoke", post(revoke).cost(PAGE))
+}
+
+/// Returns the routes with which users consent. Other sites must not call them.
+pub(super) fn consent_routes() -> Routes<Arc<App>> {
+    let page = pages::consent();
+
+    Routes::new()
+        .route("/oauth/authorize", [get(async || page), post(authorize).cost(HEAVY)])
         .route("/oauth/question", get(question))
-        .route("/oauth/token", post(token).cost(10))
-        .route("/oauth/revoke", post(revoke))
+}
+
+async fn metadata(headers: HeaderMap) -> Answer {
+    let origin = origin(&headers)?;
+
+    Ok(Json(json!({
+        "issuer": format!("{origin}/"),
+        "app_registration_endpoint": format!("{origin}/api/v1/apps"),
+        "authorization_endpoint": format!("{origin}/oauth/authorize"),
+        "token_endpoint": format!("{origin}/oauth/token"),
+        "revocation_endpoint": format!("{origin}/oauth/revoke"),
+        "scopes_supported": scopes::FAMILIES,
+        "response_types_supported": ["code"],
+        "response_modes_supported": ["query"],
+        "code_challenge_methods_supported": ["S256"],
+        "grant_types_supported": ["authorization_code", "client_credentials", "password"],
+        "token_endpoint_auth_methods_supported": ["client_secret_basic", "client_secret_post"],
+    })))
 }
 
 async fn register(params: Params) -> Answer {
     let secret = random_token();
-    let client = OAuthClient::register(&params, &secret)?;
-    Ok(Json(json!({
-        "id": hash(&secret), "name": client.name, "redirect_uri": client.redirect_uris.join("\n"),
-        "client_id": client.id(), "client_secret": secret,
-    })))
+    let client = Client::register(&params, &secret)?;
+
+    let mut entity = client.entity();
+    entity["client_id"] = client.id().into();
+    entity["client_secret"] = secret.into();
+    entity["client_secret_expires_at"] = 0.into();
+    Ok(Json(entity))
+}
+
+async fn verify(app: Shared, headers: HeaderMap) -> Answer {
+    let token = credentials(&headers, "bearer").and_then(Token::parse);
+    let token = token.ok_or(AccountError::Unauthorized)?;
+
+    if !token.is_for_app_alone() {
+        token.account(&app.accounts).await?;
+    }
+    Ok(Json(token.client.entity()))
 }
 
 /// Tells the page what `authorize` would allow with the same parameters.
 async fn question(params: Params) -> Answer {
-    let client = OAuthClient::named(&params)?;
+    let client = Client::named(&params)?;
     let target = Some(client.redirect(&params)?.to_string()).filter(|url| url != NO_REDIRECT);
-    Ok(Json(json!({ "app": client.name, "access": access(&params), "target": target })))
+    let scopes = client.requested_scopes(&params)?;
+
+    let mut rights = Vec::new();
+    for (scope, words) in [
+        ("read:statuses", &["read"][..]),
+        ("write:statuses", &["post", "delete"]),
+        ("write:favourites", &["like"]),
+        ("write:follows", &["follow"]),
+    ] {
+        if scopes.allow(scope) {
+            rights.extend_from_slice(words);
+        }
+    }
+    Ok(Json(json!({ "app": client.name, "scopes": scopes, "rights": rights, "target": target })))
 }
 
 async fn authorize(app: Shared, account: Account, params: Params) -> Answer {
-    let (client, access) = (OAuthClient::named(&params)?, access(&params));
+    let client = Client::named(&params)?;
+    let mut url = client.redirect(&params)?;
+    let scopes = client.requested_scopes(&params)?;
     let challenge = params.get("code_challenge");
+
     if params.get("response_type") != Some("code") {
-        return Err(FeedError::OAuth("unsupported_response_type", "`response_type` must be code."));
+        return Err(FeedError::oauth("unsupported_response_type", "`response_type` must be code."));
+    }
+    if params.get("response_mode").is_some_and(|mode| mode != "query") {
+        return Err(FeedError::oauth("invalid_request", "`response_mode` must be query."));
     }
     if challenge.is_some() && params.get("code_challenge_method") != Some("S256") {
-        return Err(FeedError::OAuth("invalid_request", "`code_challenge_method` must be S256."));
+        return Err(FeedError::oauth("invalid_request", "`code_challenge_method` must be S256."));
     }
-    let purpose = purpose(&client, &params, access, challenge)?;
-    let code = format!("{access}.{}", app.accounts.issue_code(&account, &purpose).await?);
-    let mut url = client.redirect(&params)?;
+
+    let purpose = purpose(&client, &params, &scopes, challenge)?;
+    let secret = app.accounts.issue_code(&account, &purpose).await?;
+    let code = format!("{}.{secret}", encode(&scopes));
     if url.as_str() == NO_REDIRECT {
         return Ok(Json(json!({ "code": code })));
     }
+
     let state = params.get("state").map(|state| ("state", state));
     url.query_pairs_mut().append_pair("code", &code).extend_pairs(state);
     Ok(Json(json!({ "redirect": url.as_str() })))
 }
 
-async fn token(app: Shared, network: ClientInfo, params: Params) -> Result<impl IntoResponse> {
-    let client = OAuthClient::verified(&params)?;
+async fn token(
+    app: Shared,
+    network: ClientInfo,
+    headers: HeaderMap,
+    params: Params,
+) -> Result<impl IntoResponse> {
+    let (client, client_secret) = Client::authenticate(&params, &headers)?;
+    let accounts = &app.accounts;
     let get = |name| params.get(name).unwrap_or_default();
-    let (access, account) = match get("grant_type") {
-        "password" => {
-            // Clients ask for a mail address.
-            let name = get("username").split('@').next().unwrap_or_default();
-            let account = app.accounts.by_password(name, get("password"), &network).await;
-            (access(&params), account)
-        }
+
+    let token = match get("grant_type") {
         "authorization_code" => {
-            let (access, code) = get("code").split_once('.').unwrap_or_default();
+            let (scopes, secret) = get("code").split_once('.').ok_or(WRONG_GRANT)?;
+            let scopes = decode(scopes).ok_or(WRONG_GRANT)?;
             let challenge = params.get("code_verifier").map(hash);
-            let purpose = purpose(&client, &params, access, challenge.as_deref())?;
-            (access, app.accounts.redeem(code, &purpose).await)
+            let purpose = purpose(&client, &params, &scopes, challenge.as_deref())?;
+
+            let account = accounts.redeem(secret, &purpose).await.map_err(grant_error)?;
+            Token::for_user(accounts, &account, client, scopes).await?
+        }
+        "password" => {
+            let scopes = client.requested_scopes(&params)?;
+            // Clients ask for an email address.
+            let name = get("username").split('@').next().unwrap_or_default();
+
+            let account = accounts.by_password(name, get("password"), &network).await;
+            Token::for_user(accounts, &account.map_err(grant_error)?, client, scopes).await?
+        }
+        "client_credentials" => {
+            let scopes = client.requested_scopes(&params)?;
+            Token::for_app_alone(client, scopes, &client_secret)
         }
         _ => {
-            let expected = "`grant_type` must be password or authorization_code.";
-            return Err(FeedError::OAuth("unsupported_grant_type", expected));
+            let expected =
+                "`grant_type` must be authorization_code, client_credentials, or password.";
+            return Err(FeedError::oauth("unsupported_grant_type", expected));
         }
     };
-    if account == Err(AccountError::Unauthorized) {
-        return Err(FeedError::OAuth(
-            "invalid_grant",
-            "The name, the password, or the code is wrong.",
-        ));
-    }
-    let secret = app.accounts.issue_to_app(&account?, access).await?;
-    let token = json!({
-        "access_token": format!("{access}.{secret}"), "token_type": "Bearer",
-        // Clients give up if a scope that they ask for by default is missing.
-        "scope": if access == WRITE { "read write follow push" } else { "read" },
+
+    let entity = json!({
+        "access_token": token.to_string(),
+        "token_type": "Bearer",
+        "scope": token.scopes,
         "created_at": common::time::now() / 1000,
     });
-    Ok(([(CACHE_CONTROL, "no-store")], Json(token)))
+    Ok(([(CACHE_CONTROL, "no-store")], Json(entity)))
 }
 
+/// Whoever has a token may revoke it, so this needs no secret of the app.
 async fn revoke(app: Shared, params: Params) -> Answer {
-    if let Some((_, secret)) = params.get("token").and_then(|token| token.split_once('.')) {
-        app.accounts.revoke(secret).await?;
+    if let Some(token) = params.get("token").and_then(Token::parse) {
+        app.accounts.revoke(&token.secret).await?;
     }
     Ok(Json(json!({})))
 }
 
-/// Reduces Mastodon's many scopes to two kinds of access.
-fn access(params: &Params) -> &'static str {
-    let mut scopes = params.all("scope").flat_map(str::split_whitespace);
-    if scopes.any(|scope| scope.starts_with("write") || scope == "follow") { WRITE } else { READ }
-}
-
 /// Returns everything that must be the same when a code is issued and when it is used.
 fn purpose(
-    client: &OAuthClient,
+    client: &Client,
     params: &Params,
-    access: &str,
+    scopes: &Scopes,
     challenge: Option<&str>,
 ) -> Result<String> {
-    Ok(json!([client.id(), client.redirect(params)?.as_str(), access, challenge]).to_string())
+    Ok(json!([client.id(), client.redirect(params)?.as_str(), scopes, challenge]).to_string())
+}
+
+fn grant_error(error: AccountError) -> FeedError {
+    if error == AccountError::Unauthorized { WRONG_GRANT } else { error.into() }
 }

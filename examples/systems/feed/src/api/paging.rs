@@ -1,61 +1,124 @@
-//! Mastodon's way of paging: `max_id`, `since_id`, `min_id`, `limit`, and the header `Link`.
+//! Mastodon's pagination: `max_id`, `since_id`, `min_id`, `limit`, and the header `Link`.
 
 use axum::Json;
 use axum::extract::{FromRequest, Request};
 use axum::response::{IntoResponse, Response};
+use http::Uri;
 use http::header::LINK;
+use serde::Serialize;
 use serde_json::Value;
-use url::form_urlencoded::Serializer;
+use serde_json::value::{RawValue, to_raw_value};
+use url::form_urlencoded;
 
-use super::caller::origin;
+use super::access::origin;
 use super::params::Params;
+use crate::db::users::Range;
 use crate::error::{FeedError, Result};
-use crate::tables::Window;
+use crate::ids::{Cursor, Window};
 
-/// A request for a page of a list.
-pub(super) struct Paging {
+const MAX_LIMIT: u16 = 80;
+
+/// A query reads and drops all rows before its offset.
+const MAX_OFFSET: u16 = 10_000;
+
+/// A list ends early at this size, which 600 usual posts would reach. A post full of links can be 100 times as large as
+/// a usual one, so a bound on the number of posts does not bound the memory of a response.
+const MAX_LIST_BYTES: usize = 1 << 20;
+
+/// A request for a page of a list. Pages of posts have 20 items by default, and the others 40.
+pub(super) struct Paging<const DEFAULT_LIMIT: u16 = 20> {
     pub(super) window: Window,
     pub(super) params: Params,
-    url: String,
+    origin: String,
+    uri: Uri,
 }
 
-impl<S: Send + Sync> FromRequest<S> for Paging {
+impl<S: Send + Sync, const DEFAULT_LIMIT: u16> FromRequest<S> for Paging<DEFAULT_LIMIT> {
     type Rejection = FeedError;
 
     async fn from_request(request: Request, state: &S) -> Result<Self> {
-        let url = origin(request.headers())? + request.uri().path();
+        let origin = origin(request.headers())?;
+        let uri = request.uri().clone();
         let params = Params::from_request(request, state).await?;
+
+        // Both are lower bounds. `min_id` asks for the items just after it, and `since_id` for the newest ones.
         let min_id = params.number("min_id")?;
         let window = Window {
-            after: min_id.max(params.number("since_id")?).unwrap_or(0),
-            before: params.number("max_id")?.unwrap_or(i64::MAX),
-            // Clients ask for large pages, and expect the largest that the server allows.
-            limit: params
-                .number("limit")?
-                .unwrap_or(20)
-                .try_into()
-                .unwrap_or(u16::MAX)
-                .clamp(1, 80),
+            after: Cursor(min_id.max(params.number("since_id")?).unwrap_or(0)),
+            before: Cursor(params.number("max_id")?.unwrap_or(i64::MAX)),
+            limit: limit(&params, DEFAULT_LIMIT)?,
             is_forward: min_id.is_some(),
         };
-        Ok(Self { window, params, url })
+        Ok(Self { window, params, origin, uri })
     }
 }
 
-impl Paging {
-    /// Responds with the items of `ids`, and with links to the older and the newer ones.
-    pub(super) fn respond(&self, ids: &[i64], items: Vec<Value>) -> Response {
-        let links = ids.first().zip(ids.last()).map(|(&newest, &oldest)| {
-            let (next, previous) = (self.link("max_id", oldest), self.link("min_id", newest));
+impl<const DEFAULT_LIMIT: u16> Paging<DEFAULT_LIMIT> {
+    /// Responds with the newest item first, and with links to the older and the newer ones.
+    ///
+    /// The items must be in the order of reading, so that a list that ends early leaves no gap after the client's
+    /// cursor. An item without an entity has just been deleted.
+    pub(super) fn respond(&self, items: impl Iterator<Item = (Cursor, Option<Value>)>) -> Response {
+        let mut cursors = Vec::new();
+        let mut list = List::of(items.filter_map(|(cursor, entity)| {
+            cursors.push(cursor);
+            entity
+        }));
+        if self.window.is_forward {
+            list.0.reverse();
+        }
+
+        let links = cursors.iter().min().zip(cursors.iter().max()).map(|(&oldest, &newest)| {
+            let next = self.link("max_id", oldest);
+            let previous = self.link("min_id", newest);
             [(LINK, format!(r#"<{next}>; rel="next", <{previous}>; rel="prev""#))]
         });
-        (links, Json(items)).into_response()
+        (links, Json(list)).into_response()
     }
 
-    fn link(&self, bound: &str, id: i64) -> String {
-        let is_kept = |name| !["max_id", "min_id", "since_id", "limit"].contains(&name);
-        let mut query = Serializer::new(format!("limit={}&{bound}={id}", self.window.limit));
-        query.extend_pairs(self.params.0.iter().filter(|(name, _)| is_kept(name)));
-        format!("{}?{}", self.url, query.finish())
+    fn link(&self, bound: &str, cursor: Cursor) -> String {
+        let filters = form_urlencoded::parse(self.uri.query().unwrap_or_default().as_bytes())
+            .filter(|(name, _)| !["max_id", "min_id", "since_id", "limit"].contains(&&**name));
+
+        let start = format!("limit={}&{bound}={cursor}", self.window.limit);
+        let query = form_urlencoded::Serializer::new(start).extend_pairs(filters).finish();
+        format!("{}{}?{query}", self.origin, self.uri.path())
+    }
+}
+
+/// Reads `offset` and `limit`.
+pub(super) fn range(params: &Params, default_limit: u16) -> Result<Range> {
+    let offset = u16::try_from(params.number("offset")?.unwrap_or(0)).ok();
+    let offset = offset.filter(|&offset| offset <= MAX_OFFSET);
+    let offset =
+        offset.ok_or_else(|| FeedError::invalid("offset", format!("at most {MAX_OFFSET}")))?;
+    Ok(Range { offset, limit: limit(params, default_limit)? })
+}
+
+/// Clients ask for large pages, and expect the largest that the server allows.
+fn limit(params: &Params, default: u16) -> Result<u16> {
+    let Some(limit) = params.number("limit")? else { return Ok(default) };
+    Ok(u16::try_from(limit).unwrap_or(MAX_LIMIT).clamp(1, MAX_LIMIT))
+}
+
+/// A JSON array of bounded size.
+#[derive(Serialize)]
+pub(super) struct List(pub(super) Vec<Box<RawValue>>);
+
+impl List {
+    /// Takes entities until the list is full, and creates no further one.
+    pub(super) fn of(entities: impl Iterator<Item = Value>) -> Self {
+        let mut list = Vec::new();
+        let mut bytes = 0;
+
+        for entity in entities {
+            let json = to_raw_value(&entity).expect("a `Value` is valid JSON");
+            bytes += json.get().len();
+            list.push(json);
+            if bytes >= MAX_LIST_BYTES {
+                break;
+            }
+        }
+        Self(list)
     }
 }

@@ -1,78 +1,101 @@
-//! The parameters of a request. Clients send them in the query, as a form, or as JSON.
+//! The parameters of a request. Clients send them in the query, or in a body that is a form, JSON, or multipart.
+
+use std::str::FromStr;
 
 use axum::body::Bytes;
-use axum::extract::{FromRequest, Request};
-use http::{StatusCode, header::CONTENT_TYPE};
+use axum::extract::{FromRequest, FromRequestParts, Path, Request};
+use http::header::CONTENT_TYPE;
+use http::request::Parts;
 use serde_json::{Map, Value};
 use url::form_urlencoded;
 
+use super::multipart::Form;
 use crate::error::{FeedError, Result};
 
-pub(super) const MAX_BODY: usize = 64 << 10;
 const MAX_VALUES: usize = 200;
 const MAX_NAME: usize = 100;
 
-pub(super) struct Params(pub(super) Vec<(String, String)>);
+/// Pairs of a name and a value. As in Mastodon, an empty value counts as missing.
+#[derive(Default)]
+pub(super) struct Params(Vec<(String, String)>);
 
 impl<S: Send + Sync> FromRequest<S> for Params {
     type Rejection = FeedError;
 
     async fn from_request(request: Request, state: &S) -> Result<Self> {
-        let unreadable = |status, reason: &str| {
-            let expected =
-                format!("expected JSON or a URL-encoded form of at most {MAX_BODY} bytes");
-            FeedError::Unreadable(status, format!("The body is not valid ({reason}): {expected}."))
-        };
-        let content_type =
-            request.headers().get(CONTENT_TYPE).and_then(|value| value.to_str().ok());
+        let mut params = Self::from_query(request.uri().query())?;
+        let content_type = request.headers().get(CONTENT_TYPE).and_then(|it| it.to_str().ok());
         let content_type = content_type.unwrap_or_default().to_ascii_lowercase();
-        if content_type.starts_with("multipart/") {
-            return Err(unreadable(StatusCode::UNSUPPORTED_MEDIA_TYPE, "multipart"));
-        }
-        let query = request.uri().query().unwrap_or_default();
-        let mut pairs: Vec<_> = form_urlencoded::parse(query.as_bytes()).into_owned().collect();
-        let body = Bytes::from_request(request, state).await;
-        let body = body.map_err(|error| unreadable(error.status(), &error.body_text()))?;
-        // `curl -d` calls its JSON a form.
-        if body
-            .trim_ascii()
-            .first()
-            .is_some_and(|&first| first == b'{' || content_type.contains("json"))
-        {
-            let fields = serde_json::from_slice(&body);
-            pairs.extend(flatten(
-                fields.map_err(|error| unreadable(StatusCode::BAD_REQUEST, &error.to_string()))?,
-            )?);
-        } else {
-            pairs.extend(form_urlencoded::parse(&body).into_owned());
-        }
-        Ok(Self(pairs))
-    }
-}
 
-/// Converts JSON to the pairs of a form.
-fn flatten(fields: Map<String, Value>) -> Result<Vec<(String, String)>> {
-    let mut pairs = Vec::new();
-    for (name, value) in fields {
-        let values = if let Value::Array(values) = value { values } else { vec![value] };
-        // Each value gets a copy of the name, so a small body could need much memory.
-        if name.len() > MAX_NAME || pairs.len() + values.len() > MAX_VALUES {
-            return Err(FeedError::Invalid(format!(
-                "The body can have at most {MAX_VALUES} values, with names of at most {MAX_NAME} bytes."
-            )));
+        if content_type.starts_with("multipart/") {
+            let mut form = Form::new(request).await?;
+            while let Some(mut field) = form.next_field().await? {
+                // The server has bounded the body.
+                let value = field.read(usize::MAX).await?;
+                params.add(field.name(), &String::from_utf8_lossy(&value))?;
+            }
+            return Ok(params);
         }
-        for value in values.iter().filter(|value| !value.is_null()) {
-            pairs.push((
-                name.clone(),
-                value.as_str().map_or_else(|| value.to_string(), String::from),
-            ));
+
+        let body = Bytes::from_request(request, state).await.map_err(FeedError::unreadable_body)?;
+        match body.trim_ascii().first() {
+            None => {}
+            // `curl -d` calls its JSON a form.
+            Some(&first) if first == b'{' || content_type.contains("json") => {
+                params.add_json(&body)?;
+            }
+            Some(_) => params.add_form(&body)?,
         }
+        Ok(params)
     }
-    Ok(pairs)
 }
 
 impl Params {
-    /// Returns the values of `name`, `name[]`, and `name[…]` that are not empty.
+    pub(super) fn from_query(query: Option<&str>) -> Result<Self> {
+        let mut params = Self::default();
+        params.add_form(query.unwrap_or_default().as_bytes())?;
+        Ok(params)
+    }
+
+    fn add_form(&mut self, form: &[u8]) -> Result<()> {
+        form_urlencoded::parse(form).try_for_each(|(name, value)| self.add(&name, &value))
+    }
+
+    fn add_json(&mut self, json: &[u8]) -> Result<()> {
+        let fields: Map<String, Value> = serde_json::from_slice(json).map_err(|error| {
+            FeedError::unreadable_body(format_args!("expected a JSON object ({error})"))
+        })?;
+
+        for (name, value) in fields {
+            let values = if let Value::Array(values) = value { values } else { vec![value] };
+            for value in values {
+                match value {
+                    Value::Null => {}
+                    Value::String(string) => self.add(&name, &string)?,
+                    other => self.add(&name, &other.to_string())?,
+                }
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn add(&mut self, name: &str, value: &str) -> Result<()> {
+        // Each value of an array gets a copy of the name, so a small body could need much memory.
+        if name.len() > MAX_NAME || self.0.len() == MAX_VALUES {
+            return Err(FeedError::Invalid(format!(
+                "A request can have at most {MAX_VALUES} values, with names of at most {MAX_NAME} bytes."
+            )));
+        }
+        self.0.push((name.to_owned(), value.to_owned()));
+        Ok(())
+    }
+
+    /// Returns whether the request names a parameter, even with an empty value.
+    pub(super) fn contains(&self, name: &str) -> bool {
+        self.0.iter().any(|(key, _)| key == name)
+    }
+
+    /// Returns the values of `name`, `name[]`, and `name[…]`.
     pub(super) fn all(&self, name: &'static str) -> impl Iterator<Item = &str> {
         let named = self.0.iter().filter(move |(key, _)| key.split('[').next() == Some(name));
         named.map(|(_, value)| value.as_str()).filter(|value| !value.is_empty())
@@ -82,29 +105,44 @@ impl Params {
         self.all(name).last()
     }
 
-    /// Returns a text of at most `max` characters. A missing text is empty.
+    /// Returns a string of at most `max` characters. A missing one is empty.
     pub(super) fn text(&self, name: &'static str, max: usize) -> Result<&str> {
         check_text(name, self.get(name).unwrap_or_default(), max)
     }
 
-    pub(super) fn flag(&self, name: &'static str) -> Result<bool> {
-        match self.get(name).map(str::to_ascii_lowercase).as_deref() {
-            None | Some("0" | "false" | "off") => Ok(false),
-            Some("1" | "true" | "on") => Ok(true),
-            Some(_) => Err(FeedError::invalid(name, "true or false")),
-        }
+    /// As in Mastodon, each value is true but a few.
+    pub(super) fn boolean(&self, name: &'static str) -> Option<bool> {
+        let value = self.get(name)?;
+        Some(!["0", "f", "false", "off"].iter().any(|no| value.eq_ignore_ascii_case(no)))
+    }
+
+    /// Returns a boolean whose default is false.
+    pub(super) fn flag(&self, name: &'static str) -> bool {
+        self.boolean(name).unwrap_or(false)
     }
 
     pub(super) fn number(&self, name: &'static str) -> Result<Option<i64>> {
         self.get(name).map(|text| parse_number(name, text)).transpose()
     }
 
-    pub(super) fn ids(&self, name: &'static str, max: usize) -> Result<Vec<i64>> {
+    pub(super) fn numbers(&self, name: &'static str, max: usize) -> Result<Vec<i64>> {
         if self.all(name).count() > max {
             return Err(FeedError::invalid(name, format!("at most {max} ids")));
         }
         self.all(name).map(|text| parse_number(name, text)).collect()
     }
+
+    /// Rejects parameters for features that we lack. Ignoring them would do something that the user did not intend.
+    pub(super) fn reject(&self, names: &[&'static str]) -> Result<()> {
+        match names.iter().find(|name| self.get(name).is_some()) {
+            Some(name) => Err(unsupported(name)),
+            None => Ok(()),
+        }
+    }
+}
+
+pub(super) fn unsupported(name: &str) -> FeedError {
+    FeedError::Invalid(format!("This server does not support `{name}`."))
 }
 
 /// Also refuses control characters, which could command the terminal of a reader.
@@ -121,4 +159,21 @@ pub(super) fn check_text<'a>(name: &str, text: &'a str, max: usize) -> Result<&'
 fn parse_number(name: &str, text: &str) -> Result<i64> {
     let number = text.parse().ok().filter(|&number| number >= 0);
     number.ok_or_else(|| FeedError::invalid(name, "a number from 0 to 2^63 - 1"))
+}
+
+/// The variable segment of a path, such as an id. A malformed one names nothing, so it gets 404.
+pub(super) struct Segment<T>(pub(super) T);
+
+impl<S: Send + Sync, T: FromStr> FromRequestParts<S> for Segment<T> {
+    type Rejection = FeedError;
+
+    async fn from_request_parts(request: &mut Parts, state: &S) -> Result<Self> {
+        let segment = Path::<String>::from_request_parts(request, state).await.ok();
+        // PostgreSQL cannot compare with the character 0.
+        let segment = segment.filter(|segment| !segment.contains(char::is_control));
+        segment
+            .and_then(|segment| segment.parse().ok())
+            .map(Self)
+            .ok_or(FeedError::NotFound("path"))
+    }
 }

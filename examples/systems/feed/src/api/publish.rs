@@ -1,89 +1,119 @@
-//! Checks new posts and boosts.
+//! Validates new posts and boosts.
 
 use std::sync::Arc;
 
-use axum::extract::Path;
 use common::routes::{Routes, post};
 use http::HeaderMap;
 
-use super::params::{Params, check_text};
-use super::{caller::Caller, entities::Answer, text};
+use super::Answer;
+use super::access::{Access, Me, Viewer};
+use super::params::{Params, Segment, check_text};
 use crate::app::App;
 use crate::error::{FeedError, Result};
-use crate::tables::Content;
-use crate::tables::publish::{self, NewPost};
+use crate::media::MediaId;
+use crate::post::{Content, PostId};
+use crate::publish::{self, Draft};
+use crate::text;
 
+/// The limit for the text and its content warning together, as [`text::length`] counts.
 pub(super) const MAX_CHARACTERS: usize = 500;
+
+/// A URL or an emoji counts little, but can have any length.
+const MAX_BYTES: usize = 16 << 10;
+
 pub(super) const MAX_MEDIA: usize = 4;
 const MAX_MENTIONS: usize = 20;
 
-pub(super) fn routes() -> Routes<Arc<App>> {
+pub(super) fn routes(access: &Access) -> Routes<Arc<App>> {
     Routes::new()
-        .route("/api/v1/statuses", post(create))
-        .route("/api/v1/statuses/{id}/reblog", post(boost))
+        .route("/api/v1/statuses", access.write("write:statuses", post(create)))
+        .route("/api/v1/statuses/{id}/reblog", access.write("write:statuses", post(boost)))
 }
 
-async fn create(caller: Caller, headers: HeaderMap, params: Params) -> Answer {
-    refuse_unsupported(&params)?;
-    let mut new = NewPost {
-        content: content(&caller.app, &params).await?,
-        media: params.ids("media_ids", MAX_MEDIA)?,
-        ..NewPost::default()
-    };
-    if new.content.text.is_empty() && new.media.is_empty() {
-        return Err(FeedError::invalid("status", "a text, or else `media_ids`"));
-    }
-    if let Some(key) = headers.get("idempotency-key").filter(|key| !key.is_empty()) {
-        let key = key.to_str().map_err(|_| FeedError::invalid("Idempotency-Key", "ASCII"))?;
-        new.idempotency_key = Some(check_text("Idempotency-Key", key, 255)?.to_owned());
-    }
-    if let Some(id) = params.number("in_reply_to_id")? {
-        let parent = caller.app.original(id).await?;
-        (new.reply_to, new.content.reply_to_person) = (Some(parent.id), Some(parent.author));
-    }
-    store(&caller, new).await
-}
+async fn create(viewer: Viewer, Me(me): Me, headers: HeaderMap, params: Params) -> Answer {
+    let app = &viewer.app;
 
-async fn boost(caller: Caller, Path(id): Path<i64>, params: Params) -> Answer {
-    refuse_unsupported(&params)?;
-    let boost_of = Some(caller.app.original(id).await?.id);
-    store(&caller, NewPost { boost_of, ..NewPost::default() }).await
-}
-
-async fn store(caller: &Caller, new: NewPost) -> Answer {
-    let new = NewPost { id: caller.app.ids.next().await?, author: caller.id, ..new };
-    let id = caller.app.write(|write| Box::pin(publish::add(write, new))).await?;
-    caller.status(id).await
-}
-
-/// Ignoring one of these parameters would publish something that the author did not intend.
-fn refuse_unsupported(params: &Params) -> Result<()> {
-    if params.all("visibility").any(|visibility| visibility != "public") {
-        return Err(FeedError::invalid(
-            "visibility",
-            "public, the only one that this server supports",
-        ));
-    }
-    match ["scheduled_at", "poll", "quoted_status_id"]
-        .into_iter()
-        .find(|name| params.get(name).is_some())
+    // A repeated request must succeed even if the post that it answers has been deleted since.
+    let key = idempotency_key(&headers)?;
+    if let Some(key) = key
+        && let Some(first) = publish::by_key(app, me, key).await?
     {
-        Some(name) => Err(FeedError::Invalid(format!("This server does not support `{name}`."))),
-        None => Ok(()),
+        viewer.find(first).await?;
+        return viewer.status(first).await;
     }
+
+    require_public(&params)?;
+    params.reject(&["scheduled_at", "poll", "quoted_status_id"])?;
+
+    let uploads: Vec<_> =
+        params.numbers("media_ids", MAX_MEDIA)?.into_iter().map(MediaId).collect();
+    let content = content(app, &params).await?;
+    if content.text.is_empty() && uploads.is_empty() {
+        return Err(FeedError::invalid("status", "some text, or else `media_ids`"));
+    }
+    let reply_to = match params.number("in_reply_to_id")? {
+        Some(id) => Some(viewer.find(PostId(id)).await?),
+        None => None,
+    };
+
+    let idempotency_key = key.map(String::from);
+    let draft = Draft { content, uploads, reply_to, boost_of: None, idempotency_key };
+    viewer.status(publish::add(app, me, draft).await?).await
+}
+
+async fn boost(viewer: Viewer, Me(me): Me, Segment(id): Segment<PostId>, params: Params) -> Answer {
+    require_public(&params)?;
+
+    let draft = Draft { boost_of: Some(viewer.find(id).await?), ..Draft::default() };
+    viewer.status(publish::add(&viewer.app, me, draft).await?).await
+}
+
+fn idempotency_key(headers: &HeaderMap) -> Result<Option<&str>> {
+    let Some(key) = headers.get("idempotency-key").filter(|key| !key.is_empty()) else {
+        return Ok(None);
+    };
+    let key = key.to_str().map_err(|_| FeedError::invalid("Idempotency-Key", "ASCII"))?;
+    check_text("Idempotency-Key", key, 255).map(Some)
+}
+
+/// Checks each value, so that a post never becomes public because a client has sent two.
+fn require_public(params: &Params) -> Result<()> {
+    if params.all("visibility").all(|visibility| visibility == "public") {
+        return Ok(());
+    }
+    Err(FeedError::invalid("visibility", "public, the only one that this server supports"))
 }
 
 async fn content(app: &App, params: &Params) -> Result<Content> {
-    let text = params.text("status", MAX_CHARACTERS)?.trim().to_owned();
-    let warning = params.text("spoiler_text", MAX_CHARACTERS)?.to_owned();
-    let language = Some(params.text("language", 12)?.to_owned()).filter(|code| !code.is_empty());
-    let sensitive = params.flag("sensitive")? || !warning.is_empty();
-    let (names, mut mentions) = (text::mentions(&text), Vec::new());
+    let text = params.text("status", MAX_BYTES)?.trim();
+    let warning = params.text("spoiler_text", MAX_BYTES)?.trim();
+    let language = params.text("language", 12)?;
+
+    if text.len() + warning.len() > MAX_BYTES
+        || text::length(text) + text::length(warning) > MAX_CHARACTERS
+    {
+        let expected = format!(
+            "at most {MAX_CHARACTERS} characters and {MAX_BYTES} bytes, together with `spoiler_text`"
+        );
+        return Err(FeedError::invalid("status", expected));
+    }
+
+    let names = text::mentions(text);
     if names.len() > MAX_MENTIONS {
         return Err(FeedError::invalid("status", format!("at most {MAX_MENTIONS} mentions")));
     }
+    let mut mentions = Vec::new();
     for name in names {
-        mentions.extend(app.person_named(&name).await?.map(|id| (id, name)));
+        mentions.extend(app.user_named(&name).await?.map(|id| (id, name)));
     }
-    Ok(Content { text, warning, sensitive, language, mentions, ..Content::default() })
+
+    Ok(Content {
+        text: text.to_owned(),
+        warning: warning.to_owned(),
+        sensitive: params.flag("sensitive") || !warning.is_empty(),
+        language: Some(language.to_owned()).filter(|code| !code.is_empty()),
+        mentions,
+        hashtags: text::hashtags(text).into_iter().collect(),
+        ..Content::default()
+    })
 }

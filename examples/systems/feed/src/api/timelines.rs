@@ -1,84 +1,121 @@
-//! The feed, the other lists of posts, and notifications.
+//! The feed, and the other lists of posts.
 
 use std::sync::Arc;
 
+use axum::Json;
 use axum::response::{IntoResponse, Response};
-use axum::{Json, extract::Path};
-use common::routes::{Routes, get, post};
-use serde_json::json;
+use common::routes::{Routes, get};
+use serde_json::{Value, json};
 
-use super::{caller::Caller, entities::Answer, paging::Paging};
+use super::access::{Access, Me, Viewer};
+use super::paging::{List, Paging};
+use super::params::Segment;
+use super::{HEAVY, PAGE};
 use crate::app::App;
+use crate::db::posts::Filter;
 use crate::error::Result;
-use crate::ranking;
-use crate::tables::{List, NOTIFICATION_KINDS};
+use crate::ids::{Cursor, Window};
+use crate::post::PostId;
+use crate::user::UserId;
+use crate::{db, ranking, timeline};
 
-pub(super) fn routes() -> Routes<Arc<App>> {
-    // Mastodon has no ranked feed, but its clients can show lists.
-    let lists = json!([{ "id": "1", "title": "Top", "replies_policy": "followed" }]);
+pub(super) fn routes(access: &Access) -> Routes<Arc<App>> {
+    let statuses = |route| access.read("read:statuses", route).cost(PAGE);
+    let lists = |route| access.read("read:lists", route);
+
     Routes::new()
-        .route("/api/v1/timelines/home", get(home))
-        .route("/api/v1/lists", get(async || Json(lists)))
-        .route("/api/v1/timelines/list/1", get(top))
-        .route("/api/v1/timelines/public", get(public))
-        .route("/api/v1/favourites", get(liked))
-        .route("/api/v1/accounts/{id}/statuses", get(of_person))
-        .route("/api/v1/notifications", get(notifications))
-        .route("/api/v1/notifications/clear", post(clear_notifications))
+        .route("/api/v1/timelines/home", statuses(get(home)))
+        .route("/api/v1/timelines/public", statuses(get(public)))
+        .route("/api/v1/timelines/tag/{hashtag}", statuses(get(tagged)))
+        .route("/api/v1/accounts/{id}/statuses", statuses(get(of_user)))
+        .route("/api/v1/favourites", access.read("read:favourites", get(liked)).cost(PAGE))
+        .route("/api/v1/timelines/list/1", lists(get(top)).cost(HEAVY))
+        .route("/api/v1/lists", lists(get(async |_: Me| Json([top_list()]))))
+        .route("/api/v1/lists/1", lists(get(async |_: Me| Json(top_list()))))
 }
 
-async fn home(caller: Caller, paging: Paging) -> Result<Response> {
-    let ids = caller.app.tables.feed(caller.id, paging.window).await?;
-    Ok(paging.respond(&ids, caller.statuses(&ids).await?))
+async fn home(viewer: Viewer, Me(me): Me, paging: Paging) -> Result<Response> {
+    let ids = timeline::page(&viewer.app.db, me, paging.window).await?;
+    respond(&viewer, ids, &paging).await
+}
+
+/// Mastodon has no ranked feed, but its clients can show lists.
+fn top_list() -> Value {
+    json!({ "id": "1", "title": "Top", "replies_policy": "followed", "exclusive": false })
 }
 
 /// Has only one page: the order changes with each reaction, so a second page would skip and repeat posts.
-async fn top(caller: Caller, Paging { window, params, .. }: Paging) -> Result<Response> {
-    if params.get("max_id").is_some() {
-        return Ok(Json(json!([])).into_response());
+async fn top(viewer: Viewer, Me(me): Me, paging: Paging) -> Result<Response> {
+    if paging.params.get("max_id").is_some() {
+        return Ok(nothing());
     }
-    let (order, ids) = match ranking::top(&caller.app, caller.id, window).await {
+
+    let window = Window { is_forward: false, ..paging.window };
+    let (order, ids) = match ranking::top(&viewer.app, me, window).await {
         Some(ids) => ("ranked", ids),
-        None => ("plain", caller.app.tables.feed(caller.id, window).await?),
+        None => ("plain", timeline::page(&viewer.app.db, me, window).await?),
     };
-    Ok(([("feed-order", order)], Json(caller.statuses(&ids).await?)).into_response())
+
+    let rows = viewer.rows(&ids, Vec::new()).await?;
+    let statuses = List::of(ids.iter().filter_map(|&id| rows.status(id)));
+    Ok(([("feed-order", order)], Json(statuses)).into_response())
 }
 
-async fn public(caller: Caller, paging: Paging) -> Result<Response> {
-    posts(&caller, List::Public, 0, &paging).await
+async fn public(viewer: Viewer, paging: Paging) -> Result<Response> {
+    of_everybody(&viewer, None, &paging).await
 }
 
-async fn liked(caller: Caller, paging: Paging) -> Result<Response> {
-    posts(&caller, List::Liked, caller.id, &paging).await
+async fn tagged(viewer: Viewer, Segment(tag): Segment<String>, paging: Paging) -> Result<Response> {
+    paging.params.reject(&["any", "all", "none"])?;
+    of_everybody(&viewer, Some(tag.to_lowercase()), &paging).await
 }
 
-async fn of_person(caller: Caller, Path(id): Path<i64>, paging: Paging) -> Result<Response> {
-    if paging.params.flag("pinned")? {
-        return Ok(Json(json!([])).into_response());
+async fn of_everybody(
+    viewer: &Viewer,
+    hashtag: Option<String>,
+    paging: &Paging,
+) -> Result<Response> {
+    // Without federation, all posts are local.
+    if paging.params.flag("remote") {
+        return Ok(nothing());
     }
-    let list = List::Posts {
-        replies: !paging.params.flag("exclude_replies")?,
-        boosts: !paging.params.flag("exclude_reblogs")?,
-        only_media: paging.params.flag("only_media")?,
+
+    let only_media = paging.params.flag("only_media");
+    let filter = Filter { hashtag, only_media, exclude_boosts: true, ..Filter::default() };
+    let ids = db::posts::list(&viewer.app.db, &filter, paging.window).await?;
+    respond(viewer, ids, paging).await
+}
+
+async fn of_user(viewer: Viewer, Segment(id): Segment<UserId>, paging: Paging) -> Result<Response> {
+    viewer.require_user(id).await?;
+    let params = &paging.params;
+    if params.flag("pinned") {
+        return Ok(nothing());
+    }
+
+    let hashtag = params.text("tagged", 500)?.to_lowercase();
+    let filter = Filter {
+        author: Some(id),
+        hashtag: Some(hashtag).filter(|tag| !tag.is_empty()),
+        only_media: params.flag("only_media"),
+        exclude_replies: params.flag("exclude_replies"),
+        exclude_boosts: params.flag("exclude_reblogs"),
     };
-    posts(&caller, list, id, &paging).await
+    let ids = db::posts::list(&viewer.app.db, &filter, paging.window).await?;
+    respond(&viewer, ids, &paging).await
 }
 
-async fn posts(caller: &Caller, list: List, owner: i64, paging: &Paging) -> Result<Response> {
-    let ids = caller.app.tables.list(list, owner, paging.window).await?;
-    Ok(paging.respond(&ids, caller.statuses(&ids).await?))
+async fn liked(viewer: Viewer, Me(me): Me, paging: Paging) -> Result<Response> {
+    let page = db::reactions::liked_by(&viewer.app.db, me, paging.window).await?;
+    viewer.status_page(page, &paging).await
 }
 
-async fn notifications(caller: Caller, paging: Paging) -> Result<Response> {
-    let is_in = |list, kind| paging.params.all(list).any(|given| given == kind);
-    let wants_all = paging.params.get("types").is_none();
-    let mut kinds = NOTIFICATION_KINDS.to_vec();
-    kinds.retain(|&kind| (wants_all || is_in("types", kind)) && !is_in("exclude_types", kind));
-    let ids = caller.app.tables.list(List::Notifications(kinds), caller.id, paging.window).await?;
-    Ok(paging.respond(&ids, caller.notifications(&ids).await?))
+/// Responds with a list that is sorted by the ids of its posts.
+async fn respond(viewer: &Viewer, ids: Vec<PostId>, paging: &Paging) -> Result<Response> {
+    let page = ids.into_iter().map(|id| (Cursor(id.0), id)).collect();
+    viewer.status_page(page, paging).await
 }
 
-async fn clear_notifications(caller: Caller) -> Answer {
-    caller.app.tables.clear_notifications(caller.id).await?;
-    Ok(Json(json!({})))
+fn nothing() -> Response {
+    Json(json!([])).into_response()
 }

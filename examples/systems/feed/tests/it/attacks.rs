@@ -1,15 +1,15 @@
-//! Other people, other sites, and invalid input change nothing.
+//! Other users, other sites, and invalid input change nothing.
 
 use serde_json::{Value, json};
-use testing::{answer, ok};
+use testing::{Program, answer, ok};
 
-use crate::site::{EMPTY, HTTP, PICTURE, Site, id};
+use crate::support::{EMPTY, HTTP, IMAGE, Site, User, id, ids};
 
 #[tokio::test]
-async fn nobody_acts_as_another_person() {
+async fn nobody_acts_as_another_user() {
     let site = Site::start(EMPTY).await;
-    let (ada, bob) = (site.person("ada").await, site.person("bob").await);
-    let (post, upload) = (ada.post("mine").await, id(&ok(ada.upload(PICTURE)).await));
+    let (ada, bob) = (site.user("ada").await, site.user("bob").await);
+    let (post, upload) = (ada.post("mine").await, id(&ok(ada.upload(IMAGE)).await));
     let boost = id(&ada.react(post, "reblog").await);
     let (draft, url) = (json!({ "status": "forged" }), site.nodes[0].url("/api/v1/statuses"));
     let with_cookie = || HTTP.post(&url).header("cookie", format!("feed_session={}", ada.token));
@@ -39,7 +39,7 @@ async fn nobody_acts_as_another_person() {
 #[tokio::test]
 async fn an_unsupported_visibility_never_becomes_a_public_post() {
     let site = Site::start(EMPTY).await;
-    let ada = site.person("ada").await;
+    let ada = site.user("ada").await;
     let post = ada.post("public").await;
     for path in ["statuses".to_owned(), format!("statuses/{post}/reblog")] {
         for (query, body) in [
@@ -62,28 +62,34 @@ async fn an_unsupported_visibility_never_becomes_a_public_post() {
 #[tokio::test]
 async fn an_error_names_the_field_or_the_limit() {
     let site = Site::start(EMPTY).await;
-    let ada = site.person("ada").await;
+    let ada = site.user("ada").await;
     let form = |body: &str| ada.request("POST", "statuses").body(body.to_owned());
     let page = |body: Value| ada.request("GET", "timelines/home").json(&body);
     for (request, expected, hint) in [
         (form("status=+"), 422, "`status`"),
         (form(&format!("status={}", "ä".repeat(501))), 422, "500 characters"),
-        (form(&"x".repeat(66_000)), 413, "65536"),
+        (form(&"x".repeat(270_000)), 413, "262144"),
         (form("status=%1b[2J"), 422, "control"),
         (form("status=x&spoiler_text=%00"), 422, "spoiler_text"),
         (form("status=x&scheduled_at=2099-01-01"), 422, "scheduled_at"),
         (form("status=x&poll[options][]=a"), 422, "poll"),
-        (form("status=x&sensitive=maybe"), 422, "sensitive"),
+        (form(&format!("status=x&spoiler_text={}", "y".repeat(500))), 422, "spoiler_text"),
+        (form(&format!("status=http://a/{}", "x".repeat(17_000))), 422, "16384"),
+        (form(&"a=1&".repeat(201)), 422, "200 values"),
+        (ada.request("GET", "statuses/seven"), 404, "path"),
+        (ada.request("GET", "timelines/tag/%00"), 404, "path"),
+        (ada.request("GET", "accounts/7/followers"), 404, "user"),
+        (ada.request("PUT", "statuses/7"), 405, "method"),
         (form("status=x&in_reply_to_id=7"), 404, "post"),
         (form("status=x").header("idempotency-key", "k".repeat(256)), 422, "255"),
         (form(&"media_ids[]=1&".repeat(5)), 422, "at most 4"),
         (page(json!({ "!".repeat(60_000): vec![1; 100] })), 422, "100 bytes"),
         (page(json!({ "a": vec![1; 100], "b": vec![1; 100], "c": 1 })), 422, "200 values"),
-        (ada.request("POST", "media").body("no form"), 400, "`file`"),
+        (ada.request("POST", "media").body("no form"), 400, "multipart"),
         (form("{"), 400, "JSON"),
         (ada.request("GET", "timelines/home?max_id=9223372036854775808"), 422, "max_id"),
         (ada.request("GET", "/api/v2/search?q=%00"), 422, "`q`"),
-        (ada.request("POST", "accounts/7/follow"), 404, "person"),
+        (ada.request("POST", "accounts/7/follow"), 404, "user"),
         (ada.request("POST", &format!("accounts/{}/follow", ada.id)), 403, "yourself"),
     ] {
         let (status, answer) = answer(request).await;
@@ -99,18 +105,54 @@ async fn an_error_names_the_field_or_the_limit() {
 #[tokio::test]
 async fn text_never_becomes_markup() {
     let site = Site::start(EMPTY).await;
-    let draft = json!({ "status": "<script>&\njavascript:x http://a/\"onclick=\"x." });
-    let url = "http://a/&quot;onclick=&quot;x";
+    let draft =
+        json!({ "status": "<script>&\njavascript:x http://a/?b&c\"onclick=\"x #\"><b> @\"><b>" });
+    let post = ok(site.user("ada").await.draft(&draft)).await;
+
+    let url = "http://a/?b&amp;c";
     let link =
         format!(r#"<a href="{url}" rel="nofollow noopener noreferrer" target="_blank">{url}</a>"#);
-    let post = ok(site.person("ada").await.draft(&draft)).await;
-    assert_eq!(post["content"], format!("<p>&lt;script&gt;&amp;<br>javascript:x {link}.</p>"));
+    let rest = "&quot;onclick=&quot;x #&quot;&gt;&lt;b&gt; @&quot;&gt;&lt;b&gt;";
+    assert_eq!(post["content"], format!("<p>&lt;script&gt;&amp;<br>javascript:x {link}{rest}</p>"));
+}
+
+#[tokio::test]
+async fn the_largest_posts_make_no_large_response_and_no_gap_in_a_list() {
+    let site = Site::start(EMPTY).await;
+    let ada = site.user("ada").await;
+    let root = ada.post("root").await;
+    let draft =
+        json!({ "status": format!("http://a/{}", "&".repeat(16_000)), "in_reply_to_id": root });
+
+    let mut posts = vec![root];
+    for _ in 0..12 {
+        posts.insert(0, id(&ok(ada.draft(&draft)).await));
+    }
+
+    for path in ["timelines/home", "timelines/list/1", &format!("statuses/{root}/context")] {
+        let bytes = ada.get(path).await.to_string().len();
+        assert!((1_000_000..1_300_000).contains(&bytes), "{path}: {bytes} bytes");
+    }
+    assert_eq!(ids(&ada.all_pages("timelines/home").await.into()), posts);
+    assert!(posts.ends_with(&ids(&ada.get("timelines/home?min_id=0").await)));
+}
+
+#[tokio::test]
+async fn a_server_for_members_shows_nothing_to_others() {
+    let site = Site::start(&["--no-demo", "--members-only"]).await;
+    let ada = site.user("ada").await;
+    let post = ada.post("secret").await;
+
+    for path in ["timelines/public", "directory", &format!("statuses/{post}")] {
+        assert_eq!(answer(site.anonymous().request("GET", path)).await.0, 401);
+        ada.get(path).await;
+    }
 }
 
 #[tokio::test]
 async fn one_author_cannot_fill_the_timelines() {
     let site = Site::start(EMPTY).await;
-    let (ada, bot) = (site.person("ada").await, site.person("bot").await);
+    let (ada, bot) = (site.user("ada").await, site.user("bot").await);
     let many = format!(
         "with recursive numbers(n) as (select 1 union all select n + 1 from numbers where n < 999)
          insert into posts(id, author, created, content, delivery) select n, {}, {}, '{{}}', 'pushed' from numbers",
@@ -124,13 +166,32 @@ async fn one_author_cannot_fill_the_timelines() {
 }
 
 #[tokio::test]
-async fn a_flood_limits_only_its_author() {
-    let mut site = Site::start(&["--no-demo", "--limit", "1/day"]).await;
-    site.nodes.truncate(1);
-    let (ada, bob) = (site.person("ada").await, site.person("bob").await);
-    let first = bob.post("first").await;
-    let second = bob.draft(&json!({ "status": "second" })).send().await.unwrap();
-    assert!(second.status() == 429 && second.headers().contains_key("retry-after"));
-    assert_eq!(bob.feed().await, [first]);
-    ada.post("not limited").await;
+async fn a_flood_limits_only_its_author_and_all_nodes_count_together() {
+    let site = Site::start(&["--no-demo", "--limit", "1/day"]).await;
+    let post = async |user: &User, node: &Program| {
+        let request = HTTP.post(node.url("/api/v1/statuses?status=x"));
+        request.bearer_auth(&user.token).send().await.unwrap()
+    };
+
+    // On a busy machine, Redis may answer too late. A node then counts by itself, so another user tries again.
+    for attempt in 0..20 {
+        let user = site.user(&format!("user{attempt}")).await;
+        assert_eq!(post(&user, &site.nodes[0]).await.status(), 200);
+        let second = post(&user, site.nodes.last().unwrap()).await;
+        if second.status() == 200 {
+            continue;
+        }
+
+        let headers = second.headers();
+        assert_eq!(second.status(), 429);
+        assert!(headers.contains_key("retry-after"));
+        assert_eq!(headers["x-ratelimit-remaining"], "0");
+        headers["x-ratelimit-reset"].to_str().unwrap().parse::<jiff::Timestamp>().unwrap();
+        assert!(second.json::<Value>().await.unwrap()["error"].is_string());
+
+        assert_eq!(user.feed().await.len(), 1);
+        site.user("ada").await.post("not limited").await;
+        return;
+    }
+    panic!("each user could post twice");
 }

@@ -2,9 +2,9 @@
 
 use testing::{client, installed, python};
 
-use crate::site::Site;
+use crate::support::Site;
 
-const SMALL: &[&str] = &["--people", "200", "--demo-password", "secret"];
+const SMALL: &[&str] = &["--users", "200", "--demo-password", "secret"];
 
 #[tokio::test]
 async fn toot_works() {
@@ -21,7 +21,13 @@ async fn mastodon_py_works() {
 }
 
 #[tokio::test]
-async fn the_page_shows_where_a_post_goes_and_runs_no_foreign_script() {
+async fn masto_js_and_megalodon_detect_the_server_and_work() {
+    let site = Site::start(SMALL).await;
+    client("feed-libraries.mjs", &[&site.nodes[0].url("")]);
+}
+
+#[tokio::test]
+async fn the_page_works_on_a_desktop_and_a_phone_and_runs_no_foreign_script() {
     let site = Site::start(&["--demo-password", "secret"]).await;
     client("feed-page.mjs", &[&site.nodes[0].url("")]);
 }

@@ -4,23 +4,27 @@ use futures_util::future::join_all;
 use serde_json::json;
 use testing::{Data, FakeClock, Program, SmallDisk, answer, until};
 
-use crate::site::{EMPTY, FEED, HTTP, PICTURE, Person, Site, id, ids};
+use crate::support::{EMPTY, FEED, HTTP, IMAGE, Site, User, id, ids};
 
 #[tokio::test]
 async fn after_a_crash_during_a_fan_out_each_follower_has_the_post_once() {
     let mut site = Site::start(EMPTY).await;
-    let (star, fan) = (site.person("star").await, site.person("fan").await);
+    let (star, fan) = (site.user("star").await, site.user("fan").await);
     // The fan has the largest id, and is served last.
     fan.follow(&star).await;
     let numbers = "with recursive numbers(n) as (select 1 union all select n + 1 from numbers where n < 4999)";
-    site.sql(&format!("{numbers} insert into follows select n, {} from numbers", star.id)).await;
+    site.sql(&format!(
+        "{numbers} insert into follows(follower, followed) select n, {} from numbers",
+        star.id
+    ))
+    .await;
 
     let half_done = "select post from timelines group by post having count(*) < 5000";
     let (mut posts, mut interrupted) = (Vec::new(), 0);
     while interrupted < 3 {
         assert!(posts.len() < 100, "no crash has hit a fan-out");
         let new = join_all((0..3).map(|_| star.post("news"))).await;
-        let begun = format!("select post from timelines where person = 1 and post = {}", new[0]);
+        let begun = format!("select post from timelines where reader = 1 and post = {}", new[0]);
         until("the fan-out has begun", async || !site.sql(&begun).await.is_empty()).await;
         site.nodes.iter_mut().for_each(Program::kill);
         interrupted += i32::from(site.sql(half_done).await.iter().any(|post| new.contains(post)));
@@ -45,10 +49,11 @@ async fn after_a_crash_during_a_fan_out_each_follower_has_the_post_once() {
 #[tokio::test]
 async fn posts_are_pulled_while_too_many_jobs_wait() {
     let site = Site::start(EMPTY).await;
-    let (ada, bob) = (site.person("ada").await, site.person("bob").await);
+    let (ada, bob) = (site.user("ada").await, site.user("bob").await);
     ada.follow(&bob).await;
     let numbers = "with recursive numbers(n) as (select 0 union all select n + 1 from numbers where n < 10000)";
-    let jobs = "insert into jobs(id, queue, payload, due) select cast(n as text), 'stuck', '', 0 from numbers";
+    let jobs = "insert into jobs(id, queue, payload, due) \
+                select cast(n as text), 'timelines', '', now_ms() + 3600000 from numbers";
     site.sql(&format!("{numbers} {jobs}")).await;
     bob.post("in a rush").await;
     assert_eq!(ada.get("timelines/home").await[0]["pulled"], true);
@@ -59,7 +64,7 @@ async fn a_clock_that_jumps_by_a_year_neither_loses_nor_reorders_posts() {
     let Some(clock) = FakeClock::new("+0") else { return };
     let (data, options) = (Data::local(), [EMPTY, &["--ranking-timeout", "25s"]].concat());
     let mut site = Site::of(vec![clock.start(FEED, &data, &options)], data).await;
-    let (ada, bob) = (site.person("ada").await, site.person("bob").await);
+    let (ada, bob) = (site.user("ada").await, site.user("bob").await);
     ada.follow(&bob).await;
     let mut posts = Vec::new();
     for offset in ["+0", "+365d", "-365d", "+0"] {
@@ -73,20 +78,23 @@ async fn a_clock_that_jumps_by_a_year_neither_loses_nor_reorders_posts() {
 }
 
 #[tokio::test]
-async fn a_node_with_a_wrong_clock_makes_no_ids_outside_its_lease() {
-    if std::env::var_os("TEST_REDIS").is_none() {
-        return testing::skip("leases need TEST_REDIS");
+async fn a_node_with_a_wrong_clock_keeps_the_order_of_all_nodes() {
+    if std::env::var_os("TEST_STORE").is_none() {
+        return testing::skip("several nodes need TEST_STORE");
     }
     let Some(clock) = FakeClock::new("+0") else { return };
     let site = Site::start(EMPTY).await;
-    let (ada, wrong) = (site.person("ada").await, [clock.start(FEED, &site.data, EMPTY)]);
-    let there = Person::new(&wrong, ada.token.clone()).await;
-    clock.set("+365d");
-    assert_eq!(answer(there.draft(&json!({ "status": "from the future" }))).await.0, 503);
-    let first = ada.post("first").await;
-    clock.set("-365d");
-    let second = there.post("second").await;
-    assert_eq!(ada.feed().await, [second, first]);
+    let ada = site.user("ada").await;
+    let wrong = [clock.start(FEED, &site.data, EMPTY)];
+    let there = User::new(&wrong, ada.token.clone()).await;
+
+    let mut posts = Vec::new();
+    for offset in ["+365d", "-365d"] {
+        clock.set(offset);
+        posts.insert(0, there.post(offset).await);
+        posts.insert(0, ada.post("here").await);
+    }
+    assert_eq!(ada.feed().await, posts);
 }
 
 #[tokio::test]
@@ -94,33 +102,33 @@ async fn a_full_disk_refuses_changes_and_serves_feeds() {
     let options = ["--no-demo", "--service-token", "bot=0123456789abcdef"];
     let Some((node, disk)) = SmallDisk::start(FEED, &Data::local(), &options) else { return };
     let nodes = [node];
-    let bot = Person::new(&nodes, "0123456789abcdef".to_owned()).await;
+    let bot = User::new(&nodes, "0123456789abcdef".to_owned()).await;
     let before = bot.post("before").await;
     disk.fill();
     assert_eq!(answer(bot.draft(&json!({ "status": "lost" }))).await.0, 503);
-    assert_eq!(answer(bot.upload(PICTURE)).await.0, 503);
+    assert_eq!(answer(bot.upload(IMAGE)).await.0, 503);
     assert_eq!(bot.feed().await, [before]);
     disk.free();
-    let after = id(&bot.post_file(PICTURE).await);
+    let after = id(&bot.post_file(IMAGE).await);
     assert_eq!(bot.feed().await, [after, before]);
 }
 
 #[tokio::test]
-async fn a_restored_backup_has_its_pictures_and_repeats_no_id() {
+async fn a_restored_backup_has_its_images_and_repeats_no_id() {
     let (data, copy) = (Data::local(), Data::local());
     let site = Site::of(vec![Program::start(FEED, &data, EMPTY)], data.clone()).await;
-    let ada = site.person("ada").await;
-    let saved = id(&ada.post_file(PICTURE).await);
+    let ada = site.user("ada").await;
+    let saved = id(&ada.post_file(IMAGE).await);
     std::fs::remove_dir(copy.folder()).unwrap();
     assert!(data.back_up(FEED, copy.folder()));
     let lost = ada.post("after the backup").await;
     drop(site);
 
     let restored = [Program::start(FEED, &copy, EMPTY)];
-    let ada = Person::new(&restored, ada.token).await;
+    let ada = User::new(&restored, ada.token).await;
     let feed = ada.get("timelines/home").await;
     assert_eq!(ids(&feed), [saved]);
-    let picture = HTTP.get(feed[0]["media_attachments"][0]["url"].as_str().unwrap()).send().await;
-    assert_eq!(picture.unwrap().bytes().await.unwrap(), PICTURE);
+    let image = HTTP.get(feed[0]["media_attachments"][0]["url"].as_str().unwrap()).send().await;
+    assert_eq!(image.unwrap().bytes().await.unwrap(), IMAGE);
     assert!(ada.post("after the restore").await > lost);
 }

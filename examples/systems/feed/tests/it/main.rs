@@ -2,12 +2,17 @@
 
 mod attacks;
 mod clients;
+mod conformance;
+mod deletion;
 mod faults;
-mod invalidation;
+mod guide;
 mod login;
 mod media;
 mod oracle;
+mod parameters;
+mod polling;
 mod posts;
 mod ranking;
 mod scale;
-mod site;
+mod support;
+mod upgrade;

@@ -1,4 +1,4 @@
-//! Pictures and videos.
+//! Images and videos.
 
 use futures_util::{StreamExt, future::join_all};
 use serde_json::Value;
@@ -6,7 +6,7 @@ use testing::{answer, ok, until};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use crate::site::{EMPTY, FILE_HEAD, FORM, HTTP, PICTURE, Person, Site, VIDEO, id, ids};
+use crate::support::{EMPTY, FILE_HEAD, FORM, HTTP, IMAGE, Site, User, VIDEO, id, ids};
 
 fn url(post: &Value) -> &str {
     post["media_attachments"][0]["url"].as_str().unwrap()
@@ -15,7 +15,7 @@ fn url(post: &Value) -> &str {
 #[tokio::test]
 async fn the_content_decides_the_type_and_videos_can_seek() {
     let site = Site::start(EMPTY).await;
-    let ada = site.person("ada").await;
+    let ada = site.user("ada").await;
     for file in ["<svg onload='alert(1)'/>", "<html><script>alert(1)</script>", ""] {
         assert_eq!(answer(ada.upload(file.as_bytes())).await.0, 422);
     }
@@ -35,24 +35,24 @@ async fn the_content_decides_the_type_and_videos_can_seek() {
 #[tokio::test]
 async fn files_without_a_post_are_deleted() {
     let mut site = Site::start(EMPTY).await;
-    let ada = site.person("ada").await;
-    let (kept, deleted) = (ada.post_file(PICTURE).await, ada.post_file(PICTURE).await);
-    ok(ada.upload(PICTURE)).await;
+    let ada = site.user("ada").await;
+    let (kept, deleted) = (ada.post_file(IMAGE).await, ada.post_file(IMAGE).await);
+    ok(ada.upload(IMAGE)).await;
     site.sql("update media set expires = expires - 86400000").await;
-    let recent = ok(ada.upload(PICTURE)).await;
+    let recent = ok(ada.upload(IMAGE)).await;
     ada.delete(id(&deleted)).await;
     assert_eq!(answer(HTTP.get(url(&deleted))).await.0, 404);
     site.crash();
     until("two files are left", async || site.objects.list("").count().await == 2).await;
     for url in [url(&kept), recent["url"].as_str().unwrap()] {
-        assert_eq!(HTTP.get(url).send().await.unwrap().bytes().await.unwrap(), PICTURE);
+        assert_eq!(HTTP.get(url).send().await.unwrap().bytes().await.unwrap(), IMAGE);
     }
 }
 
 #[tokio::test]
-async fn one_person_cannot_fill_the_disk() {
+async fn one_user_cannot_fill_the_disk() {
     let site = Site::start(&["--no-demo", "--quota", "1MB"]).await;
-    let (ada, bob) = (site.person("ada").await, site.person("bob").await);
+    let (ada, bob) = (site.user("ada").await, site.user("bob").await);
     let file = [VIDEO, &vec![0; 400 << 10]].concat();
     let post = bob.post_file(&file).await;
     let answers = join_all((0..4).map(|_| answer(bob.upload(&file)))).await;
@@ -77,14 +77,14 @@ async fn status_after(socket: &mut TcpStream, bytes: &[u8]) -> u16 {
 }
 
 /// Sends the start of an upload that declares no length, and whose first chunk has 256 MiB.
-async fn begin_upload(site: &Site, person: &Person, start: &str) -> TcpStream {
+async fn begin_upload(site: &Site, user: &User, start: &str) -> TcpStream {
     let mut socket = connect(site).await;
     let head = format!(
         "POST /api/v1/media HTTP/1.1\r\nhost: a\r\nauthorization: Bearer {}\r\ncontent-type: {FORM}\r\n\
          transfer-encoding: chunked\r\n\r\n10000000\r\n{start}",
-        person.token
+        user.token
     );
-    socket.write_all(&[head.as_bytes(), PICTURE].concat()).await.unwrap();
+    socket.write_all(&[head.as_bytes(), IMAGE].concat()).await.unwrap();
     socket
 }
 
@@ -92,32 +92,42 @@ async fn begin_upload(site: &Site, person: &Person, start: &str) -> TcpStream {
 async fn uploads_that_never_end_harm_only_their_sender() {
     let mut site = Site::start(EMPTY).await;
     site.nodes.truncate(1);
-    let (ada, bob) = (site.person("ada").await, site.person("bob").await);
+    let (ada, bob) = (site.user("ada").await, site.user("bob").await);
     let mut sockets = join_all((0..4).map(|_| begin_upload(&site, &bob, FILE_HEAD))).await;
     until("the uploads run", async || site.sql("select id from media").await.len() == 4).await;
-    assert_eq!(answer(bob.upload(PICTURE)).await.0, 429);
-    ada.post_file(PICTURE).await;
+    assert_eq!(answer(bob.upload(IMAGE)).await.0, 429);
+    ada.post_file(IMAGE).await;
 
     assert_eq!(status_after(&mut sockets[0], &vec![0; 41 << 20]).await, 413);
     assert_eq!(site.objects.list("").count().await, 1);
-    bob.post_file(PICTURE).await;
+    bob.post_file(IMAGE).await;
 }
 
 #[tokio::test]
 async fn a_form_that_never_reaches_its_file_is_refused_early() {
     let site = Site::start(EMPTY).await;
-    let bob = site.person("bob").await;
+    let bob = site.user("bob").await;
     for start in ["no boundary", "--cut\r\nendless: header"] {
         let mut socket = begin_upload(&site, &bob, start).await;
-        assert_eq!(status_after(&mut socket, &vec![b'x'; 4 << 20]).await, 400);
+        assert_eq!(status_after(&mut socket, &vec![b'x'; 70_000]).await, 400);
     }
+}
+
+#[tokio::test]
+async fn a_large_field_that_we_ignore_does_not_spoil_an_upload() {
+    let site = Site::start(EMPTY).await;
+    let bob = site.user("bob").await;
+    let thumbnail = FILE_HEAD.replace("name=\"file\"", "name=\"thumbnail\"") + &"x".repeat(3 << 20);
+    let form =
+        [thumbnail.as_bytes(), b"\r\n", FILE_HEAD.as_bytes(), IMAGE, b"\r\n--cut--"].concat();
+    assert_eq!(ok(bob.upload(b"").body(form)).await["type"], "image");
 }
 
 #[tokio::test]
 async fn clients_that_never_read_block_nobody() {
     let mut site = Site::start(EMPTY).await;
     site.nodes.truncate(1);
-    let ada = site.person("ada").await;
+    let ada = site.user("ada").await;
     // More bytes than a socket buffers, and more clients than connections to the database.
     let file = [VIDEO, &vec![0; 12 << 20]].concat();
     let post = ada.post_file(&file).await;
@@ -129,6 +139,6 @@ async fn clients_that_never_read_block_nobody() {
     let download = HTTP.get(url(&post)).send().await.unwrap();
     assert_eq!(download.bytes().await.unwrap().len(), file.len());
     ada.delete(id(&post)).await;
-    let next = ada.post_file(PICTURE).await;
+    let next = ada.post_file(IMAGE).await;
     assert_eq!(ada.feed().await, [id(&next)]);
 }

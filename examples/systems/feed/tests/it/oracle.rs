@@ -8,36 +8,40 @@ use futures_util::future::join_all;
 use serde_json::json;
 use testing::{Program, answer, ok, until};
 
-use crate::site::{EMPTY, FEED, Person, Site, id, ids};
+use crate::support::{EMPTY, FEED, Site, User, id, ids};
 
 /// The acknowledged changes.
 #[derive(Default)]
 struct Model {
     /// The author of each post, and the post that it shows.
     posts: BTreeMap<i64, (i64, i64)>,
-    follows: BTreeSet<(i64, i64)>,
+    /// Whether each follow shows boosts.
+    follows: BTreeMap<(i64, i64), bool>,
 }
 
 impl Model {
     fn feed(&self, reader: i64) -> Vec<i64> {
-        let posts = self.posts.iter().rev().filter(|(_, (author, shown))| {
-            self.posts.contains_key(shown)
-                && (*author == reader || self.follows.contains(&(reader, *author)))
+        let posts = self.posts.iter().rev().filter(|&(id, (author, shown))| {
+            let follow = self.follows.get(&(reader, *author));
+            let is_followed = follow.is_some_and(|&shows_boosts| shows_boosts || id == shown);
+            self.posts.contains_key(shown) && (*author == reader || is_followed)
         });
         posts.map(|(id, _)| *id).collect()
     }
 }
 
-/// A person changes only own posts and follows, so the order among people does not matter for the model.
-async fn act(me: &Person, people: &[Person], model: &RefCell<Model>, random: &mut Rng) {
-    let other = random.choice(people).unwrap();
+/// A user changes only own posts and follows, so the order among users does not matter for the model.
+async fn act(me: &User, users: &[User], model: &RefCell<Model>, random: &mut Rng) {
+    let other = random.choice(users).unwrap();
     let posts: Vec<_> =
         model.borrow().posts.iter().map(|(id, (author, _))| (*id, *author)).collect();
     let own = posts.iter().rev().filter(|(_, author)| *author == me.id).nth(random.usize(..3));
     match (random.u8(..11), own, random.choice(&posts)) {
         (0..3, ..) if other.id != me.id => {
-            me.follow(other).await;
-            model.borrow_mut().follows.insert((me.id, other.id));
+            let shows_boosts = random.bool();
+            let path = format!("accounts/{}/follow?reblogs={shows_boosts}", other.id);
+            ok(me.request("POST", &path)).await;
+            model.borrow_mut().follows.insert((me.id, other.id), shows_boosts);
         }
         (3..6, ..) => {
             ok(me.request("POST", &format!("accounts/{}/unfollow", other.id))).await;
@@ -65,8 +69,8 @@ async fn act(me: &Person, people: &[Person], model: &RefCell<Model>, random: &mu
 
 async fn timelines(site: &Site) -> [Vec<i64>; 2] {
     let column =
-        async |name| site.sql(&format!("select {name} from timelines order by person, post")).await;
-    [column("person").await, column("post").await]
+        async |name| site.sql(&format!("select {name} from timelines order by reader, post")).await;
+    [column("reader").await, column("post").await]
 }
 
 #[tokio::test]
@@ -74,20 +78,20 @@ async fn random_changes_give_the_feeds_of_the_model_and_so_does_a_rebuild() {
     let seed = fastrand::u64(..);
     println!("seed {seed}");
     let mut site = Site::start(EMPTY).await;
-    let people =
-        join_all(["ada", "b", "c", "d", "e", "f", "g"].map(|name| site.person(name))).await;
-    let (model, mut random) = (RefCell::default(), Rng::with_seed(seed));
+    let users = join_all(["ada", "b", "c", "d", "e", "f", "g"].map(|name| site.user(name))).await;
+    let model = RefCell::default();
+    let mut random = Rng::with_seed(seed);
     let check = async || {
-        for person in &people {
-            assert_eq!(person.feed().await, Model::feed(&model.borrow(), person.id));
+        for user in &users {
+            assert_eq!(user.feed().await, Model::feed(&model.borrow(), user.id));
         }
     };
-    // People have about three followers, so they often cross the lines 3 and 4.
+    // Users have about three followers, so they often cross the lines 3 and 4.
     for line in [3, 0, 4, 100] {
-        people[0].set(json!({ "pull_from": line })).await;
-        let actors = people.iter().map(|me| (me, random.fork())).map(async |(me, mut random)| {
+        users[0].set(json!({ "pull_from": line })).await;
+        let actors = users.iter().map(|me| (me, random.fork())).map(async |(me, mut random)| {
             for _ in 0..25 {
-                act(me, &people, &model, &mut random).await;
+                act(me, &users, &model, &mut random).await;
             }
         });
         join_all(actors).await;
@@ -96,8 +100,9 @@ async fn random_changes_give_the_feeds_of_the_model_and_so_does_a_rebuild() {
     }
     let crossed = "select author from posts group by author having count(distinct delivery) = 2";
     assert!(!site.sql(crossed).await.is_empty());
-    let miscounted = "select id from people where posts <> (select count(*) from visible where author = people.id)
-                      or followers <> (select count(*) from follows where followed = people.id)";
+    let miscounted =
+        "select id from users where posts <> (select count(*) from visible where author = users.id)
+                      or followers <> (select count(*) from follows where followed = users.id)";
     assert!(site.sql(miscounted).await.is_empty());
 
     let before = timelines(&site).await;
@@ -115,8 +120,8 @@ async fn random_changes_give_the_feeds_of_the_model_and_so_does_a_rebuild() {
 #[tokio::test]
 async fn paging_during_new_posts_neither_skips_nor_repeats_one() {
     let site = Site::start(&[EMPTY, &["--pull-from", "2"]].concat()).await;
-    let reader = site.person("ada").await;
-    let authors = join_all(["b", "c", "d", "e"].map(|name| site.person(name))).await;
+    let reader = site.user("ada").await;
+    let authors = join_all(["b", "c", "d", "e"].map(|name| site.user(name))).await;
     join_all(authors.iter().map(|author| reader.follow(author))).await;
     authors[1].follow(&authors[0]).await;
 
@@ -161,7 +166,7 @@ async fn paging_during_new_posts_neither_skips_nor_repeats_one() {
 #[tokio::test]
 async fn old_posts_leave_the_timelines_but_not_the_feed() {
     let mut site = Site::start(EMPTY).await;
-    let (ada, bob) = (site.person("ada").await, site.person("bob").await);
+    let (ada, bob) = (site.user("ada").await, site.user("bob").await);
     ada.follow(&bob).await;
     let mut posts = Vec::new();
     for _ in 0..20 {

@@ -2,14 +2,14 @@
 
 use futures_util::future::join_all;
 use serde_json::json;
-use testing::{answer, ok, until};
+use testing::{answer, ok};
 
-use crate::site::{EMPTY, Person, Site, id, ids};
+use crate::support::{EMPTY, Site, User, id, ids};
 
 #[tokio::test]
 async fn reactions_count_once_and_can_be_taken_back() {
     let site = Site::start(EMPTY).await;
-    let (ada, bob) = (site.person("ada").await, site.person("bob").await);
+    let (ada, bob) = (site.user("ada").await, site.user("bob").await);
     let post = ada.post("hello").await;
     join_all(["favourite", "reblog"].repeat(4).into_iter().map(|action| bob.react(post, action)))
         .await;
@@ -31,14 +31,14 @@ async fn reactions_count_once_and_can_be_taken_back() {
 
     // Neither a repeated reaction nor that of the author raises the post.
     let weight = site.sql("select weight from posts").await;
-    join_all([&ada, &bob].map(|person| person.react(post, "favourite"))).await;
+    join_all([&ada, &bob].map(|user| user.react(post, "favourite"))).await;
     assert_eq!(site.sql("select weight from posts").await, weight);
 }
 
 #[tokio::test]
 async fn each_reply_follows_its_parent_and_mentions_notify() {
     let site = Site::start(EMPTY).await;
-    let (ada, bob) = (site.person("ada").await, site.person("bob").await);
+    let (ada, bob) = (site.user("ada").await, site.user("bob").await);
     let root = ada.post("Hello, @Bob!").await;
     ada.post("not me@bob or @bob@elsewhere").await;
     let (first, second) = (ada.reply(root).await, ada.reply(root).await);
@@ -56,15 +56,15 @@ async fn each_reply_follows_its_parent_and_mentions_notify() {
 }
 
 #[tokio::test]
-async fn a_repeated_request_posts_once_and_keys_belong_to_people() {
+async fn a_repeated_request_posts_once_and_keys_belong_to_users() {
     let site = Site::start(EMPTY).await;
-    let (ada, bob) = (site.person("ada").await, site.person("bob").await);
-    let post = async |person: &Person, mut fields: serde_json::Value| {
+    let (ada, bob) = (site.user("ada").await, site.user("bob").await);
+    let post = async |user: &User, mut fields: serde_json::Value| {
         fields["status"] = "once".into();
-        answer(person.draft(&fields).header("idempotency-key", "7")).await
+        answer(user.draft(&fields).header("idempotency-key", "7")).await
     };
     assert_eq!(post(&ada, json!({ "media_ids": [1] })).await.0, 422);
-    let upload = ok(ada.upload(crate::site::PICTURE)).await;
+    let upload = ok(ada.upload(crate::support::IMAGE)).await;
     for (_, status) in
         join_all((0..6).map(|_| post(&ada, json!({ "media_ids": [upload["id"]] })))).await
     {
@@ -74,17 +74,38 @@ async fn a_repeated_request_posts_once_and_keys_belong_to_people() {
 }
 
 #[tokio::test]
-async fn all_nodes_forget_a_deleted_post() {
+async fn a_repeated_reply_succeeds_after_its_parent_was_deleted() {
     let site = Site::start(EMPTY).await;
-    let ada = site.person("ada").await;
-    let readers =
-        join_all(site.nodes.chunks(1).map(|node| Person::new(node, ada.token.clone()))).await;
-    let post = ada.post("a mistake").await;
-    let path = format!("statuses/{post}");
-    join_all(readers.iter().map(|reader| reader.get(&path))).await;
-    ada.delete(post).await;
-    for reader in readers {
-        until("the post is gone", async || answer(reader.request("GET", &path)).await.0 == 404)
-            .await;
+    let ada = site.user("ada").await;
+    let parent = ada.post("parent").await;
+    let draft = json!({ "status": "reply", "in_reply_to_id": parent });
+    let reply = async || id(&ok(ada.draft(&draft).header("idempotency-key", "7")).await);
+
+    let first = reply().await;
+    ada.delete(parent).await;
+    assert_eq!(reply().await, first);
+}
+
+#[tokio::test]
+async fn mentions_and_hashtags_are_links_and_the_length_is_that_of_clients() {
+    let site = Site::start(EMPTY).await;
+    let ada = site.user("ada").await;
+    let post = async |text: String| answer(ada.draft(&json!({ "status": text }))).await;
+
+    let (_, status) = post("(@Ada) @nobody #Café #1 a#b http://a/#c".to_owned()).await;
+    let html = status["content"].as_str().unwrap();
+    let mention = status["mentions"][0]["url"].as_str().unwrap();
+    assert!(
+        html.contains(&format!(r#"href="{mention}" class="u-url mention">@<span>Ada<"#)),
+        "{html}"
+    );
+    assert_eq!(html.matches("<a ").count(), 3, "{html}");
+    assert_eq!(status["tags"][0]["name"], "café");
+    assert_eq!(ids(&ada.get("timelines/tag/CAFÉ").await), [id(&status)]);
+
+    let long_url = format!("https://example.com/{}", "a".repeat(600));
+    for (part, length) in [(&*long_url, 23), ("http://a", 23), ("👨‍👩‍👧", 1)] {
+        assert_eq!(post(format!("{} {part}", "x".repeat(499 - length))).await.0, 200);
+        assert_eq!(post(format!("{} {part}", "x".repeat(500 - length))).await.0, 422);
     }
 }

@@ -3,16 +3,17 @@
 use std::cell::Cell;
 use std::time::{Duration, Instant};
 
+use common::db::Sql;
 use futures_util::future::join_all;
 use reqwest::Client;
 use serde_json::json;
 use testing::{Program, is_long, ok};
 
-use crate::site::{Person, Site, ids};
+use crate::support::{Site, User, ids};
 
 struct Bench {
     site: Site,
-    operator: Person,
+    operator: User,
     /// Keeps its connections, as apps do.
     client: Client,
     names: Vec<String>,
@@ -20,7 +21,7 @@ struct Bench {
 }
 
 impl Bench {
-    /// Creates a request of a random person.
+    /// Creates a request of a random user.
     fn request(&self, method: &str, path: &str) -> reqwest::RequestBuilder {
         let request = self.operator.request(method, path).build().unwrap();
         let request = reqwest::RequestBuilder::from_parts(self.client.clone(), request);
@@ -79,16 +80,16 @@ impl Bench {
 
 #[tokio::test]
 async fn feeds_arrive_while_posts_are_pushed() {
-    let (people, rate, seconds) = if is_long() { ("100000", 200, 12) } else { ("300", 10, 1) };
+    let (users, rate, seconds) = if is_long() { ("100000", 200, 12) } else { ("300", 10, 1) };
     let start = Instant::now();
-    let site = Site::start(&["--people", people, "--limit", "100000/s"]).await;
-    println!("{people} people created in {:.1?}", start.elapsed());
+    let site = Site::start(&["--users", users, "--limit", "100000/s"]).await;
+    println!("{users} users created in {:.1?}", start.elapsed());
     let names = async |select: &'static str| -> Vec<String> {
-        sqlx::query_scalar(select).fetch_all(site.store.pool()).await.unwrap()
+        site.db.all(Sql::new(select)).await.unwrap()
     };
-    let typical = names("select name from people order by abs(followers - 300) limit 100").await;
-    let names = names("select name from people").await;
-    let (operator, stella) = (site.person("ada").await, site.person("stella").await);
+    let typical = names("select name from users order by abs(followers - 300) limit 100").await;
+    let names = names("select name from users").await;
+    let (operator, stella) = (site.user("ada").await, site.user("stella").await);
     let bench =
         Bench { site, operator, client: Client::new(), names, time: Duration::from_secs(seconds) };
 

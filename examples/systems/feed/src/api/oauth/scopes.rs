@@ -1,0 +1,53 @@
+//! Mastodon's [scopes](https://docs.joinmastodon.org/api/oauth-scopes/), such as `read` or `write:favourites`.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+/// The parts before a colon. We have no routes for `push` and `admin`, but clients ask for them by default.
+pub(super) const FAMILIES: [&str; 6] = ["read", "write", "follow", "profile", "push", "admin"];
+
+const MAX_BYTES: usize = 1000;
+
+/// Scopes that are separated by spaces.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Scopes(String);
+
+impl Scopes {
+    /// Returns `None` if a scope is unknown. The default is `read`.
+    pub(super) fn parse<'a>(values: impl Iterator<Item = &'a str>) -> Option<Self> {
+        let scopes: Vec<_> = values.flat_map(str::split_whitespace).collect();
+        if scopes.is_empty() {
+            return Some(Self("read".to_owned()));
+        }
+
+        let is_valid = |scope: &&str| {
+            FAMILIES.contains(&family(scope))
+                && scope.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b':' | b'_'))
+        };
+        let joined = scopes.join(" ");
+        (scopes.iter().all(is_valid) && joined.len() <= MAX_BYTES).then_some(Self(joined))
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = &str> {
+        self.0.split(' ')
+    }
+
+    pub(crate) fn allow(&self, needed: &str) -> bool {
+        self.iter().any(|granted| match (granted, needed) {
+            ("read" | "read:accounts", "profile")
+            | ("follow", "read:follows" | "write:follows") => true,
+            _ => granted == needed || granted == family(needed),
+        })
+    }
+}
+
+impl fmt::Display for Scopes {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+fn family(scope: &str) -> &str {
+    scope.split_once(':').map_or(scope, |(family, _)| family)
+}

@@ -1,0 +1,20 @@
+//! The pages. Their files are in the directory `web`.
+
+use common::Page;
+use common::accounts::SIGN_IN;
+
+const STYLE: &str = include_str!("../../web/feed.css");
+
+pub(super) fn feed() -> Page {
+    let script = concat!(
+        include_str!("../../web/feed.js"),
+        include_str!("../../web/views.js"),
+        include_str!("../../web/console.js"),
+    );
+    Page::new("Feed", STYLE, include_str!("../../web/feed.html"), script).with_head(SIGN_IN)
+}
+
+pub(super) fn consent() -> Page {
+    let body = include_str!("../../web/authorize.html");
+    Page::new("Feed", STYLE, body, include_str!("../../web/authorize.js")).with_head(SIGN_IN)
+}

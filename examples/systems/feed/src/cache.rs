@@ -1,0 +1,188 @@
+//! Caches that turn the ids of a page into posts and users (hydration).
+//!
+//! Timelines hold only ids, so a like changes one row and not 20,000 copies. A page then needs about 40 rows, and each
+//! cache loads all that it lacks with one query.
+//!
+//! The caches say what a post contains, but never whether it exists: each id that a response shows comes from a query
+//! of the same request. So a deleted post is gone on all nodes with the commit, whatever happens to Redis, and a lost
+//! invalidation only leaves a stale count.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use common::db::Tx;
+use common::invalidation::Invalidator;
+use common::{Db, Error, OptionalRedis};
+use prometheus_client::registry::Registry;
+use voussoir::cache::{Cache, LoadError};
+
+use crate::db;
+use crate::db::users::Totals;
+use crate::error::{FeedError, Result};
+use crate::post::{Post, PostId};
+use crate::user::{User, UserId};
+
+/// The capacity for posts. It counts bytes, because the largest posts are 50 times as large as usual ones.
+const POST_BYTES: u64 = 64 << 20;
+
+const USERS: u64 = 100_000;
+
+/// How long a count can be stale if the node that changed it cannot deliver its invalidation.
+const TTL: Duration = Duration::from_secs(30);
+
+/// How long a count can be stale on a node that cannot reach Redis.
+const MAX_STALENESS: Option<Duration> = Some(Duration::from_secs(4));
+
+/// Cloning is cheap.
+#[derive(Clone)]
+pub(crate) struct RowCache(Arc<Shared>);
+
+struct Shared {
+    db: Db,
+    posts: Cache<PostId, Arc<Post>>,
+    users: Cache<UserId, Arc<User>>,
+    /// A name never changes its user, so it needs no invalidation.
+    names: Cache<String, UserId>,
+    totals: Cache<(), Totals>,
+    post_invalidator: Invalidator<PostId, Arc<Post>>,
+    user_invalidator: Invalidator<UserId, Arc<User>>,
+}
+
+impl RowCache {
+    pub(crate) fn new(
+        db: &Db,
+        redis: &OptionalRedis,
+        registry: &mut Registry,
+    ) -> Result<Self, Error> {
+        let posts = Cache::builder(POST_BYTES)
+            .weigher(|_, post: &Arc<Post>| post.memory_bytes())
+            .ttl(TTL)
+            .build()?;
+        let users = Cache::builder(USERS).ttl(TTL).build()?;
+
+        let post_invalidator = Invalidator::start(redis, db, "posts", &posts, MAX_STALENESS)?;
+        let user_invalidator = Invalidator::start(redis, db, "users", &users, MAX_STALENESS)?;
+        post_invalidator.register_metrics(registry);
+        user_invalidator.register_metrics(registry);
+
+        Ok(Self(Arc::new(Shared {
+            db: db.clone(),
+            posts,
+            users,
+            names: Cache::builder(USERS).ttl(TTL).build()?,
+            totals: Cache::builder(1).ttl(TTL).build()?,
+            post_invalidator,
+            user_invalidator,
+        })))
+    }
+
+    /// Returns these posts, and the posts that they boost.
+    pub(crate) async fn posts(&self, ids: &[PostId]) -> Result<HashMap<PostId, Arc<Post>>> {
+        let mut posts = self.load_posts(ids.to_vec()).await?;
+        let boosted = posts.values().filter_map(|post| post.boost_of).collect();
+        posts.extend(self.load_posts(boosted).await?);
+        Ok(posts)
+    }
+
+    async fn load_posts(&self, ids: Vec<PostId>) -> Result<HashMap<PostId, Arc<Post>>> {
+        let load = |missing: Vec<PostId>| async move {
+            let posts = db::posts::by_ids(&self.0.db, &missing).await?;
+            Ok(posts.into_iter().map(|post| (post.id, Arc::new(post))))
+        };
+        self.0.posts.get_many_or_load_async(ids, load).await.map_err(loader_error)
+    }
+
+    pub(crate) async fn users(&self, ids: Vec<UserId>) -> Result<HashMap<UserId, Arc<User>>> {
+        let load = |missing: Vec<UserId>| async move {
+            let users = db::users::by_ids(&self.0.db, &missing).await?;
+            Ok(users.into_iter().map(|user| (user.id, Arc::new(user))))
+        };
+        self.0.users.get_many_or_load_async(ids, load).await.map_err(loader_error)
+    }
+
+    pub(crate) async fn user_named(&self, name: &str) -> Result<Option<UserId>> {
+        if let Some(id) = self.0.names.get(name) {
+            return Ok(Some(id));
+        }
+
+        let id = db::users::named(&self.0.db, name).await?;
+        if let Some(id) = id {
+            self.0.names.insert(name.to_owned(), id);
+        }
+        Ok(id)
+    }
+
+    /// Counting reads all users, so concurrent requests share one query (single flight).
+    pub(crate) async fn totals(&self) -> Result<Totals> {
+        let load = |()| async { Ok(db::users::totals(&self.0.db).await?) };
+        self.0.totals.get_or_load_scoped(&(), load).await.map_err(loader_error)
+    }
+
+    /// Begins a transaction that changes users or posts.
+    pub(crate) async fn begin(&self) -> Result<Change> {
+        let tx = self.0.db.begin().await?;
+        Ok(Change { tx, cache: self.clone(), locked: Locked::default() })
+    }
+
+    /// Delivers the last invalidations of a node that stops.
+    pub(crate) async fn flush(&self) {
+        tokio::join!(self.0.post_invalidator.flush(), self.0.user_invalidator.flush());
+    }
+
+    fn invalidate(&self, locked: &Locked) {
+        for id in &locked.posts {
+            self.0.post_invalidator.remove(id);
+        }
+        for id in &locked.users {
+            self.0.user_invalidator.remove(id);
+        }
+    }
+}
+
+fn loader_error(error: LoadError<FeedError>) -> FeedError {
+    error.into_loader_error(FeedError::unavailable)
+}
+
+/// A transaction that invalidates on all nodes the rows that it has locked, so no caller can forget to.
+///
+/// To avoid deadlocks, lock users first, then posts from the newest to the oldest, and then [take an id](crate::ids).
+pub(crate) struct Change {
+    pub(crate) tx: Tx,
+    cache: RowCache,
+    locked: Locked,
+}
+
+#[derive(Clone, Default)]
+struct Locked {
+    users: Vec<UserId>,
+    posts: Vec<PostId>,
+}
+
+impl Change {
+    /// Locks a user, the user's followers, and the user's posts in their timelines.
+    pub(crate) async fn lock_user(&mut self, id: UserId) -> Result<User> {
+        self.locked.users.push(id);
+        db::users::lock(&mut self.tx, id).await?.ok_or(FeedError::NotFound("user"))
+    }
+
+    /// Locks a post and its reactions.
+    pub(crate) async fn lock_post(&mut self, id: PostId) -> Result<Option<Post>> {
+        self.locked.posts.push(id);
+        Ok(db::posts::lock(&mut self.tx, id).await?)
+    }
+
+    pub(crate) async fn commit(self) -> Result<()> {
+        let Self { mut tx, cache, locked } = self;
+
+        // The hook also runs if the request is canceled during the commit.
+        tx.after_commit({
+            let cache = cache.clone();
+            let locked = locked.clone();
+            move || cache.invalidate(&locked)
+        });
+
+        // After a timeout, the commit may have happened.
+        Ok(tx.commit().await.inspect_err(|_| cache.invalidate(&locked))?)
+    }
+}

@@ -1,0 +1,198 @@
+//! Posts, their threads, and the lists that need no timeline.
+
+use common::db::{self, Db, DbError, FromRow, Json, Row, Tx, sql};
+use voussoir::trie::DecayedWeight;
+
+use super::{Result, page};
+use crate::ids::Window;
+use crate::post::{Delivery, Post, PostId};
+use crate::reactions::Reaction;
+use crate::user::UserId;
+
+impl FromRow for Post {
+    fn from_row(row: &Row) -> std::result::Result<Self, DbError> {
+        Ok(Self {
+            id: row.get("id")?,
+            author: row.get("author")?,
+            created: row.get("created")?,
+            content: row.get::<Json<_>>("content")?.0,
+            reply_to: row.get("reply_to")?,
+            boost_of: row.get("boost_of")?,
+            delivery: row.get("delivery")?,
+            likes: row.get("likes")?,
+            boosts: row.get("boosts")?,
+            replies: row.get("replies")?,
+            weight: row.get::<Option<i64>>("weight")?.map(from_column),
+        })
+    }
+}
+
+/// Converts a weight to a `bigint` with the same order.
+pub(super) fn to_column(weight: DecayedWeight) -> i64 {
+    (weight.to_bits() ^ (1 << 63)).cast_signed()
+}
+
+fn from_column(weight: i64) -> DecayedWeight {
+    DecayedWeight::from_bits(weight.cast_unsigned() ^ (1 << 63))
+}
+
+/// Stores a post that has no reactions yet.
+pub(crate) async fn insert(tx: &mut Tx, post: &Post) -> Result<()> {
+    let Post { id, author, created, content, reply_to, boost_of, delivery, .. } = post;
+
+    let insert = sql!(
+        "insert into posts(id, author, created, content, has_media, reply_to, boost_of, delivery)
+         values (:id, :author, :created, :content, :has_media, :reply_to, :boost_of, :delivery)",
+        id,
+        author,
+        created,
+        content = Json(content),
+        has_media = !content.media.is_empty(),
+        reply_to,
+        boost_of,
+        delivery
+    );
+    tx.execute(insert).await?;
+
+    if !content.hashtags.is_empty() {
+        let rows = db::rows(content.hashtags.iter().map(|tag| (tag, id)));
+        tx.execute(sql!("insert into hashtags(tag, post) values :rows", rows)).await?;
+    }
+
+    let count = "update users set posts = posts + 1, last_posted = :created where id = :author";
+    tx.execute(sql!(count, created, author)).await.map(drop)
+}
+
+/// Deletes a post, and takes it off each list but the timelines.
+pub(crate) async fn delete(tx: &mut Tx, post: &Post) -> Result<()> {
+    let Post { id, author, content, .. } = post;
+    let tags = db::list(&content.hashtags);
+
+    for statement in [
+        sql!("delete from posts where id = :id", id),
+        sql!("delete from hashtags where tag in :tags and post = :id", tags, id),
+        sql!("delete from reactions where post = :id", id),
+        sql!("delete from notifications where post = :id", id),
+        sql!("update users set posts = posts - 1 where id = :author", author),
+    ] {
+        tx.execute(statement).await?;
+    }
+    Ok(())
+}
+
+pub(crate) async fn lock(tx: &mut Tx, id: PostId) -> Result<Option<Post>> {
+    tx.optional(sql!("select * from posts where id = :id for update", id)).await
+}
+
+pub(crate) async fn set_delivery(tx: &mut Tx, id: PostId, delivery: Delivery) -> Result<()> {
+    let update = sql!("update posts set delivery = :delivery where id = :id", delivery, id);
+    tx.execute(update).await.map(drop)
+}
+
+/// Adds `step` to the count of a reaction, and sets the weight if there is a new one.
+pub(crate) async fn count_reaction(
+    tx: &mut Tx,
+    id: PostId,
+    reaction: Reaction,
+    step: i64,
+    weight: Option<DecayedWeight>,
+) -> Result<()> {
+    let step_of = |counted| if reaction == counted { step } else { 0 };
+    let update = sql!(
+        "update posts set likes = likes + :likes, boosts = boosts + :boosts, replies = replies + :replies,
+             weight = coalesce(:weight, weight)
+         where id = :id",
+        likes = step_of(Reaction::Like),
+        boosts = step_of(Reaction::Boost),
+        replies = step_of(Reaction::Reply),
+        weight = weight.map(to_column),
+        id
+    );
+    tx.execute(update).await.map(drop)
+}
+
+pub(crate) async fn boost_by(tx: &mut Tx, user: UserId, post: PostId) -> Result<Option<PostId>> {
+    let select = "select id from posts where boost_of = :post and author = :user";
+    tx.optional(sql!(select, post, user)).await
+}
+
+/// Returns the author and the id of one boost of a post.
+pub(crate) async fn any_boost(tx: &mut Tx, post: PostId) -> Result<Option<(UserId, PostId)>> {
+    tx.optional(sql!("select author, id from posts where boost_of = :post limit 1", post)).await
+}
+
+pub(crate) async fn by_ids(db: &Db, ids: &[PostId]) -> Result<Vec<Post>> {
+    db.all(sql!("select * from posts where id in :ids", ids = db::list(ids))).await
+}
+
+/// Returns the post itself, or the post that it boosts. Returns `None` if either has been deleted.
+pub(crate) async fn shown(db: &Db, id: PostId) -> Result<Option<PostId>> {
+    db.optional(sql!("select coalesce(boost_of, id) from visible where id = :id", id)).await
+}
+
+/// Returns the nearest posts above a reply, the nearest first. A deleted post ends the chain.
+pub(crate) async fn ancestors(db: &Db, post: PostId, limit: u16) -> Result<Vec<PostId>> {
+    let select = sql!(
+        "with recursive above(id, parent, depth) as (
+             select id, reply_to, 0 from posts where id = :post
+             union all
+             select posts.id, reply_to, depth + 1 from above join posts on posts.id = parent where depth < :limit
+         )
+         select id from above where depth > 0 order by depth",
+        post,
+        limit
+    );
+    db.all(select).await
+}
+
+/// Returns the nearest replies below a post, each with its parent, the oldest first.
+pub(crate) async fn descendants(
+    db: &Db,
+    post: PostId,
+    limit: u16,
+) -> Result<Vec<(PostId, PostId)>> {
+    let select = sql!(
+        "with recursive below(id, parent) as (
+             select id, reply_to from posts where reply_to = :post
+             union all
+             select posts.id, reply_to from below join posts on reply_to = below.id
+         )
+         select * from (select * from below limit :limit) nearest order by id",
+        post,
+        limit
+    );
+    db.all(select).await
+}
+
+/// The conditions for a list of posts. By default, it has all of them.
+#[derive(Default)]
+pub(crate) struct Filter {
+    pub(crate) author: Option<UserId>,
+    pub(crate) hashtag: Option<String>,
+    pub(crate) only_media: bool,
+    pub(crate) exclude_replies: bool,
+    pub(crate) exclude_boosts: bool,
+}
+
+pub(crate) async fn list(db: &Db, filter: &Filter, window: Window) -> Result<Vec<PostId>> {
+    let mut select = match &filter.hashtag {
+        Some(tag) => {
+            sql!("select post as id from hashtags join visible on id = post where tag = :tag", tag)
+        }
+        None => sql!("select id from visible where true"),
+    };
+
+    if let Some(author) = filter.author {
+        select.push(sql!("and author = :author", author));
+    }
+    if filter.only_media {
+        select.push(sql!("and has_media = 1"));
+    }
+    if filter.exclude_replies {
+        select.push(sql!("and reply_to is null"));
+    }
+    if filter.exclude_boosts {
+        select.push(sql!("and boost_of is null"));
+    }
+    db.all(page(select, window)).await
+}

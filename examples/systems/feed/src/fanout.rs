@@ -1,0 +1,169 @@
+//! Hybrid fan-out: how a new post reaches the followers of its author.
+//!
+//! | | A post costs | A page of the feed costs |
+//! |---|---|---|
+//! | fan-out on write (push) | one row for each follower | one range of an index |
+//! | fan-out on read (pull) | one row | one more range for each author |
+//!
+//! Feeds are read far more often than posts are written, so most posts are pushed. But a celebrity's post would take
+//! millions of rows, so readers pull it.
+//!
+//! The choice is stored with each post, and not with its author. So nothing has to move when an author crosses the
+//! threshold, and pulling can serve as a safety valve under overload. Readers also pull a post until its last row is
+//! written, so all followers see it from its commit on, even after a crash.
+
+use std::sync::Arc;
+
+use common::Db;
+use common::db::{DbError, Tx};
+use common::jobs::{self, Attempt, Job, Jobs, QueueOptions};
+use serde::{Deserialize, Serialize};
+
+use crate::app::App;
+use crate::db::timelines::{Batch, Pressure};
+use crate::error::Result;
+use crate::post::{Delivery, Post, PostId};
+use crate::user::{User, UserId};
+use crate::{db, publish};
+
+/// With more waiting jobs, new posts are pulled, which needs no job.
+const MAX_JOBS: i64 = 10_000;
+
+/// The most posts of one author in timelines. It bounds the rows that a new follower gets.
+const MAX_PUSHED: i64 = 1000;
+
+/// The followers that one job serves. Other writes get their turn between two jobs.
+const FOLLOWERS_PER_JOB: i64 = 1000;
+
+/// The whole timelines that one transaction changes.
+const TIMELINES_PER_BATCH: i64 = 200;
+
+/// Smaller than each id of a user.
+const START: UserId = UserId(0);
+
+/// Decides how the next post of a locked author is delivered.
+pub(crate) async fn choose(tx: &mut Tx, author: &User) -> Result<Delivery, DbError> {
+    let Pressure { pull_from, has_many_jobs, has_many_posts } =
+        db::timelines::pressure(tx, author.id, Task::QUEUE, MAX_JOBS, MAX_PUSHED).await?;
+
+    let is_celebrity = author.followers >= pull_from;
+    if is_celebrity || has_many_jobs || has_many_posts {
+        Ok(Delivery::Pulled)
+    } else {
+        Ok(Delivery::Pushing)
+    }
+}
+
+/// Adds the first job for a new post, unless readers pull it.
+pub(crate) async fn start(tx: &mut Tx, post: &Post) -> Result<(), DbError> {
+    if post.delivery == Delivery::Pushing {
+        jobs::enqueue(tx, &Task::Push { post: post.id, author: post.author, after: START }).await?;
+    }
+    Ok(())
+}
+
+/// Adds the jobs that clean up after a deleted post. Readers skip its remains, so these jobs only free space.
+pub(crate) async fn undo(tx: &mut Tx, post: &Post) -> Result<(), DbError> {
+    if post.delivery != Delivery::Pulled {
+        let retract = Task::Retract { post: post.id, author: post.author, after: START };
+        jobs::enqueue(tx, &retract).await?;
+    }
+    if post.boosts > 0 {
+        jobs::enqueue(tx, &Task::DeleteBoosts { post: post.id }).await?;
+    }
+    Ok(())
+}
+
+/// Adds the first job that removes the posts before the [horizon](crate::retention) from all timelines.
+pub(crate) async fn start_trimming(tx: &mut Tx) -> Result<(), DbError> {
+    jobs::enqueue(tx, &Task::Trim { after: START }).await
+}
+
+/// A job. It serves one batch of the users with ids above `after`, and adds the job for the next batch.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+enum Task {
+    Push { post: PostId, author: UserId, after: UserId },
+    Retract { post: PostId, author: UserId, after: UserId },
+    Trim { after: UserId },
+    DeleteBoosts { post: PostId },
+}
+
+impl Job for Task {
+    const QUEUE: &str = "timelines";
+
+    fn frees_space(&self) -> bool {
+        !matches!(self, Self::Push { .. })
+    }
+}
+
+pub(crate) fn spawn_workers(app: &Arc<App>, jobs: &Jobs) {
+    // These jobs fail only while the database does, so they never give up.
+    let options = QueueOptions { workers: 4, attempts: u32::MAX, ..QueueOptions::default() };
+    let app = Arc::clone(app);
+
+    jobs.spawn(options, move |task, attempt| {
+        let app = Arc::clone(&app);
+        async move { Ok(run(&app, task, &attempt).await?) }
+    });
+}
+
+/// The job ends in the transaction that stores its effect and its successor. So a crash neither loses nor repeats a batch.
+async fn run(app: &App, task: Task, attempt: &Attempt) -> Result<()> {
+    let mut change = app.cache.begin().await?;
+    let tx = &mut change.tx;
+    attempt.finish(tx).await?;
+
+    let next = match task {
+        Task::Push { post, author, after } => {
+            let batch = next_followers(tx, author, after).await?;
+            db::timelines::add_post(tx, post, author, batch).await?;
+            if batch.last.is_none() {
+                db::posts::set_delivery(tx, post, Delivery::Pushed).await?;
+            }
+            batch.last.map(|after| Task::Push { post, author, after })
+        }
+        Task::Retract { post, author, after } => {
+            let batch = next_followers(tx, author, after).await?;
+            db::timelines::remove_post(tx, post, author, batch).await?;
+            batch.last.map(|after| Task::Retract { post, author, after })
+        }
+        Task::Trim { after } => {
+            let batch = db::timelines::lock_next(tx, after, TIMELINES_PER_BATCH).await?;
+            db::timelines::trim(tx, batch).await?;
+            batch.last.map(|after| Task::Trim { after })
+        }
+        Task::DeleteBoosts { post } => match db::posts::any_boost(tx, post).await? {
+            Some((author, boost)) => {
+                publish::delete(app, &mut change, author, boost).await?;
+                Some(task)
+            }
+            None => None,
+        },
+    };
+
+    if let Some(next) = next {
+        jobs::enqueue(&mut change.tx, &next).await?;
+    }
+    change.commit().await
+}
+
+async fn next_followers(tx: &mut Tx, author: UserId, after: UserId) -> Result<Batch, DbError> {
+    // Without the lock, a user who unfollows at this moment could keep the post.
+    db::users::lock(tx, author).await?;
+    db::follows::next_followers(tx, author, after, FOLLOWERS_PER_JOB).await
+}
+
+/// Rebuilds all timelines. They are derived data: posts and follows determine them. Other nodes may be running.
+pub(crate) async fn rebuild(db: &Db) -> Result<(), DbError> {
+    tracing::info!("rebuilding all timelines");
+
+    let mut next = Some(START);
+    while let Some(after) = next {
+        let mut tx = db.begin().await?;
+        let batch = db::timelines::lock_next(&mut tx, after, TIMELINES_PER_BATCH).await?;
+        db::timelines::rebuild(&mut tx, batch).await?;
+        tx.commit().await?;
+        next = batch.last;
+    }
+    Ok(())
+}

@@ -1,0 +1,123 @@
+//! Images and videos, in a directory or in S3.
+//!
+//! A row exists before its object is written, and until its object is deleted. So a crash leaves no file that nobody
+//! knows about.
+
+use axum::body::Bytes;
+use common::accounts::random_token;
+use common::db::{DbError, Tx};
+use common::objects::{Layout, is_hex};
+use common::quota::{Quota, QuotaError};
+use common::{Db, Error, Objects, problem};
+use futures_util::{Stream, StreamExt, stream};
+use serde::{Deserialize, Serialize};
+use voussoir::breaker::{Bulkhead, BulkheadPermit};
+
+use crate::error::{FeedError, Result};
+use crate::options::Options;
+use crate::user::UserId;
+use crate::{db, ids};
+
+const LAYOUT: Layout =
+    Layout { system: "feed", is_own: |parts| matches!(parts, [token] if is_hex(token, 32)) };
+
+common::db::id!(pub(crate) MediaId);
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Media {
+    pub(crate) id: MediaId,
+    /// The random name of the object, which is part of its URL.
+    pub(crate) name: String,
+    pub(crate) content_type: String,
+    pub(crate) description: String,
+}
+
+common::db::from_row!(Media { id, name, content_type, description });
+
+pub(crate) struct MediaStore {
+    pub(crate) objects: Objects,
+    db: Db,
+    quota: Quota,
+    /// Each upload holds about 5 MiB of memory.
+    uploads: Bulkhead,
+}
+
+impl MediaStore {
+    pub(crate) async fn open(options: &Options, db: &Db) -> Result<Self, Error> {
+        Ok(Self {
+            objects: options.objects.open(&options.service, db, LAYOUT).await?,
+            db: db.clone(),
+            quota: Quota::new(options.quota),
+            uploads: Bulkhead::builder(16).max_per_key(4).build(),
+        })
+    }
+
+    /// Returns the permit that an upload must hold.
+    pub(crate) fn admit(&self, owner: UserId) -> Result<BulkheadPermit> {
+        let permit = self.uploads.for_key(&owner).try_acquire();
+        permit.map_err(|error| problem::busy("uploads", error).into())
+    }
+
+    /// Stores a file. It is hidden until [`db::media::save`] completes its row.
+    pub(crate) async fn store(
+        &self,
+        owner: UserId,
+        content_type: &str,
+        content: impl Stream<Item = Result<Bytes>> + Unpin,
+    ) -> Result<Media> {
+        let name = random_token();
+        let mut tx = self.db.begin().await?;
+        let id = MediaId(ids::next(&mut tx).await?);
+        db::media::insert(&mut tx, id, owner, &name).await?;
+        tx.commit().await?;
+
+        // The charge is the last step of the stream. If it fails, the object is never completed.
+        let charged = stream::try_unfold((content, 0), |(mut content, size)| async move {
+            match content.next().await.transpose()? {
+                Some(piece) => {
+                    let size = size + piece.len() as u64;
+                    Ok(Some((piece, (content, size))))
+                }
+                None => self.charge(id, owner, size).await.map(|()| None),
+            }
+        });
+        self.objects.put_stream(&name, charged).await?;
+
+        Ok(Media { id, name, content_type: content_type.to_owned(), description: String::new() })
+    }
+
+    async fn charge(&self, id: MediaId, owner: UserId, size: u64) -> Result<()> {
+        let mut tx = self.db.begin().await?;
+        db::media::set_size(&mut tx, id, size).await?;
+
+        match self.quota.charge(&mut tx, &owner.to_string(), size).await {
+            Ok(()) => Ok(tx.commit().await?),
+            Err(QuotaError::Db(error)) => Err(error.into()),
+            Err(QuotaError::Exceeded { limit }) => Err(FeedError::Invalid(format!(
+                "Your files can have at most {limit} bytes together. Delete posts with files to free space. \
+                 Uploads without a post count for one day."
+            ))),
+        }
+    }
+
+    /// Hides a file and frees its part of the quota. [`delete_unused`](Self::delete_unused) deletes it later.
+    pub(crate) async fn discard(&self, tx: &mut Tx, id: MediaId) -> Result<(), DbError> {
+        if let Some((owner, size @ 1..)) = db::media::discard(tx, id).await? {
+            self.quota.release(tx, &owner.to_string(), size).await?;
+        }
+        Ok(())
+    }
+
+    /// Deletes the files of deleted posts, and the uploads that no post has used in time.
+    pub(crate) async fn delete_unused(&self) -> Result<()> {
+        loop {
+            let mut tx = self.db.begin().await?;
+            let Some((id, name)) = db::media::lock_expired(&mut tx).await? else { return Ok(()) };
+            self.discard(&mut tx, id).await?;
+            tx.commit().await?;
+
+            self.objects.delete(&name).await?;
+            db::media::delete(&self.db, id).await?;
+        }
+    }
+}

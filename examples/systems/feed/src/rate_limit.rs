@@ -1,0 +1,37 @@
+//! The rate limit for the changes of each user, such as posts, likes, and follows.
+//!
+//! The server already gives each client a fair share of a node. But one post can write 10,000 rows and notify 20 users,
+//! so changes have a much lower limit. It counts in Redis if there is one, or a user could multiply it by the number of
+//! nodes. While Redis is down, each node falls back to its own counts.
+
+use std::borrow::Cow;
+
+use common::{Db, Error, OptionalRedis};
+use http::request::Parts;
+use voussoir::ratelimit::{Limit, RateLimiter};
+#[cfg(feature = "redis")]
+use voussoir::redis::SharedLimiter;
+use voussoir::tower::{HeaderStyle, RateLimitLayer};
+
+use crate::user::UserId;
+
+/// Returns the middleware. An earlier one must put the [`UserId`] into the extensions of the request.
+#[cfg_attr(not(feature = "redis"), expect(unused_variables, clippy::unnecessary_wraps))]
+pub(crate) fn layer(limit: Limit, redis: &OptionalRedis, db: &Db) -> Result<RateLimitLayer, Error> {
+    #[cfg(feature = "redis")]
+    if let Some(redis) = redis.get() {
+        // Two databases can share a Redis, and both can have a user with the same id.
+        let name = format!("feed-changes-{}", db.identity().id);
+        let limiter = SharedLimiter::builder(name, limit).build(redis)?;
+        return Ok(RateLimitLayer::by_key(limiter, user).headers(HEADERS));
+    }
+
+    Ok(RateLimitLayer::by_key(RateLimiter::new(limit), user).headers(HEADERS))
+}
+
+/// The names that Mastodon's clients read.
+const HEADERS: HeaderStyle = HeaderStyle::XRateLimitEpoch;
+
+fn user(request: &Parts) -> Option<Cow<'_, str>> {
+    Some(request.extensions.get::<UserId>()?.to_string().into())
+}

@@ -1,0 +1,146 @@
+//! The text of a post: its links, mentions, and hashtags, its length, and its HTML.
+
+use std::collections::BTreeSet;
+use std::fmt::Write;
+
+use common::accounts::is_name;
+use unicode_segmentation::UnicodeSegmentation;
+
+use crate::post::Content;
+
+/// What each URL adds to the length of a post. Clients count in the same way.
+pub(crate) const URL_LENGTH: usize = 23;
+
+const MAX_HASHTAG_BYTES: usize = 200;
+
+/// A part of a text. A mention and a hashtag lack their first character.
+#[derive(Clone, Copy)]
+enum Token<'a> {
+    Character(char),
+    Url(&'a str),
+    Mention(&'a str),
+    Hashtag(&'a str),
+}
+
+/// Returns the length that a client shows: an emoji counts once, and a URL as [`URL_LENGTH`].
+pub(crate) fn length(text: &str) -> usize {
+    let mut counted = String::new();
+    for (token, source) in tokens(text) {
+        match token {
+            Token::Url(_) => counted.push_str(&"x".repeat(URL_LENGTH)),
+            _ => counted.push_str(source),
+        }
+    }
+    counted.graphemes(true).count()
+}
+
+/// Returns the lowercase names in words such as `@ada`.
+pub(crate) fn mentions(text: &str) -> BTreeSet<String> {
+    let names = tokens(text).filter_map(|(token, _)| match token {
+        Token::Mention(name) => Some(name.to_ascii_lowercase()),
+        _ => None,
+    });
+    names.collect()
+}
+
+/// Returns the lowercase names in words such as `#cats`.
+pub(crate) fn hashtags(text: &str) -> BTreeSet<String> {
+    let names = tokens(text).filter_map(|(token, _)| match token {
+        Token::Hashtag(name) => Some(name.to_lowercase()),
+        _ => None,
+    });
+    names.collect()
+}
+
+/// Converts a post to HTML, with the classes by which clients recognize links. No character can become markup.
+pub(crate) fn html(content: &Content, origin: &str) -> String {
+    if content.text.is_empty() {
+        return String::new();
+    }
+
+    let mut html = String::from("<p>");
+    for (token, source) in tokens(&content.text) {
+        // Names and hashtags have no characters that need escaping.
+        _ = match token {
+            Token::Character('<') => html.write_str("&lt;"),
+            Token::Character('>') => html.write_str("&gt;"),
+            Token::Character('&') => html.write_str("&amp;"),
+            Token::Character('"') => html.write_str("&quot;"),
+            Token::Character('\n') => html.write_str("<br>"),
+            Token::Character('\r') => Ok(()),
+            Token::Character(other) => html.write_char(other),
+            Token::Url(url) => {
+                let url = url.replace('&', "&amp;");
+                let attributes = r#"rel="nofollow noopener noreferrer" target="_blank""#;
+                write!(html, r#"<a href="{url}" {attributes}>{url}</a>"#)
+            }
+            Token::Mention(name) => {
+                match content.mentions.iter().find(|(_, known)| known.eq_ignore_ascii_case(name)) {
+                    Some((id, _)) => write!(
+                        html,
+                        r#"<span class="h-card"><a href="{origin}/#user={id}" class="u-url mention">@<span>{name}</span></a></span>"#
+                    ),
+                    None => html.write_str(source),
+                }
+            }
+            Token::Hashtag(name) => write!(
+                html,
+                r#"<a href="{origin}/#tag={}" class="mention hashtag" rel="tag">#<span>{name}</span></a>"#,
+                name.to_lowercase()
+            ),
+        };
+    }
+    html + "</p>"
+}
+
+/// Splits a text into tokens, each with its source.
+fn tokens(mut rest: &str) -> impl Iterator<Item = (Token<'_>, &str)> {
+    let mut is_inside_word = false;
+
+    std::iter::from_fn(move || {
+        let first = rest.chars().next()?;
+        let link = if is_inside_word { None } else { link(rest) };
+        let (token, length) = link.unwrap_or((Token::Character(first), first.len_utf8()));
+
+        let source;
+        (source, rest) = rest.split_at(length);
+        is_inside_word = source.ends_with(|last| is_word(last) || "/@#".contains(last));
+        Some((token, source))
+    })
+}
+
+/// Returns the link at the start of a text, and its length in bytes.
+fn link(text: &str) -> Option<(Token<'_>, usize)> {
+    if let Some(rest) = text.strip_prefix('@') {
+        let name = take_while(rest, |next| is_word(next) || next == '-');
+        // `@ada@elsewhere` is a user of another server.
+        let is_local = !rest[name.len()..].starts_with('@') && is_name(&name.to_ascii_lowercase());
+        return is_local.then_some((Token::Mention(name), 1 + name.len()));
+    }
+
+    if let Some(rest) = text.strip_prefix('#') {
+        let name = take_while(rest, is_word);
+        let is_valid = name.contains(char::is_alphabetic) && name.len() <= MAX_HASHTAG_BYTES;
+        return is_valid.then_some((Token::Hashtag(name), 1 + name.len()));
+    }
+
+    let host = text.strip_prefix("https://").or_else(|| text.strip_prefix("http://"))?;
+    if !host.starts_with(|first: char| first.is_alphanumeric() || first == '[') {
+        return None;
+    }
+
+    // Punctuation at the end belongs to the sentence.
+    let word = take_while(text, |next| !next.is_whitespace() && !"<>\"".contains(next));
+    let has_parenthesis = word.contains('(');
+    let url =
+        word.trim_end_matches(|last| ".,!?;:'".contains(last) || (last == ')' && !has_parenthesis));
+    Some((Token::Url(url), url.len()))
+}
+
+fn take_while(text: &str, is_part: impl Fn(char) -> bool) -> &str {
+    &text[..text.find(|next| !is_part(next)).unwrap_or(text.len())]
+}
+
+fn is_word(character: char) -> bool {
+    character.is_alphanumeric() || character == '_'
+}

@@ -1,0 +1,89 @@
+//! A client that polls a list with `min_id` misses nothing, while many users write to it on all nodes.
+
+use std::cell::Cell;
+
+use fastrand::Rng;
+use futures_util::future::join_all;
+use serde_json::Value;
+use testing::is_long;
+
+use crate::support::{EMPTY, HTTP, Site, User, ids};
+
+#[tokio::test]
+async fn polling_with_min_id_misses_nothing_and_repeats_nothing() {
+    let seed = fastrand::u64(..);
+    println!("seed {seed}");
+    let mut random = Rng::with_seed(seed);
+    let steps = if is_long() { 200 } else { 12 };
+
+    let site = Site::start(EMPTY).await;
+    let ada = site.user("ada").await;
+    let posts = join_all((0..steps).map(|_| ada.post("hello"))).await;
+    let names: Vec<_> = (0..12).map(|number| format!("fan{number}")).collect();
+    let fans = join_all(names.iter().map(|name| site.user(name))).await;
+
+    let is_writing = Cell::new(true);
+    let writers = fans.iter().map(|fan| write(fan, &ada, &posts, random.fork()));
+    let writing = async {
+        join_all(writers).await;
+        is_writing.set(false);
+    };
+
+    let lists = [
+        "notifications?limit=80".to_owned(),
+        "notifications?limit=3".to_owned(),
+        "timelines/public?limit=80".to_owned(),
+        format!("accounts/{}/followers?limit=80", ada.id),
+        format!("statuses/{}/favourited_by?limit=80", posts[0]),
+    ];
+    let polling = join_all(lists.iter().map(|list| poll(&ada, list, &is_writing)));
+    let ((), polled) = tokio::join!(writing, polling);
+
+    // Each step notifies once, and so does each follow.
+    assert_eq!(polled[0].len(), fans.len() * (steps + 1));
+    for (list, mut seen) in lists.iter().zip(polled) {
+        seen.reverse();
+        assert_eq!(seen, ids(&ada.all_pages(list).await.into()), "{list}");
+    }
+}
+
+/// Mixes transactions of different lengths that wait for different locks, so that they overtake each other.
+async fn write(fan: &User, ada: &User, posts: &[i64], mut random: Rng) {
+    let follows_at = random.usize(..posts.len());
+    let mut posts: Vec<_> = posts.iter().copied().enumerate().collect();
+    random.shuffle(&mut posts);
+
+    for (index, post) in posts {
+        if index == follows_at {
+            fan.follow(ada).await;
+        }
+        match if index == 0 { 0 } else { random.u8(..4) } {
+            0 => _ = fan.react(post, "favourite").await,
+            1 => _ = fan.react(post, "reblog").await,
+            2 => _ = fan.reply(post).await,
+            _ => _ = fan.post(&format!("@ada @fan{} #news", random.u8(..12))).await,
+        }
+    }
+}
+
+/// Follows `rel="prev"` until the writers have ended. Returns what it has seen, the oldest first.
+async fn poll(reader: &User, list: &str, is_writing: &Cell<bool>) -> Vec<i64> {
+    let mut url =
+        reader.request("GET", &format!("{list}&min_id=0")).build().unwrap().url().to_string();
+    let mut seen = Vec::new();
+
+    loop {
+        let was_writing = is_writing.get();
+        let response = HTTP.get(&url).bearer_auth(&reader.token).send().await.unwrap();
+        let response = response.error_for_status().unwrap();
+
+        match response.headers().get("link") {
+            Some(links) => {
+                links.to_str().unwrap().split(['<', '>']).nth(3).unwrap().clone_into(&mut url);
+            }
+            None if was_writing => continue,
+            None => return seen,
+        }
+        seen.extend(ids(&response.json::<Value>().await.unwrap()).into_iter().rev());
+    }
+}
