@@ -13,7 +13,7 @@ pub(crate) const URL_LENGTH: usize = 23;
 
 const MAX_HASHTAG_BYTES: usize = 200;
 
-/// A part of a text. A mention and a hashtag lack their first character.
+/// A part of a post's text. A mention and a hashtag lack their first character.
 #[derive(Clone, Copy)]
 enum Token<'a> {
     Character(char),
@@ -93,7 +93,7 @@ pub(crate) fn html(content: &Content, origin: &str) -> String {
     html + "</p>"
 }
 
-/// Splits a text into tokens, each with its source.
+/// Splits a string into tokens, each with its source.
 fn tokens(mut rest: &str) -> impl Iterator<Item = (Token<'_>, &str)> {
     let mut is_inside_word = false;
 
@@ -109,7 +109,7 @@ fn tokens(mut rest: &str) -> impl Iterator<Item = (Token<'_>, &str)> {
     })
 }
 
-/// Returns the link at the start of a text, and its length in bytes.
+/// Returns the link at the start of a string, and its length in bytes.
 fn link(text: &str) -> Option<(Token<'_>, usize)> {
     if let Some(rest) = text.strip_prefix('@') {
         let name = take_while(rest, |next| is_word(next) || next == '-');

@@ -56,8 +56,8 @@ await page.evaluate(() => scrollTo(0, 0));
 const [topPost, cards] = await Promise.all([first.boundingBox(), page.locator("aside").boundingBox()]);
 assert.ok(topPost.y + topPost.height < 667 && topPost.y < cards.y, `the first post is at ${topPost.y}`);
 await shoot("phone");
-await page.getByRole("button", { name: "Latest" }).click();
 
+await page.getByText("ada · 120 followers").click();
 await page.setInputFiles("#files", "../../feed/web/avatar.png");
 await post("An image");
 assert.equal(await first.locator("img").evaluate(image => image.decode().then(() => image.naturalWidth)), 96);

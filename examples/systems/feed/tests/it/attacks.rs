@@ -8,10 +8,13 @@ use crate::support::{EMPTY, HTTP, IMAGE, Site, User, id, ids};
 #[tokio::test]
 async fn nobody_acts_as_another_user() {
     let site = Site::start(EMPTY).await;
-    let (ada, bob) = (site.user("ada").await, site.user("bob").await);
-    let (post, upload) = (ada.post("mine").await, id(&ok(ada.upload(IMAGE)).await));
+    let ada = site.user("ada").await;
+    let bob = site.user("bob").await;
+    let post = ada.post("mine").await;
+    let upload = id(&ok(ada.upload(IMAGE)).await);
     let boost = id(&ada.react(post, "reblog").await);
-    let (draft, url) = (json!({ "status": "forged" }), site.nodes[0].url("/api/v1/statuses"));
+    let draft = json!({ "status": "forged" });
+    let url = site.nodes[0].url("/api/v1/statuses");
     let with_cookie = || HTTP.post(&url).header("cookie", format!("feed_session={}", ada.token));
     for (request, expected) in [
         (bob.request("DELETE", &format!("statuses/{post}")), 403),
@@ -152,14 +155,16 @@ async fn a_server_for_members_shows_nothing_to_others() {
 #[tokio::test]
 async fn one_author_cannot_fill_the_timelines() {
     let site = Site::start(EMPTY).await;
-    let (ada, bot) = (site.user("ada").await, site.user("bot").await);
+    let ada = site.user("ada").await;
+    let bot = site.user("bot").await;
     let many = format!(
         "with recursive numbers(n) as (select 1 union all select n + 1 from numbers where n < 999)
          insert into posts(id, author, created, content, delivery) select n, {}, {}, '{{}}', 'pushed' from numbers",
         bot.id, common::time::now()
     );
     site.sql(&many).await;
-    let (_, last) = (bot.post("pushed").await, bot.post("pulled").await);
+    let _ = bot.post("pushed").await;
+    let last = bot.post("pulled").await;
     ada.follow(&bot).await;
     assert_eq!(site.sql("select count(*) from timelines").await, [1000]);
     assert_eq!(id(&ada.get("timelines/home").await[0]), last);

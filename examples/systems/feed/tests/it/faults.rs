@@ -9,7 +9,8 @@ use crate::support::{EMPTY, FEED, HTTP, IMAGE, Site, User, id, ids};
 #[tokio::test]
 async fn after_a_crash_during_a_fan_out_each_follower_has_the_post_once() {
     let mut site = Site::start(EMPTY).await;
-    let (star, fan) = (site.user("star").await, site.user("fan").await);
+    let star = site.user("star").await;
+    let fan = site.user("fan").await;
     // The fan has the largest id, and is served last.
     fan.follow(&star).await;
     let numbers = "with recursive numbers(n) as (select 1 union all select n + 1 from numbers where n < 4999)";
@@ -20,7 +21,8 @@ async fn after_a_crash_during_a_fan_out_each_follower_has_the_post_once() {
     .await;
 
     let half_done = "select post from timelines group by post having count(*) < 5000";
-    let (mut posts, mut interrupted) = (Vec::new(), 0);
+    let mut posts = Vec::new();
+    let mut interrupted = 0;
     while interrupted < 3 {
         assert!(posts.len() < 100, "no crash has hit a fan-out");
         let new = join_all((0..3).map(|_| star.post("news"))).await;
@@ -49,7 +51,8 @@ async fn after_a_crash_during_a_fan_out_each_follower_has_the_post_once() {
 #[tokio::test]
 async fn posts_are_pulled_while_too_many_jobs_wait() {
     let site = Site::start(EMPTY).await;
-    let (ada, bob) = (site.user("ada").await, site.user("bob").await);
+    let ada = site.user("ada").await;
+    let bob = site.user("bob").await;
     ada.follow(&bob).await;
     let numbers = "with recursive numbers(n) as (select 0 union all select n + 1 from numbers where n < 10000)";
     let jobs = "insert into jobs(id, queue, payload, due) \
@@ -62,9 +65,11 @@ async fn posts_are_pulled_while_too_many_jobs_wait() {
 #[tokio::test]
 async fn a_clock_that_jumps_by_a_year_neither_loses_nor_reorders_posts() {
     let Some(clock) = FakeClock::new("+0") else { return };
-    let (data, options) = (Data::local(), [EMPTY, &["--ranking-timeout", "25s"]].concat());
+    let data = Data::local();
+    let options = [EMPTY, &["--ranking-timeout", "25s"]].concat();
     let mut site = Site::of(vec![clock.start(FEED, &data, &options)], data).await;
-    let (ada, bob) = (site.user("ada").await, site.user("bob").await);
+    let ada = site.user("ada").await;
+    let bob = site.user("bob").await;
     ada.follow(&bob).await;
     let mut posts = Vec::new();
     for offset in ["+0", "+365d", "-365d", "+0"] {
@@ -115,7 +120,8 @@ async fn a_full_disk_refuses_changes_and_serves_feeds() {
 
 #[tokio::test]
 async fn a_restored_backup_has_its_images_and_repeats_no_id() {
-    let (data, copy) = (Data::local(), Data::local());
+    let data = Data::local();
+    let copy = Data::local();
     let site = Site::of(vec![Program::start(FEED, &data, EMPTY)], data.clone()).await;
     let ada = site.user("ada").await;
     let saved = id(&ada.post_file(IMAGE).await);

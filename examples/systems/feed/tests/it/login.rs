@@ -68,7 +68,8 @@ async fn each_scope_opens_only_its_own_routes() {
 async fn a_token_needs_the_password_and_has_only_its_scope() {
     let site = Site::start(EMPTY).await;
     site.accounts.add("ada", Role::Operator, Some("right")).await.unwrap();
-    let (app, draft) = (register(&site).await, json!({ "status": "x" }));
+    let app = register(&site).await;
+    let draft = json!({ "status": "x" });
     let with =
         async |rest| log_in(&site, &app, &format!("grant_type=password&username=ada&{rest}")).await;
     assert!(with("password=wrong").await.is_none());
@@ -94,7 +95,8 @@ async fn a_token_needs_the_password_and_has_only_its_scope() {
 #[tokio::test]
 async fn a_code_works_once_and_only_for_its_app() {
     let site = Site::start(EMPTY).await;
-    let (bob, app) = (site.user("bob").await, register(&site).await);
+    let bob = site.user("bob").await;
+    let app = register(&site).await;
     // The example of RFC 7636.
     let verifier = "dBjftJeZ4CVP-mB92K27uhbUJU1p1r_wW1gFWFOEjXk";
     let path = "/oauth/authorize?response_type=code&state=7&code_challenge_method=S256\

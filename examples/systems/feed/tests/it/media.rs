@@ -36,7 +36,8 @@ async fn the_content_decides_the_type_and_videos_can_seek() {
 async fn files_without_a_post_are_deleted() {
     let mut site = Site::start(EMPTY).await;
     let ada = site.user("ada").await;
-    let (kept, deleted) = (ada.post_file(IMAGE).await, ada.post_file(IMAGE).await);
+    let kept = ada.post_file(IMAGE).await;
+    let deleted = ada.post_file(IMAGE).await;
     ok(ada.upload(IMAGE)).await;
     site.sql("update media set expires = expires - 86400000").await;
     let recent = ok(ada.upload(IMAGE)).await;
@@ -52,7 +53,8 @@ async fn files_without_a_post_are_deleted() {
 #[tokio::test]
 async fn one_user_cannot_fill_the_disk() {
     let site = Site::start(&["--no-demo", "--quota", "1MB"]).await;
-    let (ada, bob) = (site.user("ada").await, site.user("bob").await);
+    let ada = site.user("ada").await;
+    let bob = site.user("bob").await;
     let file = [VIDEO, &vec![0; 400 << 10]].concat();
     let post = bob.post_file(&file).await;
     let answers = join_all((0..4).map(|_| answer(bob.upload(&file)))).await;
@@ -92,7 +94,8 @@ async fn begin_upload(site: &Site, user: &User, start: &str) -> TcpStream {
 async fn uploads_that_never_end_harm_only_their_sender() {
     let mut site = Site::start(EMPTY).await;
     site.nodes.truncate(1);
-    let (ada, bob) = (site.user("ada").await, site.user("bob").await);
+    let ada = site.user("ada").await;
+    let bob = site.user("bob").await;
     let mut sockets = join_all((0..4).map(|_| begin_upload(&site, &bob, FILE_HEAD))).await;
     until("the uploads run", async || site.sql("select id from media").await.len() == 4).await;
     assert_eq!(answer(bob.upload(IMAGE)).await.0, 429);

@@ -125,7 +125,8 @@ async fn paging_during_new_posts_neither_skips_nor_repeats_one() {
     join_all(authors.iter().map(|author| reader.follow(author))).await;
     authors[1].follow(&authors[0]).await;
 
-    let (all, is_writing) = (RefCell::new(BTreeSet::new()), Cell::new(true));
+    let all = RefCell::new(BTreeSet::new());
+    let is_writing = Cell::new(true);
     let write = async {
         let writers = authors.iter().cycle().take(8).map(async |author| {
             for _ in 0..20 {
@@ -139,7 +140,8 @@ async fn paging_during_new_posts_neither_skips_nor_repeats_one() {
     let forward = async |limit| {
         let mut seen = Vec::new();
         loop {
-            let (was_writing, newest) = (is_writing.get(), seen.last().unwrap_or(&0));
+            let was_writing = is_writing.get();
+            let newest = seen.last().unwrap_or(&0);
             let page =
                 ids(&reader.get(&format!("timelines/home?limit={limit}&min_id={newest}")).await);
             if page.is_empty() && !was_writing {
@@ -166,7 +168,8 @@ async fn paging_during_new_posts_neither_skips_nor_repeats_one() {
 #[tokio::test]
 async fn old_posts_leave_the_timelines_but_not_the_feed() {
     let mut site = Site::start(EMPTY).await;
-    let (ada, bob) = (site.user("ada").await, site.user("bob").await);
+    let ada = site.user("ada").await;
+    let bob = site.user("bob").await;
     ada.follow(&bob).await;
     let mut posts = Vec::new();
     for _ in 0..20 {

@@ -46,7 +46,7 @@ const REJECTED: [(&str, &str); 4] = [
     ("GET timelines/tag/cats", "any[]=dogs all[]=dogs none[]=dogs"),
 ];
 
-/// The README must have one row with each route and all of its parameters.
+/// A route, and parameters that the README must name as ignored.
 const IGNORED: [(&str, &str); 11] = [
     ("/oauth/authorize", "force_login lang"),
     ("/oauth/revoke", "client_id client_secret"),
@@ -130,9 +130,12 @@ fn the_readme_names_each_ignored_parameter() {
     let rows: Vec<_> = table.lines().skip(1).take_while(|line| line.starts_with('|')).collect();
 
     for (route, parameters) in IGNORED {
-        let names = parameters.split(' ').chain([route]);
-        let has_all = |row: &&str| names.clone().all(|name| row.contains(&format!("`{name}`")));
-        assert!(rows.iter().any(has_all), "{route}: {parameters}");
+        for parameter in parameters.split(' ') {
+            let has_both = |row: &&str| {
+                [route, parameter].iter().all(|name| row.contains(&format!("`{name}`")))
+            };
+            assert!(rows.iter().any(has_both), "{route}: {parameter}");
+        }
     }
 }
 

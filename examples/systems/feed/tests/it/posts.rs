@@ -9,7 +9,8 @@ use crate::support::{EMPTY, Site, User, id, ids};
 #[tokio::test]
 async fn reactions_count_once_and_can_be_taken_back() {
     let site = Site::start(EMPTY).await;
-    let (ada, bob) = (site.user("ada").await, site.user("bob").await);
+    let ada = site.user("ada").await;
+    let bob = site.user("bob").await;
     let post = ada.post("hello").await;
     join_all(["favourite", "reblog"].repeat(4).into_iter().map(|action| bob.react(post, action)))
         .await;
@@ -38,10 +39,12 @@ async fn reactions_count_once_and_can_be_taken_back() {
 #[tokio::test]
 async fn each_reply_follows_its_parent_and_mentions_notify() {
     let site = Site::start(EMPTY).await;
-    let (ada, bob) = (site.user("ada").await, site.user("bob").await);
+    let ada = site.user("ada").await;
+    let bob = site.user("bob").await;
     let root = ada.post("Hello, @Bob!").await;
     ada.post("not me@bob or @bob@elsewhere").await;
-    let (first, second) = (ada.reply(root).await, ada.reply(root).await);
+    let first = ada.reply(root).await;
+    let second = ada.reply(root).await;
     let deep = ada.reply(first).await;
     assert_eq!(
         ids(&bob.get(&format!("statuses/{root}/context")).await["descendants"]),
@@ -58,7 +61,8 @@ async fn each_reply_follows_its_parent_and_mentions_notify() {
 #[tokio::test]
 async fn a_repeated_request_posts_once_and_keys_belong_to_users() {
     let site = Site::start(EMPTY).await;
-    let (ada, bob) = (site.user("ada").await, site.user("bob").await);
+    let ada = site.user("ada").await;
+    let bob = site.user("bob").await;
     let post = async |user: &User, mut fields: serde_json::Value| {
         fields["status"] = "once".into();
         answer(user.draft(&fields).header("idempotency-key", "7")).await

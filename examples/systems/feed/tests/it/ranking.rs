@@ -31,8 +31,10 @@ async fn age_reactions_relationship_kind_and_diversity_decide() {
     let of_favorite = authors[3].post("the reader liked an old post of mine").await;
     let image = id(&authors[4].post_file(IMAGE).await);
     let plain = authors[5].post("plain").await;
-    let (further, newest) = (authors[6].post("one").await, authors[6].post("two").await);
-    let (yesterday, old) = (authors[7].post("yesterday").await, authors[3].post("old").await);
+    let further = authors[6].post("one").await;
+    let newest = authors[6].post("two").await;
+    let yesterday = authors[7].post("yesterday").await;
+    let old = authors[3].post("old").await;
     reader.react(old, "favourite").await;
     site.sql(&format!("update posts set created = created - 86400000 where id = {yesterday}"))
         .await;
@@ -51,7 +53,8 @@ async fn age_reactions_relationship_kind_and_diversity_decide() {
 async fn the_feed_is_in_plain_order_if_the_ranking_fails_or_hangs() {
     let site = Site::start(EMPTY).await;
     let ada = site.user("ada").await;
-    let (video, text) = (id(&ada.post_file(VIDEO).await), ada.post("text").await);
+    let video = id(&ada.post_file(VIDEO).await);
+    let text = ada.post("text").await;
     for fault in ["fails", "hangs"] {
         ada.set(json!({ "ranking": fault })).await;
         // More readers than the ranking has capacity for.

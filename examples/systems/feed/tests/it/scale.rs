@@ -31,8 +31,11 @@ impl Bench {
     /// Reads at a fixed rate. Times count from the planned start, so a stall cannot hide.
     async fn read(&self, title: &str, path: &str, rate: u32) {
         let cpu = || self.site.nodes.iter().map(Program::cpu).sum::<Duration>();
-        let (start, used, count) = (Instant::now(), cpu(), rate * self.time.as_secs() as u32);
-        let (posts, plain) = (Cell::new(0), Cell::new(0));
+        let start = Instant::now();
+        let used = cpu();
+        let count = rate * self.time.as_secs() as u32;
+        let posts = Cell::new(0);
+        let plain = Cell::new(0);
         let requests = (0..count).map(async |number| {
             let due = start + Duration::from_secs(number.into()) / rate;
             tokio::time::sleep_until(due.into()).await;
@@ -61,13 +64,16 @@ impl Bench {
     async fn write(&self, title: &str, post: impl AsyncFn()) {
         let count =
             async |table| self.site.sql(&format!("select count(*) from {table}")).await[0] as f64;
-        let (posts, rows, start) = (count("posts").await, count("timelines").await, Instant::now());
+        let posts = count("posts").await;
+        let rows = count("timelines").await;
+        let start = Instant::now();
         while start.elapsed() < self.time {
             post().await;
             self.site.settle().await;
         }
         let seconds = start.elapsed().as_secs_f64();
-        let (posts, rows) = (count("posts").await - posts, count("timelines").await - rows);
+        let posts = count("posts").await - posts;
+        let rows = count("timelines").await - rows;
         println!(
             "{title}: {:.1} posts/s, {:.0} rows per post, {:.0} rows/s, {:.0} machines for 3.5 million rows/s",
             posts / seconds,
@@ -89,7 +95,8 @@ async fn feeds_arrive_while_posts_are_pushed() {
     };
     let typical = names("select name from users order by abs(followers - 300) limit 100").await;
     let names = names("select name from users").await;
-    let (operator, stella) = (site.user("ada").await, site.user("stella").await);
+    let operator = site.user("ada").await;
+    let stella = site.user("stella").await;
     let bench =
         Bench { site, operator, client: Client::new(), names, time: Duration::from_secs(seconds) };
 
