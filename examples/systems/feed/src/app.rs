@@ -37,7 +37,7 @@ impl App {
             accounts: Accounts::new(db.clone(), "feed")?,
             cache: RowCache::new(&db, &redis, registry)?,
             media: MediaStore::open(options, &db).await?,
-            ranking: Ranking::new(options.ranking_timeout)?,
+            ranking: Ranking::new(options.ranking_timeout, registry)?,
             rate_limit: rate_limit::layer(options.rate_limit, &redis, &db)?,
             is_members_only: options.members_only,
             db,

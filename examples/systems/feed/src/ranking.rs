@@ -7,14 +7,17 @@ use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
 use common::Error;
+use common::db::DbError;
 use common::time::now;
 use parking_lot::Mutex;
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::registry::Registry;
 use serde::{Deserialize, Serialize};
 use voussoir::breaker::{Bulkhead, Policy};
 use voussoir::trie::{Decay, DecayedWeight, Nanos};
 
 use crate::app::App;
-use crate::error::{FeedError, Result};
+use crate::error::Result;
 use crate::ids::Window;
 use crate::post::{Post, PostId};
 use crate::reactions::Reaction;
@@ -32,6 +35,7 @@ const CLOCK_TOLERANCE: i64 = 60_000;
 
 pub(crate) struct Ranking {
     policy: Policy,
+    fallbacks: Counter,
     pub(crate) fault: Mutex<Fault>,
 }
 
@@ -46,19 +50,33 @@ pub(crate) enum Fault {
 }
 
 impl Ranking {
-    pub(crate) fn new(timeout: Duration) -> Result<Self, Error> {
+    pub(crate) fn new(timeout: Duration, registry: &mut Registry) -> Result<Self, Error> {
         // SQLite has four connections for reading, so plain feeds always find one.
         let bulkhead = Bulkhead::builder(2).queue(64);
         let policy = Policy::builder().timeout(timeout).bulkhead(bulkhead).build()?;
-        Ok(Self { policy, fault: Mutex::default() })
+
+        let fallbacks = Counter::default();
+        registry.register(
+            "ranking_fallbacks",
+            "Feeds sent without their ranking",
+            fallbacks.clone(),
+        );
+        Ok(Self { policy, fallbacks, fault: Mutex::default() })
     }
 }
 
 /// Returns the best posts of a feed, or `None` if the ranking fails, is slow, or is overloaded.
 pub(crate) async fn top(app: &App, reader: UserId, window: Window) -> Option<Vec<PostId>> {
-    let ranked =
-        app.ranking.policy.for_key(&reader).call_async(|_| rank(app, reader, window)).await;
-    ranked.inspect_err(|error| tracing::warn!(%error, "cannot rank a feed")).ok()
+    let Ranking { policy, fallbacks, .. } = &app.ranking;
+    match policy.for_key(&reader).call_async(|_| rank(app, reader, window)).await {
+        Ok(ids) => Some(ids),
+        Err(error) => {
+            // Under overload, a warning for each request would add to the load.
+            tracing::debug!(%error, "cannot rank a feed");
+            fallbacks.inc();
+            None
+        }
+    }
 }
 
 async fn rank(app: &App, reader: UserId, window: Window) -> Result<Vec<PostId>> {
@@ -66,7 +84,7 @@ async fn rank(app: &App, reader: UserId, window: Window) -> Result<Vec<PostId>> 
     match fault {
         Fault::Works => {}
         Fault::Hangs => std::future::pending().await,
-        Fault::Fails => return Err(FeedError::unavailable("an operator has broken the ranking")),
+        Fault::Fails => return Err(DbError::Timeout.into()),
     }
 
     let ids = timeline::page(&app.db, reader, Window { limit: CANDIDATES, ..window }).await?;

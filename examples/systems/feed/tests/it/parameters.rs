@@ -63,7 +63,9 @@ const IGNORED: [(&str, &str); 11] = [
 
 #[tokio::test]
 async fn each_parameter_is_honored_or_rejected() {
-    let site = Site::start(EMPTY).await;
+    let mut site = Site::start(EMPTY).await;
+    // Each node has other URLs in its answers.
+    site.nodes.truncate(1);
     let ada = site.user("ada").await;
     let bob = site.user("bob").await;
     let ben = site.user("ben").await;

@@ -5,7 +5,7 @@ use std::cell::Cell;
 use fastrand::Rng;
 use futures_util::future::join_all;
 use serde_json::Value;
-use testing::is_long;
+use testing::{answer, eventually, is_long};
 
 use crate::support::{EMPTY, HTTP, Site, User, ids};
 
@@ -18,7 +18,10 @@ async fn polling_with_min_id_misses_nothing_and_repeats_nothing() {
 
     let site = Site::start(EMPTY).await;
     let ada = site.user("ada").await;
-    let posts = join_all((0..steps).map(|_| ada.post("hello"))).await;
+    let mut posts = Vec::new();
+    for _ in 0..steps {
+        posts.push(ada.post("hello").await);
+    }
     let names: Vec<_> = (0..12).map(|number| format!("fan{number}")).collect();
     let fans = join_all(names.iter().map(|name| site.user(name))).await;
 
@@ -55,15 +58,28 @@ async fn write(fan: &User, ada: &User, posts: &[i64], mut random: Rng) {
 
     for (index, post) in posts {
         if index == follows_at {
-            fan.follow(ada).await;
+            send(fan, &format!("accounts/{}/follow", ada.id), post).await;
         }
-        match if index == 0 { 0 } else { random.u8(..4) } {
-            0 => _ = fan.react(post, "favourite").await,
-            1 => _ = fan.react(post, "reblog").await,
-            2 => _ = fan.reply(post).await,
-            _ => _ = fan.post(&format!("@ada @fan{} #news", random.u8(..12))).await,
-        }
+
+        // All like the first post, so that its list grows.
+        let path = match if index == 0 { 0 } else { random.u8(..4) } {
+            0 => format!("statuses/{post}/favourite"),
+            1 => format!("statuses/{post}/reblog"),
+            2 => format!("statuses?status=reply&in_reply_to_id={post}"),
+            _ => format!("statuses?status=@ada+@fan{}+%23news", random.u8(..12)),
+        };
+        send(fan, &path, post).await;
     }
+}
+
+/// Repeats a change after a 503, because the wait for a lock can time out on a busy machine.
+async fn send(fan: &User, path: &str, key: i64) {
+    eventually(path, async || {
+        let (status, body) = answer(fan.request("POST", path).header("idempotency-key", key)).await;
+        assert!([200, 503].contains(&status), "{path}: {status} {body}");
+        status == 200
+    })
+    .await;
 }
 
 /// Follows `rel="prev"` until the writers have ended. Returns what it has seen, the oldest first.

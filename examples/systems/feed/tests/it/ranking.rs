@@ -3,7 +3,7 @@
 use futures_util::future::join_all;
 use serde_json::json;
 
-use crate::support::{EMPTY, IMAGE, Site, User, VIDEO, id, ids};
+use crate::support::{EMPTY, HTTP, IMAGE, Site, User, VIDEO, id, ids};
 
 async fn top(reader: &User) -> (String, Vec<i64>) {
     let request = reader.request("GET", "timelines/list/1");
@@ -62,6 +62,15 @@ async fn the_feed_is_in_plain_order_if_the_ranking_fails_or_hangs() {
             assert_eq!(answer, ("plain".to_owned(), vec![text, video]));
         }
     }
+
+    let mut fallbacks = 0;
+    for node in &site.nodes {
+        let metrics = HTTP.get(node.url("/metrics")).send().await.unwrap().text().await.unwrap();
+        let count = metrics.lines().find_map(|line| line.strip_prefix("ranking_fallbacks_total "));
+        fallbacks += count.unwrap().parse::<u32>().unwrap();
+    }
+    assert_eq!(fallbacks, 160);
+
     ada.set(json!({ "ranking": "works" })).await;
     testing::until("the ranking is back", async || top(&ada).await.1 == [video, text]).await;
 }
