@@ -7,15 +7,17 @@ use voussoir::tower::RateLimitLayer;
 
 use crate::cache::RowCache;
 use crate::error::Result;
+use crate::ids::IdQueue;
 use crate::media::MediaStore;
 use crate::options::Options;
 use crate::ranking::Ranking;
 use crate::user::UserId;
-use crate::{db, ids, rate_limit};
+use crate::{db, rate_limit};
 
 pub(crate) struct App {
     pub(crate) db: Db,
     pub(crate) accounts: Accounts,
+    pub(crate) ids: IdQueue,
     pub(crate) cache: RowCache,
     pub(crate) media: MediaStore,
     pub(crate) ranking: Ranking,
@@ -33,13 +35,15 @@ impl App {
         let redis = OptionalRedis::connect(options.service.redis.as_deref()).await?;
         redis.register_metrics(registry);
 
+        let ids = IdQueue::new();
         Ok(Self {
             accounts: Accounts::new(db.clone(), "feed")?,
             cache: RowCache::new(&db, &redis, registry)?,
-            media: MediaStore::open(options, &db).await?,
+            media: MediaStore::open(options, &db, &ids).await?,
             ranking: Ranking::new(options.ranking_timeout, registry)?,
             rate_limit: rate_limit::layer(options.rate_limit, &redis, &db)?,
             is_members_only: options.members_only,
+            ids,
             db,
         })
     }
@@ -51,8 +55,9 @@ impl App {
             return Ok(known);
         }
 
+        let turn = self.ids.turn().await?;
         let mut tx = self.db.begin().await?;
-        let id = UserId(ids::next(&mut tx).await?);
+        let id = UserId(turn.next_id(&mut tx).await?);
         db::users::insert_unless_named(&mut tx, id, name).await?;
         tx.commit().await?;
 

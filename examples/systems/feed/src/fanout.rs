@@ -49,12 +49,14 @@ pub(crate) async fn choose(tx: &mut Tx, author: &User) -> Result<Delivery, DbErr
     let is_celebrity = author.followers >= pull_from;
     if is_celebrity || has_many_jobs || has_many_posts {
         Ok(Delivery::Pulled)
+    } else if author.followers == 0 {
+        Ok(Delivery::Pushed)
     } else {
         Ok(Delivery::Pushing)
     }
 }
 
-/// Adds the first job for a new post, unless readers pull it.
+/// Adds the first job for a new post, if it needs one.
 pub(crate) async fn start(tx: &mut Tx, post: &Post) -> Result<(), DbError> {
     if post.delivery == Delivery::Pushing {
         jobs::enqueue(tx, &Task::Push { post: post.id, author: post.author, after: START }).await?;

@@ -4,7 +4,7 @@ use crate::app::App;
 use crate::cache::Change;
 use crate::db;
 use crate::error::{FeedError, Result};
-use crate::ids::{self, Cursor};
+use crate::ids::Cursor;
 use crate::notification::{Kind, Notification};
 use crate::user::{User, UserId};
 
@@ -22,6 +22,7 @@ pub(crate) async fn follow(
         return Err(FeedError::Forbidden("You cannot follow yourself.".to_owned()));
     }
 
+    let turn = app.ids.turn().await?;
     let mut change = app.cache.begin().await?;
     let following = lock_both(&mut change, follower, author).await?.following;
     let tx = &mut change.tx;
@@ -34,7 +35,7 @@ pub(crate) async fn follow(
         }
         db::timelines::add_author(tx, follower, author).await?;
 
-        let id = Cursor(ids::next(tx).await?);
+        let id = Cursor(turn.next_id(tx).await?);
         db::follows::insert(tx, id, follower, author, shows_boosts.unwrap_or(true)).await?;
         let notification = Notification::new(id, Kind::Follow, follower, None);
         db::notifications::insert(tx, &notification, &[author]).await?;

@@ -8,7 +8,11 @@
 //! The price is that the ends of all transactions run one after another. In return, nodes need no worker numbers, and
 //! can write while Redis is down.
 
+use std::time::Duration;
+
+use common::client::Client;
 use common::db::{DbError, Tx};
+use voussoir::breaker::{Bulkhead, BulkheadPermit};
 use voussoir::idgen::Layout;
 
 use crate::db;
@@ -33,8 +37,35 @@ pub(crate) struct Window {
     pub(crate) is_forward: bool,
 }
 
-/// Returns a new id. All other transactions that need one wait until `tx` ends, so do slow work before this call.
-pub(crate) async fn next(tx: &mut Tx) -> Result<i64, DbError> {
-    let ids_per_millisecond = 1 << (LAYOUT.worker_bits() + LAYOUT.sequence_bits());
-    db::settings::next_id(tx, LAYOUT.epoch().as_duration(), ids_per_millisecond).await
+/// The queue of this node for the locked row. Cloning is cheap.
+///
+/// Without it, a burst of writes would queue inside the database (a lock convoy). There, they would hold connections
+/// and other locks, get no fair share, and time out after 2 s.
+#[derive(Clone)]
+pub(crate) struct IdQueue(Bulkhead);
+
+impl IdQueue {
+    pub(crate) fn new() -> Self {
+        // Two, so that one transaction can prepare while another one waits for the row.
+        Self(Bulkhead::builder(2).queue(4096).max_wait(Duration::from_secs(10)).build())
+    }
+
+    /// Waits for the turn of the current client. Call it before the transaction begins.
+    pub(crate) async fn turn(&self) -> Result<Turn, DbError> {
+        let permit = self.0.for_key(&Client::current()).acquire_async().await;
+        permit.map(|permit| Turn { _permit: permit }).map_err(DbError::Busy)
+    }
+}
+
+/// The right to take one id.
+pub(crate) struct Turn {
+    _permit: BulkheadPermit,
+}
+
+impl Turn {
+    /// Returns a new id. All other transactions that need one wait until `tx` ends, so do slow work before this call.
+    pub(crate) async fn next_id(self, tx: &mut Tx) -> Result<i64, DbError> {
+        let ids_per_millisecond = 1 << (LAYOUT.worker_bits() + LAYOUT.sequence_bits());
+        db::settings::next_id(tx, LAYOUT.epoch().as_duration(), ids_per_millisecond).await
+    }
 }

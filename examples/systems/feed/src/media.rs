@@ -13,10 +13,11 @@ use futures_util::{Stream, StreamExt, stream};
 use serde::{Deserialize, Serialize};
 use voussoir::breaker::{Bulkhead, BulkheadPermit};
 
+use crate::db;
 use crate::error::{FeedError, Result};
+use crate::ids::IdQueue;
 use crate::options::Options;
 use crate::user::UserId;
-use crate::{db, ids};
 
 const LAYOUT: Layout =
     Layout { system: "feed", is_own: |parts| matches!(parts, [token] if is_hex(token, 32)) };
@@ -37,16 +38,18 @@ common::db::from_row!(Media { id, name, content_type, description });
 pub(crate) struct MediaStore {
     pub(crate) objects: Objects,
     db: Db,
+    ids: IdQueue,
     quota: Quota,
     /// Each upload holds about 5 MiB of memory.
     uploads: Bulkhead,
 }
 
 impl MediaStore {
-    pub(crate) async fn open(options: &Options, db: &Db) -> Result<Self, Error> {
+    pub(crate) async fn open(options: &Options, db: &Db, ids: &IdQueue) -> Result<Self, Error> {
         Ok(Self {
             objects: options.objects.open(&options.service, db, LAYOUT).await?,
             db: db.clone(),
+            ids: ids.clone(),
             quota: Quota::new(options.quota),
             uploads: Bulkhead::builder(16).max_per_key(4).build(),
         })
@@ -66,8 +69,9 @@ impl MediaStore {
         content: impl Stream<Item = Result<Bytes>> + Unpin,
     ) -> Result<Media> {
         let name = random_token();
+        let turn = self.ids.turn().await?;
         let mut tx = self.db.begin().await?;
-        let id = MediaId(ids::next(&mut tx).await?);
+        let id = MediaId(turn.next_id(&mut tx).await?);
         db::media::insert(&mut tx, id, owner, &name).await?;
         tx.commit().await?;
 

@@ -10,7 +10,7 @@ use common::time::now;
 use crate::app::App;
 use crate::cache::Change;
 use crate::error::{FeedError, Result};
-use crate::ids::{self, Cursor};
+use crate::ids::Cursor;
 use crate::media::MediaId;
 use crate::notification::{Kind, Notification};
 use crate::post::{Content, Post, PostId};
@@ -30,6 +30,7 @@ pub(crate) struct Draft {
 
 /// Stores a post, and returns its id. A repeated request gets the id of the first one.
 pub(crate) async fn add(app: &App, author: UserId, draft: Draft) -> Result<PostId> {
+    let turn = app.ids.turn().await?;
     let mut change = app.cache.begin().await?;
     let author = change.lock_user(author).await?;
     let target = match draft.reply_to.or(draft.boost_of) {
@@ -39,7 +40,7 @@ pub(crate) async fn add(app: &App, author: UserId, draft: Draft) -> Result<PostI
     let tx = &mut change.tx;
     let delivery = fanout::choose(tx, &author).await?;
 
-    let id = PostId(ids::next(tx).await?);
+    let id = PostId(turn.next_id(tx).await?);
     if let Some(first) = first_copy(tx, author.id, &draft, id).await? {
         change.commit().await?;
         return Ok(first);

@@ -5,7 +5,7 @@ use common::time::now;
 
 use crate::app::App;
 use crate::error::{FeedError, Result};
-use crate::ids::{self, Cursor};
+use crate::ids::Cursor;
 use crate::notification::{Kind, Notification};
 use crate::post::{Post, PostId};
 use crate::user::UserId;
@@ -22,12 +22,13 @@ common::db::text_enum!(Reaction { Like = "likes", Boost = "boosts", Reply = "rep
 
 /// Adds a like, unless it exists.
 pub(crate) async fn like(app: &App, user: UserId, post: PostId) -> Result<()> {
+    let turn = app.ids.turn().await?;
     let mut change = app.cache.begin().await?;
     let post = change.lock_post(post).await?.ok_or(FeedError::NotFound("post"))?;
     let tx = &mut change.tx;
 
     if !db::reactions::is_active(tx, user, post.id, Reaction::Like).await? {
-        let id = Cursor(ids::next(tx).await?);
+        let id = Cursor(turn.next_id(tx).await?);
         add(tx, id, user, &post, Reaction::Like).await?;
 
         let notification = Notification::new(id, Kind::Like, user, Some(post.id));
