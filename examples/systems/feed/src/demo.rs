@@ -1,4 +1,4 @@
-//! Makes up users, follows, and posts. These users have no accounts, so nobody can sign in as one of them.
+//! Makes up users, follows, and posts. Nobody can sign in as such a user, until an operator adds an account with its name.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -11,6 +11,7 @@ use common::Problem;
 use common::accounts::AccountError;
 use common::db::DbError;
 use common::objects::ObjectError;
+use common::quota::QuotaError;
 use http::StatusCode;
 use serde_json::json;
 
@@ -55,6 +56,18 @@ impl FeedError {
 impl From<AccountError> for FeedError {
     fn from(error: AccountError) -> Self {
         Self::Other(error.into())
+    }
+}
+
+impl From<QuotaError> for FeedError {
+    fn from(error: QuotaError) -> Self {
+        match error {
+            QuotaError::Db(error) => error.into(),
+            QuotaError::Exceeded { limit } => Self::Invalid(format!(
+                "Your files can have at most {limit} bytes together. Delete posts with files to free space. \
+                 Uploads without a post count for one day."
+            )),
+        }
     }
 }
 

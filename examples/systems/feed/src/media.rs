@@ -7,14 +7,14 @@ use axum::body::Bytes;
 use common::accounts::random_token;
 use common::db::{DbError, Tx};
 use common::objects::{Layout, is_hex};
-use common::quota::{Quota, QuotaError};
+use common::quota::Quota;
 use common::{Db, Error, Objects, problem};
 use futures_util::{Stream, StreamExt, stream};
 use serde::{Deserialize, Serialize};
 use voussoir::breaker::{Bulkhead, BulkheadPermit};
 
 use crate::db;
-use crate::error::{FeedError, Result};
+use crate::error::Result;
 use crate::ids::IdQueue;
 use crate::options::Options;
 use crate::user::UserId;
@@ -68,6 +68,8 @@ impl MediaStore {
         content_type: &str,
         content: impl Stream<Item = Result<Bytes>> + Unpin,
     ) -> Result<Media> {
+        self.quota.check(&self.db, &owner.to_string(), 0).await?;
+
         let name = random_token();
         let turn = self.ids.turn().await?;
         let mut tx = self.db.begin().await?;
@@ -93,15 +95,15 @@ impl MediaStore {
     async fn charge(&self, id: MediaId, owner: UserId, size: u64) -> Result<()> {
         let mut tx = self.db.begin().await?;
         db::media::set_size(&mut tx, id, size).await?;
+        self.quota.charge(&mut tx, &owner.to_string(), size).await?;
+        Ok(tx.commit().await?)
+    }
 
-        match self.quota.charge(&mut tx, &owner.to_string(), size).await {
-            Ok(()) => Ok(tx.commit().await?),
-            Err(QuotaError::Db(error)) => Err(error.into()),
-            Err(QuotaError::Exceeded { limit }) => Err(FeedError::Invalid(format!(
-                "Your files can have at most {limit} bytes together. Delete posts with files to free space. \
-                 Uploads without a post count for one day."
-            ))),
-        }
+    /// Discards an upload whose request has failed, because its owner never learns its id.
+    pub(crate) async fn abandon(&self, id: MediaId) -> Result<(), DbError> {
+        let mut tx = self.db.begin().await?;
+        self.discard(&mut tx, id).await?;
+        tx.commit().await
     }
 
     /// Hides a file and frees its part of the quota. [`delete_unused`](Self::delete_unused) deletes it later.

@@ -38,6 +38,12 @@ pub(crate) async fn add(app: &App, author: UserId, draft: Draft) -> Result<PostI
         None => None,
     };
     let tx = &mut change.tx;
+    if let Some(original) = draft.boost_of
+        && let Some(first) = db::posts::boost_by(tx, author.id, original).await?
+    {
+        change.commit().await?;
+        return Ok(first);
+    }
     let delivery = fanout::choose(tx, &author).await?;
 
     let id = PostId(turn.next_id(tx).await?);
@@ -81,17 +87,13 @@ pub(crate) async fn by_key(app: &App, author: UserId, key: &str) -> Result<Optio
     first.map(|id| id.parse().map_err(FeedError::unavailable)).transpose()
 }
 
-/// Returns the post of an earlier request with the same meaning. Otherwise, remembers that `id` is that post.
+/// Returns the post of an earlier request with the same key. Otherwise, remembers that `id` is that post.
 async fn first_copy(
     tx: &mut Tx,
     author: UserId,
     draft: &Draft,
     id: PostId,
 ) -> Result<Option<PostId>> {
-    if let Some(original) = draft.boost_of {
-        return Ok(db::posts::boost_by(tx, author, original).await?);
-    }
-
     let Some(key) = &draft.idempotency_key else { return Ok(None) };
     match jobs::first_time(tx, &author.to_string(), key, &id.to_string()).await? {
         Key::New => Ok(None),

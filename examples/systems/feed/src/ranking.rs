@@ -4,11 +4,12 @@
 //! runs behind a timeout and a bulkhead, and the caller falls back to the plain order (graceful degradation).
 
 use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
 use std::time::Duration;
 
-use common::Error;
 use common::db::DbError;
 use common::time::now;
+use common::{Error, client};
 use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::registry::Registry;
@@ -17,7 +18,8 @@ use voussoir::breaker::{Bulkhead, Policy};
 use voussoir::trie::{Decay, DecayedWeight, Nanos};
 
 use crate::app::App;
-use crate::error::Result;
+use crate::db::timelines::Pull;
+use crate::error::{FeedError, Result};
 use crate::ids::Window;
 use crate::post::{Post, PostId};
 use crate::reactions::Reaction;
@@ -35,6 +37,7 @@ const CLOCK_TOLERANCE: i64 = 60_000;
 
 pub(crate) struct Ranking {
     policy: Policy,
+    bulkhead: Bulkhead,
     fallbacks: Counter,
     pub(crate) fault: Mutex<Fault>,
 }
@@ -52,8 +55,8 @@ pub(crate) enum Fault {
 impl Ranking {
     pub(crate) fn new(timeout: Duration, registry: &mut Registry) -> Result<Self, Error> {
         // SQLite has four connections for reading, so plain feeds always find one.
-        let bulkhead = Bulkhead::builder(2).queue(64);
-        let policy = Policy::builder().timeout(timeout).bulkhead(bulkhead).build()?;
+        let bulkhead = Bulkhead::builder(2).queue(64).max_wait(timeout).build();
+        let policy = Policy::builder().timeout(timeout).build()?;
 
         let fallbacks = Counter::default();
         registry.register(
@@ -61,14 +64,14 @@ impl Ranking {
             "Feeds sent without their ranking",
             fallbacks.clone(),
         );
-        Ok(Self { policy, fallbacks, fault: Mutex::default() })
+        Ok(Self { policy, bulkhead, fallbacks, fault: Mutex::default() })
     }
 }
 
 /// Returns the best posts of a feed, or `None` if the ranking fails, is slow, or is overloaded.
-pub(crate) async fn top(app: &App, reader: UserId, window: Window) -> Option<Vec<PostId>> {
+pub(crate) async fn top(app: &Arc<App>, reader: UserId, window: Window) -> Option<Vec<PostId>> {
     let Ranking { policy, fallbacks, .. } = &app.ranking;
-    match policy.for_key(&reader).call_async(|_| rank(app, reader, window)).await {
+    match policy.call_async(|_| rank_in_turn(app, reader, window)).await {
         Ok(ids) => Some(ids),
         Err(error) => {
             // Under overload, a warning for each request would add to the load.
@@ -79,7 +82,10 @@ pub(crate) async fn top(app: &App, reader: UserId, window: Window) -> Option<Vec
     }
 }
 
-async fn rank(app: &App, reader: UserId, window: Window) -> Result<Vec<PostId>> {
+async fn rank_in_turn(app: &Arc<App>, reader: UserId, window: Window) -> Result<Vec<PostId>> {
+    let permit =
+        app.ranking.bulkhead.for_key(&reader).acquire_async().await.map_err(DbError::Busy)?;
+
     let fault = *app.ranking.fault.lock();
     match fault {
         Fault::Works => {}
@@ -87,7 +93,23 @@ async fn rank(app: &App, reader: UserId, window: Window) -> Result<Vec<PostId>> 
         Fault::Fails => return Err(DbError::Timeout.into()),
     }
 
-    let ids = timeline::page(&app.db, reader, Window { limit: CANDIDATES, ..window }).await?;
+    // The timeout cannot stop a query. So a task keeps the permit until the queries end, or slow ones would pile up.
+    let app = Arc::clone(app);
+    let task = tokio::spawn(client::inherit(async move {
+        let _permit = permit;
+        rank(&app, reader, window).await
+    }));
+    task.await.map_err(FeedError::unavailable)?
+}
+
+async fn rank(app: &App, reader: UserId, window: Window) -> Result<Vec<PostId>> {
+    // Posts from before the horizon are expensive to find, and too old to win. They only fill up a short page.
+    let newest = Window { limit: CANDIDATES, ..window };
+    let mut ids = db::timelines::merge(&app.db, reader, newest, Pull::NotPushed).await?;
+    if ids.len() < window.limit.into() {
+        ids = timeline::page(&app.db, reader, window).await?;
+    }
+
     let posts = app.cache.posts(&ids).await?;
     let authors: Vec<_> = posts.values().map(|post| post.author).collect();
     let closeness = closeness(app, reader, &authors).await?;

@@ -22,7 +22,9 @@ pub(crate) fn layer(limit: Limit, redis: &OptionalRedis, db: &Db) -> Result<Rate
     if let Some(redis) = redis.get() {
         // Two databases can share a Redis, and both can have a user with the same id.
         let name = format!("feed-changes-{}", db.identity().id);
-        let limiter = SharedLimiter::builder(name, limit).build(redis)?;
+        // A node that is too busy to reach Redis in time refuses the change, so it must not give up early.
+        let redis = redis.clone().with_queue_timeout(std::time::Duration::from_secs(10));
+        let limiter = SharedLimiter::builder(name, limit).build(&redis)?;
         return Ok(RateLimitLayer::by_key(limiter, user).headers(HEADERS));
     }
 

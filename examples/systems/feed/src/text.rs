@@ -83,6 +83,8 @@ pub(crate) fn html(content: &Content, origin: &str) -> String {
                     None => html.write_str(source),
                 }
             }
+            // A post from before there were hashtags is in none of their lists.
+            Token::Hashtag(_) if content.hashtags.is_empty() => html.write_str(source),
             Token::Hashtag(name) => write!(
                 html,
                 r#"<a href="{origin}/#tag={}" class="mention hashtag" rel="tag">#<span>{name}</span></a>"#,
@@ -119,7 +121,12 @@ fn link(text: &str) -> Option<(Token<'_>, usize)> {
     }
 
     if let Some(rest) = text.strip_prefix('#') {
-        let name = take_while(rest, is_word);
+        // Whole graphemes, because many scripts have marks that are not letters.
+        let is_letter = |grapheme: &&str| {
+            grapheme.starts_with(is_word)
+                && grapheme.chars().all(|it| is_word(it) || !it.is_ascii())
+        };
+        let name = &rest[..rest.graphemes(true).take_while(is_letter).map(str::len).sum()];
         let is_valid = name.contains(char::is_alphabetic) && name.len() <= MAX_HASHTAG_BYTES;
         return is_valid.then_some((Token::Hashtag(name), 1 + name.len()));
     }

@@ -30,9 +30,12 @@ async function loadPage(path) {
   const url = new URL(path, `${location.origin}/api/v1/`);
   url.searchParams.set("limit", PAGE_SIZE);
   const response = await request("GET", url.pathname + url.search);
-  const items = await response.json();
+  const body = await response.blob();
+  const items = JSON.parse(await body.text());
 
-  const next = items.length === PAGE_SIZE && response.headers.get("link")?.match(/<([^>]+)>; rel="next"/)?.[1];
+  // The server ends a page early after 1 MiB.
+  const isFull = items.length === PAGE_SIZE || body.size >= 2 ** 20;
+  const next = isFull && response.headers.get("link")?.match(/<([^>]+)>; rel="next"/)?.[1];
   return { items, next, isPlain: response.headers.get("feed-order") === "plain" };
 }
 
@@ -109,7 +112,12 @@ $("compose").oninput = () => {
   $("attach").textContent = $("files").files.length ? count($("files").files.length, "file") : "Attach";
 };
 
+// A second attempt does not upload a file again, which would count against the quota.
+const uploads = new WeakMap();
+
 async function publish() {
+  if ($("files").files.length > 4) throw new Error("A post can have at most 4 files.");
+
   const author = $("authors").querySelector("[aria-pressed=true]").value;
   const { name, value: id } = currentView();
   const headers = { "idempotency-key": draftKey, ...author && { "act-for": author } };
@@ -117,7 +125,8 @@ async function publish() {
   for (const file of $("files").files) {
     const form = new FormData();
     form.append("file", file);
-    draft.media_ids.push((await api("POST", "media", form, headers)).id);
+    if (uploads.get(file)?.author !== author) uploads.set(file, { author, id: (await api("POST", "media", form, headers)).id });
+    draft.media_ids.push(uploads.get(file).id);
   }
   const post = await api("POST", "statuses", draft, headers);
   $("compose").reset();

@@ -60,22 +60,49 @@ async fn upload(viewer: Viewer, Me(me): Me, request: Request) -> Answer {
     let mut params = Params::from_query(request.uri().query())?;
     let mut form = Form::new(request).await?;
 
-    let mut media = None;
-    while let Some(mut field) = form.next_field().await? {
-        match field.name() {
-            "file" if media.is_some() => return Err(FeedError::invalid("file", "only one")),
-            "file" => media = Some(store(&viewer.app, me, field).await?),
-            "description" => {
-                // A character has at most four bytes.
-                let text = field.read(4 * MAX_DESCRIPTION + 1).await?;
-                params.add("description", &String::from_utf8_lossy(&text))?;
-                params.text("description", MAX_DESCRIPTION)?;
-            }
-            _ => field.skip().await?,
+    let file = next_file(&viewer.app, me, &mut form, &mut params).await?;
+    let id = file.id;
+    let answer = async {
+        while let Some(field) = form.next_field().await? {
+            read_other(field, &mut params).await?;
         }
-    }
+        save(&viewer, file, &params).await
+    };
 
-    save(&viewer, media.ok_or_else(unknown_type)?, &params).await
+    let answer = answer.await;
+    if answer.is_err() {
+        viewer.app.media.abandon(id).await?;
+    }
+    answer
+}
+
+/// Reads a form up to the end of its file.
+async fn next_file(
+    app: &App,
+    owner: UserId,
+    form: &mut Form,
+    params: &mut Params,
+) -> Result<Media> {
+    while let Some(field) = form.next_field().await? {
+        if field.name() == "file" {
+            return store(app, owner, field).await;
+        }
+        read_other(field, params).await?;
+    }
+    Err(unknown_type())
+}
+
+async fn read_other(mut field: Field<'_>, params: &mut Params) -> Result<()> {
+    match field.name() {
+        "file" => Err(FeedError::invalid("file", "only one")),
+        "description" => {
+            // A character has at most four bytes.
+            let text = field.read(4 * MAX_DESCRIPTION + 1).await?;
+            params.add("description", &String::from_utf8_lossy(&text))?;
+            params.text("description", MAX_DESCRIPTION).map(drop)
+        }
+        _ => field.skip().await,
+    }
 }
 
 /// Takes the type from the content. `toot` names no type, and an attacker names a wrong one.

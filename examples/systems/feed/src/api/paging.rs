@@ -25,6 +25,9 @@ const MAX_OFFSET: u16 = 10_000;
 /// a usual one, so a bound on the number of posts does not bound the memory of a response.
 const MAX_LIST_BYTES: usize = 1 << 20;
 
+/// The JSON of most posts is smaller.
+const USUAL_BYTES: usize = 4 << 10;
+
 /// A request for a page of a list. Pages of posts have 20 items by default, and the others 40.
 pub(super) struct Paging<const DEFAULT_LIMIT: u16 = 20> {
     pub(super) window: Window,
@@ -112,7 +115,7 @@ impl List {
         let mut bytes = 0;
 
         for entity in entities {
-            let json = to_raw_value(&entity).expect("a `Value` is valid JSON");
+            let json = serialize(&entity);
             bytes += json.get().len();
             list.push(json);
             if bytes >= MAX_LIST_BYTES {
@@ -121,4 +124,22 @@ impl List {
         }
         Self(list)
     }
+
+    /// Takes all usual entities, and large ones until they have used up the bound. It is for a list that has no next
+    /// page, in which a few large posts must not hide all others.
+    pub(super) fn without_excess(entities: impl Iterator<Item = Value>) -> Self {
+        let mut large_bytes = 0;
+        let fitting = entities.map(|entity| serialize(&entity)).filter(|json| {
+            let is_usual = json.get().len() <= USUAL_BYTES;
+            if !is_usual {
+                large_bytes += json.get().len();
+            }
+            is_usual || large_bytes <= MAX_LIST_BYTES
+        });
+        Self(fitting.collect())
+    }
+}
+
+fn serialize(entity: &Value) -> Box<RawValue> {
+    to_raw_value(entity).expect("a `Value` is valid JSON")
 }

@@ -58,7 +58,7 @@ async fn thread(viewer: Viewer, Segment(id): Segment<PostId>) -> Result<Json<Thr
     let below = depth_first(id, &below);
 
     let rows = viewer.rows(&[&above[..], &below[..]].concat(), Vec::new()).await?;
-    let list = |ids: &[PostId]| List::of(ids.iter().filter_map(|&id| rows.status(id)));
+    let list = |ids: &[PostId]| List::without_excess(ids.iter().filter_map(|&id| rows.status(id)));
 
     let mut ancestors = list(&above);
     ancestors.0.reverse();

@@ -57,7 +57,7 @@ async fn top(viewer: Viewer, Me(me): Me, paging: Paging) -> Result<Response> {
     };
 
     let rows = viewer.rows(&ids, Vec::new()).await?;
-    let statuses = List::of(ids.iter().filter_map(|&id| rows.status(id)));
+    let statuses = List::without_excess(ids.iter().filter_map(|&id| rows.status(id)));
     Ok(([("feed-order", order)], Json(statuses)).into_response())
 }
 

@@ -145,19 +145,26 @@ pub(crate) async fn ancestors(db: &Db, post: PostId, limit: u16) -> Result<Vec<P
     db.all(select).await
 }
 
-/// Returns the nearest replies below a post, each with its parent, the oldest first.
+/// Returns replies below a post, each with its parent, the oldest first.
+///
+/// If there are too many, the authors of the nearest 5,000 take turns, so that one of them cannot fill a thread.
 pub(crate) async fn descendants(
     db: &Db,
     post: PostId,
     limit: u16,
 ) -> Result<Vec<(PostId, PostId)>> {
     let select = sql!(
-        "with recursive below(id, parent) as (
-             select id, reply_to from posts where reply_to = :post
+        "with recursive below(id, parent, author) as (
+             select id, reply_to, author from posts where reply_to = :post
              union all
-             select posts.id, reply_to from below join posts on reply_to = below.id
+             select posts.id, reply_to, posts.author from below join posts on reply_to = below.id
+         ),
+         fair as (
+             select id, parent, row_number() over (partition by author order by id) as turn
+             from (select * from below limit 5000) nearest
+             order by turn, id limit :limit
          )
-         select * from (select * from below limit :limit) nearest order by id",
+         select id, parent from fair order by id",
         post,
         limit
     );
@@ -170,6 +177,7 @@ pub(crate) struct Filter {
     pub(crate) author: Option<UserId>,
     pub(crate) hashtag: Option<String>,
     pub(crate) only_media: bool,
+    /// Keeps replies to oneself, which continue a thread.
     pub(crate) exclude_replies: bool,
     pub(crate) exclude_boosts: bool,
 }
@@ -189,7 +197,9 @@ pub(crate) async fn list(db: &Db, filter: &Filter, window: Window) -> Result<Vec
         select.push(sql!("and has_media = 1"));
     }
     if filter.exclude_replies {
-        select.push(sql!("and reply_to is null"));
+        select.push(sql!(
+            "and (reply_to is null or author = (select author from posts parent where parent.id = visible.reply_to))"
+        ));
     }
     if filter.exclude_boosts {
         select.push(sql!("and boost_of is null"));

@@ -182,11 +182,13 @@ pub(crate) async fn lock_next(tx: &mut Tx, after: UserId, size: i64) -> Result<B
     Ok(Batch { after, last: tx.optional(sql!(last, after, size)).await? })
 }
 
-/// Removes the posts up to the horizon.
+/// Removes the posts up to the horizon. With a list of readers instead of a range, it reads only the rows that it deletes.
 pub(crate) async fn trim(tx: &mut Tx, readers: Batch) -> Result<()> {
     let (after, last) = readers.bounds();
     let delete = sql!(
-        "delete from timelines where reader > :after and reader <= :last and post <= (select horizon from settings)",
+        "delete from timelines
+         where reader in array(select id from users where id > :after and id <= :last)
+             and post <= (select horizon from settings)",
         after,
         last
     );

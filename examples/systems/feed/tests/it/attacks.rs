@@ -108,15 +108,20 @@ async fn an_error_names_the_field_or_the_limit() {
 #[tokio::test]
 async fn text_never_becomes_markup() {
     let site = Site::start(EMPTY).await;
-    let draft =
-        json!({ "status": "<script>&\njavascript:x http://a/?b&c\"onclick=\"x #\"><b> @\"><b>" });
+    let draft = json!({ "status": "<script>&\njavascript:x http://a/?b&c\"onclick=\"x #\"><b> @\"><b> #a\u{d4e}\"" });
     let post = ok(site.user("ada").await.draft(&draft)).await;
 
     let url = "http://a/?b&amp;c";
     let link =
         format!(r#"<a href="{url}" rel="nofollow noopener noreferrer" target="_blank">{url}</a>"#);
     let rest = "&quot;onclick=&quot;x #&quot;&gt;&lt;b&gt; @&quot;&gt;&lt;b&gt;";
-    assert_eq!(post["content"], format!("<p>&lt;script&gt;&amp;<br>javascript:x {link}{rest}</p>"));
+    let html = post["content"].as_str().unwrap();
+    assert!(
+        html.starts_with(&format!("<p>&lt;script&gt;&amp;<br>javascript:x {link}{rest}")),
+        "{html}"
+    );
+    // This letter and the quote are one grapheme.
+    assert!(html.ends_with("</a>\u{d4e}&quot;</p>"), "{html}");
 }
 
 #[tokio::test]
@@ -132,12 +137,37 @@ async fn the_largest_posts_make_no_large_response_and_no_gap_in_a_list() {
         posts.insert(0, id(&ok(ada.draft(&draft)).await));
     }
 
-    for path in ["timelines/home", "timelines/list/1", &format!("statuses/{root}/context")] {
+    let bob = site.user("bob").await;
+    let honest = bob.reply(root).await;
+    let thread = format!("statuses/{root}/context");
+    assert_eq!(ids(&ada.get(&thread).await["descendants"]).last(), Some(&honest));
+
+    for path in ["timelines/home", "timelines/list/1", &thread] {
         let bytes = ada.get(path).await.to_string().len();
-        assert!((1_000_000..1_300_000).contains(&bytes), "{path}: {bytes} bytes");
+        assert!((900_000..1_300_000).contains(&bytes), "{path}: {bytes} bytes");
     }
     assert_eq!(ids(&ada.all_pages("timelines/home").await.into()), posts);
     assert!(posts.ends_with(&ids(&ada.get("timelines/home?min_id=0").await)));
+}
+
+#[tokio::test]
+async fn one_author_cannot_fill_a_thread() {
+    let site = Site::start(EMPTY).await;
+    let ada = site.user("ada").await;
+    let bot = site.user("bot").await;
+    let root = ada.post("root").await;
+
+    let many = format!(
+        "with recursive numbers(n) as (select 1 union all select n + 1 from numbers where n < 600)
+         insert into posts(id, author, created, content, delivery, reply_to)
+         select n, {}, 1, '{{}}', 'pulled', {root} from numbers",
+        bot.id
+    );
+    site.sql(&many).await;
+    let honest = ada.reply(root).await;
+
+    let replies = ids(&ada.get(&format!("statuses/{root}/context")).await["descendants"]);
+    assert_eq!((replies.len(), replies.last()), (500, Some(&honest)));
 }
 
 #[tokio::test]

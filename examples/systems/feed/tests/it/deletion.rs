@@ -63,7 +63,7 @@ async fn a_deleted_post_is_gone_on_all_nodes_immediately_even_while_redis_is_fro
 
 /// `until` gives up before the TTL of the caches ends, so only an invalidation can pass.
 #[tokio::test(flavor = "multi_thread")]
-async fn other_nodes_learn_of_a_like_even_while_redis_is_frozen() {
+async fn other_nodes_learn_of_new_counts_even_while_redis_is_frozen() {
     let Some((site, is_frozen)) = two_nodes().await else { return };
     let token = site.user("ada").await.token;
     let here = User::new(&site.nodes[..1], token.clone()).await;
@@ -81,6 +81,12 @@ async fn other_nodes_learn_of_a_like_even_while_redis_is_frozen() {
         let liked_at = Instant::now();
         until("the other node shows the like", async || likes().await == 1).await;
         println!("Redis is frozen: {freezes}; seen after {:?}", liked_at.elapsed());
+
+        let posts =
+            async || there.get("accounts/verify_credentials").await["statuses_count"].take();
+        until("the other node counts the post", async || posts().await == 1).await;
+        here.delete(post).await;
+        until("the other node counts the deletion", async || posts().await == 0).await;
     }
 }
 
@@ -91,9 +97,11 @@ async fn two_nodes() -> Option<(Site, watch::Sender<bool>)> {
     };
 
     let (proxy, is_frozen) = proxy(&redis).await;
-    let data = Data::local();
-    let options = [EMPTY, &["--redis", &proxy]].concat();
-    let nodes = Vec::from([(); 2].map(|()| Program::start(FEED, &data, &options)));
+    let data = Data::new();
+    let options = data.options().iter().map(|word| if *word == redis { &*proxy } else { word });
+    let options: Vec<_> = options.chain(EMPTY.iter().copied()).collect();
+    let nodes =
+        Vec::from([(); 2].map(|()| Program::start(FEED, &Data::without_options(), &options)));
     Some((Site::of(nodes, data).await, is_frozen))
 }
 

@@ -56,12 +56,15 @@ async fn one_user_cannot_fill_the_disk() {
     let ada = site.user("ada").await;
     let bob = site.user("bob").await;
     let file = [VIDEO, &vec![0; 400 << 10]].concat();
+    let two_files = [&file[..], b"\r\n", FILE_HEAD.as_bytes(), IMAGE].concat();
+    assert_eq!(answer(bob.upload(&two_files)).await.0, 422, "it does not count");
+
     let post = bob.post_file(&file).await;
     let answers = join_all((0..4).map(|_| answer(bob.upload(&file)))).await;
     let mut statuses: Vec<_> = answers.iter().map(|(status, _)| *status).collect();
     statuses.sort_unstable();
     assert_eq!(statuses, [200, 422, 422, 422]);
-    assert_eq!(site.objects.list("").count().await, 2);
+    assert_eq!(site.objects.list("").count().await, 3, "one waits for its deletion");
     ada.post_file(&file).await;
     bob.delete(id(&post)).await;
     bob.post_file(&file).await;

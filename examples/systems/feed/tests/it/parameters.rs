@@ -75,9 +75,22 @@ async fn each_parameter_is_honored_or_rejected() {
 
     let first = ada.post("first").await;
     let post = bob.post("#cats").await;
-    bob.reply(first).await;
-    bob.react(first, "reblog").await;
-    bob.post_file(IMAGE).await;
+    let reply = bob.reply(first).await;
+    let sequel = bob.reply(post).await;
+    let boost = id(&bob.react(first, "reblog").await);
+    let image = id(&bob.post_file(IMAGE).await);
+
+    for (filter, expected) in [
+        ("only_media=1", vec![image]),
+        ("tagged=Cats", vec![post]),
+        ("exclude_replies=1", vec![image, boost, sequel, post]),
+        ("exclude_reblogs=1", vec![image, sequel, reply, post]),
+    ] {
+        let path = format!("accounts/{}/statuses?{filter}", bob.id);
+        assert_eq!(ids(&ada.get(&path).await), expected, "{filter}");
+    }
+    let path = format!("notifications?exclude_types[]=follow&account_id={}", bob.id);
+    assert_eq!(ids(&ada.get(&path).await), [boost, reply]);
 
     let upload = id(&ok(ada.upload(IMAGE)).await);
     let send = async |line: &str, parameter: &str| {

@@ -107,6 +107,8 @@ async fn mentions_and_hashtags_are_links_and_the_length_is_that_of_clients() {
     assert_eq!(status["tags"][0]["name"], "café");
     assert_eq!(ids(&ada.get("timelines/tag/CAFÉ").await), [id(&status)]);
 
+    assert_eq!(post("#हिन्दी".to_owned()).await.1["tags"][0]["name"], "हिन्दी");
+
     let long_url = format!("https://example.com/{}", "a".repeat(600));
     for (part, length) in [(&*long_url, 23), ("http://a", 23), ("👨‍👩‍👧", 1)] {
         assert_eq!(post(format!("{} {part}", "x".repeat(499 - length))).await.0, 200);

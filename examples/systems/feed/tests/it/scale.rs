@@ -6,10 +6,11 @@ use std::time::{Duration, Instant};
 use common::db::Sql;
 use futures_util::future::join_all;
 use reqwest::Client;
+use serde::de::IgnoredAny;
 use serde_json::json;
 use testing::{Program, is_long, ok};
 
-use crate::support::{Site, User, ids};
+use crate::support::{Site, User};
 
 struct Bench {
     site: Site,
@@ -43,7 +44,7 @@ impl Bench {
                 self.request("GET", path).send().await.unwrap().error_for_status().unwrap();
             let is_plain =
                 response.headers().get("feed-order").is_some_and(|order| order == "plain");
-            let page = ids(&response.json().await.unwrap());
+            let page: Vec<IgnoredAny> = response.json().await.unwrap();
             plain.update(|sum| sum + u32::from(is_plain));
             posts.update(|sum| sum + page.len());
             due.elapsed()
