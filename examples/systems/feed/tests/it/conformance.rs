@@ -36,8 +36,11 @@ impl System for Feed {
             description = description
                 .depends_on(Dependency::Postgres, "db_up")
                 .depends_on(Dependency::Redis, "redis_available")
-                .depends_on(Dependency::S3, "objects_up")
                 .depends_on(Dependency::Peer, "db_nodes");
+            // Each start of the S3 server takes longer than the whole sample may.
+            if testing::is_long() {
+                description = description.depends_on(Dependency::S3, "objects_up");
+            }
         } else {
             testing::skip("the scenes with a cluster need --all-features");
         }
