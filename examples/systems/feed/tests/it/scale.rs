@@ -3,16 +3,18 @@
 use std::cell::Cell;
 use std::time::{Duration, Instant};
 
+use common::db::Sql;
 use futures_util::future::join_all;
 use reqwest::Client;
+use serde::de::IgnoredAny;
 use serde_json::json;
 use testing::{Program, is_long, ok};
 
-use crate::site::{Person, Site, ids};
+use crate::support::{Site, User};
 
 struct Bench {
     site: Site,
-    operator: Person,
+    operator: User,
     /// Keeps its connections, as apps do.
     client: Client,
     names: Vec<String>,
@@ -20,7 +22,7 @@ struct Bench {
 }
 
 impl Bench {
-    /// Creates a request of a random person.
+    /// Creates a request of a random user.
     fn request(&self, method: &str, path: &str) -> reqwest::RequestBuilder {
         let request = self.operator.request(method, path).build().unwrap();
         let request = reqwest::RequestBuilder::from_parts(self.client.clone(), request);
@@ -30,8 +32,11 @@ impl Bench {
     /// Reads at a fixed rate. Times count from the planned start, so a stall cannot hide.
     async fn read(&self, title: &str, path: &str, rate: u32) {
         let cpu = || self.site.nodes.iter().map(Program::cpu).sum::<Duration>();
-        let (start, used, count) = (Instant::now(), cpu(), rate * self.time.as_secs() as u32);
-        let (posts, plain) = (Cell::new(0), Cell::new(0));
+        let start = Instant::now();
+        let used = cpu();
+        let count = rate * self.time.as_secs() as u32;
+        let posts = Cell::new(0);
+        let plain = Cell::new(0);
         let requests = (0..count).map(async |number| {
             let due = start + Duration::from_secs(number.into()) / rate;
             tokio::time::sleep_until(due.into()).await;
@@ -39,7 +44,7 @@ impl Bench {
                 self.request("GET", path).send().await.unwrap().error_for_status().unwrap();
             let is_plain =
                 response.headers().get("feed-order").is_some_and(|order| order == "plain");
-            let page = ids(&response.json().await.unwrap());
+            let page: Vec<IgnoredAny> = response.json().await.unwrap();
             plain.update(|sum| sum + u32::from(is_plain));
             posts.update(|sum| sum + page.len());
             due.elapsed()
@@ -60,13 +65,16 @@ impl Bench {
     async fn write(&self, title: &str, post: impl AsyncFn()) {
         let count =
             async |table| self.site.sql(&format!("select count(*) from {table}")).await[0] as f64;
-        let (posts, rows, start) = (count("posts").await, count("timelines").await, Instant::now());
+        let posts = count("posts").await;
+        let rows = count("timelines").await;
+        let start = Instant::now();
         while start.elapsed() < self.time {
             post().await;
             self.site.settle().await;
         }
         let seconds = start.elapsed().as_secs_f64();
-        let (posts, rows) = (count("posts").await - posts, count("timelines").await - rows);
+        let posts = count("posts").await - posts;
+        let rows = count("timelines").await - rows;
         println!(
             "{title}: {:.1} posts/s, {:.0} rows per post, {:.0} rows/s, {:.0} machines for 3.5 million rows/s",
             posts / seconds,
@@ -79,16 +87,17 @@ impl Bench {
 
 #[tokio::test]
 async fn feeds_arrive_while_posts_are_pushed() {
-    let (people, rate, seconds) = if is_long() { ("100000", 200, 12) } else { ("300", 10, 1) };
+    let (users, rate, seconds) = if is_long() { ("100000", 200, 12) } else { ("300", 10, 1) };
     let start = Instant::now();
-    let site = Site::start(&["--people", people, "--limit", "100000/s"]).await;
-    println!("{people} people created in {:.1?}", start.elapsed());
+    let site = Site::start(&["--users", users, "--limit", "100000/s"]).await;
+    println!("{users} users created in {:.1?}", start.elapsed());
     let names = async |select: &'static str| -> Vec<String> {
-        sqlx::query_scalar(select).fetch_all(site.store.pool()).await.unwrap()
+        site.db.all(Sql::new(select)).await.unwrap()
     };
-    let typical = names("select name from people order by abs(followers - 300) limit 100").await;
-    let names = names("select name from people").await;
-    let (operator, stella) = (site.person("ada").await, site.person("stella").await);
+    let typical = names("select name from users order by abs(followers - 300) limit 100").await;
+    let names = names("select name from users").await;
+    let operator = site.user("ada").await;
+    let stella = site.user("stella").await;
     let bench =
         Bench { site, operator, client: Client::new(), names, time: Duration::from_secs(seconds) };
 
