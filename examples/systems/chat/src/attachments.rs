@@ -1,86 +1,156 @@
 //! Pictures, videos, and voice notes. They travel over HTTP, so that they do not delay messages.
+//!
+//! The content is an object, and a row charges it to the quota of its owner. No transaction covers both. So the row
+//! decides, and a job deletes each object that has none: the job is stored before an upload begins, and together with
+//! each deletion. A crash between any two steps therefore leaves no object behind for good.
 
-use axum::Json;
-use axum::body::{Body, HttpBody};
-use axum::extract::Path;
-use axum::response::IntoResponse;
-use common::Problem;
-use common::accounts::{Account, random_token};
-use common::objects::{Layout, ObjectError, is_hex, safe_headers};
-use common::problem::{busy, invalid, within_limit};
-use common::quota::QuotaError;
-use futures_util::StreamExt;
-use http::header::{CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_TYPE};
-use http::{HeaderMap, StatusCode};
-use serde_json::json;
+use std::time::Duration;
 
-use crate::app::Shared;
-use crate::id::Id;
-use crate::tables::attachments::{self, Upload};
+use axum::body::Bytes;
+use axum::response::Response;
+use common::db::{Db, DbError, Tx};
+use common::jobs::{self, Job, JobError, Jobs, NewJob, QueueOptions};
+use common::objects::{Layout, Objects};
+use common::quota::{Quota, QuotaError};
+use common::{Error, time};
+use futures_util::Stream;
+use http::HeaderMap;
+use serde::{Deserialize, Serialize};
 
-pub(crate) const MAX_BODY: u64 = 25 << 20;
+use crate::db::attachments::{self, Attachment, Freed};
+use crate::error::{Result, unknown_attachment};
+use crate::ids::{AttachmentId, ConversationId, UserName, is_attachment};
+use crate::options::Options;
 
-pub(crate) const LAYOUT: Layout = Layout {
+/// The time after which an upload that no message refers to is deleted. Even the slowest upload takes less.
+const KEEP_UNSENT: Duration = Duration::from_hours(24);
+
+const LAYOUT: Layout = Layout {
     system: "chat",
-    is_own: |parts| matches!(parts, ["attachments", token] if is_hex(token, 32)),
+    is_own: |parts| matches!(parts, ["attachments", id] if is_attachment(id)),
 };
 
-pub(crate) async fn upload(
-    app: Shared,
-    account: Account,
-    Path(id): Path<Id>,
-    headers: HeaderMap,
-    body: Body,
-) -> Result<impl IntoResponse, Problem> {
-    app.authorize(&account, &id).await?;
-    let kind = media_type(&headers)
-        .ok_or_else(|| invalid("Content-Type", "a picture (not SVG), a video, or sound"))?;
-    let uploads = app.limits.running_uploads.for_key(&account.name);
-    let _permit = uploads.try_acquire().map_err(|error| busy("uploads", error))?;
-    within_limit(app.limits.uploads.check(&account.name), "uploads")?;
-    let announced = body.size_hint().lower().min(MAX_BODY);
-    app.quota.check(app.store.db(), &account.name, announced).await?;
+/// Deletes an attachment unless a message refers to it, and then deletes its object unless it has a row.
+#[derive(Serialize, Deserialize)]
+struct CleanUp(AttachmentId);
 
-    let content = body.into_data_stream();
-    let content = content.map(|part| part.map_err(|_| invalid("body", "a complete upload")));
-    let attachment = random_token();
-    let size = app.objects.put_stream(&object(&attachment), content).await?;
+impl Job for CleanUp {
+    const QUEUE: &str = "attachments";
 
-    let upload =
-        Upload { id: &attachment, conversation: &id, owner: &account.name, kind: &kind, size };
-    let added = attachments::add(app.store.db(), app.quota, upload).await;
-    // After any other error, the row may exist.
-    if let Err(QuotaError::Exceeded { .. }) = added
-        && let Err(error) = app.objects.delete(&object(&attachment)).await
-    {
-        tracing::warn!(%error, attachment, "cannot delete an upload that exceeds the quota");
+    fn frees_space(&self) -> bool {
+        true
     }
-    added?;
-
-    Ok((StatusCode::CREATED, Json(json!({ "id": attachment }))))
 }
 
-pub(crate) async fn download(
-    app: Shared,
-    account: Account,
-    Path((id, attachment)): Path<(Id, String)>,
-    headers: HeaderMap,
-) -> Result<impl IntoResponse, Problem> {
-    app.authorize(&account, &id).await?;
-    let kind = attachments::content_type(&app.store, &id, &attachment).await?;
-    let kind = kind.ok_or_else(|| ObjectError::NotFound(attachment.clone()))?;
-    let response = app.objects.respond(&object(&attachment), &kind, &headers).await?;
-    // A cache in front of the server must not answer for people who are not members.
-    Ok(([(CACHE_CONTROL, "private, no-cache")], response))
+pub(crate) struct Upload<'a> {
+    pub(crate) owner: &'a UserName,
+    pub(crate) conversation: ConversationId,
+    pub(crate) media_type: String,
+    /// The size that the client has announced, or 0.
+    pub(crate) announced: u64,
 }
 
-/// Returns the type of an upload if browsers can show it safely.
-fn media_type(request: &HeaderMap) -> Option<String> {
-    let safe = safe_headers(request.get(CONTENT_TYPE)?.to_str().ok()?);
-    let kind = safe.get(CONTENT_TYPE)?.to_str().ok()?;
-    (safe.get(CONTENT_DISPOSITION)? == "inline" && kind.len() <= 100).then(|| kind.to_owned())
+#[derive(Clone)]
+pub(crate) struct Attachments {
+    db: Db,
+    objects: Objects,
+    pub(crate) quota: Quota,
 }
 
-fn object(attachment: &str) -> String {
-    format!("attachments/{attachment}")
+impl Attachments {
+    pub(crate) async fn open(options: &Options, db: &Db, jobs: &Jobs) -> Result<Self, Error> {
+        let attachments = Self {
+            db: db.clone(),
+            objects: options.objects.open(&options.service, db, LAYOUT).await?,
+            quota: Quota::new(options.quota),
+        };
+
+        let worker = attachments.clone();
+        // With the default backoff, these attempts outlast an outage of S3 of eight hours.
+        let queue = QueueOptions { workers: 4, attempts: 100, ..QueueOptions::default() };
+        jobs.spawn(queue, move |CleanUp(id), _| worker.clone().clean_up(id));
+        Ok(attachments)
+    }
+
+    pub(crate) async fn add(
+        &self,
+        upload: Upload<'_>,
+        content: impl Stream<Item = Result<Bytes>>,
+    ) -> Result<AttachmentId> {
+        let Upload { owner, conversation, media_type, announced } = upload;
+        self.quota.check(&self.db, owner.as_str(), announced).await?;
+
+        let id = AttachmentId::random();
+        let mut tx = self.db.begin().await?;
+        jobs::enqueue(&mut tx, NewJob::new(&CleanUp(id.clone())).delay(KEEP_UNSENT)).await?;
+        tx.commit().await?;
+
+        let size = self.objects.put_stream(&object(&id), content).await?;
+        let attachment = Attachment { id, conversation, media_type, size, at: time::now() };
+
+        let inserted = self.insert(owner, &attachment).await;
+        // The job would delete the object only tomorrow. After any other error, the row may exist.
+        if let Err(QuotaError::Exceeded { .. }) = inserted
+            && let Err(error) = self.objects.delete(&object(&attachment.id)).await
+        {
+            tracing::warn!(%error, "cannot delete an upload that exceeds the quota yet");
+        }
+        inserted?;
+        Ok(attachment.id)
+    }
+
+    /// Answers a request for the content, or for a range of it.
+    pub(crate) async fn respond(
+        &self,
+        conversation: &ConversationId,
+        id: &AttachmentId,
+        request: &HeaderMap,
+    ) -> Result<Response> {
+        let media_type = attachments::media_type(&self.db, conversation, id).await?;
+        let media_type = media_type.ok_or_else(unknown_attachment)?;
+        Ok(self.objects.respond(&object(id), &media_type, request).await?)
+    }
+
+    /// Deletes an attachment of this owner. The messages that refer to it stay.
+    pub(crate) async fn delete(&self, owner: &UserName, id: &AttachmentId) -> Result<()> {
+        let mut tx = self.db.begin().await?;
+        let freed = attachments::delete_own(&mut tx, id, owner).await?;
+        self.release(&mut tx, freed.ok_or_else(unknown_attachment)?).await?;
+
+        jobs::enqueue(&mut tx, &CleanUp(id.clone())).await?;
+        Ok(tx.commit().await?)
+    }
+
+    async fn insert(&self, owner: &UserName, attachment: &Attachment) -> Result<(), QuotaError> {
+        let mut tx = self.db.begin().await?;
+        self.quota.charge(&mut tx, owner.as_str(), attachment.size).await?;
+        attachments::insert(&mut tx, owner, attachment).await?;
+        Ok(tx.commit().await?)
+    }
+
+    async fn release(&self, tx: &mut Tx, freed: Freed) -> Result<(), DbError> {
+        self.quota.release(tx, freed.owner.as_str(), freed.size).await
+    }
+
+    async fn clean_up(self, id: AttachmentId) -> Result<(), JobError> {
+        let mut tx = self.db.begin().await?;
+        if let Some(freed) = attachments::delete_unsent(&mut tx, &id).await? {
+            self.release(&mut tx, freed).await?;
+        }
+        let is_needed = attachments::exists(&mut tx, &id).await?;
+        tx.commit().await?;
+
+        if is_needed {
+            return Ok(());
+        }
+        // A restored database may delete objects only when the operator has handed them over.
+        if !self.objects.is_owned() {
+            return Err(JobError::postpone(Duration::from_hours(1)));
+        }
+        Ok(self.objects.delete(&object(&id)).await?)
+    }
+}
+
+fn object(id: &AttachmentId) -> String {
+    format!("attachments/{id}")
 }

@@ -1,46 +1,62 @@
 //! A chat server built with voussoir.
 //!
-//! A message takes this way through the code:
+//! A message takes six steps, and each of them is one file:
 //!
-//! 1. `socket` reads the command `publish`, and `message` checks it.
-//! 2. `tables::messages` stores it under the next number of its conversation.
-//! 3. `peers` tells the other nodes. On each node, `hub` reads the new number and wakes the members' sockets.
-//! 4. Each `socket::subscription` sends the messages between its own number and the new one.
-//! 5. `socket::window` sends a ping. The pong confirms the messages, and `receipts` stores that.
-//! 6. `push` notifies the members who have not confirmed the message.
+//! 1. `publish`: one write gives the message the next sequence number of its conversation. A repeat gets the old one.
+//! 2. `fanout`: each node reads the new number once, and wakes the sockets of the members (fan-out on read).
+//! 3. `subscription`: a socket has no queue, only the number of the last message that it has sent. Recovery after a lost
+//!    connection is this step with an older number.
+//! 4. `window`: a socket pauses while too much is unconfirmed (backpressure). A pong confirms what came before its ping.
+//! 5. `receipts`: the confirmations of a group share one write (write-behind).
+//! 6. `push`: members who have not confirmed the message get a push message, which may cover many messages.
 //!
-//! Recovery after a lost connection is step 4 with an older number.
+//! Five more ideas surround these steps:
+//!
+//! 7. `membership`: who may be in a conversation, and what blocking a user prevents.
+//! 8. `presence`: nodes tell each other who is connected, and clients ask for it.
+//! 9. `failover`: if the database loses commits, sequence numbers repeat, so a new epoch makes clients reload.
+//! 10. `rate_limit`: each kind of work has a limit, and no penalty causes more of that work.
+//! 11. `attachments`: uploads count for a quota until their owner deletes them.
+//!
+//! `api` has the HTTP routes and the protocol of the WebSocket, and `db` has all SQL. To follow a command, start in
+//! `api/socket/session.rs`.
 
 #![forbid(unsafe_code)]
 
-mod app;
+// The design.
 mod attachments;
-mod conversations;
-mod demo;
-mod history;
-mod hub;
-mod id;
-mod message;
-mod options;
-mod peers;
+mod failover;
+mod fanout;
+mod membership;
 mod presence;
-mod problems;
-mod protocol;
+mod publish;
 mod push;
+mod rate_limit;
 mod receipts;
-mod socket;
-mod tables;
+mod subscription;
+mod window;
+
+// The data.
+mod hint;
+mod ids;
+mod message;
+
+// The parts that every system has.
+mod api;
+mod app;
+mod db;
+mod error;
+mod options;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use common::routes::{Routes, delete, get, post, put};
-use common::{Error, Page, Running, Server, accounts};
+use common::{Error, Running, Server};
 
 use app::App;
 pub use options::Options;
 
-/// The time that the last receipts get at a stop. Without them, apps only get some messages again.
+/// The time that the last receipts get during a shutdown. Without them, apps only get some messages again.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Starts the service.
@@ -51,53 +67,20 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 pub async fn start(options: Options) -> Result<Running, Error> {
     let app = Arc::new(App::open(options).await?);
     let welcome = app.accounts.set_up(&app.options.accounts).await?;
+    app.shutdown.spawn(Arc::clone(&app).run());
 
-    let mut router = Routes::new()
-        .route("/", get(page()))
-        .route("/connection/websocket", get(socket::upgrade).stream())
-        .route("/conversations", [get(conversations::list), post(conversations::create)])
-        .route("/conversations/{id}/members", get(conversations::members))
-        .route(
-            "/conversations/{id}/members/{name}",
-            [put(conversations::add), delete(conversations::remove)],
-        )
-        .route(
-            "/conversations/{id}/attachments",
-            post(attachments::upload).transfer().max_body(attachments::MAX_BODY),
-        )
-        .route(
-            "/conversations/{id}/attachments/{attachment}",
-            get(attachments::download).transfer(),
-        )
-        .merge(app.jobs.routes());
-    if !app.options.accounts.no_demo {
-        router = router.route("/demo/bob", post(demo::bob)).route("/demo/cut", post(demo::cut));
-    }
-    let router = router.with_state(Arc::clone(&app));
-
-    let server = Server::new(&app.options.service.server)
+    let running = Server::new(&app.options.service.server)
         .metrics(&app.metrics)
         .accounts(&app.accounts)
-        .needs("database", common::db::all_up);
-    let running =
-        server.start(app.options.service.listen(7800), router, app.shutdown.clone()).await?;
-    app.spawn_tasks();
+        .needs("database", common::db::all_up)
+        .start(app.options.service.listen(7800), api::routes(&app), app.shutdown.clone())
+        .await?;
     welcome.print(running.address());
+
     Ok(running.at_stop(async move {
         if let Err(error) = app.receipts.flush_within(FLUSH_TIMEOUT).await {
             tracing::warn!(%error, "cannot store all receipts");
         }
         tracing::info!("{}", app.metrics);
     }))
-}
-
-fn page() -> Page {
-    let script = concat!(
-        include_str!("page/client.js"),
-        include_str!("page/phone.js"),
-        include_str!("page/page.js")
-    );
-    let page =
-        Page::new("Chat", include_str!("page/style.css"), include_str!("page/page.html"), script);
-    page.with_head(accounts::SIGN_IN)
 }

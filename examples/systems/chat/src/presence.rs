@@ -1,114 +1,154 @@
-//! The people who are connected to this node and to the others.
+//! The users who are connected to this node and to the others.
 //!
 //! Apps ask for presence when they show it. Sending each change to all contacts would cost more than the chat.
+//!
+//! Each node has a copy of the others' users (soft state). Single changes keep the copy current, and a complete list
+//! repairs it: every 20 seconds, and whenever a node may have missed a change.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use common::Error;
+use common::metrics;
 use parking_lot::Mutex;
+use prometheus_client::metrics::gauge::Gauge;
+use prometheus_client::registry::Registry;
 use tokio::sync::Notify;
-use tokio::time::{Instant, timeout};
-use voussoir::cache::Cache;
+use tokio::time::{Instant, sleep, timeout};
 
-use crate::peers::{News, Peers};
+use crate::hint::{Hint, Hints, PresenceChange};
+use crate::ids::UserName;
 
-const MAX_SOCKETS_PER_PERSON: usize = 32;
+const MAX_SOCKETS_PER_USER: usize = 32;
+
+/// The longest and the shortest time between two complete lists.
 const ANNOUNCE_EVERY: Duration = Duration::from_secs(20);
+const ANNOUNCE_PAUSE: Duration = Duration::from_millis(200);
 
-/// The time after which the people of a silent node are offline.
-const TTL: Duration = Duration::from_secs(60);
+/// The time after which the users of a silent node are offline.
+const TTL: Duration = Duration::from_mins(1);
 
 pub(crate) struct Presence {
-    peers: Peers,
-    /// The wake-up of each socket, by person.
-    local: Mutex<HashMap<String, Vec<Arc<Notify>>>>,
-    /// The nodes of each person, with the time of their last announcement.
-    remote: Cache<String, Vec<(String, Instant)>>,
-    asked: Notify,
+    hints: Hints,
+    /// The signal that wakes each socket, by user. Hints are sent under this lock, so they have the order of the changes.
+    local: Mutex<HashMap<UserName, Vec<Arc<Notify>>>>,
+    remote: Mutex<HashMap<u64, RemoteNode>>,
+    requested: Notify,
+    sockets: Gauge,
 }
 
-/// A connected socket. The person is offline when the last one is dropped.
+struct RemoteNode {
+    users: HashSet<UserName>,
+    heard_at: Instant,
+}
+
+/// A connected socket. The user is offline when the last one is dropped.
 pub(crate) struct Online<'a> {
     presence: &'a Presence,
-    person: &'a str,
+    user: &'a UserName,
     pub(crate) wake: Arc<Notify>,
 }
 
 impl Presence {
-    pub(crate) fn new(peers: Peers) -> Result<Self, Error> {
-        let remote = Cache::builder(1_000_000).ttl(TTL).build()?;
-        Ok(Self { peers, local: Mutex::default(), remote, asked: Notify::new() })
+    pub(crate) fn new(hints: Hints, registry: &mut Registry) -> Self {
+        Self {
+            hints,
+            local: Mutex::default(),
+            remote: Mutex::default(),
+            requested: Notify::new(),
+            sockets: metrics::register(registry, "sockets", "Connected WebSockets"),
+        }
     }
 
-    /// Returns `None` if the person has too many sockets.
-    pub(crate) fn connect<'a>(&'a self, person: &'a str) -> Option<Online<'a>> {
+    /// Returns `None` if the user has too many sockets.
+    pub(crate) fn connect<'a>(&'a self, user: &'a UserName) -> Option<Online<'a>> {
         let mut local = self.local.lock();
-        let sockets = local.entry(person.to_owned()).or_default();
+        let sockets = local.entry(user.clone()).or_default();
         match sockets.len() {
-            0 => self.peers.send(News::Online(vec![person.to_owned()])),
-            MAX_SOCKETS_PER_PERSON.. => return None,
+            0 => self.send(PresenceChange::Online(user.clone())),
+            MAX_SOCKETS_PER_USER.. => return None,
             _ => {}
         }
+
         let wake = Arc::default();
         sockets.push(Arc::clone(&wake));
-        Some(Online { presence: self, person, wake })
+        self.sockets.inc();
+        Some(Online { presence: self, user, wake })
     }
 
-    /// Makes the sockets of these people look at their subscriptions.
-    pub(crate) fn wake<'a>(&self, people: impl Iterator<Item = &'a String>) {
+    /// Makes the sockets of these users look at their subscriptions.
+    pub(crate) fn wake<'a>(&self, users: impl Iterator<Item = &'a UserName>) {
         let local = self.local.lock();
-        people.filter_map(|person| local.get(person)).flatten().for_each(|wake| wake.notify_one());
-    }
-
-    pub(crate) fn is_online(&self, person: &str) -> bool {
-        self.local.lock().contains_key(person)
-            || self.remote.get(person).iter().flatten().any(|(_, heard)| heard.elapsed() < TTL)
-    }
-
-    pub(crate) fn add_remote(&self, node: &str, people: Vec<String>) {
-        for person in people {
-            self.set_remote(node, person, Some(Instant::now()));
+        for socket in users.filter_map(|user| local.get(user)).flatten() {
+            socket.notify_one();
         }
     }
 
-    pub(crate) fn remove_remote(&self, node: &str, person: String) {
-        self.set_remote(node, person, None);
+    pub(crate) fn is_online(&self, user: &UserName) -> bool {
+        let has_user = |node: &RemoteNode| node.is_alive() && node.users.contains(user);
+        let is_local = self.local.lock().contains_key(user);
+        is_local || self.remote.lock().values().any(has_user)
     }
 
-    pub(crate) fn announce_now(&self) {
-        self.asked.notify_one();
+    /// Applies a change that another node has sent.
+    pub(crate) fn apply(&self, node: u64, change: PresenceChange) {
+        let mut remote = self.remote.lock();
+        // A node that comes back must not revive the users that it had.
+        remote.retain(|_, node| node.is_alive());
+
+        let heard_at = Instant::now();
+        let node = remote.entry(node).or_insert(RemoteNode { users: HashSet::new(), heard_at });
+        node.heard_at = heard_at;
+
+        match change {
+            PresenceChange::Online(user) => _ = node.users.insert(user),
+            PresenceChange::Offline(user) => _ = node.users.remove(&user),
+            PresenceChange::All(users) => node.users = users.into_iter().collect(),
+            PresenceChange::Request => self.requested.notify_one(),
+        }
     }
 
-    /// Tells the other nodes again and again who is connected.
+    /// Exchanges complete lists with the other nodes, because hints may have been lost in either direction.
+    pub(crate) fn synchronize(&self) {
+        self.send(PresenceChange::Request);
+        self.requested.notify_one();
+    }
+
+    /// Sends the complete lists. Never returns.
     pub(crate) async fn announce(&self) {
         loop {
-            let _ = timeout(ANNOUNCE_EVERY, self.asked.notified()).await;
-            // Under the lock, so that the list cannot come after the news that one of its people has left.
-            let local = self.local.lock();
-            self.peers.send(News::Online(local.keys().cloned().collect()));
+            let _ = timeout(ANNOUNCE_EVERY, self.requested.notified()).await;
+            self.send_all();
+            sleep(ANNOUNCE_PAUSE).await;
         }
     }
 
-    fn set_remote(&self, node: &str, person: String, heard: Option<Instant>) {
-        self.remote.update(person, |nodes| {
-            let mut nodes = nodes.cloned().unwrap_or_default();
-            nodes.retain(|(other, heard)| other != node && heard.elapsed() < TTL);
-            nodes.extend(heard.map(|heard| (node.to_owned(), heard)));
-            (!nodes.is_empty()).then_some(nodes)
-        });
+    fn send_all(&self) {
+        let local = self.local.lock();
+        self.send(PresenceChange::All(local.keys().cloned().collect()));
+    }
+
+    fn send(&self, change: PresenceChange) {
+        self.hints.send(Hint::Presence(change));
+    }
+}
+
+impl RemoteNode {
+    fn is_alive(&self) -> bool {
+        self.heard_at.elapsed() < TTL
     }
 }
 
 impl Drop for Online<'_> {
     fn drop(&mut self) {
+        self.presence.sockets.dec();
+
         let mut local = self.presence.local.lock();
-        let Some(sockets) = local.get_mut(self.person) else { return };
+        let Some(sockets) = local.get_mut(self.user) else { return };
         sockets.retain(|wake| !Arc::ptr_eq(wake, &self.wake));
         if sockets.is_empty() {
-            local.remove(self.person);
-            self.presence.peers.send(News::Offline(self.person.to_owned()));
+            local.remove(self.user);
+            self.presence.send(PresenceChange::Offline(self.user.clone()));
         }
     }
 }

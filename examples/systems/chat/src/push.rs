@@ -1,103 +1,184 @@
-//! Sends a push message through the system `notify` to each member who has not confirmed a message.
+//! Push messages for members who have not confirmed a message. The receipt decides, and not presence, because a phone
+//! that has lost its network still looks connected.
 //!
-//! The receipt decides, and not presence, because a phone that has lost its network still looks connected.
+//! One request for each message and member would turn 50 lines to a group of 500 into 25,000 requests, and all other
+//! users would wait behind them. So the fan-out has two stages, and each bounds the work:
+//!
+//! 1. A conversation has one pending [`Round`], which covers all of its new messages (coalescing). The more members a
+//!    round reaches, the longer the pause before the next one.
+//! 2. A round adds one [`Push`] for each member who needs one. These jobs belong to the sender, and the queue gives
+//!    senders equal shares (fair queueing). A rate limit for each sender keeps the backlog here: `notify` cannot tell
+//!    the senders apart, so its queue would not be fair.
 
+mod notify;
+
+use std::sync::Arc;
 use std::time::Duration;
 
-use common::jobs::{Attempt, JobError, Jobs, QueueOptions};
-use common::{Error, Store, trace};
-use futures_util::{StreamExt, stream};
-use http::StatusCode;
-use reqwest::{Client, Url};
-use serde_json::{Value, json};
+use common::client::Client;
+use common::db::{Db, Tx};
+use common::jobs::{self, Attempt, Job, JobError, Jobs, NewJob, QueueOptions};
+use common::time::millis;
+use common::{Error, trace};
+use prometheus_client::registry::Registry;
+use serde::{Deserialize, Serialize};
 
+use self::notify::{Notification, Notify};
+use crate::db::pushes::{self, Summary};
+use crate::ids::{ConversationId, Seq, UserName};
 use crate::options::Options;
-use crate::tables::members;
-use crate::tables::messages::{self, Message, PushJob};
+use crate::rate_limit::RateLimits;
 
-/// With the default pauses, the attempts cover an hour.
+/// So a group of 500 that is offline has at most one round in 25 seconds, however lively it is.
+const PAUSE_PER_RECIPIENT: Duration = Duration::from_millis(50);
+
+/// After this time, a push message is of little use.
+const TTL: Duration = Duration::from_hours(1);
+
+/// With the default backoff, the attempts cover the [`TTL`].
 const ATTEMPTS: u32 = 16;
 
-#[derive(Clone)]
-pub(crate) struct Push {
-    store: Store,
-    client: Client,
-    events: Url,
-    token: String,
+/// A push message counts the messages up to this number.
+const MAX_COUNT: u32 = 100;
+
+/// Finds the members of a conversation who need a push message.
+#[derive(Serialize, Deserialize)]
+struct Round {
+    id: ConversationId,
+    /// The messages up to this one are due, even if the clock has jumped back since.
+    seq: Seq,
+    traceparent: Option<String>,
+}
+
+impl Job for Round {
+    const QUEUE: &str = "push";
+}
+
+/// Tells one member what they lack. The text is chosen when the job runs, so a job that waits stays current.
+#[derive(Serialize, Deserialize)]
+struct Push {
+    conversation: ConversationId,
+    user: UserName,
+    traceparent: Option<String>,
+}
+
+impl Job for Push {
+    const QUEUE: &str = "notify";
+}
+
+pub(crate) struct Pushes {
+    db: Db,
+    limits: Arc<RateLimits>,
+    notify: Notify,
+    /// The time that members have to confirm a message.
     delay: Duration,
 }
 
-impl Push {
-    pub(crate) fn new(options: &Options, store: &Store) -> Result<Option<Self>, Error> {
+impl Pushes {
+    /// Starts the workers, or returns `None` if the options ask for no push messages.
+    pub(crate) fn start(
+        options: &Options,
+        db: &Db,
+        jobs: &Jobs,
+        limits: &Arc<RateLimits>,
+        registry: &mut Registry,
+    ) -> Result<Option<Arc<Self>>, Error> {
         let (Some(url), Some(token)) = (&options.notify, &options.notify_token) else {
             return Ok(None);
         };
-        if !["http", "https"].contains(&url.scheme()) {
-            return Err(format!("invalid --notify {url}: expected http://HOST:PORT").into());
-        }
-        Ok(Some(Self {
-            store: store.clone(),
-            client: Client::builder().timeout(Duration::from_secs(10)).build()?,
-            events: format!("{}/events", url.as_str().trim_end_matches('/')).parse()?,
-            token: token.clone(),
+        let pushes = Arc::new(Self {
+            db: db.clone(),
+            limits: Arc::clone(limits),
+            notify: Notify::new(url, token, registry)?,
             delay: options.notify_after,
-        }))
-    }
-
-    /// Returns the time for the job of a new message.
-    pub(crate) fn due(&self) -> i64 {
-        common::time::now() + common::time::millis(self.delay)
-    }
-
-    pub(crate) fn spawn(self, jobs: &Jobs) {
-        let options = QueueOptions { attempts: ATTEMPTS, ..QueueOptions::default() };
-        jobs.spawn(options, move |job: PushJob, attempt| {
-            let push = self.clone();
-            trace::within(job.traceparent.clone(), async move { push.attempt(job, attempt).await })
         });
+        let queue = QueueOptions { attempts: ATTEMPTS, ..QueueOptions::default() };
+
+        let worker = Arc::clone(&pushes);
+        jobs.spawn(queue.clone(), move |round, attempt| Arc::clone(&worker).run(round, attempt));
+
+        let worker = Arc::clone(&pushes);
+        jobs.spawn(queue, move |push: Push, _| {
+            trace::within(push.traceparent.clone(), Arc::clone(&worker).send(push))
+        });
+        Ok(Some(pushes))
     }
 
-    async fn attempt(
+    /// Returns the job for a new message. The queue drops it if the conversation has a pending round.
+    pub(crate) fn round_for(&self, id: &ConversationId, seq: Seq) -> NewJob {
+        Round { id: id.clone(), seq, traceparent: trace::current() }.after(self.delay)
+    }
+
+    async fn run(self: Arc<Self>, round: Round, attempt: Attempt) -> Result<(), JobError> {
+        let id = &round.id;
+        let mut tx = self.db.begin().await?;
+        let Some(mut pushed) = pushes::lock(&mut tx, id).await? else { return Ok(()) };
+
+        let mut new_jobs = Vec::new();
+        let due = pushes::last_due(&mut tx, id, pushed, round.seq, millis(self.delay)).await?;
+        if let Some(last) = due {
+            let recipients = pushes::cover(&mut tx, id, pushed, last.seq).await?;
+            let jobs = recipients.into_iter().map(|user| round.push_to(user, &last.sender));
+            new_jobs.extend(jobs);
+            pushed = last.seq;
+        }
+
+        let pause = PAUSE_PER_RECIPIENT * u32::try_from(new_jobs.len())?;
+        new_jobs.extend(self.next_round(&mut tx, id, pushed, pause).await?);
+
+        jobs::enqueue_all(&mut tx, new_jobs).await?;
+        attempt.finish(&mut tx).await?;
+        Ok(tx.commit().await?)
+    }
+
+    /// Returns a round for the messages that were too young for this one, or one that only enforces the pause: while it
+    /// is pending, new messages add no earlier round.
+    async fn next_round(
         &self,
-        PushJob { id, seq, .. }: PushJob,
-        job: Attempt,
-    ) -> Result<(), JobError> {
-        let message = messages::range(&self.store, &id, seq..=seq).await?.pop();
-        let message = message.ok_or("the message does not exist")?;
-        let mut members = members::all(&self.store, &id).await?;
-        members.retain(|person, progress| progress.delivered < seq && *person != message.sender);
-        let (people, data) = (members.len(), preview(&message));
-        // A failure for one person must not keep the message from the others.
-        let sends = stream::iter(members.into_keys()).map(|person| self.send(&job, person, &data));
-        let results: Vec<_> = sends.buffer_unordered(8).collect().await;
-        results.into_iter().collect::<Result<(), _>>()?;
-        if people > 0 && trace::current().is_some() {
-            tracing::info!(seq, people, "passed a message to notify");
-        }
-        Ok(())
+        tx: &mut Tx,
+        id: &ConversationId,
+        pushed: Seq,
+        pause: Duration,
+    ) -> Result<Option<NewJob>, JobError> {
+        let round = |seq| Round { id: id.clone(), seq, traceparent: None };
+        let Some(next) = pushes::first_after(tx, id, pushed).await? else {
+            return Ok((pause > self.delay).then(|| round(pushed).after(pause)));
+        };
+
+        let age = Duration::from_millis(next.age.try_into().unwrap_or(0));
+        let wait = self.delay.saturating_sub(age).max(pause);
+        Ok(Some(round(next.seq).after(wait).owner(next.sender.client())))
     }
 
-    async fn send(&self, job: &Attempt, person: String, data: &Value) -> reqwest::Result<()> {
-        let mut request = self
-            .client
-            .post(self.events.clone())
-            .bearer_auth(&self.token)
-            .header("idempotency-key", format!("{} {person}", job.id()))
-            .json(&json!({ "type": "message", "person": person, "data": data }));
-        if let Some(traceparent) = trace::current() {
-            request = request.header(trace::TRACEPARENT, traceparent);
-        }
-        let response = request.send().await?;
-        if response.status() == StatusCode::NOT_FOUND {
-            tracing::warn!(person, "no push message: notify does not know the person");
-            return Ok(());
-        }
-        // Reading the body frees the connection for the next request.
-        response.error_for_status()?.bytes().await.map(drop)
+    async fn send(self: Arc<Self>, push: Push) -> Result<(), JobError> {
+        let Push { conversation, user, .. } = &push;
+        // This holds a worker for milliseconds, and the next free one goes to the sender whose turn it is.
+        self.limits.pushes.until_ready(&Client::current()).await;
+
+        // The member may have confirmed the messages, left, or blocked their sender since the round.
+        let summary = pushes::summary(&self.db, conversation, user, MAX_COUNT).await?;
+        let Some(Summary { last, count }) = summary else { return Ok(()) };
+
+        let title = match count {
+            1 => last.sender.to_string(),
+            MAX_COUNT => format!("{} ({count} or more new messages)", last.sender),
+            _ => format!("{} ({count} new messages)", last.sender),
+        };
+        // The key names the content, so all jobs that have piled up during an outage cause one push message.
+        let key = format!("{conversation} {user} {} {} {count}", last.seq, last.at);
+        self.notify.send(Notification { user, key, title, text: last.preview() }).await
     }
 }
 
-fn preview(message: &Message) -> Value {
-    let text = message.data["text"].as_str().filter(|text| !text.is_empty());
-    json!({ "title": message.sender, "message": format!("{:.200}", text.unwrap_or("Sent an attachment.")) })
+impl Round {
+    fn after(&self, delay: Duration) -> NewJob {
+        NewJob::new(self).key(self.id.to_string()).delay(delay).ttl(delay.saturating_add(TTL))
+    }
+
+    fn push_to(&self, user: UserName, sender: &UserName) -> NewJob {
+        let key = format!("{} {user}", self.id);
+        let push =
+            Push { conversation: self.id.clone(), user, traceparent: self.traceparent.clone() };
+        NewJob::new(&push).key(key).owner(sender.client()).ttl(TTL)
+    }
 }

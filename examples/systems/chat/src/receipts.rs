@@ -1,56 +1,80 @@
-//! Stores which messages were delivered. A message to 500 people causes 500 receipts, so they wait for each
-//! other and share a statement. If a crash loses a receipt, the next connection of the app repeats it.
+//! Stores which messages were delivered and read.
+//!
+//! A message to 500 members causes 500 receipts, so they wait for each other and share a statement (write-behind). If a
+//! crash loses one, the position of the app's next subscription repeats it. Nothing repeats that a user has read a
+//! message, so that is [written](store) before the reply.
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use common::{Error, Store};
+use common::Error;
+use common::db::{Db, DbError};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use voussoir::cache::write_behind::{self, BatchError, Write, WriteBehind};
 
-use crate::hub::Hub;
-use crate::id::Id;
-use crate::tables::members;
+use crate::db::conversations;
+use crate::db::members::{self, Members, Receipt};
+use crate::fanout::Fanout;
+use crate::ids::{ConversationId, Seq, UserName};
 
-/// The highest number that each receiver has confirmed.
-pub(crate) type Receipts = WriteBehind<Receiver, i64>;
+/// The last message that each recipient has confirmed.
+pub(crate) type Receipts = WriteBehind<Recipient, Seq>;
 
 #[derive(Clone, PartialEq, Eq, Hash)]
-pub(crate) struct Receiver {
-    pub(crate) id: Id,
-    pub(crate) person: String,
+pub(crate) struct Recipient {
+    pub(crate) conversation: ConversationId,
+    pub(crate) user: UserName,
 }
 
-pub(crate) fn new(store: Store, hub: Arc<Hub>) -> Result<Receipts, Error> {
-    let receipts = WriteBehind::builder().interval(Duration::from_millis(250)).batch_size(4096);
-    // The receipt of a slow device must not replace that of a fast one.
-    let receipts = receipts.merge(|highest: &mut i64, number| *highest = number.max(*highest));
-    Ok(receipts.build(Table { store, hub })?)
+pub(crate) fn new(db: &Db, fanout: &Arc<Fanout>) -> Result<Receipts, Error> {
+    let receipts = WriteBehind::builder()
+        .interval(Duration::from_millis(250))
+        .batch_size(4096)
+        // The receipt of a slow device must not replace that of a fast one.
+        .merge(|highest: &mut Seq, seq| *highest = seq.max(*highest));
+    Ok(receipts.build(Table { db: db.clone(), fanout: Arc::clone(fanout) })?)
+}
+
+/// Raises the receipts of some members of a conversation, and tells the others.
+pub(crate) async fn store(
+    db: &Db,
+    fanout: &Fanout,
+    id: &ConversationId,
+    receipts: &Members,
+) -> Result<(), DbError> {
+    let mut tx = db.begin().await?;
+    let Some(conversation) = conversations::lock_members(&mut tx, id).await? else { return Ok(()) };
+    // A receipt that has waited during a failover may name a lost message, and must not cover its successor.
+    members::raise_receipts(&mut tx, id, receipts, conversation.last_seq).await?;
+    tx.commit().await?;
+
+    fanout.changed(id);
+    Ok(())
 }
 
 struct Table {
-    store: Store,
-    hub: Arc<Hub>,
+    db: Db,
+    fanout: Arc<Fanout>,
 }
 
-impl write_behind::Store<Receiver, i64> for Table {
-    type Error = Error;
+impl write_behind::Store<Recipient, Seq> for Table {
+    type Error = DbError;
 
-    async fn write_batch(&self, writes: &[Write<Receiver, i64>]) -> Result<(), BatchError<Error>> {
-        let mut conversations = BTreeMap::<Id, BTreeMap<String, i64>>::new();
+    async fn write_batch(
+        &self,
+        writes: &[Write<Recipient, Seq>],
+    ) -> Result<(), BatchError<DbError>> {
+        let mut conversations = HashMap::<_, Members>::new();
         for Write { key, value, .. } in writes {
-            let numbers = conversations.entry(key.id.clone()).or_default();
-            numbers.insert(key.person.clone(), value.unwrap_or(0));
+            let receipt = Receipt { delivered: value.unwrap_or(Seq::START), read: Seq::START };
+            let receipts = conversations.entry(key.conversation.clone()).or_default();
+            receipts.insert(key.user.clone(), receipt);
         }
-        let write = stream::iter(conversations).map(Ok).try_for_each_concurrent(
-            8,
-            |(id, numbers)| async move {
-                members::set_delivered(&self.store, &id, numbers).await?;
-                self.hub.changed(&id);
-                Ok::<_, Error>(())
-            },
-        );
-        Ok(write.await?)
+
+        // One transaction for all would keep many conversations locked while it waits for one of them.
+        let write =
+            |(id, receipts)| async move { store(&self.db, &self.fanout, &id, &receipts).await };
+        Ok(stream::iter(conversations).map(Ok).try_for_each_concurrent(8, write).await?)
     }
 }

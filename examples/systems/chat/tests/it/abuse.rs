@@ -1,5 +1,7 @@
 //! Clients that do not read, send too much, or send nonsense.
 
+use std::time::Instant;
+
 use serde_json::json;
 use testing::{Data, Program, status};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -7,7 +9,7 @@ use tokio::net::TcpStream;
 use tokio_tungstenite::tungstenite::Message;
 
 use crate::socket::Socket;
-use crate::support::{CHAT, http, new_group, start};
+use crate::support::{CHAT, metrics, new_group, start};
 
 #[tokio::test]
 async fn a_client_that_never_reads_is_closed_and_loses_nothing() {
@@ -45,6 +47,59 @@ async fn a_flood_is_closed_while_others_talk() {
         assert_eq!(code, 3013);
         assert_eq!(healthy.text().await, eve.name);
     }
+}
+
+/// Sends one frame with `count` copies of a command. Returns how many were accepted. The others must be temporary errors.
+async fn accepted(socket: &mut Socket, method: &str, id: &str, count: usize) -> usize {
+    let line = json!({ "id": 1, method: { "channel": format!("chat:{id}") } });
+    socket.send(vec![line.to_string(); count].join("\n")).await;
+
+    let mut accepted = 0;
+    for _ in 0..count {
+        let reply = socket.reply().await.unwrap();
+        match reply.get("error") {
+            None => accepted += 1,
+            Some(error) => assert!(error["code"] == 111 && error["temporary"] == true, "{error}"),
+        }
+    }
+    accepted
+}
+
+#[tokio::test]
+async fn a_flood_of_subscriptions_is_limited_across_sockets() {
+    let node = start(&Data::new(), &[]);
+    let (id, [eve, ada]) = new_group(&node).await;
+
+    let start = Instant::now();
+    let mut total = 0;
+    loop {
+        let count = accepted(&mut Socket::of(&node, &eve).await, "subscribe", &id, 500).await;
+        total += count;
+        assert!(total as f64 <= 8200.0 + 500.0 * start.elapsed().as_secs_f64());
+        if count < 500 {
+            break;
+        }
+    }
+
+    assert!(total >= 8000);
+    assert_eq!(accepted(&mut Socket::of(&node, &ada).await, "subscribe", &id, 500).await, 500);
+    assert_eq!(Socket::of(&node, &eve).await.say(&id, "hello").await["offset"], 1);
+}
+
+#[tokio::test]
+async fn an_app_beyond_its_limit_keeps_its_socket_and_its_messages() {
+    let node = start(&Data::new(), &[]);
+    let (id, [ada, bob]) = new_group(&node).await;
+    let mut greedy = Socket::of(&node, &bob).await;
+    while accepted(&mut greedy, "history", &id, 200).await == 200 {}
+
+    // This app loads each of its 200 conversations whenever it connects.
+    for _ in 0..6 {
+        greedy = Socket::subscribed(&node, &bob, &id).await;
+        accepted(&mut greedy, "history", &id, 200).await;
+    }
+    Socket::of(&node, &ada).await.say(&id, "hello").await;
+    assert_eq!(greedy.text().await, "hello");
 }
 
 #[tokio::test]
@@ -107,7 +162,7 @@ async fn an_invalid_command_names_its_field_and_changes_nothing() {
 }
 
 #[tokio::test]
-async fn slow_uploads_of_one_person_leave_room_for_others() {
+async fn slow_uploads_of_one_user_leave_room_for_others() {
     let node = start(&Data::new(), &[]);
     let (id, [ada, eve]) = new_group(&node).await;
     let (host, token) = (node.url("").replace("http://", ""), &eve.token);
@@ -135,7 +190,7 @@ async fn metrics_count_commands_but_take_no_names_from_clients() {
     socket.say(&id, "hello").await;
     socket.say("ada.bob", "hello").await;
     socket.call("invented", &id, json!({})).await;
-    let metrics = http().get(node.url("/metrics")).send().await.unwrap().text().await.unwrap();
+    let metrics = metrics(&node).await;
     for (route, class) in [("publish", "2xx"), ("publish", "4xx"), ("unknown", "4xx")] {
         let line = format!("chat_responses_total{{route=\"{route}\",class=\"{class}\"}} 1\n");
         assert!(metrics.contains(&line), "{metrics}");

@@ -1,10 +1,10 @@
-//! People and pages that ask for more than they may have.
+//! Users and pages that ask for more than they may have.
 
 use serde_json::json;
 use testing::{Data, ok, status};
 
 use crate::socket::Socket;
-use crate::support::{Person, group, http, new_group, people, start};
+use crate::support::{User, group, http, new_group, start, users};
 
 #[tokio::test]
 async fn only_members_use_a_conversation() {
@@ -17,7 +17,7 @@ async fn only_members_use_a_conversation() {
         204
     );
 
-    for eve in [removed, people(&node, 2..3).await.remove(0), Person::operator(&node).await] {
+    for eve in [removed, users(&node, 2..3).await.remove(0), User::operator(&node).await] {
         let mut socket = Socket::of(&node, &eve).await;
         for id in [&id, "@p0", "unknown"] {
             for method in ["subscribe", "history", "presence", "presence_stats"] {
@@ -56,7 +56,7 @@ async fn only_members_use_a_conversation() {
 async fn only_the_owner_changes_other_members() {
     let node = start(&Data::new(), &[]);
     let (id, [ada, bob, _]) = new_group(&node).await;
-    for (person, method, name, expected) in [
+    for (user, method, name, expected) in [
         (&bob, "PUT", "bob", 403),
         (&bob, "DELETE", "p2", 403),
         (&ada, "PUT", "nobody%00", 422),
@@ -65,7 +65,7 @@ async fn only_the_owner_changes_other_members() {
         (&bob, "DELETE", "p2", 204),
     ] {
         let line = format!("{method} /conversations/{id}/members/{name}");
-        assert_eq!(status(person.request(&node, &line)).await, expected, "{line}");
+        assert_eq!(status(user.request(&node, &line)).await, expected, "{line}");
     }
 }
 
@@ -96,7 +96,7 @@ async fn a_removed_member_gets_nothing_more_on_any_node() {
 async fn a_page_of_another_site_cannot_use_the_cookie() {
     let node = start(&Data::new(), &[]);
     let (url, cookie) =
-        (node.url(""), format!("chat_session={}", Person::operator(&node).await.token));
+        (node.url(""), format!("chat_session={}", User::operator(&node).await.token));
     let mut own = Socket::open(&url, &[("cookie", &cookie), ("origin", &url)]).await.unwrap();
     assert_eq!(own.try_call("connect", json!({})).await.unwrap()["pong"], true);
     for origin in ["https://evil.example", "http://127.0.0.1:1", "null"] {
@@ -117,7 +117,7 @@ async fn a_socket_needs_a_valid_token_as_long_as_it_is_open() {
         assert_eq!(socket.try_call("connect", connect).await, Err(3500));
     }
     let mut silent = Socket::open(&node.url(""), &[]).await.unwrap();
-    let ada = Person::operator(&node).await;
+    let ada = User::operator(&node).await;
     let mut socket = Socket::of(&node, &ada).await;
     status(ada.request(&node, "DELETE /account/tokens")).await;
     assert_eq!([socket.closed().await, silent.closed().await], [3500, 3502]);
@@ -127,39 +127,9 @@ async fn a_socket_needs_a_valid_token_as_long_as_it_is_open() {
 async fn only_operators_of_a_demo_use_its_buttons() {
     let data = Data::new();
     let (demo, real) = (start(&data, &[]), start(&data, &["--no-demo"]));
-    let (ada, eve) = (Person::operator(&demo).await, people(&demo, 0..1).await.remove(0));
+    let (ada, eve) = (User::operator(&demo).await, users(&demo, 0..1).await.remove(0));
     for line in ["POST /demo/bob", "POST /demo/cut"] {
         assert_eq!(status(eve.request(&demo, line)).await, 403);
         assert_eq!(status(ada.request(&real, line)).await, 404);
     }
-}
-
-#[tokio::test]
-async fn a_stranger_sees_no_presence_before_an_answer() {
-    let node = start(&Data::new(), &[]);
-    let (group, [eve, bob]) = new_group(&node).await;
-    ok(eve.request(&node, "POST /conversations").json(&json!({ "members": ["p1"] }))).await;
-    let (mut eve, mut bob) = (Socket::of(&node, &eve).await, Socket::of(&node, &bob).await);
-    for id in [&group, "p0.p1"] {
-        eve.say(id, "Are you there?").await;
-        bob.mark_read(id, 1).await;
-        assert!(eve.call("presence", id, json!({})).await["presence"]["p1"].is_null());
-        assert_eq!(eve.call("presence_stats", id, json!({})).await["num_users"], 1);
-        bob.say(id, "Yes.").await;
-        assert_eq!(eve.call("presence", id, json!({})).await["presence"]["p1"]["user"], "p1");
-    }
-}
-
-#[tokio::test]
-async fn uploads_end_at_the_quota_of_their_owner() {
-    let data = Data::local();
-    let node = start(&data, &["--quota", "10kB"]);
-    let (id, [ada, bob]) = new_group(&node).await;
-    let upload = |user: &Person| status(user.upload(&node, &id, "image/png", &[0; 5000]));
-
-    let mut statuses = futures_util::future::join_all((0..4).map(|_| upload(&ada))).await;
-    statuses.sort_unstable();
-    assert_eq!(statuses, [201, 201, 507, 507]);
-    assert_eq!(upload(&bob).await, 201);
-    assert_eq!(data.folder().join("chat-objects/attachments").read_dir().unwrap().count(), 3);
 }

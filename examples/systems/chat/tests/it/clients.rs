@@ -3,16 +3,16 @@
 use std::fs;
 
 use gateway::{Config, Gateway};
-use testing::{Data, Program, client, program, python};
+use testing::{Data, Program, client, python};
 use tokio::task::spawn_blocking;
 
 use crate::socket::Socket;
-use crate::support::{CHAT, Person, group, new_group, people, start};
+use crate::support::{CHAT, User, group, new_group, start, users};
 
 /// The clients lose their connection to `url`, and a second node takes messages meanwhile.
 async fn run_both_clients(data: &Data, node: &Program, url: &str) {
     let second = start(data, &[]);
-    let members = [Person::operator(node).await, people(node, 0..1).await.remove(0)];
+    let members = [User::operator(node).await, users(node, 0..1).await.remove(0)];
     let [ada, bob] = &members;
     let id = group(node, &members).await;
     client("chat.mjs", &[url, &second.url(""), &ada.token, &bob.token, &id]);
@@ -49,6 +49,19 @@ async fn two_phones_in_a_browser_survive_a_cut() {
 }
 
 #[tokio::test]
+async fn users_of_the_page_see_members_block_and_leave() {
+    let node = start(&Data::new(), &[]);
+    client("chat-members.mjs", &[&node.url("")]);
+}
+
+#[tokio::test]
+async fn a_client_with_200_conversations_is_back_after_each_of_12_disconnects() {
+    let node = start(&Data::new().with_client_limits(), &[]);
+    let [ada, bob] = users(&node, 0..2).await.try_into().unwrap();
+    client("chat-reconnect.mjs", &[&node.url(""), &ada.token, &bob.token]);
+}
+
+#[tokio::test]
 async fn a_client_reloads_its_history_once_after_a_restore() {
     let (data, place) = (Data::local(), Data::local());
     let (mut node, backup) = (start(&data, &[]), place.folder().join("backup"));
@@ -76,20 +89,7 @@ async fn a_client_reloads_its_history_once_after_a_restore() {
 }
 
 #[tokio::test]
-async fn the_commands_of_the_readme_work() {
-    let node = start(&Data::new(), &[]);
-    let commands: Vec<_> =
-        include_str!("../../README.md").lines().filter(|line| line.starts_with("curl ")).collect();
-    let script =
-        commands.join("\n").replace("localhost:7800", &node.url("")).replace("PASSWORD", "secret");
-    if testing::installed("curl") {
-        let output = program("sh", &["-c", &script]).unwrap();
-        assert!(output.starts_with(r#"{"id":"ada.bob"}{"token":"#), "{output}");
-    }
-}
-
-#[tokio::test]
 async fn the_page_opens_more_conversations_than_a_socket_has_channels() {
     let node = start(&Data::new(), &[]);
-    client("chat-many.mjs", &[&node.url(""), &Person::operator(&node).await.token]);
+    client("chat-many.mjs", &[&node.url(""), &User::operator(&node).await.token]);
 }

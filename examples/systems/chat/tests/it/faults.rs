@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
+use common::db::{Db, sql};
 use futures_util::future::try_join_all;
 use serde_json::json;
 use testing::{Data, FakeClock, Program, SmallDisk, installed, is_long, program, until};
@@ -13,14 +14,16 @@ use tokio::task::block_in_place;
 use tokio::time::{sleep, timeout};
 
 use crate::socket::{Closed, Socket, message};
-use crate::support::{CHAT, OPTIONS, Person, group, new_group, start};
+use crate::support::{CHAT, OPTIONS, User, group, new_group, start};
 
 const WRITERS: usize = 20;
 
-/// A person who writes one message after another, and records all messages of the group.
+/// A user who writes one message after another, and records all messages of the group.
 struct Writer {
-    person: Person,
+    user: User,
     id: String,
+    /// A crash loses no commit, so it must not make anybody reload.
+    epoch: serde_json::Value,
     progress: Arc<Progress>,
     acknowledged: Vec<(usize, String)>,
     received: Vec<String>,
@@ -34,7 +37,7 @@ struct Progress {
 
 impl Writer {
     async fn run(mut self, nodes: impl Iterator<Item = String>) -> Self {
-        let mut draft = Some(format!("{} 0", self.person.name));
+        let mut draft = Some(format!("{} 0", self.user.name));
         for url in nodes {
             match self.session(&url, &mut draft).await {
                 Ok(()) => break,
@@ -46,8 +49,8 @@ impl Writer {
 
     /// Returns when the last message of each writer has arrived.
     async fn session(&mut self, url: &str, draft: &mut Option<String>) -> Result<(), Closed> {
-        let mut socket = Socket::connect(url, &self.person).await?;
-        let position = json!({ "channel": format!("chat:{}", self.id), "recover": true, "offset": self.received.len() });
+        let mut socket = Socket::connect(url, &self.user).await?;
+        let position = json!({ "channel": format!("chat:{}", self.id), "recover": true, "epoch": self.epoch, "offset": self.received.len() });
         assert_eq!(socket.try_call("subscribe", position).await?["recovered"], true);
         while draft.is_some()
             || self.received.iter().filter(|text| text.ends_with("bye")).count() < WRITERS
@@ -57,8 +60,8 @@ impl Writer {
                 let Some(offset) = reply["offset"].as_u64() else { continue };
                 *draft = (!text.ends_with("bye")).then(|| {
                     match self.progress.rounds_left.load(Relaxed) {
-                        0 => format!("{} bye", self.person.name),
-                        _ => format!("{} {offset}", self.person.name),
+                        0 => format!("{} bye", self.user.name),
+                        _ => format!("{} {offset}", self.user.name),
                     }
                 });
                 self.acknowledged.push((offset as usize, text));
@@ -74,25 +77,32 @@ impl Writer {
     }
 }
 
-/// Kills a node every 3 s while 20 people write. All must get exactly the acknowledged messages, in their order.
+/// Kills a node every 3 s while 20 users write. All must get exactly the acknowledged messages, in their order.
 async fn write_during_crashes(nodes: &mut [Program], mut other_fault: impl FnMut()) {
     let rounds = if is_long() { 21 } else { 3 };
-    let (id, people) = new_group::<WRITERS>(&nodes[0]).await;
+    let (id, users) = new_group::<WRITERS>(&nodes[0]).await;
     let progress = Arc::new(Progress { rounds_left: rounds.into(), ..Progress::default() });
+    let epoch =
+        Socket::of(&nodes[0], &users[0]).await.call("history", &id, json!({})).await["epoch"]
+            .take();
     let urls: Vec<_> = nodes.iter().map(|node| node.url("")).collect();
-    let writers = try_join_all(people.into_iter().enumerate().map(|(index, person)| {
-        let (id, progress) = (id.clone(), Arc::clone(&progress));
-        let writer =
-            Writer { person, id, progress, acknowledged: Vec::new(), received: Vec::new() };
-        // Half of the people change their node after a failure. The others keep both nodes in use.
+    let writers = try_join_all(users.into_iter().enumerate().map(|(index, user)| {
+        let writer = Writer {
+            user,
+            id: id.clone(),
+            epoch: epoch.clone(),
+            progress: Arc::clone(&progress),
+            acknowledged: Vec::new(),
+            received: Vec::new(),
+        };
+        // Half of the users change their node after a failure. The others keep both nodes in use.
         let nodes = urls.clone().into_iter().cycle().skip(index).step_by(1 + index / 10);
         tokio::spawn(writer.run(nodes))
     }));
     for round in 0..rounds {
         let before = progress.acknowledged.load(Relaxed);
         sleep(Duration::from_secs(3)).await;
-        until("people write", async || progress.acknowledged.load(Relaxed) > before + WRITERS)
-            .await;
+        until("users write", async || progress.acknowledged.load(Relaxed) > before + WRITERS).await;
         other_fault();
         let node = &mut nodes[round % urls.len()];
         node.kill();
@@ -105,11 +115,7 @@ async fn write_during_crashes(nodes: &mut [Program], mut other_fault: impl FnMut
     println!("{} messages and {rounds} crashes", all.len());
     for writer in writers {
         assert!(writer.acknowledged.is_sorted());
-        assert!(
-            (1..).zip(writer.received).eq(all.iter().cloned()),
-            "{} differs",
-            writer.person.name
-        );
+        assert!((1..).zip(writer.received).eq(all.iter().cloned()), "{} differs", writer.user.name);
     }
 }
 
@@ -183,7 +189,7 @@ async fn each_restore_makes_old_positions_invalid() {
 #[tokio::test]
 async fn a_stop_asks_clients_to_connect_again() {
     let node = start(&Data::new(), &[]);
-    let mut socket = Socket::of(&node, &Person::operator(&node).await).await;
+    let mut socket = Socket::of(&node, &User::operator(&node).await).await;
     node.stop();
     assert_eq!(socket.closed().await, 3001);
 }
@@ -226,17 +232,18 @@ async fn a_locked_conversation_does_not_delay_others() {
         return testing::skip("run it with .ci/with-servers");
     };
     let node = start(&data, &[]);
-    let (busy, people) = new_group::<WRITERS>(&node).await;
-    let quiet = group(&node, &people).await;
-    let store = common::Store::open(url, &[]).await.unwrap();
-    let mut transaction = store.pool().begin().await.unwrap();
-    let lock = sqlx::query("select id from conversations where id = $1 for update").bind(&busy);
-    lock.execute(&mut transaction).await.unwrap();
+    let (busy, users) = new_group::<WRITERS>(&node).await;
+    let quiet = group(&node, &users).await;
+    let db = Db::open(url, &[]).await.unwrap().with_timeout(Duration::from_mins(1));
+    let mut tx = db.begin().await.unwrap();
+    tx.execute(sql!("select id from conversations where id = :busy for update", busy))
+        .await
+        .unwrap();
     let mut waiting = Vec::new();
-    for person in &people {
-        let mut socket = Socket::of(&node, person).await;
+    for user in &users {
+        let mut socket = Socket::of(&node, user).await;
         socket.send(json!({ "id": 1, "publish": message(&busy, "hello") }).to_string()).await;
         waiting.push(socket);
     }
-    assert_eq!(Socket::of(&node, &people[0]).await.say(&quiet, "hello").await["offset"], 1);
+    assert_eq!(Socket::of(&node, &users[0]).await.say(&quiet, "hello").await["offset"], 1);
 }

@@ -2,9 +2,14 @@
 
 mod abuse;
 mod access;
+mod attachments;
 mod clients;
+mod conformance;
+mod failover;
 mod faults;
+mod membership;
 mod messages;
+mod presence;
 mod push;
 mod scale;
 mod socket;

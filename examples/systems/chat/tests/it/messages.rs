@@ -1,15 +1,15 @@
 //! Conversations while everything works.
 
-use serde_json::{Value, json};
+use serde_json::json;
 use testing::{Data, ok, status, until};
 
 use crate::socket::Socket;
-use crate::support::{group, new_group, people, start};
+use crate::support::{group_of, new_group, offline_users, start, users};
 
 #[tokio::test]
-async fn two_people_have_one_conversation() {
+async fn two_users_have_one_conversation() {
     let node = start(&Data::new(), &[]);
-    let [ada, bob] = people(&node, 0..2).await.try_into().unwrap();
+    let [ada, bob] = users(&node, 0..2).await.try_into().unwrap();
     let mut reader = Socket::subscribed(&node, &bob, "@p1").await;
     for (one, other) in [(&ada, &bob), (&bob, &ada)] {
         let request =
@@ -26,21 +26,24 @@ async fn two_people_have_one_conversation() {
 
 #[tokio::test]
 async fn a_group_has_at_most_500_members() {
-    let node = start(&Data::new(), &[]);
-    let all = people(&node, 0..500).await;
-    let id = group(&node, &all).await;
+    let data = Data::new();
+    let node = start(&data, &[]);
+    let all = users(&node, 0..2).await;
+    let mut names = offline_users(&data, 498).await;
+    names.push(all[1].name.clone());
+    let id = group_of(&node, &all[0], &names).await;
     Socket::of(&node, &all[0]).await.say(&id, "hello").await;
-    assert_eq!(Socket::subscribed(&node, &all[499], &id).await.text().await, "hello");
+    assert_eq!(Socket::subscribed(&node, &all[1], &id).await.text().await, "hello");
 
     let change = |method, name| {
         status(all[0].request(&node, &format!("{method} /conversations/{id}/members/{name}")))
     };
     assert_eq!(change("PUT", "bob").await, 422);
-    assert_eq!(change("DELETE", "p7").await, 204);
+    assert_eq!(change("DELETE", "offline7").await, 204);
     let mut both = <[_; 2]>::from(tokio::join!(change("PUT", "ada"), change("PUT", "bob")));
     both.sort_unstable();
     assert_eq!(both, [204, 422]);
-    let names: Vec<_> = all.iter().map(|person| person.name.as_str()).chain(["bob"]).collect();
+    names.push("bob".to_owned());
     let too_many = json!({ "title": "All", "members": names });
     assert_eq!(status(all[0].request(&node, "POST /conversations").json(&too_many)).await, 422);
 }
@@ -101,7 +104,9 @@ async fn an_app_that_opens_gets_everything_undelivered() {
     for number in 0..400 {
         sender.say(&id, &number.to_string()).await;
     }
-    let list = ok(bob.request(&node, "GET /conversations")).await;
+    let mut list = ok(bob.request(&node, "GET /conversations")).await;
+    let preview = list[0].as_object_mut().unwrap().remove("preview").unwrap();
+    assert_eq!([&preview["user"], &preview["text"]], ["p0", "399"]);
     assert_eq!(
         list,
         json!([{ "id": id, "title": "Group", "owner": "p0", "last": 401, "delivered": 1, "read": 0 }])
@@ -141,53 +146,4 @@ async fn history_has_pages_in_both_directions() {
             112
         );
     }
-}
-
-#[tokio::test]
-async fn a_person_is_online_until_the_last_socket_ends() {
-    let data = Data::new();
-    let node = start(&data, &[]);
-    let (id, [ada, bob]) = new_group(&node).await;
-    let (mut phone, tablet) = (Socket::of(&node, &bob).await, Socket::of(&node, &bob).await);
-    phone.say(&id, "hello").await;
-    // A node that starts later must ask for the people of the others.
-    let second = data.options().iter().any(|option| option == "--redis").then(|| start(&data, &[]));
-    let socket = tokio::sync::Mutex::new(Socket::of(second.as_ref().unwrap_or(&node), &ada).await);
-    let is_online = async || {
-        socket.lock().await.call("presence", &id, json!({})).await["presence"]["p1"] != Value::Null
-    };
-    until("Bob is online", is_online).await;
-    for (mut device, stays_online) in [(phone, true), (tablet, false)] {
-        device.send("leave").await;
-        device.closed().await;
-        until("the presence is right", async || is_online().await == stays_online).await;
-    }
-}
-
-#[tokio::test]
-async fn pictures_videos_and_voice_notes_reach_the_members() {
-    let node = start(&Data::new(), &[]);
-    let (id, [ada, bob]) = new_group(&node).await;
-    let (mut sender, mut reader) =
-        (Socket::of(&node, &ada).await, Socket::subscribed(&node, &bob, &id).await);
-    for kind in ["image/png", "video/mp4", "audio/ogg"] {
-        let upload = ok(ada.upload(&node, &id, kind, b"0123456789")).await;
-        sender
-            .call(
-                "publish",
-                &id,
-                json!({ "data": { "client_id": kind, "attachment": upload["id"] } }),
-            )
-            .await;
-        let attachment = reader.push().await["pub"]["data"]["attachment"].take();
-        assert_eq!(attachment["type"], kind);
-        let request = bob.request(&node, &format!("GET {}", attachment["url"].as_str().unwrap()));
-        let part = request.header("range", "bytes=2-4").send().await.unwrap();
-        assert_eq!(part.headers()["content-type"], kind);
-        assert_eq!(part.text().await.unwrap(), "234");
-    }
-    for kind in ["text/html", "image/svg+xml"] {
-        assert_eq!(status(ada.upload(&node, &id, kind, b"<script>")).await, 422);
-    }
-    assert_eq!(status(ada.upload(&node, &id, "video/mp4", &vec![0; (25 << 20) + 1])).await, 413);
 }

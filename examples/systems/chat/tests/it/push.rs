@@ -1,51 +1,174 @@
-//! Push messages for people who are offline.
+//! Push messages for users who are offline.
 
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use axum::http::{HeaderMap, StatusCode};
+use axum::response::IntoResponse;
 use axum::{Json, Router, routing::post};
 use common::Shutdown;
+use common::db::sql;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
-use testing::{Data, Program, until};
+use testing::{Data, Program, eventually, ok, status, until};
+use tokio::time::sleep;
 
 use crate::socket::Socket;
-use crate::support::{CHAT, new_group, start};
+use crate::support::{
+    CHAT, User, database, group, group_of, metrics, new_group, offline_users, start, users,
+};
 
 const TOKEN: &str = "a-token-of-the-service-chat";
 
-/// Starts a server that records events and always answers with one status. Returns its URL and the requests.
-async fn notify(status: StatusCode) -> (String, Arc<Mutex<Vec<(HeaderMap, Value)>>>) {
-    let requests = Arc::new(Mutex::new(Vec::new()));
+#[derive(Clone, Debug)]
+struct Request {
+    headers: HeaderMap,
+    event: Value,
+}
+
+type Requests = Arc<Mutex<Vec<Request>>>;
+
+/// Starts a server that records events, and answers by their recipient. Returns its URL and the requests.
+async fn notify<F: Future<Output: IntoResponse> + Send + 'static>(
+    answer: impl Fn(String) -> F + Clone + Send + Sync + 'static,
+) -> (String, Requests) {
+    let requests = Requests::default();
     let seen = Arc::clone(&requests);
-    let record = async move |headers: HeaderMap, Json(event): Json<Value>| {
-        seen.lock().push((headers, event));
-        status
+    let record = move |headers: HeaderMap, Json(event): Json<Value>| {
+        let answer = answer(event["person"].as_str().unwrap().to_owned());
+        seen.lock().push(Request { headers, event });
+        async { answer.await.into_response() }
     };
+
     let app = Router::new().route("/events", post(record));
     let server = common::Server::new(&common::ServerOptions::unlimited());
     let server = server.start(([127, 0, 0, 1], 0).into(), app, Shutdown::default()).await;
     (format!("http://{}", server.unwrap().address()), requests)
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_push_message_is_repeated_with_its_key_until_the_message_is_delivered() {
-    let (url, requests) = notify(StatusCode::SERVICE_UNAVAILABLE).await;
-    let data = Data::new();
-    let node = start(&data, &["--notify", &url, "--notify-token", TOKEN, "--notify-after", "0s"]);
-    let (id, [ada, bob, _]) = new_group(&node).await;
-    let mut reader = Socket::of(&node, &bob).await;
-    Socket::of(&node, &ada).await.say(&id, "hello").await;
-    reader.mark_read(&id, 1).await;
+fn sent_to(requests: &Requests, name: &str) -> Vec<Request> {
+    requests.lock().iter().filter(|request| request.event["person"] == name).cloned().collect()
+}
 
-    let keys_of = |name: &str| -> Vec<_> {
-        let requests = requests.lock();
-        let own = requests.iter().filter(|(_, event)| event["person"] == name);
-        own.map(|(headers, _)| headers["idempotency-key"].clone()).collect()
+async fn until_no_job_is_left(data: &Data) {
+    let db = database(data).await;
+    let jobs = async || db.one::<u32>(sql!("select count(*) from jobs")).await.unwrap();
+    until("all jobs have run", async || jobs().await == 0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lively_group_of_500_does_not_delay_the_push_message_of_another_user() {
+    // With these pauses, the workers need more than 12 s for the group.
+    let (url, requests) = notify(async |_| sleep(Duration::from_millis(200)).await).await;
+    let data = Data::new();
+    let node = start(&data, &["--notify", &url, "--notify-token", TOKEN]);
+    let (quiet, [ada, _]) = new_group(&node).await;
+    let eve = users(&node, 2..3).await.remove(0);
+    let lively = group_of(&node, &eve, &offline_users(&data, 499).await).await;
+
+    let mut socket = Socket::of(&node, &eve).await;
+    for line in 0..50 {
+        assert_eq!(socket.say(&lively, &line.to_string()).await["offset"], line + 1);
+    }
+    until("the group has a backlog", async || !requests.lock().is_empty()).await;
+
+    let mut socket = Socket::of(&node, &ada).await;
+    let start = Instant::now();
+    socket.say(&quiet, "hello").await;
+    until("Ada's message arrives", async || !sent_to(&requests, "p1").is_empty()).await;
+
+    let latency = start.elapsed();
+    let before = requests.lock().len();
+    println!("the push message took {latency:.1?}, after {before} others");
+    assert!(before < 499, "it has waited for the whole group");
+    // On a busy machine, a build without optimization has no reliable times.
+    assert!(cfg!(debug_assertions) || latency < Duration::from_secs(5));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_push_message_covers_all_that_a_member_lacks() {
+    let (url, requests) = notify(async |_| StatusCode::ACCEPTED).await;
+    let data = Data::new();
+    let options = ["--notify", &url, "--notify-token", TOKEN, "--notify-after", "1h"];
+    let node = start(&data, &options);
+    let (id, [ada, reader, behind, blocker, leaver, _offline]) = new_group(&node).await;
+    assert_eq!(status(blocker.request(&node, "PUT /blocks/p0")).await, 204);
+
+    let mut socket = Socket::of(&node, &ada).await;
+    for line in 1..=12 {
+        socket.say(&id, &format!("line {line}")).await;
+    }
+    Socket::of(&node, &reader).await.mark_read(&id, 12).await;
+    Socket::of(&node, &behind).await.mark_read(&id, 11).await;
+    let leave = format!("DELETE /conversations/{id}/members/p4");
+    assert_eq!(status(leaver.request(&node, &leave)).await, 204);
+
+    // An hour passes.
+    let db = database(&data).await;
+    db.execute(sql!("update messages set at = at - 3600000 where client_id is not null"))
+        .await
+        .unwrap();
+    assert_eq!(db.execute(sql!("update jobs set due = due - 3600000")).await.unwrap(), 1);
+    until_no_job_is_left(&data).await;
+
+    for (name, title) in [("p2", "p0"), ("p5", "p0 (12 new messages)")] {
+        let [request] = sent_to(&requests, name).try_into().unwrap();
+        assert_eq!(request.event["data"], json!({ "title": title, "message": "line 12" }));
+    }
+    assert_eq!(requests.lock().len(), 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_message_that_is_too_young_for_a_round_gets_the_next_one() {
+    let (url, requests) = notify(async |_| StatusCode::ACCEPTED).await;
+    let data = Data::new();
+    let node = start(&data, &["--notify", &url, "--notify-token", TOKEN, "--notify-after", "1h"]);
+    let (id, [ada, _]) = new_group(&node).await;
+    let mut socket = Socket::of(&node, &ada).await;
+    socket.say(&id, "first").await;
+    socket.say(&id, "second").await;
+
+    // Only the jobs get older, as if the clock had jumped back since the messages.
+    let db = database(&data).await;
+    for (count, text) in [(1, "first"), (2, "second")] {
+        db.execute(sql!("update jobs set due = due - 3600000 where key = :id", id)).await.unwrap();
+        until("the round has run", async || requests.lock().len() == count).await;
+        assert_eq!(requests.lock()[count - 1].event["data"]["message"], text);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_answer_of_notify_concerns_only_its_recipient() {
+    let answer = async |name: String| match name.as_str() {
+        "p1" => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
+        "p2" => (StatusCode::TOO_MANY_REQUESTS, [("retry-after", "300")]).into_response(),
+        "p3" => StatusCode::UNPROCESSABLE_ENTITY.into_response(),
+        "p4" => StatusCode::NOT_FOUND.into_response(),
+        _ => StatusCode::ACCEPTED.into_response(),
     };
-    until("the third attempt", async || keys_of("p2").len() == 3).await;
-    assert!(keys_of("p2").iter().all(|key| *key == keys_of("p2")[0]));
-    assert!(keys_of("p0").is_empty() && keys_of("p1").len() < 3);
+    let (url, requests) = notify(answer).await;
+    let node =
+        start(&Data::new(), &["--notify", &url, "--notify-token", TOKEN, "--notify-after", "0s"]);
+    let members = users(&node, 0..6).await;
+    let id = group(&node, &members).await;
+    Socket::of(&node, &members[0]).await.say(&id, "hello").await;
+
+    let operator = User::operator(&node).await;
+    let dead_letters = async || ok(operator.request(&node, "GET /dead-letters")).await;
+    eventually("one job is repeated, and one is dead", async || {
+        sent_to(&requests, "p1").len() > 1 && dead_letters().await.as_array().unwrap().len() == 1
+    })
+    .await;
+
+    let repeats = sent_to(&requests, "p1");
+    assert_eq!(repeats[0].headers["idempotency-key"], repeats[1].headers["idempotency-key"]);
+    for (name, outcome) in
+        [("p2", "postponed"), ("p3", "rejected"), ("p4", "unknown_user"), ("p5", "accepted")]
+    {
+        let line = format!("chat_pushes_total{{outcome=\"{outcome}\"}} 1\n");
+        until(&line, async || metrics(&node).await.contains(&line)).await;
+        assert_eq!(sent_to(&requests, name).len(), 1);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -59,14 +182,14 @@ async fn a_message_reaches_notify_with_its_trace_after_a_crash() {
     socket.say(&id, "hello").await;
     node.kill();
 
-    let (url, requests) = notify(StatusCode::ACCEPTED).await;
+    let (url, requests) = notify(async |_| StatusCode::ACCEPTED).await;
     let log = data.folder().join("log");
     let command = ["sh", "-c", r#"RUST_LOG=info exec "$@" 2>"$0""#, log.to_str().unwrap(), CHAT];
     let _node =
         Program::start_command(&command, &data, &["--notify", &url, "--notify-token", TOKEN]);
     until("the log has the trace", async || std::fs::read_to_string(&log).unwrap().contains(TRACE))
         .await;
-    let [(headers, event)] = requests.lock().clone().try_into().unwrap();
+    let [Request { headers, event }] = requests.lock().clone().try_into().unwrap();
     assert_eq!(headers["traceparent"], traceparent);
     assert_eq!(headers["authorization"], format!("Bearer {TOKEN}"));
     assert_eq!(

@@ -1,4 +1,4 @@
-//! The benchmarks of the README. They print figures, and only fail if a message is missing.
+//! The benchmarks of the README. They print measurements, and only fail if a message is missing.
 //!
 //! Without `VOUSSOIR_LONG`, they run briefly with few sockets.
 
@@ -9,7 +9,7 @@ use testing::{Data, is_long};
 use tokio::time::{sleep, sleep_until, timeout};
 
 use crate::socket::Socket;
-use crate::support::{group, people, start};
+use crate::support::{group, start, users};
 
 fn size<T>(long: T, brief: T) -> T {
     rlimit::increase_nofile_limit(u64::MAX).unwrap();
@@ -20,16 +20,16 @@ fn size<T>(long: T, brief: T) -> T {
 async fn latency_in_large_groups() {
     let (members, seconds) = size((500, 30), (10, 1));
     let node = start(&Data::new(), &[]);
-    let (all, zero) = (people(&node, 0..2 * members).await, Instant::now());
+    let (all, zero) = (users(&node, 0..2 * members).await, Instant::now());
     let (mut readers, mut writers) = (Vec::new(), Vec::new());
     for members in all.chunks(members) {
         let id = group(&node, members).await;
-        for person in members {
-            let socket = Socket::subscribed(&node, person, &id).await;
+        for user in members {
+            let socket = Socket::subscribed(&node, user, &id).await;
             readers.push(tokio::spawn(latencies(socket, 10 * seconds, zero)));
         }
-        for person in &members[..10] {
-            writers.push((Socket::of(&node, person).await, id.clone()));
+        for user in &members[..10] {
+            writers.push((Socket::of(&node, user).await, id.clone()));
         }
     }
     let (start, cpu) = (Instant::now(), node.cpu());
@@ -70,11 +70,11 @@ async fn memory_of_idle_sockets() {
     let (count, idle) = size((1000, Duration::from_secs(30)), (2, Duration::from_millis(100)));
     let node = start(&Data::new(), &[]);
     let mut sockets = Vec::new();
-    for pair in people(&node, 0..count).await.chunks(2) {
+    for pair in users(&node, 0..count).await.chunks(2) {
         let id = group(&node, pair).await;
-        for person in pair.iter().cycle().take(20) {
+        for user in pair.iter().cycle().take(20) {
             let socket =
-                timeout(Duration::from_secs(60), Socket::subscribed(&node, person, &id)).await;
+                timeout(Duration::from_secs(60), Socket::subscribed(&node, user, &id)).await;
             let mut socket = socket.expect("`ulimit -Hn` is at least 20,000");
             sockets.push(tokio::spawn(async move { socket.run().await }));
         }
@@ -95,7 +95,7 @@ async fn throughput_between_pairs() {
     let (pairs, each) = size((100, 300), (2, 5));
     let node = start(&Data::new(), &[]);
     let mut talks = Vec::new();
-    for pair in people(&node, 0..2 * pairs).await.chunks(2) {
+    for pair in users(&node, 0..2 * pairs).await.chunks(2) {
         let id = group(&node, pair).await;
         let mut writer = Socket::subscribed(&node, &pair[0], &id).await;
         let mut reader = Socket::subscribed(&node, &pair[1], &id).await;
@@ -118,7 +118,6 @@ async fn throughput_between_pairs() {
 
 /// Each node reads the hints of all others, even if it has no socket.
 #[cfg(feature = "redis")]
-#[cfg(feature = "redis")]
 #[tokio::test]
 async fn hints_of_other_nodes() {
     use serde_json::json;
@@ -126,7 +125,9 @@ async fn hints_of_other_nodes() {
     let Ok(redis) = std::env::var("TEST_REDIS") else {
         return testing::skip("run it with .ci/with-servers");
     };
-    let (node, hints) = (start(&Data::new(), &[]), size(100_000, 100));
+    let data = Data::new();
+    let node = start(&data, &[]);
+    let hints = size(100_000, 100);
     let (id, [ada, bob]) = crate::support::new_group(&node).await;
     // Bob's presence marks the end of the hints. It is only visible after he has written.
     let mut writer = Socket::of(&node, &bob).await;
@@ -134,20 +135,20 @@ async fn hints_of_other_nodes() {
     writer.send("leave").await;
     writer.closed().await;
     let mut socket = Socket::of(&node, &ada).await;
-    let epoch = socket.call("history", &id, json!({})).await["epoch"].take();
+    let epoch = crate::support::database(&data).await.identity().epoch;
     // A `Broadcast` would merge the equal hints.
     let redis =
         common::limits::connect(&redis).await.unwrap().with_timeout(Duration::from_secs(20));
-    let channel = format!("broadcast:chat:{}", epoch.as_str().unwrap());
-    let tell = async |news| {
-        let message = json!({ "node": 7, "lost": false, "hints": [news] }).to_string();
+    let channel = format!("broadcast:chat:{epoch}");
+    let tell = async |hint| {
+        let message = json!({ "node": 7, "lost": false, "hints": [hint] }).to_string();
         redis.publish(&channel, message.as_bytes()).await.unwrap();
     };
     let cpu = node.cpu();
     for _ in 0..hints {
         tell(json!({ "Changed": id })).await;
     }
-    tell(json!({ "Online": ["p1"] })).await;
+    tell(json!({ "Presence": { "Online": "p1" } })).await;
     while socket.call("presence_stats", &id, json!({})).await["num_users"] != 2 {
         sleep(Duration::from_millis(50)).await;
     }

@@ -11,7 +11,7 @@ use tokio_tungstenite::tungstenite::protocol::WebSocketConfig;
 use tokio_tungstenite::tungstenite::{ClientRequestBuilder, Error, Message};
 use tokio_tungstenite::{MaybeTlsStream, WebSocketStream, connect_async_with_config};
 
-use crate::support::Person;
+use crate::support::User;
 
 /// The code of a close frame, or the status of a refused upgrade.
 pub(crate) type Closed = u16;
@@ -21,6 +21,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 pub(crate) struct Socket {
     pub(crate) stream: WebSocketStream<MaybeTlsStream<TcpStream>>,
     pub(crate) pushes: VecDeque<Value>,
+    replies: VecDeque<Value>,
     pub(crate) answers_pings: bool,
 }
 
@@ -33,24 +34,29 @@ impl Socket {
             .fold(request, |request, &(name, value)| request.with_header(name, value));
         let config = WebSocketConfig::default().read_buffer_size(4096);
         match connect_async_with_config(request, Some(config), true).await {
-            Ok((stream, _)) => Ok(Self { stream, pushes: VecDeque::new(), answers_pings: true }),
+            Ok((stream, _)) => Ok(Self {
+                stream,
+                pushes: VecDeque::new(),
+                replies: VecDeque::new(),
+                answers_pings: true,
+            }),
             Err(Error::Http(response)) => Err(response.status().as_u16()),
             Err(_) => Err(LOST),
         }
     }
 
-    pub(crate) async fn connect(url: &str, person: &Person) -> Result<Self, Closed> {
+    pub(crate) async fn connect(url: &str, user: &User) -> Result<Self, Closed> {
         let mut socket = Self::open(url, &[]).await?;
-        socket.try_call("connect", json!({ "token": person.token })).await?;
+        socket.try_call("connect", json!({ "token": user.token })).await?;
         Ok(socket)
     }
 
-    pub(crate) async fn of(node: &Program, person: &Person) -> Self {
-        Self::connect(&node.url(""), person).await.unwrap()
+    pub(crate) async fn of(node: &Program, user: &User) -> Self {
+        Self::connect(&node.url(""), user).await.unwrap()
     }
 
-    pub(crate) async fn subscribed(node: &Program, person: &Person, id: &str) -> Self {
-        let mut socket = Self::of(node, person).await;
+    pub(crate) async fn subscribed(node: &Program, user: &User, id: &str) -> Self {
+        let mut socket = Self::of(node, user).await;
         assert_eq!(socket.call("subscribe", id, json!({})).await["recoverable"], true);
         socket
     }
@@ -62,10 +68,16 @@ impl Socket {
         parameters: Value,
     ) -> Result<Value, Closed> {
         self.send(json!({ "id": 1, method: parameters }).to_string()).await;
+        let reply = self.reply().await?;
+        Ok(reply.get("error").unwrap_or(&reply[method]).clone())
+    }
+
+    pub(crate) async fn reply(&mut self) -> Result<Value, Closed> {
         loop {
-            if let Some(reply) = self.read().await? {
-                return Ok(reply.get("error").unwrap_or(&reply[method]).clone());
+            if let Some(reply) = self.replies.pop_front() {
+                return Ok(reply);
             }
+            self.read().await?;
         }
     }
 
@@ -118,24 +130,24 @@ impl Socket {
         let _ = self.stream.send(frame.into()).await;
     }
 
-    /// Reads one frame, and returns it if it is a reply.
-    pub(crate) async fn read(&mut self) -> Result<Option<Value>, Closed> {
+    /// Reads one frame.
+    pub(crate) async fn read(&mut self) -> Result<(), Closed> {
         let frame = match self.stream.next().await {
             Some(Ok(Message::Text(frame))) => frame,
             Some(Ok(Message::Close(Some(close)))) => return Err(close.code.into()),
-            Some(Ok(_)) => return Ok(None),
+            Some(Ok(_)) => return Ok(()),
             _ => return Err(LOST),
         };
         for mut line in frame.lines().map(|line| line.parse::<Value>().unwrap()) {
             if let Some(push) = line.get_mut("push") {
                 self.pushes.push_back(push.take());
             } else if line.get("id").is_some() {
-                return Ok(Some(line));
+                self.replies.push_back(line);
             } else if self.answers_pings {
                 self.send("{}").await;
             }
         }
-        Ok(None)
+        Ok(())
     }
 }
 

@@ -1,7 +1,8 @@
-//! Nodes, people, and their requests.
+//! Nodes, users, and their requests.
 
 use std::ops::Range;
 
+use common::db::{self, Db, sql};
 use reqwest::{Client, RequestBuilder};
 use serde_json::json;
 use testing::{Data, Program, ok};
@@ -13,18 +14,40 @@ pub(crate) fn start(data: &Data, options: &[&str]) -> Program {
     Program::start(CHAT, data, &[&OPTIONS, options].concat())
 }
 
+/// Starts two nodes if Redis can connect them, and otherwise one.
+pub(crate) fn start_cluster(data: &Data) -> Vec<Program> {
+    let has_redis = data.options().iter().any(|option| option == "--redis");
+    (0..=usize::from(has_redis)).map(|_| start(data, &[])).collect()
+}
+
+/// Opens the database of the nodes.
+pub(crate) async fn database(data: &Data) -> Db {
+    Db::open(&data.store("chat"), &[]).await.unwrap()
+}
+
+/// Returns the generator of a test. `VOUSSOIR_SEED` chooses other cases.
+pub(crate) fn random() -> fastrand::Rng {
+    let seed = std::env::var("VOUSSOIR_SEED").map_or(1, |seed| seed.parse().unwrap());
+    println!("seed {seed}");
+    fastrand::Rng::with_seed(seed)
+}
+
+pub(crate) async fn metrics(node: &Program) -> String {
+    http().get(node.url("/metrics")).send().await.unwrap().text().await.unwrap()
+}
+
 /// Keeps no connection, because nodes restart.
 pub(crate) fn http() -> Client {
     Client::builder().tls_certs_only([]).pool_max_idle_per_host(0).build().unwrap()
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct Person {
+pub(crate) struct User {
     pub(crate) name: String,
     pub(crate) token: String,
 }
 
-impl Person {
+impl User {
     pub(crate) async fn operator(node: &Program) -> Self {
         let request = http().post(node.url("/account/tokens")).basic_auth("ada", Some("secret"));
         Self::new("ada".to_owned(), request).await
@@ -51,32 +74,50 @@ impl Person {
         request.header("content-type", kind).body(body.to_vec())
     }
 
-    /// Returns the last message of a conversation that counts as delivered to this person.
+    /// Returns the last message of a conversation that counts as delivered to this user.
     pub(crate) async fn delivered(&self, node: &Program, id: &str) -> i64 {
         let members = ok(self.request(node, &format!("GET /conversations/{id}/members"))).await;
         members[&self.name]["delivered"].as_i64().unwrap()
     }
 }
 
-/// Adds people with the names `p0`, `p1`, and so on.
-pub(crate) async fn people(node: &Program, numbers: Range<usize>) -> Vec<Person> {
-    let (operator, mut people) = (Person::operator(node).await, Vec::new());
+/// Adds users with the names `p0`, `p1`, and so on.
+pub(crate) async fn users(node: &Program, numbers: Range<usize>) -> Vec<User> {
+    let operator = User::operator(node).await;
+    let mut users = Vec::new();
     for name in numbers.map(|number| format!("p{number}")) {
         let request = operator.request(node, "POST /accounts").json(&json!({ "name": name }));
-        people.push(Person::new(name, request).await);
+        users.push(User::new(name, request).await);
     }
-    people
+    users
+}
+
+/// Adds accounts that never sign in, with one statement. Returns their names.
+pub(crate) async fn offline_users(data: &Data, count: usize) -> Vec<String> {
+    let names: Vec<_> = (0..count).map(|number| format!("offline{number}")).collect();
+    let rows = db::rows(names.iter().map(|name| (name, "user")));
+    let insert = sql!("insert into accounts(name, role) values :rows", rows);
+    database(data).await.execute(insert).await.unwrap();
+    names
 }
 
 /// Creates a group that belongs to its first member, and returns its id.
-pub(crate) async fn group(node: &Program, members: &[Person]) -> String {
-    let names: Vec<_> = members.iter().map(|person| &person.name).collect();
-    let request = members[0].request(node, "POST /conversations");
+pub(crate) async fn group(node: &Program, members: &[User]) -> String {
+    let names: Vec<_> = members.iter().map(|user| &user.name).collect();
+    group_of(node, &members[0], &names).await
+}
+
+pub(crate) async fn group_of(
+    node: &Program,
+    owner: &User,
+    names: &[impl serde::Serialize],
+) -> String {
+    let request = owner.request(node, "POST /conversations");
     let group = ok(request.json(&json!({ "title": "Group", "members": names }))).await;
     group["id"].as_str().unwrap().to_owned()
 }
 
-pub(crate) async fn new_group<const N: usize>(node: &Program) -> (String, [Person; N]) {
-    let members = people(node, 0..N).await;
+pub(crate) async fn new_group<const N: usize>(node: &Program) -> (String, [User; N]) {
+    let members = users(node, 0..N).await;
     (group(node, &members).await, members.try_into().unwrap())
 }

@@ -1,0 +1,16 @@
+//! The page with the phones. Its files are in the directory `web`.
+
+use common::{Page, accounts};
+
+pub(super) fn page() -> Page {
+    let script = concat!(
+        include_str!("../../web/client.js"),
+        include_str!("../../web/panels.js"),
+        include_str!("../../web/phone.js"),
+        include_str!("../../web/page.js")
+    );
+    let style = include_str!("../../web/style.css");
+    let body = include_str!("../../web/page.html");
+
+    Page::new("Chat", style, body, script).with_head(accounts::SIGN_IN)
+}

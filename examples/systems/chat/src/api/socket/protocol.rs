@@ -1,0 +1,183 @@
+//! The [protocol of Centrifugo](https://centrifugal.dev/docs/transports/client_protocol): a frame contains lines of
+//! JSON, and `{}` is both the ping of the server and the pong of the client.
+
+use std::fmt;
+
+use common::Problem;
+use http::StatusCode;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Map, Value, json};
+
+use crate::ids::Seq;
+use crate::message::Message;
+use crate::subscription::{Channel, Topic};
+
+pub(super) const PING: &str = "{}";
+
+/// The largest frame of a client. Clients subscribe to all their channels in one frame.
+pub(super) const MAX_FRAME: usize = 128 * 1024;
+
+/// The result of a command.
+pub(super) type Answer = Result<Value, Problem>;
+
+/// A line of a client.
+pub(super) enum Input {
+    Pong,
+    Command(Command),
+    /// The command `send`, which has no id and gets no reply. It has no meaning in this system.
+    Send,
+}
+
+/// A command such as `{"id": 7, "presence": {"channel": "chat:ada.bob"}}`.
+pub(super) struct Command {
+    id: u64,
+    pub(super) method: String,
+    pub(super) parameters: Value,
+}
+
+impl Input {
+    pub(super) fn parse(line: &str) -> Result<Self, Close> {
+        let mut fields: Map<_, _> = serde_json::from_str(line).map_err(|_| Close::MALFORMED)?;
+        if fields.is_empty() {
+            return Ok(Self::Pong);
+        }
+
+        let id = fields.remove("id").and_then(|id| id.as_u64());
+        let mut fields = fields.into_iter();
+        match (id, fields.next(), fields.next()) {
+            (Some(id @ 1..), Some((method, parameters)), None) => {
+                Ok(Self::Command(Command { id, method, parameters }))
+            }
+            (_, Some((method, _)), None) if method == "send" => Ok(Self::Send),
+            _ => Err(Close::MALFORMED),
+        }
+    }
+}
+
+impl Command {
+    pub(super) fn parameters<T: DeserializeOwned>(&self) -> Result<T, Problem> {
+        T::deserialize(&self.parameters).map_err(|error| {
+            let detail = format!("Invalid `{}`: {:.300}.", self.method, error.to_string());
+            Problem::new(StatusCode::BAD_REQUEST, "invalid-json", detail)
+        })
+    }
+
+    pub(super) fn reply(&self, answer: Answer) -> String {
+        let reply = match answer {
+            Ok(result) => json!({ "id": self.id, &self.method: result }),
+            Err(problem) => json!({ "id": self.id, "error": error(&problem) }),
+        };
+        reply.to_string()
+    }
+}
+
+/// Uses the [error codes of Centrifugo](https://centrifugal.dev/docs/server/codes).
+fn error(problem: &Problem) -> Value {
+    let (code, is_temporary) = match problem.status {
+        StatusCode::FORBIDDEN => (103, false),
+        StatusCode::METHOD_NOT_ALLOWED => (104, false),
+        StatusCode::TOO_MANY_REQUESTS => (111, true),
+        StatusCode::GONE => (112, false),
+        status if status.is_client_error() => (107, false),
+        _ => (100, true),
+    };
+    json!({ "code": code, "message": problem.detail, "temporary": is_temporary })
+}
+
+/// Returns a message in the form in which clients get it.
+pub(super) fn publication(message: &Message) -> Value {
+    json!({
+        "offset": message.seq,
+        "data": message.data.0,
+        "info": { "user": message.sender },
+        "tags": { "at": message.at.to_string() },
+    })
+}
+
+/// Returns a line that the server sends by itself. `kind` is `pub` or `unsubscribe`.
+pub(super) fn push(channel: &Channel, kind: &str, content: &Value) -> String {
+    json!({ "push": { "channel": channel.to_string(), kind: content } }).to_string()
+}
+
+/// The parameters of a command that only names a channel.
+#[derive(Deserialize)]
+pub(super) struct Target {
+    pub(super) channel: Channel,
+}
+
+/// A place in a conversation. Clients leave out fields that are 0 or empty.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Position {
+    offset: i64,
+    epoch: String,
+}
+
+impl Position {
+    /// Returns the sequence number, unless it comes from another history of the database.
+    pub(super) fn seq_in(&self, epoch: &str, last: Seq) -> Option<Seq> {
+        let seq = Seq(self.offset);
+        let has_epoch = self.epoch.is_empty() || self.epoch == epoch;
+        (has_epoch && (Seq::START..=last).contains(&seq)).then_some(seq)
+    }
+}
+
+impl<'de> Deserialize<'de> for Channel {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let name = String::deserialize(deserializer)?;
+        parse_channel(&name).map_err(serde::de::Error::custom)
+    }
+}
+
+fn parse_channel(name: &str) -> Result<Channel, String> {
+    let (topic, id) = match name.split_once(':') {
+        Some(("chat", id)) => (Topic::Messages, id),
+        Some(("receipts", id)) => (Topic::Receipts, id),
+        _ => return Err(format!("invalid channel `{name:.80}`: expected chat:ID or receipts:ID")),
+    };
+    Ok(Channel { topic, conversation: id.to_owned().try_into()? })
+}
+
+impl fmt::Display for Channel {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.topic {
+            Topic::Messages => write!(f, "chat:{}", self.conversation),
+            Topic::Receipts => write!(f, "receipts:{}", self.conversation),
+        }
+    }
+}
+
+/// The code and the reason with which a socket ends. Clients reconnect after codes below 3500.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct Close {
+    pub(super) code: u16,
+    pub(super) reason: &'static str,
+}
+
+impl Close {
+    /// The connection has ended, so this code is never sent.
+    pub(super) const GONE: Self = Self::new(1006, "");
+    pub(super) const TOO_LARGE: Self = Self::new(1009, "frame too large: expected at most 128 KiB");
+    pub(super) const STOPPING: Self = Self::new(3001, "the server stops");
+    pub(super) const UNAVAILABLE: Self = Self::new(3004, "the database is not available");
+    pub(super) const SLOW: Self = Self::new(3008, "the client reads too slowly");
+    pub(super) const NEW_EPOCH: Self =
+        Self::new(3010, "the database may have lost messages: reload the history");
+    pub(super) const FLOOD: Self = Self::new(3013, "too many commands");
+    /// Clients may try again, because some of the user's sockets may be dead.
+    pub(super) const TOO_MANY_SOCKETS: Self = Self::new(3013, "too many sockets of this user");
+    pub(super) const UNAUTHORIZED: Self =
+        Self::new(3500, "the token is missing, wrong, or revoked");
+    pub(super) const MALFORMED: Self =
+        Self::new(3501, "malformed frame: expected lines of JSON with an id and a method");
+    pub(super) const BINARY: Self = Self::new(
+        3501,
+        "binary frame: expected the JSON protocol, because Protobuf is not supported",
+    );
+    pub(super) const NO_CONNECT: Self = Self::new(3502, "expected the command connect");
+
+    const fn new(code: u16, reason: &'static str) -> Self {
+        Self { code, reason }
+    }
+}

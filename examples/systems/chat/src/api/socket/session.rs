@@ -1,0 +1,208 @@
+//! The loop of a connected socket: it sends what the client lacks, and runs its commands in their order.
+
+use std::convert::Infallible;
+
+use common::Problem;
+use common::accounts::random_token;
+use http::StatusCode;
+use serde_json::json;
+use tokio::time::{Instant, sleep_until};
+
+use super::commands;
+use super::protocol::{self, Answer, Close, Command, Input, PING, Target};
+use super::subscriptions::{MAX_SUBSCRIPTIONS, Subscriptions};
+use super::wire::Wire;
+use crate::app::App;
+use crate::failover::Epoch;
+use crate::ids::UserName;
+use crate::rate_limit::{Admission, Cost, Throttle};
+use crate::subscription::Update;
+use crate::window::{IDLE_PING, Window};
+
+struct Session<'a> {
+    app: &'a App,
+    user: &'a UserName,
+    epoch: Epoch,
+    wire: &'a mut Wire,
+    subscriptions: Subscriptions<'a>,
+    window: Window,
+    throttle: Throttle<'a>,
+}
+
+/// Answers `connect`, and serves the socket until there is a reason to close it.
+pub(super) async fn run(
+    app: &App,
+    user: &UserName,
+    epoch: Epoch,
+    wire: &mut Wire,
+    connect: Command,
+) -> Result<Infallible, Close> {
+    let online = app.presence.connect(user).ok_or(Close::TOO_MANY_SOCKETS)?;
+    let reply = connect.reply(Ok(json!({
+        "client": random_token(),
+        "version": env!("CARGO_PKG_VERSION"),
+        "ping": IDLE_PING.as_secs(),
+        "pong": true,
+    })));
+    drop(connect);
+    wire.send(reply).await?;
+
+    let mut session = Session {
+        app,
+        user,
+        epoch,
+        wire,
+        subscriptions: Subscriptions::new(app, user),
+        window: Window::new(),
+        throttle: Throttle::new(&app.limits, user),
+    };
+    // The work is in boxes, so that an idle socket does not reserve its memory.
+    loop {
+        Box::pin(session.send_updates()).await?;
+        session.ping_if_due().await?;
+
+        tokio::select! {
+            // A pong that waits behind commands is not late.
+            biased;
+            line = session.wire.next_line() => Box::pin(session.receive(line?)).await?,
+            () = sleep_until(session.window.deadline()) => if session.window.expects_pong() {
+                return Err(Close::SLOW);
+            },
+            () = online.wake.notified() => {}
+        }
+    }
+}
+
+impl Session<'_> {
+    async fn send_updates(&mut self) -> Result<(), Close> {
+        while self.window.has_room()
+            && let Some((channel, update)) = self.subscriptions.next_update()
+        {
+            let frame = match update {
+                Update::Messages { range, is_behind } => {
+                    if is_behind {
+                        self.app.limits.backlog.until_ready(self.user).await;
+                    }
+                    self.app.frames.get(&channel, range).await.map_err(|error| {
+                        tracing::warn!(%error, "cannot read messages");
+                        Close::UNAVAILABLE
+                    })?
+                }
+                Update::Receipt(receipt) => {
+                    protocol::push(&channel, "pub", &json!({ "data": receipt })).into()
+                }
+                Update::Removed => {
+                    self.subscriptions.remove(&channel);
+                    // After a code below 2500, clients do not subscribe again.
+                    let reason = json!({ "code": 2000, "reason": "removed" });
+                    protocol::push(&channel, "unsubscribe", &reason).into()
+                }
+            };
+
+            self.window.record_frame(frame.len());
+            self.wire.send(frame).await?;
+        }
+        Ok(())
+    }
+
+    async fn ping_if_due(&mut self) -> Result<(), Close> {
+        if self.window.expects_pong() || Instant::now() < self.window.deadline() {
+            return Ok(());
+        }
+
+        self.window.record_ping();
+        self.subscriptions.record_ping();
+        self.wire.send(PING).await
+    }
+
+    /// Handles a line, or a control frame of the WebSocket.
+    async fn receive(&mut self, line: Option<String>) -> Result<(), Close> {
+        match line.as_deref().map(Input::parse).transpose()? {
+            Some(Input::Pong) if self.window.expects_pong() => {
+                self.window.record_pong();
+                self.subscriptions.confirm();
+                Ok(())
+            }
+            Some(Input::Command(command)) if command.method == "subscribe" => {
+                self.subscribe(command).await
+            }
+            Some(Input::Command(command)) => self.answer(&command).await,
+            // These get no reply, but they can also flood.
+            Some(Input::Pong | Input::Send) | None => {
+                self.refusal(Cost::Command(1)).await.map(drop)
+            }
+        }
+    }
+
+    /// Runs `first` and the subscriptions that follow it in the frame together, and answers them in one frame.
+    async fn subscribe(&mut self, first: Command) -> Result<(), Close> {
+        let parse_subscribe = |line: &str| match Input::parse(line) {
+            Ok(Input::Command(command)) if command.method == "subscribe" => Some(command),
+            _ => None,
+        };
+        let mut batch = vec![first];
+        while batch.len() < MAX_SUBSCRIPTIONS
+            && let Some(command) = self.wire.take_line_if(parse_subscribe)
+        {
+            batch.push(command);
+        }
+
+        let refusal = self.refusal(Cost::Subscriptions(batch.len() as u32)).await?;
+        let work = async {
+            let answers = match refusal {
+                None => self.subscriptions.add(&batch, &self.epoch).await,
+                Some(problem) => Err(problem),
+            };
+            answers.unwrap_or_else(|problem| vec![Err(problem); batch.len()])
+        };
+        let worst = |answers: &Vec<_>| answers.iter().map(status).max().unwrap_or_default();
+        let answers = self.app.metrics.measure("subscribe", work, worst).await;
+
+        let replies = batch.iter().zip(answers).map(|(command, answer)| command.reply(answer));
+        self.wire.send(replies.collect::<Vec<_>>().join("\n")).await
+    }
+
+    async fn answer(&mut self, command: &Command) -> Result<(), Close> {
+        // The subscription has paid for this. An error would also make clients reconnect.
+        if command.method == "unsubscribe"
+            && let Ok(Target { channel }) = command.parameters()
+            && self.subscriptions.remove(&channel)
+        {
+            return self.wire.send(command.reply(Ok(json!({})))).await;
+        }
+
+        let (route, cost) = match command.method.as_str() {
+            // These commands read many rows.
+            method @ ("history" | "presence" | "presence_stats") => (method, 5),
+            method @ ("unsubscribe" | "publish" | "rpc") => (method, 1),
+            _ => ("unknown", 1),
+        };
+        let refusal = self.refusal(Cost::Command(cost)).await?;
+        let work = async {
+            match refusal {
+                None => commands::run(self.app, self.user, &self.epoch, command).await,
+                Some(problem) => Err(problem),
+            }
+        };
+        let answer = self.app.metrics.measure(route, work, status).await;
+
+        // Messages have their own limit, which the operator may set higher.
+        if route == "publish" && answer.is_ok() {
+            self.throttle.refund();
+        }
+        self.wire.send(command.reply(answer)).await
+    }
+
+    /// Returns the problem with which a command is refused, if it is beyond a limit.
+    async fn refusal(&mut self, cost: Cost) -> Result<Option<Problem>, Close> {
+        match self.throttle.admit(cost).await {
+            Admission::Run => Ok(None),
+            Admission::Refuse(problem) => Ok(Some(problem)),
+            Admission::Close => Err(Close::FLOOD),
+        }
+    }
+}
+
+fn status(answer: &Answer) -> StatusCode {
+    answer.as_ref().err().map_or(StatusCode::OK, |problem| problem.status)
+}

@@ -1,0 +1,90 @@
+//! Lines over a WebSocket. Each failure is a reason to close it.
+
+use std::time::Duration;
+
+use axum::extract::ws::{CloseFrame, Message, Utf8Bytes, WebSocket};
+use tokio::time::{sleep, timeout};
+use tungstenite::Error;
+use tungstenite::error::ProtocolError::ResetWithoutClosingHandshake;
+
+use super::protocol::Close;
+use crate::window::READ_TIMEOUT;
+
+/// The time that a client gets to read the close frame.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
+
+pub(super) struct Wire {
+    socket: WebSocket,
+    /// The last frame of the client, and the start of its next line.
+    frame: Utf8Bytes,
+    position: usize,
+}
+
+impl Wire {
+    pub(super) fn new(socket: WebSocket) -> Self {
+        Self { socket, frame: Utf8Bytes::default(), position: 0 }
+    }
+
+    /// Returns the next line, or `None` for a control frame. Dropping the future loses nothing.
+    pub(super) async fn next_line(&mut self) -> Result<Option<String>, Close> {
+        if self.position >= self.frame.len() {
+            // Lets the socket use its buffer again.
+            self.frame = Utf8Bytes::default();
+            self.position = 0;
+
+            match self.socket.recv().await.ok_or(Close::GONE)?.map_err(reason)? {
+                Message::Text(frame) => self.frame = frame,
+                Message::Binary(_) => return Err(Close::BINARY),
+                // The next read sends the answer.
+                Message::Ping(_) | Message::Pong(_) | Message::Close(_) => return Ok(None),
+            }
+        }
+
+        let line = self.peek_line().to_owned();
+        self.position += line.len() + 1;
+        Ok(Some(line))
+    }
+
+    /// Parses the next line of the current frame, and takes it unless `parse` returns `None`. Never waits.
+    pub(super) fn take_line_if<T>(&mut self, parse: impl FnOnce(&str) -> Option<T>) -> Option<T> {
+        let line = self.peek_line();
+        let parsed = parse(line)?;
+        self.position += line.len() + 1;
+        Some(parsed)
+    }
+
+    pub(super) async fn send(&mut self, frame: impl Into<Utf8Bytes>) -> Result<(), Close> {
+        let sent = timeout(READ_TIMEOUT, self.socket.send(Message::Text(frame.into()))).await;
+        sent.map_err(|_| Close::SLOW)?.map_err(|_| Close::GONE)
+    }
+
+    pub(super) async fn close(mut self, close: Close) {
+        if close == Close::GONE {
+            return;
+        }
+
+        let frame = CloseFrame { code: close.code, reason: close.reason.into() };
+        let handshake = async {
+            self.socket.send(Message::Close(Some(frame))).await.ok()?;
+            if !matches!(self.socket.recv().await, Some(Ok(Message::Close(_)))) {
+                // Closing with unread input resets the connection, and the client could lose the reason.
+                sleep(CLOSE_TIMEOUT).await;
+            }
+            Some(())
+        };
+        let _ = timeout(CLOSE_TIMEOUT, handshake).await;
+    }
+
+    fn peek_line(&self) -> &str {
+        let rest = self.frame.get(self.position..).unwrap_or_default();
+        rest.split('\n').next().unwrap_or_default()
+    }
+}
+
+fn reason(error: axum::Error) -> Close {
+    match error.into_inner().downcast_ref() {
+        Some(Error::Capacity(_)) => Close::TOO_LARGE,
+        Some(Error::Io(_) | Error::Protocol(ResetWithoutClosingHandshake)) => Close::GONE,
+        _ => Close::MALFORMED,
+    }
+}

@@ -1,0 +1,31 @@
+//! All SQL of the system, for SQLite and PostgreSQL alike. The tables are in the directory `migrations`.
+//!
+//! A function that takes a `Db` is complete by itself. One that takes a `Tx` is a step of its caller's transaction.
+//!
+//! Each write to a conversation begins with its row, which stays locked until the commit. So its messages and the
+//! changes of its members become visible in one order.
+
+pub(crate) mod attachments;
+pub(crate) mod blocks;
+pub(crate) mod conversations;
+pub(crate) mod failovers;
+pub(crate) mod members;
+pub(crate) mod messages;
+pub(crate) mod pushes;
+
+use common::db::{DbError, Schema};
+
+pub(crate) const SCHEMA: Schema = Schema::new(
+    "chat",
+    &[
+        include_str!("../migrations/1.sql"),
+        include_str!("../migrations/2.sql"),
+        include_str!("../migrations/3.sql"),
+        include_str!("../migrations/4.sql"),
+    ],
+);
+
+/// The length of a page of conversations or attachments.
+const PAGE: u32 = 100;
+
+type Result<T> = std::result::Result<T, DbError>;

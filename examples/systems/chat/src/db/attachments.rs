@@ -1,0 +1,113 @@
+//! The conversation, the owner, and the type of each attachment. Its content is an object.
+
+use common::db::{self, Db, Tx, sql};
+use serde::Serialize;
+
+use super::{PAGE, Result};
+use crate::ids::{AttachmentId, ConversationId, UserName};
+
+#[derive(Serialize)]
+pub(crate) struct Attachment {
+    pub(crate) id: AttachmentId,
+    pub(crate) conversation: ConversationId,
+    #[serde(rename = "type")]
+    pub(crate) media_type: String,
+    /// In bytes.
+    pub(crate) size: u64,
+    /// The milliseconds since 1970.
+    pub(crate) at: i64,
+}
+
+db::from_row!(Attachment { id, conversation, media_type, size, at });
+
+/// What a deleted attachment gives back to the quota of its owner.
+pub(crate) struct Freed {
+    pub(crate) owner: UserName,
+    pub(crate) size: u64,
+}
+
+db::from_row!(Freed { owner, size });
+
+pub(crate) async fn insert(tx: &mut Tx, owner: &UserName, attachment: &Attachment) -> Result<()> {
+    let Attachment { id, conversation, media_type, size, at } = attachment;
+    let insert = sql!(
+        "insert into attachments(id, conversation, type, owner, size, at, is_sent)
+         values (:id, :conversation, :media_type, :owner, :size, :at, 0)",
+        id,
+        conversation,
+        media_type,
+        owner,
+        size,
+        at
+    );
+    tx.execute(insert).await.map(drop)
+}
+
+/// Returns a page of the attachments of a user.
+pub(crate) async fn list(
+    db: &Db,
+    owner: &UserName,
+    after: Option<&AttachmentId>,
+) -> Result<Vec<Attachment>> {
+    db.all(sql!(
+        "select id, conversation, type as media_type, size, at from attachments
+         where owner = :owner and id > coalesce(:after, '') order by id limit :page",
+        owner,
+        after,
+        page = PAGE
+    ))
+    .await
+}
+
+/// Returns the type of an attachment if it belongs to this conversation.
+pub(crate) async fn media_type(
+    db: &Db,
+    conversation: &ConversationId,
+    id: &AttachmentId,
+) -> Result<Option<String>> {
+    db.optional(sql!(
+        "select type from attachments where id = :id and conversation = :conversation",
+        id,
+        conversation
+    ))
+    .await
+}
+
+/// Like [`media_type`], but also keeps the attachment from expiring.
+pub(crate) async fn mark_sent(
+    tx: &mut Tx,
+    conversation: &ConversationId,
+    id: &AttachmentId,
+) -> Result<Option<String>> {
+    tx.optional(sql!(
+        "update attachments set is_sent = 1 where id = :id and conversation = :conversation returning type",
+        id,
+        conversation
+    ))
+    .await
+}
+
+pub(crate) async fn delete_own(
+    tx: &mut Tx,
+    id: &AttachmentId,
+    owner: &UserName,
+) -> Result<Option<Freed>> {
+    tx.optional(sql!(
+        "delete from attachments where id = :id and owner = :owner returning owner, size",
+        id,
+        owner
+    ))
+    .await
+}
+
+pub(crate) async fn delete_unsent(tx: &mut Tx, id: &AttachmentId) -> Result<Option<Freed>> {
+    tx.optional(sql!(
+        "delete from attachments where id = :id and is_sent = 0 returning owner, size",
+        id
+    ))
+    .await
+}
+
+pub(crate) async fn exists(tx: &mut Tx, id: &AttachmentId) -> Result<bool> {
+    tx.one(sql!("select count(*) from attachments where id = :id", id)).await
+}

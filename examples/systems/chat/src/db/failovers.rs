@@ -1,0 +1,54 @@
+//! The evidence of a failover.
+
+use std::collections::BTreeSet;
+
+use common::db::{self, Db, Sql, sql};
+
+use super::Result;
+use crate::ids::{ConversationId, Seq};
+
+/// Names the history of the database since it was created or restored.
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) struct Lineage {
+    /// PostgreSQL begins a new timeline whenever it promotes a standby. SQLite has only one.
+    pub(crate) timeline: String,
+    /// Changes whenever a node finds that commits were lost.
+    pub(crate) name: String,
+}
+
+db::from_row!(Lineage { timeline, name });
+
+/// A message that the database once had. With its time, it differs from a later message with the same number.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Witness {
+    /// First, so that the order is by time.
+    pub(crate) at: i64,
+    pub(crate) conversation: ConversationId,
+    pub(crate) seq: Seq,
+}
+
+pub(crate) async fn lineage(db: &Db) -> Result<Lineage> {
+    // The name of a WAL file begins with its timeline.
+    db.one(Sql::per_dialect(
+        "select '1' as timeline, name from failovers",
+        "select ltrim(substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8), '0') as timeline, name
+         from failovers",
+    ))
+    .await
+}
+
+/// Replaces the name of the lineage, unless another node has done that already.
+pub(crate) async fn rename(db: &Db, old: &str, new: &str) -> Result<()> {
+    db.execute(sql!("update failovers set name = :new where name = :old", old, new)).await.map(drop)
+}
+
+pub(crate) async fn count_missing(db: &Db, witnesses: &BTreeSet<Witness>) -> Result<u64> {
+    let rows = witnesses.iter().map(|witness| (&witness.conversation, witness.seq, witness.at));
+    db.one(sql!(
+        "with seen(conversation, seq, at) as (values :rows)
+         select count(*) from seen
+         where at <> coalesce((select at from messages where conversation = seen.conversation and seq = seen.seq), -1)",
+        rows = db::rows(rows)
+    ))
+    .await
+}

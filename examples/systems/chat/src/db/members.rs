@@ -1,0 +1,143 @@
+//! The members of a conversation and their receipts.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use common::db::{self, Db, FromRow, Row, Tx, sql};
+use serde::Serialize;
+
+use super::Result;
+use super::conversations::Head;
+use crate::ids::{ConversationId, Seq, UserName};
+
+pub(crate) type Members = BTreeMap<UserName, Receipt>;
+
+/// How far a member has got. One number covers all earlier messages, so no message needs a row for each member.
+#[derive(Clone, Copy, PartialEq, Eq, Serialize)]
+pub(crate) struct Receipt {
+    pub(crate) delivered: Seq,
+    pub(crate) read: Seq,
+}
+
+db::from_row!(Receipt { delivered, read });
+
+/// A conversation at a moment at which a user was its member.
+pub(crate) struct Membership {
+    pub(crate) id: ConversationId,
+    pub(crate) head: Head,
+    pub(crate) receipt: Receipt,
+}
+
+impl FromRow for Membership {
+    fn from_row(row: &Row) -> Result<Self> {
+        Ok(Self {
+            id: row.get("id")?,
+            head: Head::from_row(row)?,
+            receipt: Receipt::from_row(row)?,
+        })
+    }
+}
+
+/// Returns those of some conversations in which a user is a member.
+pub(crate) async fn memberships(
+    db: &Db,
+    user: &UserName,
+    ids: &[&ConversationId],
+) -> Result<Vec<Membership>> {
+    db.all(sql!(
+        "select id, last_seq, members_version, delivered, read
+         from members join conversations on id = conversation
+         where member = :user and conversation in :ids",
+        user,
+        ids = db::list(ids)
+    ))
+    .await
+}
+
+/// Returns the members of each conversation that has any.
+pub(crate) async fn of_each(
+    db: &Db,
+    ids: &[&ConversationId],
+) -> Result<HashMap<ConversationId, Members>> {
+    let mut conversations = HashMap::<_, Members>::new();
+    if ids.is_empty() {
+        return Ok(conversations);
+    }
+
+    let select = sql!(
+        "select conversation, member, delivered, read from members where conversation in :ids",
+        ids = db::list(ids)
+    );
+    for (id, member, delivered, read) in db.all(select).await? {
+        conversations.entry(id).or_default().insert(member, Receipt { delivered, read });
+    }
+    Ok(conversations)
+}
+
+pub(crate) async fn names(tx: &mut Tx, id: &ConversationId) -> Result<Vec<UserName>> {
+    tx.all(sql!("select member from members where conversation = :id", id)).await
+}
+
+/// Returns `user`, and the members who have written in the conversation and have not blocked `user`.
+pub(crate) async fn visible_to(
+    db: &Db,
+    id: &ConversationId,
+    user: &UserName,
+) -> Result<Vec<UserName>> {
+    // The order makes the database use the index of senders, and not read the whole history.
+    db.all(sql!(
+        "select member from members
+         where conversation = :id
+           and (member = :user or 1 = (select 1 from messages where conversation = :id and sender = member
+                                       order by client_id limit 1))
+           and not exists (select 1 from blocks where blocker = member and blocked = :user)",
+        id,
+        user
+    ))
+    .await
+}
+
+/// Returns those of some names that have an account.
+pub(crate) async fn with_account(db: &Db, names: &BTreeSet<UserName>) -> Result<Vec<UserName>> {
+    db.all(sql!("select name from accounts where name in :names", names = db::list(names))).await
+}
+
+/// Adds members who count as having read all messages up to `seq`.
+pub(crate) async fn insert(
+    tx: &mut Tx,
+    id: &ConversationId,
+    users: &BTreeSet<UserName>,
+    seq: Seq,
+) -> Result<()> {
+    let insert = sql!(
+        "insert into members(conversation, member, delivered, read) values :rows on conflict do nothing",
+        rows = db::rows(users.iter().map(|user| (id, user, seq, seq)))
+    );
+    tx.execute(insert).await.map(drop)
+}
+
+pub(crate) async fn delete(tx: &mut Tx, id: &ConversationId, user: &UserName) -> Result<()> {
+    let delete = sql!("delete from members where conversation = :id and member = :user", id, user);
+    tx.execute(delete).await.map(drop)
+}
+
+/// Raises the receipts of some members, but not beyond `last_seq`.
+pub(crate) async fn raise_receipts(
+    tx: &mut Tx,
+    id: &ConversationId,
+    receipts: &Members,
+    last_seq: Seq,
+) -> Result<()> {
+    let rows = receipts.iter().map(|(user, receipt)| (user, receipt.delivered, receipt.read));
+    // Without `materialized`, SQLite parses all rows again for each member.
+    let update = sql!(
+        "with new(name, delivered, read) as materialized (values :rows)
+         update members
+         set delivered = least(greatest(members.delivered, new.delivered), :last_seq),
+             read = least(greatest(members.read, new.read), :last_seq)
+         from new where conversation = :id and member = new.name",
+        rows = db::rows(rows),
+        id,
+        last_seq
+    );
+    tx.execute(update).await.map(drop)
+}

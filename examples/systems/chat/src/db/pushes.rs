@@ -1,0 +1,119 @@
+//! Who needs a push message, and what it says.
+
+use common::db::{self, Db, FromRow, Row, Tx, sql};
+
+use super::Result;
+use crate::ids::{ConversationId, Seq, UserName};
+use crate::message::Message;
+
+/// A message that no round has covered yet.
+pub(crate) struct Unpushed {
+    pub(crate) seq: Seq,
+    pub(crate) sender: UserName,
+    /// In milliseconds. It is negative if the clock has jumped back.
+    pub(crate) age: i64,
+}
+
+db::from_row!(Unpushed { seq, sender, age });
+
+/// Locks a conversation, and returns the last message that a round has covered.
+pub(crate) async fn lock(tx: &mut Tx, id: &ConversationId) -> Result<Option<Seq>> {
+    tx.optional(sql!("select pushed_seq from conversations where id = :id for update", id)).await
+}
+
+/// Returns the last message after `pushed` that has `min_age` in milliseconds, or that is not after `due`.
+pub(crate) async fn last_due(
+    tx: &mut Tx,
+    id: &ConversationId,
+    pushed: Seq,
+    due: Seq,
+    min_age: i64,
+) -> Result<Option<Unpushed>> {
+    tx.optional(sql!(
+        "select seq, sender, now_ms() - at as age from messages
+         where conversation = :id and seq > :pushed and (seq <= :due or now_ms() - at >= :min_age)
+         order by seq desc limit 1",
+        id,
+        pushed,
+        due,
+        min_age
+    ))
+    .await
+}
+
+pub(crate) async fn first_after(
+    tx: &mut Tx,
+    id: &ConversationId,
+    pushed: Seq,
+) -> Result<Option<Unpushed>> {
+    tx.optional(sql!(
+        "select seq, sender, now_ms() - at as age from messages where conversation = :id and seq = :seq",
+        id,
+        seq = pushed.plus(1)
+    ))
+    .await
+}
+
+/// Marks the messages after `pushed` and up to `last` as covered. Returns the members who have not confirmed one of
+/// them, unless they have written it or have blocked its sender.
+pub(crate) async fn cover(
+    tx: &mut Tx,
+    id: &ConversationId,
+    pushed: Seq,
+    last: Seq,
+) -> Result<Vec<UserName>> {
+    tx.execute(sql!("update conversations set pushed_seq = :last where id = :id", id, last))
+        .await?;
+
+    tx.all(sql!(
+        "select member from members
+         where conversation = :id and exists (
+             select 1 from messages
+             where messages.conversation = :id and seq > greatest(delivered, :pushed) and seq <= :last
+               and sender <> member
+               and not exists (select 1 from blocks where blocker = member and blocked = sender)
+         )",
+        id,
+        pushed,
+        last
+    ))
+    .await
+}
+
+/// The messages that one push message stands for.
+pub(crate) struct Summary {
+    pub(crate) last: Message,
+    pub(crate) count: u32,
+}
+
+impl FromRow for Summary {
+    fn from_row(row: &Row) -> Result<Self> {
+        Ok(Self { last: Message::from_row(row)?, count: row.get("count")? })
+    }
+}
+
+/// Sums up the covered messages that a member still lacks, and counts at most `max_count` of them.
+pub(crate) async fn summary(
+    db: &Db,
+    id: &ConversationId,
+    user: &UserName,
+    max_count: u32,
+) -> Result<Option<Summary>> {
+    db.optional(sql!(
+        "with missed as (
+             select seq from messages
+             where conversation = :id
+               and seq > (select delivered from members where conversation = :id and member = :user)
+               and seq <= (select pushed_seq from conversations where id = :id)
+               and sender <> :user
+               and not exists (select 1 from blocks where blocker = :user and blocked = sender)
+             order by seq desc limit :max_count
+         )
+         select seq, sender, data, at, (select count(*) from missed) as count from messages
+         where conversation = :id and seq = (select max(seq) from missed)",
+        id,
+        user,
+        max_count
+    ))
+    .await
+}

@@ -1,0 +1,31 @@
+//! Errors are problem details (RFC 9457). A socket translates their status to the error codes of its protocol.
+
+use common::Problem;
+use common::problem::{forbidden, invalid};
+use http::StatusCode;
+
+pub(crate) type Result<T, E = Problem> = std::result::Result<T, E>;
+
+/// Also the answer for a conversation that does not exist, so that strangers cannot find out who talks.
+pub(crate) fn not_a_member() -> Problem {
+    forbidden("You are not a member of this conversation.")
+}
+
+/// Does not say which of the two users has blocked the other.
+pub(crate) fn blocked() -> Problem {
+    let detail = "You cannot reach this user, because one of you has blocked the other.";
+    Problem::new(StatusCode::FORBIDDEN, "chat:blocked", detail)
+}
+
+pub(crate) fn unknown_attachment() -> Problem {
+    let detail = "The attachment does not exist, or was deleted.";
+    Problem::new(StatusCode::NOT_FOUND, "chat:unknown-attachment", detail)
+}
+
+/// Checks that a string is one short line. PostgreSQL cannot store the character 0.
+pub(crate) fn check_line(field: &str, line: &str, max: usize) -> Result<()> {
+    if line.is_empty() || line.len() > max || line.contains(char::is_control) {
+        return Err(invalid(field, format!("1 to {max} bytes without control characters")));
+    }
+    Ok(())
+}

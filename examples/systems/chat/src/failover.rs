@@ -1,0 +1,147 @@
+//! Notices that the database has lost commits, and makes clients reload.
+//!
+//! A standby that takes over may lack the last commits of its primary. New messages then get the sequence numbers of
+//! the lost ones, and a client that has those numbers would skip them. So a position is valid only within an *epoch*.
+//! When the epoch changes, all sockets close, and their subscriptions fail to recover, which tells apps to reload.
+//!
+//! | Event | Evidence |
+//! |---|---|
+//! | PostgreSQL has promoted a standby | its timeline has changed |
+//! | commits are lost in any other way, while a node runs | a message that the node has seen is missing, or a counter has gone back |
+//! | a backup was restored, or the operator says `--new-epoch` | the database has a new identity |
+//!
+//! Counters alone are not enough, because new messages may have raised them again before a node looks. So each node
+//! keeps *witnesses*: the messages that it has acknowledged or sent. A database loses the end of its log, so if any of
+//! them is lost, the newest ones are.
+
+use std::collections::{BTreeSet, HashSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use common::accounts::random_token;
+use common::db::{Db, DbError};
+use common::metrics;
+use parking_lot::Mutex;
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::registry::Registry;
+use tokio::sync::watch;
+use tokio::time::sleep;
+
+use crate::db::failovers::{self, Lineage, Witness};
+use crate::ids::{ConversationId, Seq};
+
+const CHECK_EVERY: Duration = Duration::from_secs(1);
+
+/// The witnesses that stay after a check. One would do if their times had exactly the order of their commits.
+const KEPT_WITNESSES: usize = 64;
+
+/// Bounds the memory if checks fail while messages still flow.
+const MAX_WITNESSES: usize = 20_000;
+
+/// Names a history of the database in which no sequence number was given out twice.
+pub(crate) type Epoch = Arc<str>;
+
+pub(crate) struct Failover {
+    db: Db,
+    lineage: watch::Sender<Lineage>,
+    witnesses: Mutex<BTreeSet<Witness>>,
+    has_loss: AtomicBool,
+    changes: Counter,
+}
+
+impl Failover {
+    pub(crate) async fn open(db: Db, registry: &mut Registry) -> Result<Self, DbError> {
+        let help = "Times that a failover has made clients reload";
+        Ok(Self {
+            lineage: watch::Sender::new(failovers::lineage(&db).await?),
+            witnesses: Mutex::default(),
+            has_loss: AtomicBool::new(false),
+            changes: metrics::register(registry, "failovers", help),
+            db,
+        })
+    }
+
+    /// Returns the current epoch, and a future that waits for its end.
+    pub(crate) fn epoch(&self) -> (Epoch, impl Future<Output = ()> + use<>) {
+        let mut lineage = self.lineage.subscribe();
+        let Lineage { timeline, name } = lineage.borrow_and_update().clone();
+
+        let epoch = format!("{}-{timeline}-{name}", self.db.identity().epoch);
+        (epoch.into(), async move { _ = lineage.changed().await })
+    }
+
+    /// Remembers a message that a client is about to learn of.
+    pub(crate) fn witness(&self, conversation: &ConversationId, seq: Seq, at: i64) {
+        let mut witnesses = self.witnesses.lock();
+        if witnesses.len() < MAX_WITNESSES {
+            witnesses.insert(Witness { at, conversation: conversation.clone(), seq });
+        }
+    }
+
+    /// Makes the next check begin a new epoch.
+    pub(crate) fn report_loss(&self) {
+        self.has_loss.store(true, Ordering::Relaxed);
+    }
+
+    /// Checks each second, and calls `forget` right before a new epoch begins. Never returns.
+    pub(crate) async fn run(&self, forget: impl Fn()) {
+        let mut former_names = HashSet::new();
+        loop {
+            sleep(CHECK_EVERY).await;
+            let current = self.lineage.borrow().clone();
+            let next = match self.check(&current, &former_names).await {
+                Ok(next) if next == current => continue,
+                Ok(next) => next,
+                Err(error) => {
+                    tracing::warn!(%error, "cannot check for a failover");
+                    continue;
+                }
+            };
+
+            tracing::warn!("the database may have lost commits in a failover, so clients reload");
+            self.changes.inc();
+            if next.name != current.name {
+                former_names.insert(current.name);
+            }
+
+            forget();
+            self.witnesses.lock().clear();
+            self.has_loss.store(false, Ordering::Relaxed);
+            self.lineage.send_replace(next);
+        }
+    }
+
+    /// Returns the lineage that this node must have from now on. All nodes agree on it through the database.
+    async fn check(
+        &self,
+        current: &Lineage,
+        former_names: &HashSet<String>,
+    ) -> Result<Lineage, DbError> {
+        let stored = failovers::lineage(&self.db).await?;
+        // A second failover may have lost the new name itself.
+        let needs_new_name = former_names.contains(&stored.name)
+            || (stored == *current && self.has_lost_commits().await?);
+        if !needs_new_name {
+            return Ok(stored);
+        }
+
+        failovers::rename(&self.db, &stored.name, &random_token()[..8]).await?;
+        failovers::lineage(&self.db).await
+    }
+
+    async fn has_lost_commits(&self) -> Result<bool, DbError> {
+        let checked = self.witnesses.lock().clone();
+        if self.has_loss.load(Ordering::Relaxed)
+            || failovers::count_missing(&self.db, &checked).await? > 0
+        {
+            return Ok(true);
+        }
+
+        let mut witnesses = self.witnesses.lock();
+        for witness in checked.iter().rev().skip(KEPT_WITNESSES) {
+            witnesses.remove(witness);
+        }
+        Ok(false)
+    }
+}

@@ -1,0 +1,212 @@
+//! Fan-out on read: a message is stored once, and each node tells the sockets of the members that there is more to read.
+//!
+//! A node keeps one snapshot of each conversation that its sockets follow. So a message to 500 members costs each node
+//! one query for the new sequence number, and not 500.
+//!
+//! Only the database changes a snapshot. A hint just says where to look first: Redis can lose it, and a node can die
+//! between its commit and its hint. So the node also compares all of its snapshots with the database each second.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use common::db::{Db, DbError};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep};
+
+use crate::db::conversations::{self, Change, Head};
+use crate::db::members::{self, Members, Membership};
+use crate::failover::Failover;
+use crate::hint::{Hint, Hints};
+use crate::ids::ConversationId;
+use crate::presence::Presence;
+
+const POLL: Duration = Duration::from_secs(1);
+
+/// How long a snapshot outlives its last subscription, so that a client that reconnects loads no members again.
+const LINGER: Duration = Duration::from_secs(10);
+
+/// The conversations whose members one query reads. Each may have 500.
+const PER_QUERY: usize = 16;
+
+#[derive(Clone)]
+pub(crate) struct Snapshot {
+    pub(crate) head: Head,
+    /// Read after the head, so nobody gets a message that was written after their removal.
+    pub(crate) members: Arc<Members>,
+}
+
+pub(crate) type SharedSnapshot = Arc<Mutex<Snapshot>>;
+
+pub(crate) struct Fanout {
+    db: Db,
+    hints: Hints,
+    presence: Arc<Presence>,
+    failover: Arc<Failover>,
+    followed: Mutex<HashMap<ConversationId, Followed>>,
+    stale: Mutex<HashSet<ConversationId>>,
+    marked: Notify,
+}
+
+struct Followed {
+    snapshot: SharedSnapshot,
+    used_at: Instant,
+}
+
+impl Fanout {
+    pub(crate) fn new(
+        db: &Db,
+        hints: &Hints,
+        presence: &Arc<Presence>,
+        failover: &Arc<Failover>,
+    ) -> Self {
+        Self {
+            db: db.clone(),
+            hints: hints.clone(),
+            presence: Arc::clone(presence),
+            failover: Arc::clone(failover),
+            followed: Mutex::default(),
+            stale: Mutex::default(),
+            marked: Notify::new(),
+        }
+    }
+
+    /// Returns a snapshot for each membership, which stays current until it is dropped.
+    ///
+    /// The subscriber loads missing snapshots itself. That uses its own share of the database, and delays no message of
+    /// other users.
+    pub(crate) async fn follow(
+        &self,
+        memberships: &[Membership],
+    ) -> Result<Vec<SharedSnapshot>, DbError> {
+        let mut snapshots = Vec::new();
+        for chunk in memberships.chunks(PER_QUERY) {
+            let known: Vec<_> = chunk.iter().map(|it| (it, self.snapshot(&it.id))).collect();
+            let missing = known.iter().filter(|(_, snapshot)| snapshot.is_none());
+            let missing: Vec<_> = missing.map(|(membership, _)| &membership.id).collect();
+            let mut members = members::of_each(&self.db, &missing).await?;
+
+            for (Membership { id, head, .. }, snapshot) in known {
+                snapshots.push(snapshot.unwrap_or_else(|| {
+                    let members = Arc::new(members.remove(id).unwrap_or_default());
+                    self.add(id, Snapshot { head: *head, members })
+                }));
+                // A hint that came before the snapshot was ignored.
+                self.mark_stale(id);
+            }
+        }
+        Ok(snapshots)
+    }
+
+    /// Tells all nodes about a commit.
+    pub(crate) fn changed(&self, id: &ConversationId) {
+        self.mark_stale(id);
+        self.hints.send(Hint::Changed(id.clone()));
+    }
+
+    pub(crate) fn mark_stale(&self, id: &ConversationId) {
+        if self.followed.lock().contains_key(id) {
+            self.stale.lock().insert(id.clone());
+            self.marked.notify_one();
+        }
+    }
+
+    /// Forgets all snapshots. The sockets that still have one must close.
+    pub(crate) fn clear(&self) {
+        self.followed.lock().clear();
+    }
+
+    /// Keeps the snapshots current. Never returns.
+    pub(crate) async fn run(&self) {
+        let report = |result: Result<(), DbError>| {
+            if let Err(error) = result {
+                tracing::warn!(%error, "cannot look for new messages");
+            }
+        };
+
+        let refresh = async {
+            loop {
+                self.marked.notified().await;
+                report(self.refresh().await);
+            }
+        };
+        let poll = async {
+            loop {
+                sleep(POLL).await;
+                report(self.poll().await);
+            }
+        };
+        tokio::join!(refresh, poll);
+    }
+
+    /// Refreshes the stale snapshots together. Only one refresh runs at a time, so none replaces a newer state.
+    async fn refresh(&self) -> Result<(), DbError> {
+        let stale = std::mem::take(&mut *self.stale.lock());
+        let snapshots: HashMap<_, _> =
+            stale.iter().filter_map(|id| Some((id, self.snapshot(id)?))).collect();
+        let known: Vec<_> =
+            snapshots.iter().map(|(&id, it)| (id.clone(), it.lock().head)).collect();
+
+        let mut with_new_members = Vec::new();
+        for Change { id, head } in conversations::changes(&self.db, &known).await? {
+            let Some(snapshot) = snapshots.get(&id) else { continue };
+            let old = snapshot.lock().clone();
+
+            if head.last_seq < old.head.last_seq || head.members_version < old.head.members_version
+            {
+                self.failover.report_loss();
+            } else if head.members_version == old.head.members_version {
+                self.replace(snapshot, Snapshot { head, ..old });
+            } else {
+                with_new_members.push((id, head, Arc::clone(snapshot)));
+            }
+        }
+
+        for chunk in with_new_members.chunks(PER_QUERY) {
+            let ids: Vec<_> = chunk.iter().map(|(id, ..)| id).collect();
+            let mut members = members::of_each(&self.db, &ids).await?;
+            for (id, head, snapshot) in chunk {
+                let members = Arc::new(members.remove(id).unwrap_or_default());
+                self.replace(snapshot, Snapshot { head: *head, members });
+            }
+        }
+        Ok(())
+    }
+
+    /// Finds the changes whose hint was lost or whose refresh failed, and drops the snapshots that nobody needs.
+    async fn poll(&self) -> Result<(), DbError> {
+        let now = Instant::now();
+        let mut known = Vec::new();
+        self.followed.lock().retain(|id, followed| {
+            if Arc::strong_count(&followed.snapshot) > 1 {
+                followed.used_at = now;
+                known.push((id.clone(), followed.snapshot.lock().head));
+            }
+            now - followed.used_at < LINGER
+        });
+
+        for change in conversations::changes(&self.db, &known).await? {
+            self.mark_stale(&change.id);
+        }
+        Ok(())
+    }
+
+    fn snapshot(&self, id: &ConversationId) -> Option<SharedSnapshot> {
+        self.followed.lock().get(id).map(|followed| Arc::clone(&followed.snapshot))
+    }
+
+    /// Returns the snapshot of another subscriber if that one was faster.
+    fn add(&self, id: &ConversationId, snapshot: Snapshot) -> SharedSnapshot {
+        let new = Followed { snapshot: Arc::new(Mutex::new(snapshot)), used_at: Instant::now() };
+        Arc::clone(&self.followed.lock().entry(id.clone()).or_insert(new).snapshot)
+    }
+
+    fn replace(&self, snapshot: &SharedSnapshot, new: Snapshot) {
+        let members = Arc::clone(&new.members);
+        let old = std::mem::replace(&mut *snapshot.lock(), new);
+
+        let removed = old.members.keys().filter(|user| !members.contains_key(user));
+        self.presence.wake(members.keys().chain(removed));
+    }
+}

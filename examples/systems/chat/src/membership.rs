@@ -1,0 +1,254 @@
+//! Who is in a conversation, and who may change that.
+//!
+//! Anybody with an account can start a conversation with any user, so users need ways to defend themselves. They can
+//! leave a group, and they can block a user. A block works in both directions:
+//!
+//! | Between the two users | With a block |
+//! |---|---|
+//! | the direct conversation | cannot be started, and takes no messages or uploads |
+//! | adding the other to a group | is refused, and a new group leaves the other out |
+//!
+//! In a group that they already share, the blocker gets no push messages of the blocked user, and is never shown as
+//! online to that user. The messages still arrive, because sequence numbers have no gaps, and the app hides them.
+//!
+//! Each check asks the database, so a removal or a block applies to the next request on every node.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use common::db::{Db, Tx};
+use common::problem::{forbidden, invalid, within_limit};
+
+use crate::db::conversations::{self, Locked};
+use crate::db::members::{self, Membership};
+use crate::db::{blocks, messages};
+use crate::error::{Result, blocked, check_line, not_a_member};
+use crate::fanout::Fanout;
+use crate::ids::{ConversationId, Seq, UserName};
+use crate::rate_limit::RateLimits;
+
+const MAX_MEMBERS: usize = 500;
+const MAX_BLOCKS: usize = 1000;
+
+pub(crate) struct Memberships {
+    db: Db,
+    limits: Arc<RateLimits>,
+    fanout: Arc<Fanout>,
+}
+
+impl Memberships {
+    pub(crate) fn new(db: &Db, limits: &Arc<RateLimits>, fanout: &Arc<Fanout>) -> Self {
+        Self { db: db.clone(), limits: Arc::clone(limits), fanout: Arc::clone(fanout) }
+    }
+
+    /// Refuses everybody but members.
+    pub(crate) async fn check(&self, id: &ConversationId, user: &UserName) -> Result<Membership> {
+        members::memberships(&self.db, user, &[id]).await?.pop().ok_or_else(not_a_member)
+    }
+
+    /// Like [`check`](Self::check), but also refuses a direct conversation that a block has closed.
+    pub(crate) async fn check_writer(&self, id: &ConversationId, user: &UserName) -> Result<()> {
+        self.check(id, user).await?;
+        match id.peer_of(user) {
+            Some(peer) => self.check_no_block(user, &peer).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Returns those of some conversations in which a user is a member, with one query. An inbox is created on its
+    /// first use.
+    pub(crate) async fn among(
+        &self,
+        user: &UserName,
+        ids: &[&ConversationId],
+    ) -> Result<Vec<Membership>> {
+        let mut memberships = members::memberships(&self.db, user, ids).await?;
+
+        let inbox = ConversationId::inbox(user);
+        if ids.contains(&&inbox) && memberships.iter().all(|membership| membership.id != inbox) {
+            let mut tx = self.db.begin().await?;
+            conversations::insert(&mut tx, &inbox, None, None).await?;
+            members::insert(&mut tx, &inbox, &BTreeSet::from([user.clone()]), Seq::START).await?;
+            tx.commit().await?;
+
+            memberships.push(self.check(&inbox, user).await?);
+        }
+        Ok(memberships)
+    }
+
+    /// Returns the only direct conversation of two users, and creates it if necessary.
+    pub(crate) async fn start_direct(
+        &self,
+        user: &UserName,
+        peer: &UserName,
+    ) -> Result<ConversationId> {
+        let users = BTreeSet::from([user.clone(), peer.clone()]);
+        self.invite(user, &users).await?;
+        self.check_no_block(user, peer).await?;
+
+        let id = ConversationId::direct(user, peer);
+        self.create(&id, None, user, &users).await?;
+        Ok(id)
+    }
+
+    pub(crate) async fn start_group(
+        &self,
+        owner: &UserName,
+        title: &str,
+        mut users: BTreeSet<UserName>,
+    ) -> Result<ConversationId> {
+        check_line("title", title, 100)?;
+        users.insert(owner.clone());
+        check_size(users.len())?;
+        self.invite(owner, &users).await?;
+
+        // An error would let one user keep a group from all others.
+        for user in blocks::between(&self.db, owner, &users).await? {
+            users.remove(&user);
+        }
+
+        let id = ConversationId::new_group();
+        self.create(&id, Some(title), owner, &users).await?;
+        Ok(id)
+    }
+
+    pub(crate) async fn add(
+        &self,
+        id: &ConversationId,
+        actor: &UserName,
+        user: &UserName,
+    ) -> Result<()> {
+        let users = BTreeSet::from([user.clone()]);
+        self.check(id, actor).await?;
+        self.invite(actor, &users).await?;
+        self.check_no_block(actor, user).await?;
+
+        let _permit = self.limits.write_permit(id).await?;
+        let mut tx = self.db.begin().await?;
+        let (group, members) = lock(&mut tx, id, actor).await?;
+        if group.owner.as_ref() != Some(actor) {
+            return Err(forbidden("Only the owner of a group adds members."));
+        }
+        if members.contains(user) {
+            return Ok(tx.commit().await?);
+        }
+        check_size(members.len() + 1)?;
+
+        // A new member must not turn the receipts of old messages back.
+        members::insert(&mut tx, id, &users, group.last_seq).await?;
+        self.announce(tx, id, actor, &users).await
+    }
+
+    /// Removes a member, who may be the actor. If the owner leaves, another member gets the group.
+    pub(crate) async fn remove(
+        &self,
+        id: &ConversationId,
+        actor: &UserName,
+        user: &UserName,
+    ) -> Result<()> {
+        self.check(id, actor).await?;
+
+        let _permit = self.limits.write_permit(id).await?;
+        let mut tx = self.db.begin().await?;
+        let (group, _) = lock(&mut tx, id, actor).await?;
+        let Some(owner) = group.owner.filter(|owner| actor == owner || actor == user) else {
+            let detail = "You can only leave a group, or remove members from your own group.";
+            return Err(forbidden(detail));
+        };
+
+        members::delete(&mut tx, id, user).await?;
+        if *user == owner {
+            conversations::pass_on(&mut tx, id).await?;
+        }
+        tx.commit().await?;
+
+        self.fanout.changed(id);
+        Ok(())
+    }
+
+    pub(crate) async fn block(&self, blocker: &UserName, user: &UserName) -> Result<()> {
+        if blocker == user {
+            return Err(invalid("name", "another user"));
+        }
+        self.check_accounts("name", &BTreeSet::from([user.clone()])).await?;
+
+        let mut tx = self.db.begin().await?;
+        if blocks::insert(&mut tx, blocker, user).await? > MAX_BLOCKS {
+            return Err(invalid("name", format!("at most {MAX_BLOCKS} blocked users")));
+        }
+        Ok(tx.commit().await?)
+    }
+
+    /// Creates a conversation unless it exists. With a title, it is a group that belongs to the actor.
+    async fn create(
+        &self,
+        id: &ConversationId,
+        title: Option<&str>,
+        actor: &UserName,
+        users: &BTreeSet<UserName>,
+    ) -> Result<()> {
+        let mut tx = self.db.begin().await?;
+        if !conversations::insert(&mut tx, id, title, title.map(|_| actor)).await? {
+            return Ok(tx.commit().await?);
+        }
+
+        members::insert(&mut tx, id, users, Seq::START).await?;
+        self.announce(tx, id, actor, users).await
+    }
+
+    /// Tells new members about a conversation, and commits.
+    async fn announce(
+        &self,
+        mut tx: Tx,
+        id: &ConversationId,
+        actor: &UserName,
+        users: &BTreeSet<UserName>,
+    ) -> Result<()> {
+        messages::announce_join(&mut tx, id, actor, users).await?;
+        tx.commit().await?;
+
+        self.fanout.changed(id);
+        for user in users {
+            self.fanout.changed(&ConversationId::inbox(user));
+        }
+        Ok(())
+    }
+
+    /// Charges the actor for each new member, because each costs rows and wakes devices.
+    async fn invite(&self, actor: &UserName, users: &BTreeSet<UserName>) -> Result<()> {
+        let cost = u32::try_from(users.len()).unwrap_or(u32::MAX);
+        within_limit(self.limits.invitations.check_n(actor, cost), "new members")?;
+        self.check_accounts("members", users).await
+    }
+
+    async fn check_accounts(&self, field: &str, users: &BTreeSet<UserName>) -> Result<()> {
+        let known = members::with_account(&self.db, users).await?;
+        match users.iter().find(|user| !known.contains(user)) {
+            Some(user) => Err(invalid(field, format!("the name of an account, and not `{user}`"))),
+            None => Ok(()),
+        }
+    }
+
+    async fn check_no_block(&self, user: &UserName, other: &UserName) -> Result<()> {
+        let blocks = blocks::between(&self.db, user, &BTreeSet::from([other.clone()])).await?;
+        if blocks.is_empty() { Ok(()) } else { Err(blocked()) }
+    }
+}
+
+/// Begins a change of the members, and returns them. The actor may have been removed while waiting for the lock.
+async fn lock(
+    tx: &mut Tx,
+    id: &ConversationId,
+    actor: &UserName,
+) -> Result<(Locked, Vec<UserName>)> {
+    let conversation = conversations::lock_members(tx, id).await?.ok_or_else(not_a_member)?;
+    let members = members::names(tx, id).await?;
+    if members.contains(actor) { Ok((conversation, members)) } else { Err(not_a_member()) }
+}
+
+fn check_size(members: usize) -> Result<()> {
+    if members > MAX_MEMBERS {
+        return Err(invalid("members", format!("at most {MAX_MEMBERS} users")));
+    }
+    Ok(())
+}

@@ -1,0 +1,151 @@
+//! Stores a message exactly once, under the next sequence number of its conversation.
+//!
+//! The counter is a column of the conversation's row. Raising it locks that row until the commit, so messages become
+//! visible in the order of their numbers, on any number of nodes. A rollback gives the number back, so there is no gap.
+//!
+//! A sender cannot know whether a message was stored if the reply is lost. So it sends the message again with the same
+//! `client_id` (an idempotency key), and gets the number of the original.
+
+use std::sync::Arc;
+
+use common::db::{Db, Tx};
+use common::jobs;
+use common::problem::{forbidden, invalid, within_limit};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use crate::db::messages::{self, NewMessage};
+use crate::db::{attachments, conversations, members};
+use crate::error::{Result, blocked, check_line, not_a_member};
+use crate::failover::Failover;
+use crate::fanout::Fanout;
+use crate::ids::{AttachmentId, ConversationId, Seq, UserName};
+use crate::push::Pushes;
+use crate::rate_limit::RateLimits;
+
+/// With it, 100 messages of history stay below 1 MiB, the largest frame that Python's client accepts.
+const MAX_TEXT: usize = 4096;
+
+/// A message as its sender writes it.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Draft {
+    client_id: String,
+    #[serde(default)]
+    text: String,
+    attachment: Option<AttachmentId>,
+}
+
+pub(crate) struct Publisher {
+    db: Db,
+    limits: Arc<RateLimits>,
+    fanout: Arc<Fanout>,
+    failover: Arc<Failover>,
+    pushes: Option<Arc<Pushes>>,
+}
+
+impl Publisher {
+    pub(crate) fn new(
+        db: &Db,
+        limits: &Arc<RateLimits>,
+        fanout: &Arc<Fanout>,
+        failover: &Arc<Failover>,
+        pushes: Option<Arc<Pushes>>,
+    ) -> Self {
+        Self {
+            db: db.clone(),
+            limits: Arc::clone(limits),
+            fanout: Arc::clone(fanout),
+            failover: Arc::clone(failover),
+            pushes,
+        }
+    }
+
+    /// Returns the number of the message when it is durable.
+    pub(crate) async fn publish(
+        &self,
+        conversation: &ConversationId,
+        sender: &UserName,
+        draft: &Draft,
+    ) -> Result<Seq> {
+        draft.check()?;
+        if conversation.is_inbox() {
+            return Err(forbidden("Only the server writes to an inbox."));
+        }
+        within_limit(self.limits.messages.check(sender), "messages")?;
+
+        let _permit = self.limits.write_permit(conversation).await?;
+        let mut tx = self.db.begin().await?;
+        let seq = conversations::advance(&mut tx, conversation, 1).await?;
+        let seq = seq.ok_or_else(not_a_member)?;
+
+        let data = draft.data(&mut tx, conversation, sender).await?;
+        let message = NewMessage { conversation, sender, client_id: &draft.client_id, data: &data };
+        let Some(at) = messages::insert(&mut tx, &message, seq).await? else {
+            return answer_repeat(tx, &message).await;
+        };
+
+        // The job is part of the transaction (a transactional outbox), so no crash can lose it.
+        if let Some(pushes) = &self.pushes {
+            jobs::enqueue(&mut tx, pushes.round_for(conversation, seq)).await?;
+        }
+        tx.commit().await?;
+
+        self.failover.witness(conversation, seq, at);
+        self.fanout.changed(conversation);
+        Ok(seq)
+    }
+}
+
+/// Returns the number of the original, or else the reason why a message was not stored.
+async fn answer_repeat(mut tx: Tx, message: &NewMessage<'_>) -> Result<Seq> {
+    let Some(original) = messages::original(&mut tx, message).await? else {
+        let is_direct = message.conversation.peer_of(message.sender).is_some();
+        return Err(if is_direct { blocked() } else { not_a_member() });
+    };
+    if original.data.0 != *message.data {
+        return Err(invalid("client_id", "a new id for a different message"));
+    }
+
+    // A rollback would also give the number back. But with SQLite, the original may be part of a group commit that is
+    // still under way, and only a commit waits for that.
+    conversations::advance(&mut tx, message.conversation, -1).await?;
+    tx.commit().await?;
+    Ok(original.seq)
+}
+
+impl Draft {
+    fn check(&self) -> Result<()> {
+        check_line("client_id", &self.client_id, 64)?;
+
+        let is_empty = self.text.is_empty() && self.attachment.is_none();
+        let has_controls = self.text.contains(|c: char| c.is_control() && !"\n\r\t".contains(c));
+        if is_empty || has_controls || self.text.len() > MAX_TEXT {
+            return Err(invalid("text", format!("1 to {MAX_TEXT} bytes of printable text")));
+        }
+        Ok(())
+    }
+
+    /// Returns what the members get.
+    async fn data(
+        &self,
+        tx: &mut Tx,
+        conversation: &ConversationId,
+        sender: &UserName,
+    ) -> Result<Value> {
+        let mut data = json!({ "client_id": self.client_id, "text": self.text });
+        let Some(attachment) = &self.attachment else { return Ok(data) };
+
+        // The error about the attachment would tell a stranger that the conversation exists.
+        if !members::names(tx, conversation).await?.contains(sender) {
+            return Err(not_a_member());
+        }
+        let media_type = attachments::mark_sent(tx, conversation, attachment).await?;
+        let media_type = media_type
+            .ok_or_else(|| invalid("attachment", "the id of an upload to this conversation"))?;
+
+        let url = format!("/conversations/{conversation}/attachments/{attachment}");
+        data["attachment"] = json!({ "type": media_type, "url": url });
+        Ok(data)
+    }
+}

@@ -1,0 +1,119 @@
+//! The limits of each user. They count by user, so that more sockets give nobody a larger share.
+//!
+//! A penalty must not cause more of the work that it punishes. If an empty bucket closed the socket, the client would
+//! reconnect, repeat all of its subscriptions, and empty the bucket again, forever (a metastable failure). So:
+//!
+//! * Subscriptions have their own, much larger limit. They are cheap, because those of one frame share a query.
+//! * A command beyond a limit gets a temporary error, and the client retries only that command, with its own backoff.
+//! * Even errors take CPU time. Beyond a rate of errors, the user's sockets are read more slowly (backpressure).
+//! * Only a socket that ignores 1,000 errors is closed. The next socket starts at 0 again, so this cannot feed itself.
+
+use std::time::Duration;
+
+use common::problem::{busy, within_limit};
+use common::{Error, Problem};
+use voussoir::breaker::{Bulkhead, BulkheadPermit};
+use voussoir::ratelimit::{Limit, Plan, RateLimiter, TokenBucket};
+
+use crate::error::Result;
+use crate::ids::{ConversationId, UserName};
+
+/// By how many the refused commands of a socket may outnumber its accepted ones.
+const MAX_STRIKES: u32 = 1000;
+
+pub(crate) struct RateLimits {
+    pub(crate) messages: RateLimiter,
+    /// The users that one user adds to conversations.
+    pub(crate) invitations: RateLimiter,
+    pub(crate) uploads: RateLimiter,
+    /// Bounds the memory of all running uploads.
+    pub(crate) running_uploads: Bulkhead,
+    /// The push messages that one sender causes.
+    pub(crate) pushes: RateLimiter,
+    /// Frames of old messages, because one cheap subscription can ask for a whole history.
+    pub(crate) backlog: RateLimiter,
+    commands: RateLimiter,
+    subscriptions: RateLimiter,
+    refusals: RateLimiter,
+    writers: Bulkhead,
+}
+
+impl RateLimits {
+    pub(crate) fn new(messages: &[Limit]) -> Result<Self, Error> {
+        let (first, others) = messages.split_first().ok_or("--limit is missing")?;
+        let messages = others.iter().copied().fold(Plan::new("messages", *first), Plan::and);
+        let writers = Bulkhead::builder(u32::MAX).max_per_key(2).queue(10_000);
+
+        Ok(Self {
+            messages: RateLimiter::builder(messages).build()?,
+            invitations: RateLimiter::new(TokenBucket::per_hour(2000)),
+            uploads: RateLimiter::new(TokenBucket::per_hour(600).burst(200)),
+            running_uploads: Bulkhead::builder(64).max_per_key(4).build(),
+            pushes: RateLimiter::new(TokenBucket::per_second(200).burst(50)),
+            backlog: RateLimiter::new(TokenBucket::per_second(200).burst(2000)),
+            commands: RateLimiter::new(TokenBucket::per_second(20).burst(2000)),
+            // An app with 200 conversations has 400 channels. It can reconnect 20 times in a row, and then each second.
+            subscriptions: RateLimiter::new(TokenBucket::per_second(500).burst(8200)),
+            refusals: RateLimiter::new(TokenBucket::per_second(1000).burst(2000)),
+            writers: writers.max_wait(Duration::from_secs(10)).build(),
+        })
+    }
+
+    /// Waits until a conversation has capacity for another write. In PostgreSQL, each write holds a connection while it
+    /// waits for the conversation's row, so the members of one busy group could take all connections.
+    pub(crate) async fn write_permit(&self, id: &ConversationId) -> Result<BulkheadPermit> {
+        self.writers.for_key(id).acquire_async().await.map_err(|error| busy("writes", error))
+    }
+}
+
+/// What a socket asks for.
+#[derive(Clone, Copy)]
+pub(crate) enum Cost {
+    /// A command that counts this many times.
+    Command(u32),
+    /// This many subscriptions, and their query.
+    Subscriptions(u32),
+}
+
+pub(crate) enum Admission {
+    Run,
+    Refuse(Problem),
+    Close,
+}
+
+/// Applies the limits of a user to one socket.
+pub(crate) struct Throttle<'a> {
+    limits: &'a RateLimits,
+    user: &'a UserName,
+    strikes: u32,
+}
+
+impl<'a> Throttle<'a> {
+    pub(crate) fn new(limits: &'a RateLimits, user: &'a UserName) -> Self {
+        Self { limits, user, strikes: 0 }
+    }
+
+    pub(crate) async fn admit(&mut self, cost: Cost) -> Admission {
+        let RateLimits { commands, subscriptions, refusals, .. } = self.limits;
+        let (decision, replies) = match cost {
+            Cost::Command(cost) => (commands.check_n(self.user, cost), 1),
+            Cost::Subscriptions(count) => (subscriptions.check_n(self.user, count + 1), count),
+        };
+        let Err(problem) = within_limit(decision, "commands") else {
+            self.strikes = self.strikes.saturating_sub(1);
+            return Admission::Run;
+        };
+
+        self.strikes += 1;
+        if self.strikes >= MAX_STRIKES || refusals.until_ready_n(self.user, replies).await.is_err()
+        {
+            return Admission::Close;
+        }
+        Admission::Refuse(problem)
+    }
+
+    /// Returns the cost of a command that has a limit of its own.
+    pub(crate) fn refund(&self) {
+        self.limits.commands.refund(self.user, 1);
+    }
+}

@@ -1,0 +1,119 @@
+//! The place of a socket in a conversation. It is a cursor and not a queue, so it cannot overflow, and it cannot skip or
+//! repeat a message. New messages, recovery after a lost connection, and the start of an app all move this cursor.
+
+use std::ops::RangeInclusive;
+
+use crate::db::members::{Members, Membership, Receipt};
+use crate::fanout::SharedSnapshot;
+use crate::ids::{ConversationId, MembersVersion, Seq, UserName};
+
+const MESSAGES_PER_UPDATE: i64 = 16;
+
+/// What a client can subscribe to.
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) struct Channel {
+    pub(crate) topic: Topic,
+    pub(crate) conversation: ConversationId,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Topic {
+    Messages,
+    /// How far all other members have got.
+    Receipts,
+}
+
+pub(crate) struct Subscription {
+    pub(crate) channel: Channel,
+    snapshot: SharedSnapshot,
+    /// The first version of the members that it has not seen. Older snapshots may not know the subscriber yet.
+    next_version: MembersVersion,
+    is_member: bool,
+    /// The receipt that was sent last.
+    receipt: Option<Receipt>,
+    /// The last message that was sent, that a ping has followed, and that a pong has confirmed.
+    sent: Seq,
+    pinged: Seq,
+    confirmed: Seq,
+}
+
+pub(crate) enum Update {
+    Messages {
+        range: RangeInclusive<Seq>,
+        /// Whether even more messages wait.
+        is_behind: bool,
+    },
+    Receipt(Receipt),
+    Removed,
+}
+
+impl Subscription {
+    /// Creates a subscription for a client that has the messages up to `start`.
+    pub(crate) fn new(
+        topic: Topic,
+        membership: &Membership,
+        snapshot: SharedSnapshot,
+        start: Seq,
+    ) -> Self {
+        Self {
+            channel: Channel { topic, conversation: membership.id.clone() },
+            snapshot,
+            next_version: membership.head.members_version,
+            is_member: false,
+            receipt: None,
+            sent: start,
+            pinged: start,
+            confirmed: membership.receipt.delivered,
+        }
+    }
+
+    /// Returns the next thing that the client lacks, and counts it as sent.
+    pub(crate) fn next(&mut self, user: &UserName) -> Option<Update> {
+        let snapshot = self.snapshot.lock().clone();
+        let head = snapshot.head;
+
+        let has_new_members = head.members_version >= self.next_version;
+        if has_new_members {
+            self.next_version = MembersVersion(head.members_version.0 + 1);
+            self.is_member = snapshot.members.contains_key(user);
+        }
+        if !self.is_member {
+            return has_new_members.then_some(Update::Removed);
+        }
+
+        match self.channel.topic {
+            Topic::Messages if self.sent < head.last_seq => {
+                let first = self.sent.plus(1);
+                self.sent = head.last_seq.min(self.sent.plus(MESSAGES_PER_UPDATE));
+                let is_behind = self.sent < head.last_seq;
+                Some(Update::Messages { range: first..=self.sent, is_behind })
+            }
+            Topic::Receipts if has_new_members => {
+                let receipt = slowest_other(&snapshot.members, user)?;
+                let is_new = self.receipt.replace(receipt) != Some(receipt);
+                is_new.then_some(Update::Receipt(receipt))
+            }
+            Topic::Messages | Topic::Receipts => None,
+        }
+    }
+
+    pub(crate) fn record_ping(&mut self) {
+        self.pinged = self.sent;
+    }
+
+    /// Counts all messages before the last ping as delivered. Returns the last one, unless it was confirmed before.
+    pub(crate) fn confirm(&mut self) -> Option<Seq> {
+        (self.confirmed < self.pinged).then(|| {
+            self.confirmed = self.pinged;
+            self.confirmed
+        })
+    }
+}
+
+fn slowest_other(members: &Members, user: &UserName) -> Option<Receipt> {
+    let others = members.iter().filter(|(name, _)| *name != user).map(|(_, receipt)| *receipt);
+    others.reduce(|one, other| Receipt {
+        delivered: one.delivered.min(other.delivered),
+        read: one.read.min(other.read),
+    })
+}

@@ -1,0 +1,110 @@
+//! Uploads, their quota, and their deletion.
+
+use common::db::sql;
+use serde_json::json;
+use testing::{Data, ok, status, until};
+
+use crate::socket::Socket;
+use crate::support::{User, database, new_group, start};
+
+fn stored_objects(data: &Data) -> usize {
+    data.folder().join("chat-objects/attachments").read_dir().unwrap().count()
+}
+
+#[tokio::test]
+async fn pictures_videos_and_voice_notes_reach_the_members() {
+    let node = start(&Data::new(), &[]);
+    let (id, [ada, bob]) = new_group(&node).await;
+    let (mut sender, mut reader) =
+        (Socket::of(&node, &ada).await, Socket::subscribed(&node, &bob, &id).await);
+    for kind in ["image/png", "video/mp4", "audio/ogg"] {
+        let upload = ok(ada.upload(&node, &id, kind, b"0123456789")).await;
+        sender
+            .call(
+                "publish",
+                &id,
+                json!({ "data": { "client_id": kind, "attachment": upload["id"] } }),
+            )
+            .await;
+        let attachment = reader.push().await["pub"]["data"]["attachment"].take();
+        assert_eq!(attachment["type"], kind);
+        let request = bob.request(&node, &format!("GET {}", attachment["url"].as_str().unwrap()));
+        let part = request.header("range", "bytes=2-4").send().await.unwrap();
+        assert_eq!(part.headers()["content-type"], kind);
+        assert_eq!(part.text().await.unwrap(), "234");
+    }
+    for kind in ["text/html", "image/svg+xml"] {
+        assert_eq!(status(ada.upload(&node, &id, kind, b"<script>")).await, 422);
+    }
+    assert_eq!(status(ada.upload(&node, &id, "video/mp4", &vec![0; (25 << 20) + 1])).await, 413);
+}
+
+#[tokio::test]
+async fn uploads_end_at_the_quota_of_their_owner() {
+    let data = Data::local();
+    let node = start(&data, &["--quota", "10kB"]);
+    let (id, [ada, bob]) = new_group(&node).await;
+    let upload = |user: &User| status(user.upload(&node, &id, "image/png", &[0; 5000]));
+
+    let mut statuses = futures_util::future::join_all((0..4).map(|_| upload(&ada))).await;
+    statuses.sort_unstable();
+    assert_eq!(statuses, [201, 201, 507, 507]);
+    assert_eq!(upload(&bob).await, 201);
+    assert_eq!(stored_objects(&data), 3);
+}
+
+#[tokio::test]
+async fn deleting_an_upload_frees_the_quota_even_after_leaving_its_group() {
+    let data = Data::local();
+    let node = start(&data, &["--quota", "8kB"]);
+    let (id, [ada, bob]) = new_group(&node).await;
+    let upload = ok(ada.upload(&node, &id, "image/png", &[0; 5000])).await["id"].take();
+    assert_eq!(status(ada.upload(&node, &id, "image/png", &[0; 5000])).await, 507);
+    assert_eq!(
+        status(ada.request(&node, &format!("DELETE /conversations/{id}/members/p0"))).await,
+        204
+    );
+
+    let list = ok(ada.request(&node, "GET /attachments")).await;
+    assert_eq!([&list["used"], &list["quota"]], [5000, 8000]);
+    assert_eq!(list["attachments"][0]["id"], upload);
+
+    let upload = upload.as_str().unwrap();
+    for (user, expected) in [(&bob, 404), (&ada, 204), (&ada, 404)] {
+        assert_eq!(
+            status(user.request(&node, &format!("DELETE /attachments/{upload}"))).await,
+            expected
+        );
+    }
+    let download = format!("GET /conversations/{id}/attachments/{upload}");
+    assert_eq!(status(bob.request(&node, &download)).await, 404);
+    assert_eq!(ok(ada.request(&node, "GET /attachments")).await["used"], 0);
+    until("the object is deleted", async || stored_objects(&data) == 0).await;
+}
+
+#[tokio::test]
+async fn after_a_day_only_sent_uploads_are_left() {
+    let data = Data::local();
+    let node = start(&data, &[]);
+    let (id, [ada]) = new_group(&node).await;
+    let mut uploads = Vec::new();
+    for _ in 0..3 {
+        uploads.push(ok(ada.upload(&node, &id, "image/png", &[0; 5000])).await["id"].take());
+    }
+    let message = json!({ "data": { "client_id": "1", "attachment": uploads[0] } });
+    assert_eq!(Socket::of(&node, &ada).await.call("publish", &id, message).await["offset"], 1);
+
+    // The last upload looks as if the node had crashed between its object and its row.
+    let db = database(&data).await;
+    let crashed = uploads[2].as_str();
+    db.execute(sql!("delete from attachments where id = :crashed", crashed)).await.unwrap();
+    db.execute(sql!("update storage_usage set bytes = bytes - 5000")).await.unwrap();
+    db.execute(sql!("update jobs set due = due - 24 * 3600 * 1000")).await.unwrap();
+    let jobs = async || db.one::<u32>(sql!("select count(*) from jobs")).await.unwrap();
+    until("the jobs have run", async || jobs().await == 0).await;
+
+    let list = ok(ada.request(&node, "GET /attachments")).await;
+    assert_eq!(list["used"], 5000);
+    assert_eq!(list["attachments"][0]["id"], uploads[0]);
+    assert_eq!(stored_objects(&data), 1);
+}

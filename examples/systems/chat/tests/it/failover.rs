@@ -1,0 +1,146 @@
+//! The database loses its last commits while the nodes run, as in a failover to a standby that was behind.
+
+use common::db::{Db, sql};
+use serde_json::{Value, json};
+use testing::{Data, Program, is_long, status};
+
+use crate::socket::Socket;
+use crate::support::{User, database, group, metrics, random, start, start_cluster, users};
+
+/// Drops the messages after `kept`, and adds others that reuse their numbers. It is one transaction, so no node can
+/// see the state between the two.
+async fn fail_over(db: &Db, id: &str, kept: i64, added: i64) {
+    let mut tx = db.begin().await.unwrap();
+    let update =
+        sql!("update conversations set last_seq = :last where id = :id", id, last = kept + added);
+    tx.execute(update).await.unwrap();
+    let delete = sql!("delete from messages where conversation = :id and seq > :kept", id, kept);
+    tx.execute(delete).await.unwrap();
+
+    for seq in kept + 1..=kept + added {
+        let insert = sql!(
+            r#"insert into messages(conversation, seq, sender, data, at)
+               values (:id, :seq, 'p0', '{"text": "new"}', now_ms() + 1)"#,
+            id,
+            seq
+        );
+        tx.execute(insert).await.unwrap();
+    }
+    tx.commit().await.unwrap();
+}
+
+async fn recover(
+    node: &Program,
+    user: &User,
+    id: &str,
+    epoch: &Value,
+    offset: i64,
+) -> (Socket, Value) {
+    let mut socket = Socket::of(node, user).await;
+    let position = json!({ "recover": true, "epoch": epoch, "offset": offset });
+    let reply = socket.call("subscribe", id, position).await;
+    (socket, reply)
+}
+
+/// The cases differ in how many messages are lost, in how many replace them before a node can look, in whether the
+/// reader is connected meanwhile, and in the nodes.
+#[tokio::test]
+async fn after_lost_commits_clients_are_told_to_reload() {
+    let mut random = random();
+    let data = Data::new();
+    let nodes = start_cluster(&data);
+    let db = database(&data).await;
+    let members = users(&nodes[0], 0..2).await;
+
+    for case in 0..if is_long() { 36 } else { 6 } {
+        let kept = random.i64(0..3);
+        let lost = random.i64(1..4);
+        let added = [lost - 1, lost, lost + 2][case % 3];
+        let is_connected = case % 2 == 0;
+        println!("kept {kept}, lost {lost}, added {added}, connected: {is_connected}");
+
+        let node = &nodes[random.usize(..nodes.len())];
+        let id = group(node, &members).await;
+        let mut writer = Socket::of(&nodes[random.usize(..nodes.len())], &members[0]).await;
+        let mut idle = Vec::new();
+        for node in &nodes {
+            idle.push(Socket::of(node, &members[0]).await);
+        }
+        let epoch = writer.call("history", &id, json!({})).await["epoch"].take();
+        let mut reader = None;
+        if is_connected {
+            reader = Some(Socket::subscribed(node, &members[1], &id).await);
+        }
+        for line in 0..kept + lost {
+            writer.say(&id, &line.to_string()).await;
+            if let Some(reader) = &mut reader {
+                assert_eq!(reader.text().await, line.to_string());
+            }
+        }
+
+        fail_over(&db, &id, kept, added).await;
+        for socket in idle.iter_mut().chain(&mut reader) {
+            assert_eq!(socket.closed().await, 3010);
+        }
+
+        let (mut reader, reply) = recover(node, &members[1], &id, &epoch, kept + lost).await;
+        assert!(reply["recovered"] == false && reply["epoch"] != epoch, "{reply}");
+        for node in &nodes {
+            let (_, again) = recover(node, &members[1], &id, &reply["epoch"], 0).await;
+            assert_eq!(again["recovered"], true, "the nodes disagree about the epoch");
+        }
+
+        // Nothing is skipped from here on, and no cache still has a lost message.
+        Socket::of(node, &members[0]).await.say(&id, "after").await;
+        for seq in reply["offset"].as_i64().unwrap() + 1..=kept + added {
+            let expected = if seq <= kept { (seq - 1).to_string() } else { "new".to_owned() };
+            assert_eq!(reader.text().await, expected);
+        }
+        assert_eq!(reader.text().await, "after");
+    }
+}
+
+#[tokio::test]
+async fn a_member_whose_invitation_was_lost_gets_nothing_more() {
+    let data = Data::new();
+    let node = start(&data, &[]);
+    let members = users(&node, 0..2).await;
+    let id = group(&node, &members[..1]).await;
+    let add = format!("PUT /conversations/{id}/members/p1");
+    assert_eq!(status(members[0].request(&node, &add)).await, 204);
+    let mut socket = Socket::subscribed(&node, &members[1], &id).await;
+
+    let db = database(&data).await;
+    let mut tx = db.begin().await.unwrap();
+    tx.execute(sql!("update conversations set members_version = 0 where id = :id", id))
+        .await
+        .unwrap();
+    tx.execute(sql!("delete from members where member = 'p1'")).await.unwrap();
+    tx.commit().await.unwrap();
+
+    assert_eq!(socket.closed().await, 3010);
+    assert!(metrics(&node).await.contains("chat_failovers_total 1\n"));
+    assert_eq!(
+        Socket::of(&node, &members[1]).await.call("subscribe", &id, json!({})).await["code"],
+        103
+    );
+}
+
+#[tokio::test]
+async fn a_failover_that_loses_the_new_epoch_does_not_bring_back_the_old_one() {
+    let data = Data::new();
+    let node = start(&data, &[]);
+    let db = database(&data).await;
+    let members = users(&node, 0..1).await;
+    let id = group(&node, &members).await;
+    let mut socket = Socket::of(&node, &members[0]).await;
+    socket.say(&id, "lost").await;
+    let first = socket.call("history", &id, json!({})).await["epoch"].take();
+    fail_over(&db, &id, 0, 1).await;
+    assert_eq!(socket.closed().await, 3010);
+
+    let mut socket = Socket::of(&node, &members[0]).await;
+    db.execute(sql!("update failovers set name = '0'")).await.unwrap();
+    assert_eq!(socket.closed().await, 3010);
+    assert_eq!(recover(&node, &members[0], &id, &first, 1).await.1["recovered"], false);
+}
