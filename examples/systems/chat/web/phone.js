@@ -6,6 +6,7 @@ function showPhone(name, token, openId) {
   const failed = error => $(".error").textContent = error.message;
   const bubbles = new WeakMap();
   let frame, recorder, isCatchingUp, hasPanel;
+  let online = 0;
   // A hidden tab gets no frames, so its messages are delivered but not read.
   const changed = () => frame ??= requestAnimationFrame(() => { frame = null; draw(); });
   const client = new Client(name, token, { changed, failed });
@@ -16,7 +17,7 @@ function showPhone(name, token, openId) {
   function open(id) {
     client.follow(openId = id);
     hasPanel = false;
-    $(".presence").textContent = current()?.title ? "Group" : "";
+    online = 0;
     $(".error").textContent = "";
     showPresence();
     changed();
@@ -27,6 +28,9 @@ function showPhone(name, token, openId) {
     $(".live").dataset.on = client.online;
     $(".live").textContent = client.online ? "connected" : "connecting";
     $(".bar strong").textContent = conversation ? titleOf(conversation) : "Conversations";
+    if (conversation?.title) $(".presence").textContent = `Group of ${conversation.owner}${online ? ` · ${online} online` : ""}`;
+    else $(".presence").textContent = conversation && online > 1 ? "online" : "";
+
     // The open conversation is gone, because the user has left it or was removed.
     if (openId && !conversation) hasPanel = false;
     phone.dataset.view = hasPanel ? "panel" : conversation ? "messages" : "list";
@@ -34,6 +38,7 @@ function showPhone(name, token, openId) {
     $(".back").ariaLabel = hasPanel ? "Back" : "All conversations";
     $(".more").textContent = !conversation ? "Settings" : conversation.title ? "Members" : "Details";
 
+    if (conversation || hasPanel) $("nav").replaceChildren();
     if (hasPanel && !conversation) $(".bar strong").textContent = "Settings";
     else if (conversation) drawMessages(conversation);
     else drawList();
@@ -104,7 +109,8 @@ function showPhone(name, token, openId) {
   }
 
   function bubble(message, { title, receipts }) {
-    const { offset, data, info, tags } = message, isOwn = !info || info.user === name;
+    const { offset, data, info, tags } = message;
+    const isOwn = !info || info.user === name;
     if (!bubbles.has(message)) {
       const time = new Date(Number(tags?.at ?? Date.now())).toLocaleTimeString([], { timeStyle: "short" });
       bubbles.set(message, element("li", { className: isOwn ? "own" : "" },
@@ -132,12 +138,13 @@ function showPhone(name, token, openId) {
 
   async function showPresence() {
     const conversation = current();
-    const answer = conversation && await client.call("presence", { channel: `chat:${openId}` }).catch(() => null);
+    if (!conversation) return;
+
+    const answer = await client.call("presence", { channel: `chat:${openId}` }).catch(() => null);
     if (conversation !== current()) return;
 
-    const online = Object.keys(answer?.presence ?? {}).length;
-    if (conversation?.title) $(".presence").textContent = `Group of ${conversation.owner}${online ? ` · ${online} online` : ""}`;
-    else $(".presence").textContent = online > 1 ? "online" : "";
+    online = Object.keys(answer?.presence ?? {}).length;
+    changed();
   }
 
   async function attach(id, file) {

@@ -6,7 +6,7 @@ import { WebSocket } from "ws";
 
 setTimeout(() => assert.fail("the script took too long"), 150_000);
 const [origin, token] = process.argv.slice(2);
-const files = ["../../common/src/page/shared.js", "../../chat/src/page/client.js"];
+const files = ["../../common/src/page/shared.js", "../../chat/web/client.js"];
 const source = files.map(file => readFileSync(new URL(file, import.meta.url))).join("");
 const Client = runInNewContext(`${source}; Client`, {
   WebSocket, setTimeout, clearTimeout, location: { origin },

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use testing::conformance::{
     self, Client, Dependency, Description, Request, Result, Role, Route, System, accounts,
 };
-use testing::ensure;
+use testing::{ensure, is_long};
 
 use crate::support::CHAT;
 
@@ -27,14 +27,21 @@ impl System for Chat {
             // The demo has a button that cuts everybody's connections.
             .options(&["--no-demo", "--add-account", "ada", "--role", "operator"])
             .options(&["--quota", "2MB"])
-            // Messages then also write the jobs for push messages. Nothing listens there, and nobody may notice.
-            .options(&["--notify", "http://127.0.0.1:1", "--notify-token", "unused"])
             .caches(32 << 20)
             .routes(conformance::monitoring_routes())
             .routes(accounts::routes())
             .routes(http_routes())
             .routes(socket_routes());
 
+        if is_long() {
+            // Each message then also causes jobs for push messages. Nothing listens there, and nobody may notice.
+            description = description.options(&[
+                "--notify",
+                "http://127.0.0.1:1",
+                "--notify-token",
+                "unused",
+            ]);
+        }
         if cfg!(all(feature = "postgres", feature = "redis", feature = "s3")) {
             description = description
                 .depends_on(Dependency::Postgres, "db_up")
@@ -47,20 +54,17 @@ impl System for Chat {
         description
     }
 
-    /// Creates a group with Ada, who never connects. If an example needs them, adds an upload and a long history.
+    /// Creates a group with Ada, who never connects, and uploads a picture. Adds a history if an example needs it.
     async fn sign_up(&self, client: &mut Client, role: Role) -> Result {
         accounts::sign_up(client, role).await?;
         let group = json!({ "title": "Group", "members": ["ada"] });
         let group = client.ok(Request::new("POST /conversations").json(&group)).await?;
         client.set("id", &group.field("/id")?);
 
-        // The suite also puts these into URLs without asking for them.
-        client.set("attachment", &"0".repeat(32));
-        if client.needs("attachment") {
-            client.set("secret", "what-only-members-may-see");
-            let upload = client.ok(upload().body("{secret}{text:500000}")).await?;
-            client.set("attachment", &upload.field("/id")?);
-        }
+        client.set("secret", "what-only-members-may-see");
+        let picture = if client.needs("attachment") { "{secret}{text:500000}" } else { "{secret}" };
+        client.set("attachment", &client.ok(upload().body(picture)).await?.field("/id")?);
+
         if client.needs("with_history") {
             client.set("with_history", &group.field("/id")?);
             let messages: Vec<_> =
@@ -70,13 +74,9 @@ impl System for Chat {
         Ok(())
     }
 
-    /// Sends a picture, receives it on another node, downloads it, and deletes it.
+    /// Sends a message, and receives it and a picture on another node.
     async fn probe(&self, client: &Client) -> Result {
-        let mut client = client.clone();
-        client.set("new", &client.ok(upload().body("picture")).await?.field("/id")?);
-
-        let mut message = publish("{unique}", "hello");
-        message["publish"]["data"]["attachment"] = "{new}".into();
+        let message = publish("{unique}", "hello");
         let offset = client.ok(socket("publish", &[message])).await?.field("/publish/offset")?;
 
         // The suite reads one frame for each line. `send` has no reply, so its frame is the message.
@@ -85,12 +85,18 @@ impl System for Chat {
         let position = json!({ "channel": "chat:{id}", "recover": true, "offset": before });
         let lines = [json!({ "id": 1, "subscribe": position }), json!({ "send": {} })];
         let frame = reader.ok(socket("receive", &lines)).await?.text();
-        let new = client.get("new").unwrap_or_default();
-        ensure!(frame.lines().next().is_some_and(|it| it.contains(new)), "the reader got {frame}");
+        ensure!(frame.contains(&format!("\"offset\":{offset}")), "the reader got {frame}");
 
-        let picture = reader.ok("GET /conversations/{id}/attachments/{new}").await?;
-        ensure!(picture.body == b"picture", "the download gives {picture}");
-        client.ok("DELETE /attachments/{new}").await?;
+        let picture = reader.ok("GET /conversations/{id}/attachments/{attachment}").await?;
+        ensure!(picture.text().starts_with("what-only"), "the download gives {picture}");
+
+        // Without optimization, 16 users who upload each second would keep both cores busy.
+        if is_long() {
+            let id = client.ok(upload().body("picture")).await?.field("/id")?;
+            let mut client = client.clone();
+            client.set("new", &id);
+            client.ok("DELETE /attachments/{new}").await?;
+        }
         Ok(())
     }
 
