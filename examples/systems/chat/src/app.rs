@@ -73,7 +73,7 @@ impl App {
             accounts: Accounts::new(db.clone(), "chat")?,
             publisher: Publisher::new(&db, &limits, &fanout, &failover, pushes),
             frames: Frames::new(&db, &failover)?,
-            receipts: receipts::new(&db, &fanout)?,
+            receipts: receipts::new(&db, &fanout, &failover)?,
             memberships: Memberships::new(&db, &limits, &fanout),
             attachments: Attachments::open(&options, &db, &jobs).await?,
             metrics: Metrics::with_registry(registry, "chat", OBJECTIVE),

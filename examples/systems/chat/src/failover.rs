@@ -65,17 +65,24 @@ impl Failover {
     /// Returns the current epoch, and a future that waits for its end.
     pub(crate) fn epoch(&self) -> (Epoch, impl Future<Output = ()> + use<>) {
         let mut lineage = self.lineage.subscribe();
-        let Lineage { timeline, name } = lineage.borrow_and_update().clone();
+        let epoch = self.epoch_of(&lineage.borrow_and_update());
+        (epoch, async move { _ = lineage.changed().await })
+    }
 
-        let epoch = format!("{}-{timeline}-{name}", self.db.identity().epoch);
-        (epoch.into(), async move { _ = lineage.changed().await })
+    /// Checks now, and returns the current epoch unless it is about to end.
+    pub(crate) async fn intact_epoch(&self) -> Result<Option<Epoch>, DbError> {
+        let current = self.lineage.borrow().clone();
+        let is_intact =
+            failovers::lineage(&self.db).await? == current && !self.has_lost_commits().await?;
+        Ok(is_intact.then(|| self.epoch_of(&current)))
     }
 
     /// Remembers a message that a client is about to learn of.
     pub(crate) fn witness(&self, conversation: &ConversationId, seq: Seq, at: i64) {
         let mut witnesses = self.witnesses.lock();
-        if witnesses.len() < MAX_WITNESSES {
-            witnesses.insert(Witness { at, conversation: conversation.clone(), seq });
+        witnesses.insert(Witness { at, conversation: conversation.clone(), seq });
+        if witnesses.len() > MAX_WITNESSES {
+            witnesses.pop_first();
         }
     }
 
@@ -110,6 +117,10 @@ impl Failover {
             self.has_loss.store(false, Ordering::Relaxed);
             self.lineage.send_replace(next);
         }
+    }
+
+    fn epoch_of(&self, Lineage { timeline, name }: &Lineage) -> Epoch {
+        format!("{}-{timeline}-{name}", self.db.identity().epoch).into()
     }
 
     /// Returns the lineage that this node must have from now on. All nodes agree on it through the database.

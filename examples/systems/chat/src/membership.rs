@@ -8,8 +8,9 @@
 //! | the direct conversation | cannot be started, and takes no messages or uploads |
 //! | adding the other to a group | is refused, and a new group leaves the other out |
 //!
-//! In a group that they already share, the blocker gets no push messages of the blocked user, and is never shown as
-//! online to that user. The messages still arrive, because sequence numbers have no gaps, and the app hides them.
+//! In a group that they already share, the blocker gets no push messages of the blocked user, and is left out of that
+//! user's `presence`. The messages still arrive, because sequence numbers have no gaps, and the app hides them. So the
+//! blocked user still sees the blocker's receipts there, until the blocker leaves.
 //!
 //! Each check asks the database, so a removal or a block applies to the next request on every node.
 
@@ -121,7 +122,6 @@ impl Memberships {
         let users = BTreeSet::from([user.clone()]);
         self.check(id, actor).await?;
         self.invite(actor, &users).await?;
-        self.check_no_block(actor, user).await?;
 
         let _permit = self.limits.write_permit(id).await?;
         let mut tx = self.db.begin().await?;
@@ -132,8 +132,12 @@ impl Memberships {
         if members.contains(user) {
             return Ok(tx.commit().await?);
         }
+        if blocks::exists(&mut tx, actor, user).await? {
+            return Err(blocked());
+        }
         check_size(members.len() + 1)?;
 
+        conversations::touch_members(&mut tx, id).await?;
         // A new member must not turn the receipts of old messages back.
         members::insert(&mut tx, id, &users, group.last_seq).await?;
         self.announce(tx, id, actor, &users).await
@@ -150,12 +154,16 @@ impl Memberships {
 
         let _permit = self.limits.write_permit(id).await?;
         let mut tx = self.db.begin().await?;
-        let (group, _) = lock(&mut tx, id, actor).await?;
+        let (group, members) = lock(&mut tx, id, actor).await?;
         let Some(owner) = group.owner.filter(|owner| actor == owner || actor == user) else {
             let detail = "You can only leave a group, or remove members from your own group.";
             return Err(forbidden(detail));
         };
+        if !members.contains(user) {
+            return Ok(tx.commit().await?);
+        }
 
+        conversations::touch_members(&mut tx, id).await?;
         members::delete(&mut tx, id, user).await?;
         if *user == owner {
             conversations::pass_on(&mut tx, id).await?;
@@ -241,7 +249,7 @@ async fn lock(
     id: &ConversationId,
     actor: &UserName,
 ) -> Result<(Locked, Vec<UserName>)> {
-    let conversation = conversations::lock_members(tx, id).await?.ok_or_else(not_a_member)?;
+    let conversation = conversations::lock(tx, id).await?.ok_or_else(not_a_member)?;
     let members = members::names(tx, id).await?;
     if members.contains(actor) { Ok((conversation, members)) } else { Err(not_a_member()) }
 }

@@ -8,7 +8,7 @@
 
 use std::sync::Arc;
 
-use common::db::{Db, Tx};
+use common::db::{Db, Json, Tx};
 use common::jobs;
 use common::problem::{forbidden, invalid, within_limit};
 use serde::Deserialize;
@@ -20,6 +20,7 @@ use crate::error::{Result, blocked, check_line, not_a_member};
 use crate::failover::Failover;
 use crate::fanout::Fanout;
 use crate::ids::{AttachmentId, ConversationId, Seq, UserName};
+use crate::message::Message;
 use crate::push::Pushes;
 use crate::rate_limit::RateLimits;
 
@@ -79,10 +80,13 @@ impl Publisher {
         let seq = conversations::advance(&mut tx, conversation, 1).await?;
         let seq = seq.ok_or_else(not_a_member)?;
 
-        let data = draft.data(&mut tx, conversation, sender).await?;
-        let message = NewMessage { conversation, sender, client_id: &draft.client_id, data: &data };
-        let Some(at) = messages::insert(&mut tx, &message, seq).await? else {
-            return answer_repeat(tx, &message).await;
+        let stored = draft.store(&mut tx, conversation, sender, seq).await;
+        let at = match stored {
+            Ok(at) => at,
+            // Whatever has changed since the original was stored, a repeat must get its number.
+            Err(problem) => {
+                return draft.find_original(tx, conversation, sender).await?.ok_or(problem);
+            }
         };
 
         // The job is part of the transaction (a transactional outbox), so no crash can lose it.
@@ -97,23 +101,6 @@ impl Publisher {
     }
 }
 
-/// Returns the number of the original, or else the reason why a message was not stored.
-async fn answer_repeat(mut tx: Tx, message: &NewMessage<'_>) -> Result<Seq> {
-    let Some(original) = messages::original(&mut tx, message).await? else {
-        let is_direct = message.conversation.peer_of(message.sender).is_some();
-        return Err(if is_direct { blocked() } else { not_a_member() });
-    };
-    if original.data.0 != *message.data {
-        return Err(invalid("client_id", "a new id for a different message"));
-    }
-
-    // A rollback would also give the number back. But with SQLite, the original may be part of a group commit that is
-    // still under way, and only a commit waits for that.
-    conversations::advance(&mut tx, message.conversation, -1).await?;
-    tx.commit().await?;
-    Ok(original.seq)
-}
-
 impl Draft {
     fn check(&self) -> Result<()> {
         check_line("client_id", &self.client_id, 64)?;
@@ -124,6 +111,46 @@ impl Draft {
             return Err(invalid("text", format!("1 to {MAX_TEXT} bytes of printable text")));
         }
         Ok(())
+    }
+
+    /// Returns the time of the new message.
+    async fn store(
+        &self,
+        tx: &mut Tx,
+        conversation: &ConversationId,
+        sender: &UserName,
+        seq: Seq,
+    ) -> Result<i64> {
+        let data = self.data(tx, conversation, sender).await?;
+        let message = NewMessage { conversation, sender, client_id: &self.client_id, data: &data };
+
+        // Nobody can leave a direct conversation.
+        let refusal = if conversation.peer_of(sender).is_some() { blocked } else { not_a_member };
+        messages::insert(tx, &message, seq).await?.ok_or_else(refusal)
+    }
+
+    /// Ends a transaction that has stored nothing. Returns the number of the message that this draft repeats.
+    async fn find_original(
+        &self,
+        mut tx: Tx,
+        conversation: &ConversationId,
+        sender: &UserName,
+    ) -> Result<Option<Seq>> {
+        let original = messages::original(&mut tx, conversation, sender, &self.client_id).await?;
+        let Some(Message { seq, data: Json(data), .. }) = original else { return Ok(None) };
+        if data["text"] != self.text || data["attachment"]["url"] != json!(self.url(conversation)) {
+            return Err(invalid("client_id", "a new id for a different message"));
+        }
+
+        // A rollback would also give the number back. But with SQLite, the original may be part of a group commit that is
+        // still under way, and only a commit waits for that.
+        conversations::advance(&mut tx, conversation, -1).await?;
+        tx.commit().await?;
+        Ok(Some(seq))
+    }
+
+    fn url(&self, conversation: &ConversationId) -> Option<String> {
+        self.attachment.as_ref().map(|id| format!("/conversations/{conversation}/attachments/{id}"))
     }
 
     /// Returns what the members get.
@@ -144,8 +171,7 @@ impl Draft {
         let media_type = media_type
             .ok_or_else(|| invalid("attachment", "the id of an upload to this conversation"))?;
 
-        let url = format!("/conversations/{conversation}/attachments/{attachment}");
-        data["attachment"] = json!({ "type": media_type, "url": url });
+        data["attachment"] = json!({ "type": media_type, "url": self.url(conversation) });
         Ok(data)
     }
 }

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::client::Client;
-use common::db::{Db, Tx};
+use common::db::Db;
 use common::jobs::{self, Attempt, Job, JobError, Jobs, NewJob, QueueOptions};
 use common::time::millis;
 use common::{Error, trace};
@@ -31,6 +31,9 @@ use crate::rate_limit::RateLimits;
 
 /// So a group of 500 that is offline has at most one round in 25 seconds, however lively it is.
 const PAUSE_PER_RECIPIENT: Duration = Duration::from_millis(50);
+
+/// No round asks for a longer pause, so a longer one means that the clock has jumped back.
+const MAX_PAUSE: Duration = Duration::from_secs(30);
 
 /// After this time, a push message is of little use.
 const TTL: Duration = Duration::from_hours(1);
@@ -112,42 +115,36 @@ impl Pushes {
     async fn run(self: Arc<Self>, round: Round, attempt: Attempt) -> Result<(), JobError> {
         let id = &round.id;
         let mut tx = self.db.begin().await?;
-        let Some(mut pushed) = pushes::lock(&mut tx, id).await? else { return Ok(()) };
+        let Some(progress) = pushes::lock(&mut tx, id).await? else { return Ok(()) };
+        let mut pushed = progress.pushed_seq;
+        let mut pause = Duration::from_millis(progress.pause);
 
         let mut new_jobs = Vec::new();
-        let due = pushes::last_due(&mut tx, id, pushed, round.seq, millis(self.delay)).await?;
-        if let Some(last) = due {
-            let recipients = pushes::cover(&mut tx, id, pushed, last.seq).await?;
-            let jobs = recipients.into_iter().map(|user| round.push_to(user, &last.sender));
-            new_jobs.extend(jobs);
+        if (pause.is_zero() || pause > MAX_PAUSE)
+            && let Some(last) =
+                pushes::last_due(&mut tx, id, pushed, round.seq, millis(self.delay)).await?
+        {
+            let recipients = pushes::recipients(&mut tx, id, pushed, last.seq).await?;
+            pause = PAUSE_PER_RECIPIENT * u32::try_from(recipients.len())?;
             pushed = last.seq;
+            pushes::record_round(&mut tx, id, pushed, pause).await?;
+            new_jobs.extend(recipients.into_iter().map(|user| round.push_to(user, &last.sender)));
         }
 
-        let pause = PAUSE_PER_RECIPIENT * u32::try_from(new_jobs.len())?;
-        new_jobs.extend(self.next_round(&mut tx, id, pushed, pause).await?);
+        // The other messages are too young, or came during the pause. A postponed job would lose its key, and rounds
+        // would pile up, so this is a new one.
+        if let Some(next) = pushes::first_after(&mut tx, id, pushed).await? {
+            let age = Duration::from_millis(next.age.try_into().unwrap_or(0));
+            let wait = self.delay.saturating_sub(age).max(pause.min(MAX_PAUSE));
+            // A round that has only waited for the pause keeps its trace.
+            let traceparent = round.traceparent.clone().filter(|_| next.seq == round.seq);
+            let round = Round { id: id.clone(), seq: next.seq, traceparent };
+            new_jobs.push(round.after(wait).owner(next.sender.client()));
+        }
 
         jobs::enqueue_all(&mut tx, new_jobs).await?;
         attempt.finish(&mut tx).await?;
         Ok(tx.commit().await?)
-    }
-
-    /// Returns a round for the messages that were too young for this one, or one that only enforces the pause: while it
-    /// is pending, new messages add no earlier round.
-    async fn next_round(
-        &self,
-        tx: &mut Tx,
-        id: &ConversationId,
-        pushed: Seq,
-        pause: Duration,
-    ) -> Result<Option<NewJob>, JobError> {
-        let round = |seq| Round { id: id.clone(), seq, traceparent: None };
-        let Some(next) = pushes::first_after(tx, id, pushed).await? else {
-            return Ok((pause > self.delay).then(|| round(pushed).after(pause)));
-        };
-
-        let age = Duration::from_millis(next.age.try_into().unwrap_or(0));
-        let wait = self.delay.saturating_sub(age).max(pause);
-        Ok(Some(round(next.seq).after(wait).owner(next.sender.client())))
     }
 
     async fn send(self: Arc<Self>, push: Push) -> Result<(), JobError> {

@@ -30,8 +30,8 @@ pub(crate) struct RateLimits {
     pub(crate) running_uploads: Bulkhead,
     /// The push messages that one sender causes.
     pub(crate) pushes: RateLimiter,
-    /// Frames of old messages, because one cheap subscription can ask for a whole history.
-    pub(crate) backlog: RateLimiter,
+    /// The KiB of messages that a user gets, because one cheap subscription can ask for a whole history.
+    deliveries: RateLimiter,
     commands: RateLimiter,
     subscriptions: RateLimiter,
     refusals: RateLimiter,
@@ -50,7 +50,7 @@ impl RateLimits {
             uploads: RateLimiter::new(TokenBucket::per_hour(600).burst(200)),
             running_uploads: Bulkhead::builder(64).max_per_key(4).build(),
             pushes: RateLimiter::new(TokenBucket::per_second(200).burst(50)),
-            backlog: RateLimiter::new(TokenBucket::per_second(200).burst(2000)),
+            deliveries: RateLimiter::new(TokenBucket::per_second(2048).burst(32 * 1024)),
             commands: RateLimiter::new(TokenBucket::per_second(20).burst(2000)),
             // An app with 200 conversations has 400 channels. It can reconnect 20 times in a row, and then each second.
             subscriptions: RateLimiter::new(TokenBucket::per_second(500).burst(8200)),
@@ -110,6 +110,13 @@ impl<'a> Throttle<'a> {
             return Admission::Close;
         }
         Admission::Refuse(problem)
+    }
+
+    /// Waits until the user may get a frame of messages.
+    pub(crate) async fn wait_to_send(&self, bytes: usize) {
+        let cost = u32::try_from(bytes.div_ceil(1024)).unwrap_or(u32::MAX);
+        // It fails only for a cost above the burst, and a frame is far smaller.
+        let _ = self.limits.deliveries.until_ready_n(self.user, cost).await;
     }
 
     /// Returns the cost of a command that has a limit of its own.

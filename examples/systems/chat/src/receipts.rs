@@ -15,6 +15,7 @@ use voussoir::cache::write_behind::{self, BatchError, Write, WriteBehind};
 
 use crate::db::conversations;
 use crate::db::members::{self, Members, Receipt};
+use crate::failover::{Epoch, Failover};
 use crate::fanout::Fanout;
 use crate::ids::{ConversationId, Seq, UserName};
 
@@ -25,15 +26,25 @@ pub(crate) type Receipts = WriteBehind<Recipient, Seq>;
 pub(crate) struct Recipient {
     pub(crate) conversation: ConversationId,
     pub(crate) user: UserName,
+    /// The epoch in which the sequence number has its meaning.
+    pub(crate) epoch: Epoch,
 }
 
-pub(crate) fn new(db: &Db, fanout: &Arc<Fanout>) -> Result<Receipts, Error> {
+pub(crate) fn new(
+    db: &Db,
+    fanout: &Arc<Fanout>,
+    failover: &Arc<Failover>,
+) -> Result<Receipts, Error> {
     let receipts = WriteBehind::builder()
         .interval(Duration::from_millis(250))
         .batch_size(4096)
         // The receipt of a slow device must not replace that of a fast one.
         .merge(|highest: &mut Seq, seq| *highest = seq.max(*highest));
-    Ok(receipts.build(Table { db: db.clone(), fanout: Arc::clone(fanout) })?)
+    Ok(receipts.build(Table {
+        db: db.clone(),
+        fanout: Arc::clone(fanout),
+        failover: Arc::clone(failover),
+    })?)
 }
 
 /// Raises the receipts of some members of a conversation, and tells the others.
@@ -44,8 +55,9 @@ pub(crate) async fn store(
     receipts: &Members,
 ) -> Result<(), DbError> {
     let mut tx = db.begin().await?;
-    let Some(conversation) = conversations::lock_members(&mut tx, id).await? else { return Ok(()) };
-    // A receipt that has waited during a failover may name a lost message, and must not cover its successor.
+    let Some(conversation) = conversations::touch_members(&mut tx, id).await? else {
+        return Ok(());
+    };
     members::raise_receipts(&mut tx, id, receipts, conversation.last_seq).await?;
     tx.commit().await?;
 
@@ -56,6 +68,7 @@ pub(crate) async fn store(
 struct Table {
     db: Db,
     fanout: Arc<Fanout>,
+    failover: Arc<Failover>,
 }
 
 impl write_behind::Store<Recipient, Seq> for Table {
@@ -65,8 +78,11 @@ impl write_behind::Store<Recipient, Seq> for Table {
         &self,
         writes: &[Write<Recipient, Seq>],
     ) -> Result<(), BatchError<DbError>> {
+        // A receipt that has waited during a failover may name a lost message, and must not cover its successor.
+        let Some(epoch) = self.failover.intact_epoch().await? else { return Ok(()) };
+
         let mut conversations = HashMap::<_, Members>::new();
-        for Write { key, value, .. } in writes {
+        for Write { key, value, .. } in writes.iter().filter(|write| write.key.epoch == epoch) {
             let receipt = Receipt { delivered: value.unwrap_or(Seq::START), read: Seq::START };
             let receipts = conversations.entry(key.conversation.clone()).or_default();
             receipts.insert(key.user.clone(), receipt);

@@ -38,11 +38,7 @@ pub(crate) struct Subscription {
 }
 
 pub(crate) enum Update {
-    Messages {
-        range: RangeInclusive<Seq>,
-        /// Whether even more messages wait.
-        is_behind: bool,
-    },
+    Messages(RangeInclusive<Seq>),
     Receipt(Receipt),
     Removed,
 }
@@ -85,8 +81,7 @@ impl Subscription {
             Topic::Messages if self.sent < head.last_seq => {
                 let first = self.sent.plus(1);
                 self.sent = head.last_seq.min(self.sent.plus(MESSAGES_PER_UPDATE));
-                let is_behind = self.sent < head.last_seq;
-                Some(Update::Messages { range: first..=self.sent, is_behind })
+                Some(Update::Messages(first..=self.sent))
             }
             Topic::Receipts if has_new_members => {
                 let receipt = slowest_other(&snapshot.members, user)?;

@@ -148,13 +148,22 @@ class Client {
       if (this.inboxSocket !== socket) await this.call("subscribe", { channel: `chat:@${this.name}` });
       this.inboxSocket = socket;
 
-      this.blocked = new Set(await this.json("/blocks"));
-      const all = await this.json("/conversations");
-      for (let page = all; page.length === 100; all.push(...page)) page = await this.json(`/conversations?after=${all.at(-1).id}`);
+      // Each request is repeated by itself. Starting again at the first page could hit the rate limit forever.
+      const load = path => persist(() => this.json(path));
+      this.blocked = new Set(await load("/blocks"));
+      const all = await load("/conversations");
+      for (let page = all; page.length === 100; all.push(...page)) page = await load(`/conversations?after=${all.at(-1).id}`);
       this.conversations = new Map(all.map(listed =>
         [listed.id, Object.assign(this.conversations.get(listed.id) ?? { messages: [], receipts: {} }, listed)]));
       // A socket has at most 512 channels. The groups of a stranger must not displace other conversations.
-      const rank = ({ id, title, socket }) => id === this.openId ? 0 : !title ? 1 : socket ? 2 : 3;
+      const rank = ({ id, title, owner, preview, read, socket }) => [
+        id === this.openId,
+        !title || owner === this.name,
+        !this.blocked.has(owner) && read > 0,
+        !this.blocked.has(owner) && socket,
+        !this.blocked.has(owner),
+        true,
+      ].findIndex(Boolean);
       const ranked = [...this.conversations.values()].sort((a, b) => rank(a) - rank(b));
       await Promise.all(ranked.slice(200).map(conversation => this.#unsubscribe(conversation)));
       await Promise.all(ranked.slice(0, 200).map(conversation => this.#subscribe(conversation)));

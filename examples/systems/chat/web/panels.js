@@ -10,7 +10,7 @@ function blockButton(client, user, act) {
 }
 
 function directPanel(client, peer, act) {
-  const effect = "A blocked user cannot write to you, add you to groups, or see that you are online.";
+  const effect = "A blocked user cannot write to you or add you to groups. In groups that you share, their messages are hidden.";
   return [
     element("h2", {}, "Direct conversation"),
     row(peer, client.blocked.has(peer) ? "blocked" : "", blockButton(client, peer, act)),

@@ -46,7 +46,9 @@ function showPhone(name, token, openId) {
 
   function drawList() {
     const rows = [...client.conversations.values()].map(conversation => ({ conversation, last: lastOf(conversation) }));
-    rows.sort((a, b) => (b.last?.at ?? 0) - (a.last?.at ?? 0));
+    // A blocked user must not attract attention.
+    const time = last => !last || client.blocked.has(last.user) ? 0 : last.at;
+    rows.sort((a, b) => time(b.last) - time(a.last));
     $("nav").replaceChildren(...rows.map(({ conversation, last }) => {
       const { id, title, offset = 0, read } = conversation;
       const text = client.blocked.has(last?.user) ? "Blocked" : last?.text ?? "No messages yet";
@@ -54,7 +56,7 @@ function showPhone(name, token, openId) {
       return element("button", { onclick: () => open(id) },
         element("span", { className: title ? "avatar group" : "avatar", ariaHidden: "true" }, title ? copyOf("group-icon") : titleOf(conversation)[0]),
         element("strong", {}, titleOf(conversation)),
-        element("b", {}, Math.max(offset, conversation.last, read) - read || ""),
+        element("b", {}, time(last) && Math.max(offset, conversation.last, read) - read || ""),
         element("small", {}, title ? "Group · " : "", title && last ? `${last.user}: ` : "", text));
     }));
   }

@@ -86,7 +86,7 @@ async fn connect(
     let user = UserName::from(&account);
     let (epoch, end_of_epoch) = app.failover.epoch();
     tokio::select! {
-        end = user.client().scope(session::run(app, &user, epoch, wire, command)) => end,
+        end = user.client().scope(session::run(app, &user, &epoch, wire, command)) => end,
         () = app.accounts.revoked(&account) => Err(Close::UNAUTHORIZED),
         () = end_of_epoch => Err(Close::NEW_EPOCH),
     }

@@ -28,6 +28,17 @@ pub(crate) async fn between(
     .await
 }
 
+/// Returns whether one of two users has blocked the other.
+pub(crate) async fn exists(tx: &mut Tx, one: &UserName, other: &UserName) -> Result<bool> {
+    tx.one(sql!(
+        "select count(*) > 0 from blocks
+         where (blocker = :one and blocked = :other) or (blocker = :other and blocked = :one)",
+        one,
+        other
+    ))
+    .await
+}
+
 /// Adds a block unless it exists, and returns how many the blocker then has.
 pub(crate) async fn insert(tx: &mut Tx, blocker: &UserName, user: &UserName) -> Result<usize> {
     // Without the lock, concurrent transactions would not count each other's rows.

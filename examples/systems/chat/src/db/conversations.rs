@@ -121,8 +121,13 @@ pub(crate) struct Locked {
 
 db::from_row!(Locked { owner, last_seq });
 
-/// Locks a conversation, and raises the version of its members.
-pub(crate) async fn lock_members(tx: &mut Tx, id: &ConversationId) -> Result<Option<Locked>> {
+pub(crate) async fn lock(tx: &mut Tx, id: &ConversationId) -> Result<Option<Locked>> {
+    tx.optional(sql!("select owner, last_seq from conversations where id = :id for update", id))
+        .await
+}
+
+/// Locks a conversation, and raises the version of its members, which makes all nodes load them again.
+pub(crate) async fn touch_members(tx: &mut Tx, id: &ConversationId) -> Result<Option<Locked>> {
     tx.optional(sql!(
         "update conversations set members_version = members_version + 1 where id = :id
          returning owner, last_seq",

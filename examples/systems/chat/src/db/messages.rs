@@ -41,8 +41,12 @@ pub(crate) async fn insert(tx: &mut Tx, message: &NewMessage<'_>, seq: Seq) -> R
 }
 
 /// Returns the earlier message with the same sender and `client_id`.
-pub(crate) async fn original(tx: &mut Tx, repeat: &NewMessage<'_>) -> Result<Option<Message>> {
-    let NewMessage { conversation, sender, client_id, .. } = repeat;
+pub(crate) async fn original(
+    tx: &mut Tx,
+    conversation: &ConversationId,
+    sender: &UserName,
+    client_id: &str,
+) -> Result<Option<Message>> {
     tx.optional(sql!(
         "select seq, sender, data, at from messages
          where conversation = :conversation and sender = :sender and client_id = :client_id",

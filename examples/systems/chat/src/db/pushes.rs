@@ -1,5 +1,7 @@
 //! Who needs a push message, and what it says.
 
+use std::time::Duration;
+
 use common::db::{self, Db, FromRow, Row, Tx, sql};
 
 use super::Result;
@@ -16,9 +18,37 @@ pub(crate) struct Unpushed {
 
 db::from_row!(Unpushed { seq, sender, age });
 
-/// Locks a conversation, and returns the last message that a round has covered.
-pub(crate) async fn lock(tx: &mut Tx, id: &ConversationId) -> Result<Option<Seq>> {
-    tx.optional(sql!("select pushed_seq from conversations where id = :id for update", id)).await
+/// What the rounds of a conversation have done so far.
+pub(crate) struct Progress {
+    pub(crate) pushed_seq: Seq,
+    /// The milliseconds that are left of the pause after the last round.
+    pub(crate) pause: u64,
+}
+
+db::from_row!(Progress { pushed_seq, pause });
+
+pub(crate) async fn lock(tx: &mut Tx, id: &ConversationId) -> Result<Option<Progress>> {
+    tx.optional(sql!(
+        "select pushed_seq, greatest(push_paused_until - now_ms(), 0) as pause from conversations
+         where id = :id for update",
+        id
+    ))
+    .await
+}
+
+pub(crate) async fn record_round(
+    tx: &mut Tx,
+    id: &ConversationId,
+    last: Seq,
+    pause: Duration,
+) -> Result<()> {
+    let update = sql!(
+        "update conversations set pushed_seq = :last, push_paused_until = now_ms() + :pause where id = :id",
+        id,
+        last,
+        pause
+    );
+    tx.execute(update).await.map(drop)
 }
 
 /// Returns the last message after `pushed` that has `min_age` in milliseconds, or that is not after `due`.
@@ -54,17 +84,14 @@ pub(crate) async fn first_after(
     .await
 }
 
-/// Marks the messages after `pushed` and up to `last` as covered. Returns the members who have not confirmed one of
-/// them, unless they have written it or have blocked its sender.
-pub(crate) async fn cover(
+/// Returns the members who have not confirmed a message after `pushed` and up to `last`, unless they have written it or
+/// have blocked its sender.
+pub(crate) async fn recipients(
     tx: &mut Tx,
     id: &ConversationId,
     pushed: Seq,
     last: Seq,
 ) -> Result<Vec<UserName>> {
-    tx.execute(sql!("update conversations set pushed_seq = :last where id = :id", id, last))
-        .await?;
-
     tx.all(sql!(
         "select member from members
          where conversation = :id and exists (

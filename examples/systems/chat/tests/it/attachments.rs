@@ -60,6 +60,10 @@ async fn deleting_an_upload_frees_the_quota_even_after_leaving_its_group() {
     let (id, [ada, bob]) = new_group(&node).await;
     let upload = ok(ada.upload(&node, &id, "image/png", &[0; 5000])).await["id"].take();
     assert_eq!(status(ada.upload(&node, &id, "image/png", &[0; 5000])).await, 507);
+    let message = json!({ "data": { "client_id": "1", "attachment": upload } });
+    let publish =
+        async || Socket::of(&node, &ada).await.call("publish", &id, message.clone()).await;
+    assert_eq!(publish().await["offset"], 1);
     assert_eq!(
         status(ada.request(&node, &format!("DELETE /conversations/{id}/members/p0"))).await,
         204
@@ -79,6 +83,7 @@ async fn deleting_an_upload_frees_the_quota_even_after_leaving_its_group() {
     let download = format!("GET /conversations/{id}/attachments/{upload}");
     assert_eq!(status(bob.request(&node, &download)).await, 404);
     assert_eq!(ok(ada.request(&node, "GET /attachments")).await["used"], 0);
+    assert_eq!(publish().await["offset"], 1, "a repeat still gets its number");
     until("the object is deleted", async || stored_objects(&data) == 0).await;
 }
 

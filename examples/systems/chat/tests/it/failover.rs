@@ -1,5 +1,10 @@
 //! The database loses its last commits while the nodes run, as in a failover to a standby that was behind.
 
+use std::fs;
+use std::net::TcpListener;
+use std::path::Path;
+use std::process::Command;
+
 use common::db::{Db, sql};
 use serde_json::{Value, json};
 use testing::{Data, Program, is_long, status};
@@ -61,7 +66,8 @@ async fn after_lost_commits_clients_are_told_to_reload() {
 
         let node = &nodes[random.usize(..nodes.len())];
         let id = group(node, &members).await;
-        let mut writer = Socket::of(&nodes[random.usize(..nodes.len())], &members[0]).await;
+        let written = &nodes[random.usize(..nodes.len())];
+        let mut writer = Socket::of(written, &members[0]).await;
         let mut idle = Vec::new();
         for node in &nodes {
             idle.push(Socket::of(node, &members[0]).await);
@@ -69,7 +75,8 @@ async fn after_lost_commits_clients_are_told_to_reload() {
         let epoch = writer.call("history", &id, json!({})).await["epoch"].take();
         let mut reader = None;
         if is_connected {
-            reader = Some(Socket::subscribed(node, &members[1], &id).await);
+            // A real failover also loses the receipts of the lost messages, so there must be none.
+            reader.insert(Socket::subscribed(node, &members[1], &id).await).answers_pings = false;
         }
         for line in 0..kept + lost {
             writer.say(&id, &line.to_string()).await;
@@ -79,6 +86,11 @@ async fn after_lost_commits_clients_are_told_to_reload() {
         }
 
         fail_over(&db, &id, kept, added).await;
+        // Another device is back before the node can have noticed. Its position must not count as a receipt.
+        if let Ok(mut early) = Socket::connect(&written.url(""), &members[1]).await {
+            let position = json!({ "channel": format!("chat:{id}"), "recover": true, "epoch": epoch, "offset": kept + lost });
+            let _ = early.try_call("subscribe", position).await;
+        }
         for socket in idle.iter_mut().chain(&mut reader) {
             assert_eq!(socket.closed().await, 3010);
         }
@@ -92,7 +104,7 @@ async fn after_lost_commits_clients_are_told_to_reload() {
 
         // Nothing is skipped from here on, and no cache still has a lost message.
         Socket::of(node, &members[0]).await.say(&id, "after").await;
-        for seq in reply["offset"].as_i64().unwrap() + 1..=kept + added {
+        for seq in 1..=kept + added {
             let expected = if seq <= kept { (seq - 1).to_string() } else { "new".to_owned() };
             assert_eq!(reader.text().await, expected);
         }
@@ -143,4 +155,61 @@ async fn a_failover_that_loses_the_new_epoch_does_not_bring_back_the_old_one() {
     db.execute(sql!("update failovers set name = '0'")).await.unwrap();
     assert_eq!(socket.closed().await, 3010);
     assert_eq!(recover(&node, &members[0], &id, &first, 1).await.1["recovered"], false);
+}
+
+/// A server of PostgreSQL that the test may promote.
+struct Postgres<'a> {
+    directory: &'a Path,
+    port: u16,
+}
+
+impl Postgres<'_> {
+    /// Runs a script in the directory, with the programs of PostgreSQL, which refuse to run as root.
+    fn run(&self, script: &str) -> bool {
+        let wrapper = r#"PATH=$(ls -d /usr/lib/postgresql/*/bin | sort -V | tail -n 1):$PATH
+            if [ "$(id -u)" != 0 ]; then exec sh -ec "$0"; fi
+            chown postgres . && exec setpriv --reuid postgres --regid postgres --clear-groups sh -ec "$0""#;
+        let mut command = Command::new("sh");
+        command.args(["-c", wrapper, script]).current_dir(self.directory);
+        command.env("PGDATA", "data").env("PGPORT", self.port.to_string());
+        command.output().unwrap().status.success()
+    }
+}
+
+impl Drop for Postgres<'_> {
+    fn drop(&mut self) {
+        self.run("pg_ctl stop --mode immediate");
+    }
+}
+
+/// No witness is missing here, so only the timeline can tell.
+#[tokio::test]
+async fn a_promoted_standby_begins_a_new_epoch_on_old_and_new_nodes() {
+    const START: &str = "pg_ctl start --log log --options '-h 127.0.0.1 -k . -c fsync=off'";
+    if std::env::var_os("TEST_STORE").is_none() {
+        return testing::skip("run it with .ci/with-servers");
+    }
+    let place = Data::local();
+    let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+    let server = Postgres { directory: place.folder(), port };
+    let is_started =
+        server.run(&format!("initdb --auth trust --username postgres --no-sync; {START}"));
+    assert!(is_started, "{:?}", fs::read_to_string(place.folder().join("log")));
+
+    let data = Data::local();
+    let options = ["--store", &format!("postgres://postgres@127.0.0.1:{port}/postgres")];
+    let node = start(&data, &options);
+    let members = users(&node, 0..1).await;
+    let id = group(&node, &members).await;
+    let mut socket = Socket::of(&node, &members[0]).await;
+    let epoch = socket.call("history", &id, json!({})).await["epoch"].take();
+
+    assert!(
+        server.run(&format!("pg_ctl stop; touch data/standby.signal; {START}; pg_ctl promote"))
+    );
+    assert_eq!(socket.closed().await, 3010);
+
+    drop(node);
+    let node = start(&data, &options);
+    assert_eq!(recover(&node, &members[0], &id, &epoch, 0).await.1["recovered"], false);
 }

@@ -75,14 +75,40 @@ async fn a_lively_group_of_500_does_not_delay_the_push_message_of_another_user()
     let mut socket = Socket::of(&node, &ada).await;
     let start = Instant::now();
     socket.say(&quiet, "hello").await;
+    let earlier = requests.lock().len();
     until("Ada's message arrives", async || !sent_to(&requests, "p1").is_empty()).await;
 
     let latency = start.elapsed();
-    let before = requests.lock().len();
-    println!("the push message took {latency:.1?}, after {before} others");
-    assert!(before < 499, "it has waited for the whole group");
+    let position = requests.lock().iter().position(|request| request.event["person"] == "p1");
+    let others = position.unwrap().saturating_sub(earlier);
+    println!("the push message took {latency:.1?}, after {others} others");
+    // Eight workers send at most 40 per second, so this many take at least 5 s.
+    assert!(others < 200, "it has waited for the group");
     // On a busy machine, a build without optimization has no reliable times.
     assert!(cfg!(debug_assertions) || latency < Duration::from_secs(5));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_large_group_pauses_between_its_rounds() {
+    let data = Data::new();
+    let node = start(
+        &data,
+        &["--notify", "http://127.0.0.1:1", "--notify-token", TOKEN, "--notify-after", "0s"],
+    );
+    let eve = users(&node, 0..1).await.remove(0);
+    let id = group_of(&node, &eve, &offline_users(&data, 499).await).await;
+    let db = database(&data).await;
+    let count = async |select| db.one::<u32>(sql!(select, id)).await.unwrap();
+    let pushed = "select pushed_seq from conversations where id = :id";
+
+    let mut socket = Socket::of(&node, &eve).await;
+    socket.say(&id, "first").await;
+    until("the first round has run", async || count(pushed).await == 1).await;
+    socket.say(&id, "second").await;
+
+    let waiting = "select count(*) from jobs where key = :id and due > scheduled";
+    until("the next round is put off", async || count(waiting).await == 1).await;
+    assert_eq!(count(pushed).await, 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -131,6 +157,7 @@ async fn a_message_that_is_too_young_for_a_round_gets_the_next_one() {
     // Only the jobs get older, as if the clock had jumped back since the messages.
     let db = database(&data).await;
     for (count, text) in [(1, "first"), (2, "second")] {
+        db.execute(sql!("update conversations set push_paused_until = 0")).await.unwrap();
         db.execute(sql!("update jobs set due = due - 3600000 where key = :id", id)).await.unwrap();
         until("the round has run", async || requests.lock().len() == count).await;
         assert_eq!(requests.lock()[count - 1].event["data"]["message"], text);

@@ -22,7 +22,7 @@ use crate::window::{IDLE_PING, Window};
 struct Session<'a> {
     app: &'a App,
     user: &'a UserName,
-    epoch: Epoch,
+    epoch: &'a Epoch,
     wire: &'a mut Wire,
     subscriptions: Subscriptions<'a>,
     window: Window,
@@ -33,7 +33,7 @@ struct Session<'a> {
 pub(super) async fn run(
     app: &App,
     user: &UserName,
-    epoch: Epoch,
+    epoch: &Epoch,
     wire: &mut Wire,
     connect: Command,
 ) -> Result<Infallible, Close> {
@@ -52,7 +52,7 @@ pub(super) async fn run(
         user,
         epoch,
         wire,
-        subscriptions: Subscriptions::new(app, user),
+        subscriptions: Subscriptions::new(app, user, epoch),
         window: Window::new(),
         throttle: Throttle::new(&app.limits, user),
     };
@@ -79,14 +79,13 @@ impl Session<'_> {
             && let Some((channel, update)) = self.subscriptions.next_update()
         {
             let frame = match update {
-                Update::Messages { range, is_behind } => {
-                    if is_behind {
-                        self.app.limits.backlog.until_ready(self.user).await;
-                    }
-                    self.app.frames.get(&channel, range).await.map_err(|error| {
+                Update::Messages(range) => {
+                    let frame = self.app.frames.get(&channel, range).await.map_err(|error| {
                         tracing::warn!(%error, "cannot read messages");
                         Close::UNAVAILABLE
-                    })?
+                    })?;
+                    self.throttle.wait_to_send(frame.len()).await;
+                    frame
                 }
                 Update::Receipt(receipt) => {
                     protocol::push(&channel, "pub", &json!({ "data": receipt })).into()
@@ -150,7 +149,7 @@ impl Session<'_> {
         let refusal = self.refusal(Cost::Subscriptions(batch.len() as u32)).await?;
         let work = async {
             let answers = match refusal {
-                None => self.subscriptions.add(&batch, &self.epoch).await,
+                None => self.subscriptions.add(&batch).await,
                 Some(problem) => Err(problem),
             };
             answers.unwrap_or_else(|problem| vec![Err(problem); batch.len()])
@@ -180,7 +179,7 @@ impl Session<'_> {
         let refusal = self.refusal(Cost::Command(cost)).await?;
         let work = async {
             match refusal {
-                None => commands::run(self.app, self.user, &self.epoch, command).await,
+                None => commands::run(self.app, self.user, self.epoch, command).await,
                 Some(problem) => Err(problem),
             }
         };

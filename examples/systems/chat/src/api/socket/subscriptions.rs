@@ -10,6 +10,7 @@ use super::protocol::{Answer, Command, Position};
 use crate::app::App;
 use crate::db::members::Membership;
 use crate::error::{Result, not_a_member};
+use crate::failover::Epoch;
 use crate::fanout::SharedSnapshot;
 use crate::ids::UserName;
 use crate::receipts::Recipient;
@@ -29,18 +30,19 @@ struct Subscribe {
 pub(super) struct Subscriptions<'a> {
     app: &'a App,
     user: &'a UserName,
+    epoch: &'a Epoch,
     /// In the order of their turns.
     all: VecDeque<Subscription>,
 }
 
 impl<'a> Subscriptions<'a> {
-    pub(super) fn new(app: &'a App, user: &'a UserName) -> Self {
-        Self { app, user, all: VecDeque::new() }
+    pub(super) fn new(app: &'a App, user: &'a UserName, epoch: &'a Epoch) -> Self {
+        Self { app, user, epoch, all: VecDeque::new() }
     }
 
     /// Returns an answer for each command. One query checks all memberships, so a client that reconnects costs little
     /// more with 200 conversations than with one.
-    pub(super) async fn add(&mut self, commands: &[Command], epoch: &str) -> Result<Vec<Answer>> {
+    pub(super) async fn add(&mut self, commands: &[Command]) -> Result<Vec<Answer>> {
         let requests: Vec<Result<Subscribe>> = commands.iter().map(Command::parameters).collect();
         let ids: Vec<_> = requests.iter().flatten().map(|it| &it.channel.conversation).collect();
 
@@ -55,7 +57,7 @@ impl<'a> Subscriptions<'a> {
 
             let found = found.get(&request.channel.conversation);
             let (membership, snapshot) = found.ok_or_else(not_a_member)?;
-            self.start(&request, membership, snapshot, epoch)
+            self.start(&request, membership, snapshot)
         });
         Ok(answers.collect())
     }
@@ -86,7 +88,7 @@ impl<'a> Subscriptions<'a> {
     /// Stores the receipts for all messages before the last ping.
     pub(super) fn confirm(&mut self) {
         for subscription in &mut self.all {
-            store_receipt(self.app, self.user, subscription);
+            store_receipt(self.app, self.user, self.epoch, subscription);
         }
     }
 
@@ -97,7 +99,6 @@ impl<'a> Subscriptions<'a> {
         request: &Subscribe,
         membership: &Membership,
         snapshot: &SharedSnapshot,
-        epoch: &str,
     ) -> Answer {
         if self.all.len() >= MAX_SUBSCRIPTIONS {
             let expected = format!("at most {MAX_SUBSCRIPTIONS} channels per socket");
@@ -107,19 +108,19 @@ impl<'a> Subscriptions<'a> {
         let topic = request.channel.topic;
         let has_history = topic == Topic::Messages;
         let last = membership.head.last_seq;
-        let recovered = request.position.seq_in(epoch, last);
+        let recovered = request.position.seq_in(self.epoch, last);
         let recovered = recovered.filter(|_| request.recover && has_history);
         let start = recovered.unwrap_or(membership.receipt.delivered.min(last));
 
         let mut subscription = Subscription::new(topic, membership, snapshot.clone(), start);
         // The position replaces a pong that was lost with the last connection.
-        store_receipt(self.app, self.user, &mut subscription);
+        store_receipt(self.app, self.user, self.epoch, &mut subscription);
         self.all.push_back(subscription);
 
         Ok(json!({
             "recoverable": has_history,
             "positioned": has_history,
-            "epoch": epoch,
+            "epoch": **self.epoch,
             "offset": start,
             "was_recovering": request.recover,
             "recovered": recovered.is_some(),
@@ -127,11 +128,12 @@ impl<'a> Subscriptions<'a> {
     }
 }
 
-fn store_receipt(app: &App, user: &UserName, subscription: &mut Subscription) {
+fn store_receipt(app: &App, user: &UserName, epoch: &Epoch, subscription: &mut Subscription) {
     let Some(seq) = subscription.confirm() else { return };
 
     let conversation = subscription.channel.conversation.clone();
-    if app.receipts.put(Recipient { conversation, user: user.clone() }, seq).is_err() {
+    let recipient = Recipient { conversation, user: user.clone(), epoch: epoch.clone() };
+    if app.receipts.put(recipient, seq).is_err() {
         tracing::warn!("dropped a receipt: too many wait for the database");
     }
 }
