@@ -46,25 +46,31 @@ impl System for Chat {
             description = description
                 .depends_on(Dependency::Postgres, "db_up")
                 .depends_on(Dependency::Redis, "broadcast_up")
-                .depends_on(Dependency::S3, "objects_up")
                 .depends_on(Dependency::Peer, "db_nodes");
+            // Each start of the S3 server takes 15 s. Without it, each node has its own attachments.
+            if is_long() {
+                description = description.depends_on(Dependency::S3, "objects_up");
+            }
         } else {
             testing::skip("the scenes with a cluster need --all-features");
         }
         description
     }
 
-    /// Creates a group with Ada, who never connects, and uploads a picture. Adds a history if an example needs it.
+    /// Creates a group with Ada, who never connects. Adds a picture or a history if an example needs one.
     async fn sign_up(&self, client: &mut Client, role: Role) -> Result {
         accounts::sign_up(client, role).await?;
         let group = json!({ "title": "Group", "members": ["ada"] });
         let group = client.ok(Request::new("POST /conversations").json(&group)).await?;
         client.set("id", &group.field("/id")?);
 
-        client.set("secret", "what-only-members-may-see");
-        let picture = if client.needs("attachment") { "{secret}{text:500000}" } else { "{secret}" };
-        client.set("attachment", &client.ok(upload().body(picture)).await?.field("/id")?);
-
+        // The check of the rate limits puts this into URLs without asking for it.
+        client.set("attachment", &"0".repeat(32));
+        if client.needs("attachment") {
+            client.set("secret", "what-only-members-may-see");
+            let picture = client.ok(upload().body("{secret}{text:500000}")).await?;
+            client.set("attachment", &picture.field("/id")?);
+        }
         if client.needs("with_history") {
             client.set("with_history", &group.field("/id")?);
             let messages: Vec<_> =
@@ -74,7 +80,7 @@ impl System for Chat {
         Ok(())
     }
 
-    /// Sends a message, and receives it and a picture on another node.
+    /// Sends a message, and receives it on another node. The long run does the same with a picture.
     async fn probe(&self, client: &Client) -> Result {
         let message = publish("{unique}", "hello");
         let offset = client.ok(socket("publish", &[message])).await?.field("/publish/offset")?;
@@ -87,15 +93,12 @@ impl System for Chat {
         let frame = reader.ok(socket("receive", &lines)).await?.text();
         ensure!(frame.contains(&format!("\"offset\":{offset}")), "the reader got {frame}");
 
-        let picture = reader.ok("GET /conversations/{id}/attachments/{attachment}").await?;
-        ensure!(picture.text().starts_with("what-only"), "the download gives {picture}");
-
-        // Without optimization, 16 users who upload each second would keep both cores busy.
         if is_long() {
-            let id = client.ok(upload().body("picture")).await?.field("/id")?;
-            let mut client = client.clone();
-            client.set("new", &id);
-            client.ok("DELETE /attachments/{new}").await?;
+            let mut reader = reader;
+            reader.set("new", &client.ok(upload().body("picture")).await?.field("/id")?);
+            let picture = reader.ok("GET /conversations/{id}/attachments/{new}").await?;
+            ensure!(picture.body == b"picture", "the download gives {picture}");
+            reader.ok("DELETE /attachments/{new}").await?;
         }
         Ok(())
     }
