@@ -107,7 +107,7 @@ pub(crate) async fn recipients(
     .await
 }
 
-/// The messages that one push message stands for.
+/// The messages that one push message covers.
 pub(crate) struct Summary {
     pub(crate) last: Message,
     pub(crate) count: u32,

@@ -37,7 +37,8 @@ async fn a_flood_is_closed_while_others_talk() {
     let (id, [ada, first, second, third]) = new_group(&node).await;
     let mut healthy = Socket::subscribed(&node, &ada, &id).await;
     let commands = Message::text("{\"id\":1,\"x\":{}}\n".repeat(5000));
-    let (pongs, ping) = (Message::text("{}\n".repeat(5000)), Message::Ping(Vec::new().into()));
+    let pongs = Message::text("{}\n".repeat(5000));
+    let ping = Message::Ping(Vec::new().into());
     for (eve, frame, times) in [(first, commands, 1), (second, pongs, 1), (third, ping, 5000)] {
         let mut flood = Socket::of(&node, &eve).await;
         for _ in 0..times {
@@ -165,7 +166,8 @@ async fn an_invalid_command_names_its_field_and_changes_nothing() {
 async fn slow_uploads_of_one_user_leave_room_for_others() {
     let node = start(&Data::new(), &[]);
     let (id, [ada, eve]) = new_group(&node).await;
-    let (host, token) = (node.url("").replace("http://", ""), &eve.token);
+    let host = node.url("").replace("http://", "");
+    let token = &eve.token;
     let head = format!(
         "POST /conversations/{id}/attachments HTTP/1.1\r\nhost: {host}\r\n\
          authorization: Bearer {token}\r\ncontent-type: image/png\r\n\
@@ -173,7 +175,8 @@ async fn slow_uploads_of_one_user_leave_room_for_others() {
     );
     let mut running = Vec::new();
     for expected in [100, 100, 100, 100, 429] {
-        let (mut stream, mut line) = (TcpStream::connect(&host).await.unwrap(), [0; 12]);
+        let mut stream = TcpStream::connect(&host).await.unwrap();
+        let mut line = [0; 12];
         stream.write_all(head.as_bytes()).await.unwrap();
         stream.read_exact(&mut line).await.unwrap();
         assert_eq!(String::from_utf8_lossy(&line), format!("HTTP/1.1 {expected}"));

@@ -72,7 +72,8 @@ async fn only_the_owner_changes_other_members() {
 #[tokio::test]
 async fn a_removed_member_gets_nothing_more_on_any_node() {
     let data = Data::new();
-    let (node, other) = (start(&data, &[]), start(&data, &[]));
+    let node = start(&data, &[]);
+    let other = start(&data, &[]);
     let (id, [ada, bob]) = new_group(&node).await;
     let mut sender = Socket::of(&node, &ada).await;
     let mut sockets =
@@ -95,8 +96,8 @@ async fn a_removed_member_gets_nothing_more_on_any_node() {
 #[tokio::test]
 async fn a_page_of_another_site_cannot_use_the_cookie() {
     let node = start(&Data::new(), &[]);
-    let (url, cookie) =
-        (node.url(""), format!("chat_session={}", User::operator(&node).await.token));
+    let url = node.url("");
+    let cookie = format!("chat_session={}", User::operator(&node).await.token);
     let mut own = Socket::open(&url, &[("cookie", &cookie), ("origin", &url)]).await.unwrap();
     assert_eq!(own.try_call("connect", json!({})).await.unwrap()["pong"], true);
     for origin in ["https://evil.example", "http://127.0.0.1:1", "null"] {
@@ -126,8 +127,10 @@ async fn a_socket_needs_a_valid_token_as_long_as_it_is_open() {
 #[tokio::test]
 async fn only_operators_of_a_demo_use_its_buttons() {
     let data = Data::new();
-    let (demo, real) = (start(&data, &[]), start(&data, &["--no-demo"]));
-    let (ada, eve) = (User::operator(&demo).await, users(&demo, 0..1).await.remove(0));
+    let demo = start(&data, &[]);
+    let real = start(&data, &["--no-demo"]);
+    let ada = User::operator(&demo).await;
+    let eve = users(&demo, 0..1).await.remove(0);
     for line in ["POST /demo/bob", "POST /demo/cut"] {
         assert_eq!(status(eve.request(&demo, line)).await, 403);
         assert_eq!(status(ada.request(&real, line)).await, 404);

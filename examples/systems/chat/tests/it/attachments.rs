@@ -15,8 +15,8 @@ fn stored_objects(data: &Data) -> usize {
 async fn pictures_videos_and_voice_notes_reach_the_members() {
     let node = start(&Data::new(), &[]);
     let (id, [ada, bob]) = new_group(&node).await;
-    let (mut sender, mut reader) =
-        (Socket::of(&node, &ada).await, Socket::subscribed(&node, &bob, &id).await);
+    let mut sender = Socket::of(&node, &ada).await;
+    let mut reader = Socket::subscribed(&node, &bob, &id).await;
     for kind in ["image/png", "video/mp4", "audio/ogg"] {
         let upload = ok(ada.upload(&node, &id, kind, b"0123456789")).await;
         sender

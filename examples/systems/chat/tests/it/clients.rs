@@ -63,8 +63,10 @@ async fn a_client_with_200_conversations_is_back_after_each_of_12_disconnects() 
 
 #[tokio::test]
 async fn a_client_reloads_its_history_once_after_a_restore() {
-    let (data, place) = (Data::local(), Data::local());
-    let (mut node, backup) = (start(&data, &[]), place.folder().join("backup"));
+    let data = Data::local();
+    let place = Data::local();
+    let mut node = start(&data, &[]);
+    let backup = place.folder().join("backup");
     let (id, [ada, bob]) = new_group(&node).await;
     assert!(data.back_up(CHAT, &backup));
     let mut socket = Socket::subscribed(&node, &ada, &id).await;

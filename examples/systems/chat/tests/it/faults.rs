@@ -134,7 +134,8 @@ async fn crashes_of_two_nodes_and_redis_lose_and_repeat_nothing() {
         }
     }
 
-    let (servers, data) = (Data::new(), Data::local());
+    let servers = Data::new();
+    let data = Data::local();
     let Some(store) = servers.postgres().filter(|_| installed("redis-server")) else {
         return testing::skip("run it with .ci/with-servers");
     };
@@ -152,8 +153,10 @@ async fn crashes_of_two_nodes_and_redis_lose_and_repeat_nothing() {
 
 #[tokio::test]
 async fn each_restore_makes_old_positions_invalid() {
-    let (data, place) = (Data::new(), Data::local());
-    let (node, backup) = (start(&data, &[]), place.folder().join("backup"));
+    let data = Data::new();
+    let place = Data::local();
+    let node = start(&data, &[]);
+    let backup = place.folder().join("backup");
     let (id, [ada]) = new_group(&node).await;
     let mut socket = Socket::of(&node, &ada).await;
     socket.say(&id, "saved").await;
@@ -199,8 +202,8 @@ async fn a_clock_that_jumps_by_a_year_changes_no_order() {
     let Some(clock) = FakeClock::new("+0") else { return };
     let node = clock.start(CHAT, &Data::new(), &OPTIONS);
     let (id, [ada, bob]) = new_group(&node).await;
-    let (mut socket, offsets) =
-        (Socket::subscribed(&node, &ada, &id).await, ["+365d", "-365d", "+0"]);
+    let mut socket = Socket::subscribed(&node, &ada, &id).await;
+    let offsets = ["+365d", "-365d", "+0"];
     for offset in offsets {
         clock.set(offset);
         socket.say(&id, offset).await;

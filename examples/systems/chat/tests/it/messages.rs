@@ -52,7 +52,8 @@ async fn a_group_has_at_most_500_members() {
 async fn a_repeat_gets_the_number_of_the_original() {
     let node = start(&Data::new(), &[]);
     let (id, [ada, bob]) = new_group(&node).await;
-    let (mut ada, mut bob) = (Socket::of(&node, &ada).await, Socket::of(&node, &bob).await);
+    let mut ada = Socket::of(&node, &ada).await;
+    let mut bob = Socket::of(&node, &bob).await;
     for (text, offset) in [("a", 1), ("b", 2), ("a", 1)] {
         assert_eq!(ada.say(&id, text).await["offset"], offset);
     }

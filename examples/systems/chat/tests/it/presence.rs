@@ -96,7 +96,8 @@ async fn a_stranger_sees_no_presence_before_an_answer() {
     let node = start(&Data::new(), &[]);
     let (group, [eve, bob]) = new_group(&node).await;
     ok(eve.request(&node, "POST /conversations").json(&json!({ "members": ["p1"] }))).await;
-    let (mut eve, mut bob) = (Socket::of(&node, &eve).await, Socket::of(&node, &bob).await);
+    let mut eve = Socket::of(&node, &eve).await;
+    let mut bob = Socket::of(&node, &bob).await;
     for id in [&group, "p0.p1"] {
         eve.say(id, "Are you there?").await;
         bob.mark_read(id, 1).await;

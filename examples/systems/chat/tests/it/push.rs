@@ -201,7 +201,8 @@ async fn each_answer_of_notify_concerns_only_its_recipient() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_message_reaches_notify_with_its_trace_after_a_crash() {
     const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
-    let (data, traceparent) = (Data::new(), format!("00-{TRACE}-00f067aa0ba902b7-01"));
+    let data = Data::new();
+    let traceparent = format!("00-{TRACE}-00f067aa0ba902b7-01");
     let mut node = start(&data, &["--notify", "http://127.0.0.1:1", "--notify-token", TOKEN]);
     let (id, [ada, _]) = new_group(&node).await;
     let mut socket = Socket::open(&node.url(""), &[("traceparent", &traceparent)]).await.unwrap();

@@ -20,8 +20,10 @@ fn size<T>(long: T, brief: T) -> T {
 async fn latency_in_large_groups() {
     let (members, seconds) = size((500, 30), (10, 1));
     let node = start(&Data::new(), &[]);
-    let (all, zero) = (users(&node, 0..2 * members).await, Instant::now());
-    let (mut readers, mut writers) = (Vec::new(), Vec::new());
+    let all = users(&node, 0..2 * members).await;
+    let zero = Instant::now();
+    let mut readers = Vec::new();
+    let mut writers = Vec::new();
     for members in all.chunks(members) {
         let id = group(&node, members).await;
         for user in members {
@@ -32,7 +34,8 @@ async fn latency_in_large_groups() {
             writers.push((Socket::of(&node, user).await, id.clone()));
         }
     }
-    let (start, cpu) = (Instant::now(), node.cpu());
+    let start = Instant::now();
+    let cpu = node.cpu();
     for (index, (mut socket, id)) in (0..).zip(writers) {
         tokio::spawn(async move {
             for second in 0..seconds {
@@ -47,7 +50,8 @@ async fn latency_in_large_groups() {
     times.sort();
     let [median, p99] = [50, 99].map(|percent| times[times.len() * percent / 100]);
     let cores = node.cpu().saturating_sub(cpu).div_duration_f64(start.elapsed());
-    let (sockets, deliveries) = (all.len(), times.len());
+    let sockets = all.len();
+    let deliveries = times.len();
     println!(
         "{sockets} sockets, {deliveries} deliveries: median {median:.1?}, P99 {p99:.1?}, {cores:.2} cores"
     );
@@ -106,7 +110,9 @@ async fn throughput_between_pairs() {
             }
         });
     }
-    let (start, cpu, messages) = (Instant::now(), node.cpu(), (pairs * each) as f64);
+    let start = Instant::now();
+    let cpu = node.cpu();
+    let messages = (pairs * each) as f64;
     try_join_all(talks.into_iter().map(tokio::spawn)).await.unwrap();
     let [rate, per_core] =
         [start.elapsed(), node.cpu().saturating_sub(cpu)].map(|time| messages / time.as_secs_f64());
