@@ -94,7 +94,11 @@ async fn feeds_arrive_while_posts_are_pushed() {
     let names = async |select: &'static str| -> Vec<String> {
         site.db.all(Sql::new(select)).await.unwrap()
     };
-    let typical = names("select name from users order by abs(followers - 300) limit 100").await;
+    let mut typical = names("select name from users order by abs(followers - 300) limit 100").await;
+    if !is_long() {
+        // They post concurrently. On a busy machine, the last of 100 would wait for too long.
+        typical.truncate(8);
+    }
     let names = names("select name from users").await;
     let operator = site.user("ada").await;
     let stella = site.user("stella").await;
