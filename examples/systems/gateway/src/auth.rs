@@ -1,6 +1,9 @@
 //! Finds out who sends a request: with an API key in `X-Api-Key`, or with a JSON Web Token in
 //! `Authorization`. Then decides whether this client may use a route.
 
+mod issuer;
+mod token;
+
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -13,14 +16,13 @@ use http_body::Body;
 use voussoir::cache::Cache;
 use voussoir::ratelimit::{RateLimiter, TokenBucket};
 
-use crate::client::ClientKey;
+use self::issuer::Issuer;
+use self::token::{Identity, names_issuer};
+use crate::config::error::InvalidOption;
 use crate::config::{ApiKey, Auth, Route};
-use crate::headers::{API_KEY, AUTHENTICATED};
-use crate::invalid::Invalid;
-use crate::issuer::Issuer;
-use crate::problem::Problem;
-use crate::router::preflight;
-use crate::token::{Identity, names_issuer};
+use crate::protocol::client::ClientKey;
+use crate::protocol::headers::{API_KEY, AUTHENTICATED, preflight};
+use crate::protocol::problem::Problem;
 
 /// The number of different wrong keys that an address may try.
 const GUESSES_PER_MINUTE: u32 = 20;
@@ -42,7 +44,7 @@ pub(crate) struct Authenticator {
 
 impl Authenticator {
     /// Reads the keys. Takes over the downloaded keys and the counted guesses of the `old` one.
-    pub(crate) fn new(config: &Auth, old: Option<&Self>) -> Result<Self, Invalid> {
+    pub(crate) fn new(config: &Auth, old: Option<&Self>) -> Result<Self, InvalidOption> {
         let clients = config.keys.iter().cloned().map(|ApiKey { name, sha256, plan, scopes }| {
             (sha256, Arc::new(Identity { name, plan, scopes }))
         });
@@ -56,7 +58,7 @@ impl Authenticator {
         let new_limiter = || RateLimiter::new(TokenBucket::per_minute(GUESSES_PER_MINUTE));
         Ok(Self {
             clients: clients.collect(),
-            issuer: issuer.map_err(|error| Invalid::new("auth.jwks", error.to_string()))?,
+            issuer: issuer.map_err(|error| InvalidOption::new("auth.jwks", error.to_string()))?,
             issuer_config,
             guesses: old.map_or_else(new_limiter, |old| old.guesses.clone()),
             wrong_keys: Cache::new(REMEMBERED_GUESSES),

@@ -1,5 +1,7 @@
 //! The command line.
 
+mod explain;
+
 use std::io::stdout;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -10,13 +12,13 @@ use clap::Parser;
 use common::server::{self, Signal};
 use tokio::runtime::Builder;
 
+use self::explain::explain;
 use crate::config::Config;
 use crate::demo::{Demo, Traffic};
-use crate::explain::explain;
-use crate::listener;
-#[cfg(unix)]
-use crate::restart;
 use crate::server::Gateway;
+use crate::server::listener;
+#[cfg(unix)]
+use crate::server::restart;
 
 /// An API gateway that limits clients, balances load, and shows the traffic live.
 ///

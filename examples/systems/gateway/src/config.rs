@@ -2,9 +2,13 @@
 //! explains all options.
 
 mod auth;
-pub(crate) mod defaults;
+mod defaults;
+pub(crate) mod error;
+mod faults;
+pub(crate) mod file;
 mod route;
 mod transport;
+pub(crate) mod validate;
 mod value;
 
 use std::collections::BTreeMap;
@@ -21,10 +25,11 @@ use voussoir::breaker::PolicyBuilder;
 use voussoir::ratelimit::Limit;
 use voussoir::tower::Network;
 
+pub(crate) use self::auth::NAME_PREFIX;
 pub use self::auth::{ApiKey, Auth};
+pub use self::faults::Faults;
 pub use self::route::{Cors, Route};
 pub use self::transport::{Bounds, CheckType, Health, Timeouts};
-pub use crate::faults::Faults;
 
 /// The configuration of a gateway.
 #[derive(Clone, Debug, Deserialize)]

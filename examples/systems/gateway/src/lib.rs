@@ -11,87 +11,42 @@
 //! # }
 //! ```
 //!
-//! A request takes this way through the code:
+//! # The source
 //!
-//! 1. `outbound`, `path`, and `headers` prepare the request for an upstream, and `router` finds its route.
-//! 2. `auth` and `client` find out who sends it.
-//! 3. `route` passes it through its layers: `limits`, `cache`, retries, and the choice of an upstream by `cluster`.
-//! 4. `upstream` sends it over a connection of its `pool`, and `response` returns the response.
-//! 5. `record` reports it to the metrics, the logs, and the console.
+//! Each directory imports only those below it.
 //!
-//! Meanwhile, `health` checks the upstreams, and `console` serves the dashboard, the metrics, and the
-//! commands for operators. `discovery` lets servers register there.
+//! | Directory | Contents |
+//! |---|---|
+//! | `cli` | The command line |
+//! | `server` | Listeners, the connections of clients, shutdown, and restarts |
+//! | `admin` | The console: the dashboard, metrics, commands, and the registration of servers |
+//! | `proxy` | The path of one request from its headers to the end of its response. **Start here.** |
+//! | `demo` | The servers and clients of the demo |
+//! | `route` | The router, and the middleware of a route: rate limits, cache, retries, and traffic splitting |
+//! | `auth` | API keys and JSON Web Tokens |
+//! | `upstream` | Clusters, load balancing, health checks, and connection pools |
+//! | `telemetry` | Metrics and logs |
+//! | `body` | The bodies of requests, and the limits on their speed |
+//! | `protocol` | The rules of HTTP, TLS, and gRPC, and the gateway's error responses |
+//! | `config` | The options, their defaults, and their validation |
 
 #![forbid(unsafe_code)]
 
-mod affinity;
-mod attempt;
+mod admin;
 mod auth;
-mod cache;
-mod call;
-mod call_metrics;
-mod check;
+mod body;
 pub mod cli;
-mod client;
-mod cluster;
-mod cluster_observer;
-mod commands;
 pub mod config;
-mod config_file;
-mod connections;
-mod console;
-mod dashboard;
 mod demo;
-mod discovery;
-mod entry;
-mod explain;
-mod failure;
-mod faults;
-mod finish;
-mod grpc;
-mod headers;
-mod health;
-mod inbound;
-mod intake;
-mod invalid;
-mod issuer;
-mod leases;
-mod limits;
-mod listener;
-mod members;
-mod metrics;
-mod outbound;
-mod own_answer;
-mod pace;
-mod path;
-mod plan;
-mod pool;
-mod problem;
+mod protocol;
 mod proxy;
-mod recent;
-mod record;
-mod request_body;
-mod request_id;
-mod request_log;
-mod response;
-#[cfg(unix)]
-mod restart;
 mod route;
-mod router;
-mod send_timeout;
 mod server;
-mod socket;
-mod state;
-mod tls;
-mod token;
-mod upload;
+mod telemetry;
 mod upstream;
-mod upstream_body;
-mod warnings;
-mod websocket;
 
-pub use call_metrics::Calls;
 pub use common::Error;
 pub use config::Config;
 pub use demo::{Demo, Traffic};
 pub use server::Gateway;
+pub use telemetry::request_metrics::Calls;

@@ -1,5 +1,13 @@
 //! The way of a request: route, layers of the route, response.
 
+pub(crate) mod connection_limits;
+pub(crate) mod request_record;
+pub(crate) mod response_body;
+mod response_transform;
+pub(crate) mod send_timeout;
+pub(crate) mod state;
+mod websocket;
+
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -11,26 +19,30 @@ use hyper::upgrade::OnUpgrade;
 use parking_lot::Mutex;
 use voussoir::tower::{Refusal, RefusalReason};
 
-use crate::call::Call;
-use crate::client::{ClientKey, Peer};
-use crate::connections::Slot;
-use crate::entry::Texts;
-use crate::finish::Finish;
-use crate::plan::Plan;
-use crate::problem::Problem;
-use crate::record::Record;
-use crate::request_body::RequestBody;
-use crate::request_id::REQUEST_ID;
-use crate::response::ResponseBody;
-use crate::route::{Answer, Route, RouteBody};
-use crate::state::State;
-use crate::{auth, cache, grpc, headers, outbound, router, websocket};
+use self::connection_limits::Slot;
+use self::request_record::RequestRecord;
+use self::response_body::ResponseBody;
+use self::response_transform::ResponseTransform;
+use self::state::State;
+use crate::auth;
+use crate::body::request::RequestBody;
+use crate::protocol::client::{ClientKey, Peer};
+use crate::protocol::grpc;
+use crate::protocol::headers;
+use crate::protocol::problem::Problem;
+use crate::protocol::request_id::REQUEST_ID;
+use crate::route::cache;
+use crate::route::rewrite;
+use crate::route::snapshot::Snapshot;
+use crate::route::{Route, RouteBody, RouteFuture};
+use crate::telemetry::log_entry::Texts;
+use crate::upstream::context::RequestContext;
 
 /// The next result that a request waits for.
 enum Next {
-    Response(Answer),
+    Response(RouteFuture),
     /// The newest keys of the identity provider. After that, the request can be sent.
-    Keys(BoxFuture<'static, ()>, Arc<Plan>, Arc<Route>, Box<Request<RequestBody>>),
+    Keys(BoxFuture<'static, ()>, Arc<Snapshot>, Arc<Route>, Box<Request<RequestBody>>),
 }
 
 /// Answers a client's request.
@@ -43,35 +55,36 @@ pub(crate) fn answer(
     slot: &Arc<Slot>,
     request: Request<Incoming>,
 ) -> impl Future<Output = Response<ResponseBody>> + use<> {
-    let plan = state.plan.load();
+    let snapshot = state.snapshot.load();
     let (version, is_grpc) = (request.version(), grpc::is_call(&request));
-    let mut request = RequestBody::from_client(request, plan.bounds.body);
+    let mut request = RequestBody::from_client(request, snapshot.bounds.body);
     let number = state.request_ids.next();
     let id = number.get_or_insert(request.headers_mut());
     if state.log.load().is_some() {
         number.start_trace(request.headers_mut());
     }
-    let address = plan.addresses.find(peer, request.headers());
+    let address = snapshot.addresses.find(peer, request.headers());
     let is_head = request.method() == Method::HEAD;
-    let mut record = Record::new(Arc::clone(state), Texts::of(&request), address);
+    let mut record = RequestRecord::new(Arc::clone(state), Texts::of(&request), address);
     let mut finish = None;
     let next = slot.begin_request().and_then(|running| {
         record.running = Some(Arc::new(running));
-        check_head(&request, plan.bounds.head)?;
-        let is_trusted = plan.addresses.trusts(peer);
-        let websocket = outbound::prepare(&state.own_host, peer, is_trusted, &mut request)?;
-        if let Some(response) = plan.own_answers.find(&request) {
+        check_head(&request, snapshot.bounds.head)?;
+        let is_trusted = snapshot.addresses.trusts(peer);
+        let websocket = rewrite::prepare(&state.own_host, peer, is_trusted, &mut request)?;
+        if let Some(response) = snapshot.direct_responses.find(&request) {
             return Ok((Next::Response(Box::pin(ok(response))), None));
         }
-        let route = plan.route(&request)?;
+        let route = snapshot.route(&request)?;
         record.note_route(&route.metrics);
-        finish = Finish::new(&route.config, &request).map(|finish| (finish, Arc::clone(route)));
-        let next = if route.config.cors.is_some() && router::preflight(&request).is_some() {
+        finish = ResponseTransform::new(&route.config, &request)
+            .map(|finish| (finish, Arc::clone(route)));
+        let next = if route.config.cors.is_some() && headers::preflight(&request).is_some() {
             Next::Response(Box::pin(ok(Response::default())))
-        } else if let Some(renewal) = plan.auth.renewal(&route.config, request.headers()) {
-            Next::Keys(renewal, Arc::clone(&plan), Arc::clone(route), Box::new(request))
+        } else if let Some(renewal) = snapshot.auth.renewal(&route.config, request.headers()) {
+            Next::Keys(renewal, Arc::clone(&snapshot), Arc::clone(route), Box::new(request))
         } else {
-            Next::Response(send(&plan, route, address, request, &mut record)?)
+            Next::Response(send(&snapshot, route, address, request, &mut record)?)
         };
         Ok((next, websocket))
     });
@@ -80,9 +93,9 @@ pub(crate) fn answer(
             let (next, websocket) = next?;
             let response = match next {
                 Next::Response(response) => response,
-                Next::Keys(renewal, plan, route, request) => {
+                Next::Keys(renewal, snapshot, route, request) => {
                     renewal.await;
-                    send(&plan, &route, address, *request, &mut record)?
+                    send(&snapshot, &route, address, *request, &mut record)?
                 }
             };
             let response = response.await?;
@@ -133,20 +146,20 @@ fn check_head<B>(request: &Request<B>, largest: usize) -> Result<(), Problem> {
 
 /// Checks who the client is, and passes the request to the layers of its route.
 fn send(
-    plan: &Plan,
+    snapshot: &Snapshot,
     route: &Route,
     address: IpAddr,
     mut request: Request<RequestBody>,
-    record: &mut Record,
-) -> Result<Answer, Problem> {
+    record: &mut RequestRecord,
+) -> Result<RouteFuture, Problem> {
     if request.body().is_too_large() {
         return Err(Problem::TooLarge);
     }
-    let network = plan.addresses.key(address);
-    let identity = plan.auth.identify(&route.config, &network, request.headers_mut())?;
+    let network = snapshot.addresses.key(address);
+    let identity = snapshot.auth.identify(&route.config, &network, request.headers_mut())?;
     record.entry.user = identity.as_ref().map(|identity| Arc::clone(&identity.name));
     auth::authorize(&route.config, identity.as_deref(), &request)?;
-    let call = Arc::new(Call {
+    let context = Arc::new(RequestContext {
         address,
         client: match &identity {
             Some(identity) => ClientKey::Name(Arc::clone(&identity.name)),
@@ -155,8 +168,8 @@ fn send(
         plan: identity.and_then(|identity| identity.plan.clone()),
         attempts: Mutex::default(),
     });
-    record.call = Some(Arc::clone(&call));
-    route.send(request, call)
+    record.context = Some(Arc::clone(&context));
+    route.send(request, context)
 }
 
 /// Prepares the response of an upstream for the client. Returns `websocket` again if the upstream agrees to it.

@@ -1,36 +1,44 @@
 //! A route: a stack of layers that limits, repeats, and distributes the requests that match it.
 
+mod buffering;
+pub(crate) mod cache;
+pub(crate) mod direct_response;
+mod fault_injection;
+mod load_config;
+mod rate_limits;
+pub(crate) mod rewrite;
+pub(crate) mod router;
+pub(crate) mod snapshot;
+mod split;
+
 use std::collections::BTreeMap;
 use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 
 use http::{Request, Response};
 use http_body::Body;
 use prometheus_client::metrics::counter::Counter;
 use tokio::sync::Semaphore;
 use tower::{Service, ServiceBuilder, ServiceExt, service_fn};
-use voussoir::balance::{Algorithm, Backend, Balancer, EjectionPolicy};
 use voussoir::breaker::{BreakerEvent, BreakerState, ConfigError, Policy, PolicyBuilder};
-use voussoir::tower::{
-    Balanced, CachedBody, PolicyLayer, ReplayBody, RequestError, ResponseFuture, TrackedBody,
-};
+use voussoir::tower::{Balanced, CachedBody, PolicyLayer, ReplayBody, TrackedBody};
 
-use crate::cache::RouteCache;
-use crate::call::Call;
-use crate::call_metrics::CallMetrics;
-use crate::cluster::Cluster;
+use self::buffering::Buffering;
+use self::cache::RouteCache;
+use self::rate_limits::RateLimits;
+use self::split::{Split, balanced, split};
+use crate::body::request::{RequestBody, discard};
+use crate::config::error::InvalidOption;
 use crate::config::{self, Config};
-use crate::intake::Intake;
-use crate::invalid::Invalid;
-use crate::limits::Limits;
-use crate::metrics::Metrics;
-use crate::outbound;
-use crate::problem::{Classifier, Problem};
-use crate::request_body::{RequestBody, discard};
+use crate::protocol::problem::Problem;
+use crate::telemetry::metrics::Metrics;
+use crate::telemetry::request_metrics::RequestMetrics;
 use crate::upstream::Upstream;
-use crate::upstream_body::UpstreamBody;
+use crate::upstream::classifier::Classifier;
+use crate::upstream::cluster::Cluster;
+use crate::upstream::context::RequestContext;
+use crate::upstream::response_body::UpstreamBody;
 
 /// Limits the requests to mirrors at the same time. Without this, a mirror that hangs would use up all file
 /// descriptors.
@@ -39,8 +47,8 @@ static COPIES: Semaphore = Semaphore::const_new(1000);
 /// A route and its state.
 pub(crate) struct Route {
     pub(crate) config: config::Route,
-    pub(crate) limits: Arc<Limits>,
-    pub(crate) metrics: Arc<CallMetrics>,
+    pub(crate) limits: Arc<RateLimits>,
+    pub(crate) metrics: Arc<RequestMetrics>,
     policy_config: PolicyBuilder,
     pub(crate) policy: Policy,
     stack: Stack,
@@ -50,10 +58,11 @@ pub(crate) struct Route {
 pub(crate) type RouteBody = CachedBody<TrackedBody<UpstreamBody>>;
 
 /// The future response of an upstream, or a refusal.
-pub(crate) type Answer = Pin<Box<dyn Future<Output = Result<Response<RouteBody>, Problem>> + Send>>;
+pub(crate) type RouteFuture =
+    Pin<Box<dyn Future<Output = Result<Response<RouteBody>, Problem>> + Send>>;
 
 /// The layers, without their types.
-type Stack = Box<dyn Fn(Request<RequestBody>) -> Answer + Send + Sync>;
+type Stack = Box<dyn Fn(Request<RequestBody>) -> RouteFuture + Send + Sync>;
 
 impl Route {
     /// Creates a route, which takes over the state of the `old` one. `path` is its place in the file.
@@ -62,14 +71,14 @@ impl Route {
         route: &config::Route,
         config: &Config,
         all_clusters: &BTreeMap<String, Arc<Cluster>>,
-        common_limits: &Arc<Limits>,
+        common_limits: &Arc<RateLimits>,
         old: Option<&Self>,
         metrics: &Metrics,
-    ) -> Result<Self, Invalid> {
+    ) -> Result<Self, InvalidOption> {
         let own_limits = |limit| {
             let old = old.filter(|old| old.config.limit.is_some()).map(|old| &old.limits);
-            Limits::new(&route.name, limit, config.redis.as_ref(), old)
-                .map_err(|error| Invalid::option(&format!("{path}.limit"), &error))
+            RateLimits::new(&route.name, limit, config.redis.as_ref(), old)
+                .map_err(|error| InvalidOption::option(&format!("{path}.limit"), &error))
         };
         let limits = route.limit.as_ref().map(own_limits).transpose()?;
         let limits = limits.unwrap_or_else(|| Arc::clone(common_limits));
@@ -92,10 +101,10 @@ impl Route {
         // Responses with a new cookie are not stored, and requests with a cookie bypass the cache.
         if route.cache && clusters.iter().any(|cluster| cluster.options.balance.cookie.is_some()) {
             let message = "nothing would be stored: expected a cluster without `balance.cookie`";
-            return Err(Invalid::new(format!("{path}.cache"), message));
+            return Err(InvalidOption::new(format!("{path}.cache"), message));
         }
-        let intake = Intake::new(route, config)
-            .map_err(|error| Invalid::option(&format!("{path}.faults"), &error))?;
+        let buffering = Buffering::new(route, config)
+            .map_err(|error| InvalidOption::option(&format!("{path}.faults"), &error))?;
         let mirror = route
             .mirror
             .as_ref()
@@ -103,7 +112,7 @@ impl Route {
         let mirror = mirror.transpose()?.map(balanced);
         let split = split(route, &clusters, path)?;
         Ok(Self {
-            stack: stack(&limits, intake, &policy, split, mirror, route.cache),
+            stack: stack(&limits, buffering, &policy, split, mirror, route.cache),
             config: route.clone(),
             limits,
             metrics: metrics.routes.get(&route.name),
@@ -116,10 +125,10 @@ impl Route {
     pub(crate) fn send(
         &self,
         mut request: Request<RequestBody>,
-        call: Arc<Call>,
-    ) -> Result<Answer, Problem> {
-        outbound::rewrite(&self.config, &mut request)?;
-        request.extensions_mut().insert(call);
+        context: Arc<RequestContext>,
+    ) -> Result<RouteFuture, Problem> {
+        rewrite::apply_route(&self.config, &mut request)?;
+        request.extensions_mut().insert(context);
         Ok((self.stack)(request))
     }
 }
@@ -132,8 +141,8 @@ impl fmt::Debug for Route {
 
 /// Creates the layers of a route. A request passes through them from the top to the bottom.
 fn stack(
-    limits: &Arc<Limits>,
-    intake: Intake,
+    limits: &Arc<RateLimits>,
+    buffering: Buffering,
     policy: &Policy,
     split: Split,
     mirror: Option<Balanced<Upstream>>,
@@ -150,7 +159,7 @@ fn stack(
             }
             request
         })
-        .layer_fn(|mut next| service_fn(move |request| intake.pass(request, &mut next)))
+        .layer_fn(|mut next| service_fn(move |request| buffering.pass(request, &mut next)))
         // The breaker judges the head, and only the balancer watches the body.
         .map_response(|response: Response<TrackedBody<TrackedBody<UpstreamBody>>>| {
             response.map(TrackedBody::into_inner)
@@ -181,13 +190,13 @@ fn send_copy(mirror: &Balanced<Upstream>, request: &Request<RequestBody>) {
 }
 
 /// Locates the error of a policy, which names an option but not its part, such as `breaker`.
-fn invalid_policy(section: &str, policy: &PolicyBuilder, error: &ConfigError) -> Invalid {
+fn invalid_policy(section: &str, policy: &PolicyBuilder, error: &ConfigError) -> InvalidOption {
     let policy = serde_json::to_value(policy).unwrap_or_default();
     let mut parts = policy.as_object().into_iter().flatten();
 
     match parts.find(|(_, options)| options.get(error.option()).is_some()) {
-        Some((part, _)) => Invalid::option(&format!("{section}.{part}"), error),
-        None => Invalid::option(section, error),
+        Some((part, _)) => InvalidOption::option(&format!("{section}.{part}"), error),
+        None => InvalidOption::option(section, error),
     }
 }
 
@@ -204,58 +213,5 @@ fn observe(route: &str, retries: &Counter) -> impl Fn(&BreakerEvent) + Send + Sy
             tracing::info!(route, "the breaker is closed");
         }
         _ => {}
-    }
-}
-
-fn balanced(cluster: &Arc<Cluster>) -> Balanced<Upstream> {
-    let (balancer, cluster) = (cluster.balancer.clone(), Arc::clone(cluster));
-    Balanced::new(balancer)
-        .classify(Classifier::Balancer)
-        .pick_by(move |_, request, tried| cluster.pick(request, tried))
-}
-
-/// Distributes requests among clusters by their shares.
-#[derive(Clone)]
-struct Split {
-    clusters: Arc<[(Arc<Cluster>, Balanced<Upstream>)]>,
-    /// Picks the index of a cluster. `None` if there is only one.
-    shares: Option<Balancer<usize>>,
-}
-
-fn split(route: &config::Route, clusters: &[Arc<Cluster>], path: &str) -> Result<Split, Invalid> {
-    let shares = (clusters.len() > 1).then(|| {
-        let shares = route.to.iter().enumerate();
-        let shares = shares
-            .map(|(index, (name, share))| Backend::new(name.as_str(), index).with_weight(*share));
-        // The picks are dropped without an outcome, so outlier detection would eject the cluster with the most requests.
-        let no_ejection = EjectionPolicy::default().max_share(0.0);
-        Balancer::builder(Algorithm::RoundRobin).backends(shares).ejection(no_ejection).build()
-    });
-    let shares = shares.transpose().map_err(|error| Invalid::option(path, &error))?;
-    if route.to.values().all(|share| *share == 0) {
-        return Err(Invalid::new(format!("{path}.to"), "no cluster: expected a share above 0"));
-    }
-    let clusters = clusters.iter().map(|cluster| (Arc::clone(cluster), balanced(cluster)));
-    Ok(Split { clusters: clusters.collect(), shares })
-}
-
-impl Service<Request<ReplayBody<RequestBody>>> for Split {
-    type Response = Response<TrackedBody<UpstreamBody>>;
-    type Error = RequestError;
-    type Future = ResponseFuture<TrackedBody<UpstreamBody>, RequestError>;
-
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), RequestError>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn call(&mut self, request: Request<ReplayBody<RequestBody>>) -> Self::Future {
-        let Some(shares) = &self.shares else { return self.clusters[0].1.clone().call(request) };
-        let is_healthy = |index: &usize| self.clusters[*index].0.balancer.is_healthy();
-        let kept = self.clusters.iter().position(|(cluster, _)| cluster.keeps(request.headers()));
-        let index = kept.filter(is_healthy).or_else(|| {
-            let pick = shares.pick_if(|share| is_healthy(share.value()));
-            pick.or_else(|_| shares.pick()).ok().map(|pick| *pick.value())
-        });
-        self.clusters[index.unwrap_or(0)].1.clone().call(request)
     }
 }

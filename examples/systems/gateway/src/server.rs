@@ -1,5 +1,10 @@
 //! Starts and stops a gateway.
 
+mod connection;
+pub(crate) mod listener;
+#[cfg(unix)]
+pub(crate) mod restart;
+
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,12 +16,15 @@ use tokio::net::TcpListener;
 use tokio::time::timeout;
 use voussoir::idgen::Base62;
 
-use crate::call_metrics::Calls;
-use crate::client::Peer;
+use crate::admin;
+use crate::admin::dashboard;
+use crate::admin::registration;
 use crate::config::Config;
+use crate::demo;
 use crate::demo::Demo;
-use crate::state::State;
-use crate::{console, dashboard, demo, discovery, inbound, listener};
+use crate::protocol::client::Peer;
+use crate::proxy::state::State;
+use crate::telemetry::request_metrics::Calls;
 
 /// How long idle connections stay open when the gateway stops, because a request may already be on its
 /// way.
@@ -70,29 +78,30 @@ impl Gateway {
         listener::close_unused();
         let state = Arc::new(State::new(config, demo)?);
         state.shutdown.spawn(dashboard::take_samples(Arc::clone(&state)));
-        state.shutdown.spawn(discovery::expire(Arc::clone(&state)));
+        state.shutdown.spawn(registration::expire(Arc::clone(&state)));
         if let Some(demo) = &state.demo {
-            demo::clients::start(address, &demo.traffic, &state);
+            demo::clients::start(address, &demo.traffic, &state.timeouts, &state.shutdown);
         }
         let closing =
             Shutdown { connections: state.shutdown.connections.clone(), ..Shutdown::default() };
         // Its connections do not count as those of clients.
         let of_console = Shutdown { draining: closing.draining.clone(), ..Shutdown::default() };
         let server = Server::new(&ServerOptions::default());
-        closing.spawn(server.serve(console, console::app(Arc::clone(&state)), of_console));
+        closing.spawn(server.serve(console, admin::app(Arc::clone(&state)), of_console));
 
         // `bounds.per_client` applies later. This share matters if open files run out before `bounds.connections`.
         let trusting = Arc::clone(&state);
         let connections = Connections::without_cap(move |address| {
-            trusting.plan.load().addresses.trusts(&Peer::new(address, "http"))
+            trusting.snapshot.load().addresses.trusts(&Peer::new(address, "http"))
         });
         let accept = |listener, scheme| {
             let (shutdown, state) = (closing.clone(), Arc::clone(&state));
             let connections = connections.clone();
             let protocol = if scheme == "http" { Protocol::Http } else { Protocol::Other };
             closing.spawn(async move {
-                let serve =
-                    |stream, peer| inbound::serve(stream, peer, scheme, Arc::clone(&state)).boxed();
+                let serve = |stream, peer| {
+                    connection::serve(stream, peer, scheme, Arc::clone(&state)).boxed()
+                };
                 connections.accept(listener, protocol, &shutdown, &serve).await;
             });
         };
@@ -132,8 +141,8 @@ impl Gateway {
 
     /// Returns the name of each route, and the requests that it has answered so far.
     pub fn routes(&self) -> Vec<(String, Calls)> {
-        let plan = self.state.plan.load();
-        plan.routes.iter().map(|it| (it.config.name.clone(), it.metrics.counts())).collect()
+        let snapshot = self.state.snapshot.load();
+        snapshot.routes.iter().map(|it| (it.config.name.clone(), it.metrics.counts())).collect()
     }
 
     /// Reads the configuration file again, without interrupting a request. The addresses, the console, and

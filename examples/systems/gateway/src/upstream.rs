@@ -1,5 +1,17 @@
 //! A server behind the gateway, as a tower service.
 
+mod affinity;
+mod attempt;
+pub(crate) mod classifier;
+pub(crate) mod cluster;
+mod cluster_observer;
+pub(crate) mod context;
+pub(crate) mod health;
+pub(crate) mod leases;
+mod members;
+pub(crate) mod pool;
+pub(crate) mod response_body;
+
 use std::future::ready;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -8,21 +20,21 @@ use futures_util::future::{BoxFuture, FutureExt};
 use http::header::SET_COOKIE;
 use http::{Request, Response};
 use parking_lot::Mutex;
-use serde::Serialize;
 use tokio_util::sync::CancellationToken;
 use tower::Service;
 use voussoir::balance::{BackendStatus, Health};
 use voussoir::tower::ReplayBody;
 
-use crate::affinity::Affinity;
-use crate::attempt::RunningAttempt;
-use crate::call::Call;
-use crate::call_metrics::{CallMetrics, Calls};
+use self::affinity::Affinity;
+use self::attempt::RunningAttempt;
+use self::context::RequestContext;
+use self::pool::{Body, Pool};
+use self::response_body::UpstreamBody;
+use crate::body::request::RequestBody;
 use crate::config::{self, Timeouts};
-use crate::pool::{Body, Pool};
-use crate::problem::Problem;
-use crate::request_body::RequestBody;
-use crate::upstream_body::UpstreamBody;
+use crate::protocol::problem::Problem;
+use crate::telemetry::request_metrics::RequestMetrics;
+use crate::telemetry::upstream_status::UpstreamStatus;
 
 /// A server behind the gateway. Cloning it is cheap.
 #[derive(Clone, Debug)]
@@ -33,36 +45,17 @@ struct Server {
     config: config::Upstream,
     affinity: Option<Affinity>,
     pool: Arc<Pool>,
-    metrics: Arc<CallMetrics>,
+    metrics: Arc<RequestMetrics>,
     last_check: Mutex<String>,
     removed: CancellationToken,
 }
-
-/// The state of an upstream, for operators.
-#[derive(Debug, Serialize)]
-pub(crate) struct UpstreamStatus {
-    pub(crate) id: String,
-    cluster: String,
-    address: String,
-    /// One of [`STATES`].
-    pub(crate) state: &'static str,
-    reason: String,
-    pub(crate) in_flight: u64,
-    /// Whether the server of the demo is running.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    running: Option<bool>,
-    calls: Calls,
-}
-
-/// The possible states of an upstream. If several apply, the first one counts.
-pub(crate) const STATES: [&str; 4] = ["draining", "unhealthy", "ejected", "healthy"];
 
 impl Upstream {
     pub(crate) fn new(
         config: &config::Upstream,
         timeouts: &Timeouts,
         affinity: Option<Affinity>,
-        metrics: Arc<CallMetrics>,
+        metrics: Arc<RequestMetrics>,
     ) -> Result<Self, String> {
         Ok(Self(Arc::new(Server {
             config: config.clone(),
@@ -135,13 +128,13 @@ impl Service<Request<ReplayBody<RequestBody>>> for Upstream {
 
     fn call(&mut self, mut request: Request<ReplayBody<RequestBody>>) -> Self::Future {
         let Server { affinity, pool, metrics, .. } = &*self.0;
-        let call = request.extensions_mut().remove::<Arc<Call>>();
+        let context = request.extensions_mut().remove::<Arc<RequestContext>>();
         // A retry only returns to an upstream if there is no other one.
-        if call.as_ref().is_some_and(|call| call.has_timed_out_at(self.id())) {
+        if context.as_ref().is_some_and(|context| context.has_timed_out_at(self.id())) {
             return Box::pin(ready(Err(Problem::AlreadyTimedOut)));
         }
         let cookie = affinity.as_ref().and_then(|it| it.new_cookie(self.id(), request.headers()));
-        let attempt = RunningAttempt::start(Arc::clone(metrics), call);
+        let attempt = RunningAttempt::start(Arc::clone(metrics), context);
         let (longest_pause, metrics) = (pool.timeouts().response_body, Arc::clone(metrics));
         // With `async`, the large future would be stored twice.
         Box::pin(Arc::clone(pool).send(request.map(Body::Left)).map(move |result| match result {

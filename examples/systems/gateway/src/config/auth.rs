@@ -6,6 +6,9 @@ use std::time::Duration;
 
 use serde::Deserialize;
 
+/// Begins the names of clients with tokens, so that no subject can take the name of an API key.
+pub(crate) const NAME_PREFIX: &str = "token:";
+
 /// `[auth]`: the keys and tokens of clients.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields)]

@@ -5,15 +5,15 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use common::Shutdown;
 use http::Request;
 use http::header::HOST;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
 use super::Traffic;
-use crate::config::Upstream;
-use crate::pool::Pool;
-use crate::state::State;
+use crate::config::{Timeouts, Upstream};
+use crate::upstream::pool::Pool;
 
 /// The mean requests per second of each client, and its API key. The last two exceed the default limit,
 /// but one of them has a key.
@@ -23,12 +23,17 @@ const CLIENTS: [(f64, Option<&str>); 6] =
 const PATHS: [&str; 4] = ["/hello", "/orders", "/orders/42", "/search"];
 
 /// Starts all clients, which send their requests to `gateway`.
-pub(crate) fn start(gateway: SocketAddr, traffic: &watch::Sender<Traffic>, state: &State) {
+pub(crate) fn start(
+    gateway: SocketAddr,
+    traffic: &watch::Sender<Traffic>,
+    timeouts: &Timeouts,
+    shutdown: &Shutdown,
+) {
     let url = format!("http://{gateway}").parse().expect("a valid URL");
     let server = Upstream { url, ..Upstream::default() };
-    let gateway = Arc::new(Pool::new(&server, &state.timeouts).expect("no TLS"));
+    let gateway = Arc::new(Pool::new(&server, timeouts).expect("no TLS"));
     for (number, (rate, key)) in (1..).zip(CLIENTS) {
-        state.shutdown.spawn(run(Arc::clone(&gateway), traffic.subscribe(), number, rate, key));
+        shutdown.spawn(run(Arc::clone(&gateway), traffic.subscribe(), number, rate, key));
     }
 }
 

@@ -1,0 +1,97 @@
+//! The metrics and the commands of the console.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::{self, Path};
+use axum::response::IntoResponse;
+use clap::ValueEnum;
+use common::Problem;
+use common::metrics::OPEN_METRICS;
+use http::StatusCode;
+use http::header::CONTENT_TYPE;
+use serde_json::{Value, json};
+
+use crate::demo::Traffic;
+use crate::proxy::state::State;
+use crate::telemetry::log_entry::LogEntry;
+use crate::telemetry::upstream_status::UpstreamStatus;
+use crate::upstream::cluster::Cluster;
+
+pub(crate) async fn metrics(
+    state: extract::State<Arc<State>>,
+) -> Result<impl IntoResponse, Problem> {
+    let connections = state.shutdown.connections.len();
+    let text = state.metrics.text(state.snapshot.load().clients(), connections, &state.statuses());
+    Ok(([(CONTENT_TYPE, OPEN_METRICS)], text.map_err(Problem::unavailable)?))
+}
+
+pub(crate) async fn upstreams(state: extract::State<Arc<State>>) -> Json<Vec<UpstreamStatus>> {
+    Json(state.statuses())
+}
+
+/// Returns the recent requests with an id.
+pub(crate) async fn requests(
+    state: extract::State<Arc<State>>,
+    Path(id): Path<String>,
+) -> Result<Json<Vec<LogEntry>>, Problem> {
+    let found = Some(state.recent.find(&id)).filter(|found| !found.is_empty());
+    found
+        .map(Json)
+        .ok_or_else(|| unknown("request", &id, "the id of a recent request that has ended"))
+}
+
+/// Runs a command for one upstream. Only the demo can stop and start its servers.
+pub(crate) async fn run(
+    state: extract::State<Arc<State>>,
+    Path((id, command)): Path<(String, String)>,
+) -> Result<Json<Value>, Problem> {
+    let snapshot = state.snapshot.load_full();
+    let has_upstream = |cluster: &&Arc<Cluster>| cluster.members.load().find(&id).is_some();
+    let Some(cluster) = snapshot.clusters.values().find(has_upstream) else {
+        let known: Vec<_> = state.statuses().into_iter().map(|status| status.id).collect();
+        return Err(unknown("upstream", &id, &known.join(", ")));
+    };
+    let server = state.demo.as_ref().and_then(|demo| demo.server(&id));
+    match (command.as_str(), server) {
+        // The balancer of the cluster knows the upstream.
+        ("drain", _) => drop(cluster.balancer.drain(&id)),
+        ("undrain", _) => drop(cluster.balancer.undrain(&id)),
+        ("kill", Some(server)) => server.kill().await,
+        ("revive", Some(server)) => server.revive().await.map_err(Problem::unavailable)?,
+        (_, None) => return Err(unknown("command", &command, "drain or undrain")),
+        _ => return Err(unknown("command", &command, "drain, undrain, kill, or revive")),
+    }
+    tracing::info!(upstream = id, command, "command from the console");
+    Ok(Json(json!({ "upstream": id, "done": command })))
+}
+
+/// Reads the configuration file again.
+pub(crate) async fn reload(state: extract::State<Arc<State>>) -> Result<Json<Value>, Problem> {
+    let ignored =
+        state.reload().map_err(|error| refuse(StatusCode::CONFLICT, error.to_string()))?;
+    Ok(Json(json!({ "done": "reload", "needs_restart": ignored })))
+}
+
+/// Changes the traffic of the demo.
+pub(crate) async fn set_traffic(
+    state: extract::State<Arc<State>>,
+    Path(level): Path<String>,
+) -> Result<Json<Value>, Problem> {
+    let Some(demo) = &state.demo else {
+        return Err(refuse(StatusCode::NOT_FOUND, "only the demo has its own traffic"));
+    };
+    let traffic = Traffic::from_str(&level, false);
+    let traffic = traffic.map_err(|_| unknown("traffic", &level, "off, calm, or busy"))?;
+    demo.traffic.send_replace(traffic);
+    Ok(Json(json!({ "traffic": traffic })))
+}
+
+fn unknown(kind: &str, name: &str, expected: &str) -> Problem {
+    refuse(StatusCode::NOT_FOUND, format!("unknown {kind} `{name}`: expected {expected}"))
+}
+
+/// Creates the response to a request that the console refuses.
+pub(crate) fn refuse(status: StatusCode, detail: impl Into<String>) -> Problem {
+    Problem::new(status, "gateway:console", detail)
+}

@@ -1,0 +1,83 @@
+//! Service discovery: a server registers at the console, renews its lease, and leaves before it stops.
+//!
+//! A server only names its port. The host is the address from which the request comes, so a token cannot
+//! send the clients to other machines.
+
+use std::net::SocketAddr;
+use std::num::NonZero;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::extract::{self, ConnectInfo, Path};
+use common::{JsonBody, Problem};
+use http::{HeaderMap, StatusCode};
+use serde::Deserialize;
+
+use crate::admin::commands::refuse;
+use crate::auth::has_token;
+use crate::config::Upstream;
+use crate::proxy::state::State;
+
+/// The time between two searches for leases that have ended.
+const INTERVAL: Duration = Duration::from_millis(250);
+
+const MAX_ID_LEN: usize = 64;
+
+/// The body of a registration.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Server {
+    port: NonZero<u16>,
+}
+
+/// Adds a server to a cluster, or renews its lease.
+pub(crate) async fn register(
+    state: extract::State<Arc<State>>,
+    Path((cluster, id)): Path<(String, String)>,
+    ConnectInfo(peer): ConnectInfo<SocketAddr>,
+    headers: HeaderMap,
+    JsonBody(Server { port }): JsonBody<Server>,
+) -> Result<StatusCode, Problem> {
+    // The console has checked the token, but a client can hold its body back until after a reload.
+    if !state.token(&cluster).is_some_and(|token| has_token(&headers, &token)) {
+        return Err(refuse(StatusCode::UNAUTHORIZED, "the cluster has a new token"));
+    }
+    let address = SocketAddr::new(peer.ip().to_canonical(), port.get());
+    let url = format!("http://{address}").parse().map_err(Problem::unavailable)?;
+    let id = upstream_id(&cluster, &id)?;
+    let server = Upstream { id, url, cluster, weight: 1, ..Upstream::default() };
+    if !state.register(&server).map_err(|error| refuse(StatusCode::CONFLICT, error.to_string()))? {
+        return Ok(StatusCode::NO_CONTENT);
+    }
+    tracing::info!("`{}` has registered at {address}", server.id);
+    Ok(StatusCode::CREATED)
+}
+
+/// Sends no new requests to a server. Its running requests continue.
+pub(crate) async fn leave(
+    state: extract::State<Arc<State>>,
+    Path((cluster, id)): Path<(String, String)>,
+) -> Result<StatusCode, Problem> {
+    state.leave(&upstream_id(&cluster, &id)?).map_err(Problem::unavailable)?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Removes the servers that have not renewed their leases in time.
+pub(crate) async fn expire(state: Arc<State>) {
+    loop {
+        tokio::time::sleep(INTERVAL).await;
+        if let Err(error) = state.expire() {
+            tracing::error!("cannot remove a server: {error}");
+        }
+    }
+}
+
+/// Returns the id in the dashboard and the metrics. `id` has no dot, so clusters cannot take each other's ids.
+fn upstream_id(cluster: &str, id: &str) -> Result<String, Problem> {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
+    if id.len() > MAX_ID_LEN || !id.bytes().all(is_plain) {
+        let message = format!("invalid id: expected up to {MAX_ID_LEN} letters, digits, - and _");
+        return Err(refuse(StatusCode::BAD_REQUEST, message));
+    }
+    Ok(format!("{cluster}.{id}"))
+}

@@ -1,0 +1,112 @@
+//! The current keys for tokens: from a file, or from an identity provider that publishes and replaces them
+//! (OIDC Discovery).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use common::Error;
+use futures_util::future::{BoxFuture, FutureExt};
+use http::header::{HOST, USER_AGENT};
+use http::uri::PathAndQuery;
+use http::{Request, Uri};
+use serde_json::Value;
+use tokio::runtime::Handle;
+use tokio::sync::{Notify, watch};
+use tokio::time::{sleep, timeout};
+
+use crate::auth::token::{Identity, TokenKeys};
+use crate::config::{Auth, Config, Timeouts, Upstream};
+use crate::protocol::problem::Problem;
+use crate::upstream::pool::Pool;
+
+/// The least time between two downloads, because every client can invent the id of a key.
+const PAUSE: Duration = Duration::from_secs(2);
+const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The keys of an issuer. Their renewal ends with the last clone.
+#[derive(Clone, Debug)]
+pub(crate) struct Issuer {
+    /// Counts as changed after each download, even after one that failed.
+    keys: watch::Receiver<Option<TokenKeys>>,
+    renew: Arc<Notify>,
+}
+
+impl Issuer {
+    /// Reads the file `jwks`. Without it, the first token starts the downloads, so a check needs no network.
+    pub(crate) fn new(config: &Auth) -> Result<Self, Error> {
+        let read = |file| TokenKeys::new(&serde_json::from_slice(&std::fs::read(file)?)?, config);
+        let (sender, keys) = watch::channel(config.jwks.as_ref().map(read).transpose()?);
+        let renew = Arc::new(Notify::new());
+        if let (None, Ok(runtime)) = (&config.jwks, Handle::try_current()) {
+            let (config, renew) = (config.clone(), Arc::clone(&renew));
+            runtime.spawn(async move {
+                tokio::select! {
+                    () = sender.closed() => {}
+                    () = keep_renewing(&config, &sender, &renew) => {}
+                }
+            });
+        }
+        Ok(Self { keys, renew })
+    }
+
+    /// Asks for a download if the key of a token is unknown. The future waits for its end.
+    pub(crate) fn renewal(
+        &self,
+        token: &str,
+        is_ours: impl Fn() -> bool,
+    ) -> Option<BoxFuture<'static, ()>> {
+        let mut keys = self.keys.clone();
+        let is_needed = keys.borrow_and_update().as_ref().is_none_or(|it| it.lacks_key(token));
+        (is_needed && is_ours()).then(|| {
+            self.renew.notify_one();
+            // With a file, the channel is closed, and there is nothing to wait for.
+            async move { keys.changed().await.unwrap_or_default() }.boxed()
+        })
+    }
+
+    pub(crate) fn identify(&self, token: &str) -> Result<Identity, Problem> {
+        let keys = self.keys.borrow();
+        keys.as_ref().ok_or(Problem::NoKeys)?.identify(token).map_err(Problem::Unauthorized)
+    }
+}
+
+async fn keep_renewing(config: &Auth, keys: &watch::Sender<Option<TokenKeys>>, renew: &Notify) {
+    renew.notified().await;
+    loop {
+        let new = timeout(DOWNLOAD_TIMEOUT, download(config)).await;
+        let new = new.unwrap_or_else(|_| Err("no answer in time".into())).inspect_err(|error| {
+            tracing::warn!(issuer = config.issuer, "cannot get the keys for tokens: {error}");
+        });
+        // The old keys stay in use while the provider is down.
+        keys.send_modify(|keys| *keys = new.ok().or(keys.take()));
+        sleep(PAUSE).await;
+        let _ = timeout(config.renew.saturating_sub(PAUSE), renew.notified()).await;
+    }
+}
+
+async fn download(config: &Auth) -> Result<TokenKeys, Error> {
+    let issuer = config.issuer().unwrap_or_default();
+    let about = get(format!("{issuer}/.well-known/openid-configuration").parse()?).await?;
+    if about["issuer"].as_str().map(|name| name.trim_end_matches('/')) != Some(issuer) {
+        return Err(format!("the provider calls itself {}", about["issuer"]).into());
+    }
+    let is_safe = |url: &&str| url.starts_with("https:") || issuer.starts_with("http:");
+    let url =
+        about["jwks_uri"].as_str().filter(is_safe).ok_or("expected a `jwks_uri` with https")?;
+    TokenKeys::new(&get(url.parse()?).await?, config)
+}
+
+async fn get(url: Uri) -> Result<Value, Error> {
+    let server = Upstream { url: url.clone(), ..Upstream::default() };
+    let request = Request::get(url.path_and_query().map_or("/", PathAndQuery::as_str))
+        .header(HOST, server.host())
+        .header(USER_AGENT, "voussoir-gateway");
+    let timeouts = Timeouts { connect: DOWNLOAD_TIMEOUT, ..Config::default().timeouts };
+    // Reads the certificates of the system.
+    let pool = tokio::task::spawn_blocking(move || Pool::new(&server, &timeouts)).await??;
+    let response = Arc::new(pool).fetch(request, &[]).await?;
+    if !response.status().is_success() {
+        return Err(format!("GET {url} → {}", response.status()).into());
+    }
+    Ok(serde_json::from_slice(&response.into_body().to_bytes())?)
+}

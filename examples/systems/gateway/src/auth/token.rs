@@ -1,0 +1,119 @@
+//! Checks JSON Web Tokens with the keys of a JSON Web Key Set, and reads the claims of the usual providers.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use common::Error;
+use jsonwebtoken::errors::ErrorKind;
+use jsonwebtoken::jwk::Jwk;
+use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey, Validation, decode, decode_header};
+use serde::Deserialize;
+use serde_json::Value;
+
+use crate::config::{Auth, NAME_PREFIX};
+
+/// Begins the scopes that stand for roles.
+const ROLE_PREFIX: &str = "role:";
+
+/// A client that has proved its name.
+#[derive(Debug)]
+pub(crate) struct Identity {
+    pub(crate) name: Arc<str>,
+    /// Decides about the limit.
+    pub(crate) plan: Option<Arc<str>>,
+    pub(crate) scopes: Vec<String>,
+}
+
+/// The keys by their ids. Each has its own algorithms. Otherwise, an attacker could use a public key as the
+/// secret of another algorithm.
+#[derive(Debug)]
+pub(crate) struct TokenKeys(HashMap<String, (DecodingKey, Validation)>);
+
+impl TokenKeys {
+    /// Reads a JSON Web Key Set. Skips the keys that cannot check signatures, such as those for encryption.
+    pub(crate) fn new(set: &Value, config: &Auth) -> Result<Self, Error> {
+        let keys = set["keys"].as_array().into_iter().flatten().filter_map(|key| {
+            Some((key["kid"].as_str().unwrap_or_default().to_owned(), read_key(key, config)?))
+        });
+        let keys = Some(Self(keys.collect())).filter(|keys| !keys.0.is_empty());
+        Ok(keys.ok_or("no key for signatures: expected a JSON Web Key Set")?)
+    }
+
+    /// Returns whether a token names a key that is not in this set.
+    pub(crate) fn lacks_key(&self, token: &str) -> bool {
+        decode_header(token).is_ok_and(|it| it.kid.is_some_and(|id| !self.0.contains_key(&id)))
+    }
+
+    /// Returns the client that a token names, or the reason why the token is invalid.
+    pub(crate) fn identify(&self, token: &str) -> Result<Identity, &'static str> {
+        let key = match decode_header(token).map_err(|error| reason(error.kind()))?.kid {
+            Some(id) => self.0.get(&id),
+            None => self.0.values().next().filter(|_| self.0.len() == 1),
+        };
+        let (key, validation) = key.ok_or("The token is signed with an unknown key.")?;
+        let claims: Value = decode(token, key, validation).map_err(|it| reason(it.kind()))?.claims;
+        // Servers trim headers, so `ada ` would become `ada`.
+        let is_name = |it: &&str| it.trim() == *it && !it.contains(char::is_control);
+        let name = claims["sub"].as_str().filter(is_name).ok_or("The token has no valid `sub`.")?;
+        // Some providers grant any scope that a client asks for, so scopes must not look like roles.
+        let scopes = ["scope", "scp", "permissions"].into_iter().flat_map(|it| words(&claims[it]));
+        let scopes = scopes.filter(|scope| !scope.starts_with(ROLE_PREFIX)).map(str::to_owned);
+        let roles = words(&claims["roles"]).chain(words(&claims["realm_access"]["roles"]));
+        Ok(Identity {
+            name: [NAME_PREFIX, name].concat().into(),
+            plan: claims["plan"].as_str().map(Arc::from),
+            scopes: scopes.chain(roles.map(|role| [ROLE_PREFIX, role].concat())).collect(),
+        })
+    }
+}
+
+/// Returns whether a token says that it comes from our issuer, which proves nothing.
+pub(crate) fn names_issuer(token: &str, config: &Auth) -> bool {
+    let claims: Value = jsonwebtoken::dangerous::insecure_decode_claims(token).unwrap_or_default();
+    let names = config.issuer().zip(claims["iss"].as_str());
+    names.is_some_and(|(ours, named)| ours.ends_with(named.trim_end_matches('/')))
+}
+
+fn read_key(json: &Value, config: &Auth) -> Option<(DecodingKey, Validation)> {
+    let jwk = Jwk::deserialize(json).ok().filter(|_| json["use"] != "enc")?;
+    // Everybody can sign with a secret that an issuer publishes.
+    let is_safe =
+        |key: &DecodingKey| config.jwks.is_some() || key.family() != AlgorithmFamily::Hmac;
+    let key = DecodingKey::from_jwk(&jwk).ok().filter(is_safe)?;
+    let mut validation = match jwk.common.key_algorithm {
+        Some(algorithm) => Validation::new(Algorithm::try_from(algorithm).ok()?),
+        // The keys of Entra name no algorithm.
+        None => Validation::new_for_family(key.family()),
+    };
+    validation.validate_nbf = true;
+    validation.validate_aud = config.audience.is_some();
+    if let Some(audience) = &config.audience {
+        validation.set_audience(&[audience]);
+        validation.required_spec_claims.insert("aud".into());
+    }
+    if let Some(issuer) = config.issuer() {
+        // Auth0 adds a slash, and Google can leave out the scheme.
+        let short = issuer.split_once("://").map_or(issuer, |(_, rest)| rest);
+        validation.set_issuer(&[issuer, &format!("{issuer}/"), short]);
+        validation.required_spec_claims.insert("iss".into());
+    }
+    Some((key, validation))
+}
+
+/// Returns the items of a list, or the words of a text.
+fn words(claim: &Value) -> impl Iterator<Item = &str> {
+    let items = claim.as_array().into_iter().flatten().filter_map(Value::as_str);
+    items.chain(claim.as_str().unwrap_or_default().split_whitespace())
+}
+
+fn reason(error: &ErrorKind) -> &'static str {
+    match error {
+        ErrorKind::ExpiredSignature => "The token has expired.",
+        ErrorKind::ImmatureSignature => "The token is not valid yet.",
+        ErrorKind::InvalidIssuer => "The token has another issuer.",
+        ErrorKind::InvalidAudience => "The token has another audience.",
+        ErrorKind::MissingRequiredClaim(_) => "The token lacks `exp`, `iss`, or `aud`.",
+        ErrorKind::InvalidSignature => "The token has a wrong signature.",
+        _ => "The token is malformed, or its algorithm does not fit its key.",
+    }
+}

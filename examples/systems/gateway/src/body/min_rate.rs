@@ -1,0 +1,39 @@
+//! The lowest speed of a body. Only the time in which the gateway waits for the sender counts.
+
+use std::pin::Pin;
+use std::task::Context;
+use std::time::Duration;
+
+use tokio::time::{Instant, Sleep, sleep};
+
+/// The time that a sender has left. Waiting uses it up, and each byte adds some, up to the longest pause.
+#[derive(Debug)]
+pub(crate) struct MinRate {
+    longest_pause: Duration,
+    per_byte: Duration,
+    left: Duration,
+    /// Exists while the gateway waits.
+    timer: Option<Pin<Box<Sleep>>>,
+}
+
+impl MinRate {
+    /// Creates a pace. With 0 bytes per second, it only limits pauses.
+    pub(crate) fn new(longest_pause: Duration, bytes_per_second: u32) -> Self {
+        let per_byte =
+            Duration::from_secs(1).checked_div(bytes_per_second).unwrap_or(longest_pause);
+        Self { longest_pause, per_byte, left: longest_pause, timer: None }
+    }
+
+    /// Notes that the next bytes are missing, and returns whether the time is over. If not, wakes the task then.
+    pub(crate) fn is_late(&mut self, cx: &mut Context<'_>) -> bool {
+        self.timer.get_or_insert_with(|| Box::pin(sleep(self.left))).as_mut().poll(cx).is_ready()
+    }
+
+    pub(crate) fn note_bytes(&mut self, bytes: usize) {
+        if let Some(timer) = self.timer.take() {
+            self.left = timer.deadline().saturating_duration_since(Instant::now());
+        }
+        let earned = self.per_byte.saturating_mul(bytes.try_into().unwrap_or(u32::MAX));
+        self.left = self.left.saturating_add(earned).min(self.longest_pause);
+    }
+}

@@ -1,0 +1,47 @@
+//! The progress of a request body. It shows whether the client or the upstream causes a delay or an error.
+
+use std::sync::OnceLock;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+
+use crate::protocol::problem::Problem;
+
+#[derive(Debug, Default)]
+pub(crate) struct UploadProgress {
+    progress: Mutex<Progress>,
+    problem: OnceLock<Problem>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Progress {
+    last_part: Option<Instant>,
+    /// Whether the gateway waits for the client.
+    is_stalled: bool,
+}
+
+impl UploadProgress {
+    pub(crate) fn note_part(&self) {
+        *self.progress.lock() = Progress { last_part: Some(Instant::now()), is_stalled: false };
+    }
+
+    pub(crate) fn note_wait(&self) {
+        self.progress.lock().is_stalled = true;
+    }
+
+    pub(crate) fn fail(&self, problem: Problem) -> Problem {
+        *self.problem.get_or_init(|| problem)
+    }
+
+    /// Returns the reason why the body ended too early.
+    pub(crate) fn problem(&self) -> Option<Problem> {
+        self.problem.get().copied()
+    }
+
+    /// Returns the rest of a timeout that began with the last part, or the problem of the side that is late.
+    pub(crate) fn time_left(&self, timeout: Duration) -> Result<Duration, Problem> {
+        let Progress { last_part, is_stalled } = *self.progress.lock();
+        let left = last_part.and_then(|last_part| timeout.checked_sub(last_part.elapsed()));
+        left.ok_or(if is_stalled { Problem::RequestTimeout } else { Problem::ResponseTimeout })
+    }
+}

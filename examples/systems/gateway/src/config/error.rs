@@ -1,0 +1,23 @@
+//! The error of options that cannot work.
+
+use thiserror::Error;
+use voussoir::ConfigError;
+
+/// The error of an invalid configuration.
+#[derive(Debug, Error)]
+#[error("option `{path}`: {message}")]
+pub(crate) struct InvalidOption {
+    /// The option, such as `upstream.1.id`.
+    pub(crate) path: String,
+    pub(crate) message: String,
+}
+
+impl InvalidOption {
+    pub(crate) fn new(path: impl Into<String>, message: impl Into<String>) -> Self {
+        Self { path: path.into(), message: message.into() }
+    }
+
+    pub(crate) fn option(section: &str, error: &ConfigError) -> Self {
+        Self::new(format!("{section}.{}", error.option()), error.to_string())
+    }
+}

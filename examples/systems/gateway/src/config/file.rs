@@ -1,0 +1,99 @@
+//! Reads the configuration file, and shows the line of an error, so that you can fix it without a manual.
+
+use std::ops::Range;
+use std::path::Path;
+
+use serde_json::Value;
+use toml::de::{DeTable, DeValue};
+
+use crate::config::{Config, defaults};
+
+/// The options that need a restart.
+const FIXED: &str = "listen tls.listen console.listen console.token console.hosts \
+    timeouts.request_head timeouts.send timeouts.shutdown timeouts.shutdown_delay";
+
+impl Default for Config {
+    /// Returns the defaults, without upstreams.
+    fn default() -> Self {
+        read("gateway.toml", "").expect("valid defaults")
+    }
+}
+
+/// Reads the `text` of a file. Adds the defaults.
+pub(crate) fn read(file: &str, text: &str) -> Result<Config, String> {
+    // `toml` itself would make the compiler repeat the code of each section three times.
+    let mut document: Value = toml::from_str(text)
+        .map_err(|error| describe(file, text, error.span().unwrap_or_default(), error.message()))?;
+    defaults::add(&mut document);
+    let value = |option: &str| option.split('.').fold(&document, |it, key| &it[key]).to_string();
+    let fixed = FIXED.split(' ').map(|option| (option, value(option))).collect();
+    let config = serde_path_to_error::deserialize(document).map_err(|error| {
+        at_option(file, text, &error.path().to_string(), &reword(&error.inner().to_string()))
+    })?;
+    Ok(Config { fixed, ..config })
+}
+
+pub(crate) fn resolve_paths(Config { tls, upstreams, auth, log, .. }: &mut Config, folder: &Path) {
+    let certificates = tls.certificates.iter_mut().flat_map(|it| [&mut it.chain, &mut it.key]);
+    let issuers = upstreams.iter_mut().flat_map(|upstream| &mut upstream.issuers);
+    for path in certificates.chain(issuers).chain(&mut auth.jwks) {
+        *path = folder.join(&path);
+    }
+    if let Some(path) = log.requests.as_mut().filter(|path| *path != "-") {
+        *path = folder.join(&path).display().to_string();
+    }
+}
+
+/// Replaces the words of Rust in an error of serde, and suggests an option for one that is misspelled.
+fn reword(message: &str) -> String {
+    let mut names = message.split('`').skip(1).step_by(2);
+    if let Some(wrong) = names.next().filter(|_| message.starts_with("unknown field")) {
+        let distances = names.map(|name| (strsim::damerau_levenshtein(wrong, name), name));
+        return match distances.min() {
+            Some((..=2, name)) => format!("unknown option `{wrong}`: did you mean `{name}`?"),
+            _ => message.replacen("field", "option", 1),
+        };
+    }
+    let Some((found, expected)) = message.rsplit_once(", expected ") else { return message.into() };
+    let expected = match expected {
+        "u8" => "a whole number from 0 to 255",
+        "u16" | "u32" | "u64" | "usize" => "a whole number, 0 or more",
+        "a nonzero u16" => "a whole number from 1 to 65535",
+        "a nonzero u32" | "a nonzero usize" => "a whole number, 1 or more",
+        "f64" => "a number",
+        "a sequence" => "a list in [brackets]",
+        other if other == "a map" || other.starts_with("struct ") => "options in {braces}",
+        other => other,
+    };
+    format!("{found}, expected {expected}")
+}
+
+/// Describes an error at the option with this path, such as `upstream.1.id` or `upstream[1].id`, or at the
+/// innermost table around it if the file does not contain it.
+pub(crate) fn at_option(file: &str, text: &str, path: &str, message: &str) -> String {
+    let document = DeTable::parse(text).expect("valid TOML");
+    let (mut span, mut value) = (0..0, &DeValue::Table(document.get_ref().clone()));
+    let inherited = value.get("all_routes").and_then(|all| all.get_ref().as_table());
+    let inherited = inherited.filter(|_| path.starts_with("route"));
+    for step in path.split(['.', '[', ']']).filter(|step| !step.is_empty()) {
+        let mut tables = value.as_table().into_iter().chain(inherited);
+        if let Some((key, next)) = tables.find_map(|table| table.get_key_value(step)) {
+            span = if message.starts_with("unknown option") { key.span() } else { next.span() };
+            value = next.get_ref();
+        } else if let Some(next) = step.parse().ok().and_then(|index: usize| value.get(index)) {
+            (span, value) = (next.span(), next.get_ref());
+        }
+    }
+    describe(file, text, span, message)
+}
+
+/// Describes an error in the `text` of a file.
+fn describe(file: &str, text: &str, span: Range<usize>, message: &str) -> String {
+    let start = text[..span.start].rfind('\n').map_or(0, |end| end + 1);
+    let (row, column) = (text[..start].lines().count(), text[start..span.start].chars().count());
+    let line = text[start..].lines().next().unwrap_or_default().replace('\t', " ");
+    // Marks only the first line of a section.
+    let width = text[span].lines().next().unwrap_or_default().chars().count().max(1);
+    let (place, marks) = (format!("{file}:{}:{}", row + 1, column + 1), "^".repeat(width));
+    format!("{message}\n  --> {place}\n  | {line}\n  | {:column$}{marks}", "")
+}

@@ -1,0 +1,157 @@
+//! Finds options that are valid alone, but cannot do what they seem to say.
+
+use std::path::Path;
+
+use http::Uri;
+use http::uri::Authority;
+
+use crate::config::error::InvalidOption;
+use crate::config::{Cluster, Config, NAME_PREFIX, Route};
+
+/// The smallest `bounds.head` that hyper allows.
+const MIN_HEAD: usize = 8192;
+
+/// The methods of HTTP, of `WebDAV`, and of caches.
+const METHODS: &str = "GET HEAD POST PUT PATCH DELETE OPTIONS TRACE QUERY PURGE \
+    COPY LOCK MKCALENDAR MKCOL MOVE PROPFIND PROPPATCH REPORT SEARCH UNLOCK";
+
+/// These providers sign the tokens for the applications of all their customers.
+const SHARED_ISSUERS: [&str; 3] = ["google.com", "login.microsoftonline.", "sts.windows.net"];
+
+/// Returns an error for an option unless a condition holds. Both texts are formats.
+macro_rules! require {
+    ($holds:expr, $option:literal, $message:literal) => {
+        if !$holds {
+            return Err(InvalidOption::new(format!($option), format!($message)));
+        }
+    };
+}
+
+pub(crate) fn validate(config: &Config) -> Result<(), InvalidOption> {
+    let Config { upstreams, routes, tls, .. } = config;
+    let has_servers = !upstreams.is_empty() || config.open_clusters().next().is_some();
+    require!(has_servers, "upstream", "missing `[[upstream]]`: expected one or more");
+    check_unique("upstream", "id", upstreams, |upstream| &upstream.id)?;
+    check_unique("route", "name", routes, |route| &route.name)?;
+    check_unique("auth.key", "sha256", &config.auth.keys, |key| &key.sha256)?;
+    let is_long = config.console.token.as_ref().is_none_or(|token| token.len() >= 8);
+    require!(is_long, "console.token", "invalid token: expected 8 or more characters");
+    let head = config.bounds.head;
+    require!(head >= MIN_HEAD, "bounds.head", "invalid size {head}: expected {MIN_HEAD} or more");
+    require!(config.bounds.connections > 0, "bounds.connections", "expected 1 or more");
+    let are_used = tls.certificates.is_empty() || tls.listen.is_some();
+    require!(are_used, "tls.certificate.0", "unused certificate: expected `tls.listen`");
+    let is_path = config.health_page.as_deref().is_none_or(is_path);
+    require!(is_path, "health_page", "invalid path: expected a path such as /up");
+    if let Some(file) = &config.log.requests {
+        let exists = Path::new(".").join(file).parent().is_some_and(Path::is_dir);
+        require!(exists, "log.requests", "cannot create `{file}`: expected a folder that exists");
+    }
+    check_auth(config)?;
+    check_clusters(config)?;
+    routes.iter().enumerate().try_for_each(|(index, route)| {
+        check_route(route, &routes[..index], config).map_err(|error| {
+            InvalidOption::new(format!("route.{index}.{}", error.path), error.message)
+        })
+    })
+}
+
+fn check_clusters(Config { clusters, console, .. }: &Config) -> Result<(), InvalidOption> {
+    for (name, Cluster { token, lease, .. }) in clusters {
+        let Some(text) = token else {
+            require!(lease.is_none(), "cluster.{name}.lease", "unused lease: expected `token`");
+            continue;
+        };
+        let is_long = text.len() >= 16;
+        require!(is_long, "cluster.{name}.token", "invalid token: expected 16 or more characters");
+        let is_own = *token != console.token;
+        require!(is_own, "cluster.{name}.token", "expected another token than the console's");
+        let is_plain = name.bytes().all(|it| it.is_ascii_alphanumeric() || b"-_".contains(&it));
+        require!(is_plain, "cluster.{name}", "invalid name: expected letters, digits, - and _");
+    }
+    Ok(())
+}
+
+fn check_auth(Config { auth, limit, routes, .. }: &Config) -> Result<(), InvalidOption> {
+    if let Some(issuer) = &auth.issuer {
+        let has_keys =
+            auth.jwks.is_some() || issuer.starts_with("https://") || issuer.starts_with("http://");
+        require!(has_keys, "auth.issuer", "invalid issuer `{issuer}`: expected a URL, or `jwks`");
+        let is_own =
+            auth.audience.is_some() || !SHARED_ISSUERS.iter().any(|it| issuer.contains(it));
+        require!(is_own, "auth.issuer", "tokens of other apps would pass: expected `audience`");
+    }
+    let is_used = auth.audience.is_none() || auth.has_tokens();
+    require!(is_used, "auth.audience", "unused audience: expected `issuer` or `jwks`");
+    for (at, key) in auth.keys.iter().enumerate() {
+        let is_name = !key.name.starts_with(NAME_PREFIX) && !key.name.contains(char::is_control);
+        require!(is_name, "auth.key.{at}.name", "expected one line without `{NAME_PREFIX}`");
+        let Some(plan) = key.plan.as_deref() else { continue };
+        let mut limits = routes.iter().flat_map(|route| &route.limit).chain([limit]);
+        let exists = limits.any(|limit| limit.name == plan || limit.plans.contains_key(plan));
+        require!(exists, "auth.key.{at}.plan", "unknown plan `{plan}`: expected one of `plans`");
+    }
+    Ok(())
+}
+
+fn check_route(route: &Route, earlier: &[Route], config: &Config) -> Result<(), InvalidOption> {
+    for other in earlier {
+        let (is_hidden, name) = (covers(other, route), &other.name);
+        require!(!is_hidden, "name", "this route gets no requests: expected it before `{name}`");
+    }
+    if let Some(host) = &route.host {
+        let is_plain = host.parse::<Authority>().is_ok_and(|it| it.host() == host);
+        let is_name = is_plain && !host.contains('*') && host.trim_matches('.') == host;
+        require!(is_name, "host", "invalid host `{host}`: expected a name without `*` and port");
+    }
+    for method in &route.methods {
+        let exists = METHODS.split(' ').any(|known| known.eq_ignore_ascii_case(method));
+        require!(exists, "methods", "unknown method `{method}`: expected one of {METHODS}");
+    }
+    let (keys, has_tokens) = (&config.auth.keys, config.auth.has_tokens());
+    let is_open = !route.auth || has_tokens || !keys.is_empty();
+    require!(is_open, "auth", "no client can pass: expected `[[auth.key]]` or `auth.issuer`");
+    for scope in &route.scopes {
+        let exists = has_tokens || keys.iter().any(|key| key.scopes.contains(scope));
+        require!(exists, "scopes", "unknown scope `{scope}`: expected one that a key has");
+    }
+    let is_path = route.replace_prefix.as_deref().is_none_or(is_path);
+    require!(is_path, "replace_prefix", "invalid prefix: expected a path such as /v2");
+    let Some(cors) = &route.cors else { return Ok(()) };
+    require!(!route.forward_preflight, "forward_preflight", "expected either this or `cors`");
+    for origin in &cors.origins {
+        let is_site = origin.split_once("://").is_some_and(|(_, host)| !host.contains(['/', '*']));
+        let is_valid = is_site || origin == "*" && !cors.credentials;
+        require!(is_valid, "cors.origins", "expected https://host, or * without `credentials`");
+    }
+    Ok(())
+}
+
+/// Returns whether the `first` route matches every request that the `second` one matches.
+fn covers(first: &Route, second: &Route) -> bool {
+    let has_paths = first.path.covers(&second.path)
+        || first.ignore_case && first.lowercase_path().covers(&second.lowercase_path());
+    let host = |route: &Route| route.host.as_deref().map(str::to_ascii_lowercase);
+    has_paths
+        && (first.host.is_none() || host(first) == host(second))
+        && METHODS.split(' ').all(|method| first.has_method(method) || !second.has_method(method))
+        && first.headers.iter().all(|(name, value)| second.headers.get(name) == Some(value))
+}
+
+/// Checks that an `option` has a different value in each entry of a section.
+fn check_unique<T, V: PartialEq>(
+    section: &str,
+    option: &str,
+    entries: &[T],
+    value: fn(&T) -> &V,
+) -> Result<(), InvalidOption> {
+    for (at, entry) in entries.iter().enumerate() {
+        let is_new = entries[..at].iter().all(|other| value(other) != value(entry));
+        require!(is_new, "{section}.{at}.{option}", "duplicate: expected a unique {option}");
+    }
+    Ok(())
+}
+
+fn is_path(text: &str) -> bool {
+    text.starts_with('/') && text.parse::<Uri>().is_ok_and(|uri| uri.path() == text)
+}

@@ -1,0 +1,11 @@
+//! The rules of HTTP, TLS, and gRPC that all other parts follow. Nothing here has state.
+
+pub(crate) mod attempt_error;
+pub(crate) mod client;
+pub(crate) mod grpc;
+pub(crate) mod headers;
+pub(crate) mod path;
+pub(crate) mod problem;
+pub(crate) mod request_id;
+pub(crate) mod socket;
+pub(crate) mod tls;

@@ -1,0 +1,243 @@
+//! The headers that a proxy must remove, add, or correct (RFC 9110 and RFC 9112).
+
+use std::net::{IpAddr, Ipv6Addr};
+
+use common::trace::TRACEPARENT;
+use http::header::{
+    ACCESS_CONTROL_REQUEST_METHOD, CONNECTION, CONTENT_LENGTH, COOKIE, Entry, FORWARDED, HOST,
+    ORIGIN, PROXY_AUTHENTICATE, PROXY_AUTHORIZATION, TE, TRANSFER_ENCODING, UPGRADE, VIA,
+};
+use http::uri::Authority;
+use http::{HeaderMap, HeaderName, HeaderValue, Request, Version};
+use http_body::Body;
+
+use crate::protocol::client::Peer;
+use crate::protocol::request_id::REQUEST_ID;
+
+const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
+pub(crate) const FORWARDED_PREFIX: HeaderName = HeaderName::from_static("x-forwarded-prefix");
+pub(crate) const FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
+pub(crate) const API_KEY: HeaderName = HeaderName::from_static("x-api-key");
+/// Tells upstreams the name of the client.
+pub(crate) const AUTHENTICATED: HeaderName = HeaderName::from_static("x-authenticated-client");
+const KEEP_ALIVE: HeaderName = HeaderName::from_static("keep-alive");
+const PROXY_CONNECTION: HeaderName = HeaderName::from_static("proxy-connection");
+
+/// The headers that only concern one connection.
+const HOP_BY_HOP: [HeaderName; 8] = [
+    CONNECTION,
+    KEEP_ALIVE,
+    PROXY_AUTHENTICATE,
+    PROXY_AUTHORIZATION,
+    PROXY_CONNECTION,
+    TE,
+    TRANSFER_ENCODING,
+    UPGRADE,
+];
+
+/// Returns whether upstreams would trust a header that the client may have made up.
+pub(crate) fn is_forged(name: &str, is_from_proxy: bool) -> bool {
+    let is_of_proxies =
+        |name: &str| name.starts_with("x-forwarded-") || matches!(name, "forwarded" | "x-real-ip");
+    // Some servers prefer these URLs to the path that was checked, and CGI turns `Proxy` into `HTTP_PROXY`.
+    let is_forbidden = |name: &str| {
+        matches!(name, "x-authenticated-client" | "x-original-url" | "x-rewrite-url" | "proxy")
+    };
+    let is_checked = |name: &str| {
+        matches!(name, "x-api-key" | "x-request-id" | "content-length" | "transfer-encoding")
+    };
+    match imitated(name) {
+        Some(name) => is_forbidden(&name) || is_of_proxies(&name) || is_checked(&name),
+        None => is_forbidden(name) || !is_from_proxy && is_of_proxies(name),
+    }
+}
+
+/// Returns the other name under which WSGI and PHP read a header: `x_user` and `x.user` become `x-user`.
+fn imitated(name: &str) -> Option<String> {
+    name.bytes().any(|byte| matches!(byte, b'_' | b'.')).then(|| name.replace(['_', '.'], "-"))
+}
+
+/// Returns whether a server could read another value of a header than its first line.
+pub(crate) fn is_ambiguous(headers: &HeaderMap, name: &HeaderName) -> bool {
+    headers.get_all(name).iter().nth(1).is_some()
+        || headers.keys().any(|other| imitated(other.as_str()).is_some_and(|it| name == &*it))
+}
+
+/// Sets the headers in `changes`, and removes those whose value is empty there. Also removes imitations.
+pub(crate) fn change(headers: &mut HeaderMap, changes: &HeaderMap) {
+    for (name, value) in changes {
+        remove_if(headers, |other| name == other || imitated(other).is_some_and(|it| name == &*it));
+        headers.extend((!value.is_empty()).then(|| (name.clone(), value.clone())));
+    }
+}
+
+pub(crate) fn remove_if(headers: &mut HeaderMap, is_unwanted: impl Fn(&str) -> bool) {
+    while let Some(name) = headers.keys().find(|name| is_unwanted(name.as_str())).cloned() {
+        headers.remove(name);
+    }
+}
+
+/// Joins the cookies, which HTTP/2 sends one by one, into the single line of HTTP/1.1 (RFC 9113 §8.2.3).
+pub(crate) fn join_cookies(headers: &mut HeaderMap) {
+    if headers.get_all(COOKIE).iter().nth(1).is_some() {
+        let lines: Vec<_> = headers.get_all(COOKIE).iter().map(HeaderValue::as_bytes).collect();
+        if let Ok(joined) = lines.join(&b"; "[..]).try_into() {
+            headers.insert(COOKIE, joined);
+        }
+    }
+}
+
+/// Returns the names in all `Connection` headers.
+fn connection_options(headers: &HeaderMap) -> impl Iterator<Item = &str> {
+    let lines = headers.get_all(CONNECTION).iter().filter_map(|line| line.to_str().ok());
+    lines.flat_map(|line| line.split(',')).map(str::trim)
+}
+
+/// Removes the headers that only concern one connection (RFC 9110 §7.6.1), and those that `is_unwanted`.
+pub(crate) fn remove_hop_by_hop(
+    headers: &mut HeaderMap,
+    is_unwanted: impl Fn(&HeaderName) -> bool,
+) {
+    // Most connections only say that they stay open.
+    if headers.get_all(CONNECTION).iter().eq(["keep-alive"]) {
+        headers.remove(CONNECTION);
+    }
+    let found = headers.keys().filter(|name| HOP_BY_HOP.contains(name) || is_unwanted(name));
+    let mut found: Vec<HeaderName> = found.cloned().collect();
+    if found.is_empty() {
+        return;
+    }
+    let named = connection_options(headers).filter_map(|name| name.parse().ok());
+    // Otherwise, clients could hide their requests from the logs of upstreams.
+    found.extend(named.filter(|name| ![REQUEST_ID, TRACEPARENT].contains(name)));
+    if found.contains(&TRANSFER_ENCODING) {
+        // The chunks decide about the length. A wrong length would cut the body (RFC 9112 §6.3).
+        found.push(CONTENT_LENGTH);
+    }
+    if found.contains(&TE) && headers.get_all(TE).iter().any(|te| te == "trailers") {
+        // Trailers are forwarded.
+        found.retain(|name| name != TE);
+    }
+    for name in found {
+        headers.remove(name);
+    }
+}
+
+/// Returns whether a request asks to switch to the WebSocket protocol.
+///
+/// Other protocols are not supported. With `h2c`, a client could send any number of requests past
+/// the rate limiter.
+pub(crate) fn asks_for_websocket(headers: &HeaderMap) -> bool {
+    let is_websocket = |value: &HeaderValue| value.as_bytes().eq_ignore_ascii_case(b"websocket");
+    headers.get(UPGRADE).is_some_and(is_websocket)
+        && connection_options(headers).any(|name| name.eq_ignore_ascii_case("upgrade"))
+}
+
+/// Adds the headers that ask to switch to the WebSocket protocol, or agree to it.
+pub(crate) fn add_websocket(headers: &mut HeaderMap) {
+    headers.insert(CONNECTION, HeaderValue::from_static("upgrade"));
+    headers.insert(UPGRADE, HeaderValue::from_static("websocket"));
+}
+
+/// Tells the upstream where a request came from.
+///
+/// Completes the headers of a trusted proxy. Those of others must have been removed.
+pub(crate) fn add_forwarded(headers: &mut HeaderMap, peer: &Peer) {
+    append(headers, FORWARDED_FOR, &peer.text);
+    headers.entry(FORWARDED_PROTO).or_insert(HeaderValue::from_static(peer.scheme));
+    if headers.contains_key(FORWARDED) {
+        append(headers, FORWARDED, &forwarded_element(peer));
+    }
+}
+
+/// Adds the gateway to `Via`. `received` is the version of the message.
+pub(crate) fn add_via(headers: &mut HeaderMap, received: Version) {
+    let via = match received {
+        Version::HTTP_10 => "1.0 voussoir",
+        Version::HTTP_2 => "2.0 voussoir",
+        _ => "1.1 voussoir",
+    };
+    append(headers, VIA, &HeaderValue::from_static(via));
+}
+
+/// Sets `Host` to the host of the request target, if the target contains one (RFC 9112 §3.2.2).
+/// Clients with HTTP/1.0 may omit the header and get `default`.
+///
+/// `SHOP.example.` becomes `shop.example`, so that the upstream chooses the same site as the route.
+///
+/// # Errors
+///
+/// Returns an error if the host is missing or ambiguous.
+pub(crate) fn set_host(
+    headers: &mut HeaderMap,
+    target: Option<&Authority>,
+    version: Version,
+    default: &HeaderValue,
+) -> Result<(), &'static str> {
+    let mut hosts = headers.get_all(HOST).iter();
+    let host = match (hosts.next(), hosts.next(), target) {
+        (_, Some(_), _) => return Err("The request has several Host headers."),
+        (None, _, _) if version == Version::HTTP_11 => {
+            return Err("The request has no Host header.");
+        }
+        (_, None, Some(target)) => target.as_str().rsplit('@').next(),
+        (host, None, None) => host.unwrap_or(default).to_str().ok(),
+    };
+    let invalid = "The Host header is invalid.";
+    let (name, port) = split_port(host.ok_or(invalid)?);
+    let is_ipv6 = || name.strip_prefix('[')?.strip_suffix(']')?.parse::<Ipv6Addr>().ok();
+    let is_name = name.bytes().all(|it| it.is_ascii_alphanumeric() || b"-._".contains(&it));
+    let short = name.trim_end_matches('.');
+    if short.is_empty() || !is_name && is_ipv6().is_none() {
+        return Err(invalid);
+    }
+    let is_normal = short == name && !name.bytes().any(|byte| byte.is_ascii_uppercase());
+    if !is_normal || target.is_some() || version != Version::HTTP_11 {
+        let host = short.to_ascii_lowercase() + port;
+        headers.insert(HOST, host.try_into().map_err(|_| invalid)?);
+    }
+    Ok(())
+}
+
+/// Returns the host of a request, without its port.
+pub(crate) fn host(headers: &HeaderMap) -> &str {
+    split_port(headers.get(HOST).and_then(|host| host.to_str().ok()).unwrap_or_default()).0
+}
+
+/// Splits a host before the colon of its port.
+fn split_port(host: &str) -> (&str, &str) {
+    let name = host.trim_end_matches(|it: char| it.is_ascii_digit()).strip_suffix(':');
+    host.split_at(name.unwrap_or(host).len())
+}
+
+/// Appends a value to a list, and joins all its lines into one.
+fn append(headers: &mut HeaderMap, name: HeaderName, last: &HeaderValue) {
+    match headers.entry(name) {
+        Entry::Vacant(entry) => {
+            entry.insert(last.clone());
+        }
+        Entry::Occupied(mut entry) => {
+            let items = entry.iter().chain([last]).map(HeaderValue::as_bytes);
+            let joined = HeaderValue::from_bytes(&items.collect::<Vec<_>>().join(&b", "[..]));
+            // Joined values are always valid, so the fallback is never used.
+            entry.insert(joined.unwrap_or_else(|_| last.clone()));
+        }
+    }
+}
+
+/// Returns an element of the `Forwarded` header (RFC 7239).
+fn forwarded_element(peer: &Peer) -> HeaderValue {
+    let element = match peer.address {
+        IpAddr::V4(address) => format!("for={address};proto={}", peer.scheme),
+        IpAddr::V6(address) => format!("for=\"[{address}]\";proto={}", peer.scheme),
+    };
+    element.try_into().expect("an address and a scheme")
+}
+
+/// Returns the method that a browser asks about, if this is a preflight request of CORS.
+pub(crate) fn preflight(request: &Request<impl Body>) -> Option<&str> {
+    let is_preflight = request.method() == http::Method::OPTIONS
+        && request.body().is_end_stream()
+        && request.headers().contains_key(ORIGIN);
+    is_preflight.then(|| request.headers().get(ACCESS_CONTROL_REQUEST_METHOD))??.to_str().ok()
+}

@@ -1,0 +1,70 @@
+//! Gives each path one spelling, so that routes, limits, the cache, and the upstream all read the same path.
+
+use std::borrow::Cow;
+
+use http::uri::Uri;
+use voussoir::tower::path_readings;
+
+use crate::protocol::problem::Problem;
+
+const ENCODED_SLASHES: [&str; 4] = ["%2F", "%2f", "%5C", "%5c"];
+
+/// Removes empty and `.` segments, and decodes the characters that need no escape (RFC 3986 §6.2.2).
+///
+/// Refuses `..` and `\`. Browsers never send them, and servers disagree about their meaning.
+pub(crate) fn normalize(uri: &mut Uri) -> Result<(), Problem> {
+    let is_unusual = |pair: &[u8]| matches!(pair, [b'/', b'/' | b'.'] | [_, b'%' | b'\\']);
+    if !uri.path().as_bytes().windows(2).any(is_unusual) {
+        return Ok(());
+    }
+    let path = decode_unreserved(uri.path());
+    let path = path.ok_or(Problem::BadRequest("The path contains an invalid escape."))?;
+    let has_parent = |path: Cow<'_, str>| path.split('/').any(|segment| segment == "..");
+    if path.contains('\\') || readings(&path)?.any(has_parent) {
+        return Err(Problem::BadRequest("The path contains `..` or a backslash."));
+    }
+    let is_empty = |segment: &&str| matches!(*segment, "" | ".");
+    let mut segments: Vec<_> = path.split('/').filter(|segment| !is_empty(segment)).collect();
+    // A slash at the end stays, because servers redirect to it.
+    segments.extend(path.rsplit('/').next().filter(is_empty).map(|_| ""));
+    replace(uri, format!("/{}", segments.join("/")))
+}
+
+pub(crate) fn has_encoded_slash(path: &str) -> bool {
+    path.contains('%') && ENCODED_SLASHES.iter().any(|code| path.contains(code))
+}
+
+/// Returns the ways in which servers read a path. Some decode slashes, for example, and others drop `;parameters`.
+pub(crate) fn readings(path: &str) -> Result<impl Iterator<Item = Cow<'_, str>>, Problem> {
+    path_readings(path).ok_or(Problem::BadRequest("Servers can read the path in too many ways."))
+}
+
+/// Replaces the segments of a normalized path that `old` has matched.
+pub(crate) fn replace_prefix(uri: &mut Uri, old: &str, new: &str) -> Result<(), Problem> {
+    let skipped = old.split('/').count();
+    let rest = uri.path().splitn(skipped + 1, '/').nth(skipped).unwrap_or_default();
+    replace(uri, format!("{}/{rest}", new.trim_end_matches('/')))
+}
+
+/// Replaces the path, and keeps the query.
+pub(crate) fn replace(uri: &mut Uri, mut path: String) -> Result<(), Problem> {
+    path.extend(uri.query().into_iter().flat_map(|query| ["?", query]));
+    *uri = path.try_into().map_err(|_| Problem::BadRequest("The path is too long."))?;
+    Ok(())
+}
+
+/// Returns `None` for `%00` and for incomplete escapes. Otherwise, `%%32%65` would become `%2e`.
+fn decode_unreserved(path: &str) -> Option<String> {
+    let mut parts = path.split('%');
+    let mut decoded = parts.next()?.to_owned();
+    for part in parts {
+        let (digits, rest) = part.split_at_checked(2)?;
+        match char::from(hex::FromHex::from_hex(digits).map(u8::from_be_bytes).ok()?) {
+            '\0' => return None,
+            plain if plain.is_ascii_alphanumeric() || "-._~".contains(plain) => decoded.push(plain),
+            _ => decoded.extend(["%", digits]),
+        }
+        decoded.push_str(rest);
+    }
+    Some(decoded)
+}

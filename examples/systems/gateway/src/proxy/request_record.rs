@@ -1,0 +1,129 @@
+//! Follows a request to its end. Dropping its record reports it to the metrics, the logs, and the console, so
+//! that no request is missing there, however it ends.
+
+use std::error::Error;
+use std::mem::take;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Instant;
+
+use http::{HeaderMap, HeaderName, Response};
+
+use crate::protocol::attempt_error::with_sources;
+use crate::protocol::grpc;
+use crate::protocol::problem::Problem;
+use crate::proxy::connection_limits::Running;
+use crate::proxy::state::State;
+use crate::telemetry::log_entry::{End, LogEntry, Texts, millis, unix_time};
+use crate::telemetry::request_metrics::{CLIENT_LEFT, RequestMetrics};
+use crate::upstream::context::RequestContext;
+
+const RATE_LIMIT: HeaderName = HeaderName::from_static("ratelimit");
+
+#[derive(Debug)]
+pub(crate) struct RequestRecord {
+    pub(crate) entry: LogEntry,
+    pub(crate) state: Arc<State>,
+    /// Collects the attempts.
+    pub(crate) context: Option<Arc<RequestContext>>,
+    /// Keeps the connection from counting as idle.
+    pub(crate) running: Option<Arc<Running>>,
+    route: Option<Arc<RequestMetrics>>,
+    started: Instant,
+}
+
+impl RequestRecord {
+    pub(crate) fn new(state: Arc<State>, texts: Texts, client: IpAddr) -> Box<Self> {
+        let entry =
+            LogEntry { time: unix_time(), texts, client: Some(client), ..LogEntry::default() };
+        let started = Instant::now();
+        Box::new(Self { entry, state, context: None, running: None, route: None, started })
+    }
+
+    pub(crate) fn note_route(&mut self, route: &Arc<RequestMetrics>) {
+        route.in_flight.inc();
+        self.entry.route = Some(Arc::clone(&route.name));
+        self.route = Some(Arc::clone(route));
+    }
+
+    /// Notes the head of the response. With a `problem`, the gateway has answered itself.
+    pub(crate) fn note_head<B>(&mut self, response: &Response<B>, problem: Option<Problem>) {
+        let status = problem.map_or(response.status(), Problem::status);
+        self.note_status(status.as_u16(), problem.is_some() && status.is_client_error());
+        if let Some(limit) = response.headers().get(RATE_LIMIT) {
+            self.entry.texts.push(limit, 160);
+        }
+        if let Some(problem) = problem {
+            self.entry.problem = Some(problem.name());
+            self.entry.reason.get_or_insert_with(|| problem.to_string());
+        }
+    }
+
+    /// Notes that the body of the response broke off.
+    pub(crate) fn note_broken_body(&mut self, error: &dyn Error) {
+        self.entry.end = End::Upstream;
+        self.note_late_failure("incomplete-response", with_sources(error));
+    }
+
+    /// Notes the status of gRPC in the head or the trailers.
+    pub(crate) fn note_grpc(&mut self, headers: &HeaderMap) {
+        self.entry.grpc_status = grpc::status(headers);
+        if let Some(cause) = grpc::failure(headers).filter(|_| self.entry.problem.is_none()) {
+            self.note_late_failure("grpc-failure", cause);
+        }
+    }
+
+    fn note_late_failure(&mut self, problem: &'static str, cause: String) {
+        (self.entry.problem, self.entry.reason) = (Some(problem), Some(cause.clone()));
+        if let Some(route) = &self.route {
+            route.count_late_failure(cause);
+        }
+    }
+
+    fn note_status(&mut self, status: u16, is_refused: bool) {
+        let (entry, metrics, time) = (&mut self.entry, &self.state.metrics, self.started.elapsed());
+        (entry.status, entry.head_ms) = (status, (status != CLIENT_LEFT).then(|| millis(time)));
+        if let Some(context) = self.context.take() {
+            entry.attempts = take(&mut context.attempts.lock());
+        }
+        // An attempt that lost against a hedge ends after the one that answered.
+        let answered = entry.attempts.iter().rfind(|attempt| attempt.status == Some(status));
+        if let Some(attempt) = answered.or(entry.attempts.last()) {
+            entry.upstream = Some(Arc::clone(&attempt.upstream));
+            entry.reason = attempt.error.clone().filter(|_| !is_refused);
+        }
+        entry.is_refused = is_refused;
+        if is_refused { &metrics.denied } else { &metrics.allowed }.inc();
+        if let Some(route) = &self.route {
+            route.count(Some(status), time);
+        }
+    }
+}
+
+impl Drop for RequestRecord {
+    fn drop(&mut self) {
+        if self.entry.status == 0 {
+            self.note_status(CLIENT_LEFT, false);
+            self.entry.problem = Some("client-left");
+            self.entry.reason = Some("The client left before the response.".to_owned());
+        }
+        let (mut entry, state, now) = (take(&mut self.entry), &self.state, Instant::now());
+        entry.total_ms = millis(now - self.started);
+        if let Some(running) = &self.running {
+            running.note_end(now);
+        }
+        if let Some(route) = &self.route {
+            route.in_flight.dec();
+        }
+        if let Some(problem) = entry.problem {
+            state.metrics.count_problem(problem);
+            if !entry.is_refused && entry.status != CLIENT_LEFT {
+                state.warnings.request_failed(problem, &entry);
+            }
+        }
+        if state.log.load().as_ref().is_some_and(|log| !log.write(&entry)) {
+            state.metrics.lost_lines.inc();
+        }
+        state.recent.push(entry);
+    }
+}

@@ -1,0 +1,116 @@
+//! The last changes of a response: CORS, compression, and `response_headers`.
+//!
+//! They are not layers of the route, because they also apply to refusals. Without the headers of CORS, a
+//! web page could not see that its token has expired.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use http::header::{CACHE_CONTROL, CONTENT_ENCODING, CONTENT_TYPE, ETAG, VARY};
+use http::{Extensions, HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Version};
+use http_body::Body;
+use tower::{Layer, ServiceExt, service_fn};
+use tower_http::compression::predicate::{Predicate, SizeAbove};
+use tower_http::compression::{Compression, CompressionLevel};
+use tower_http::cors::{AllowHeaders, AllowMethods, AllowOrigin, CorsLayer};
+
+use crate::config::{Cors, Route};
+use crate::protocol::headers;
+use crate::proxy::response_body::ResponseBody;
+
+type Answer = Response<ResponseBody>;
+
+/// Smaller bodies fit into one packet anyway.
+const MIN_COMPRESSED: u64 = 1000;
+/// How long browsers remember the answer to a preflight request.
+const PREFLIGHT_AGE: Duration = Duration::from_secs(600);
+
+/// The headers of a request whose response needs changes.
+pub(crate) struct ResponseTransform(Box<Request<()>>);
+
+impl ResponseTransform {
+    /// Returns `None` if the route changes nothing.
+    pub(crate) fn new(route: &Route, request: &Request<impl Body>) -> Option<Self> {
+        (route.cors.is_some() || route.compress || !route.response_headers.is_empty()).then(|| {
+            let mut copy = Request::new(());
+            *copy.headers_mut() = request.headers().clone();
+            // The layer would take every request with `OPTIONS` for a preflight request.
+            *copy.method_mut() =
+                headers::preflight(request).map_or(Method::GET, |_| Method::OPTIONS);
+            Self(Box::new(copy))
+        })
+    }
+
+    pub(crate) async fn apply(self, route: &Route, mut response: Answer) -> Answer {
+        headers::change(response.headers_mut(), &route.response_headers);
+        if route.compress {
+            response = compress((*self.0).clone(), response).await;
+        }
+        if let Some(cors) = &route.cors {
+            // Otherwise, an upstream could allow more origins than the route.
+            headers::remove_if(response.headers_mut(), |name| name.starts_with("access-control-"));
+            // The layer replaces the response to a preflight request, which would lose its id.
+            let own = (self.0.method() == Method::OPTIONS).then(|| response.headers().clone());
+            let exposed: Vec<_> = response.headers().keys().cloned().collect();
+            let service = cors_layer(cors).expose_headers(exposed).layer(once(response));
+            Ok(response) = service.oneshot(*self.0).await;
+            response.headers_mut().extend(own.unwrap_or_default());
+        }
+        response
+    }
+}
+
+fn cors_layer(Cors { origins, credentials }: &Cors) -> CorsLayer {
+    let origins = if origins.iter().any(|origin| origin == "*") {
+        AllowOrigin::any()
+    } else {
+        AllowOrigin::list(origins.iter().filter_map(|origin| origin.parse().ok()))
+    };
+    CorsLayer::new()
+        .allow_origin(origins)
+        .allow_credentials(*credentials)
+        .allow_methods(AllowMethods::mirror_request())
+        .allow_headers(AllowHeaders::mirror_request())
+        .max_age(PREFLIGHT_AGE)
+}
+
+async fn compress(request: Request<()>, response: Answer) -> Answer {
+    let (status, was_plain) =
+        (response.status(), !response.headers().contains_key(CONTENT_ENCODING));
+    let service = Compression::new(once(response))
+        .quality(CompressionLevel::Fastest)
+        .compress_when(SizeAbove::new(MIN_COMPRESSED).and(is_text));
+    let Ok(mut response) = service.oneshot(request).await;
+    // The layer says 406 if the client accepts none of its encodings, but the upstream has done the work.
+    *response.status_mut() = status;
+    // Caches replace their stored headers with these, and would then send gzip to all clients.
+    if status == StatusCode::NOT_MODIFIED {
+        response.headers_mut().append(VARY, HeaderValue::from_static("accept-encoding"));
+    }
+    // A strong tag promises the same bytes, on which clients rely to continue a download.
+    if was_plain
+        && response.headers().contains_key(CONTENT_ENCODING)
+        && let Some(tag) = response.headers_mut().get_mut(ETAG)
+        && !tag.as_bytes().starts_with(b"W/")
+        && let Ok(weak) = HeaderValue::try_from([b"W/", tag.as_bytes()].concat())
+    {
+        *tag = weak;
+    }
+    response.map(ResponseBody::boxed)
+}
+
+fn is_text(_: StatusCode, _: Version, headers: &HeaderMap, _: &Extensions) -> bool {
+    let has = |name, part: &&str| {
+        headers.get_all(name).iter().any(|line| line.to_str().is_ok_and(|it| it.contains(part)))
+    };
+    ["text/", "json", "/xml", "+xml", "javascript"].iter().any(|it| has(CONTENT_TYPE, it))
+        && !["event-stream", "grpc"].iter().any(|it| has(CONTENT_TYPE, it))
+        && !has(CACHE_CONTROL, &"no-transform")
+}
+
+/// Returns a service that answers one request with this response.
+fn once(
+    mut response: Answer,
+) -> impl tower::Service<Request<()>, Response = Answer, Error = Infallible, Future: Send> {
+    service_fn(move |_| std::future::ready(Ok(std::mem::take(&mut response))))
+}

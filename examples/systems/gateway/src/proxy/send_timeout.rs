@@ -1,0 +1,57 @@
+//! The timeout for clients of HTTP/2 that read nothing. They can keep their connection alive meanwhile, so
+//! the timeout of the socket does not notice them.
+//!
+//! hyper does not poll a body while it waits for the client. So the timeout ends the whole task of the stream,
+//! which also frees the data in hyper's buffers.
+
+use std::cell::RefCell;
+use std::future::poll_fn;
+use std::pin::pin;
+use std::task::Poll;
+use std::time::Duration;
+
+use hyper::rt::Executor;
+
+use crate::body::min_rate::MinRate;
+
+tokio::task_local! {
+    static READER: RefCell<Reader>;
+}
+
+struct Reader {
+    min_rate: MinRate,
+    /// Whether hyper has a frame, and has not asked for the next one.
+    is_behind: bool,
+}
+
+/// Runs the streams of a connection with this timeout.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct SendTimeout(pub(crate) Duration);
+
+impl<F: Future<Output = ()> + Send + 'static> Executor<F> for SendTimeout {
+    fn execute(&self, stream: F) {
+        let reader = RefCell::new(Reader { min_rate: MinRate::new(self.0, 0), is_behind: false });
+        tokio::spawn(READER.scope(reader, async {
+            let mut stream = pin!(stream);
+            poll_fn(|cx| {
+                let has_ended = stream.as_mut().poll(cx).is_ready()
+                    || READER.with(|reader| {
+                        let mut reader = reader.borrow_mut();
+                        reader.is_behind && reader.min_rate.is_late(cx)
+                    });
+                if has_ended { Poll::Ready(()) } else { Poll::Pending }
+            })
+            .await;
+        }));
+    }
+}
+
+/// Notes that hyper has asked for the next frame of the response. Returns whether the client uses HTTP/2.
+pub(crate) fn note_poll(has_frame: bool) -> bool {
+    let noted = READER.try_with(|reader| {
+        let mut reader = reader.borrow_mut();
+        reader.min_rate.note_bytes(1);
+        reader.is_behind = has_frame;
+    });
+    noted.is_ok()
+}

@@ -1,0 +1,195 @@
+//! The state that all requests, health checks, and pages of the console share.
+
+use std::fmt::Display;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Instant;
+
+use arc_swap::{ArcSwap, ArcSwapOption};
+use common::events::History;
+use common::{Error, Shutdown};
+use http::HeaderValue;
+use parking_lot::Mutex;
+
+use crate::config::{self, Config};
+use crate::demo::{Demo, Server};
+use crate::protocol::request_id::RequestIds;
+use crate::proxy::connection_limits::Connections;
+use crate::route::snapshot::Snapshot;
+use crate::telemetry::access_log::AccessLog;
+use crate::telemetry::metrics::Metrics;
+use crate::telemetry::recent_requests::RecentRequests;
+use crate::telemetry::upstream_status::UpstreamStatus;
+use crate::telemetry::warnings::Warnings;
+use crate::upstream::cluster::Cluster;
+use crate::upstream::health;
+use crate::upstream::leases::Leases;
+
+/// The number of samples for the dashboard: one every 500 ms for two minutes.
+const SAMPLES: usize = 240;
+
+/// Everything in a gateway except its listeners.
+#[derive(Debug)]
+pub(crate) struct State {
+    /// The way of all requests, which a reload replaces.
+    pub(crate) snapshot: ArcSwap<Snapshot>,
+    pub(crate) log: ArcSwapOption<AccessLog>,
+    /// Locked while the snapshot is replaced, or the members of a cluster change.
+    sources: Mutex<Sources>,
+    /// The host for clients that name none.
+    pub(crate) own_host: HeaderValue,
+    pub(crate) console: config::Console,
+    pub(crate) timeouts: config::Timeouts,
+    pub(crate) request_ids: RequestIds,
+    pub(crate) metrics: Metrics,
+    pub(crate) history: History,
+    pub(crate) recent: RecentRequests,
+    pub(crate) warnings: Warnings,
+    pub(crate) connections: Connections,
+    pub(crate) demo: Option<Demo>,
+    pub(crate) shutdown: Shutdown,
+}
+
+/// The origins of the current snapshot.
+#[derive(Debug)]
+struct Sources {
+    /// The current configuration, but with the `fixed` options of the start.
+    config: Config,
+    leases: Leases,
+}
+
+impl State {
+    pub(crate) fn new(config: Config, demo: Option<Demo>) -> Result<Self, Error> {
+        let mut metrics = Metrics::new();
+        if let Some(redis) = &config.redis {
+            metrics.watch_redis(redis);
+        }
+
+        let shutdown = Shutdown::default();
+        let snapshot = Snapshot::new(&config, None, &metrics)?;
+        snapshot.clusters.values().for_each(|cluster| health::start(cluster, &shutdown));
+        metrics.note_certificates(&config.tls);
+        Ok(Self {
+            snapshot: ArcSwap::from_pointee(snapshot),
+            log: ArcSwapOption::new(AccessLog::open(&config.log)?),
+            sources: Mutex::new(Sources { config: config.clone(), leases: Leases::default() }),
+            own_host: HeaderValue::try_from(config.listen.to_string())?,
+            request_ids: RequestIds::new()?,
+            metrics,
+            history: History::new(SAMPLES),
+            recent: RecentRequests::default(),
+            warnings: Warnings::new(),
+            connections: Connections::default(),
+            demo,
+            shutdown,
+            console: config.console,
+            timeouts: config.timeouts,
+        })
+    }
+
+    /// Reads the configuration file again. Running requests end as they began. Limits, connections,
+    /// registrations, and the health of upstreams are kept. Returns the changed options that need a restart.
+    pub(crate) fn reload(&self) -> Result<Vec<&'static str>, Error> {
+        // Before the file is read. Otherwise, an older version could replace a newer one.
+        let mut sources = self.sources.lock();
+        let current = &sources.config;
+        // logrotate expects this, even if the configuration is invalid.
+        match AccessLog::open(&current.log) {
+            Ok(log) => self.log.store(log),
+            Err(error) => tracing::error!("{error}"),
+        }
+        let file = current.file.as_deref().ok_or("no configuration file: start with --config")?;
+        self.metrics.reload_failed.set(1);
+        let config = Config { redis: current.redis.clone(), ..Config::load(file)? };
+        config.expired.iter().for_each(|error| tracing::error!("{error}"));
+        let leases = sources.leases.after_reload(current, &config);
+        let snapshot =
+            Snapshot::new(&leases.add_to(&config), Some(&self.snapshot.load()), &self.metrics)?;
+        let log = AccessLog::open(&config.log)?;
+        snapshot.limits.apply()?;
+        snapshot.routes.iter().try_for_each(|route| route.limits.apply())?;
+        self.metrics.note_reload();
+        self.metrics.note_certificates(&config.tls);
+        self.replace_snapshot(snapshot);
+        self.log.store(log);
+        let ignored = config.fixed.iter().filter(|option| !current.fixed.contains(option));
+        let ignored = ignored.map(|(name, _)| *name).collect();
+        *sources = Sources { config: Config { fixed: current.fixed.clone(), ..config }, leases };
+        Ok(ignored)
+    }
+
+    /// Returns the token with which servers register in a cluster.
+    pub(crate) fn token(&self, cluster: &str) -> Option<String> {
+        self.sources.lock().config.token(cluster).map(String::from)
+    }
+
+    /// Adds a server to its cluster, or renews its lease. Returns whether it is new.
+    pub(crate) fn register(&self, server: &config::Upstream) -> Result<bool, Error> {
+        let Sources { config, leases } = &mut *self.sources.lock();
+        if leases.renew(server, Instant::now()) {
+            return Ok(false);
+        }
+        let cluster = self.cluster_of(server)?;
+        let replaced = leases.insert(server, config, Instant::now())?;
+        replaced.iter().try_for_each(|old| cluster.remove(&old.id))?;
+        health::watch(&cluster, cluster.add(server, &self.metrics)?, &self.shutdown);
+        Ok(true)
+    }
+
+    /// Removes a server if it has registered.
+    pub(crate) fn leave(&self, id: &str) -> Result<(), Error> {
+        let mut sources = self.sources.lock();
+        let Some(server) = sources.leases.remove(id) else { return Ok(()) };
+        tracing::info!("`{id}` has left");
+        self.cluster_of(&server)?.remove(id)
+    }
+
+    /// Removes the servers whose leases have ended.
+    pub(crate) fn expire(&self) -> Result<(), Error> {
+        let Sources { config, leases } = &mut *self.sources.lock();
+        leases.expire(config, Instant::now()).iter().try_for_each(|server| {
+            tracing::warn!("`{}` is gone: its lease has ended", server.id);
+            self.cluster_of(server)?.remove(&server.id)
+        })
+    }
+
+    fn cluster_of(&self, server: &config::Upstream) -> Result<Arc<Cluster>, Error> {
+        Ok(Arc::clone(Cluster::find(&self.snapshot.load().clusters, "cluster", &server.cluster)?))
+    }
+
+    fn replace_snapshot(&self, snapshot: Snapshot) {
+        let old = self.snapshot.load_full();
+        for (name, cluster) in &snapshot.clusters {
+            if old.clusters.get(name).is_none_or(|old| !Arc::ptr_eq(old, cluster)) {
+                health::start(cluster, &self.shutdown);
+            }
+        }
+        self.snapshot.store(Arc::new(snapshot));
+    }
+
+    /// Returns the state of each upstream, in the order of the configuration.
+    pub(crate) fn statuses(&self) -> Vec<UpstreamStatus> {
+        let snapshot = self.snapshot.load();
+        let mut statuses = Vec::new();
+        for cluster in snapshot.clusters.values() {
+            let members = cluster.members.load();
+            for backend in &cluster.balancer.backends() {
+                let Some(upstream) = members.find(&backend.id) else { continue };
+                let server = self.demo.as_ref().and_then(|demo| demo.server(upstream.id()));
+                statuses.push(upstream.status(backend, server.map(Server::is_running)));
+            }
+        }
+        statuses
+    }
+
+    /// Reports a connection that ended before its first request.
+    pub(crate) fn connection_failed(
+        &self,
+        problem: &'static str,
+        client: IpAddr,
+        reason: impl Display,
+    ) {
+        self.metrics.count_problem(problem);
+        self.warnings.connection_failed(problem, client, reason);
+    }
+}

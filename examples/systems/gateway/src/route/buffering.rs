@@ -1,0 +1,72 @@
+//! The steps between the limit and the policy of a route: injected faults, and the wait for the request body.
+//! Both come before the choice of an upstream, so that they occupy no upstream and no bulkhead, and neither
+//! retries nor ejection notice them.
+
+use std::time::Duration;
+
+use futures_util::future::{Either, FutureExt, TryFutureExt};
+use http::Request;
+use http_body::Body;
+use tower::Service;
+use voussoir::ConfigError;
+use voussoir::tower::RequestError;
+
+use crate::body::min_rate::MinRate;
+use crate::body::request::RequestBody;
+use crate::config::{self, Config, Faults};
+use crate::protocol::grpc;
+use crate::protocol::problem::Problem;
+use crate::route::fault_injection;
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Buffering {
+    faults: Option<Faults>,
+    buffer: usize,
+    longest_pause: Duration,
+    upload_rate: u32,
+    /// Whether all upstreams speak HTTP/2. Otherwise, a slow client could evade the buffer by claiming gRPC.
+    has_grpc: bool,
+}
+
+impl Buffering {
+    pub(crate) fn new(route: &config::Route, config: &Config) -> Result<Self, ConfigError> {
+        let mut upstreams = config.upstreams.iter().filter(|it| route.to.contains_key(&it.cluster));
+        // Servers that register themselves speak HTTP/1.1.
+        let is_open = config.open_clusters().any(|name| route.to.contains_key(name));
+        Ok(Self {
+            faults: route.faults.map(Faults::checked).transpose()?,
+            buffer: route.buffer,
+            longest_pause: config.timeouts.request_body,
+            upload_rate: config.bounds.upload_rate,
+            has_grpc: !is_open && upstreams.all(|upstream| upstream.http2),
+        })
+    }
+
+    /// Passes a request to a service that is always ready.
+    pub(crate) fn pass<S>(
+        &self,
+        mut request: Request<RequestBody>,
+        next: &mut S,
+    ) -> impl Future<Output = Result<S::Response, Problem>> + Send + use<S>
+    where
+        S: Service<Request<RequestBody>, Error = RequestError, Future: Send>,
+        S: Clone + Send + 'static,
+    {
+        let is_stream = self.buffer == 0 || (self.has_grpc && grpc::is_call(&request));
+        if self.faults.is_none() && (is_stream || request.body().is_end_stream()) {
+            return Either::Left(next.call(request).err_into());
+        }
+        let (this, mut next) = (*self, next.clone());
+        let response = async move {
+            if let Some(faults) = this.faults {
+                fault_injection::inject(faults).await?;
+            }
+            if !is_stream {
+                let min_rate = MinRate::new(this.longest_pause, this.upload_rate);
+                request.body_mut().buffer(this.buffer, min_rate).await?;
+            }
+            Ok(next.call(request).await?)
+        };
+        Either::Right(response.boxed())
+    }
+}

@@ -1,0 +1,41 @@
+//! Loads a configuration. This is not in `config`, because only building the routes shows whether all options
+//! fit together.
+
+use std::path::Path;
+
+use common::Error;
+
+use crate::config::Config;
+use crate::config::error::InvalidOption;
+use crate::config::file::{at_option, read, resolve_paths};
+use crate::protocol::tls;
+use crate::route::snapshot::Snapshot;
+use crate::telemetry::metrics::Metrics;
+
+impl Config {
+    /// Reads and checks a file.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the file cannot be read or contains an invalid value.
+    pub fn load(path: &Path) -> Result<Self, Error> {
+        let text = std::fs::read_to_string(path)
+            .map_err(|error| format!("cannot read `{}`: {error}", path.display()))?;
+        Ok(Self { file: Some(path.into()), ..Self::parse(&path.display().to_string(), &text)? })
+    }
+
+    /// Reads and checks the text of a file. Paths in the text begin at the folder of the file.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error for the first invalid value.
+    pub fn parse(file: &str, text: &str) -> Result<Self, Error> {
+        let mut config = read(file, text)?;
+        resolve_paths(&mut config, Path::new(file).parent().unwrap_or(Path::new("")));
+        let locate = |error: InvalidOption| at_option(file, text, &error.path, &error.message);
+        // Finds the options that do not fit together.
+        Snapshot::new(&config, None, &Metrics::new()).map_err(locate)?;
+        config.expired = tls::find_expired(&config.tls).map(locate);
+        Ok(config)
+    }
+}

@@ -1,0 +1,79 @@
+//! The rate limits of clients, which can depend on their plans.
+
+use std::iter;
+use std::sync::Arc;
+
+use voussoir::ConfigError;
+use voussoir::ratelimit::{Plan, RateLimit, RateLimiter, RateLimiterBuilder};
+use voussoir::redis::{Redis, SharedLimiter};
+use voussoir::tower::RateLimitLayer;
+
+use crate::config::ClientLimit;
+use crate::upstream::context::RequestContext;
+
+/// The limits of a route, or those that all other routes share.
+#[derive(Debug)]
+pub(crate) struct RateLimits {
+    config: ClientLimit,
+    limiter: RateLimiter,
+    /// Replaces `limiter` if several gateways count together.
+    shared: Option<SharedLimiter>,
+}
+
+impl RateLimits {
+    /// Creates the limits of a `route`, or of none if its name is empty. Clients keep what they have used of
+    /// the `old` ones.
+    pub(crate) fn new(
+        route: &str,
+        config: &ClientLimit,
+        redis: Option<&Redis>,
+        old: Option<&Arc<Self>>,
+    ) -> Result<Arc<Self>, ConfigError> {
+        let options = options(config);
+        let limiter = options.clone().build()?;
+        let shared = redis.map(|redis| {
+            let name = format!("gateway/{}", route.replace(':', "%3A"));
+            SharedLimiter::builder(name, options).build(redis)
+        });
+
+        let new = (limiter, shared.transpose()?);
+        let (limiter, shared) = old.map_or(new, |old| (old.limiter.clone(), old.shared.clone()));
+        Ok(Arc::new(Self { config: config.clone(), limiter, shared }))
+    }
+
+    /// Gives an old limiter the new options. Call it when the whole configuration is known to be valid.
+    pub(crate) fn apply(&self) -> Result<(), ConfigError> {
+        let limiter: &dyn RateLimit = match &self.shared {
+            Some(shared) => shared,
+            None => &self.limiter,
+        };
+        for restarted in limiter.reconfigure(options(&self.config))? {
+            tracing::warn!("{restarted}");
+        }
+        Ok(())
+    }
+
+    /// Returns the layer, unless the limits are turned off.
+    pub(crate) fn layer(&self) -> Option<RateLimitLayer> {
+        let layer = self.shared.clone().map_or_else(|| by_client(self.limiter.clone()), by_client);
+        self.config.enabled.then_some(layer)
+    }
+
+    /// Returns the number of clients.
+    pub(crate) fn clients(&self) -> usize {
+        self.limiter.len()
+    }
+}
+
+fn by_client(limiter: impl RateLimit) -> RateLimitLayer {
+    RateLimitLayer::by_key(limiter, |request| {
+        Some(RequestContext::of(request)?.client.text().into())
+    })
+    .plan(|request| RequestContext::of(request)?.plan.as_deref())
+}
+
+fn options(config: &ClientLimit) -> RateLimiterBuilder {
+    let first = Plan::new(&config.name, config.rate);
+    let others = config.plans.iter().map(|(name, rate)| Plan::new(name, *rate));
+    RateLimiterBuilder::from_plans(iter::once(first).chain(others)).max_keys(config.max_keys)
+}

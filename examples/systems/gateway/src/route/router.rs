@@ -1,0 +1,69 @@
+//! Finds the route of a request whose path and host are normalized.
+
+use http::Request;
+use http_body::Body;
+use voussoir::tower::PathPattern;
+
+use crate::config::Route;
+use crate::protocol::headers;
+use crate::protocol::path;
+use crate::protocol::problem::Problem;
+
+/// Each route, with its path in lower case.
+#[derive(Debug)]
+pub(crate) struct Router(Vec<(Route, PathPattern)>);
+
+impl Router {
+    pub(crate) fn new(routes: &[Route]) -> Self {
+        Self(routes.iter().map(|route| (route.clone(), route.lowercase_path())).collect())
+    }
+
+    /// Returns the index of the first route that matches a request.
+    pub(crate) fn find(&self, request: &Request<impl Body>) -> Result<usize, Problem> {
+        let path = request.uri().path();
+        let index = self.first(request, path, false).ok_or(Problem::NoRoute)?;
+        if !self.0[index].0.encoded_slashes && path::has_encoded_slash(path) {
+            return Err(Problem::BadRequest("This route does not allow encoded slashes."));
+        }
+        let is_guarded = |route: &Route| route.needs_identity() || route.limit.is_some();
+        if !self.0.iter().any(|(route, _)| is_guarded(route)) {
+            return Ok(index);
+        }
+        let mut conditions = self.0.iter().flat_map(|(route, _)| route.headers.keys());
+        if conditions.any(|name| headers::is_ambiguous(request.headers(), name)) {
+            return Err(Problem::BadRequest("A header that chooses the route is ambiguous."));
+        }
+        // Express answers `/ADMIN` like `/admin`, and Tomcat does so for `/admin;x`.
+        let evades = |reading: &str| {
+            let others = [false, true].map(|any_case| self.first(request, reading, any_case));
+            others.into_iter().flatten().any(|other| other != index && is_guarded(&self.0[other].0))
+        };
+        if path::readings(path)?.any(|reading| evades(&reading)) {
+            return Err(Problem::BadRequest("The path is another spelling of a protected path."));
+        }
+        Ok(index)
+    }
+
+    fn first(&self, request: &Request<impl Body>, path: &str, any_case: bool) -> Option<usize> {
+        self.0.iter().position(|(route, lowercase)| {
+            let has_path = route.path.matches(path)
+                || (any_case || route.ignore_case) && lowercase.matches(&path.to_ascii_lowercase());
+            has_path && meets_other_conditions(route, request)
+        })
+    }
+}
+
+fn meets_other_conditions(route: &Route, request: &Request<impl Body>) -> bool {
+    let all = request.headers();
+    if route.host.as_ref().is_some_and(|host| !host.eq_ignore_ascii_case(headers::host(all))) {
+        return false;
+    }
+    match headers::preflight(request).filter(|_| route.cors.is_some() || route.forward_preflight) {
+        // A preflight request lacks the headers of the request that it announces.
+        Some(method) => route.has_method(method),
+        None => {
+            route.has_method(request.method().as_str())
+                && route.headers.iter().all(|(name, value)| all.get(name) == Some(value))
+        }
+    }
+}

@@ -1,0 +1,93 @@
+//! Everything that the configuration decides about requests. A snapshot is checked as a whole and replaced as
+//! a whole, so that no request sees a mixture of two configurations.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use http::Request;
+use http_body::Body;
+use rustls::ServerConfig;
+
+use crate::auth::Authenticator;
+use crate::config::error::InvalidOption;
+use crate::config::validate::validate;
+use crate::config::{Bounds, Config};
+use crate::protocol::client::ClientAddresses;
+use crate::protocol::problem::Problem;
+use crate::protocol::tls;
+use crate::route::Route;
+use crate::route::direct_response::DirectResponses;
+use crate::route::rate_limits::RateLimits;
+use crate::route::router::Router;
+use crate::telemetry::metrics::Metrics;
+use crate::upstream::cluster::Cluster;
+
+/// The way of all requests.
+#[derive(Debug)]
+pub(crate) struct Snapshot {
+    pub(crate) addresses: ClientAddresses,
+    pub(crate) auth: Authenticator,
+    pub(crate) tls: Option<Arc<ServerConfig>>,
+    pub(crate) bounds: Bounds,
+    pub(crate) clusters: BTreeMap<String, Arc<Cluster>>,
+    pub(crate) direct_responses: DirectResponses,
+    router: Router,
+    pub(crate) routes: Vec<Arc<Route>>,
+    /// The limits for routes that have none of their own.
+    pub(crate) limits: Arc<RateLimits>,
+}
+
+impl Snapshot {
+    /// Checks a configuration and creates its snapshot, which takes over the state of the `old` one.
+    pub(crate) fn new(
+        config: &Config,
+        old: Option<&Self>,
+        metrics: &Metrics,
+    ) -> Result<Self, InvalidOption> {
+        validate(config)?;
+        let addresses = ClientAddresses::new(&config.client)
+            .map_err(|error| InvalidOption::option("client", &error))?;
+        let limits =
+            RateLimits::new("", &config.limit, config.redis.as_ref(), old.map(|old| &old.limits))
+                .map_err(|error| InvalidOption::option("limit", &error))?;
+
+        let mut clusters = BTreeMap::new();
+        for name in config.upstreams.iter().map(|it| &it.cluster).chain(config.open_clusters()) {
+            if !clusters.contains_key(name) {
+                let old = old.and_then(|old| old.clusters.get(name));
+                clusters.insert(name.clone(), Cluster::new(name, config, old, metrics)?);
+            }
+        }
+        for name in config.clusters.keys() {
+            Cluster::find(&clusters, &format!("cluster.{name}"), name)?;
+        }
+
+        let routes = config.routes.iter().enumerate().map(|(index, route)| {
+            let old = old.and_then(|old| old.routes.iter().find(|o| o.config.name == route.name));
+            let (path, old) = (format!("route.{index}"), old.map(AsRef::as_ref));
+            Route::new(&path, route, config, &clusters, &limits, old, metrics).map(Arc::new)
+        });
+        Ok(Self {
+            routes: routes.collect::<Result<_, _>>()?,
+            addresses,
+            auth: Authenticator::new(&config.auth, old.map(|old| &old.auth))?,
+            tls: tls::server_config(&config.tls)?,
+            bounds: config.bounds.clone(),
+            clusters,
+            direct_responses: DirectResponses::new(config),
+            router: Router::new(&config.routes),
+            limits,
+        })
+    }
+
+    /// Returns the first route that matches a request.
+    pub(crate) fn route(&self, request: &Request<impl Body>) -> Result<&Arc<Route>, Problem> {
+        self.router.find(request).map(|index| &self.routes[index])
+    }
+
+    /// Returns the number of clients that the limiters track.
+    pub(crate) fn clients(&self) -> usize {
+        let own = self.routes.iter().filter(|route| route.config.limit.is_some());
+        self.limits.clients() + own.map(|route| route.limits.clients()).sum::<usize>()
+    }
+}

@@ -1,0 +1,77 @@
+//! Traffic splitting: the choice of a cluster by its share, and then of one of its upstreams.
+
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use http::{Request, Response};
+use tower::Service;
+use voussoir::balance::{Algorithm, Backend, Balancer, EjectionPolicy};
+use voussoir::tower::{Balanced, ReplayBody, RequestError, ResponseFuture, TrackedBody};
+
+use crate::body::request::RequestBody;
+use crate::config;
+use crate::config::error::InvalidOption;
+use crate::upstream::Upstream;
+use crate::upstream::classifier::Classifier;
+use crate::upstream::cluster::Cluster;
+use crate::upstream::response_body::UpstreamBody;
+
+pub(super) fn balanced(cluster: &Arc<Cluster>) -> Balanced<Upstream> {
+    let (balancer, cluster) = (cluster.balancer.clone(), Arc::clone(cluster));
+    Balanced::new(balancer)
+        .classify(Classifier::Balancer)
+        .pick_by(move |_, request, tried| cluster.pick(request, tried))
+}
+
+/// Distributes requests among clusters by their shares.
+#[derive(Clone)]
+pub(super) struct Split {
+    clusters: Arc<[(Arc<Cluster>, Balanced<Upstream>)]>,
+    /// Picks the index of a cluster. `None` if there is only one.
+    shares: Option<Balancer<usize>>,
+}
+
+pub(super) fn split(
+    route: &config::Route,
+    clusters: &[Arc<Cluster>],
+    path: &str,
+) -> Result<Split, InvalidOption> {
+    let shares = (clusters.len() > 1).then(|| {
+        let shares = route.to.iter().enumerate();
+        let shares = shares
+            .map(|(index, (name, share))| Backend::new(name.as_str(), index).with_weight(*share));
+        // The picks are dropped without an outcome, so outlier detection would eject the cluster with the most requests.
+        let no_ejection = EjectionPolicy::default().max_share(0.0);
+        Balancer::builder(Algorithm::RoundRobin).backends(shares).ejection(no_ejection).build()
+    });
+    let shares = shares.transpose().map_err(|error| InvalidOption::option(path, &error))?;
+    if route.to.values().all(|share| *share == 0) {
+        return Err(InvalidOption::new(
+            format!("{path}.to"),
+            "no cluster: expected a share above 0",
+        ));
+    }
+    let clusters = clusters.iter().map(|cluster| (Arc::clone(cluster), balanced(cluster)));
+    Ok(Split { clusters: clusters.collect(), shares })
+}
+
+impl Service<Request<ReplayBody<RequestBody>>> for Split {
+    type Response = Response<TrackedBody<UpstreamBody>>;
+    type Error = RequestError;
+    type Future = ResponseFuture<TrackedBody<UpstreamBody>, RequestError>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), RequestError>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, request: Request<ReplayBody<RequestBody>>) -> Self::Future {
+        let Some(shares) = &self.shares else { return self.clusters[0].1.clone().call(request) };
+        let is_healthy = |index: &usize| self.clusters[*index].0.balancer.is_healthy();
+        let kept = self.clusters.iter().position(|(cluster, _)| cluster.keeps(request.headers()));
+        let index = kept.filter(is_healthy).or_else(|| {
+            let pick = shares.pick_if(|share| is_healthy(share.value()));
+            pick.or_else(|_| shares.pick()).ok().map(|pick| *pick.value())
+        });
+        self.clusters[index.unwrap_or(0)].1.clone().call(request)
+    }
+}

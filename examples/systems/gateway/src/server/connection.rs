@@ -1,0 +1,184 @@
+//! The connections of clients.
+
+use std::convert::Infallible;
+use std::future::pending;
+use std::io;
+use std::net::SocketAddr;
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::{AbortHandle, Abortable, FutureExt};
+use http::{Request, Response};
+use hyper::body::Incoming;
+use hyper::server::conn::{http1, http2};
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use rustls::ServerConfig;
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+use tokio_rustls::TlsAcceptor;
+use tokio_util::either::Either;
+
+use crate::config::Timeouts;
+use crate::protocol::client::Peer;
+use crate::protocol::problem::Problem;
+use crate::protocol::socket::{self, BUFFER};
+use crate::protocol::tls::Stream;
+use crate::proxy;
+use crate::proxy::connection_limits::Slot;
+use crate::proxy::request_record::RequestRecord;
+use crate::proxy::response_body::ResponseBody;
+use crate::proxy::send_timeout::SendTimeout;
+use crate::proxy::state::State;
+use crate::telemetry::log_entry::{End, Texts};
+
+/// The time for a TLS handshake.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The connection of a client. It does not keep the snapshot, whose health checks would then run for as long as the
+/// client stays.
+struct Inbound {
+    state: Arc<State>,
+    peer: Peer,
+    slot: Arc<Slot>,
+    /// The largest size of a head.
+    head: usize,
+}
+
+/// Answers the requests of one connection. The scheme is `http` or `https`.
+pub(crate) async fn serve(
+    stream: TcpStream,
+    from: SocketAddr,
+    scheme: &'static str,
+    state: Arc<State>,
+) {
+    let (snapshot, peer) = (state.snapshot.load_full(), Peer::new(from.ip(), scheme));
+    let (client, is_proxy) =
+        (snapshot.addresses.key(peer.address), snapshot.addresses.trusts(&peer));
+    let (task, abort) = AbortHandle::new_pair();
+    let Some(slot) = state.connections.admit(client, is_proxy, &snapshot.bounds, task) else {
+        let reason = "closed a new one: see `bounds.connections` and `bounds.per_client`";
+        return state.connection_failed("too-many-connections", peer.address, reason);
+    };
+    let tls = match (scheme, &snapshot.tls) {
+        ("http", _) => None,
+        (_, Some(tls)) => Some(Arc::clone(tls)),
+        // A reload has removed all certificates.
+        (_, None) => return,
+    };
+    socket::configure(&stream, Some(state.timeouts.send));
+    let inbound = Inbound { state, peer, slot, head: snapshot.bounds.head };
+    drop(snapshot);
+    let _ = Abortable::new(inbound.run(stream, tls), abort).await;
+}
+
+impl Inbound {
+    async fn run(&self, stream: TcpStream, tls: Option<Arc<ServerConfig>>) {
+        let opened = self.state.shutdown.draining.run_until_cancelled(self.open(stream, tls));
+        match Box::pin(opened).await {
+            Some(Ok((stream, true))) => Box::pin(self.serve_http2(stream)).await,
+            Some(Ok((stream, false))) => self.serve_http1(stream).await,
+            Some(Err(error)) if error.kind() == io::ErrorKind::InvalidData => {
+                self.state.connection_failed("tls-failed", self.peer.address, error);
+            }
+            // Browsers and the health checks of balancers open connections that they do not use.
+            _ => {}
+        }
+    }
+
+    /// Returns the stream for HTTP, and whether the client speaks HTTP/2.
+    async fn open(
+        &self,
+        stream: TcpStream,
+        tls: Option<Arc<ServerConfig>>,
+    ) -> io::Result<(Stream, bool)> {
+        let Some(tls) = tls else {
+            // Without TLS, clients of gRPC simply begin with the preface of HTTP/2 (RFC 9113 §3.3).
+            let mut start = [0; 4];
+            timeout(self.state.timeouts.request_head, stream.peek(&mut start)).await??;
+            return Ok((Either::Left(stream), start == *b"PRI "));
+        };
+        let stream = timeout(HANDSHAKE_TIMEOUT, TlsAcceptor::from(tls).accept(stream)).await??;
+        let is_http2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
+        Ok((Either::Right(Box::new(stream.into())), is_http2))
+    }
+
+    async fn serve_http1(&self, stream: Stream) {
+        let connection = http1::Builder::new()
+            .timer(TokioTimer::new())
+            .header_read_timeout(self.state.timeouts.request_head)
+            .max_buf_size(self.head)
+            .writev(false)
+            .serve_connection(TokioIo::new(stream), service_fn(|request| self.answer(request)))
+            .with_upgrades();
+        let finish = http1::UpgradeableConnection::graceful_shutdown;
+        if let Err(error) = self.drive(connection, finish, pending()).await
+            && error.is_parse()
+        {
+            self.record_unreadable(&error);
+        }
+    }
+
+    async fn serve_http2(&self, stream: Stream) {
+        let Timeouts { request_head, send, .. } = self.state.timeouts;
+        let connection = http2::Builder::new(SendTimeout(send))
+            .timer(TokioTimer::new())
+            // hyper refuses larger heads without a trace, so `proxy` checks the exact limit.
+            .max_header_list_size(self.head.saturating_mul(2).try_into().unwrap_or(u32::MAX))
+            .initial_stream_window_size(4 * BUFFER)
+            .max_send_buf_size(BUFFER as usize)
+            // Closes connections whose client has vanished.
+            .keep_alive_interval(request_head)
+            .serve_connection(TokioIo::new(stream), service_fn(|request| self.answer(request)));
+        let finish = http2::Connection::graceful_shutdown;
+        tokio::select! {
+            // The requests report their errors themselves.
+            _ = self.drive(connection, finish, self.slot.idle_for(request_head)) => {}
+            // The client ignores the request to close the connection.
+            () = self.slot.idle_for(request_head.saturating_add(send)) => {}
+        }
+    }
+
+    fn answer(
+        &self,
+        request: Request<Incoming>,
+    ) -> impl Future<Output = Result<Response<ResponseBody>, Infallible>> + use<> {
+        proxy::answer(&self.state, &self.peer, &self.slot, request).map(Ok)
+    }
+
+    /// Runs a connection. When it is `idle` or the gateway stops, asks it to `finish` after its running requests.
+    async fn drive<C: Future<Output = hyper::Result<()>>>(
+        &self,
+        connection: C,
+        finish: impl FnOnce(Pin<&mut C>),
+        idle: impl Future<Output = ()>,
+    ) -> hyper::Result<()> {
+        let (mut connection, shutdown) = (pin!(connection), &self.state.shutdown);
+        // Each poll locks the token, so all connections would compete for a shared one.
+        let draining = shutdown.draining.child_token();
+        tokio::select! {
+            biased;
+            result = &mut connection => return result,
+            () = draining.cancelled() => {}
+            () = idle => {}
+        }
+        finish(connection.as_mut());
+        shutdown.canceled.run_until_cancelled(connection).await.unwrap_or(Ok(()))
+    }
+
+    /// Records a request that hyper has refused.
+    fn record_unreadable(&self, error: &hyper::Error) {
+        let reason = error.to_string();
+        let problem = match error.is_parse_too_large() {
+            // Only the message tells these two apart.
+            true if reason.contains("URI") => Problem::PathTooLong,
+            true => Problem::HeadTooLarge,
+            false => Problem::BadRequest("The request is not valid HTTP."),
+        };
+        let mut record =
+            RequestRecord::new(Arc::clone(&self.state), Texts::default(), self.peer.address);
+        record.note_head(&Response::new(()), Some(problem));
+        (record.entry.reason, record.entry.end) = (Some(reason), End::Complete);
+    }
+}

@@ -1,0 +1,128 @@
+//! The facts about one request, as the log and the console show them.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use common::trace::TRACEPARENT;
+use http::header::{HOST, USER_AGENT};
+use http::uri::PathAndQuery;
+use http::{HeaderValue, Request, Version};
+use serde::{Serialize, Serializer};
+
+use crate::protocol::problem::Problem;
+use crate::protocol::request_id::REQUEST_ID;
+
+#[derive(Clone, Debug, Default, Serialize)]
+pub(crate) struct LogEntry {
+    /// The start of the request, in seconds since 1970.
+    pub(crate) time: f64,
+    #[serde(flatten)]
+    pub(crate) texts: Texts,
+    pub(crate) client: Option<IpAddr>,
+    /// The name that the client has proved.
+    pub(crate) user: Option<Arc<str>>,
+    pub(crate) route: Option<Arc<str>>,
+    /// The upstream that answered, or else the last one that was tried.
+    pub(crate) upstream: Option<Arc<str>>,
+    pub(crate) attempts: Vec<Attempt>,
+    /// Whether the response comes from the cache.
+    pub(crate) cached: bool,
+    pub(crate) status: u16,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) grpc_status: Option<u8>,
+    /// The name of the problem, if the gateway answered itself or the response is incomplete.
+    pub(crate) problem: Option<&'static str>,
+    pub(crate) reason: Option<String>,
+    /// Whether the gateway has refused the request because of its client.
+    #[serde(skip)]
+    pub(crate) is_refused: bool,
+    pub(crate) end: End,
+    /// The number of bytes in the body of the response.
+    pub(crate) bytes: u64,
+    /// The milliseconds until the head of the response.
+    pub(crate) head_ms: Option<f64>,
+    /// The milliseconds until the end of the response.
+    pub(crate) total_ms: f64,
+}
+
+/// An attempt to get a response from an upstream.
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct Attempt {
+    pub(crate) upstream: Arc<str>,
+    pub(crate) ms: f64,
+    pub(crate) status: Option<u16>,
+    pub(crate) error: Option<String>,
+    #[serde(skip)]
+    pub(crate) problem: Option<Problem>,
+}
+
+/// Whether a response is complete, or else the side that ended it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum End {
+    Complete,
+    #[default]
+    Client,
+    Upstream,
+}
+
+/// Texts from the heads, one per line, so that they need one allocation. HTTP allows no line breaks in them.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Texts(Vec<u8>);
+
+impl Texts {
+    const NAMES: [&str; 8] =
+        ["id", "trace", "method", "host", "path", "version", "user_agent", "limit"];
+
+    pub(crate) fn of<B>(request: &Request<B>) -> Self {
+        let header = |name| request.headers().get(name).map_or(&[][..], HeaderValue::as_bytes);
+        let uri = request.uri();
+        let mut texts = Self(Vec::with_capacity(256));
+        texts.push(header(REQUEST_ID), 128);
+        texts.push(header(TRACEPARENT).get(3..).unwrap_or_default(), 32);
+        texts.push(request.method().as_str(), 32);
+        texts.push(uri.host().map_or_else(|| header(HOST), str::as_bytes), 256);
+        texts.push(uri.path_and_query().map_or("", PathAndQuery::as_str), 1024);
+        let version = match request.version() {
+            Version::HTTP_10 => "HTTP/1.0",
+            Version::HTTP_2 => "HTTP/2.0",
+            _ => "HTTP/1.1",
+        };
+        texts.push(version, 8);
+        texts.push(header(USER_AGENT), 256);
+        texts
+    }
+
+    /// Adds the text with the next name. Cuts it, because the gateway keeps thousands of entries.
+    pub(crate) fn push(&mut self, text: impl AsRef<[u8]>, longest: usize) {
+        let text = text.as_ref();
+        self.0.extend_from_slice(&text[..text.len().min(longest)]);
+        self.0.push(b'\n');
+    }
+
+    pub(crate) fn id(&self) -> &str {
+        self.lines().next().and_then(|id| str::from_utf8(id).ok()).unwrap_or_default()
+    }
+
+    fn lines(&self) -> impl Iterator<Item = &[u8]> {
+        self.0.split(|byte| *byte == b'\n')
+    }
+}
+
+impl Serialize for Texts {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        let mut lines = self.lines().map(String::from_utf8_lossy);
+        to.collect_map(Self::NAMES.map(|name| (name, lines.next().unwrap_or_default())))
+    }
+}
+
+/// Returns the milliseconds, with three decimal places.
+pub(crate) fn millis(time: Duration) -> f64 {
+    (time.as_secs_f64() * 1e6).round() / 1e3
+}
+
+/// Returns the seconds since 1970, with three decimal places.
+pub(crate) fn unix_time() -> f64 {
+    millis(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()).round() / 1e3
+}

@@ -1,0 +1,78 @@
+//! The newest requests, for the console.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, VecDeque};
+
+use parking_lot::Mutex;
+use serde_json::{Value, json};
+
+use crate::telemetry::log_entry::{LogEntry, unix_time};
+
+/// The number of requests of each kind that are kept.
+const KEPT: usize = 5000;
+
+/// The number of rows in each answer.
+const ROWS: usize = 10;
+
+/// One list for each kind of request, so that a flood of one kind does not push out the others.
+#[derive(Debug, Default)]
+pub(crate) struct RecentRequests {
+    failed: Mutex<VecDeque<LogEntry>>,
+    refused: Mutex<VecDeque<LogEntry>>,
+    served: Mutex<VecDeque<LogEntry>>,
+}
+
+impl RecentRequests {
+    pub(crate) fn push(&self, entry: LogEntry) {
+        let mut list = if entry.is_refused {
+            self.refused.lock()
+        } else if entry.status >= 500 || entry.problem.is_some() {
+            self.failed.lock()
+        } else {
+            self.served.lock()
+        };
+        let _oldest = (list.len() == KEPT).then(|| list.pop_back());
+        list.push_front(entry);
+        // Frees the oldest entry without the lock.
+        drop(list);
+    }
+
+    /// Returns the requests with this id. Clients can choose ids, so there may be several.
+    pub(crate) fn find(&self, id: &str) -> Vec<LogEntry> {
+        let mut found = Vec::new();
+        for list in [&self.failed, &self.refused, &self.served] {
+            found.extend(list.lock().iter().filter(|it| it.texts.id() == id).take(ROWS).cloned());
+        }
+        found
+    }
+
+    /// Returns the newest failures. Leaves out their paths, which can contain secrets.
+    pub(crate) fn errors(&self) -> Vec<Value> {
+        let row = |LogEntry { time, texts, route, upstream, status, reason, .. }: &LogEntry| {
+            json!({
+                "time": time, "id": texts.id(), "route": route, "upstream": upstream,
+                "status": status, "reason": reason,
+            })
+        };
+        self.failed.lock().iter().take(ROWS).map(row).collect()
+    }
+
+    /// Returns the clients that were refused most often in the last minute, among the kept requests.
+    pub(crate) fn refused_clients(&self) -> Vec<Value> {
+        let (since, list) = (unix_time() - 60.0, self.refused.lock());
+        let mut clients = BTreeMap::new();
+        for entry in list.iter().filter(|entry| entry.time >= since) {
+            let address = entry.client.filter(|_| entry.user.is_none());
+            clients.entry((&entry.user, address, entry.problem)).or_insert((0, entry)).0 += 1;
+        }
+        let mut clients: Vec<(u32, &LogEntry)> = clients.into_values().collect();
+        clients.sort_by_key(|(count, _)| Reverse(*count));
+        let row = |(count, LogEntry { texts, client, user, problem, .. }): (u32, &LogEntry)| {
+            json!({
+                "id": texts.id(), "client": client, "user": user, "problem": problem,
+                "count": count,
+            })
+        };
+        clients.into_iter().take(ROWS).map(row).collect()
+    }
+}

@@ -1,0 +1,24 @@
+//! The state of an upstream, as the console and the metrics show it.
+
+use serde::Serialize;
+
+use crate::telemetry::request_metrics::Calls;
+
+/// The state of an upstream, for operators.
+#[derive(Debug, Serialize)]
+pub(crate) struct UpstreamStatus {
+    pub(crate) id: String,
+    pub(crate) cluster: String,
+    pub(crate) address: String,
+    /// One of [`STATES`].
+    pub(crate) state: &'static str,
+    pub(crate) reason: String,
+    pub(crate) in_flight: u64,
+    /// Whether the server of the demo is running.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) running: Option<bool>,
+    pub(crate) calls: Calls,
+}
+
+/// The possible states of an upstream. If several apply, the first one counts.
+pub(crate) const STATES: [&str; 4] = ["draining", "unhealthy", "ejected", "healthy"];

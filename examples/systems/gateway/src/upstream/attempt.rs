@@ -1,0 +1,61 @@
+//! Follows each attempt to get a response from an upstream, also if the client gives up.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use http::StatusCode;
+
+use crate::protocol::attempt_error::AttemptError;
+use crate::telemetry::log_entry::{Attempt, millis};
+use crate::telemetry::request_metrics::RequestMetrics;
+use crate::upstream::context::RequestContext;
+
+/// An attempt that counts in the metrics of its upstream and in the log when it is dropped.
+#[derive(Debug)]
+pub(crate) struct RunningAttempt {
+    result: Option<Result<StatusCode, AttemptError>>,
+    metrics: Arc<RequestMetrics>,
+    /// Mirrored requests have none.
+    context: Option<Arc<RequestContext>>,
+    started: Instant,
+}
+
+impl RunningAttempt {
+    pub(crate) fn start(
+        metrics: Arc<RequestMetrics>,
+        context: Option<Arc<RequestContext>>,
+    ) -> Self {
+        Self { result: None, metrics, context, started: Instant::now() }
+    }
+
+    pub(crate) fn finish(mut self, result: Result<StatusCode, AttemptError>) {
+        self.result = Some(result);
+    }
+}
+
+impl Drop for RunningAttempt {
+    fn drop(&mut self) {
+        let (metrics, time) = (&self.metrics, self.started.elapsed());
+        let (status, problem, error) = match self.result.take() {
+            Some(Ok(status)) => {
+                let error = status.is_server_error().then(|| format!("status {}", status.as_u16()));
+                (Some(status.as_u16()), None, error)
+            }
+            Some(Err(AttemptError { problem, cause })) => (None, Some(problem), Some(cause)),
+            None => (None, None, Some(format!("given up after {time:.0?} without a response"))),
+        };
+        if problem.is_none_or(|problem| !problem.is_of_client()) {
+            metrics.count(status, time);
+            if let Some(error) = &error {
+                metrics.last_failure.lock().clone_from(error);
+            }
+        }
+        if let Some(context) = &self.context {
+            let (upstream, ms) = (Arc::clone(&metrics.name), millis(time));
+            let mut attempts = context.attempts.lock();
+            // The list is kept for a while, and rarely gets a second element.
+            attempts.reserve_exact(1);
+            attempts.push(Attempt { upstream, ms, status, error, problem });
+        }
+    }
+}

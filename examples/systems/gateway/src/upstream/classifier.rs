@@ -1,0 +1,53 @@
+//! Decides which results count against an upstream, and which ones are retried.
+
+use std::error::Error;
+use std::time::Duration;
+
+use http::{HeaderMap, StatusCode};
+use voussoir::breaker::ErrorClass;
+use voussoir::tower::{Classify, DefaultClassifier, FailureCause, RequestError};
+
+use crate::protocol::problem::Problem;
+
+/// Decides which responses and problems are failures of an upstream.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Classifier {
+    /// For the balancer, which avoids upstreams with many failures.
+    Balancer,
+    /// For retries. Another upstream would probably answer with status 500, too.
+    Retry,
+}
+
+impl Classify for Classifier {
+    fn response(&self, status: StatusCode, headers: &HeaderMap) -> Option<ErrorClass> {
+        let failed = match self {
+            // The errors of gRPC have status 200.
+            Self::Balancer if status == StatusCode::OK => {
+                return DefaultClassifier.response(status, headers);
+            }
+            Self::Balancer => status.is_server_error(),
+            Self::Retry => matches!(status.as_u16(), 502..=504),
+        };
+        failed.then_some(ErrorClass::Transient)
+    }
+
+    fn error(&self, error: &(dyn Error + 'static)) -> ErrorClass {
+        let problem = match error.downcast_ref::<RequestError>() {
+            Some(RequestError { cause: FailureCause::Inner(cause), .. }) => cause.downcast_ref(),
+            _ => error.downcast_ref(),
+        };
+        match problem {
+            Some(Problem::ConnectFailed | Problem::ConnectTimeout) => ErrorClass::Unsent,
+            Some(Problem::ResponseTimeout) => ErrorClass::TimedOut,
+            Some(Problem::BadResponse) => ErrorClass::Transient,
+            Some(Problem::Unprocessed) => ErrorClass::Refused { retry_after: None },
+            // The client is at fault, or there is no upstream.
+            _ => ErrorClass::Permanent,
+        }
+    }
+
+    /// The client gets the header and decides, so that the gateway holds no request for as long as an upstream likes.
+    fn retry_after(&self, _: StatusCode, _: &HeaderMap) -> Option<Duration> {
+        None
+    }
+}

@@ -1,0 +1,39 @@
+//! The description of a request that the layers of its route use.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use http::request::Parts;
+use parking_lot::Mutex;
+
+use crate::protocol::client::ClientKey;
+use crate::protocol::problem::Problem;
+use crate::telemetry::log_entry::Attempt;
+
+/// Describes a request, in its extensions.
+#[derive(Debug)]
+pub(crate) struct RequestContext {
+    /// The address of the client.
+    pub(crate) address: IpAddr,
+    /// The client whose limit counts.
+    pub(crate) client: ClientKey,
+    /// The plan of the client, which decides about its limit.
+    pub(crate) plan: Option<Arc<str>>,
+    /// The attempts that have ended.
+    pub(crate) attempts: Mutex<Vec<Attempt>>,
+}
+
+impl RequestContext {
+    /// Returns the description of a request. Mirrored requests have none.
+    pub(crate) fn of(request: &Parts) -> Option<&Self> {
+        request.extensions.get::<Arc<Self>>().map(AsRef::as_ref)
+    }
+
+    /// Returns whether the request has already waited in vain for this upstream.
+    pub(crate) fn has_timed_out_at(&self, id: &str) -> bool {
+        let attempts = self.attempts.lock();
+        attempts
+            .iter()
+            .any(|it| it.problem == Some(Problem::ResponseTimeout) && *it.upstream == *id)
+    }
+}

@@ -1,0 +1,90 @@
+//! Health checks: requests to each upstream at regular intervals.
+
+use std::sync::Arc;
+
+use common::{Error, Shutdown};
+use futures_util::FutureExt;
+use http::Request;
+use http::header::{CONTENT_TYPE, HOST, TE, USER_AGENT};
+use tokio::time::{MissedTickBehavior, interval, timeout};
+use voussoir::{Outcome, duration};
+
+use crate::config::{CheckType, Health};
+use crate::protocol::grpc;
+use crate::upstream::Upstream;
+use crate::upstream::cluster::Cluster;
+
+/// The method of gRPC's health protocol, its question about the whole server, and the good answer.
+const GRPC_CHECK: &str = "/grpc.health.v1.Health/Check";
+const WHOLE_SERVER: &[u8] = &[0; 5];
+const SERVING: &[u8] = &[0, 0, 0, 0, 2, 8, 1];
+
+/// Starts to check all upstreams of a cluster, until the cluster is gone.
+pub(crate) fn start(cluster: &Arc<Cluster>, shutdown: &Shutdown) {
+    for upstream in &cluster.members.load().upstreams {
+        watch(cluster, upstream.clone(), shutdown);
+    }
+}
+
+/// Starts to check one upstream, until it or its cluster is gone.
+pub(crate) fn watch(cluster: &Arc<Cluster>, upstream: Upstream, shutdown: &Shutdown) {
+    let mut checks = interval(cluster.options.health.interval);
+    checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let (cluster, removed) = (Arc::downgrade(cluster), upstream.removed().clone());
+    let task = removed.run_until_cancelled_owned(async move {
+        loop {
+            checks.tick().await;
+            let Some(cluster) = cluster.upgrade() else { return };
+            let outcome = check(&upstream, &cluster.options.health).await;
+            // Fails if the upstream has just left.
+            let _ = cluster.balancer.report(upstream.id(), outcome);
+        }
+    });
+    shutdown.spawn(task.map(drop));
+}
+
+/// Checks an upstream once, and notes the question and the answer for operators.
+async fn check(upstream: &Upstream, config: &Health) -> Outcome {
+    let answer = timeout(config.timeout, ask(upstream, config)).await;
+    let late = |_| Err(format!("no answer within {}", duration::text(config.timeout)).into());
+    let (outcome, answer) = match answer.unwrap_or_else(late) {
+        Ok(answer) => (Outcome::Success, answer),
+        Err(error) => (Outcome::Failure, error.to_string()),
+    };
+    let question = match config.kind {
+        CheckType::Http => &format!("GET {}", config.path),
+        CheckType::Grpc => GRPC_CHECK,
+        CheckType::Tcp | CheckType::Off => "connection",
+    };
+    upstream.note_check(format!("{question} → {answer}"));
+    outcome
+}
+
+/// Returns the answer of a healthy upstream. A server that does not know the check, or refuses it, still shows
+/// that it works.
+async fn ask(upstream: &Upstream, config: &Health) -> Result<String, Error> {
+    let host = config.host.as_deref().unwrap_or(upstream.config().host());
+    let request =
+        Request::builder().header(HOST, host).header(USER_AGENT, "voussoir-gateway-health");
+    let pool = Arc::clone(upstream.pool());
+    match config.kind {
+        CheckType::Off => Ok("not checked".into()),
+        CheckType::Tcp => Ok(pool.probe().await.map(|()| "accepted".into())?),
+        CheckType::Http => match pool.fetch(request.uri(&config.path), &[]).await?.status() {
+            status if status.is_server_error() => Err(status.as_str().into()),
+            status => Ok(status.as_str().into()),
+        },
+        CheckType::Grpc => {
+            let request = request.method("POST").uri(GRPC_CHECK);
+            let request = request.header(CONTENT_TYPE, grpc::MEDIA_TYPE).header(TE, "trailers");
+            let (head, body) = pool.fetch(request, WHOLE_SERVER).await?.into_parts();
+            match (grpc::status(body.trailers().unwrap_or(&head.headers)), body.to_bytes()) {
+                (Some(0), answer) if answer == SERVING => Ok("SERVING".into()),
+                (Some(0), _) => Err("NOT_SERVING".into()),
+                (Some(12), _) => Ok("UNIMPLEMENTED".into()),
+                (Some(code), _) => Err(format!("gRPC status {code}").into()),
+                (None, _) => Err(format!("{} without a gRPC status", head.status).into()),
+            }
+        }
+    }
+}

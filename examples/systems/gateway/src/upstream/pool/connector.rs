@@ -1,0 +1,59 @@
+//! Opens sockets to an upstream, with or without TLS.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use common::Error;
+use http::uri::Scheme;
+use http_body_util::Full;
+use rustls::ClientConfig;
+use rustls::pki_types::ServerName;
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+use tokio_util::either::Either;
+use voussoir::tower::ReplayBody;
+
+use crate::body::request::RequestBody;
+use crate::config::{self, Timeouts};
+use crate::protocol::socket;
+use crate::protocol::tls::{self, Stream};
+
+/// The body of a request to an upstream: that of a client, or that of the gateway itself.
+pub(crate) type Body = http_body_util::Either<ReplayBody<RequestBody>, Full<Bytes>>;
+
+/// The options for the connections to one upstream.
+#[derive(Debug)]
+pub(super) struct Connector {
+    pub(super) host: String,
+    pub(super) port: u16,
+    pub(super) speaks_http2: bool,
+    pub(super) timeouts: Timeouts,
+    tls: Option<Arc<ClientConfig>>,
+}
+
+impl Connector {
+    pub(super) fn new(upstream: &config::Upstream, timeouts: &Timeouts) -> Result<Self, String> {
+        let (url, tls) = (&upstream.url, tls::client_config(upstream)?);
+        Ok(Self {
+            host: url.host().unwrap_or_default().trim_matches(['[', ']']).to_owned(),
+            port: url.port_u16().unwrap_or(if tls.is_some() { 443 } else { 80 }),
+            speaks_http2: upstream.http2,
+            timeouts: timeouts.clone(),
+            tls,
+        })
+    }
+
+    pub(super) fn scheme(&self) -> Scheme {
+        if self.tls.is_some() { Scheme::HTTPS } else { Scheme::HTTP }
+    }
+
+    pub(super) async fn connect(&self, address: SocketAddr) -> Result<Stream, Error> {
+        let stream = TcpStream::connect(address).await?;
+        socket::configure(&stream, None);
+        let Some(tls) = &self.tls else { return Ok(Either::Left(stream)) };
+        let name = ServerName::try_from(self.host.clone())?;
+        let stream = TlsConnector::from(Arc::clone(tls)).connect(name, stream).await?;
+        Ok(Either::Right(Box::new(stream.into())))
+    }
+}

@@ -1,0 +1,166 @@
+//! Connections with HTTP/2, which many requests share. A connection gets no new requests if it is full,
+//! closing, or silent. Its running requests continue.
+
+use std::error::Error as _;
+use std::future::poll_fn;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::time::{Duration, Instant};
+
+use common::Error;
+use futures_util::FutureExt;
+use h2::Reason;
+use http::header::HOST;
+use http::uri::{PathAndQuery, Scheme, Uri};
+use http::{HeaderValue, Request, Version};
+use hyper::client::conn::http2::{self, Builder, SendRequest};
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use parking_lot::Mutex;
+
+use super::connector::{Body, Connector};
+use crate::protocol::problem::Problem;
+use crate::protocol::socket::BUFFER;
+use crate::protocol::tls;
+
+/// The largest number of requests on one connection.
+const STREAMS: u32 = 100;
+
+/// A connection may be dead if a request has waited this long in vain, and no other one got a response. A wrong
+/// guess only costs a new connection.
+const SILENCE: Duration = Duration::from_millis(250);
+
+/// The connections to one address.
+#[derive(Debug, Default)]
+pub(super) struct Connections {
+    open: Mutex<Vec<Arc<Connection>>>,
+    /// Held while connecting, because one new connection is usually enough for all waiting requests.
+    turn: tokio::sync::Mutex<()>,
+}
+
+/// A connection. The list has one reference to it, and each of its streams has another.
+#[derive(Debug)]
+struct Connection {
+    sender: SendRequest<Body>,
+    /// Shared with its task, because only this half knows the server's limit of streams.
+    driver: Arc<Mutex<http2::Connection<TokioIo<tls::Stream>, Body, TokioExecutor>>>,
+    responses: AtomicU64,
+    is_retired: AtomicBool,
+}
+
+/// The part of a connection that one request uses.
+#[derive(Debug)]
+pub(super) struct Stream {
+    connection: Arc<Connection>,
+    started: Instant,
+    earlier_responses: u64,
+}
+
+impl Connections {
+    pub(super) fn reuse(&self) -> Option<Stream> {
+        let mut open = self.open.lock();
+        open.retain(|it| it.sender.is_ready() && !it.is_retired.load(Relaxed));
+        open.iter().find(|it| Arc::strong_count(it) <= it.max_streams()).map(Stream::new)
+    }
+
+    pub(super) async fn open(
+        &self,
+        connector: &Connector,
+        to: SocketAddr,
+    ) -> Result<Stream, Error> {
+        let _turn = self.turn.lock().await;
+        if let Some(stream) = self.reuse() {
+            return Ok(stream);
+        }
+        let connection = Arc::new(Connection::open(connector, to).await?);
+        let stream = Stream::new(&connection);
+        self.open.lock().push(connection);
+        Ok(stream)
+    }
+
+    /// Closes the connections without requests.
+    pub(super) fn close_unused(&self) {
+        self.open.lock().retain(|connection| Arc::strong_count(connection) > 1);
+    }
+}
+
+impl Connection {
+    async fn open(connector: &Connector, to: SocketAddr) -> Result<Self, Error> {
+        let socket = TokioIo::new(connector.connect(to).await?);
+        let (sender, driver) = Builder::new(TokioExecutor::new())
+            .timer(TokioTimer::new())
+            .keep_alive_interval(connector.timeouts.ping)
+            .keep_alive_timeout(connector.timeouts.response)
+            .initial_max_send_streams(0)
+            .max_send_buf_size(BUFFER as usize)
+            .initial_stream_window_size(2 * BUFFER)
+            // With less, clients that read nothing would stop the responses of all others.
+            .initial_connection_window_size(2 * BUFFER * STREAMS * 2)
+            .handshake(socket)
+            .await?;
+        let driver = Arc::new(Mutex::new(driver));
+        let task = Arc::clone(&driver);
+        tokio::spawn(poll_fn(move |cx| task.lock().poll_unpin(cx)));
+        let connection = Self { sender, driver, responses: 0.into(), is_retired: false.into() };
+        // hyper has no event for the arrival of the server's settings.
+        while connection.max_streams() == 0 {
+            if connection.sender.is_closed() {
+                return Err("the server does not accept HTTP/2".into());
+            }
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+        Ok(connection)
+    }
+
+    fn max_streams(&self) -> usize {
+        self.driver.lock().current_max_send_streams().min(STREAMS as usize)
+    }
+}
+
+impl Stream {
+    fn new(connection: &Arc<Connection>) -> Self {
+        let earlier_responses = connection.responses.load(Relaxed);
+        Self { connection: Arc::clone(connection), started: Instant::now(), earlier_responses }
+    }
+
+    pub(super) fn sender(&self) -> SendRequest<Body> {
+        self.connection.sender.clone()
+    }
+
+    pub(super) fn note_response(&self) {
+        self.connection.responses.fetch_add(1, Relaxed);
+    }
+
+    /// Recognizes `REFUSED_STREAM`, and streams above the last id of `GOAWAY` (RFC 9113 §8.7).
+    pub(super) fn retire_if_refused(&self, error: &hyper::Error) -> bool {
+        let error = error.source().and_then(|source| source.downcast_ref::<h2::Error>());
+        let is_refused = error.is_some_and(|error| {
+            let reason = if error.is_go_away() { Reason::NO_ERROR } else { Reason::REFUSED_STREAM };
+            error.is_remote() && error.reason() == Some(reason)
+        });
+        self.connection.is_retired.fetch_or(is_refused, Relaxed);
+        is_refused
+    }
+}
+
+impl Drop for Stream {
+    fn drop(&mut self) {
+        if self.connection.responses.load(Relaxed) == self.earlier_responses
+            && self.started.elapsed() >= SILENCE
+        {
+            self.connection.is_retired.store(true, Relaxed);
+        }
+    }
+}
+
+/// Moves the host from the header to the target, where HTTP/2 has it.
+pub(super) fn translate(request: &mut Request<Body>, scheme: Scheme) -> Result<(), Problem> {
+    let path = request.uri().path_and_query().cloned();
+    let host = request.headers_mut().remove(HOST);
+    let host = host.as_ref().map_or(&[][..], HeaderValue::as_bytes);
+    let uri = Uri::builder().scheme(scheme).authority(host);
+    let uri = uri.path_and_query(path.unwrap_or(PathAndQuery::from_static("/"))).build();
+    *request.uri_mut() = uri.map_err(|_| Problem::BadRequest("The host is invalid."))?;
+    *request.version_mut() = Version::HTTP_2;
+    Ok(())
+}
