@@ -1,5 +1,13 @@
-//! The bodies of requests, and the limits on their speed.
+//! The bodies of requests and responses, and the memory and disk space that they take.
+//!
+//! A client must never decide how long a server is occupied. So a [`request`] is complete before a server sees it, and
+//! a response is read at the speed of its server ([`read_ahead`]). The bytes between the two sides wait in a [`spool`],
+//! and the [`budget`] bounds them for each client and in total.
 
+pub(crate) mod budget;
 pub(crate) mod min_rate;
+pub(crate) mod read_ahead;
 pub(crate) mod request;
+pub(crate) mod spool;
+pub(crate) mod temp_file;
 pub(crate) mod upload_progress;

@@ -26,7 +26,7 @@
 //! | `auth` | API keys and JSON Web Tokens |
 //! | `upstream` | Clusters, load balancing, health checks, and connection pools |
 //! | `telemetry` | Metrics and logs |
-//! | `body` | The bodies of requests, and the limits on their speed |
+//! | `body` | Buffering in memory and temporary files, and the bound on the bytes of each client |
 //! | `protocol` | The rules of HTTP, TLS, and gRPC, and the gateway's error responses |
 //! | `config` | The options, their defaults, and their validation |
 

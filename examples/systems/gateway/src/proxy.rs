@@ -1,6 +1,7 @@
 //! The way of a request: route, layers of the route, response.
 
 pub(crate) mod connection_limits;
+pub(crate) mod memory_costs;
 pub(crate) mod request_record;
 pub(crate) mod response_body;
 mod response_transform;
@@ -21,10 +22,12 @@ use voussoir::tower::{Refusal, RefusalReason};
 
 use self::connection_limits::Slot;
 use self::request_record::RequestRecord;
-use self::response_body::ResponseBody;
+use self::response_body::{Content, ResponseBody};
 use self::response_transform::ResponseTransform;
 use self::state::State;
 use crate::auth;
+use crate::body::budget::{Account, Charge, Resource};
+use crate::body::read_ahead::{Overflow, is_stream};
 use crate::body::request::RequestBody;
 use crate::protocol::client::{ClientKey, Peer};
 use crate::protocol::grpc;
@@ -57,18 +60,29 @@ pub(crate) fn answer(
 ) -> impl Future<Output = Response<ResponseBody>> + use<> {
     let snapshot = state.snapshot.load();
     let (version, is_grpc) = (request.version(), grpc::is_call(&request));
-    let mut request = RequestBody::from_client(request, snapshot.bounds.body);
+    let address = snapshot.addresses.find(peer, request.headers());
+    // Behind a trusted proxy, each client has its own account.
+    let forwarded =
+        (address != peer.address).then(|| state.budget.account(snapshot.addresses.key(address)));
+    let account = forwarded.as_ref().unwrap_or_else(|| slot.account());
+    let admitted = slot.begin_request(account, memory_costs::request(&request));
+    let mut request = RequestBody::from_client(request, snapshot.bounds.body, account);
+    let response_memory = account.empty_charge(Resource::Memory);
+
     let number = state.request_ids.next();
     let id = number.get_or_insert(request.headers_mut());
     if state.log.load().is_some() {
         number.start_trace(request.headers_mut());
     }
-    let address = snapshot.addresses.find(peer, request.headers());
     let is_head = request.method() == Method::HEAD;
+    let is_idempotent = request.method().is_idempotent();
     let mut record = RequestRecord::new(Arc::clone(state), Texts::of(&request), address);
     let mut finish = None;
-    let next = slot.begin_request().and_then(|running| {
+    let mut overflow = Overflow::Spill { min_rate: snapshot.bounds.download_rate };
+    let spill = overflow;
+    let next = admitted.and_then(|running| {
         record.running = Some(Arc::new(running));
+        request.body_mut().reserve(|| slot.window())?;
         check_head(&request, snapshot.bounds.head)?;
         let is_trusted = snapshot.addresses.trusts(peer);
         let websocket = rewrite::prepare(&state.own_host, peer, is_trusted, &mut request)?;
@@ -77,6 +91,9 @@ pub(crate) fn answer(
         }
         let route = snapshot.route(&request)?;
         record.note_route(&route.metrics);
+        if !route.config.buffer_responses {
+            overflow = Overflow::Backpressure;
+        }
         finish = ResponseTransform::new(&route.config, &request)
             .map(|finish| (finish, Arc::clone(route)));
         let next = if route.config.cors.is_some() && headers::preflight(&request).is_some() {
@@ -84,28 +101,32 @@ pub(crate) fn answer(
         } else if let Some(renewal) = snapshot.auth.renewal(&route.config, request.headers()) {
             Next::Keys(renewal, Arc::clone(&snapshot), Arc::clone(route), Box::new(request))
         } else {
-            Next::Response(send(&snapshot, route, address, request, &mut record)?)
+            Next::Response(send(&snapshot, route, address, account, request, &mut record)?)
         };
         Ok((next, websocket))
     });
+    record.running.get_or_insert_with(|| Arc::new(slot.begin_rejection()));
+
     async move {
+        let account = response_memory.account();
         let forward = async {
             let (next, websocket) = next?;
             let response = match next {
                 Next::Response(response) => response,
                 Next::Keys(renewal, snapshot, route, request) => {
                     renewal.await;
-                    send(&snapshot, &route, address, *request, &mut record)?
+                    send(&snapshot, &route, address, account, *request, &mut record)?
                 }
             };
             let response = response.await?;
             record.entry.cached = cache::is_stored(&response);
+            charge_response(&response_memory, &response, is_idempotent)?;
             accept(response, websocket)
         };
         // If the client leaves here, the attempts are dropped before the record, so the record contains them.
         let (mut response, tunnel, problem) = match forward.await {
             Ok((response, tunnel)) => (response, tunnel, None),
-            Err(problem) => (problem.response().map(ResponseBody::from), None, Some(problem)),
+            Err(problem) => (problem.response().map(Content::from), None, Some(problem)),
         };
         let problem = problem.or_else(|| explain_refusal(&mut response));
         record.note_head(&response, problem);
@@ -117,7 +138,7 @@ pub(crate) fn answer(
         }
         response.headers_mut().insert(REQUEST_ID, id);
         if let Some((finish, route)) = finish {
-            response = Box::pin(finish.apply(&route.config, response)).await;
+            response = Box::pin(finish.apply(&route.config, account, response)).await;
         }
         if problem.is_some() {
             // `response_headers` could let browsers keep a refusal for a year.
@@ -131,10 +152,31 @@ pub(crate) fn answer(
         }
         // With HTTP/2, hyper would send the body, and the client would see a protocol error instead of the status.
         if is_head && !response.is_end_stream() {
-            *response.body_mut() = ResponseBody::default();
+            *response.body_mut() = Content::default();
         }
-        response.map(|body| body.with_record(record))
+
+        let (head, content) = response.into_parts();
+        // A stored response has no server that could wait, and would keep its whole body alive.
+        let is_cached = record.entry.cached;
+        let overflow = || match overflow {
+            _ if is_cached => spill,
+            _ if is_stream(&head.headers) => Overflow::Backpressure,
+            overflow => overflow,
+        };
+        let body = ResponseBody::new(content, response_memory, overflow, record);
+        Response::from_parts(head, body)
     }
+}
+
+/// Charges a response while the gateway can still send an error instead.
+fn charge_response(
+    memory: &Charge,
+    response: &Response<RouteBody>,
+    is_idempotent: bool,
+) -> Result<(), Problem> {
+    let charged = memory.grow_to(memory_costs::response(response));
+    // Status 429 or 503 would tell the client to send the request again.
+    charged.map_err(|problem| if is_idempotent { problem } else { Problem::ResponseDropped })
 }
 
 /// Checks the size of a head. With HTTP/1.1, the parser has done so.
@@ -149,6 +191,7 @@ fn send(
     snapshot: &Snapshot,
     route: &Route,
     address: IpAddr,
+    account: &Account,
     mut request: Request<RequestBody>,
     record: &mut RequestRecord,
 ) -> Result<RouteFuture, Problem> {
@@ -165,6 +208,7 @@ fn send(
             Some(identity) => ClientKey::Name(Arc::clone(&identity.name)),
             None => network,
         },
+        account: account.clone(),
         plan: identity.and_then(|identity| identity.plan.clone()),
         attempts: Mutex::default(),
     });
@@ -176,17 +220,17 @@ fn send(
 fn accept(
     mut response: Response<RouteBody>,
     websocket: Option<OnUpgrade>,
-) -> Result<(Response<ResponseBody>, Option<OnUpgrade>), Problem> {
+) -> Result<(Response<Content>, Option<OnUpgrade>), Problem> {
     // The gateway speaks its own version of HTTP, whatever the upstream speaks (RFC 9110 §6.2).
     *response.version_mut() = Version::HTTP_11;
     headers::remove_hop_by_hop(response.headers_mut(), |_| false);
     let is_upgrade = response.status() == StatusCode::SWITCHING_PROTOCOLS;
     let tunnel = is_upgrade.then(|| websocket.ok_or(Problem::BadResponse)).transpose()?;
-    Ok((response.map(ResponseBody::from), tunnel))
+    Ok((response.map(Content::Route), tunnel))
 }
 
 /// Adds a body to the response if the limiter refused the request.
-fn explain_refusal(response: &mut Response<ResponseBody>) -> Option<Problem> {
+fn explain_refusal(response: &mut Response<Content>) -> Option<Problem> {
     let refusal = response.extensions().get::<Refusal>()?;
     if refusal.reason() != RefusalReason::RateLimited {
         return None;

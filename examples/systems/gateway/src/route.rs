@@ -31,6 +31,7 @@ use self::split::{Split, balanced, split};
 use crate::body::request::{RequestBody, discard};
 use crate::config::error::InvalidOption;
 use crate::config::{self, Config};
+use crate::protocol::headers;
 use crate::protocol::problem::Problem;
 use crate::telemetry::metrics::Metrics;
 use crate::telemetry::request_metrics::RequestMetrics;
@@ -44,6 +45,9 @@ use crate::upstream::response_body::UpstreamBody;
 /// descriptors.
 static COPIES: Semaphore = Semaphore::const_new(1000);
 
+/// The memory for the connection to a mirror, in bytes.
+const COPY_MEMORY: u64 = 96 << 10;
+
 /// A route and its state.
 pub(crate) struct Route {
     pub(crate) config: config::Route,
@@ -55,7 +59,7 @@ pub(crate) struct Route {
 }
 
 /// The body that the layers of a route return.
-pub(crate) type RouteBody = CachedBody<TrackedBody<UpstreamBody>>;
+pub(crate) type RouteBody = CachedBody<TrackedBody<TrackedBody<UpstreamBody>>>;
 
 /// The future response of an upstream, or a refusal.
 pub(crate) type RouteFuture =
@@ -111,8 +115,11 @@ impl Route {
             .map(|name| Cluster::find(all_clusters, &format!("{path}.mirror"), name));
         let mirror = mirror.transpose()?.map(balanced);
         let split = split(route, &clusters, path)?;
+        let policy_layer = PolicyLayer::new(policy.clone())
+            .classify(Classifier::Retry)
+            .body_timeout(config.timeouts.response_body);
         Ok(Self {
-            stack: stack(&limits, buffering, &policy, split, mirror, route.cache),
+            stack: stack(&limits, buffering, policy_layer, split, mirror, route.cache),
             config: route.clone(),
             limits,
             metrics: metrics.routes.get(&route.name),
@@ -143,13 +150,11 @@ impl fmt::Debug for Route {
 fn stack(
     limits: &Arc<RateLimits>,
     buffering: Buffering,
-    policy: &Policy,
+    policy: PolicyLayer,
     split: Split,
     mirror: Option<Balanced<Upstream>>,
     has_cache: bool,
 ) -> Stack {
-    // An `UpstreamBody` has its own timeout, which also covers mirrors and appears in the metrics of its upstream.
-    let policy = PolicyLayer::new(policy.clone()).classify(Classifier::Retry).no_body_timeout();
     let layers = ServiceBuilder::new()
         .option_layer(limits.layer())
         .layer(RouteCache::new(has_cache))
@@ -160,10 +165,6 @@ fn stack(
             request
         })
         .layer_fn(|mut next| service_fn(move |request| buffering.pass(request, &mut next)))
-        // The breaker judges the head, and only the balancer watches the body.
-        .map_response(|response: Response<TrackedBody<TrackedBody<UpstreamBody>>>| {
-            response.map(TrackedBody::into_inner)
-        })
         .layer(policy)
         .service(split);
     // All these services are always ready.
@@ -175,12 +176,21 @@ fn send_copy(mirror: &Balanced<Upstream>, request: &Request<RequestBody>) {
     if !request.body().is_end_stream() {
         return;
     }
+    // The copy can outlive its request, so it needs a charge of its own.
+    let size = COPY_MEMORY
+        + 2 * (request.uri().to_string().len() as u64 + headers::memory(request.headers()));
+    let context = request.extensions().get::<Arc<RequestContext>>();
+    let Some(memory) = context.and_then(|context| context.account.charge_optional(size)) else {
+        return;
+    };
+
     let mut copy = Request::new(ReplayBody::default());
     *copy.method_mut() = request.method().clone();
     *copy.uri_mut() = request.uri().clone();
     *copy.headers_mut() = request.headers().clone();
     let answer = mirror.clone().oneshot(copy);
     tokio::spawn(async move {
+        let _memory = memory;
         let Ok(_permit) = COPIES.try_acquire() else { return };
         if let Ok(response) = answer.await {
             // The connection can be used again after the end.

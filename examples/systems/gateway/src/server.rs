@@ -2,6 +2,7 @@
 
 mod connection;
 pub(crate) mod listener;
+mod metered;
 #[cfg(unix)]
 pub(crate) mod restart;
 

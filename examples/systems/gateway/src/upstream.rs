@@ -135,7 +135,7 @@ impl Service<Request<ReplayBody<RequestBody>>> for Upstream {
         }
         let cookie = affinity.as_ref().and_then(|it| it.new_cookie(self.id(), request.headers()));
         let attempt = RunningAttempt::start(Arc::clone(metrics), context);
-        let (longest_pause, metrics) = (pool.timeouts().response_body, Arc::clone(metrics));
+        let metrics = Arc::clone(metrics);
         // With `async`, the large future would be stored twice.
         Box::pin(Arc::clone(pool).send(request.map(Body::Left)).map(move |result| match result {
             Ok((mut response, connection)) => {
@@ -143,7 +143,7 @@ impl Service<Request<ReplayBody<RequestBody>>> for Upstream {
                 if let Some(cookie) = cookie {
                     response.headers_mut().append(SET_COOKIE, cookie);
                 }
-                Ok(UpstreamBody::of(response, connection, longest_pause, metrics))
+                Ok(UpstreamBody::of(response, connection, metrics))
             }
             Err(failure) => {
                 let problem = failure.problem;

@@ -1,22 +1,23 @@
-//! Request bodies. The gateway can read their start before it chooses an upstream. The rest streams.
+//! Request bodies. Unless its route streams them, the gateway reads a whole body before it chooses an upstream.
 
-use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::Request;
 use http::header::EXPECT;
+use http::{Request, Version};
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use tokio::runtime::Handle;
 use tokio::time::{Instant, timeout_at};
 
+use crate::body::budget::{Account, Charge, Priority, Resource};
 use crate::body::min_rate::MinRate;
+use crate::body::spool::{BLOCK, End, SpoolReader, memory_for, spool};
 use crate::body::upload_progress::UploadProgress;
 use crate::protocol::headers;
 use crate::protocol::problem::Problem;
@@ -32,91 +33,215 @@ const DISCARD_BYTES: usize = 32 << 20;
 /// the connection would be reset while the client still sends, and the client would lose the
 /// response that explains why, for example status 429.
 #[derive(Debug, Default)]
-pub(crate) struct RequestBody {
-    buffered: VecDeque<Frame<Bytes>>,
-    rest: Option<Box<Rest>>,
+pub(crate) struct RequestBody(Source);
+
+#[derive(Debug, Default)]
+enum Source {
+    #[default]
+    Empty,
+    Client(Box<Upload>),
+    Buffered(Box<Buffered>),
+    Memory(Bytes),
 }
 
-/// The part of a body that the gateway has not read yet.
+/// A body that the client is sending.
 #[derive(Debug)]
-struct Rest {
+struct Upload {
     body: Incoming,
-    upload: Arc<UploadProgress>,
-    /// The number of bytes that the client may still send.
-    room: u64,
-    min_rate: Option<MinRate>,
+    progress: Arc<UploadProgress>,
+    received: u64,
+    max_length: u64,
+    memory: Arc<Charge>,
+    window: Window,
     /// Whether the client waits for `100 Continue`, which reading the body would send.
     needs_permission: bool,
+}
+
+/// The data that a client may send before the gateway asks for it.
+#[derive(Debug)]
+enum Window {
+    /// With HTTP/1.1, that data waits in the kernel.
+    None,
+    Uncharged,
+    Charged {
+        _charge: Option<Arc<Charge>>,
+    },
+}
+
+/// A body that has arrived completely.
+#[derive(Debug)]
+struct Buffered {
+    spool: SpoolReader,
+    progress: Arc<UploadProgress>,
+    /// It also covers the copy that the policy keeps for retries.
+    _memory: Arc<Charge>,
 }
 
 type Polled = Poll<Option<Result<Frame<Bytes>, Problem>>>;
 
 impl RequestBody {
-    /// Takes over the body of a client's request, which may have up to `room` bytes. Puts its [`UploadProgress`]
-    /// into the extensions of the request.
-    pub(crate) fn from_client(request: Request<Incoming>, room: u64) -> Request<Self> {
+    /// Takes over the body of a client's request. Puts its [`UploadProgress`] into the extensions of the request.
+    pub(crate) fn from_client(
+        request: Request<Incoming>,
+        max_length: u64,
+        account: &Account,
+    ) -> Request<Self> {
+        if request.body().is_end_stream() {
+            return request.map(|_| Self::default());
+        }
+
         let (mut parts, body) = request.into_parts();
-        let rest = (!body.is_end_stream()).then(|| {
-            let (upload, needs_permission) = (Arc::default(), parts.headers.contains_key(EXPECT));
-            parts.extensions.insert(Arc::clone(&upload));
-            Box::new(Rest { body, upload, room, min_rate: None, needs_permission })
-        });
-        Request::from_parts(parts, Self { buffered: VecDeque::new(), rest })
+        let upload = Upload {
+            body,
+            progress: Arc::default(),
+            received: 0,
+            max_length,
+            memory: Arc::new(account.empty_charge(Resource::Memory)),
+            window: if parts.version == Version::HTTP_2 { Window::Uncharged } else { Window::None },
+            needs_permission: parts.headers.contains_key(EXPECT),
+        };
+        parts.extensions.insert(Arc::clone(&upload.progress));
+        Request::from_parts(parts, Self(Source::Client(Box::new(upload))))
+    }
+
+    /// Charges the memory for the body. `window` charges the receive window of an HTTP/2 connection.
+    pub(crate) fn reserve(
+        &mut self,
+        window: impl FnOnce() -> Result<Arc<Charge>, Problem>,
+    ) -> Result<(), Problem> {
+        let Source::Client(upload) = &mut self.0 else { return Ok(()) };
+        let length = upload.body.size_hint();
+        upload.memory.add(memory_for(length.lower()), Priority::New)?;
+
+        if matches!(upload.window, Window::Uncharged) {
+            let is_covered = length.upper().is_some_and(|length| length <= BLOCK as u64);
+            upload.window = Window::Charged { _charge: (!is_covered).then(window).transpose()? };
+        }
+        Ok(())
     }
 
     /// Returns whether the client has announced more bytes than it may send.
     pub(crate) fn is_too_large(&self) -> bool {
-        self.rest.as_ref().is_some_and(|rest| rest.body.size_hint().lower() > rest.room)
+        matches!(&self.0, Source::Client(upload) if upload.is_too_large())
     }
 
-    /// Reads the whole body, or more than `size` bytes of it. The client must keep this pace until the end.
-    pub(crate) async fn buffer(&mut self, size: usize, min_rate: MinRate) -> Result<(), Problem> {
-        let Some(rest) = &mut self.rest else { return Ok(()) };
-        rest.min_rate = Some(min_rate);
-        // A copy, because each tiny frame could keep a large buffer of the connection alive.
-        let mut data = Vec::new();
-        while data.len() <= size {
-            let Some(frame) = poll_fn(|cx| rest.poll_frame(cx)).await else {
-                self.rest = None;
-                break;
-            };
-            match frame?.into_data() {
-                Ok(part) => data.extend_from_slice(&part),
-                Err(trailers) => self.buffered.push_back(trailers),
-            }
-        }
-        self.buffered.push_front(Frame::data(data.into()));
+    /// Reads the whole body into memory and a temporary file.
+    pub(crate) async fn buffer(&mut self, min_rate: MinRate) -> Result<(), Problem> {
+        let Source::Client(upload) = &mut self.0 else { return Ok(()) };
+
+        let buffered = Buffered {
+            spool: upload.read_to_end(min_rate).await?,
+            progress: Arc::clone(&upload.progress),
+            _memory: Arc::clone(&upload.memory),
+        };
+        self.0 = Source::Buffered(Box::new(buffered));
         Ok(())
     }
 }
 
-impl Rest {
+impl From<Bytes> for RequestBody {
+    fn from(data: Bytes) -> Self {
+        Self(if data.is_empty() { Source::Empty } else { Source::Memory(data) })
+    }
+}
+
+impl Upload {
+    fn is_too_large(&self) -> bool {
+        self.body.size_hint().lower() > self.max_length
+    }
+
+    async fn read_to_end(&mut self, mut min_rate: MinRate) -> Result<SpoolReader, Problem> {
+        // A longer body would never fit, so the client should not try again.
+        let capacity = self.memory.account().bound(Resource::Disk).saturating_add(BLOCK as u64);
+        self.max_length = self.max_length.min(capacity - capacity % BLOCK as u64);
+        if self.is_too_large() {
+            return Err(Problem::TooLarge);
+        }
+
+        let (mut writer, reader) = spool(Arc::clone(&self.memory), None);
+        while let Some(frame) = poll_fn(|cx| self.poll_in_time(cx, &mut min_rate)).await {
+            let mut data = match frame?.into_data() {
+                Ok(data) => data,
+                Err(frame) => {
+                    // The length stays unknown, because HTTP/1.1 needs chunks for trailers.
+                    writer.finish(frame.into_trailers().map_or(End::Nothing, End::Trailers));
+                    return Ok(reader);
+                }
+            };
+
+            min_rate.note_bytes(data.len());
+            writer.push(&mut data, false)?;
+            while !data.is_empty() {
+                writer.spill().await?;
+                writer.push(&mut data, false)?;
+            }
+        }
+
+        writer.set_length(Some(self.received));
+        writer.finish(End::Nothing);
+        Ok(reader)
+    }
+
+    fn poll_in_time(&mut self, cx: &mut Context<'_>, min_rate: &mut MinRate) -> Polled {
+        match self.poll_frame(cx) {
+            Poll::Pending if min_rate.is_late(cx) => {
+                Poll::Ready(Some(Err(self.progress.fail(Problem::RequestTimeout))))
+            }
+            polled => polled,
+        }
+    }
+
     fn poll_frame(&mut self, cx: &mut Context<'_>) -> Polled {
         self.needs_permission = false;
         let Poll::Ready(frame) = Pin::new(&mut self.body).poll_frame(cx) else {
-            self.upload.note_wait();
-            if self.min_rate.as_mut().is_some_and(|min_rate| min_rate.is_late(cx)) {
-                return Poll::Ready(Some(Err(self.upload.fail(Problem::RequestTimeout))));
-            }
+            self.progress.note_wait();
             return Poll::Pending;
         };
-        self.upload.note_part();
-        Poll::Ready(frame.map(|frame| self.accept(frame).map_err(|it| self.upload.fail(it))))
+
+        self.progress.note_part();
+        Poll::Ready(frame.map(|frame| self.accept(frame).map_err(|it| self.progress.fail(it))))
     }
 
     fn accept(&mut self, frame: hyper::Result<Frame<Bytes>>) -> Result<Frame<Bytes>, Problem> {
         let mut frame =
             frame.map_err(|_| Problem::BadRequest("The body of the request broke off."))?;
-        // Some servers add trailers to the headers.
+
         if let Some(trailers) = frame.trailers_mut() {
+            // Some servers add trailers to the headers.
             headers::remove_if(trailers, |name| headers::is_forged(name, false));
+            self.memory.add(headers::memory(trailers), Priority::Running)?;
         }
-        let size = frame.data_ref().map_or(0, Bytes::len);
-        self.room = self.room.checked_sub(size as u64).ok_or(Problem::TooLarge)?;
-        if let Some(min_rate) = &mut self.min_rate {
-            min_rate.note_bytes(size);
+
+        self.received = self.received.saturating_add(frame.data_ref().map_or(0, Bytes::len) as u64);
+        if self.received > self.max_length {
+            return Err(Problem::TooLarge);
         }
+        self.memory.grow_to(memory_for(self.received))?;
         Ok(frame)
+    }
+
+    /// Returns whether the client is probably still sending, and the gateway can afford to listen.
+    fn is_worth_discarding(&self) -> bool {
+        !self.body.is_end_stream()
+            && !self.needs_permission
+            && !matches!(self.window, Window::Uncharged)
+            && !matches!(
+                self.progress.problem(),
+                Some(Problem::RequestTimeout | Problem::BadRequest(_))
+            )
+    }
+}
+
+impl Buffered {
+    fn poll_frame(&mut self, cx: &mut Context<'_>) -> Polled {
+        let frame = ready!(Pin::new(&mut self.spool).poll_frame(cx));
+        // The timeout for the response begins when the upstream has taken the last part.
+        self.progress.note_part();
+
+        Poll::Ready(frame).map_err(|error| {
+            let problem = error.downcast_ref().copied();
+            self.progress.fail(problem.unwrap_or(Problem::DiskFailed(std::io::ErrorKind::Other)))
+        })
     }
 }
 
@@ -125,34 +250,47 @@ impl Body for RequestBody {
     type Error = Problem;
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Polled {
-        match (self.buffered.pop_front(), &mut self.rest) {
-            (None, Some(rest)) => rest.poll_frame(cx),
-            (frame, _) => Poll::Ready(frame.map(Ok)),
+        match &mut self.0 {
+            Source::Empty => Poll::Ready(None),
+            Source::Client(upload) => upload.poll_frame(cx),
+            Source::Buffered(buffered) => buffered.poll_frame(cx),
+            Source::Memory(data) => {
+                let frame = Frame::data(std::mem::take(data));
+                self.0 = Source::Empty;
+                Poll::Ready(Some(Ok(frame)))
+            }
         }
     }
 
     fn is_end_stream(&self) -> bool {
-        self.buffered.is_empty() && self.rest.as_ref().is_none_or(|rest| rest.body.is_end_stream())
+        match &self.0 {
+            Source::Empty => true,
+            Source::Client(upload) => upload.body.is_end_stream(),
+            Source::Buffered(buffered) => buffered.spool.is_end_stream(),
+            Source::Memory(_) => false,
+        }
     }
 
     fn size_hint(&self) -> SizeHint {
-        let rest = self.rest.as_ref().map_or(Some(0), |rest| rest.body.size_hint().exact());
-        // Trailers make the size unknown, because HTTP/1.1 needs chunks for them.
-        let add = |sum: u64, frame: &Frame<Bytes>| sum.checked_add(frame.data_ref()?.len() as u64);
-        let size = rest.and_then(|rest| self.buffered.iter().try_fold(rest, add));
-        size.map(SizeHint::with_exact).unwrap_or_default()
+        match &self.0 {
+            Source::Empty => SizeHint::with_exact(0),
+            Source::Client(upload) => upload.body.size_hint(),
+            Source::Buffered(buffered) => buffered.spool.size_hint(),
+            Source::Memory(data) => SizeHint::with_exact(data.len() as u64),
+        }
     }
 }
 
 impl Drop for RequestBody {
     fn drop(&mut self) {
-        if let Some(rest) = self.rest.take()
-            && !rest.body.is_end_stream()
-            && !rest.needs_permission
-            && rest.upload.problem().is_none()
+        if let Source::Client(mut upload) = std::mem::take(&mut self.0)
+            && upload.is_worth_discarding()
             && let Ok(runtime) = Handle::try_current()
         {
-            runtime.spawn(discard(rest.body));
+            runtime.spawn(async move {
+                discard(&mut upload.body).await;
+                drop(upload);
+            });
         }
     }
 }

@@ -33,10 +33,14 @@ pub(crate) fn read(file: &str, text: &str) -> Result<Config, String> {
     Ok(Config { fixed, ..config })
 }
 
-pub(crate) fn resolve_paths(Config { tls, upstreams, auth, log, .. }: &mut Config, folder: &Path) {
+pub(crate) fn resolve_paths(
+    Config { tls, upstreams, auth, bounds, log, .. }: &mut Config,
+    folder: &Path,
+) {
     let certificates = tls.certificates.iter_mut().flat_map(|it| [&mut it.chain, &mut it.key]);
     let issuers = upstreams.iter_mut().flat_map(|upstream| &mut upstream.issuers);
-    for path in certificates.chain(issuers).chain(&mut auth.jwks) {
+    for path in certificates.chain(issuers).chain(&mut auth.jwks).chain(&mut bounds.temp_directory)
+    {
         *path = folder.join(&path);
     }
     if let Some(path) = log.requests.as_mut().filter(|path| *path != "-") {

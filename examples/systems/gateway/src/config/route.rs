@@ -60,8 +60,10 @@ pub struct Route {
     /// The scopes that the clients need.
     #[serde(default)]
     pub scopes: Vec<String>,
-    /// The bytes of a request body that are read before an upstream is chosen. With 0, bodies stream at any speed.
-    pub buffer: usize,
+    /// Whether the whole body of a request is read before an upstream is chosen. Otherwise, it streams at any speed.
+    pub buffer_requests: bool,
+    /// Whether the unread part of a response goes to a temporary file. Otherwise, the upstream waits for the client.
+    pub buffer_responses: bool,
     /// Replaces `[policy]`.
     pub policy: Option<PolicyBuilder>,
     /// Delays and errors, to test how clients deal with them.

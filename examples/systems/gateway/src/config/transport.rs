@@ -1,6 +1,7 @@
 //! The sections about connections: health checks, timeouts, and bounds.
 
 use std::num::NonZero;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use http::Uri;
@@ -95,4 +96,22 @@ pub struct Bounds {
     pub head: usize,
     /// The number of bytes in the body of a request.
     pub body: u64,
+    /// The bytes in memory for all clients together.
+    pub memory: u64,
+    /// The bytes in memory for one address.
+    pub memory_per_client: u64,
+    /// The bytes in temporary files for all clients together.
+    pub disk: u64,
+    /// The bytes in temporary files for one address.
+    pub disk_per_client: u64,
+    /// The lowest speed of a response that fits into no temporary file, in bytes per second.
+    pub download_rate: u32,
+    /// The directory for temporary files. By default, that of the system.
+    pub temp_directory: Option<PathBuf>,
+}
+
+impl Bounds {
+    pub(crate) fn temp_directory(&self) -> PathBuf {
+        self.temp_directory.clone().unwrap_or_else(std::env::temp_dir)
+    }
 }

@@ -6,10 +6,13 @@ use http::Uri;
 use http::uri::Authority;
 
 use crate::config::error::InvalidOption;
-use crate::config::{Cluster, Config, NAME_PREFIX, Route};
+use crate::config::{Bounds, Cluster, Config, NAME_PREFIX, Route};
 
 /// The smallest `bounds.head` that hyper allows.
 const MIN_HEAD: usize = 8192;
+
+/// The smallest bound on memory, which serves one upload and one download over HTTP/2.
+const MIN_MEMORY: u64 = 2 << 20;
 
 /// The methods of HTTP, of `WebDAV`, and of caches.
 const METHODS: &str = "GET HEAD POST PUT PATCH DELETE OPTIONS TRACE QUERY PURGE \
@@ -39,6 +42,7 @@ pub(crate) fn validate(config: &Config) -> Result<(), InvalidOption> {
     let head = config.bounds.head;
     require!(head >= MIN_HEAD, "bounds.head", "invalid size {head}: expected {MIN_HEAD} or more");
     require!(config.bounds.connections > 0, "bounds.connections", "expected 1 or more");
+    check_memory_and_disk(&config.bounds)?;
     let are_used = tls.certificates.is_empty() || tls.listen.is_some();
     require!(are_used, "tls.certificate.0", "unused certificate: expected `tls.listen`");
     let is_path = config.health_page.as_deref().is_none_or(is_path);
@@ -69,6 +73,22 @@ fn check_clusters(Config { clusters, console, .. }: &Config) -> Result<(), Inval
         let is_plain = name.bytes().all(|it| it.is_ascii_alphanumeric() || b"-_".contains(&it));
         require!(is_plain, "cluster.{name}", "invalid name: expected letters, digits, - and _");
     }
+    Ok(())
+}
+
+fn check_memory_and_disk(bounds: &Bounds) -> Result<(), InvalidOption> {
+    for (option, size) in
+        [("memory", bounds.memory), ("memory_per_client", bounds.memory_per_client)]
+    {
+        require!(
+            size >= MIN_MEMORY,
+            "bounds.{option}",
+            "invalid size {size}: expected {MIN_MEMORY} or more"
+        );
+    }
+
+    let exists = bounds.temp_directory.as_deref().is_none_or(Path::is_dir);
+    require!(exists, "bounds.temp_directory", "invalid path: expected a directory that exists");
     Ok(())
 }
 

@@ -77,6 +77,12 @@ pub(crate) fn remove_if(headers: &mut HeaderMap, is_unwanted: impl Fn(&str) -> b
     }
 }
 
+/// Returns the memory of headers. Each field costs about 100 bytes besides its text.
+pub(crate) fn memory(headers: &HeaderMap) -> u64 {
+    let sizes = headers.iter().map(|(name, value)| name.as_str().len() + value.len() + 100);
+    sizes.sum::<usize>() as u64
+}
+
 /// Joins the cookies, which HTTP/2 sends one by one, into the single line of HTTP/1.1 (RFC 9113 §8.2.3).
 pub(crate) fn join_cookies(headers: &mut HeaderMap) {
     if headers.get_all(COOKIE).iter().nth(1).is_some() {

@@ -31,6 +31,16 @@ pub(crate) enum Problem {
     PathTooLong,
     #[error("This address has too many running requests.")]
     TooManyAtOnce,
+    #[error("The gateway already holds too many bytes for this address.")]
+    TooManyBytes,
+    #[error(
+        "The upstream has processed the request, but the gateway has no memory for its response."
+    )]
+    ResponseDropped,
+    #[error("The gateway has no disk space for the body.")]
+    DiskFull,
+    #[error("The gateway cannot keep the body in a temporary file: {0}.")]
+    DiskFailed(std::io::ErrorKind),
     #[error("This gateway does not support the method CONNECT.")]
     Unsupported,
     #[error("This gateway has no route for the request.")]
@@ -75,6 +85,10 @@ impl Problem {
             Self::HeadTooLarge => ("head-too-large", StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE),
             Self::PathTooLong => ("path-too-long", StatusCode::URI_TOO_LONG),
             Self::TooManyAtOnce => ("too-many-at-once", StatusCode::TOO_MANY_REQUESTS),
+            Self::TooManyBytes => ("too-many-bytes", StatusCode::TOO_MANY_REQUESTS),
+            Self::ResponseDropped => ("response-dropped", StatusCode::BAD_GATEWAY),
+            Self::DiskFull => ("disk-full", StatusCode::INSUFFICIENT_STORAGE),
+            Self::DiskFailed(_) => ("disk-failed", StatusCode::INSUFFICIENT_STORAGE),
             Self::Unsupported => ("unsupported", StatusCode::NOT_IMPLEMENTED),
             Self::NoRoute => ("no-route", StatusCode::NOT_FOUND),
             Self::Overloaded => ("overloaded", StatusCode::SERVICE_UNAVAILABLE),
@@ -91,9 +105,13 @@ impl Problem {
         }
     }
 
-    /// Returns whether the client is at fault, and not an upstream.
+    /// Returns whether the body of the client has failed, and not an upstream.
     pub(crate) fn is_of_client(self) -> bool {
         matches!(self, Self::BadRequest(_) | Self::RequestTimeout | Self::TooLarge)
+            || matches!(
+                self,
+                Self::TooManyBytes | Self::Overloaded | Self::DiskFull | Self::DiskFailed(_)
+            )
     }
 
     /// Returns the name for logs and metrics.

@@ -1,18 +1,19 @@
-//! Keeps one client from using all connections. If there are too many, the one that has been idle longest makes
-//! room for the new one.
+//! Keeps one client from using all connections. If there are too many, or they need too much memory, the one that has
+//! been idle longest is closed.
 
 use std::collections::HashMap;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use futures_util::future::AbortHandle;
 use parking_lot::Mutex;
 
+use crate::body::budget::{Account, Charge, Priority, Resource};
 use crate::config::Bounds;
 use crate::protocol::client::ClientKey;
 use crate::protocol::problem::Problem;
+use crate::proxy::memory_costs;
 
 /// The open connections of all clients.
 #[derive(Clone, Debug, Default)]
@@ -37,7 +38,10 @@ struct Activity {
     client: ClientKey,
     id: u64,
     requests: AtomicUsize,
+    /// Whether the gateway has data that the socket does not accept.
+    is_blocked: AtomicBool,
     last_use: Mutex<Instant>,
+    memory: Charge,
     task: AbortHandle,
 }
 
@@ -48,50 +52,91 @@ pub(crate) struct Slot {
     activity: Arc<Activity>,
     requests_of_client: Arc<AtomicUsize>,
     max_requests: usize,
+    /// The memory of the requests that have ended while the connection was blocked. Their responses wait in hyper.
+    backlog: Charge,
+    /// With HTTP/2, the running uploads share one receive window.
+    window: Mutex<Weak<Charge>>,
+    is_over_budget: AtomicBool,
 }
 
-/// The permit for one request or WebSocket.
+/// The permit for one request or WebSocket, and its memory.
 #[derive(Debug)]
-pub(crate) struct Running(Arc<Slot>);
+pub(crate) struct Running {
+    slot: Arc<Slot>,
+    pub(crate) memory: Charge,
+    /// Whether it counts for `bounds.per_client`, which a rejection does not.
+    is_admitted: bool,
+}
 
 impl Connections {
-    /// Admits a connection, unless the others leave no room and are all busy. `task` closes it.
+    /// Admits a connection, unless the others leave no capacity and are all busy. `task` closes it.
     pub(crate) fn admit(
         &self,
         client: ClientKey,
         is_proxy: bool,
         bounds: &Bounds,
+        memory: Charge,
         task: AbortHandle,
     ) -> Option<Arc<Slot>> {
         let max_requests = if is_proxy { usize::MAX } else { bounds.per_client.get() };
         let share = max_requests.min(bounds.connections.div_ceil(if is_proxy { 1 } else { 2 }));
+
         let mut table = self.0.lock();
-        let victim = match table.clients.get(&client) {
-            Some(own) if own.connections.len() >= share => Some(longest_idle([own])?),
-            _ if table.open >= bounds.connections => Some(longest_idle(table.clients.values())?),
-            _ => None,
+        let has_capacity = match table.clients.get(&client) {
+            Some(own) if own.connections.len() >= share => table.close_longest_idle(Some(&client)),
+            _ if table.open >= bounds.connections => table.close_longest_idle(None),
+            _ => true,
         };
-        if let Some(victim) = victim {
-            victim.task.abort();
-            table.remove(&victim);
+        if !has_capacity {
+            return None;
         }
+
         table.open += 1;
         table.last_id += 1;
-        let (id, last_use) = (table.last_id, Mutex::new(Instant::now()));
-        let own = table.clients.entry(client.clone()).or_default();
-        let activity = Arc::new(Activity { client, id, requests: 0.into(), last_use, task });
-        own.connections.insert(id, Arc::clone(&activity));
-        let requests_of_client = Arc::clone(&own.requests);
-        Some(Arc::new(Slot { all: self.clone(), activity, requests_of_client, max_requests }))
+        let activity = Arc::new(Activity {
+            client: client.clone(),
+            id: table.last_id,
+            requests: 0.into(),
+            is_blocked: false.into(),
+            last_use: Mutex::new(Instant::now()),
+            memory,
+            task,
+        });
+        let own = table.clients.entry(client).or_default();
+        own.connections.insert(activity.id, Arc::clone(&activity));
+
+        Some(Arc::new(Slot {
+            all: self.clone(),
+            backlog: activity.memory.account().empty_charge(Resource::Memory),
+            activity,
+            requests_of_client: Arc::clone(&own.requests),
+            max_requests,
+            window: Mutex::default(),
+            is_over_budget: false.into(),
+        }))
+    }
+
+    /// Closes the connection of this client, or of any client, that has been idle longest. Returns whether there was one.
+    pub(crate) fn close_longest_idle(&self, client: Option<&ClientKey>) -> bool {
+        self.0.lock().close_longest_idle(client)
     }
 }
 
-fn longest_idle<'a>(clients: impl IntoIterator<Item = &'a Client>) -> Option<Arc<Activity>> {
-    let all = clients.into_iter().flat_map(|client| client.connections.values());
-    all.filter(|it| it.requests.load(Relaxed) == 0).min_by_key(|it| *it.last_use.lock()).cloned()
-}
-
 impl Table {
+    fn close_longest_idle(&mut self, client: Option<&ClientKey>) -> bool {
+        let victim = match client {
+            Some(client) => longest_idle(self.clients.get(client)),
+            None => longest_idle(self.clients.values()),
+        };
+        let Some(victim) = victim else { return false };
+
+        victim.task.abort();
+        // The task ends a moment later, but the caller needs the memory now.
+        victim.memory.release();
+        self.remove(&victim);
+        true
+    }
+
     fn remove(&mut self, Activity { client, id, .. }: &Activity) {
         let Some(Client { connections, .. }) = self.clients.get_mut(client) else { return };
         self.open -= usize::from(connections.remove(id).is_some());
@@ -101,25 +146,118 @@ impl Table {
     }
 }
 
+fn longest_idle<'a>(clients: impl IntoIterator<Item = &'a Client>) -> Option<Arc<Activity>> {
+    let all = clients.into_iter().flat_map(|client| client.connections.values());
+    all.filter(|it| it.is_idle()).min_by_key(|it| *it.last_use.lock()).cloned()
+}
+
+impl Activity {
+    fn is_idle(&self) -> bool {
+        self.requests.load(Relaxed) == 0 && !self.is_blocked.load(Relaxed)
+    }
+}
+
 impl Slot {
-    /// Admits a request. With HTTP/2, a limit of connections alone would not limit the memory of a client.
-    pub(crate) fn begin_request(self: &Arc<Self>) -> Result<Running, Problem> {
-        self.activity.requests.fetch_add(1, Relaxed);
-        let others = self.requests_of_client.fetch_add(1, Relaxed);
-        let running = Running(Arc::clone(self));
-        if others < self.max_requests { Ok(running) } else { Err(Problem::TooManyAtOnce) }
+    /// Returns the account of the other end, which may be a trusted proxy.
+    pub(crate) fn account(&self) -> &Account {
+        self.backlog.account()
     }
 
-    /// Waits until the connection has had no request for this time.
+    /// Admits a request, and charges its `memory` to the `account` of its client.
+    pub(crate) fn begin_request(
+        self: &Arc<Self>,
+        account: &Account,
+        memory: u64,
+    ) -> Result<Running, Problem> {
+        let mut running = self.occupy(account);
+        running.is_admitted = true;
+        if self.requests_of_client.fetch_add(1, Relaxed) >= self.max_requests {
+            return Err(Problem::TooManyAtOnce);
+        }
+
+        running.memory.add(memory, Priority::New)?;
+        Ok(running)
+    }
+
+    /// Charges the response for a request that was not admitted. A client that reads nothing could otherwise fill the
+    /// memory with rejections. If not even that fits, closes the connection.
+    pub(crate) fn begin_rejection(self: &Arc<Self>) -> Running {
+        let running = self.occupy(self.account());
+        if running.memory.grow_to(memory_costs::REJECTION).is_err() {
+            self.close_over_budget();
+        }
+        running
+    }
+
+    fn occupy(self: &Arc<Self>, account: &Account) -> Running {
+        self.activity.requests.fetch_add(1, Relaxed);
+        let memory = account.empty_charge(Resource::Memory);
+        Running { slot: Arc::clone(self), memory, is_admitted: false }
+    }
+
+    /// Charges more memory for the connection itself. If it does not fit, closes the connection and returns `false`.
+    pub(crate) fn grow(&self, bytes: u64) -> bool {
+        let Activity { memory, task, .. } = &*self.activity;
+        // An idle connection may have been closed to free the memory for itself.
+        let fits = memory.add(bytes, Priority::Running).is_ok() && !task.is_aborted();
+        if !fits {
+            self.close_over_budget();
+        }
+        fits
+    }
+
+    /// Returns the charge for the receive window of an HTTP/2 connection.
+    pub(crate) fn window(&self) -> Result<Arc<Charge>, Problem> {
+        if let Some(window) = self.window.lock().upgrade() {
+            return Ok(window);
+        }
+
+        let window = Arc::new(self.account().empty_charge(Resource::Memory));
+        window.add(memory_costs::HTTP2_WINDOW.into(), Priority::New)?;
+        *self.window.lock() = Arc::downgrade(&window);
+        Ok(window)
+    }
+
+    /// Notes that the socket accepts no more data.
+    pub(crate) fn note_blocked(&self) {
+        self.activity.is_blocked.store(true, Relaxed);
+    }
+
+    /// Notes that the socket has accepted all data.
+    pub(crate) fn note_flushed(&self) {
+        if self.activity.is_blocked.load(Relaxed) {
+            *self.activity.last_use.lock() = Instant::now();
+            self.activity.is_blocked.store(false, Relaxed);
+        }
+        self.backlog.release();
+    }
+
+    pub(crate) fn is_idle(&self) -> bool {
+        self.activity.is_idle()
+    }
+
+    /// Waits until the connection has been idle for this time.
     pub(crate) async fn idle_for(&self, time: Duration) {
-        let Activity { requests, last_use, .. } = &*self.activity;
-        let left = || match requests.load(Relaxed) {
-            0 => time.checked_sub(last_use.lock().elapsed()),
-            _ => Some(time),
+        let left = || {
+            if self.is_idle() {
+                time.checked_sub(self.activity.last_use.lock().elapsed())
+            } else {
+                Some(time)
+            }
         };
         while let Some(left) = left() {
             tokio::time::sleep(left).await;
         }
+    }
+
+    /// Returns whether the connection was closed because its client holds too much memory.
+    pub(crate) fn is_over_budget(&self) -> bool {
+        self.is_over_budget.load(Relaxed)
+    }
+
+    fn close_over_budget(&self) {
+        self.is_over_budget.store(true, Relaxed);
+        self.activity.task.abort();
     }
 }
 
@@ -130,31 +268,21 @@ impl Drop for Slot {
 }
 
 impl Running {
-    /// Keeps the permit until this data is dropped. With HTTP/2, the end of a response waits in the memory of the
-    /// connection for as long as the client likes.
-    pub(crate) fn until_sent(self: &Arc<Self>, data: Bytes) -> Bytes {
-        Bytes::from_owner(Unsent { data, _permit: Arc::clone(self) })
-    }
-
     pub(crate) fn note_end(&self, now: Instant) {
-        *self.0.activity.last_use.lock() = now;
+        *self.slot.activity.last_use.lock() = now;
     }
 }
 
 impl Drop for Running {
     fn drop(&mut self) {
-        self.0.activity.requests.fetch_sub(1, Relaxed);
-        self.0.requests_of_client.fetch_sub(1, Relaxed);
-    }
-}
+        let Slot { activity, backlog, requests_of_client, .. } = &*self.slot;
+        if activity.is_blocked.load(Relaxed) {
+            backlog.absorb(&self.memory);
+        }
 
-struct Unsent {
-    data: Bytes,
-    _permit: Arc<Running>,
-}
-
-impl AsRef<[u8]> for Unsent {
-    fn as_ref(&self) -> &[u8] {
-        &self.data
+        activity.requests.fetch_sub(1, Relaxed);
+        if self.is_admitted {
+            requests_of_client.fetch_sub(1, Relaxed);
+        }
     }
 }

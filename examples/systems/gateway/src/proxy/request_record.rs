@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use http::{HeaderMap, HeaderName, Response};
+use voussoir::tower::BodyError;
 
 use crate::protocol::attempt_error::with_sources;
 use crate::protocol::grpc;
@@ -60,7 +61,20 @@ impl RequestRecord {
     }
 
     /// Notes that the body of the response broke off.
-    pub(crate) fn note_broken_body(&mut self, error: &dyn Error) {
+    pub(crate) fn note_broken_body(&mut self, error: &(dyn Error + 'static)) {
+        // The gateway has ended it, because it could not keep what the client had not read.
+        if let Some(problem) = error.downcast_ref::<Problem>() {
+            self.entry.problem = Some(problem.name());
+            self.entry.reason = Some(problem.to_string());
+            return;
+        }
+
+        // The upstream's body only sees that it is dropped.
+        if error.downcast_ref().is_some_and(BodyError::is_timeout)
+            && let Some(upstream) = &self.entry.upstream
+        {
+            self.state.metrics.upstreams.get(upstream).count_late_failure(with_sources(error));
+        }
         self.entry.end = End::Upstream;
         self.note_late_failure("incomplete-response", with_sources(error));
     }

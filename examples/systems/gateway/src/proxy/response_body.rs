@@ -1,55 +1,130 @@
 //! Responses on their way from an upstream to the client.
 
+use std::mem;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
+use http_body_util::BodyExt;
 use http_body_util::combinators::UnsyncBoxBody;
-use http_body_util::{BodyExt, Either, Full};
 use tower::BoxError;
 
+use crate::body::budget::{Charge, attach};
+use crate::body::read_ahead::{Overflow, ReadAhead, ReadTask, read_ahead};
+use crate::body::spool::SpoolReader;
 use crate::proxy::request_record::RequestRecord;
 use crate::proxy::send_timeout;
 use crate::route::RouteBody;
 use crate::telemetry::log_entry::End;
 
-/// The body of a response to a client.
+/// With HTTP/1.1, a connection holds only one response, and its own charge covers a frame of this size.
+const SMALL_FRAME: usize = 4 << 10;
+
+type Polled = Poll<Option<Result<Frame<Bytes>, BoxError>>>;
+
+/// The content of a response.
 #[derive(Debug)]
-pub(crate) struct ResponseBody {
-    source: Either<UnsyncBoxBody<Bytes, BoxError>, RouteBody>,
-    record: Option<Box<RequestRecord>>,
+pub(crate) enum Content {
+    Complete(Bytes),
+    Route(RouteBody),
+    Boxed(UnsyncBoxBody<Bytes, BoxError>),
 }
 
-impl ResponseBody {
+impl Content {
     pub(crate) fn boxed(body: impl Body<Data = Bytes, Error = BoxError> + Send + 'static) -> Self {
-        Self { source: Either::Left(body.boxed_unsync()), record: None }
-    }
-
-    /// Completes the record, and keeps it until the body is dropped.
-    pub(crate) fn with_record(self, mut record: Box<RequestRecord>) -> Self {
-        if self.is_end_stream() {
-            record.entry.end = End::Complete;
-        }
-        Self { record: Some(record), ..self }
+        Self::Boxed(body.boxed_unsync())
     }
 }
 
-impl Default for ResponseBody {
+impl Default for Content {
     fn default() -> Self {
         Bytes::new().into()
     }
 }
 
-impl From<Bytes> for ResponseBody {
-    fn from(bytes: Bytes) -> Self {
-        Self::boxed(Full::new(bytes).map_err(Into::into))
+impl From<Bytes> for Content {
+    fn from(data: Bytes) -> Self {
+        Self::Complete(data)
     }
 }
 
-impl From<RouteBody> for ResponseBody {
-    fn from(body: RouteBody) -> Self {
-        Self { source: Either::Right(body), record: None }
+impl Body for Content {
+    type Data = Bytes;
+    type Error = BoxError;
+
+    fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Polled {
+        match self.get_mut() {
+            Self::Complete(data) => Poll::Ready(take_frame(data)),
+            Self::Route(body) => Pin::new(body).poll_frame(cx).map_err(Into::into),
+            Self::Boxed(body) => Pin::new(body).poll_frame(cx),
+        }
+    }
+
+    fn is_end_stream(&self) -> bool {
+        match self {
+            Self::Complete(data) => data.is_empty(),
+            Self::Route(body) => body.is_end_stream(),
+            Self::Boxed(body) => body.is_end_stream(),
+        }
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        match self {
+            Self::Complete(data) => SizeHint::with_exact(data.len() as u64),
+            Self::Route(body) => body.size_hint(),
+            Self::Boxed(body) => body.size_hint(),
+        }
+    }
+}
+
+/// The body that hyper sends to a client. It completes the record of its request.
+#[derive(Debug, Default)]
+pub(crate) struct ResponseBody {
+    source: Source,
+    record: Option<Box<RequestRecord>>,
+}
+
+#[derive(Debug)]
+enum Source {
+    Complete(Bytes),
+    Spooled { spool: SpoolReader, _task: ReadTask },
+}
+
+impl Default for Source {
+    fn default() -> Self {
+        Self::Complete(Bytes::new())
+    }
+}
+
+impl ResponseBody {
+    /// Begins to read the content. `memory` is the charge for its buffers.
+    pub(crate) fn new(
+        content: Content,
+        memory: Charge,
+        overflow: impl FnOnce() -> Overflow,
+        mut record: Box<RequestRecord>,
+    ) -> Self {
+        let ahead = match content {
+            Content::Complete(data) => ReadAhead::Complete(data, memory),
+            content if content.is_end_stream() => ReadAhead::Complete(Bytes::new(), memory),
+            content => read_ahead(content, memory, overflow),
+        };
+
+        let source = match ahead {
+            ReadAhead::Spooled(spool, task) => Source::Spooled { spool, _task: task },
+            ReadAhead::Complete(data, memory) => {
+                if data.is_empty() {
+                    record.entry.end = End::Complete;
+                }
+                if let Some(running) = &record.running {
+                    running.memory.absorb(&memory);
+                }
+                Source::Complete(data)
+            }
+        };
+        Self { source, record: Some(record) }
     }
 }
 
@@ -57,38 +132,67 @@ impl Body for ResponseBody {
     type Data = Bytes;
     type Error = BoxError;
 
-    fn poll_frame(
-        self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
-        let Self { source, record } = self.get_mut();
-        let polled = Pin::new(&mut *source).poll_frame(cx);
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Polled {
+        let polled = match &mut self.source {
+            Source::Complete(data) => Poll::Ready(take_frame(data)),
+            Source::Spooled { spool, .. } => Pin::new(spool).poll_frame(cx),
+        };
         let is_http2 = send_timeout::note_poll(polled.is_ready());
-        let (Some(record), Poll::Ready(frame)) = (record, &polled) else { return polled };
+        let has_ended = self.is_end_stream();
+        let (Some(record), Poll::Ready(frame)) = (&mut self.record, &polled) else { return polled };
+
+        let mut length = 0;
         match frame {
             Some(Ok(frame)) => {
-                record.entry.bytes += frame.data_ref().map_or(0, Bytes::len) as u64;
+                length = frame.data_ref().map_or(0, Bytes::len);
+                record.entry.bytes += length as u64;
                 if let Some(trailers) = frame.trailers_ref() {
                     record.note_grpc(trailers);
                 }
-                if frame.is_trailers() || source.is_end_stream() {
+                if has_ended {
                     record.entry.end = End::Complete;
                 }
             }
             Some(Err(error)) => record.note_broken_body(&**error),
             None => record.entry.end = End::Complete,
         }
-        match record.running.as_ref().filter(|_| is_http2) {
-            Some(running) => polled.map_ok(|frame| frame.map_data(|data| running.until_sent(data))),
+
+        // The request keeps its permit and its memory until the client has taken the last frame.
+        match record.running.as_ref().filter(|_| is_http2 || length > SMALL_FRAME) {
+            Some(running) => {
+                polled.map_ok(|frame| frame.map_data(|data| attach(data, Arc::clone(running))))
+            }
             None => polled,
         }
     }
 
     fn is_end_stream(&self) -> bool {
-        self.source.is_end_stream()
+        match &self.source {
+            Source::Complete(data) => data.is_empty(),
+            Source::Spooled { spool, .. } => spool.is_end_stream(),
+        }
     }
 
     fn size_hint(&self) -> SizeHint {
-        self.source.size_hint()
+        match &self.source {
+            Source::Complete(data) => SizeHint::with_exact(data.len() as u64),
+            Source::Spooled { spool, .. } => spool.size_hint(),
+        }
     }
+}
+
+impl Drop for ResponseBody {
+    fn drop(&mut self) {
+        // Operators should learn of an error even if the client has not read that far.
+        if let Source::Spooled { spool, .. } = mem::take(&mut self.source)
+            && let Some(error) = spool.take_error()
+            && let Some(record) = &mut self.record
+        {
+            record.note_broken_body(&*error);
+        }
+    }
+}
+
+fn take_frame(data: &mut Bytes) -> Option<Result<Frame<Bytes>, BoxError>> {
+    (!data.is_empty()).then(|| Ok(Frame::data(mem::take(data))))
 }

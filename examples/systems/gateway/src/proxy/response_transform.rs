@@ -9,16 +9,19 @@ use std::time::Duration;
 use http::header::{CACHE_CONTROL, CONTENT_ENCODING, CONTENT_TYPE, ETAG, VARY};
 use http::{Extensions, HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Version};
 use http_body::Body;
+use http_body_util::BodyExt;
 use tower::{Layer, ServiceExt, service_fn};
 use tower_http::compression::predicate::{Predicate, SizeAbove};
 use tower_http::compression::{Compression, CompressionLevel};
 use tower_http::cors::{AllowHeaders, AllowMethods, AllowOrigin, CorsLayer};
 
+use crate::body::budget::Account;
 use crate::config::{Cors, Route};
 use crate::protocol::headers;
-use crate::proxy::response_body::ResponseBody;
+use crate::proxy::memory_costs;
+use crate::proxy::response_body::Content;
 
-type Answer = Response<ResponseBody>;
+type Answer = Response<Content>;
 
 /// Smaller bodies fit into one packet anyway.
 const MIN_COMPRESSED: u64 = 1000;
@@ -41,10 +44,15 @@ impl ResponseTransform {
         })
     }
 
-    pub(crate) async fn apply(self, route: &Route, mut response: Answer) -> Answer {
+    pub(crate) async fn apply(
+        self,
+        route: &Route,
+        account: &Account,
+        mut response: Answer,
+    ) -> Answer {
         headers::change(response.headers_mut(), &route.response_headers);
         if route.compress {
-            response = compress((*self.0).clone(), response).await;
+            response = compress((*self.0).clone(), response, account).await;
         }
         if let Some(cors) = &route.cors {
             // Otherwise, an upstream could allow more origins than the route.
@@ -74,12 +82,19 @@ fn cors_layer(Cors { origins, credentials }: &Cors) -> CorsLayer {
         .max_age(PREFLIGHT_AGE)
 }
 
-async fn compress(request: Request<()>, response: Answer) -> Answer {
+async fn compress(request: Request<()>, response: Answer, account: &Account) -> Answer {
+    // A client that already holds much memory gets the response as it is.
+    let memory = account.charge_optional(memory_costs::COMPRESSOR);
+    let is_affordable = memory.is_some();
+    let is_wanted = move |_: StatusCode, _: Version, headers: &HeaderMap, _: &Extensions| {
+        is_affordable && is_text(headers)
+    };
+
     let (status, was_plain) =
         (response.status(), !response.headers().contains_key(CONTENT_ENCODING));
     let service = Compression::new(once(response))
         .quality(CompressionLevel::Fastest)
-        .compress_when(SizeAbove::new(MIN_COMPRESSED).and(is_text));
+        .compress_when(SizeAbove::new(MIN_COMPRESSED).and(is_wanted));
     let Ok(mut response) = service.oneshot(request).await;
     // The layer says 406 if the client accepts none of its encodings, but the upstream has done the work.
     *response.status_mut() = status;
@@ -87,19 +102,27 @@ async fn compress(request: Request<()>, response: Answer) -> Answer {
     if status == StatusCode::NOT_MODIFIED {
         response.headers_mut().append(VARY, HeaderValue::from_static("accept-encoding"));
     }
+    if !was_plain || !response.headers().contains_key(CONTENT_ENCODING) {
+        return response.map(Content::boxed);
+    }
+
     // A strong tag promises the same bytes, on which clients rely to continue a download.
-    if was_plain
-        && response.headers().contains_key(CONTENT_ENCODING)
-        && let Some(tag) = response.headers_mut().get_mut(ETAG)
+    if let Some(tag) = response.headers_mut().get_mut(ETAG)
         && !tag.as_bytes().starts_with(b"W/")
         && let Ok(weak) = HeaderValue::try_from([b"W/", tag.as_bytes()].concat())
     {
         *tag = weak;
     }
-    response.map(ResponseBody::boxed)
+
+    // The closure keeps the charge for as long as the compressor exists.
+    let keep_charge = move |error| {
+        let _memory = &memory;
+        error
+    };
+    response.map(|body| Content::boxed(body.map_err(keep_charge)))
 }
 
-fn is_text(_: StatusCode, _: Version, headers: &HeaderMap, _: &Extensions) -> bool {
+fn is_text(headers: &HeaderMap) -> bool {
     let has = |name, part: &&str| {
         headers.get_all(name).iter().any(|line| line.to_str().is_ok_and(|it| it.contains(part)))
     };

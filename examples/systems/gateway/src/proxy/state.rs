@@ -11,6 +11,7 @@ use common::{Error, Shutdown};
 use http::HeaderValue;
 use parking_lot::Mutex;
 
+use crate::body::budget::Budget;
 use crate::config::{self, Config};
 use crate::demo::{Demo, Server};
 use crate::protocol::request_id::RequestIds;
@@ -46,6 +47,7 @@ pub(crate) struct State {
     pub(crate) recent: RecentRequests,
     pub(crate) warnings: Warnings,
     pub(crate) connections: Connections,
+    pub(crate) budget: Arc<Budget>,
     pub(crate) demo: Option<Demo>,
     pub(crate) shutdown: Shutdown,
 }
@@ -65,6 +67,11 @@ impl State {
             metrics.watch_redis(redis);
         }
 
+        let connections = Connections::default();
+        let idle = connections.clone();
+        let budget = Budget::new(&config.bounds, move |client| idle.close_longest_idle(client));
+        metrics.watch_budget(&budget);
+
         let shutdown = Shutdown::default();
         let snapshot = Snapshot::new(&config, None, &metrics)?;
         snapshot.clusters.values().for_each(|cluster| health::start(cluster, &shutdown));
@@ -79,7 +86,8 @@ impl State {
             history: History::new(SAMPLES),
             recent: RecentRequests::default(),
             warnings: Warnings::new(),
-            connections: Connections::default(),
+            connections,
+            budget,
             demo,
             shutdown,
             console: config.console,
@@ -111,6 +119,7 @@ impl State {
         self.metrics.note_reload();
         self.metrics.note_certificates(&config.tls);
         self.replace_snapshot(snapshot);
+        self.budget.configure(&config.bounds);
         self.log.store(log);
         let ignored = config.fixed.iter().filter(|option| !current.fixed.contains(option));
         let ignored = ignored.map(|(name, _)| *name).collect();

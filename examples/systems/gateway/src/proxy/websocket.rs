@@ -2,7 +2,6 @@
 
 use std::io;
 
-use bytes::Bytes;
 use http::Response;
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
@@ -11,13 +10,13 @@ use tokio_util::io::InspectWriter;
 
 use crate::protocol::headers;
 use crate::proxy::request_record::RequestRecord;
-use crate::proxy::response_body::ResponseBody;
+use crate::proxy::response_body::{Content, ResponseBody};
 use crate::telemetry::log_entry::End;
 
 /// Connects the client to the upstream that has sent this response, and returns the response for the client.
 pub(crate) fn start(
     client: OnUpgrade,
-    mut response: Response<ResponseBody>,
+    mut response: Response<Content>,
     record: Box<RequestRecord>,
 ) -> Response<ResponseBody> {
     let (upstream, shutdown) = (hyper::upgrade::on(&mut response), record.state.shutdown.clone());
@@ -25,7 +24,7 @@ pub(crate) fn start(
     response.map(|body| {
         let tunnel = copy(client, upstream, body, record);
         shutdown.connections.spawn(shutdown.canceled.run_until_cancelled_owned(tunnel));
-        Bytes::new().into()
+        ResponseBody::default()
     })
 }
 
@@ -35,7 +34,7 @@ pub(crate) fn start(
 async fn copy(
     client: OnUpgrade,
     upstream: OnUpgrade,
-    body: ResponseBody,
+    body: Content,
     mut record: Box<RequestRecord>,
 ) {
     let copied = async {

@@ -14,31 +14,24 @@ use voussoir::tower::RequestError;
 use crate::body::min_rate::MinRate;
 use crate::body::request::RequestBody;
 use crate::config::{self, Config, Faults};
-use crate::protocol::grpc;
 use crate::protocol::problem::Problem;
 use crate::route::fault_injection;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Buffering {
     faults: Option<Faults>,
-    buffer: usize,
+    buffers_requests: bool,
     longest_pause: Duration,
     upload_rate: u32,
-    /// Whether all upstreams speak HTTP/2. Otherwise, a slow client could evade the buffer by claiming gRPC.
-    has_grpc: bool,
 }
 
 impl Buffering {
     pub(crate) fn new(route: &config::Route, config: &Config) -> Result<Self, ConfigError> {
-        let mut upstreams = config.upstreams.iter().filter(|it| route.to.contains_key(&it.cluster));
-        // Servers that register themselves speak HTTP/1.1.
-        let is_open = config.open_clusters().any(|name| route.to.contains_key(name));
         Ok(Self {
             faults: route.faults.map(Faults::checked).transpose()?,
-            buffer: route.buffer,
+            buffers_requests: route.buffer_requests,
             longest_pause: config.timeouts.request_body,
             upload_rate: config.bounds.upload_rate,
-            has_grpc: !is_open && upstreams.all(|upstream| upstream.http2),
         })
     }
 
@@ -52,7 +45,8 @@ impl Buffering {
         S: Service<Request<RequestBody>, Error = RequestError, Future: Send>,
         S: Clone + Send + 'static,
     {
-        let is_stream = self.buffer == 0 || (self.has_grpc && grpc::is_call(&request));
+        // No header may exempt a request, because each client could send it.
+        let is_stream = !self.buffers_requests;
         if self.faults.is_none() && (is_stream || request.body().is_end_stream()) {
             return Either::Left(next.call(request).err_into());
         }
@@ -63,7 +57,7 @@ impl Buffering {
             }
             if !is_stream {
                 let min_rate = MinRate::new(this.longest_pause, this.upload_rate);
-                request.body_mut().buffer(this.buffer, min_rate).await?;
+                request.body_mut().buffer(min_rate).await?;
             }
             Ok(next.call(request).await?)
         };

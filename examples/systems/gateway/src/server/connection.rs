@@ -20,6 +20,7 @@ use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 use tokio_util::either::Either;
 
+use crate::body::budget::Resource;
 use crate::config::Timeouts;
 use crate::protocol::client::Peer;
 use crate::protocol::problem::Problem;
@@ -27,14 +28,24 @@ use crate::protocol::socket::{self, BUFFER};
 use crate::protocol::tls::Stream;
 use crate::proxy;
 use crate::proxy::connection_limits::Slot;
+use crate::proxy::memory_costs;
 use crate::proxy::request_record::RequestRecord;
 use crate::proxy::response_body::ResponseBody;
 use crate::proxy::send_timeout::SendTimeout;
 use crate::proxy::state::State;
+use crate::server::metered::Metered;
 use crate::telemetry::log_entry::{End, Texts};
 
 /// The time for a TLS handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The largest number of concurrent requests on an HTTP/2 connection, as RFC 9113 §6.5.2 recommends at least.
+const STREAMS: u32 = 100;
+
+/// The encrypted data that rustls keeps for a client that reads nothing, in bytes.
+const TLS_SEND_BUFFER: usize = 24 << 10;
+
+const OVER_BUDGET: &str = "closed it: see `bounds.memory` and `bounds.memory_per_client`";
 
 /// The connection of a client. It does not keep the snapshot, whose health checks would then run for as long as the
 /// client stays.
@@ -57,7 +68,14 @@ pub(crate) async fn serve(
     let (client, is_proxy) =
         (snapshot.addresses.key(peer.address), snapshot.addresses.trusts(&peer));
     let (task, abort) = AbortHandle::new_pair();
-    let Some(slot) = state.connections.admit(client, is_proxy, &snapshot.bounds, task) else {
+    let account =
+        if is_proxy { state.budget.proxy_account() } else { state.budget.account(client.clone()) };
+    let tls_memory = if scheme == "http" { 0 } else { memory_costs::TLS };
+    let Ok(memory) = account.charge(Resource::Memory, memory_costs::CONNECTION + tls_memory) else {
+        return state.connection_failed(Problem::TooManyBytes.name(), peer.address, OVER_BUDGET);
+    };
+    let Some(slot) = state.connections.admit(client, is_proxy, &snapshot.bounds, memory, task)
+    else {
         let reason = "closed a new one: see `bounds.connections` and `bounds.per_client`";
         return state.connection_failed("too-many-connections", peer.address, reason);
     };
@@ -71,14 +89,22 @@ pub(crate) async fn serve(
     let inbound = Inbound { state, peer, slot, head: snapshot.bounds.head };
     drop(snapshot);
     let _ = Abortable::new(inbound.run(stream, tls), abort).await;
+
+    if inbound.slot.is_over_budget() {
+        inbound.state.connection_failed(
+            Problem::TooManyBytes.name(),
+            from.ip().to_canonical(),
+            OVER_BUDGET,
+        );
+    }
 }
 
 impl Inbound {
     async fn run(&self, stream: TcpStream, tls: Option<Arc<ServerConfig>>) {
         let opened = self.state.shutdown.draining.run_until_cancelled(self.open(stream, tls));
         match Box::pin(opened).await {
-            Some(Ok((stream, true))) => Box::pin(self.serve_http2(stream)).await,
-            Some(Ok((stream, false))) => self.serve_http1(stream).await,
+            Some(Ok((stream, true))) => Box::pin(self.serve_http2(self.metered(stream))).await,
+            Some(Ok((stream, false))) => self.serve_http1(self.metered(stream)).await,
             Some(Err(error)) if error.kind() == io::ErrorKind::InvalidData => {
                 self.state.connection_failed("tls-failed", self.peer.address, error);
             }
@@ -99,34 +125,56 @@ impl Inbound {
             timeout(self.state.timeouts.request_head, stream.peek(&mut start)).await??;
             return Ok((Either::Left(stream), start == *b"PRI "));
         };
-        let stream = timeout(HANDSHAKE_TIMEOUT, TlsAcceptor::from(tls).accept(stream)).await??;
+        let mut stream =
+            timeout(HANDSHAKE_TIMEOUT, TlsAcceptor::from(tls).accept(stream)).await??;
+        stream.get_mut().1.set_buffer_limit(Some(TLS_SEND_BUFFER));
         let is_http2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
         Ok((Either::Right(Box::new(stream.into())), is_http2))
     }
 
-    async fn serve_http1(&self, stream: Stream) {
+    fn metered(&self, stream: Stream) -> Metered {
+        Metered::new(stream, Arc::clone(&self.slot))
+    }
+
+    async fn serve_http1(&self, stream: Metered) {
         let connection = http1::Builder::new()
-            .timer(TokioTimer::new())
-            .header_read_timeout(self.state.timeouts.request_head)
+            .header_read_timeout(None)
             .max_buf_size(self.head)
-            .writev(false)
+            // Otherwise, hyper copies bodies into a buffer that never shrinks.
+            .writev(true)
             .serve_connection(TokioIo::new(stream), service_fn(|request| self.answer(request)))
             .with_upgrades();
         let finish = http1::UpgradeableConnection::graceful_shutdown;
-        if let Err(error) = self.drive(connection, finish, pending()).await
+
+        // Unlike the timeout of hyper, this one needs no new timer for each request.
+        let result = tokio::select! {
+            biased;
+            result = self.drive(connection, finish, pending()) => result,
+            () = self.slot.idle_for(self.state.timeouts.request_head) => return,
+        };
+        if let Err(error) = result
             && error.is_parse()
         {
             self.record_unreadable(&error);
         }
     }
 
-    async fn serve_http2(&self, stream: Stream) {
+    async fn serve_http2(&self, stream: Metered) {
+        if !self.slot.grow(memory_costs::HTTP2) {
+            return;
+        }
+
         let Timeouts { request_head, send, .. } = self.state.timeouts;
         let connection = http2::Builder::new(SendTimeout(send))
             .timer(TokioTimer::new())
             // hyper refuses larger heads without a trace, so `proxy` checks the exact limit.
-            .max_header_list_size(self.head.saturating_mul(2).try_into().unwrap_or(u32::MAX))
-            .initial_stream_window_size(4 * BUFFER)
+            .max_header_list_size(
+                self.head.saturating_add(self.head / 4).try_into().unwrap_or(u32::MAX),
+            )
+            .max_concurrent_streams(STREAMS)
+            .max_local_error_reset_streams(2 * STREAMS as usize)
+            .initial_connection_window_size(memory_costs::HTTP2_WINDOW)
+            .initial_stream_window_size(memory_costs::HTTP2_WINDOW / 2)
             .max_send_buf_size(BUFFER as usize)
             // Closes connections whose client has vanished.
             .keep_alive_interval(request_head)

@@ -101,6 +101,10 @@ impl Texts {
         self.0.push(b'\n');
     }
 
+    pub(crate) fn memory(&self) -> usize {
+        self.0.capacity()
+    }
+
     pub(crate) fn id(&self) -> &str {
         self.lines().next().and_then(|id| str::from_utf8(id).ok()).unwrap_or_default()
     }

@@ -12,6 +12,7 @@ use prometheus_client::metrics::info::Info;
 use prometheus_client::registry::Registry;
 use voussoir::redis::Redis;
 
+use crate::body::budget::Budget;
 use crate::config::Tls;
 use crate::protocol::tls;
 use crate::telemetry::log_entry::unix_time;
@@ -67,6 +68,25 @@ impl Metrics {
 
     pub(crate) fn watch_redis(&mut self, redis: &Redis) {
         common::limits::register_metrics(&mut self.registry, redis);
+    }
+
+    pub(crate) fn watch_budget(&mut self, budget: &Budget) {
+        let all = self.registry.sub_registry_with_prefix("gateway");
+        all.register(
+            "client_memory_bytes",
+            "Memory that is charged to clients",
+            budget.memory.used.clone(),
+        );
+        all.register(
+            "client_disk_bytes",
+            "The size of all temporary files",
+            budget.disk.used.clone(),
+        );
+        all.register(
+            "temporary_files",
+            "Bodies that did not fit into memory",
+            budget.files.clone(),
+        );
     }
 
     pub(crate) fn count_problem(&self, name: &'static str) {

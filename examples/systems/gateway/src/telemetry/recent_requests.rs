@@ -11,15 +11,37 @@ use crate::telemetry::log_entry::{LogEntry, unix_time};
 /// The number of requests of each kind that are kept.
 const KEPT: usize = 5000;
 
+/// The memory for their paths and headers, whose lengths the clients choose.
+const TEXT_BYTES: usize = KEPT * 512;
+
 /// The number of rows in each answer.
 const ROWS: usize = 10;
 
 /// One list for each kind of request, so that a flood of one kind does not push out the others.
 #[derive(Debug, Default)]
 pub(crate) struct RecentRequests {
-    failed: Mutex<VecDeque<LogEntry>>,
-    refused: Mutex<VecDeque<LogEntry>>,
-    served: Mutex<VecDeque<LogEntry>>,
+    failed: Mutex<List>,
+    refused: Mutex<List>,
+    served: Mutex<List>,
+}
+
+#[derive(Debug, Default)]
+struct List {
+    /// The newest first.
+    entries: VecDeque<LogEntry>,
+    text_bytes: usize,
+}
+
+impl List {
+    fn push(&mut self, entry: LogEntry) {
+        self.text_bytes += entry.texts.memory();
+        while (self.entries.len() == KEPT || self.text_bytes > TEXT_BYTES)
+            && let Some(oldest) = self.entries.pop_back()
+        {
+            self.text_bytes -= oldest.texts.memory();
+        }
+        self.entries.push_front(entry);
+    }
 }
 
 impl RecentRequests {
@@ -31,17 +53,16 @@ impl RecentRequests {
         } else {
             self.served.lock()
         };
-        let _oldest = (list.len() == KEPT).then(|| list.pop_back());
-        list.push_front(entry);
-        // Frees the oldest entry without the lock.
-        drop(list);
+        list.push(entry);
     }
 
     /// Returns the requests with this id. Clients can choose ids, so there may be several.
     pub(crate) fn find(&self, id: &str) -> Vec<LogEntry> {
         let mut found = Vec::new();
         for list in [&self.failed, &self.refused, &self.served] {
-            found.extend(list.lock().iter().filter(|it| it.texts.id() == id).take(ROWS).cloned());
+            found.extend(
+                list.lock().entries.iter().filter(|it| it.texts.id() == id).take(ROWS).cloned(),
+            );
         }
         found
     }
@@ -54,14 +75,14 @@ impl RecentRequests {
                 "status": status, "reason": reason,
             })
         };
-        self.failed.lock().iter().take(ROWS).map(row).collect()
+        self.failed.lock().entries.iter().take(ROWS).map(row).collect()
     }
 
     /// Returns the clients that were refused most often in the last minute, among the kept requests.
     pub(crate) fn refused_clients(&self) -> Vec<Value> {
         let (since, list) = (unix_time() - 60.0, self.refused.lock());
         let mut clients = BTreeMap::new();
-        for entry in list.iter().filter(|entry| entry.time >= since) {
+        for entry in list.entries.iter().filter(|entry| entry.time >= since) {
             let address = entry.client.filter(|_| entry.user.is_none());
             clients.entry((&entry.user, address, entry.problem)).or_insert((0, entry)).0 += 1;
         }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use http::request::Parts;
 use parking_lot::Mutex;
 
+use crate::body::budget::Account;
 use crate::protocol::client::ClientKey;
 use crate::protocol::problem::Problem;
 use crate::telemetry::log_entry::Attempt;
@@ -17,6 +18,8 @@ pub(crate) struct RequestContext {
     pub(crate) address: IpAddr,
     /// The client whose limit counts.
     pub(crate) client: ClientKey,
+    /// The memory and disk space of the address.
+    pub(crate) account: Account,
     /// The plan of the client, which decides about its limit.
     pub(crate) plan: Option<Arc<str>>,
     /// The attempts that have ended.

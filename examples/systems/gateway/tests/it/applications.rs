@@ -12,7 +12,7 @@ use crate::support::{KEY, ONLY_CALLS, free_address};
 use crate::tls::{certificate, config};
 
 const BINARY: &str = "Content-Type: application/octet-stream";
-const SITES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../testing/clients/sites");
+pub(crate) const SITES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../testing/clients/sites");
 
 #[tokio::test(flavor = "multi_thread")]
 async fn flask_with_gunicorn() {
@@ -43,7 +43,7 @@ async fn php() {
     }
 }
 
-struct Site(Child);
+pub(crate) struct Site(pub(crate) Child);
 
 impl Drop for Site {
     fn drop(&mut self) {

@@ -76,7 +76,7 @@ async fn single_calls_return_messages_and_statuses() {
 
 #[tokio::test]
 async fn streams_run_in_both_directions_and_may_pause() {
-    let options = "[timeouts]\nrequest_body = '50ms'\nresponse_body = '50ms'";
+    let options = "[timeouts]\nrequest_body = '50ms'\nresponse_body = '50ms'\n[[route]]\nbuffer_requests = false";
     let (_gateway, channel) = start(Server::builder(), options).await;
     let (sender, mut receiver) = tokio::sync::mpsc::channel(1);
     let messages = Request::new(stream::poll_fn(move |cx| receiver.poll_recv(cx)));

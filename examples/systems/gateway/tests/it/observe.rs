@@ -37,6 +37,12 @@ pub(crate) async fn until_metric(gateway: &Gateway, line: &str) {
     testing::until(line, has_line).await;
 }
 
+/// Returns the value of a metric that is a whole number.
+pub(crate) async fn metric(gateway: &Gateway, name: &str) -> u64 {
+    let text = console(gateway, "/metrics").await.body;
+    text.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok()).expect(name)
+}
+
 /// The program in its own process. Nobody reads its output after the addresses.
 pub(crate) struct Process {
     pub(crate) child: Child,

@@ -56,7 +56,8 @@ async fn recorder() -> (Upstream, Arc<Mutex<HeaderMap>>) {
 async fn bodies_stream_in_both_directions() {
     let echo =
         Upstream::start(|request| async { Response::new(request.into_body().boxed()) }).await;
-    let gateway = gateway("[[route]]\nname = \"echo\"\nbuffer = 0\n", &[echo.address]).await;
+    let gateway =
+        gateway("[[route]]\nname = \"echo\"\nbuffer_requests = false\n", &[echo.address]).await;
     let (sender, body) = streamed();
 
     sender.send("one").await.unwrap();

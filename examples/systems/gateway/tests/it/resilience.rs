@@ -224,7 +224,7 @@ async fn stalled_uploads_eject_no_upstream() {
         text("complete")
     })
     .await;
-    let options = "[[route]]\nname = \"all\"\nbuffer = 0\n\
+    let options = "[[route]]\nname = \"all\"\nbuffer_requests = false\n\
                    [health]\ntype = \"off\"\n[timeouts]\nresponse = \"100ms\"\n";
     let gateway = gateway(options, &[reader.address, reader.address]).await;
     for _ in 0..16 {

@@ -9,7 +9,8 @@ use http_body_util::{BodyExt, StreamBody};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 
-use crate::support::{ONLY_CALLS, Upstream, gateway, text, until};
+use crate::observe::until_metric;
+use crate::support::{ONLY_CALLS, Upstream, gateway, text};
 
 /// More than all buffers between the upstream and the client can hold.
 const SIZE: usize = 16 << 20;
@@ -48,8 +49,8 @@ async fn ask(gateway: &Gateway, path: &str) -> TcpStream {
 async fn a_client_that_reads_nothing_is_disconnected() {
     let (gateway, _server) = start().await;
     let _client = ask(&gateway, "/").await;
-    until(&gateway, "a", "in_flight", 1).await;
-    until(&gateway, "a", "in_flight", 0).await;
+    until_metric(&gateway, "gateway_temporary_files_total 1").await;
+    until_metric(&gateway, "gateway_client_memory_bytes 0").await;
 }
 
 #[tokio::test]

@@ -28,6 +28,11 @@ def download():
     return ("0123456789" * 1000 for _ in range(300))
 
 
+@app.get("/large")
+def large():
+    return b"x" * 8_000_000
+
+
 @app.get("/admin/<path:page>")
 def admin(page):
     return "secret"

@@ -85,7 +85,7 @@ impl Endpoint {
             }
             let stream = TokioIo::new(self.connector.connect(self.address).await?);
             let mut options = http1::Builder::new();
-            options.writev(false).max_buf_size(BUFFER as usize);
+            options.writev(true).max_buf_size(BUFFER as usize);
             let (sender, connection) = options.handshake(stream).await?;
             // Its errors reach the request or the body of the response.
             tokio::spawn(connection.with_upgrades());

@@ -1,0 +1,302 @@
+//! Bounds the bytes that the gateway holds for each client, and for all of them together.
+//!
+//! Limits on the number of connections and requests are not enough, because one request can cost 4 kB or 700 kB. So
+//! whatever holds memory or disk space for a client also holds a [`Charge`] on that client's [`Account`].
+
+use std::collections::HashMap;
+use std::fmt;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Weak};
+
+use arc_swap::ArcSwap;
+use bytes::Bytes;
+use parking_lot::Mutex;
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::gauge::Gauge;
+
+use crate::config::Bounds;
+use crate::protocol::client::ClientKey;
+use crate::protocol::problem::Problem;
+
+/// What a [`Charge`] stands for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Resource {
+    Memory,
+    Disk,
+}
+
+/// How much of a bound a charge may use. The steps let work that has begun finish, and leave capacity for rejections.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Priority {
+    /// Work that can be left out, such as compression: three quarters.
+    Optional,
+    /// New requests: seven eighths.
+    New,
+    /// Work that has begun, connections, and rejections: all.
+    Running,
+}
+
+impl Priority {
+    fn part_of(self, bound: u64) -> u64 {
+        match self {
+            Self::Optional => bound - bound / 4,
+            Self::New => bound - bound / 8,
+            Self::Running => bound,
+        }
+    }
+}
+
+/// Frees memory by closing an idle connection of this client, or of any client. Returns whether there was one.
+type Reclaim = Box<dyn Fn(Option<&ClientKey>) -> bool + Send + Sync>;
+
+/// The bounds, and the accounts of all clients.
+pub(crate) struct Budget {
+    pub(crate) memory: Total,
+    pub(crate) disk: Total,
+    /// The number of temporary files that were created.
+    pub(crate) files: Counter,
+    pub(super) directory: ArcSwap<PathBuf>,
+    accounts: Mutex<HashMap<ClientKey, Weak<Usage>>>,
+    reclaim: Reclaim,
+}
+
+/// The use of one resource by all clients.
+#[derive(Debug, Default)]
+pub(crate) struct Total {
+    pub(crate) used: Gauge<u64, AtomicU64>,
+    bound: AtomicU64,
+    bound_per_client: AtomicU64,
+}
+
+impl Budget {
+    pub(crate) fn new(
+        bounds: &Bounds,
+        reclaim: impl Fn(Option<&ClientKey>) -> bool + Send + Sync + 'static,
+    ) -> Arc<Self> {
+        let budget = Self {
+            memory: Total::default(),
+            disk: Total::default(),
+            files: Counter::default(),
+            directory: ArcSwap::default(),
+            accounts: Mutex::default(),
+            reclaim: Box::new(reclaim),
+        };
+        budget.configure(bounds);
+        Arc::new(budget)
+    }
+
+    /// Applies new bounds. Existing charges stay, even if they exceed them.
+    pub(crate) fn configure(&self, bounds: &Bounds) {
+        self.memory.bound.store(bounds.memory, Relaxed);
+        self.memory.bound_per_client.store(bounds.memory_per_client, Relaxed);
+        self.disk.bound.store(bounds.disk, Relaxed);
+        self.disk.bound_per_client.store(bounds.disk_per_client, Relaxed);
+        self.directory.store(Arc::new(bounds.temp_directory()));
+    }
+
+    /// Returns the account of a client.
+    pub(crate) fn account(self: &Arc<Self>, client: ClientKey) -> Account {
+        let mut accounts = self.accounts.lock();
+        if let Some(usage) = accounts.get(&client).and_then(Weak::upgrade) {
+            return Account(usage);
+        }
+
+        let account = self.open_account(Some(client.clone()));
+        accounts.insert(client, Arc::downgrade(&account.0));
+        account
+    }
+
+    /// Returns an account for the connection of a trusted proxy. It speaks for many clients, so only the totals apply.
+    pub(crate) fn proxy_account(self: &Arc<Self>) -> Account {
+        self.open_account(None)
+    }
+
+    fn open_account(self: &Arc<Self>, client: Option<ClientKey>) -> Account {
+        let budget = Arc::clone(self);
+        Account(Arc::new(Usage { budget, client, memory: 0.into(), disk: 0.into() }))
+    }
+}
+
+impl fmt::Debug for Budget {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Budget").finish_non_exhaustive()
+    }
+}
+
+/// The bytes that the gateway holds for one client. It exists as long as its clones and charges do.
+#[derive(Clone, Debug)]
+pub(crate) struct Account(Arc<Usage>);
+
+#[derive(Debug)]
+struct Usage {
+    budget: Arc<Budget>,
+    client: Option<ClientKey>,
+    memory: AtomicU64,
+    disk: AtomicU64,
+}
+
+/// The bound that a charge would exceed.
+enum Exceeded {
+    Client,
+    Total,
+}
+
+impl Account {
+    /// Charges bytes for work that has begun.
+    pub(crate) fn charge(&self, resource: Resource, bytes: u64) -> Result<Charge, Problem> {
+        let charge = self.empty_charge(resource);
+        charge.grow_to(bytes)?;
+        Ok(charge)
+    }
+
+    /// Charges memory for work that can be left out.
+    pub(crate) fn charge_optional(&self, bytes: u64) -> Option<Charge> {
+        let charge = self.empty_charge(Resource::Memory);
+        charge.add(bytes, Priority::Optional).ok()?;
+        Some(charge)
+    }
+
+    pub(crate) fn empty_charge(&self, resource: Resource) -> Charge {
+        Charge { account: self.clone(), resource, bytes: 0.into() }
+    }
+
+    pub(super) fn budget(&self) -> &Budget {
+        &self.0.budget
+    }
+
+    pub(super) fn used(&self, resource: Resource) -> u64 {
+        self.counters(resource).0.load(Relaxed)
+    }
+
+    /// Returns the most that the client can ever hold.
+    pub(super) fn bound(&self, resource: Resource) -> u64 {
+        let (_, total) = self.counters(resource);
+        total.bound_per_client.load(Relaxed).min(total.bound.load(Relaxed))
+    }
+
+    fn take(&self, resource: Resource, bytes: u64, priority: Priority) -> Result<(), Problem> {
+        let may_reclaim = resource == Resource::Memory && priority != Priority::Optional;
+
+        while let Err(exceeded) = self.try_take(resource, bytes, priority) {
+            let (owner, problem) = match (exceeded, resource) {
+                (Exceeded::Client, _) => (self.0.client.as_ref(), Problem::TooManyBytes),
+                (Exceeded::Total, Resource::Memory) => (None, Problem::Overloaded),
+                (Exceeded::Total, Resource::Disk) => (None, Problem::DiskFull),
+            };
+            if !may_reclaim || !(self.0.budget.reclaim)(owner) {
+                return Err(problem);
+            }
+        }
+        Ok(())
+    }
+
+    fn try_take(&self, resource: Resource, bytes: u64, priority: Priority) -> Result<(), Exceeded> {
+        let (own, total) = self.counters(resource);
+        let add = |counter: &AtomicU64, bound: u64| {
+            let sum =
+                |used: u64| used.checked_add(bytes).filter(|sum| *sum <= priority.part_of(bound));
+            counter.fetch_update(Relaxed, Relaxed, sum).is_ok()
+        };
+
+        let is_proxy = self.0.client.is_none();
+        if !add(own, if is_proxy { u64::MAX } else { total.bound_per_client.load(Relaxed) }) {
+            return Err(Exceeded::Client);
+        }
+        if !add(total.used.inner(), total.bound.load(Relaxed)) {
+            own.fetch_sub(bytes, Relaxed);
+            return Err(Exceeded::Total);
+        }
+        Ok(())
+    }
+
+    fn counters(&self, resource: Resource) -> (&AtomicU64, &Total) {
+        let Usage { budget, memory, disk, .. } = &*self.0;
+        match resource {
+            Resource::Memory => (memory, &budget.memory),
+            Resource::Disk => (disk, &budget.disk),
+        }
+    }
+}
+
+impl Drop for Usage {
+    fn drop(&mut self) {
+        let Some(client) = &self.client else { return };
+
+        // The client may already have a new account.
+        let mut accounts = self.budget.accounts.lock();
+        if accounts.get(client).is_some_and(|usage| usage.strong_count() == 0) {
+            accounts.remove(client);
+        }
+    }
+}
+
+/// Bytes that count for a client until this guard is dropped.
+#[derive(Debug)]
+pub(crate) struct Charge {
+    account: Account,
+    resource: Resource,
+    bytes: AtomicU64,
+}
+
+impl Charge {
+    pub(crate) fn account(&self) -> &Account {
+        &self.account
+    }
+
+    /// Adds bytes, or fails immediately. A wait would keep a server occupied until the client frees something.
+    pub(crate) fn add(&self, bytes: u64, priority: Priority) -> Result<(), Problem> {
+        if bytes > 0 {
+            self.account.take(self.resource, bytes, priority)?;
+            self.bytes.fetch_add(bytes, Relaxed);
+        }
+        Ok(())
+    }
+
+    /// Raises the charge to at least `bytes`, for work that has begun.
+    pub(crate) fn grow_to(&self, bytes: u64) -> Result<(), Problem> {
+        self.add(bytes.saturating_sub(self.bytes.load(Relaxed)), Priority::Running)
+    }
+
+    /// Takes over the bytes of another charge, unless that one is on another account.
+    pub(crate) fn absorb(&self, other: &Self) {
+        if Arc::ptr_eq(&self.account.0, &other.account.0) && self.resource == other.resource {
+            self.bytes.fetch_add(other.bytes.swap(0, Relaxed), Relaxed);
+        }
+    }
+
+    /// Sets the charge back to zero.
+    pub(crate) fn release(&self) {
+        if self.bytes.load(Relaxed) == 0 {
+            return;
+        }
+
+        let bytes = self.bytes.swap(0, Relaxed);
+        let (own, total) = self.account.counters(self.resource);
+        own.fetch_sub(bytes, Relaxed);
+        total.used.dec_by(bytes);
+    }
+}
+
+impl Drop for Charge {
+    fn drop(&mut self) {
+        self.release();
+    }
+}
+
+/// Keeps a guard, such as a [`Charge`], until the last clone of the data is dropped. hyper holds data after its body has
+/// ended, for as long as the client does not read it.
+pub(crate) fn attach(data: Bytes, guard: impl Send + 'static) -> Bytes {
+    Bytes::from_owner(Guarded { data, _guard: guard })
+}
+
+struct Guarded<G> {
+    data: Bytes,
+    _guard: G,
+}
+
+impl<G> AsRef<[u8]> for Guarded<G> {
+    fn as_ref(&self) -> &[u8] {
+        &self.data
+    }
+}

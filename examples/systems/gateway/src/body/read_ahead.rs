@@ -1,0 +1,183 @@
+//! Reads a response at the speed of its server, whatever the speed of its client.
+//!
+//! hyper does not poll a body while it waits for the client. So a task moves the body into a spool, from which hyper takes
+//! each part as soon as it has arrived.
+
+use std::mem::{replace, take};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::HeaderMap;
+use http::header::CONTENT_TYPE;
+use http_body::{Body, Frame};
+use http_body_util::BodyExt;
+use tokio::task::AbortHandle;
+use tokio::task::coop::consume_budget;
+use tokio::time::{Instant, timeout};
+use tower::BoxError;
+
+use crate::body::budget::Charge;
+use crate::body::spool::{End, SpoolReader, SpoolWriter, spool};
+use crate::protocol::grpc;
+use crate::protocol::problem::Problem;
+
+/// The content types of responses that may never end.
+const STREAMS: [&str; 2] = ["text/event-stream", grpc::MEDIA_TYPE];
+
+/// A client that reads this many bytes per second is about as fast as the disk, so the server waits for it instead.
+const FAST_CLIENT: u32 = 100_000_000;
+
+/// The time that a client has in addition, so that its task can begin to run.
+const HEAD_START: Duration = Duration::from_millis(5);
+
+/// What happens to the bytes that do not fit into memory.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Overflow {
+    /// They go to a temporary file. If that is full too, the client must read `min_rate` bytes per second.
+    Spill { min_rate: u32 },
+    /// The server waits for the client.
+    Backpressure,
+}
+
+/// Returns whether the server says that its response is a stream, which needs backpressure instead of a file.
+pub(crate) fn is_stream(response: &HeaderMap) -> bool {
+    let starts_with = |name: &str, start: &str| {
+        let value = response.get(name).and_then(|value| value.as_bytes().get(..start.len()));
+        value.is_some_and(|value| value.eq_ignore_ascii_case(start.as_bytes()))
+    };
+
+    STREAMS.iter().any(|kind| starts_with(CONTENT_TYPE.as_str(), kind))
+        || starts_with("x-accel-buffering", "no")
+}
+
+/// A body that no longer depends on its client.
+#[derive(Debug)]
+pub(crate) enum ReadAhead {
+    /// The whole body has arrived with the headers, as most do. They need no task.
+    Complete(Bytes, Charge),
+    Spooled(SpoolReader, ReadTask),
+}
+
+/// Cancels the reading when it is dropped, which closes the connection to the server.
+#[derive(Debug)]
+pub(crate) struct ReadTask(AbortHandle);
+
+impl Drop for ReadTask {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
+
+/// Begins to read a body. `memory` is the charge for its buffers.
+pub(crate) fn read_ahead<B>(
+    mut body: B,
+    memory: Charge,
+    overflow: impl FnOnce() -> Overflow,
+) -> ReadAhead
+where
+    B: Body<Data = Bytes, Error = BoxError> + Send + Unpin + 'static,
+{
+    let length = body.size_hint().exact();
+    let mut first = Pin::new(&mut body).poll_frame(&mut Context::from_waker(Waker::noop()));
+    let data = match &mut first {
+        Poll::Ready(Some(Ok(frame))) => frame.data_mut(),
+        _ => None,
+    };
+
+    // Without a spool, the charge only covers a length that was announced.
+    let is_last = body.is_end_stream();
+    let data = match data {
+        Some(data) if is_last && length.is_some() => {
+            return ReadAhead::Complete(take(data), memory);
+        }
+        data => data,
+    };
+
+    let (mut writer, reader) = spool(Arc::new(memory), length);
+    if let Some(data) = data {
+        // So the first data leaves in one packet with the headers. After an error, the task tries again and reports it.
+        let _ = writer.push(data, is_last);
+    }
+
+    let mut pump = Pump { writer, overflow: overflow(), waited: Duration::ZERO };
+    let task = tokio::spawn(async move {
+        let end = pump.run(body, first).await;
+        pump.writer.finish(end.unwrap_or_else(End::Error));
+    });
+    ReadAhead::Spooled(reader, ReadTask(task.abort_handle()))
+}
+
+struct Pump {
+    writer: SpoolWriter,
+    overflow: Overflow,
+    /// How long the server has waited for the client, in all.
+    waited: Duration,
+}
+
+impl Pump {
+    async fn run(
+        &mut self,
+        mut body: impl Body<Data = Bytes, Error = BoxError> + Unpin,
+        mut first: Poll<Option<Result<Frame<Bytes>, BoxError>>>,
+    ) -> Result<End, BoxError> {
+        loop {
+            let frame = match replace(&mut first, Poll::Pending) {
+                Poll::Ready(frame) => frame,
+                Poll::Pending => body.frame().await,
+            };
+            let Some(frame) = frame.transpose()? else { return Ok(End::Nothing) };
+            let mut data = match frame.into_data() {
+                Ok(data) => data,
+                Err(frame) => return Ok(frame.into_trailers().map_or(End::Nothing, End::Trailers)),
+            };
+
+            let is_last = body.is_end_stream();
+            self.writer.push(&mut data, is_last)?;
+            while !data.is_empty() {
+                self.make_space().await?;
+                self.writer.push(&mut data, is_last)?;
+            }
+            if is_last {
+                return Ok(End::Nothing);
+            }
+
+            // A body from the cache is always ready, and must not keep other tasks from running.
+            consume_budget().await;
+        }
+    }
+
+    /// Returns when it is worth trying again to append to the spool.
+    async fn make_space(&mut self) -> Result<(), Problem> {
+        let Overflow::Spill { min_rate } = self.overflow else {
+            self.writer.until_read().await;
+            return Ok(());
+        };
+
+        if self.client_keeps_up(FAST_CLIENT).await {
+            return Ok(());
+        }
+        match self.writer.spill().await {
+            Err(problem) if !self.client_keeps_up(min_rate).await => Err(problem),
+            _ => Ok(()),
+        }
+    }
+
+    /// Waits for the client to read, but in all no longer than the bytes that it has read take at this `rate`.
+    async fn client_keeps_up(&mut self, rate: u32) -> bool {
+        let earned = Duration::from_secs(self.writer.bytes_read()).checked_div(rate);
+        let left =
+            earned.unwrap_or(Duration::MAX).saturating_add(HEAD_START).saturating_sub(self.waited);
+        if left.is_zero() {
+            return false;
+        }
+
+        let start = Instant::now();
+        let has_read = timeout(left, self.writer.until_read()).await.is_ok();
+        // If the gateway is busy, the timer fires late. That is not the fault of the client.
+        self.waited += start.elapsed().min(left);
+        has_read
+    }
+}

@@ -1,0 +1,131 @@
+//! The temporary file of a spool. It has no name, so it disappears with its last handle, even after a crash.
+
+use std::fs::File;
+use std::io::{self, ErrorKind};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use common::disk;
+use tokio::runtime::Handle;
+use tokio::sync::Semaphore;
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
+
+use crate::body::budget::{Account, Charge, Resource};
+use crate::protocol::problem::Problem;
+
+/// Limits the threads that wait for the disk. Otherwise, a slow disk would take all that name lookups and logs need.
+static THREADS: Semaphore = Semaphore::const_new(16);
+
+/// The time after which a disk counts as hanging.
+const DISK_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// A file whose length is charged to a client. Clones share it.
+#[derive(Clone, Debug)]
+pub(super) struct TempFile(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    /// Only `None` while it is dropped.
+    open: Option<(File, Charge)>,
+    directory: Arc<PathBuf>,
+}
+
+impl TempFile {
+    pub(super) async fn create(account: &Account) -> Result<Self, Problem> {
+        let directory = account.budget().directory.load_full();
+        let length = account.empty_charge(Resource::Disk);
+
+        on_thread(move || {
+            let file = tempfile::tempfile_in(&*directory)?;
+            length.account().budget().files.inc();
+            Ok(Self(Arc::new(Shared { open: Some((file, length)), directory })))
+        })
+        .await
+    }
+
+    pub(super) async fn write(&self, offset: u64, data: Bytes) -> Result<(), Problem> {
+        self.length().grow_to(offset + data.len() as u64)?;
+
+        let this = self.clone();
+        on_thread(move || {
+            // The disk may be smaller than the bounds. One client must not fill it for all others.
+            let directory = &this.0.directory;
+            let free = disk::free_bytes(directory)?.saturating_sub(disk::reserve_of(directory));
+            if this.length().account().used(Resource::Disk) > free {
+                return Err(ErrorKind::StorageFull.into());
+            }
+            write_at(this.file(), &data, offset)
+        })
+        .await
+    }
+
+    pub(super) async fn read(self, offset: u64, length: usize) -> Result<Bytes, Problem> {
+        // Allocated here, so that the allocator does not keep a heap of such buffers for each thread.
+        let mut data = vec![0; length];
+        on_thread(move || read_at(self.file(), &mut data, offset).map(|()| data.into())).await
+    }
+
+    fn file(&self) -> &File {
+        &self.0.open.as_ref().expect("open until it is dropped").0
+    }
+
+    fn length(&self) -> &Charge {
+        &self.0.open.as_ref().expect("open until it is dropped").1
+    }
+}
+
+impl Drop for Shared {
+    fn drop(&mut self) {
+        // The file system frees the blocks when the file is closed, which takes long for a large one.
+        if let Ok(runtime) = Handle::try_current() {
+            let open = self.open.take();
+            runtime.spawn(async {
+                let thread = THREADS.acquire().await;
+                spawn_blocking(move || drop((open, thread)));
+            });
+        }
+    }
+}
+
+async fn on_thread<T: Send + 'static>(
+    work: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> Result<T, Problem> {
+    let done = timeout(DISK_TIMEOUT, async {
+        let thread = THREADS.acquire().await;
+        spawn_blocking(move || {
+            let _thread = thread;
+            work()
+        })
+        .await?
+    });
+
+    done.await.unwrap_or_else(|late| Err(late.into())).map_err(|error| match error.kind() {
+        ErrorKind::StorageFull | ErrorKind::QuotaExceeded => Problem::DiskFull,
+        kind => Problem::DiskFailed(kind),
+    })
+}
+
+#[cfg(unix)]
+fn write_at(file: &File, data: &[u8], offset: u64) -> io::Result<()> {
+    std::os::unix::fs::FileExt::write_all_at(file, data, offset)
+}
+
+#[cfg(unix)]
+fn read_at(file: &File, data: &mut [u8], offset: u64) -> io::Result<()> {
+    std::os::unix::fs::FileExt::read_exact_at(file, data, offset)
+}
+
+#[cfg(windows)]
+fn write_at(file: &File, data: &[u8], offset: u64) -> io::Result<()> {
+    let written = std::os::windows::fs::FileExt::seek_write(file, data, offset)?;
+    if written == data.len() { Ok(()) } else { Err(ErrorKind::WriteZero.into()) }
+}
+
+#[cfg(windows)]
+fn read_at(file: &File, data: &mut [u8], offset: u64) -> io::Result<()> {
+    let read = std::os::windows::fs::FileExt::seek_read(file, data, offset)?;
+    if read == data.len() { Ok(()) } else { Err(ErrorKind::UnexpectedEof.into()) }
+}

@@ -1,0 +1,91 @@
+//! Watches the socket of a client for memory that hyper holds outside of any request.
+
+use std::io::{self, IoSlice};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+use crate::protocol::tls::Stream;
+use crate::proxy::connection_limits::Slot;
+
+/// A stream that tells its [`Slot`] how large hyper's read buffer is, and whether responses are piling up.
+pub(super) struct Metered {
+    stream: Stream,
+    slot: Arc<Slot>,
+    /// The most free space that the read buffer has had.
+    largest_read: usize,
+    /// The part of it that has been charged.
+    charged: usize,
+}
+
+impl Metered {
+    pub(super) fn new(stream: Stream, slot: Arc<Slot>) -> Self {
+        Self { stream, slot, largest_read: 0, charged: 0 }
+    }
+
+    fn note_write<T>(&self, polled: Poll<T>) -> Poll<T> {
+        if polled.is_pending() {
+            self.slot.note_blocked();
+        }
+        polled
+    }
+}
+
+impl AsyncRead for Metered {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        self.largest_read = self.largest_read.max(buffer.remaining());
+
+        // During a request, the charge for its body covers the buffer.
+        if self.largest_read > self.charged && self.slot.is_idle() {
+            // A buffer doubles when it is full, so it is at most twice as large as its free space has been.
+            let growth = 2 * (self.largest_read - self.charged);
+            self.charged = self.largest_read;
+            if !self.slot.grow(growth as u64) {
+                return Poll::Ready(Err(io::ErrorKind::OutOfMemory.into()));
+            }
+        }
+        Pin::new(&mut self.stream).poll_read(cx, buffer)
+    }
+}
+
+impl AsyncWrite for Metered {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        data: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        let polled = Pin::new(&mut self.stream).poll_write(cx, data);
+        self.note_write(polled)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        data: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let polled = Pin::new(&mut self.stream).poll_write_vectored(cx, data);
+        self.note_write(polled)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.stream.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let polled = Pin::new(&mut self.stream).poll_flush(cx);
+        if polled.is_ready() {
+            self.slot.note_flushed();
+        }
+        self.note_write(polled)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(cx)
+    }
+}

@@ -1,0 +1,386 @@
+//! A client never decides how long a server is occupied, and the bodies arrive unchanged.
+
+use std::convert::Infallible;
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::sync::{Arc, LazyLock};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use futures_util::stream::{self, StreamExt};
+use gateway::Gateway;
+use http::{Request, Response};
+use http_body::Frame;
+use http_body_util::{BodyExt, StreamBody};
+use hyper::body::Incoming;
+use hyper::client::conn::{http1, http2};
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use rand::prelude::*;
+use serde_json::json;
+use tokio::net::TcpSocket;
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+use crate::observe::{Process, assert_fields, metric, until_metric, why};
+use crate::support::{Body, ONLY_CALLS, Upstream, gateway, read, until};
+
+/// The largest body that stays in memory.
+const SMALL: usize = 64 << 10;
+const LARGE: usize = 2_000_000;
+const SIZES: [usize; 9] = [0, 1, 1000, SMALL - 1, SMALL, SMALL + 1, 2 * SMALL, 300_001, LARGE];
+
+/// Headers with which a client could claim that its request is a stream.
+const CLAIMS: [&[(&str, &str)]; 7] = [
+    &[],
+    &[("content-type", "application/grpc"), ("te", "trailers")],
+    &[("content-type", "text/event-stream")],
+    &[("accept", "text/event-stream")],
+    &[("connection", "upgrade"), ("upgrade", "websocket")],
+    &[("expect", "100-continue")],
+    &[("x-accel-buffering", "no")],
+];
+
+/// Each body is the beginning of these bytes. No two blocks are equal, so a block in the wrong place shows.
+static CONTENT: LazyLock<Bytes> = LazyLock::new(|| {
+    let numbers = (0..LARGE as u32 / 4).flat_map(u32::to_le_bytes);
+    numbers.collect()
+});
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Case {
+    is_http2: bool,
+    upload: usize,
+    download: usize,
+    /// The size of the frames in both directions.
+    frame: usize,
+    has_lengths: bool,
+    claim: &'static [(&'static str, &'static str)],
+    client: Behavior,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+enum Behavior {
+    #[default]
+    Fast,
+    ReadsSlowly,
+    /// Reads nothing until the server has sent everything.
+    ReadsLate,
+    DisconnectsInUpload,
+    DisconnectsInDownload,
+}
+
+impl Case {
+    fn generate(random: &mut StdRng, sizes: &[usize]) -> Self {
+        use Behavior::{DisconnectsInDownload, DisconnectsInUpload, Fast, ReadsLate, ReadsSlowly};
+        let behaviors =
+            [Fast, ReadsSlowly, ReadsLate, ReadsLate, DisconnectsInUpload, DisconnectsInDownload];
+
+        Self {
+            is_http2: random.random(),
+            upload: *sizes.choose(random).unwrap(),
+            download: *sizes.choose(random).unwrap(),
+            frame: *[4999, 16 << 10, LARGE].choose(random).unwrap(),
+            has_lengths: random.random(),
+            claim: CLAIMS.choose(random).unwrap(),
+            client: *behaviors.choose(random).unwrap(),
+        }
+    }
+
+    fn new(upload: usize, download: usize) -> Self {
+        Self { upload, download, frame: SMALL, has_lengths: true, ..Self::default() }
+    }
+
+    /// Returns the request. Its last byte comes late, and then `is_sent` is set.
+    fn request(&self, is_sent: Arc<AtomicBool>) -> Request<Body> {
+        let content = CONTENT.slice(..self.upload);
+        let cut = self.upload.saturating_sub(1);
+        let (start, last) = (content.slice(..cut), content.slice(cut..));
+        let never_ends = self.client == Behavior::DisconnectsInUpload;
+        let last = stream::once(async move {
+            sleep(if never_ends { Duration::MAX } else { Duration::from_millis(10) }).await;
+            is_sent.store(true, SeqCst);
+            last
+        });
+
+        let mut request = Request::post("http://a.test/")
+            .header("host", "a.test")
+            .header("x-download", self.download)
+            .header("x-frame", self.frame);
+        if self.has_lengths {
+            request = request.header("content-length", self.upload).header("x-has-length", 1);
+        }
+        for (name, value) in self.claim {
+            request = request.header(*name, *value);
+        }
+        request.body(body(frames(start, self.frame).chain(last))).unwrap()
+    }
+}
+
+fn frames(data: Bytes, size: usize) -> impl stream::Stream<Item = Bytes> {
+    let starts = (0..data.len()).step_by(size);
+    stream::iter(starts.map(move |start| data.slice(start..data.len().min(start + size))))
+}
+
+fn body(frames: impl stream::Stream<Item = Bytes> + Send + Sync + 'static) -> Body {
+    let frames = frames.map(|data| Ok::<_, Infallible>(Frame::data(data)));
+    StreamBody::new(frames).map_err(|never| match never {}).boxed()
+}
+
+/// Starts a server that checks the upload, and sends the download that the request asks for.
+async fn server() -> Upstream {
+    Upstream::start(async |request| {
+        let (head, upload) = request.into_parts();
+        let number = |name| head.headers[name].to_str().unwrap().parse::<usize>().unwrap();
+        let upload =
+            upload.collect().await.map(http_body_util::Collected::to_bytes).unwrap_or_default();
+
+        let mut response = Response::builder();
+        if CONTENT.starts_with(&upload) {
+            response = response.header("x-upload", upload.len());
+        }
+        if head.headers.contains_key("x-has-length") {
+            response = response.header("content-length", number("x-download"));
+        }
+        if let Some(answer) = head.headers.get("x-answer") {
+            let (name, value) = answer.to_str().unwrap().split_once(": ").unwrap();
+            response = response.header(name, value);
+        }
+        let download = frames(CONTENT.slice(..number("x-download")), number("x-frame"));
+        response.body(body(download)).unwrap()
+    })
+    .await
+}
+
+/// A connection with small buffers. Dropping it disconnects.
+#[derive(Default)]
+struct Client {
+    host: u8,
+    tasks: JoinSet<hyper::Result<()>>,
+}
+
+impl Client {
+    async fn send(
+        &mut self,
+        to: SocketAddr,
+        is_http2: bool,
+        request: Request<Body>,
+    ) -> hyper::Result<Response<Incoming>> {
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.bind(([127, 0, 59, self.host + 1], 0).into()).unwrap();
+        socket.set_recv_buffer_size(SMALL as u32).unwrap();
+        socket.set_nodelay(true).unwrap();
+        let stream = TokioIo::new(socket.connect(to).await.unwrap());
+
+        if is_http2 {
+            let mut options = http2::Builder::new(TokioExecutor::new());
+            options.initial_stream_window_size(SMALL as u32);
+            let (mut sender, connection) = options.handshake(stream).await?;
+            self.tasks.spawn(connection);
+            sender.send_request(request).await
+        } else {
+            let (mut sender, connection) = http1::handshake(stream).await?;
+            self.tasks.spawn(connection);
+            sender.send_request(request).await
+        }
+    }
+
+    async fn begin(&mut self, to: SocketAddr, case: Case) -> Response<Incoming> {
+        self.send(to, case.is_http2, case.request(Arc::default())).await.unwrap()
+    }
+}
+
+/// Plays a case, and returns whether it was served. Whatever arrives must be right, and must not look complete unless it is.
+///
+/// With a `server`, no other case runs, and the server must be free whenever the client is slow.
+async fn play(gateway: &Gateway, case: Case, server: Option<&Upstream>) -> bool {
+    let is_sent = Arc::new(AtomicBool::new(false));
+    let earlier = server.map(Upstream::requests);
+    let watch_upload = async {
+        loop {
+            let requests = server.map(Upstream::requests);
+            let is_complete = is_sent.load(SeqCst) || case.upload == 0;
+            assert!(
+                requests == earlier || is_complete,
+                "the server waits for the upload: {case:?}"
+            );
+            sleep(Duration::from_millis(2)).await;
+        }
+    };
+
+    let mut client = Client::default();
+    let response = tokio::select! {
+        response = client.send(gateway.address(), case.is_http2, case.request(Arc::clone(&is_sent))) => response,
+        () = sleep(Duration::from_millis(30)), if case.client == Behavior::DisconnectsInUpload => return true,
+        () = watch_upload => unreachable!(),
+    };
+    // A client of gRPC gets a rejection with status 200.
+    let Some(response) =
+        response.ok().filter(|it| it.status() == 200 && !it.headers().contains_key("grpc-status"))
+    else {
+        return false;
+    };
+    assert_eq!(response.headers()["x-upload"], case.upload.to_string(), "{case:?}");
+
+    if case.client == Behavior::ReadsLate && server.is_some() {
+        until(gateway, "a", "in_flight", 0).await;
+    }
+    let (mut download, mut received) = (response.into_body(), 0);
+    while let Some(frame) = download.frame().await {
+        let Ok(frame) = frame else { return false };
+        let data = frame.into_data().unwrap();
+        assert!(CONTENT[received..].starts_with(&data), "wrong data at {received}: {case:?}");
+        received += data.len();
+
+        match case.client {
+            Behavior::DisconnectsInDownload if received > case.download / 2 => return true,
+            Behavior::ReadsSlowly => sleep(Duration::from_millis(1)).await,
+            _ => {}
+        }
+    }
+    assert_eq!(received, case.download, "{case:?}");
+    true
+}
+
+fn cases(sizes: &[usize], count: usize) -> Vec<Case> {
+    let seed = if testing::is_long() { rand::random() } else { 59 };
+    println!("seed {seed}");
+
+    let mut random = StdRng::seed_from_u64(seed);
+    let count = if testing::is_long() { 10 * count } else { count };
+    (0..count).map(|_| Case::generate(&mut random, sizes)).collect()
+}
+
+async fn until_nothing_is_held(gateway: &Gateway) {
+    until_metric(gateway, "gateway_client_memory_bytes 0").await;
+    until_metric(gateway, "gateway_client_disk_bytes 0").await;
+    until(gateway, "a", "in_flight", 0).await;
+}
+
+async fn start(options: &str) -> (Gateway, Upstream) {
+    let server = server().await;
+    let options = format!("{ONLY_CALLS}[timeouts]\nconnect = '20s'\n{options}");
+    (gateway(&options, &[server.address]).await, server)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_client_keeps_a_server_waiting() {
+    let (gateway, server) = start("").await;
+    for case in cases(&SIZES, 60) {
+        assert!(play(&gateway, case, Some(&server)).await, "{case:?}");
+        until_nothing_is_held(&gateway).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn small_bodies_never_touch_the_disk() {
+    let (gateway, _server) = start("").await;
+    for cases in cases(&SIZES[..5], 40).chunks(20) {
+        let served = join_all(cases.iter().map(|case| play(&gateway, *case, None))).await;
+        assert!(!served.contains(&false), "{served:?} {cases:?}");
+    }
+    assert_eq!(metric(&gateway, "gateway_temporary_files_total").await, 0);
+
+    assert!(play(&gateway, Case::new(SMALL + 1, 0), None).await);
+    assert_eq!(metric(&gateway, "gateway_temporary_files_total").await, 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn at_any_bound_a_body_is_right_or_fails_and_all_charges_end() {
+    for bounds in [
+        "",
+        "memory_per_client = 3000000",
+        "memory = 3000000",
+        "disk_per_client = 500000",
+        "disk = 0\ndownload_rate = 0",
+    ] {
+        let (gateway, _server) = start(&format!("[bounds]\n{bounds}")).await;
+        for cases in cases(&SIZES, 24).chunks(24) {
+            let served = join_all(cases.iter().map(|case| play(&gateway, *case, None))).await;
+            assert!(!bounds.is_empty() || !served.contains(&false), "{served:?} {cases:?}");
+            until_nothing_is_held(&gateway).await;
+        }
+        assert!(play(&gateway, Case::new(1000, 1000), None).await, "{bounds}");
+    }
+}
+
+#[tokio::test]
+async fn only_the_route_or_the_server_exempts_a_response() {
+    for (route, answer) in [
+        ("[[route]]\nbuffer_responses = false", "x-any: thing"),
+        ("", "content-type: text/event-stream"),
+        ("", "content-type: application/grpc"),
+        ("", "x-accel-buffering: no"),
+    ] {
+        let (gateway, _server) = start(route).await;
+        let mut request = Case::new(0, LARGE).request(Arc::default());
+        request.headers_mut().insert("x-answer", answer.parse().unwrap());
+        let mut client = Client::default();
+        let response = client.send(gateway.address(), true, request).await.unwrap();
+
+        sleep(Duration::from_millis(200)).await;
+        until(&gateway, "a", "in_flight", 1).await;
+        assert!(response.collect().await.unwrap().to_bytes() == *CONTENT);
+        assert_eq!(metric(&gateway, "gateway_temporary_files_total").await, 0, "{answer}");
+    }
+}
+
+#[tokio::test]
+async fn a_client_that_has_used_up_its_disk_space_holds_no_server_and_harms_no_other() {
+    let (gateway, _server) = start("[bounds]\ndisk_per_client = 1000000").await;
+    let to = gateway.address();
+    let mut greedy = Client::default();
+    let unread = greedy.begin(to, Case { is_http2: true, ..Case::new(0, LARGE) }).await;
+    until(&gateway, "a", "in_flight", 0).await;
+
+    let rejected = read(greedy.begin(to, Case::new(500_000, 0)).await).await;
+    assert_eq!(rejected.status, 429);
+    assert!(rejected.body.contains("too-many-bytes"), "{}", rejected.body);
+    let mut other = Client { host: 1, ..Client::default() };
+    assert_eq!(other.begin(to, Case::new(500_000, 0)).await.status(), 200);
+    assert_eq!(other.begin(to, Case::new(LARGE, 0)).await.status(), 413);
+
+    let id = unread.headers()["x-request-id"].to_str().unwrap().to_owned();
+    assert!(unread.collect().await.is_err());
+    assert_fields(
+        &why(&gateway, &id).await,
+        &json!({ "problem": "too-many-bytes", "end": "client" }),
+    );
+    assert_eq!(metric(&gateway, "gateway_upstream_unanswered_total{upstream=\"a\"}").await, 0);
+}
+
+#[tokio::test]
+async fn a_client_that_keeps_the_lowest_speed_needs_no_disk() {
+    let (gateway, _server) = start("[bounds]\ndisk = 0\ndownload_rate = 1000").await;
+    let case = Case { client: Behavior::ReadsSlowly, ..Case::new(0, LARGE) };
+    assert!(play(&gateway, case, None).await);
+}
+
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn a_full_disk_fails_only_the_request_that_needs_it() {
+    let tried = std::process::Command::new("unshare").args(["-Urm", "true"]).status();
+    if !testing::require(tried.is_ok_and(|status| status.success()), "`unshare -Urm` fails") {
+        return;
+    }
+    let (server, directory) = (server().await, tempfile::tempdir().unwrap());
+    let mount = r#"mkdir small && mount -t tmpfs -o size=1m small small && exec "$@""#;
+    let wrapper = ["unshare", "-Urm", "sh", "-c", mount, "sh"];
+    let options = "bounds.temp_directory = 'small'";
+    let process = Process::start(&wrapper, directory.path(), options, server.address);
+    let mut client = Client::default();
+
+    for is_http2 in [false, true] {
+        let case = Case { is_http2, ..Case::new(LARGE, 0) };
+        let failed = read(client.begin(process.address, case).await).await;
+        assert_eq!(failed.status, 507);
+        assert!(failed.body.contains("disk-full"), "{}", failed.body);
+
+        testing::until("space", || async {
+            process.metric("gateway_client_disk_bytes").await < 1.0
+        })
+        .await;
+        assert_eq!(client.begin(process.address, Case::new(300_000, 0)).await.status(), 200);
+    }
+    assert_eq!(server.requests(), 2);
+}

@@ -1,0 +1,186 @@
+//! With the default bounds, no client raises the memory of the process by more than 100 MB.
+
+use std::future::pending;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::stream::{self, StreamExt};
+use http::Response;
+use tokio::io::AsyncWriteExt;
+use tokio::net::{TcpSocket, TcpStream};
+use tokio::time::{sleep, timeout};
+
+use crate::observe::Process;
+use crate::support::{Upstream, full, text};
+
+/// As many as `bounds.per_client` allows.
+const CONNECTIONS: usize = 1000;
+
+/// A name, options of the gateway, the megabytes of its cache, and the bytes that the client sends on each connection.
+/// It never reads.
+type Attack = (&'static str, &'static str, u64, fn(usize) -> Vec<u8>);
+
+const COMPRESS: &str = "all_routes.compress = true";
+const CACHE: &str = "all_routes.cache = true";
+const STREAM: &str = "all_routes = { buffer_requests = false, buffer_responses = false }";
+
+/// The gate plays the first three.
+const ATTACKS: [Attack; 19] = [
+    ("rejected streams", "", 0, |_| http2(0, |id| request(id, "GET", "/", &[]))),
+    ("unread responses", "", 0, |_| http1("GET /large", "")),
+    ("incomplete headers", "", 0, |_| format!("GET / HTTP/1.1\r\nx: {}", long(64_000)).into()),
+    ("large headers", "", 0, |_| http1("GET /hang", &format!("x: {}\r\n", long(64_000)))),
+    ("long paths", "", 0, |_| {
+        http1(&format!("GET /{}", long(1100)), &format!("user-agent: {}\r\n", long(300))).repeat(20)
+    }),
+    ("incomplete uploads", "", 0, |_| upload(1_000_000)),
+    ("uploads without an answer", "", 0, |_| upload(200_000)),
+    ("streaming uploads", STREAM, 0, |_| upload(1_000_000)),
+    ("unread streaming responses", STREAM, 0, |_| http1("GET /large", "")),
+    ("unread streams", "", 0, |_| http2(0, |id| request(id, "GET", "/large", &[]))),
+    ("unread ends of streams", "", 0, |_| http2(1, |id| request(id, "GET", "/medium", &[]))),
+    ("streams without an answer", "", 0, |_| http2(0, |id| request(id, "GET", "/hang", &[]))),
+    ("headers behind a full socket", "", 0, |_| {
+        http2(1 << 30, |id| {
+            if id == 1 { request(id, "GET", "/large", &[]) } else { request(id, "HEAD", "/", &[]) }
+        })
+    }),
+    ("incomplete streams", "", 0, |_| {
+        let upload = |id| {
+            [frame(1, 4, id, &head("POST", "/hang")), frame(0, 0, id, &[0; 16_000]).repeat(4)]
+                .concat()
+        };
+        http2(0, |id| if id < 16 { upload(id) } else { Vec::new() })
+    }),
+    // Each byte names the field `accept-encoding` of the static table.
+    ("compressed headers", "", 0, |_| http2(0, |id| request(id, "GET", "/hang", &[0x90; 1200]))),
+    ("incomplete compressed headers", "", 0, |_| {
+        let fields = [&head("GET", "/")[..], &[0x40, 1, b'a', 0], &[0xbe; 2400]].concat();
+        http2(0, |id| if id == 1 { frame(1, 1, id, &fields) } else { Vec::new() })
+    }),
+    ("compression", COMPRESS, 0, |_| http2(0, |id| request(id, "GET", "/large", &[0x90]))),
+    ("stored responses", CACHE, 0, |_| http1("GET /large", "")),
+    ("new responses for the cache", CACHE, 67, |number| http1(&format!("GET /large?{number}"), "")),
+];
+
+fn long(length: usize) -> String {
+    "x".repeat(length)
+}
+
+fn http1(line: &str, fields: &str) -> Vec<u8> {
+    format!("{line} HTTP/1.1\r\nhost: a\r\n{fields}\r\n").into()
+}
+
+fn upload(announced: usize) -> Vec<u8> {
+    [http1("POST /hang", &format!("content-length: {announced}\r\n")), vec![0; 200_000]].concat()
+}
+
+/// Returns a connection with this window for each stream, and the frames of 100 streams.
+fn http2(window: u32, stream: impl Fn(u32) -> Vec<u8>) -> Vec<u8> {
+    let mut bytes = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec();
+    bytes.extend(frame(4, 0, 0, &[&[0, 4], &window.to_be_bytes()[..]].concat()));
+    bytes.extend(frame(8, 0, 0, &(1_u32 << 30).to_be_bytes()));
+    bytes.extend((1..200).step_by(2).flat_map(stream));
+    bytes
+}
+
+fn request(stream: u32, method: &str, path: &str, fields: &[u8]) -> Vec<u8> {
+    frame(1, 5, stream, &[&head(method, path), fields].concat())
+}
+
+fn head(method: &str, path: &str) -> Vec<u8> {
+    let field = |name: u8, value: &str| [&[name, value.len() as u8], value.as_bytes()].concat();
+    [field(2, method), vec![0x86], field(4, path), field(1, "a")].concat()
+}
+
+fn frame(kind: u8, flags: u8, stream: u32, content: &[u8]) -> Vec<u8> {
+    let length = (content.len() as u32).to_be_bytes();
+    [&length[1..], &[kind, flags], &stream.to_be_bytes(), content].concat()
+}
+
+async fn server() -> Upstream {
+    // Random, so that compression does not make it small.
+    let mut content = vec![0; 1 << 20];
+    rand::fill(&mut content[..]);
+    let content = Bytes::from(content);
+
+    Upstream::start(move |request| {
+        let content = content.clone();
+        async move {
+            let response = Response::builder()
+                .header("content-type", "text/plain")
+                .header("cache-control", "max-age=600");
+            match request.uri().path() {
+                "/hang" => pending().await,
+                "/large" => response.body(full(content)).unwrap(),
+                "/medium" => response.body(full(content.slice(..60_000))).unwrap(),
+                _ => text("ok"),
+            }
+        }
+    })
+    .await
+}
+
+async fn connect(process: &Process, bytes: Vec<u8>) -> TcpStream {
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.bind(([127, 0, 59, 200], 0).into()).unwrap();
+    socket.set_recv_buffer_size(4096).unwrap();
+    let mut stream = socket.connect(process.address).await.unwrap();
+
+    // The gateway may close the connection, or stop reading.
+    let _ = timeout(Duration::from_millis(200), stream.write_all(&bytes)).await;
+    stream
+}
+
+/// Returns the most memory that the process has had, in megabytes.
+fn peak_memory(process: &Process) -> u64 {
+    let status = std::fs::read_to_string(format!("/proc/{}/status", process.child.id())).unwrap();
+    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();
+    line.trim().trim_end_matches(" kB").parse::<u64>().unwrap() * 1024 / 1_000_000
+}
+
+/// Waits until the charges no longer change.
+async fn until_steady(process: &Process) {
+    let mut last = None;
+    loop {
+        sleep(Duration::from_millis(300)).await;
+        let charged = process.metric("gateway_client_memory_bytes").await
+            + process.metric("gateway_client_disk_bytes").await;
+        if last.replace(charged) == Some(charged) {
+            return;
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_client_takes_more_than_100_megabytes() {
+    rlimit::increase_nofile_limit(u64::MAX).unwrap();
+    let attacks = if testing::is_long() { &ATTACKS[..] } else { &ATTACKS[..3] };
+    let mut failed = Vec::new();
+
+    for (name, options, cache, bytes) in attacks {
+        let (server, directory) = (server().await, tempfile::tempdir().unwrap());
+        let process = Process::start(&[], directory.path(), options, server.address);
+        process.get("/").await;
+        let before = peak_memory(&process);
+
+        let connections =
+            stream::iter(0..CONNECTIONS).map(|number| connect(&process, bytes(number)));
+        let connections: Vec<_> = connections.buffer_unordered(100).collect().await;
+        until_steady(&process).await;
+        assert_eq!(process.get("/").await.status, 200, "{name}");
+
+        let growth = peak_memory(&process) - before;
+        println!("{name}: {growth} MB");
+        if growth > 100 + cache {
+            failed.push((name, growth));
+        }
+
+        drop(connections);
+        testing::until(name, || async {
+            process.metric("gateway_client_memory_bytes").await < 1.0
+        })
+        .await;
+    }
+    assert!(failed.is_empty(), "{failed:?}");
+}
