@@ -7,6 +7,7 @@ pub(crate) mod error;
 mod faults;
 pub(crate) mod file;
 mod route;
+mod transcode;
 mod transport;
 pub(crate) mod validate;
 mod value;
@@ -29,6 +30,7 @@ pub(crate) use self::auth::NAME_PREFIX;
 pub use self::auth::{ApiKey, Auth};
 pub use self::faults::Faults;
 pub use self::route::{Cors, Route};
+pub use self::transcode::Transcode;
 pub use self::transport::{Bounds, CheckType, Health, Timeouts};
 
 /// The configuration of a gateway.

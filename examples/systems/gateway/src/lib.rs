@@ -23,6 +23,7 @@
 //! | `proxy` | The path of one request from its headers to the end of its response. **Start here.** |
 //! | `demo` | The servers and clients of the demo |
 //! | `route` | The router, and the middleware of a route: rate limits, cache, retries, and traffic splitting |
+//! | `transcode` | The translation of JSON to gRPC |
 //! | `auth` | API keys and JSON Web Tokens |
 //! | `upstream` | Clusters, load balancing, health checks, and connection pools |
 //! | `telemetry` | Metrics and logs |
@@ -43,6 +44,7 @@ mod proxy;
 mod route;
 mod server;
 mod telemetry;
+mod transcode;
 mod upstream;
 
 pub use common::Error;

@@ -39,6 +39,7 @@ use crate::route::rewrite;
 use crate::route::snapshot::Snapshot;
 use crate::route::{Route, RouteBody, RouteFuture};
 use crate::telemetry::log_entry::Texts;
+use crate::transcode;
 use crate::upstream::context::RequestContext;
 
 /// The next result that a request waits for.
@@ -78,6 +79,7 @@ pub(crate) fn answer(
     let is_idempotent = request.method().is_idempotent();
     let mut record = RequestRecord::new(Arc::clone(state), Texts::of(&request), address);
     let mut finish = None;
+    let mut is_transcoded = false;
     let mut overflow = Overflow::Spill { min_rate: snapshot.bounds.download_rate };
     let spill = overflow;
     let next = admitted.and_then(|running| {
@@ -94,6 +96,7 @@ pub(crate) fn answer(
         if !route.config.buffer_responses {
             overflow = Overflow::Backpressure;
         }
+        is_transcoded = route.config.transcode.is_some() && !is_grpc;
         finish = ResponseTransform::new(&route.config, &request)
             .map(|finish| (finish, Arc::clone(route)));
         let next = if route.config.cors.is_some() && headers::preflight(&request).is_some() {
@@ -129,6 +132,8 @@ pub(crate) fn answer(
             Err(problem) => (problem.response().map(Content::from), None, Some(problem)),
         };
         let problem = problem.or_else(|| explain_refusal(&mut response));
+        let problem =
+            if is_transcoded { transcode::explain(&mut response, problem) } else { problem };
         record.note_head(&response, problem);
         if is_grpc {
             if let Some(problem) = problem {

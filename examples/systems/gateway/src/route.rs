@@ -35,6 +35,7 @@ use crate::protocol::headers;
 use crate::protocol::problem::Problem;
 use crate::telemetry::metrics::Metrics;
 use crate::telemetry::request_metrics::RequestMetrics;
+use crate::transcode::{self, TranscodedBody, Transcoder};
 use crate::upstream::Upstream;
 use crate::upstream::classifier::Classifier;
 use crate::upstream::cluster::Cluster;
@@ -59,7 +60,7 @@ pub(crate) struct Route {
 }
 
 /// The body that the layers of a route return.
-pub(crate) type RouteBody = CachedBody<TrackedBody<TrackedBody<UpstreamBody>>>;
+pub(crate) type RouteBody = CachedBody<TranscodedBody<TrackedBody<TrackedBody<UpstreamBody>>>>;
 
 /// The future response of an upstream, or a refusal.
 pub(crate) type RouteFuture =
@@ -115,11 +116,23 @@ impl Route {
             .map(|name| Cluster::find(all_clusters, &format!("{path}.mirror"), name));
         let mirror = mirror.transpose()?.map(balanced);
         let split = split(route, &clusters, path)?;
+        let transcoder = route.transcode.as_ref().map(|options| {
+            Transcoder::new(&format!("{path}.transcode"), options, config).map(Arc::new)
+        });
+        let transcoder = transcoder.transpose()?;
         let policy_layer = PolicyLayer::new(policy.clone())
             .classify(Classifier::Retry)
             .body_timeout(config.timeouts.response_body);
         Ok(Self {
-            stack: stack(&limits, buffering, policy_layer, split, mirror, route.cache),
+            stack: stack(
+                &limits,
+                buffering,
+                transcoder.as_ref(),
+                policy_layer,
+                split,
+                mirror,
+                route.cache,
+            ),
             config: route.clone(),
             limits,
             metrics: metrics.routes.get(&route.name),
@@ -150,11 +163,13 @@ impl fmt::Debug for Route {
 fn stack(
     limits: &Arc<RateLimits>,
     buffering: Buffering,
+    transcoder: Option<&Arc<Transcoder>>,
     policy: PolicyLayer,
     split: Split,
     mirror: Option<Balanced<Upstream>>,
     has_cache: bool,
 ) -> Stack {
+    let policy = if transcoder.is_some() { transcode::repeat_like_rest(policy) } else { policy };
     let layers = ServiceBuilder::new()
         .option_layer(limits.layer())
         .layer(RouteCache::new(has_cache))
@@ -165,6 +180,10 @@ fn stack(
             request
         })
         .layer_fn(|mut next| service_fn(move |request| buffering.pass(request, &mut next)))
+        .layer_fn(|mut next| {
+            let transcoder = transcoder.cloned();
+            service_fn(move |request| transcode::pass(transcoder.as_ref(), request, &mut next))
+        })
         .layer(policy)
         .service(split);
     // All these services are always ready.

@@ -11,6 +11,7 @@ use crate::protocol::problem::Problem;
 use crate::route::direct_response::DirectResponses;
 use crate::route::rewrite;
 use crate::route::router::Router;
+use crate::transcode::Transcoder;
 
 /// Explains a request, given as a line such as `GET /orders/1`, and one line per header.
 pub(crate) fn explain(config: &Config, lines: &[String]) -> Result<String, Error> {
@@ -61,7 +62,15 @@ fn follow(config: &Config, mut request: Request<String>) -> Result<String, Probl
         lines.push("limit   none".into());
     }
     rewrite::apply_route(route, &mut request)?;
-    lines.push(format!("sends   {} {}", request.method(), request.uri()));
+    if let Some(options) = &route.transcode {
+        let Ok(transcoder) = Transcoder::new("transcode", options, config) else {
+            return Ok("the descriptor set has changed and is invalid".into());
+        };
+        let target = transcoder.target(request.method(), request.uri().path())?;
+        lines.push(format!("calls   {target}"));
+    } else {
+        lines.push(format!("sends   {} {}", request.method(), request.uri()));
+    }
     lines.extend(
         route.to.iter().map(|(cluster, share)| format!("to      {cluster}, share {share}")),
     );

@@ -7,7 +7,7 @@ use serde::Deserialize;
 use voussoir::breaker::PolicyBuilder;
 use voussoir::tower::PathPattern;
 
-use super::{ClientLimit, Faults, value};
+use super::{ClientLimit, Faults, Transcode, value};
 
 /// A route. It matches a request if all of its conditions hold.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
@@ -64,6 +64,8 @@ pub struct Route {
     pub buffer_requests: bool,
     /// Whether the unread part of a response goes to a temporary file. Otherwise, the upstream waits for the client.
     pub buffer_responses: bool,
+    /// Translates JSON requests into calls of gRPC.
+    pub transcode: Option<Transcode>,
     /// Replaces `[policy]`.
     pub policy: Option<PolicyBuilder>,
     /// Delays and errors, to test how clients deal with them.

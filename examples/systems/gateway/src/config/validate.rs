@@ -137,6 +137,7 @@ fn check_route(route: &Route, earlier: &[Route], config: &Config) -> Result<(), 
     }
     let is_path = route.replace_prefix.as_deref().is_none_or(is_path);
     require!(is_path, "replace_prefix", "invalid prefix: expected a path such as /v2");
+    check_transcode(route, config)?;
     let Some(cors) = &route.cors else { return Ok(()) };
     require!(!route.forward_preflight, "forward_preflight", "expected either this or `cors`");
     for origin in &cors.origins {
@@ -144,6 +145,25 @@ fn check_route(route: &Route, earlier: &[Route], config: &Config) -> Result<(), 
         let is_valid = is_site || origin == "*" && !cors.credentials;
         require!(is_valid, "cors.origins", "expected https://host, or * without `credentials`");
     }
+    Ok(())
+}
+
+fn check_transcode(route: &Route, config: &Config) -> Result<(), InvalidOption> {
+    if route.transcode.is_none() {
+        return Ok(());
+    }
+
+    for upstream in config.upstreams.iter().filter(|it| route.to.contains_key(&it.cluster)) {
+        let id = &upstream.id;
+        require!(
+            upstream.http2,
+            "transcode",
+            "gRPC needs HTTP/2: expected `http2 = true` in `{id}`"
+        );
+    }
+    let has_registered = config.open_clusters().any(|name| route.to.contains_key(name));
+    require!(!has_registered, "transcode", "gRPC needs HTTP/2: expected a cluster without `token`");
+    require!(route.mirror.is_none(), "mirror", "expected either this or `transcode`");
     Ok(())
 }
 

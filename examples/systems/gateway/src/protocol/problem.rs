@@ -41,10 +41,12 @@ pub(crate) enum Problem {
     DiskFull,
     #[error("The gateway cannot keep the body in a temporary file: {0}.")]
     DiskFailed(std::io::ErrorKind),
-    #[error("This gateway does not support the method CONNECT.")]
-    Unsupported,
+    #[error("{0}")]
+    Unsupported(&'static str),
     #[error("This gateway has no route for the request.")]
     NoRoute,
+    #[error("This path does not have the method of the request. See Allow.")]
+    WrongMethod,
     #[error("There are too many requests at the moment. Try again later.")]
     Overloaded,
     #[error("Too many requests of this route have failed. Try again later.")]
@@ -89,8 +91,9 @@ impl Problem {
             Self::ResponseDropped => ("response-dropped", StatusCode::BAD_GATEWAY),
             Self::DiskFull => ("disk-full", StatusCode::INSUFFICIENT_STORAGE),
             Self::DiskFailed(_) => ("disk-failed", StatusCode::INSUFFICIENT_STORAGE),
-            Self::Unsupported => ("unsupported", StatusCode::NOT_IMPLEMENTED),
+            Self::Unsupported(_) => ("unsupported", StatusCode::NOT_IMPLEMENTED),
             Self::NoRoute => ("no-route", StatusCode::NOT_FOUND),
+            Self::WrongMethod => ("wrong-method", StatusCode::METHOD_NOT_ALLOWED),
             Self::Overloaded => ("overloaded", StatusCode::SERVICE_UNAVAILABLE),
             Self::BreakerOpen => ("breaker-open", StatusCode::SERVICE_UNAVAILABLE),
             Self::Unprocessed => ("unprocessed", StatusCode::SERVICE_UNAVAILABLE),

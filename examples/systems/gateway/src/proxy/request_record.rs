@@ -17,6 +17,7 @@ use crate::proxy::connection_limits::Running;
 use crate::proxy::state::State;
 use crate::telemetry::log_entry::{End, LogEntry, Texts, millis, unix_time};
 use crate::telemetry::request_metrics::{CLIENT_LEFT, RequestMetrics};
+use crate::transcode;
 use crate::upstream::context::RequestContext;
 
 const RATE_LIMIT: HeaderName = HeaderName::from_static("ratelimit");
@@ -53,6 +54,10 @@ impl RequestRecord {
         self.note_status(status.as_u16(), problem.is_some() && status.is_client_error());
         if let Some(limit) = response.headers().get(RATE_LIMIT) {
             self.entry.texts.push(limit, 160);
+        }
+        if let Some(status) = response.extensions().get::<transcode::Status>() {
+            self.entry.grpc_status = Some(status.code);
+            self.entry.reason.get_or_insert_with(|| format!("{:.500}", status.message));
         }
         if let Some(problem) = problem {
             self.entry.problem = Some(problem.name());

@@ -4,12 +4,11 @@
 
 use std::time::Duration;
 
-use futures_util::future::{Either, FutureExt, TryFutureExt};
+use futures_util::future::{Either, FutureExt};
 use http::Request;
 use http_body::Body;
 use tower::Service;
 use voussoir::ConfigError;
-use voussoir::tower::RequestError;
 
 use crate::body::min_rate::MinRate;
 use crate::body::request::RequestBody;
@@ -42,13 +41,13 @@ impl Buffering {
         next: &mut S,
     ) -> impl Future<Output = Result<S::Response, Problem>> + Send + use<S>
     where
-        S: Service<Request<RequestBody>, Error = RequestError, Future: Send>,
+        S: Service<Request<RequestBody>, Error = Problem, Future: Send>,
         S: Clone + Send + 'static,
     {
         // No header may exempt a request, because each client could send it.
         let is_stream = !self.buffers_requests;
         if self.faults.is_none() && (is_stream || request.body().is_end_stream()) {
-            return Either::Left(next.call(request).err_into());
+            return Either::Left(next.call(request));
         }
         let (this, mut next) = (*self, next.clone());
         let response = async move {
@@ -59,7 +58,7 @@ impl Buffering {
                 let min_rate = MinRate::new(this.longest_pause, this.upload_rate);
                 request.body_mut().buffer(min_rate).await?;
             }
-            Ok(next.call(request).await?)
+            next.call(request).await
         };
         Either::Right(response.boxed())
     }

@@ -21,7 +21,7 @@ pub(crate) fn prepare(
     request: &mut Request<impl Body>,
 ) -> Result<Option<OnUpgrade>, Problem> {
     if request.method() == Method::CONNECT {
-        return Err(Problem::Unsupported);
+        return Err(Problem::Unsupported("This gateway does not support the method CONNECT."));
     }
     // Only some servers read `get` as `GET`, so no route could be right for all.
     if request.method().as_str().bytes().any(|byte| byte.is_ascii_lowercase()) {

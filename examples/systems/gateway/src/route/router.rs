@@ -22,7 +22,9 @@ impl Router {
     pub(crate) fn find(&self, request: &Request<impl Body>) -> Result<usize, Problem> {
         let path = request.uri().path();
         let index = self.first(request, path, false).ok_or(Problem::NoRoute)?;
-        if !self.0[index].0.encoded_slashes && path::has_encoded_slash(path) {
+        // With `transcode`, no server reads the path.
+        let Route { encoded_slashes, transcode, .. } = &self.0[index].0;
+        if !encoded_slashes && transcode.is_none() && path::has_encoded_slash(path) {
             return Err(Problem::BadRequest("This route does not allow encoded slashes."));
         }
         let is_guarded = |route: &Route| route.needs_identity() || route.limit.is_some();

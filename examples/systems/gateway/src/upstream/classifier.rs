@@ -7,6 +7,7 @@ use http::{HeaderMap, StatusCode};
 use voussoir::breaker::ErrorClass;
 use voussoir::tower::{Classify, DefaultClassifier, FailureCause, RequestError};
 
+use crate::protocol::grpc::{self, code};
 use crate::protocol::problem::Problem;
 
 /// Decides which responses and problems are failures of an upstream.
@@ -26,6 +27,9 @@ impl Classify for Classifier {
                 return DefaultClassifier.response(status, headers);
             }
             Self::Balancer => status.is_server_error(),
+            Self::Retry if status == StatusCode::OK => {
+                grpc::status(headers) == Some(code::UNAVAILABLE)
+            }
             Self::Retry => matches!(status.as_u16(), 502..=504),
         };
         failed.then_some(ErrorClass::Transient)

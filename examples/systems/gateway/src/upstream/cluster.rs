@@ -13,6 +13,7 @@ use voussoir::hashring::Node;
 
 use crate::config::error::InvalidOption;
 use crate::config::{self, Balance, Config, HashKey, Timeouts};
+use crate::protocol::grpc::RestRequest;
 use crate::telemetry::metrics::Metrics;
 use crate::upstream::Upstream;
 use crate::upstream::affinity::Affinity;
@@ -169,7 +170,10 @@ impl Cluster {
             && let Some(context) = RequestContext::of(request)
         {
             let key = match key {
-                HashKey::Path => request.uri.path().to_owned(),
+                HashKey::Path => {
+                    let rest = request.extensions.get::<RestRequest>();
+                    rest.map_or(&request.uri, |rest| &rest.uri).path().to_owned()
+                }
                 HashKey::Client => context.address.to_string(),
             };
             let ids = ring.candidates(key.as_bytes()).map(Node::id).filter(|id| accepts(id));

@@ -93,7 +93,8 @@ fn the_examples_of_the_readme_are_valid() {
     let folder = tempfile::tempdir().unwrap();
     crate::tls::certificate(folder.path(), "shop");
     let file = folder.path().join("gateway.toml").display().to_string();
-    for example in examples() {
+    // The tests of transcoding use the example that needs a descriptor set.
+    for example in examples().filter(|example| !example.contains("descriptor_set")) {
         let more = if example.contains("[[upstream]]") { "" } else { UPSTREAM };
         Config::parse(&file, &format!("{example}{more}")).unwrap_or_else(|error| panic!("{error}"));
     }

@@ -1,0 +1,40 @@
+//! `transcode` of a route: translation of JSON to gRPC.
+
+use std::path::PathBuf;
+
+use serde::Deserialize;
+
+/// The gRPC API that a route offers as JSON.
+#[derive(Clone, Debug, PartialEq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Transcode {
+    /// The file that `protoc --include_imports --descriptor_set_out` has written.
+    pub descriptor_set: PathBuf,
+    /// The full names of the services, such as `library.Library`. By default, all.
+    #[serde(default)]
+    pub services: Vec<String>,
+    /// Whether unknown fields and query parameters are ignored. Otherwise, they get status 400.
+    #[serde(default)]
+    pub ignore_unknown: bool,
+    /// Whether responses also have the fields with default values, such as `0` and `[]`.
+    #[serde(default)]
+    pub emit_defaults: bool,
+    /// Whether responses have the names of the `.proto` file, such as `page_count`, instead of `pageCount`.
+    #[serde(default)]
+    pub proto_names: bool,
+    /// The largest request body, and the largest message in each direction, in bytes.
+    #[serde(default = "default_max_message")]
+    pub max_message: usize,
+    /// The most JSON values in a request body.
+    #[serde(default = "default_max_values")]
+    pub max_values: usize,
+}
+
+/// The default of gRPC servers.
+fn default_max_message() -> usize {
+    4 << 20
+}
+
+fn default_max_values() -> usize {
+    30_000
+}

@@ -1,0 +1,125 @@
+//! The fields that a URL sets, such as `author.name`. A URL has only strings, so they become the JSON of their type.
+
+use prost_reflect::{DynamicMessage, FieldDescriptor, Kind, MessageDescriptor, Value};
+use serde_json::json;
+
+use super::json::{self, InvalidField, MAX_DEPTH};
+
+/// The fields that lead from a message to one of its nested fields.
+#[derive(Debug, PartialEq)]
+pub(super) struct FieldPath {
+    parents: Vec<FieldDescriptor>,
+    leaf: FieldDescriptor,
+}
+
+impl FieldPath {
+    /// Finds a field. Each name between the dots may be that of the `.proto` file, or that of JSON.
+    pub(super) fn resolve(message: &MessageDescriptor, path: &str) -> Option<Self> {
+        let find = |message: &MessageDescriptor, name| {
+            message.get_field_by_name(name).or_else(|| message.get_field_by_json_name(name))
+        };
+
+        let mut names = path.split('.');
+        let mut parents = Vec::new();
+        let mut leaf = find(message, names.next()?)?;
+        for name in names {
+            if leaf.is_list() || leaf.is_map() || parents.len() == MAX_DEPTH {
+                return None;
+            }
+            let child = find(leaf.kind().as_message()?, name)?;
+            parents.push(std::mem::replace(&mut leaf, child));
+        }
+        Some(Self { parents, leaf })
+    }
+
+    /// Returns the field of the outermost message.
+    pub(super) fn root(&self) -> &FieldDescriptor {
+        self.parents.first().unwrap_or(&self.leaf)
+    }
+
+    pub(super) fn leaf(&self) -> &FieldDescriptor {
+        &self.leaf
+    }
+
+    /// Returns whether the message has another member of a `oneof`, which setting this field would remove.
+    pub(super) fn has_rival(&self, mut message: &DynamicMessage) -> bool {
+        for field in self.parents.iter().chain([&self.leaf]) {
+            let is_rival = |other: FieldDescriptor| other != *field && message.has_field(&other);
+            if field.containing_oneof().is_some_and(|oneof| oneof.fields().any(is_rival)) {
+                return true;
+            }
+            match message.fields().find(|(other, _)| other == field) {
+                Some((_, Value::Message(child))) => message = child,
+                _ => break,
+            }
+        }
+        false
+    }
+
+    /// Sets the field, appends to it if it is repeated, or inserts `key` if it is a map.
+    pub(super) fn set(
+        &self,
+        mut message: &mut DynamicMessage,
+        key: Option<&str>,
+        text: &str,
+    ) -> Result<(), InvalidField> {
+        let kind = self.leaf.kind();
+        let value = match (key, kind.as_message().filter(|_| self.leaf.is_map())) {
+            (Some(key), Some(entry)) => {
+                json!({ key: to_json(&entry.map_entry_value_field().kind(), text) })
+            }
+            _ if self.leaf.is_list() => json!([to_json(&kind, text)]),
+            _ => to_json(&kind, text),
+        };
+        let value = json::parse_field(&self.leaf, value.to_string().as_bytes(), false);
+        let value = value.map_err(|error| InvalidField::new(&self.name(), &error.reason))?;
+
+        for parent in &self.parents {
+            message = message.get_field_mut(parent).as_message_mut().expect("checked by `resolve`");
+        }
+        match (message.get_field_mut(&self.leaf), value) {
+            (Value::List(list), Some(Value::List(more))) => list.extend(more),
+            (Value::Map(map), Some(Value::Map(more))) => map.extend(more),
+            // `0` and `""` must also replace what the body has said.
+            (field, value) => *field = value.unwrap_or_else(|| Value::default_value(&kind)),
+        }
+        Ok(())
+    }
+
+    pub(super) fn name(&self) -> String {
+        let names: Vec<_> =
+            self.parents.iter().chain([&self.leaf]).map(FieldDescriptor::name).collect();
+        names.join(".")
+    }
+}
+
+/// The JSON of protobuf accepts strings for numbers, bytes, timestamps, and durations, but not for these types.
+fn to_json(kind: &Kind, text: &str) -> serde_json::Value {
+    let is = |name| kind.as_message().is_some_and(|message| message.full_name() == name);
+
+    if *kind == Kind::Bool || is("google.protobuf.BoolValue") {
+        match text {
+            "true" | "True" | "1" => true.into(),
+            "false" | "False" | "0" => false.into(),
+            _ => text.into(),
+        }
+    } else if let (Kind::Enum(_), Ok(number)) = (kind, text.parse::<i32>()) {
+        number.into()
+    } else if is("google.protobuf.FieldMask") {
+        camel_case(text).into()
+    } else {
+        text.into()
+    }
+}
+
+/// Clients also write `update_mask=page_count`, where JSON would have `pageCount`.
+fn camel_case(text: &str) -> String {
+    let mut words = text.split('_');
+    let mut result = words.next().unwrap_or_default().to_owned();
+    for word in words {
+        let mut letters = word.chars();
+        result.extend(letters.next().map(|first| first.to_ascii_uppercase()));
+        result.extend(letters);
+    }
+    result
+}

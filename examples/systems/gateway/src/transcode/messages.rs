@@ -1,0 +1,145 @@
+//! The framing of gRPC: each message follows a flag for compression, and its length in four bytes.
+
+use bytes::{Buf, BufMut, Bytes};
+use http::HeaderMap;
+use http_body_util::BodyExt;
+use http_body_util::combinators::UnsyncBoxBody;
+use prost::Message;
+use prost_reflect::DynamicMessage;
+use tower::BoxError;
+
+use super::status::Status;
+use crate::body::budget::attach;
+use crate::protocol::grpc::code;
+use crate::protocol::problem::Problem;
+
+const PREFIX: usize = 5;
+
+pub(super) type BoxBody = UnsyncBoxBody<Bytes, BoxError>;
+
+/// Returns a message with its prefix, or `None` if it is too long.
+pub(super) fn frame(message: &DynamicMessage, max_length: usize) -> Option<Bytes> {
+    let length = Some(message.encoded_len()).filter(|&length| length <= max_length)?;
+
+    let mut frame = Vec::with_capacity(PREFIX + length);
+    frame.put_u8(0);
+    frame.put_u32(length.try_into().ok()?);
+    message.encode(&mut frame).ok()?;
+    Some(frame.into())
+}
+
+/// The next part of a response.
+#[derive(Debug)]
+pub(super) enum Event {
+    Message(Bytes),
+    /// The trailers, which have the status.
+    End(HeaderMap),
+}
+
+/// Reads the messages of a response, however its frames split them.
+#[derive(Debug)]
+pub(super) struct Messages {
+    body: BoxBody,
+    /// The rest of the last frame.
+    unread: Bytes,
+    trailers: HeaderMap,
+    max_length: usize,
+}
+
+impl Messages {
+    pub(super) fn new(body: BoxBody, max_length: usize) -> Self {
+        Self { body, unread: Bytes::new(), trailers: HeaderMap::new(), max_length }
+    }
+
+    /// Waits for the next part. `charge` gets the length of a message before it is read, and returns a guard that the
+    /// message keeps. If you drop the future, you must also drop the reader.
+    pub(super) async fn next<G: Send + 'static>(
+        &mut self,
+        charge: impl FnOnce(usize) -> Result<G, Problem>,
+    ) -> Result<Event, Status> {
+        if !self.fill().await? {
+            return Ok(Event::End(std::mem::take(&mut self.trailers)));
+        }
+
+        let mut prefix = self.take(PREFIX).await?;
+        if prefix.get_u8() != 0 {
+            return Err(Status::bad_response(code::INTERNAL, "a message is compressed"));
+        }
+        let length = prefix.get_u32() as usize;
+        if length > self.max_length {
+            let reason = format!("a message has {length} bytes, more than `max_message`");
+            return Err(Status::bad_response(code::RESOURCE_EXHAUSTED, reason));
+        }
+
+        let memory = charge(length)?;
+        Ok(Event::Message(attach(self.take(length).await?, memory)))
+    }
+
+    async fn take(&mut self, length: usize) -> Result<Bytes, Status> {
+        if self.unread.len() >= length {
+            return Ok(self.unread.split_to(length));
+        }
+
+        let mut data = Vec::with_capacity(length);
+        while data.len() < length {
+            if !self.fill().await? {
+                return Err(Status::bad_response(code::INTERNAL, "it ends within a message"));
+            }
+            data.put((&mut self.unread).take(length - data.len()));
+        }
+        Ok(data.into())
+    }
+
+    /// Waits for unread data. Returns `false` at the end of the body.
+    async fn fill(&mut self) -> Result<bool, Status> {
+        while self.unread.is_empty() {
+            let Some(frame) = self.body.frame().await else { return Ok(false) };
+            let frame =
+                frame.map_err(|_| Status::bad_response(code::UNAVAILABLE, "it broke off"))?;
+
+            match frame.into_data() {
+                Ok(data) => self.unread = data,
+                Err(frame) => self.trailers = frame.into_trailers().unwrap_or_default(),
+            }
+        }
+        Ok(true)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::{FutureExt, stream};
+    use http_body::Frame;
+    use http_body_util::StreamBody;
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
+
+        #[test]
+        fn frames_may_split_messages_anywhere_but_not_cut_them_off(
+            sent in vec(vec(any::<u8>(), 0..12), 1..5),
+            frame_length in 1..30_usize,
+            missing in 0..PREFIX,
+        ) {
+            let with_prefix = |data: &Vec<u8>| [&[0, 0, 0, 0, data.len() as u8], &data[..]].concat();
+            let bytes: Vec<_> = sent.iter().flat_map(with_prefix).collect();
+            let frames = bytes[..bytes.len() - missing].chunks(frame_length);
+            let frames: Vec<_> = frames.map(|it| Ok(Frame::data(Bytes::from(it.to_vec())))).collect();
+            let mut messages = Messages::new(StreamBody::new(stream::iter(frames)).boxed_unsync(), 11);
+
+            let mut received = Vec::new();
+            let end = loop {
+                match messages.next(Ok).now_or_never().unwrap() {
+                    Ok(Event::Message(message)) => received.push(message),
+                    end => break end,
+                }
+            };
+            prop_assert_eq!(end.is_ok(), missing == 0);
+            prop_assert_eq!(&received[..], &sent[..sent.len() - missing.min(1)]);
+        }
+    }
+}

@@ -1,0 +1,42 @@
+//! Runs the translation of large messages on other threads, and only a few at a time.
+//!
+//! A large message takes milliseconds, which would delay all connections of a worker. And while it is parsed, it can take
+//! many times its size in memory.
+
+use std::sync::LazyLock;
+use std::time::Duration;
+
+use tokio::task::spawn_blocking;
+use voussoir::breaker::Bulkhead;
+
+use crate::protocol::client::ClientKey;
+use crate::protocol::problem::Problem;
+
+/// Up to this many bytes, another thread is not worth its cost.
+pub(super) const SMALL: usize = 8 << 10;
+
+/// One client translates only one large message at a time.
+static THREADS: LazyLock<Bulkhead> = LazyLock::new(|| {
+    let cores = std::thread::available_parallelism().map_or(1, |cores| cores.get() as u32);
+    let bulkhead = Bulkhead::builder(cores.max(2)).max_per_key(1);
+    bulkhead.queue(10_000).max_wait(Duration::from_secs(20)).build()
+});
+
+/// Runs `translate` for a message of `size` bytes.
+pub(super) async fn offload<T: Send + 'static>(
+    client: &ClientKey,
+    size: usize,
+    translate: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, Problem> {
+    if size <= SMALL {
+        return Ok(translate());
+    }
+
+    let permit = THREADS.for_key(client).acquire_async().await.map_err(|_| Problem::Overloaded)?;
+    // The thread holds the permit, because it goes on if the client disconnects.
+    let thread = spawn_blocking(move || {
+        let _permit = permit;
+        translate()
+    });
+    thread.await.map_err(|_| Problem::Overloaded)
+}

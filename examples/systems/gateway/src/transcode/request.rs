@@ -1,0 +1,152 @@
+//! Builds the message of a gRPC call from the body, the query, and the path of a request.
+
+use std::collections::HashSet;
+
+use bytes::Bytes;
+use percent_encoding::percent_decode_str;
+use prost_reflect::{DynamicMessage, MessageDescriptor, Value};
+
+use super::api::{Binding, Part};
+use super::fields::FieldPath;
+use super::json::{self, InvalidField};
+use super::raw_body;
+use crate::config::Transcode;
+
+/// Each nested message is a tree, even if its JSON has only three bytes.
+const MEMORY_PER_VALUE: usize = 1 << 10;
+
+/// How often parsing copies a string.
+const COPIES: usize = 3;
+
+/// The parts of a request from which its message comes.
+#[derive(Debug)]
+pub(super) struct Input {
+    /// The values of the variables in the path.
+    pub(super) values: Vec<Vec<u8>>,
+    pub(super) query: String,
+    pub(super) content_type: String,
+    pub(super) body: Bytes,
+}
+
+impl Input {
+    pub(super) fn len(&self) -> usize {
+        self.query.len() + self.body.len()
+    }
+
+    /// Checks the bounds of the JSON, and returns the memory that `into_message` may need.
+    pub(super) fn memory(
+        &self,
+        binding: &Binding,
+        options: &Transcode,
+    ) -> Result<usize, InvalidField> {
+        let is_json = binding.body.as_ref().is_some_and(|part| !part.is_raw(&binding.rpc.input()));
+        let in_body = if is_json { json::count_values(&self.body, options.max_values)? } else { 0 };
+        let in_query = self.query.split(['&', '.']).count();
+
+        Ok(COPIES * self.len() + MEMORY_PER_VALUE * (in_body + in_query))
+    }
+
+    pub(super) fn into_message(
+        self,
+        binding: &Binding,
+        options: &Transcode,
+    ) -> Result<DynamicMessage, InvalidField> {
+        let mut message = self.read_body(binding, options)?;
+        self.read_query(binding, options, &mut message)?;
+
+        // The path comes last and wins, because the route has checked the client's rights for that path.
+        for (field, value) in binding.variables.iter().zip(&self.values) {
+            let text = str::from_utf8(value);
+            let text = text.map_err(|_| InvalidField::new(&field.name(), "expected UTF-8"))?;
+            field.set(&mut message, None, text)?;
+        }
+        Ok(message)
+    }
+
+    fn read_body(
+        &self,
+        binding: &Binding,
+        options: &Transcode,
+    ) -> Result<DynamicMessage, InvalidField> {
+        let mut message = DynamicMessage::new(binding.rpc.input());
+        let Some(part) = &binding.body else { return Ok(message) };
+
+        let raw = |kind: &MessageDescriptor| raw_body::wrap(kind, &self.content_type, &self.body);
+        let json = Some(&*self.body).filter(|json| !json.trim_ascii().is_empty());
+
+        match part {
+            Part::Whole => {
+                if let Some(raw) = raw(&binding.rpc.input()) {
+                    message = raw;
+                } else if let Some(json) = json {
+                    message =
+                        json::parse_message(binding.rpc.input(), json, options.ignore_unknown)?;
+                }
+            }
+            Part::Field(field) => {
+                let kind = field.kind();
+                if let Some(raw) = kind.as_message().filter(|_| !field.is_list()).and_then(raw) {
+                    message.set_field(field, Value::Message(raw));
+                } else if let Some(json) = json
+                    && let Some(value) = json::parse_field(field, json, options.ignore_unknown)?
+                {
+                    message.set_field(field, value);
+                }
+            }
+        }
+        Ok(message)
+    }
+
+    fn read_query(
+        &self,
+        binding: &Binding,
+        options: &Transcode,
+        message: &mut DynamicMessage,
+    ) -> Result<(), InvalidField> {
+        let mut seen = HashSet::new();
+        for parameter in self.query.split('&').filter(|parameter| !parameter.is_empty()) {
+            let (name, value) = parameter.split_once('=').unwrap_or((parameter, ""));
+            let name = decode(name).ok_or_else(|| InvalidField::new(name, "expected UTF-8"))?;
+            let invalid = |reason| InvalidField::new(&name, reason);
+
+            let entry = name.strip_suffix(']').and_then(|name| name.split_once('['));
+            let (path, key) = entry.map_or((&*name, None), |(path, key)| (path, Some(key)));
+            let field = match query_field(binding, path, key.is_some()) {
+                Ok(field) => field,
+                Err(_) if options.ignore_unknown => continue,
+                Err(reason) => return Err(invalid(reason)),
+            };
+
+            // Of two values, a firewall and the server could each take another one.
+            if !field.leaf().is_list() && !seen.insert((field.name(), key.map(str::to_owned))) {
+                return Err(invalid("expected only one value"));
+            }
+            if field.has_rival(message) {
+                return Err(invalid("another field of its `oneof` is set"));
+            }
+            field.set(message, key, &decode(value).ok_or_else(|| invalid("expected UTF-8"))?)?;
+        }
+        Ok(())
+    }
+}
+
+/// Returns the field that a query parameter sets, or why there is none.
+fn query_field(binding: &Binding, path: &str, has_key: bool) -> Result<FieldPath, &'static str> {
+    let field = FieldPath::resolve(&binding.rpc.input(), path);
+    let field = field.filter(|field| field.leaf().is_map() || !has_key);
+    let field = field.ok_or("unknown query parameter")?;
+
+    match &binding.body {
+        Some(Part::Whole) => Err("expected it in the body, not in the query"),
+        Some(Part::Field(body)) if body == field.root() => {
+            Err("expected it in the body, not in the query")
+        }
+        _ if field.leaf().is_map() && !has_key => Err("expected `name[key]=value` for a map"),
+        _ => Ok(field),
+    }
+}
+
+/// Unlike the usual parsers of queries, it does not replace invalid UTF-8, which would give two URLs the same meaning.
+fn decode(text: &str) -> Option<String> {
+    String::from_utf8(percent_decode_str(&text.replace('+', " ")).collect()).ok()
+}

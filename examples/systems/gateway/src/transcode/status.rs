@@ -1,0 +1,163 @@
+//! Errors as `google.rpc.Status` in JSON, with the HTTP status that `google/rpc/code.proto` gives each code.
+
+use base64::Engine;
+use base64::prelude::{BASE64_STANDARD, BASE64_STANDARD_NO_PAD};
+use bytes::Bytes;
+use http::header::{CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
+use http::{HeaderMap, HeaderValue, Response, StatusCode};
+use percent_encoding::percent_decode;
+use prost::Message;
+use prost_reflect::prost_types::Any;
+use prost_reflect::{DescriptorPool, DynamicMessage};
+use serde::Serialize;
+use serde_json::{Value, json};
+use voussoir::tower::{Classify, DefaultClassifier};
+
+use super::json::{InvalidField, Printer};
+use crate::protocol::grpc::{self, code};
+use crate::protocol::problem::Problem;
+
+pub(super) const JSON: HeaderValue = HeaderValue::from_static("application/json");
+
+/// The reason why a call has failed. A response with an error has it in its extensions.
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct Status {
+    pub(crate) code: u8,
+    pub(crate) message: String,
+    details: Vec<Value>,
+    /// `None` if the status comes from the server.
+    #[serde(skip)]
+    pub(crate) problem: Option<Problem>,
+    /// The seconds that the server asks the client to wait.
+    #[serde(skip)]
+    retry_after: Option<u64>,
+}
+
+/// The part of a `google.rpc.Status` that has no header of its own.
+#[derive(Message)]
+struct Details {
+    #[prost(message, repeated, tag = "3")]
+    details: Vec<Any>,
+}
+
+impl Status {
+    /// Creates an error of the gateway. The problem decides about the HTTP status.
+    pub(super) fn new(problem: Problem, code: u8, message: impl Into<String>) -> Self {
+        let message = message.into();
+        Self { code, message, details: Vec::new(), problem: Some(problem), retry_after: None }
+    }
+
+    /// Creates the error for a response that the gateway cannot translate.
+    pub(super) fn bad_response(code: u8, reason: impl std::fmt::Display) -> Self {
+        let message = format!("The server's response cannot be translated: {reason}.");
+        Self::new(Problem::BadResponse, code, message)
+    }
+
+    /// Reads the trailers of a server.
+    pub(super) fn check(
+        trailers: &HeaderMap,
+        types: &DescriptorPool,
+        printer: &Printer,
+    ) -> Result<(), Self> {
+        let code = match grpc::status(trailers) {
+            Some(code::OK) => return Ok(()),
+            Some(code) => code,
+            None => return Err(Self::bad_response(code::INTERNAL, "it has no `grpc-status`")),
+        };
+
+        let header = |name| trailers.get(name).map_or(&[][..], HeaderValue::as_bytes);
+        let message = percent_decode(header("grpc-message")).decode_utf8_lossy().into_owned();
+
+        // Servers may omit the padding.
+        let details = header("grpc-status-details-bin").split(|&byte| byte == b'=').next();
+        let details = details.and_then(|text| BASE64_STANDARD_NO_PAD.decode(text).ok());
+        let details = details.and_then(|bytes| Details::decode(&*bytes).ok()).unwrap_or_default();
+        let details = details.details.iter().map(|any| detail(any, types, printer)).collect();
+
+        let wait = DefaultClassifier.retry_after(StatusCode::OK, trailers);
+        let retry_after =
+            wait.map(|it| it.as_secs().saturating_add((it.subsec_nanos() > 0).into()));
+        Err(Self { code, message, details, problem: None, retry_after })
+    }
+
+    /// Replaces the status and the body of a response. Its other headers stay.
+    pub(crate) fn write<B: From<Bytes>>(self, response: &mut Response<B>) {
+        let status = self.problem.map_or_else(|| http_status(self.code), Problem::status);
+        *response.status_mut() = status;
+        *response.body_mut() = Bytes::from(self.to_json()).into();
+
+        let headers = response.headers_mut();
+        headers.insert(CONTENT_TYPE, JSON);
+        if matches!(status, StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE) {
+            headers.entry(RETRY_AFTER).or_insert(self.retry_after.unwrap_or(1).into());
+        }
+        if status == StatusCode::UNAUTHORIZED {
+            headers.entry(WWW_AUTHENTICATE).or_insert(HeaderValue::from_static("Bearer"));
+        }
+        response.extensions_mut().insert(self);
+    }
+
+    pub(super) fn into_response<B: From<Bytes>>(self) -> Response<B> {
+        let mut response = Response::new(Bytes::new().into());
+        self.write(&mut response);
+        response
+    }
+
+    pub(super) fn to_json(&self) -> Vec<u8> {
+        serde_json::to_vec(self).expect("strings, numbers, and JSON")
+    }
+}
+
+impl From<Problem> for Status {
+    fn from(problem: Problem) -> Self {
+        // For a client of gRPC, an unknown path is a method that is not implemented.
+        let code =
+            if problem == Problem::NoRoute { code::NOT_FOUND } else { grpc::code_of(problem) };
+        Self::new(problem, code, problem.to_string())
+    }
+}
+
+impl From<InvalidField> for Status {
+    fn from(InvalidField { field, reason }: InvalidField) -> Self {
+        let problem = Problem::BadRequest("The request does not fit the message of its method.");
+        if field.is_empty() {
+            return Self::new(problem, code::INVALID_ARGUMENT, format!("invalid body: {reason}"));
+        }
+
+        let message = format!("invalid field `{field}`: {reason}");
+        let violation = json!({
+            "@type": "type.googleapis.com/google.rpc.BadRequest",
+            "fieldViolations": [{ "field": field, "description": reason }],
+        });
+        Self { details: vec![violation], ..Self::new(problem, code::INVALID_ARGUMENT, message) }
+    }
+}
+
+/// Returns the JSON of a detail. If the descriptor set lacks its type, the client gets its bytes.
+fn detail(any: &Any, types: &DescriptorPool, printer: &Printer) -> Value {
+    let known = || {
+        let mut message = DynamicMessage::new(types.get_message_by_name("google.protobuf.Any")?);
+        message.transcode_from(any).ok()?;
+        serde_json::from_slice(&printer.message(&message).ok()?).ok()
+    };
+    known().unwrap_or_else(
+        || json!({ "@type": any.type_url, "value": BASE64_STANDARD.encode(&any.value) }),
+    )
+}
+
+fn http_status(code: u8) -> StatusCode {
+    let status = match code {
+        code::CANCELLED => 499,
+        code::INVALID_ARGUMENT | code::FAILED_PRECONDITION | code::OUT_OF_RANGE => 400,
+        code::DEADLINE_EXCEEDED => 504,
+        code::NOT_FOUND => 404,
+        code::ALREADY_EXISTS | code::ABORTED => 409,
+        code::PERMISSION_DENIED => 403,
+        code::RESOURCE_EXHAUSTED => 429,
+        code::UNIMPLEMENTED => 501,
+        code::UNAVAILABLE => 503,
+        code::UNAUTHENTICATED => 401,
+        _ => 500,
+    };
+    StatusCode::from_u16(status).expect("three digits")
+}

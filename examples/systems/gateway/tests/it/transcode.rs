@@ -1,0 +1,450 @@
+//! JSON clients, the gateway, and a tonic server. `protoc` compiles the descriptor sets.
+
+use std::fs;
+use std::sync::Arc;
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use gateway::{Config, Gateway};
+use http_body_util::BodyExt;
+use prost::encoding::bytes::encode as encode_field;
+use serde_json::{Value, json};
+use tempfile::TempDir;
+use tokio::process::Command;
+use tonic::Code;
+
+use crate::grpc_server::{self, State, compile, readme_block};
+use crate::observe::{assert_fields, why};
+use crate::support::{Answer, KEY, ask, command, full, gateway, read, request, send, until};
+
+/// A gateway in front of the server `a`.
+struct Echo {
+    gateway: Gateway,
+    server: Arc<State>,
+}
+
+impl Echo {
+    /// `options` belong to `transcode`, and the lines of `more` follow the route.
+    async fn start(options: &str, more: &str) -> Option<Self> {
+        let directory = TempDir::new().unwrap();
+        let files = ["--include_imports", "echo.proto", "google/rpc/error_details.proto"];
+        let descriptor_set = compile(directory.path(), &files)?;
+
+        let (address, server) = grpc_server::start().await;
+        let config = format!(
+            "[health]\ntype = 'off'\n[timeouts]\nconnect = '20s'\n\
+             [[upstream]]\nid = 'a'\nhttp2 = true\nurl = 'http://{address}'\n\
+             [[route]]\ntranscode = {{ descriptor_set = '{}', {options} }}\n{more}",
+            descriptor_set.display()
+        );
+        Some(Self { gateway: gateway(&config, &[]).await, server })
+    }
+
+    /// Sends a request such as `POST /items {"count": 1}`.
+    async fn send(&self, line: &str) -> Answer {
+        let mut parts = line.splitn(3, ' ');
+        let (method, path) = (parts.next().unwrap(), parts.next().unwrap());
+        let body = full(parts.next().unwrap_or_default().to_owned());
+        read(send(&self.gateway, request(path).method(method).body(body).unwrap()).await).await
+    }
+
+    async fn assert_echoes(&self, cases: &[(&str, Value)]) {
+        for (line, expected) in cases {
+            let answer = self.send(line).await;
+            assert_eq!((answer.status.as_u16(), &parse(&answer.body)), (200, expected), "{line}");
+            assert_eq!(answer.header("content-type"), Some("application/json"));
+        }
+    }
+
+    /// Returns the HTTP status, and the code in the body.
+    async fn error(&self, line: &str) -> (u16, Value) {
+        let answer = self.send(line).await;
+        (answer.status.as_u16(), parse(&answer.body)["code"].clone())
+    }
+}
+
+fn parse(text: &str) -> Value {
+    serde_json::from_str(text).unwrap_or_else(|error| panic!("{error}: {text}"))
+}
+
+fn lines(answer: &Answer) -> Vec<Value> {
+    answer.body.lines().map(parse).collect()
+}
+
+#[tokio::test]
+async fn a_tonic_server_with_an_annotated_api_answers_curl() {
+    let directory = TempDir::new().unwrap();
+    fs::write(directory.path().join("library.proto"), readme_block("// library.proto")).unwrap();
+    let Some(descriptor_set) = compile(directory.path(), &["--include_imports", "library.proto"])
+    else {
+        return;
+    };
+    if !testing::installed("curl") {
+        return;
+    }
+
+    let (address, _) = grpc_server::start().await;
+    let config = readme_block("# library.toml")
+        .replace("127.0.0.1:50051", &address.to_string())
+        .replace("\"library.pb\"", &format!("'{}'", descriptor_set.display()));
+    let gateway = gateway(&format!("[timeouts]\nconnect = '20s'\n{config}"), &[]).await;
+
+    let commands = readme_block("curl localhost:8080/v1/shelves").lines();
+    let outputs = readme_block(r#"{"name":"shelves/1/books/1""#).lines();
+    assert_eq!((commands.clone().count(), outputs.clone().count()), (4, 4));
+    for (command, shown) in commands.zip(outputs) {
+        let command = command.replace("localhost:8080", &gateway.address().to_string());
+        let output = Command::new("sh").args(["-c", &command]).output().await.unwrap();
+        let output = String::from_utf8(output.stdout).unwrap();
+
+        match shown.split_once('…') {
+            Some((start, end)) => {
+                assert!(output.starts_with(start) && output.ends_with(end), "{output}");
+            }
+            None => assert_eq!(output.trim_end(), shown),
+        }
+    }
+}
+
+#[tokio::test]
+async fn paths_and_queries_set_fields() {
+    let Some(echo) = Echo::start("", "").await else { return };
+
+    echo.assert_echoes(&[
+        ("GET /items/a%20b%2Fc+%25%C3%A9", json!({ "name": "a b/c+%é" })),
+        ("GET /items/newest", json!({})),
+        ("GET /items/a:child", json!({ "child": { "name": "a" } })),
+        ("GET /items/a%3Achild", json!({ "name": "a:child" })),
+        ("GET /numbers/-7/true/RED", json!({ "count": -7, "isNew": true, "color": "RED" })),
+        ("GET /files/a/b%2Fc/d%20e", json!({ "name": "a/b%2Fc/d e" })),
+        ("GET /files", json!({})),
+        ("GET /shelves/1/books/2", json!({ "name": "1/books/2" })),
+        ("DELETE /items/a?name=b", json!({ "name": "a" })),
+        (
+            "PURGE /any?is_new=true&child.isNew=1",
+            json!({ "isNew": true, "child": { "isNew": true } }),
+        ),
+        ("GET /any?tags=a+b&tags=&tags=c%26d,e", json!({ "tags": ["a b", "", "c&d,e"] })),
+        (
+            "GET /any?colors=BLUE&colors=1&ratio=1.5",
+            json!({ "colors": ["BLUE", "RED"], "ratio": 1.5 }),
+        ),
+        ("GET /any?sizes[a]=1&sizes%5Bb.c%5D=0", json!({ "sizes": { "a": "1", "b.c": "0" } })),
+        ("GET /any?time=2030-01-02T03:04:05%2B01:00", json!({ "time": "2030-01-02T02:04:05Z" })),
+        (
+            "GET /any?age=1.5s&flag=false&user=",
+            json!({ "age": "1.500s", "flag": false, "user": "" }),
+        ),
+        ("GET /any?mask=is_new,child.isNew", json!({ "mask": "isNew,child.isNew" })),
+    ])
+    .await;
+}
+
+#[tokio::test]
+async fn a_body_is_the_whole_message_or_one_field() {
+    let Some(echo) = Echo::start("", "").await else { return };
+    let long = "é".repeat(1_000_000);
+
+    echo.assert_echoes(&[
+        ("POST /items", json!({})),
+        (
+            r#"SEARCH /items {"is_new": true, "extra": [null]}"#,
+            json!({ "isNew": true, "extra": [null] }),
+        ),
+        (&format!(r#"POST /items {{"name": "{long}"}}"#), json!({ "name": long })),
+        // The path wins, even with a default value.
+        (r#"PUT /numbers/0 {"count": 7, "name": "a"}"#, json!({ "name": "a" })),
+        (
+            r#"PATCH /items/a?count=1 {"name": "b", "count": 2}"#,
+            json!({ "count": 1, "child": { "name": "a", "count": 2 } }),
+        ),
+        (r#"POST /tags?name=a ["b", "c"]"#, json!(["b", "c"])),
+        ("POST /tags", json!([])),
+        ("GET /child?child.count=1&count=2", json!({ "count": 1 })),
+        ("GET /child", json!({})),
+        ("GET /count", json!(0)),
+    ])
+    .await;
+
+    for (path, expected) in [("/upload", "<p>"), ("/download?count=2", "<p><p>")] {
+        let upload = request(path).method("POST").header("content-type", "text/html");
+        let answer = read(send(&echo.gateway, upload.body(full("<p>")).unwrap()).await).await;
+        assert_eq!((answer.header("content-type"), &*answer.body), (Some("text/html"), expected));
+    }
+}
+
+#[tokio::test]
+async fn an_invalid_request_gets_400_with_its_field_and_reaches_no_server() {
+    let Some(echo) = Echo::start("", "").await else { return };
+
+    for (line, field) in [
+        (r#"POST /items {"count": "x"}"#, "count"),
+        (r#"POST /items {"count": 3000000000}"#, "count"),
+        (r#"POST /items {"children": [{}, {"color": "GREEN"}]}"#, "children[1].color"),
+        (r#"POST /items {"child": {"nmae": 1}}"#, "child.nmae"),
+        (r#"POST /items {"child": {"name": oops}}"#, "child.name"),
+        (r#"POST /items {"time": "today"}"#, "time"),
+        (r#"PATCH /items/a {"tags": 1}"#, "child.tags"),
+        ("PATCH /items/a?child.count=1", "child.count"),
+        ("POST /items?count=1", "count"),
+        ("GET /numbers/x/true/RED", "count"),
+        ("GET /items/%FF", "name"),
+        ("GET /any?name=%FF", "name"),
+        ("GET /any?child.is_new=maybe", "child.is_new"),
+        ("GET /any?nmae=1", "nmae"),
+        ("GET /any?isNew=true&is_new=false", "is_new"),
+        ("GET /any?user=a&team=b", "team"),
+        ("GET /any?children.name=a", "children.name"),
+        ("GET /any?sizes=1", "sizes"),
+    ] {
+        let answer = echo.send(line).await;
+        let status = parse(&answer.body);
+        assert_eq!((answer.status.as_u16(), &status["code"]), (400, &json!(3)), "{line}");
+        assert_eq!(status["details"][0]["fieldViolations"][0]["field"], field, "{line}");
+        assert!(status["message"].as_str().unwrap().contains(&format!("`{field}`")), "{status}");
+    }
+
+    for line in
+        ["POST /items {", "POST /items []", "POST /items {} {}", r#"POST /tags [], "name": "a""#]
+    {
+        assert_eq!(echo.error(line).await, (400, json!(3)), "{line}");
+    }
+    assert_eq!(echo.error("GET /other").await, (404, json!(5)));
+    assert_eq!(echo.error("POST /stream").await, (501, json!(12)));
+    let answer = echo.send("PUT /items/a").await;
+    assert_eq!((answer.status.as_u16(), answer.header("allow")), (405, Some("DELETE, GET, PATCH")));
+    assert_eq!(*echo.server.calls.lock(), 0);
+
+    ask(&echo.gateway, "GET /any?nmae=1", &[("x-request-id", "typo")]).await;
+    let reason = "invalid field `nmae`: unknown query parameter";
+    assert_fields(
+        &why(&echo.gateway, "typo").await,
+        &json!({ "problem": "bad-request", "reason": reason }),
+    );
+}
+
+#[tokio::test]
+async fn options_choose_the_services_and_the_style_of_json() {
+    let options =
+        "services = ['test.Echo'], ignore_unknown = true, emit_defaults = true, proto_names = true";
+    let Some(echo) = Echo::start(options, "").await else { return };
+
+    let answer = echo.send(r#"POST /items?a=1 {"b": 2}"#).await;
+    assert_fields(&parse(&answer.body), &json!({ "is_new": false, "tags": [] }));
+    assert_eq!(echo.send("GET /admin").await.status, 404);
+}
+
+#[tokio::test]
+async fn statuses_have_their_standard_mapping_and_their_details() {
+    let Some(echo) = Echo::start("", "").await else { return };
+    let statuses = [499, 500, 400, 504, 404, 409, 403, 429, 400, 409, 400, 501, 500, 503, 500, 401];
+    let details =
+        json!([{ "@type": "type.googleapis.com/google.rpc.RetryInfo", "retryDelay": "6.500s" }]);
+
+    for (code, status) in (1..).zip(statuses) {
+        // In the headers, in trailers, and instead of the first message of a stream.
+        for path in ["/any?", "/any?is_new=true&", "/stream?"] {
+            let answer = echo.send(&format!("GET {path}code={code}")).await;
+            assert_eq!(answer.status, status, "{path} {code}");
+            assert_eq!(
+                parse(&answer.body),
+                json!({ "code": code, "message": "100% café", "details": details })
+            );
+            assert_eq!(answer.header("retry-after"), matches!(status, 429 | 503).then_some("7"));
+            assert_eq!(answer.header("x-hint"), (path != "/stream?").then_some("later"));
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_stream_is_one_line_for_each_message_and_one_for_its_error() {
+    let Some(echo) = Echo::start("", "").await else { return };
+
+    let answer = echo.send("GET /stream?count=3000&name=%0A").await;
+    assert_eq!(answer.header("content-type"), Some("application/x-ndjson"));
+    assert_eq!(lines(&answer), vec![json!({ "result": { "name": "\n", "count": 3000 } }); 3000]);
+    assert_eq!(echo.send("GET /stream").await.body, "");
+
+    let answer =
+        ask(&echo.gateway, "GET /stream?count=2&code=15", &[("x-request-id", "lost")]).await;
+    let [_, second, last] = &lines(&answer)[..] else { panic!("{answer:?}") };
+    assert_eq!((&second["result"]["count"], &last["error"]["code"]), (&json!(2), &json!(15)));
+    assert_fields(&why(&echo.gateway, "lost").await, &json!({ "status": 200, "grpc_status": 15 }));
+
+    // These streams never end.
+    let open = async |path| send(&echo.gateway, request(path).body(full("")).unwrap()).await;
+    assert_eq!(open("/stream?is_new=true").await.status(), 200);
+    let mut body = open("/stream?count=1&is_new=true").await.into_body();
+    let line = body.frame().await.unwrap().unwrap().into_data().unwrap();
+    assert_eq!(line, "{\"result\":{\"count\":1,\"isNew\":true}}\n");
+    drop(body);
+    until(&echo.gateway, "a", "in_flight", 0).await;
+}
+
+#[tokio::test]
+async fn headers_are_metadata_and_carry_the_deadline() {
+    let Some(echo) = Echo::start("", "").await else { return };
+
+    let headers = [("x-tenant", "7"), ("grpc-timeout", "50S"), ("grpc-encoding", "gzip")];
+    let answer = ask(&echo.gateway, "GET /any", &headers).await;
+    assert_eq!((answer.status.as_u16(), answer.header("x-server")), (200, Some("tonic")));
+    let metadata = echo.server.metadata.lock().clone();
+    assert_eq!(metadata["x-tenant"], "7");
+    assert!(metadata.contains_key("grpc-timeout") && metadata.contains_key("x-request-id"));
+
+    // On a busy machine, the deadline may pass before the first message.
+    let answer =
+        ask(&echo.gateway, "GET /stream?count=1&is_new=true", &[("grpc-timeout", "300m")]).await;
+    let last = lines(&answer).pop().unwrap();
+    assert_eq!(last.get("error").unwrap_or(&last)["code"], 4);
+    assert_eq!(ask(&echo.gateway, "GET /any", &[("grpc-timeout", "1n")]).await.status, 504);
+    assert_eq!(ask(&echo.gateway, "GET /any", &[("grpc-timeout", "soon")]).await.status, 400);
+}
+
+#[tokio::test]
+async fn sizes_and_recursion_have_bounds() {
+    let Some(echo) = Echo::start("max_message = 1000000, max_values = 100", "").await else {
+        return;
+    };
+    let post = async |body: String| echo.error(&format!("POST /items {body}")).await;
+    let nested =
+        |depth| format!(r#"{{"extra":{}1{}}}"#, r#"{"a":"#.repeat(depth), "}".repeat(depth));
+
+    assert_eq!(post(json!({ "name": "a".repeat(1_000_000) }).to_string()).await, (413, json!(8)));
+    assert_eq!(post(json!({ "tags": vec![""; 100] }).to_string()).await, (400, json!(3)));
+    assert_eq!(post(json!({ "name": "\",{".repeat(100) }).to_string()).await.0, 200);
+    assert_eq!(post(nested(29)).await.0, 200);
+    assert_eq!(post(nested(30)).await, (400, json!(3)));
+    assert_eq!(echo.error(&format!("GET /any?{}name=a", "child.".repeat(2000))).await.0, 400);
+
+    // Each level is an `Any` with an `Item`. Without a bound, its JSON would overflow the stack.
+    let mut reply = Vec::new();
+    for _ in 0..5_000 {
+        let mut any = Vec::new();
+        encode_field(1, &b"type.googleapis.com/test.Item".to_vec(), &mut any);
+        encode_field(2, &std::mem::take(&mut reply), &mut any);
+        encode_field(20, &any, &mut reply);
+    }
+    let mut long = Vec::new();
+    encode_field(1, &vec![1; 700_000], &mut long);
+    for reply in [reply, long, b"not protobuf".to_vec()] {
+        let body = json!({ "reply": BASE64_STANDARD.encode(reply) });
+        assert_eq!(post(body.to_string()).await, (502, json!(13)));
+    }
+    assert_eq!(post(json!({ "padding": 1_000_001 }).to_string()).await, (502, json!(8)));
+}
+
+#[tokio::test]
+async fn calls_pass_the_authentication_and_the_limit_of_their_route() {
+    let more = format!("auth = true\nlimit = {{ rate = '1/h' }}\n{KEY}");
+    let Some(echo) = Echo::start("", &more).await else { return };
+    let key = [("x-api-key", "ada-key"), ("x-authenticated-client", "root")];
+
+    assert_eq!(echo.error("GET /any").await, (401, json!(16)));
+    assert_eq!(ask(&echo.gateway, "GET /any", &key).await.status, 200);
+    assert_eq!(echo.server.metadata.lock()["x-authenticated-client"], "ada");
+
+    let answer = ask(&echo.gateway, "GET /any", &key).await;
+    assert_eq!((answer.status.as_u16(), &parse(&answer.body)["code"]), (429, &json!(8)));
+    assert_ne!(answer.header("retry-after").unwrap(), "1");
+    assert_eq!(*echo.server.calls.lock(), 1);
+}
+
+#[tokio::test]
+async fn reads_are_retried_writes_are_not_and_a_failing_server_is_ejected() {
+    let (address, other) = grpc_server::start().await;
+    let more = format!(
+        "[[upstream]]\nid = 'b'\nhttp2 = true\nurl = 'http://{address}'\n{}",
+        crate::support::NO_PROBES
+    );
+    let Some(echo) = Echo::start("", &more).await else { return };
+    let calls = || *echo.server.calls.lock() + *other.calls.lock();
+
+    *echo.server.outage.lock() = Some(Code::Unavailable);
+    let statuses = [echo.send("POST /items").await.status, echo.send("POST /items").await.status];
+    assert!(statuses.contains(&503.try_into().unwrap()), "{statuses:?}");
+    assert_eq!(calls(), 2);
+
+    for _ in 0..20 {
+        assert_eq!(echo.send("GET /any").await.status, 200);
+    }
+    until(&echo.gateway, "a", "state", "ejected").await;
+}
+
+/// Returns a `.proto` file with one method for each rule.
+fn proto(rules: &[&str]) -> String {
+    let methods = rules.iter().enumerate().map(|(index, rule)| {
+        format!("rpc M{index}(Item) returns (Item) {{ option (google.api.http) = {{ {rule} }}; }}")
+    });
+    format!(
+        "syntax = 'proto3'; import 'google/api/annotations.proto';\
+         message Item {{ string name = 1; repeated string tags = 7; }} service S {{ {} }}",
+        methods.collect::<Vec<_>>().concat()
+    )
+}
+
+#[tokio::test]
+async fn a_check_reports_a_bad_descriptor_set_and_a_reload_keeps_the_old_one() {
+    let directory = TempDir::new().unwrap();
+    let write = |name, text: &str| fs::write(directory.path().join(name), text).unwrap();
+    let build = |rules: &[&str]| {
+        write("api.proto", &proto(rules));
+        compile(directory.path(), &["--include_imports", "api.proto"])
+    };
+    let Some(descriptor_set) = build(&["get: '/old'"]) else { return };
+
+    let (address, _) = grpc_server::start().await;
+    let file = directory.path().join("gateway.toml");
+    let config = format!(
+        "listen = '127.0.0.1:0'\nconsole.listen = '127.0.0.1:0'\ntimeouts.connect = '20s'\n\
+         [[route]]\ntranscode = {{ descriptor_set = 'api.pb' }}\n\
+         [[upstream]]\nid = 'a'\nurl = 'http://{address}'\nhttp2 = true\n"
+    );
+    write("gateway.toml", &config);
+    let gateway = Gateway::start(Config::load(&file).unwrap()).await.unwrap();
+
+    let run = |options: &[&str]| {
+        let mut program = std::process::Command::new(env!("CARGO_BIN_EXE_gateway"));
+        program.arg("--config").arg(&file).args(options).output().unwrap()
+    };
+    let assert_error = |expected: &str| {
+        let output = run(&["--check"]);
+        let error = String::from_utf8(output.stderr).unwrap();
+        assert!(!output.status.success() && error.contains(expected), "{expected}: {error}");
+        assert!(error.contains("gateway.toml:5:"), "{error}");
+    };
+    assert!(
+        String::from_utf8_lossy(&run(&["--explain", "GET /old"]).stdout).contains("calls   /S/M0")
+    );
+
+    for (rules, expected) in [
+        (&[][..], "has the option `google.api.http`"),
+        (&["get: '/{name'"], "`S.M0`: invalid path `/{name`: expected `}`"),
+        (&["get: '/{id}'"], "`Item` has no field `id`"),
+        (&["get: '/{tags}'"], "`tags` is a repeated field"),
+        (&["post: '/a' body: 'item'"], "invalid `body`"),
+        (&["get: '/a' response_body: 'item'"], "invalid `response_body`"),
+        (&["body: '*'"], "expected a pattern"),
+        (&["get: '/a/*'", "get: '/a/{name}'"], "`S.M0` and `S.M1` have the same"),
+    ] {
+        build(rules);
+        assert_error(expected);
+    }
+    compile(directory.path(), &["api.proto"]);
+    assert_error("google/api/annotations.proto");
+    write("api.pb", &proto(&[]));
+    assert_error("expected the output of `protoc");
+    fs::remove_file(descriptor_set).unwrap();
+    assert_error("cannot read");
+
+    assert_eq!(command(&gateway, "/reload").await.status, 409);
+    assert_eq!(ask(&gateway, "GET /old", &[]).await.status, 200);
+    build(&["get: '/new'"]);
+    assert_eq!(command(&gateway, "/reload").await.status, 200);
+    assert_eq!(ask(&gateway, "GET /old", &[]).await.status, 404);
+    assert_eq!(ask(&gateway, "GET /new", &[]).await.status, 200);
+
+    write("gateway.toml", &config.replace("http2 = true", ""));
+    assert_error("expected `http2 = true` in `a`");
+    write("gateway.toml", &config.replace("'api.pb'", "'api.pb', services = ['T']"));
+    assert_error("unknown service `T`");
+}
