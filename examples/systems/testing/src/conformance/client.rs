@@ -174,7 +174,8 @@ impl Client {
         // Systems leave the requests of robots out of their statistics, which would spare them work.
         let agent = ("user-agent".to_owned(), "Mozilla/5.0 Firefox/140.0".to_owned());
         let host = ("host".to_owned(), self.server(request).to_string());
-        for header in [host, agent].into_iter().chain(self.credentials.clone()) {
+        let credentials = self.credentials.clone().filter(|_| !request.is_anonymous);
+        for header in [host, agent].into_iter().chain(credentials) {
             if message.headers.iter().all(|(name, _)| *name != header.0) {
                 message.headers.push(header);
             }

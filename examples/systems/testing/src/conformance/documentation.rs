@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::process::Command;
 use std::{env, fs};
 
@@ -22,6 +23,9 @@ const SERVERS: [(Dependency, &str); 3] = [
     (Dependency::Redis, "redis://host"),
     (Dependency::S3, "s3://bucket"),
 ];
+
+/// With these options, a program does one thing and exits.
+const TASKS: [&str; 3] = ["--backup", "--check", "--explain"];
 
 pub(super) fn play(description: &Description) -> Result<String> {
     let readme = fs::read_to_string(description.directory.join("README.md"))?;
@@ -61,6 +65,9 @@ impl<'a> Reader<'a> {
         let words: Vec<_> = step.script.split_whitespace().collect();
         let variables = words.iter().take_while(|word| word.contains('=')).count();
         let is_program = match &words[variables..] {
+            ["cargo", "run", arguments @ ..] if self.is_for_other_package(arguments)? => {
+                return Ok(());
+            }
             ["cargo", subcommand, arguments @ ..] => {
                 self.check_cargo(subcommand, arguments)?;
                 if *subcommand != "run" {
@@ -84,6 +91,23 @@ impl<'a> Reader<'a> {
             name => script.split_once(name).map_or("", |(_, options)| options),
         };
         self.start_program(&words[..variables].join(" "), options)
+    }
+
+    /// Returns whether a command is about another package of the workspace, such as the benchmarks.
+    fn is_for_other_package(&self, arguments: &[&str]) -> Result<bool> {
+        let Some(package) = arguments.iter().skip_while(|word| **word != "-p").nth(1) else {
+            return Ok(false);
+        };
+        let names_package = |file: PathBuf| {
+            fs::read_to_string(file)
+                .is_ok_and(|text| text.contains(&format!("name = \"{package}\"")))
+        };
+
+        let directory = &self.description.directory;
+        let is_other = !names_package(directory.join("Cargo.toml"));
+        let exists = directory.ancestors().any(|root| names_package(root.join("Cargo.lock")));
+        ensure!(!is_other || exists, "Cargo would not find the package `{package}`");
+        Ok(is_other)
     }
 
     /// Checks that the package, the features, and the tests exist. A test cannot afford to run Cargo.
@@ -159,7 +183,7 @@ impl<'a> Reader<'a> {
         let listen = options.split_whitespace().skip_while(|word| *word != "--listen").nth(1);
         let listen: SocketAddr = listen.unwrap_or_default().parse()?;
 
-        let is_task = options.contains("--backup");
+        let is_task = TASKS.iter().any(|task| options.contains(task));
         if !is_task && let Some(mut earlier) = self.nodes.remove(&listen) {
             earlier.stop()?;
         }

@@ -55,6 +55,7 @@ pub struct Request {
     /// The messages before the last one.
     opening: Vec<Vec<u8>>,
     is_endless: bool,
+    pub(super) is_anonymous: bool,
     refusal: Option<&'static str>,
 }
 
@@ -71,6 +72,7 @@ impl Request {
             body: Vec::new(),
             opening: Vec::new(),
             is_endless: false,
+            is_anonymous: false,
             refusal: None,
         }
     }
@@ -112,6 +114,12 @@ impl Request {
     /// Sets the body and its content type.
     pub fn json(self, body: &Value) -> Self {
         self.header("content-type", "application/json").body(body.to_string())
+    }
+
+    /// Leaves out the credentials of the client, for work that a system does only for anonymous requests.
+    pub fn anonymous(mut self) -> Self {
+        self.is_anonymous = true;
+        self
     }
 
     /// Says that a successful response never ends, as with server-sent events. Clients then wait only for its headers.

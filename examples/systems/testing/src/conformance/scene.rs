@@ -223,7 +223,7 @@ fn replay_command(scene: &str, seed: u64, test: &str) -> String {
     let package = env::var("CARGO_PKG_NAME").unwrap_or_else(|_| "PACKAGE".to_owned());
     format!(
         "{release}VOUSSOIR_SEED={seed} VOUSSOIR_SCENE='{scene}' \
-         cargo test{profile} --all-features -p {package} {test} -- --nocapture"
+         cargo test{profile} --all-features -p {package} {test} -- --include-ignored --nocapture"
     )
 }
 
