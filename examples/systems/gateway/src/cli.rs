@@ -24,7 +24,7 @@ use crate::server::restart;
 ///
 /// Without a configuration file, it runs a demo with four servers of its own.
 #[derive(Debug, Parser)]
-#[command(name = "gateway", version)]
+#[command(name = "gateway", version, args_override_self = true)]
 struct Options {
     /// Configuration file
     #[arg(long, value_name = "FILE")]
@@ -35,6 +35,9 @@ struct Options {
     /// Address of the console [default: 127.0.0.1:9090]
     #[arg(long, value_name = "ADDRESS:PORT")]
     console: Option<SocketAddr>,
+    /// Token for the commands of the console [default: `console.token`, or a random one]
+    #[arg(long, value_name = "TOKEN", env = "GATEWAY_TOKEN", hide_env_values = true)]
+    token: Option<String>,
     /// Check the configuration file and exit
     #[arg(long, requires = "config")]
     check: bool,
@@ -78,6 +81,7 @@ fn run_with(options: &Options) -> Result<(), common::Error> {
     }
     config.listen = options.listen.unwrap_or(config.listen);
     config.console.listen = options.console.unwrap_or(config.console.listen);
+    config.console.token = options.token.clone().or(config.console.token);
     // With one worker, the main thread does all the work and hands nothing to other threads.
     let mut runtime = match options.workers {
         Some(1) => Builder::new_current_thread(),

@@ -204,9 +204,12 @@ fn send(
         return Err(Problem::TooLarge);
     }
     let network = snapshot.addresses.key(address);
-    let identity = snapshot.auth.identify(&route.config, &network, request.headers_mut())?;
+    let identified = snapshot.auth.identify(&route.config, &network, request.headers_mut());
+    let identity = identified.clone().unwrap_or_default();
     record.entry.user = identity.as_ref().map(|identity| Arc::clone(&identity.name));
-    auth::authorize(&route.config, identity.as_deref(), &request)?;
+    let authorized = identified
+        .and_then(|identity| auth::authorize(&route.config, identity.as_deref(), &request));
+
     let context = Arc::new(RequestContext {
         address,
         client: match &identity {
@@ -218,7 +221,10 @@ fn send(
         attempts: Mutex::default(),
     });
     record.context = Some(Arc::clone(&context));
-    route.send(request, context)
+    match authorized {
+        Ok(()) => route.send(request, context),
+        Err(problem) => Ok(route.reject(request, context, problem)),
+    }
 }
 
 /// Prepares the response of an upstream for the client. Returns `websocket` again if the upstream agrees to it.

@@ -151,6 +151,23 @@ impl Route {
         request.extensions_mut().insert(context);
         Ok((self.stack)(request))
     }
+
+    /// Rejects a request, which still counts for the rate limit of its client.
+    pub(crate) fn reject(
+        &self,
+        mut request: Request<RequestBody>,
+        context: Arc<RequestContext>,
+        problem: Problem,
+    ) -> RouteFuture {
+        request.extensions_mut().insert(context);
+        let rejection = service_fn(move |_| std::future::ready(Err(problem)));
+        Box::pin(
+            ServiceBuilder::new()
+                .option_layer(self.limits.layer())
+                .service(rejection)
+                .call(request),
+        )
+    }
 }
 
 impl fmt::Debug for Route {

@@ -20,7 +20,7 @@ use crate::upstream::pool::Pool;
 const CLIENTS: [(f64, Option<&str>); 6] =
     [(5.0, None), (7.0, None), (4.0, None), (6.0, None), (26.0, Some("demo")), (26.0, None)];
 
-const PATHS: [&str; 4] = ["/hello", "/orders", "/orders/42", "/search"];
+const PATHS: [&str; 4] = ["/news", "/orders", "/orders/42", "/search"];
 
 /// Starts all clients, which send their requests to `gateway`.
 pub(crate) fn start(

@@ -62,7 +62,7 @@ impl Server {
     }
 }
 
-/// Greets all requests. For 7 seconds of every 30, `flaky` fails most of them.
+/// Greets all requests. For 7 seconds of every 30, `flaky` fails most of them, except for the `/hello` of the README.
 fn app(id: &'static str, delay: u64) -> Router {
     let started = Instant::now();
     // hyper closes the connection if the body is not read.
@@ -70,11 +70,12 @@ fn app(id: &'static str, delay: u64) -> Router {
         sleep(Duration::from_millis(rand::random_range(delay..3 * delay))).await;
         let is_failing = (12..19).contains(&(started.elapsed().as_secs() % 30));
         let failures = if is_failing { 0.67 } else { 0.02 };
-        let (status, message) = if id == "flaky" && rand::random_bool(failures) {
-            (StatusCode::INTERNAL_SERVER_ERROR, "sorry")
-        } else {
-            (StatusCode::OK, "hello")
-        };
+        let (status, message) =
+            if id == "flaky" && uri.path() != "/hello" && rand::random_bool(failures) {
+                (StatusCode::INTERNAL_SERVER_ERROR, "sorry")
+            } else {
+                (StatusCode::OK, "hello")
+            };
         let answer = json!({ "upstream": id, "path": uri.path(), "message": message });
         (status, [(CONTENT_TYPE, "application/json")], format!("{answer}\n"))
     };

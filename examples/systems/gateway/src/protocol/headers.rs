@@ -23,6 +23,9 @@ pub(crate) const AUTHENTICATED: HeaderName = HeaderName::from_static("x-authenti
 const KEEP_ALIVE: HeaderName = HeaderName::from_static("keep-alive");
 const PROXY_CONNECTION: HeaderName = HeaderName::from_static("proxy-connection");
 
+/// The longest DNS name with a port. Servers copy `Host` into each URL of a response.
+const MAX_HOST: usize = 260;
+
 /// The headers that only concern one connection.
 const HOP_BY_HOP: [HeaderName; 8] = [
     CONNECTION,
@@ -190,7 +193,7 @@ pub(crate) fn set_host(
         (host, None, None) => host.unwrap_or(default).to_str().ok(),
     };
     let invalid = "The Host header is invalid.";
-    let (name, port) = split_port(host.ok_or(invalid)?);
+    let (name, port) = split_port(host.filter(|host| host.len() <= MAX_HOST).ok_or(invalid)?);
     let is_ipv6 = || name.strip_prefix('[')?.strip_suffix(']')?.parse::<Ipv6Addr>().ok();
     let is_name = name.bytes().all(|it| it.is_ascii_alphanumeric() || b"-._".contains(&it));
     let short = name.trim_end_matches('.');

@@ -140,6 +140,10 @@ impl Problem {
         if let Self::Guessing { seconds } = self {
             response.headers_mut().insert(RETRY_AFTER, seconds.into());
         }
+        // The rate limiter knows the exact wait, and has its own header.
+        if matches!(status.as_u16(), 429 | 503) && self != Self::RateLimited {
+            response.headers_mut().entry(RETRY_AFTER).or_insert(1.into());
+        }
         if status == StatusCode::UNAUTHORIZED {
             let challenge = HeaderValue::from_static("Bearer, ApiKey");
             response.headers_mut().insert(WWW_AUTHENTICATE, challenge);

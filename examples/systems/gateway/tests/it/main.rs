@@ -7,6 +7,8 @@ mod browsers;
 mod buffering;
 mod cache;
 mod check;
+#[cfg(target_os = "linux")]
+mod conformance;
 mod console;
 mod dashboard;
 mod discovery;

@@ -1,0 +1,287 @@
+//! The gateway in the conformance suite, with one route for each group of options, and with its console.
+
+mod servers;
+
+use std::fs;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use aws_lc_rs::digest::{SHA256, digest};
+use gateway::Config;
+use jsonwebtoken::jwk::{Jwk, JwkSet};
+use jsonwebtoken::{Algorithm, EncodingKey, Header, encode};
+use parking_lot::Mutex;
+use serde_json::{Value, json};
+use tempfile::TempDir;
+use testing::conformance::{
+    self, Client, Dependency, Description, Request, Result, Role, Route, System,
+};
+use testing::ensure;
+use tokio::runtime::Runtime;
+
+use crate::grpc_server::{self, compile, googleapis, readme_block};
+
+const CONFIG: &str = include_str!("conformance/gateway.toml");
+const CONSOLE: &str = "--console";
+
+/// One key for each scene that revokes one.
+const KEYS: [&str; 2] = ["key-1", "key-2"];
+
+#[test]
+#[ignore = "its floods would disturb the other tests, so run it alone"]
+fn passes_the_suite() {
+    let directory = TempDir::new().unwrap();
+    if compile(directory.path(), &["--include_imports", "echo.proto"]).is_none() {
+        return;
+    }
+
+    let runtime = Runtime::new().unwrap();
+    let (http, grpc) = runtime.block_on(async { (servers::start(), grpc_server::start().await.0) });
+    conformance::check(&Gateway::new(directory.path(), http, grpc));
+}
+
+#[test]
+fn the_suite_has_each_option_of_a_route() {
+    let error = Config::parse("", "[[route]]\nnothing_like_an_option = 1").unwrap_err().to_string();
+    let options: Vec<_> = error.lines().next().unwrap().split('`').skip(3).step_by(2).collect();
+    assert!(options.contains(&"transcode"), "{error}");
+
+    let routes = CONFIG.split_once("[[route]]").unwrap().1;
+    for option in options {
+        assert!(routes.contains(&format!("\n{option} = ")), "no route has `{option}`");
+    }
+}
+
+struct Gateway {
+    directory: PathBuf,
+    config: String,
+    grpc: SocketAddr,
+    /// Signs the tokens of users.
+    issuer: EncodingKey,
+    users: AtomicUsize,
+    /// The API keys that are not revoked.
+    keys: Mutex<Vec<&'static str>>,
+    revocations: AtomicUsize,
+}
+
+impl Gateway {
+    fn new(directory: &Path, http: SocketAddr, grpc: SocketAddr) -> Self {
+        let issuer = EncodingKey::from_ec_der(&rcgen::KeyPair::generate().unwrap().serialize_der());
+        let keys =
+            JwkSet { keys: vec![Jwk::from_encoding_key(&issuer, Algorithm::ES256).unwrap()] };
+        fs::write(directory.join("keys.json"), serde_json::to_vec(&keys).unwrap()).unwrap();
+
+        let config =
+            CONFIG.replace("//HTTP", &format!("//{http}")).replace("//GRPC", &format!("//{grpc}"));
+        let low_limit = config.replace("200/s burst 1000", "1/min burst 10");
+        fs::write(directory.join("low-limit.toml"), low_limit).unwrap();
+
+        let gateway = Self {
+            directory: directory.to_owned(),
+            config,
+            grpc,
+            issuer,
+            users: AtomicUsize::new(0),
+            keys: Mutex::new(KEYS.into()),
+            revocations: AtomicUsize::new(0),
+        };
+        gateway.write_config(&KEYS);
+        gateway
+    }
+
+    fn write_config(&self, keys: &[&str]) {
+        let keys = keys.iter().map(|key| {
+            let sha256 = hex::encode(digest(&SHA256, key.as_bytes()));
+            format!("[[auth.key]]\nname = '{key}'\nsha256 = '{sha256}'\nscopes = ['admin']\n")
+        });
+
+        // The nodes of other scenes may be reading the file.
+        let new = self.directory.join("new.toml");
+        fs::write(&new, self.config.clone() + &keys.collect::<Vec<_>>().concat()).unwrap();
+        fs::rename(new, self.directory.join("gateway.toml")).unwrap();
+    }
+
+    fn token(&self, scope: &str, expiry: u64) -> Result<String> {
+        let user = self.users.fetch_add(1, Ordering::Relaxed);
+        let claims = json!({ "sub": format!("user-{user}"), "scope": scope, "exp": expiry });
+        Ok(format!("Bearer {}", encode(&Header::new(Algorithm::ES256), &claims, &self.issuer)?))
+    }
+
+    /// Creates the files that the README shows. Its servers become loopback addresses.
+    fn readme_setup(&self) -> String {
+        let blocks = ["[[upstream]]\nid = \"orders-1\"", "[cluster.shortener]"].map(readme_block);
+        let files = [
+            (
+                "my-gateway.toml",
+                [blocks[0], blocks[1].split("[[route]]").next().unwrap()]
+                    .concat()
+                    .replace("10.0.0.", "127.0.0."),
+            ),
+            (
+                "library.toml",
+                readme_block("# library.toml").replace("127.0.0.1:50051", &self.grpc.to_string()),
+            ),
+            ("library.proto", readme_block("// library.proto").to_owned()),
+        ];
+        let files = files.map(|(name, text)| format!("cat >{name} <<'END'\n{text}END\n")).concat();
+        format!("{files}ln -s '{}' googleapis", googleapis().unwrap().display())
+    }
+}
+
+impl System for Gateway {
+    fn describe(&self) -> Description {
+        let file = |name| self.directory.join(name).display().to_string();
+
+        Description::new(env!("CARGO_BIN_EXE_gateway"), env!("CARGO_MANIFEST_DIR"), 8080)
+            .port(CONSOLE, 9090)
+            .options(&["--config", &file("gateway.toml")])
+            .low_rate_limit(&["--config", &file("low-limit.toml")])
+            .env("GATEWAY_TOKEN", "the-token-of-the-console")
+            .http2()
+            .depends_on(Dependency::Redis, "redis_available")
+            .routes(proxy_routes())
+            .routes(console_routes())
+            .readme_setup(&self.readme_setup())
+    }
+
+    async fn sign_up(&self, client: &mut Client, role: Role) -> Result {
+        let token =
+            self.token(if role == Role::Operator { "admin" } else { "" }, u32::MAX.into())?;
+        client.set("user_token", &token);
+        client.set("scopes", "scopes");
+        client.set("cluster", "open");
+
+        // There are three kinds of operators, each with a token for its own routes.
+        let token = match role {
+            Role::Operator if client.needs("cluster") => "Bearer the-token-of-the-cluster",
+            Role::Operator if !client.needs("scopes") => "Bearer the-token-of-the-console",
+            _ => &token,
+        };
+        client.authenticate("authorization", token);
+
+        if client.needs("request") {
+            let response = client.ok("GET /plain/0").await?;
+            client.set("request", response.header("x-request-id").ok_or("no request id")?);
+        }
+        Ok(())
+    }
+
+    /// Uses whatever clients share: connections to servers, buffers, the cache, compression, a bulkhead, and the threads
+    /// of the transcoder.
+    async fn probe(&self, client: &Client) -> Result {
+        for (request, length) in [
+            (Request::new("POST /plain/echo").body("{text:100000}"), 100_000),
+            (Request::new("GET /cache/2000").anonymous(), 2_000),
+            (Request::new("GET /policy/10"), 10),
+            (Request::new("GET /auth/10").header("authorization", "{user_token}"), 10),
+            (Request::new("POST /grpc/items").body(r#"{"name":"{text:20000}"}"#), 20_011),
+        ] {
+            let response = client.ok(request).await?;
+            ensure!(response.body.len() == length, "expected {length} bytes in {response}");
+        }
+
+        client.ok(Request::new("GET /compress/2000").header("accept-encoding", "gzip")).await?;
+        client.ok(Request::new("GET /healthz").port(CONSOLE)).await?;
+        Ok(())
+    }
+
+    /// Removes a key from the file. The gateway cannot revoke a token, which only expires.
+    async fn revoke(&self, client: Client) -> Result<Vec<Client>> {
+        let key = KEYS[self.revocations.fetch_add(1, Ordering::Relaxed)];
+        let mut with_key = client.clone();
+        with_key.authenticate("x-api-key", key);
+        with_key.ok("GET /scopes/0").await?;
+
+        {
+            let mut keys = self.keys.lock();
+            keys.retain(|other| *other != key);
+            self.write_config(&keys);
+        }
+        let reload = Request::new("POST /reload").port(CONSOLE);
+        let reload = reload.header("authorization", "Bearer the-token-of-the-console");
+        client.ok(reload.clone()).await?;
+        client.on_next_node().ok(reload).await?;
+
+        let mut expired = client;
+        expired.authenticate("authorization", &self.token("admin", 1)?);
+        Ok(vec![with_key, expired])
+    }
+
+    async fn routes(&self, client: &Client) -> Result<Vec<String>> {
+        let config = Config::load(&self.directory.join("gateway.toml"))?;
+        let mut routes: Vec<_> =
+            config.routes.iter().map(|route| format!("* {}", route.path)).collect();
+
+        let report = client.ok(Request::new("GET /.well-known/routes").port(CONSOLE)).await?;
+        let report: Value = serde_json::from_slice(&report.body)?;
+        for route in report["routes"].as_array().ok_or("the console reports no routes")? {
+            routes.push(
+                ["method", "path"].map(|name| route[name].as_str().unwrap_or_default()).join(" "),
+            );
+        }
+        Ok(routes)
+    }
+}
+
+fn proxy_routes() -> Vec<Route> {
+    let upload = |line| Request::new(line).body("{text}");
+    let rewritten = Request::new("GET /REWRITE/a%2Fb/100")
+        .header("host", "shop.example")
+        .header("origin", "https://shop.example")
+        .header("x-version", "beta");
+    // A client with a token would bypass the cache.
+    let cached = Request::new("GET /cache/{unique}/300000").anonymous();
+
+    vec![
+        Route::public(upload("POST /plain/echo")).path("/plain/*"),
+        Route::public("GET /plain/1000000").path("/plain/*"),
+        Route::public(Request::new("GET /plain/events").endless()).path("/plain/*"),
+        Route::public(Request::websocket("/plain/socket", &["{text}"])).path("/plain/*"),
+        Route::public(upload("POST /unbuffered/echo")).path("/unbuffered/*"),
+        Route::public(cached).path("/cache/*"),
+        Route::public(Request::new("GET /compress/200000").header("accept-encoding", "gzip"))
+            .path("/compress/*"),
+        Route::public(rewritten).path("/rewrite/*"),
+        Route::user("GET /auth/100").path("/auth/*"),
+        Route::operator("GET /{scopes}/100").path("/scopes/*"),
+        Route::public("GET /policy/300000").path("/policy/*"),
+        Route::public(upload("POST /policy/echo")).path("/policy/*"),
+        Route::public(Request::new("POST /grpc/items").body(r#"{"name":"{text}"}"#))
+            .path("/grpc/*"),
+        Route::public("GET /grpc/any?padding=1000000").path("/grpc/*"),
+        Route::public("GET /grpc/stream?count=20&padding=20000").path("/grpc/*"),
+    ]
+}
+
+/// The console has the default rate limit of all systems, which no option lowers. So the suite only floods it.
+fn console_routes() -> Vec<Route> {
+    let console = |line| Request::new(line).port(CONSOLE);
+    let pages = [
+        "GET /",
+        "GET /upstreams",
+        "GET /metrics",
+        "GET /healthz",
+        "GET /readyz",
+        "GET /.well-known/routes",
+    ];
+
+    let routes = [
+        Route::public(console("GET /events").endless()),
+        Route::operator(console("GET /requests/{request}")).path("/requests/{id}"),
+        Route::operator(console("POST /reload")),
+        Route::operator(console("POST /upstreams/http/undrain")).path("/upstreams/{id}/{command}"),
+        // Only the demo has traffic of its own.
+        Route::operator(console("POST /traffic/off")).path("/traffic/{level}").status(404),
+        Route::operator(console("PUT /services/{cluster}/{unique}").json(&json!({ "port": 1 })))
+            .path("/services/{cluster}/{id}"),
+        Route::operator(console("DELETE /services/{cluster}/{unique}"))
+            .path("/services/{cluster}/{id}"),
+    ];
+    pages
+        .map(|line| Route::public(console(line)))
+        .into_iter()
+        .chain(routes)
+        .map(Route::unlimited)
+        .collect()
+}

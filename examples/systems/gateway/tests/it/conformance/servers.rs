@@ -1,0 +1,95 @@
+//! The servers behind the gateways of all scenes.
+
+use std::convert::Infallible;
+use std::io;
+use std::net::SocketAddr;
+use std::sync::LazyLock;
+
+use bytes::Bytes;
+use futures_util::{StreamExt, stream};
+use http::header::{CACHE_CONTROL, CONNECTION, CONTENT_TYPE, UPGRADE};
+use http::{Request, Response, StatusCode};
+use http_body::Frame;
+use http_body_util::{BodyExt, StreamBody};
+use hyper::body::Incoming;
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::TokioIo;
+use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader, copy, sink};
+use tokio::net::TcpSocket;
+
+use crate::support::{Body, full};
+
+/// The longest response.
+static TEXT: LazyLock<Bytes> = LazyLock::new(|| {
+    let numbers = (0..600_000_u64).map(|number| format!("{:06} ", number * number % 999_983));
+    numbers.collect::<Vec<_>>().concat().into()
+});
+
+/// Starts an HTTP server, which ends with the runtime.
+pub(super) fn start() -> SocketAddr {
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    // With a full queue, an attack would delay the probe here, however well the gateway behaves.
+    let listener = socket.listen(4096).unwrap();
+    let address = listener.local_addr().unwrap();
+
+    tokio::spawn(async move {
+        loop {
+            let Ok((stream, _)) = listener.accept().await else { continue };
+            _ = stream.set_nodelay(true);
+            let connection =
+                http1::Builder::new().serve_connection(TokioIo::new(stream), service_fn(answer));
+            tokio::spawn(connection.with_upgrades());
+        }
+    });
+    address
+}
+
+/// The last segment of the path says what to send: `events`, `socket`, or a number of bytes. By default, a response is as
+/// long as the body of its request.
+async fn answer(mut request: Request<Incoming>) -> Result<Response<Body>, Infallible> {
+    let mut received = 0;
+    while let Some(Ok(frame)) = request.body_mut().frame().await {
+        received += frame.data_ref().map_or(0, Bytes::len);
+    }
+
+    let response = Response::builder();
+    let response = match request.uri().path().rsplit('/').next().unwrap_or_default() {
+        "events" => {
+            let events =
+                stream::iter([Ok(Frame::data("data: 1\n\n".into()))]).chain(stream::pending());
+            response
+                .header(CONTENT_TYPE, "text/event-stream")
+                .body(BodyExt::boxed(StreamBody::new(events)))
+        }
+        "socket" => {
+            tokio::spawn(acknowledge_messages(request));
+            let response = response.header(CONNECTION, "upgrade").header(UPGRADE, "websocket");
+            response.status(StatusCode::SWITCHING_PROTOCOLS).body(full(""))
+        }
+        length => {
+            let text = TEXT.slice(..length.parse().unwrap_or(received).min(TEXT.len()));
+            let response = response.header(CACHE_CONTROL, "public, max-age=600");
+            response.header(CONTENT_TYPE, "text/plain").body(full(text))
+        }
+    };
+    Ok(response.unwrap())
+}
+
+/// Answers each frame of a WebSocket (RFC 6455, 5.2).
+async fn acknowledge_messages(request: Request<Incoming>) -> io::Result<()> {
+    const MASK: u64 = 4;
+
+    let socket = hyper::upgrade::on(request).await.map_err(io::Error::other)?;
+    let mut socket = BufReader::new(TokioIo::new(socket));
+    loop {
+        let length = match socket.read_u16().await? & 0x7f {
+            126 => socket.read_u16().await?.into(),
+            127 => socket.read_u64().await?,
+            length => length.into(),
+        };
+        copy(&mut (&mut socket).take(MASK + length), &mut sink()).await?;
+        socket.write_all(b"\x81\x02ok").await?;
+    }
+}
