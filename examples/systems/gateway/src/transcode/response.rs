@@ -125,6 +125,8 @@ async fn write_stream<B>(
         Ok(None) | Err(_) => None,
     };
     response.headers_mut().insert(CONTENT_TYPE, content_type.unwrap_or(JSON_LINES));
+    // Like a stream of gRPC, it may never end. So it needs backpressure, here and in a proxy in front of the gateway.
+    response.headers_mut().insert("x-accel-buffering", HeaderValue::from_static("no"));
 
     let frames = payloads.flat_map(move |payload| {
         stream::iter(match payload {

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use aws_lc_rs::digest::{SHA256, digest};
+use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair};
 use gateway::Config;
 use jsonwebtoken::jwk::{Jwk, JwkSet};
 use jsonwebtoken::{Algorithm, EncodingKey, Header, encode};
@@ -67,7 +68,8 @@ struct Gateway {
 
 impl Gateway {
     fn new(directory: &Path, http: SocketAddr, grpc: SocketAddr) -> Self {
-        let issuer = EncodingKey::from_ec_der(&rcgen::KeyPair::generate().unwrap().serialize_der());
+        let pair = EcdsaKeyPair::generate(&ECDSA_P256_SHA256_FIXED_SIGNING).unwrap();
+        let issuer = EncodingKey::from_ec_der(pair.to_pkcs8v1().unwrap().as_ref());
         let keys =
             JwkSet { keys: vec![Jwk::from_encoding_key(&issuer, Algorithm::ES256).unwrap()] };
         fs::write(directory.join("keys.json"), serde_json::to_vec(&keys).unwrap()).unwrap();
