@@ -72,6 +72,7 @@ use crate::service::Layered;
 ///
 /// The first requests for a new URL all reach the service, because its response may be private. But if one of them
 /// times out before any has been answered, the next ones are collapsed, so that a cache can fill during an overload.
+/// If most responses are cacheable, use [`collapse_new_urls`](Self::collapse_new_urls).
 ///
 /// # What is never shared
 ///
@@ -126,6 +127,7 @@ pub struct CacheLayer {
     grace: Grace,
     patience: Option<Duration>,
     max_wait: Option<Duration>,
+    collapses_new_urls: bool,
     clock: Clock,
 }
 
@@ -141,6 +143,7 @@ impl CacheLayer {
             grace: Grace::default(),
             patience: None,
             max_wait: None,
+            collapses_new_urls: false,
             clock: Clock::system(),
         }
     }
@@ -193,6 +196,15 @@ impl CacheLayer {
     #[must_use]
     pub fn max_wait(self, time: Duration) -> Self {
         Self { max_wait: Some(time), ..self }
+    }
+
+    /// Also [collapses](Self#request-collapsing) the first requests for a new URL, as Varnish does.
+    ///
+    /// If the first response cannot be stored, the requests that have waited for it call the service afterwards, so they
+    /// take twice as long. Later ones do not wait.
+    #[must_use]
+    pub fn collapse_new_urls(self) -> Self {
+        Self { collapses_new_urls: true, ..self }
     }
 
     /// Sets the clock by which responses age and requests wait. With [`Clock::wall`], they also age while the machine is suspended.
@@ -272,7 +284,11 @@ where
             return ResponseFuture::new(layer.clone().pass(inner.clone(), request));
         }
 
-        let lookup = layer.store.look_up(&request);
+        let mut lookup = layer.store.look_up(&request);
+        if layer.collapses_new_urls {
+            lookup.assume_shared();
+        }
+
         let now = layer.clock.now();
         let usable = lookup
             .found

@@ -59,6 +59,13 @@ enum History {
     Shared(Arc<Forecast>),
 }
 
+impl History {
+    /// Returns the guess that a URL without a response will get one that can be stored.
+    fn probably_shared() -> Self {
+        Self::Shared(Arc::new(Forecast { lifetime: Duration::MAX, ..Forecast::default() }))
+    }
+}
+
 impl Store {
     pub(super) fn new(capacity: u64) -> Self {
         let entries =
@@ -227,13 +234,19 @@ impl Lookup {
         }
     }
 
+    /// Lets this request wait for others even if its URL has never had a response.
+    pub(super) fn assume_shared(&mut self) {
+        if matches!(self.history, History::Unknown) {
+            self.history = History::probably_shared();
+        }
+    }
+
     /// Collapses the requests for a URL that has had a timeout, but never a response. Without this, a cache that starts
     /// during an outage stays empty, because its misses keep the service overloaded.
     pub(super) fn note_timeout(&self) {
         if matches!(self.history, History::Unknown) {
-            let guess = Forecast { lifetime: Duration::MAX, ..Forecast::default() };
             self.change_history(|history| match history {
-                History::Unknown => History::Shared(Arc::new(guess)),
+                History::Unknown => History::probably_shared(),
                 known => known.clone(),
             });
         }

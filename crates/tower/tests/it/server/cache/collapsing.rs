@@ -1,5 +1,6 @@
 //! Requests that wait for the response to another one.
 
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::future::pending;
 use std::time::Duration;
@@ -350,4 +351,23 @@ async fn check_response(origin: Origin, client: u32, oldest: Duration) {
     assert!(parts[0] == "all" || parts[0] == client.to_string(), "client {client} got {body}");
     assert_eq!(parts[1], variant.to_string());
     assert!(parts[2].parse::<u128>().unwrap() >= oldest.as_millis(), "{body} before {oldest:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn new_urls_can_be_collapsed_and_private_ones_wait_only_once() {
+    for (headers, responses, times) in [
+        (PUBLIC, 1, [100 * MS, Duration::ZERO]),
+        ("cache-control: private", 50, [200 * MS, 100 * MS]),
+    ] {
+        let origin = Origin::with_layer(layer().collapse_new_urls(), move |_, number| async move {
+            sleep(100 * MS).await;
+            Ok(reply(200, headers, number.to_string()))
+        });
+
+        for expected in times {
+            let (answers, time) = crowd(&origin).await;
+            let bodies: BTreeSet<_> = answers.into_iter().map(|answer| answer.body).collect();
+            assert_eq!((bodies.len(), time), (responses, expected), "{headers}");
+        }
+    }
 }
