@@ -36,6 +36,8 @@ pub(crate) struct Authenticator {
     issuer: Option<Issuer>,
     /// The options without the API keys.
     issuer_config: Auth,
+    /// Counts separately for public routes, where a wrong key may belong to the upstream and must not lock its address
+    /// out of the other routes.
     guesses: RateLimiter,
     /// The hashes of recent wrong keys. A client that repeats one is not guessing, and must not lock out the
     /// others at its address.
@@ -88,7 +90,8 @@ impl Authenticator {
         let result = if !self.clients.is_empty()
             && let Some(key) = headers.get(API_KEY)
         {
-            self.check_key(key, address).inspect(|_| drop(headers.remove(API_KEY)))
+            self.check_key(key, &(address, route.needs_identity()))
+                .inspect(|_| drop(headers.remove(API_KEY)))
         } else if let Some(issuer) = &self.issuer
             && let Some(token) = bearer(headers)
         {
@@ -98,7 +101,7 @@ impl Authenticator {
         };
         match result {
             // A webhook has its own key or token, which the upstream checks.
-            Err(Problem::Unauthorized(_) | Problem::NoKeys) if !route.needs_identity() => Ok(None),
+            Err(_) if !route.needs_identity() => Ok(None),
             Err(problem) => Err(problem),
             Ok(identity) => {
                 headers.extend(identity.name.parse().map(|name| (AUTHENTICATED, name)));
@@ -107,15 +110,19 @@ impl Authenticator {
         }
     }
 
-    fn check_key(&self, key: &HeaderValue, address: &ClientKey) -> Result<Arc<Identity>, Problem> {
+    fn check_key(
+        &self,
+        key: &HeaderValue,
+        guesser: &(&ClientKey, bool),
+    ) -> Result<Arc<Identity>, Problem> {
         // Also for right keys. Otherwise, the response would still tell whether a guess is right.
-        if let Err(denied) = self.guesses.peek(address).into_result() {
+        if let Err(denied) = self.guesses.peek(guesser).into_result() {
             return Err(Problem::Guessing { seconds: denied.retry_after_secs().unwrap_or(1) });
         }
         let hash = digest(&SHA256, key.as_bytes());
         let client = self.clients.get(hash.as_ref()).cloned();
         if client.is_none() && self.wrong_keys.insert(hash.as_ref().to_vec(), ()).is_none() {
-            self.guesses.force_consume(address, 1);
+            self.guesses.force_consume(guesser, 1);
         }
         client.ok_or(Problem::Unauthorized("The API key is unknown."))
     }

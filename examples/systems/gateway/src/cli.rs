@@ -18,7 +18,8 @@ use crate::demo::{Demo, Traffic};
 use crate::server::Gateway;
 use crate::server::listener;
 #[cfg(unix)]
-use crate::server::restart;
+use crate::server::restart::Restarts;
+use crate::upstream::loops;
 
 /// An API gateway that limits clients, balances load, and shows the traffic live.
 ///
@@ -71,17 +72,21 @@ pub fn run() -> ExitCode {
 
 fn run_with(options: &Options) -> Result<(), common::Error> {
     let mut config = options.config.as_deref().map(Config::load).transpose()?.unwrap_or_default();
+    config.listen = options.listen.unwrap_or(config.listen);
+    config.console.listen = options.console.unwrap_or(config.console.listen);
+    config.console.token = options.token.clone().or(config.console.token);
+
     if !options.explain.is_empty() {
         return explain(&config, &options.explain).map(|text| println!("{text}"));
     }
     if options.check {
+        let listeners: Vec<_> = [config.listen].into_iter().chain(config.tls.listen).collect();
+        loops::check_config(&config, &listeners)?;
         config.expired.map_or(Ok(()), Err)?;
         println!("the configuration is valid");
         return Ok(());
     }
-    config.listen = options.listen.unwrap_or(config.listen);
-    config.console.listen = options.console.unwrap_or(config.console.listen);
-    config.console.token = options.token.clone().or(config.console.token);
+
     // With one worker, the main thread does all the work and hands nothing to other threads.
     let mut runtime = match options.workers {
         Some(1) => Builder::new_current_thread(),
@@ -104,21 +109,28 @@ async fn serve(mut config: Config, options: &Options) -> Result<(), common::Erro
     }
     let mut signal = server::signals()?;
     #[cfg(unix)]
-    let restart_signals = restart::signals()?;
+    let mut restarts = Restarts::new()?;
+    #[cfg(unix)]
+    let inherited = restarts.inherited_state().await?;
+    #[cfg(not(unix))]
+    let inherited = Vec::new();
+
     let shows_token = config.console.token.is_none();
-    let gateway = match config.file {
-        Some(_) => Gateway::start(config).await?,
-        None => Gateway::start_demo(config, Demo::start(options.traffic).await?).await?,
+    let demo = match config.file {
+        Some(_) => None,
+        None => Some(Demo::start(options.traffic).await?),
     };
+    let gateway = Gateway::start_with(config, demo, inherited).await?;
+
     println!("gateway  http://{}/", gateway.address());
     // The token follows `#`, so the browser does not send it and no server logs it.
     let token =
         if shows_token { format!("#token={}", gateway.console_token()) } else { String::new() };
     println!("console  http://{}/{token}", gateway.console_address());
     #[cfg(unix)]
-    let restarts = restart::run(restart_signals, gateway.listeners());
+    let restarting = restarts.run(&gateway);
     #[cfg(not(unix))]
-    let restarts = std::future::pending();
+    let restarting = std::future::pending();
     let reloads = async {
         // A closed terminal stops the demo.
         while signal().await == Signal::Hangup && options.config.is_some() {
@@ -130,12 +142,14 @@ async fn serve(mut config: Config, options: &Options) -> Result<(), common::Erro
         }
     };
     tokio::select! {
-        () = restarts => {}
+        () = restarting => {}
         () = reloads => {}
     }
     tracing::info!("stopping");
     if !gateway.stop().await {
         tracing::warn!("canceled the requests that did not end in time");
     }
+    #[cfg(unix)]
+    restarts.finish().await;
     Ok(())
 }

@@ -122,6 +122,9 @@ impl Route {
         let transcoder = transcoder.transpose()?;
         let policy_layer = PolicyLayer::new(policy.clone())
             .classify(Classifier::Retry)
+            // The layer would also trust `Idempotency-Key`, but a client's header does not prove that the server knows it.
+            .idempotent(|request| request.method.is_idempotent())
+            .key(|request| RequestContext::of(request).map(|context| context.client.clone()))
             .body_timeout(config.timeouts.response_body);
         Ok(Self {
             stack: stack(
@@ -131,7 +134,7 @@ impl Route {
                 policy_layer,
                 split,
                 mirror,
-                route.cache,
+                RouteCache::new(route),
             ),
             config: route.clone(),
             limits,
@@ -184,12 +187,12 @@ fn stack(
     policy: PolicyLayer,
     split: Split,
     mirror: Option<Balanced<Upstream>>,
-    has_cache: bool,
+    cache: RouteCache,
 ) -> Stack {
     let policy = if transcoder.is_some() { transcode::repeat_like_rest(policy) } else { policy };
     let layers = ServiceBuilder::new()
         .option_layer(limits.layer())
-        .layer(RouteCache::new(has_cache))
+        .layer(cache)
         .map_request(move |request: Request<RequestBody>| {
             if let Some(mirror) = &mirror {
                 send_copy(mirror, &request);

@@ -1,6 +1,7 @@
 //! Starts and stops a gateway.
 
 mod connection;
+mod http2_violations;
 pub(crate) mod listener;
 mod metered;
 #[cfg(unix)]
@@ -24,7 +25,7 @@ use crate::config::Config;
 use crate::demo;
 use crate::demo::Demo;
 use crate::protocol::client::Peer;
-use crate::proxy::state::State;
+use crate::proxy::state::{Change, Listeners, State};
 use crate::telemetry::request_metrics::Calls;
 
 /// How long idle connections stay open when the gateway stops, because a request may already be on its
@@ -51,7 +52,7 @@ impl Gateway {
     ///
     /// Returns an error if an address is not available or the configuration is invalid.
     pub async fn start(config: Config) -> Result<Self, Error> {
-        Self::start_with(config, None).await
+        Self::start_with(config, None, Vec::new()).await
     }
 
     /// Starts a gateway in front of the servers of the demo, which replace the configured ones.
@@ -59,12 +60,19 @@ impl Gateway {
     /// # Errors
     ///
     /// Returns an error if an address is not available or the configuration is invalid.
-    pub async fn start_demo(mut config: Config, demo: Demo) -> Result<Self, Error> {
-        demo.configure(&mut config);
-        Self::start_with(config, Some(demo)).await
+    pub async fn start_demo(config: Config, demo: Demo) -> Result<Self, Error> {
+        Self::start_with(config, Some(demo), Vec::new()).await
     }
 
-    async fn start_with(mut config: Config, demo: Option<Demo>) -> Result<Self, Error> {
+    /// Starts a gateway that applies the `inherited` changes before it accepts a connection.
+    pub(crate) async fn start_with(
+        mut config: Config,
+        demo: Option<Demo>,
+        inherited: Vec<Change>,
+    ) -> Result<Self, Error> {
+        if let Some(demo) = &demo {
+            demo.configure(&mut config);
+        }
         if config.console.token.is_none() {
             config.console.token = Some(Base62::encode_fixed(rand::random()));
         }
@@ -77,7 +85,15 @@ impl Gateway {
             None => None,
         };
         listener::close_unused();
-        let state = Arc::new(State::new(config, demo)?);
+
+        let tls_address = tls.as_ref().map(|(_, address)| *address);
+        let for_clients = [address].into_iter().chain(tls_address).collect();
+        let listeners = Listeners { for_clients, console: console_address };
+        let state = Arc::new(State::new(config, listeners, demo)?);
+        for change in inherited {
+            state.take_over(change);
+        }
+
         state.shutdown.spawn(dashboard::take_samples(Arc::clone(&state)));
         state.shutdown.spawn(registration::expire(Arc::clone(&state)));
         if let Some(demo) = &state.demo {
@@ -107,7 +123,6 @@ impl Gateway {
             });
         };
         accept(listener, "http");
-        let tls_address = tls.as_ref().map(|(_, address)| *address);
         if let Some((listener, _)) = tls {
             accept(listener, "https");
         }
@@ -127,12 +142,6 @@ impl Gateway {
     /// Returns the address of the console.
     pub fn console_address(&self) -> SocketAddr {
         self.console_address
-    }
-
-    /// Returns copies of all listeners.
-    #[cfg(unix)]
-    pub(crate) fn listeners(&self) -> &[std::net::TcpListener] {
-        &self.listeners
     }
 
     /// Returns the token that the console requires for commands.

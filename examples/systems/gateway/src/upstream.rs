@@ -2,12 +2,14 @@
 
 mod affinity;
 mod attempt;
+pub(crate) mod blame;
 pub(crate) mod classifier;
 pub(crate) mod cluster;
 mod cluster_observer;
 pub(crate) mod context;
 pub(crate) mod health;
 pub(crate) mod leases;
+pub(crate) mod loops;
 mod members;
 pub(crate) mod pool;
 pub(crate) mod response_body;
@@ -16,7 +18,7 @@ use std::future::ready;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use futures_util::future::{BoxFuture, FutureExt};
+use futures_util::future::BoxFuture;
 use http::header::SET_COOKIE;
 use http::{Request, Response};
 use parking_lot::Mutex;
@@ -27,6 +29,7 @@ use voussoir::tower::ReplayBody;
 
 use self::affinity::Affinity;
 use self::attempt::RunningAttempt;
+use self::blame::Evidence;
 use self::context::RequestContext;
 use self::pool::{Body, Pool};
 use self::response_body::UpstreamBody;
@@ -47,6 +50,7 @@ struct Server {
     pool: Arc<Pool>,
     metrics: Arc<RequestMetrics>,
     last_check: Mutex<String>,
+    evidence: Mutex<Evidence>,
     removed: CancellationToken,
 }
 
@@ -63,6 +67,7 @@ impl Upstream {
             pool: Arc::new(Pool::new(config, timeouts)?),
             metrics,
             last_check: Mutex::default(),
+            evidence: Mutex::default(),
             removed: CancellationToken::new(),
         })))
     }
@@ -134,22 +139,26 @@ impl Service<Request<ReplayBody<RequestBody>>> for Upstream {
             return Box::pin(ready(Err(Problem::AlreadyTimedOut)));
         }
         let cookie = affinity.as_ref().and_then(|it| it.new_cookie(self.id(), request.headers()));
-        let attempt = RunningAttempt::start(Arc::clone(metrics), context);
+        let mut attempt = RunningAttempt::start(Arc::clone(metrics), context);
+        let pool = Arc::clone(pool);
         let metrics = Arc::clone(metrics);
-        // With `async`, the large future would be stored twice.
-        Box::pin(Arc::clone(pool).send(request.map(Body::Left)).map(move |result| match result {
-            Ok((mut response, connection)) => {
-                attempt.finish(Ok(response.status()));
-                if let Some(cookie) = cookie {
-                    response.headers_mut().append(SET_COOKIE, cookie);
+
+        Box::pin(async move {
+            let result = pool.send(request.map(Body::Left), &mut attempt.is_stale).await;
+            match result {
+                Ok((mut response, connection)) => {
+                    attempt.finish(Ok(response.status()));
+                    if let Some(cookie) = cookie {
+                        response.headers_mut().append(SET_COOKIE, cookie);
+                    }
+                    Ok(UpstreamBody::of(response, connection, metrics))
                 }
-                Ok(UpstreamBody::of(response, connection, metrics))
+                Err(failure) => {
+                    let problem = failure.problem;
+                    attempt.finish(Err(failure));
+                    Err(problem)
+                }
             }
-            Err(failure) => {
-                let problem = failure.problem;
-                attempt.finish(Err(failure));
-                Err(problem)
-            }
-        }))
+        })
     }
 }

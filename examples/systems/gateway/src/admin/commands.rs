@@ -16,7 +16,6 @@ use crate::demo::Traffic;
 use crate::proxy::state::State;
 use crate::telemetry::log_entry::LogEntry;
 use crate::telemetry::upstream_status::UpstreamStatus;
-use crate::upstream::cluster::Cluster;
 
 pub(crate) async fn metrics(
     state: extract::State<Arc<State>>,
@@ -46,17 +45,15 @@ pub(crate) async fn run(
     state: extract::State<Arc<State>>,
     Path((id, command)): Path<(String, String)>,
 ) -> Result<Json<Value>, Problem> {
-    let snapshot = state.snapshot.load_full();
-    let has_upstream = |cluster: &&Arc<Cluster>| cluster.members.load().find(&id).is_some();
-    let Some(cluster) = snapshot.clusters.values().find(has_upstream) else {
+    if state.cluster_with(&id).is_none() {
         let known: Vec<_> = state.statuses().into_iter().map(|status| status.id).collect();
         return Err(unknown("upstream", &id, &known.join(", ")));
-    };
+    }
+
     let server = state.demo.as_ref().and_then(|demo| demo.server(&id));
     match (command.as_str(), server) {
-        // The balancer of the cluster knows the upstream.
-        ("drain", _) => drop(cluster.balancer.drain(&id)),
-        ("undrain", _) => drop(cluster.balancer.undrain(&id)),
+        ("drain", _) => state.set_draining(&id, true),
+        ("undrain", _) => state.set_draining(&id, false),
         ("kill", Some(server)) => server.kill().await,
         ("revive", Some(server)) => server.revive().await.map_err(Problem::unavailable)?,
         (_, None) => return Err(unknown("command", &command, "drain or undrain")),

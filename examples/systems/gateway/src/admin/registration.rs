@@ -15,8 +15,8 @@ use serde::Deserialize;
 
 use crate::admin::commands::refuse;
 use crate::auth::has_token;
-use crate::config::Upstream;
 use crate::proxy::state::State;
+use crate::upstream::leases::registered_server;
 
 /// The time between two searches for leases that have ended.
 const INTERVAL: Duration = Duration::from_millis(250);
@@ -45,7 +45,7 @@ pub(crate) async fn register(
     let address = SocketAddr::new(peer.ip().to_canonical(), port.get());
     let url = format!("http://{address}").parse().map_err(Problem::unavailable)?;
     let id = upstream_id(&cluster, &id)?;
-    let server = Upstream { id, url, cluster, weight: 1, ..Upstream::default() };
+    let server = registered_server(cluster, id, url);
     if !state.register(&server).map_err(|error| refuse(StatusCode::CONFLICT, error.to_string()))? {
         return Ok(StatusCode::NO_CONTENT);
     }
@@ -62,7 +62,7 @@ pub(crate) async fn leave(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Removes the servers that have not renewed their leases in time.
+/// Removes the servers that have not renewed their leases in time, except for the last healthy ones.
 pub(crate) async fn expire(state: Arc<State>) {
     loop {
         tokio::time::sleep(INTERVAL).await;

@@ -51,7 +51,7 @@ pub struct Route {
     pub compress: bool,
     /// The limit of each client on this route. By default, the route counts for `[limit]`.
     pub limit: Option<ClientLimit>,
-    /// Whether clients without a key, token, or cookie get stored responses, as far as `Cache-Control` allows it.
+    /// Whether clients without credentials get stored responses, as far as `Cache-Control` allows it.
     #[serde(default)]
     pub cache: bool,
     /// Whether only clients with a valid key or token may use the route.

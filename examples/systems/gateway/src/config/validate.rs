@@ -138,12 +138,21 @@ fn check_route(route: &Route, earlier: &[Route], config: &Config) -> Result<(), 
     let is_path = route.replace_prefix.as_deref().is_none_or(is_path);
     require!(is_path, "replace_prefix", "invalid prefix: expected a path such as /v2");
     check_transcode(route, config)?;
+
+    let is_shared = !(route.cache && route.needs_identity());
+    require!(is_shared, "cache", "nothing would be stored: expected no `auth` and no `scopes`");
+
     let Some(cors) = &route.cors else { return Ok(()) };
     require!(!route.forward_preflight, "forward_preflight", "expected either this or `cors`");
     for origin in &cors.origins {
         let is_site = origin.split_once("://").is_some_and(|(_, host)| !host.contains(['/', '*']));
         let is_valid = is_site || origin == "*" && !cors.credentials;
         require!(is_valid, "cors.origins", "expected https://host, or * without `credentials`");
+
+        let sent = as_browsers_send(origin);
+        require!(sent == *origin, "cors.origins", "`{origin}` never matches: expected `{sent}`");
+        let is_ascii = origin.bytes().all(|byte| byte.is_ascii_graphic());
+        require!(is_ascii, "cors.origins", "`{origin}` never matches: expected ASCII (Punycode)");
     }
     Ok(())
 }
@@ -165,6 +174,17 @@ fn check_transcode(route: &Route, config: &Config) -> Result<(), InvalidOption> 
     require!(!has_registered, "transcode", "gRPC needs HTTP/2: expected a cluster without `token`");
     require!(route.mirror.is_none(), "mirror", "expected either this or `transcode`");
     Ok(())
+}
+
+/// Returns an origin in lower case, and without the default port of its scheme.
+fn as_browsers_send(origin: &str) -> String {
+    let origin = origin.to_ascii_lowercase();
+    let default_port = match origin.split_once("://") {
+        Some(("https", _)) => ":443",
+        Some(("http", _)) => ":80",
+        _ => "",
+    };
+    origin.strip_suffix(default_port).unwrap_or(&origin).to_owned()
 }
 
 /// Returns whether the `first` route matches every request that the `second` one matches.

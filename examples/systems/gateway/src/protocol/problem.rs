@@ -47,6 +47,8 @@ pub(crate) enum Problem {
     NoRoute,
     #[error("This path does not have the method of the request. See Allow.")]
     WrongMethod,
+    #[error("The request has passed too many gateways. An upstream probably leads back to one.")]
+    Loop,
     #[error("There are too many requests at the moment. Try again later.")]
     Overloaded,
     #[error("Too many requests of this route have failed. Try again later.")]
@@ -94,6 +96,7 @@ impl Problem {
             Self::Unsupported(_) => ("unsupported", StatusCode::NOT_IMPLEMENTED),
             Self::NoRoute => ("no-route", StatusCode::NOT_FOUND),
             Self::WrongMethod => ("wrong-method", StatusCode::METHOD_NOT_ALLOWED),
+            Self::Loop => ("loop-detected", StatusCode::LOOP_DETECTED),
             Self::Overloaded => ("overloaded", StatusCode::SERVICE_UNAVAILABLE),
             Self::BreakerOpen => ("breaker-open", StatusCode::SERVICE_UNAVAILABLE),
             Self::Unprocessed => ("unprocessed", StatusCode::SERVICE_UNAVAILABLE),

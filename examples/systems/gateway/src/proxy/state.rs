@@ -1,16 +1,19 @@
 //! The state that all requests, health checks, and pages of the console share.
 
+mod membership;
+
 use std::fmt::Display;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use std::time::Instant;
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use common::events::History;
 use common::{Error, Shutdown};
 use http::HeaderValue;
 use parking_lot::Mutex;
+use tokio::sync::mpsc;
 
+pub(crate) use self::membership::Change;
 use crate::body::budget::Budget;
 use crate::config::{self, Config};
 use crate::demo::{Demo, Server};
@@ -22,9 +25,8 @@ use crate::telemetry::metrics::Metrics;
 use crate::telemetry::recent_requests::RecentRequests;
 use crate::telemetry::upstream_status::UpstreamStatus;
 use crate::telemetry::warnings::Warnings;
-use crate::upstream::cluster::Cluster;
-use crate::upstream::health;
 use crate::upstream::leases::Leases;
+use crate::upstream::{health, loops};
 
 /// The number of samples for the dashboard: one every 500 ms for two minutes.
 const SAMPLES: usize = 240;
@@ -32,11 +34,12 @@ const SAMPLES: usize = 240;
 /// Everything in a gateway except its listeners.
 #[derive(Debug)]
 pub(crate) struct State {
-    /// The way of all requests, which a reload replaces.
+    /// The routes, clusters, and keys, which a reload replaces.
     pub(crate) snapshot: ArcSwap<Snapshot>,
     pub(crate) log: ArcSwapOption<AccessLog>,
     /// Locked while the snapshot is replaced, or the members of a cluster change.
     sources: Mutex<Sources>,
+    listeners: Listeners,
     /// The host for clients that name none.
     pub(crate) own_host: HeaderValue,
     pub(crate) console: config::Console,
@@ -52,16 +55,31 @@ pub(crate) struct State {
     pub(crate) shutdown: Shutdown,
 }
 
+/// The addresses on which the gateway listens.
+#[derive(Debug)]
+pub(crate) struct Listeners {
+    pub(crate) for_clients: Vec<SocketAddr>,
+    pub(crate) console: SocketAddr,
+}
+
 /// The origins of the current snapshot.
 #[derive(Debug)]
 struct Sources {
     /// The current configuration, but with the `fixed` options of the start.
     config: Config,
     leases: Leases,
+    /// The process that replaces this one, which must learn each change of the members.
+    successor: Option<mpsc::Sender<Change>>,
 }
 
 impl State {
-    pub(crate) fn new(config: Config, demo: Option<Demo>) -> Result<Self, Error> {
+    pub(crate) fn new(
+        config: Config,
+        listeners: Listeners,
+        demo: Option<Demo>,
+    ) -> Result<Self, Error> {
+        loops::check_config(&config, &listeners.for_clients)?;
+
         let mut metrics = Metrics::new();
         if let Some(redis) = &config.redis {
             metrics.watch_redis(redis);
@@ -79,7 +97,12 @@ impl State {
         Ok(Self {
             snapshot: ArcSwap::from_pointee(snapshot),
             log: ArcSwapOption::new(AccessLog::open(&config.log)?),
-            sources: Mutex::new(Sources { config: config.clone(), leases: Leases::default() }),
+            sources: Mutex::new(Sources {
+                config: config.clone(),
+                leases: Leases::default(),
+                successor: None,
+            }),
+            listeners,
             own_host: HeaderValue::try_from(config.listen.to_string())?,
             request_ids: RequestIds::new()?,
             metrics,
@@ -109,6 +132,7 @@ impl State {
         let file = current.file.as_deref().ok_or("no configuration file: start with --config")?;
         self.metrics.reload_failed.set(1);
         let config = Config { redis: current.redis.clone(), ..Config::load(file)? };
+        loops::check_config(&config, &self.listeners.for_clients)?;
         config.expired.iter().for_each(|error| tracing::error!("{error}"));
         let leases = sources.leases.after_reload(current, &config);
         let snapshot =
@@ -123,47 +147,9 @@ impl State {
         self.log.store(log);
         let ignored = config.fixed.iter().filter(|option| !current.fixed.contains(option));
         let ignored = ignored.map(|(name, _)| *name).collect();
-        *sources = Sources { config: Config { fixed: current.fixed.clone(), ..config }, leases };
+        sources.config = Config { fixed: current.fixed.clone(), ..config };
+        sources.leases = leases;
         Ok(ignored)
-    }
-
-    /// Returns the token with which servers register in a cluster.
-    pub(crate) fn token(&self, cluster: &str) -> Option<String> {
-        self.sources.lock().config.token(cluster).map(String::from)
-    }
-
-    /// Adds a server to its cluster, or renews its lease. Returns whether it is new.
-    pub(crate) fn register(&self, server: &config::Upstream) -> Result<bool, Error> {
-        let Sources { config, leases } = &mut *self.sources.lock();
-        if leases.renew(server, Instant::now()) {
-            return Ok(false);
-        }
-        let cluster = self.cluster_of(server)?;
-        let replaced = leases.insert(server, config, Instant::now())?;
-        replaced.iter().try_for_each(|old| cluster.remove(&old.id))?;
-        health::watch(&cluster, cluster.add(server, &self.metrics)?, &self.shutdown);
-        Ok(true)
-    }
-
-    /// Removes a server if it has registered.
-    pub(crate) fn leave(&self, id: &str) -> Result<(), Error> {
-        let mut sources = self.sources.lock();
-        let Some(server) = sources.leases.remove(id) else { return Ok(()) };
-        tracing::info!("`{id}` has left");
-        self.cluster_of(&server)?.remove(id)
-    }
-
-    /// Removes the servers whose leases have ended.
-    pub(crate) fn expire(&self) -> Result<(), Error> {
-        let Sources { config, leases } = &mut *self.sources.lock();
-        leases.expire(config, Instant::now()).iter().try_for_each(|server| {
-            tracing::warn!("`{}` is gone: its lease has ended", server.id);
-            self.cluster_of(server)?.remove(&server.id)
-        })
-    }
-
-    fn cluster_of(&self, server: &config::Upstream) -> Result<Arc<Cluster>, Error> {
-        Ok(Arc::clone(Cluster::find(&self.snapshot.load().clusters, "cluster", &server.cluster)?))
     }
 
     fn replace_snapshot(&self, snapshot: Snapshot) {
@@ -191,7 +177,7 @@ impl State {
         statuses
     }
 
-    /// Reports a connection that ended before its first request.
+    /// Reports a problem of a connection that belongs to no request.
     pub(crate) fn connection_failed(
         &self,
         problem: &'static str,

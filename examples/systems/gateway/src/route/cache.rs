@@ -1,26 +1,50 @@
 //! The stored responses of a route with `cache = true`.
 
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use futures_util::future::{Either, MapOk, TryFutureExt};
-use http::header::{AGE, COOKIE};
-use http::{Request, Response};
+use http::header::AGE;
+use http::{HeaderName, Request, Response};
 use http_body::Body;
 use tower::{Layer, Service};
 use voussoir::tower::{CacheLayer, CachedBody, Layered};
 
-use crate::protocol::headers::{API_KEY, AUTHENTICATED};
+use crate::config::Route;
 
 /// The memory for the responses of each route, in bytes.
 const CAPACITY: u64 = 64 << 20;
 
+/// A header whose name contains one of these words is taken for credentials, such as `Private-Token` or `X-Api-Key`.
+/// The layer itself knows only `Authorization`.
+const CREDENTIALS: [&str; 8] =
+    ["auth", "cookie", "jwt", "key", "password", "secret", "session", "token"];
+
 /// The layer that stores the responses of a route, if the route has a cache.
 #[derive(Clone)]
-pub(crate) struct RouteCache(Option<CacheLayer>);
+pub(crate) struct RouteCache(Option<Arc<Shared>>);
+
+struct Shared {
+    layer: CacheLayer,
+    /// The headers that the route sets. They are the same for all clients.
+    own_headers: Vec<HeaderName>,
+}
 
 impl RouteCache {
-    pub(crate) fn new(is_enabled: bool) -> Self {
-        Self(is_enabled.then(|| CacheLayer::new(CAPACITY)))
+    pub(crate) fn new(route: &Route) -> Self {
+        Self(route.cache.then(|| {
+            let layer = CacheLayer::new(CAPACITY).collapse_new_urls();
+            Arc::new(Shared { layer, own_headers: route.request_headers.keys().cloned().collect() })
+        }))
+    }
+}
+
+impl Shared {
+    /// Returns whether a request reads with credentials. Changes must always reach the layer, to remove old responses.
+    fn is_personal_read<A>(&self, request: &Request<A>) -> bool {
+        let mut names = request.headers().keys().filter(|name| !self.own_headers.contains(name));
+        request.method().is_safe()
+            && names.any(|name| CREDENTIALS.iter().any(|word| name.as_str().contains(word)))
     }
 }
 
@@ -34,7 +58,7 @@ impl<S> Layer<S> for RouteCache {
 
 #[derive(Clone)]
 pub(crate) struct Cached<S> {
-    cache: Option<CacheLayer>,
+    cache: Option<Arc<Shared>>,
     inner: S,
 }
 
@@ -58,8 +82,8 @@ where
 
     fn call(&mut self, request: Request<A>) -> Self::Future {
         match &self.cache {
-            Some(cache) if !is_personal_read(&request) => {
-                Either::Left(cache.layer(self.inner.clone()).call(request))
+            Some(cache) if !cache.is_personal_read(&request) => {
+                Either::Left(cache.layer.layer(self.inner.clone()).call(request))
             }
             _ => Either::Right(
                 self.inner.call(request).map_ok(|response| response.map(CachedBody::from)),
@@ -71,11 +95,4 @@ where
 /// Returns whether the cache has answered in place of an upstream. The gateway's own responses have no `Age`.
 pub(crate) fn is_stored<B: Body>(response: &Response<CachedBody<B>>) -> bool {
     response.body().get_ref().is_none() && response.headers().contains_key(AGE)
-}
-
-/// The layer knows only `Authorization`. A key is still in the request if the upstream checks it instead of us.
-/// Changes must always reach the layer, to remove old responses.
-fn is_personal_read<A>(request: &Request<A>) -> bool {
-    let has = |name| request.headers().contains_key(name);
-    request.method().is_safe() && (has(AUTHENTICATED) || has(API_KEY) || has(COOKIE))
 }

@@ -11,6 +11,7 @@ use crate::protocol::client::Peer;
 use crate::protocol::headers::{self, FORWARDED_PREFIX};
 use crate::protocol::path;
 use crate::protocol::problem::Problem;
+use crate::upstream::loops;
 
 /// Prepares a client's request for any upstream. If the client asks for a WebSocket, returns its side of
 /// the future connection.
@@ -43,6 +44,7 @@ pub(crate) fn prepare(
     headers::set_host(headers, target.as_ref(), version, own_host).map_err(Problem::BadRequest)?;
     headers::add_forwarded(headers, peer);
     headers::add_via(headers, version);
+    loops::check_request(headers)?;
     if is_websocket {
         headers::add_websocket(headers);
     }

@@ -22,7 +22,7 @@ use crate::route::router::Router;
 use crate::telemetry::metrics::Metrics;
 use crate::upstream::cluster::Cluster;
 
-/// The way of all requests.
+/// The routes, clusters, and keys of one version of the configuration.
 #[derive(Debug)]
 pub(crate) struct Snapshot {
     pub(crate) addresses: ClientAddresses,

@@ -11,16 +11,19 @@ use voussoir::tower::{Balanced, ReplayBody, RequestError, ResponseFuture, Tracke
 use crate::body::request::RequestBody;
 use crate::config;
 use crate::config::error::InvalidOption;
-use crate::upstream::Upstream;
 use crate::upstream::classifier::Classifier;
 use crate::upstream::cluster::Cluster;
 use crate::upstream::response_body::UpstreamBody;
+use crate::upstream::{Upstream, blame};
 
 pub(super) fn balanced(cluster: &Arc<Cluster>) -> Balanced<Upstream> {
-    let (balancer, cluster) = (cluster.balancer.clone(), Arc::clone(cluster));
-    Balanced::new(balancer)
+    let for_picks = Arc::clone(cluster);
+    let for_outcomes = Arc::clone(cluster);
+
+    Balanced::new(cluster.balancer.clone())
         .classify(Classifier::Balancer)
-        .pick_by(move |_, request, tried| cluster.pick(request, tried))
+        .pick_by(move |_, request, tried| for_picks.pick(request, tried))
+        .map_outcomes(move |backend, request| blame::judge(&for_outcomes, backend.value(), request))
 }
 
 /// Distributes requests among clusters by their shares.
@@ -66,10 +69,10 @@ impl Service<Request<ReplayBody<RequestBody>>> for Split {
 
     fn call(&mut self, request: Request<ReplayBody<RequestBody>>) -> Self::Future {
         let Some(shares) = &self.shares else { return self.clusters[0].1.clone().call(request) };
-        let is_healthy = |index: &usize| self.clusters[*index].0.balancer.is_healthy();
+        let is_usable = |index: &usize| self.clusters[*index].0.is_usable();
         let kept = self.clusters.iter().position(|(cluster, _)| cluster.keeps(request.headers()));
-        let index = kept.filter(is_healthy).or_else(|| {
-            let pick = shares.pick_if(|share| is_healthy(share.value()));
+        let index = kept.filter(is_usable).or_else(|| {
+            let pick = shares.pick_if(|share| is_usable(share.value()));
             pick.or_else(|_| shares.pick()).ok().map(|pick| *pick.value())
         });
         self.clusters[index.unwrap_or(0)].1.clone().call(request)

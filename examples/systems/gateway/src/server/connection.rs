@@ -33,6 +33,7 @@ use crate::proxy::request_record::RequestRecord;
 use crate::proxy::response_body::ResponseBody;
 use crate::proxy::send_timeout::SendTimeout;
 use crate::proxy::state::State;
+use crate::server::http2_violations::WatchedStream;
 use crate::server::metered::Metered;
 use crate::telemetry::log_entry::{End, Texts};
 
@@ -165,6 +166,9 @@ impl Inbound {
         }
 
         let Timeouts { request_head, send, .. } = self.state.timeouts;
+        let stream = WatchedStream::new(stream, |reason| {
+            self.state.connection_failed("http2-violation", self.peer.address, reason);
+        });
         let connection = http2::Builder::new(SendTimeout(send))
             .timer(TokioTimer::new())
             // hyper refuses larger heads without a trace, so `proxy` checks the exact limit.

@@ -1,16 +1,30 @@
-//! Restarts without a gap. The process starts its program again and hands over its listeners. As soon as
+//! Restarts without a gap. The process starts its program again, and hands over its listeners and its state. As soon as
 //! the new process accepts connections, it stops the old one.
+//!
+//! The state is a stream of [`Change`]s on the standard input of the new process, one line of JSON for each. An empty line
+//! ends those that lead to the current state. Both processes accept commands for a moment, so the stream continues until
+//! the old one ends.
 
-use std::env;
-use std::io;
+use std::io::{self, BufRead};
 use std::net::TcpListener;
-use std::process::Command;
+use std::process::{Command, Stdio};
+use std::sync::Arc;
+use std::time::Duration;
+use std::{env, mem, thread};
 
 use command_fds::{CommandFdExt, FdMapping};
+use common::Error;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, getppid};
-use tokio::process::Child;
+use tokio::io::AsyncWriteExt;
+use tokio::process::{Child, ChildStdin};
 use tokio::signal::unix::{Signal as Signals, SignalKind, signal};
+use tokio::sync::mpsc;
+use tokio::task::JoinHandle;
+use tokio::time::timeout;
+
+use super::Gateway;
+use crate::proxy::state::{Change, State};
 
 /// The variable with the id of the process that the new one replaces.
 const REPLACED: &str = "GATEWAY_REPLACES";
@@ -18,26 +32,114 @@ const REPLACED: &str = "GATEWAY_REPLACES";
 /// The first file descriptor that systemd passes to a program.
 const FIRST_LISTENER: i32 = 3;
 
-/// Returns the signals that ask for a restart. Until this call, they end the process.
-pub(crate) fn signals() -> io::Result<Signals> {
-    signal(SignalKind::user_defined2())
+/// The time in which the old process must send its state.
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The link of a process to its predecessor and its successors.
+pub(crate) struct Restarts {
+    signals: Signals,
+    /// The lines of the process that this one replaces.
+    inherited: mpsc::Receiver<String>,
+    /// The state of this process, and the task that sends it to its successor.
+    handover: Option<(Arc<State>, JoinHandle<io::Result<()>>)>,
 }
 
-/// Stops the process that this one replaces. Then starts the program again on each signal, until the new
-/// process stops this one.
-pub(crate) async fn run(mut signals: Signals, listeners: &[TcpListener]) {
-    stop_replaced();
-    while signals.recv().await.is_some() {
-        let result = match start_again(listeners) {
-            Ok(mut process) => {
-                tracing::info!(id = process.id(), "started a new process");
-                process.wait().await.map(|status| status.to_string())
-            }
-            Err(error) => Err(error),
-        };
-        let reason = result.unwrap_or_else(|error| error.to_string());
-        tracing::error!("the new process failed, so this one continues: {reason}");
+impl Restarts {
+    /// Begins to catch the signal that asks for a restart. Until this call, it ends the process.
+    pub(crate) fn new() -> io::Result<Self> {
+        let (sender, inherited) = mpsc::channel(64);
+        if replaced_process().is_some() {
+            // Not a task of the runtime, which would wait for the read when the process stops.
+            thread::spawn(move || {
+                let mut lines = io::stdin().lock().lines().map_while(Result::ok);
+                lines.try_for_each(|line| sender.blocking_send(line))
+            });
+        }
+        Ok(Self { signals: signal(SignalKind::user_defined2())?, inherited, handover: None })
     }
+
+    /// Returns the state of the process that this one replaces, if there is one.
+    pub(crate) async fn inherited_state(&mut self) -> Result<Vec<Change>, Error> {
+        let mut changes = Vec::new();
+        let reading = async {
+            while let Some(line) = self.inherited.recv().await.filter(|line| !line.is_empty()) {
+                changes.extend(parse(&line));
+            }
+        };
+
+        timeout(HANDOVER_TIMEOUT, reading).await.map_err(|_| "the old process sends no state")?;
+        Ok(changes)
+    }
+
+    /// Stops the process that this one replaces. Then starts the program again on each signal, until the new
+    /// process stops this one.
+    pub(crate) async fn run(&mut self, gateway: &Gateway) {
+        // A task of its own, like the one that sends, because both must continue while this process stops.
+        let mut inherited = mem::replace(&mut self.inherited, mpsc::channel(1).1);
+        let state = Arc::clone(&gateway.state);
+        tokio::spawn(async move {
+            while let Some(line) = inherited.recv().await {
+                if let Some(change) = parse(&line) {
+                    state.take_over(change);
+                }
+            }
+        });
+
+        if let Some(process) = replaced_process() {
+            // An error means that the process has just ended by itself.
+            let _ = kill(process, Signal::SIGTERM);
+        }
+
+        while self.signals.recv().await.is_some() {
+            let reason =
+                self.run_successor(gateway).await.unwrap_or_else(|error| error.to_string());
+            tracing::error!("the new process failed, so this one continues: {reason}");
+        }
+    }
+
+    /// Sends the last changes to the successor. Call it when the console has closed.
+    pub(crate) async fn finish(self) {
+        if let Some((state, sending)) = self.handover {
+            state.end_handover();
+            if let Ok(Ok(Ok(()))) = timeout(HANDOVER_TIMEOUT, sending).await {
+                tracing::info!("this process has handed over its state");
+            }
+        }
+    }
+
+    /// Starts a new process. Returns its exit status, which only happens if it fails.
+    async fn run_successor(&mut self, gateway: &Gateway) -> io::Result<String> {
+        let mut process = start_again(&gateway.listeners)?;
+        tracing::info!(id = process.id(), "started a new process");
+
+        if let Some(pipe) = process.stdin.take() {
+            let (current, later) = gateway.state.hand_over();
+            let sending = tokio::spawn(send_state(current, later, pipe));
+            self.handover = Some((Arc::clone(&gateway.state), sending));
+        }
+        Ok(process.wait().await?.to_string())
+    }
+}
+
+async fn send_state(
+    current: Vec<Change>,
+    mut later: mpsc::Receiver<Change>,
+    mut pipe: ChildStdin,
+) -> io::Result<()> {
+    let line = |change: &Change| serde_json::to_string(change).map(|json| json + "\n");
+
+    let current = current.iter().map(line).collect::<Result<String, _>>()?;
+    pipe.write_all((current + "\n").as_bytes()).await?;
+    while let Some(change) = later.recv().await {
+        pipe.write_all(line(&change)?.as_bytes()).await?;
+    }
+    Ok(())
+}
+
+/// Skips a change that this version of the program does not know.
+fn parse(line: &str) -> Option<Change> {
+    let change = serde_json::from_str(line);
+    change.inspect_err(|error| tracing::warn!("cannot take over a change: {error}")).ok()
 }
 
 fn start_again(listeners: &[TcpListener]) -> io::Result<Child> {
@@ -46,6 +148,7 @@ fn start_again(listeners: &[TcpListener]) -> io::Result<Child> {
     let mut command = Command::new(arguments.next().unwrap_or_default());
     command
         .args(arguments)
+        .stdin(Stdio::piped())
         .env("LISTEN_FDS", listeners.len().to_string())
         .env(REPLACED, std::process::id().to_string());
     let mut mappings = Vec::new();
@@ -56,10 +159,8 @@ fn start_again(listeners: &[TcpListener]) -> io::Result<Child> {
     tokio::process::Command::from(command).spawn()
 }
 
-fn stop_replaced() {
-    let replaced = env::var(REPLACED).ok().and_then(|id| id.parse().ok()).map(Pid::from_raw);
-    // Another parent, or an error, means that the process has ended by itself.
-    if let Some(process) = replaced.filter(|id| getppid() == *id) {
-        let _ = kill(process, Signal::SIGTERM);
-    }
+/// Returns the process that this one replaces. Another parent means that it has ended by itself.
+fn replaced_process() -> Option<Pid> {
+    let replaced = Pid::from_raw(env::var(REPLACED).ok()?.parse().ok()?);
+    (getppid() == replaced).then_some(replaced)
 }

@@ -55,6 +55,9 @@ pub(crate) struct Attempt {
     pub(crate) error: Option<String>,
     #[serde(skip)]
     pub(crate) problem: Option<Problem>,
+    /// Whether a stale connection can explain why there is no response.
+    #[serde(skip)]
+    pub(crate) is_stale: bool,
 }
 
 /// Whether a response is complete, or else the side that ended it.

@@ -18,6 +18,8 @@ pub(crate) struct RunningAttempt {
     /// Mirrored requests have none.
     context: Option<Arc<RequestContext>>,
     started: Instant,
+    /// Whether a stale connection can explain why there is no response.
+    pub(crate) is_stale: bool,
 }
 
 impl RunningAttempt {
@@ -25,7 +27,7 @@ impl RunningAttempt {
         metrics: Arc<RequestMetrics>,
         context: Option<Arc<RequestContext>>,
     ) -> Self {
-        Self { result: None, metrics, context, started: Instant::now() }
+        Self { result: None, metrics, context, started: Instant::now(), is_stale: false }
     }
 
     pub(crate) fn finish(mut self, result: Result<StatusCode, AttemptError>) {
@@ -55,7 +57,14 @@ impl Drop for RunningAttempt {
             let mut attempts = context.attempts.lock();
             // The list is kept for a while, and rarely gets a second element.
             attempts.reserve_exact(1);
-            attempts.push(Attempt { upstream, ms, status, error, problem });
+            attempts.push(Attempt {
+                upstream,
+                ms,
+                status,
+                error,
+                problem,
+                is_stale: self.is_stale,
+            });
         }
     }
 }

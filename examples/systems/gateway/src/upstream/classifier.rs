@@ -22,9 +22,10 @@ pub(crate) enum Classifier {
 impl Classify for Classifier {
     fn response(&self, status: StatusCode, headers: &HeaderMap) -> Option<ErrorClass> {
         let failed = match self {
-            // The errors of gRPC have status 200.
+            // The errors of gRPC have status 200. Like status 429, an exhausted quota concerns only its client.
             Self::Balancer if status == StatusCode::OK => {
-                return DefaultClassifier.response(status, headers);
+                let class = DefaultClassifier.response(status, headers);
+                return class.filter(|_| grpc::status(headers) != Some(code::RESOURCE_EXHAUSTED));
             }
             Self::Balancer => status.is_server_error(),
             Self::Retry if status == StatusCode::OK => {

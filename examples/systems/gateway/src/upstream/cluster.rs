@@ -8,7 +8,7 @@ use common::Error;
 use http::HeaderMap;
 use http::request::Parts;
 use voussoir::ConfigError;
-use voussoir::balance::{Backend, Balancer, EjectionPolicy, HealthPolicy, NoBackend, Pick};
+use voussoir::balance::{Backend, Balancer, EjectionPolicy, Health, HealthPolicy, NoBackend, Pick};
 use voussoir::hashring::Node;
 
 use crate::config::error::InvalidOption;
@@ -165,8 +165,9 @@ impl Cluster {
         {
             return Ok(pick);
         }
-        if let Some(key) = self.options.balance.hash
-            && let Some(ring) = &self.members.load().ring
+
+        let members = self.options.balance.hash.map(|key| (key, self.members.load()));
+        if let Some((key, members)) = &members
             && let Some(context) = RequestContext::of(request)
         {
             let key = match key {
@@ -176,10 +177,44 @@ impl Cluster {
                 }
                 HashKey::Client => context.address.to_string(),
             };
-            let ids = ring.candidates(key.as_bytes()).map(Node::id).filter(|id| accepts(id));
-            return self.balancer.pick_ordered(ids);
+            // A standby gets keys only if no upstream of a higher priority can take them.
+            let mut picks = members.rings.iter().map(|ring| {
+                let ids = ring.candidates(key.as_bytes()).map(Node::id).filter(|id| accepts(id));
+                self.balancer.pick_ordered(ids)
+            });
+            if let Some(pick) = picks.find_map(Result::ok) {
+                return Ok(pick);
+            }
         }
+
         self.balancer.pick_if(|upstream| accepts(upstream.id()))
+    }
+
+    /// Returns whether any upstream is in service and passes its health checks.
+    ///
+    /// An ejection does not matter if no other upstream is left. Only requests could end it, so a cluster that lost its
+    /// requests because of it would never get them back.
+    pub(crate) fn is_usable(&self) -> bool {
+        self.balancer.is_healthy()
+            || self
+                .balancer
+                .backends()
+                .iter()
+                .any(|it| it.available && it.health == Health::Healthy)
+    }
+
+    /// Returns the other upstreams in service that are as much preferred as this one.
+    pub(crate) fn equals_in_service(&self, upstream: &Upstream) -> Vec<Upstream> {
+        let zone = self.options.balance.zone.as_ref();
+        let rank = |it: &Upstream| {
+            (it.config().priority, zone.is_some() && it.config().zone.as_ref() == zone)
+        };
+
+        let members = self.members.load();
+        let backends = self.balancer.backends();
+        let others = backends.iter().filter(|it| it.available && *it.id != *upstream.id());
+        let others = others.filter_map(|backend| members.find(&backend.id));
+        others.filter(|other| rank(other) == rank(upstream)).cloned().collect()
     }
 
     /// Returns whether the client has a cookie for an upstream of this cluster.

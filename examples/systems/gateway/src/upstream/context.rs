@@ -32,7 +32,12 @@ impl RequestContext {
         request.extensions.get::<Arc<Self>>().map(AsRef::as_ref)
     }
 
-    /// Returns whether the request has already waited in vain for this upstream.
+    /// Returns the attempt at this upstream that has ended last.
+    pub(crate) fn last_attempt_at(&self, id: &str) -> Option<Attempt> {
+        self.attempts.lock().iter().rfind(|attempt| *attempt.upstream == *id).cloned()
+    }
+
+    /// Returns whether an attempt of the request has already timed out at this upstream.
     pub(crate) fn has_timed_out_at(&self, id: &str) -> bool {
         let attempts = self.attempts.lock();
         attempts

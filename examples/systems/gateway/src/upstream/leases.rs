@@ -1,7 +1,11 @@
 //! The servers that have registered themselves, and the times at which the gateway forgets them.
+//!
+//! A lease that ends says that its server is gone, or that renewals do not arrive: the console is unreachable, or the
+//! gateway was paused. So the last servers that pass their health checks stay.
 
 use std::time::{Duration, Instant};
 
+use http::Uri;
 use thiserror::Error;
 
 use crate::config::{Config, Upstream};
@@ -12,9 +16,30 @@ const MAX_SERVERS: usize = 256;
 /// The lease of a cluster that does not set one.
 const DEFAULT_LEASE: Duration = Duration::from_secs(15);
 
-/// The registered servers of all clusters, each with the time of its last renewal.
+/// The time that all servers get to renew their leases after renewals have begun to arrive again.
+const GRACE: Duration = Duration::from_secs(2);
+
+/// The registered servers of all clusters.
 #[derive(Debug, Default)]
-pub(crate) struct Leases(Vec<(Upstream, Instant)>);
+pub(crate) struct Leases(Vec<Lease>);
+
+#[derive(Clone, Debug)]
+struct Lease {
+    server: Upstream,
+    renewed: Instant,
+    /// The time since which the server has renewed without a lapse.
+    unbroken_since: Instant,
+    /// Whether the lease has ended, but the server stays.
+    is_overdue: bool,
+}
+
+/// What the gateway knows about an upstream besides its lease.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Condition {
+    /// Whether it has health checks, passes them, and is not ejected.
+    pub(crate) is_healthy: bool,
+    pub(crate) is_draining: bool,
+}
 
 /// The reason why a server cannot register.
 #[derive(Debug, Error)]
@@ -23,13 +48,23 @@ pub(crate) enum Refusal {
     Full,
     #[error("the configuration has an upstream `{0}`: expected another id")]
     Configured(String),
+    #[error("{0} is the gateway itself: expected the port of another server")]
+    OwnAddress(String),
 }
 
 impl Leases {
     /// Extends the lease of a server. Returns `false` if the server has none.
-    pub(crate) fn renew(&mut self, server: &Upstream, now: Instant) -> bool {
-        let lease = self.0.iter_mut().find(|(known, _)| known == server);
-        lease.map(|(_, renewed)| *renewed = now).is_some()
+    pub(crate) fn renew(&mut self, server: &Upstream, config: &Config, now: Instant) -> bool {
+        let Some(lease) = self.0.iter_mut().find(|lease| lease.server == *server) else {
+            return false;
+        };
+
+        if lease.end(config).is_some_and(|end| end <= now) {
+            lease.unbroken_since = now;
+        }
+        lease.renewed = now;
+        lease.is_overdue = false;
+        true
     }
 
     /// Adds a server. It replaces one with the same id, and an earlier process at the same address. Returns
@@ -44,37 +79,77 @@ impl Leases {
             return Err(Refusal::Configured(server.id.clone()));
         }
         let is_peer = |known: &Upstream| known.cluster == server.cluster;
-        let replaced =
-            self.take(|it, _| is_peer(it) && (it.id == server.id || it.url == server.url));
-        if self.0.iter().filter(|(known, _)| is_peer(known)).count() >= MAX_SERVERS {
+        let replaced = self.take(|it| is_peer(it) && (it.id == server.id || it.url == server.url));
+        if self.servers().filter(|known| is_peer(known)).count() >= MAX_SERVERS {
             return Err(Refusal::Full);
         }
-        self.0.push((server.clone(), now));
+        let server = server.clone();
+        self.0.push(Lease { server, renewed: now, unbroken_since: now, is_overdue: false });
         Ok(replaced)
     }
 
     /// Removes the server with this id, and returns it.
     pub(crate) fn remove(&mut self, id: &str) -> Option<Upstream> {
-        self.take(|known, _| known.id == id).pop()
+        self.take(|known| known.id == id).pop()
     }
 
-    /// Removes the servers whose leases have ended, and returns them.
-    pub(crate) fn expire(&mut self, config: &Config, now: Instant) -> Vec<Upstream> {
-        self.take(|server, renewed| {
-            let lease = config.clusters.get(&server.cluster).and_then(|cluster| cluster.lease);
-            now.duration_since(renewed) >= lease.unwrap_or(DEFAULT_LEASE)
-        })
+    /// Removes the servers whose leases have ended, unless they are the last healthy ones. Returns those that it has removed.
+    pub(crate) fn expire(
+        &mut self,
+        config: &Config,
+        now: Instant,
+        condition: impl Fn(&Upstream) -> Condition,
+    ) -> Vec<Upstream> {
+        let is_serving = |server: &Upstream| {
+            let Condition { is_healthy, is_draining } = condition(server);
+            is_healthy && !is_draining && server.weight > 0 && server.priority == 0
+        };
+
+        let mut gone = Vec::new();
+        for index in 0..self.0.len() {
+            let lease = &self.0[index];
+            let Some(end) = lease.end(config).filter(|end| *end <= now) else { continue };
+
+            // A renewal after the end shows that this server could have renewed, too.
+            let registered = self.0.iter().filter(|other| {
+                other.renewed >= end
+                    && other.end(config).is_none_or(|end| now < end)
+                    && now.duration_since(other.unbroken_since) >= GRACE
+            });
+            let mut others = registered.map(|other| &other.server).chain(&config.upstreams);
+            let is_replaced = others.any(|it| it.cluster == lease.server.cluster && is_serving(it));
+
+            if is_replaced || !condition(&lease.server).is_healthy {
+                gone.push(lease.server.id.clone());
+            } else if !lease.is_overdue {
+                let id = &lease.server.id;
+                tracing::warn!(
+                    "the lease of `{id}` has ended: it stays while it is among the last healthy servers"
+                );
+                self.0[index].is_overdue = true;
+            }
+        }
+        self.take(|server| gone.contains(&server.id))
     }
 
-    fn take(&mut self, condition: impl Fn(&Upstream, Instant) -> bool) -> Vec<Upstream> {
-        let taken = self.0.extract_if(.., |(server, renewed)| condition(server, *renewed));
-        taken.map(|(server, _)| server).collect()
+    /// Returns the number of servers that stay although their leases have ended.
+    pub(crate) fn overdue(&self) -> usize {
+        self.0.iter().filter(|lease| lease.is_overdue).count()
+    }
+
+    pub(crate) fn servers(&self) -> impl Iterator<Item = &Upstream> {
+        self.0.iter().map(|lease| &lease.server)
+    }
+
+    fn take(&mut self, condition: impl Fn(&Upstream) -> bool) -> Vec<Upstream> {
+        let taken = self.0.extract_if(.., |lease| condition(&lease.server));
+        taken.map(|lease| lease.server).collect()
     }
 
     /// Returns the leases that stay valid if the configuration `new` replaces `old`. A new token ends the
     /// leases of its cluster, because the old one may have been stolen.
     pub(crate) fn after_reload(&self, old: &Config, new: &Config) -> Self {
-        let is_valid = |(server, _): &&(Upstream, Instant)| {
+        let is_valid = |Lease { server, .. }: &&Lease| {
             new.token(&server.cluster) == old.token(&server.cluster) && !is_configured(server, new)
         };
         Self(self.0.iter().filter(is_valid).cloned().collect())
@@ -83,9 +158,22 @@ impl Leases {
     /// Returns a configuration that also has the registered servers.
     pub(crate) fn add_to(&self, config: &Config) -> Config {
         let mut config = config.clone();
-        config.upstreams.extend(self.0.iter().map(|(server, _)| server.clone()));
+        config.upstreams.extend(self.servers().cloned());
         config
     }
+}
+
+impl Lease {
+    /// Returns `None` if the lease is too long to end.
+    fn end(&self, config: &Config) -> Option<Instant> {
+        let time = config.clusters.get(&self.server.cluster).and_then(|cluster| cluster.lease);
+        self.renewed.checked_add(time.unwrap_or(DEFAULT_LEASE))
+    }
+}
+
+/// Returns the upstream for a server that registers.
+pub(crate) fn registered_server(cluster: String, id: String, url: Uri) -> Upstream {
+    Upstream { id, url, cluster, weight: 1, ..Upstream::default() }
 }
 
 fn is_configured(server: &Upstream, config: &Config) -> bool {

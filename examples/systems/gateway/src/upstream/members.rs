@@ -1,5 +1,7 @@
 //! The upstreams of a cluster at one moment.
 
+use std::collections::BTreeMap;
+
 use voussoir::hashring::{Node, Ring};
 
 use crate::config::Balance;
@@ -10,18 +12,22 @@ use crate::upstream::Upstream;
 pub(crate) struct Members {
     /// In the order of the configuration, and then of their registrations.
     pub(crate) upstreams: Vec<Upstream>,
-    /// Only with `balance.hash`.
-    pub(crate) ring: Option<Ring>,
+    /// With `balance.hash`, one for each priority, the highest first.
+    pub(crate) rings: Vec<Ring>,
 }
 
 impl Members {
     pub(crate) fn new(upstreams: Vec<Upstream>, balance: &Balance) -> Result<Self, InvalidOption> {
-        let ring = balance.hash.map(|_| {
-            let node = |it: &Upstream| Node::new(it.id()).with_weight(it.config().weight);
-            Ring::builder().nodes(upstreams.iter().map(node)).build()
-        });
-        let ring = ring.transpose().map_err(|error| InvalidOption::option("balance", &error))?;
-        Ok(Self { upstreams, ring })
+        let mut nodes = BTreeMap::<u8, Vec<Node>>::new();
+        for upstream in upstreams.iter().filter(|_| balance.hash.is_some()) {
+            let node = Node::new(upstream.id()).with_weight(upstream.config().weight);
+            nodes.entry(upstream.config().priority).or_default().push(node);
+        }
+
+        let rings = nodes.into_values().map(|nodes| Ring::builder().nodes(nodes).build());
+        let rings = rings.collect::<Result<_, _>>();
+        let rings = rings.map_err(|error| InvalidOption::option("balance", &error))?;
+        Ok(Self { upstreams, rings })
     }
 
     pub(crate) fn find(&self, id: &str) -> Option<&Upstream> {

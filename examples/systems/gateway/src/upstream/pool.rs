@@ -2,14 +2,18 @@
 //!
 //! This pool connects before it reads the request. If that fails, the complete request can go to another
 //! upstream, whatever its method and body.
+//!
+//! An open connection can be stale: after a failover, or when a NAT has forgotten it, the server is well but the
+//! connection is dead. So a failure on a reused connection closes the others of its age, and does not count against
+//! the server.
 
+mod addresses;
+mod connection;
 mod connector;
-mod dns;
 mod endpoint;
 mod http2;
 
 use std::pin::{Pin, pin};
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -17,15 +21,15 @@ use bytes::Bytes;
 use common::Error;
 use http::request::Builder;
 use http::{Request, Response, Version};
-use http_body_util::{BodyExt, Collected, Limited};
+use http_body::Body as _;
+use http_body_util::{BodyExt, Collected, Full, Limited};
 use hyper::body::Incoming;
-use tokio::sync::watch;
 use tokio::time::timeout;
 
+use self::addresses::Addresses;
+pub(crate) use self::connection::Connection;
 pub(crate) use self::connector::Body;
 use self::connector::Connector;
-use self::dns::Endpoints;
-pub(crate) use self::endpoint::Connection;
 use self::endpoint::Endpoint;
 use crate::body::upload_progress::UploadProgress;
 use crate::config::{self, Timeouts};
@@ -40,54 +44,77 @@ const MAX_FETCHED: usize = 4 << 20;
 pub(crate) struct Pool {
     connector: Arc<Connector>,
     /// Starts with the first use, so that checking a configuration needs no network.
-    endpoints: OnceLock<watch::Receiver<Endpoints>>,
-    turn: AtomicUsize,
+    addresses: OnceLock<Addresses>,
 }
 
 impl Pool {
     pub(crate) fn new(upstream: &config::Upstream, timeouts: &Timeouts) -> Result<Self, String> {
         let connector = Arc::new(Connector::new(upstream, timeouts)?);
-        Ok(Self { connector, endpoints: OnceLock::new(), turn: AtomicUsize::new(0) })
+        Ok(Self { connector, addresses: OnceLock::new() })
     }
 
-    pub(crate) fn timeouts(&self) -> &Timeouts {
+    fn timeouts(&self) -> &Timeouts {
         &self.connector.timeouts
     }
 
-    /// Sends a request, and waits for the head of the response.
+    /// Sends a request, and waits for the response headers.
+    ///
+    /// Sets `is_stale` if a stale connection can explain why there is no response, even if the future is dropped.
     pub(crate) fn send(
-        self: Arc<Self>,
+        &self,
         mut request: Request<Body>,
+        is_stale: &mut bool,
     ) -> impl Future<Output = Result<(Response<Incoming>, Connection), AttemptError>> + Send {
         let upload = request.extensions().get::<Arc<UploadProgress>>().cloned();
+        let is_from_client = matches!(request.body(), Body::Left(_));
         *request.version_mut() = Version::HTTP_11;
+
         // An `async fn` would store the request twice.
         async move {
             if self.connector.speaks_http2 {
                 http2::translate(&mut request, self.connector.scheme())?;
             }
+
+            let mut may_reuse = true;
             loop {
-                let (mut connection, is_reused) = self.connection().await?;
+                let mut connection = self.connection(may_reuse).await?;
+                let copy = if connection.is_reused() { repeatable_copy(&request) } else { None };
                 let response = pin!(connection.send(request));
-                let result = wait_for(response, upload.as_deref(), self.timeouts().response).await;
-                let mut error = match result? {
+
+                let watch = connection.watch_for_silence(is_stale);
+                let result =
+                    wait_for(response, upload.as_deref(), self.timeouts().response).await?;
+                watch.end();
+
+                let mut error = match result {
                     Ok(response) => {
-                        connection.note_response();
+                        connection.note_response(is_from_client);
                         return Ok((response, connection));
                     }
                     Err(error) => error,
                 };
-                let problem = match error.take_message() {
-                    // The upstream closed the idle connection before the request reached it.
-                    Some(unsent) if is_reused => {
-                        request = unsent;
-                        continue;
-                    }
-                    Some(_) => Problem::ConnectFailed,
-                    None if connection.retire_if_refused(error.error()) => Problem::Unprocessed,
-                    None => upload.and_then(|it| it.problem()).unwrap_or(Problem::BadResponse),
+                let unsent = error.take_message();
+                let error = error.into_error();
+                if let Some(problem) = upload.as_ref().and_then(|upload| upload.problem()) {
+                    return Err(AttemptError::new(problem, &error));
+                }
+
+                let problem = if unsent.is_some() {
+                    Problem::ConnectFailed
+                } else if connection.retire_if_refused(&error) {
+                    Problem::Unprocessed
+                } else {
+                    Problem::BadResponse
                 };
-                return Err(AttemptError::new(problem, error.error()));
+                let was_stale = connection.retire_if_stale(&error);
+
+                // This is not a retry: it needs no budget, and must not move the request to a standby.
+                let Some(again) = unsent.or(copy).filter(|_| was_stale) else {
+                    *is_stale = was_stale;
+                    return Err(AttemptError::new(problem, &error));
+                };
+                request = again;
+                may_reuse = false;
             }
         }
     }
@@ -98,7 +125,8 @@ impl Pool {
         request: Builder,
         body: &'static [u8],
     ) -> Result<Response<Collected<Bytes>>, Error> {
-        let (response, connection) = self.send(request.body(Body::Right(body.into()))?).await?;
+        let request = request.body(Body::Right(body.into()))?;
+        let (response, connection) = self.send(request, &mut false).await?;
         let (head, body) = response.into_parts();
         let body = Limited::new(body, MAX_FETCHED).collect().await?;
         connection.release();
@@ -107,43 +135,37 @@ impl Pool {
 
     /// Checks that one of the addresses accepts a new connection.
     pub(crate) async fn probe(&self) -> Result<(), AttemptError> {
-        self.try_endpoints(0, |endpoint| async move { endpoint.connect().await.map(drop) }).await
+        let connect = |endpoint: Arc<Endpoint>| async move { endpoint.connect().await.map(drop) };
+        self.addresses().try_each(None, connect).await
     }
 
-    /// Returns a connection to the address whose turn it is, and whether it was used before.
-    async fn connection(&self) -> Result<(Connection, bool), AttemptError> {
-        let turn = self.turn.fetch_add(1, Ordering::Relaxed);
-        let open = self.endpoints().borrow().in_order(turn).next().and_then(Endpoint::reuse);
-        match open {
-            Some(connection) => Ok((connection, true)),
-            None => Ok((Box::pin(self.try_endpoints(turn, Endpoint::open)).await?, false)),
+    /// Returns a connection to the address whose turn it is.
+    async fn connection(&self, may_reuse: bool) -> Result<Connection, AttemptError> {
+        let addresses = self.addresses();
+        let endpoint = addresses.pick(&[]);
+
+        match endpoint.as_ref().filter(|_| may_reuse).and_then(Endpoint::reuse) {
+            Some(connection) => Ok(connection),
+            None => Box::pin(addresses.try_each(endpoint, Endpoint::open)).await,
         }
     }
 
-    async fn try_endpoints<T, F: Future<Output = Result<T, AttemptError>>>(
-        &self,
-        turn: usize,
-        connect: impl Fn(Arc<Endpoint>) -> F,
-    ) -> Result<T, AttemptError> {
-        let mut endpoints = self.endpoints().clone();
-        // After the timeout, there is no endpoint to try.
-        let _ = timeout(self.timeouts().connect, endpoints.wait_for(Endpoints::is_known)).await;
-        let endpoints = endpoints.borrow().clone();
-        let mut failure = endpoints.failure();
-        // Copies the order, because a failure changes it.
-        let in_order: Vec<_> = endpoints.in_order(turn).cloned().collect();
-        for endpoint in in_order {
-            match connect(endpoint).await {
-                Ok(connection) => return Ok(connection),
-                Err(error) => failure = error,
-            }
-        }
-        Err(failure)
+    fn addresses(&self) -> &Addresses {
+        self.addresses.get_or_init(|| Addresses::follow(Arc::clone(&self.connector)))
     }
+}
 
-    fn endpoints(&self) -> &watch::Receiver<Endpoints> {
-        self.endpoints.get_or_init(|| dns::follow(Arc::clone(&self.connector)))
-    }
+/// Returns a copy of a request that may be sent twice. One with a body is left to the retries of its route, which have
+/// recorded the body.
+fn repeatable_copy(request: &Request<Body>) -> Option<Request<Body>> {
+    (request.method().is_idempotent() && request.body().is_end_stream()).then(|| {
+        let mut copy = Request::new(Body::Right(Full::default()));
+        *copy.method_mut() = request.method().clone();
+        *copy.uri_mut() = request.uri().clone();
+        *copy.version_mut() = request.version();
+        *copy.headers_mut() = request.headers().clone();
+        copy
+    })
 }
 
 /// Waits for a response for at most `patience` after the client has sent the last part of its body.

@@ -113,7 +113,7 @@ async fn an_address_that_guesses_keys_learns_nothing_more() {
     }
     for guess in 0.. {
         assert!(guess < 100, "there is no limit");
-        get(&gateway, "/public", "x-api-key", &guess.to_string()).await;
+        get(&gateway, "/private", "x-api-key", &guess.to_string()).await;
         let right = get(&gateway, "/private", "x-api-key", "ada-key").await;
         if right.status == 429 {
             assert!(guess >= 18 && right.header("retry-after").is_some(), "{guess}: {right:?}");
@@ -122,6 +122,22 @@ async fn an_address_that_guesses_keys_learns_nothing_more() {
     }
     let other = request("/private").header("x-api-key", "ada-key").body(full("")).unwrap();
     assert_eq!(send_from([127, 0, 0, 2], gateway.address(), other).await.status(), 200);
+}
+
+#[tokio::test]
+async fn the_keys_of_a_public_server_pass_and_lock_nobody_out() {
+    let server = who().await;
+    let gateway = gateway(KEYS, &[server.address]).await;
+
+    let mut is_locked = false;
+    for customer in 0..60 {
+        let key = format!("customer-{customer}");
+        assert_eq!(get(&gateway, "/public", "x-api-key", &key).await.body, format!("- {key}"));
+        // Otherwise, a public route would tell which guess is right.
+        is_locked |= get(&gateway, "/public", "x-api-key", "ada-key").await.body == "- ada-key";
+    }
+    assert!(is_locked);
+    assert_eq!(get(&gateway, "/private", "x-api-key", "ada-key").await.status, 200);
 }
 
 struct Issuer {

@@ -13,8 +13,8 @@ use tokio::net::TcpListener;
 
 use crate::observe::until_metric;
 use crate::support::{
-    NO_PROBES, ONLY_CALLS, Upstream, full, gateway, get, read, request, send, status, text, until,
-    upstream,
+    NO_PROBES, ONLY_CALLS, Upstream, full, gateway, get, read, request, send, send_from, status,
+    text, until, upstream,
 };
 
 /// An upstream that fails 60 % of its requests.
@@ -33,12 +33,15 @@ async fn every_algorithm_soon_avoids_a_failing_upstream() {
         let (a, b) = (failing().await, Upstream::named("b").await);
         let options = NO_PROBES.replace("round_robin", algorithm);
         let gateway = gateway(&options, &[a.address, b.address]).await;
+
+        // The failures of the only client count as soon as its request has succeeded elsewhere.
+        while get(&gateway, "/").await.body != "b" {}
         let mut failures = 0;
         for _ in 0..200 {
             failures += u32::from(get(&gateway, "/").await.status.is_server_error());
         }
-        // After 13 calls, of which 9 have failed, the failures are 5 ahead.
-        assert!(failures <= 9, "{algorithm}: {failures} requests failed");
+        // The current series has up to 2 more failures. After 13 more calls, of which 9 have failed, these are 5 ahead.
+        assert!(failures <= 11, "{algorithm}: {failures} requests failed");
     }
 }
 
@@ -48,9 +51,12 @@ async fn an_upstream_that_is_down_is_ejected_even_if_clients_choose_it() {
         let a = Upstream::start(|_| async { status(StatusCode::INTERNAL_SERVER_ERROR) }).await;
         let b = Upstream::named("b").await;
         let gateway = gateway(&format!("[balance]\n{balance}\n"), &[a.address, b.address]).await;
-        let visit = async |number| {
+        let visit = async |number: u8| {
             let request = request(&format!("/{number}")).header("cookie", "server=a");
-            read(send(&gateway, request.body(full("")).unwrap()).await).await.body
+            let client = [127, 0, 1, 1 + number];
+            read(send_from(client, gateway.address(), request.body(full("")).unwrap()).await)
+                .await
+                .body
         };
         testing::until(balance, async || {
             join_all((0..20).map(visit)).await.iter().all(|body| body == "b")

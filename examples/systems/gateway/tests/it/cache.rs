@@ -1,8 +1,9 @@
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use futures_util::future::join_all;
 use http::Response;
 
-use crate::support::{Upstream, full, gateway, read, request, send};
+use crate::support::{Upstream, full, gateway, get, read, request, send};
 
 /// The key is `ada-key`.
 const ROUTES: &str = r#"
@@ -51,9 +52,45 @@ async fn only_anonymous_clients_of_a_route_with_a_cache_share_responses() {
 async fn keys_and_cookies_that_only_the_server_checks_bypass_the_cache() {
     let server = counting_server().await;
     let gateway = gateway("[[route]]\nname = 'all'\ncache = true", &[server.address]).await;
-    let names = ["x-api-key", "cookie", "authorization", "accept", "x-api-key", "cookie"];
+    let names = [
+        "x-api-key",
+        "cookie",
+        "authorization",
+        "accept",
+        "x-api-key",
+        "cookie",
+        "x-auth-token",
+        "private-token",
+        "apikey",
+    ];
     for (number, name) in (1..).zip(names) {
         let request = request("/").header(name, "secret").body(full("")).unwrap();
         assert_eq!(read(send(&gateway, request).await).await.body, number.to_string(), "{name}");
     }
+}
+
+#[tokio::test]
+async fn a_token_that_the_route_sets_does_not_turn_the_cache_off() {
+    let server = counting_server().await;
+    let route = "[[route]]\ncache = true\nrequest_headers = { x-partner-token = 'secret' }";
+    let gateway = gateway(route, &[server.address]).await;
+
+    for _ in 0..2 {
+        assert_eq!(get(&gateway, "/").await.body, "1");
+    }
+}
+
+#[tokio::test]
+async fn concurrent_requests_for_a_new_url_share_one_response() {
+    let server = Upstream::start(|_| async {
+        tokio::time::sleep(std::time::Duration::from_millis(200)).await;
+        Response::builder().header("cache-control", "max-age=600").body(full("page")).unwrap()
+    });
+    let server = server.await;
+    let gateway = gateway("[[route]]\ncache = true", &[server.address]).await;
+
+    let answers = join_all((0..50).map(|_| get(&gateway, "/"))).await;
+    assert!(answers.iter().all(|answer| answer.body == "page"));
+    // On a loaded machine, another request tries after 1 s, and one more after 3 s.
+    assert!(server.requests() <= 3, "{}", server.requests());
 }

@@ -27,6 +27,11 @@ fn options_that_cannot_work_are_refused_with_their_line() {
         ("[[route]]\nrequest_headers = { content-length = '0' }", "itself"),
         ("[[route]]\ncors = { origins = ['*'], credentials = true }", "without `credentials`"),
         ("[[route]]\ncors = { origins = ['https://shop.example/'] }", "https://host"),
+        ("[[route]]\ncors = { origins = ['https://Shop.example'] }", "`https://shop.example`"),
+        ("[[route]]\ncors = { origins = ['https://shop.example:443'] }", "`https://shop.example`"),
+        ("[[route]]\ncors = { origins = ['http://shop.example:80'] }", "`http://shop.example`"),
+        ("[[route]]\ncors = { origins = ['https://bücher.example'] }", "Punycode"),
+        (&format!("{KEY}[[route]]\nauth = true\ncache = true"), "nothing would be stored"),
         (&format!("{KEY}[[route]]\nscopes = ['wirte']"), "unknown scope `wirte`"),
         (&format!("{KEY}plan = 'gold'"), "unknown plan `gold`"),
         (&format!("{KEY}{}", KEY.replace("ada", "bob")), "unique sha256"),
@@ -70,6 +75,16 @@ fn an_expired_certificate_next_to_the_file_fails_the_check() {
     check(2999).unwrap();
     let error = check(2020).unwrap_err();
     assert!(error.contains("has expired") && error.contains("gateway.toml:2:"), "{error}");
+}
+
+#[test]
+fn an_upstream_that_is_the_gateway_fails_the_check() {
+    let folder = tempfile::tempdir().unwrap();
+    let config = "listen = '0.0.0.0:8080'\n[[upstream]]\nid = 'a'\nurl = 'http://127.0.0.9:8080'";
+
+    let error = run(folder.path(), config, &["--check"]).unwrap_err();
+    assert!(error.contains("127.0.0.9:8080 is the gateway itself"), "{error}");
+    run(folder.path(), config, &["--check", "--listen", "0.0.0.0:8081"]).unwrap();
 }
 
 fn examples() -> impl Iterator<Item = &'static str> {

@@ -17,6 +17,7 @@ use tokio::sync::Semaphore;
 
 use crate::fairness::http2;
 use crate::lifecycle::refuses;
+use crate::observe::until_metric;
 use crate::reload::{Configured, config};
 use crate::support::{
     Answer, Upstream, console, console_request, free_address, full, get, read, send_from, text,
@@ -141,6 +142,34 @@ async fn a_lease_ends_unless_it_is_renewed() {
     until("the lease ends", async || {
         assert_eq!(register(gateway, "renewed", 1).await, 204);
         ids(gateway).await == ["default.renewed"]
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn the_last_healthy_servers_outlive_their_leases() {
+    let options = format!("health = {{ interval = '50ms', timeout = '1m' }}\n{OPEN}lease = '2s'");
+    let configured = Configured::start(&config(&options, &[])).await;
+    let gateway = &configured.gateway;
+    let a = Upstream::named("a").await;
+    let b = Upstream::named("b").await;
+    let c = Upstream::named("c").await;
+
+    // The leases end one after the other, as when the console becomes unreachable.
+    for (id, server) in [("a", &a), ("b", &b), ("c", &c)] {
+        register(gateway, id, server.address.port()).await;
+        tokio::time::sleep(std::time::Duration::from_millis(300)).await;
+    }
+    until_metric(gateway, "gateway_overdue_leases 3").await;
+    assert_eq!(get(gateway, "/").await.status, 200);
+
+    drop(c);
+    until("`c` is gone", async || ids(gateway).await == ["default.a", "default.b"]).await;
+
+    // Renewals arrive again, but only those of one server.
+    until("`b` is gone", async || {
+        assert_eq!(register(gateway, "a", a.address.port()).await, 204);
+        ids(gateway).await == ["default.a"]
     })
     .await;
 }

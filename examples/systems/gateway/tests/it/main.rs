@@ -21,10 +21,12 @@ mod gunicorn;
 mod issuer;
 mod lifecycle;
 mod limits;
+mod loops;
 #[cfg(target_os = "linux")]
 mod memory;
 mod no_silence;
 mod observe;
+mod own_faults;
 mod pool;
 mod proxy;
 #[path = "../../../../../crates/tower/tests/it/raw_codec.rs"]

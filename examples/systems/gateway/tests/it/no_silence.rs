@@ -10,12 +10,14 @@ use http::{Request, Response, StatusCode};
 use http_body::Frame;
 use http_body_util::{BodyExt, StreamBody};
 use serde_json::json;
+use tokio::io::AsyncWriteExt;
+use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
 use crate::observe::{Process, assert_fields, until_metric, why};
 use crate::support::{
     Body, ONLY_CALLS, STRICT, Upstream, closed_port, console, full, gateway, get, read, request,
-    send, send_raw, status, text, until, upstream,
+    send, send_from, send_raw, status, text, until, upstream,
 };
 
 fn with_id(path: &str, id: &str) -> Request<Body> {
@@ -115,6 +117,10 @@ async fn a_body_that_hangs_is_cut_but_events_may_pause() {
     let expected = json!({ "status": 200, "end": "upstream", "problem": "incomplete-response" });
     assert_fields(&why(&gateway, "cut").await, &expected);
     assert!(response.collect().await.is_err());
+
+    // The failures of one client eject nothing.
+    let second = send_from([127, 0, 0, 2], gateway.address(), with_id("/", "second")).await;
+    assert!(second.collect().await.is_err());
     until(&gateway, "a", "state", "ejected").await;
 }
 
@@ -135,6 +141,31 @@ async fn requests_that_the_parser_refuses_are_counted() {
     assert!(answer.body.contains("head-too-large"));
     until_metric(&gateway, "gateway_requests_denied_total 4").await;
     until_metric(&gateway, "gateway_requests_allowed_total 0").await;
+}
+
+#[tokio::test]
+async fn violations_of_http2_are_counted() {
+    const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
+    // The first ends only its stream, and the others end the connection.
+    let without_method: &[u8] = &[0, 0, 2, 1, 5, 0, 0, 0, 1, 0x86, 0x84];
+    let data_on_stream_0: &[u8] = &[0, 0, 1, 0, 0, 0, 0, 0, 0, 0];
+    let invalid_hpack: &[u8] = &[0, 0, 1, 1, 5, 0, 0, 0, 1, 0x80];
+
+    // Data that looks like `RST_STREAM` does not count.
+    let lookalike = [0, 0, 4, 3, 0, 0, 0, 0, 1, 0, 0, 0, 1].repeat(20_000);
+    let server =
+        Upstream::start(move |_| std::future::ready(Response::new(full(lookalike.clone()))));
+    let server = server.await;
+    let gateway = gateway("", &[server.address]).await;
+    let mut client = crate::fairness::http2(gateway.address()).await;
+    read(client.send_request(crate::fairness::target("/")).await.unwrap()).await;
+
+    for (count, frame) in (1..).zip([without_method, data_on_stream_0, invalid_hpack]) {
+        let mut stream = TcpStream::connect(gateway.address()).await.unwrap();
+        stream.write_all(&[PREFACE, frame].concat()).await.unwrap();
+        let line = format!("gateway_problems_total{{type=\"http2-violation\"}} {count}");
+        until_metric(&gateway, &line).await;
+    }
 }
 
 #[tokio::test]

@@ -184,7 +184,7 @@ async fn requests_follow_all_addresses_of_a_name() {
     write("hosts", "");
     let mut lines = BufReader::new(log).lines();
     let warning =
-        async { while !lines.next_line().await.unwrap().unwrap().contains("cannot resolve") {} };
+        async { while !lines.next_line().await.unwrap().unwrap().contains("lookup failed") {} };
     timeout(Duration::from_secs(30), warning).await.unwrap();
     assert_eq!(hosts().await, "3", "the last addresses stay");
 }

@@ -18,7 +18,7 @@ use crate::support::{
 /// A gateway with a configuration file.
 pub(crate) struct Configured {
     pub(crate) gateway: Gateway,
-    file: PathBuf,
+    pub(crate) file: PathBuf,
     _folder: TempDir,
 }
 

@@ -13,7 +13,7 @@ use tokio::io::{AsyncBufReadExt, BufReader, Lines};
 use tokio::net::TcpStream;
 use tokio::process::ChildStdout;
 
-use crate::support::{Upstream, free_address, full, request};
+use crate::support::{Upstream, console_request, free_address, full, read, request, send_from};
 
 /// A running program and its successors, which write to the same output.
 struct Program {
@@ -139,4 +139,67 @@ async fn a_process_whose_successor_fails_continues() {
     program.signal("-USR2");
     program.line("the new process failed, so this one continues").await;
     assert_eq!(send_over_one_connection(address, 3, Duration::ZERO).await, 3);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restart_hands_over_registrations_and_drains() {
+    const TOKEN: &str = "the-token-of-default";
+    let a = Upstream::named("a").await;
+    let other = Upstream::named("other").await;
+    let address = free_address(3);
+    let console = free_address(4);
+    let config = format!(
+        "listen = '{address}'\nconsole = {{ listen = '{console}', token = 'for-commands' }}\n\
+         health = {{ timeout = '1m', unhealthy_after = 2 }}\ntimeouts.shutdown_delay = '500ms'\n\
+         cluster.default = {{ token = '{TOKEN}', lease = '1h' }}\n\
+         [[upstream]]\nid = 'drained'\nurl = 'http://{}'\n",
+        other.address
+    );
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, &config).unwrap();
+    let mut program = Program::start(file.path()).await;
+
+    let ask = async |method, path: &str, token: &str, body: String| {
+        let request =
+            console_request(method, path).header("authorization", format!("Bearer {token}"));
+        let answer =
+            read(send_from([127, 0, 0, 1], console, request.body(full(body)).unwrap()).await);
+        let answer = answer.await;
+        assert!(answer.status.is_success(), "{answer:?}");
+        answer.body
+    };
+    let register = async |id: &str, port: u16| {
+        ask("PUT", &format!("/services/default/{id}"), TOKEN, format!("{{\"port\":{port}}}")).await
+    };
+    let upstreams = async || ask("GET", "/upstreams", "", String::new()).await;
+
+    register("a", a.address.port()).await;
+    register("drained", other.address.port()).await;
+    for id in ["drained", "default.drained"] {
+        ask("POST", &format!("/upstreams/{id}/drain"), "for-commands", String::new()).await;
+    }
+
+    // Both processes accept connections for a while, and the new one must learn what the old one is told.
+    program.restart().await;
+    for port in 1..=20 {
+        register(&format!("late{port}"), port).await;
+    }
+    program.line("has handed over").await;
+    let late = async || upstreams().await.matches("\"default.late").count();
+    testing::until("all registrations", async || late().await == 20).await;
+
+    // Their ports are closed, and the next process must know that before its own health checks.
+    let unhealthy = async || upstreams().await.matches("\"unhealthy\"").count();
+    testing::until("the checks fail", async || unhealthy().await == 20).await;
+    program.restart().await;
+    program.line("has handed over").await;
+    assert_eq!(unhealthy().await, 20);
+    for _ in 0..10 {
+        send_over_one_connection(address, 1, Duration::ZERO).await;
+    }
+
+    std::fs::write(&file, config.replace(TOKEN, "a-token-that-nobody-stole")).unwrap();
+    program.restart().await;
+    program.line("has handed over").await;
+    assert!(!upstreams().await.contains("\"default."), "a new token ends the registrations");
 }

@@ -1,19 +1,17 @@
 //! The open connections to one address of an upstream.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
 
 use common::Error;
-use http::{Request, Response};
-use hyper::body::Incoming;
-use hyper::client::conn::{TrySendError, http1};
+use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
-use tokio::time::timeout;
-use tokio_util::either::Either;
+use tokio::time::{sleep, timeout};
 
+use super::connection::{Connection, Sender};
 use super::connector::{Body, Connector};
 use super::http2;
 use crate::protocol::attempt_error::AttemptError;
@@ -21,41 +19,39 @@ use crate::protocol::problem::Problem;
 use crate::protocol::socket::BUFFER;
 use crate::protocol::tls::Stream;
 
-/// How long a connection may take to become ready after a response.
-const READY_TIMEOUT: Duration = Duration::from_secs(1);
+/// The time between two attempts to reach an address that is down, and between two searches for unused connections.
+const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(5);
+
+/// A connection is closed if it has had no request for this time.
+const MAX_IDLE: Duration = Duration::from_secs(45);
 
 #[derive(Debug)]
 pub(super) struct Endpoint {
     pub(super) address: SocketAddr,
+    /// Whether a request has got no response on a reused connection, and no client has had one since. Another silence
+    /// is then due to the server.
+    pub(super) was_silent: AtomicBool,
     connector: Arc<Connector>,
-    http1: Mutex<Idle>,
+    /// Each with the time since which it is idle. The one at the end was used last, and is used next.
+    http1: Mutex<Vec<(http1::SendRequest<Body>, Instant)>>,
     http2: http2::Connections,
     /// Whether the last attempt to connect has failed.
     is_down: AtomicBool,
 }
 
-#[derive(Debug, Default)]
-struct Idle {
-    /// The connection used last is at the end and is used next.
-    connections: Vec<http1::SendRequest<Body>>,
-    /// The number of connections that were not needed since the last cleanup.
-    unused: usize,
-}
-
-/// A connection with a request in flight. With HTTP/1.1, dropping it closes the connection.
-#[derive(Debug)]
-pub(crate) struct Connection(Sender);
-
-#[derive(Debug)]
-enum Sender {
-    Http1(http1::SendRequest<Body>, Arc<Endpoint>),
-    Http2(http2::Stream),
-}
-
 impl Endpoint {
-    pub(super) fn new(address: SocketAddr, connector: Arc<Connector>) -> Self {
-        let (http1, http2, is_down) = Default::default();
-        Self { address, connector, http1, http2, is_down }
+    /// Creates an endpoint, and the task that maintains it.
+    pub(super) fn start(address: SocketAddr, connector: Arc<Connector>) -> Arc<Self> {
+        let endpoint = Arc::new(Self {
+            address,
+            was_silent: AtomicBool::new(false),
+            connector,
+            http1: Mutex::default(),
+            http2: http2::Connections::default(),
+            is_down: AtomicBool::new(false),
+        });
+        tokio::spawn(maintain(Arc::downgrade(&endpoint)));
+        endpoint
     }
 
     pub(super) fn is_down(&self) -> bool {
@@ -64,17 +60,14 @@ impl Endpoint {
 
     /// Returns an open connection that can take a request.
     pub(super) fn reuse(self: &Arc<Self>) -> Option<Connection> {
-        if self.connector.speaks_http2 {
-            return self.http2.reuse().map(Sender::Http2).map(Connection);
-        }
-        let mut idle = self.http1.lock();
-        loop {
-            let sender = idle.connections.pop()?;
-            idle.unused = idle.unused.min(idle.connections.len());
-            if sender.is_ready() {
-                return Some(Connection(Sender::Http1(sender, Arc::clone(self))));
-            }
-        }
+        let sender = if self.connector.speaks_http2 {
+            Sender::Http2(self.http2.reuse()?)
+        } else {
+            let mut idle = self.http1.lock();
+            let (sender, _) = std::iter::from_fn(|| idle.pop()).find(|(it, _)| it.is_ready())?;
+            Sender::Http1(sender)
+        };
+        Some(Connection::reused(sender, Arc::clone(self)))
     }
 
     /// Opens a connection.
@@ -89,9 +82,11 @@ impl Endpoint {
             let (sender, connection) = options.handshake(stream).await?;
             // Its errors reach the request or the body of the response.
             tokio::spawn(connection.with_upgrades());
-            Ok(Sender::Http1(sender, Arc::clone(&self)))
+            Ok(Sender::Http1(sender))
         });
-        sender.await.map(Connection)
+        let sender = sender.await?;
+
+        Ok(Connection::new(sender, self))
     }
 
     /// Opens only a socket.
@@ -99,13 +94,16 @@ impl Endpoint {
         self.in_time(self.connector.connect(self.address)).await
     }
 
-    /// Closes the connections that were not needed since the last call.
-    pub(super) fn close_unused(&self) {
-        self.http2.close_unused();
-        let mut idle = self.http1.lock();
-        let unused = idle.unused;
-        idle.connections.drain(..unused);
-        idle.unused = idle.connections.len();
+    /// Keeps a connection for another request.
+    pub(super) fn keep(&self, sender: http1::SendRequest<Body>) {
+        let now = Instant::now();
+        self.http1.lock().push((sender, now));
+    }
+
+    /// Gives no more requests to the connections that have not been used since this time. Running requests continue.
+    pub(super) fn retire_unused_since(&self, time: Instant) {
+        self.http2.retire_unused_since(time);
+        self.http1.lock().retain(|(_, idle_since)| *idle_since > time);
     }
 
     /// Limits the time of an attempt to connect, and remembers its result.
@@ -124,42 +122,17 @@ impl Endpoint {
     }
 }
 
-impl Connection {
-    pub(super) fn send(
-        &mut self,
-        request: Request<Body>,
-    ) -> impl Future<Output = Result<Response<Incoming>, TrySendError<Request<Body>>>> + use<> {
-        match &mut self.0 {
-            Sender::Http1(sender, _) => Either::Left(sender.try_send_request(request)),
-            Sender::Http2(stream) => Either::Right(stream.sender().try_send_request(request)),
-        }
-    }
+async fn maintain(endpoint: Weak<Endpoint>) {
+    loop {
+        sleep(MAINTENANCE_INTERVAL).await;
+        let Some(endpoint) = endpoint.upgrade() else { return };
 
-    pub(super) fn note_response(&self) {
-        if let Sender::Http2(stream) = &self.0 {
-            stream.note_response();
+        if let Some(time) = Instant::now().checked_sub(MAX_IDLE) {
+            endpoint.retire_unused_since(time);
         }
-    }
-
-    /// Returns whether the upstream promises that it has not processed the request. If so, the connection gets
-    /// no more requests.
-    pub(super) fn retire_if_refused(&self, error: &hyper::Error) -> bool {
-        matches!(&self.0, Sender::Http2(stream) if stream.retire_if_refused(error))
-    }
-
-    /// Returns the connection to its pool after the end of the response.
-    pub(crate) fn release(self) {
-        let Sender::Http1(mut sender, endpoint) = self.0 else { return };
-        if sender.is_ready() {
-            endpoint.http1.lock().connections.push(sender);
-            return;
+        if endpoint.is_down() {
+            // Requests avoid this endpoint, so they would not notice its return.
+            let _ = endpoint.connect().await;
         }
-        // hyper may need another moment on its thread, or the client still sends a body that the
-        // upstream did not wait for.
-        tokio::spawn(async move {
-            if let Ok(Ok(())) = timeout(READY_TIMEOUT, sender.ready()).await {
-                endpoint.http1.lock().connections.push(sender);
-            }
-        });
     }
 }

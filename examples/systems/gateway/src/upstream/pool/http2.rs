@@ -26,10 +26,6 @@ use crate::protocol::tls;
 /// The largest number of requests on one connection.
 const STREAMS: u32 = 100;
 
-/// A connection may be dead if a request has waited this long in vain, and no other one got a response. A wrong
-/// guess only costs a new connection.
-const SILENCE: Duration = Duration::from_millis(250);
-
 /// The connections to one address.
 #[derive(Debug, Default)]
 pub(super) struct Connections {
@@ -45,6 +41,8 @@ struct Connection {
     /// Shared with its task, because only this half knows the server's limit of streams.
     driver: Arc<Mutex<http2::Connection<TokioIo<tls::Stream>, Body, TokioExecutor>>>,
     responses: AtomicU64,
+    /// The time of the last response, or at which the connection was opened.
+    last_use: Mutex<Instant>,
     is_retired: AtomicBool,
 }
 
@@ -52,7 +50,6 @@ struct Connection {
 #[derive(Debug)]
 pub(super) struct Stream {
     connection: Arc<Connection>,
-    started: Instant,
     earlier_responses: u64,
 }
 
@@ -78,9 +75,9 @@ impl Connections {
         Ok(stream)
     }
 
-    /// Closes the connections without requests.
-    pub(super) fn close_unused(&self) {
-        self.open.lock().retain(|connection| Arc::strong_count(connection) > 1);
+    /// Forgets the connections without a response since this time. Each closes after its last stream.
+    pub(super) fn retire_unused_since(&self, time: Instant) {
+        self.open.lock().retain(|connection| *connection.last_use.lock() > time);
     }
 }
 
@@ -101,7 +98,13 @@ impl Connection {
         let driver = Arc::new(Mutex::new(driver));
         let task = Arc::clone(&driver);
         tokio::spawn(poll_fn(move |cx| task.lock().poll_unpin(cx)));
-        let connection = Self { sender, driver, responses: 0.into(), is_retired: false.into() };
+        let connection = Self {
+            sender,
+            driver,
+            responses: 0.into(),
+            last_use: Mutex::new(Instant::now()),
+            is_retired: false.into(),
+        };
         // hyper has no event for the arrival of the server's settings.
         while connection.max_streams() == 0 {
             if connection.sender.is_closed() {
@@ -120,7 +123,7 @@ impl Connection {
 impl Stream {
     fn new(connection: &Arc<Connection>) -> Self {
         let earlier_responses = connection.responses.load(Relaxed);
-        Self { connection: Arc::clone(connection), started: Instant::now(), earlier_responses }
+        Self { connection: Arc::clone(connection), earlier_responses }
     }
 
     pub(super) fn sender(&self) -> SendRequest<Body> {
@@ -129,6 +132,17 @@ impl Stream {
 
     pub(super) fn note_response(&self) {
         self.connection.responses.fetch_add(1, Relaxed);
+        *self.connection.last_use.lock() = Instant::now();
+    }
+
+    /// Returns whether another request has got a response on the connection since this one began.
+    pub(super) fn has_answered_others(&self) -> bool {
+        self.connection.responses.load(Relaxed) != self.earlier_responses
+    }
+
+    /// Gives the connection no more requests.
+    pub(super) fn retire(&self) {
+        self.connection.is_retired.store(true, Relaxed);
     }
 
     /// Recognizes `REFUSED_STREAM`, and streams above the last id of `GOAWAY` (RFC 9113 §8.7).
@@ -140,16 +154,6 @@ impl Stream {
         });
         self.connection.is_retired.fetch_or(is_refused, Relaxed);
         is_refused
-    }
-}
-
-impl Drop for Stream {
-    fn drop(&mut self) {
-        if self.connection.responses.load(Relaxed) == self.earlier_responses
-            && self.started.elapsed() >= SILENCE
-        {
-            self.connection.is_retired.store(true, Relaxed);
-        }
     }
 }
 

@@ -1,0 +1,193 @@
+//! Decides which failures count against an upstream, so that only its own faults move traffic.
+//!
+//! The balancer compares the failures of its backends, and assumes that all of them get the same kinds of requests. In
+//! a gateway, strangers choose the requests. One that causes status 500, takes forever, or is canceled says nothing about
+//! the server, and a standby that gets no such requests would always look better. So a failure needs evidence:
+//!
+//! | Failure | Counts |
+//! |---|---|
+//! | no connection | always |
+//! | no response on a stale connection | never |
+//! | any other, if the last failure at this upstream was another client's | yes |
+//! | any other, while another client has had a success here | no |
+//! | any other, of the only client of this upstream | if an equal upstream shows that its requests can succeed |
+//!
+//! The last row serves a gateway whose requests all come from one proxy. It needs an equal upstream in service, so one
+//! client never moves traffic to another priority, zone, or cluster.
+
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use http::request::Parts;
+use voussoir::Outcome;
+
+use super::Upstream;
+use super::cluster::Cluster;
+use super::context::RequestContext;
+use crate::protocol::problem::Problem;
+
+/// How long the result of one client is evidence about the failures of another.
+const MEMORY: Duration = Duration::from_secs(10);
+
+/// The number of successful requests that an upstream remembers.
+const REMEMBERED_REQUESTS: usize = 32;
+
+/// After failures with this many different paths in a row, the path no longer explains them.
+const MANY_PATHS: u32 = 20;
+
+/// Returns the function that maps the outcome of an attempt to what the balancer counts.
+pub(crate) fn judge(
+    cluster: &Arc<Cluster>,
+    upstream: &Upstream,
+    request: &Parts,
+) -> impl Fn(Outcome) -> Outcome + use<> {
+    let context = request.extensions.get::<Arc<RequestContext>>();
+    let attempt = context.map(|context| Attempt {
+        cluster: Arc::clone(cluster),
+        upstream: upstream.clone(),
+        context: Arc::clone(context),
+        fingerprint: Fingerprint::of(context, request),
+    });
+
+    move |outcome| match (outcome, &attempt) {
+        (Outcome::Success, Some(attempt)) => {
+            attempt.upstream.0.evidence.lock().note_success(attempt.fingerprint, Instant::now());
+            outcome
+        }
+        (Outcome::Success | Outcome::Ignored, _) => outcome,
+        (_, Some(attempt)) if attempt.is_fault_of_server() => outcome,
+        // This includes mirrored requests, whose clients are unknown.
+        _ => Outcome::Ignored,
+    }
+}
+
+struct Attempt {
+    cluster: Arc<Cluster>,
+    upstream: Upstream,
+    context: Arc<RequestContext>,
+    fingerprint: Fingerprint,
+}
+
+impl Attempt {
+    fn is_fault_of_server(&self) -> bool {
+        match self.context.last_attempt_at(self.upstream.id()) {
+            Some(it) if it.is_stale => return false,
+            Some(it) if it.problem.is_some_and(is_unreachable) => return true,
+            _ => {}
+        }
+
+        let verdict =
+            self.upstream.0.evidence.lock().note_failure(self.fingerprint, Instant::now());
+        match verdict {
+            Verdict::FailsForOthers => true,
+            Verdict::WorksForOthers => false,
+            Verdict::OnlyClient { has_many_paths } => {
+                self.cluster.equals_in_service(&self.upstream).iter().any(|equal| {
+                    let equal = equal.0.evidence.lock();
+                    equal.has_served(self.fingerprint) || (has_many_paths && equal.is_working())
+                })
+            }
+        }
+    }
+}
+
+fn is_unreachable(problem: Problem) -> bool {
+    matches!(problem, Problem::ConnectFailed | Problem::ConnectTimeout)
+}
+
+/// Identifies a request and its client.
+#[derive(Clone, Copy, Debug)]
+struct Fingerprint {
+    address: IpAddr,
+    /// The hash of the name of the client, or of its network.
+    client: u64,
+    /// The hash of the client, the method, and the path.
+    path: u64,
+    /// The same with the query.
+    request: u64,
+}
+
+impl Fingerprint {
+    fn of(context: &RequestContext, request: &Parts) -> Self {
+        let mut hasher = DefaultHasher::new();
+        context.client.hash(&mut hasher);
+        let client = hasher.finish();
+        (&request.method, request.uri.path()).hash(&mut hasher);
+        let path = hasher.finish();
+        request.uri.query().hash(&mut hasher);
+
+        Self { address: context.address, client, path, request: hasher.finish() }
+    }
+
+    /// One address with several keys is one client, and so is one key at several addresses.
+    fn has_other_client(self, other: Self) -> bool {
+        self.address != other.address && self.client != other.client
+    }
+
+    fn slot(self) -> usize {
+        self.request as usize % REMEMBERED_REQUESTS
+    }
+}
+
+/// The recent results of one upstream.
+#[derive(Debug, Default)]
+pub(super) struct Evidence {
+    /// The latest success, and the latest one of another client.
+    successes: [Option<(Fingerprint, Instant)>; 2],
+    last_failure: Option<(Fingerprint, Instant)>,
+    /// Requests whose latest result is a success, in the slots of their hashes.
+    served: [u64; REMEMBERED_REQUESTS],
+    /// The number of failures since the last success, without those that repeat the path of the one before.
+    failed_paths: u32,
+}
+
+/// What other clients say about a failure.
+enum Verdict {
+    FailsForOthers,
+    WorksForOthers,
+    OnlyClient { has_many_paths: bool },
+}
+
+impl Evidence {
+    fn note_success(&mut self, request: Fingerprint, now: Instant) {
+        let previous = self.successes[0].replace((request, now));
+        if previous.is_some_and(|(previous, _)| previous.has_other_client(request)) {
+            self.successes[1] = previous;
+        }
+
+        self.served[request.slot()] = request.request;
+        self.failed_paths = 0;
+    }
+
+    fn note_failure(&mut self, request: Fingerprint, now: Instant) -> Verdict {
+        let previous = self.last_failure.replace((request, now));
+        if self.has_served(request) {
+            self.served[request.slot()] = 0;
+        }
+        if self.failed_paths == 0 || previous.is_some_and(|(it, _)| it.path != request.path) {
+            self.failed_paths = self.failed_paths.saturating_add(1);
+        }
+
+        let is_witness = |(other, time): (Fingerprint, Instant)| {
+            other.has_other_client(request) && now.saturating_duration_since(time) < MEMORY
+        };
+        if previous.is_some_and(is_witness) {
+            Verdict::FailsForOthers
+        } else if self.successes.into_iter().flatten().any(is_witness) {
+            Verdict::WorksForOthers
+        } else {
+            Verdict::OnlyClient { has_many_paths: self.failed_paths >= MANY_PATHS }
+        }
+    }
+
+    /// Returns whether the latest result is a success.
+    fn is_working(&self) -> bool {
+        self.successes[0].is_some() && self.failed_paths == 0
+    }
+
+    fn has_served(&self, request: Fingerprint) -> bool {
+        self.served[request.slot()] == request.request
+    }
+}

@@ -1,0 +1,73 @@
+//! Keeps the gateway from proxying to itself, which would turn one request into thousands of connections.
+//!
+//! Addresses are checked when they are configured or registered. A loop through a DNS name or through another proxy
+//! shows only in the requests.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+
+use http::HeaderMap;
+use http::header::VIA;
+use http::uri::Scheme;
+
+use crate::config::error::InvalidOption;
+use crate::config::{Config, Upstream};
+use crate::protocol::problem::Problem;
+
+/// The number of gateways that a request may pass.
+const MAX_HOPS: usize = 5;
+
+/// Checks that no upstream is one of the `listeners` for clients.
+pub(crate) fn check_config(config: &Config, listeners: &[SocketAddr]) -> Result<(), InvalidOption> {
+    let Some(index) = config.upstreams.iter().position(|it| is_one_of(it, listeners)) else {
+        return Ok(());
+    };
+    let host = config.upstreams[index].host();
+    let message = format!("{host} is the gateway itself: expected the address of another server");
+    Err(InvalidOption::new(format!("upstream.{index}.url"), message))
+}
+
+/// Checks that a request whose `Via` already names this gateway has not passed too many.
+pub(crate) fn check_request(headers: &HeaderMap) -> Result<(), Problem> {
+    let hops = headers.get_all(VIA).iter().flat_map(|line| line.as_bytes().split(|it| *it == b','));
+    let gateways = hops.filter(|hop| hop.ends_with(b" voussoir")).count();
+    if gateways > MAX_HOPS { Err(Problem::Loop) } else { Ok(()) }
+}
+
+/// Returns whether connections to an upstream would reach one of these listeners.
+pub(crate) fn is_one_of(upstream: &Upstream, listeners: &[SocketAddr]) -> bool {
+    let url = &upstream.url;
+    let default_port = if url.scheme() == Some(&Scheme::HTTPS) { 443 } else { 80 };
+    let port = url.port_u16().unwrap_or(default_port);
+
+    let host = url.host().unwrap_or_default().trim_matches(['[', ']']);
+    let targets = match host.parse::<IpAddr>() {
+        Ok(ip) if !ip.is_unspecified() => vec![ip.to_canonical()],
+        Err(_) if !host.eq_ignore_ascii_case("localhost") => return false,
+        // A connection to 0.0.0.0 also stays on this machine.
+        _ => vec![Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()],
+    };
+
+    let mut listeners = listeners.iter().filter(|listener| listener.port() == port);
+    listeners.any(|listener| targets.iter().any(|target| accepts(listener.ip(), *target)))
+}
+
+fn accepts(listener: IpAddr, target: IpAddr) -> bool {
+    if listener.is_unspecified() {
+        // `[::]` also accepts IPv4.
+        (listener.is_ipv6() || target.is_ipv4()) && is_local(target)
+    } else {
+        listener.to_canonical() == target
+    }
+}
+
+/// Returns whether an address belongs to this machine. The kernel then also chooses it as the source. No packet is sent.
+fn is_local(ip: IpAddr) -> bool {
+    let any: IpAddr =
+        if ip.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+    let source = || {
+        let socket = UdpSocket::bind((any, 0))?;
+        socket.connect((ip, 9))?;
+        socket.local_addr()
+    };
+    ip.is_loopback() || source().is_ok_and(|source| source.ip() == ip)
+}

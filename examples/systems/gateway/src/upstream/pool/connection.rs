@@ -1,0 +1,159 @@
+//! A connection while one request uses it, and the rules that tell a stale connection from a failing server.
+
+use std::error::Error as _;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant};
+
+use http::{Request, Response};
+use hyper::body::Incoming;
+use hyper::client::conn::{TrySendError, http1};
+use tokio::time::timeout;
+use tokio_util::either::Either;
+
+use super::connector::Body;
+use super::endpoint::Endpoint;
+use super::http2;
+
+/// How long a connection may take to become ready after a response.
+const READY_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// A connection may be dead if a request has got no response for this long. A wrong guess only costs new connections.
+const SILENCE: Duration = Duration::from_millis(250);
+
+/// A connection with a request in flight. With HTTP/1.1, dropping it closes the connection.
+#[derive(Debug)]
+pub(crate) struct Connection {
+    sender: Sender,
+    endpoint: Arc<Endpoint>,
+    /// The time at which the request got the connection.
+    started: Instant,
+    is_reused: bool,
+    /// Whether a silence is put down to the connection. This holds only for the first one, because health checks keep
+    /// leaving new connections in the pool of a server whose other requests hang.
+    excuses_silence: bool,
+}
+
+#[derive(Debug)]
+pub(super) enum Sender {
+    Http1(http1::SendRequest<Body>),
+    Http2(http2::Stream),
+}
+
+/// A guard that notices if a request times out or is canceled before its response.
+pub(super) struct SilenceWatch<'a> {
+    connection: Option<&'a Connection>,
+    is_stale: &'a mut bool,
+}
+
+impl Connection {
+    pub(super) fn new(sender: Sender, endpoint: Arc<Endpoint>) -> Self {
+        Self { sender, endpoint, started: Instant::now(), is_reused: false, excuses_silence: false }
+    }
+
+    pub(super) fn reused(sender: Sender, endpoint: Arc<Endpoint>) -> Self {
+        let excuses_silence = !endpoint.was_silent.load(Relaxed);
+        Self { is_reused: true, excuses_silence, ..Self::new(sender, endpoint) }
+    }
+
+    pub(super) fn is_reused(&self) -> bool {
+        self.is_reused
+    }
+
+    pub(super) fn send(
+        &mut self,
+        request: Request<Body>,
+    ) -> impl Future<Output = Result<Response<Incoming>, TrySendError<Request<Body>>>> + use<> {
+        match &mut self.sender {
+            Sender::Http1(sender) => Either::Left(sender.try_send_request(request)),
+            Sender::Http2(stream) => Either::Right(stream.sender().try_send_request(request)),
+        }
+    }
+
+    /// Returns a guard that sets `is_stale` if it is dropped before its end, and the connection can be the reason.
+    pub(super) fn watch_for_silence<'a>(&'a self, is_stale: &'a mut bool) -> SilenceWatch<'a> {
+        SilenceWatch { connection: Some(self), is_stale }
+    }
+
+    pub(super) fn note_response(&self, is_for_client: bool) {
+        if let Sender::Http2(stream) = &self.sender {
+            stream.note_response();
+        }
+        // All cores read the flag, so a needless write would slow them down.
+        if is_for_client && self.endpoint.was_silent.load(Relaxed) {
+            self.endpoint.was_silent.store(false, Relaxed);
+        }
+    }
+
+    /// Returns whether the upstream promises that it has not processed the request. If so, the connection gets
+    /// no more requests.
+    pub(super) fn retire_if_refused(&self, error: &hyper::Error) -> bool {
+        matches!(&self.sender, Sender::Http2(stream) if stream.retire_if_refused(error))
+    }
+
+    /// Returns whether an error means that a reused connection has ended. If so, others of its age get no more requests.
+    pub(super) fn retire_if_stale(&self, error: &hyper::Error) -> bool {
+        // An invalid response and the reset of a single stream show that the connection reaches the server.
+        let of_http2 = error.source().and_then(|source| source.downcast_ref::<h2::Error>());
+        let is_answer = error.is_parse() || of_http2.is_some_and(h2::Error::is_reset);
+
+        let is_stale = self.is_reused && !is_answer;
+        if is_stale {
+            self.retire_with_older_ones();
+        }
+        is_stale
+    }
+
+    /// Returns the connection to its pool after the end of the response.
+    pub(crate) fn release(self) {
+        let Self { sender: Sender::Http1(mut sender), endpoint, .. } = self else { return };
+        if sender.is_ready() {
+            return endpoint.keep(sender);
+        }
+
+        // hyper may need another moment on its thread, or the client still sends a body that the
+        // upstream did not wait for.
+        tokio::spawn(async move {
+            if let Ok(Ok(())) = timeout(READY_TIMEOUT, sender.ready()).await {
+                endpoint.keep(sender);
+            }
+        });
+    }
+
+    /// Notes that the request ends without a response. Returns whether the connection can be the reason.
+    fn note_silence(&self) -> bool {
+        if matches!(&self.sender, Sender::Http2(stream) if stream.has_answered_others()) {
+            return false;
+        }
+
+        if self.started.elapsed() >= SILENCE {
+            self.retire_with_older_ones();
+        }
+        if self.is_reused {
+            self.endpoint.was_silent.store(true, Relaxed);
+        }
+        self.excuses_silence
+    }
+
+    fn retire_with_older_ones(&self) {
+        if let Sender::Http2(stream) = &self.sender {
+            stream.retire();
+        }
+        self.endpoint.retire_unused_since(self.started);
+    }
+}
+
+impl SilenceWatch<'_> {
+    /// Ends the watch, because a response or an error has arrived.
+    pub(super) fn end(mut self) {
+        self.connection = None;
+    }
+}
+
+impl Drop for SilenceWatch<'_> {
+    fn drop(&mut self) {
+        if let Some(connection) = self.connection {
+            *self.is_stale = connection.note_silence();
+        }
+    }
+}

@@ -1,0 +1,490 @@
+//! Only a server's own faults move traffic: neither the requests of one client, nor stale connections.
+
+use std::collections::BTreeSet;
+use std::fmt::Write;
+use std::future::pending;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::SeqCst};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use futures_util::{StreamExt, stream};
+use gateway::Gateway;
+use http::{Request, Response, StatusCode};
+use http_body::Frame;
+use http_body_util::combinators::BoxBody;
+use http_body_util::{BodyExt, StreamBody};
+use hyper::body::{Bytes, Incoming};
+use hyper::server::conn::{http1, http2};
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use parking_lot::Mutex;
+use rand::rngs::StdRng;
+use rand::seq::IndexedRandom;
+use rand::{RngExt, SeedableRng};
+use tokio::io::AsyncReadExt;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{Barrier, Notify};
+use tokio::time::timeout;
+
+use crate::observe::until_metric;
+use crate::support::{
+    Body, KEY, console, full, gateway, get, read, request, send, send_from, until, upstream,
+};
+
+/// The ways in which a request can fail at a server that is well. The header `x-fail` chooses one.
+const FAILURES: [&str; 8] =
+    ["500", "503-retry-after", "grpc-internal", "close", "cut", "timeout", "cancel", "upload"];
+
+/// The options of the route, and the servers besides `a`. Only those named `a` and `b` should get the requests.
+const TOPOLOGIES: [(&str, &[(&str, &str)]); 6] = [
+    ("", &[("b", "")]),
+    ("", &[("standby", "priority = 1")]),
+    ("", &[("b", ""), ("standby", "priority = 1")]),
+    ("", &[("remote", "")]),
+    ("to = { default = 99, next = 1 }", &[("canary", "cluster = 'next'")]),
+    ("to = { default = 99, next = 1 }", &[("b", ""), ("canary", "cluster = 'next'")]),
+];
+
+/// Options with which a loaded machine causes no failures.
+const PATIENT: &str = "[health]\ntimeout = '1m'\n[timeouts]\nconnect = '1m'\n";
+
+/// A server that answers with its name, unless the request asks for a failure.
+struct Server {
+    name: &'static str,
+    address: SocketAddr,
+    /// The ids of the `POST` requests that have arrived, and whether one of them has come twice.
+    posts: Arc<Mutex<BTreeSet<String>>>,
+    got_post_twice: AtomicBool,
+    /// Lets all requests fail, except for health checks.
+    is_broken: AtomicBool,
+    hanging: AtomicU32,
+    /// Holds the requests for `/together` until all have arrived, so that each needs a connection.
+    together: Barrier,
+    /// Makes the open connections stale: they are reset at their next use, or they stay silent.
+    reset: Notify,
+    silence: Notify,
+}
+
+const TOGETHER: usize = 20;
+
+type Reply = Result<Response<BoxBody<Bytes, &'static str>>, &'static str>;
+
+impl Server {
+    async fn start(name: &'static str, has_http2: bool, peer: Option<&Self>) -> Arc<Self> {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let server = Arc::new(Self {
+            name,
+            address: listener.local_addr().unwrap(),
+            posts: peer.map(|peer| Arc::clone(&peer.posts)).unwrap_or_default(),
+            got_post_twice: false.into(),
+            is_broken: false.into(),
+            hanging: 0.into(),
+            together: Barrier::new(TOGETHER),
+            reset: Notify::new(),
+            silence: Notify::new(),
+        });
+
+        let accepting = Arc::clone(&server);
+        tokio::spawn(async move {
+            while let Ok((stream, _)) = listener.accept().await {
+                tokio::spawn(Arc::clone(&accepting).serve(stream, has_http2));
+            }
+        });
+        server
+    }
+
+    async fn serve(self: Arc<Self>, mut stream: TcpStream, has_http2: bool) {
+        let service = service_fn(|request| Arc::clone(&self).answer(request));
+        let connection = async {
+            let stream = TokioIo::new(&mut stream);
+            if has_http2 {
+                let mut options = http2::Builder::new(TokioExecutor::new());
+                options.max_concurrent_streams(4).serve_connection(stream, service).await
+            } else {
+                http1::Builder::new().serve_connection(stream, service).await
+            }
+        };
+
+        let is_silent = tokio::select! {
+            biased;
+            () = self.reset.notified() => false,
+            () = self.silence.notified() => true,
+            _ = connection => return,
+        };
+        if is_silent {
+            pending::<()>().await;
+        }
+        // Closing a socket with unread data resets it.
+        let _ = stream.read_u8().await;
+    }
+
+    async fn answer(self: Arc<Self>, request: Request<Incoming>) -> Reply {
+        let (head, body) = request.into_parts();
+        let header = |name| head.headers.get(name).map_or("", |it| it.to_str().unwrap());
+        if head.method == "POST" && !self.posts.lock().insert(header("x-request-id").to_owned()) {
+            self.got_post_twice.store(true, SeqCst);
+        }
+        if head.uri.path() == "/together" {
+            self.together.wait().await;
+        }
+
+        let is_broken = self.is_broken.load(SeqCst) && head.uri.path() != "/healthz";
+        let response = Response::builder();
+        let response = match if is_broken { "500" } else { header("x-fail") } {
+            "500" => response.status(500),
+            "503-retry-after" => response.status(503).header("retry-after", "30"),
+            "grpc-internal" => response.header("grpc-status", "13"),
+            "close" => return Err("closed"),
+            "cut" => {
+                let start = stream::iter([Ok(Frame::data(Bytes::from("a part")))]);
+                let end = stream::once(async {
+                    tokio::task::yield_now().await;
+                    Err("cut")
+                });
+                return Ok(Response::new(BodyExt::boxed(StreamBody::new(start.chain(end)))));
+            }
+            "timeout" | "cancel" => {
+                self.hanging.fetch_add(1, SeqCst);
+                pending().await
+            }
+            _ => response,
+        };
+        body.collect().await.map_err(|_| "incomplete")?;
+        Ok(response.body(full(self.name).map_err(|_| "never").boxed()).unwrap())
+    }
+
+    fn config(&self, has_http2: bool, more: &str) -> String {
+        let Self { name, address, .. } = self;
+        format!(
+            "[[upstream]]\nid = '{name}'\nurl = 'http://{address}'\nhttp2 = {has_http2}\n{more}\n"
+        )
+    }
+}
+
+/// One combination of a client's behavior and the gateway's options.
+#[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent choices")]
+struct Case {
+    failure: &'static str,
+    topology: (&'static str, &'static [(&'static str, &'static str)]),
+    balance: &'static str,
+    policy: &'static str,
+    route: &'static str,
+    method: &'static str,
+    has_http2: bool,
+    /// Whether other clients have used the gateway before.
+    is_warm: bool,
+    /// Whether the client alternates between bad requests and good ones.
+    alternates: bool,
+    /// Whether the client tries to look like two, by sending its key only sometimes.
+    has_key: bool,
+}
+
+impl Case {
+    fn generate(failure: &'static str, topology: usize, random: &mut StdRng) -> Self {
+        let mut one_of = |choices: &[&'static str]| *choices.choose(random).unwrap();
+        let topology = TOPOLOGIES[topology];
+        let balance = match topology.1 {
+            // Hash rings ignore zones.
+            [("remote", _)] => "zone = 'here'",
+            _ => one_of(&[
+                "algorithm = 'round_robin'",
+                "algorithm = 'least_connections'",
+                "algorithm = 'peak_ewma'",
+                "hash = 'client'",
+                "hash = 'path'\nload_bound = 1.25",
+                "cookie = 'server'",
+            ]),
+        };
+        let policy = one_of(&[
+            "",
+            "policy.retry = { backoff = '1ms', max_attempts = 3 }",
+            "policy.hedge = { delay = '5ms' }",
+            "policy.bulkhead = { limit = 50 }",
+        ]);
+        let cache = if balance.contains("cookie") { "" } else { "cache = true" };
+        let streams = "buffer_requests = false\nbuffer_responses = false";
+        let route = one_of(&["", "compress = true", "mirror = 'default'", streams, cache]);
+        // A buffered upload never reaches a server.
+        let route = if failure == "upload" { streams } else { route };
+        let method = if failure == "upload" { "POST" } else { one_of(&["GET", "PUT", "POST"]) };
+
+        Self {
+            failure,
+            topology,
+            balance,
+            policy,
+            route,
+            method,
+            has_http2: random.random(),
+            is_warm: random.random(),
+            alternates: random.random(),
+            has_key: random.random(),
+        }
+    }
+
+    async fn start(&self) -> (Gateway, Vec<Arc<Server>>) {
+        let Self { topology: (to, others), balance, policy, route, has_http2, .. } = *self;
+        let timeout =
+            if self.failure == "timeout" { "policy.attempt_timeout = '20ms'" } else { "" };
+        let mut options = format!(
+            "{PATIENT}{KEY}[balance]\n{balance}\n\
+             [[route]]\nname = 'bad'\npath = '/bad/*'\n{to}\n{route}\n{policy}\n{timeout}\n\
+             [[route]]\n{to}\n"
+        );
+
+        let mut servers: Vec<Arc<Server>> = Vec::new();
+        for (name, more) in [("a", "zone = 'here'")].iter().chain(others) {
+            let server = Server::start(name, has_http2, servers.first().map(AsRef::as_ref)).await;
+            write!(options, "{}", server.config(has_http2, more)).unwrap();
+            servers.push(server);
+        }
+        (gateway(&options, &[]).await, servers)
+    }
+
+    /// Sends a request that fails, and returns when it has ended in any way.
+    async fn attack(&self, gateway: &Gateway, servers: &[Arc<Server>], number: u32) {
+        let hanging = || servers.iter().map(|server| server.hanging.load(SeqCst)).sum::<u32>();
+        let before = hanging();
+
+        let mut bad = request(&format!("/bad/{}", number % 3))
+            .method(self.method)
+            .header("x-fail", self.failure)
+            .header("idempotency-key", number);
+        if self.has_key && number.is_multiple_of(2) {
+            bad = bad.header("x-api-key", "ada-key");
+        }
+        if self.balance.contains("cookie") {
+            bad = bad.header("cookie", "server=a");
+        }
+
+        let body = match (self.failure, self.method) {
+            ("upload", _) => unfinished_upload(),
+            (_, "GET") => full(""),
+            _ => full("data"),
+        };
+        let stream = TcpStream::connect(gateway.address()).await.unwrap();
+        let (mut sender, connection) =
+            hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.unwrap();
+        let exchange =
+            async { sender.send_request(bad.body(body).unwrap()).await?.collect().await };
+        let patience = async {
+            match self.failure {
+                "cancel" => testing::until("the request hangs", async || hanging() > before).await,
+                "upload" => tokio::time::sleep(Duration::from_millis(20)).await,
+                _ => pending().await,
+            }
+        };
+
+        tokio::select! {
+            _ = exchange => {}
+            _ = connection => {}
+            () = patience => {}
+        }
+    }
+
+    async fn check(&self) {
+        let (gateway, servers) = self.start().await;
+        if self.is_warm {
+            assert!(visit(&gateway).await <= 1, "before: {self:?}");
+        }
+
+        for number in 0..14 {
+            self.attack(&gateway, &servers, number).await;
+            if self.alternates {
+                get(&gateway, "/good").await;
+            }
+        }
+        until_metric(&gateway, "gateway_route_in_flight{route=\"bad\"} 0").await;
+
+        assert_eq!(ejections(&gateway).await, 0, "{self:?}");
+        let allowed = usize::from(!self.topology.0.is_empty());
+        assert!(visit(&gateway).await <= allowed, "after: {self:?}");
+        assert!(!servers.iter().any(|server| server.got_post_twice.load(SeqCst)), "{self:?}");
+    }
+}
+
+fn unfinished_upload() -> Body {
+    let start = stream::iter([Ok(Frame::data(vec![0; 100_000].into()))]);
+    BodyExt::boxed(StreamBody::new(start.chain(stream::pending())))
+}
+
+async fn get_from(client: u8, gateway: &Gateway, path: &str) -> (StatusCode, String) {
+    let visit = request(path).body(full("")).unwrap();
+    let answer = read(send_from([127, 0, 1, client], gateway.address(), visit).await).await;
+    (answer.status, answer.body)
+}
+
+/// Sends one request each from 20 clients. Returns how many of them got neither `a` nor `b`.
+async fn visit(gateway: &Gateway) -> usize {
+    let mut moved = 0;
+    for client in 1..=20 {
+        let (status, server) = get_from(client, gateway, &format!("/{client}")).await;
+        assert_eq!(status, 200, "{server}");
+        moved += usize::from(server != "a" && server != "b");
+    }
+    moved
+}
+
+async fn ejections(gateway: &Gateway) -> u32 {
+    let metrics = console(gateway, "/metrics").await.body;
+    let count = metrics.lines().find_map(|line| line.strip_prefix("gateway_ejections_total "));
+    count.unwrap().parse().unwrap()
+}
+
+#[tokio::test]
+async fn no_client_moves_the_traffic_of_others() {
+    for seed in 0..if testing::is_long() { 10 } else { 1 } {
+        println!("seed {seed}");
+        let mut random = StdRng::seed_from_u64(seed);
+
+        for failure in FAILURES {
+            let cases = (0..TOPOLOGIES.len()).map(|it| Case::generate(failure, it, &mut random));
+            let cases: Vec<_> = cases.collect();
+            join_all(cases.iter().map(Case::check)).await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_client_cannot_aim_at_a_server_that_works_for_others() {
+    let a = Server::start("a", false, None).await;
+    let b = Server::start("b", false, None).await;
+    let options = format!("{PATIENT}[balance]\nalgorithm = 'round_robin'\n");
+    let gateway = gateway(&options, &[a.address, b.address]).await;
+
+    // The servers take turns, so one gets all bad requests, which differ from the good ones only in a header.
+    for round in 0..30 {
+        if round % 10 == 0 {
+            visit(&gateway).await;
+        }
+        send(&gateway, request("/").header("x-fail", "500").body(full("")).unwrap()).await;
+        get(&gateway, "/").await;
+    }
+    assert_eq!(ejections(&gateway).await, 0);
+}
+
+#[tokio::test]
+async fn a_server_that_fails_for_everybody_loses_its_traffic_until_it_recovers() {
+    for (other, clients) in [("priority = 1", 2), ("", 2), ("", 1)] {
+        let a = Server::start("a", false, None).await;
+        let b = Server::start("b", false, None).await;
+        let servers = a.config(false, "") + &b.config(false, other);
+        let options = format!("{PATIENT}[ejection]\nmax_duration = '100ms'\n{servers}");
+        let gateway = gateway(&options, &[]).await;
+
+        // No path comes twice.
+        let requests = AtomicU32::new(0);
+        let next = async || {
+            let number = requests.fetch_add(1, SeqCst);
+            get_from(1 + (number % clients) as u8, &gateway, &format!("/{number}")).await
+        };
+
+        a.is_broken.store(true, SeqCst);
+        let mut failures = 0;
+        for _ in 0..100 {
+            failures += u32::from(next().await.0 != 200);
+        }
+        assert!(failures <= 35, "{other:?}, {clients} clients: {failures} of 100 requests failed");
+
+        a.is_broken.store(false, SeqCst);
+        testing::eventually("`a` gets requests again", async || {
+            join_all((0..10).map(|_| next())).await.contains(&(StatusCode::OK, "a".into()))
+        })
+        .await;
+    }
+}
+
+/// Returns a gateway without retries that has many idle connections to `a`, and a standby.
+async fn with_full_pool(has_http2: bool, health: &str) -> (Gateway, Arc<Server>) {
+    let a = Server::start("a", has_http2, None).await;
+    let standby = Server::start("standby", has_http2, Some(&a)).await;
+    let servers = a.config(has_http2, "") + &standby.config(has_http2, "priority = 1");
+    let options = format!("[health]\n{health}\n[timeouts]\nconnect = '1m'\n[policy]\n{servers}");
+
+    let gateway = gateway(&options, &[]).await;
+    join_all((0..TOGETHER).map(|_| get(&gateway, "/together"))).await;
+    (gateway, a)
+}
+
+#[tokio::test]
+async fn connections_that_are_reset_fail_no_repeatable_request() {
+    for has_http2 in [false, true] {
+        for concurrency in [1, TOGETHER] {
+            let (gateway, a) = with_full_pool(has_http2, "type = 'off'").await;
+            a.reset.notify_waiters();
+
+            let requests = stream::iter(1..=40).map(|client| get_from(client, &gateway, "/"));
+            let answers: BTreeSet<_> = requests.buffer_unordered(concurrency).collect().await;
+            let case = format!("HTTP/2: {has_http2}, {concurrency} at a time");
+            assert_eq!(answers, [(StatusCode::OK, "a".into())].into(), "{case}");
+            assert_eq!(ejections(&gateway).await, 0, "{case}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn connections_that_are_reset_fail_only_the_posts_in_flight() {
+    for has_http2 in [false, true] {
+        for concurrency in [1, TOGETHER] {
+            let (gateway, a) = with_full_pool(has_http2, "type = 'off'").await;
+            a.reset.notify_waiters();
+
+            let post = async |client| {
+                let post = request("/").method("POST").body(full("")).unwrap();
+                send_from([127, 0, 1, client], gateway.address(), post).await.status()
+            };
+            let statuses: Vec<_> =
+                stream::iter(1..=40).map(post).buffer_unordered(concurrency).collect().await;
+
+            // The gateway cannot know that these have not run.
+            let failed = statuses.iter().filter(|status| **status == 502).count();
+            let case = format!("HTTP/2: {has_http2}, {concurrency} at a time: {statuses:?}");
+            assert!((1..=concurrency).contains(&failed), "{case}");
+            assert_eq!(a.posts.lock().len(), 40 - failed, "{case}");
+            assert_eq!(ejections(&gateway).await, 0, "{case}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn silent_connections_do_not_count_against_their_server() {
+    for has_http2 in [false, true] {
+        let (gateway, a) = with_full_pool(has_http2, "type = 'off'").await;
+        a.silence.notify_waiters();
+
+        let waiting = join_all((1..=10).map(|client| get_from(client, &gateway, "/")));
+        let impatience = async {
+            until(&gateway, "a", "in_flight", 10).await;
+            tokio::time::sleep(Duration::from_millis(300)).await;
+        };
+        tokio::select! {
+            _ = waiting => unreachable!("the connections are silent"),
+            () = impatience => {}
+        }
+        until(&gateway, "a", "in_flight", 0).await;
+
+        assert_eq!(upstream(&gateway, "a").await["state"], "healthy");
+        let moved = timeout(Duration::from_secs(20), visit(&gateway)).await;
+        assert_eq!(moved.expect("the other old connections are closed"), 0);
+    }
+}
+
+#[tokio::test]
+async fn a_client_leaves_permits_of_the_bulkhead_to_others() {
+    let a = Server::start("a", false, None).await;
+    let gateway = gateway(&format!("{PATIENT}[policy]\nbulkhead.limit = 10\n"), &[a.address]).await;
+
+    let greedy = || send(&gateway, request("/").header("x-fail", "cancel").body(full("")).unwrap());
+    let mut running = stream::iter(0..20).map(|_| greedy()).buffer_unordered(20);
+    let mut refused = 0;
+    while refused + a.hanging.load(SeqCst) < 20 {
+        if let Ok(response) = timeout(Duration::from_millis(10), running.next()).await {
+            assert_eq!(response.unwrap().status(), 503);
+            refused += 1;
+        }
+    }
+    assert_eq!(visit(&gateway).await, 0);
+}
