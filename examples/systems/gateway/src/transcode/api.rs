@@ -1,13 +1,17 @@
 //! The REST API that the `google.api.http` annotations of a descriptor set describe.
 
 use std::fs;
+use std::panic::catch_unwind;
 
+use bytes::Bytes;
 use http::uri::PathAndQuery;
 use http::{Method, Uri};
+use prost::Message;
 use prost_reflect::{
     DescriptorPool, DynamicMessage, FieldDescriptor, MessageDescriptor, MethodDescriptor,
     ServiceDescriptor, Value,
 };
+use tower::BoxError;
 
 use super::fields::FieldPath;
 use super::raw_body;
@@ -74,9 +78,9 @@ impl Api {
         let bytes = fs::read(&options.descriptor_set)
             .map_err(|error| invalid(format!("cannot read `{file}`: {error}")))?;
 
-        // It begins with the well-known types, which the details of an error need.
-        let mut types = DescriptorPool::global();
-        types.decode_file_descriptor_set(&*bytes).map_err(|error| {
+        // `prost-reflect` panics on some corrupt files, and a reload must survive them.
+        let types = catch_unwind(|| read_types(&bytes)).unwrap_or(Err("it is corrupt".into()));
+        let types = types.map_err(|error| {
             invalid(format!(
                 "invalid descriptor set `{file}`: {error}: \
                  expected the output of `protoc --include_imports --descriptor_set_out`"
@@ -141,6 +145,22 @@ impl Binding {
         let method = self.method.as_ref().map(Method::as_str);
         (self.template.precedence(), method.is_none(), method == Some("GET"), method)
     }
+}
+
+/// Adds the files one by one, which skips those that occur again in several concatenated descriptor sets.
+fn read_types(descriptor_set: &[u8]) -> Result<DescriptorPool, BoxError> {
+    #[derive(Message)]
+    struct FileDescriptorSet {
+        #[prost(bytes = "bytes", repeated, tag = "1")]
+        files: Vec<Bytes>,
+    }
+
+    // It begins with the well-known types, which the details of an error need.
+    let mut types = DescriptorPool::global();
+    for file in FileDescriptorSet::decode(descriptor_set)?.files {
+        types.decode_file_descriptor_proto(file)?;
+    }
+    Ok(types)
 }
 
 /// Returns the services with these names, or all if there are no names.

@@ -202,7 +202,7 @@ impl Write for Output {
     }
 }
 
-/// Bounds the recursion of the serializer. The decoder's own bound starts anew within each `Any`, so a message could
+/// Bounds the recursion of the serializer. The decoder's own bound starts again within each `Any`, so a message could
 /// overflow the stack.
 #[derive(Default)]
 struct Nesting {

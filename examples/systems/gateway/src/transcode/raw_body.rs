@@ -1,4 +1,4 @@
-//! `google.api.HttpBody`: a message that stands for a body of any content type, instead of JSON.
+//! `google.api.HttpBody`: a message that carries a body of any content type, instead of JSON.
 
 use bytes::Bytes;
 use http::HeaderValue;

@@ -42,7 +42,8 @@ impl Echo {
     /// Sends a request such as `POST /items {"count": 1}`.
     async fn send(&self, line: &str) -> Answer {
         let mut parts = line.splitn(3, ' ');
-        let (method, path) = (parts.next().unwrap(), parts.next().unwrap());
+        let method = parts.next().unwrap();
+        let path = parts.next().unwrap();
         let body = full(parts.next().unwrap_or_default().to_owned());
         read(send(&self.gateway, request(path).method(method).body(body).unwrap()).await).await
     }
@@ -433,12 +434,14 @@ async fn a_check_reports_a_bad_descriptor_set_and_a_reload_keeps_the_old_one() {
     assert_error("google/api/annotations.proto");
     write("api.pb", &proto(&[]));
     assert_error("expected the output of `protoc");
-    fs::remove_file(descriptor_set).unwrap();
+    fs::remove_file(&descriptor_set).unwrap();
     assert_error("cannot read");
 
     assert_eq!(command(&gateway, "/reload").await.status, 409);
     assert_eq!(ask(&gateway, "GET /old", &[]).await.status, 200);
+    // Concatenated descriptor sets are one descriptor set, in which files can occur twice.
     build(&["get: '/new'"]);
+    fs::write(&descriptor_set, fs::read(&descriptor_set).unwrap().repeat(2)).unwrap();
     assert_eq!(command(&gateway, "/reload").await.status, 200);
     assert_eq!(ask(&gateway, "GET /old", &[]).await.status, 404);
     assert_eq!(ask(&gateway, "GET /new", &[]).await.status, 200);
