@@ -11,7 +11,7 @@
 //! | `request`, `fields` | The request message, from the body, the query, and the path |
 //! | `messages`, `response`, `status` | The server's messages and status, and their JSON |
 //! | `json`, `raw_body` | The two formats of bodies |
-//! | `offload` | Threads for large messages |
+//! | `offload`, `wire` | Threads for large messages, and the memory that they need |
 
 mod api;
 mod fields;
@@ -23,6 +23,7 @@ mod request;
 mod response;
 mod status;
 mod template;
+mod wire;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -67,6 +68,8 @@ pub(crate) struct Transcoder {
     response_timeout: Duration,
     longest_pause: Duration,
     upload_rate: u32,
+    /// The most memory for decoding one response. The rest of the client's bound is for its buffers.
+    max_decoded: u64,
 }
 
 impl Transcoder {
@@ -83,6 +86,7 @@ impl Transcoder {
             response_timeout: config.timeouts.response,
             longest_pause: config.timeouts.request_body,
             upload_rate: config.bounds.upload_rate,
+            max_decoded: config.bounds.memory_per_client / 4 * 3,
         })
     }
 
@@ -90,6 +94,18 @@ impl Transcoder {
     pub(crate) fn target(&self, method: &Method, path: &str) -> Result<&str, Problem> {
         let found = self.api.find(method, path).map_err(|allowed| unmatched(&allowed))?;
         Ok(self.api.bindings[found.index].target.path())
+    }
+
+    /// Returns whether a request is a gRPC call that may pass unchanged. That is not the default, because such a call
+    /// would evade the routes that protect single paths of the REST API.
+    fn forwards<B>(&self, request: &Request<B>) -> bool {
+        let service = request.uri().path().split('/').nth(1);
+        let has_service = |name: &String| service == Some(name);
+        let Transcode { forward_grpc, services, .. } = &self.options;
+
+        *forward_grpc
+            && grpc::is_call(request)
+            && (services.is_empty() || services.iter().any(has_service))
     }
 
     async fn answer<F, B>(
@@ -119,7 +135,7 @@ impl Transcoder {
 }
 
 /// Passes a request to a service that is always ready. Translates it if its route has a transcoder, unless it is a
-/// gRPC call already.
+/// gRPC call that the transcoder forwards.
 pub(crate) fn pass<S, B>(
     transcoder: Option<&Arc<Transcoder>>,
     request: Request<RequestBody>,
@@ -130,10 +146,15 @@ where
     S: Clone + Send + 'static,
     B: Body<Data = Bytes, Error: Into<BoxError>> + Send + 'static,
 {
-    let Some(transcoder) = transcoder.filter(|_| !grpc::is_call(&request)) else {
+    let Some(transcoder) = transcoder.filter(|transcoder| !transcoder.forwards(&request)) else {
         let response = next.call(request);
         return Either::Left(response.map(|result| Ok(result?.map(TranscodedBody::Unchanged))));
     };
+
+    if grpc::is_call(&request) {
+        let problem = Problem::Unsupported("This route takes only JSON for this service.");
+        return Either::Right(std::future::ready(Err(problem)).boxed());
+    }
 
     let mut next = next.clone();
     let answer = Arc::clone(transcoder).answer(request, move |call| next.call(call));

@@ -7,12 +7,16 @@ use serde::Deserialize;
 /// The gRPC API that a route offers as JSON.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[expect(clippy::struct_excessive_bools, reason = "independent options")]
 pub struct Transcode {
     /// The file that `protoc --include_imports --descriptor_set_out` has written.
     pub descriptor_set: PathBuf,
     /// The full names of the services, such as `library.Library`. By default, all.
     #[serde(default)]
     pub services: Vec<String>,
+    /// Whether clients can also call all methods of these services with gRPC.
+    #[serde(default)]
+    pub forward_grpc: bool,
     /// Whether unknown fields and query parameters are ignored. Otherwise, they get status 400.
     #[serde(default)]
     pub ignore_unknown: bool,

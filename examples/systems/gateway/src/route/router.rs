@@ -40,7 +40,12 @@ impl Router {
             let others = [false, true].map(|any_case| self.first(request, reading, any_case));
             others.into_iter().flatten().any(|other| other != index && is_guarded(&self.0[other].0))
         };
-        if path::readings(path)?.any(|reading| evades(&reading)) {
+        // A transcoder reads `/admin:reset` as a call for `/admin`.
+        let without_verb = path.rsplit_once(':').filter(|_| transcode.is_some());
+        let mut readings = path::readings(path)?.chain(
+            without_verb.map(|(path, _)| path::readings(path)).transpose()?.into_iter().flatten(),
+        );
+        if readings.any(|reading| evades(&reading)) {
             return Err(Problem::BadRequest("The path is another spelling of a protected path."));
         }
         Ok(index)

@@ -1,5 +1,6 @@
 //! The REST API that the `google.api.http` annotations of a descriptor set describe.
 
+use std::collections::HashSet;
 use std::fs;
 use std::panic::catch_unwind;
 
@@ -42,6 +43,8 @@ pub(super) struct Binding {
     /// The part of the request message that is in the body, if any.
     pub(super) body: Option<Part>,
     pub(super) response_body: Part,
+    /// Whether the request message can contain a `FieldMask`.
+    pub(super) has_masks: bool,
 }
 
 /// The part of a message that is the body of a request or a response.
@@ -99,8 +102,15 @@ impl Api {
     /// Returns the binding of a request, or else the methods that its path has.
     pub(super) fn find(&self, method: &Method, path: &str) -> Result<Match, Vec<&str>> {
         let mut allowed = Vec::new();
+        let mut has_verb = false;
         for (index, binding) in self.bindings.iter().enumerate() {
             let Some(values) = binding.template.capture(path) else { continue };
+            // A known verb with the wrong method must not become a part of a variable.
+            if has_verb && !binding.template.has_verb() {
+                break;
+            }
+            has_verb = binding.template.has_verb();
+
             match &binding.method {
                 Some(own) if own != method && (own, method) != (&Method::GET, &Method::HEAD) => {
                     allowed.push(own.as_str());
@@ -135,6 +145,7 @@ impl Binding {
             method,
             template,
             variables,
+            has_masks: has_masks(&rpc.input(), &mut HashSet::new()),
             body: part(rule, "body", &rpc.input())?,
             response_body: part(rule, "response_body", &rpc.output())?.unwrap_or(Part::Whole),
         })
@@ -225,6 +236,15 @@ fn variable(message: &MessageDescriptor, name: &str) -> Result<FieldPath, String
         return Err(format!("`{name}` is a repeated field or a map"));
     }
     Ok(path)
+}
+
+fn has_masks(message: &MessageDescriptor, visited: &mut HashSet<String>) -> bool {
+    let name = message.full_name();
+    let mut kinds = message.fields().map(|field| field.kind());
+
+    matches!(name, "google.protobuf.FieldMask" | "google.protobuf.Any")
+        || visited.insert(name.to_owned())
+            && kinds.any(|kind| kind.as_message().is_some_and(|it| has_masks(it, visited)))
 }
 
 /// Reads the option `body` or `response_body` of a rule.

@@ -46,7 +46,16 @@ impl InvalidField {
 }
 
 /// Returns the number of values without parsing them, or an error if there are too many or they are nested too deeply.
-pub(super) fn count_values(json: &[u8], max_values: usize) -> Result<usize, InvalidField> {
+///
+/// With `has_masks`, any string may be a `FieldMask`, in which each comma begins a small value.
+pub(super) fn count_values(
+    json: &[u8],
+    max_values: usize,
+    has_masks: bool,
+) -> Result<usize, InvalidField> {
+    const PATHS_PER_VALUE: usize = 8;
+
+    let mut paths = 0;
     let mut depth = 0_usize;
     let mut values = 1;
     let mut is_in_string = false;
@@ -55,7 +64,14 @@ pub(super) fn count_values(json: &[u8], max_values: usize) -> Result<usize, Inva
     while let Some(byte) = bytes.next() {
         match byte {
             b'"' => is_in_string = !is_in_string,
-            b'\\' => _ = bytes.next(),
+            b'\\' => {
+                paths += usize::from(matches!(
+                    bytes.as_slice(),
+                    [b'u', b'0', b'0', b'2', b'c' | b'C', ..]
+                ));
+                bytes.next();
+            }
+            b',' if is_in_string => paths += 1,
             _ if is_in_string => {}
             b'{' | b'[' => {
                 depth += 1;
@@ -70,6 +86,7 @@ pub(super) fn count_values(json: &[u8], max_values: usize) -> Result<usize, Inva
         }
     }
 
+    values += if has_masks { paths / PATHS_PER_VALUE } else { 0 };
     if values > max_values {
         return Err(InvalidField::new("", &format!("more than {max_values} values")));
     }

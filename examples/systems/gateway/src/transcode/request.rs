@@ -40,7 +40,11 @@ impl Input {
         options: &Transcode,
     ) -> Result<usize, InvalidField> {
         let is_json = binding.body.as_ref().is_some_and(|part| !part.is_raw(&binding.rpc.input()));
-        let in_body = if is_json { json::count_values(&self.body, options.max_values)? } else { 0 };
+        let in_body = if is_json {
+            json::count_values(&self.body, options.max_values, binding.has_masks)?
+        } else {
+            0
+        };
         let in_query = self.query.split(['&', '.']).count();
 
         Ok(COPIES * self.len() + MEMORY_PER_VALUE * (in_body + in_query))

@@ -18,7 +18,7 @@ use super::api::Part;
 use super::messages::{BoxBody, Event, Messages};
 use super::offload::offload;
 use super::status::{JSON, Status};
-use super::{Call, raw_body};
+use super::{Call, raw_body, wire};
 use crate::body::budget::attach;
 use crate::protocol::grpc::{self, code};
 use crate::protocol::headers;
@@ -199,31 +199,46 @@ async fn decode(
     finish: fn(Vec<u8>) -> Vec<u8>,
 ) -> Result<Payload, Status> {
     let owned = call.clone();
-    let payload = offload(&call.context.client, message.len(), move || -> Result<_, BoxError> {
-        let binding = owned.binding();
-        let printer = &owned.transcoder.printer;
-        let message = DynamicMessage::decode(binding.rpc.output(), message)?;
-
-        let raw = match &binding.response_body {
-            Part::Whole => raw_body::unwrap(&message),
-            Part::Field(field) => message.get_field(field).as_message().and_then(raw_body::unwrap),
-        };
-        if let Some((content_type, data)) = raw {
-            return Ok(Payload { content_type: Some(content_type), data });
+    let payload = offload(&call.context.client, message.len(), move || {
+        let call = owned;
+        let memory = wire::memory(&call.binding().rpc.output(), &message);
+        if memory as u64 > call.transcoder.max_decoded {
+            let reason = "a message has too many values for `bounds.memory_per_client`";
+            return Err(Status::bad_response(code::RESOURCE_EXHAUSTED, reason));
         }
+        let _decoded = call.charge_response(memory)?;
 
-        let json = match &binding.response_body {
-            Part::Whole => printer.message(&message)?,
-            Part::Field(field) => printer.field(&message, field)?,
-        };
-        Ok(Payload { content_type: None, data: finish(json).into_boxed_slice().into() })
+        let payload = to_payload(&call, message, finish);
+        let Payload { content_type, data } =
+            payload.map_err(|error| Status::bad_response(code::INTERNAL, error))?;
+        let memory = call.charge_response(data.len())?;
+        Ok(Payload { content_type, data: attach(data, memory) })
     });
+    payload.await.map_err(|problem| call.after_call(problem))?
+}
 
-    let payload = payload.await.map_err(|problem| call.after_call(problem))?;
-    let Payload { content_type, data } =
-        payload.map_err(|error| Status::bad_response(code::INTERNAL, error))?;
-    let memory = call.charge_response(data.len())?;
-    Ok(Payload { content_type, data: attach(data, memory) })
+fn to_payload(
+    call: &Call,
+    message: Bytes,
+    finish: fn(Vec<u8>) -> Vec<u8>,
+) -> Result<Payload, BoxError> {
+    let binding = call.binding();
+    let message = DynamicMessage::decode(binding.rpc.output(), message)?;
+
+    let raw = match &binding.response_body {
+        Part::Whole => raw_body::unwrap(&message),
+        Part::Field(field) => message.get_field(field).as_message().and_then(raw_body::unwrap),
+    };
+    if let Some((content_type, data)) = raw {
+        return Ok(Payload { content_type: Some(content_type), data });
+    }
+
+    let printer = &call.transcoder.printer;
+    let json = match &binding.response_body {
+        Part::Whole => printer.message(&message)?,
+        Part::Field(field) => printer.field(&message, field)?,
+    };
+    Ok(Payload { content_type: None, data: finish(json).into_boxed_slice().into() })
 }
 
 impl<B: Default> Default for TranscodedBody<B> {

@@ -40,6 +40,10 @@ impl Template {
         self.variables.iter().map(|(field, _)| field.as_str())
     }
 
+    pub(super) fn has_verb(&self) -> bool {
+        self.verb.is_some()
+    }
+
     /// Returns the decoded value of each variable, or `None` if the path does not match.
     pub(super) fn capture(&self, path: &str) -> Option<Vec<Vec<u8>>> {
         let mut path = path.strip_prefix('/')?;

@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use aws_lc_rs::digest::{SHA256, digest};
 use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair};
+use futures_util::future::join_all;
 use gateway::Config;
 use jsonwebtoken::jwk::{Jwk, JwkSet};
 use jsonwebtoken::{Algorithm, EncodingKey, Header, encode};
@@ -172,20 +173,23 @@ impl System for Gateway {
     /// Uses whatever clients share: connections to servers, buffers, the cache, compression, a bulkhead, and the threads
     /// of the transcoder.
     async fn probe(&self, client: &Client) -> Result {
-        for (request, length) in [
-            (Request::new("POST /plain/echo").body("{text:100000}"), 100_000),
-            (Request::new("GET /cache/2000").anonymous(), 2_000),
-            (Request::new("GET /policy/10"), 10),
-            (Request::new("GET /auth/10").header("authorization", "{user_token}"), 10),
-            (Request::new("POST /grpc/items").body(r#"{"name":"{text:20000}"}"#), 20_011),
-        ] {
-            let response = client.ok(request).await?;
-            ensure!(response.body.len() == length, "expected {length} bytes in {response}");
-        }
+        let requests = [
+            (Request::new("POST /plain/echo").body("{text:100000}"), Some(100_000)),
+            (Request::new("GET /cache/2000").anonymous(), Some(2_000)),
+            (Request::new("GET /compress/2000").header("accept-encoding", "gzip"), None),
+            (Request::new("GET /policy/10"), Some(10)),
+            (Request::new("GET /auth/10").header("authorization", "{user_token}"), Some(10)),
+            (Request::new("POST /grpc/items").body(r#"{"name":"{text:20000}"}"#), Some(20_011)),
+            (Request::new("GET /healthz").port(CONSOLE), None),
+        ];
 
-        client.ok(Request::new("GET /compress/2000").header("accept-encoding", "gzip")).await?;
-        client.ok(Request::new("GET /healthz").port(CONSOLE)).await?;
-        Ok(())
+        let send = async |(request, length): (Request, Option<usize>)| -> Result {
+            let response = client.ok(request).await?;
+            let is_complete = length.is_none_or(|length| response.body.len() == length);
+            ensure!(is_complete, "expected {length:?} bytes in {response}");
+            Ok(())
+        };
+        join_all(requests.map(send)).await.into_iter().collect()
     }
 
     /// Removes a key from the file. The gateway cannot revoke a token, which only expires.
@@ -236,8 +240,8 @@ fn proxy_routes() -> Vec<Route> {
     let cached = Request::new("GET /cache/{unique}/300000").anonymous();
 
     vec![
-        Route::public(upload("POST /plain/echo")).path("/plain/*"),
         Route::public("GET /plain/1000000").path("/plain/*"),
+        Route::public(upload("POST /plain/echo")).path("/plain/*"),
         Route::public(Request::new("GET /plain/events").endless()).path("/plain/*"),
         Route::public(Request::websocket("/plain/socket", &["{text}"])).path("/plain/*"),
         Route::public(upload("POST /unbuffered/echo")).path("/unbuffered/*"),

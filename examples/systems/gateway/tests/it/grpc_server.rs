@@ -78,6 +78,8 @@ pub(crate) async fn start() -> (SocketAddr, Arc<State>) {
     (address, state)
 }
 
+const HEALTH: &str = "/grpc.health.v1.Health/Check";
+
 type Messages = BoxStream<'static, Result<Bytes, Status>>;
 
 async fn serve(
@@ -85,7 +87,7 @@ async fn serve(
     request: http::Request<Body>,
 ) -> Result<http::Response<Body>, Infallible> {
     let method = request.uri().path().to_owned();
-    if method != "/healthz" {
+    if method != HEALTH {
         *state.calls.lock() += 1;
         state.metadata.lock().clone_from(request.headers());
     }
@@ -111,6 +113,7 @@ impl State {
                 let books = self.library(method, request)?;
                 Ok(stream::iter(books).map(|book| Ok(book.encode_to_vec().into())).boxed())
             }
+            None if method == HEALTH => Ok(stream::iter([Ok(Bytes::from_static(&[8, 1]))]).boxed()),
             None => echo(method, request),
         }
     }

@@ -11,9 +11,11 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::process::Command;
 use tonic::Code;
+use tonic::transport::Channel;
 
 use crate::grpc_server::{self, State, compile, readme_block};
 use crate::observe::{assert_fields, why};
+use crate::raw_codec::Raw;
 use crate::support::{Answer, KEY, ask, command, full, gateway, read, request, send, until};
 
 /// A gateway in front of the server `a`.
@@ -54,6 +56,17 @@ impl Echo {
             assert_eq!((answer.status.as_u16(), &parse(&answer.body)), (200, expected), "{line}");
             assert_eq!(answer.header("content-type"), Some("application/json"));
         }
+    }
+
+    /// Calls a method with a client of gRPC.
+    async fn call(&self, method: &str) -> Code {
+        let endpoint = Channel::from_shared(format!("http://{}", self.gateway.address())).unwrap();
+        let mut client = tonic::client::Grpc::new(endpoint.connect().await.unwrap());
+        client.ready().await.unwrap();
+
+        let response =
+            client.unary(tonic::Request::new("".into()), method.parse().unwrap(), Raw).await;
+        response.map_or_else(|status| status.code(), |_| Code::Ok)
     }
 
     /// Returns the HTTP status, and the code in the body.
@@ -210,6 +223,7 @@ async fn an_invalid_request_gets_400_with_its_field_and_reaches_no_server() {
         assert_eq!(echo.error(line).await, (400, json!(3)), "{line}");
     }
     assert_eq!(echo.error("GET /other").await, (404, json!(5)));
+    assert_eq!(echo.error("DELETE /items/a:child").await, (405, json!(12)));
     assert_eq!(echo.error("POST /stream").await, (501, json!(12)));
     let answer = echo.send("PUT /items/a").await;
     assert_eq!((answer.status.as_u16(), answer.header("allow")), (405, Some("DELETE, GET, PATCH")));
@@ -313,6 +327,10 @@ async fn sizes_and_recursion_have_bounds() {
     assert_eq!(post(json!({ "name": "a".repeat(1_000_000) }).to_string()).await, (413, json!(8)));
     assert_eq!(post(json!({ "tags": vec![""; 100] }).to_string()).await, (400, json!(3)));
     assert_eq!(post(json!({ "name": "\",{".repeat(100) }).to_string()).await.0, 200);
+    assert_eq!(
+        post(format!(r#"{{"mask":"{}"}}"#, r"a,a\u002c".repeat(500))).await,
+        (400, json!(3))
+    );
     assert_eq!(post(nested(29)).await.0, 200);
     assert_eq!(post(nested(30)).await, (400, json!(3)));
     assert_eq!(echo.error(&format!("GET /any?{}name=a", "child.".repeat(2000))).await.0, 400);
@@ -331,6 +349,9 @@ async fn sizes_and_recursion_have_bounds() {
         let body = json!({ "reply": BASE64_STANDARD.encode(reply) });
         assert_eq!(post(body.to_string()).await, (502, json!(13)));
     }
+    // Each child takes 4 bytes on the wire, and about 800 in memory.
+    let children = BASE64_STANDARD.encode([0x4a, 2, 0x10, 1].repeat(100_000));
+    assert_eq!(post(json!({ "reply": children }).to_string()).await, (502, json!(8)));
     assert_eq!(post(json!({ "padding": 1_000_001 }).to_string()).await, (502, json!(8)));
 }
 
@@ -348,6 +369,30 @@ async fn calls_pass_the_authentication_and_the_limit_of_their_route() {
     assert_eq!((answer.status.as_u16(), &parse(&answer.body)["code"]), (429, &json!(8)));
     assert_ne!(answer.header("retry-after").unwrap(), "1");
     assert_eq!(*echo.server.calls.lock(), 1);
+}
+
+#[tokio::test]
+async fn neither_a_verb_nor_grpc_evades_a_protected_path() {
+    let directory = TempDir::new().unwrap();
+    let Some(file) = compile(directory.path(), &["--include_imports", "echo.proto"]) else {
+        return;
+    };
+    let public = format!(
+        "name = 'secret'\npath = '/items/secret/*'\nauth = true\n[[route]]\ntranscode.descriptor_set = '{}'\n{KEY}",
+        file.display()
+    );
+    let Some(echo) = Echo::start("", &public).await else { return };
+
+    assert_eq!(echo.send("GET /items/other:child").await.status, 200);
+    assert_eq!(echo.send("GET /items/secret").await.status, 401);
+    assert_eq!(echo.send("GET /items/secret:child").await.status, 400);
+    assert_eq!(echo.call("/test.Echo/Unary").await, Code::Unimplemented);
+
+    let Some(echo) = Echo::start("forward_grpc = true, services = ['test.Echo']", "").await else {
+        return;
+    };
+    assert_eq!(echo.call("/test.Echo/Unary").await, Code::Ok);
+    assert_eq!(echo.call("/test.Admin/Unary").await, Code::Unimplemented);
 }
 
 #[tokio::test]
