@@ -136,16 +136,20 @@ impl System for Gateway {
     fn describe(&self) -> Description {
         let file = |name| self.directory.join(name).display().to_string();
 
-        Description::new(env!("CARGO_BIN_EXE_gateway"), env!("CARGO_MANIFEST_DIR"), 8080)
-            .port(CONSOLE, 9090)
-            .options(&["--config", &file("gateway.toml")])
-            .low_rate_limit(&["--config", &file("low-limit.toml")])
-            .env("GATEWAY_TOKEN", "the-token-of-the-console")
-            .http2()
-            .depends_on(Dependency::Redis, "redis_available")
-            .routes(proxy_routes())
-            .routes(console_routes())
-            .readme_setup(&self.readme_setup())
+        let description =
+            Description::new(env!("CARGO_BIN_EXE_gateway"), env!("CARGO_MANIFEST_DIR"), 8080)
+                .port(CONSOLE, 9090)
+                .options(&["--config", &file("gateway.toml")])
+                .low_rate_limit(&["--config", &file("low-limit.toml")])
+                .env("GATEWAY_TOKEN", "the-token-of-the-console")
+                .depends_on(Dependency::Redis, "redis_available")
+                .routes(proxy_routes())
+                .routes(console_routes())
+                .readme_setup(&self.readme_setup());
+
+        // Without optimization, one scene over HTTP/2 takes most of a minute, so the sample leaves them out.
+        let is_sample = !testing::is_long() && std::env::var_os("VOUSSOIR_SCENE").is_none();
+        if is_sample { description } else { description.http2() }
     }
 
     async fn sign_up(&self, client: &mut Client, role: Role) -> Result {
