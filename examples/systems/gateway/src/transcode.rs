@@ -59,6 +59,9 @@ use crate::protocol::headers;
 use crate::protocol::problem::Problem;
 use crate::upstream::context::RequestContext;
 
+/// A buffer of a message counts twice. These buffers move between threads, whose allocators keep the freed ones for a while.
+const BUFFER_COST: usize = 2;
+
 /// The gRPC API of a route.
 #[derive(Debug)]
 pub(crate) struct Transcoder {
@@ -240,7 +243,8 @@ impl Call {
 
             let frame = messages::frame(&message, options.max_message).ok_or(Problem::TooLarge)?;
             // The policy keeps a copy of its start for retries.
-            let memory = call.charge(frame.len() + memory_for(frame.len() as u64) as usize)?;
+            let memory =
+                call.charge(BUFFER_COST * frame.len() + memory_for(frame.len() as u64) as usize)?;
             Ok(attach(frame, memory))
         })
         .await?
@@ -258,7 +262,7 @@ impl Call {
             if length > options.max_message as u64 {
                 return Err(Problem::TooLarge);
             }
-            memory.grow_to(length)?;
+            memory.grow_to(length.saturating_mul(BUFFER_COST as u64))?;
             data.reserve_exact(length as usize - data.len());
 
             let Some(frame) = body.frame().await else { return Ok(attach(data.into(), memory)) };

@@ -18,7 +18,7 @@ use super::api::Part;
 use super::messages::{BoxBody, Event, Messages};
 use super::offload::offload;
 use super::status::{JSON, Status};
-use super::{Call, raw_body, wire};
+use super::{BUFFER_COST, Call, raw_body, wire};
 use crate::body::budget::attach;
 use crate::protocol::grpc::{self, code};
 use crate::protocol::headers;
@@ -172,7 +172,7 @@ impl Reader {
     /// Returns the next message, or `None` if the call has succeeded.
     async fn next(&mut self) -> Result<Option<Bytes>, Status> {
         let deadline = self.call.deadline;
-        let event = self.messages.next(|length| self.call.charge_response(length));
+        let event = self.messages.next(|length| self.call.charge_response(BUFFER_COST * length));
         let event = match deadline {
             Some(deadline) => timeout_at(deadline, event).await.ok(),
             None => Some(event.await),
@@ -211,7 +211,7 @@ async fn decode(
         let payload = to_payload(&call, message, finish);
         let Payload { content_type, data } =
             payload.map_err(|error| Status::bad_response(code::INTERNAL, error))?;
-        let memory = call.charge_response(data.len())?;
+        let memory = call.charge_response(BUFFER_COST * data.len())?;
         Ok(Payload { content_type, data: attach(data, memory) })
     });
     payload.await.map_err(|problem| call.after_call(problem))?
