@@ -48,7 +48,7 @@ fn add(
                 payload = name.and_then(|name| message.parent_pool().get_message_by_name(name));
             }
             Some(Kind::Bytes) if is_any => {
-                _ = payload.as_ref().and_then(|it| add(it, content, depth, total))
+                _ = payload.as_ref().and_then(|it| add(it, content, depth, total));
             }
             Some(Kind::String | Kind::Bytes) | None => {}
             // The others are packed lists.
