@@ -8,5 +8,15 @@
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> std::process::ExitCode {
+    avoid_huge_pages();
     gateway::cli::run()
+}
+
+/// With transparent huge pages, the unused parts of all buffers become resident. That adds up to 75% to the memory that a
+/// client can take. The environment variable of the allocator takes precedence.
+fn avoid_huge_pages() {
+    #[cfg(target_os = "linux")]
+    if std::env::var_os("MIMALLOC_ALLOW_THP").is_none() {
+        let _ = nix::sys::prctl::set_thp_disable(true);
+    }
 }

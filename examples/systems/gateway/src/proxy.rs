@@ -80,8 +80,8 @@ pub(crate) fn answer(
     let mut record = RequestRecord::new(Arc::clone(state), Texts::of(&request), address);
     let mut finish = None;
     let mut is_transcoded = false;
-    let mut overflow = Overflow::Spill { min_rate: snapshot.bounds.download_rate };
-    let spill = overflow;
+    let mut buffers_responses = true;
+    let download_rate = snapshot.bounds.download_rate;
     let next = admitted.and_then(|running| {
         record.running = Some(Arc::new(running));
         request.body_mut().reserve(|| slot.window())?;
@@ -93,9 +93,7 @@ pub(crate) fn answer(
         }
         let route = snapshot.route(&request)?;
         record.note_route(&route.metrics);
-        if !route.config.buffer_responses {
-            overflow = Overflow::Backpressure;
-        }
+        buffers_responses = route.config.buffer_responses;
         is_transcoded = route.config.transcode.is_some() && !is_grpc;
         finish = ResponseTransform::new(&route.config, &request)
             .map(|finish| (finish, Arc::clone(route)));
@@ -160,17 +158,31 @@ pub(crate) fn answer(
             *response.body_mut() = Content::default();
         }
 
-        let (head, content) = response.into_parts();
-        // A stored response has no server that could wait, and would keep its whole body alive.
-        let is_cached = record.entry.cached;
-        let overflow = || match overflow {
-            _ if is_cached => spill,
-            _ if is_stream(&head.headers) => Overflow::Backpressure,
-            overflow => overflow,
-        };
-        let body = ResponseBody::new(content, response_memory, overflow, record);
-        Response::from_parts(head, body)
+        read_ahead(response, response_memory, buffers_responses, download_rate, record)
     }
+}
+
+/// Begins to read the body of a response, so that its server need not wait for the client.
+fn read_ahead(
+    response: Response<Content>,
+    memory: Charge,
+    route_buffers: bool,
+    download_rate: u32,
+    record: Box<RequestRecord>,
+) -> Response<ResponseBody> {
+    let (head, content) = response.into_parts();
+    // A stored response has no server that could wait, and would keep its whole body alive.
+    let is_cached = record.entry.cached;
+    let overflow = || {
+        if is_cached || (route_buffers && !is_stream(&head.headers)) {
+            Overflow::Spill { min_rate: download_rate }
+        } else {
+            Overflow::Backpressure
+        }
+    };
+
+    let body = ResponseBody::new(content, memory, overflow, record);
+    Response::from_parts(head, body)
 }
 
 /// Charges a response while the gateway can still send an error instead.

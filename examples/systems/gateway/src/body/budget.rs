@@ -196,14 +196,18 @@ impl Account {
         let add = |counter: &AtomicU64, bound: u64| {
             let sum =
                 |used: u64| used.checked_add(bytes).filter(|sum| *sum <= priority.part_of(bound));
-            counter.fetch_update(Relaxed, Relaxed, sum).is_ok()
+            counter.fetch_update(Relaxed, Relaxed, sum).map(|used| used + bytes)
         };
 
+        let share = total.bound_per_client.load(Relaxed);
         let is_proxy = self.0.client.is_none();
-        if !add(own, if is_proxy { u64::MAX } else { total.bound_per_client.load(Relaxed) }) {
-            return Err(Exceeded::Client);
-        }
-        if !add(total.used.inner(), total.bound.load(Relaxed)) {
+        let held =
+            add(own, if is_proxy { u64::MAX } else { share }).map_err(|_| Exceeded::Client)?;
+
+        // The last quarter is for clients that hold little, so that a few greedy ones cannot lock them out.
+        let bound = total.bound.load(Relaxed);
+        let is_modest = held <= share / 16;
+        if add(total.used.inner(), if is_modest { bound } else { bound - bound / 4 }).is_err() {
             own.fetch_sub(bytes, Relaxed);
             return Err(Exceeded::Total);
         }

@@ -30,8 +30,11 @@ const STREAMS: [&str; 2] = ["text/event-stream", grpc::MEDIA_TYPE];
 /// A client that reads this many bytes per second is about as fast as the disk, so the server waits for it instead.
 const FAST_CLIENT: u32 = 100_000_000;
 
-/// The time that a client has in addition, so that its task can begin to run.
-const HEAD_START: Duration = Duration::from_millis(5);
+/// The time that a fast client has in addition, so that its task can begin to run.
+const FAST_HEAD_START: Duration = Duration::from_millis(5);
+
+/// The time that a client has in addition if there is no disk space, so that TCP can speed up or repeat a packet.
+const HEAD_START: Duration = Duration::from_secs(1);
 
 /// What happens to the bytes that do not fit into memory.
 #[derive(Clone, Copy, Debug)]
@@ -102,7 +105,8 @@ where
         let _ = writer.push(data, is_last);
     }
 
-    let mut pump = Pump { writer, overflow: overflow(), waited: Duration::ZERO };
+    let mut pump =
+        Pump { writer, overflow: overflow(), waited: Duration::ZERO, disk_failure: None };
     let task = tokio::spawn(async move {
         let end = pump.run(body, first).await;
         pump.writer.finish(end.unwrap_or_else(End::Error));
@@ -115,6 +119,7 @@ struct Pump {
     overflow: Overflow,
     /// How long the server has waited for the client, in all.
     waited: Duration,
+    disk_failure: Option<Problem>,
 }
 
 impl Pump {
@@ -156,20 +161,38 @@ impl Pump {
             return Ok(());
         };
 
-        if self.client_keeps_up(FAST_CLIENT).await {
+        if self.client_keeps_up(FAST_CLIENT, FAST_HEAD_START).await {
             return Ok(());
         }
-        match self.writer.spill().await {
-            Err(problem) if !self.client_keeps_up(min_rate).await => Err(problem),
-            _ => Ok(()),
+        let Err(problem) = self.spill().await else { return Ok(()) };
+
+        // Otherwise, a client could turn buffering off by filling its share with other bodies.
+        let is_large = self.writer.file_length() >= self.writer.disk_bound() / 4;
+        let may_wait = problem != Problem::TooManyBytes || is_large || min_rate == 0;
+        if may_wait && self.client_keeps_up(min_rate, HEAD_START).await {
+            Ok(())
+        } else {
+            Err(problem)
         }
     }
 
+    async fn spill(&mut self) -> Result<(), Problem> {
+        // A disk that hangs must not delay each block by its timeout.
+        if let Some(problem) = self.disk_failure {
+            return Err(problem);
+        }
+
+        // A huge download leaves half of the share to the other requests of its client.
+        let spilled = self.writer.spill(self.writer.disk_bound() / 2).await;
+        self.disk_failure = spilled.err().filter(|it| matches!(it, Problem::DiskFailed(_)));
+        spilled
+    }
+
     /// Waits for the client to read, but in all no longer than the bytes that it has read take at this `rate`.
-    async fn client_keeps_up(&mut self, rate: u32) -> bool {
+    async fn client_keeps_up(&mut self, rate: u32, head_start: Duration) -> bool {
         let earned = Duration::from_secs(self.writer.bytes_read()).checked_div(rate);
         let left =
-            earned.unwrap_or(Duration::MAX).saturating_add(HEAD_START).saturating_sub(self.waited);
+            earned.unwrap_or(Duration::MAX).saturating_add(head_start).saturating_sub(self.waited);
         if left.is_zero() {
             return false;
         }

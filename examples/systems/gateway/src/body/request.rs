@@ -172,7 +172,7 @@ impl Upload {
             min_rate.note_bytes(data.len());
             writer.push(&mut data, false)?;
             while !data.is_empty() {
-                writer.spill().await?;
+                writer.spill(u64::MAX).await?;
                 writer.push(&mut data, false)?;
             }
         }

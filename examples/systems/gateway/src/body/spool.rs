@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tower::BoxError;
 
-use crate::body::budget::{Charge, attach};
+use crate::body::budget::{Charge, Resource, attach};
 use crate::body::temp_file::TempFile;
 use crate::protocol::problem::Problem;
 
@@ -104,8 +104,17 @@ impl SpoolWriter {
     }
 
     /// Moves the block in memory to the file, if it is full. After an error, the block is still in memory.
-    pub(crate) async fn spill(&mut self) -> Result<(), Problem> {
-        let file = self.shared.state.lock().file.clone();
+    pub(crate) async fn spill(&mut self, max_file_length: u64) -> Result<(), Problem> {
+        let file = {
+            let state = self.shared.state.lock();
+            if state.newest.len() < BLOCK {
+                return Ok(());
+            }
+            if state.free.is_empty() && self.file_length + BLOCK as u64 > max_file_length {
+                return Err(Problem::TooManyBytes);
+            }
+            state.file.clone()
+        };
         let file = match file {
             Some(file) => file,
             None => TempFile::create(self.shared.memory.account()).await?,
@@ -142,6 +151,15 @@ impl SpoolWriter {
     /// Returns the number of bytes that the reader has taken.
     pub(crate) fn bytes_read(&self) -> u64 {
         self.shared.state.lock().bytes_read
+    }
+
+    pub(crate) fn file_length(&self) -> u64 {
+        self.file_length
+    }
+
+    /// Returns the most disk space that the client can ever hold.
+    pub(crate) fn disk_bound(&self) -> u64 {
+        self.shared.memory.account().bound(Resource::Disk)
     }
 
     /// Sets the length of the whole body.

@@ -106,12 +106,20 @@ pub struct Bounds {
     pub disk_per_client: u64,
     /// The lowest speed of a response that fits into no temporary file, in bytes per second.
     pub download_rate: u32,
-    /// The directory for temporary files. By default, that of the system.
+    /// The directory for temporary files. By default, `TMPDIR`, or else `/var/tmp` or `/tmp`.
     pub temp_directory: Option<PathBuf>,
 }
 
 impl Bounds {
     pub(crate) fn temp_directory(&self) -> PathBuf {
-        self.temp_directory.clone().unwrap_or_else(std::env::temp_dir)
+        self.temp_directory.clone().unwrap_or_else(|| {
+            // Many systems keep `/tmp` in memory.
+            let is_unset = cfg!(unix) && std::env::var_os("TMPDIR").is_none();
+            if is_unset && tempfile::tempfile_in("/var/tmp").is_ok() {
+                "/var/tmp".into()
+            } else {
+                std::env::temp_dir()
+            }
+        })
     }
 }

@@ -18,12 +18,14 @@ pub(crate) struct RequestIds {
     ids: Snowflake,
     /// A random number, so that several gateways create different ids.
     gateway: u64,
+    /// The same number in Base62.
+    gateway_text: String,
 }
 
 /// The number of a request.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct RequestNumber {
-    gateway: u64,
+pub(crate) struct RequestNumber<'a> {
+    source: &'a RequestIds,
     id: u64,
 }
 
@@ -36,17 +38,18 @@ impl RequestIds {
             .when_exhausted(borrow)
             .when_clock_behind(borrow)
             .build()?;
-        Ok(Self { ids, gateway: rand::random() })
+        let gateway = rand::random();
+        Ok(Self { ids, gateway, gateway_text: Base62::encode_fixed(gateway) })
     }
 
-    pub(crate) fn next(&self) -> RequestNumber {
+    pub(crate) fn next(&self) -> RequestNumber<'_> {
         // The ids last until the year 2080.
         let id = self.ids.next().map_or(1, SnowflakeId::to_u64);
-        RequestNumber { gateway: self.gateway, id }
+        RequestNumber { source: self, id }
     }
 }
 
-impl RequestNumber {
+impl RequestNumber<'_> {
     /// Returns the id of a request, which sorts by time, such as `1ptWyK4WgZU-5tXaP0kQz1b`. If the client
     /// sent an id that belongs in a log, returns that one.
     pub(crate) fn get_or_insert(self, headers: &mut HeaderMap) -> HeaderValue {
@@ -56,8 +59,8 @@ impl RequestNumber {
         {
             return id.clone();
         }
-        let text = Base62::encode_fixed;
-        let id = [text(self.id).as_bytes(), b"-", text(self.gateway).as_bytes()].concat();
+
+        let id = [&Base62::encode_fixed(self.id), "-", &self.source.gateway_text].concat();
         let id = HeaderValue::from_maybe_shared(Bytes::from(id)).expect("letters and digits");
         headers.insert(REQUEST_ID, id.clone());
         id
@@ -67,7 +70,8 @@ impl RequestNumber {
     /// the same id. Other traces pass through unchanged, because the gateway exports no spans.
     pub(crate) fn start_trace(self, headers: &mut HeaderMap) {
         if !headers.get(TRACEPARENT).is_some_and(|given| is_valid(given.as_bytes())) {
-            let header = format!("00-{:016x}{id:016x}-{id:016x}-01", self.gateway, id = self.id);
+            let header =
+                format!("00-{:016x}{id:016x}-{id:016x}-01", self.source.gateway, id = self.id);
             headers.insert(TRACEPARENT, header.try_into().expect("letters and digits"));
             headers.remove("tracestate");
         }

@@ -57,6 +57,9 @@ pub(crate) struct Slot {
     /// With HTTP/2, the running uploads share one receive window.
     window: Mutex<Weak<Charge>>,
     is_over_budget: AtomicBool,
+    /// The requests that have ended, except that HTTP/2 has not sent their last frames.
+    ended_requests: AtomicUsize,
+    speaks_http10: AtomicBool,
 }
 
 /// The permit for one request or WebSocket, and its memory.
@@ -66,6 +69,7 @@ pub(crate) struct Running {
     pub(crate) memory: Charge,
     /// Whether it counts for `bounds.per_client`, which a rejection does not.
     is_admitted: bool,
+    has_ended: AtomicBool,
 }
 
 impl Connections {
@@ -113,6 +117,8 @@ impl Connections {
             max_requests,
             window: Mutex::default(),
             is_over_budget: false.into(),
+            ended_requests: 0.into(),
+            speaks_http10: false.into(),
         }))
     }
 
@@ -192,7 +198,7 @@ impl Slot {
     fn occupy(self: &Arc<Self>, account: &Account) -> Running {
         self.activity.requests.fetch_add(1, Relaxed);
         let memory = account.empty_charge(Resource::Memory);
-        Running { slot: Arc::clone(self), memory, is_admitted: false }
+        Running { slot: Arc::clone(self), memory, is_admitted: false, has_ended: false.into() }
     }
 
     /// Charges more memory for the connection itself. If it does not fit, closes the connection and returns `false`.
@@ -232,14 +238,26 @@ impl Slot {
         self.backlog.release();
     }
 
+    pub(crate) fn note_http10(&self) {
+        self.speaks_http10.store(true, Relaxed);
+    }
+
+    pub(crate) fn speaks_http10(&self) -> bool {
+        self.speaks_http10.load(Relaxed)
+    }
+
     pub(crate) fn is_idle(&self) -> bool {
         self.activity.is_idle()
     }
 
-    /// Waits until the connection has been idle for this time.
+    /// Waits until the connection has been idle for this time. Last frames that the client does not accept do not count,
+    /// because nothing else limits their time.
     pub(crate) async fn idle_for(&self, time: Duration) {
+        let Activity { requests, is_blocked, .. } = &*self.activity;
         let left = || {
-            if self.is_idle() {
+            if requests.load(Relaxed) <= self.ended_requests.load(Relaxed)
+                && !is_blocked.load(Relaxed)
+            {
                 time.checked_sub(self.activity.last_use.lock().elapsed())
             } else {
                 Some(time)
@@ -268,18 +286,24 @@ impl Drop for Slot {
 }
 
 impl Running {
+    /// Notes that the response has ended. Call it only once.
     pub(crate) fn note_end(&self, now: Instant) {
         *self.slot.activity.last_use.lock() = now;
+        self.has_ended.store(true, Relaxed);
+        self.slot.ended_requests.fetch_add(1, Relaxed);
     }
 }
 
 impl Drop for Running {
     fn drop(&mut self) {
-        let Slot { activity, backlog, requests_of_client, .. } = &*self.slot;
+        let Slot { activity, backlog, requests_of_client, ended_requests, .. } = &*self.slot;
         if activity.is_blocked.load(Relaxed) {
             backlog.absorb(&self.memory);
         }
 
+        if *self.has_ended.get_mut() {
+            ended_requests.fetch_sub(1, Relaxed);
+        }
         activity.requests.fetch_sub(1, Relaxed);
         if self.is_admitted {
             requests_of_client.fetch_sub(1, Relaxed);

@@ -34,6 +34,9 @@ const REQUEST: u64 = 20 << 10;
 /// The part of it that a response may use without a further charge, so that a small one never fails.
 const SMALL_RESPONSE: u64 = 8 << 10;
 
+/// The part of a response without a length that is charged before its status is sent. A later charge can only cut it off.
+const UNKNOWN_LENGTH: u64 = 4 << 10;
+
 /// Returns the memory of a request without its bodies. Retries and the upstream's connection copy the headers.
 pub(super) fn request<B>(request: &Request<B>) -> u64 {
     let target = request.uri().path_and_query().map_or(0, |target| target.as_str().len());
@@ -44,6 +47,7 @@ pub(super) fn request<B>(request: &Request<B>) -> u64 {
 
 /// Returns the memory that a response adds to its request, as far as its headers tell.
 pub(super) fn response(response: &Response<impl Body>) -> u64 {
-    let memory = headers::memory(response.headers()) + memory_for(response.size_hint().lower());
+    let length = response.size_hint().exact().unwrap_or(UNKNOWN_LENGTH);
+    let memory = headers::memory(response.headers()) + memory_for(length);
     if memory > SMALL_RESPONSE { memory } else { 0 }
 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{AbortHandle, Abortable, FutureExt};
-use http::{Request, Response};
+use http::{Request, Response, Version};
 use hyper::body::Incoming;
 use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
@@ -196,6 +196,9 @@ impl Inbound {
         &self,
         request: Request<Incoming>,
     ) -> impl Future<Output = Result<Response<ResponseBody>, Infallible>> + use<> {
+        if request.version() == Version::HTTP_10 {
+            self.slot.note_http10();
+        }
         proxy::answer(&self.state, &self.peer, &self.slot, request).map(Ok)
     }
 

@@ -4,8 +4,11 @@ use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
+use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio_util::either::Either;
 
 use crate::protocol::tls::Stream;
 use crate::proxy::connection_limits::Slot;
@@ -18,11 +21,12 @@ pub(super) struct Metered {
     largest_read: usize,
     /// The part of it that has been charged.
     charged: usize,
+    is_shut_down: bool,
 }
 
 impl Metered {
     pub(super) fn new(stream: Stream, slot: Arc<Slot>) -> Self {
-        Self { stream, slot, largest_read: 0, charged: 0 }
+        Self { stream, slot, largest_read: 0, charged: 0, is_shut_down: false }
     }
 
     fn note_write<T>(&self, polled: Poll<T>) -> Poll<T> {
@@ -30,6 +34,19 @@ impl Metered {
             self.slot.note_blocked();
         }
         polled
+    }
+}
+
+impl Drop for Metered {
+    fn drop(&mut self) {
+        // With HTTP/1.0, a body can end with its connection. Only a reset shows that it was cut off.
+        if self.slot.speaks_http10() && !self.is_shut_down {
+            let socket = match &self.stream {
+                Either::Left(socket) => socket,
+                Either::Right(tls) => tls.get_ref().0,
+            };
+            let _ = SockRef::from(socket).set_linger(Some(Duration::ZERO));
+        }
     }
 }
 
@@ -86,6 +103,7 @@ impl AsyncWrite for Metered {
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.is_shut_down = true;
         Pin::new(&mut self.stream).poll_shutdown(cx)
     }
 }

@@ -18,7 +18,8 @@ use hyper::client::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use rand::prelude::*;
 use serde_json::json;
-use tokio::net::TcpSocket;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpSocket, TcpStream};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
@@ -267,8 +268,13 @@ async fn start(options: &str) -> (Gateway, Upstream) {
 async fn no_client_keeps_a_server_waiting() {
     let (gateway, server) = start("").await;
     for case in cases(&SIZES, 60) {
+        let earlier = server.requests();
         assert!(play(&gateway, case, Some(&server)).await, "{case:?}");
         until_nothing_is_held(&gateway).await;
+
+        if case.client == Behavior::DisconnectsInUpload && case.upload > 0 {
+            assert_eq!(server.requests(), earlier, "the server got half an upload: {case:?}");
+        }
     }
 }
 
@@ -297,7 +303,12 @@ async fn at_any_bound_a_body_is_right_or_fails_and_all_charges_end() {
         let (gateway, _server) = start(&format!("[bounds]\n{bounds}")).await;
         for cases in cases(&SIZES, 24).chunks(24) {
             let served = join_all(cases.iter().map(|case| play(&gateway, *case, None))).await;
-            assert!(!bounds.is_empty() || !served.contains(&false), "{served:?} {cases:?}");
+            for (case, is_served) in cases.iter().zip(served) {
+                let needs_disk = case.upload.max(case.download) > SMALL;
+                let may_fail =
+                    bounds.starts_with("memory") || (bounds.starts_with("disk") && needs_disk);
+                assert!(is_served || may_fail, "{bounds}: {case:?}");
+            }
             until_nothing_is_held(&gateway).await;
         }
         assert!(play(&gateway, Case::new(1000, 1000), None).await, "{bounds}");
@@ -333,11 +344,11 @@ async fn a_client_that_has_used_up_its_disk_space_holds_no_server_and_harms_no_o
     let unread = greedy.begin(to, Case { is_http2: true, ..Case::new(0, LARGE) }).await;
     until(&gateway, "a", "in_flight", 0).await;
 
-    let rejected = read(greedy.begin(to, Case::new(500_000, 0)).await).await;
+    let rejected = read(greedy.begin(to, Case::new(900_000, 0)).await).await;
     assert_eq!(rejected.status, 429);
     assert!(rejected.body.contains("too-many-bytes"), "{}", rejected.body);
     let mut other = Client { host: 1, ..Client::default() };
-    assert_eq!(other.begin(to, Case::new(500_000, 0)).await.status(), 200);
+    assert_eq!(other.begin(to, Case::new(900_000, 0)).await.status(), 200);
     assert_eq!(other.begin(to, Case::new(LARGE, 0)).await.status(), 413);
 
     let id = unread.headers()["x-request-id"].to_str().unwrap().to_owned();
@@ -347,6 +358,73 @@ async fn a_client_that_has_used_up_its_disk_space_holds_no_server_and_harms_no_o
         &json!({ "problem": "too-many-bytes", "end": "client" }),
     );
     assert_eq!(metric(&gateway, "gateway_upstream_unanswered_total{upstream=\"a\"}").await, 0);
+}
+
+/// Sends most of an upload, which then holds this many blocks of disk space.
+async fn hold_disk(gateway: &Gateway, host: u8, blocks: usize) -> TcpStream {
+    let total = metric(gateway, "gateway_client_disk_bytes").await + (blocks * SMALL) as u64;
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.bind(([127, 0, 59, host + 1], 0).into()).unwrap();
+    let mut stream = socket.connect(gateway.address()).await.unwrap();
+
+    let length = blocks * SMALL + 2;
+    let head = format!("POST / HTTP/1.1\r\nhost: a\r\ncontent-length: {length}\r\n\r\n");
+    stream.write_all(&[head.as_bytes(), &CONTENT[..length - 1]].concat()).await.unwrap();
+    until_metric(gateway, &format!("gateway_client_disk_bytes {total}")).await;
+    stream
+}
+
+#[tokio::test]
+async fn a_client_cannot_turn_buffering_off_by_filling_its_disk_space() {
+    let bounds = format!("[bounds]\ndisk_per_client = {}\ndownload_rate = 1", 16 * SMALL);
+    let (gateway, _server) = start(&bounds).await;
+    let _upload = hold_disk(&gateway, 0, 16).await;
+
+    let mut client = Client::default();
+    let _unread = client.begin(gateway.address(), Case::new(0, LARGE)).await;
+    until(&gateway, "a", "in_flight", 0).await;
+}
+
+#[tokio::test]
+async fn greedy_clients_leave_disk_space_for_modest_ones() {
+    let bounds = format!("[bounds]\ndisk = {}\ndisk_per_client = {}", 32 * SMALL, 32 * SMALL);
+    let (gateway, _server) = start(&bounds).await;
+    let _uploads = (hold_disk(&gateway, 1, 12).await, hold_disk(&gateway, 2, 12).await);
+
+    for (host, blocks, status) in [(3, 3, 200), (4, 4, 507)] {
+        let mut client = Client { host, ..Client::default() };
+        let response = client.begin(gateway.address(), Case::new(blocks * SMALL, 0)).await;
+        assert_eq!(response.status(), status);
+    }
+}
+
+#[tokio::test]
+async fn a_cut_response_does_not_look_complete_with_http_1_0() {
+    let start = "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n1\r\nx\r\n";
+    let whole = "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n1\r\nx\r\n0\r\n\r\n";
+
+    for response in [start, whole] {
+        let server = Upstream::raw(response).await;
+        let gateway = gateway(ONLY_CALLS, &[server.address]).await;
+        let mut client = TcpStream::connect(gateway.address()).await.unwrap();
+        client.write_all(b"GET / HTTP/1.0\r\n\r\n").await.unwrap();
+        assert_eq!(client.read_to_end(&mut Vec::new()).await.is_ok(), response == whole);
+    }
+}
+
+#[tokio::test]
+async fn the_last_frame_of_a_stream_has_a_deadline() {
+    let server = Upstream::named("more than one byte").await;
+    let gateway =
+        gateway("[timeouts]\nrequest_head = '1s'\nsend = '500ms'", &[server.address]).await;
+    let stream = TokioIo::new(TcpStream::connect(gateway.address()).await.unwrap());
+    let mut options = http2::Builder::new(TokioExecutor::new());
+    let (mut client, connection) =
+        options.initial_stream_window_size(1).handshake(stream).await.unwrap();
+    tokio::spawn(connection);
+
+    let _unread = client.send_request(crate::fairness::target("/")).await.unwrap();
+    until_nothing_is_held(&gateway).await;
 }
 
 #[tokio::test]

@@ -28,12 +28,12 @@ const STREAM: &str = "all_routes = { buffer_requests = false, buffer_responses =
 const ATTACKS: [Attack; 19] = [
     ("rejected streams", "", 0, |_| http2(0, |id| request(id, "GET", "/", &[]))),
     ("unread responses", "", 0, |_| http1("GET /large", "")),
+    ("incomplete uploads", "", 0, |_| upload(1_000_000)),
     ("incomplete headers", "", 0, |_| format!("GET / HTTP/1.1\r\nx: {}", long(64_000)).into()),
     ("large headers", "", 0, |_| http1("GET /hang", &format!("x: {}\r\n", long(64_000)))),
     ("long paths", "", 0, |_| {
         http1(&format!("GET /{}", long(1100)), &format!("user-agent: {}\r\n", long(300))).repeat(20)
     }),
-    ("incomplete uploads", "", 0, |_| upload(1_000_000)),
     ("uploads without an answer", "", 0, |_| upload(200_000)),
     ("streaming uploads", STREAM, 0, |_| upload(1_000_000)),
     ("unread streaming responses", STREAM, 0, |_| http1("GET /large", "")),

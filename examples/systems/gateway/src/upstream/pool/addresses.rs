@@ -19,6 +19,8 @@ use crate::protocol::problem::Problem;
 pub(super) struct Addresses {
     connector: Arc<Connector>,
     endpoints: Balancer<Arc<Endpoint>>,
+    /// The only endpoint, if the host is an IP address.
+    fixed: Option<Arc<Endpoint>>,
     /// Canceled when the wait for the first addresses is over.
     resolved: CancellationToken,
     _stop_lookups: DropGuard,
@@ -34,21 +36,24 @@ impl Addresses {
         let resolved = CancellationToken::new();
         let stop = CancellationToken::new();
 
-        if let Ok(ip) = connector.host.parse() {
-            let address = SocketAddr::new(ip, connector.port);
-            let endpoint = Endpoint::start(address, Arc::clone(&connector));
-            endpoints.insert(Backend::new(address.to_string(), endpoint));
+        let address = connector.host.parse().ok().map(|ip| SocketAddr::new(ip, connector.port));
+        let fixed = address.map(|address| Endpoint::start(address, Arc::clone(&connector)));
+        if fixed.is_some() {
             resolved.cancel();
         } else {
             let lookups = follow_name(Arc::clone(&connector), endpoints.clone(), resolved.clone());
             tokio::spawn(stop.clone().run_until_cancelled_owned(lookups));
         }
 
-        Self { connector, endpoints, resolved, _stop_lookups: stop.drop_guard() }
+        Self { connector, endpoints, fixed, resolved, _stop_lookups: stop.drop_guard() }
     }
 
     /// Returns the endpoint whose turn it is, except for those that were `tried`. Unreachable ones come last.
     pub(super) fn pick(&self, tried: &[SocketAddr]) -> Option<Arc<Endpoint>> {
+        if let Some(endpoint) = &self.fixed {
+            return tried.is_empty().then(|| Arc::clone(endpoint));
+        }
+
         let is_new = |it: &Backend<Arc<Endpoint>>| !tried.contains(&it.value().address);
         let reachable = self.endpoints.pick_if(|it| is_new(it) && !it.value().is_down());
         let pick = reachable.or_else(|_| self.endpoints.pick_if(is_new)).ok()?;
